@@ -40,11 +40,16 @@ class Skip(Exception):
     """Raised by a test that cannot run here; the text says why."""
 
 
+def skipping(reason):
+    """Returns a test that counts as skipped."""
+    def skip(_world):
+        raise Skip(reason)
+    return skip
+
+
 def long(test):
     """Marks a long variant of another test. Only `tests/run extra` runs it, or a run without TF_QUICK."""
-    def skip(_world):
-        raise Skip("long; tests/run extra runs it")
-    return skip if QUICK else test
+    return skipping("long; tests/run extra runs it") if QUICK else test
 
 
 class Hang(AssertionError):

@@ -7,7 +7,8 @@ import subprocess
 
 import lib
 
-RELEASE_0_1, RELEASE_0_2 = "0736398", "953e50c"
+RELEASE_0_1, RELEASE_0_2, RELEASE_0_3 = "0736398", "953e50c", "d07ca2f2"
+LAST = RELEASE_0_3
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BUILD_SECONDS = 600
 
@@ -25,12 +26,17 @@ def run(world, *command, stdin=None):
     return world.programs[-1]
 
 
-def build(world, commit, source):
-    archive = shutil.which("git") and subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
+def extract(commit, source, *paths):
+    command = ["git", "-C", ROOT, "archive", commit, *paths]
+    archive = shutil.which("git") and subprocess.run(command, capture_output=True)
     if not archive or archive.returncode != 0:
         raise lib.Skip(f"commit {commit} is not in this checkout's history")
     os.makedirs(source, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+
+
+def build(world, commit, source):
+    extract(commit, source)
     for arguments in (["-B", "build", "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
                       ["--build", "build", "-j2", "--target", "twofold"]):
         world.programs.append(lib.Program(["cmake", *arguments], cwd=source))

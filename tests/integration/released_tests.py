@@ -1,0 +1,52 @@
+"""Runs test scripts of the last release, unedited, against this build (tests/compat/README.md)."""
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import lib
+import releases
+
+HANG = 600  # for a whole script, whose tests have their own limits
+
+
+def extract(world):
+    """Both generations of tests share the npm packages in the build folder, so they need the same lock file."""
+    source = Path(world.path("release"))
+    releases.extract(releases.LAST, source, "deploy", "tests/integration", "tests/interop")
+    for file in Path(releases.ROOT).glob("tests/interop/websocket/package*.json"):
+        shutil.copy(file, source / "tests/interop/websocket")
+    return source
+
+
+def run_script(world, script, excluded):
+    path = extract(world) / script
+    names = set(re.findall(r"(?m)^def (test_\w+)", path.read_text("utf-8")))
+    assert excluded <= names, f"{script} has no {excluded - names}"
+    program = lib.Program([sys.executable, path, *(names - excluded)], env=dict(os.environ, TF_QUICK="1", TF_LONG=""))
+    try:
+        status = program.wait()
+    finally:
+        program.process.terminate()  # unlike a kill, this lets it end its relays
+        program.wait()
+    out = program.out.text()
+    assert status == 0, re.sub(r"(?m)^ok .*\n", "", out) + program.err.tail()
+    results = {name: result for result, name in re.findall(r"(?m)^(ok|skipped) +(test_\w+)", out)}
+    assert results.keys() == names - excluded, out
+    if "skipped" in results.values():
+        raise lib.Skip("; ".join([out.splitlines()[-1], *re.findall(r"(?m)^skipped (.*)", out)]))
+
+
+def define(folder, scripts, exclusions):
+    """Returns the tests for lib.main: one for each script, and a skipped one for each exclusion.
+    exclusions: the reasons, by "SCRIPT" or "SCRIPT:TEST"."""
+    def running(script):
+        def test(world):
+            excluded = {name.split(":")[1] for name in exclusions if name.startswith(script + ":")}
+            run_script(world, f"tests/{folder}/{script}.py", excluded)
+        test.hang = HANG
+        return test
+
+    return {**{script: running(script) for script in scripts},
+            **{name: lib.skipping(reason) for name, reason in exclusions.items()}}
