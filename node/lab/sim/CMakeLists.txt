@@ -1,5 +1,5 @@
 # Whole nodes in virtual time (README.md). Code that only tests need belongs in tests/.
-tf_library(tf_sim_support SOURCES bloat.c fault.c support.c LINK tf_proto)
+tf_library(tf_sim_support SOURCES bloat.c fault.c profile.c recording.c support.c trace.c LINK tf_proto)
 tf_library(tf_sim_net
     SOURCES congestion.c host.c host_network.c host_socket.c host_tcp.c net.c net_bottleneck.c net_path.c net_stream.c tcp.c
     LINK tf_sim_support tf_paths

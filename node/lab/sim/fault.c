@@ -52,7 +52,7 @@ uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t *free_at, uint64_t now,
     return tf_time_max(*free_at, leaves);
 }
 
-uint64_t tf_fault_send_packet(tf_fault_way *way, uint64_t now, size_t len)
+static uint64_t pass_rate(tf_fault_way *way, uint64_t now, size_t len)
 {
     uint64_t rate = way->value[TF_FAULT_RATE];
     double waiting = (double)(tf_time_max(way->free_at, now) - now) * (double)rate / 8 / NS_PER_SECOND;
@@ -62,11 +62,24 @@ uint64_t tf_fault_send_packet(tf_fault_way *way, uint64_t now, size_t len)
     return tf_fault_send_bytes(way, &way->free_at, now, len);
 }
 
+uint64_t tf_fault_send_packet(tf_fault_way *way, uint64_t now, size_t len)
+{
+    uint64_t leaves = tf_trace_send(&way->replay, now, len, tf_fault_queue(way->value));
+    return leaves == TF_TRACE_FULL ? TF_FAULT_FULL : pass_rate(way, leaves, len);
+}
+
 uint64_t tf_fault_delay(const tf_fault_way *way, tf_test_random *random)
 {
     uint64_t jitter = way->value[TF_FAULT_JITTER] * TF_FAULT_NS_PER_US;
     return way->value[TF_FAULT_DELAY] * TF_FAULT_NS_PER_US +
            (jitter != 0 ? tf_test_random_below(random, jitter + 1) : 0);
+}
+
+void tf_fault_set_profile(uint64_t value[TF_FAULT_COUNT], const tf_profile *profile, unsigned way)
+{
+    value[TF_FAULT_DELAY] = profile->delay;
+    value[TF_FAULT_QUEUE] = profile->queue;
+    value[TF_FAULT_LOSS] = profile->loss[way];
 }
 
 size_t tf_fault_queue(const uint64_t value[TF_FAULT_COUNT])

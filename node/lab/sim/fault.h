@@ -1,13 +1,14 @@
 /* The faults of one direction of a link: which packets are lost, and when the others arrive. Pure.
  *
  * The forwarder and the path emulator carry real packets by this model. The simulator shares its loss and bufferbloat, and
- * has its own queues, which a stream and datagrams can share (net.h). Faults are set in the units below; `now` and all
+ * on a link with a trace also its queues; otherwise it has its own (net.h). Faults are set in the units below; `now` and all
  * results are in nanoseconds, because a packet can take less than a microsecond on a fast link. */
 #ifndef TF_LAB_SIM_FAULT_H
 #define TF_LAB_SIM_FAULT_H
 
 #include "node/lab/sim/bloat.h"
 #include "node/lab/sim/support.h"
+#include "node/lab/sim/trace.h"
 
 #define TF_FAULT_MILLION 1000000u
 #define TF_FAULT_NS_PER_US UINT64_C(1000)
@@ -36,6 +37,7 @@ typedef struct tf_fault_way {
     uint64_t value[TF_FAULT_COUNT]; /* may be changed at any time */
     uint64_t free_at;               /* when the last packet that waits for the rate has left */
     tf_bloat bloat;
+    tf_trace_queue replay; /* packets pass it before the rate */
     bool in_burst;
 } tf_fault_way;
 
@@ -47,13 +49,15 @@ bool tf_fault_burst(bool *in_burst, tf_test_random *random, uint64_t odds, uint6
 /* The fate of the next packet. BLACKHOLE, STALL and CUT all drop it. */
 tf_fate tf_fault_judge(tf_fault_way *way, tf_test_random *random, size_t len);
 bool tf_fault_repeats(const tf_fault_way *way, tf_test_random *random);
-/* When a packet has passed the queue and the rate. TF_FAULT_FULL: the queue has no room. */
+/* When a packet has passed the trace and then the rate, each with a queue. TF_FAULT_FULL: one has no room. */
 uint64_t tf_fault_send_packet(tf_fault_way *way, uint64_t now, size_t len);
 /* The same for the bytes of a stream, which has its own `free_at` and bounds its own queue. Only BLOAT refuses them. */
 uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t *free_at, uint64_t now, size_t len);
 /* The delay of the next packet, with its jitter. */
 uint64_t tf_fault_delay(const tf_fault_way *way, tf_test_random *random);
 
+/* Sets the DELAY, QUEUE and LOSS that belong to one way of a profile. */
+void tf_fault_set_profile(uint64_t value[TF_FAULT_COUNT], const tf_profile *profile, unsigned way);
 /* QUEUE, or its default. */
 size_t tf_fault_queue(const uint64_t value[TF_FAULT_COUNT]);
 /* The longest UDP payload that MTU admits over IPv4; 0: any. */

@@ -156,14 +156,6 @@ tf_time net_peek(const net *n)
     return n->clock->count == 0 ? TF_NEVER : n->clock->heap[0].at;
 }
 
-void net_move(net *n, tf_time now)
-{
-    if (now < n->clock->now || now > net_peek(n)) {
-        net_fail("the clock was moved backwards or past a pending event");
-    }
-    n->clock->now = now;
-}
-
 void net_timer(net *n, unsigned end, tf_time at, uint64_t id)
 {
     net_push(n, at, (net_queued){.kind = KIND_TIMER, .end = end, .number = id});

@@ -9,6 +9,7 @@
 
 #include "node/lab/sim/support.h"
 #include "node/lab/sim/tcp.h"
+#include "node/lab/sim/trace.h"
 #include "proto/types.h"
 
 #define NET_ENDS 2u
@@ -88,9 +89,6 @@ bool net_next(net *n, tf_time until, net_event *out);
 /* When the next event is; TF_NEVER: there is none. */
 tf_time net_peek(const net *n);
 
-/* The clock is set to `now`, which is not after the next event, so that what is sent or changed leaves then. */
-void net_move(net *n, tf_time now);
-
 /* A NET_TIMER for `end` at `at` (not before now). */
 void net_timer(net *n, unsigned end, tf_time at, uint64_t id);
 
@@ -150,5 +148,17 @@ const sim_tcp_info *net_tcp_info(const net *n, unsigned end);
 /* Another TCP connection sends from `end` without pause, with the delay and the faults of the pipes. */
 void net_start_download(net *n, unsigned end, congestion_kind kind);
 uint64_t net_downloaded(const net *n, unsigned end);
+
+/* -- A recorded or generated link ---------------------------------------------------------------------------------- */
+
+/* Call before the first stream opens. Like net_use_bottleneck with CUBIC, but packets pass the queues of fault.h, as real
+ * ones do in the lab: first a trace, then the rate or bloat of their path or pipe. The paths and pipes also give the
+ * queue's size and the jitter, which does not reorder TCP. net_bottleneck_of has no effect. */
+void net_use_replay(net *n);
+/* From now on the direction out of `end` follows this trace, unless it does already. */
+void net_replay(net *n, unsigned end, const tf_trace *trace);
+/* Both of these for a vehicle at end 0. Also sets the profile's delay, queue and loss in the paths and pipes, whose odds
+ * are then millionths. Further calls may come at any time. */
+void net_use_profile(net *n, const tf_profile *profile, uint64_t seed);
 
 #endif

@@ -24,10 +24,38 @@ static void begin_transmission(net *n, unsigned end)
              (net_queued){.kind = KIND_DEPARTURE, .end = end});
 }
 
+static void enqueue_replayed(net *n, net_queued event, size_t size, tf_time delay)
+{
+    unsigned end = 1 - event.end;
+    bottleneck_state *q = &n->bottlenecks[end];
+    const net_path *path = &n->paths[end].set;
+    const net_pipe *pipe = &n->pipes[end].set;
+    bool is_segment = event.kind == KIND_SEGMENT;
+    q->model.value[TF_FAULT_RATE] = 8 * (is_segment ? pipe->rate : path->rate);
+    q->model.value[TF_FAULT_QUEUE] = is_segment ? pipe->queue : path->queue;
+    q->model.value[TF_FAULT_BLOAT] = is_segment ? pipe->bloat : path->bloat;
+    uint64_t leaves = tf_fault_send_packet(&q->model, n->clock->now * TF_FAULT_NS_PER_US, size);
+    if (leaves == TF_FAULT_FULL) {
+        q->stats.dropped++;
+        free(event.data);
+        return;
+    }
+    tf_time at = leaves / TF_FAULT_NS_PER_US + delay;
+    if (is_segment) { /* the model of TCP needs its packets in order; a datagram's delay includes its jitter */
+        tf_time jitter = pipe->jitter == 0 ? 0 : tf_test_random_below(&n->random, pipe->jitter);
+        at = q->last_at[1] = tf_time_max(q->last_at[1], at + jitter);
+    }
+    net_push(n, at, event);
+}
+
 void net_enqueue(net *n, net_queued event, size_t size, tf_time delay)
 {
     unsigned end = 1 - event.end;
     bottleneck_state *q = &n->bottlenecks[end];
+    if (n->has_replay) {
+        enqueue_replayed(n, event, size, delay);
+        return;
+    }
     if (q->first != NULL && q->set.rate != 0 && q->stats.queued + size > q->set.queue) {
         q->stats.dropped++;
         free(event.data);
@@ -132,6 +160,34 @@ void net_use_bottleneck(net *n, congestion_kind kind)
     }
     n->has_bottleneck = true;
     n->congestion = kind;
+}
+
+void net_use_replay(net *n)
+{
+    if (!n->has_replay) {
+        net_use_bottleneck(n, CONGESTION_CUBIC);
+        n->has_replay = true;
+    }
+}
+
+void net_replay(net *n, unsigned end, const tf_trace *trace)
+{
+    TF_ASSERT(n->has_replay || !tf_trace_is_set(trace));
+    tf_trace_play(&n->bottlenecks[end].model.replay, trace, n->clock->now * TF_FAULT_NS_PER_US);
+}
+
+void net_use_profile(net *n, const tf_profile *profile, uint64_t seed)
+{
+    net_use_replay(n);
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_path *path = net_path_of(n, end);
+        net_pipe *pipe = net_pipe_of(n, end);
+        path->delay = pipe->delay = profile->delay;
+        path->queue = pipe->queue = profile->queue;
+        path->of = pipe->of = TF_FAULT_MILLION;
+        path->loss = pipe->loss = profile->loss[end];
+        net_replay(n, end, &(tf_trace){.profile = profile, .seed = seed, .way = end});
+    }
 }
 
 net_bottleneck *net_bottleneck_of(net *n, unsigned end)

@@ -106,6 +106,7 @@ typedef struct bottleneck_state {
     tf_time jitter;
     tf_time jitter_until;
     tf_time last_at[2]; /* the latest arrival of a datagram, and of a segment */
+    tf_fault_way model; /* with has_replay, it replaces the queue above */
 } bottleneck_state;
 
 typedef struct net_clock {
@@ -131,6 +132,7 @@ struct net {
     net_stream *downloads[NET_ENDS];
     uint64_t downloads_started;
     bool has_bottleneck;
+    bool has_replay;
     congestion_kind congestion;
     bottleneck_state bottlenecks[NET_ENDS]; /* by the sending end */
 };

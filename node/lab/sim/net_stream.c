@@ -171,12 +171,21 @@ static void write_to_pipe(net_stream *s, unsigned end, size_t len)
 }
 
 /* On a slow wire a write arrives in pieces, so that the reader sees progress within a TLS record. */
+static size_t piece_size(const net_stream *s, unsigned end)
+{
+    const net *n = s->net;
+    uint64_t rate = s->tcp != NULL ? n->bottlenecks[end].set.rate : n->pipes[end].set.rate;
+    if (n->wire != NULL && n->has_replay) { /* it can be slow at any moment */
+        return SIM_TCP_SEGMENT;
+    }
+    return n->wire == NULL || rate == 0 ? SIZE_MAX : (size_t)(rate / PIECES_PER_SECOND) + SIM_TCP_SEGMENT;
+}
+
 void net_stream_write(net_stream *s, unsigned end, tf_slice bytes)
 {
     net *n = s->net;
     size_t record = n->wire != NULL ? 0 : TLS_RECORD;
-    uint64_t rate = s->tcp != NULL ? n->bottlenecks[end].set.rate : n->pipes[end].set.rate;
-    size_t most = n->wire == NULL || rate == 0 ? SIZE_MAX : (size_t)(rate / PIECES_PER_SECOND) + SIM_TCP_SEGMENT;
+    size_t most = piece_size(s, end);
     if (bytes.len > net_stream_room(s, end)) {
         net_fail("a write exceeds the available buffer space");
     }
