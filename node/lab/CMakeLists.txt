@@ -19,6 +19,7 @@ tf_library(tf_impair
         forwarder_udp.c
         path_ends.c
         path_way.c
+        trace_file.c
     LINK
         tf_hurt
         tf_sim_support
@@ -34,6 +35,7 @@ tf_library(tf_scenario
         scenario_mesh.c
         scenario_parse.c
         scenario_timeline.c
+        scenario_trace.c
         scenario_uplinks.c
         scenario_words.c
         verdict.c
@@ -41,6 +43,7 @@ tf_library(tf_scenario
         tf_node
         tf_paths
         tf_proto
+        tf_sim_support
         m
 )
 tf_program(twofold-lab
@@ -60,6 +63,7 @@ tf_program(twofold-lab
         lab_sim_nodes.c
         lab_sim_routes.c
         lab_timeline.c
+        lab_traces.c
     LINK
         tf_scenario
         tf_impair

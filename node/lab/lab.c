@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "node/lab/lab.h"
+#include "node/lab/lab_traces.h"
 #include "node/lab/report.h"
 #include "proto/version.h"
 
@@ -218,7 +219,7 @@ static bool load(const char *name, tf_scenario *s)
     if (errors.count > TF_SCENARIO_ERRORS_MAX) {
         (void)fprintf(stderr, "%s: and %u more\n", name, errors.count - TF_SCENARIO_ERRORS_MAX);
     }
-    return good;
+    return good && tf_lab_traces_load(s, name);
 }
 
 /* -- runs ---------------------------------------------------------------------------------------------------------- */

@@ -21,6 +21,11 @@ struct tf_lab_net {
 
 static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
 {
+    if (s->trace_count > 0) {
+        (void)snprintf(why, TF_WHY_MAX, "line %u: '%s' needs --mode sim or --mode namespaces", s->traces[0].line,
+                       s->traces[0].profile != NULL ? "profile" : "trace");
+        return NULL;
+    }
     if (tf_scenario_has_uplinks(s)) {
         (void)snprintf(why, TF_WHY_MAX, "a scenario with uplinks needs --mode sim or --mode namespaces");
         return NULL;

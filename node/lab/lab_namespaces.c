@@ -476,6 +476,7 @@ static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_wa
     }
     link_path *link = &net->links[node][route / TF_ROUTE_COUNT];
     set_faults(link->faults[route % TF_ROUTE_COUNT][from], state->value);
+    tf_trace_play(&link->path.ways[from].faults.replay, &state->trace, tf_path_now());
     link->cuts[route % TF_ROUTE_COUNT] = cut;
     return set_condition(net, node, route / TF_ROUTE_COUNT, state->condition);
 }

@@ -70,7 +70,9 @@ static void add_paths(cluster *c, tf_lab_sim_node *n, sim_node *to)
     for (unsigned i = 0; i == 0 || i < client->uplink_count; i++) {
         bearer *b = cluster_wire(c, n->node, i, to, client->has_address_per_uplink ? i : 0);
         tf_lab_sim_routes_init(&n->paths[n->path_count++], b, i);
-        if (client->uplink_count > 0 && uses_bottleneck(s)) {
+        if (tf_scenario_has_trace(s, n->node->index, i)) {
+            net_use_replay(bearer_net(b));
+        } else if (client->uplink_count > 0 && uses_bottleneck(s)) {
             net_use_bottleneck(bearer_net(b), CONGESTION_CUBIC);
         } else if (client->uplink_count > 0) {
             net_share_line(bearer_net(b));

@@ -91,6 +91,7 @@ void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_w
     *net_bottleneck_of(n, end_of(way)) =
         (net_bottleneck){.rate = rate_of(state->value), .queue = tf_fault_queue(state->value)};
     set_pipe(n, end_of(way), state->value, now);
+    net_replay(n, end_of(way), &state->trace);
     bearer_set_portal(r->bearer, state->condition == TF_CONDITION_PORTAL);
     bearer_set_absent(r->bearer, state->condition == TF_CONDITION_ABSENT);
     if (way == TF_WAY_OUT) {

@@ -1,6 +1,7 @@
 #include "node/lab/report.h"
 
 #include <inttypes.h>
+#include <math.h>
 
 #define TEXT 32
 #define CELL_GAP "  "
@@ -32,6 +33,19 @@ static const char *node_name(const tf_lab_report *report, uint32_t node)
 
 /* -- the table ----------------------------------------------------------------------------------------------------- */
 
+static void table_backlogs(const tf_lab_report *report, FILE *out)
+{
+    for (size_t i = 0; i < report->results->pair_count; i++) {
+        const tf_lab_pair *pair = &report->results->pairs[i];
+        const tf_scenario_flow *flow = &report->s->flows[pair->flow];
+        if (isinf(flow->rate)) {
+            (void)fprintf(out, "backlog rate: %.1f kbit/s on %s, from %s to %s\n", (double)pair->rate / 1000,
+                          flow->channel, node_name(report, flow->client),
+                          node_name(report, report->s->subs[pair->sub].client));
+        }
+    }
+}
+
 static void table_pairs(const tf_lab_report *report, FILE *out)
 {
     char p50[TEXT];
@@ -52,6 +66,7 @@ static void table_pairs(const tf_lab_report *report, FILE *out)
                       tf_lab_time_text(pair->delay_p50, p50), tf_lab_time_text(pair->delay_p99, p99),
                       tf_lab_time_text(pair->delay_max, most), tf_lab_time_text(pair->gap, gap));
     }
+    table_backlogs(report, out);
 }
 
 /* The phase of another run of the same scenario. */
@@ -271,6 +286,7 @@ static void json_pairs(const tf_lab_report *report, FILE *out)
         json_number("delay_p50_us", pair->delay_p50, out);
         json_number("delay_p99_us", pair->delay_p99, out);
         json_number("delay_max_us", pair->delay_max, out);
+        json_number("bits_per_second", pair->rate, out);
         (void)fputc('}', out);
     }
     (void)fputc(']', out);

@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "node/lab/scenario_internal.h"
+
 const char *tf_scenario_key_name(tf_scenario_key key)
 {
     static const char *const names[TF_KEY_COUNT] = {
@@ -136,6 +138,7 @@ void tf_scenario_state_at(const tf_scenario *s, uint32_t client, unsigned route,
     if (s->nodes[client].is_direct) {
         return;
     }
+    tf_scenario_trace_at(s, client, route / TF_ROUTE_COUNT, way, now, out);
     for (int baseline = 1; baseline >= 0; baseline--) { /* so that the timeline counts over the baseline */
         for (uint32_t i = 0; i < s->step_count; i++) {
             const tf_scenario_step *step = &s->steps[i];

@@ -2,7 +2,7 @@
  * (twofold-lab(1) describes it). Pure: no files, no clock, no memory of its own, so that real programs and a simulator
  * can be driven by the same file.
  *
- * Times are microseconds from the start of the traffic. Everything is bounded, and a tf_scenario holds no pointer: it
+ * Times are microseconds from the start of the traffic. Everything is bounded, and a tf_scenario owns no memory: it
  * can be copied. Directions are the client's: out is from the client to the relay. */
 #ifndef TF_TESTS_HARNESS_SCENARIO_H
 #define TF_TESTS_HARNESS_SCENARIO_H
@@ -16,6 +16,7 @@
 #define TF_SCENARIO_FLOWS_MAX 16u
 #define TF_SCENARIO_SUBS_MAX 16u
 #define TF_SCENARIO_STEPS_MAX 256u
+#define TF_SCENARIO_TRACES_MAX 128u /* both ways of all uplinks of all clients */
 #define TF_SCENARIO_ACTS_MAX 256u
 #define TF_SCENARIO_EXPECTS_MAX 32u
 #define TF_SCENARIO_PHASES_MAX (2u * (TF_SCENARIO_STEPS_MAX + TF_SCENARIO_ACTS_MAX) + 1u)
@@ -103,6 +104,18 @@ typedef struct tf_scenario_step {
     char text[TF_SCENARIO_STEP_TEXT_MAX]; /* as written, without its times */
 } tf_scenario_step;
 
+/* A `trace` or `profile` line. */
+typedef struct tf_scenario_trace {
+    unsigned line;
+    char uplink[TF_SCENARIO_UPLINK_NAME_MAX];
+    uint32_t client; /* as in a step, as is the next */
+    unsigned ways;
+    tf_time offset;
+    const tf_profile *profile; /* NULL: it has a file */
+    char file[TF_SCENARIO_LINE_MAX];
+    const tf_recording *recording; /* the contents of the file, which the caller loads after parsing */
+} tf_scenario_trace;
+
 typedef enum tf_scenario_act_kind {
     TF_ACT_KILL,  /* at once, as by power */
     TF_ACT_TERM,  /* asked to end */
@@ -176,6 +189,8 @@ typedef struct tf_scenario {
     uint32_t sub_count;
     tf_scenario_step steps[TF_SCENARIO_STEPS_MAX];
     uint32_t step_count;
+    tf_scenario_trace traces[TF_SCENARIO_TRACES_MAX];
+    uint32_t trace_count;
     tf_scenario_act acts[TF_SCENARIO_ACTS_MAX]; /* by time */
     uint32_t act_count;
     tf_scenario_expect expects[TF_SCENARIO_EXPECTS_MAX]; /* with those that always hold */
@@ -199,6 +214,7 @@ bool tf_scenario_parse(tf_scenario *out, tf_slice text, tf_scenario_errors *erro
 typedef struct tf_scenario_state {
     uint64_t value[TF_FAULT_COUNT];
     uint64_t condition; /* tf_scenario_condition of the uplink; if that drops this route, blackhole is set too */
+    tf_trace trace;
 } tf_scenario_state;
 
 /* The index of the client's uplink with this name, or uplink_count. */
@@ -208,6 +224,8 @@ unsigned tf_scenario_route_count(const tf_scenario_node *client);
 /* The routes that faults apply to: two for each uplink, or for each leg if there are no uplinks. */
 unsigned tf_scenario_faulty_route_count(const tf_scenario_node *client);
 bool tf_scenario_has_uplinks(const tf_scenario *s);
+/* Whether the uplink has a trace or a profile in either direction. */
+bool tf_scenario_has_trace(const tf_scenario *s, uint32_t client, unsigned uplink);
 bool tf_scenario_is_mesh(const tf_scenario *s);
 /* The first word of the file that only the simulator supports; NULL: there is none. */
 const char *tf_scenario_needs_sim(const tf_scenario *s);

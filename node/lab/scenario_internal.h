@@ -64,12 +64,17 @@ tf_routes tf_scenario_routes_of(const char *word);
 /* An error unless the line is used up. */
 void tf_scenario_line_end(tf_scenario_parser *p);
 
-/* These two return false, without an error, if the next word is not theirs. */
+/* These three return false, without an error, if the next word is not theirs. */
 bool tf_scenario_take_uplink_option(tf_scenario_parser *p, tf_scenario_node *client);
+bool tf_scenario_take_trace(tf_scenario_parser *p);
 bool tf_scenario_take_condition(tf_scenario_parser *p, tf_scenario_step *step);
 /* Copies the name if that client (TF_SCENARIO_ALL: any client) has such an uplink; otherwise reports an error. */
 bool tf_scenario_check_uplink(tf_scenario_parser *p, const char *name, uint32_t client,
                               char out[TF_SCENARIO_UPLINK_NAME_MAX]);
+
+/* Adds the uplink's trace to the state, and the faults that its profile implies. */
+void tf_scenario_trace_at(const tf_scenario *s, uint32_t client, unsigned uplink, tf_scenario_way way, tf_time now,
+                          tf_scenario_state *out);
 
 /* The list of relays after via, join, transit or `or`. */
 void tf_scenario_parse_relays(tf_scenario_parser *p, uint32_t list[TF_LEGS_MAX], uint32_t *count);

@@ -42,13 +42,16 @@ static void unknown_fault(tf_scenario_parser *p, const char *word)
     tf_scenario_error(p,
                       "'%.40s': unknown fault; expected delay, jitter, loss, burst, repeat, rate, queue, bufferbloat, "
                       "mtu, blackhole, stall, cut or flap; for an uplink also healthy, dead, absent, tcp-only "
-                      "or portal",
+                      "or portal; in an [uplink] section also trace or profile",
                       word);
 }
 
-/* FAULT [VALUE] [in|out], to the end of the line. False: an error was told. */
+/* FAULT [VALUE] [in|out], to the end of the line. False: the line gives no step, because it is a trace or is invalid. */
 static bool parse_fault(tf_scenario_parser *p, tf_scenario_step *step)
 {
+    if (tf_scenario_take_trace(p)) {
+        return false;
+    }
     if (tf_scenario_take_condition(p, step)) {
         return true;
     }

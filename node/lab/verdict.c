@@ -337,6 +337,16 @@ static void judge_delays(tf_lab_verdict *v, pair_data *pair)
     tf_free(v->mem, sorted, count * sizeof(*sorted));
 }
 
+static void judge_rate(const tf_lab_verdict *v, pair_data *pair)
+{
+    const tf_scenario_flow *flow = &v->s->flows[pair->sums.flow];
+    tf_time end = pair->sums.delivered == flow->count ? pair->arrivals[flow->count - 1].at : v->results.end;
+    if (end > flow->from) {
+        pair->sums.rate =
+            (uint64_t)((double)pair->sums.delivered * flow->size * 8 * TF_SECOND / (double)(end - flow->from));
+    }
+}
+
 static void judge_pair(tf_lab_verdict *v, size_t at)
 {
     tf_lab_results *r = &v->results;
@@ -348,6 +358,7 @@ static void judge_pair(tf_lab_verdict *v, size_t at)
     }
     judge_gaps(v, pair);
     judge_delays(v, pair);
+    judge_rate(v, pair);
     for (size_t i = 0; i < r->phase_count; i++) {
         tf_time delay = 0;
         uint64_t count = 0;

@@ -49,6 +49,7 @@ typedef struct tf_lab_pair {
     tf_time delay_p50; /* from due to delivered */
     tf_time delay_p99;
     tf_time delay_max;
+    uint64_t rate; /* bits of bodies a second, from the start of the flow until it was complete or the run ended */
 } tf_lab_pair;
 
 typedef struct tf_lab_phase {

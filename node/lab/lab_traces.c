@@ -1,0 +1,45 @@
+#include "node/lab/lab_traces.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#include "node/lab/trace_file.h"
+
+static bool load(tf_recording *out, const tf_scenario_trace *trace, const char *scenario_file)
+{
+    char path[PATH_MAX + sizeof(trace->file)];
+    tf_recording_error error;
+    const char *slash = strrchr(scenario_file, '/');
+    int folder = slash == NULL || trace->file[0] == '/' ? 0 : (int)(slash + 1 - scenario_file);
+    (void)snprintf(path, sizeof(path), "%.*s%s", folder, scenario_file, trace->file);
+    if (tf_trace_file_read(out, path, &error)) {
+        return true;
+    }
+    (void)fprintf(stderr, "%s:%u: trace %s", scenario_file, trace->line, path);
+    if (error.line != 0) {
+        (void)fprintf(stderr, ":%zu", error.line);
+    }
+    (void)fprintf(stderr, ": %s\n", error.text);
+    return false;
+}
+
+bool tf_lab_traces_load(tf_scenario *s, const char *scenario_file)
+{
+    static tf_recording recordings[TF_SCENARIO_TRACES_MAX];
+    bool good = true;
+    for (uint32_t i = 0; i < s->trace_count; i++) {
+        tf_scenario_trace *trace = &s->traces[i];
+        if (trace->profile != NULL) {
+            continue;
+        }
+        uint32_t first = 0; /* lines with the same file share one copy */
+        while (strcmp(s->traces[first].file, trace->file) != 0) {
+            first++;
+        }
+        trace->recording = &recordings[first];
+        if (first == i && !load(&recordings[i], trace, scenario_file)) {
+            good = false;
+        }
+    }
+    return good;
+}
