@@ -1,5 +1,7 @@
 /* The world, its hosts, and their event loops. */
 #include <event2/event.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/lab/sim/host_internal.h"
@@ -68,9 +70,15 @@ static void host_random(void *out, size_t len)
 
 static bool host_read_line(const char *path, char *line, int size)
 {
-    (void)path, (void)size;
+    const sim_host *host = sim_current_host();
+    const uint64_t uptime_ms = (host_now() - host->booted_at) / TF_MS;
     line[0] = '\0';
-    return false;
+    if (strcmp(path, "/proc/sys/kernel/random/boot_id") == 0) {
+        (void)snprintf(line, (size_t)size, "%zu-%" PRIu64, host->number, host->booted_at);
+    } else if (strcmp(path, "/proc/uptime") == 0) {
+        (void)snprintf(line, (size_t)size, "%" PRIu64 ".%02" PRIu64, uptime_ms / 1000, uptime_ms % 1000 / 10);
+    }
+    return line[0] != '\0';
 }
 
 static sim_watch *find_watch(const sim_host *host, const struct event *event)
@@ -108,6 +116,11 @@ static int host_event_add(struct event *event, tf_time timeout)
     }
     sim_host_touch(host);
     return 0;
+}
+
+static void host_event_active(struct event *timer)
+{
+    (void)host_event_add(timer, 0);
 }
 
 static void host_event_del(struct event *event)
@@ -174,6 +187,7 @@ sim_host *sim_host_new(sim_world *world, const tf_mem *mem, void *user)
                                   .event_add = host_event_add,
                                   .event_del = host_event_del,
                                   .event_pending = host_event_pending,
+                                  .event_active = host_event_active,
                                   .event_loop = host_event_loop},
                        .world = world,
                        .number = world->hosts.count,
@@ -215,6 +229,9 @@ void sim_host_enter(sim_host *host)
 
 void sim_host_set_state(sim_host *host, sim_host_state state)
 {
+    if (host->state == SIM_HOST_OFF) {
+        host->booted_at = sim_world_now(host->world);
+    }
     host->state = state;
     for (size_t i = 0; i < host->sockets.count; i++) {
         sim_socket *socket = host->sockets.items[i];

@@ -76,7 +76,8 @@ typedef enum sim_nat {
 sim_interface *sim_interface_new(sim_host *host, const char *name);
 /* The address by which other hosts see it: its own, or that of its NAT. */
 tf_address sim_interface_address(const sim_interface *interface, uint16_t port);
-/* Call before it has traffic. */
+/* Call these two before it has traffic. An interface with a chosen address, in host byte order, has no NAT. */
+void sim_interface_set_address(sim_interface *interface, uint32_t address);
 void sim_interface_set_nat(sim_interface *interface, sim_nat nat);
 /* Removes the interface, which breaks its streams silently, or creates it again. The host's node is notified. */
 void sim_interface_set_absent(sim_interface *interface, bool absent);

@@ -92,6 +92,7 @@ struct sim_host {
     sim_host_state state;
     tf_test_random random;
     int64_t clock_offset_ms;
+    tf_time booted_at;
     sim_array interfaces;
     unsigned interfaces_made;
     sim_array sockets; /* by descriptor; NULL: free */

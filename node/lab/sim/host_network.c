@@ -50,6 +50,11 @@ tf_address sim_interface_address(const sim_interface *interface, uint16_t port)
     return address;
 }
 
+void sim_interface_set_address(sim_interface *interface, uint32_t address)
+{
+    interface->address = interface->public_address = address_of(address);
+}
+
 void sim_interface_set_nat(sim_interface *interface, sim_nat nat)
 {
     uint32_t number = ntohl(interface->address.u.v4.sin_addr.s_addr) - OWN_NETWORK;

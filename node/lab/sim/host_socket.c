@@ -359,6 +359,11 @@ int sim_socket_ready(const sim_host *host, int fd, int wanted)
     return (readable ? wanted & EV_READ : 0) | ((wanted & EV_WRITE) != 0 && room_of(socket) > 0 ? EV_WRITE : 0);
 }
 
+static bool host_has_input(int fd)
+{
+    return sim_socket_ready(sim_current_host(), fd, EV_READ) != 0;
+}
+
 static int host_unacked(int fd)
 {
     const sim_socket *socket = use_socket(fd);
@@ -514,5 +519,6 @@ void sim_socket_install(tf_system *system)
     system->getpeername = host_getpeername;
     system->set_nonblocking = host_set_nonblocking;
     system->unacked = host_unacked;
+    system->has_input = host_has_input;
     system->descriptor_limit = host_descriptor_limit;
 }
