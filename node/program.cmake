@@ -41,8 +41,6 @@ tf_library(tf_app
         config/config_warn.c
         config/secret.c
         front/front.c
-        front/join.c
-        front/join_sends.c
         front/json.c
         front/listeners.c
         front/token.c
@@ -86,6 +84,25 @@ foreach(file ${front_files})
 endforeach()
 include(store/postgres/postgres.cmake)
 
+tf_library(tf_daemon
+    SOURCES
+        relay/bridging.c
+        relay/enroll.c
+        relay/enrollment/changes.c
+        relay/enrollment/enrollment.c
+        relay/enrollment/listing.c
+        relay/enrollment/report.c
+        relay/fronts.c
+        relay/load.c
+        relay/moved.c
+        relay/policy.c
+        relay/relay.c
+        relay/store.c
+    LINK
+        ${tf_fronts}
+        tf_postgres
+)
+
 tf_library(tf_cli SOURCES cli/output.c cli/ping_report.c cli/report.c cli/serve_child.c cli/stats.c LINK tf_app)
 
 tf_program(twofold
@@ -121,12 +138,8 @@ tf_program(twofold
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c
-        cli/relay_enroll.c
         cli/relay_flags.c
-        cli/relay_fronts.c
         cli/relay_notify.c
-        cli/relay_policy.c
-        cli/relay_store.c
         cli/reload.c
         cli/remote.c
         cli/serve.c
@@ -140,8 +153,7 @@ tf_program(twofold
         cli/token.c
     LINK
         tf_cli
-        ${tf_fronts}
-        tf_postgres
+        tf_daemon
         tf_node
 )
 set_source_files_properties(cli/main.c PROPERTIES COMPILE_DEFINITIONS TF_COMMIT="${tf_commit}")

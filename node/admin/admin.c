@@ -178,14 +178,22 @@ static tf_err start(tf_admin *admin)
 static tf_err listen_tcp(tf_admin *admin, char why[TF_WHY_MAX])
 {
     char text[TF_ADDRESS_TEXT_MAX];
-    struct sockaddr_storage bound;
-    socklen_t len = sizeof(bound);
     (void)tf_address_format(&admin->config.address, text);
     admin->socket.fd = tf_listen_tcp(&admin->config.address);
-    if (admin->socket.fd < 0 || getsockname(admin->socket.fd, (struct sockaddr *)&bound, &len) != 0) {
+    if (admin->socket.fd < 0 || tf_os->getsockname(admin->socket.fd, &admin->config.address) != 0) {
         return tf_why(why, "cannot listen for admin requests on %s: %s", text, strerror(errno));
     }
-    return tf_address_from_sockaddr(&admin->config.address, (struct sockaddr *)&bound, len);
+    return TF_OK;
+}
+
+int tf_admin_connect(tf_admin *admin)
+{
+    int fds[2];
+    if (tf_os->socketpair(fds) != 0) {
+        return -1;
+    }
+    tf_http_server_adopt(admin->server, fds[0]);
+    return fds[1];
 }
 
 const tf_address *tf_admin_address(const tf_admin *admin)
@@ -201,9 +209,12 @@ tf_err tf_admin_new(tf_admin **out, const tf_admin_config *config, char why[TF_W
         return TF_ERR_NOMEM;
     }
     *admin = (tf_admin){.config = *config, .socket = {.fd = -1}};
-    tf_err err = config->directory == NULL
-                     ? listen_tcp(admin, why)
-                     : tf_admin_socket_open(&admin->socket, config->directory, TF_ADMIN_NAME, why);
+    tf_err err = TF_OK;
+    if (config->directory == NULL) {
+        err = listen_tcp(admin, why);
+    } else if (!config->no_socket) {
+        err = tf_admin_socket_open(&admin->socket, config->directory, TF_ADMIN_NAME, why);
+    }
     if (err == TF_OK) {
         err = start(admin);
     }

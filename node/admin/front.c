@@ -111,6 +111,7 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     tf_admin_config admin = {.base = tf_node_loop(host->node),
                              .mem = tf_edge_mem(),
                              .directory = host->data,
+                             .no_socket = host->no_admin_socket,
                              .source = {.next_ref = next_ref, .refs_stats = refs_stats, .ctx = host->node},
                              .view = &a->view,
                              .reload = host->reload,
@@ -133,13 +134,17 @@ static void admin_free(void *front)
         tf_admin_free(a->listeners[i]);
     }
     tf_admin_free(a->socket);
-    if (a->seen_timer != NULL) {
-        event_free(a->seen_timer);
-    }
+    tf_event_free(a->seen_timer);
     *a->shared = NULL;
     tf_monitor_free(a->view.monitor);
     tf_wipe(a, sizeof(*a));
     free(a);
+}
+
+int tf_admin_front_connect(const tf_front_host *host)
+{
+    const admin_front *a = tf_fronts_find(host, &tf_admin_front);
+    return a->socket != NULL ? tf_admin_connect(a->socket) : -1;
 }
 
 const tf_front_kind tf_admin_front = {

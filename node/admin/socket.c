@@ -6,6 +6,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "paths/system.h"
+
 #define BACKLOG 16
 #define NEW_NAME "admin.new" /* until it is whole; not longer than the name that it gets */
 
@@ -112,7 +114,7 @@ void tf_admin_socket_close(tf_admin_socket *socket)
 {
     struct stat there;
     if (socket->fd >= 0) {
-        (void)close(socket->fd);
+        (void)tf_os->close(socket->fd);
         socket->fd = -1;
     }
     if (socket->path[0] != '\0' && lstat(socket->path, &there) == 0 && there.st_dev == socket->device &&

@@ -3,9 +3,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/cli/relay.h"
+#include "node/cli/cli.h"
 #include "node/cli/report.h"
 #include "node/config/config_relays.h"
+#include "node/relay/fronts.h"
 #include "node/store/postgres/postgres.h"
 
 typedef struct checker {
@@ -105,7 +106,7 @@ static int check(checker *c, bool json)
         check_identity(c);
         check_groups(c);
         tf_config_mqtt_warn_if_open(c->config, &(tf_config_flags){0}, c->found.path, &c->found.errors);
-        tf_fronts_check(tf_relay_fronts, c->config, &c->found);
+        tf_fronts_check(c->config, &c->found);
         tf_config_free(c->config);
     } else if (err != TF_ERR_USAGE) {
         tf_complain("check", "%s", tf_err_text(err));

@@ -3,7 +3,7 @@
 
 #include "node/base/roster.h"
 #include "node/cli/admin_get.h"
-#include "node/enrollment/enrollment.h"
+#include "node/relay/enrollment/enrollment.h"
 
 typedef struct groups {
     size_t count;

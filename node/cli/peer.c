@@ -2,7 +2,7 @@
 #include "node/base/roster.h"
 #include "node/cli/admin_get.h"
 #include "node/cli/report.h"
-#include "node/enrollment/enrollment.h"
+#include "node/relay/enrollment/enrollment.h"
 
 #define RESOURCE_MAX 128u
 

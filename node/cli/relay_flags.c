@@ -66,16 +66,9 @@ static int take_service(tf_relay_flags *flags, const char *value)
     return TF_EXIT_OK;
 }
 
-static int take_print_uri(tf_relay_flags *flags, const char *value)
-{
-    (void)value;
-    flags->print_uri = true;
-    return TF_EXIT_OK;
-}
-
 /* The other flags. In the help, they fill the lines that the settings leave free. */
 static const struct {
-    int (*take)(tf_relay_flags *flags, const char *value);
+    int (*take)(tf_relay_flags *flags, const char *value); /* NULL: it is not for the relay itself */
     tf_option option;
 } others[] = {
     {take_config, {'c', "config", "FILE", .help = "configuration file"}},
@@ -89,7 +82,7 @@ static const struct {
     {take_service,
      {0, "service", "NAME=ADDRESS",
       .help = "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"}},
-    {take_print_uri, {0, "print-uri", NULL, .help = "print the relay's URI on stdout once it is ready"}},
+    {NULL, {0, "print-uri", NULL, .help = "print the relay's URI on stdout once it is ready"}},
     {take_enroll, {0, "enroll", "TICKET", .help = "enroll with the ticket's relay and join it, as [peer \"relay\"]"}},
 };
 
@@ -142,13 +135,17 @@ static int take(tf_relay_flags *flags, const tf_options *o, const char *name)
     TF_UNREACHABLE();
 }
 
-int tf_relay_parse_flags(tf_relay_flags *flags, int argc, char **argv)
+int tf_relay_parse_flags(tf_relay_flags *flags, bool *print_uri, int argc, char **argv)
 {
     tf_options o;
     int index = 0;
     int code = tf_config_new(&flags->settings.values) == TF_OK ? TF_EXIT_OK : TF_EXIT_INTERNAL;
     tf_options_init(&o, "relay", tf_relay_options(), argc, argv);
     while (code == TF_EXIT_OK && (index = tf_options_next(&o)) >= 0) {
+        if (strcmp(o.table[index].name, "print-uri") == 0) {
+            *print_uri = true;
+            continue;
+        }
         code = take(flags, &o, o.table[index].name);
         if (strcmp(o.table[index].name, "enroll") == 0) {
             tf_cli_hide_argument(o.value, argc, argv);

@@ -5,72 +5,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include <event2/event.h>
-
 #include "node/config/secret.h"
 #include "node/front/token.h"
+#include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
-
-void tf_fronts_check(const tf_front_kind *const *kinds, const tf_config *config, tf_findings *findings)
-{
-    for (; *kinds != NULL; kinds++) {
-        if ((*kinds)->check != NULL) {
-            (*kinds)->check(config, findings);
-        }
-    }
-}
-
-tf_err tf_fronts_start(tf_front_host *host, const tf_front_kind *const *kinds, char why[TF_WHY_MAX])
-{
-    tf_err err = TF_OK;
-    for (; err == TF_OK && *kinds != NULL; kinds++) {
-        TF_ASSERT(host->front_count < TF_FRONTS_MAX);
-        tf_front *front = &host->fronts[host->front_count++];
-        *front = (tf_front){.kind = *kinds};
-        (void)tf_why(why, "out of memory");
-        err = front->kind->start(&front->state, host, why);
-    }
-    return err;
-}
-
-tf_err tf_fronts_prepare(const tf_front_host *host, const tf_config *config, char why[TF_WHY_MAX])
-{
-    tf_err err = TF_OK;
-    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        if (err == TF_OK && f->state != NULL && f->kind->prepare != NULL) {
-            err = f->kind->prepare(f->state, config, why);
-        }
-    }
-    return err;
-}
-
-tf_err tf_fronts_reload(const tf_front_host *host, bool is_accepted)
-{
-    tf_err first = TF_OK;
-    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        tf_err err = f->state != NULL && f->kind->reload != NULL ? f->kind->reload(f->state, is_accepted) : TF_OK;
-        first = first != TF_OK ? first : err;
-    }
-    return first;
-}
-
-void tf_fronts_drain(const tf_front_host *host)
-{
-    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        if (f->state != NULL && f->kind->drain != NULL) {
-            f->kind->drain(f->state);
-        }
-    }
-}
-
-bool tf_fronts_are_drained(const tf_front_host *host)
-{
-    bool drained = true;
-    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        drained = drained && (f->state == NULL || f->kind->is_drained == NULL || f->kind->is_drained(f->state));
-    }
-    return drained;
-}
 
 bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out)
 {
@@ -121,14 +59,14 @@ const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path)
     return NULL;
 }
 
-void tf_fronts_free(tf_front_host *host)
+void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind)
 {
-    while (host->front_count > 0) {
-        const tf_front *front = &host->fronts[--host->front_count];
-        if (front->state != NULL) {
-            front->kind->free(front->state);
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->kind == kind) {
+            return f->state;
         }
     }
+    return NULL;
 }
 
 static tf_err line_step(void *text, struct evbuffer *out)
@@ -190,11 +128,5 @@ bool tf_metrics_put(struct evbuffer *out, const char *name, const char *help, bo
 
 void tf_front_arm(struct event *timer, tf_time deadline)
 {
-    if (deadline == TF_NEVER) {
-        (void)event_del(timer);
-        return;
-    }
-    tf_time now = tf_edge_now();
-    tf_time wait = deadline > now ? tf_time_min(deadline - now, 3600 * TF_SECOND) : 0;
-    (void)event_add(timer, &(struct timeval){(time_t)(wait / TF_SECOND), (suseconds_t)(wait % TF_SECOND)});
+    tf_node_arm(timer, deadline == TF_NEVER ? TF_NEVER : tf_time_min(deadline, tf_edge_now() + 3600 * TF_SECOND));
 }

@@ -9,8 +9,7 @@
 #include "node/config/config_keys.h"
 #include "node/http/server.h"
 #include "node/twofold.h"
-
-#define TF_FRONTS_MAX 9u
+#include "paths/system.h"
 
 struct event;
 struct tf_socket;
@@ -85,6 +84,7 @@ struct tf_front_host {
     const char *data;               /* the data directory */
     const tf_config *config;        /* in force; a reload replaces it */
     const tf_config_flags *flags;
+    bool no_admin_socket;
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
     void *relay;
     tf_reloads reloads;
@@ -94,17 +94,13 @@ struct tf_front_host {
     size_t broker_bridge_count;
     const struct tf_mqtt_past *mqtt_past; /* earlier [topic] sections; set by the front end that keeps them */
     bool has_misrouted_publishes;         /* set by the MQTT listener while publishes from before a reload are queued */
-    tf_front fronts[TF_FRONTS_MAX];
+    tf_front *fronts;
     size_t front_count;
 };
 
-/* These call the function of the same name in each front end. `kinds` ends with NULL. */
-void tf_fronts_check(const tf_front_kind *const *kinds, const tf_config *config, tf_findings *findings);
-TF_MUST_CHECK tf_err tf_fronts_start(tf_front_host *host, const tf_front_kind *const *kinds, char why[TF_WHY_MAX]);
-TF_MUST_CHECK tf_err tf_fronts_prepare(const tf_front_host *host, const tf_config *config, char why[TF_WHY_MAX]);
-TF_MUST_CHECK tf_err tf_fronts_reload(const tf_front_host *host, bool is_accepted);
-void tf_fronts_drain(const tf_front_host *host);
-bool tf_fronts_are_drained(const tf_front_host *host);
+/* The state of the front end of this kind. NULL: it is off, has not started or was freed. */
+void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind);
+/* Appends the metrics of all front ends. False: out of memory. */
 bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
 /* An object with one member for each front end that is on and has a status. NULL: out of memory. */
 json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t limit);
@@ -112,7 +108,6 @@ json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t lim
 const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front);
 /* The front end that is on and adopts the WebSocket clients of this path, or NULL. */
 const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path);
-void tf_fronts_free(tf_front_host *host);
 
 /* A reply of one line. It consumes the value; NULL means that memory ran out. */
 tf_http_reply tf_front_json_reply(const char *status, json_t *value);

@@ -165,9 +165,7 @@ void tf_listeners_clear(tf_listeners *listeners)
     for (size_t i = 0; i < listeners->count; i++) {
         tf_listener_free(listeners->list[i]);
     }
-    if (listeners->admission != NULL) {
-        event_free(listeners->admission);
-    }
+    tf_event_free(listeners->admission);
     SSL_CTX_free(listeners->tls);
     SSL_CTX_free(listeners->prepared_tls);
 }

@@ -1,5 +1,4 @@
 /* A client's connection: its turn in the event loop, back-pressure, timeouts and closing. */
-#include <unistd.h>
 
 #include "node/gateway/internal.h"
 
@@ -12,7 +11,7 @@
 void tf_gw_conn_wake(tf_gw_conn *conn)
 {
     if (!conn->woken && !conn->in_turn) {
-        event_active(conn->turn, EV_TIMEOUT, 0);
+        tf_os->event_active(conn->turn);
     }
     conn->woken = true;
 }
@@ -208,7 +207,7 @@ void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address)
 {
     tf_gw_conn *conn = malloc(sizeof(*conn));
     if (conn == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return;
     }
     *conn = (tf_gw_conn){.gateway = gateway, .address = *address, .since = tf_edge_now(), .head = evbuffer_new()};
@@ -230,9 +229,7 @@ void tf_gw_conn_free(tf_gw_conn *conn)
     tf_gw_delist(conn);
     tf_ws_free(conn->ws);
     tf_socket_close(&conn->socket);
-    if (conn->turn != NULL) {
-        event_free(conn->turn);
-    }
+    tf_event_free(conn->turn);
     if (conn->head != NULL) {
         evbuffer_free(conn->head);
     }

@@ -6,6 +6,8 @@ tf_library(tf_gateway
         gateway/gateway.c
         gateway/handover.c
         gateway/join.c
+        gateway/join_core.c
+        gateway/join_sends.c
         gateway/native.c
         gateway/output.c
         gateway/phoenix.c

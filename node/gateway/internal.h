@@ -2,9 +2,9 @@
 #ifndef TF_NODE_GATEWAY_INTERNAL_H
 #define TF_NODE_GATEWAY_INTERNAL_H
 
-#include "node/front/join.h"
 #include "node/front/listeners.h"
 #include "node/gateway/gateway.h"
+#include "node/gateway/join_core.h"
 #include "node/http/websocket.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"

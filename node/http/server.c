@@ -1,24 +1,23 @@
 #include "node/http/server.h"
 
-#include <event2/buffer.h>
-#include <event2/bufferevent.h>
+#include <errno.h>
 #include <event2/event.h>
-#include <event2/listener.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "node/base/list.h"
+#include "paths/listener.h"
+#include "paths/system.h"
 
 #define PIECE_BYTES 8192u /* with the next, bounds the work for one client in a turn of the loop */
 #define PIECE_STEPS 64u
+#define SEND_BYTES 16384u /* a piece and its last step usually fit */
 
 struct tf_http_server {
     tf_http_server_config config;
-    struct evconnlistener *listener;
+    struct event *listener;
     struct event *resume; /* accepting, after there was no descriptor */
     tf_list connections;
     size_t count;
-    struct timeval span;
 };
 
 typedef enum connection_state {
@@ -31,7 +30,11 @@ typedef enum connection_state {
 typedef struct tf_http_call {
     tf_list_node in_server;
     tf_http_server *server;
-    struct bufferevent *stream;
+    int fd;
+    struct evbuffer *input;
+    struct evbuffer *output;
+    struct event *readable;
+    struct event *writable;
     struct event *late; /* the request is not there in time */
     connection_state state;
     bool chunked;
@@ -46,12 +49,16 @@ static void connection_free(connection *c)
     if (c->body.state != NULL) {
         c->body.free(c->body.state);
     }
-    if (c->stream != NULL) {
-        bufferevent_free(c->stream);
+    tf_event_free(c->readable);
+    tf_event_free(c->writable);
+    tf_event_free(c->late);
+    if (c->input != NULL) {
+        evbuffer_free(c->input);
     }
-    if (c->late != NULL) {
-        event_free(c->late);
+    if (c->output != NULL) {
+        evbuffer_free(c->output);
     }
+    (void)tf_os->close(c->fd);
     tf_free(c->server->config.mem, c, sizeof(*c));
 }
 
@@ -59,7 +66,7 @@ static void connection_free(connection *c)
 
 static bool put_piece(connection *c, struct evbuffer *piece)
 {
-    struct evbuffer *out = bufferevent_get_output(c->stream);
+    struct evbuffer *out = c->output;
     tf_err err = TF_ERR_AGAIN;
     for (unsigned i = 0; err == TF_ERR_AGAIN && i < PIECE_STEPS && evbuffer_get_length(piece) < PIECE_BYTES; i++) {
         err = c->body.step(c->body.state, piece);
@@ -87,6 +94,11 @@ static bool tell(connection *c)
     return ok;
 }
 
+static bool await_room(const connection *c)
+{
+    return tf_os->event_add(c->writable, c->server->config.span) == 0;
+}
+
 static bool answer(connection *c, tf_http_reply reply)
 {
     char framing[48] = "";
@@ -106,10 +118,11 @@ static bool answer(connection *c, tf_http_reply reply)
     c->body = reply.body;
     reply.text = c->is_head ? "" : reply.text;
     c->state = reply.text != NULL ? CONNECTION_ENDING : CONNECTION_TELLING;
-    return evbuffer_add_printf(bufferevent_get_output(c->stream),
+    return evbuffer_add_printf(c->output,
                                "HTTP/1.1 %s\r\nX-Content-Type-Options: nosniff\r\n%s%s"
                                "Cache-Control: no-store\r\nConnection: close\r\n\r\n%s",
-                               reply.status, reply.fields, framing, reply.text != NULL ? reply.text : "") > 0;
+                               reply.status, reply.fields, framing, reply.text != NULL ? reply.text : "") > 0 &&
+           await_room(c);
 }
 
 void tf_http_answer(tf_http_call *call, tf_http_reply reply)
@@ -132,7 +145,7 @@ static bool read_request(connection *c, struct evbuffer *input)
     if (end.pos < 0 && len < TF_HTTP_HEAD_MAX) {
         return true;
     }
-    (void)event_del(c->late);
+    tf_os->event_del(c->late);
     const uint8_t *head = len > TF_HTTP_HEAD_MAX || end.pos < 0 ? NULL : evbuffer_pullup(input, (ev_ssize_t)len);
     if (len > TF_HTTP_HEAD_MAX || end.pos < 0) {
         return answer(c, tf_http_text("431 Request Header Fields Too Large", "the request is too long\n"));
@@ -146,33 +159,52 @@ static bool read_request(connection *c, struct evbuffer *input)
     return answer(c, c->server->config.route(c->server->config.ctx, &request));
 }
 
-static void on_read(struct bufferevent *stream, void *ctx)
+/* False: the connection ends. */
+static bool receive(connection *c)
 {
-    connection *c = ctx;
-    struct evbuffer *input = bufferevent_get_input(stream);
-    if (c->state == CONNECTION_READING && !read_request(c, input)) {
-        connection_free(c);
-    } else if (c->state != CONNECTION_READING) {
-        (void)evbuffer_drain(input, evbuffer_get_length(input)); /* what else it says is not looked at */
+    uint8_t bytes[TF_HTTP_HEAD_MAX];
+    bool is_request = c->state == CONNECTION_READING; /* later bytes are discarded */
+    ssize_t len = tf_os->recv(c->fd, bytes, sizeof(bytes) - (is_request ? evbuffer_get_length(c->input) : 0));
+    if (len < 0) {
+        return errno == EAGAIN || errno == EINTR;
+    }
+    if (len == 0) {
+        tf_os->event_del(c->readable);
+        return !is_request; /* the client may still read the answer */
+    }
+    return !is_request || (evbuffer_add(c->input, bytes, (size_t)len) == 0 && read_request(c, c->input));
+}
+
+/* False: the connection ends. */
+static bool transmit(connection *c)
+{
+    size_t len = (size_t)tf_time_min(evbuffer_get_length(c->output), SEND_BYTES);
+    const uint8_t *bytes = evbuffer_pullup(c->output, (ev_ssize_t)len);
+    if (bytes == NULL) {
+        return false;
+    }
+    ssize_t sent = tf_os->send(c->fd, bytes, len);
+    if (sent < 0) {
+        return (errno == EAGAIN || errno == EINTR) && await_room(c);
+    }
+    (void)evbuffer_drain(c->output, (size_t)sent);
+    bool has_more = evbuffer_get_length(c->output) > 0 || (c->state == CONNECTION_TELLING && tell(c));
+    return has_more && await_room(c);
+}
+
+static void on_readable(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd, (void)what;
+    if (!receive(ctx)) {
+        connection_free(ctx);
     }
 }
 
-static void on_written(struct bufferevent *stream, void *ctx)
+static void on_writable(evutil_socket_t fd, short what, void *ctx)
 {
-    connection *c = ctx;
-    (void)stream;
-    if (c->state == CONNECTION_ENDING || (c->state == CONNECTION_TELLING && !tell(c))) {
-        connection_free(c);
-    }
-}
-
-static void on_event(struct bufferevent *stream, short what, void *ctx)
-{
-    connection *c = ctx;
-    (void)stream;
-    bool only_asked = (what & BEV_EVENT_EOF) != 0 && c->state != CONNECTION_READING; /* it still reads, maybe */
-    if (!only_asked) {
-        connection_free(c);
+    (void)fd;
+    if ((what & EV_WRITE) == 0 || !transmit(ctx)) {
+        connection_free(ctx);
     }
 }
 
@@ -194,45 +226,45 @@ static void evict(tf_http_server *server)
     }
 }
 
-static void on_accepted(struct evconnlistener *listener, evutil_socket_t fd, struct sockaddr *from, int len, void *ctx)
+void tf_http_server_adopt(tf_http_server *server, int fd)
 {
-    tf_http_server *server = ctx;
-    (void)listener;
-    (void)from;
-    (void)len;
     if (server->config.evicts && server->count == server->config.connections) {
         evict(server);
     }
     connection *c = server->count < server->config.connections ? tf_alloc(server->config.mem, sizeof(*c)) : NULL;
     if (c == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return;
     }
-    *c = (connection){.server = server};
+    *c = (connection){.server = server, .fd = fd, .input = evbuffer_new(), .output = evbuffer_new()};
     tf_list_append(&server->connections, &c->in_server);
     server->count++;
     c->late = evtimer_new(server->config.base, on_late, c);
-    c->stream = bufferevent_socket_new(server->config.base, fd, BEV_OPT_CLOSE_ON_FREE);
-    if (c->stream == NULL) {
-        (void)close(fd);
-    }
-    if (c->stream == NULL || c->late == NULL || evtimer_add(c->late, &server->span) != 0) {
+    c->readable = event_new(server->config.base, fd, EV_READ | EV_PERSIST, on_readable, c);
+    c->writable = event_new(server->config.base, fd, EV_WRITE, on_writable, c);
+    if (c->input == NULL || c->output == NULL || c->late == NULL || c->readable == NULL || c->writable == NULL ||
+        tf_os->event_add(c->late, server->config.span) != 0 || tf_os->event_add(c->readable, TF_NEVER) != 0) {
         connection_free(c);
-        return;
     }
-    bufferevent_setcb(c->stream, on_read, on_written, on_event, c);
-    bufferevent_setwatermark(c->stream, EV_READ, 0, TF_HTTP_HEAD_MAX);
-    (void)bufferevent_set_timeouts(c->stream, NULL, &server->span);
-    (void)bufferevent_enable(c->stream, EV_READ | EV_WRITE);
 }
 
-/* Out of descriptors, most likely: whoever waits goes on to wait. */
-static void on_accept_failed(struct evconnlistener *listener, void *ctx)
+/* Unlike a tf_listener, it may use the last descriptors, so that an operator still reaches an overloaded relay. */
+static void on_incoming(evutil_socket_t listener, short what, void *ctx)
 {
-    static const struct timeval pause = {.tv_sec = 1};
+    (void)what;
     tf_http_server *server = ctx;
-    (void)evconnlistener_disable(listener);
-    (void)evtimer_add(server->resume, &pause);
+    for (unsigned i = 0; i < TF_ACCEPT_TURN; i++) {
+        int fd = tf_os->accept(listener, &(tf_address){.len = 0});
+        if (fd >= 0) {
+            tf_http_server_adopt(server, fd);
+            continue;
+        }
+        if (errno != EAGAIN && errno != EINTR && errno != ECONNABORTED) { /* most likely out of descriptors */
+            tf_os->event_del(server->listener);
+            (void)tf_os->event_add(server->resume, TF_SECOND);
+        }
+        return;
+    }
 }
 
 static void on_resume(evutil_socket_t fd, short what, void *ctx)
@@ -240,7 +272,7 @@ static void on_resume(evutil_socket_t fd, short what, void *ctx)
     (void)fd;
     (void)what;
     tf_http_server *server = ctx;
-    (void)evconnlistener_enable(server->listener);
+    (void)tf_os->event_add(server->listener, TF_NEVER);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -248,13 +280,10 @@ static void on_resume(evutil_socket_t fd, short what, void *ctx)
 static tf_err start(tf_http_server *server)
 {
     server->resume = evtimer_new(server->config.base, on_resume, server);
-    server->listener = server->resume == NULL ? NULL
-                                              : evconnlistener_new(server->config.base, on_accepted, server,
-                                                                   LEV_OPT_CLOSE_ON_EXEC, 0, server->config.fd);
-    if (server->listener == NULL) {
+    server->listener = event_new(server->config.base, server->config.fd, EV_READ | EV_PERSIST, on_incoming, server);
+    if (server->resume == NULL || server->listener == NULL || tf_os->event_add(server->listener, TF_NEVER) != 0) {
         return TF_ERR_NOMEM;
     }
-    evconnlistener_set_error_cb(server->listener, on_accept_failed);
     return TF_OK;
 }
 
@@ -264,9 +293,9 @@ tf_err tf_http_server_new(tf_http_server **out, const tf_http_server_config *con
     if (server == NULL) {
         return TF_ERR_NOMEM;
     }
-    *server = (tf_http_server){.config = *config, .span = {.tv_sec = (time_t)(config->span / TF_SECOND)}};
+    *server = (tf_http_server){.config = *config};
     tf_list_init(&server->connections);
-    tf_err err = start(server);
+    tf_err err = config->fd >= 0 ? start(server) : TF_OK;
     if (err != TF_OK) {
         tf_http_server_free(server);
         return err;
@@ -283,11 +312,7 @@ void tf_http_server_free(tf_http_server *server)
     while (!tf_list_is_empty(&server->connections)) {
         connection_free(TF_CONTAINER(server->connections.head.next, connection, in_server));
     }
-    if (server->listener != NULL) {
-        evconnlistener_free(server->listener);
-    }
-    if (server->resume != NULL) {
-        event_free(server->resume);
-    }
+    tf_event_free(server->listener);
+    tf_event_free(server->resume);
     tf_free(server->config.mem, server, sizeof(*server));
 }

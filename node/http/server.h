@@ -43,7 +43,7 @@ void tf_http_answer(tf_http_call *call, tf_http_reply reply);
 typedef struct tf_http_server_config {
     struct event_base *base;
     const tf_mem *mem;
-    int fd;             /* listening and non-blocking; borrowed */
+    int fd;             /* listening and non-blocking; borrowed. -1: it only adopts connections */
     bool evicts;        /* at the limit, the oldest unfinished request makes room */
     size_t connections; /* further ones are closed at once */
     tf_time span;       /* timeout for a request, and for a client that stops reading */
@@ -53,6 +53,8 @@ typedef struct tf_http_server_config {
 
 /* TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_http_server_new(tf_http_server **out, const tf_http_server_config *config);
+/* Takes a connected socket as if it had accepted it. */
+void tf_http_server_adopt(tf_http_server *server, int fd);
 /* Closes all connections. NULL is fine. */
 void tf_http_server_free(tf_http_server *server);
 

@@ -27,7 +27,7 @@ typedef struct keeper {
 static void wake(void *ctx)
 {
     const keeper *k = ctx;
-    event_active(k->turn, EV_TIMEOUT, 0);
+    tf_os->event_active(k->turn);
 }
 
 static tf_err open_records(keeper *k)
@@ -135,9 +135,7 @@ static void free_front(void *front)
     k->host->mqtt_past = NULL;
     tf_mqtt_records_node_close(k->records);
     tf_mqtt_eras_free(k->eras);
-    if (k->turn != NULL) {
-        event_free(k->turn);
-    }
+    tf_event_free(k->turn);
     free(k);
 }
 

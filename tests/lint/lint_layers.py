@@ -46,16 +46,19 @@ NODE = {
     "spool": ["store/log"],
     "http": [],
     "monitor": ["", "bridge", "fleet", "runtime", "mesh", "hub", "rpc", "store"],
-    "front": ["", "config", "http", "hub"],
+    "front": ["", "config", "http", "runtime", "hub"],
     "admin": ["", "front", "config", "http", "monitor"],
     "tunnel": ["", "front", "runtime"],
     **{name: ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime", "hub", "mqtt/codec"]
        for name in FRONTS},
     "mqtt/bridge": ["", "front", "config", "http", "bridge", "fleet", "runtime", "hub", "rpc", "mqtt", "mqtt/codec"],
-    "cli": ["", "front", *FRONTS, "mqtt/bridge", "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
-            "store/postgres", "bridge", "fleet", "runtime"],
+    "relay/enrollment": ["", "front", "config", "http", "monitor", "fleet", "runtime", "hub"],
+    "relay": ["", "front", *FRONTS, "mqtt/bridge", "relay/enrollment", "tunnel", "admin", "config", "monitor", "bridge",
+              "fleet", "runtime", "store/postgres"],
+    "cli": ["", "relay", "relay/enrollment", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin",
+            "store/tools", "store/log", "store/postgres", "bridge", "fleet", "runtime"],
     "lab/sim": ["", "runtime", *CORE],
-    "lab": ["", "lab/sim", "runtime", *CORE],
+    "lab": ["", "config", "lab/sim", "runtime", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
 PRIVATE = re.compile(r"[/_](internal|private)\.h$")

@@ -1,4 +1,4 @@
-#include "node/bridging/front.h"
+#include "node/relay/bridging.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* The life of a join, and its binding to a hub port: open the channel, subscribe, start, end. */
-#include "node/front/join_internal.h"
+#include "node/gateway/join_internal.h"
 #include "node/sys/edge_mem.h"
 
 static void wake(const tf_join *join)

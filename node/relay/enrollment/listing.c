@@ -2,7 +2,7 @@
  * written when the client has room for it, and is left out if it has gone by then. */
 #include <stdlib.h>
 
-#include "node/enrollment/internal.h"
+#include "node/relay/enrollment/internal.h"
 
 typedef struct entry {
     char name[TF_PEER_NAME_MAX + 1];

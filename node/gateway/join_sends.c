@@ -2,7 +2,7 @@
  * when a send is submitted, and whether the relay or the client retries it after a refusal. */
 #include "node/base/keep.h"
 #include "node/base/send_room.h"
-#include "node/front/join_internal.h"
+#include "node/gateway/join_internal.h"
 #include "node/sys/edge_mem.h"
 
 #define GUARD_WINDOWS 4u

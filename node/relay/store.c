@@ -1,7 +1,9 @@
-#include "node/cli/relay_store.h"
+#include "node/relay/store.h"
 
-#include "node/cli/store_copy.h"
-#include "node/runtime/node_env.h"
+#include <stdio.h>
+
+#include "node/relay/moved.h"
+#include "node/runtime/inspect.h"
 
 tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX], tf_config *config, char why[TF_WHY_MAX])
 {
@@ -23,8 +25,10 @@ tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX], tf_config *co
 tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, const tf_node_config *settings,
                                 tf_node **out, char why[TF_WHY_MAX])
 {
-    if (config->store.kind != TF_CONFIG_STORE_POSTGRES) {
-        tf_err err = tf_node_new_on(out, settings, &(tf_node_env){.limits = &config->limits}, why);
+    tf_node_env env = store->env != NULL ? *store->env : (tf_node_env){0};
+    env.limits = &config->limits;
+    if (env.store != NULL || config->store.kind != TF_CONFIG_STORE_POSTGRES) {
+        tf_err err = tf_node_new_on(out, settings, &env, why);
         if (err == TF_OK && settings->store.directory != NULL) {
             tf_moved_unmark(settings->store.directory, settings->log);
         }
@@ -35,20 +39,23 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         return err;
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
-    return tf_node_new_on(out, settings, &(tf_node_env){.limits = &config->limits, .store = &store->shared}, why);
+    env.store = &store->shared;
+    return tf_node_new_on(out, settings, &env, why);
 }
 
-void tf_relay_default_realm(tf_config *config, const tf_relay_store *store, const tf_identity *identity)
+void tf_relay_default_realm(tf_config *config, tf_node *node)
 {
     char *realm = config->gateway.realm;
     if (realm[0] != '\0') {
         return;
     }
-    if (store->shared.table == NULL) {
-        tf_node_id_format(tf_identity_node_id(identity), realm);
+    const tf_node_view view = tf_node_inspect(node);
+    const tf_store_sharing *sharing = view.store->table->sharing;
+    if (sharing == NULL) {
+        tf_node_id_format(&view.id, realm);
         return;
     }
-    const uint8_t *id = store->shared.table->sharing->id(store->shared.ctx);
+    const uint8_t *id = sharing->id(view.store->ctx);
     for (size_t i = 0; i < TF_SHARED_STORE_ID_LEN; i++) {
         (void)snprintf(realm + 2 * i, 3, "%02x", id[i]);
     }

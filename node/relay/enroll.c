@@ -5,7 +5,7 @@
 #include <xxhash.h>
 
 #include "node/admin/view.h"
-#include "node/cli/relay.h"
+#include "node/relay/internal.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"

@@ -3,8 +3,8 @@
  *
  * A route answers with lines of JSON. The last one is the result, which has "ok", and "warnings" or else "error" and
  * "message". */
-#ifndef TF_NODE_ENROLLMENT_ENROLLMENT_H
-#define TF_NODE_ENROLLMENT_ENROLLMENT_H
+#ifndef TF_NODE_RELAY_ENROLLMENT_ENROLLMENT_H
+#define TF_NODE_RELAY_ENROLLMENT_ENROLLMENT_H
 
 #include "node/front/front.h"
 

@@ -1,8 +1,8 @@
-/* What join.c and join_sends.c call in each other. */
-#ifndef TF_NODE_FRONT_JOIN_INTERNAL_H
-#define TF_NODE_FRONT_JOIN_INTERNAL_H
+/* What join_core.c and join_sends.c call in each other. */
+#ifndef TF_NODE_GATEWAY_JOIN_INTERNAL_H
+#define TF_NODE_GATEWAY_JOIN_INTERNAL_H
 
-#include "node/front/join.h"
+#include "node/gateway/join_core.h"
 
 /* Records the result of a hub call. After an error, the join ends in the next turn. */
 void tf_join_note(tf_join *join, tf_err err);

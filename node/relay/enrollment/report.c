@@ -3,7 +3,7 @@
 #include <stdarg.h>
 
 #include "handshake/node_id.h"
-#include "node/enrollment/internal.h"
+#include "node/relay/enrollment/internal.h"
 #include "node/runtime/inspect.h"
 
 static json_t *id_json(const tf_node_id *key)

@@ -1,6 +1,6 @@
 /* The front end that runs the [bridge] sections. */
-#ifndef TF_NODE_BRIDGING_FRONT_H
-#define TF_NODE_BRIDGING_FRONT_H
+#ifndef TF_NODE_RELAY_BRIDGING_H
+#define TF_NODE_RELAY_BRIDGING_H
 
 #include "node/front/front.h"
 

@@ -3,7 +3,7 @@
 #include <strings.h>
 
 #include "node/base/text_in.h"
-#include "node/enrollment/internal.h"
+#include "node/relay/enrollment/internal.h"
 #include "node/runtime/acceptor.h"
 
 /* -- addresses ----------------------------------------------------------------------------------------------------- */

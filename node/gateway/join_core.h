@@ -2,9 +2,9 @@
  * It knows no protocol; the front end embeds these structs in its own and writes the output.
  *
  * The hub calls the handlers at any time, so they only queue output. Make requests, and free joins, only in the
- * connection's own turn. The front end may read the fields, and only join.c and join_sends.c change them. */
-#ifndef TF_NODE_FRONT_JOIN_H
-#define TF_NODE_FRONT_JOIN_H
+ * connection's own turn. The front end may read the fields, and only join_core.c and join_sends.c change them. */
+#ifndef TF_NODE_GATEWAY_JOIN_CORE_H
+#define TF_NODE_GATEWAY_JOIN_CORE_H
 
 #include "node/base/name.h"
 #include "node/base/send_queue.h"

@@ -1,5 +1,4 @@
-/* The [peer] and [channel] sections of a relay's configuration, as the node takes them. */
-#include "node/cli/relay.h"
+#include "node/relay/policy.h"
 
 #include <stdlib.h>
 

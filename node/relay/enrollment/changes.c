@@ -4,8 +4,8 @@
 #include <openssl/sha.h>
 
 #include "node/base/roster.h"
-#include "node/enrollment/internal.h"
 #include "node/fleet/registry_record.h"
+#include "node/relay/enrollment/internal.h"
 #include "node/sys/edge_mem.h"
 
 #define BAD_REQUEST(...) tf_registrar_error("400 Bad Request", "bad_request", __VA_ARGS__)

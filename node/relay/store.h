@@ -1,13 +1,15 @@
-/* The relay's PostgreSQL store, if it has one. */
-#ifndef TF_NODE_CLI_RELAY_STORE_H
-#define TF_NODE_CLI_RELAY_STORE_H
+/* Creates the relay's node on the store that its configuration names. */
+#ifndef TF_NODE_RELAY_STORE_H
+#define TF_NODE_RELAY_STORE_H
 
-#include "node/cli/cli.h"
+#include "node/config/config.h"
+#include "node/runtime/node_env.h"
 #include "node/store/postgres/postgres.h"
 
 typedef struct tf_relay_store {
-    const char *directory; /* of the embedded store, whether or not it is used */
-    tf_store shared;       /* zero unless it is open */
+    const char *directory;  /* of the embedded store, whether or not it is used */
+    const tf_node_env *env; /* optional; its store replaces the configured one */
+    tf_store shared;        /* zero unless it is open */
 } tf_relay_store;
 
 /* Applies --store to the configuration and checks the result. TF_ERR_USAGE. */
@@ -17,6 +19,6 @@ TF_MUST_CHECK tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX],
 TF_MUST_CHECK tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config,
                                               const tf_node_config *settings, tf_node **out, char why[TF_WHY_MAX]);
 /* Sets the realm of WebSocket users, unless it is configured: the same for all relays on one store. */
-void tf_relay_default_realm(tf_config *config, const tf_relay_store *store, const tf_identity *identity);
+void tf_relay_default_realm(tf_config *config, tf_node *node);
 
 #endif

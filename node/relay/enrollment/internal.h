@@ -1,9 +1,9 @@
 /* What the files of the enrollment front end share. Only enrollment.c changes the struct. */
-#ifndef TF_NODE_ENROLLMENT_INTERNAL_H
-#define TF_NODE_ENROLLMENT_INTERNAL_H
+#ifndef TF_NODE_RELAY_ENROLLMENT_INTERNAL_H
+#define TF_NODE_RELAY_ENROLLMENT_INTERNAL_H
 
-#include "node/enrollment/enrollment.h"
 #include "node/fleet/admitter.h"
+#include "node/relay/enrollment/enrollment.h"
 
 typedef struct tf_registrar {
     tf_front_host *host;

@@ -1,0 +1,129 @@
+#include "node/relay/load.h"
+
+#include <limits.h>
+#include <stdlib.h>
+
+#include "node/admin/view.h"
+#include "node/config/config_relays.h"
+#include "node/relay/store.h"
+
+void tf_relay_collect_line(void *array, const char *text)
+{
+    (void)json_array_append_new(array, tf_admin_string(text));
+}
+
+/* Applies --service and --allow group:. False: one is invalid. */
+static bool apply_service_flags(const tf_relay_flags *flags, tf_config *config, char why[TF_WHY_MAX])
+{
+    char problem[TF_WHY_MAX] = "out of memory";
+    const char *flag = NULL;
+    for (size_t i = 0; flag == NULL && i < flags->service_count; i++) {
+        flag = tf_config_service_flag(config, flags->services[i], problem) != TF_OK ? "--service" : NULL;
+    }
+    for (size_t i = 0; flag == NULL && i < flags->group_count; i++) {
+        flag = tf_config_allow_group(config, tf_slice_str(flags->groups[i]), problem) != TF_OK ? "--allow" : NULL;
+    }
+    if (flag != NULL) {
+        (void)tf_why(why, "%s: %s", flag, problem);
+    }
+    return flag == NULL;
+}
+
+static void report_finding(void *ctx, const char *text)
+{
+    const tf_relay_load *load = ctx;
+    tf_relay_collect_line(load->messages, text);
+    if (!load->is_json) {
+        tf_log_line(load->log, text);
+        return;
+    }
+    tf_log_set_burst(load->log, UINT_MAX); /* the parser has bounded them */
+    TF_LOG(load->log, load->is_valid ? TF_LOG_WARN : TF_LOG_ERROR, load->is_valid ? "config_warning" : "config_error",
+           NULL, tf_log_str("why", text));
+    tf_log_set_burst(load->log, TF_LOG_BURST);
+}
+
+static void note_error(tf_relay_load *load, const char *text)
+{
+    load->is_valid = false;
+    (void)snprintf(load->first_error, sizeof(load->first_error), "%s", text);
+}
+
+static tf_err read_config(tf_config **out, tf_relay_load *load)
+{
+    tf_config_errors *errors = calloc(1, sizeof(*errors));
+    if (errors == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    const tf_ticket *ticket = load->flags->ticket.relays.count > 0 ? &load->flags->ticket : NULL;
+    tf_err err = tf_config_load_enrolling(out, load->flags->config_path, ticket, errors);
+    if (err == TF_OK) {
+        tf_config *config = *out;
+        TF_ASSERT(config != NULL);
+        tf_config_override(config, &load->flags->settings);
+        tf_config_mqtt_warn_if_open(config, &load->flags->settings, load->flags->config_path, errors);
+        const tf_config *current = load->current != NULL ? load->current : config;
+        load->is_json = load->is_json || config->log_format == TF_LOG_JSON;
+        tf_log_set(load->log, TF_LOG_WARN, load->is_json ? TF_LOG_JSON : TF_LOG_LOGFMT);
+        tf_config_report(errors, report_finding, load);
+        tf_log_set(load->log, current->log_level, current->log_format);
+        load->is_json = current->log_format == TF_LOG_JSON;
+    } else {
+        note_error(load, errors->count > 0 ? errors->list[0].text : tf_err_text(err));
+        tf_config_report(errors, report_finding, load);
+    }
+    free(errors);
+    return err;
+}
+
+/* Applies --allow and --join. */
+static tf_err apply_peer_flags(const tf_relay_flags *flags, tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    for (size_t i = 0; err == TF_OK && i < flags->allow_count; i++) {
+        err = tf_config_allow(config, &flags->allow[i]);
+    }
+    for (size_t i = 0; err == TF_OK && i < flags->join_count; i++) {
+        tf_target uri;
+        err = tf_target_parse(&uri, flags->joins[i], why); /* fails if its remote was removed */
+        err = err != TF_OK ? err : tf_config_join(config, &uri);
+    }
+    return err;
+}
+
+static tf_err apply_flags(tf_config *config, tf_relay_load *load, char why[TF_WHY_MAX])
+{
+    tf_err err = tf_relay_store_configure(load->flags->store_url, config, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (!apply_service_flags(load->flags, config, why)) {
+        load->has_bad_flag = true;
+        return TF_ERR_USAGE;
+    }
+    err = apply_peer_flags(load->flags, config, why);
+    return err != TF_OK ? err : tf_config_check_groups(config, false, why);
+}
+
+tf_err tf_relay_load_config(tf_config **out, tf_relay_load *load)
+{
+    char why[TF_WHY_MAX] = "";
+    load->is_json = load->current != NULL && load->current->log_format == TF_LOG_JSON;
+    load->is_valid = true;
+    tf_err err = read_config(out, load);
+    if (err == TF_OK) {
+        err = apply_flags(*out, load, why);
+    }
+    if (err == TF_OK) {
+        return TF_OK;
+    }
+    tf_config_free(*out);
+    *out = NULL;
+    if (load->is_valid) {
+        note_error(load, why[0] != '\0' ? why : tf_err_text(err));
+        if (!load->has_bad_flag || load->current != NULL) {
+            report_finding(load, load->first_error);
+        }
+    }
+    return err;
+}

@@ -1,0 +1,28 @@
+/* Reads a relay's configuration file and applies its flags, at the start and for each reload. */
+#ifndef TF_NODE_RELAY_LOAD_H
+#define TF_NODE_RELAY_LOAD_H
+
+#include <jansson.h>
+
+#include "node/relay/relay.h"
+
+/* Errors and warnings go to the log, so that a stalled reader of stderr does not block a running relay. */
+typedef struct tf_relay_load {
+    const tf_relay_flags *flags;
+    const tf_config *current; /* NULL: the relay is starting */
+    tf_log *log;
+    json_t *messages; /* also receives them; may be NULL */
+
+    /* Set by tf_relay_load_config. */
+    bool is_json;      /* the log takes only events */
+    bool is_valid;     /* so far */
+    bool has_bad_flag; /* at the start, this error is not logged */
+    char first_error[TF_CONFIG_TEXT_MAX];
+} tf_relay_load;
+
+/* *out starts as NULL. At the start, it also sets the log's level and format. TF_ERR_USAGE, or an internal error. */
+TF_MUST_CHECK tf_err tf_relay_load_config(tf_config **out, tf_relay_load *load);
+/* Appends a text to a JSON array, which may be NULL. */
+void tf_relay_collect_line(void *array, const char *text);
+
+#endif

@@ -1,0 +1,13 @@
+/* The [peer] and [channel] sections of a relay's configuration, as the node takes them. */
+#ifndef TF_NODE_RELAY_POLICY_H
+#define TF_NODE_RELAY_POLICY_H
+
+#include "node/config/config.h"
+#include "node/twofold.h"
+
+/* The [peer] sections, and `accept`. NOMEM. */
+TF_MUST_CHECK tf_err tf_relay_set_grants(tf_node *node, const tf_config *config);
+/* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
+TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
+
+#endif
