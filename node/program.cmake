@@ -40,6 +40,7 @@ tf_library(tf_app
         config/config_value.c
         config/config_warn.c
         config/secret.c
+        front/connector.c
         front/front.c
         front/json.c
         front/listeners.c

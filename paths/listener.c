@@ -154,7 +154,7 @@ static void use_spare(tf_listener *listener)
 }
 
 /* The lowest free number is given out first: from here on there are fewer left than are kept. */
-static bool is_kept(int fd)
+bool tf_descriptor_is_kept(int fd)
 {
     uint64_t limit = tf_os->descriptor_limit();
     return (uint64_t)fd >= limit - (limit / 4 < TF_DESCRIPTORS_KEPT ? limit / 4 : TF_DESCRIPTORS_KEPT);
@@ -193,7 +193,7 @@ static bool accept_one(tf_listener *listener)
         (void)tf_os->close(fd);
         return true;
     }
-    if (is_kept(fd)) {
+    if (tf_descriptor_is_kept(fd)) {
         turn_away(listener, fd);
         return false;
     }

@@ -8,11 +8,14 @@
 
 #include <event2/event.h>
 
+#include "paths/system.h"
+
 /* The event is added only after EAGAIN, so regular files, which epoll rejects, work too. */
 typedef struct direction {
     struct event *event;
-    int fd;    /* -1: closed */
-    int flags; /* to restore, since other processes may share the descriptor */
+    int fd;         /* -1: closed */
+    int flags;      /* to restore, since other processes may share the descriptor */
+    bool is_socket; /* of tf_os; otherwise a standard stream of `twofold forward` */
     bool ended;
 } direction;
 
@@ -26,17 +29,17 @@ typedef struct bridge {
 
 void tf_socket_reset_on_close(int fd, bool reset)
 {
-    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){.l_onoff = reset}, sizeof(struct linger));
+    (void)tf_os->setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){.l_onoff = reset}, sizeof(struct linger));
 }
 
 static void close_direction(direction *d)
 {
-    if (d->event != NULL) {
-        event_free(d->event);
+    tf_event_free(d->event);
+    if (d->fd >= 0 && !d->is_socket) {
+        (void)fcntl(d->fd, F_SETFL, d->flags);
     }
     if (d->fd >= 0) {
-        (void)fcntl(d->fd, F_SETFL, d->flags);
-        (void)close(d->fd);
+        (void)tf_os->close(d->fd);
     }
     *d = (direction){.fd = -1, .ended = true};
 }
@@ -64,7 +67,7 @@ static void finish(bridge *b, int error)
 
 static bool may_try(const direction *d)
 {
-    return !d->ended && event_pending(d->event, EV_READ | EV_WRITE, NULL) == 0;
+    return !d->ended && !tf_os->event_pending(d->event);
 }
 
 /* This and the next two return 0 or an errno. */
@@ -73,7 +76,7 @@ static int wait_or_fail(const direction *d)
     if (errno != EAGAIN && errno != EINTR) {
         return errno;
     }
-    return event_add(d->event, NULL) == 0 ? 0 : ENOMEM;
+    return tf_os->event_add(d->event, TF_NEVER) == 0 ? 0 : ENOMEM;
 }
 
 static int copy_in(bridge *b)
@@ -81,7 +84,7 @@ static int copy_in(bridge *b)
     uint8_t bytes[TF_PIPE_BUFFER];
     for (size_t room; may_try(&b->in) && (room = tf_pipe_get_info(b->pipe).room) > 0;) {
         size_t written = 0;
-        ssize_t len = read(b->in.fd, bytes, room);
+        ssize_t len = b->in.is_socket ? tf_os->recv(b->in.fd, bytes, room) : read(b->in.fd, bytes, room);
         if (len < 0) {
             return wait_or_fail(&b->in);
         }
@@ -102,7 +105,8 @@ static int copy_out(bridge *b)
         return 0;
     }
     for (tf_slice bytes; (bytes = tf_pipe_peek(b->pipe)).len > 0;) {
-        ssize_t len = write(b->out.fd, bytes.data, bytes.len);
+        ssize_t len =
+            b->out.is_socket ? tf_os->send(b->out.fd, bytes.data, bytes.len) : write(b->out.fd, bytes.data, bytes.len);
         if (len < 0) {
             return wait_or_fail(&b->out);
         }
@@ -110,7 +114,7 @@ static int copy_out(bridge *b)
     }
     b->out.ended = tf_pipe_get_info(b->pipe).input_ended;
     if (b->out.ended) {
-        (void)shutdown(b->out.fd, SHUT_WR);
+        (void)tf_os->shutdown(b->out.fd, SHUT_WR);
     }
     if (b->out.ended && b->out.fd != b->in.fd) {
         close_direction(&b->out);
@@ -142,15 +146,18 @@ static void on_event(evutil_socket_t fd, short what, void *ctx)
 static bool watch(bridge *b, direction *d, short what)
 {
     d->event = event_new(b->set->base, d->fd, what, on_event, b);
-    return d->event != NULL && fcntl(d->fd, F_SETFL, d->flags | O_NONBLOCK) == 0;
+    return d->event != NULL && tf_os->set_nonblocking(d->fd) == 0;
+}
+
+static direction direction_of(int fd, bool is_socket)
+{
+    return (direction){.fd = fd, .flags = is_socket ? 0 : fcntl(fd, F_GETFL), .is_socket = is_socket};
 }
 
 void tf_bridge_start(tf_bridges *bridges, tf_pipe *pipe, int in, int out)
 {
-    bridge initial = {.set = bridges,
-                      .pipe = pipe,
-                      .in = {.fd = in, .flags = fcntl(in, F_GETFL)},
-                      .out = {.fd = out, .flags = fcntl(out, F_GETFL)}};
+    bridge initial = {
+        .set = bridges, .pipe = pipe, .in = direction_of(in, in == out), .out = direction_of(out, in == out)};
     bridge *b = malloc(sizeof(*b));
     if (b == NULL) {
         finish(&initial, ENOMEM);
@@ -164,8 +171,8 @@ void tf_bridge_start(tf_bridges *bridges, tf_pipe *pipe, int in, int out)
     }
     if (in == out) {
         tf_socket_reset_on_close(in, true);
-        (void)setsockopt(in, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-        (void)setsockopt(in, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
+        (void)tf_os->setsockopt(in, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+        (void)tf_os->setsockopt(in, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
     }
     tf_list_append(&bridges->list, &b->in_set);
     tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_ready, b});

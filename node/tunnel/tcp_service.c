@@ -3,16 +3,12 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/resource.h>
-#include <unistd.h>
 
-#include <event2/event.h>
-
+#include "node/front/connector.h"
 #include "node/front/users.h"
 #include "node/runtime/callers.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_pipes.h"
-#include "node/sys/resolve.h"
 #include "node/tunnel/bridge.h"
 #include "node/tunnel/udp.h"
 
@@ -28,29 +24,12 @@ typedef struct attempt {
     tf_list_node in_services;
     tf_tcp_services *services;
     tf_pipe *pipe;
-    tf_resolve *lookup;
-    struct event *connected;
-    tf_resolved found;
-    size_t tried;
-    int fd;
+    tf_connector *connector;
 } attempt;
-
-static void close_socket(attempt *a)
-{
-    if (a->connected != NULL) {
-        event_free(a->connected);
-        a->connected = NULL;
-    }
-    if (a->fd >= 0) {
-        (void)close(a->fd);
-        a->fd = -1;
-    }
-}
 
 static void attempt_free(attempt *a)
 {
-    close_socket(a);
-    tf_resolve_free(a->lookup);
+    tf_connector_free(a->connector);
     tf_pipe_free(a->pipe);
     tf_list_remove(&a->in_services);
     free(a);
@@ -68,55 +47,17 @@ static void give_up(attempt *a, const char *why)
     attempt_free(a);
 }
 
-/* The last descriptors are kept for the store, as in paths/listener.c. */
-static bool is_reserved(int fd)
+static void reset_on_close(int fd)
 {
-    struct rlimit limit;
-    return getrlimit(RLIMIT_NOFILE, &limit) == 0 && (rlim_t)fd + TF_DESCRIPTORS_KEPT >= limit.rlim_cur &&
-           (rlim_t)fd >= limit.rlim_cur / 4 * 3;
+    tf_socket_reset_on_close(fd, true);
 }
 
-static void on_connected(evutil_socket_t fd, short what, void *ctx);
-
-/* Returns 0 or an errno. */
-static int start_connect(attempt *a, const tf_address *address)
-{
-    static const struct timeval limit = {.tv_sec = TF_DIAL_LIMIT / TF_SECOND};
-    int type = tf_pipe_get_info(a->pipe).datagrams ? SOCK_DGRAM : SOCK_STREAM;
-    a->fd = socket(address->u.any.sa_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (a->fd < 0 || is_reserved(a->fd)) {
-        return a->fd < 0 ? errno : EMFILE;
-    }
-    tf_socket_reset_on_close(a->fd, true);
-    if (connect(a->fd, &address->u.any, address->len) != 0 && errno != EINPROGRESS) {
-        return errno;
-    }
-    a->connected = event_new(a->services->bridges.base, a->fd, EV_WRITE, on_connected, a);
-    return a->connected != NULL && event_add(a->connected, &limit) == 0 ? 0 : ENOMEM;
-}
-
-static void try_next(attempt *a, const char *why)
-{
-    while (a->tried < a->found.count) {
-        close_socket(a);
-        int error = start_connect(a, &a->found.addresses[a->tried++]);
-        if (error == 0) {
-            return;
-        }
-        why = strerror(error);
-    }
-    give_up(a, why);
-}
-
-static void on_connected(evutil_socket_t fd, short what, void *ctx)
+static void on_connected(void *ctx, const tf_connected *result)
 {
     attempt *a = ctx;
-    int error = ETIMEDOUT;
-    if ((what & EV_WRITE) != 0) {
-        (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof(error)});
-    }
-    if (error != 0) {
-        try_next(a, strerror(error));
+    int fd = result->fd;
+    if (fd < 0) {
+        give_up(a, result->why);
         return;
     }
     tf_pipe_info info = tf_pipe_get_info(a->pipe);
@@ -129,20 +70,7 @@ static void on_connected(evutil_socket_t fd, short what, void *ctx)
         tf_bridge_start(&a->services->bridges, a->pipe, fd, fd);
     }
     a->pipe = NULL;
-    a->fd = -1;
     attempt_free(a);
-}
-
-static void on_resolved(void *ctx, const tf_resolved *result)
-{
-    attempt *a = ctx;
-    if (result->complete) {
-        a->found = *result;
-        if (tf_pipe_get_info(a->pipe).datagrams) {
-            tf_udp_prefer_ipv4(a->found.addresses, a->found.count);
-        }
-        try_next(a, result->error);
-    }
 }
 
 static void on_ready(void *user, tf_pipe *pipe)
@@ -158,19 +86,25 @@ static void on_pipe(void *front, tf_pipe *pipe)
 {
     tf_tcp_services *services = front;
     const tf_config_service *service = tf_config_find_service(services->host->config, tf_pipe_get_info(pipe).service);
-    tf_resolve_config resolver = {.base = services->bridges.base, .mem = tf_edge_mem()};
     attempt *a = service == NULL ? NULL : malloc(sizeof(*a));
     if (a == NULL) {
         tf_pipe_free(pipe);
         return;
     }
-    *a = (attempt){.services = services, .pipe = pipe, .fd = -1};
+    *a = (attempt){.services = services, .pipe = pipe};
     tf_list_append(&services->attempts, &a->in_services);
     tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_ready, a});
-    if (tf_endpoint_literal(&service->address, &a->found.addresses[0]) == TF_OK) {
-        a->found.count = 1;
-        try_next(a, "");
-    } else if (tf_resolve_start(&a->lookup, &resolver, &service->address, on_resolved, a) != TF_OK) {
+    bool is_udp = tf_pipe_get_info(pipe).datagrams;
+    const tf_connector_config config = {.base = services->bridges.base,
+                                        .mem = tf_edge_mem(),
+                                        .type = is_udp ? SOCK_DGRAM : SOCK_STREAM,
+                                        .next_after = TF_DIAL_LIMIT,
+                                        .sort = is_udp ? tf_udp_prefer_ipv4 : NULL,
+                                        .prepare = reset_on_close,
+                                        .done = on_connected,
+                                        .ctx = a};
+    a->connector = tf_connector_new(&config, &service->address);
+    if (a->connector == NULL) {
         give_up(a, strerror(ENOMEM));
     }
 }

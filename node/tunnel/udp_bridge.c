@@ -1,12 +1,12 @@
 /* The serving side of UDP forwarding: one flow and its connected socket. */
 #include <errno.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include <event2/event.h>
 
 #include "node/tunnel/udp.h"
 #include "paths/datagram.h"
+#include "paths/system.h"
 
 typedef struct udp_bridge {
     tf_list_node in_list;
@@ -28,16 +28,14 @@ void tf_udp_prefer_ipv4(tf_address *addresses, size_t count)
 
 void tf_udp_enlarge_buffers(int fd)
 {
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){TF_DATAGRAM_SOCKET_BUFFER}, sizeof(int));
-    (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){TF_DATAGRAM_SOCKET_BUFFER}, sizeof(int));
+    (void)tf_os->setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){TF_DATAGRAM_SOCKET_BUFFER}, sizeof(int));
+    (void)tf_os->setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){TF_DATAGRAM_SOCKET_BUFFER}, sizeof(int));
 }
 
 static void bridge_free(udp_bridge *b)
 {
-    if (b->readable != NULL) {
-        event_free(b->readable);
-    }
-    (void)close(b->fd);
+    tf_event_free(b->readable);
+    (void)tf_os->close(b->fd);
     tf_pipe_free(b->flow);
     tf_list_remove(&b->in_list);
     free(b);
@@ -47,8 +45,8 @@ static void on_ready(void *user, tf_pipe *flow)
 {
     udp_bridge *b = user;
     for (tf_slice bytes; tf_flow_receive(flow, &bytes);) {
-        if (send(b->fd, bytes.data, bytes.len, 0) < 0 && errno != EAGAIN) {
-            (void)send(b->fd, bytes.data, bytes.len, 0); /* the error may be an ICMP reply to an earlier datagram */
+        if (tf_os->send(b->fd, bytes.data, bytes.len) < 0 && errno != EAGAIN) {
+            (void)tf_os->send(b->fd, bytes.data, bytes.len); /* the error may be an ICMP reply to an earlier datagram */
         }
     }
     tf_pipe_info info = tf_pipe_get_info(flow);
@@ -63,7 +61,7 @@ static void on_readable(evutil_socket_t fd, short what, void *ctx)
     const udp_bridge *b = ctx;
     uint8_t bytes[TF_FLOW_DATAGRAM_MAX];
     for (size_t i = 0; i < TF_UDP_TURN; i++) {
-        ssize_t len = recv(fd, bytes, sizeof(bytes), 0);
+        ssize_t len = tf_os->recv(fd, bytes, sizeof(bytes));
         if (len < 0 || tf_flow_send(b->flow, tf_slice_of(bytes, (size_t)len)) != TF_OK) {
             return;
         }
@@ -74,12 +72,12 @@ void tf_udp_bridge_start(tf_list *bridges, struct event_base *base, tf_pipe *flo
 {
     udp_bridge *b = malloc(sizeof(*b));
     if (b == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         tf_pipe_free(flow);
         return;
     }
     *b = (udp_bridge){.flow = flow, .readable = event_new(base, fd, EV_READ | EV_PERSIST, on_readable, b), .fd = fd};
-    if (b->readable == NULL || event_add(b->readable, NULL) != 0) {
+    if (b->readable == NULL || tf_os->event_add(b->readable, TF_NEVER) != 0) {
         bridge_free(b);
         return;
     }

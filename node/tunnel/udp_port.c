@@ -1,12 +1,12 @@
 /* The calling side of UDP forwarding: a local port with one flow for each source address. */
 #include <errno.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include <event2/event.h>
 
 #include "node/tunnel/udp.h"
 #include "paths/listener.h"
+#include "paths/system.h"
 
 #define RETRY_DELAY (1 * TF_SECOND) /* after the service has failed a flow */
 #define EVICT_AGE (5 * TF_SECOND)   /* at the limit, a new source replaces one that was silent this long */
@@ -73,8 +73,8 @@ static void on_ready(void *user, tf_pipe *flow)
     source *s = user;
     for (tf_slice bytes; tf_flow_receive(flow, &bytes);) {
         struct iovec piece = {(void *)(uintptr_t)bytes.data, bytes.len};
-        struct msghdr message = message_of(&s->path, &piece);
-        (void)sendmsg(s->port->fd, &message, 0);
+        struct mmsghdr message = {.msg_hdr = message_of(&s->path, &piece)};
+        (void)tf_os->sendmmsg(s->port->fd, &message, 1);
     }
     touch(s);
     tf_pipe_info info = tf_pipe_get_info(flow);
@@ -143,17 +143,16 @@ static void on_readable(evutil_socket_t fd, short what, void *ctx)
     struct iovec piece = {bytes, sizeof(bytes)};
     for (size_t i = 0; i < TF_UDP_TURN; i++) {
         return_path from = {.control_len = sizeof(from.control), .address.len = sizeof(from.address.u)};
-        struct msghdr message = message_of(&from, &piece);
-        ssize_t len = recvmsg(fd, &message, 0);
-        if (len < 0) {
+        struct mmsghdr message = {.msg_hdr = message_of(&from, &piece)};
+        if (tf_os->recvmmsg(fd, &message, 1) != 1) {
             return;
         }
-        from.address.len = message.msg_namelen;
-        from.control_len = (socklen_t)message.msg_controllen;
+        from.address.len = message.msg_hdr.msg_namelen;
+        from.control_len = (socklen_t)message.msg_hdr.msg_controllen;
         size_t interface = from.address.u.any.sa_family == AF_INET ? offsetof(struct in_pktinfo, ipi_ifindex)
                                                                    : offsetof(struct in6_pktinfo, ipi6_ifindex);
         memset(from.control + CMSG_LEN(0) + interface, 0, sizeof(int)); /* the routing table chooses it */
-        tf_err err = forward(ctx, &from, tf_slice_of(bytes, (size_t)len));
+        tf_err err = forward(ctx, &from, tf_slice_of(bytes, message.msg_len));
         if (err != TF_OK && err != TF_ERR_CLOSED) {
             report(ctx, tf_slice_str("datagram dropped"),
                    tf_slice_str(err == TF_ERR_LIMIT_ITEMS ? "too many flows are open" : tf_err_text(err)));
@@ -166,13 +165,13 @@ static bool start(tf_udp_port *port, tf_address *address)
     bool v4 = address->u.any.sa_family == AF_INET;
     int level = v4 ? IPPROTO_IP : IPPROTO_IPV6;
     port->fd = tf_listen_udp(address);
-    if (port->fd < 0 || getsockname(port->fd, &address->u.any, &address->len) != 0 ||
-        setsockopt(port->fd, level, v4 ? IP_PKTINFO : IPV6_RECVPKTINFO, &(int){1}, sizeof(int)) != 0) {
+    if (port->fd < 0 || tf_os->getsockname(port->fd, address) != 0 ||
+        tf_os->setsockopt(port->fd, level, v4 ? IP_PKTINFO : IPV6_RECVPKTINFO, &(int){1}, sizeof(int)) != 0) {
         return false;
     }
     tf_udp_enlarge_buffers(port->fd);
     port->readable = event_new(port->config.base, port->fd, EV_READ | EV_PERSIST, on_readable, port);
-    return port->readable != NULL && event_add(port->readable, NULL) == 0;
+    return port->readable != NULL && tf_os->event_add(port->readable, TF_NEVER) == 0;
 }
 
 tf_udp_port *tf_udp_port_new(const tf_udp_port_config *config, tf_address *address)
@@ -201,11 +200,9 @@ void tf_udp_port_free(tf_udp_port *port)
         next = node->next;
         source_free(TF_CONTAINER(node, source, in_port));
     }
-    if (port->readable != NULL) {
-        event_free(port->readable);
-    }
+    tf_event_free(port->readable);
     if (port->fd >= 0) {
-        (void)close(port->fd);
+        (void)tf_os->close(port->fd);
     }
     free(port);
 }

@@ -29,20 +29,24 @@ BANNED = {
 SLEEPS = ("sleep", "usleep", "nanosleep", "clock_nanosleep")
 # A call, not a member, a declaration of a member or a longer name.
 CALL = re.compile(r"(?<![\w.])(?<!->)(" + "|".join([*BANNED, *SLEEPS]) + r")\s*\(")
-# Simulations run paths/ and node/runtime on virtual hosts, which only calls through tf_os can reach.
+# Simulations run the node and the relay on virtual hosts, which only calls through tf_os can reach.
 SYSTEM = re.compile(
-    r"(?<![\w.])(?<!->)(ev(?:ent|timer)_(?:add|del|pending|free|active|base_loop)|clock_gettime|getrandom|poll|ioctl"
+    r"(?<![\w.])(?<!->)(ev(?:ent|timer)_(?:add|del|pending|free|active|base_(?:loop|dispatch|once))|evsignal_\w+"
+    r"|bufferevent_\w+|evconnlistener_\w+|evbuffer_(?:read|write|write_atmost)|signal|sigaction"
+    r"|clock_gettime(?!\(CLOCK_PROCESS_CPUTIME_ID)|time|gettimeofday|getrandom|poll|ioctl|getaddrinfo"
     r"|socket(?:pair)?|bind|listen|accept4?|connect|shutdown|(?:send|recv)(?:to|from|m?msg)?|[gs]etsockopt"
     r"|get(?:sock|peer)name|if_nametoindex|if_indextoname|getifaddrs)\("
 )
-REAL_SYSTEM = ("paths/system.c", "node/runtime/loop.c")
+# The rule covers the rest of paths/ and node/, and therefore any new front end.
+REAL_SYSTEM = ("paths/system.c", "node/runtime/loop.c", "node/admin/socket.c", "node/sys/", "node/store/", "node/api/",
+               "node/cli/", "node/lab/")
 
 
 def main():
     tree = lint.Tree()
     for path in tree.ending(".c", ".h"):
         timeless = path.startswith(("tests/unit/", "tests/sim/", "node/lab/sim/")) or tree.is_pure(path)
-        simulated = path.startswith(("paths/", "node/runtime/")) and path not in REAL_SYSTEM
+        simulated = path.startswith(("paths/", "node/")) and not path.startswith(REAL_SYSTEM) and not tree.is_pure(path)
         for number, line in enumerate(tree.code(path).splitlines(), 1):
             for name in SYSTEM.findall(line) if simulated else ():
                 tree.found(path, number, f"{name}: use tf_os (paths/system.h)")

@@ -60,7 +60,8 @@ NODE = {
     "lab/sim": ["", "runtime", *CORE],
     "lab": ["", "config", "lab/sim", "runtime", *CORE],
 }
-assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
+for table in ALLOWED, NODE:
+    assert all(list(table).index(used) < rank for rank, name in enumerate(table) for used in table[name]), "a cycle"
 PRIVATE = re.compile(r"[/_](internal|private)\.h$")
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
@@ -93,7 +94,7 @@ def check_node_folder(tree, path, known):
     if folder not in NODE:
         tree.found(path, 1, f"node/{folder}/ is missing from NODE in lint_layers.py")
         return
-    allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) else ["sys"])]
+    allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) or folder == "base" else ["sys"])]
     for line, _, name in known[path]:
         if name.startswith("node/") and os.path.dirname(name.removeprefix("node/")) not in allowed:
             tree.found(path, line, f'"{name}": {os.path.dirname(path)}/ must not include {os.path.dirname(name)}/')
