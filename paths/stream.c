@@ -93,7 +93,9 @@ static void report_end(tf_stream *stream)
                                .system_error = error,
                                .text = text,
                                .key = has_key ? &stream->rejected : NULL,
-                               .other_node = stream->other_node};
+                               .other_node = stream->other_node,
+                               .stage = stream->failure.stage,
+                               .alert = stream->failure.alert};
     stream->ops->ended(stream->ctx, stream, &end);
 }
 

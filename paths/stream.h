@@ -48,6 +48,15 @@ typedef enum tf_stream_reason {
 /* Stable name: "closed", "truncated", "refused", ... */
 const char *tf_stream_reason_name(tf_stream_reason reason);
 
+/* How far a stream got. */
+typedef enum tf_stream_stage {
+    TF_STAGE_NONE,          /* no socket has failed */
+    TF_STAGE_CONNECT,       /* TCP, or the tunnel through a proxy */
+    TF_STAGE_OTHER_SERVICE, /* the first answer was not TLS 1.3 */
+    TF_STAGE_TLS,
+    TF_STAGE_OPEN
+} tf_stream_stage;
+
 typedef struct tf_stream_end {
     tf_stream_reason reason;
     bool opened;      /* the handshake had been finished on our side */
@@ -55,6 +64,8 @@ typedef struct tf_stream_end {
     const char *text; /* for people; valid in the callback */
     const tf_node_id *key; /* AUTH: the key that the peer presented, without proof; may be NULL */
     bool other_node;       /* a dial met a twofold node with another key by every binding */
+    tf_stream_stage stage;
+    int alert; /* the fatal TLS alert that the peer sent, or 0 */
 } tf_stream_end;
 
 /* `ended` is the last callback and comes once, unless the owner frees the stream before. None is called from inside

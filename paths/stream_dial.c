@@ -78,7 +78,16 @@ static int progress_of(tf_stream_reason reason)
     TF_UNREACHABLE();
 }
 
-static void note_failure(tf_stream *stream, const tf_address *remote, const tf_tls_result *result)
+static tf_stream_stage stage_of(const dial_attempt *attempt)
+{
+    if (attempt->ssl == NULL) {
+        return TF_STAGE_CONNECT;
+    }
+    return attempt->io.is_other_service ? TF_STAGE_OTHER_SERVICE : TF_STAGE_TLS;
+}
+
+static void note_failure(tf_stream *stream, const tf_address *remote, tf_stream_stage stage,
+                         const tf_tls_result *result)
 {
     stream_dial *dial = stream->dial;
     if (dial->failed && progress_of(result->reason) < progress_of(stream->failure.reason)) {
@@ -88,6 +97,7 @@ static void note_failure(tf_stream *stream, const tf_address *remote, const tf_t
     (void)snprintf(dial->failure_text, sizeof(dial->failure_text), "%s%s: %s",
                    dial->proxy.target_count > 0 ? "proxy " : "", tf_address_format(remote, address), result->text);
     tf_stream_set_failure(stream, result->reason, result->system_error, dial->failure_text);
+    stream->failure.stage = stage;
     dial->failed = true;
 }
 
@@ -130,7 +140,7 @@ static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
 {
     tf_stream *stream = attempt->stream;
     stream_dial *dial = stream->dial;
-    note_failure(stream, &attempt->remote, result);
+    note_failure(stream, &attempt->remote, stage_of(attempt), result);
     if (!tf_node_id_eq(&attempt->rejected, &(tf_node_id){{0}})) {
         stream->rejected = attempt->rejected;
         dial->other_nodes[attempt->number] = true;
@@ -305,7 +315,7 @@ static void give_up(dial_attempt *attempt)
     const char *before_tls = attempt->tunnelling ? "no reply to CONNECT in time" : "connection timed out";
     const tf_tls_result result = {TF_TLS_ENDED, TF_STREAM_TIMEOUT, 0,
                                   attempt->ssl == NULL ? before_tls : "the TLS handshake timed out"};
-    note_failure(attempt->stream, &attempt->remote, &result);
+    note_failure(attempt->stream, &attempt->remote, stage_of(attempt), &result);
     stop_attempt(attempt);
 }
 
@@ -366,7 +376,7 @@ static bool try_address(tf_stream *stream, size_t index)
     int error = start_attempt(stream, index);
     if (error != 0) {
         const tf_tls_result result = cannot_connect(error);
-        note_failure(stream, &stream->dial->addresses[index % stream->dial->count], &result);
+        note_failure(stream, &stream->dial->addresses[index % stream->dial->count], TF_STAGE_CONNECT, &result);
     }
     stream->dial->retry[index] = error != 0;
     return error == 0;

@@ -34,7 +34,8 @@ const char *tf_stream_reason_name(tf_stream_reason reason)
 
 void tf_stream_set_failure(tf_stream *stream, tf_stream_reason reason, int system_error, const char *text)
 {
-    stream->failure = (stream_failure){reason, system_error, text};
+    tf_stream_stage stage = stream->has_opened ? TF_STAGE_OPEN : stream->ssl != NULL ? TF_STAGE_TLS : TF_STAGE_NONE;
+    stream->failure = (stream_failure){reason, system_error, text, stage, stream->io.alert};
 }
 
 void tf_stream_finish(tf_stream *stream)

@@ -23,6 +23,8 @@ typedef struct stream_failure {
     tf_stream_reason reason;
     int system_error;
     const char *text; /* static, or the failure_text of the dial; NULL: no failure yet */
+    tf_stream_stage stage;
+    int alert;
 } stream_failure;
 
 /* One address that is being tried. */

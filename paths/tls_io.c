@@ -178,10 +178,14 @@ static tf_tls_result classify(const tf_tls_io *io, const SSL *ssl, int result)
 }
 
 /* Leaves the thread's error queue empty, because the embedding program's own SSL_get_error reads it too. */
-static tf_tls_result outcome_of(const tf_tls_io *io, const SSL *ssl, int result)
+static tf_tls_result outcome_of(tf_tls_io *io, const SSL *ssl, int result)
 {
     tf_tls_result outcome = classify(io, ssl, result);
     if (outcome.outcome == TF_TLS_ENDED) {
+        const int alert = ERR_GET_REASON(ERR_peek_error()) - SSL_AD_REASON_OFFSET;
+        if (ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_SSL && alert > 0 && alert <= UINT8_MAX) {
+            io->alert = (uint8_t)alert;
+        }
         ERR_clear_error();
     }
     return outcome;
@@ -199,6 +203,7 @@ tf_tls_result tf_tls_handshake(tf_tls_io *io, SSL *ssl)
     tf_tls_result result = outcome_of(io, ssl, SSL_do_handshake(ssl));
     if (result.outcome == TF_TLS_ENDED && result.reason == TF_STREAM_PROTOCOL &&
         SSL_get_state(ssl) == TLS_ST_CW_CLNT_HELLO) { /* the first answer was no ServerHello */
+        io->is_other_service = true;
         result.text = TF_TLS_OTHER_SERVICE;
     }
     return result;

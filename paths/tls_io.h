@@ -16,6 +16,8 @@ typedef struct tf_tls_io {
     int system_error; /* of the last read or write that failed for good */
     bool ended;       /* a read has met the end of the TCP stream */
     bool drained;     /* the last read got less than it asked for: there is no more before the socket is ready again */
+    bool is_other_service; /* see TF_TLS_OTHER_SERVICE */
+    uint8_t alert;         /* the fatal alert that the peer sent, or 0 */
 } tf_tls_io;
 
 /* Makes ssl read and write io->fd. TF_ERR_NOMEM, TF_ERR_CRYPTO. */

@@ -141,11 +141,11 @@ static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
 }
 
 /* Names the proxy after an explanation that does not, such as that of a timeout. Returns out. */
-static const char *proxy_note(const tf_cli *cli, tf_slice text, char out[TF_WHY_MAX])
+static const char *proxy_note(const tf_cli *cli, char out[TF_WHY_MAX])
 {
     const char *proxy = tf_target_proxy_text(&cli->uri, false);
     out[0] = '\0';
-    if (proxy[0] != '\0' && (text.len == 0 || memmem(text.data, text.len, "proxy ", strlen("proxy ")) == NULL)) {
+    if (proxy[0] != '\0' && !tf_peer_last_failure(cli->peer)->fault.names_proxy) {
         (void)tf_why(out, " (through the proxy %s)", proxy);
     }
     return out;
@@ -164,7 +164,7 @@ static void report_wait(const tf_cli *cli, const char *prefix, const tf_wait *wa
     if (cli->uri.alternative_count > 0 && (wait->cause == TF_WAIT_UNREACHABLE || wait->cause == TF_WAIT_WRONG_HOST)) {
         tf_complain(cli->command, "%s: %s: %.*s%s", prefix, /* the text names the relays */
                     wait->cause == TF_WAIT_UNREACHABLE ? "no usable relay" : "this client refused a relay",
-                    (int)text.len, (const char *)text.data, proxy_note(cli, text, note));
+                    (int)text.len, (const char *)text.data, proxy_note(cli, note));
         return;
     }
     bool has_code = wait->code.len > 0;
@@ -177,7 +177,7 @@ static void report_wait(const tf_cli *cli, const char *prefix, const tf_wait *wa
         }
     }
     tf_complain(cli->command, "%s: %s %s: %s%s", prefix, leads[wait->cause], where, detail,
-                wait->cause == TF_WAIT_REFUSED ? "" : proxy_note(cli, text, note));
+                wait->cause == TF_WAIT_REFUSED ? "" : proxy_note(cli, note));
 }
 
 static void on_waiting(void *user, const tf_wait *wait)
@@ -191,7 +191,8 @@ static void explain_timeout(const tf_cli *cli)
     tf_wait wait;
     if (cli->peer == NULL || tf_edge_now() < tf_cli_deadline(cli) || strcmp(cli->command, "ping") == 0 ||
         !tf_peer_get_wait(cli->peer, &wait) || wait.cause == TF_WAIT_NO_ANSWER ||
-        (cli->timeout < TF_SECOND && tf_slice_eq(wait.text, tf_slice_str("no answer")))) {
+        (cli->timeout < TF_SECOND && wait.cause == TF_WAIT_UNREACHABLE && tf_peer_conn(cli->peer) == NULL &&
+         tf_peer_last_failure(cli->peer)->cause == TF_WAIT_NONE)) {
         return;
     }
     tf_streams_open(cli->node, NULL, TF_NEVER);
@@ -329,12 +330,12 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
     }
     if (event->err != TF_ERR_PEER_REFUSED && cli->uri.alternative_count > 0) {
         tf_complain(cli->command, "no usable relay: %.*s%s", (int)text.len, (const char *)text.data,
-                    proxy_note(cli, text, note));
+                    proxy_note(cli, note));
         return TF_EXIT_UNREACHABLE;
     }
     if (event->err != TF_ERR_PEER_REFUSED) {
         tf_complain(cli->command, "cannot reach %s: %.*s%s", where, (int)text.len, (const char *)text.data,
-                    proxy_note(cli, text, note));
+                    proxy_note(cli, note));
         return TF_EXIT_UNREACHABLE;
     }
     tf_wait wait = {.cause = TF_WAIT_NONE};

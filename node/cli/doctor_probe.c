@@ -6,6 +6,7 @@
 #include "node/cli/doctor.h"
 #include "node/cli/stats.h"
 #include "node/runtime/network.h"
+#include "node/runtime/peer.h"
 #include "paths/address.h"
 #include "paths/tls_io.h"
 
@@ -64,18 +65,18 @@ static bool report_filter(const probe *p, tf_route route)
     return filtered;
 }
 
-/* The library tells how far a dial got only in words. */
 static void report_dial(const probe *p, const char *text)
 {
     tf_doctor *d = p->doctor;
     const char *uplink = uplink_of(p, TF_ROUTE_STREAM);
-    if (strstr(text, TF_TLS_OTHER_SERVICE) != NULL) {
+    const tf_dial_fault fault = tf_peer_last_failure(p->cli.peer)->fault;
+    if (fault.stage == TF_STAGE_OTHER_SERVICE) {
         tf_doctor_report(d, TF_FINDING_NOT_A_RELAY, uplink, "TCP to %s works, but " TF_TLS_OTHER_SERVICE, d->target);
-    } else if (strstr(text, " TLS ") != NULL || strstr(text, strerror(ECONNRESET)) != NULL) {
+    } else if (fault.stage == TF_STAGE_TLS || fault.stage == TF_STAGE_OPEN || fault.system_error == ECONNRESET) {
         tf_doctor_report(d, TF_FINDING_HANDSHAKE_FAILED, uplink, "TCP to %s works, but no relay answers (%s)",
                          d->target, text);
     } else if (!report_filter(p, TF_ROUTE_STREAM)) {
-        bool closed = strstr(text, strerror(ECONNREFUSED)) != NULL;
+        bool closed = fault.system_error == ECONNREFUSED;
         tf_doctor_report(d, closed ? TF_FINDING_PORT_CLOSED : TF_FINDING_TCP_UNREACHABLE, uplink,
                          "TCP to %s failed, so UDP is untested (%s)", d->target, text);
     }

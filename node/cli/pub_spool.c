@@ -74,9 +74,9 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
         err = tf_spool_open(&s->spool, &config, why);
     }
     if (err != TF_OK) {
-        bool foreign = strncmp(why, TF_SPOOL_NOT_OURS, strlen(TF_SPOOL_NOT_OURS)) == 0;
+        bool foreign = err == TF_ERR_PEER_REFUSED;
         tf_complain("pub", "spool %s: %s%s", s->dir, why, foreign ? "; add --spool-move to use it anyway" : "");
-        return exit_of(err);
+        return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
     const tf_spool_progress *progress = tf_spool_get_progress(s->spool);
     tf_remote_set_last_ack(cli->channel, progress->ack_seq, progress->ack_ms);

@@ -7,6 +7,7 @@
 
 #include "handshake/offer.h"
 #include "node/base/name.h"
+#include "node/base/wire_reasons.h"
 #include "node/fleet/table.h"
 
 #define TF_REGISTRY_HASH_LEN 32u
@@ -33,7 +34,7 @@
     X(KEY_ENROLLED, "key_enrolled", "this key is already enrolled under another name")                                 \
     X(NAME_INVALID, "name_invalid", "a name has " TF_PEER_NAME_RULE ", and is not \"any\" or only dots")               \
     X(NAME_RESERVED, "name_reserved", "the name belongs to a [peer] section of the relay")                             \
-    X(NAME_TAKEN, "name_taken", "the name is in use, or was used before")                                              \
+    X(NAME_TAKEN, "name_taken", TF_REASON_NAME_TAKEN)                                                                  \
     X(NO_SUCH_PEER, "no_such_peer", "no enrolled peer has this name")
 
 typedef enum tf_registry_outcome {

@@ -7,12 +7,9 @@
 
 #include "node/base/list.h"
 #include "node/base/refusal.h"
+#include "node/base/wire_reasons.h"
 #include "node/rpc/rpc.h"
 #include "proto/relay_tags.h"
-
-/* The messages of a refusal for the wrong kind of service. `forward` recognizes them, also from release 0.2. */
-#define TF_PIPE_IS_UDP "a UDP service needs a local port (--listen), or a flow in libtwofold"
-#define TF_PIPE_IS_TCP "the service carries a byte stream, not datagrams"
 
 typedef struct tf_pipes tf_pipes;
 

@@ -388,17 +388,18 @@ static void warn_of_filters(tf_diallers *set)
 
 /* -- failures ------------------------------------------------------------------------------------------------------ */
 
-/* code: of a refusal. is_final: the same would happen again. */
-static void end_dial(tf_dialler *d, tf_wait_cause cause, uint64_t code, const char *text, bool is_final)
+/* Adds the leg, the candidate and the way to the failure. */
+static void end_dial(tf_dialler *d, tf_dial_failure failure)
 {
     char relay[TF_ENDPOINT_TEXT_MAX];
-    tf_dial_failure failure = {d->id, d->candidate, cause, code, text, is_final, NULL};
+    failure.leg = d->id;
+    failure.candidate = d->candidate;
     const tf_log_field way = d->binding.is_via
                                  ? tf_log_str("via", tf_endpoint_format(&d->peer->uri.via[d->via].address, relay))
                                  : tf_log_str("interface", d->binding.planned[0].interface);
     failure.way = d->set->shares || d->binding.is_via ? &way : NULL;
-    if (d->peer->vias != NULL && cause != TF_WAIT_REFUSED) { /* only this way to the member has failed */
-        failure.text = tf_vias_failed(d->peer->vias, d->id, d->via, text);
+    if (d->peer->vias != NULL && failure.cause != TF_WAIT_REFUSED) { /* only this way to the member has failed */
+        failure.text = tf_vias_failed(d->peer->vias, d->id, d->via, failure.text);
         failure.cause = TF_WAIT_UNREACHABLE;
         failure.is_final = false;
     }
@@ -410,13 +411,13 @@ static void end_dial(tf_dialler *d, tf_wait_cause cause, uint64_t code, const ch
 
 static void dial_failed(tf_dialler *d, const char *text)
 {
-    end_dial(d, TF_WAIT_UNREACHABLE, 0, text, false);
+    end_dial(d, (tf_dial_failure){.cause = TF_WAIT_UNREACHABLE, .text = text});
 }
 
 /* Only a peer that has proved its key can refuse. */
 static void dial_refused(tf_dialler *d, uint64_t code, const char *text)
 {
-    end_dial(d, TF_WAIT_REFUSED, code, text, false);
+    end_dial(d, (tf_dial_failure){.cause = TF_WAIT_REFUSED, .code = code, .text = text});
 }
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
@@ -622,7 +623,11 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         tf_failover_port_closed(d->peer->failover);
     }
     if (end->reason != TF_STREAM_REFUSED && end->reason != TF_STREAM_AUTH) {
-        dial_failed(d, tf_enrollment_failed(d->peer->node, dialled_key(d), end));
+        bool names_proxy =
+            tf_target_has_proxy(&d->peer->uri) && !d->binding.is_via && !end->opened && end->stage != TF_STAGE_NONE;
+        end_dial(d, (tf_dial_failure){.cause = TF_WAIT_UNREACHABLE,
+                                      .text = tf_enrollment_failed(d->peer->node, dialled_key(d), end),
+                                      .fault = {end->stage, end->system_error, names_proxy}});
         return;
     }
     if (end->opened) {
@@ -633,7 +638,9 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         tf_node_id_format(end->key, key);
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
     }
-    end_dial(d, TF_WAIT_WRONG_HOST, 0, text, end->other_node && !d->peer->connected && !d->peer->welcomed);
+    end_dial(d, (tf_dial_failure){.cause = TF_WAIT_WRONG_HOST,
+                                  .text = text,
+                                  .is_final = end->other_node && !d->peer->connected && !d->peer->welcomed});
 }
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
@@ -707,7 +714,9 @@ static void on_host_changed(const tf_peer *peer, const char *error)
     for (tf_dialler *d = set->list; d < set->list + set->count && !d->binding.is_via; d++) {
         if (error != NULL) {
             if (d->state == RESOLVING) {
-                dial_failed(d, error);
+                end_dial(d, (tf_dial_failure){.cause = TF_WAIT_UNREACHABLE,
+                                              .text = error,
+                                              .fault.names_proxy = tf_target_has_proxy(&peer->uri)});
             }
         } else if (d->policy.dialling && !has_sent_hello(d)) {
             dial_addresses(d);

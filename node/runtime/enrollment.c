@@ -1,10 +1,10 @@
 #include "node/runtime/enrollment.h"
 
-#include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
 
 #include "handshake/hello.h"
+#include "node/base/wire_reasons.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
@@ -12,7 +12,6 @@
 #include "node/sys/uri_remotes.h"
 
 #define TOO_OLD "the relay is too old to enroll nodes; upgrade it to release 0.3 or newer"
-#define NAME_TAKEN "the name is in use, or was used before" /* the relay's reason, which has no room for a remedy */
 
 struct tf_enrollment {
     tf_enrollment *next;
@@ -123,7 +122,7 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
 void tf_enrollment_closed(const tf_node *node, const tf_node_id *relay, uint64_t code, const char *reason)
 {
     tf_enrollment *e = find(node, relay);
-    if (e != NULL && code == TF_CLOSE_REFUSED && strcmp(reason, NAME_TAKEN) == 0) {
+    if (e != NULL && code == TF_CLOSE_REFUSED && strcmp(reason, TF_REASON_NAME_TAKEN) == 0) {
         char why[TF_WHY_MAX];
         (void)tf_why(why,
                      "the name '%s' is in use, or was used before; set another ([node] name, enroll --name), or use a "
@@ -159,8 +158,7 @@ const char *tf_enrollment_rejected(const tf_node *node, const tf_node_id *relay,
 const char *tf_enrollment_failed(const tf_node *node, const tf_node_id *relay, const tf_stream_end *end)
 {
     static const char unsure[] = "the relay cannot check this key now, because its store is loading or unavailable";
-    const char *alert = ERR_reason_error_string(ERR_PACK(ERR_LIB_SSL, 0, SSL_R_TLSV1_ALERT_INTERNAL_ERROR));
-    if (!end->opened || end->reason != TF_STREAM_PROTOCOL || alert == NULL || strstr(end->text, alert) == NULL) {
+    if (!end->opened || end->alert != SSL_AD_INTERNAL_ERROR) {
         return end->text;
     }
     tf_enrollment_closed(node, relay, TF_CLOSE_TOO_MANY, unsure);

@@ -3,12 +3,10 @@
 #ifndef TF_NODE_RUNTIME_NODE_MESH_H
 #define TF_NODE_RUNTIME_NODE_MESH_H
 
+#include "node/base/wire_reasons.h"
 #include "node/mesh/circuit_wire.h"
 #include "node/runtime/inspect.h"
 #include "paths/stream.h"
-
-/* The reason with which a member closes a session on its relay's behalf. Clients recognize it. */
-#define TF_MESH_CALLER_WITHDRAWN "the relay no longer authorizes the caller's key"
 
 /* The local uplinks of a connection that carries circuits. */
 typedef struct tf_carrier {

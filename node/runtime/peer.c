@@ -176,6 +176,17 @@ tf_time tf_peers_run(tf_node *node)
 
 /* -- failures ------------------------------------------------------------------------------------------------------ */
 
+const tf_peer_failure *tf_peer_last_failure(const tf_peer *peer)
+{
+    for (size_t i = 0; peer->failure.cause == TF_WAIT_NONE && i < peer->uri.via_count; i++) {
+        const tf_peer *relay = tf_vias_relay(peer->vias, i);
+        if (relay != NULL && relay->failure.cause != TF_WAIT_NONE) {
+            return &relay->failure;
+        }
+    }
+    return &peer->failure;
+}
+
 static const char *describe_failure(const tf_peer *peer, char out[TF_WHY_MAX])
 {
     const tf_peer_failure *failure = &peer->failure;
@@ -202,6 +213,7 @@ static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, co
 {
     peer->failure.cause = cause;
     peer->failure.code = code;
+    peer->failure.fault = (tf_dial_fault){.stage = TF_STAGE_NONE};
     (void)snprintf(peer->failure.text, sizeof(peer->failure.text), "%s", text);
 }
 
@@ -252,6 +264,7 @@ void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure)
     bool refused = failure->is_final || (is_answer && code_is_refusal(peer, failure->code));
     set_failure(peer, failure->cause, is_answer ? tf_close_text(failure->code) : NULL, failure->text);
     peer->failure.leg = failure->leg;
+    peer->failure.fault = failure->fault;
     const char *reason = describe_failure(peer, text);
     const tf_log_field fields[] = {tf_log_bool("refused", refused), tf_log_str("reason", reason),
                                    failure->way != NULL ? *failure->way : (tf_log_field){0}};

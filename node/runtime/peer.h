@@ -4,6 +4,23 @@
 
 #include "node/runtime/remote.h"
 #include "node/sys/target.h"
+#include "paths/stream.h"
+
+/* What the network did to a dial. Code branches on this, never on the text of a failure. */
+typedef struct tf_dial_fault {
+    tf_stream_stage stage;
+    int system_error; /* errno, or 0 */
+    bool names_proxy; /* the text has the proxy's address */
+} tf_dial_fault;
+
+/* Why the last dial failed, or the stream or session ended. */
+typedef struct tf_peer_failure {
+    tf_wait_cause cause; /* TF_WAIT_NONE: nothing has failed since the last handshake */
+    const char *code;    /* static; NULL unless the cause is TF_WAIT_REFUSED */
+    char text[TF_STREAM_TEXT_MAX];
+    unsigned leg;
+    tf_dial_fault fault;
+} tf_peer_failure;
 
 /* tf_node_connect for code inside the library. */
 TF_MUST_CHECK tf_err tf_node_connect_target(tf_node *node, const tf_target *uri, const tf_connect_options *options,
@@ -16,6 +33,8 @@ tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id);
 TF_MUST_CHECK tf_err tf_peer_set_relays(tf_peer *peer, const tf_target *uri);
 /* True if messages can flow now. */
 bool tf_peer_is_online(const tf_peer *peer);
+/* For a member whose own dials have not failed, it is the failure of one of its relays. */
+const tf_peer_failure *tf_peer_last_failure(const tf_peer *peer);
 /* NULL: it has no session. */
 tf_conn *tf_peer_conn(const tf_peer *peer);
 tf_node *tf_peer_node(const tf_peer *peer);

@@ -17,14 +17,6 @@ typedef struct tf_peer_event_record {
     char text[TF_STREAM_TEXT_MAX];
 } tf_peer_event_record;
 
-/* Why the last dial failed, or the stream or session ended. */
-typedef struct tf_peer_failure {
-    tf_wait_cause cause; /* TF_WAIT_NONE: nothing has failed since the last handshake */
-    const char *code;    /* static; NULL unless the cause is TF_WAIT_REFUSED */
-    char text[TF_STREAM_TEXT_MAX];
-    unsigned leg;
-} tf_peer_failure;
-
 struct tf_peer {
     tf_peer *next;
     tf_node *node;
@@ -116,6 +108,7 @@ typedef struct tf_dial_failure {
     const char *text;
     bool is_final;           /* the same would happen again */
     const tf_log_field *way; /* the uplink or relay, if there are several */
+    tf_dial_fault fault;
 } tf_dial_failure;
 
 void tf_peer_count_dial(tf_peer *peer);

@@ -40,8 +40,9 @@ typedef struct tf_spool_message {
     tf_time drop_at;    /* the caller's; kept only in memory, so 0 for a message of an earlier process */
 } tf_spool_message;
 
-/* TF_ERR_AGAIN: another process has it open; TF_ERR_USAGE: it is another owner's or a later version's; TF_ERR_NOMEM, IO,
- * FULL. why says what was wrong. An empty spool accepts another relay. A missing or damaged state file is rebuilt. */
+/* TF_ERR_AGAIN: another process has it open; TF_ERR_PEER_REFUSED: it has another owner; TF_ERR_USAGE: it has a later
+ * version; TF_ERR_NOMEM, IO, FULL. why says what was wrong.
+ * An empty spool accepts another relay. A missing or damaged state file is rebuilt. */
 TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX]);
 /* What was put and not synced is lost. NULL is fine. */
 void tf_spool_close(tf_spool *spool);

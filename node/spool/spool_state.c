@@ -120,7 +120,8 @@ static tf_err not_ours(const char *what, const tf_node_id *found, const tf_node_
     char texts[2][TF_NODE_ID_TEXT_LEN + 1];
     tf_node_id_format(found, texts[0]);
     tf_node_id_format(wanted, texts[1]);
-    return tf_why(why, TF_SPOOL_NOT_OURS "%s %s, not %s", what, texts[0], texts[1]);
+    (void)tf_why(why, "belongs to %s %s, not %s", what, texts[0], texts[1]);
+    return TF_ERR_PEER_REFUSED;
 }
 
 static tf_err check_owner(tf_spool_state *state, const uint8_t block[BLOCK], const tf_spool_owner *owner,
@@ -142,10 +143,12 @@ static tf_err check_owner(tf_spool_state *state, const uint8_t block[BLOCK], con
     if (state->is_ours || owner->takes_over) {
         return TF_OK;
     }
-    return same_channel ? not_ours("the identity", &found.identity, &owner->identity, why)
-                        : tf_why(why, TF_SPOOL_NOT_OURS "channel '%.*s', not '%.*s'", (int)found.channel.len,
-                                 (const char *)found.channel.data, (int)owner->channel.len,
-                                 (const char *)owner->channel.data);
+    if (same_channel) {
+        return not_ours("the identity", &found.identity, &owner->identity, why);
+    }
+    (void)tf_why(why, "belongs to channel '%.*s', not '%.*s'", (int)found.channel.len, (const char *)found.channel.data,
+                 (int)owner->channel.len, (const char *)owner->channel.data);
+    return TF_ERR_PEER_REFUSED;
 }
 
 static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char why[TF_WHY_MAX])

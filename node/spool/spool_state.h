@@ -18,7 +18,6 @@
 #define TF_SPOOL_STATE_FILE "spool"
 #define TF_SPOOL_VERSION 1u
 #define TF_SPOOL_RELAYS_MAX 15u
-#define TF_SPOOL_NOT_OURS "belongs to " /* begins the explanation if the spool has another owner */
 
 /* The sends of a spool are pending for one identity on one channel of one relay. */
 typedef struct tf_spool_owner {
@@ -53,12 +52,13 @@ typedef struct tf_spool_state {
     size_t relay_count;
 } tf_spool_state;
 
-/* Opens or creates the file, and reads the parts that are valid. TF_ERR_USAGE: it belongs to another identity or channel,
- * or has a later version; TF_ERR_NOMEM, IO, FULL. why says what was wrong. The caller holds the spool's lock. */
+/* Opens or creates the file, and reads the parts that are valid. TF_ERR_PEER_REFUSED: it belongs to another identity or
+ * channel; TF_ERR_USAGE: it has a later version; TF_ERR_NOMEM, IO, FULL. why says what was wrong.
+ * The caller holds the spool's lock. */
 TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, const tf_spool_owner *owner,
                                          char why[TF_WHY_MAX]);
 /* Call it after open, with the same owner. Records that owner, and rewrites the parts that were not valid.
- * TF_ERR_USAGE: the spool has messages for another relay; TF_ERR_NOMEM, IO, FULL. */
+ * TF_ERR_PEER_REFUSED: the spool has messages for another relay; TF_ERR_NOMEM, IO, FULL. */
 TF_MUST_CHECK tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty,
                                           char why[TF_WHY_MAX]);
 void tf_spool_state_close(tf_spool_state *state);

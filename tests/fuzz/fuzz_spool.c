@@ -151,7 +151,7 @@ static tf_spool *open_spool(tf_lossy_files *lossy)
     if (err == TF_OK) {
         return spool;
     }
-    TF_ASSERT(err == TF_ERR_USAGE && why[0] != '\0');
+    TF_ASSERT((err == TF_ERR_USAGE || err == TF_ERR_PEER_REFUSED) && why[0] != '\0');
     for (size_t i = 0; why[i] != '\0'; i++) {
         TF_ASSERT((uint8_t)why[i] >= 0x20 && why[i] != 0x7f);
     }

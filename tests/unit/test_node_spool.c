@@ -145,11 +145,11 @@ START_TEST(spool_of_another_channel_relay_or_process_is_refused)
     ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
     world_close(&w);
     w.channel = "other";
-    ck_assert_int_eq(world_open(&w), TF_ERR_USAGE);
+    ck_assert_int_eq(world_open(&w), TF_ERR_PEER_REFUSED);
     ck_assert_str_eq(w.why, "belongs to channel 'room', not 'other'");
     w.channel = "room";
     w.relay = 3;
-    ck_assert_int_eq(world_open(&w), TF_ERR_USAGE);
+    ck_assert_int_eq(world_open(&w), TF_ERR_PEER_REFUSED);
     ck_assert_ptr_nonnull(strstr(w.why, "belongs to the relay aiba"));
     ck_assert_ptr_nonnull(strstr(w.why, "not amb"));
     w.relay = 2;
@@ -183,7 +183,7 @@ START_TEST(spool_with_a_damaged_owner_keeps_its_progress)
         check_holds(&w, 2, 3);
         world_close(&w);
         w.relay = 3;
-        ck_assert_int_eq(world_open(&w), TF_ERR_USAGE);
+        ck_assert_int_eq(world_open(&w), TF_ERR_PEER_REFUSED);
         world_end(&w);
     }
 }

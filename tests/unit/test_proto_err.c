@@ -1,6 +1,7 @@
 /* proto/err: texts and the close code of each error. */
 #include <string.h>
 
+#include "node/base/wire_reasons.h"
 #include "proto/err.h"
 #include "tests/support/check_main.h"
 
@@ -68,12 +69,22 @@ START_TEST(err_peer_error_ends_with_its_close_code)
 }
 END_TEST
 
+START_TEST(reasons_that_released_peers_compare_keep_their_wording)
+{
+    ck_assert_str_eq(TF_REASON_NAME_TAKEN, "the name is in use, or was used before");
+    ck_assert_str_eq(TF_MESH_CALLER_WITHDRAWN, "the relay no longer authorizes the caller's key");
+    ck_assert_str_eq(TF_PIPE_IS_UDP, "a UDP service needs a local port (--listen), or a flow in libtwofold");
+    ck_assert_str_eq(TF_PIPE_IS_TCP, "the service carries a byte stream, not datagrams");
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
         err_every_error_has_its_own_text,
         err_close_code_on_the_wire_keeps_its_name,
         err_peer_error_ends_with_its_close_code,
+        reasons_that_released_peers_compare_keep_their_wording,
         NULL,
     };
     return tf_test_run("proto/err", tests);
