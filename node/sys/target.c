@@ -384,6 +384,13 @@ bool tf_target_option_is_known(tf_slice option)
     return parse_option(&uri, option, &given, NULL) == TF_OK || culprit.len == option.len;
 }
 
+size_t tf_target_option_len(const char *options)
+{
+    bool is_relay = strncmp(options, "via=", strlen("via=")) == 0 || strncmp(options, "or=", strlen("or=")) == 0;
+    return strcspn(options, is_relay ? "&?" : "&");
+}
+
+/* `options` is the end of a NUL-terminated text. */
 static tf_err parse_options(tf_target *uri, tf_slice options, tf_slice *culprit, char why[TF_WHY_MAX])
 {
     bool more = true;
@@ -391,7 +398,8 @@ static tf_err parse_options(tf_target *uri, tf_slice options, tf_slice *culprit,
     options_given given = {.culprit = culprit};
     while (more) {
         tf_slice rest;
-        more = cut(&options, '&', &rest);
+        const char *text = (const char *)options.data;
+        more = cut(&options, text[tf_target_option_len(text)], &rest);
         tf_err err = parse_option(uri, options, &given, why);
         if (err != TF_OK) {
             return err;

@@ -110,8 +110,8 @@ tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX
 /* The option after this one in a list separated by "&"; NULL after the last. */
 static const char *next_option(const char *option)
 {
-    const char *mark = strchr(option, '&');
-    return mark != NULL ? mark + 1 : NULL;
+    const char *mark = option + tf_target_option_len(option);
+    return *mark != '\0' ? mark + 1 : NULL;
 }
 
 static bool has_option(const char *list, const char *option)
@@ -130,7 +130,7 @@ static size_t append_option(char out[TF_URI_TEXT_MAX], size_t len, const char *o
         return len;
     }
     return len + (size_t)snprintf(out + len, TF_URI_TEXT_MAX - len, "%c%.*s", strchr(out, '?') != NULL ? '&' : '?',
-                                  (int)strcspn(option, "&"), option);
+                                  (int)tf_target_option_len(option), option);
 }
 
 tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char why[TF_WHY_MAX])
@@ -143,8 +143,9 @@ tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char 
         len = has_option(options, option) ? len : append_option(out, len, option);
     }
     for (const char *option = options; option != NULL; option = next_option(option)) {
-        bool removes = strcspn(option, "=") + 1 == strcspn(option, "&") && option[strcspn(option, "=")] == '=' &&
-                       tf_target_option_is_known(tf_slice_of(option, strcspn(option, "&")));
+        bool removes = strcspn(option, "=") + 1 == tf_target_option_len(option) &&
+                       option[strcspn(option, "=")] == '=' &&
+                       tf_target_option_is_known(tf_slice_of(option, tf_target_option_len(option)));
         len = removes ? len : append_option(out, len, option);
     }
     if (len >= TF_URI_TEXT_MAX) {

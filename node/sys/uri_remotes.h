@@ -46,6 +46,9 @@ TF_MUST_CHECK tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const
 
 /* Parses the contents of a remote's file. Comments, CRLF and a UTF-8 byte order mark are allowed. */
 TF_MUST_CHECK tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX]);
+/* The length of the first option. After a relay, "?" also ends it, because scripts append "?NAME=VALUE" to a printed URI
+ * that may have via= already. Elsewhere "?" can be part of a glob or a password. */
+size_t tf_target_option_len(const char *options);
 /* Takes NAME=VALUE. True if a URI has an option of that name (target.c). */
 bool tf_target_option_is_known(tf_slice option);
 /* Each of `options` replaces all options of that name in the URI; one with an empty value only removes them. */

@@ -378,6 +378,20 @@ START_TEST(uri_refuses_bad_or_useless_bond_and_max_delay)
 }
 END_TEST
 
+START_TEST(uri_with_relays_takes_options_after_a_second_question_mark)
+{
+    tf_uri uri;
+    ck_assert_msg(tf_uri_parse(&uri,
+                               "twofold://" ID "@a:1?via=zaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa@b:2"
+                               "?keepalive=5s&uplinks=wwan?",
+                               why) == TF_OK,
+                  "%s", why);
+    ck_assert_uint_eq(uri.via[0].address.port, 2);
+    ck_assert_uint_eq(uri.keepalive, 5 * TF_SECOND);
+    ck_assert_str_eq(uri.uplinks, "wwan?");
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {endpoint_good_texts_are_read_and_printed,
@@ -391,6 +405,7 @@ int main(void)
                                   uri_keeps_bond_and_max_delay,
                                   uri_keeps_bond_beside_the_most_relays,
                                   uri_refuses_bad_or_useless_bond_and_max_delay,
+                                  uri_with_relays_takes_options_after_a_second_question_mark,
                                   NULL};
     return tf_test_run("node/uri", tests);
 }
