@@ -272,12 +272,18 @@ void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure)
                 "dial_failed", fields, failure->way != NULL ? 3 : 2);
     if (peer->failover != NULL) {
         tf_failover_dial_failed(peer->failover, failure->candidate, reason, refused);
+    } else if (peer->vias != NULL) {
+        if (stops_when_refused(peer) && !tf_peer_is_online(peer) &&
+            tf_vias_note_dial(peer->vias, failure->leg, refused)) {
+            tf_diallers_hurry(peer->diallers);
+        }
     } else if (refused && stops_when_refused(peer)) {
         give_up(peer, TF_ERR_PEER_REFUSED);
         return;
     }
     /* The peer's own answer explains more than a dead uplink. */
-    if (failure->candidate != NULL || (before.cause == TF_WAIT_REFUSED && !is_answer && before.leg != failure->leg)) {
+    if (failure->candidate != NULL || (!refused && tf_vias_has_refusal(peer->vias)) ||
+        (before.cause == TF_WAIT_REFUSED && !is_answer && before.leg != failure->leg)) {
         peer->failure = before;
     }
     tf_peer_judge_vias(peer);
@@ -302,7 +308,7 @@ static void on_give_up(void *ctx)
         tf_timer_set(&peer->give_up, tf_edge_now() + 2 * tf_stream_rtt(greeting));
     } else if (!peer->connected) {
         bool wrong_host = peer->failure.cause == TF_WAIT_WRONG_HOST && peer->failover == NULL;
-        give_up(peer, wrong_host ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
+        give_up(peer, wrong_host || tf_vias_has_refusal(peer->vias) ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
     }
 }
 
@@ -398,6 +404,7 @@ void tf_peer_set_store(tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN])
 void tf_peer_joined(tf_peer *peer)
 {
     set_failure(peer, TF_WAIT_NONE, NULL, "");
+    tf_vias_forget_refusal(peer->vias);
     peer->past.handshakes++;
     peer->welcomed = true;
 }
@@ -468,6 +475,7 @@ void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict)
 void tf_peer_carrying(tf_peer *peer)
 {
     if (!peer->stopped) {
+        tf_vias_forget_refusal(peer->vias);
         peer->connected = true;
         tf_timer_stop(&peer->give_up);
         push_event(peer, (tf_peer_event_record){.type = TF_EVENT_CONNECTED}, "");

@@ -15,6 +15,8 @@ struct tf_vias {
     tf_circuit_answer answers[TF_URI_VIA_MAX];
     char own[TF_STREAM_TEXT_MAX]; /* why that address failed */
     char summary[2048];
+    bool was_refused;    /* by the member itself, on one leg */
+    unsigned ended_legs; /* as bits: those whose dial has failed since that refusal */
 };
 
 size_t tf_vias_count(const tf_node *node, const tf_target *member)
@@ -236,8 +238,45 @@ static tf_circuit_answer answer_of(const tf_vias *vias, size_t via)
     return answer;
 }
 
+bool tf_vias_note_dial(tf_vias *vias, unsigned leg, bool is_refusal)
+{
+    bool is_first = is_refusal && !vias->was_refused;
+    if (is_first) {
+        vias->was_refused = true;
+        vias->ended_legs = 0;
+    }
+    vias->ended_legs |= 1u << leg;
+    return is_first;
+}
+
+void tf_vias_forget_refusal(tf_vias *vias)
+{
+    if (vias != NULL) {
+        vias->was_refused = false;
+    }
+}
+
+bool tf_vias_has_refusal(const tf_vias *vias)
+{
+    return vias != NULL && vias->was_refused;
+}
+
+static bool has_untried_way(const tf_vias *vias)
+{
+    bool found = vias->first_leg > 0 && (vias->ended_legs & 1u) == 0;
+    for (size_t i = 0; !found && i < vias->member->uri.via_count; i++) {
+        const tf_peer *relay = tf_vias_relay(vias, i);
+        bool is_down = relay == NULL || (!tf_peer_is_online(relay) && relay->failure.cause != TF_WAIT_NONE);
+        found = (vias->ended_legs >> tf_vias_leg_of(vias, i) & 1u) == 0 && !is_down && !answer_of(vias, i).refused;
+    }
+    return found;
+}
+
 bool tf_vias_are_refused(const tf_vias *vias)
 {
+    if (vias->was_refused) {
+        return !has_untried_way(vias);
+    }
     bool refused = vias->first_leg == 0 && vias->member->uri.via_count > 0;
     for (size_t i = 0; refused && i < vias->member->uri.via_count; i++) {
         refused = answer_of(vias, i).refused;

@@ -35,7 +35,13 @@ bool tf_vias_has_answer(const tf_vias *vias, const tf_circuit_answer *answer);
 const char *tf_vias_failed(tf_vias *vias, unsigned leg, size_t via, const char *text);
 /* The next dial asks for the key of a named member again. vias may be NULL. */
 void tf_vias_session_over(tf_vias *vias);
-/* True if every way to the member is refused. */
+/* Records a failed dial. A member can admit a key on one way only, such as from loopback or through the relay that names
+ * it, so its refusal is final only once the other ways have failed too. True: this is the first refusal. */
+bool tf_vias_note_dial(tf_vias *vias, unsigned leg, bool is_refusal);
+/* These two take NULL. */
+void tf_vias_forget_refusal(tf_vias *vias);
+bool tf_vias_has_refusal(const tf_vias *vias);
+/* True if every relay refuses, or the member has refused and no way is left. */
 bool tf_vias_are_refused(const tf_vias *vias);
 /* Lists why each way fails. The text is valid until the next call. */
 const char *tf_vias_summarize(tf_vias *vias);
