@@ -251,6 +251,11 @@ uint64_t tf_link_next_probe(const tf_link *link, tf_route route);
 bool tf_link_probe_rtt(const tf_link *link, tf_route route, uint64_t probe, tf_time *rtt);
 /* When authenticated bytes last came, by any route; 0: never. */
 tf_time tf_link_heard(const tf_link *link);
+/* When the newest probe that the peer has answered was sent; 0: never. Other bytes may have waited in a queue, so only
+ * this proves that the peer still ran at that time. */
+tf_time tf_link_alive_at(const tf_link *link);
+/* The shortest smoothed round trip of any route, up or not; 0: none was measured. */
+tf_time tf_link_least_srtt(const tf_link *link);
 /* The highest packet number of a generation that the peer has acked. False: none yet, or the generation is gone. */
 bool tf_link_packet_acked(const tf_link *link, uint64_t generation, uint64_t *number);
 /* True once messages can flow to the peer: the stream is up where send_data has it, or the datagram challenge returned. */

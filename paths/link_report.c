@@ -139,6 +139,30 @@ tf_time tf_link_heard(const tf_link *link)
     return heard;
 }
 
+tf_time tf_link_alive_at(const tf_link *link)
+{
+    tf_time alive = 0;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            alive = tf_time_max(alive, leg->routes[i].alive_at);
+        }
+    }
+    return alive;
+}
+
+tf_time tf_link_least_srtt(const tf_link *link)
+{
+    tf_time least = TF_NEVER;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            if (leg->routes[i].rtt.measured) {
+                least = tf_time_min(least, leg->routes[i].rtt.smoothed);
+            }
+        }
+    }
+    return least != TF_NEVER ? least : 0;
+}
+
 tf_time tf_link_slots_srtt(const tf_link *link)
 {
     tf_time rtt = 0;

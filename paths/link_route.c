@@ -174,6 +174,7 @@ bool tf_link_route_pong(tf_link_route *route, tf_time now, uint64_t token)
         tf_time sent_at = route->probe_times[probe % TF_LINK_PROBE_TIMES];
         tf_time *rtt = &route->probe_rtts[probe % TF_LINK_PROBE_TIMES];
         *rtt = tf_time_min(*rtt, now - sent_at);
+        route->alive_at = tf_time_max(route->alive_at, sent_at);
         measure(route, now, sent_at);
     }
     return true;

@@ -46,6 +46,7 @@ typedef struct tf_link_route {
     tf_time mapped_at;                       /* when a datagram route got a new NAT mapping; 0: never */
     tf_time clean_at; /* when an answer last told a round trip that no hole has stretched */
     bool stretched;   /* the round trip known is one that a hole may have stretched */
+    tf_time alive_at; /* when the newest answered probe was sent; 0: none */
     /* probes of the peer */
     uint64_t pongs[TF_LINK_PONGS];
     size_t pong_count;

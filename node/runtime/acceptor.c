@@ -14,6 +14,7 @@
 #include "proto/frame.h"
 
 #define PLACE_PROBE (1 * TF_SECOND) /* how long the holder of an exclusive place may take to answer */
+#define PLACE_PROBE_MAX (5 * TF_SECOND) /* on a slow link; the newcomer abandons its dial after twice this time */
 
 /* TCP and UDP on one address. */
 typedef struct tf_listen {
@@ -126,11 +127,11 @@ static void pending_free(tf_pending *p)
     tf_free(node->mem, p, sizeof(*p));
 }
 
-static void too_slow(tf_pending *p, const char *text)
+static void fail_handshake(tf_pending *p, tf_stream_reason reason, const char *text)
 {
     p->node->stats.handshakes_failed++;
     TF_LOG(p->node->config.log, TF_LOG_WARN, "handshake_failed", NULL,
-           tf_log_address("address", tf_stream_remote(p->stream)), tf_log_str("reason", "timeout"),
+           tf_log_address("address", tf_stream_remote(p->stream)), tf_log_str("reason", tf_stream_reason_name(reason)),
            tf_log_str("text", text));
     pending_free(p);
 }
@@ -143,7 +144,7 @@ static void on_relief(void *ctx)
     tf_pending *p = first_of(&node->acceptor->handshakes);
     while (node->acceptor->full && p != NULL && now >= tf_time_add(p->accepted_at, TF_HANDSHAKE_PRESSED) &&
            node->turns - p->turn >= TF_HANDSHAKE_TURNS) {
-        too_slow(p, "other connections are waiting");
+        fail_handshake(p, TF_STREAM_TIMEOUT, "other connections are waiting");
         p = first_of(&node->acceptor->handshakes);
     }
     if (node->acceptor->full) {
@@ -346,7 +347,12 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
     }
     err = err != TF_OK ? err : tf_connection_open_leg(c, agreed, p->via, p->circuit, &leg);
-    if (err != TF_OK || !write_welcome(p, id, welcome)) {
+    if (err == TF_OK && !write_welcome(p, id, welcome)) {
+        fail_handshake(p, TF_STREAM_RESET, "cannot send the WELCOME");
+        tf_connection_close(c, TF_CLOSE_NORMAL, "cannot send the WELCOME");
+        return;
+    }
+    if (err != TF_OK) {
         if (err == TF_ERR_LIMIT_ITEMS) {
             refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections; see [limits] peers", NULL);
             return;
@@ -422,13 +428,25 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
     start_or_resume(p, id, before, &welcome, &agreed);
 }
 
+/* A holder whose packets still arrive gets two round trips to answer. */
+static bool may_still_answer(const tf_pending *p, const tf_connection *holder)
+{
+    tf_time patience = tf_time_min(2 * tf_link_least_srtt(holder->link), PLACE_PROBE_MAX);
+    return tf_link_heard(holder->link) >= p->asked_at && tf_edge_now() < p->asked_at + patience;
+}
+
 /* The probe's time is over: the first instance keeps its place while it answers, else it is replaced. */
 static void place_decided(tf_pending *p)
 {
     tf_node_id id;
     tf_connection *holder = tf_connection_by_session(p->node, p->holder);
+    bool has_answered = holder != NULL && tf_link_alive_at(holder->link) >= p->asked_at;
+    if (holder != NULL && !has_answered && may_still_answer(p, holder)) {
+        tf_timer_set(&p->timer, tf_edge_now() + PLACE_PROBE);
+        return;
+    }
     p->waits = false;
-    if (holder != NULL && tf_link_heard(holder->link) >= p->asked_at) {
+    if (has_answered) {
         TF_LOG_SESSION(holder, TF_LOG_WARN, "key_conflict",
                        tf_log_str("reason", "two running nodes use this key; the second was refused"));
         tf_connection_contest(holder);
@@ -582,11 +600,15 @@ static const tf_stream_ops pending_ops = {.opened = on_opened, .readable = on_re
 static void on_timer(void *ctx)
 {
     tf_pending *p = ctx;
+    if (p->waits && tf_stream_room(p->stream) == 0) { /* its end is not reported yet; it must replace no session */
+        fail_handshake(p, TF_STREAM_RESET, "the connection ended before the WELCOME");
+        return;
+    }
     if (p->waits) {
         (p->request != 0 ? enrollment_decided : place_decided)(p);
         return;
     }
-    too_slow(p, "no HELLO in time");
+    fail_handshake(p, TF_STREAM_TIMEOUT, "no HELLO in time");
 }
 
 /* True if the client gave up while it waited to be accepted. */
