@@ -158,11 +158,15 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
     case TF_LIST_GROUP_ENTRIES:
         return check_group(list, kind == TF_LIST_GROUP_ENTRIES, item, why);
     case TF_LIST_USERS:
+        return tf_user_name_is_valid(item) ? TF_OK
+                                           : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE, tf_quote(item).text);
     case TF_LIST_DENIED:
-        return tf_user_name_is_valid(item) ||
-                       (kind == TF_LIST_DENIED && tf_user_name_is_valid(tf_user_name_unprefixed(item)))
+        return tf_user_name_is_valid(item) || tf_user_name_is_valid(tf_user_name_unprefixed(item))
                    ? TF_OK
-                   : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE, tf_quote(item).text);
+                   : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE "; deny_name takes any name",
+                            tf_quote(item).text);
+    case TF_LIST_DENIED_NAMES:
+        return TF_OK;
     case TF_LIST_ORIGINS:
         return is_origin(item)
                    ? TF_OK
@@ -193,9 +197,10 @@ static tf_err add_item(tf_config_list *list, tf_config_list_kind kind, tf_slice 
 tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_slice value, char why[TF_WHY_MAX])
 {
     size_t before = list->count;
+    bool splits = kind != TF_LIST_PATHS && kind != TF_LIST_DENIED_NAMES;
     tf_err err = TF_OK;
     for (size_t start = 0, end = 0; err == TF_OK && end <= value.len; end++) {
-        if (end == value.len || (kind != TF_LIST_PATHS && strchr(" \t,\\", value.data[end]) != NULL)) {
+        if (end == value.len || (splits && strchr(" \t,\\", value.data[end]) != NULL)) {
             err = end == start ? TF_OK : add_item(list, kind, tf_slice_of(value.data + start, end - start), why);
             start = end + 1;
         }

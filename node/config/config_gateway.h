@@ -6,6 +6,7 @@
 #include "node/sys/keyfile.h"
 
 #define TF_USER_NAME_MAX 64u
+#define TF_ANY_USER_NAME_MAX 1024u /* bytes of a name from a certificate or a password file */
 #define TF_USER_NAME_RULE "1 to 64 characters from A-Z a-z 0-9 . _ : ~ - @ + |"
 #define TF_REALM_MAX 255u
 #define TF_GATEWAY_LIST_MAX 16u /* addresses, token secrets and token keys */
@@ -22,6 +23,7 @@ typedef enum tf_config_list_kind {
     TF_LIST_GROUPS,
     TF_LIST_GROUP_ENTRIES, /* GROUP or GROUP@PEER */
     TF_LIST_DENIED,
+    TF_LIST_DENIED_NAMES, /* validated by tf_config_add_denied_name */
     TF_LIST_ORIGINS
 } tf_config_list_kind;
 
@@ -30,6 +32,7 @@ typedef struct tf_config_gateway {
     tf_config_list token_secrets;
     tf_config_list token_keys;
     tf_config_list deny;
+    tf_config_list deny_names;
     tf_config_list addresses;
     tf_config_list origins;
     uint32_t connections;
@@ -44,7 +47,7 @@ typedef struct tf_config_gateway {
 
 TF_MUST_CHECK tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice value, char why[TF_WHY_MAX]);
 
-/* Validates and appends one path, or items separated by commas or spaces. TF_ERR_USAGE, TF_ERR_NOMEM. */
+/* Validates and appends one path or denied name, or items separated by commas or spaces. TF_ERR_USAGE, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_slice value,
                                         char why[TF_WHY_MAX]);
 void tf_config_list_clear(tf_config_list *list);

@@ -117,4 +117,16 @@ const char *tf_config_section_name(config_section section);
 /* What a whole file has to fulfil, once each line is right. */
 void tf_config_check(config_parser *p);
 
+/* -- config_deny.c -- */
+/* Takes the value as it stands in the file, with its quotes and comment. TF_ERR_USAGE, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_config_add_denied_name(config_parser *p, tf_config_list *names, tf_slice value,
+                                               char why[TF_WHY_MAX]);
+/* Warns if a value of deny looks like one name that is split. */
+void tf_config_check_deny(config_parser *p, tf_slice value, bool was_quoted);
+
+static inline bool tf_config_is_list_of(const config_key *key, tf_config_list_kind kind)
+{
+    return key->type == CONFIG_TYPE_LIST && key->max == kind;
+}
+
 #endif

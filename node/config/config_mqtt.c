@@ -143,6 +143,25 @@ static void check_topic(config_parser *p, size_t at)
     }
 }
 
+static void check_client_certificates(config_parser *p)
+{
+    const tf_config_mqtt *mqtt = &p->config->mqtt;
+    unsigned ca = tf_config_line_of(CONFIG_MQTT, "tls_ca", &p->lines);
+    unsigned crl = tf_config_line_of(CONFIG_MQTT, "tls_crl", &p->lines);
+    unsigned require = tf_config_line_of(CONFIG_MQTT, "require_password", &p->lines);
+    if (crl != 0 && ca == 0) {
+        tf_config_complain(p, crl, "tls_crl needs tls_ca");
+    }
+    if (mqtt->require_password && ca == 0) {
+        tf_config_complain(p, require, "require_password needs tls_ca; for passwords alone, set anonymous = no");
+    }
+    if (ca != 0 && require == 0 && mqtt->password_file[0] != '\0') {
+        tf_config_warn(p, ca,
+                       "tls_ca makes password_file optional: a certificate alone admits a client; set "
+                       "require_password = yes to demand both, or no to accept this");
+    }
+}
+
 void tf_config_check_mqtt(config_parser *p)
 {
     tf_config_mqtt *mqtt = &p->config->mqtt;
@@ -155,6 +174,7 @@ void tf_config_check_mqtt(config_parser *p)
     } else if (ca != 0 && cert == 0) {
         tf_config_complain(p, ca, "tls_ca needs tls_cert and tls_key");
     }
+    check_client_certificates(p);
     for (size_t i = 0; i < mqtt->topic_count; i++) {
         check_topic(p, i);
     }

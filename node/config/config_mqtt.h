@@ -12,8 +12,10 @@ typedef struct tf_config_mqtt {
     char tls_cert[TF_PATH_MAX];
     char tls_key[TF_PATH_MAX];
     char tls_ca[TF_PATH_MAX];
+    char tls_crl[TF_PATH_MAX];
     char password_file[TF_PATH_MAX];
     char acl_file[TF_PATH_MAX];
+    bool require_password;
     bool anonymous;
     bool has_anonymous; /* the file has that key */
     bool has_section;   /* the file has [mqtt] */

@@ -360,12 +360,13 @@ static bool section_has_broker(tf_slice text)
     return false;
 }
 
-/* Takes a value with topics past inih, which would end it at " ;" even in quotes. */
+/* Takes a value with topics or a literal name past inih, which would end it at " ;" even in quotes. */
 static bool take_verbatim(config_parser *p, tf_slice line)
 {
     tf_slice name = before_separator(line);
-    const config_key *key = p->has_broker && name.len < line.len ? find_key(p, tf_config_trim(name)) : NULL;
-    if (key == NULL || key->type != CONFIG_TYPE_BRIDGE_RULE) {
+    const config_key *key = p->in_section && name.len < line.len ? find_key(p, tf_config_trim(name)) : NULL;
+    if (key == NULL ||
+        !((p->has_broker && key->type == CONFIG_TYPE_BRIDGE_RULE) || tf_config_is_list_of(key, TF_LIST_DENIED_NAMES))) {
         return false;
     }
     finish_pair(p);

@@ -295,6 +295,22 @@ static tf_err add_rule(const config_key *key, config_parser *p, tf_config_bridge
     return tf_config_add_bridge_rule(is_push ? &bridge->push : &bridge->pull, value, p->pair_line, why);
 }
 
+static tf_err add_to_list(const config_key *key, config_parser *p, tf_config_list *list, tf_slice value,
+                          char why[TF_WHY_MAX])
+{
+    bool is_quoted = value.len > 0 && (value.data[0] == '"' || value.data[0] == '\'');
+    if (tf_config_is_list_of(key, TF_LIST_DENIED_NAMES)) {
+        return tf_config_add_denied_name(p, list, value, why);
+    }
+    if (p != NULL && unwrap(&value, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    if (tf_config_is_list_of(key, TF_LIST_DENIED)) {
+        tf_config_check_deny(p, value, is_quoted);
+    }
+    return tf_config_list_add(list, (tf_config_list_kind)key->max, value, why);
+}
+
 tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
     void *field = (uint8_t *)record + key->offset;
@@ -302,7 +318,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     bool is_path = key->type == CONFIG_TYPE_PATH || key->type == CONFIG_TYPE_TICKET_FILE;
     bool literal = p == NULL || key->type == CONFIG_TYPE_ACCESS || key->type == CONFIG_TYPE_URL ||
                    key->type == CONFIG_TYPE_BRIDGE_RULE || key->type == CONFIG_TYPE_MQTT_TEXT ||
-                   (is_path && !quoted); /* may hold # and ' */
+                   key->type == CONFIG_TYPE_LIST || (is_path && !quoted); /* may hold # and ' */
     if (!literal && unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
@@ -339,7 +355,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
         TF_ASSERT(p != NULL);
         return add_access(field, value, p->pair_line);
     case CONFIG_TYPE_LIST:
-        return tf_config_list_add(field, (tf_config_list_kind)key->max, value, why);
+        return add_to_list(key, p, field, value, why);
     case CONFIG_TYPE_REALM:
         return tf_config_realm_set(field, value, why);
     case CONFIG_TYPE_NAME:

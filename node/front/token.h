@@ -6,7 +6,6 @@
 #include "node/front/json.h"
 #include "node/front/token_key.h"
 
-#define TF_ANY_USER_NAME_MAX 1024u /* of users from password files and certificates */
 #define TF_TOKEN_MAX 4096u
 #define TF_TOKEN_SECRET_MAX 1024u
 

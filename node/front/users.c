@@ -85,6 +85,11 @@ tf_err tf_users_prepare(tf_users *users, const tf_config *config, char why[TF_WH
             return TF_ERR_NOMEM;
         }
     }
+    for (size_t i = 0; i < own->deny_names.count; i++) {
+        if (json_object_set_new(r->deny, own->deny_names.items[i], json_true()) != 0) {
+            return TF_ERR_NOMEM;
+        }
+    }
     memcpy(r->trust.audience, own->audience, sizeof(own->audience));
     if (load_secrets(&r->trust, users->host, own, why) != TF_OK ||
         tf_token_keys_load(&r->trust.keys, &own->token_keys, why) != TF_OK) {
@@ -148,6 +153,11 @@ tf_slice tf_groups_of(const tf_config_list *groups, char **text)
     *text += tf_groups_size(groups);
     (*text)[-1] = '\0';
     return tf_slice_str(start);
+}
+
+bool tf_users_is_denied(const tf_users *users, tf_slice name)
+{
+    return json_object_getn(users->rules->deny, (const char *)name.data, name.len) != NULL;
 }
 
 bool tf_users_admit_guests(const tf_users *users)
@@ -289,7 +299,7 @@ static const char *check(tf_login *login, tf_users *users, tf_slice token, const
 {
     login->fault = TF_LOGIN_OTHER;
     const char *problem = token.len > 0 ? check_token(login, users, token, claims) : check_guest(login, users, bar);
-    bool denied = problem == NULL && json_object_get(users->rules->deny, login->tried_name) != NULL;
+    bool denied = problem == NULL && tf_users_is_denied(users, tf_slice_str(login->tried_name));
     return denied ? refuse(login, TF_LOGIN_DENIED, "this user is denied") : problem;
 }
 
@@ -330,7 +340,7 @@ const char *tf_login_recheck(tf_login *login, tf_users *users, const char *bar)
 
 const char *tf_login_admit(tf_login *login, tf_users *users, bool is_guest, tf_slice name)
 {
-    if (json_object_getn(users->rules->deny, (const char *)name.data, name.len) != NULL) {
+    if (tf_users_is_denied(users, name)) {
         return refuse(login, TF_LOGIN_DENIED, "this user is denied");
     }
     return become(login, users, is_guest, name);

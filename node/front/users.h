@@ -54,6 +54,8 @@ size_t tf_access_size(const tf_config *config, const tf_config_access *access);
 tf_slice tf_groups_of(const tf_config_list *groups, char **text);
 size_t tf_groups_size(const tf_config_list *groups);
 
+/* By [gateway] deny or deny_name. */
+bool tf_users_is_denied(const tf_users *users, tf_slice name);
 bool tf_users_admit_guests(const tf_users *users);
 /* Iterates over the connected users; start with NULL. */
 const tf_user *tf_users_next(const tf_users *users, const tf_user *after);

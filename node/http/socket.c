@@ -95,19 +95,23 @@ bool tf_socket_is_trusted(const tf_socket *socket, SSL_CTX *tls)
     return is_trusted;
 }
 
-static int64_t seconds_of(const ASN1_TIME *time)
+int64_t tf_socket_tls_seconds(const ASN1_TIME *time)
 {
+    static const struct tm epoch = {.tm_year = 70, .tm_mday = 1};
     struct tm parts;
-    return ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : 0;
+    int days = 0;
+    int seconds = 0;
+    bool ok = ASN1_TIME_to_tm(time, &parts) == 1 && OPENSSL_gmtime_diff(&days, &seconds, &epoch, &parts) == 1;
+    return ok ? (int64_t)days * 86400 + seconds : 0;
 }
 
 int64_t tf_socket_tls_expiry(SSL_CTX *tls)
 {
     STACK_OF(X509) *chain = NULL;
-    int64_t first = seconds_of(X509_get0_notAfter(SSL_CTX_get0_certificate(tls)));
+    int64_t first = tf_socket_tls_seconds(X509_get0_notAfter(SSL_CTX_get0_certificate(tls)));
     (void)SSL_CTX_get0_chain_certs(tls, &chain);
     for (int i = 0; i < sk_X509_num(chain); i++) {
-        int64_t end = seconds_of(X509_get0_notAfter(sk_X509_value(chain, i)));
+        int64_t end = tf_socket_tls_seconds(X509_get0_notAfter(sk_X509_value(chain, i)));
         first = end < first ? end : first;
     }
     return first;
@@ -118,7 +122,7 @@ const char *tf_socket_tls_problem(SSL_CTX *tls, int64_t now_ms)
     if (now_ms / 1000 > tf_socket_tls_expiry(tls)) {
         return "the certificate has expired";
     }
-    bool is_early = now_ms / 1000 < seconds_of(X509_get0_notBefore(SSL_CTX_get0_certificate(tls)));
+    bool is_early = now_ms / 1000 < tf_socket_tls_seconds(X509_get0_notBefore(SSL_CTX_get0_certificate(tls)));
     return is_early ? "the certificate is not valid yet" : NULL;
 }
 

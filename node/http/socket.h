@@ -10,6 +10,7 @@
 
 #define TF_SOCKET_RECORD ((size_t)16384) /* the largest TLS record */
 
+struct asn1_string_st;
 struct ssl_ctx_st;
 
 typedef struct tf_socket tf_socket;
@@ -43,6 +44,8 @@ struct tf_socket {
 struct ssl_ctx_st *tf_socket_tls_new(const char *certificate, const char *key, char why[TF_WHY_MAX]);
 /* Makes clients present a certificate that leads to one in the PEM file `ca`. NULL: see `why`; the context is freed. */
 struct ssl_ctx_st *tf_socket_tls_require_certificates(struct ssl_ctx_st *tls, const char *ca, char why[TF_WHY_MAX]);
+/* An ASN1_TIME in seconds since 1970, also after 2038 where time_t has 32 bits. 0: it is invalid. */
+int64_t tf_socket_tls_seconds(const struct asn1_string_st *time);
 /* The earliest end of validity in the certificate chain, in seconds since 1970. */
 int64_t tf_socket_tls_expiry(struct ssl_ctx_st *tls);
 /* NULL, or a static explanation if clients reject the certificate chain at this time. */

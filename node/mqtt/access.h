@@ -6,6 +6,9 @@
 #include "node/mqtt/routes.h"
 
 #define TF_MQTT_USER_MAX 1024u /* bytes of a user name, which is any UTF-8 */
+#define TF_MQTT_CHAIN_LINK ((size_t)16)              /* bytes for each certificate in the summary of a chain */
+#define TF_MQTT_CHAIN_MAX (102 * TF_MQTT_CHAIN_LINK) /* OpenSSL verifies up to 100 intermediate certificates */
+#define TF_MQTT_CERTIFICATE_MAX (TF_MQTT_USER_MAX + TF_MQTT_CHAIN_MAX)
 
 typedef struct tf_mqtt_logins tf_mqtt_logins;
 typedef struct tf_mqtt_login tf_mqtt_login;
@@ -18,13 +21,19 @@ typedef enum tf_mqtt_proof {
     TF_MQTT_BY_TOKEN = 3
 } tf_mqtt_proof;
 
+/* What is kept of a client's certificate. Both parts are empty without one, and in a will of release 0.3. */
+typedef struct tf_mqtt_certificate {
+    tf_slice common_name;
+    tf_slice chain; /* see authorities.h */
+} tf_mqtt_certificate;
+
 /* Absent parts are empty. */
 typedef struct tf_mqtt_credentials {
     tf_slice client_id; /* the assigned one, if the client sent none */
     tf_slice user;
     tf_slice password;
     bool has_certificate; /* verified against tls_ca */
-    tf_slice common_name;
+    tf_mqtt_certificate certificate;
     const char *bar; /* NULL, or the transport's own reason to refuse an anonymous client; static */
 } tf_mqtt_credentials;
 
@@ -32,6 +41,7 @@ typedef struct tf_mqtt_identity {
     tf_mqtt_proof proof;
     tf_slice user; /* for the session's key and the metadata; empty if anonymous */
     tf_slice client_id;
+    tf_mqtt_certificate certificate;
     tf_node_id id;        /* the origin of its sends, the same after a restart. Give its ports all_rights. */
     tf_port_rates *rates; /* for its ports, which must not outlive the login */
     int64_t expires_ms;   /* since 1970: when the connection must end; INT64_MAX: never */
@@ -44,9 +54,9 @@ typedef struct tf_mqtt_access {
     bool (*run)(tf_mqtt_logins *logins);
     /* Takes the next finished check. *problem is NULL, or a static text for the log (CONNACK 5 or 0x87). */
     bool (*next)(tf_mqtt_logins *logins, void **owner, const char **problem);
-    /* A login without credentials, to send a will with. TF_ERR_USAGE: that user is no longer admitted. TF_ERR_NOMEM. */
-    tf_err (*restore)(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
-                      tf_slice client_id);
+    /* A login without a password, for a stored will or session. TF_ERR_USAGE: it is no longer admitted. TF_ERR_NOMEM. */
+    tf_err (*restore)(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof,
+                      const tf_mqtt_credentials *stored);
     /* Also while it is queued. NULL is fine. */
     void (*release)(tf_mqtt_login *login);
 

@@ -1,9 +1,10 @@
-/* The password file and the ACL file that a configuration names. */
+/* The files of [mqtt] that decide on logins and rights: password_file, acl_file, tls_ca and tls_crl. */
 #ifndef TF_NODE_MQTT_ACCESS_FILES_H
 #define TF_NODE_MQTT_ACCESS_FILES_H
 
 #include "node/front/front.h"
 #include "node/mqtt/acl.h"
+#include "node/mqtt/authorities.h"
 #include "node/mqtt/passwords.h"
 
 typedef struct tf_mqtt_file_text {
@@ -11,10 +12,11 @@ typedef struct tf_mqtt_file_text {
     size_t len;
 } tf_mqtt_file_text;
 
-/* Zeroed, it has neither file. */
+/* Zeroed, it has no files. */
 typedef struct tf_mqtt_files {
     tf_mqtt_passwords *passwords;
     tf_mqtt_acl *acl;
+    tf_mqtt_authorities *authorities;
     tf_mqtt_file_text password_text;
     tf_mqtt_file_text acl_text;
 } tf_mqtt_files;

@@ -31,8 +31,8 @@ typedef struct tf_mqtt_transport {
     bool (*has_input)(const void *owner);
     /* The queries below may have new results. */
     void (*changed)(void *owner);
-    /* Adds what the transport knows of the client. A common name goes into `room`. */
-    void (*vouch)(const void *owner, tf_mqtt_credentials *credentials, uint8_t room[TF_MQTT_USER_MAX]);
+    /* Adds what the transport knows of the client. A certificate's parts go into `room`. */
+    void (*vouch)(const void *owner, tf_mqtt_credentials *credentials, uint8_t room[TF_MQTT_CERTIFICATE_MAX]);
 } tf_mqtt_transport;
 
 /* The transport and the address are borrowed. NULL: out of memory. */

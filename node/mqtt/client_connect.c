@@ -34,7 +34,7 @@ static tf_mqtt_fault log_in(tf_mqtt_client *client, const tf_mqtt_packet *packet
     tf_mqtt_broker *broker = tf_mqtt_broker_of(client);
     const tf_mqtt_connect *connect = &packet->connect;
     uint8_t assigned[sizeof(ASSIGNED_ID)];
-    uint8_t name[TF_MQTT_USER_MAX];
+    uint8_t certificate[TF_MQTT_CERTIFICATE_MAX];
     if (tf_mqtt_properties_find(packet->properties, TF_MQTT_PROP_AUTH_METHOD, NULL)) {
         return (tf_mqtt_fault){TF_MQTT_BAD_AUTH_METHOD, "enhanced authentication is not supported"};
     }
@@ -45,7 +45,7 @@ static tf_mqtt_fault log_in(tf_mqtt_client *client, const tf_mqtt_packet *packet
                                                                                : assign_id(broker->rand, assigned),
                                        .user = connect->user,
                                        .password = connect->password};
-    client->transport->vouch(client->owner, &credentials, name);
+    client->transport->vouch(client->owner, &credentials, certificate);
     client->author = tf_mqtt_author_new(broker, broker->access->start(broker->logins, &credentials, client));
     return client->author == NULL ? TF_MQTT_OUT_OF_MEMORY : (tf_mqtt_fault){0};
 }

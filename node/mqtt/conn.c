@@ -1,6 +1,7 @@
 /* Connects a socket to a client. Input is fed as it arrives, and output is flushed once at the end of a turn. */
 #include <netinet/tcp.h>
 
+#include "node/mqtt/authorities.h"
 #include "node/mqtt/server.h"
 #include "paths/system.h"
 
@@ -78,11 +79,14 @@ static bool has_input(const void *owner)
     return tf_socket_has_input(&conn->socket);
 }
 
-static void vouch(const void *owner, tf_mqtt_credentials *credentials, uint8_t room[TF_MQTT_USER_MAX])
+static void vouch(const void *owner, tf_mqtt_credentials *credentials, uint8_t room[TF_MQTT_CERTIFICATE_MAX])
 {
     const tf_mqtt_conn *conn = owner;
     credentials->has_certificate =
-        tf_socket_common_name(&conn->socket, room, TF_MQTT_USER_MAX, &credentials->common_name);
+        tf_socket_common_name(&conn->socket, room, TF_MQTT_USER_MAX, &credentials->certificate.common_name);
+    if (credentials->has_certificate) {
+        credentials->certificate.chain = tf_mqtt_chain_of(conn->socket.tls, room + TF_MQTT_USER_MAX);
+    }
     credentials->bar = conn->bar;
 }
 

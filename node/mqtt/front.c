@@ -130,9 +130,9 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
 {
     tf_mqtt_server *server = front;
     tf_tls_files files = tls_files_of(config);
-    tf_err err = tf_mqtt_logins_prepare(server->broker.logins, config, why);
+    tf_err err = tf_listeners_prepare(&server->listeners, &files, why);
     err = err == TF_OK ? tf_mqtt_routes_of(&server->prepared_routes, server->host, config) : err;
-    return err == TF_OK ? tf_listeners_prepare(&server->listeners, &files, why) : err;
+    return err == TF_OK ? tf_mqtt_logins_prepare(server->broker.logins, config, why) : err;
 }
 
 static void adopt_settings(tf_mqtt_server *server, bool is_accepted)

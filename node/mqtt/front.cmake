@@ -3,6 +3,7 @@ tf_library(tf_mqtt
         mqtt/access_files.c
         mqtt/acl.c
         mqtt/author.c
+        mqtt/authorities.c
         mqtt/backlog.c
         mqtt/backlog_read.c
         mqtt/backlog_save.c

@@ -8,6 +8,7 @@
 #include "node/hub/hub_access.h"
 #include "node/mqtt/access_files.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/sys/edge_mem.h"
 
 /* Work is counted in iterations of PBKDF2, which take about a microsecond each. */
 #define RUN_BUDGET 1000u
@@ -44,6 +45,7 @@ struct tf_mqtt_login {
     tf_slice password; /* wiped and emptied after the check */
     bool has_hash;     /* it stays valid only while the file has this hash for given_user */
     bool is_decoy;
+    bool has_certificate;
     tf_mqtt_hash hash;
 
     uint64_t version; /* of the configuration that the next members come from */
@@ -74,7 +76,14 @@ tf_mqtt_logins *tf_mqtt_logins_new(const tf_front_host *host, tf_hub *hub)
 tf_err tf_mqtt_logins_prepare(tf_mqtt_logins *logins, const tf_config *config, char why[TF_WHY_MAX])
 {
     tf_err err = tf_mqtt_files_load(&logins->prepared, &config->mqtt, why);
-    return err == TF_OK ? tf_users_prepare(logins->users, config, why) : err;
+    if (err != TF_OK) {
+        return err;
+    }
+    const char *warning = tf_mqtt_authorities_warning(logins->prepared.authorities, tf_edge_wall_ms());
+    if (warning != NULL) {
+        TF_LOG(logins->host->log, TF_LOG_WARN, "mqtt_crl_warning", NULL, tf_log_str("why", warning));
+    }
+    return tf_users_prepare(logins->users, config, why);
 }
 
 void tf_mqtt_logins_reload(tf_mqtt_logins *logins, bool is_accepted)
@@ -122,6 +131,42 @@ static const char *admit_guest(tf_mqtt_login *login)
     return tf_login_admit(&login->user, logins->users, true, tf_slice_of(name, sizeof(name)));
 }
 
+static const char *check_certificate(const tf_mqtt_login *login)
+{
+    const tf_mqtt_logins *logins = login->logins;
+    const tf_mqtt_certificate *certificate = &login->identity.certificate;
+    if (logins->files.authorities == NULL) {
+        return login->identity.proof == TF_MQTT_BY_CERTIFICATE ? "client certificates are no longer accepted" : NULL;
+    }
+    if (certificate->chain.len == 0) {
+        return NULL;
+    }
+    if (login->identity.proof != TF_MQTT_BY_CERTIFICATE &&
+        tf_users_is_denied(logins->users, certificate->common_name)) {
+        return "the certificate's name is denied";
+    }
+    return tf_mqtt_authorities_refusal(logins->files.authorities, certificate->chain);
+}
+
+/* For require_password. Only a WebSocket client can lack a certificate. Its token opens that listener in any case. */
+static const char *check_both_proofs(const tf_mqtt_login *login)
+{
+    static const char no_password[] = "with [mqtt] require_password, a client needs a password besides its certificate";
+    const tf_mqtt_identity *identity = &login->identity;
+    if (login->user.token != NULL || identity->proof == TF_MQTT_BY_TOKEN) {
+        return NULL;
+    }
+    if (!login->has_certificate) {
+        return "with [mqtt] require_password, a WebSocket client needs a token";
+    }
+    if (identity->proof == TF_MQTT_BY_CERTIFICATE && login->has_hash) { /* it logged in before a reload */
+        return tf_slice_eq(identity->user, login->given_user)
+                   ? NULL
+                   : "[mqtt] require_password changes this client's user, so it must log in again";
+    }
+    return identity->proof == TF_MQTT_BY_PASSWORD ? NULL : no_password;
+}
+
 /* Everything that depends on the configuration, except a password's hashing and a token's signature. */
 static const char *admit(tf_mqtt_login *login)
 {
@@ -134,16 +179,19 @@ static const char *admit(tf_mqtt_login *login)
     if (login->has_hash && memcmp(hash->digest, login->hash.digest, sizeof(hash->digest)) != 0) {
         return "the password has changed";
     }
-    if (identity->proof == TF_MQTT_BY_CERTIFICATE && logins->host->config->mqtt.tls_ca[0] == '\0') {
-        return "client certificates are no longer accepted";
+    const char *problem = check_certificate(login);
+    if (problem == NULL && logins->host->config->mqtt.require_password) {
+        problem = check_both_proofs(login);
+    }
+    if (problem != NULL) {
+        return problem;
     }
     if (identity->proof != TF_MQTT_ANONYMOUS && (identity->user.len == 0 || identity->user.len > TF_MQTT_USER_MAX ||
                                                  !tf_mqtt_string_is_valid(identity->user))) {
         return "the certificate has no usable common name";
     }
-    const char *problem = identity->proof == TF_MQTT_ANONYMOUS
-                              ? admit_guest(login)
-                              : tf_login_admit(&login->user, logins->users, false, identity->user);
+    problem = identity->proof == TF_MQTT_ANONYMOUS ? admit_guest(login)
+                                                   : tf_login_admit(&login->user, logins->users, false, identity->user);
     if (problem == NULL) {
         identity->id = login->user.user->id;
         identity->rates = &login->user.user->rates;
@@ -160,8 +208,8 @@ static const char *login_recheck(tf_mqtt_login *login)
 
 static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credentials *given, tf_mqtt_proof proof)
 {
-    size_t size =
-        sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len + given->common_name.len;
+    size_t size = sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len +
+                  given->certificate.common_name.len + given->certificate.chain.len;
     tf_mqtt_login *login = calloc(1, size);
     if (login == NULL) {
         return NULL;
@@ -170,12 +218,17 @@ static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credential
     login->logins = logins;
     login->size = size;
     login->bar = given->bar;
+    login->has_certificate = given->has_certificate;
     login->password = tf_keep(&at, given->password);
     login->given_user = tf_keep(&at, given->user);
     login->identity.proof = proof;
     login->identity.client_id = tf_keep(&at, given->client_id);
-    if (proof != TF_MQTT_ANONYMOUS) {
-        login->identity.user = given->has_certificate ? tf_keep(&at, given->common_name) : login->given_user;
+    login->identity.certificate.common_name = tf_keep(&at, given->certificate.common_name);
+    login->identity.certificate.chain = tf_keep(&at, given->certificate.chain);
+    if (proof == TF_MQTT_BY_CERTIFICATE && given->has_certificate) {
+        login->identity.user = login->identity.certificate.common_name;
+    } else if (proof != TF_MQTT_ANONYMOUS) {
+        login->identity.user = login->given_user;
     }
     return login;
 }
@@ -196,10 +249,10 @@ static void login_release(tf_mqtt_login *login)
     free(login);
 }
 
-static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
-                            tf_slice client_id)
+static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof,
+                            const tf_mqtt_credentials *stored)
 {
-    tf_mqtt_login *login = login_new(logins, &(tf_mqtt_credentials){.client_id = client_id, .user = user}, proof);
+    tf_mqtt_login *login = login_new(logins, stored, proof);
     if (login == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -231,8 +284,10 @@ static void finish(tf_mqtt_login *login, const char *problem)
 static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credentials *credentials, void *owner)
 {
     tf_mqtt_proof proof = credentials->password.len > 0 ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
-    tf_mqtt_login *login =
-        login_new(logins, credentials, credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : proof);
+    if (credentials->has_certificate && !logins->host->config->mqtt.require_password) {
+        proof = TF_MQTT_BY_CERTIFICATE;
+    }
+    tf_mqtt_login *login = login_new(logins, credentials, proof);
     if (login == NULL) {
         return NULL;
     }

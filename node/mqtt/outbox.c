@@ -277,7 +277,12 @@ bool tf_mqtt_outbox_may_read(const tf_mqtt_outbox *outbox, const tf_mqtt_message
         return access->may_read(outbox->client.login, message->channel, message->topic);
     }
     tf_mqtt_login *login = NULL;
-    tf_err err = access->restore(&login, outbox->broker->logins, outbox->proof, outbox->user, outbox->backlog->name);
+    /* The client may come back with another certificate, so only its user is judged. */
+    tf_mqtt_credentials stored = {.client_id = outbox->backlog->name,
+                                  .user = outbox->user,
+                                  .has_certificate = true,
+                                  .certificate.common_name = outbox->user};
+    tf_err err = access->restore(&login, outbox->broker->logins, outbox->proof, &stored);
     bool may_read = err == TF_OK ? access->may_read(login, message->channel, message->topic) : err == TF_ERR_NOMEM;
     access->release(login);
     return may_read;

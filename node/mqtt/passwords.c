@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "handshake/public.h"
+#include "node/http/base64.h"
 #include "node/mqtt/access.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/lines.h"
@@ -29,17 +30,8 @@ struct tf_mqtt_passwords {
 /* Returns the number of bytes, or 0 if the text is not base64 of at most 64. */
 static size_t decode(tf_slice text, uint8_t out[TF_MQTT_HASH_LEN])
 {
-    uint8_t bytes[BASE64_MAX];
-    if (text.len == 0 || text.len > BASE64_MAX || text.len % 4 != 0) {
-        return 0;
-    }
-    int padding = (text.data[text.len - 1] == '=') + (text.data[text.len - 2] == '=');
-    int len = EVP_DecodeBlock(bytes, text.data, (int)text.len) - padding;
-    if (len <= 0 || len > (int)TF_MQTT_HASH_LEN) {
-        return 0;
-    }
-    memcpy(out, bytes, (size_t)len);
-    return (size_t)len;
+    tf_slice bytes;
+    return text.len % 4 == 0 && tf_base64_decode(text, out, TF_MQTT_HASH_LEN, &bytes) ? bytes.len : 0;
 }
 
 /* Only known kinds are named, because a plain password may look like any other. */

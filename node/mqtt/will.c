@@ -3,7 +3,8 @@
 #include "node/base/keep.h"
 #include "node/mqtt/codec/topic.h"
 
-/* The record is proof, QoS and retain in a byte each, a length of two bytes for each of these fields, and the fields. */
+/* The record is proof, QoS and retain in a byte each, a length of two bytes for each of these fields, and the fields.
+ * For a client with a certificate, the length of its common name (2), that name and the summary of its chain follow. */
 enum { USER, CLIENT_ID, TOPIC, PROPERTIES, BODY, FIELDS };
 
 static tf_mqtt_will *copy(tf_mqtt_id id, const tf_mqtt_publication *from)
@@ -31,9 +32,17 @@ tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publicati
     }
     uint8_t key[TF_MQTT_ID_KEY_LEN];
     uint8_t head[3 + 2 * FIELDS] = {0};
-    const tf_slice parts[1 + FIELDS] = {
-        tf_slice_of(head, sizeof(head)), identity->user,   identity->client_id, publication->topic,
-        publication->properties,         publication->body};
+    const tf_mqtt_certificate *certificate = &identity->certificate;
+    uint8_t name_len[2] = {0};
+    const tf_slice parts[] = {tf_slice_of(head, sizeof(head)),
+                              identity->user,
+                              identity->client_id,
+                              publication->topic,
+                              publication->properties,
+                              publication->body,
+                              tf_slice_of(name_len, sizeof(name_len)),
+                              certificate->common_name,
+                              certificate->chain};
     tf_writer w;
     tf_wr_init(&w, head, sizeof(head));
     tf_wr_u8(&w, (uint8_t)identity->proof);
@@ -42,8 +51,10 @@ tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publicati
     for (size_t i = 1; i <= FIELDS; i++) {
         tf_wr_u16(&w, (uint16_t)parts[i].len); /* all are from one CONNECT of at most 64 KiB */
     }
+    tf_wr_init(&w, name_len, sizeof(name_len));
+    tf_wr_u16(&w, (uint16_t)certificate->common_name.len);
     tf_err err = tf_mqtt_records_put_parts(broker->records, TF_MQTT_RECORD_WILL, tf_mqtt_id_write(will->id, key), parts,
-                                           1 + FIELDS);
+                                           certificate->chain.len > 0 ? sizeof(parts) / sizeof(parts[0]) : 1 + FIELDS);
     if (err != TF_OK) {
         tf_mqtt_will_free(will);
         return err;
@@ -66,13 +77,19 @@ tf_err tf_mqtt_will_load(tf_mqtt_will **out, tf_mqtt_broker *broker, tf_mqtt_id 
     for (size_t i = 0; i < FIELDS; i++) {
         fields[i] = tf_rd_bytes(&r, fields[i].len);
     }
+    tf_mqtt_credentials stored = {.client_id = fields[CLIENT_ID], .user = fields[USER]};
+    if (tf_rd_left(&r) > 0) {
+        stored.has_certificate = true;
+        stored.certificate.common_name = tf_rd_bytes(&r, tf_rd_u16(&r));
+        stored.certificate.chain = tf_rd_bytes(&r, tf_rd_left(&r));
+    }
     if (tf_rd_end(&r) != TF_OK || proof > TF_MQTT_BY_TOKEN || publication.qos > 2 ||
         !tf_mqtt_string_is_valid(fields[USER]) || !tf_mqtt_topic_is_valid(fields[TOPIC]) ||
         tf_mqtt_properties_check(fields[PROPERTIES], TF_MQTT_WILL, TF_MQTT_FROM_CLIENT).why != NULL) {
         return TF_ERR_DAMAGED;
     }
     tf_mqtt_login *login = NULL;
-    tf_err err = broker->access->restore(&login, broker->logins, (tf_mqtt_proof)proof, fields[USER], fields[CLIENT_ID]);
+    tf_err err = broker->access->restore(&login, broker->logins, (tf_mqtt_proof)proof, &stored);
     if (err != TF_OK) {
         return err;
     }

@@ -55,10 +55,11 @@ struct tf_mqtt_login {
     uint8_t bytes[];
 };
 
-static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
-                            tf_slice client_id)
+static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof,
+                            const tf_mqtt_credentials *stored)
 {
-    (void)logins, (void)user;
+    (void)logins;
+    tf_slice client_id = stored->client_id;
     tf_mqtt_login *login = *out = calloc(1, sizeof(*login) + client_id.len);
     TF_ASSERT(login != NULL);
     memcpy(login->bytes, client_id.data, client_id.len);
@@ -77,7 +78,7 @@ static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credenti
     while (*slot != NULL) {
         slot++;
     }
-    TF_ASSERT(login_restore(slot, logins, proof, credentials->user, credentials->client_id) == TF_OK);
+    TF_ASSERT(login_restore(slot, logins, proof, credentials) == TF_OK);
     (*slot)->owner = owner;
     return *slot;
 }
@@ -177,7 +178,7 @@ static void changed(void *owner)
     (void)owner;
 }
 
-static void vouch(const void *owner, tf_mqtt_credentials *credentials, uint8_t room[TF_MQTT_USER_MAX])
+static void vouch(const void *owner, tf_mqtt_credentials *credentials, uint8_t room[TF_MQTT_CERTIFICATE_MAX])
 {
     room[0] = 0;
     credentials->has_certificate = owner == &conns[DEVICE];

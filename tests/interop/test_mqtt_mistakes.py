@@ -71,7 +71,8 @@ def test_address_errors_suggest_an_address_that_works(world):
 
 def test_settings_of_mosquitto_name_their_equivalent(world):
     rows = [("listener 1883", "[mqtt] address ="), ("address broker:1883", "broker = mqtt://"),
-            ("remote_password hunter2", "[bridge] password_file"), ("[mqtt]\ncrlfile = a", "no equivalent"),
+            ("remote_password hunter2", "[bridge] password_file"), ("[mqtt]\npsk_file = a", "no equivalent"),
+            ("crlfile a", "[mqtt] tls_crl"), ("require_certificate true", "require_password = yes"),
             ("certfile = a", "tls_cert"), ("max_connections 5", "[mqtt] sessions"),
             ('[bridge "c"]\naddress = broker:1883', "broker = mqtt://")]
     said = check(world, "\n".join(line for line, _ in rows), lib.BAD_CONFIG)

@@ -97,10 +97,10 @@ static const tf_mqtt_identity *login_identity(const tf_mqtt_login *login)
     return &login->identity;
 }
 
-static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
-                            tf_slice client_id)
+static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof,
+                            const tf_mqtt_credentials *stored)
 {
-    (void)logins, (void)proof, (void)user, (void)client_id;
+    (void)logins, (void)proof, (void)stored;
     *out = &clients[0].login;
     return TF_OK;
 }
