@@ -1,5 +1,5 @@
 /* The admin socket and listeners as a front end of the relay. */
-#include <event2/event.h>
+#include <stdlib.h>
 
 #include "node/admin/admin.h"
 #include "node/front/token.h"
@@ -11,9 +11,7 @@ typedef struct admin_front {
     tf_token_secret prepared;
     tf_admin *socket; /* NULL: none */
     tf_admin *listeners[TF_GATEWAY_LIST_MAX];
-    struct event *seen_timer;
-    tf_monitor **shared; /* the host's pointer to the monitor */
-    bool is_exposed;     /* a listener is not on loopback */
+    bool is_exposed; /* a listener is not on loopback */
 } admin_front;
 
 static bool next_ref(void *ctx, tf_node_refs_cursor *cursor, tf_node_ref *out)
@@ -57,7 +55,7 @@ static tf_err reload(void *front, bool is_accepted)
         a->view.loaded_ms = tf_edge_wall_ms();
     }
     tf_wipe(&a->prepared, sizeof(a->prepared));
-    return tf_monitor_configure(a->view.monitor); /* even a failed reload may have freed peers */
+    return TF_OK;
 }
 
 static tf_err open_listeners(admin_front *a, tf_admin_config admin, char why[TF_WHY_MAX])
@@ -85,16 +83,7 @@ static tf_err open_listeners(admin_front *a, tf_admin_config admin, char why[TF_
     return reload(a, true);
 }
 
-static void note_connected(evutil_socket_t fd, short what, void *ctx)
-{
-    admin_front *a = ctx;
-    (void)fd;
-    (void)what;
-    tf_monitor_note_connected(a->view.monitor);
-    tf_front_arm(a->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
-}
-
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     char problem[TF_WHY_MAX];
     admin_front *a = *front = calloc(1, sizeof(*a));
@@ -103,11 +92,9 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     }
     a->view = (tf_admin_view){.host = host,
                               .node = host->node,
-                              .monitor = tf_monitor_new(host->node, host->registry),
+                              .monitor = host->monitor,
                               .started = tf_edge_now(),
                               .started_ms = tf_edge_wall_ms()};
-    host->monitor = a->view.monitor;
-    a->shared = &host->monitor;
     tf_admin_config admin = {.base = tf_node_loop(host->node),
                              .mem = tf_edge_mem(),
                              .directory = host->data,
@@ -116,11 +103,6 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
                              .view = &a->view,
                              .reload = host->reload,
                              .ctx = host->relay};
-    a->seen_timer = evtimer_new(admin.base, note_connected, a);
-    if (a->view.monitor == NULL || a->seen_timer == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    tf_front_arm(a->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
     if (tf_admin_new(&a->socket, &admin, problem) != TF_OK) { /* the relay works without it */
         TF_LOG(host->log, TF_LOG_WARN, "no_admin_socket", NULL, tf_log_str("why", problem));
     }
@@ -134,9 +116,6 @@ static void admin_free(void *front)
         tf_admin_free(a->listeners[i]);
     }
     tf_admin_free(a->socket);
-    tf_event_free(a->seen_timer);
-    *a->shared = NULL;
-    tf_monitor_free(a->view.monitor);
     tf_wipe(a, sizeof(*a));
     free(a);
 }

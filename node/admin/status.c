@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "node/monitor/channels.h"
 #include "node/monitor/summary.h"
@@ -77,12 +76,7 @@ static tf_err put_text(struct evbuffer *out, const char *text)
 
 bool tf_status_matches(const tf_status_query *query, tf_slice text)
 {
-    for (size_t at = 0; at + query->match.len <= text.len; at++) {
-        if (strncasecmp((const char *)text.data + at, (const char *)query->match.data, query->match.len) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return tf_front_matches(text, query->match);
 }
 
 /* -- the relay -- */

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include "node/config/secret.h"
@@ -67,6 +68,16 @@ void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind)
         }
     }
     return NULL;
+}
+
+bool tf_front_matches(tf_slice text, tf_slice match)
+{
+    for (size_t at = 0; match.len > 0 && at + match.len <= text.len; at++) {
+        if (strncasecmp((const char *)text.data + at, (const char *)match.data, match.len) == 0) {
+            return true;
+        }
+    }
+    return match.len == 0;
 }
 
 static tf_err line_step(void *text, struct evbuffer *out)

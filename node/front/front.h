@@ -40,11 +40,13 @@ typedef struct tf_front_client {
 /* All but start and free may be NULL. `front` is what start has made. */
 typedef struct tf_front_kind {
     const char *name; /* of its member in the status document */
+    /* A front end whose state this one keeps using. That one starts and reloads earlier, and is freed later. */
+    const struct tf_front_kind *needs;
     /* Validates the files that the configuration names. It creates no file and opens no port. */
     void (*check)(const tf_config *config, tf_findings *findings);
     /* Leaves *front NULL if the configuration turns it off. *front is freed after an error, too.
      * TF_ERR_USAGE: the configuration is at fault. TF_ERR_IO: it cannot listen. TF_ERR_NOMEM. */
-    tf_err (*start)(void **front, tf_front_host *host, char why[TF_WHY_MAX]);
+    tf_err (*start)(void **front, const tf_front_host *host, char why[TF_WHY_MAX]);
     /* The first half of a reload: loads what `config` names, and changes nothing that is in use. */
     tf_err (*prepare)(void *front, const tf_config *config, char why[TF_WHY_MAX]);
     /* The second half: adopts what was prepared, or discards it. If accepted, the host and its node already have the
@@ -76,7 +78,7 @@ typedef struct tf_reloads {
     bool needs_restart;
 } tf_reloads;
 
-/* The relay, as its front ends see it. They only read it, unless a member says otherwise. */
+/* The relay, as its front ends see it. Only the relay changes it, and its parts outlive every front end. */
 struct tf_front_host {
     tf_node *node;
     tf_log *log;
@@ -88,17 +90,14 @@ struct tf_front_host {
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
     void *relay;
     tf_reloads reloads;
-    struct tf_registry_node *registry;           /* set by the enrollment front end while it runs; otherwise NULL */
-    struct tf_monitor *monitor;                  /* the same for the admin front end */
-    const struct tf_bridge_view *broker_bridges; /* set by their front end, for the status of all bridges */
-    size_t broker_bridge_count;
-    const struct tf_mqtt_past *mqtt_past; /* earlier [topic] sections; set by the front end that keeps them */
-    bool has_misrouted_publishes;         /* set by the MQTT listener while publishes from before a reload are queued */
+    struct tf_admitter *admitter;
+    struct tf_registry_node *registry; /* the admitter's */
+    struct tf_monitor *monitor;
     tf_front *fronts;
     size_t front_count;
 };
 
-/* The state of the front end of this kind. NULL: it is off, has not started or was freed. */
+/* The state of a front end, for the functions that it offers to others. NULL: it is off, not started yet, or freed. */
 void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind);
 /* Appends the metrics of all front ends. False: out of memory. */
 bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
@@ -108,6 +107,9 @@ json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t lim
 const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front);
 /* The front end that is on and adopts the WebSocket clients of this path, or NULL. */
 const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path);
+
+/* Whether the text contains the `match` of a status request, in any letter case. */
+bool tf_front_matches(tf_slice text, tf_slice match);
 
 /* A reply of one line. It consumes the value; NULL means that memory ran out. */
 tf_http_reply tf_front_json_reply(const char *status, json_t *value);

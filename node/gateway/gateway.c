@@ -85,7 +85,7 @@ static tf_err reload(void *front, bool is_accepted)
     return TF_OK;
 }
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     const tf_config *config = host->config;
     const tf_config_list *addresses = &TF_CONFIG_CHOOSE(config, host->flags, gateway.addresses)->gateway.addresses;

@@ -109,12 +109,12 @@ static bool comes_before(const tf_user *a, const tf_user *b)
 }
 
 /* The users with the most connections come first. */
-static json_t *users_json(const tf_gateway *gateway, const char *match, size_t limit)
+static json_t *users_json(const tf_gateway *gateway, tf_slice match, size_t limit)
 {
     const tf_user *top[USERS_MAX + 1];
     size_t count = 0;
     for (const tf_user *user = NULL; (user = tf_users_next(gateway->users, user)) != NULL;) {
-        if (strcasestr(user->name, match) == NULL) {
+        if (!tf_front_matches(tf_slice_str(user->name), match)) {
             continue;
         }
         size_t place = count;
@@ -144,10 +144,8 @@ json_t *tf_gw_status(const void *front, tf_slice match, uint64_t limit)
 {
     const tf_gateway *gateway = front;
     struct ssl_ctx_st *tls = gateway->listeners.tls;
-    char *text = match.len == 0 ? NULL : tf_text_copy(match);
-    json_t *users = users_json(gateway, text != NULL ? text : "", limit < USERS_MAX ? (size_t)limit : USERS_MAX);
+    json_t *users = users_json(gateway, match, limit < USERS_MAX ? (size_t)limit : USERS_MAX);
     json_t *refusals = json_object();
-    free(text);
     for (size_t i = TF_GW_CAUSE_NONE + 1; i < TF_GW_CAUSES; i++) {
         (void)json_object_set_new(refusals, cause_names[i], json_integer((json_int_t)gateway->refusals[i]));
     }

@@ -5,6 +5,7 @@
 
 #include "node/hub/hub_table.h"
 #include "node/mqtt/eras.h"
+#include "node/mqtt/front.h"
 #include "node/mqtt/peers.h"
 #include "node/mqtt/records_node.h"
 #include "node/runtime/inspect.h"
@@ -16,7 +17,7 @@
 #define PULL_GRACE TF_SECOND /* for messages that a bridge has pulled, and that are not committed yet */
 
 typedef struct keeper {
-    tf_front_host *host;
+    const tf_front_host *host;
     tf_mqtt_eras *eras;
     tf_mqtt_records_node *records; /* NULL until there is something to read or write */
     struct event *turn;
@@ -61,7 +62,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     (void)fd, (void)what;
     keeper *k = ctx;
     tf_time now = tf_edge_now();
-    if (k->close_at <= now && !k->host->has_misrouted_publishes) {
+    if (k->close_at <= now && !tf_mqtt_front_has_misrouted(k->host)) {
         tf_mqtt_eras_close(k->eras);
         k->close_at = TF_NEVER;
     }
@@ -72,7 +73,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     tf_front_arm(k->turn, deadline);
 }
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     keeper *k = *front = calloc(1, sizeof(*k));
     if (k == NULL) {
@@ -88,7 +89,6 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
         (tf_hub_has_table(hub, tf_slice_str(TABLE)) && open_records(k) != TF_OK) || load(k) != TF_OK) {
         return tf_why_failed(TF_ERR_NOMEM, "mqtt", why);
     }
-    host->mqtt_past = tf_mqtt_eras_past(k->eras);
     wake(k);
     return TF_OK;
 }
@@ -132,11 +132,17 @@ static bool is_drained(const void *front)
 static void free_front(void *front)
 {
     keeper *k = front;
-    k->host->mqtt_past = NULL;
     tf_mqtt_records_node_close(k->records);
     tf_mqtt_eras_free(k->eras);
     tf_event_free(k->turn);
     free(k);
+}
+
+const tf_mqtt_past *tf_mqtt_eras_front_past(const tf_front_host *host)
+{
+    const keeper *k = tf_fronts_find(host, &tf_mqtt_eras_front);
+    TF_ASSERT(k != NULL);
+    return tf_mqtt_eras_past(k->eras);
 }
 
 const tf_front_kind tf_mqtt_eras_front = {.name = "mqtt_eras",

@@ -1,9 +1,12 @@
-/* Keeps the earlier [topic] sections (eras.h) for the listener and the broker bridges. It must precede both. */
+/* Keeps the earlier [topic] sections (eras.h) for the listener and the broker bridges. */
 #ifndef TF_NODE_MQTT_ERAS_FRONT_H
 #define TF_NODE_MQTT_ERAS_FRONT_H
 
 #include "node/front/front.h"
 
 extern const tf_front_kind tf_mqtt_eras_front;
+
+/* For a front end that `needs` this one. The result lasts as long as the caller. */
+const struct tf_mqtt_past *tf_mqtt_eras_front_past(const tf_front_host *host);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "node/hub/hub_retention.h"
 #include "node/mqtt/access_files.h"
+#include "node/mqtt/eras_front.h"
 #include "node/mqtt/logins.h"
 #include "node/mqtt/peers.h"
 #include "node/mqtt/retained.h"
@@ -81,7 +82,6 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
     deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
     tf_mqtt_conns_visit(server);
-    server->host->has_misrouted_publishes = broker->misrouted > 0;
     broker->counters.records_waiting = tf_mqtt_records_waiting(broker->records);
     broker->counters.records_stalled = tf_mqtt_records_are_stalled(broker->records);
     tf_front_arm(server->turn, server->is_woken ? 0 : deadline); /* a timer lets the hub and others run first */
@@ -212,7 +212,6 @@ static tf_err reload(void *front, bool is_accepted)
     }
     server->broker.reloads++;
     server->broker.misrouted = server->broker.publishes;
-    server->host->has_misrouted_publishes = server->broker.misrouted > 0;
     tf_mqtt_sessions_reload(server->broker.sessions);
     for (tf_mqtt_conn *conn = NULL; (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
         tf_mqtt_conn_reload(conn);
@@ -223,7 +222,7 @@ static tf_err reload(void *front, bool is_accepted)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     const tf_config *config = host->config;
     const tf_config_list *addresses = &TF_CONFIG_CHOOSE(config, host->flags, mqtt.addresses)->mqtt.addresses;
@@ -305,7 +304,14 @@ static void server_free(void *front)
     free(server);
 }
 
+bool tf_mqtt_front_has_misrouted(const tf_front_host *host)
+{
+    const tf_mqtt_server *server = tf_fronts_find(host, &tf_mqtt_front);
+    return server != NULL && server->broker.misrouted > 0;
+}
+
 const tf_front_kind tf_mqtt_front = {.name = "mqtt",
+                                     .needs = &tf_mqtt_eras_front,
                                      .check = check,
                                      .start = start,
                                      .prepare = prepare,

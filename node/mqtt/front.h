@@ -6,4 +6,7 @@
 
 extern const tf_front_kind tf_mqtt_front;
 
+/* True while publishes are queued that were given their channel before the last reload. */
+bool tf_mqtt_front_has_misrouted(const tf_front_host *host);
+
 #endif

@@ -2,6 +2,7 @@
 
 #include "node/base/pattern.h"
 #include "node/fleet/registry_node.h"
+#include "node/mqtt/eras_front.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
@@ -47,7 +48,7 @@ static bool has_name(const void *ctx, tf_slice name)
 static bool are_loaded(const void *ctx)
 {
     const tf_front_host *host = ctx;
-    return host->registry == NULL || tf_registry_node_is_loaded(host->registry);
+    return tf_registry_node_is_loaded(host->registry);
 }
 
 /* A configured peer does not inherit the messages of an enrolled one. */
@@ -55,7 +56,7 @@ static bool former_name_of(const void *ctx, const tf_node_id *key, char out[TF_P
 {
     const tf_front_host *host = ctx;
     tf_registry_peer peer;
-    if (host->registry == NULL || !tf_registry_find_former(tf_registry_node_rows(host->registry), key, &peer)) {
+    if (!tf_registry_find_former(tf_registry_node_rows(host->registry), key, &peer)) {
         return false;
     }
     const tf_known_key *holder = tf_roster_find_name(tf_node_roster(host->node), tf_slice_str(peer.name));
@@ -67,8 +68,7 @@ static bool is_removed(const void *ctx, tf_slice name)
 {
     const tf_front_host *host = ctx;
     tf_registry_peer peer;
-    return host->registry != NULL && !has_name(ctx, name) &&
-           tf_registry_find_removed(tf_registry_node_rows(host->registry), name, &peer);
+    return !has_name(ctx, name) && tf_registry_find_removed(tf_registry_node_rows(host->registry), name, &peer);
 }
 
 tf_mqtt_peers tf_mqtt_peers_of(const tf_front_host *host)
@@ -81,7 +81,7 @@ tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const 
     const tf_mqtt_peers peers = tf_mqtt_peers_of(host);
     tf_err err = tf_mqtt_routes_new(out, tf_edge_mem(), config->mqtt.topics, config->mqtt.topic_count, &peers);
     if (err == TF_OK) {
-        tf_mqtt_routes_set_past(*out, host->mqtt_past);
+        tf_mqtt_routes_set_past(*out, tf_mqtt_eras_front_past(host));
     }
     return err;
 }

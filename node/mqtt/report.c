@@ -77,23 +77,13 @@ static json_t *connection_json(const tf_mqtt_conn *conn, const tf_mqtt_client_vi
                      view->stall == TF_REFUSAL_NONE ? NULL : tf_refusal_name(view->stall));
 }
 
-static bool contains(tf_slice text, tf_slice part)
-{
-    for (size_t i = 0; part.len > 0 && i + part.len <= text.len; i++) {
-        if (strncasecmp((const char *)text.data + i, (const char *)part.data, part.len) == 0) {
-            return true;
-        }
-    }
-    return part.len == 0;
-}
-
 static void list_connections(json_t *list, const tf_mqtt_server *server, bool stalled, tf_slice match, size_t limit)
 {
     tf_mqtt_client_view view;
     for (const tf_mqtt_conn *conn = NULL;
          json_array_size(list) < limit && (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
         if (tf_mqtt_client_get_view(conn->client, &view) && (view.stall != TF_REFUSAL_NONE) == stalled &&
-            (contains(view.identity->client_id, match) || contains(view.identity->user, match))) {
+            (tf_front_matches(view.identity->client_id, match) || tf_front_matches(view.identity->user, match))) {
             (void)json_array_append_new(list, connection_json(conn, &view));
         }
     }

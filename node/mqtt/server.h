@@ -8,7 +8,7 @@
 
 typedef struct tf_mqtt_server {
     tf_mqtt_broker broker;
-    tf_front_host *host;
+    const tf_front_host *host;
     tf_listeners listeners;
     tf_mqtt_records_node *session_records;
     tf_mqtt_records_node *retained_records;

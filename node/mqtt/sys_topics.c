@@ -133,9 +133,6 @@ static tf_time look_at_due(tf_mqtt_sys_topics *t, struct evbuffer *queue)
 tf_time tf_mqtt_sys_topics_run(tf_mqtt_sys_topics *t)
 {
     uint64_t reloads = t->host->reloads.succeeded + t->host->reloads.failed + 1;
-    if (t->host->monitor == NULL) {
-        return TF_NEVER;
-    }
     if (t->reloads != reloads) {
         t->reloads = reloads;
         tf_monitor_listen(t->host->monitor, name_changed, t);
@@ -166,9 +163,7 @@ void tf_mqtt_sys_topics_free(tf_mqtt_sys_topics *t)
         return;
     }
     tf_node_watch_enrolled(t->host->node, NULL, NULL);
-    if (t->host->monitor != NULL) {
-        tf_monitor_listen(t->host->monitor, NULL, NULL);
-    }
+    tf_monitor_listen(t->host->monitor, NULL, NULL);
     if (t->now != NULL) {
         evbuffer_free(t->now);
     }

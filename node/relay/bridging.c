@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/bridge/view.h"
+#include "node/mqtt/bridge/front.h"
 
 /* One section, with {self} replaced. */
 typedef struct section {
@@ -149,7 +150,7 @@ static tf_err reload(void *front, bool is_accepted)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     bridging *b = *front = calloc(1, sizeof(*b));
     if (b == NULL) {
@@ -209,16 +210,7 @@ static bool view_at(const bridging *b, size_t at, tf_bridge_view *out)
         *out = (tf_bridge_view){tf_bridge_get_config(r->bridge)->name, r->peer, r->bridge, get_status, next_channel};
         return true;
     }
-    if (at - b->count < b->host->broker_bridge_count) {
-        *out = b->host->broker_bridges[at - b->count];
-        return true;
-    }
-    return false;
-}
-
-static bool contains(const char *name, tf_slice match)
-{
-    return match.len == 0 || memmem(name, strlen(name), match.data, match.len) != NULL;
+    return tf_mqtt_bridges_view(b->host, at - b->count, out);
 }
 
 /* The stalled ones come first. */
@@ -229,7 +221,7 @@ static json_t *channels_json(const tf_bridge_view *view, tf_slice match, uint64_
         tf_bridge_channel c;
         for (const void *at = NULL; json_array_size(list) < limit && view->next_channel(view->bridge, &at, &c);) {
             if ((c.state == TF_BRIDGE_STALLED) == (pass == 0) &&
-                (contains(c.source, match) || contains(c.target, match))) {
+                (tf_front_matches(tf_slice_str(c.source), match) || tf_front_matches(tf_slice_str(c.target), match))) {
                 (void)json_array_append_new(
                     list, json_pack("{ss ss ss ss sI ss ss}", "direction", tf_bridge_direction_name(c.direction),
                                     "source", c.source, "target", c.target, "state", tf_bridge_state_name(c.state),

@@ -24,7 +24,7 @@ typedef struct section {
 } section;
 
 typedef struct enrollments {
-    tf_front_host *host;
+    const tf_front_host *host;
     section *sections; /* one for each peer of host->config */
     size_t count;
 } enrollments;
@@ -228,7 +228,7 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
     return TF_OK;
 }
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     enrollments *all = calloc(1, sizeof(*all));
     if (all == NULL) {

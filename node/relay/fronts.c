@@ -12,7 +12,8 @@
 #include "node/relay/internal.h"
 #include "node/tunnel/tcp_service.h"
 
-/* They start, reload and report in this order, and are freed in reverse. */
+/* They start, reload and report in this order, and are freed in reverse. Any order works in which each follows the
+ * one that it `needs`. */
 static const tf_front_kind *const kinds[] = {
     &tf_relay_enrollments_front, &tf_enrollment_front, &tf_services_front,     &tf_mqtt_eras_front, &tf_mqtt_front,
     &tf_gateway_front,           &tf_bridging_front,   &tf_mqtt_bridges_front, &tf_admin_front,
@@ -34,6 +35,7 @@ tf_err tf_fronts_start(tf_front_host *host, char why[TF_WHY_MAX])
     host->fronts = calloc(KIND_COUNT, sizeof(*host->fronts));
     tf_err err = host->fronts != NULL ? TF_OK : TF_ERR_NOMEM;
     for (size_t i = 0; err == TF_OK && i < KIND_COUNT; i++) {
+        TF_ASSERT(kinds[i]->needs == NULL || tf_fronts_find(host, kinds[i]->needs) != NULL);
         tf_front *front = &host->fronts[host->front_count++];
         front->kind = kinds[i];
         (void)tf_why(why, "out of memory");

@@ -1,10 +1,12 @@
 #include "node/relay/relay.h"
 
+#include <event2/event.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "node/admin/admin.h"
 #include "node/config/secret.h"
+#include "node/relay/enrollment/enrollment.h"
 #include "node/relay/fronts.h"
 #include "node/relay/internal.h"
 #include "node/relay/load.h"
@@ -30,6 +32,7 @@ struct tf_daemon {
     tf_relay_store database;
     tf_events events;
     tf_front_host host;
+    struct event *seen_timer;
     tf_time drain_ends; /* TF_NEVER: it is not draining */
 };
 
@@ -98,8 +101,12 @@ static tf_err apply_config(tf_daemon *r, tf_config *config, char why[TF_WHY_MAX]
         tf_config_free(config);
     }
     tf_err fronts_err = tf_fronts_reload(&r->host, err == TF_OK);
+    tf_err monitor_err = tf_monitor_configure(r->host.monitor); /* even a failed reload may have freed peers */
     tf_node_hold_reviews(r->node, false);
-    return err != TF_OK ? err : fronts_err;
+    if (err != TF_OK) {
+        return err;
+    }
+    return fronts_err != TF_OK ? fronts_err : monitor_err;
 }
 
 tf_config *tf_relay_config(void *running)
@@ -269,6 +276,33 @@ static tf_err dial_peers(tf_daemon *r, char why[TF_WHY_MAX])
     return err;
 }
 
+static void note_connected(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd, (void)what;
+    const tf_daemon *r = ctx;
+    tf_monitor_note_connected(r->host.monitor);
+    tf_front_arm(r->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
+}
+
+/* The parts that several front ends use. */
+static tf_err open_shared_parts(tf_daemon *r, char why[TF_WHY_MAX])
+{
+    tf_front_host *host = &r->host;
+    const tf_admitter_owner owner = tf_registrar_owner(host);
+    tf_err err = tf_admitter_open(&host->admitter, r->node, &owner);
+    if (err != TF_OK) {
+        return tf_why_failed(err, "cannot start enrollment", why);
+    }
+    host->registry = tf_admitter_registry(host->admitter);
+    host->monitor = tf_monitor_new(r->node, host->registry);
+    r->seen_timer = evtimer_new(tf_node_loop(r->node), note_connected, r);
+    if (host->monitor == NULL || r->seen_timer == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_front_arm(r->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
+    return tf_monitor_configure(host->monitor);
+}
+
 static tf_err start_fronts(tf_daemon *r, char why[TF_WHY_MAX])
 {
     r->host = (tf_front_host){.node = r->node,
@@ -280,7 +314,8 @@ static tf_err start_fronts(tf_daemon *r, char why[TF_WHY_MAX])
                               .no_admin_socket = r->options.no_admin_socket,
                               .reload = reload_and_report,
                               .relay = r};
-    return tf_fronts_start(&r->host, why);
+    tf_err err = open_shared_parts(r, why);
+    return err != TF_OK ? err : tf_fronts_start(&r->host, why);
 }
 
 static tf_err load_first_config(tf_daemon *r, tf_daemon_failure *failure)
@@ -390,6 +425,9 @@ void tf_daemon_free(tf_daemon *relay)
         announce(relay, TF_DAEMON_FREEING_NODE);
     }
     tf_fronts_free(&relay->host);
+    tf_event_free(relay->seen_timer);
+    tf_monitor_free(relay->host.monitor);
+    tf_admitter_close(relay->host.admitter);
     tf_events_close(&relay->events);
     tf_node_free(relay->node);
     tf_postgres_close(&relay->database.shared);

@@ -147,7 +147,7 @@ static tf_err reload(void *front, bool is_accepted)
     return is_accepted ? offer(front) : TF_OK;
 }
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     (void)why;
     tf_tcp_services *services = *front = malloc(sizeof(*services));

@@ -5,6 +5,7 @@
 #include "node/bridge/view.h"
 #include "node/mqtt/bridge/bridge.h"
 #include "node/mqtt/bridge/lease.h"
+#include "node/mqtt/eras_front.h"
 #include "node/mqtt/peers.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -26,7 +27,7 @@ typedef struct entry {
 
 typedef struct bridges {
     tf_local_task task;
-    tf_front_host *host;
+    const tf_front_host *host;
     tf_mqtt_bridge_context context; /* without settings */
     tf_timer timer;
     tf_time timer_at;
@@ -38,6 +39,7 @@ typedef struct bridges {
     tf_list leaving; /* they drain after a reload */
     bool is_draining;
     tf_bridge_view views[TF_CONFIG_BRIDGES_MAX];
+    size_t view_count;
 } bridges;
 
 static entry *next_entry(const tf_list *list, const entry *after)
@@ -266,8 +268,7 @@ static void adopt(bridges *b)
         b->views[count++] = (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel};
         move_entry(e, &b->current);
     }
-    b->host->broker_bridges = b->views;
-    b->host->broker_bridge_count = count;
+    b->view_count = count;
     tf_mqtt_routes_free(b->routes);
     b->context.routes = b->routes = b->prepared_routes;
     b->prepared_routes = NULL;
@@ -291,7 +292,6 @@ static tf_err reload(void *front, bool is_accepted)
 static void free_front(void *front)
 {
     bridges *b = front;
-    b->host->broker_bridge_count = 0;
     clear_entries(&b->current);
     clear_entries(&b->leaving);
     discard_prepared(b);
@@ -307,7 +307,7 @@ static void stop_task(tf_local_task *task)
     tf_list_remove(&task->in_node);
 }
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     bridges *b = *front = calloc(1, sizeof(*b));
     if (b == NULL) {
@@ -353,7 +353,18 @@ static bool is_drained(const void *front)
     return e == NULL && tf_list_is_empty(&b->leaving);
 }
 
+bool tf_mqtt_bridges_view(const tf_front_host *host, size_t at, tf_bridge_view *out)
+{
+    const bridges *b = tf_fronts_find(host, &tf_mqtt_bridges_front);
+    if (b == NULL || at >= b->view_count) {
+        return false;
+    }
+    *out = b->views[at];
+    return true;
+}
+
 const tf_front_kind tf_mqtt_bridges_front = {.name = "mqtt_bridges",
+                                             .needs = &tf_mqtt_eras_front,
                                              .check = check,
                                              .start = start,
                                              .prepare = prepare,

@@ -6,10 +6,10 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 
+#include "node/front/connector.h"
 #include "node/http/socket.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/resolve.h"
 #include "paths/system.h"
 
 #define NEXT_ADDRESS_AFTER (3 * TF_SECOND)
@@ -23,9 +23,7 @@ struct tf_mqtt_socket {
     const tf_mqtt_bridge_context *context;
     tf_mqtt_socket_state state;
     tf_time deadline;
-    tf_resolve *lookup; /* NULL: it is complete */
-    tf_resolved found;
-    size_t tried;
+    tf_connector *connector; /* while it dials */
     bool has_socket;
     bool is_ready; /* the socket has had an event */
     bool is_refusal;
@@ -44,45 +42,6 @@ static void on_ready(evutil_socket_t fd, short what, void *ctx)
     (void)tf_local_hub_enter(s->context->host->node);
 }
 
-static void on_resolved(void *ctx, const tf_resolved *result)
-{
-    tf_mqtt_socket *s = ctx;
-    s->found = *result;
-    if (result->complete) {
-        if (result->count == 0) {
-            (void)tf_why(s->problem, "cannot resolve the broker's name: %s", result->error);
-        }
-        tf_resolve_free(s->lookup);
-        s->lookup = NULL;
-    }
-    (void)tf_local_hub_enter(s->context->host->node);
-}
-
-tf_mqtt_socket *tf_mqtt_socket_new(const tf_mqtt_bridge_context *context)
-{
-    tf_mqtt_socket *s = calloc(1, sizeof(*s));
-    if (s == NULL) {
-        return NULL;
-    }
-    s->context = context;
-    tf_resolve_config config = {.base = tf_node_loop(context->host->node), .mem = context->view.mem};
-    if (tf_endpoint_literal(&context->settings->endpoint, &s->found.addresses[0]) == TF_OK) {
-        s->found.count = 1;
-    } else if (tf_resolve_start(&s->lookup, &config, &context->settings->endpoint, on_resolved, s) != TF_OK) {
-        free(s);
-        return NULL;
-    }
-    return s;
-}
-
-static void close_socket(tf_mqtt_socket *s)
-{
-    if (s->has_socket) {
-        tf_socket_close(&s->socket);
-    }
-    s->has_socket = s->is_ready = false;
-}
-
 void tf_mqtt_socket_free(tf_mqtt_socket *s)
 {
     if (s == NULL) {
@@ -92,19 +51,15 @@ void tf_mqtt_socket_free(tf_mqtt_socket *s)
         tf_socket_flush(&s->socket);
         tf_socket_end_output(&s->socket);
     }
-    close_socket(s);
-    tf_resolve_free(s->lookup);
+    if (s->has_socket) {
+        tf_socket_close(&s->socket);
+    }
+    tf_connector_free(s->connector);
     free(s->input);
     free(s);
 }
 
 /* -- dialing ------------------------------------------------------------------------------------------------------- */
-
-static void fail_address(tf_mqtt_socket *s, int error)
-{
-    (void)tf_why(s->problem, "cannot connect: %s", strerror(error));
-    close_socket(s);
-}
 
 /* The certificate must be for the host of the configuration. SNI carries only names. */
 static bool expect_host(SSL *tls, const tf_endpoint *endpoint)
@@ -122,48 +77,58 @@ static bool expect_host(SSL *tls, const tf_endpoint *endpoint)
     return SSL_set1_host(tls, copy.host) == 1 && SSL_set_tlsext_host_name(tls, copy.host) == 1;
 }
 
-static void try_address(tf_mqtt_socket *s, tf_time now, const tf_address *address)
+static void limit_unsent(int fd)
 {
-    const tf_mqtt_bridge_settings *settings = s->context->settings;
-    int fd = tf_os->socket(address->u.any.sa_family, SOCK_STREAM, 0);
-    if (fd < 0) {
-        fail_address(s, errno);
-        return;
-    }
-    s->has_socket = true;
     (void)tf_os->setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_MAX}, sizeof(int));
-    if (!tf_socket_open(&s->socket, tf_node_loop(s->context->host->node), fd, settings->tls, on_ready, s) ||
-        (settings->tls != NULL && !expect_host(s->socket.tls, &settings->endpoint))) {
-        fail_address(s, ENOMEM);
-    } else if (tf_os->connect(fd, address) != 0 && errno != EINPROGRESS) {
-        fail_address(s, errno);
-    } else {
-        s->deadline = now + (s->tried < s->found.count ? NEXT_ADDRESS_AFTER : TF_DIAL_LIMIT);
-        (void)tf_os->event_add(s->socket.writable, TF_NEVER);
-    }
 }
 
-static void dial(tf_mqtt_socket *s, tf_time now)
+/* False: out of memory. */
+static bool take_socket(tf_mqtt_socket *s, int fd)
 {
-    if (s->has_socket && (s->is_ready || now >= s->deadline)) {
-        int error = ETIMEDOUT;
-        if (s->is_ready) {
-            (void)tf_os->getsockopt(s->socket.io.fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof(error)});
-        }
-        if (error == 0) {
-            s->state = s->socket.tls != NULL ? TF_MQTT_SOCKET_HANDSHAKING : TF_MQTT_SOCKET_OPEN;
-            s->deadline = now + HANDSHAKE_LIMIT;
-            s->problem[0] = '\0';
-            return;
-        }
-        fail_address(s, error);
+    const tf_mqtt_bridge_settings *settings = s->context->settings;
+    s->has_socket = true;
+    return tf_socket_open(&s->socket, tf_node_loop(s->context->host->node), fd, settings->tls, on_ready, s) &&
+           (settings->tls == NULL || expect_host(s->socket.tls, &settings->endpoint));
+}
+
+static void on_connected(void *ctx, const tf_connected *result)
+{
+    tf_mqtt_socket *s = ctx;
+    s->state = TF_MQTT_SOCKET_ENDED;
+    if (result->is_unknown) {
+        (void)tf_why(s->problem, "cannot resolve the broker's name: %s", result->why);
+    } else if (result->fd < 0 || !take_socket(s, result->fd)) {
+        (void)tf_why(s->problem, "cannot connect: %s", result->fd < 0 ? result->why : strerror(ENOMEM));
+    } else {
+        s->state = s->socket.tls != NULL ? TF_MQTT_SOCKET_HANDSHAKING : TF_MQTT_SOCKET_OPEN;
+        s->deadline = tf_edge_now() + HANDSHAKE_LIMIT;
+        s->is_ready = true;
     }
-    while (!s->has_socket && s->tried < s->found.count) {
-        try_address(s, now, &s->found.addresses[s->tried++]);
+    tf_connector_free(s->connector);
+    s->connector = NULL;
+    (void)tf_local_hub_enter(s->context->host->node);
+}
+
+tf_mqtt_socket *tf_mqtt_socket_new(const tf_mqtt_bridge_context *context)
+{
+    tf_mqtt_socket *s = calloc(1, sizeof(*s));
+    if (s == NULL) {
+        return NULL;
     }
-    if (!s->has_socket && s->lookup == NULL) {
-        s->state = TF_MQTT_SOCKET_ENDED;
+    const tf_connector_config config = {.base = tf_node_loop(context->host->node),
+                                        .mem = context->view.mem,
+                                        .type = SOCK_STREAM,
+                                        .next_after = NEXT_ADDRESS_AFTER,
+                                        .prepare = limit_unsent,
+                                        .done = on_connected,
+                                        .ctx = s};
+    s->context = context;
+    s->connector = tf_connector_new(&config, &context->settings->endpoint);
+    if (s->connector == NULL) {
+        free(s);
+        return NULL;
     }
+    return s;
 }
 
 /* The texts of tls_io.h for these two errors are about twofold's own peers. */
@@ -241,9 +206,6 @@ static void read_input(tf_mqtt_socket *s, size_t needed)
 
 tf_mqtt_socket_state tf_mqtt_socket_run(tf_mqtt_socket *s, tf_time now, size_t needed)
 {
-    if (s->state == TF_MQTT_SOCKET_DIALING) {
-        dial(s, now);
-    }
     if (s->state == TF_MQTT_SOCKET_HANDSHAKING) {
         handshake(s, now);
     } else if (s->state == TF_MQTT_SOCKET_OPEN && s->input_len < needed) {

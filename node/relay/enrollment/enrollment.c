@@ -1,4 +1,4 @@
-/* Runs the admitter (node/fleet/admitter.h) with the relay's address and the names of its [peer] sections. */
+/* Gives the admitter (node/fleet/admitter.h) the relay's address and the names of its [peer] sections. */
 #include <stdlib.h>
 #include <strings.h>
 
@@ -50,7 +50,7 @@ const tf_endpoint *tf_registrar_address(const tf_registrar *r)
 
 static bool is_reserved(void *ctx, tf_slice name)
 {
-    const tf_config *config = ((const tf_registrar *)ctx)->host->config;
+    const tf_config *config = ((const tf_front_host *)ctx)->config;
     for (size_t i = 0; i < config->peer_count; i++) {
         const char *section = config->peers[i].name;
         if (strlen(section) == name.len && strncasecmp(section, (const char *)name.data, name.len) == 0) {
@@ -61,37 +61,42 @@ static bool is_reserved(void *ctx, tf_slice name)
 }
 
 /* A section can be added after a peer has enrolled under its name. */
-static void warn_of_shared_names(void *ctx)
+static void warn_of_shared_names(const tf_front_host *host)
 {
-    const tf_registrar *r = ctx;
-    const tf_config *config = r->host->config;
+    const tf_config *config = host->config;
     tf_registry_peer peer;
     for (size_t i = 0; i < config->peer_count; i++) {
         const tf_config_peer *section = &config->peers[i];
-        if (tf_registry_find_name(tf_registry_node_rows(r->registry), TF_TEXT_IN(section->name), &peer) &&
+        if (tf_registry_find_name(tf_registry_node_rows(host->registry), TF_TEXT_IN(section->name), &peer) &&
             !tf_node_id_eq(&peer.key, &section->key)) {
             const tf_log_peer about = {peer.name, peer.key};
-            TF_LOG(r->host->log, TF_LOG_WARN, "peer_name_conflict", &about,
+            TF_LOG(host->log, TF_LOG_WARN, "peer_name_conflict", &about,
                    tf_log_str("why", "a [peer] section with another key has the name of this enrolled peer; rename the "
                                      "section, or remove the peer"));
         }
     }
 }
 
+static void on_loaded(void *host)
+{
+    warn_of_shared_names(host);
+}
+
+tf_admitter_owner tf_registrar_owner(tf_front_host *host)
+{
+    return (tf_admitter_owner){on_loaded, is_reserved, host};
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     tf_registrar *r = *front = calloc(1, sizeof(*r));
     if (r == NULL) {
         return tf_why_failed(TF_ERR_NOMEM, "cannot start enrollment", why);
     }
-    *r = (tf_registrar){.host = host, .store = host->config->store.kind};
-    tf_err err = tf_admitter_open(&r->admitter, host->node, &(tf_admitter_owner){warn_of_shared_names, is_reserved, r});
-    if (err != TF_OK) {
-        return tf_why_failed(err, "cannot start enrollment", why);
-    }
-    host->registry = r->registry = tf_admitter_registry(r->admitter);
+    *r = (tf_registrar){
+        .host = host, .admitter = host->admitter, .registry = host->registry, .store = host->config->store.kind};
     choose_listener(r);
     tf_admitter_set_address(r->admitter, tf_registrar_address(r));
     return TF_OK;
@@ -102,17 +107,9 @@ static tf_err reload(void *front, bool is_accepted)
     const tf_registrar *r = front;
     if (is_accepted) {
         tf_admitter_set_address(r->admitter, tf_registrar_address(r));
-        warn_of_shared_names(front);
+        warn_of_shared_names(r->host);
     }
     return TF_OK;
-}
-
-static void enrollment_free(void *front)
-{
-    tf_registrar *r = front;
-    r->host->registry = NULL;
-    tf_admitter_close(r->admitter);
-    free(r);
 }
 
 static const tf_front_route routes[] = {
@@ -127,4 +124,4 @@ const tf_front_kind tf_enrollment_front = {.name = "enrollment",
                                            .status = tf_registrar_status,
                                            .metrics = tf_registrar_metrics,
                                            .routes = routes,
-                                           .free = enrollment_free};
+                                           .free = free};

@@ -6,6 +6,7 @@
 #ifndef TF_NODE_RELAY_ENROLLMENT_ENROLLMENT_H
 #define TF_NODE_RELAY_ENROLLMENT_ENROLLMENT_H
 
+#include "node/fleet/admitter.h"
 #include "node/front/front.h"
 
 #define TF_ROUTE_INVITE "/api/v1/invite" /* POST; name, groups, uses, expires, address, replace */
@@ -19,6 +20,8 @@
 #define TF_INVITATION_ID_TEXT_MAX 17u
 
 extern const tf_front_kind tf_enrollment_front;
+/* For the host's admitter. It reserves the names of the [peer] sections. */
+tf_admitter_owner tf_registrar_owner(tf_front_host *host);
 
 /* Returns `out`. */
 const char *tf_invitation_id_text(uint64_t id, char out[TF_INVITATION_ID_TEXT_MAX]);

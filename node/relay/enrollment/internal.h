@@ -6,7 +6,7 @@
 #include "node/relay/enrollment/enrollment.h"
 
 typedef struct tf_registrar {
-    tf_front_host *host;
+    const tf_front_host *host;
     tf_admitter *admitter;
     tf_registry_node *registry; /* the admitter's */
     tf_config_store_kind store;
