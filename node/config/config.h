@@ -60,6 +60,7 @@ typedef struct tf_config_store {
     uint64_t segment_size;       /* of the commit log: a multiple of 4096 */
     uint64_t log_size;           /* all its segments; 0: nothing was said */
     char url[TF_CONFIG_URL_MAX]; /* may hold a password */
+    bool async_commit;
 } tf_config_store;
 
 /* Who may do it, of those that are let in at all. */

@@ -76,6 +76,7 @@ static const config_key keys[] = {
     {"segment_size", CONFIG_STORE, CONFIG_TYPE_SIZE, IN_CONFIG(store.segment_size), TF_LOG_SEGMENT_SIZE_MIN,
      TF_LOG_SEGMENT_SIZE_MAX, TF_LOG_SEGMENT_SIZE, RESTART},
     {"log_size", CONFIG_STORE, CONFIG_TYPE_SIZE, IN_CONFIG(store.log_size), LOG_SIZE_MIN, TIB, RESTART},
+    {"async_commit", CONFIG_STORE, CONFIG_TYPE_BOOL, IN_CONFIG(store.async_commit), .initial = true, RESTART},
     {"max_in_flight", CONFIG_LIMITS, CONFIG_TYPE_COUNT, IN_CONFIG(limits.max_in_flight), 1, TF_MAX_IN_FLIGHT_MAX,
      RESTART,
      .flag = {11, "max-in-flight", "N",

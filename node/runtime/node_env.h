@@ -20,6 +20,7 @@ typedef struct tf_node_env {
     const tf_client_config *client; /* likewise, for every peer */
     tf_dedup *dedup;
     const tf_pipe_owner *incoming; /* takes the circuits that end at this node */
+    bool no_async_commit;          /* for a disk store */
 } tf_node_env;
 
 /* Like tf_node_new. */

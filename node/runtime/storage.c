@@ -195,7 +195,8 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
                                    .segment_size = store->segment_size,
                                    .segments_max =
                                        store->segment_size == 0 ? 0 : store->log_bytes / store->segment_size,
-                                   .channels_max = node->limits.channels};
+                                   .channels_max = node->limits.channels,
+                                   .no_async_commit = node->env.no_async_commit};
     tf_err err = tf_disk_store_open(&node->storage->disk, &config, why);
     if (err != TF_OK) {
         TF_LOG(node->config.log, TF_LOG_ERROR, "store_failed", NULL, tf_log_str("reason", why));

@@ -30,6 +30,7 @@ typedef struct tf_disk_store_config {
     uint64_t tail_bytes;   /* of messages that are in memory although the index has them: 16 MiB */
     uint64_t cache_bytes;  /* of blocks of the index that are being read: 16 MiB */
     uint64_t channels_max; /* TF_CHANNELS_MAX */
+    bool no_async_commit;  /* the writer thread makes every commit */
 } tf_disk_store_config;
 
 /* The content of the file `clock`, which the store does not interpret. It is not synced, so it may be old or torn. */

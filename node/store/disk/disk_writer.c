@@ -395,7 +395,8 @@ static bool is_ordinary(tf_disk_store *store)
     (void)pthread_mutex_lock(&store->mutex);
     bool is_so = store->log_state == TF_STORE_WRITABLE && store->to_apply_bytes <= BACKLOG_MAX;
     (void)pthread_mutex_unlock(&store->mutex);
-    is_so = is_so && store->files.table->start_write != NULL && group->count <= ASYNC_OPS_MAX;
+    is_so = is_so && !store->config.no_async_commit && store->files.table->start_write != NULL &&
+            group->count <= ASYNC_OPS_MAX;
     for (size_t i = 0; is_so && i < group->count; i++) {
         is_so = !tf_store_op_creates_table(&group->ops[i]);
     }

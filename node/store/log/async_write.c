@@ -2,12 +2,14 @@
 
 #include <errno.h>
 #include <linux/io_uring.h>
+#include <linux/magic.h>
 #include <poll.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #define PAGE 4096u
@@ -66,6 +68,12 @@ static bool open_ring(ring *r, int event_fd)
     r->request = map(r, sizeof(*r->request), IORING_OFF_SQES);
     return r->queues != NULL && r->request != NULL &&
            syscall(SYS_io_uring_register, r->fd, IORING_REGISTER_EVENTFD, &event_fd, 1) == 0;
+}
+
+bool tf_async_write_is_durable(int fd)
+{
+    struct statfs system;
+    return fstatfs(fd, &system) == 0 && (system.f_type == EXT4_SUPER_MAGIC || system.f_type == XFS_SUPER_MAGIC);
 }
 
 tf_async_writer *tf_async_writer_new(void)

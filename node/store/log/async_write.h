@@ -14,6 +14,10 @@
 
 typedef struct tf_async_writer tf_async_writer;
 
+/* True if the file is on ext4 or XFS, which flush the device before they complete a queued write with RWF_DSYNC. f2fs and
+ * older versions of btrfs do not, so every other file system needs fdatasync after the write has ended. */
+bool tf_async_write_is_durable(int fd);
+
 /* NULL: out of memory. */
 tf_async_writer *tf_async_writer_new(void);
 /* Finish a write in progress first. NULL is fine. */

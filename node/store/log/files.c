@@ -25,6 +25,7 @@
 struct tf_file {
     int fd;
     bool may_be_direct;
+    bool may_be_async;
     bool is_direct; /* O_DIRECT is set */
 };
 
@@ -108,6 +109,7 @@ static tf_err disk_open(void *ctx, const char *name, tf_file_how how, tf_file **
         return err;
     }
     file->may_be_direct = how == TF_FILE_COMMITS;
+    file->may_be_async = file->may_be_direct && tf_async_write_is_durable(file->fd);
     if (file->may_be_direct) { /* an asynchronous write is declined where the cache has a page */
         (void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
     }
@@ -230,7 +232,7 @@ static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_
 static bool disk_start_write(void *ctx, tf_file *file, uint64_t offset, const tf_slice parts[], size_t count, int event_fd)
 {
     const tf_disk_files *disk = ctx;
-    uint8_t *buffer = tf_async_writer_admit(disk->async, tf_edge_now(), event_fd);
+    uint8_t *buffer = file->may_be_async ? tf_async_writer_admit(disk->async, tf_edge_now(), event_fd) : NULL;
     return buffer != NULL && suits_direct(file, offset, parts, count) && set_direct(file, true) &&
            tf_async_writer_start(disk->async, file->fd, offset, gather(buffer, parts, count));
 }
