@@ -20,7 +20,7 @@ def test_packets_sent_before_a_crash_are_no_key_conflict(world):
     pub.kill()
     car.program.kill()
     car.start()
-    hub.err.wait_for("replaced by another instance")
+    car.program.err.wait_for("event=session_started")
     assert not hub.events("key_conflict") and "key_in_use" not in car.program.err.text()
 
 

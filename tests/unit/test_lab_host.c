@@ -32,8 +32,10 @@ static void start(machine *m)
     for (size_t i = 0; i < NODES; i++) {
         grants[i] = (tf_node_grant){.id = *tf_identity_node_id(machines[i].identity)};
     }
-    const tf_node_config config = {
-        .identity = m->identity, .exclusive = m == other, .grants = grants, .grant_count = NODES};
+    const tf_node_config config = {.identity = m->identity,
+                                   .exclusive = tf_node_id_eq(&grants[m - machines].id, &grants[other - machines].id),
+                                   .grants = grants,
+                                   .grant_count = NODES};
     sim_host_set_state(m->host, SIM_HOST_RUNNING);
     sim_host_enter(m->host);
     ck_assert_int_eq(tf_node_new(&m->node, &config, why), TF_OK);
@@ -249,6 +251,71 @@ START_TEST(host_circuit_gets_a_direct_route_unless_a_nat_is_symmetric)
 }
 END_TEST
 
+/* `other` joins the relay by a link with this one-way delay, and `car` gets a copy of its key. */
+static net *begin_with_twins(tf_time delay)
+{
+    begin();
+    stop(car, SIM_HOST_KILLED);
+    tf_identity_free(car->identity);
+    ck_assert_int_eq(tf_identity_new(&car->identity, (const uint8_t[TF_SEED_LEN]){(uint8_t)(other - machines)}), TF_OK);
+    start(car);
+    join(car->eth0, relay);
+    net *n = sim_wire_net(join(other->eth0, relay));
+    for (unsigned i = 0; i < NET_ENDS; i++) {
+        net_path_of(n, i)->delay = net_pipe_of(n, i)->delay = delay;
+    }
+    dial(other, relay->uri, "", "", true);
+    ck_assert(is_acked_within(other, 30 * TF_SECOND));
+    return n;
+}
+
+static void send_steadily(machine *m, tf_time span)
+{
+    for (tf_time spent = 0; spent < span; spent += 100 * TF_MS) {
+        (void)is_acked_within(m, 100 * TF_MS);
+    }
+}
+
+START_TEST(packets_from_before_a_crash_do_not_keep_the_place_of_a_key)
+{
+    net *n = begin_with_twins(20 * TF_MS);
+    net_path_of(n, 0)->delay = 3 * TF_SECOND;
+    send_steadily(other, 3 * TF_SECOND);
+    stop(other, SIM_HOST_OFF);
+    dial(car, relay->uri, "", "", true);
+    ck_assert(is_acked_within(car, 1500 * TF_MS));
+    end();
+}
+END_TEST
+
+START_TEST(busy_node_on_a_slow_link_keeps_the_place_of_its_key)
+{
+    begin_with_twins(800 * TF_MS);
+    send_steadily(other, 3 * TF_SECOND);
+    dial(car, relay->uri, "", "", true);
+    send_steadily(other, 10 * TF_SECOND);
+    ck_assert_uint_eq(stats_of(car).handshakes, 0);
+    end();
+}
+END_TEST
+
+START_TEST(handshake_whose_stream_has_ended_replaces_no_session)
+{
+    begin_with_twins(20 * TF_MS);
+    sim_host_set_state(other->host, SIM_HOST_PAUSED);
+    dial(car, relay->uri, "", "", true);
+    run(500 * TF_MS);
+    sim_host_set_state(relay->host, SIM_HOST_PAUSED);
+    stop(car, SIM_HOST_KILLED);
+    run(TF_SECOND);
+    sim_host_set_state(relay->host, SIM_HOST_RUNNING);
+    sim_host_set_state(other->host, SIM_HOST_RUNNING);
+    ck_assert(is_acked_within(other, 5 * TF_SECOND));
+    ck_assert_uint_eq(stats_of(other).handshakes, 1);
+    end();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {host_nodes_exchange_messages_and_replay_exactly,
@@ -257,6 +324,9 @@ int main(void)
                                   host_nodes_that_dial_each_other_are_both_served,
                                   host_uplink_that_appears_takes_over_from_a_portal,
                                   host_circuit_gets_a_direct_route_unless_a_nat_is_symmetric,
+                                  packets_from_before_a_crash_do_not_keep_the_place_of_a_key,
+                                  busy_node_on_a_slow_link_keeps_the_place_of_its_key,
+                                  handshake_whose_stream_has_ended_replaces_no_session,
                                   NULL};
     return tf_test_run_waiting("lab/host", tests);
 }
