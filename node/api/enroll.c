@@ -111,8 +111,12 @@ static tf_err start(job *j, const char *name)
         .routes = TF_ROUTES_STREAM, .connect_timeout = TF_NEVER, .stop_when_refused = true};
     const char *const key[] = {"identity", j->saved.identity, NULL};
     tf_err err = tf_node_open_checked(&j->node, NULL, j->saved.identity[0] != '\0' ? key : NULL);
-    const tf_enrollment_config config = {
-        .relays = &j->ticket.relays, .ticket = &j->ticket, .name = name, .answered = stop_waiting, .ctx = j->node};
+    const tf_enrollment_config config = {.relays = &j->ticket.relays,
+                                         .ticket = &j->ticket,
+                                         .name = name,
+                                         .answered = stop_waiting,
+                                         .ctx = j->node,
+                                         .must_apply = true};
     err = err != TF_OK ? err : tf_fail_if(tf_node_add_enrollment(j->node, &config, &j->enrollment));
     return err != TF_OK ? err : tf_peer_dial(j->node, &j->uri, &options, &j->peer);
 }

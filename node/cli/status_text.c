@@ -180,6 +180,7 @@ static void print_enrollment(const json_t *enrollment, bool color, FILE *out)
     print_text("  enrollment with ", enrollment, "name", out);
     print_state(enrollment, color, out);
     print_text(": ", enrollment, "reason", out);
+    print_text("; the ticket was not used: ", enrollment, "ticket_not_used", out);
     (void)fputc('\n', out);
 }
 

@@ -11,6 +11,9 @@
 
 _Static_assert(TF_ENROLLER_HASH_LEN == TF_REGISTRY_HASH_LEN, "both are SHA-256");
 
+#define POSTPONED_MAX 1024u             /* further peers present their tickets again in their next handshake */
+#define POSTPONED_RETRY (2 * TF_SECOND) /* as quick as a removal: until then, another key could use the ticket */
+
 struct tf_admitter {
     tf_admitter_owner owner;
     tf_node *node;
@@ -19,6 +22,8 @@ struct tf_admitter {
     tf_endpoint address; /* port 0: none */
     tf_timer retry;      /* set while the node lacks the key of an enrolled peer */
     tf_list attempts;
+    tf_list postponed; /* optional attempts that the store could not take; at most one for each key */
+    tf_timer resubmit;
     uint64_t results[TF_REGISTRY_OUTCOME_COUNT];
 };
 
@@ -26,7 +31,12 @@ struct tf_admitter {
 typedef struct attempt {
     tf_list_node in_list;
     tf_admitter *admitter;
-    uint64_t number;
+    uint64_t number; /* 0: it has been answered */
+    tf_node_id key;
+    uint8_t hash[TF_REGISTRY_HASH_LEN];
+    bool is_known; /* the node admitted the key already when it asked */
+    bool is_optional;
+    bool is_redemption;
 } attempt;
 
 /* -- addresses ----------------------------------------------------------------------------------------------------- */
@@ -166,28 +176,154 @@ static void free_attempt(attempt *a)
     tf_free(a->admitter->view.mem, a, sizeof(*a));
 }
 
+static void postpone(attempt *a)
+{
+    tf_admitter *admitter = a->admitter;
+    size_t count = 0;
+    for (tf_list_node *at = admitter->postponed.head.next; at != &admitter->postponed.head; at = at->next) {
+        attempt *other = TF_CONTAINER(at, attempt, in_list);
+        if (tf_node_id_eq(&other->key, &a->key) || ++count == POSTPONED_MAX) {
+            free_attempt(other);
+            break;
+        }
+    }
+    a->number = 0;
+    tf_list_remove(&a->in_list);
+    tf_list_append(&admitter->postponed, &a->in_list);
+    if (!tf_timer_is_set(&admitter->resubmit)) {
+        tf_timer_set(&admitter->resubmit, tf_edge_now() + POSTPONED_RETRY);
+    }
+}
+
+static void finish(attempt *a, tf_registry_outcome outcome)
+{
+    if (a->number != 0) {
+        answer(a->admitter, a->number, outcome);
+    }
+    if (a->is_optional && tf_registry_outcome_is_retryable(outcome)) {
+        postpone(a);
+        return;
+    }
+    if (a->number == 0) { /* the store works again */
+        tf_timer_set(&a->admitter->resubmit, 0);
+    }
+    free_attempt(a);
+}
+
+/* A relay of release 0.3 skips TF_REGISTRY_REDEEM, and would let another key use the ticket. A revocation closes it there,
+ * and changes nothing here. */
+static void close_for_older_relays(const attempt *a)
+{
+    tf_registry_node *registry = a->admitter->registry;
+    tf_registry_invitation used;
+    if (!tf_hub_is_shared(a->admitter->view.hub) ||
+        !tf_registry_find_ticket(tf_registry_node_rows(registry), a->hash, &used) ||
+        tf_registry_invitation_state(&used, 0) != TF_REGISTRY_USED_UP) {
+        return;
+    }
+    const tf_registry_request revoke = {.verb = TF_REGISTRY_REVOKE, .invitation = used.id};
+    tf_err err = tf_registry_node_request(registry, &revoke, NULL, NULL);
+    if (err != TF_OK) {
+        TF_LOG(a->admitter->view.log, TF_LOG_WARN, "ticket_not_closed", NULL, tf_log_str("reason", tf_err_text(err)));
+    }
+}
+
 static void on_decided(void *ctx, const tf_registry_answer *decision)
 {
     attempt *a = ctx;
+    if (decision->outcome == TF_REGISTRY_OK && a->is_redemption) {
+        close_for_older_relays(a);
+    }
     bool is_missing = decision->outcome == TF_REGISTRY_OK && lacks_keys(a->admitter);
-    answer(a->admitter, a->number, is_missing ? TF_REGISTRY_UNAVAILABLE : decision->outcome);
-    free_attempt(a);
+    finish(a, is_missing ? TF_REGISTRY_UNAVAILABLE : decision->outcome);
+}
+
+static tf_ticket_use ticket_use(void *ctx, const tf_node_id *key, const uint8_t hash[TF_REGISTRY_HASH_LEN])
+{
+    const tf_admitter *admitter = ctx;
+    const tf_rows *rows = tf_registry_node_rows(admitter->registry);
+    tf_registry_invitation invitation;
+    if (tf_registry_has_used(rows, key, hash)) {
+        return TF_TICKET_USED;
+    }
+    if (!tf_registry_find_ticket(rows, hash, &invitation)) {
+        return TF_TICKET_UNKNOWN;
+    }
+    if (invitation.name[0] == '\0') {
+        return TF_TICKET_UNNAMED;
+    }
+    tf_registry_request request = {.verb = TF_REGISTRY_REDEEM, .key = *key};
+    memcpy(request.hash, hash, sizeof(request.hash));
+    const tf_registry_outcome outcome =
+        tf_registry_judge_redemption(rows, &request, tf_registry_node_now_ms(admitter->registry));
+    return outcome == TF_REGISTRY_OK                ? TF_TICKET_PENDING
+           : outcome == TF_REGISTRY_KEY_ENROLLED    ? TF_TICKET_OTHER_NAME
+           : outcome == TF_REGISTRY_TOO_MANY_GROUPS ? TF_TICKET_INAPPLICABLE
+                                                    : TF_TICKET_CLOSED;
+}
+
+/* True if the ticket lets an enrolled key replace itself. TF_REGISTRY_ENROLL does that on relays of every release. */
+static bool replaces_itself(const attempt *a)
+{
+    const tf_admitter_owner *owner = &a->admitter->owner;
+    tf_registry_invitation invitation;
+    return tf_registry_find_ticket(tf_registry_node_rows(a->admitter->registry), a->hash, &invitation) &&
+           invitation.replaces && ticket_use(a->admitter, &a->key, a->hash) == TF_TICKET_PENDING &&
+           (owner->is_reserved == NULL || !owner->is_reserved(owner->ctx, tf_slice_str(invitation.name)));
+}
+
+static void submit(attempt *a, tf_slice name, tf_slice software)
+{
+    tf_admitter *admitter = a->admitter;
+    tf_registry_peer own;
+    tf_registry_request request = {.verb = TF_REGISTRY_ENROLL, .key = a->key, .name = name, .software = software};
+    memcpy(request.hash, a->hash, sizeof(request.hash));
+    tf_list_append(&admitter->attempts, &a->in_list);
+    const bool is_enrolled = tf_registry_find_peer(tf_registry_node_rows(admitter->registry), &a->key, &own);
+    if (a->is_optional && !is_enrolled) {
+        finish(a, TF_REGISTRY_KEY_REMOVED);
+        return;
+    }
+    a->is_redemption = is_enrolled && a->is_known && !replaces_itself(a);
+    if (a->is_redemption) {
+        request.verb = TF_REGISTRY_REDEEM;
+        request.name = tf_slice_str(a->is_optional ? own.name : "");
+    }
+    if (is_enrolled && software.len == 0) {
+        request.software = tf_slice_str(own.software);
+    }
+    if (tf_registry_node_request(admitter->registry, &request, on_decided, a) != TF_OK) {
+        finish(a, TF_REGISTRY_UNAVAILABLE);
+    }
+}
+
+/* One at a time, so that they leave room for new enrollments. */
+static void on_resubmit(void *ctx)
+{
+    tf_admitter *admitter = ctx;
+    tf_list_node *first = tf_list_first(&admitter->postponed);
+    if (first != NULL) {
+        tf_list_remove(first);
+        submit(TF_CONTAINER(first, attempt, in_list), tf_slice_str(""), tf_slice_str(""));
+    }
 }
 
 static void on_request(void *ctx, const tf_enroller_request *request)
 {
     tf_admitter *admitter = ctx;
-    tf_registry_request enroll = {
-        .verb = TF_REGISTRY_ENROLL, .key = request->key, .name = request->name, .software = request->software};
-    memcpy(enroll.hash, request->hash, sizeof(enroll.hash));
     attempt *a = tf_alloc(admitter->view.mem, sizeof(*a));
-    if (a == NULL || tf_registry_node_request(admitter->registry, &enroll, on_decided, a) != TF_OK) {
-        tf_free(admitter->view.mem, a, sizeof(*a));
+    if (a == NULL) {
         answer(admitter, request->number, TF_REGISTRY_UNAVAILABLE);
         return;
     }
-    *a = (attempt){.admitter = admitter, .number = request->number};
-    tf_list_append(&admitter->attempts, &a->in_list);
+    const tf_known_key *known = tf_node_find_key(admitter->node, &request->key);
+    *a = (attempt){.admitter = admitter,
+                   .number = request->number,
+                   .key = request->key,
+                   .is_known = known != NULL && known->kind == TF_KNOWN_ENROLLED,
+                   .is_optional = request->is_optional};
+    memcpy(a->hash, request->hash, sizeof(a->hash));
+    submit(a, request->name, request->software);
 }
 
 /* An incomplete list would make peers forget relays. */
@@ -230,7 +366,9 @@ tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owne
     }
     *admitter = (tf_admitter){.owner = *owner, .node = node, .view = view};
     tf_timer_init(&admitter->retry, node, on_retry, admitter);
+    tf_timer_init(&admitter->resubmit, node, on_resubmit, admitter);
     tf_list_init(&admitter->attempts);
+    tf_list_init(&admitter->postponed);
     const tf_registry_owner handlers = {.peer_added = on_peer_added,
                                         .peer_removed = on_peer_removed,
                                         .relays_changed = on_relays_changed,
@@ -242,7 +380,7 @@ tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owne
         tf_admitter_close(admitter);
         return err;
     }
-    tf_node_set_enroller(node, &(tf_enroller){enroller_state, on_request, list_relays, admitter});
+    tf_node_set_enroller(node, &(tf_enroller){enroller_state, on_request, ticket_use, list_relays, admitter});
     *out = admitter;
     return TF_OK;
 }
@@ -254,9 +392,11 @@ void tf_admitter_close(tf_admitter *admitter)
     }
     tf_node_set_enroller(admitter->node, NULL);
     tf_registry_node_close(admitter->registry);
-    for (tf_list_node *first; (first = tf_list_first(&admitter->attempts)) != NULL;) {
+    for (tf_list_node *first; (first = tf_list_first(&admitter->attempts)) != NULL ||
+                              (first = tf_list_first(&admitter->postponed)) != NULL;) {
         free_attempt(TF_CONTAINER(first, attempt, in_list));
     }
+    tf_timer_stop(&admitter->resubmit);
     tf_timer_stop(&admitter->retry);
     tf_free(admitter->view.mem, admitter, sizeof(*admitter));
 }

@@ -377,11 +377,34 @@ static bool take_over(tf_rows *rows, enrollment *e, tf_registry_peer *peer)
     return true;
 }
 
+static void spend_use(tf_rows *rows, tf_registry_invitation *invitation, int64_t now_ms)
+{
+    invitation->used += invitation->used < UINT32_MAX;
+    if (tf_registry_invitation_state(invitation, now_ms) == TF_REGISTRY_OK) {
+        tf_registry_invitation_put(rows, TF_KIND_OPEN, invitation);
+    } else {
+        close_invitation(rows, invitation);
+    }
+}
+
+/* The bound allows four further tickets for each peer of the largest fleet. */
+static void remember_use(tf_rows *rows, const tf_node_id *user, uint64_t invitation)
+{
+    const tf_registry_key key = tf_registry_key_of_use(user, invitation);
+    tf_rows_put(rows, tf_registry_key_slice(&key), tf_slice_of(NULL, 0));
+    drop_oldest(rows, TF_KIND_USED, TF_REGISTRY_KEYS_MAX);
+}
+
 static tf_registry_outcome enroll(tf_rows *rows, enrollment *e)
 {
     tf_registry_outcome outcome = judge_enrollment(rows, e);
     if (outcome != TF_REGISTRY_OK || e->is_repeated) {
         return outcome;
+    }
+    tf_registry_peer before;
+    if (tf_registry_find_peer(rows, &e->request->key, &before) ||
+        tf_registry_find_former(rows, &e->request->key, &before)) {
+        remember_use(rows, &before.key, before.invitation);
     }
     tf_registry_peer peer = {
         .key = e->request->key, .invitation = e->invitation.id, .enrolled_ms = e->now_ms, .seen_ms = e->now_ms};
@@ -397,13 +420,65 @@ static tf_registry_outcome enroll(tf_rows *rows, enrollment *e)
     state.key = peer.key;
     tf_registry_name_put(rows, e->name, &state);
 
-    e->invitation.used += e->invitation.used < UINT32_MAX;
-    if (tf_registry_invitation_state(&e->invitation, e->now_ms) == TF_REGISTRY_OK) {
-        tf_registry_invitation_put(rows, TF_KIND_OPEN, &e->invitation);
-    } else {
-        close_invitation(rows, &e->invitation);
-    }
+    spend_use(rows, &e->invitation, e->now_ms);
     return TF_REGISTRY_OK;
+}
+
+/* -- further tickets of an enrolled key ---------------------------------------------------------------------------- */
+
+typedef struct redemption {
+    tf_registry_invitation invitation;
+    tf_registry_peer peer; /* with the invitation's groups */
+    bool waits;
+    bool is_repeated;
+} redemption;
+
+bool tf_registry_has_used(const tf_rows *rows, const tf_node_id *key, const uint8_t hash[TF_REGISTRY_HASH_LEN])
+{
+    tf_registry_peer peer;
+    const uint64_t id = tf_registry_invitation_id(hash);
+    return tf_registry_find_peer(rows, key, &peer) &&
+           (peer.invitation == id || find(rows, tf_registry_key_of_use(key, id)) != NULL);
+}
+
+static tf_registry_outcome judge_redemption(const tf_rows *rows, const tf_registry_request *request, int64_t now_ms,
+                                            redemption *r)
+{
+    if (!tf_registry_peer_read(find(rows, tf_registry_key_of_node(TF_KIND_PEER, &request->key)), &r->peer, &r->waits)) {
+        return TF_REGISTRY_KEY_REMOVED;
+    }
+    r->is_repeated = tf_registry_has_used(rows, &request->key, request->hash);
+    if (r->is_repeated) {
+        return TF_REGISTRY_OK;
+    }
+    if (!tf_registry_find_ticket(rows, request->hash, &r->invitation)) {
+        return TF_REGISTRY_UNKNOWN_TICKET;
+    }
+    const tf_slice invited = TF_TEXT_IN(r->invitation.name);
+    if ((invited.len > 0 || request->name.len > 0) && !tf_slice_eq(invited, TF_TEXT_IN(r->peer.name))) {
+        return TF_REGISTRY_KEY_ENROLLED;
+    }
+    const tf_registry_outcome state = tf_registry_invitation_state(&r->invitation, now_ms);
+    return state == TF_REGISTRY_OK && !add_groups(&r->peer.groups, &r->invitation.groups) ? TF_REGISTRY_TOO_MANY_GROUPS
+                                                                                          : state;
+}
+
+tf_registry_outcome tf_registry_judge_redemption(const tf_rows *rows, const tf_registry_request *request,
+                                                 int64_t now_ms)
+{
+    return judge_redemption(rows, request, now_ms, &(redemption){.waits = false});
+}
+
+static tf_registry_outcome redeem(tf_rows *rows, const tf_registry_request *request, int64_t now_ms)
+{
+    redemption r = {.waits = false};
+    const tf_registry_outcome outcome = judge_redemption(rows, request, now_ms, &r);
+    if (outcome == TF_REGISTRY_OK && !r.is_repeated) {
+        tf_registry_peer_put(rows, TF_KIND_PEER, &r.peer, r.waits);
+        remember_use(rows, &request->key, r.invitation.id);
+        spend_use(rows, &r.invitation, now_ms);
+    }
+    return outcome;
 }
 
 /* -- requests of the relays themselves ----------------------------------------------------------------------------- */
@@ -493,6 +568,8 @@ static tf_registry_outcome apply_request(tf_rows *rows, tf_slice bytes, int64_t 
         return revoke_invitation(rows, request.invitation);
     case TF_REGISTRY_ENROLL:
         return enroll(rows, &(enrollment){.request = &request, .reserved = reserved, .now_ms = now_ms});
+    case TF_REGISTRY_REDEEM:
+        return redeem(rows, &request, now_ms);
     case TF_REGISTRY_REMOVE:
         if (!tf_registry_find_name(rows, request.name, &peer)) {
             return TF_REGISTRY_NO_SUCH_PEER;

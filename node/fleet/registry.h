@@ -35,7 +35,8 @@
     X(NAME_INVALID, "name_invalid", "a name has " TF_PEER_NAME_RULE ", and is not \"any\" or only dots")               \
     X(NAME_RESERVED, "name_reserved", "the name belongs to a [peer] section of the relay")                             \
     X(NAME_TAKEN, "name_taken", TF_REASON_NAME_TAKEN)                                                                  \
-    X(NO_SUCH_PEER, "no_such_peer", "no enrolled peer has this name")
+    X(NO_SUCH_PEER, "no_such_peer", "no enrolled peer has this name")                                                  \
+    X(TOO_MANY_GROUPS, "too_many_groups", "with the ticket's groups, this key would be in too many")
 
 typedef enum tf_registry_outcome {
 #define TF_X(name, code, text) TF_REGISTRY_##name,
@@ -88,7 +89,8 @@ typedef enum tf_registry_verb {
     TF_REGISTRY_INVITE = 1, /* hash, name or "", groups, uses, lifetime_ms, replaces */
     TF_REGISTRY_REVOKE,     /* invitation */
     TF_REGISTRY_ENROLL,     /* hash, key, name (the invitation's has precedence), software */
-    TF_REGISTRY_REMOVE      /* name */
+    TF_REGISTRY_REMOVE,     /* name */
+    TF_REGISTRY_REDEEM = 8  /* hash, key of an enrolled peer, and its name if the invitation must have that name */
 } tf_registry_verb;
 
 /* Slices are borrowed and may hold anything: invalid ones are refused. */
@@ -133,5 +135,10 @@ tf_table_rules tf_registry_rules(void);
 /* The outcome that an enrollment would have now, if no name is reserved. */
 tf_registry_outcome tf_registry_judge_enrollment(const tf_rows *rows, const tf_registry_request *request,
                                                  int64_t now_ms);
+/* The same for TF_REGISTRY_REDEEM. */
+tf_registry_outcome tf_registry_judge_redemption(const tf_rows *rows, const tf_registry_request *request,
+                                                 int64_t now_ms);
+/* True if this enrolled key has used the ticket. */
+bool tf_registry_has_used(const tf_rows *rows, const tf_node_id *key, const uint8_t hash[TF_REGISTRY_HASH_LEN]);
 
 #endif

@@ -348,6 +348,7 @@ static tf_time complete(const tf_registry_node *registry, const question *q, tf_
         }
         return q->verb != TF_REGISTRY_INVITE ? 0 : registry->address_chore.is_pending ? TF_NEVER : registry->tickets_at;
     case TF_REGISTRY_ENROLL:
+    case TF_REGISTRY_REDEEM:
         if (!tf_registry_peer_read(find_row(registry, TF_KIND_PEER, &q->key), &answer->peer, &waits)) {
             answer->outcome = tf_registry_is_removed(rows, &q->key) ? TF_REGISTRY_KEY_REMOVED : TF_REGISTRY_UNAVAILABLE;
         }
@@ -620,7 +621,9 @@ static tf_registry_outcome judge_early(const tf_registry_node *registry, const t
     }
     reserved->invited = tf_registry_find_ticket(rows, request->hash, &invitation) &&
                         is_reserved(registry, tf_slice_str(invitation.name));
-    outcome = tf_registry_judge_enrollment(rows, request, tf_registry_node_now_ms(registry));
+    const int64_t now_ms = tf_registry_node_now_ms(registry);
+    outcome = request->verb == TF_REGISTRY_REDEEM ? tf_registry_judge_redemption(rows, request, now_ms)
+                                                  : tf_registry_judge_enrollment(rows, request, now_ms);
     bool is_final = outcome == TF_REGISTRY_USED_UP || outcome == TF_REGISTRY_REVOKED ||
                     outcome == TF_REGISTRY_EXPIRED ||
                     (!tf_hub_is_shared(registry->view.hub) && registry->question_count == 0);

@@ -136,6 +136,16 @@ tf_registry_key tf_registry_key_of_handover(const tf_node_id *from, const tf_nod
     return key;
 }
 
+tf_registry_key tf_registry_key_of_use(const tf_node_id *user, uint64_t invitation)
+{
+    tf_writer w;
+    tf_registry_key key = tf_registry_key_of_node(TF_KIND_USED, user);
+    tf_wr_init(&w, key.bytes + key.len, sizeof(invitation));
+    tf_wr_u64(&w, invitation);
+    key.len += sizeof(invitation);
+    return key;
+}
+
 uint64_t tf_registry_invitation_id(const uint8_t hash[TF_REGISTRY_HASH_LEN])
 {
     tf_reader r;
@@ -326,6 +336,7 @@ tf_registry_outcome tf_registry_request_check(const tf_registry_request *request
     case TF_REGISTRY_INVITE:
         return check_invitation(request);
     case TF_REGISTRY_REVOKE:
+    case TF_REGISTRY_REDEEM:
     case TF_REGISTRY_ENROLL: /* the invitation may have the name */
         return TF_REGISTRY_OK;
     case TF_REGISTRY_REMOVE:
@@ -346,7 +357,7 @@ void tf_registry_request_write(tf_writer *w, const tf_registry_request *request,
         tf_wr_u32(w, request->uses);
         tf_wr_u64(w, request->lifetime_ms);
         write_groups(w, &request->groups);
-    } else if (request->verb == TF_REGISTRY_ENROLL) {
+    } else if (request->verb == TF_REGISTRY_ENROLL || request->verb == TF_REGISTRY_REDEEM) {
         tf_wr_bytes(w, tf_slice_of(request->hash, sizeof(request->hash)));
         write_node(w, &request->key);
         write_text(w, is_software(request->software) ? request->software : none);
@@ -361,7 +372,7 @@ bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry
     tf_rd_init(&r, in);
     unsigned verb = tf_rd_u8(&r);
     unsigned flags = tf_rd_u8(&r);
-    if (verb < TF_REGISTRY_INVITE || verb > TF_REGISTRY_REMOVE) {
+    if (verb < TF_REGISTRY_INVITE || (verb > TF_REGISTRY_REMOVE && verb != TF_REGISTRY_REDEEM)) {
         return false;
     }
     *out = (tf_registry_request){.verb = (tf_registry_verb)verb, .replaces = (flags & FLAG_REPLACES) != 0};
@@ -372,7 +383,7 @@ bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry
         out->uses = tf_rd_u32(&r);
         out->lifetime_ms = tf_rd_u64(&r);
         read_groups(&r, &out->groups);
-    } else if (verb == TF_REGISTRY_ENROLL) {
+    } else if (verb == TF_REGISTRY_ENROLL || verb == TF_REGISTRY_REDEEM) {
         read_into(&r, out->hash, sizeof(out->hash));
         read_into(&r, out->key.bytes, TF_NODE_ID_LEN);
         out->software = read_text(&r, is_software);

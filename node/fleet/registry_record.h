@@ -8,16 +8,17 @@
 
 /* These numbers are stored. The comments name the rest of the key. */
 typedef enum tf_registry_kind {
-    TF_KIND_PEER,    /* its key */
-    TF_KIND_REMOVED, /* its key; the value is that of the peer, with the time of removal as seen_ms */
-    TF_KIND_NAME,    /* in lower case */
-    TF_KIND_OPEN,    /* the id of an invitation, which may have expired since */
-    TF_KIND_CLOSED,  /* the same */
-    TF_KIND_RELAY,   /* its key */
-    TF_KIND_HANDOVER /* the replaced key, then its successor; no value */
+    TF_KIND_PEER,     /* its key */
+    TF_KIND_REMOVED,  /* its key; the value is that of the peer, with the time of removal as seen_ms */
+    TF_KIND_NAME,     /* in lower case */
+    TF_KIND_OPEN,     /* the id of an invitation, which may have expired since */
+    TF_KIND_CLOSED,   /* the same */
+    TF_KIND_RELAY,    /* its key */
+    TF_KIND_HANDOVER, /* the replaced key, then its successor; no value */
+    TF_KIND_USED      /* a key, then the id of an invitation that it has used besides the one in its row; no value */
 } tf_registry_kind;
 
-/* They continue tf_registry_verb. */
+/* They share the numbers of tf_registry_verb. */
 enum { TF_VERB_SEEN = TF_REGISTRY_REMOVE + 1, TF_VERB_RELAY, TF_VERB_HANDED_OVER };
 
 /* Configurations differ, so the relay that makes a request records which names it reserves. */
@@ -44,6 +45,7 @@ tf_registry_key tf_registry_key_of_node(tf_registry_kind kind, const tf_node_id 
 tf_registry_key tf_registry_key_of_name(tf_slice name);
 tf_registry_key tf_registry_key_of_invitation(tf_registry_kind kind, uint64_t id);
 tf_registry_key tf_registry_key_of_handover(const tf_node_id *from, const tf_node_id *to);
+tf_registry_key tf_registry_key_of_use(const tf_node_id *user, uint64_t invitation);
 uint64_t tf_registry_invitation_id(const uint8_t hash[TF_REGISTRY_HASH_LEN]);
 
 /* Rows. A reader returns false for NULL and for a malformed row. A peer that `waits` for its cursors is not admitted. */

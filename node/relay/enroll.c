@@ -184,8 +184,8 @@ static tf_err open_section(enrollments *all, const tf_config_peer *peer, section
         }
     }
     tf_relay_list_of_uri(&relays, &peer->uri);
-    const tf_enrollment_config enrollment = {&relays, &peer->ticket, config->name, peer->enrolled_name, on_answered,
-                                             all};
+    const tf_enrollment_config enrollment = {&relays,     &peer->ticket, config->name, peer->enrolled_name,
+                                             on_answered, all,           false};
     return tf_node_add_enrollment(all->host->node, &enrollment, &out->enrollment);
 }
 
@@ -268,9 +268,11 @@ static json_t *section_status(const tf_node *node, const tf_config_peer *peer, c
     } else if (state_of(view) != ENROLLED) {
         (void)tf_why(reason, "%s", view->reason);
     }
-    return json_pack("{so ss so ss? sI}", "name", tf_admin_string(peer->name), "state", state_names[state_of(view)],
+    const char *unused = view->use != TF_TICKET_PENDING ? tf_ticket_use_text(view->use) : NULL;
+    return json_pack("{so ss so ss? sI ss*}", "name", tf_admin_string(peer->name), "state", state_names[state_of(view)],
                      "reason", reason[0] != '\0' ? tf_admin_string(reason) : json_null(), "enrolled_as",
-                     view->name[0] != '\0' ? view->name : NULL, "relays", (json_int_t)peer->uri.alternative_count + 1);
+                     view->name[0] != '\0' ? view->name : NULL, "relays", (json_int_t)peer->uri.alternative_count + 1,
+                     "ticket_not_used", unused);
 }
 
 static json_t *status(const void *front, tf_slice match, uint64_t limit)

@@ -55,6 +55,7 @@ typedef struct tf_pending {
     bool wants_answer;
     bool is_decided;
     uint64_t request;
+    tf_gate_ticket ticket;
     char name[TF_PEER_NAME_MAX + 1]; /* that it asks for */
     tf_enroller_verdict verdict;
     char reason[TF_CLOSE_REASON_MAX + 1];
@@ -113,7 +114,7 @@ static void end_handshake(tf_pending *p)
 static void pending_free(tf_pending *p)
 {
     tf_node *node = p->node;
-    if (p->request != 0) { /* abandoned */
+    if (p->request != 0 && !p->ticket.is_optional) { /* abandoned */
         tf_gate_count_failure(&node->acceptor->gate, p->stream);
     }
     if (p->lingers) {
@@ -322,7 +323,7 @@ static bool write_welcome(tf_pending *p, const tf_node_id *id, const tf_welcome 
     uint8_t buf[TF_ENROLL_ANSWER_MAX];
     size_t len = 0;
     const tf_slice enrollment =
-        p->wants_answer ? tf_gate_answer(&p->node->acceptor->gate, p->node, id, buf) : tf_slice_of(buf, 0);
+        p->wants_answer ? tf_gate_answer(&p->node->acceptor->gate, p->node, id, &p->ticket, buf) : tf_slice_of(NULL, 0);
     return tf_welcome_encode(welcome, payload, sizeof(payload), &len) == TF_OK &&
            tf_greeting_add_enrollment(payload, sizeof(payload), &len, enrollment) == TF_OK &&
            tf_leg_write_frame(p->stream, TF_FRAME_WELCOME, tf_slice_of(payload, len));
@@ -496,6 +497,10 @@ static void enrollment_decided(tf_pending *p)
     tf_node_id id = {{0}};
     p->request = 0;
     p->waits = false;
+    if (p->ticket.is_optional) {
+        p->is_decided = true;
+        p->verdict = TF_ENROLLER_ADMIT;
+    }
     if (!p->is_decided || p->verdict == TF_ENROLLER_RETRY) {
         refuse_as(p, TF_CLOSE_TOO_MANY, p->is_decided ? p->reason : "the store has not answered; try again", NULL);
     } else if (p->verdict == TF_ENROLLER_REFUSE || tf_stream_peer_id(p->stream, &id) != TF_OK) {
@@ -512,17 +517,20 @@ static void enroll_or_answer(tf_pending *p, const tf_node_id *id, const tf_hello
     tf_enroll_request request;
     p->wants_answer = tf_gate_read(gate, payload, &request);
     if (!p->wants_answer || !request.has_secret || !tf_identity_is_enrolling(tf_stream_ssl(p->stream)) ||
-        p->node->draining || tf_gate_knows(p->node, id)) {
+        p->node->draining || !tf_gate_take_ticket(gate, p->node, id, &request, &p->ticket)) {
         answer(p, id, hello);
-    } else if ((p->request = tf_gate_begin(gate, p->stream)) == 0) {
+    } else if ((p->request = tf_gate_begin(gate, p->stream, &p->ticket)) == 0) {
         refuse_as(p, TF_CLOSE_TOO_MANY, "too many failed enrollments from this address; try again", NULL);
     } else {
         p->waits = true;
         p->hello = *hello;
         memcpy(p->name, request.name, sizeof(p->name));
         tf_timer_set(&p->timer, tf_edge_now() + TF_GATE_PATIENCE);
-        tf_enroller_request asked = {.number = p->request, .key = *id, .software = tf_slice_str(hello->offer.software)};
-        tf_gate_ask(gate, &request, &asked);
+        tf_enroller_request asked = {.number = p->request,
+                                     .key = *id,
+                                     .name = tf_slice_str(p->name),
+                                     .software = tf_slice_str(hello->offer.software)};
+        tf_gate_ask(gate, &p->ticket, &asked);
     }
     tf_wipe(&request, sizeof(request));
 }

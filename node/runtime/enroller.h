@@ -16,10 +16,11 @@ typedef enum tf_enroller_state {
 
 typedef struct tf_enroller_request {
     uint64_t number;                    /* for tf_node_answer_enrollment; never 0 */
-    tf_node_id key;                     /* proved; neither configured nor enrolled */
+    tf_node_id key;                     /* proved; not configured */
     uint8_t hash[TF_ENROLLER_HASH_LEN]; /* SHA-256 of the secret */
     tf_slice name;                      /* a valid name, or empty */
     tf_slice software;
+    bool is_optional; /* the key is enrolled, and is admitted whatever the verdict. The enroller retries by itself */
 } tf_enroller_request;
 
 /* The functions are called from the event loop, and their arguments are borrowed. */
@@ -28,6 +29,8 @@ typedef struct tf_enroller {
     tf_enroller_state (*state)(void *ctx);
     /* Answer each request once, inside this call or later. */
     void (*request)(void *ctx, const tf_enroller_request *request);
+    /* The state of a ticket that an enrolled key presents. It must not wait for the store. */
+    tf_ticket_use (*ticket_use)(void *ctx, const tf_node_id *key, const uint8_t hash[TF_ENROLLER_HASH_LEN]);
     /* Fills an empty list with the store's relays, for the WELCOME of each enrolled peer. */
     void (*relays)(void *ctx, tf_relay_list *out);
     void *ctx;

@@ -45,10 +45,23 @@ bool tf_gate_read(const tf_gate *gate, tf_slice hello, tf_enroll_request *out)
     return found;
 }
 
-bool tf_gate_knows(const tf_node *node, const tf_node_id *key)
+bool tf_gate_take_ticket(const tf_gate *gate, const tf_node *node, const tf_node_id *key,
+                         const tf_enroll_request *request, tf_gate_ticket *out)
 {
     const tf_known_key *known = tf_node_find_key(node, key);
-    return known != NULL && known->kind != TF_KNOWN_CALLER;
+    *out = (tf_gate_ticket){.is_present = true};
+    (void)SHA256(request->secret, sizeof(request->secret), out->hash);
+    if (known == NULL || known->kind == TF_KNOWN_CALLER) {
+        return true;
+    }
+    if (known->kind != TF_KNOWN_ENROLLED) {
+        return false;
+    }
+    const tf_ticket_use use = gate->enroller.ticket_use(gate->enroller.ctx, key, out->hash);
+    /* `enroll` refuses another name by itself, and can then state both. */
+    out->is_optional = !request->must_apply || use == TF_TICKET_OTHER_NAME;
+    /* An unknown ticket may be one that another relay has just made. */
+    return out->is_optional ? use == TF_TICKET_PENDING || use == TF_TICKET_UNKNOWN : use != TF_TICKET_USED;
 }
 
 static tf_rate *failures_of(tf_gate *gate, const tf_stream *stream)
@@ -58,9 +71,11 @@ static tf_rate *failures_of(tf_gate *gate, const tf_stream *stream)
     return &gate->failures[XXH3_64bits(source.host, strlen(source.host)) % TF_GATE_SOURCES];
 }
 
-uint64_t tf_gate_begin(tf_gate *gate, const tf_stream *stream)
+uint64_t tf_gate_begin(tf_gate *gate, const tf_stream *stream, const tf_gate_ticket *ticket)
 {
-    return tf_rate_wait(failures_of(gate, stream), &failure_limit, tf_edge_now(), 1) == 0 ? ++gate->requests : 0;
+    bool may_ask =
+        ticket->is_optional || tf_rate_wait(failures_of(gate, stream), &failure_limit, tf_edge_now(), 1) == 0;
+    return may_ask ? ++gate->requests : 0;
 }
 
 void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream)
@@ -68,10 +83,10 @@ void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream)
     tf_rate_take(failures_of(gate, stream), &failure_limit, tf_edge_now(), 1);
 }
 
-void tf_gate_ask(const tf_gate *gate, const tf_enroll_request *request, tf_enroller_request *completed)
+void tf_gate_ask(const tf_gate *gate, const tf_gate_ticket *ticket, tf_enroller_request *completed)
 {
-    (void)SHA256(request->secret, sizeof(request->secret), completed->hash);
-    completed->name = tf_slice_str(request->name);
+    memcpy(completed->hash, ticket->hash, sizeof(completed->hash));
+    completed->is_optional = ticket->is_optional;
     gate->enroller.request(gate->enroller.ctx, completed);
 }
 
@@ -81,7 +96,8 @@ static const tf_known_key *find_enrolled(const tf_node *node, const tf_node_id *
     return known != NULL && known->kind == TF_KNOWN_ENROLLED ? known : NULL;
 }
 
-tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, uint8_t buf[TF_ENROLL_ANSWER_MAX])
+tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, const tf_gate_ticket *ticket,
+                        uint8_t buf[TF_ENROLL_ANSWER_MAX])
 {
     tf_enroll_answer answer = {.name = ""};
     const tf_known_key *known = find_enrolled(node, key);
@@ -90,6 +106,10 @@ tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *ke
         gate->enroller.relays(gate->enroller.ctx, &answer.relays);
         const uint64_t hash = tf_relay_list_hash(&answer.relays);
         gate->announced = gate->announced == 0 || gate->announced == hash ? hash : SEVERAL_LISTS;
+    }
+    if (ticket->is_present && gate->enroller.ticket_use != NULL) {
+        answer.use =
+            known != NULL ? gate->enroller.ticket_use(gate->enroller.ctx, key, ticket->hash) : TF_TICKET_CONFIGURED;
     }
     return tf_enroll_answer_write(&answer, buf);
 }

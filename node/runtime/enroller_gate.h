@@ -18,21 +18,30 @@ typedef struct tf_gate {
     tf_rate failures[TF_GATE_SOURCES]; /* by a hash of the client's address */
 } tf_gate;
 
+/* The ticket in a HELLO. Zeroed: there is none. */
+typedef struct tf_gate_ticket {
+    bool is_present;
+    bool is_optional; /* the key is admitted even if the ticket does not apply */
+    uint8_t hash[TF_ENROLLER_HASH_LEN];
+} tf_gate_ticket;
+
 void tf_gate_set(tf_gate *gate, const tf_enroller *enroller);
 /* Call it before the TLS handshake of a stream that does not come through a circuit. */
 void tf_gate_prepare(const tf_gate *gate, tf_stream *stream);
 /* Reads the request in a HELLO's payload. False: there is none, or nobody to answer it. */
 bool tf_gate_read(const tf_gate *gate, tf_slice hello, tf_enroll_request *out);
-/* True if the key is configured or enrolled, and so needs no ticket. */
-bool tf_gate_knows(const tf_node *node, const tf_node_id *key);
-/* The number of a new request; 0: too many requests from the stream's address have failed lately. */
-uint64_t tf_gate_begin(tf_gate *gate, const tf_stream *stream);
+/* Takes a request with a secret. True: the enroller has to decide before the WELCOME. */
+bool tf_gate_take_ticket(const tf_gate *gate, const tf_node *node, const tf_node_id *key,
+                         const tf_enroll_request *request, tf_gate_ticket *out);
+/* The number of a new request; 0: it is not optional, and too many from the stream's address have failed lately. */
+uint64_t tf_gate_begin(tf_gate *gate, const tf_stream *stream, const tf_gate_ticket *ticket);
 /* Passes a request to the enroller. */
-void tf_gate_ask(const tf_gate *gate, const tf_enroll_request *request, tf_enroller_request *completed);
+void tf_gate_ask(const tf_gate *gate, const tf_gate_ticket *ticket, tf_enroller_request *completed);
 /* Counts a request that was refused or abandoned. */
 void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream);
 /* The answer for the WELCOME of this key. */
-tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, uint8_t buf[TF_ENROLL_ANSWER_MAX]);
+tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, const tf_gate_ticket *ticket,
+                        uint8_t buf[TF_ENROLL_ANSWER_MAX]);
 /* Implements tf_node_announce_relays. */
 void tf_gate_announce(tf_gate *gate, const tf_node *node);
 

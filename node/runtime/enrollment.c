@@ -19,6 +19,7 @@ struct tf_enrollment {
     tf_enrollment_view view;
     tf_ticket ticket; /* without relays if there is none. Its name is the one to ask for */
     tf_stream_env client;
+    bool must_apply;
     bool has_presented; /* the secret was in the last HELLO */
     bool has_changed;   /* the list, since the timer last fired */
     bool pins_relays;   /* the user has overridden or= */
@@ -76,7 +77,7 @@ tf_slice tf_enrollment_request(const tf_node *node, const tf_node_id *relay, tf_
         return tf_slice_of(buf, 0);
     }
     e->has_presented = tf_relay_list_has(&e->ticket.relays, relay) && tf_identity_is_enrolling(tf_stream_ssl(stream));
-    tf_enroll_request request = {.has_secret = e->has_presented};
+    tf_enroll_request request = {.has_secret = e->has_presented, .must_apply = e->must_apply};
     memcpy(request.secret, e->ticket.secret, sizeof(request.secret));
     memcpy(request.name, e->ticket.name, sizeof(request.name));
     const tf_slice bytes = tf_enroll_request_write(&request, buf);
@@ -111,6 +112,13 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
     }
     if (strcmp(answer.name, e->view.name) != 0 && answer.name[0] != '\0') {
         TF_LOG_ABOUT(node, relay, TF_LOG_INFO, "enrolled", tf_log_str("name", answer.name));
+    }
+    if (e->has_presented && answer.use != e->view.use) {
+        e->view.use = answer.use;
+        if (answer.use != TF_TICKET_USED) {
+            TF_LOG_ABOUT(node, relay, TF_LOG_WARN, "ticket_not_used",
+                         tf_log_str("reason", tf_ticket_use_text(answer.use)));
+        }
     }
     (void)set_state(e, TF_ENROLLMENT_ADMITTED, "");
     memcpy(e->view.name, answer.name, sizeof(e->view.name));
@@ -260,6 +268,7 @@ tf_err tf_node_add_enrollment(tf_node *node, const tf_enrollment_config *config,
         return TF_ERR_NOMEM;
     }
     *e = (tf_enrollment){.node = node, .client = node->client, .answered = config->answered, .ctx = config->ctx};
+    e->must_apply = config->must_apply;
     e->client.tls = NULL;
     e->view.relays = *config->relays;
     (void)snprintf(e->view.name, sizeof(e->view.name), "%s", config->known_name != NULL ? config->known_name : "");

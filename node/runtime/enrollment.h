@@ -18,6 +18,7 @@ typedef struct tf_enrollment_config {
      * gives a changed list to the dialled peer. */
     void (*answered)(void *ctx, tf_enrollment *enrollment);
     void *ctx;
+    bool must_apply; /* see tf_enroll_request */
 } tf_enrollment_config;
 
 typedef enum tf_enrollment_state {
@@ -32,6 +33,7 @@ typedef struct tf_enrollment_view {
     char reason[TF_WHY_MAX];         /* DEFERRED, REFUSED */
     char name[TF_PEER_NAME_MAX + 1]; /* as enrolled; "": not enrolled yet, or the relay has configured this key */
     tf_relay_list relays;
+    tf_ticket_use use;
 } tf_enrollment_view;
 
 /* Everything is copied. It replaces each enrollment without `answered` that has one of its relays. `out` may be NULL:

@@ -220,11 +220,27 @@ bool tf_ticket_withhold(char *text)
 
 /* -- the request and its answer ------------------------------------------------------------------------------------ */
 
+enum { HAS_SECRET = 1, MUST_APPLY = 2 };
+
+const char *tf_ticket_use_text(tf_ticket_use use)
+{
+    static const char *const texts[] = {
+        [TF_TICKET_PENDING] = "the relay will apply it when its store works again",
+        [TF_TICKET_UNNAMED] =
+            "this key is already enrolled, and the ticket does not name it; use `invite NAME --replace`",
+        [TF_TICKET_OTHER_NAME] = "this key is already enrolled under another name",
+        [TF_TICKET_CLOSED] = "it has expired, was revoked, or was used by another key",
+        [TF_TICKET_UNKNOWN] = "the relay has no such invitation",
+        [TF_TICKET_CONFIGURED] = "the relay's configuration already has this key",
+        [TF_TICKET_INAPPLICABLE] = "the relay cannot apply it to this key, which may have too many groups"};
+    return texts[use];
+}
+
 tf_slice tf_enroll_request_write(const tf_enroll_request *request, uint8_t buf[TF_ENROLL_REQUEST_MAX])
 {
     tf_writer w;
     tf_wr_init(&w, buf, TF_ENROLL_REQUEST_MAX);
-    tf_wr_u8(&w, request->has_secret ? 1 : 0);
+    tf_wr_u8(&w, (uint8_t)((request->has_secret ? HAS_SECRET : 0) | (request->must_apply ? MUST_APPLY : 0)));
     if (request->has_secret) {
         tf_wr_bytes(&w, tf_slice_of(request->secret, TF_TICKET_SECRET_LEN));
         write_text(&w, request->name);
@@ -236,7 +252,8 @@ tf_err tf_enroll_request_read(tf_enroll_request *out, tf_slice bytes)
 {
     tf_reader r;
     tf_rd_init(&r, bytes);
-    *out = (tf_enroll_request){.has_secret = (tf_rd_u8(&r) & 1u) != 0};
+    const unsigned flags = tf_rd_u8(&r);
+    *out = (tf_enroll_request){.has_secret = (flags & HAS_SECRET) != 0, .must_apply = (flags & MUST_APPLY) != 0};
     if (out->has_secret) {
         read_bytes(&r, out->secret, TF_TICKET_SECRET_LEN);
         read_name(&r, out->name);
@@ -250,6 +267,9 @@ tf_slice tf_enroll_answer_write(const tf_enroll_answer *answer, uint8_t buf[TF_E
     tf_wr_init(&w, buf, TF_ENROLL_ANSWER_MAX);
     write_text(&w, answer->name);
     write_list(&w, &answer->relays);
+    if (answer->use != TF_TICKET_USED) {
+        tf_wr_u8(&w, (uint8_t)answer->use);
+    }
     return tf_slice_of(buf, tf_wr_len(&w));
 }
 
@@ -259,6 +279,8 @@ tf_err tf_enroll_answer_read(tf_enroll_answer *out, tf_slice bytes)
     tf_rd_init(&r, bytes);
     read_name(&r, out->name);
     read_list(&r, &out->relays);
+    const unsigned use = tf_rd_left(&r) > 0 ? tf_rd_u8(&r) : TF_TICKET_USED;
+    out->use = use < TF_TICKET_INAPPLICABLE ? (tf_ticket_use)use : TF_TICKET_INAPPLICABLE;
     return tf_rd_ok(&r) ? TF_OK : TF_ERR_PEER_SYNTAX;
 }
 

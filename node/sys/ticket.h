@@ -39,11 +39,28 @@ typedef struct tf_enroll_request {
     bool has_secret;
     uint8_t secret[TF_TICKET_SECRET_LEN];
     char name[TF_PEER_NAME_MAX + 1]; /* with a secret: the name that it wants; "": it has none */
+    bool must_apply; /* from `enroll`: an enrolled key also wants a ticket without a name, and a refusal if it fails */
 } tf_enroll_request;
+
+/* What became of the ticket of a key that the relay admits anyway. These numbers are on the wire. */
+typedef enum tf_ticket_use {
+    TF_TICKET_USED, /* by this key, now or earlier; or the relay does not say */
+    TF_TICKET_PENDING,
+    TF_TICKET_UNNAMED,
+    TF_TICKET_OTHER_NAME,
+    TF_TICKET_CLOSED,
+    TF_TICKET_UNKNOWN,
+    TF_TICKET_CONFIGURED,
+    TF_TICKET_INAPPLICABLE /* also stands for the higher numbers of later releases */
+} tf_ticket_use;
+
+/* Why the ticket was not used; NULL for TF_TICKET_USED. */
+const char *tf_ticket_use_text(tf_ticket_use use);
 
 typedef struct tf_enroll_answer {
     char name[TF_PEER_NAME_MAX + 1]; /* of the dialler; "": the relay admits its key without enrollment */
     tf_relay_list relays;            /* may be empty */
+    tf_ticket_use use;
 } tf_enroll_answer;
 
 /* The writers return the bytes in `buf`. The readers return TF_ERR_PEER_SYNTAX, and ignore bytes after the last field. */
