@@ -29,11 +29,16 @@ tf_library(tf_impair
 tf_library(tf_scenario
     SOURCES
         body.c
+        config_copy.c
         report.c
+        report_escape.c
+        report_junit.c
+        report_programs.c
         report_svg.c
         scenario.c
         scenario_mesh.c
         scenario_parse.c
+        scenario_programs.c
         scenario_timeline.c
         scenario_trace.c
         scenario_uplinks.c
@@ -49,7 +54,10 @@ tf_library(tf_scenario
 tf_program(twofold-lab
     SOURCES
         lab.c
+        lab_calls.c
+        lab_child.c
         lab_client.c
+        lab_config.c
         lab_forwarders.c
         lab_mesh.c
         lab_namespaces.c
@@ -62,12 +70,15 @@ tf_program(twofold-lab
         lab_sim.c
         lab_sim_nodes.c
         lab_sim_routes.c
+        lab_supervisor.c
         lab_timeline.c
         lab_traces.c
+        lab_uri.c
     LINK
         tf_scenario
         tf_impair
         tf_sim_cluster
+        tf_app
         tf_node
 )
 install(TARGETS twofold-lab RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

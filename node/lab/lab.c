@@ -2,6 +2,7 @@
  * it. See usage_text and twofold-lab(1). */
 #include <errno.h>
 #include <getopt.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -21,7 +22,8 @@
 static const char usage_text[] =
     "usage: twofold-lab [OPTION]... FILE\n"
     "Runs a relay and clients under the network faults in the scenario FILE, and reports lost,\n"
-    "repeated and delayed messages. See twofold-lab(1) for the file format.\n"
+    "repeated and delayed messages. A scenario can also run your own programs and configuration\n"
+    "files. See twofold-lab(1) for the file format.\n"
     "  --mode forwarders|namespaces|sim\n"
     "                                  forwarders: user-space proxies; needs no privileges (default)\n"
     "                                  namespaces: kernel TCP and UDP; needs root or user namespaces\n"
@@ -31,17 +33,19 @@ static const char usage_text[] =
     "  --compare stream|datagram       run again with only this route and show both results\n"
     "  --json                          print one line of JSON per run instead of tables\n"
     "  --svg PICTURE                   also write an SVG chart of the run\n"
+    "  --junit REPORT                  also write a JUnit XML report\n"
     "  --check                         validate FILE and exit\n"
     "  --keep                          keep the directory with the logs and the store\n"
     "  --twofold PROGRAM               relay program (default: twofold next to this one, or in PATH)\n"
     "  --help, --version\n"
-    "exit status: 0 all expectations met, 1 expectation failed, 2 usage error, 3 cannot run,\n"
-    "8 invalid scenario\n";
+    "exit status: 0 all expectations met, 1 expectation or program failed, 2 usage error,\n"
+    "3 cannot run, 8 invalid scenario\n";
 
 typedef struct options {
     tf_lab_options lab;
     const char *file;
     const char *svg;
+    const char *junit;
     tf_routes compare; /* 0: no second run */
     uint64_t seed;
     bool has_seed;
@@ -50,6 +54,8 @@ typedef struct options {
     bool help;
     bool version;
     char program[TF_LAB_TEXT_MAX];
+    char absolute_program[PATH_MAX];
+    char directory[PATH_MAX];
 } options;
 
 /* -- options ------------------------------------------------------------------------------------------------------- */
@@ -109,6 +115,9 @@ static bool one_option(options *o, int option)
     case 's':
         o->svg = optarg;
         break;
+    case 'u':
+        o->junit = optarg;
+        break;
     case 'n':
         o->check = true;
         break;
@@ -136,12 +145,19 @@ static bool one_option(options *o, int option)
 static bool parse(options *o, int argc, char **argv)
 {
     static const struct option known[] = {
-        {"mode", required_argument, NULL, 'm'},    {"routes", required_argument, NULL, 'r'},
-        {"compare", required_argument, NULL, 'c'}, {"seed", required_argument, NULL, 'e'},
-        {"json", no_argument, NULL, 'j'},          {"svg", required_argument, NULL, 's'},
-        {"check", no_argument, NULL, 'n'},         {"keep", no_argument, NULL, 'k'},
-        {"twofold", required_argument, NULL, 't'}, {"help", no_argument, NULL, 'h'},
-        {"version", no_argument, NULL, 'v'},       {NULL, 0, NULL, 0},
+        {"mode", required_argument, NULL, 'm'},
+        {"routes", required_argument, NULL, 'r'},
+        {"compare", required_argument, NULL, 'c'},
+        {"seed", required_argument, NULL, 'e'},
+        {"json", no_argument, NULL, 'j'},
+        {"svg", required_argument, NULL, 's'},
+        {"check", no_argument, NULL, 'n'},
+        {"keep", no_argument, NULL, 'k'},
+        {"twofold", required_argument, NULL, 't'},
+        {"help", no_argument, NULL, 'h'},
+        {"version", no_argument, NULL, 'v'},
+        {"junit", required_argument, NULL, 'u'},
+        {NULL, 0, NULL, 0},
     };
     int option;
     while ((option = getopt_long(argc, argv, "", known, NULL)) != -1) {
@@ -222,7 +238,26 @@ static bool load(const char *name, tf_scenario *s)
     return good && tf_lab_traces_load(s, name);
 }
 
+/* The paths and commands of a scenario start at its directory, unless it comes from a pipe or a descriptor. */
+static const char *directory_of(const char *file, char out[PATH_MAX])
+{
+    const char *slash = strrchr(file, '/');
+    (void)snprintf(out, PATH_MAX, "%.*s", slash != NULL ? (int)(slash + 1 - file) : 0, file);
+    return strcmp(out, "/dev/") == 0 || strcmp(out, "/dev/fd/") == 0 || strcmp(out, "/proc/self/fd/") == 0 ? "" : out;
+}
+
 /* -- runs ---------------------------------------------------------------------------------------------------------- */
+
+/* `file` is NULL if it could not be opened. */
+static bool finish_file(FILE *file, const char *name)
+{
+    bool good = file != NULL && ferror(file) == 0;
+    good = file != NULL && fclose(file) == 0 && good;
+    if (!good) {
+        (void)fprintf(stderr, "twofold-lab: %s: %s\n", name, strerror(errno));
+    }
+    return good;
+}
 
 static bool draw(const options *o, const tf_lab_report *first, const tf_lab_report *second)
 {
@@ -230,17 +265,43 @@ static bool draw(const options *o, const tf_lab_report *first, const tf_lab_repo
     if (file != NULL) {
         tf_lab_report_svg(first, second, file);
     }
-    bool good = file != NULL && ferror(file) == 0;
-    good = file != NULL && fclose(file) == 0 && good;
-    if (!good) {
-        (void)fprintf(stderr, "twofold-lab: %s: %s\n", o->svg, strerror(errno));
+    return finish_file(file, o->svg);
+}
+
+static bool write_junit(const options *o, const tf_lab_report *report, const char *error)
+{
+    if (o->junit == NULL) {
+        return true;
     }
-    return good;
+    FILE *file = fopen(o->junit, "we");
+    if (file != NULL) {
+        tf_lab_report_junit(report, report->s->title[0] != '\0' ? report->s->title : o->file, error, file);
+    }
+    return finish_file(file, o->junit);
+}
+
+/* Replaces the report of an earlier run, in case this one is killed. A pipe can take only the final report. */
+static bool begin_junit(const options *o, const tf_scenario *s)
+{
+    struct stat status;
+    return (o->junit != NULL && stat(o->junit, &status) == 0 && !S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode)) ||
+           write_junit(o, &(tf_lab_report){.s = s}, "twofold-lab did not finish");
+}
+
+static int give_up(const options *o, const tf_lab_report *report, const char *why)
+{
+    (void)write_junit(o, report, why);
+    if (report->results != NULL) {
+        tf_lab_report_programs(report, stderr);
+    }
+    (void)fprintf(stderr, "twofold-lab: %s\n", why);
+    return EXIT_CANNOT;
 }
 
 static int show(const options *o, const tf_lab_report reports[RUNS_MAX])
 {
     const tf_lab_report *second = o->compare != 0 ? &reports[1] : NULL;
+    bool has_written = write_junit(o, &reports[0], NULL);
     if (o->json) {
         tf_lab_report_json(&reports[0], stdout);
         if (second != NULL) {
@@ -253,10 +314,10 @@ static int show(const options *o, const tf_lab_report reports[RUNS_MAX])
         perror("twofold-lab: stdout");
         return EXIT_CANNOT;
     }
-    if (o->svg != NULL && !draw(o, &reports[0], second)) {
+    if ((o->svg != NULL && !draw(o, &reports[0], second)) || !has_written) {
         return EXIT_CANNOT;
     }
-    return reports[0].results->broken_count == 0 ? EXIT_HELD : EXIT_BROKEN;
+    return tf_lab_has_passed(reports[0].results) ? EXIT_HELD : EXIT_BROKEN;
 }
 
 static int run_all(const options *o, const tf_scenario *s)
@@ -273,8 +334,7 @@ static int run_all(const options *o, const tf_scenario *s)
         bool good = lab.mode == TF_LAB_SIM ? tf_lab_sim_run(s, &lab, &verdicts[i], &reports[i].results, why)
                                            : tf_lab_run(s, &lab, &verdicts[i], &reports[i].results, why);
         if (!good) {
-            (void)fprintf(stderr, "twofold-lab: %s\n", why);
-            status = EXIT_CANNOT;
+            status = give_up(o, &reports[i], why);
         }
         reports[i].verdict = verdicts[i];
     }
@@ -300,19 +360,24 @@ int main(int argc, char **argv)
         (void)fputs(usage_text, stderr);
         return EXIT_USAGE;
     }
-    if (!load(o.file, &s)) {
+    o.lab.directory = directory_of(o.file, o.directory);
+    const tf_lab_report no_run = {.s = &s};
+    if (!load(o.file, &s) || !tf_lab_load_configs(&o.lab, &s, o.file)) {
+        (void)write_junit(&o, &no_run, "the scenario or a file that it names is invalid; --check lists the errors");
         return EXIT_BAD_FILE;
     }
     if (o.check) {
-        return EXIT_HELD;
+        return write_junit(&o, &no_run, NULL) ? EXIT_HELD : EXIT_CANNOT;
     }
     s.seed = o.has_seed ? o.seed : s.seed;
     if (o.lab.twofold == NULL) {
         o.lab.twofold = find_twofold(o.program);
     }
     if (o.lab.twofold == NULL && o.lab.mode != TF_LAB_SIM) {
-        (void)fputs("twofold-lab: cannot find twofold next to this program or in PATH; use --twofold\n", stderr);
-        return EXIT_CANNOT;
+        return give_up(&o, &no_run, "cannot find twofold next to this program or in PATH; use --twofold");
     }
-    return run_all(&o, &s);
+    if (o.lab.twofold != NULL && realpath(o.lab.twofold, o.absolute_program) != NULL) {
+        o.lab.twofold = o.absolute_program;
+    }
+    return begin_junit(&o, &s) ? run_all(&o, &s) : EXIT_CANNOT;
 }

@@ -13,6 +13,7 @@
 #include <sys/types.h>
 
 #include "handshake/identity.h"
+#include "node/lab/config_copy.h"
 #include "node/lab/verdict.h"
 #include "node/sys/uri.h"
 #include "node/sys/why.h"
@@ -26,6 +27,8 @@ struct event_base;
 #define TF_LAB_GRACE (10 * TF_SECOND) /* after which a process that is asked to end is killed */
 #define TF_LAB_LINGER (300 * TF_MS)   /* after everything came: in which something may come again */
 #define TF_LAB_FOLDER_MAX 256u
+#define TF_LAB_PATH_MAX (TF_LAB_FOLDER_MAX + 96u)
+#define TF_LAB_CHILD_FAILED 70 /* exit status of a child that could not start its job */
 #define TF_LAB_TEXT_MAX 384u
 #define TF_LAB_CANNOT 3 /* exit status: it cannot be run here, or something of the laboratory failed */
 #define TF_LAB_NOT_READY "a client could not connect and subscribe within 60 s"
@@ -34,10 +37,22 @@ typedef enum tf_lab_mode { TF_LAB_FORWARDERS, TF_LAB_NAMESPACES, TF_LAB_SIM } tf
 
 typedef struct tf_lab_options {
     tf_lab_mode mode;
-    tf_routes routes;    /* that clients may use at most */
-    const char *twofold; /* the program */
-    bool keep;           /* the folder with logs and the store */
+    tf_routes routes;      /* that clients may use at most */
+    const char *twofold;   /* the program; an absolute path */
+    bool keep;             /* the folder with logs and the store */
+    const char *directory; /* of the scenario file, ending in a slash; "": the working directory */
+    tf_lab_config configs[TF_SCENARIO_NODES_MAX]; /* by node; zero without `config` */
 } tf_lab_options;
+
+/* Fills in `configs`, once for the process. Errors and warnings go to stderr. scenario: the name of its file. */
+bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario);
+/* True for a client that a [peer] section of the relay admits. The other clients are vehicles that enroll. */
+bool tf_lab_needs_section(const tf_lab_options *options, const tf_scenario *s, uint32_t node);
+
+/* These two return false if the URI becomes too long. The first adds the options of a vehicle's file. */
+bool tf_lab_uri_take_options(char uri[TF_URI_TEXT_MAX], const tf_lab_config *vehicle);
+bool tf_lab_uri_set_options(char uri[TF_URI_TEXT_MAX], const tf_scenario_node *client, tf_routes routes,
+                            tf_lab_mode mode);
 
 /* -- what is shared ------------------------------------------------------------------------------------------------ */
 
@@ -63,6 +78,13 @@ typedef struct tf_lab_shared_sub {
     _Atomic size_t count; /* may be larger than the capacity: what is beyond it was not written */
 } tf_lab_shared_sub;
 
+typedef struct tf_lab_shared_calls {
+    uint32_t made;
+    uint32_t served; /* the highest number that has reached the server, plus 1 */
+    _Atomic uint32_t settled;
+    tf_lab_call_sums sums; /* read once the clients have ended */
+} tf_lab_shared_calls;
+
 typedef struct tf_lab_shared_client {
     tf_lab_sample *samples;
     size_t capacity;
@@ -70,6 +92,9 @@ typedef struct tf_lab_shared_client {
     tf_lab_route routes[TF_SCENARIO_ROUTES_MAX]; /* as of the last sample; read once the client has ended */
     atomic_bool ready;
     char error[TF_LAB_TEXT_MAX]; /* why it ended by itself */
+    uint64_t references;         /* that its calls have left; read once it has ended */
+    atomic_bool has_empty_tables;
+    tf_lab_program program; /* its supervisor writes the output, and the lab the rest */
 } tf_lab_shared_client;
 
 typedef struct tf_lab_shared {
@@ -78,12 +103,15 @@ typedef struct tf_lab_shared {
     atomic_bool stop;
     tf_lab_shared_flow flows[TF_SCENARIO_FLOWS_MAX];
     tf_lab_shared_sub subs[TF_SCENARIO_SUBS_MAX];
+    tf_lab_shared_calls calls[TF_SCENARIO_CALLS_MAX];
     tf_lab_shared_client clients[TF_SCENARIO_NODES_MAX]; /* by node */
 } tf_lab_shared;
 
 /* NULL: there is no memory. */
 tf_lab_shared *tf_lab_shared_new(const tf_scenario *s);
 void tf_lab_shared_free(tf_lab_shared *shared);
+/* True once every message and every call has its answer. */
+bool tf_lab_shared_is_answered(const tf_lab_shared *shared, const tf_scenario *s);
 
 /* -- what happens -------------------------------------------------------------------------------------------------- */
 
@@ -171,10 +199,16 @@ unsigned tf_lab_forwarders_port(const tf_lab_net *net, uint32_t node, uint32_t l
 
 /* -- processes ----------------------------------------------------------------------------------------------------- */
 
+/* A node has up to one process for each job. */
+typedef enum tf_lab_job { TF_LAB_RELAY, TF_LAB_PLAYER, TF_LAB_PROGRAM, TF_LAB_JOBS } tf_lab_job;
+
 typedef struct tf_lab_process {
-    pid_t pid;         /* 0: does not run */
-    bool is_ending;    /* it was killed or asked to end */
-    bool starts_again; /* as soon as it has ended */
+    pid_t pid;  /* 0: does not run */
+    int socket; /* while it runs: the other end of its stdout */
+    tf_time started;
+    bool is_up;     /* a relay has printed its URI */
+    bool is_ending; /* it was killed or asked to end */
+    bool is_due;    /* it starts as soon as it has ended and, on a vehicle, the relay is up */
 } tf_lab_process;
 
 typedef struct tf_lab {
@@ -188,27 +222,49 @@ typedef struct tf_lab {
     char relay_id[64]; /* node id, as text */
     uint16_t ports[TF_SCENARIO_NODES_MAX];
     tf_identity *identities[TF_SCENARIO_NODES_MAX];
-    tf_lab_process processes[TF_SCENARIO_NODES_MAX]; /* by node */
-    char failure[TF_LAB_TEXT_MAX];                   /* what went wrong with the laboratory itself; "": nothing */
+    tf_identity *on_board; /* of the players and programs on vehicles */
+    tf_lab_process processes[TF_SCENARIO_NODES_MAX][TF_LAB_JOBS];
+    bool is_over;                  /* nothing starts any more */
+    char failure[TF_LAB_TEXT_MAX]; /* what went wrong with the laboratory itself; "": nothing */
 } tf_lab;
 
 /* Keeps the first one. */
 __attribute__((format(printf, 2, 3))) void tf_lab_fail(tf_lab *lab, const char *format, ...);
 /* Starts a relay for the first time and waits until it says its URI. */
 bool tf_lab_start_relay(tf_lab *lab, uint32_t node);
-/* Starts a node, again or for the first time. */
-void tf_lab_start(tf_lab *lab, uint32_t node);
-void tf_lab_signal(tf_lab *lab, uint32_t node, int number);
-/* Looks who has ended; starts again who is to. Ends of their own accord are failures. */
+/* Enrolls the key of a vehicle at the running relay, and waits for the result. */
+bool tf_lab_enroll(tf_lab *lab, uint32_t vehicle);
+/* Starts a job, again or for the first time, if the node has it. A program that has exited by itself stays ended. */
+void tf_lab_start(tf_lab *lab, uint32_t node, tf_lab_job job);
+void tf_lab_signal(tf_lab *lab, uint32_t node, tf_lab_job job, int number);
+/* Reaps the processes that have ended, and starts those that are due. Only programs may end by themselves. */
 void tf_lab_reap(tf_lab *lab);
-bool tf_lab_runs_any(const tf_lab *lab, bool clients_only);
+/* Tells the players and programs to end. Unless the lab has failed, unfinished programs have timed out. */
+void tf_lab_end_clients(tf_lab *lab);
+bool tf_lab_runs_any(const tf_lab *lab, tf_lab_job job);
+/* A file in the lab's folder that is named after the node. */
+const char *tf_lab_path(const tf_lab *lab, uint32_t node, const char *suffix, char out[TF_LAB_PATH_MAX]);
+
+/* After a fork: joins the node's network, closes the lab's sockets and sends stderr to the log. */
+void tf_lab_child_enter(const tf_lab *lab, uint32_t node, const char *log_path, int out_fd);
+/* The child then calls one of these, and exits with the result. */
+int tf_lab_child_relay(const tf_lab *lab, uint32_t node);
+int tf_lab_child_player(const tf_lab *lab, uint32_t node);
+int tf_lab_child_program(const tf_lab *lab, uint32_t node);
+int tf_lab_child_invite(const tf_lab *lab, uint32_t vehicle);
+int tf_lab_child_enroll(const tf_lab *lab, uint32_t vehicle, const char *ticket);
+/* Runs a shell command, and returns its status once none of its processes is left. Each byte from `control` is a signal
+ * for the command, and the end of that input kills it. */
+int tf_lab_supervise(const char *command, tf_lab_program *program, int control);
+
 /* Appends the key and peers of a relay or member to its configuration. False: the reason is on stderr. */
 bool tf_lab_mesh_configure(const tf_lab *lab, uint32_t node, FILE *file);
 void tf_lab_mesh_uri(const tf_lab *lab, uint32_t client, char uri[TF_URI_TEXT_MAX]);
 
 /* -- a run --------------------------------------------------------------------------------------------------------- */
 
-/* Runs the scenario once. *out is the caller's, the results are its. False: the laboratory failed, and why is told. */
+/* Runs the scenario once. *out is the caller's, the results are its. False: the laboratory failed, and why is told.
+ * There are results even then, if the run had begun. */
 bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,
                 const tf_lab_results **results, char why[TF_LAB_TEXT_MAX]);
 /* The same in virtual time, without a process or a socket (lab_sim.h). A promise that the simulator itself finds broken

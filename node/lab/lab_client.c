@@ -27,6 +27,27 @@ static tf_remote *open_channel(tf_lab_client *c, const char *name)
     return channel;
 }
 
+static bool subscribe(const tf_lab_client *c, uint32_t sub)
+{
+    uint64_t seq = tf_lab_player_position(&c->player, sub);
+    return tf_remote_subscribe(c->subs[sub], seq == 0 ? TF_START_FIRST : TF_START_SEQ, seq) == TF_OK;
+}
+
+static void subscribe_missing(tf_lab_client *c)
+{
+    for (uint32_t i = 0; i < c->player.s->sub_count; i++) {
+        if (!c->is_missing[i]) {
+            continue;
+        }
+        tf_slice name = tf_slice_str(c->player.s->subs[i].channel);
+        c->is_missing[i] = false;
+        tf_remote_unsubscribe(c->subs[i]);
+        if (tf_remote_open(c->peer, name, &c->subs[i]) != TF_OK || !subscribe(c, i)) {
+            tf_lab_player_fail(&c->player, "cannot subscribe", name);
+        }
+    }
+}
+
 bool tf_lab_client_begin(tf_lab_client *c)
 {
     const tf_scenario *s = c->player.s;
@@ -40,37 +61,16 @@ bool tf_lab_client_begin(tf_lab_client *c)
     }
     for (uint32_t i = 0; i < s->sub_count; i++) {
         if (tf_lab_player_hears(&c->player, i)) {
-            uint64_t seq = tf_lab_player_position(&c->player, i);
             c->subs[i] = open_channel(c, s->subs[i].channel);
-            if (c->subs[i] == NULL ||
-                tf_remote_subscribe(c->subs[i], seq == 0 ? TF_START_FIRST : TF_START_SEQ, seq) != TF_OK) {
+            if (c->subs[i] == NULL || !subscribe(c, i)) {
                 return false;
             }
         }
     }
-    return true;
-}
-
-static void list_uplinks(const tf_scenario_node *node, uint32_t set, char out[TF_URI_UPLINKS_MAX])
-{
-    for (uint32_t i = 0; i < node->uplink_count; i++) {
-        size_t len = strlen(out);
-        if ((set & 1u << i) != 0) {
-            (void)snprintf(out + len, TF_URI_UPLINKS_MAX - len, "%s%s", len > 0 ? "," : "", node->uplinks[i]);
-        }
-    }
-}
-
-void tf_lab_client_set_options(const tf_lab_player *p, tf_target *uri)
-{
-    const tf_scenario_node *node = &p->s->nodes[p->node];
-    list_uplinks(node, UINT32_MAX, uri->uplinks);
-    list_uplinks(node, node->metered, uri->metered);
-    uri->standby = p->routes == TF_ROUTES_BOTH ? node->standby : 0;
-    uri->keepalive = node->keepalive;
-    uri->copies = node->copies;
-    uri->no_direct = node->via_count > 0 && !node->has_direct_route;
-    uri->link = (tf_target_link_options){.bond = node->is_bonded, .max_delay_ms = node->max_delay_ms};
+    c->calls.player = &c->player;
+    c->calls.node = c->node;
+    c->calls.peer = c->peer;
+    return tf_lab_calls_begin(&c->calls);
 }
 
 /* -- what comes ---------------------------------------------------------------------------------------------------- */
@@ -98,6 +98,19 @@ static void on_subscription(tf_lab_client *c, const tf_node_event *event, tf_tim
     }
 }
 
+static void on_refusal(tf_lab_client *c, const tf_node_event *event)
+{
+    char what[TF_LAB_TEXT_MAX];
+    uint32_t sub = sub_of(c, event->channel);
+    if (sub < TF_SCENARIO_SUBS_MAX && tf_slice_eq(event->code, tf_slice_str("channel_not_found"))) {
+        c->is_missing[sub] = true;
+        c->player.subscribed[sub] = true; /* it starts at the first message, so the traffic need not wait */
+        return;
+    }
+    (void)snprintf(what, sizeof(what), "the channel %s was refused", tf_quote(tf_remote_name(event->channel)).text);
+    tf_lab_player_fail(&c->player, what, event->code);
+}
+
 static void on_event(tf_lab_client *c, const tf_node_event *event, tf_time now)
 {
     tf_lab_player *p = &c->player;
@@ -110,7 +123,7 @@ static void on_event(tf_lab_client *c, const tf_node_event *event, tf_time now)
         break;
     case TF_EVENT_CHANNEL_REFUSED:
     case TF_EVENT_ENDED:
-        tf_lab_player_fail(p, "the channel was refused", event->code);
+        on_refusal(c, event);
         break;
     case TF_EVENT_ACK:
         tf_lab_player_answered(p, event->cookie, TF_LAB_ACKED);
@@ -125,7 +138,8 @@ static void on_event(tf_lab_client *c, const tf_node_event *event, tf_time now)
     case TF_EVENT_ROOM:
         p->full = 0;
         break;
-    default: /* what a client of this kind need not know */
+    default:
+        tf_lab_calls_hear(&c->calls, event, now);
         break;
     }
 }
@@ -136,6 +150,9 @@ static void count(const tf_lab_client *c, tf_peer_stats *stats, tf_lab_counts *o
 {
     tf_peer_get_stats(c->peer, stats);
     *out = (tf_lab_counts){.sessions = stats->sessions, .resumes = stats->resumes, .connected = stats->connected};
+    tf_traffic_stats traffic;
+    tf_peer_get_traffic_stats(c->peer, &traffic);
+    out->saved_bytes = traffic.saved_sent + traffic.saved_received;
     const tf_scenario_node *node = &c->player.s->nodes[c->player.node];
     for (size_t id = 0; id < stats->route_count; id++) {
         out->uplinks[id] = node->via_count > 0 ? (uint32_t)(id / TF_ROUTE_COUNT)
@@ -166,11 +183,13 @@ static void look(tf_lab_client *c, tf_time now)
 
 tf_time tf_lab_client_play(tf_lab_client *c, tf_time start, tf_time now)
 {
-    if (!atomic_load(&c->player.own->ready)) {
+    if (!atomic_load(&c->player.own->ready) && tf_lab_calls_are_ready(&c->calls)) {
         look(c, now);
     }
     tf_time next = start != 0 ? tf_lab_player_feed(&c->player, start, now) : TF_NEVER;
+    next = tf_time_min(next, tf_lab_calls_play(&c->calls, start, now));
     if (now >= c->player.sample_at) {
+        subscribe_missing(c);
         tf_lab_client_sample(c, start, now);
     }
     return next;
@@ -195,7 +214,6 @@ static bool connect_as(tf_lab_client *c, const tf_lab_role *role, tf_log *log)
     if (options.routes == 0 || tf_target_parse(&uri, role->uri, why) != TF_OK) {
         return false;
     }
-    tf_lab_client_set_options(&c->player, &uri);
     return tf_node_new(&c->node, &config, why) == TF_OK &&
            tf_node_connect_target(c->node, &uri, &options, &c->peer) == TF_OK;
 }

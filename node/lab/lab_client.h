@@ -2,8 +2,7 @@
 #ifndef TF_NODE_LAB_LAB_CLIENT_H
 #define TF_NODE_LAB_LAB_CLIENT_H
 
-#include "node/lab/lab_player.h"
-#include "node/sys/target.h"
+#include "node/lab/lab_calls.h"
 
 typedef struct tf_lab_client {
     tf_lab_player player;
@@ -12,10 +11,11 @@ typedef struct tf_lab_client {
     tf_remote *subs[TF_SCENARIO_SUBS_MAX]; /* NULL: another client's */
     tf_remote *channels[TF_SCENARIO_FLOWS_MAX + TF_SCENARIO_SUBS_MAX];
     size_t channel_count;
+    bool
+        is_missing[TF_SCENARIO_SUBS_MAX]; /* the client may not create the channel, so it asks again with each sample */
+    tf_lab_calls calls;
 } tf_lab_client;
 
-/* Adds the client's options to a URI that has all its addresses. */
-void tf_lab_client_set_options(const tf_lab_player *p, tf_target *uri);
 /* Opens the channels and subscribes, once `player`, `node` and `peer` are set and the rest is zero. */
 bool tf_lab_client_begin(tf_lab_client *c);
 /* Sends and counts what is due. start: of the traffic; 0: not known yet. Returns the time of the next send. */

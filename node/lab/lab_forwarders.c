@@ -1,10 +1,15 @@
-/* Routes of user-space forwarders on loopback: no rights are needed. Each client has one for each of its relays. */
+/* Routes of user-space forwarders on loopback: no rights are needed. Each client has one for each of its relays.
+ *
+ * Loopback has no interfaces to bind to. So a program or vehicle with uplinks has one forwarder too, whose TCP and UDP
+ * each take the faults of the first uplink that passes them. */
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "node/lab/forwarder.h"
 #include "node/lab/lab.h"
+
+#define TOTAL_LOSS 1000000u /* in millionths */
 
 typedef struct client_route {
     bool exists;
@@ -17,18 +22,23 @@ struct tf_lab_net {
     const tf_scenario *s;
     const uint16_t *ports;
     client_route clients[TF_SCENARIO_NODES_MAX][TF_LEGS_MAX]; /* by node and leg */
+    tf_scenario_state uplinks[TF_SCENARIO_NODES_MAX][TF_SCENARIO_ROUTES_MAX][TF_WAY_COUNT];
 };
 
 static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
 {
+    const char *modes =
+        tf_scenario_needs_processes(s) == NULL ? "--mode sim or --mode namespaces" : "--mode namespaces";
     if (s->trace_count > 0) {
-        (void)snprintf(why, TF_WHY_MAX, "line %u: '%s' needs --mode sim or --mode namespaces", s->traces[0].line,
-                       s->traces[0].profile != NULL ? "profile" : "trace");
+        (void)snprintf(why, TF_WHY_MAX, "line %u: '%s' needs %s", s->traces[0].line,
+                       s->traces[0].profile != NULL ? "profile" : "trace", modes);
         return NULL;
     }
-    if (tf_scenario_has_uplinks(s)) {
-        (void)snprintf(why, TF_WHY_MAX, "a scenario with uplinks needs --mode sim or --mode namespaces");
-        return NULL;
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        if (s->nodes[i].uplink_count > 0 && tf_scenario_counts_routes(s, i)) {
+            (void)snprintf(why, TF_WHY_MAX, "a scenario with uplinks needs %s", modes);
+            return NULL;
+        }
     }
     tf_lab_net *net = calloc(1, sizeof(*net));
     if (net == NULL) {
@@ -37,7 +47,7 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
     }
     net->s = s;
     for (uint32_t i = 0; i < s->node_count; i++) {
-        for (uint32_t k = 0; k < tf_scenario_route_count(&s->nodes[i]) / TF_ROUTE_COUNT; k++) {
+        for (uint32_t k = 0; k == 0 || k < s->nodes[i].via_count; k++) {
             net->clients[i][k].common.base = base;
             net->clients[i][k].exists = !s->nodes[i].is_relay && !s->nodes[i].is_direct;
         }
@@ -123,26 +133,52 @@ static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], cha
     (void)snprintf(datagram, 64, "127.0.0.1:%u", port);
 }
 
-static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
+static void set_faults(client_route *client, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
-    client_route *client = &net->clients[node][route / TF_ROUTE_COUNT];
     tf_fwd_directions direction = 1u << (way == TF_WAY_OUT ? TF_FWD_UP : TF_FWD_DOWN);
     const uint64_t *value = state->value;
     if (!client->exists) {
-        return true;
+        return;
     }
     if (tf_route_kind(route) == TF_ROUTE_DATAGRAM) {
         for (tf_scenario_fault fault = 0; fault < TF_FAULT_COUNT; fault++) {
             tf_fwd_udp_fault(client->udp, direction, fault,
                              fault == TF_FAULT_MTU ? tf_fault_udp_mtu(value) : value[fault]);
         }
-        return true;
+        return;
     }
     for (tf_scenario_fault fault = 0; fault < TF_FAULT_COUNT; fault++) {
         tf_fwd_tcp_fault(client->tcp, direction, fault, value[fault]);
     }
     tf_fwd_tcp_stall(client->tcp, direction, (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0);
     tf_fwd_tcp_cut(client->tcp, value[TF_FAULT_CUT] != 0);
+}
+
+static bool is_blocked(const tf_scenario_state *state)
+{
+    return (state->value[TF_FAULT_BLACKHOLE] | state->value[TF_FAULT_STALL] | state->value[TF_FAULT_CUT]) != 0 ||
+           state->value[TF_FAULT_LOSS] == TOTAL_LOSS;
+}
+
+static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
+{
+    unsigned routes = net->s->nodes[node].uplink_count * TF_ROUTE_COUNT;
+    tf_scenario_state(*states)[TF_WAY_COUNT] = net->uplinks[node];
+    if (routes == 0) {
+        set_faults(&net->clients[node][route / TF_ROUTE_COUNT], route, way, state);
+        return true;
+    }
+    states[route][way] = *state;
+    if (state->condition == TF_CONDITION_PORTAL) {
+        states[route][way].value[TF_FAULT_BLACKHOLE] = 1;
+    }
+    unsigned used = tf_route_kind(route);
+    while (used + TF_ROUTE_COUNT < routes &&
+           (is_blocked(&states[used][TF_WAY_OUT]) || is_blocked(&states[used][TF_WAY_IN]))) {
+        used += TF_ROUTE_COUNT;
+    }
+    set_faults(&net->clients[node][0], used, TF_WAY_OUT, &states[used][TF_WAY_OUT]);
+    set_faults(&net->clients[node][0], used, TF_WAY_IN, &states[used][TF_WAY_IN]);
     return true;
 }
 

@@ -162,7 +162,16 @@ static void add_routes(tf_lab_player *p, const tf_lab_counts *counts)
 
 void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time start, tf_time now)
 {
+    p->sample_at = now + TF_LAB_SAMPLE;
+    if (tf_scenario_is_vehicle(&p->s->nodes[p->node])) {
+        return; /* its own routes end at the vehicle's relay */
+    }
     add_routes(p, counts);
+    if (counts->saved_bytes < p->counted_saved_bytes) { /* the session has ended */
+        p->counted_saved_bytes = 0;
+    }
+    p->before.saved_bytes += counts->saved_bytes - p->counted_saved_bytes;
+    p->counted_saved_bytes = counts->saved_bytes;
     tf_lab_sample s = p->before;
     size_t count = atomic_load(&p->own->count);
     s.at = start != 0 && now > start ? now - start : 0;
@@ -174,7 +183,6 @@ void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time
     } else {
         p->own->samples[count - 1] = s;
     }
-    p->sample_at = now + TF_LAB_SAMPLE;
 }
 
 static bool has_all_routes(const tf_lab_player *p, const tf_lab_counts *counts)
@@ -195,7 +203,8 @@ void tf_lab_player_look(tf_lab_player *p, const tf_lab_counts *counts, tf_time n
     for (uint32_t i = 0; i < p->s->sub_count; i++) {
         ready = ready && (p->subscribed[i] || !tf_lab_player_hears(p, i));
     }
-    if (ready && (has_all_routes(p, counts) || now - p->connected_at >= p->s->settle)) {
+    bool is_local = tf_scenario_is_vehicle(&p->s->nodes[p->node]);
+    if (ready && (is_local || has_all_routes(p, counts) || now - p->connected_at >= p->s->settle)) {
         atomic_store(&p->own->ready, true);
     }
 }

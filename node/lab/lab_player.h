@@ -12,16 +12,17 @@ typedef struct tf_lab_player {
     uint32_t node;
     tf_routes routes; /* that it may use */
     tf_lab_shared *shared;
-    tf_lab_shared_client *own; /* of these */
+    tf_lab_shared_client *own;               /* of these */
     tf_remote *flows[TF_SCENARIO_FLOWS_MAX]; /* their channels; NULL: another client's */
-    uint32_t next[TF_SCENARIO_FLOWS_MAX]; /* message; by flow */
+    uint32_t next[TF_SCENARIO_FLOWS_MAX];    /* message; by flow */
     bool subscribed[TF_SCENARIO_SUBS_MAX];
-    uint32_t full;        /* bit 1 << flow: its channel has no room. The other flows continue. */
-    bool failed;          /* own->error says why */
-    tf_time connected_at; /* TF_NEVER: not yet */
-    tf_time sample_at;    /* the next one */
-    tf_lab_sample before; /* route counts so far; sessions and resumes of earlier lives */
+    uint32_t full;                         /* bit 1 << flow: its channel has no room. The other flows continue. */
+    bool failed;                           /* own->error says why */
+    tf_time connected_at;                  /* TF_NEVER: not yet */
+    tf_time sample_at;                     /* the next one */
+    tf_lab_sample before;                  /* route counts so far; sessions and resumes of earlier lives */
     tf_route_stats counted[TF_ROUTES_MAX]; /* by route id: the counters that `before` already includes */
+    uint64_t counted_saved_bytes;          /* the same */
 } tf_lab_player;
 
 /* Begins a life of the client. The caller then sets `flows`. */
@@ -47,6 +48,7 @@ typedef struct tf_lab_counts {
     uint32_t uplinks[TF_ROUTES_MAX];             /* the uplink that each is on now */
     uint64_t sessions;
     uint64_t resumes;
+    uint64_t saved_bytes; /* by compression, in the current session */
     bool connected;
 } tf_lab_counts;
 

@@ -1,23 +1,19 @@
-/* The processes of a laboratory: the relay is the installed program, a client is a fork of this one. */
-#include <arpa/inet.h>
+/* Starts, signals and reaps the processes of a lab. lab_child.c has their side of the fork. */
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <sys/prctl.h>
-#include <sys/syscall.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "node/lab/lab.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/uri.h"
+#include "node/sys/ticket.h"
 
-#define PATH_MAX_BYTES (TF_LAB_FOLDER_MAX + 64)
-#define WORDS_MAX 200u
+#define WORDS_MAX 300u
+#define ENROLL_LOG ".enroll.log"
 
 void tf_lab_fail(tf_lab *lab, const char *format, ...)
 {
@@ -30,127 +26,21 @@ void tf_lab_fail(tf_lab *lab, const char *format, ...)
     va_end(arguments);
 }
 
-/* -- in the child -------------------------------------------------------------------------------------------------- */
+/* -- what a process has said --------------------------------------------------------------------------------------- */
 
-/* A fresh process: its own signals, stderr to a log, and nothing of the parent's sockets, so that they end when it
- * closes them. It does not outlive the parent. */
-static void become(const tf_lab *lab, uint32_t node, int out_fd)
+static const char *log_suffix(const tf_lab *lab, uint32_t node, tf_lab_job job)
 {
-    char path[PATH_MAX_BYTES];
-    static const int signals[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGPIPE};
-    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
-        (void)signal(signals[i], SIG_DFL);
+    if (job == TF_LAB_PROGRAM) {
+        return ".out";
     }
-    (void)snprintf(path, sizeof(path), "%s/%s.log", lab->folder, lab->s->nodes[node].name);
-    int log = open(path, O_WRONLY | O_CREAT | O_APPEND, 0600);
-    int null = open("/dev/null", O_RDWR);
-    if (log < 0 || null < 0 || dup2(log, STDERR_FILENO) < 0 || dup2(null, STDIN_FILENO) < 0 ||
-        dup2(out_fd >= 0 ? out_fd : null, STDOUT_FILENO) < 0 || !lab->kind->enter(lab->net, node)) {
-        _exit(70);
-    }
-    (void)syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, 0); /* musl has no wrapper */
-}
-
-static void write_config(const tf_lab *lab, uint32_t node, const char *path)
-{
-    const tf_scenario_node *relay = &lab->s->nodes[node];
-    FILE *file = fopen(path, "we");
-    if (file == NULL) {
-        _exit(70);
-    }
-    uint32_t in_flight = relay->max_in_flight != 0 ? relay->max_in_flight : TF_PEER_IN_FLIGHT;
-    (void)fprintf(file, "[store]\nsegment_size = 1MiB\n[limits]\nmax_in_flight = %u\n", (unsigned)in_flight);
-    if (relay->session_timeout != 0) {
-        (void)fprintf(file, "session_timeout = %llums\n", (unsigned long long)(relay->session_timeout / TF_MS));
-    }
-    if (relay->keepalive != 0) {
-        (void)fprintf(file, "keepalive = %llums\n", (unsigned long long)(relay->keepalive / TF_MS));
-    }
-    if ((tf_scenario_is_mesh(lab->s) && !tf_lab_mesh_configure(lab, node, file)) || fclose(file) != 0) {
-        _exit(70);
-    }
-}
-
-static void run_relay(const tf_lab *lab, uint32_t node)
-{
-    char config[PATH_MAX_BYTES + sizeof(".conf")];
-    char data[PATH_MAX_BYTES];
-    char listen[80] = "none";
-    bool has_channels = node == lab->s->relay;
-    (void)snprintf(data, sizeof(data), "%s/relay%s%s", lab->folder, has_channels ? "" : "-",
-                   has_channels ? "" : lab->s->nodes[node].name);
-    (void)snprintf(config, sizeof(config), "%s.conf", data);
-    write_config(lab, node, config);
-    if (!lab->s->nodes[node].is_member) {
-        (void)snprintf(listen, sizeof(listen), "%s:%u", lab->kind->listen_host, (unsigned)lab->ports[node]);
-    }
-    (void)execl(lab->options->twofold, "twofold", "relay", "-c", config, "--data", data, "--listen", listen, "--accept",
-                "any", "--print-uri", (char *)NULL);
-    (void)fprintf(stderr, "%s: %s\n", lab->options->twofold, strerror(errno));
-    _exit(127);
-}
-
-static void run_client(const tf_lab *lab, uint32_t node)
-{
-    char uri[TF_URI_TEXT_MAX];
-    char stream[64];
-    char datagram[64];
-    if (tf_scenario_is_mesh(lab->s)) {
-        tf_lab_mesh_uri(lab, node, uri);
-    } else {
-        lab->kind->addresses(lab->net, node, stream, datagram);
-        (void)snprintf(uri, sizeof(uri), "twofold://%s@%s?datagram=%s", lab->relay_id, stream, datagram);
-    }
-    tf_lab_role role = {.s = lab->s,
-                        .node = node,
-                        .uri = uri,
-                        .identity = lab->identities[node],
-                        .routes = lab->options->routes,
-                        .shared = lab->shared};
-    _exit(tf_lab_client_run(&role));
-}
-
-/* -- in the parent ------------------------------------------------------------------------------------------------- */
-
-static bool spawn(tf_lab *lab, uint32_t node, int out_fd)
-{
-    if (lab->kind->join_threads != NULL) {
-        lab->kind->join_threads(lab->net);
-    }
-    pid_t pid = fork();
-    if (pid == 0) {
-        become(lab, node, out_fd);
-        if (lab->s->nodes[node].is_relay) {
-            run_relay(lab, node);
-        } else {
-            run_client(lab, node);
-        }
-    }
-    if (pid < 0) {
-        tf_lab_fail(lab, "cannot create a process for %s: %s", lab->s->nodes[node].name, strerror(errno));
-        return false;
-    }
-    lab->processes[node] = (tf_lab_process){.pid = pid};
-    return true;
-}
-
-void tf_lab_start(tf_lab *lab, uint32_t node)
-{
-    tf_lab_process *process = &lab->processes[node];
-    if (process->pid == 0) {
-        (void)spawn(lab, node, -1);
-    } else if (process->is_ending) {
-        process->starts_again = true;
-    }
+    return job == TF_LAB_PLAYER && tf_scenario_is_vehicle(&lab->s->nodes[node]) ? ".traffic.log" : ".log";
 }
 
 /* What a node said last, so that there is a reason beside a status. */
-static const char *last_words(const tf_lab *lab, uint32_t node, char out[WORDS_MAX])
+static const char *last_words(const tf_lab *lab, uint32_t node, const char *suffix, char out[WORDS_MAX])
 {
-    char path[PATH_MAX_BYTES];
-    (void)snprintf(path, sizeof(path), "%s/%s.log", lab->folder, lab->s->nodes[node].name);
-    FILE *file = fopen(path, "re");
+    char path[TF_LAB_PATH_MAX];
+    FILE *file = fopen(tf_lab_path(lab, node, suffix, path), "re");
     out[0] = '\0';
     if (file == NULL) {
         return out;
@@ -192,78 +82,226 @@ static bool read_line(int fd, char *line, size_t cap)
     return false;
 }
 
-bool tf_lab_start_relay(tf_lab *lab, uint32_t node)
+static bool read_uri(tf_lab *lab, uint32_t node)
 {
     char line[TF_URI_TEXT_MAX];
     char why[TF_WHY_MAX] = "";
     char words[WORDS_MAX];
-    int ends[2];
+    tf_lab_process *relay = &lab->processes[node][TF_LAB_RELAY];
     tf_uri uri;
-    if (pipe2(ends, O_CLOEXEC) != 0) {
-        tf_lab_fail(lab, "cannot create a pipe: %s", strerror(errno));
-        return false;
-    }
-    bool good = spawn(lab, node, ends[1]);
-    (void)close(ends[1]);
-    good = good && read_line(ends[0], line, sizeof(line)) && tf_uri_parse(&uri, line, why) == TF_OK;
-    (void)close(ends[0]);
-    if (!good) {
-        tf_lab_fail(lab, "%s failed to start: %s", lab->options->twofold,
-                    why[0] != '\0' ? why : last_words(lab, node, words));
+    if (!read_line(relay->socket, line, sizeof(line)) || tf_uri_parse(&uri, line, why) != TF_OK) {
+        tf_lab_fail(lab, "%s failed to start: %s", lab->s->nodes[node].name,
+                    why[0] != '\0' ? why : last_words(lab, node, log_suffix(lab, node, TF_LAB_RELAY), words));
         return false;
     }
     if (node == lab->s->relay) {
         tf_node_id_format(&uri.node, lab->relay_id);
     }
     lab->ports[node] = uri.stream.port;
+    relay->is_up = true;
     return true;
 }
 
-void tf_lab_signal(tf_lab *lab, uint32_t node, int number)
+/* -- starting ------------------------------------------------------------------------------------------------------ */
+
+/* Returns as fork does. In the parent, *out describes the child. */
+static pid_t fork_as(tf_lab *lab, uint32_t node, const char *suffix, tf_lab_process *out)
 {
-    tf_lab_process *process = &lab->processes[node];
-    if (process->pid == 0) {
-        return;
+    char log[TF_LAB_PATH_MAX];
+    int ends[2];
+    *out = (tf_lab_process){0};
+    if (lab->kind->join_threads != NULL) {
+        lab->kind->join_threads(lab->net);
     }
-    process->is_ending = process->is_ending || number == SIGKILL || number == SIGTERM;
-    (void)kill(process->pid, number);
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) {
+        tf_lab_fail(lab, "cannot create a socket: %s", strerror(errno));
+        return -1;
+    }
+    pid_t pid = fork();
+    if (pid == 0) {
+        tf_lab_child_enter(lab, node, tf_lab_path(lab, node, suffix, log), ends[1]);
+        return 0;
+    }
+    if (pid < 0) {
+        tf_lab_fail(lab, "cannot create a process for %s: %s", lab->s->nodes[node].name, strerror(errno));
+        (void)close(ends[0]);
+    } else {
+        *out = (tf_lab_process){.pid = pid, .socket = ends[0], .started = tf_edge_now()};
+    }
+    (void)close(ends[1]);
+    return pid;
 }
 
-static void judge_end(tf_lab *lab, uint32_t node, int status)
+static void start_if_due(tf_lab *lab, uint32_t node, tf_lab_job job)
+{
+    static int (*const jobs[TF_LAB_JOBS])(const tf_lab *, uint32_t) = {tf_lab_child_relay, tf_lab_child_player,
+                                                                       tf_lab_child_program};
+    tf_lab_process *process = &lab->processes[node][job];
+    const tf_lab_process *relay = &lab->processes[node][TF_LAB_RELAY];
+    bool needs_relay = job != TF_LAB_RELAY && tf_scenario_is_vehicle(&lab->s->nodes[node]);
+    if (!process->is_due || process->pid != 0 || lab->is_over || (needs_relay && (!relay->is_up || relay->is_ending))) {
+        return;
+    }
+    if (fork_as(lab, node, log_suffix(lab, node, job), process) == 0) {
+        _exit(jobs[job](lab, node));
+    }
+    if (job == TF_LAB_PROGRAM) {
+        lab->shared->clients[node].program.starts++;
+    }
+}
+
+static bool has_job(const tf_lab *lab, uint32_t node, tf_lab_job job)
+{
+    const tf_scenario_node *own = &lab->s->nodes[node];
+    if (job == TF_LAB_PROGRAM) {
+        return tf_scenario_has_program(own) && lab->shared->clients[node].program.outcome != TF_LAB_EXITED;
+    }
+    return job == TF_LAB_PLAYER ? tf_scenario_has_player(lab->s, node) : own->is_relay || tf_scenario_is_vehicle(own);
+}
+
+void tf_lab_start(tf_lab *lab, uint32_t node, tf_lab_job job)
+{
+    tf_lab_process *process = &lab->processes[node][job];
+    if (!has_job(lab, node, job) || (process->pid != 0 && !process->is_ending)) {
+        return;
+    }
+    if (job == TF_LAB_PROGRAM) {
+        lab->shared->clients[node].program.outcome = TF_LAB_UNFINISHED;
+    }
+    process->is_due = true;
+    start_if_due(lab, node, job);
+}
+
+bool tf_lab_start_relay(tf_lab *lab, uint32_t node)
+{
+    tf_lab_start(lab, node, TF_LAB_RELAY);
+    return lab->processes[node][TF_LAB_RELAY].pid != 0 && read_uri(lab, node);
+}
+
+static bool await_success(const tf_lab_process *process)
+{
+    int status = -1;
+    if (process->pid != 0) {
+        while (waitpid(process->pid, &status, 0) < 0 && errno == EINTR) {
+        }
+        (void)close(process->socket);
+    }
+    return status == 0;
+}
+
+/* The vehicle then dials a URI. With a ticket it would learn the relay's own address, and bypass its forwarder. */
+bool tf_lab_enroll(tf_lab *lab, uint32_t vehicle)
+{
+    char ticket[TF_TICKET_TEXT_MAX];
+    char words[WORDS_MAX];
+    tf_lab_process step;
+    if (fork_as(lab, lab->s->relay, ENROLL_LOG, &step) == 0) {
+        _exit(tf_lab_child_invite(lab, vehicle));
+    }
+    bool good = step.pid != 0 && read_line(step.socket, ticket, sizeof(ticket));
+    good = await_success(&step) && good;
+    if (good && fork_as(lab, lab->s->relay, ENROLL_LOG, &step) == 0) {
+        _exit(tf_lab_child_enroll(lab, vehicle, ticket));
+    }
+    if (!good || !await_success(&step)) {
+        tf_lab_fail(lab, "cannot enroll %s: %s", lab->s->nodes[vehicle].name,
+                    last_words(lab, lab->s->relay, ENROLL_LOG, words));
+        return false;
+    }
+    return true;
+}
+
+/* -- ending -------------------------------------------------------------------------------------------------------- */
+
+void tf_lab_signal(tf_lab *lab, uint32_t node, tf_lab_job job, int number)
+{
+    tf_lab_process *process = &lab->processes[node][job];
+    if (number == SIGKILL || number == SIGTERM) {
+        process->is_ending = true;
+        process->is_due = false;
+    }
+    if (process->pid != 0 && job == TF_LAB_PROGRAM) {
+        (void)send(process->socket, &(uint8_t){(uint8_t)number}, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+    } else if (process->pid != 0) {
+        (void)kill(process->pid, number);
+    }
+}
+
+void tf_lab_end_clients(tf_lab *lab)
+{
+    lab->is_over = true;
+    atomic_store(&lab->shared->stop, true);
+    for (uint32_t i = 0; i < lab->s->node_count; i++) {
+        tf_lab_program *program = &lab->shared->clients[i].program;
+        if (program->outcome == TF_LAB_UNFINISHED && lab->failure[0] == '\0') {
+            program->outcome = TF_LAB_TIMED_OUT;
+        }
+        lab->processes[i][TF_LAB_PLAYER].is_ending = true;
+        tf_lab_signal(lab, i, TF_LAB_PROGRAM, SIGTERM);
+        for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
+            tf_lab_signal(lab, i, job, SIGCONT);
+        }
+    }
+}
+
+static void record_program(const tf_lab *lab, uint32_t node, int status)
+{
+    const tf_lab_process *process = &lab->processes[node][TF_LAB_PROGRAM];
+    tf_lab_program *program = &lab->shared->clients[node].program;
+    program->status = status;
+    program->elapsed += tf_edge_now() - process->started;
+    if (!lab->is_over && !process->is_due) {
+        program->outcome = process->is_ending ? TF_LAB_STOPPED : TF_LAB_EXITED;
+    }
+}
+
+static void judge_end(tf_lab *lab, uint32_t node, tf_lab_job job, int status)
 {
     const char *name = lab->s->nodes[node].name;
     char words[WORDS_MAX];
     const char *error = lab->shared->clients[node].error;
-    error = *error != '\0' ? error : last_words(lab, node, words);
-    bool was_told = lab->processes[node].is_ending;
-    if (WIFSIGNALED(status) && !(was_told && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM))) {
+    error = *error != '\0' ? error : last_words(lab, node, log_suffix(lab, node, job), words);
+    bool was_told = lab->processes[node][job].is_ending;
+    if (job == TF_LAB_PROGRAM && WIFEXITED(status)) {
+        record_program(lab, node, WEXITSTATUS(status));
+    } else if (WIFSIGNALED(status) && !(was_told && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM))) {
         tf_lab_fail(lab, "%s was killed by signal %d: %s", name, WTERMSIG(status), error);
     } else if (WIFEXITED(status) && (WEXITSTATUS(status) != 0 || !was_told)) {
         tf_lab_fail(lab, "%s exited unexpectedly with status %d: %s", name, WEXITSTATUS(status), error);
     }
 }
 
+static void watch(tf_lab *lab, uint32_t node, tf_lab_job job)
+{
+    tf_lab_process *process = &lab->processes[node][job];
+    struct pollfd output = {.fd = process->socket, .events = POLLIN};
+    int status = 0;
+    if (job == TF_LAB_RELAY && !process->is_up && !process->is_ending && poll(&output, 1, 0) > 0) {
+        (void)read_uri(lab, node);
+    }
+    if (waitpid(process->pid, &status, WNOHANG) == process->pid) {
+        judge_end(lab, node, job, status);
+        (void)close(process->socket);
+        *process = (tf_lab_process){.is_due = process->is_due};
+    }
+}
+
 void tf_lab_reap(tf_lab *lab)
 {
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
-        tf_lab_process *process = &lab->processes[i];
-        int status = 0;
-        if (process->pid == 0 || waitpid(process->pid, &status, WNOHANG) != process->pid) {
-            continue;
-        }
-        bool again = process->starts_again;
-        judge_end(lab, i, status);
-        *process = (tf_lab_process){0};
-        if (again) {
-            (void)spawn(lab, i, -1);
+        for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
+            if (lab->processes[i][job].pid != 0) {
+                watch(lab, i, job);
+            }
+            start_if_due(lab, i, job);
         }
     }
 }
 
-bool tf_lab_runs_any(const tf_lab *lab, bool clients_only)
+bool tf_lab_runs_any(const tf_lab *lab, tf_lab_job job)
 {
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
-        if (lab->processes[i].pid != 0 && !(clients_only && lab->s->nodes[i].is_relay)) {
+        if (lab->processes[i][job].pid != 0) {
             return true;
         }
     }

@@ -51,18 +51,27 @@ void tf_lab_reader_read(tf_lab_reader *r)
 bool tf_lab_reader_is_ready(const tf_lab_reader *r)
 {
     for (uint32_t i = 0; i < r->s->node_count; i++) {
-        if (!r->s->nodes[i].is_relay && !r->s->nodes[i].is_cold && !atomic_load(&r->shared->clients[i].ready)) {
+        if (tf_scenario_has_player(r->s, i) && !r->s->nodes[i].is_cold && !atomic_load(&r->shared->clients[i].ready)) {
             return false;
         }
     }
     return true;
 }
 
+static uint32_t count_programs(const tf_lab_reader *r, tf_lab_outcome outcome)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < r->s->node_count; i++) {
+        count += tf_scenario_has_program(&r->s->nodes[i]) && r->shared->clients[i].program.outcome == outcome ? 1 : 0;
+    }
+    return count;
+}
+
 static bool is_complete(const tf_lab_reader *r)
 {
-    bool complete = true;
-    for (uint32_t i = 0; i < r->s->flow_count && complete; i++) {
-        complete = atomic_load(&r->shared->flows[i].answered) >= r->s->flows[i].count;
+    bool complete = tf_lab_shared_is_answered(r->shared, r->s) && count_programs(r, TF_LAB_UNFINISHED) == 0;
+    for (uint32_t i = 0; i < r->s->node_count && complete; i++) {
+        complete = !tf_scenario_has_calls(r->s, i) || atomic_load(&r->shared->clients[i].has_empty_tables);
     }
     for (uint32_t i = 0; i < r->s->sub_count && complete; i++) {
         complete = tf_lab_verdict_is_complete(r->verdict, i);
@@ -73,6 +82,10 @@ static bool is_complete(const tf_lab_reader *r)
 bool tf_lab_reader_is_over(tf_lab_reader *r, tf_time now)
 {
     tf_time length = tf_scenario_length(r->s);
+    uint32_t exited = count_programs(r, TF_LAB_EXITED);
+    if (!tf_scenario_has_traffic(r->s) && exited > 0 && exited == tf_scenario_program_count(r->s)) {
+        return true; /* the rest of the timeline could not change the verdict */
+    }
     if (r->start == 0 || now < r->start + length) {
         return false;
     }
@@ -90,6 +103,13 @@ const tf_lab_results *tf_lab_reader_end(tf_lab_reader *r, tf_time ended)
     read_messages(r);
     for (uint32_t i = 0; i < r->s->node_count; i++) {
         tf_lab_verdict_routes(r->verdict, i, r->shared->clients[i].routes);
+        tf_lab_verdict_references(r->verdict, r->shared->clients[i].references);
+        if (tf_scenario_has_program(&r->s->nodes[i])) {
+            tf_lab_verdict_program(r->verdict, i, &r->shared->clients[i].program);
+        }
+    }
+    for (uint32_t i = 0; i < r->s->call_count; i++) {
+        tf_lab_verdict_calls(r->verdict, i, &r->shared->calls[i].sums);
     }
     return tf_lab_verdict_end(r->verdict, r->start != 0 && end > r->start ? end - r->start : 0);
 }

@@ -11,24 +11,37 @@
 #include "node/lab/lab.h"
 #include "node/sys/edge_mem.h"
 
+#define PROGRAM_GRACE (2 * TF_SECOND) /* from SIGTERM to SIGKILL; short, since a user may be waiting after Ctrl-C */
+
 typedef struct run {
     tf_lab lab;
     tf_lab_reader reader;
     struct event *timer;
-    struct event *signals[3];
+    struct event *signals[4];
     tf_lab_timeline timeline;
     tf_time set_up_until;
     tf_time ends_at;  /* since when the clients are to end; 0: they are not */
-    bool is_one_gone; /* a client at the end, killed for good: the relay would wait for it before it ends */
+    bool skips_drain; /* a client may have left its session open, and the relay would wait for it */
     bool interrupted;
 } run;
 
 /* -- routes and acts ----------------------------------------------------------------------------------------------- */
 
+/* A URI cannot limit the routes, as the lab does for its own clients. */
+static bool needs_route_limit(const tf_scenario_node *node, const tf_lab_options *options)
+{
+    return (tf_scenario_has_program(node) || tf_scenario_is_vehicle(node)) && !node->is_direct &&
+           (node->routes & options->routes) != TF_ROUTES_BOTH;
+}
+
 static void apply(void *ctx, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
     run *r = ctx;
-    if (!r->lab.kind->apply(r->lab.net, node, route, way, state)) {
+    tf_scenario_state limited = *state;
+    if (tf_route_kind(route) == TF_ROUTE_DATAGRAM && needs_route_limit(&r->lab.s->nodes[node], r->lab.options)) {
+        limited.value[TF_FAULT_BLACKHOLE] = 1;
+    }
+    if (!r->lab.kind->apply(r->lab.net, node, route, way, &limited)) {
         tf_lab_fail(&r->lab, "cannot restore an interface of %s: %s", r->lab.s->nodes[node].name, strerror(errno));
     }
 }
@@ -42,24 +55,33 @@ static void rebind(const run *r, uint32_t node)
     }
 }
 
+static void signal_node(run *r, uint32_t node, int number)
+{
+    for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
+        tf_lab_signal(&r->lab, node, job, number);
+    }
+}
+
 static void act(void *ctx, const tf_scenario_act *a)
 {
     run *r = ctx;
     switch (a->kind) {
     case TF_ACT_KILL:
-        tf_lab_signal(&r->lab, a->node, SIGKILL);
+        signal_node(r, a->node, SIGKILL);
         return;
     case TF_ACT_TERM:
-        tf_lab_signal(&r->lab, a->node, SIGTERM);
+        signal_node(r, a->node, SIGTERM);
         return;
     case TF_ACT_START:
-        tf_lab_start(&r->lab, a->node);
+        for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
+            tf_lab_start(&r->lab, a->node, job);
+        }
         return;
     case TF_ACT_PAUSE:
-        tf_lab_signal(&r->lab, a->node, SIGSTOP);
+        signal_node(r, a->node, SIGSTOP);
         return;
     case TF_ACT_GO:
-        tf_lab_signal(&r->lab, a->node, SIGCONT);
+        signal_node(r, a->node, SIGCONT);
         return;
     case TF_ACT_REBIND:
         rebind(r, a->node);
@@ -75,7 +97,12 @@ static void act(void *ctx, const tf_scenario_act *a)
 
 static void set_up(run *r, tf_time now)
 {
-    if (tf_lab_reader_is_ready(&r->reader)) {
+    bool is_ready = tf_lab_reader_is_ready(&r->reader);
+    for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
+        const tf_lab_process *relay = &r->lab.processes[i][TF_LAB_RELAY];
+        is_ready = is_ready && (relay->pid == 0 || relay->is_up);
+    }
+    if (is_ready) {
         r->reader.start = now + TF_LAB_POLL;
         atomic_store(&r->lab.shared->start, r->reader.start);
     } else if (now > r->set_up_until) {
@@ -86,41 +113,53 @@ static void set_up(run *r, tf_time now)
 static void begin_end(run *r, tf_time now)
 {
     r->ends_at = now;
-    atomic_store(&r->lab.shared->stop, true);
+    r->skips_drain = r->lab.failure[0] != '\0' || tf_scenario_needs_processes(r->lab.s) != NULL;
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
-        r->is_one_gone = r->is_one_gone || r->lab.processes[i].pid == 0;
-        r->lab.processes[i].starts_again = false;
-        r->lab.processes[i].is_ending = r->lab.processes[i].is_ending || !r->lab.s->nodes[i].is_relay;
+        tf_lab_job job = r->lab.s->nodes[i].is_relay ? TF_LAB_RELAY : TF_LAB_PLAYER;
+        r->skips_drain = r->skips_drain || r->lab.processes[i][job].pid == 0;
     }
+    tf_lab_end_clients(&r->lab);
 }
 
-static void signal_all(run *r, int number, bool clients_only)
+static void kill_all(run *r, tf_lab_job job)
 {
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
-        if (!(clients_only && r->lab.s->nodes[i].is_relay)) {
-            tf_lab_signal(&r->lab, i, number);
-        }
+        tf_lab_signal(&r->lab, i, job, SIGKILL);
     }
 }
 
-/* First the clients end, then the relay. True: all have. */
+static bool runs_clients(const run *r)
+{
+    return tf_lab_runs_any(&r->lab, TF_LAB_PLAYER) || tf_lab_runs_any(&r->lab, TF_LAB_PROGRAM);
+}
+
+static bool runs_any(const run *r)
+{
+    return runs_clients(r) || tf_lab_runs_any(&r->lab, TF_LAB_RELAY);
+}
+
+/* First the clients end, then the relay. True: all have, or it is time to kill the rest. */
 static bool go_on_ending(run *r, tf_time now)
 {
-    if (!tf_lab_runs_any(&r->lab, false)) {
+    const tf_lab_process *relay = &r->lab.processes[r->lab.s->relay][TF_LAB_RELAY];
+    if (!runs_any(r)) {
         return true;
     }
     if (now > r->ends_at + 2 * TF_LAB_GRACE) {
         tf_lab_fail(&r->lab, "a process did not exit and was killed");
-        signal_all(r, SIGKILL, false);
-    } else if (!tf_lab_runs_any(&r->lab, true)) {
-        if (r->lab.processes[r->lab.s->relay].pid == 0) {
-            signal_all(r, SIGKILL, false); /* the relays of a mesh, which store nothing */
-        } else if (!r->lab.processes[r->lab.s->relay].is_ending) {
-            tf_lab_signal(&r->lab, r->lab.s->relay, r->is_one_gone ? SIGKILL : SIGTERM);
+        return true;
+    }
+    if (!runs_clients(r)) {
+        if (relay->pid == 0 || r->skips_drain) {
+            kill_all(r, TF_LAB_RELAY);
+        } else if (!relay->is_ending) {
+            tf_lab_signal(&r->lab, r->lab.s->relay, TF_LAB_RELAY, SIGTERM);
         }
     } else if (now > r->ends_at + TF_LAB_GRACE) {
         tf_lab_fail(&r->lab, "a client did not exit and was killed");
-        signal_all(r, SIGKILL, true);
+        kill_all(r, TF_LAB_PLAYER);
+    } else if (now > r->ends_at + PROGRAM_GRACE) {
+        kill_all(r, TF_LAB_PROGRAM);
     }
     return false;
 }
@@ -176,12 +215,12 @@ static int remove_one(const char *path, const struct stat *status, int kind, str
 
 static void close_run(run *r)
 {
-    if (tf_lab_runs_any(&r->lab, false)) {
-        signal_all(r, SIGKILL, false);
-        for (int i = 0; i < 1000 && tf_lab_runs_any(&r->lab, false); i++) {
-            (void)usleep(10000);
-            tf_lab_reap(&r->lab);
-        }
+    for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
+        kill_all(r, job);
+    }
+    for (int i = 0; i < 1000 && runs_any(r); i++) {
+        (void)usleep(10000);
+        tf_lab_reap(&r->lab);
     }
     for (size_t i = 0; i < sizeof(r->signals) / sizeof(r->signals[0]); i++) {
         if (r->signals[i] != NULL) {
@@ -200,6 +239,7 @@ static void close_run(run *r)
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
         tf_identity_free(r->lab.identities[i]);
     }
+    tf_identity_free(r->lab.on_board);
     tf_lab_shared_free(r->lab.shared);
     if (r->lab.folder[0] != '\0' && !r->lab.options->keep) {
         (void)nftw(r->lab.folder, remove_one, 16, FTW_DEPTH | FTW_PHYS);
@@ -209,8 +249,12 @@ static void close_run(run *r)
 static bool make_folder(tf_lab *lab)
 {
     const char *root = getenv("TMPDIR");
-    (void)snprintf(lab->folder, sizeof(lab->folder), "%s/twofold-lab-XXXXXX",
-                   root != NULL && *root != '\0' ? root : "/tmp");
+    if (root == NULL || *root == '\0') {
+        root = "/tmp";
+    }
+    char *absolute = realpath(root, NULL); /* the children have another working directory */
+    (void)snprintf(lab->folder, sizeof(lab->folder), "%s/twofold-lab-XXXXXX", absolute != NULL ? absolute : root);
+    free(absolute);
     if (mkdtemp(lab->folder) == NULL) {
         tf_lab_fail(lab, "%s: %s", lab->folder, strerror(errno));
         lab->folder[0] = '\0';
@@ -221,7 +265,7 @@ static bool make_folder(tf_lab *lab)
 
 static bool make_loop(run *r)
 {
-    static const int numbers[] = {SIGCHLD, SIGINT, SIGTERM};
+    static const int numbers[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP};
     struct event_config *config = event_config_new();
     if (config != NULL) {
         (void)event_config_set_flag(config, EVENT_BASE_FLAG_PRECISE_TIMER);
@@ -234,6 +278,10 @@ static bool make_loop(run *r)
         whole = r->timer != NULL;
     }
     for (size_t i = 0; whole && i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+        struct sigaction before;
+        if (numbers[i] == SIGHUP && sigaction(SIGHUP, NULL, &before) == 0 && before.sa_handler == SIG_IGN) {
+            continue; /* under nohup */
+        }
         r->signals[i] = evsignal_new(r->lab.base, numbers[i], on_signal, r);
         whole = r->signals[i] != NULL && event_add(r->signals[i], NULL) == 0;
     }
@@ -256,11 +304,13 @@ static bool open_run(run *r)
         tf_lab_fail(lab, "out of memory");
         return false;
     }
-    for (uint32_t i = 0; i < lab->s->node_count; i++) {
-        if (tf_identity_generate(&lab->identities[i], tf_edge_rand()) != TF_OK) {
-            tf_lab_fail(lab, "cannot generate keys");
-            return false;
-        }
+    bool has_keys = tf_identity_generate(&lab->on_board, tf_edge_rand()) == TF_OK;
+    for (uint32_t i = 0; has_keys && i < lab->s->node_count; i++) {
+        has_keys = tf_identity_generate(&lab->identities[i], tf_edge_rand()) == TF_OK;
+    }
+    if (!has_keys) {
+        tf_lab_fail(lab, "cannot generate keys");
+        return false;
     }
     if (!make_folder(lab)) {
         return false;
@@ -272,6 +322,11 @@ static bool open_run(run *r)
     }
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
         if (lab->s->nodes[i].is_relay && !tf_lab_start_relay(lab, i)) {
+            return false;
+        }
+    }
+    for (uint32_t i = 0; i < lab->s->node_count; i++) {
+        if (!lab->s->nodes[i].is_relay && !tf_lab_needs_section(lab->options, lab->s, i) && !tf_lab_enroll(lab, i)) {
             return false;
         }
     }
@@ -287,10 +342,43 @@ static void start_clients(run *r)
     tf_lab_timeline_begin(&r->timeline);
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
         if (!r->lab.s->nodes[i].is_relay && !r->lab.s->nodes[i].is_cold) {
-            tf_lab_start(&r->lab, i);
+            tf_lab_start(&r->lab, i, TF_LAB_RELAY);
+            tf_lab_start(&r->lab, i, TF_LAB_PLAYER);
         }
     }
     r->set_up_until = tf_edge_now() + TF_LAB_SETUP;
+}
+
+/* Refuses a node that this mode cannot run, and says where the run differs from the user's files. */
+static bool check_node(const tf_scenario *s, uint32_t index, const tf_lab_options *options, char why[TF_LAB_TEXT_MAX])
+{
+    const tf_scenario_node *node = &s->nodes[index];
+    const tf_lab_config *config = &options->configs[index];
+    bool is_isolated = options->mode == TF_LAB_NAMESPACES;
+    if (config->outside_line != 0 && !is_isolated) {
+        (void)snprintf(why, TF_LAB_TEXT_MAX,
+                       "%.160s:%u: this would connect to a host outside the scenario; remove the section, or use "
+                       "--mode namespaces, where the host is unreachable",
+                       node->config, config->outside_line);
+        return false;
+    }
+    if (needs_route_limit(node, options) && (node->routes & options->routes) != TF_ROUTES_STREAM) {
+        (void)snprintf(why, TF_LAB_TEXT_MAX,
+                       "%s: a program or vehicle cannot be limited to datagrams; use 'standby stream' or a fault",
+                       node->name);
+        return false;
+    }
+    if (config->database_line != 0) {
+        (void)fprintf(stderr, "twofold-lab: note: %s uses a temporary store on disk instead of PostgreSQL\n",
+                      node->name);
+    }
+    if (!is_isolated && node->uplink_count > 0 && !tf_scenario_counts_routes(s, index)) {
+        (void)fprintf(stderr,
+                      "twofold-lab: note: %s sees one link, with the faults of its first working uplink; "
+                      "--mode namespaces gives it real interfaces\n",
+                      node->name);
+    }
+    return true;
 }
 
 bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,
@@ -299,6 +387,11 @@ bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verd
     if (tf_scenario_needs_sim(s) != NULL) {
         (void)snprintf(why, TF_LAB_TEXT_MAX, "'%s' needs --mode sim", tf_scenario_needs_sim(s));
         return false;
+    }
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        if (!check_node(s, i, options, why)) {
+            return false;
+        }
     }
     run *r = calloc(1, sizeof(*r));
     if (r == NULL) {
@@ -316,10 +409,7 @@ bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verd
     }
     (void)snprintf(why, TF_LAB_TEXT_MAX, "%s", r->lab.failure);
     bool good = r->lab.failure[0] == '\0';
-    *out = good ? r->reader.verdict : NULL;
-    if (!good) {
-        tf_lab_verdict_free(r->reader.verdict);
-    }
+    *out = r->reader.verdict;
     if (options->keep && r->lab.folder[0] != '\0') {
         (void)fprintf(stderr, "twofold-lab: logs and the store are in %s\n", r->lab.folder);
     }

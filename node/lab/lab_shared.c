@@ -57,6 +57,18 @@ tf_lab_shared *tf_lab_shared_new(const tf_scenario *s)
     return shared;
 }
 
+bool tf_lab_shared_is_answered(const tf_lab_shared *shared, const tf_scenario *s)
+{
+    bool answered = true;
+    for (uint32_t i = 0; i < s->flow_count && answered; i++) {
+        answered = atomic_load(&shared->flows[i].answered) >= s->flows[i].count;
+    }
+    for (uint32_t i = 0; i < s->call_count && answered; i++) {
+        answered = atomic_load(&shared->calls[i].settled) >= s->calls[i].flow.count;
+    }
+    return answered;
+}
+
 void tf_lab_shared_free(tf_lab_shared *shared)
 {
     if (shared != NULL) {

@@ -291,6 +291,12 @@ static void free_world(const sim *m)
 bool tf_lab_sim_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,
                     const tf_lab_results **results, char why[TF_LAB_TEXT_MAX])
 {
+    if (tf_scenario_needs_processes(s) != NULL) {
+        (void)snprintf(why, TF_LAB_TEXT_MAX,
+                       "'%s' needs --mode forwarders or --mode namespaces: sim runs no real programs",
+                       tf_scenario_needs_processes(s));
+        return false;
+    }
     sim *m = calloc(1, sizeof(*m));
     tf_lab_verdict *verdict = NULL;
     *out = NULL;
@@ -309,10 +315,10 @@ bool tf_lab_sim_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_
     make_world(m);
     run(m);
     end(m);
-    *results = tf_lab_reader_end(&m->reader, m->ends_at);
     free_world(m);
     (void)snprintf(why, TF_LAB_TEXT_MAX, "%s", m->failure);
     if (m->failure[0] == '\0') {
+        *results = tf_lab_reader_end(&m->reader, m->ends_at);
         *out = verdict;
         verdict = NULL; /* handed over */
     }

@@ -104,7 +104,11 @@ static void connect_client(cluster *c, const tf_scenario *s, tf_lab_sim_node *n)
     for (unsigned i = 1; client->has_address_per_uplink && i < client->uplink_count; i++) {
         uri->alternatives[uri->alternative_count++] = cluster_address(home, i);
     }
-    tf_lab_client_set_options(&n->client.player, uri);
+    char text[TF_URI_TEXT_MAX];
+    (void)tf_target_format(uri, text);
+    bool is_valid = tf_lab_uri_set_options(text, client, n->client.player.routes, TF_LAB_SIM) &&
+                    tf_target_parse_literal(uri, text, NULL) == TF_OK;
+    TF_ASSERT(is_valid);
 }
 
 void tf_lab_sim_build(cluster *c, const tf_scenario *s, tf_lab_sim_node nodes[TF_SCENARIO_NODES_MAX])

@@ -40,7 +40,7 @@ tf_time tf_lab_timeline_play(tf_lab_timeline *t, tf_time now)
         apply_all(t, now);
     }
     for (uint32_t i = 0; is_first && i < s->node_count; i++) {
-        if (s->nodes[i].is_cold) {
+        if (s->nodes[i].is_cold || tf_scenario_has_program(&s->nodes[i])) {
             t->act(t->ctx, &(tf_scenario_act){.kind = TF_ACT_START, .node = i});
         }
     }

@@ -69,6 +69,34 @@ static void table_pairs(const tf_lab_report *report, FILE *out)
     table_backlogs(report, out);
 }
 
+static void table_calls(const tf_lab_report *report, FILE *out)
+{
+    char longest[TEXT];
+    (void)fprintf(out, "%-28s %9s %9s %9s %13s\n", "calls", "count", "answered", "rejected", "longest delay");
+    for (uint32_t i = 0; i < report->s->call_count; i++) {
+        const tf_scenario_calls *calls = &report->s->calls[i];
+        const tf_lab_call_sums *sums = &report->results->calls[i];
+        char name[3 * TF_SCENARIO_NAME_MAX];
+        (void)snprintf(name, sizeof(name), "%s calls %s", node_name(report, calls->flow.client),
+                       node_name(report, calls->server));
+        (void)fprintf(out, "%-28s %9" PRIu32 " %9" PRIu64 " %9" PRIu64 " %13s\n", name, calls->flow.count,
+                      sums->answered, sums->rejected, tf_lab_time_text(sums->delay_max, longest));
+    }
+    (void)fprintf(out, "references left: %" PRIu64 "\n", report->results->totals[TF_KEY_REFERENCES]);
+}
+
+static void table_traffic(const tf_lab_report *report, FILE *out)
+{
+    if (report->s->flow_count > 0) {
+        table_pairs(report, out);
+    }
+    if (report->s->call_count > 0) {
+        (void)fputs(report->s->flow_count > 0 ? "\n" : "", out);
+        table_calls(report, out);
+    }
+    tf_lab_report_programs(report, out);
+}
+
 /* The phase of another run of the same scenario. */
 static const tf_lab_phase *phase_of(const tf_lab_report *report, size_t at)
 {
@@ -153,8 +181,19 @@ static void table_routes(const tf_lab_report *report, FILE *out)
     for (uint32_t i = 0; i < report->s->node_count; i++) {
         const tf_scenario_node *node = &report->s->nodes[i];
         unsigned step = is_mesh && !node->has_direct_route ? TF_ROUTE_COUNT : 1; /* a circuit is only a stream */
-        for (unsigned k = 0; k < tf_scenario_route_count(node) && !node->is_relay; k += step) {
+        for (unsigned k = 0; k < tf_scenario_route_count(node) && tf_scenario_counts_routes(report->s, i); k += step) {
             table_route(report, i, k, out);
+        }
+    }
+}
+
+static void table_compression(const tf_lab_report *report, FILE *out)
+{
+    for (uint32_t i = 0; i < report->s->node_count; i++) {
+        tf_lab_sample last;
+        tf_lab_verdict_sample_at(report->verdict, i, TF_NEVER, &last);
+        if (report->s->nodes[i].compresses && tf_scenario_counts_routes(report->s, i)) {
+            (void)fprintf(out, "%s: compression saved %" PRIu64 " bytes\n", node_name(report, i), last.saved_bytes);
         }
     }
 }
@@ -181,42 +220,83 @@ static void table_patience(const tf_lab_report *report, FILE *out)
     }
 }
 
+const char *tf_lab_expect_text(const tf_scenario_expect *expect, char out[TF_LAB_SENTENCE_MAX])
+{
+    char wanted[TEXT];
+    value_text(expect->key, expect->value, wanted);
+    (void)snprintf(out, TF_LAB_SENTENCE_MAX, "%s %s %s%s%s", tf_scenario_key_name(expect->key),
+                   tf_scenario_relation_name(expect->relation), wanted, *expect->channel != '\0' ? " on " : "",
+                   expect->channel);
+    return out;
+}
+
+const char *tf_lab_broken_text(const tf_lab_broken *broken, char out[TF_LAB_SENTENCE_MAX])
+{
+    char wanted[TEXT];
+    char got[TEXT];
+    value_text(broken->expect.key, broken->expect.value, wanted);
+    value_text(broken->expect.key, broken->got, got);
+    (void)snprintf(out, TF_LAB_SENTENCE_MAX, "%s%s%s: expected %s %s, got %s", tf_scenario_key_name(broken->expect.key),
+                   *broken->expect.channel != '\0' ? " on " : "", broken->expect.channel,
+                   tf_scenario_relation_name(broken->expect.relation), wanted, got);
+    return out;
+}
+
+static void table_summary(const tf_lab_report *report, FILE *out)
+{
+    const tf_lab_results *results = report->results;
+    unsigned programs = tf_scenario_program_count(report->s);
+    unsigned expects = report->s->expect_count;
+    bool has_passed = tf_lab_has_passed(results);
+    (void)fputs(has_passed ? "passed: " : "failed: ", out);
+    if (programs > 0) {
+        (void)fprintf(out, "%zu of %u programs%s", has_passed ? programs : results->failed_programs, programs,
+                      expects > 0 ? " and " : "");
+    }
+    if (expects == 0) {
+        (void)fputs(programs > 0 ? "\n" : "no relay has failed; there is no traffic or program to check\n", out);
+    } else if (has_passed) {
+        (void)fprintf(out, "all %u expectations\n", expects);
+    } else {
+        (void)fprintf(out, "%zu of %u expectations\n", results->broken_count, expects);
+    }
+}
+
 static void table_verdict(const tf_lab_report *report, FILE *out)
 {
+    char text[TF_LAB_SENTENCE_MAX];
     (void)fputc('\n', out);
     table_patience(report, out);
+    if (!tf_scenario_has_traffic(report->s) && report->results->end < tf_scenario_length(report->s)) {
+        (void)fprintf(out, "note: the programs exited before the end of the timeline at %.1f s\n",
+                      seconds(tf_scenario_length(report->s)));
+    }
     for (size_t i = 0; i < report->results->broken_count; i++) {
         const tf_lab_broken *broken = &report->results->broken[i];
-        char wanted[TEXT];
-        char got[TEXT];
-        value_text(broken->expect.key, broken->expect.value, wanted);
-        value_text(broken->expect.key, broken->got, got);
         if (broken->expect.line != 0) {
             (void)fprintf(out, "line %u: ", broken->expect.line);
         }
-        (void)fprintf(out, "%s%s%s: expected %s %s, got %s\n", tf_scenario_key_name(broken->expect.key),
-                      *broken->expect.channel != '\0' ? " on " : "", broken->expect.channel,
-                      tf_scenario_relation_name(broken->expect.relation), wanted, got);
+        (void)fprintf(out, "%s\n", tf_lab_broken_text(broken, text));
     }
-    if (report->results->broken_count == 0) {
-        (void)fprintf(out, "passed: all %u expectations\n", (unsigned)report->s->expect_count);
-    } else {
-        (void)fprintf(out, "failed: %zu of %u expectations\n", report->results->broken_count,
-                      (unsigned)report->s->expect_count);
-    }
+    table_summary(report, out);
 }
 
 void tf_lab_report_table(const tf_lab_report *report, const tf_lab_report *other, FILE *out)
 {
-    (void)fprintf(out, "%s\n%s, routes: %s, %.1f s\n\n", report->s->title[0] != '\0' ? report->s->title : "(no title)",
-                  report->mode, tf_lab_routes_name(report->routes), seconds(report->results->end));
-    table_pairs(report, out);
+    bool has_traffic = tf_scenario_has_traffic(report->s);
+    (void)fprintf(out, "%s\n%s, routes: %s, %.1f s\n%s", report->s->title[0] != '\0' ? report->s->title : "(no title)",
+                  report->mode, tf_lab_routes_name(report->routes), seconds(report->results->end),
+                  has_traffic ? "\n" : "");
+    table_traffic(report, out);
     if (other != NULL) {
         (void)fprintf(out, "\ncomparison run with routes: %s\n", tf_lab_routes_name(other->routes));
-        table_pairs(other, out);
+        table_traffic(other, out);
     }
-    table_phases(report, other, out);
-    table_routes(report, out);
+    if (has_traffic) {
+        table_phases(report, other, out);
+        table_routes(report, out);
+        table_compression(report, out);
+    }
     table_verdict(report, out);
 }
 
@@ -256,6 +336,9 @@ static void json_totals(const tf_lab_report *report, FILE *out)
 {
     (void)fputs(",\"totals\":{", out);
     for (int key = 0; key < TF_KEY_COUNT; key++) {
+        if (!tf_scenario_key_applies(report->s, (tf_scenario_key)key)) {
+            continue;
+        }
         (void)fputs(key == 0 ? "\"" : ",\"", out);
         json_key((tf_scenario_key)key, out);
         (void)fprintf(out, "\":%" PRIu64, report->results->totals[key]);
@@ -287,6 +370,24 @@ static void json_pairs(const tf_lab_report *report, FILE *out)
         json_number("delay_p99_us", pair->delay_p99, out);
         json_number("delay_max_us", pair->delay_max, out);
         json_number("bits_per_second", pair->rate, out);
+        (void)fputc('}', out);
+    }
+    (void)fputc(']', out);
+}
+
+static void json_calls(const tf_lab_report *report, FILE *out)
+{
+    (void)fputs(",\"calls\":[", out);
+    for (uint32_t i = 0; i < report->s->call_count; i++) {
+        const tf_scenario_calls *calls = &report->s->calls[i];
+        (void)fputs(i == 0 ? "{\"from\":" : ",{\"from\":", out);
+        json_text(node_name(report, calls->flow.client), out);
+        (void)fputs(",\"to\":", out);
+        json_text(node_name(report, calls->server), out);
+        json_number("count", calls->flow.count, out);
+        json_number("answered", report->results->calls[i].answered, out);
+        json_number("rejected", report->results->calls[i].rejected, out);
+        json_number("delay_max_us", report->results->calls[i].delay_max, out);
         (void)fputc('}', out);
     }
     (void)fputc(']', out);
@@ -369,7 +470,7 @@ static void json_clients(const tf_lab_report *report, FILE *out)
     (void)fputs(",\"clients\":[", out);
     for (uint32_t i = 0; i < report->s->node_count; i++) {
         tf_lab_sample last;
-        if (report->s->nodes[i].is_relay) {
+        if (!tf_scenario_counts_routes(report->s, i)) {
             continue;
         }
         tf_lab_verdict_sample_at(report->verdict, i, TF_NEVER, &last);
@@ -377,6 +478,9 @@ static void json_clients(const tf_lab_report *report, FILE *out)
         json_text(node_name(report, i), out);
         json_number("sessions", last.sessions, out);
         json_number("resumes", last.resumes, out);
+        if (report->s->nodes[i].compresses) {
+            json_number("saved_bytes", last.saved_bytes, out);
+        }
         json_route(&last, TF_ROUTE_STREAM, out);
         json_route(&last, TF_ROUTE_DATAGRAM, out);
         json_uplinks(report, i, out);
@@ -412,12 +516,19 @@ void tf_lab_report_json(const tf_lab_report *report, FILE *out)
     (void)fputs("{\"v\":1,\"title\":", out);
     json_text(report->s->title, out);
     (void)fprintf(out, ",\"mode\":\"%s\",\"routes\":\"%s\",\"held\":%s", report->mode,
-                  tf_lab_routes_name(report->routes), report->results->broken_count == 0 ? "true" : "false");
+                  tf_lab_routes_name(report->routes), tf_lab_has_passed(report->results) ? "true" : "false");
     json_number("end_us", report->results->end, out);
     json_totals(report, out);
     json_pairs(report, out);
     json_phases(report, out);
     json_clients(report, out);
+    if (report->s->call_count > 0) {
+        json_calls(report, out);
+    }
+    if (tf_scenario_program_count(report->s) > 0) {
+        (void)fputs(",\"programs\":", out);
+        tf_lab_report_programs_json(report, out);
+    }
     json_broken(report, out);
     (void)fputs("}\n", out);
 }

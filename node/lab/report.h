@@ -7,6 +7,8 @@
 
 #include "node/lab/verdict.h"
 
+#define TF_LAB_SENTENCE_MAX 192u
+
 typedef struct tf_lab_report {
     const tf_scenario *s;
     const tf_lab_verdict *verdict;
@@ -21,6 +23,22 @@ void tf_lab_report_table(const tf_lab_report *report, const tf_lab_report *other
 void tf_lab_report_json(const tf_lab_report *report, FILE *out);
 /* Which route delivered what, and how late it was, over time; what was wrong is shaded. An SVG document. */
 void tf_lab_report_svg(const tf_lab_report *report, const tf_lab_report *other, FILE *out);
+/* JUnit XML. error: why the run could not be judged, or NULL. With an error, the report may have no results. */
+void tf_lab_report_junit(const tf_lab_report *report, const char *suite, const char *error, FILE *out);
+/* The last output and the outcome of each program: as text, and as a JSON array. */
+void tf_lab_report_programs(const tf_lab_report *report, FILE *out);
+void tf_lab_report_programs_json(const tf_lab_report *report, FILE *out);
+
+typedef enum tf_lab_format { TF_LAB_PLAIN, TF_LAB_JSON, TF_LAB_XML } tf_lab_format;
+
+/* Invalid UTF-8, and control characters other than newline and tab, become \xNN. */
+void tf_lab_escape(tf_slice text, tf_lab_format format, FILE *out);
+/* "lost = 0". */
+const char *tf_lab_expect_text(const tf_scenario_expect *expect, char out[TF_LAB_SENTENCE_MAX]);
+/* "lost: expected = 0, got 3". */
+const char *tf_lab_broken_text(const tf_lab_broken *broken, char out[TF_LAB_SENTENCE_MAX]);
+/* "exited with status 1 after 2.0 s". */
+const char *tf_lab_outcome_text(const tf_lab_program *program, char out[TF_LAB_SENTENCE_MAX]);
 
 /* "both", "stream" or "datagram". */
 const char *tf_lab_routes_name(tf_routes routes);

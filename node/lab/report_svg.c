@@ -30,30 +30,10 @@ typedef struct picture {
     double y; /* of what comes next */
 } picture;
 
-static void put_text(FILE *out, const char *text)
-{
-    for (const char *at = text; *at != '\0'; at++) {
-        switch (*at) {
-        case '<':
-            (void)fputs("&lt;", out);
-            break;
-        case '>':
-            (void)fputs("&gt;", out);
-            break;
-        case '&':
-            (void)fputs("&amp;", out);
-            break;
-        default:
-            (void)fputc((unsigned char)*at < 0x20 ? ' ' : *at, out);
-            break;
-        }
-    }
-}
-
 static void label(const picture *p, double x, double y, const char *attributes, const char *text)
 {
     (void)fprintf(p->out, "<text x=\"%.1f\" y=\"%.1f\" %s>", x, y, attributes);
-    put_text(p->out, text);
+    tf_lab_escape(tf_slice_str(text), TF_LAB_XML, p->out);
     (void)fputs("</text>\n", p->out);
 }
 
@@ -280,7 +260,7 @@ static double height_of(const tf_lab_report *report)
 {
     size_t strips = report->results->pair_count;
     for (uint32_t i = 0; i < report->s->node_count; i++) {
-        strips += report->s->nodes[i].is_relay ? 0 : 1;
+        strips += tf_scenario_counts_routes(report->s, i) ? 1 : 0;
     }
     return HEAD + (double)strips * (STRIP + GAP) + FOOT;
 }
@@ -291,7 +271,7 @@ static void draw(picture *p)
     head(p);
     p->y += 10;
     for (uint32_t i = 0; i < report->s->node_count; i++) {
-        if (!report->s->nodes[i].is_relay) {
+        if (tf_scenario_counts_routes(report->s, i)) {
             strip_of_client(p, i);
         }
     }

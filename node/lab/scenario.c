@@ -20,6 +20,10 @@ const char *tf_scenario_key_name(tf_scenario_key key)
         [TF_KEY_RESUMES] = "resumes",
         [TF_KEY_COPIES] = "copies",
         [TF_KEY_METERED] = "metered-copies",
+        [TF_KEY_ANSWERED] = "answered",
+        [TF_KEY_REJECTED] = "rejected",
+        [TF_KEY_UNANSWERED] = "unanswered",
+        [TF_KEY_REFERENCES] = "references",
         [TF_KEY_LONGEST_GAP] = "longest-gap",
         [TF_KEY_LONGEST_DELAY] = "longest-delay",
         [TF_KEY_P99_DELAY] = "p99-delay",
@@ -38,14 +42,24 @@ bool tf_scenario_key_is_time(tf_scenario_key key)
     return key >= TF_KEY_LONGEST_GAP;
 }
 
+bool tf_scenario_key_applies(const tf_scenario *s, tf_scenario_key key)
+{
+    return s->call_count > 0 || key < TF_KEY_ANSWERED || key > TF_KEY_REFERENCES;
+}
+
 bool tf_scenario_feeds(const tf_scenario *s, uint32_t flow, uint32_t sub)
 {
-    return strcmp(s->flows[flow].channel, s->subs[sub].channel) == 0;
+    return strcmp(s->flows[flow].arrives_as, s->subs[sub].channel) == 0;
 }
 
 tf_time tf_scenario_due(const tf_scenario *s, uint32_t flow, uint32_t number)
 {
-    return s->flows[flow].from + (tf_time)((double)number / s->flows[flow].rate * (double)TF_SECOND);
+    return tf_scenario_flow_due(&s->flows[flow], number);
+}
+
+tf_time tf_scenario_flow_due(const tf_scenario_flow *flow, uint32_t number)
+{
+    return flow->from + (tf_time)((double)number / flow->rate * (double)TF_SECOND);
 }
 
 uint32_t tf_scenario_leg_count(const tf_scenario_node *client)
@@ -182,6 +196,9 @@ tf_time tf_scenario_length(const tf_scenario *s)
     tf_time length = 0;
     for (uint32_t i = 0; i < s->flow_count; i++) {
         length = tf_time_max(length, tf_scenario_due(s, i, s->flows[i].count));
+    }
+    for (uint32_t i = 0; i < s->call_count; i++) {
+        length = tf_time_max(length, tf_scenario_flow_due(&s->calls[i].flow, s->calls[i].flow.count));
     }
     for (uint32_t i = 0; i < s->step_count; i++) {
         const tf_scenario_step *step = &s->steps[i];

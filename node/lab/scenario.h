@@ -15,6 +15,7 @@
 #define TF_SCENARIO_ROUTES_MAX TF_ROUTES_MAX /* a route's number is uplink * TF_ROUTE_COUNT + its tf_route */
 #define TF_SCENARIO_FLOWS_MAX 16u
 #define TF_SCENARIO_SUBS_MAX 16u
+#define TF_SCENARIO_CALLS_MAX 16u
 #define TF_SCENARIO_STEPS_MAX 256u
 #define TF_SCENARIO_TRACES_MAX 128u /* both ways of all uplinks of all clients */
 #define TF_SCENARIO_ACTS_MAX 256u
@@ -27,7 +28,7 @@
 #define TF_SCENARIO_LINE_MAX 512u
 #define TF_SCENARIO_FILE_MAX (1u << 20)
 #define TF_SCENARIO_ERRORS_MAX 32u
-#define TF_SCENARIO_ERROR_TEXT_MAX 320u
+#define TF_SCENARIO_ERROR_TEXT_MAX 384u
 #define TF_SCENARIO_TIME_MAX (86400 * TF_SECOND)
 #define TF_SCENARIO_COUNT_MAX 5000000u /* messages of one flow */
 #define TF_SCENARIO_BODY_MIN 40u       /* bytes; what is counted and timed travels in the body */
@@ -60,27 +61,38 @@ typedef struct tf_scenario_node {
     tf_time session_timeout;
     tf_time keepalive;
     char uplinks[TF_SCENARIO_UPLINKS_MAX][TF_SCENARIO_UPLINK_NAME_MAX];
-    uint32_t uplink_count; /* 0: the client has one link for each kind of route */
-    uint32_t metered;      /* bit 1 << uplink */
-    uint32_t copies;       /* 0: the default */
-    uint32_t max_delay_ms; /* 0: none */
-    bool is_bonded;        /* bond=yes */
-    bool is_cold;          /* the client starts at time 0 instead of connecting beforehand */
-    bool shares_store;     /* a further relay on the store of the first */
-    bool is_mutual;        /* the relays of its transit list dial it too */
-    bool has_direct_route; /* the client and the member may bypass the relays */
+    uint32_t uplink_count;       /* 0: the client has one link for each kind of route */
+    uint32_t metered;            /* bit 1 << uplink */
+    uint32_t copies;             /* 0: the default */
+    uint32_t max_delay_ms;       /* 0: none */
+    bool is_bonded;              /* bond=yes */
+    bool is_cold;                /* the client starts at time 0 instead of connecting beforehand */
+    bool shares_store;           /* a further relay on the store of the first */
+    bool is_mutual;              /* the relays of its transit list dial it too */
+    bool has_direct_route;       /* the client and the member may bypass the relays */
     bool has_address_per_uplink; /* each uplink reaches the relay at a different address */
+    bool compresses;
+    char command[TF_SCENARIO_LINE_MAX]; /* of a client, for the shell; "": none */
+    char config[TF_SCENARIO_LINE_MAX];  /* the path as written; "": none. It makes a client a vehicle */
+    char groups[TF_SCENARIO_LINE_MAX];  /* of a client at the relay, separated by commas */
 } tf_scenario_node;
 
 /* Messages that one client sends to one channel; message i is due at from + i / rate. */
 typedef struct tf_scenario_flow {
     char channel[TF_SCENARIO_NAME_MAX];
-    uint32_t client; /* node */
-    uint32_t size;   /* bytes of a body */
+    char arrives_as[TF_SCENARIO_NAME_MAX]; /* the subscribers' channel, which differs after a bridge */
+    uint32_t client;                       /* node */
+    uint32_t size;                         /* bytes of a body */
     uint32_t count;
     double rate; /* a second; infinite for a backlog, whose messages are all due at once */
     tf_time from;
 } tf_scenario_flow;
+
+/* Calls from one client to another, on the schedule of a flow that has no channel or size. */
+typedef struct tf_scenario_calls {
+    tf_scenario_flow flow;
+    uint32_t server; /* node */
+} tf_scenario_calls;
 
 typedef struct tf_scenario_sub {
     char channel[TF_SCENARIO_NAME_MAX];
@@ -117,11 +129,11 @@ typedef struct tf_scenario_trace {
 } tf_scenario_trace;
 
 typedef enum tf_scenario_act_kind {
-    TF_ACT_KILL,  /* at once, as by power */
-    TF_ACT_TERM,  /* asked to end */
-    TF_ACT_START, /* again, where it was killed or asked to end */
-    TF_ACT_PAUSE, /* the process does not run */
-    TF_ACT_GO,    /* it runs again */
+    TF_ACT_KILL,   /* at once, as by power */
+    TF_ACT_TERM,   /* asked to end */
+    TF_ACT_START,  /* again, where it was killed or asked to end */
+    TF_ACT_PAUSE,  /* the process does not run */
+    TF_ACT_GO,     /* it runs again */
     TF_ACT_REBIND, /* a NAT forgets the client: its datagrams come from another port */
     TF_ACT_RELOAD, /* a relay or member applies its configuration again */
     TF_ACT_REVOKE, /* relays and the member delete the node from their configuration, and reload */
@@ -151,8 +163,12 @@ typedef enum tf_scenario_key {
     TF_KEY_RESCUES,
     TF_KEY_SESSIONS,
     TF_KEY_RESUMES,
-    TF_KEY_COPIES,      /* sent and got by clients that are not direct, repeats among them */
-    TF_KEY_METERED,     /* copies on metered uplinks */
+    TF_KEY_COPIES,   /* sent and got by clients that are not direct, repeats among them */
+    TF_KEY_METERED,  /* copies on metered uplinks */
+    TF_KEY_ANSWERED, /* this and the next three exist only with calls */
+    TF_KEY_REJECTED, /* this and the next two must then be 0 unless the file says otherwise */
+    TF_KEY_UNANSWERED,
+    TF_KEY_REFERENCES,
     TF_KEY_LONGEST_GAP, /* this and the following: us */
     TF_KEY_LONGEST_DELAY,
     TF_KEY_P99_DELAY, /* of the worst flow */
@@ -187,6 +203,8 @@ typedef struct tf_scenario {
     uint32_t flow_count;
     tf_scenario_sub subs[TF_SCENARIO_SUBS_MAX];
     uint32_t sub_count;
+    tf_scenario_calls calls[TF_SCENARIO_CALLS_MAX];
+    uint32_t call_count;
     tf_scenario_step steps[TF_SCENARIO_STEPS_MAX];
     uint32_t step_count;
     tf_scenario_trace traces[TF_SCENARIO_TRACES_MAX];
@@ -229,6 +247,20 @@ bool tf_scenario_has_trace(const tf_scenario *s, uint32_t client, unsigned uplin
 bool tf_scenario_is_mesh(const tf_scenario *s);
 /* The first word of the file that only the simulator supports; NULL: there is none. */
 const char *tf_scenario_needs_sim(const tf_scenario *s);
+/* The same for a word that the simulator does not support. */
+const char *tf_scenario_needs_processes(const tf_scenario *s);
+bool tf_scenario_has_traffic(const tf_scenario *s);
+uint32_t tf_scenario_program_count(const tf_scenario *s);
+bool tf_scenario_has_program(const tf_scenario_node *node);
+bool tf_scenario_has_config(const tf_scenario_node *node);
+/* A vehicle is a client that runs a relay of its own. Its program and its traffic use that relay. */
+bool tf_scenario_is_vehicle(const tf_scenario_node *node);
+/* True if the node makes or answers calls. */
+bool tf_scenario_has_calls(const tf_scenario *s, uint32_t node);
+/* True if the lab's own client runs on the node: it has traffic, or is a client with nothing else to run. */
+bool tf_scenario_has_player(const tf_scenario *s, uint32_t node);
+/* True if that client is connected through the node's routes, so that it can count their traffic. */
+bool tf_scenario_counts_routes(const tf_scenario *s, uint32_t node);
 /* Bit 1 << node for each of its vias. */
 uint32_t tf_scenario_via_set(const tf_scenario_node *node);
 /* A client's legs are its relays in a mesh, and otherwise its uplinks. 0: it has only one, whose name is "". */
@@ -255,9 +287,11 @@ size_t tf_scenario_phases(const tf_scenario *s, tf_time end, tf_scenario_phase o
 const char *tf_scenario_key_name(tf_scenario_key key);
 const char *tf_scenario_relation_name(tf_scenario_relation relation);
 bool tf_scenario_key_is_time(tf_scenario_key key);
+bool tf_scenario_key_applies(const tf_scenario *s, tf_scenario_key key);
 /* Whether a flow's messages reach a subscription. */
 bool tf_scenario_feeds(const tf_scenario *s, uint32_t flow, uint32_t sub);
 /* When a message of a flow is due. */
 tf_time tf_scenario_due(const tf_scenario *s, uint32_t flow, uint32_t number);
+tf_time tf_scenario_flow_due(const tf_scenario_flow *flow, uint32_t number);
 
 #endif

@@ -26,7 +26,8 @@ typedef struct tf_scenario_parser {
     tf_routes routes; /* of a [route] section */
     uint32_t client;
     char uplink[TF_SCENARIO_UPLINK_NAME_MAX]; /* of an [uplink] section; otherwise "" */
-    char text[TF_SCENARIO_LINE_MAX]; /* of the line, cut up */
+    tf_slice source;                          /* the line as written */
+    char text[TF_SCENARIO_LINE_MAX];          /* of the line, cut up */
     char *words[TF_SCENARIO_WORDS_MAX];
     size_t count;
     size_t at; /* the next word */
@@ -64,9 +65,10 @@ tf_routes tf_scenario_routes_of(const char *word);
 /* An error unless the line is used up. */
 void tf_scenario_line_end(tf_scenario_parser *p);
 
-/* These three return false, without an error, if the next word is not theirs. */
+/* These return false, without an error, if the next word is not theirs. */
 bool tf_scenario_take_uplink_option(tf_scenario_parser *p, tf_scenario_node *client);
 bool tf_scenario_take_trace(tf_scenario_parser *p);
+bool tf_scenario_take_program_option(tf_scenario_parser *p, tf_scenario_node *client);
 bool tf_scenario_take_condition(tf_scenario_parser *p, tf_scenario_step *step);
 /* Copies the name if that client (TF_SCENARIO_ALL: any client) has such an uplink; otherwise reports an error. */
 bool tf_scenario_check_uplink(tf_scenario_parser *p, const char *name, uint32_t client,
@@ -78,8 +80,11 @@ void tf_scenario_trace_at(const tf_scenario *s, uint32_t client, unsigned uplink
 
 /* The list of relays after via, join, transit or `or`. */
 void tf_scenario_parse_relays(tf_scenario_parser *p, uint32_t list[TF_LEGS_MAX], uint32_t *count);
-/* After the last line. Changes p->line. */
+/* The path after `config`. */
+void tf_scenario_parse_config(tf_scenario_parser *p, tf_scenario_node *node);
+/* After the last line. They change p->line. */
 void tf_scenario_check_mesh(tf_scenario_parser *p);
+void tf_scenario_check_programs(tf_scenario_parser *p);
 
 /* One line of that section. */
 void tf_scenario_parse_node(tf_scenario_parser *p);

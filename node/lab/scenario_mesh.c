@@ -88,7 +88,10 @@ static void check_mesh_node(tf_scenario_parser *p, const tf_scenario_node *node)
 static void check_plain_node(tf_scenario_parser *p, const tf_scenario_node *node)
 {
     const tf_scenario_node *first = p->s->relay != UINT32_MAX ? &p->s->nodes[p->s->relay] : NULL;
-    if (node->is_relay && node != first && !node->shares_store) {
+    if (node->is_relay && node != first && tf_scenario_has_config(node)) {
+        tf_scenario_error(p, "%s: for a vehicle with its own relay, write 'client %s config FILE'", node->name,
+                          node->name);
+    } else if (node->is_relay && node != first && !node->shares_store) {
         tf_scenario_error(p, "%s: more than one relay needs a line 'member NAME join RELAY,...', or 'shares %s'",
                           node->name, first->name);
     } else if (node->via_count > 0) {

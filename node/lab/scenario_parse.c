@@ -46,10 +46,13 @@ static void parse_relay(tf_scenario_parser *p, tf_scenario_node *node)
             node->is_mutual = true;
         } else if (tf_scenario_take(p, "shares")) {
             parse_shares(p, node);
+        } else if (tf_scenario_take(p, "config")) {
+            tf_scenario_parse_config(p, node);
         } else {
             tf_scenario_error(p,
                               "'%.60s': unknown relay option; expected max-in-flight N, session-timeout DURATION, "
-                              "keepalive DURATION, transit RELAYS, mutual or shares RELAY",
+                              "keepalive DURATION, transit RELAYS, mutual, shares RELAY or config FILE. Programs "
+                              "and vehicles are clients: 'client NAME [config FILE] [exec COMMAND]'",
                               tf_scenario_next(p));
             return;
         }
@@ -63,6 +66,8 @@ static bool take_client_option(tf_scenario_parser *p, tf_scenario_node *node)
         node->is_direct = true;
     } else if (tf_scenario_take(p, "cold")) {
         node->is_cold = true;
+    } else if (tf_scenario_take(p, "compress")) {
+        node->compresses = true;
     } else if (tf_scenario_take(p, "via")) {
         tf_scenario_parse_relays(p, node->vias, &node->via_count);
     } else if (tf_scenario_take(p, "or")) {
@@ -72,7 +77,7 @@ static bool take_client_option(tf_scenario_parser *p, tf_scenario_node *node)
     } else if (tf_scenario_take(p, "address-per-uplink")) {
         node->has_address_per_uplink = true;
     } else if (!tf_scenario_take(p, "keepalive")) {
-        return tf_scenario_take_uplink_option(p, node);
+        return tf_scenario_take_uplink_option(p, node) || tf_scenario_take_program_option(p, node);
     } else if (tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, keepalives, &node->keepalive) &&
                node->keepalive % TF_SECOND != 0) {
         tf_scenario_error(p, "keepalive: a client needs whole seconds");
@@ -95,7 +100,8 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
             tf_scenario_error(p,
                               "'%.32s': unknown client option; expected direct, cold, routes stream|datagram|both, "
                               "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N, "
-                              "bond, max-delay DURATION, address-per-uplink, or RELAYS, via RELAYS or direct-route",
+                              "bond, max-delay DURATION, address-per-uplink, or RELAYS, via RELAYS, direct-route, "
+                              "compress, groups NAMES, config FILE or exec COMMAND",
                               tf_scenario_next(p));
             return;
         }
@@ -171,7 +177,7 @@ static void parse_subs(tf_scenario_parser *p, const char *channel)
     }
 }
 
-/* rate, size, count or for, backlog, from, in any order. */
+/* rate, size, count or for, backlog, from, as, in any order. */
 static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, uint64_t *rate, uint64_t *span,
                                uint64_t *backlog)
 {
@@ -195,10 +201,12 @@ static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, ui
             good = tf_scenario_take_number(p, "for", TF_UNIT_TIME, up_to_day, span);
         } else if (tf_scenario_take(p, "from")) {
             good = tf_scenario_take_number(p, "from", TF_UNIT_TIME, up_to_day, &flow->from);
+        } else if (tf_scenario_take(p, "as")) {
+            good = tf_scenario_name(p, "as", tf_scenario_next(p), flow->arrives_as);
         } else {
             tf_scenario_error(p,
                               "'%.60s': unknown flow option; expected rate N/s, size BYTES, count N, for DURATION, "
-                              "backlog N or from DURATION",
+                              "backlog N, from DURATION or as CHANNEL",
                               tf_scenario_next(p));
             good = false;
         }
@@ -209,36 +217,71 @@ static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, ui
     return true;
 }
 
+static bool parse_schedule(tf_scenario_parser *p, tf_scenario_flow *flow)
+{
+    uint64_t rate = 0;
+    uint64_t span = 0;
+    uint64_t backlog = 0;
+    if (!parse_flow_options(p, flow, &rate, &span, &backlog)) {
+        return false;
+    }
+    if (backlog != 0 ? (rate | flow->count | span) != 0 : rate == 0 || (flow->count == 0) == (span == 0)) {
+        tf_scenario_error(p, "a flow needs a rate such as 'rate 500/s' and either 'count N' or 'for DURATION', "
+                             "or 'backlog N' instead of all three");
+        return false;
+    }
+    flow->rate = backlog != 0 ? HUGE_VAL : (double)rate / 1000;
+    flow->count += (uint32_t)backlog;
+    if (flow->count == 0) {
+        double count = flow->rate * (double)span / (double)TF_SECOND;
+        flow->count = count > TF_SCENARIO_COUNT_MAX ? TF_SCENARIO_COUNT_MAX + 1 : (uint32_t)count;
+    }
+    if (flow->count == 0 || flow->count > TF_SCENARIO_COUNT_MAX ||
+        (double)flow->count / flow->rate * (double)TF_SECOND > (double)TF_SCENARIO_TIME_MAX) {
+        tf_scenario_error(p, "a flow must have 1 to %u messages and finish within a day", TF_SCENARIO_COUNT_MAX);
+        return false;
+    }
+    return true;
+}
+
 /* "CLIENT -> CHANNEL rate ...". */
 static void parse_flow(tf_scenario_parser *p, uint32_t client)
 {
     tf_scenario *s = p->s;
-    uint64_t rate = 0;
-    uint64_t span = 0;
-    uint64_t backlog = 0;
     tf_scenario_flow flow = {.client = client, .size = 200};
-    if (!tf_scenario_name(p, "channel", tf_scenario_next(p), flow.channel) ||
-        !parse_flow_options(p, &flow, &rate, &span, &backlog)) {
+    if (!tf_scenario_name(p, "channel", tf_scenario_next(p), flow.channel) || !parse_schedule(p, &flow)) {
         return;
     }
-    if (backlog != 0 ? (rate | flow.count | span) != 0 : rate == 0 || (flow.count == 0) == (span == 0)) {
-        tf_scenario_error(p, "a flow needs a rate such as 'rate 500/s' and either 'count N' or 'for DURATION', "
-                             "or 'backlog N' instead of all three");
-        return;
+    if (flow.arrives_as[0] == '\0') {
+        memcpy(flow.arrives_as, flow.channel, sizeof(flow.channel));
     }
-    flow.rate = backlog != 0 ? HUGE_VAL : (double)rate / 1000;
-    flow.count += (uint32_t)backlog;
-    if (flow.count == 0) {
-        double count = flow.rate * (double)span / (double)TF_SECOND;
-        flow.count = count > TF_SCENARIO_COUNT_MAX ? TF_SCENARIO_COUNT_MAX + 1 : (uint32_t)count;
-    }
-    if (flow.count == 0 || flow.count > TF_SCENARIO_COUNT_MAX ||
-        (double)flow.count / flow.rate * (double)TF_SECOND > (double)TF_SCENARIO_TIME_MAX) {
-        tf_scenario_error(p, "a flow must have 1 to %u messages and finish within a day", TF_SCENARIO_COUNT_MAX);
-    } else if (s->flow_count == TF_SCENARIO_FLOWS_MAX) {
+    if (s->flow_count == TF_SCENARIO_FLOWS_MAX) {
         tf_scenario_error(p, "too many flows: the maximum is %u", TF_SCENARIO_FLOWS_MAX);
     } else {
         s->flows[s->flow_count++] = flow;
+    }
+}
+
+static bool can_call(const tf_scenario *s, uint32_t node)
+{
+    return node != UINT32_MAX && !s->nodes[node].is_relay && !tf_scenario_is_vehicle(&s->nodes[node]);
+}
+
+/* "CLIENT calls CLIENT rate ...". */
+static void parse_calls(tf_scenario_parser *p, uint32_t client)
+{
+    tf_scenario *s = p->s;
+    tf_scenario_calls calls = {.flow = {.client = client}, .server = tf_scenario_node_of(s, tf_scenario_next(p))};
+    if (!can_call(s, client) || !can_call(s, calls.server) || client == calls.server) {
+        tf_scenario_error(p, "calls: expected two different clients, defined earlier in [nodes] without 'config'");
+    } else if (!parse_schedule(p, &calls.flow)) {
+        return;
+    } else if (calls.flow.size != 0 || calls.flow.arrives_as[0] != '\0') {
+        tf_scenario_error(p, "calls: 'size' and 'as' apply only to messages");
+    } else if (s->call_count == TF_SCENARIO_CALLS_MAX) {
+        tf_scenario_error(p, "too many lines of calls: the maximum is %u", TF_SCENARIO_CALLS_MAX);
+    } else {
+        s->calls[s->call_count++] = calls;
     }
 }
 
@@ -246,8 +289,11 @@ void tf_scenario_parse_traffic(tf_scenario_parser *p)
 {
     const char *from = tf_scenario_next(p);
     uint32_t client = tf_scenario_node_of(p->s, from);
-    if (!tf_scenario_take(p, "->") || p->at == p->count) {
-        tf_scenario_error(p, "expected 'CLIENT -> CHANNEL rate N/s count N' or 'CHANNEL -> CLIENT...' in [traffic]");
+    if (tf_scenario_take(p, "calls")) {
+        parse_calls(p, client);
+    } else if (!tf_scenario_take(p, "->") || p->at == p->count) {
+        tf_scenario_error(p, "expected 'CLIENT -> CHANNEL rate N/s count N', 'CHANNEL -> CLIENT...' or "
+                             "'CLIENT calls CLIENT rate N/s count N' in [traffic]");
     } else if (client != UINT32_MAX && p->s->nodes[client].is_relay) {
         tf_scenario_error(p, "'%s' is a relay or member; only clients can send and subscribe", from);
     } else if (client != UINT32_MAX) {
@@ -325,12 +371,13 @@ void tf_scenario_parse_expect(tf_scenario_parser *p)
 /* What must be 0 unless the file has its own line for it. */
 static void always_expected(tf_scenario_parser *p)
 {
-    for (int key = 0; key < TF_KEYS_ALWAYS; key++) {
+    for (int key = 0; key <= TF_KEY_REFERENCES && tf_scenario_has_traffic(p->s); key++) {
+        bool is_error = key < TF_KEYS_ALWAYS || (key >= TF_KEY_REJECTED && p->s->call_count > 0);
         bool said = false;
         for (uint32_t i = 0; i < p->s->expect_count; i++) {
             said = said || p->s->expects[i].key == (tf_scenario_key)key;
         }
-        if (!said) {
+        if (is_error && !said) {
             add_expect(p, &(tf_scenario_expect){.key = (tf_scenario_key)key});
         }
     }
@@ -421,6 +468,16 @@ static void begin_section(tf_scenario_parser *p)
     }
 }
 
+/* The words of a command do not count, because it is taken from the line as written. */
+static bool has_command(const tf_scenario_parser *p)
+{
+    bool found = false;
+    for (size_t i = 2; p->section == TF_SECTION_NODES && i < p->count; i++) {
+        found = found || tf_scenario_is_word(p->words[i], "exec");
+    }
+    return found;
+}
+
 /* Words of the line in p->text, without a comment. False: there are too many. */
 static bool split(tf_scenario_parser *p)
 {
@@ -433,7 +490,7 @@ static bool split(tf_scenario_parser *p)
             return true;
         }
         if (p->count == TF_SCENARIO_WORDS_MAX) {
-            return false;
+            return has_command(p);
         }
         p->words[p->count++] = at;
         at += strcspn(at, " \t\r");
@@ -495,6 +552,7 @@ static void parse_line(tf_scenario_parser *p, tf_slice line)
         memcpy(p->text, line.data, line.len);
     }
     p->text[line.len] = '\0';
+    p->source = line;
     if (!split(p)) {
         tf_scenario_error(p, "more than %u words in a line", TF_SCENARIO_WORDS_MAX);
     } else if (unbracket(p)) {
@@ -505,6 +563,11 @@ static void parse_line(tf_scenario_parser *p, tf_slice line)
     } else if (p->count > 0) {
         parse_words(p);
     }
+}
+
+static bool is_idle(const tf_scenario *s)
+{
+    return !tf_scenario_has_traffic(s) && tf_scenario_needs_processes(s) == NULL;
 }
 
 static void check_sub(tf_scenario_parser *p, uint32_t sub)
@@ -525,7 +588,7 @@ static void check_sub(tf_scenario_parser *p, uint32_t sub)
             tf_scenario_error(p, "%s subscribes to %s twice", client, channel);
         }
     }
-    if (!fed && s->flow_count > 0) {
+    if (!fed && !is_idle(s)) {
         tf_scenario_error(p, "'%s' is neither a client nor a channel with a sender", channel);
     }
 }
@@ -537,8 +600,13 @@ static void check_expect(tf_scenario_parser *p, const tf_scenario_expect *expect
     for (uint32_t i = 0; i < p->s->sub_count; i++) {
         is_measured = is_measured || tf_scenario_is_word(p->s->subs[i].channel, expect->channel);
     }
-    if (!is_measured) {
-        p->line = expect->line;
+    p->line = expect->line;
+    if (!tf_scenario_key_applies(p->s, expect->key)) {
+        tf_scenario_error(p, "%s: [traffic] has no calls", tf_scenario_key_name(expect->key));
+    } else if (p->s->flow_count == 0 && p->s->call_count > 0 &&
+               (expect->key == TF_KEY_LONGEST_GAP || expect->key == TF_KEY_P99_DELAY)) {
+        tf_scenario_error(p, "%s: not measured for calls; use longest-delay", tf_scenario_key_name(expect->key));
+    } else if (!is_measured) {
         tf_scenario_error(p, "on %s: no client subscribes to this channel in [traffic]", expect->channel);
     }
 }
@@ -547,6 +615,7 @@ static void check_expect(tf_scenario_parser *p, const tf_scenario_expect *expect
 static void check_whole(tf_scenario_parser *p)
 {
     tf_scenario_check_mesh(p);
+    tf_scenario_check_programs(p);
     for (uint32_t i = 0; i < p->s->expect_count; i++) {
         check_expect(p, &p->s->expects[i]);
     }
@@ -554,8 +623,9 @@ static void check_whole(tf_scenario_parser *p)
     if (p->s->relay == UINT32_MAX) {
         tf_scenario_error(p, "there is no relay: [nodes] needs a line 'relay NAME'");
     }
-    if (p->s->flow_count == 0) {
-        tf_scenario_error(p, "there is no traffic: [traffic] needs a line 'CLIENT -> CHANNEL rate N/s count N'");
+    if (is_idle(p->s)) {
+        tf_scenario_error(p, "there is no traffic: [traffic] needs a line 'CLIENT -> CHANNEL rate N/s count N', "
+                             "or a client needs 'exec COMMAND'");
     }
     for (uint32_t i = 0; i < p->s->sub_count; i++) {
         check_sub(p, i);
@@ -575,7 +645,8 @@ bool tf_scenario_parse(tf_scenario *out, tf_slice text, tf_scenario_errors *erro
         tf_scenario_error(&p, "the file is larger than %u bytes", TF_SCENARIO_FILE_MAX);
         return false;
     }
-    for (size_t at = 0; at < text.len;) {
+    bool has_byte_order_mark = text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0;
+    for (size_t at = has_byte_order_mark ? 3 : 0; at < text.len;) {
         const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
         size_t len = end == NULL ? text.len - at : (size_t)(end - (text.data + at));
         p.line++;

@@ -176,6 +176,38 @@ void tf_lab_verdict_sample(tf_lab_verdict *v, uint32_t client, const tf_lab_samp
     c->samples[c->count++] = *sample;
 }
 
+void tf_lab_verdict_calls(tf_lab_verdict *v, uint32_t line, const tf_lab_call_sums *sums)
+{
+    uint64_t *totals = v->results.totals;
+    v->results.calls[line] = *sums;
+    totals[TF_KEY_ANSWERED] += sums->answered;
+    totals[TF_KEY_REJECTED] += sums->rejected;
+    totals[TF_KEY_UNANSWERED] += v->s->calls[line].flow.count - sums->answered - sums->rejected;
+    totals[TF_KEY_MISORDERED] += sums->misordered;
+    totals[TF_KEY_ALTERED] += sums->altered;
+}
+
+void tf_lab_verdict_references(tf_lab_verdict *v, uint64_t left)
+{
+    v->results.totals[TF_KEY_REFERENCES] += left;
+}
+
+void tf_lab_verdict_program(tf_lab_verdict *v, uint32_t client, const tf_lab_program *program)
+{
+    v->results.programs[client] = *program;
+    v->results.failed_programs += tf_lab_program_has_passed(program) ? 0 : 1;
+}
+
+bool tf_lab_program_has_passed(const tf_lab_program *program)
+{
+    return program->status == 0 && (program->outcome == TF_LAB_EXITED || program->outcome == TF_LAB_STOPPED);
+}
+
+bool tf_lab_has_passed(const tf_lab_results *results)
+{
+    return results->broken_count == 0 && results->failed_programs == 0;
+}
+
 /* -- routes -------------------------------------------------------------------------------------------------------- */
 
 void tf_lab_verdict_sample_at(const tf_lab_verdict *v, uint32_t client, tf_time at, tf_lab_sample *out)
@@ -374,16 +406,19 @@ static void judge_pair(tf_lab_verdict *v, size_t at)
     r->totals[TF_KEY_DELIVERED] += pair->sums.delivered;
 }
 
-/* The highest value of a key that is a time, over the flows of a channel; "": of all channels. */
+/* The highest value of a key that is a time, over the flows of a channel; "": of all traffic. */
 static tf_time worst_time(const tf_lab_verdict *v, tf_scenario_key key, const char *channel)
 {
     tf_time worst = 0;
     for (size_t i = 0; i < v->pair_count; i++) {
         const tf_lab_pair *pair = &v->pairs[i].sums;
         tf_time delay = key == TF_KEY_P99_DELAY ? pair->delay_p99 : pair->delay_max;
-        if (*channel == '\0' || strcmp(channel, v->s->flows[pair->flow].channel) == 0) {
+        if (*channel == '\0' || strcmp(channel, v->s->flows[pair->flow].arrives_as) == 0) {
             worst = tf_time_max(worst, key == TF_KEY_LONGEST_GAP ? pair->gap : delay);
         }
+    }
+    for (uint32_t i = 0; key == TF_KEY_LONGEST_DELAY && *channel == '\0' && i < v->s->call_count; i++) {
+        worst = tf_time_max(worst, v->results.calls[i].delay_max);
     }
     return worst;
 }

@@ -8,6 +8,7 @@
 #include "paths/link.h"
 
 #define TF_LAB_PAIRS_MAX (TF_SCENARIO_FLOWS_MAX * TF_SCENARIO_SUBS_MAX)
+#define TF_LAB_OUTPUT_MAX 16384u /* of a program in a report: a few screens */
 
 typedef struct tf_lab_verdict tf_lab_verdict;
 
@@ -32,6 +33,7 @@ typedef struct tf_lab_sample {
     uint64_t uplink_wins[TF_SCENARIO_UPLINKS_MAX];
     uint64_t sessions;
     uint64_t resumes;
+    uint64_t saved_bytes; /* by compression, in both directions */
     bool has_uplinks;
 } tf_lab_sample;
 
@@ -66,6 +68,33 @@ typedef struct tf_lab_broken {
     uint64_t got;
 } tf_lab_broken;
 
+/* One line of calls. */
+typedef struct tf_lab_call_sums {
+    uint64_t answered;
+    uint64_t rejected;   /* or under way when the caller was killed */
+    uint64_t misordered; /* reached the server again, or after a later one */
+    uint64_t altered;
+    tf_time delay_max; /* from due to answered */
+} tf_lab_call_sums;
+
+typedef enum tf_lab_outcome {
+    TF_LAB_UNFINISHED,
+    TF_LAB_EXITED,  /* by itself */
+    TF_LAB_STOPPED, /* by the timeline */
+    TF_LAB_TIMED_OUT
+} tf_lab_outcome;
+
+/* A user's command, over all its starts. */
+typedef struct tf_lab_program {
+    tf_lab_outcome outcome;
+    int status; /* of the last start, as a shell reports it */
+    unsigned starts;
+    tf_time elapsed;
+    uint64_t output_bytes;
+    size_t output_len;
+    uint8_t output[TF_LAB_OUTPUT_MAX]; /* the end of stdout and stderr */
+} tf_lab_program;
+
 typedef struct tf_lab_results {
     tf_time end;
     tf_lab_pair pairs[TF_LAB_PAIRS_MAX];
@@ -75,6 +104,9 @@ typedef struct tf_lab_results {
     uint64_t totals[TF_KEY_COUNT];
     tf_lab_broken broken[TF_SCENARIO_EXPECTS_MAX];
     size_t broken_count;
+    tf_lab_call_sums calls[TF_SCENARIO_CALLS_MAX];
+    tf_lab_program programs[TF_SCENARIO_NODES_MAX]; /* by node */
+    size_t failed_programs;
 } tf_lab_results;
 
 /* The scenario is borrowed until _free. samples_max: of each client; more than one. NOMEM. */
@@ -94,11 +126,17 @@ void tf_lab_verdict_delivered(tf_lab_verdict *v, uint32_t sub, uint32_t flow, ui
 void tf_lab_verdict_sample(tf_lab_verdict *v, uint32_t client, const tf_lab_sample *sample);
 /* The final counts of each route of a client. */
 void tf_lab_verdict_routes(tf_lab_verdict *v, uint32_t client, const tf_lab_route routes[TF_SCENARIO_ROUTES_MAX]);
+/* These three take final results, once for each line of calls, client and program. */
+void tf_lab_verdict_calls(tf_lab_verdict *v, uint32_t line, const tf_lab_call_sums *sums);
+void tf_lab_verdict_references(tf_lab_verdict *v, uint64_t left);
+void tf_lab_verdict_program(tf_lab_verdict *v, uint32_t client, const tf_lab_program *program);
 /* Everything a subscription is to get has come. */
 bool tf_lab_verdict_is_complete(const tf_lab_verdict *v, uint32_t sub);
 
 /* Ends the run and judges it. */
 const tf_lab_results *tf_lab_verdict_end(tf_lab_verdict *v, tf_time end);
+bool tf_lab_has_passed(const tf_lab_results *results);
+bool tf_lab_program_has_passed(const tf_lab_program *program);
 
 /* What a client's routes had counted at that time; all 0 before the first sample. */
 void tf_lab_verdict_sample_at(const tf_lab_verdict *v, uint32_t client, tf_time at, tf_lab_sample *out);

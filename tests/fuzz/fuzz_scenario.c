@@ -15,6 +15,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         tf_time last = tf_scenario_due(&scenario, i, scenario.flows[i].count);
         TF_ASSERT(scenario.flows[i].from <= last && last <= 2 * TF_SCENARIO_TIME_MAX);
     }
+    for (uint32_t i = 0; i < scenario.node_count; i++) {
+        const char *command = scenario.nodes[i].command;
+        TF_ASSERT(memmem(data, size, command, strlen(command)) != NULL);
+    }
+    for (const tf_scenario_calls *c = scenario.calls; c < scenario.calls + scenario.call_count; c++) {
+        TF_ASSERT(tf_scenario_has_player(&scenario, c->server) && c->server != c->flow.client);
+        TF_ASSERT(tf_scenario_flow_due(&c->flow, c->flow.count) <= tf_scenario_length(&scenario));
+    }
     size_t count = tf_scenario_phases(&scenario, tf_scenario_length(&scenario), phases);
     for (size_t i = 0; i < count; i++) {
         TF_ASSERT(phases[i].from == (i == 0 ? 0 : phases[i - 1].to) && phases[i].from <= phases[i].to);

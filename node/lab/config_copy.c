@@ -1,0 +1,288 @@
+#include "node/lab/config_copy.h"
+
+#include <ctype.h>
+#include <limits.h>
+
+#define BLANKS " \t\r\f\v"
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+
+/* The relay's parser cannot read the original, which may have placeholders such as "ticket = TICKET". This one only
+ * finds sections and keys, and leaves all errors to the relay's. */
+typedef struct reader {
+    tf_slice rest;
+    tf_slice line;
+    unsigned number;
+    unsigned head; /* the line at which the section begins */
+    tf_slice section;
+    tf_slice name; /* in the section's quotes */
+    tf_slice key;  /* empty: the line has none */
+    tf_slice value;
+} reader;
+
+/* -- reading ------------------------------------------------------------------------------------------------------- */
+
+static bool is_one_of(uint8_t c, const char *set)
+{
+    return c != 0 && strchr(set, c) != NULL;
+}
+
+static tf_slice before(tf_slice text, const char *set)
+{
+    size_t len = 0;
+    while (len < text.len && !is_one_of(text.data[len], set)) {
+        len++;
+    }
+    return tf_slice_of(text.data, len);
+}
+
+static tf_slice after(tf_slice text, const char *set)
+{
+    size_t at = before(text, set).len + 1;
+    return at < text.len ? tf_slice_of(text.data + at, text.len - at) : tf_slice_str("");
+}
+
+static tf_slice trim(tf_slice text)
+{
+    while (text.len > 0 && is_one_of(text.data[0], BLANKS)) {
+        text = tf_slice_of(text.data + 1, text.len - 1);
+    }
+    while (text.len > 0 && is_one_of(text.data[text.len - 1], BLANKS)) {
+        text.len--;
+    }
+    return text;
+}
+
+/* Removes the quotes or the comment of a value. */
+static tf_slice unwrap(tf_slice value)
+{
+    if (value.len > 0 && is_one_of(value.data[0], "\"'")) {
+        const char quote[] = {(char)value.data[0], '\0'};
+        return trim(before(after(value, quote), quote));
+    }
+    for (size_t i = 1; i < value.len; i++) {
+        if (is_one_of(value.data[i], "#;") && is_one_of(value.data[i - 1], BLANKS)) {
+            value.len = i;
+        }
+    }
+    return trim(value);
+}
+
+static bool next_line(reader *r)
+{
+    if (r->rest.len == 0) {
+        return false;
+    }
+    r->line = before(r->rest, "\n");
+    r->rest = after(r->rest, "\n");
+    r->number++;
+    r->key = r->value = tf_slice_str("");
+    tf_slice text = trim(r->line);
+    if (text.len > 0 && text.data[0] == '[') {
+        r->head = r->number;
+        r->section = before(trim(after(text, "[")), BLANKS "\"]");
+        r->name = before(after(text, "\""), "\"");
+    } else if (before(text, "=:").len < text.len) {
+        r->key = trim(before(text, "=:"));
+        r->value = unwrap(trim(after(text, "=:")));
+    }
+    return true;
+}
+
+static bool is_word(tf_slice text, const char *word)
+{
+    size_t at = 0;
+    while (at < text.len && word[at] != '\0' && tolower(text.data[at]) == word[at]) {
+        at++;
+    }
+    return at == text.len && word[at] == '\0';
+}
+
+static bool is_key(const reader *r, const char *section, const char *key)
+{
+    return is_word(r->section, section) && is_word(r->key, key);
+}
+
+static bool is_ticket(const reader *r)
+{
+    return is_key(r, "peer", "ticket") || is_key(r, "peer", "ticket_file");
+}
+
+static bool dials_peer(const reader *r)
+{
+    return is_ticket(r) || is_key(r, "peer", "uri");
+}
+
+static bool selects_database(const reader *r)
+{
+    return is_key(r, "store", "url") || (is_key(r, "store", "kind") && is_word(r->value, "postgres"));
+}
+
+/* Takes HOST or HOST:PORT. */
+static bool is_loopback(tf_slice address)
+{
+    return is_word(before(address, ":"), "127.0.0.1") || is_word(before(address, ":"), "localhost") ||
+           is_word(before(address, "]"), "[::1");
+}
+
+/* The node that a [peer] section is named after, or UINT32_MAX. */
+static uint32_t named_node(const reader *r, const tf_scenario *s)
+{
+    for (uint32_t i = 0; is_word(r->section, "peer") && i < s->node_count; i++) {
+        if (tf_slice_eq(r->name, tf_slice_str(s->nodes[i].name))) {
+            return i;
+        }
+    }
+    return UINT32_MAX;
+}
+
+/* The node that the current section stands for in the file of `node`, or UINT32_MAX. */
+static uint32_t peer_of(const reader *r, const tf_lab_config *config, const tf_scenario *s, uint32_t node)
+{
+    if (node != s->relay) {
+        return r->head != 0 && r->head == config->relay_line ? s->relay : UINT32_MAX;
+    }
+    return named_node(r, s) != node ? named_node(r, s) : UINT32_MAX;
+}
+
+/* The section with the relay's name, or else the first one that dials. */
+static unsigned find_relay(tf_slice text, const tf_scenario *s)
+{
+    unsigned found = 0;
+    for (reader r = {.rest = text}; next_line(&r);) {
+        if (named_node(&r, s) == s->relay) {
+            return r.head;
+        }
+        if (found == 0 && dials_peer(&r)) {
+            found = r.head;
+        }
+    }
+    return found;
+}
+
+static void scan_relay_section(tf_lab_config *config, const reader *r)
+{
+    bool is_query = is_key(r, "peer", "uri") || before(r->value, "?").len == 0;
+    tf_slice options = is_query ? after(r->value, "?") : r->value;
+    config->has_ticket = config->has_ticket || is_ticket(r);
+    if (is_key(r, "peer", "options") || is_key(r, "peer", "uri")) {
+        size_t len = options.len < sizeof(config->options) ? options.len : sizeof(config->options) - 1;
+        memcpy(config->options, options.data, len);
+        config->options[len] = '\0';
+    }
+}
+
+void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s, uint32_t node)
+{
+    const size_t mark = strlen(BYTE_ORDER_MARK);
+    while (text.len >= mark && memcmp(text.data, BYTE_ORDER_MARK, mark) == 0) {
+        text = tf_slice_of(text.data + mark, text.len - mark);
+    }
+    *out = (tf_lab_config){.text = text, .relay_line = node != s->relay ? find_relay(text, s) : 0};
+    for (reader r = {.rest = text}; next_line(&r);) {
+        uint32_t peer = peer_of(&r, out, s, node);
+        if (peer == s->relay) {
+            scan_relay_section(out, &r);
+        } else if (peer != UINT32_MAX) {
+            out->named_clients |= 1u << peer;
+        } else if (selects_database(&r)) {
+            out->database_line = r.number;
+        } else if (dials_peer(&r) ||
+                   (is_key(&r, "bridge", "broker") && !is_loopback(after(after(r.value, "/"), "/")))) {
+            out->outside_line = r.number;
+        }
+    }
+}
+
+/* -- writing ------------------------------------------------------------------------------------------------------- */
+
+typedef struct copier {
+    const tf_scenario *s;
+    const tf_lab_config_changes *changes;
+    FILE *out;
+    bool blocks_direct;                          /* on loopback, a direct route would bypass the faults */
+    unsigned identified;                         /* the last section whose key or URI was written */
+    uint8_t ports[(UINT16_MAX + 1u) / CHAR_BIT]; /* a bit for each that has a listener */
+} copier;
+
+static void put_identity(const copier *c, uint32_t peer)
+{
+    if (peer == c->s->relay) {
+        (void)fputs(c->changes->relay_keys, c->out);
+    } else if (c->changes->keys[peer] != NULL) {
+        (void)fprintf(c->out, "key = %s", c->changes->keys[peer]);
+    }
+    if (c->changes->adds_groups && c->s->nodes[peer].groups[0] != '\0') {
+        (void)fprintf(c->out, "\ngroups = %s", c->s->nodes[peer].groups);
+    }
+}
+
+/* A front end keeps its port, which the user's programs know. False: the line needs no change. */
+static bool move_listener(copier *c, const reader *r)
+{
+    tf_endpoint endpoint;
+    char why[TF_WHY_MAX];
+    bool is_listener =
+        is_key(r, "mqtt", "address") || is_key(r, "websocket", "address") || is_key(r, "admin", "address");
+    if (!is_listener || tf_endpoint_parse(&endpoint, r->value, true, why) != TF_OK ||
+        strcmp(endpoint.host, "::1") == 0) {
+        return false;
+    }
+    uint8_t bit = (uint8_t)(1u << endpoint.port % CHAR_BIT);
+    if (endpoint.port == 0 || (c->ports[endpoint.port / CHAR_BIT] & bit) == 0) {
+        bool is_open = c->changes->is_isolated && !is_loopback(r->value);
+        (void)fprintf(c->out, "address = %s:%u", is_open ? "0.0.0.0" : "127.0.0.1", (unsigned)endpoint.port);
+    }
+    c->ports[endpoint.port / CHAR_BIT] |= bit;
+    return true;
+}
+
+/* The relay would create such a file. Without the line it does so in its data directory. */
+static bool names_missing_secret(const copier *c, const reader *r)
+{
+    char path[PATH_MAX] = "";
+    if (c->changes->is_readable == NULL ||
+        !(is_key(r, "gateway", "token_secret") || is_key(r, "admin", "token_file"))) {
+        return false;
+    }
+    memcpy(path, r->value.data, r->value.len < sizeof(path) ? r->value.len : 0);
+    return !c->changes->is_readable(path);
+}
+
+static bool is_left_out(const copier *c, const reader *r)
+{
+    return is_key(r, "node", "data") || is_key(r, "node", "key") || is_key(r, "node", "public_address") ||
+           is_key(r, "listen", "address") || selects_database(r) || names_missing_secret(c, r) ||
+           (c->blocks_direct && is_key(r, "mesh", "direct"));
+}
+
+static void copy_line(copier *c, const reader *r, uint32_t peer)
+{
+    if (peer != UINT32_MAX && (dials_peer(r) || is_key(r, "peer", "key") || is_key(r, "peer", "options"))) {
+        if (c->identified != r->head) {
+            put_identity(c, peer);
+        }
+        c->identified = r->head;
+    } else if (!is_left_out(c, r) && !move_listener(c, r)) {
+        (void)fwrite(r->line.data, 1, r->line.len, c->out);
+    }
+    (void)fputc('\n', c->out);
+}
+
+void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint32_t node,
+                        const tf_lab_config_changes *changes, FILE *out)
+{
+    copier c = {.s = s, .changes = changes, .out = out, .blocks_direct = node != s->relay && !changes->is_isolated};
+    for (reader r = {.rest = config->text}; next_line(&r);) {
+        copy_line(&c, &r, peer_of(&r, config, s, node));
+    }
+    if (c.blocks_direct) {
+        (void)fputs("[mesh]\ndirect = no\n", out);
+    }
+    for (uint32_t i = 0; node == s->relay && i < s->node_count; i++) {
+        if (changes->keys[i] != NULL && (config->named_clients & 1u << i) == 0) {
+            (void)fprintf(out, "[peer \"%s\"]\n", s->nodes[i].name);
+            put_identity(&c, i);
+            (void)fputc('\n', out);
+        }
+    }
+}

@@ -1,0 +1,37 @@
+/* Copies a user's configuration file for a run of the lab. The copy names none of the user's keys, stores or public
+ * addresses, and its peers are the nodes of the scenario. Lines that are left out stay as empty ones, so that errors
+ * can name the lines of the original. Pure but for the stream that is written to. */
+#ifndef TF_NODE_LAB_CONFIG_COPY_H
+#define TF_NODE_LAB_CONFIG_COPY_H
+
+#include <stdio.h>
+
+#include "node/lab/scenario.h"
+#include "node/sys/uri.h"
+
+/* A file, and what the lab must know before it copies it. A line number of 0 means none. */
+typedef struct tf_lab_config {
+    tf_slice text;          /* borrowed */
+    unsigned outside_line;  /* dials a host that is not in the scenario */
+    unsigned database_line; /* selects PostgreSQL */
+    /* of the relay */
+    uint32_t named_clients; /* bit 1 << node: a [peer] section has this client's name */
+    /* of a vehicle */
+    unsigned relay_line; /* the head of the [peer] section that stands for the scenario's relay */
+    bool has_ticket;     /* in that section */
+    char options[TF_URI_TEXT_MAX];
+} tf_lab_config;
+
+typedef struct tf_lab_config_changes {
+    const char *keys[TF_SCENARIO_NODES_MAX]; /* of the relay: the id of each client that needs a section, or NULL */
+    const char *relay_keys;                  /* of a vehicle: the lines that identify the relay in its section */
+    bool is_isolated;                        /* the node has a network namespace */
+    bool adds_groups;                        /* this moves the lines after a client's section */
+    bool (*is_readable)(const char *path);   /* NULL: every file is */
+} tf_lab_config_changes;
+
+void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s, uint32_t node);
+void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint32_t node,
+                        const tf_lab_config_changes *changes, FILE *out);
+
+#endif

@@ -1,0 +1,119 @@
+/* Reads and validates the configuration files that a scenario names. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "node/config/config.h"
+#include "node/lab/lab.h"
+
+#define TICKET_KEY "ticket = "
+
+/* Stands for the relay in a vehicle's file. Unlike a key and a URI it takes one line, and so moves no other. */
+static const tf_ticket made_up = {.relays = {1, {{{{2}}, {.host = "127.0.0.1", .port = 1}}}}, .expires_ms = INT64_MAX};
+
+/* NULL, or the problem. */
+static const char *read_text(const char *path, uint8_t *text, size_t *len)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    ssize_t got = fd < 0 ? -1 : read(fd, text, TF_CONFIG_FILE_MAX + 1);
+    const char *problem = got < 0 ? strerror(errno) : NULL;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    *len = got < 0 ? 0 : (size_t)got;
+    if (*len > TF_CONFIG_FILE_MAX || memchr(text, '\0', *len) != NULL) {
+        return "expected a text file of at most 1 MiB";
+    }
+    return problem;
+}
+
+static void print_line(void *out, const char *line)
+{
+    (void)fprintf(out, "%s\n", line);
+}
+
+/* Gives the relay's parser a copy with made-up keys. */
+static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path)
+{
+    static tf_config_errors found;
+    char ids[TF_SCENARIO_NODES_MAX][TF_NODE_ID_TEXT_LEN + 1];
+    char line[sizeof(TICKET_KEY) + TF_TICKET_TEXT_MAX] = TICKET_KEY;
+    const tf_lab_config *config = &options->configs[node];
+    tf_lab_config_changes changes = {.relay_keys = line};
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        tf_node_id_format(&(tf_node_id){{1, (uint8_t)i}}, ids[i]);
+        changes.keys[i] = tf_lab_needs_section(options, s, i) ? ids[i] : NULL;
+    }
+    (void)tf_ticket_format(&made_up, line + strlen(TICKET_KEY));
+    char *text = NULL;
+    size_t len = 0;
+    tf_config *parsed = NULL;
+    tf_err err = TF_ERR_NOMEM;
+    FILE *copy = open_memstream(&text, &len);
+    if (copy != NULL) {
+        tf_lab_config_copy(config, s, node, &changes, copy);
+        err = fclose(copy) == 0 ? tf_config_parse(&parsed, path, text, &found) : TF_ERR_NOMEM;
+    }
+    if (err == TF_ERR_NOMEM) {
+        (void)fprintf(stderr, "%s: out of memory\n", path);
+    } else {
+        tf_config_report(&found, print_line, stderr);
+    }
+    tf_config_free(parsed);
+    free(text);
+    return err == TF_OK;
+}
+
+static bool validate_options(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path)
+{
+    char uri[TF_URI_TEXT_MAX];
+    char why[TF_WHY_MAX] = "they are too long";
+    tf_uri parsed;
+    bool good = tf_relay_list_uri(&made_up.relays, "", uri, why) == TF_OK &&
+                tf_lab_uri_take_options(uri, &options->configs[node]) &&
+                tf_lab_uri_set_options(uri, &s->nodes[node], options->routes, options->mode) &&
+                tf_uri_parse(&parsed, uri, why) == TF_OK;
+    if (!good) {
+        (void)fprintf(stderr, "%s:%u: the options of this peer, with those of client %s: %s\n", path,
+                      options->configs[node].relay_line, s->nodes[node].name, why);
+    }
+    return good;
+}
+
+static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *scenario)
+{
+    static uint8_t texts[TF_SCENARIO_NODES_MAX][TF_CONFIG_FILE_MAX + 1]; /* only the pages in use take memory */
+    char path[TF_PATH_MAX + TF_SCENARIO_LINE_MAX];
+    size_t len = 0;
+    const char *name = s->nodes[node].config;
+    (void)snprintf(path, sizeof(path), "%s%s", name[0] == '/' ? "" : options->directory, name);
+    const char *problem = read_text(path, texts[node], &len);
+    if (problem != NULL) {
+        (void)fprintf(stderr, "%s:%u: %s: %s\n", scenario, s->nodes[node].line, path, problem);
+        return false;
+    }
+    tf_lab_config_scan(&options->configs[node], tf_slice_of(texts[node], len), s, node);
+    if (node != s->relay && options->configs[node].relay_line == 0) {
+        (void)fprintf(stderr, "%s:%u: %s: a vehicle needs a [peer] section with a ticket or uri for the relay\n",
+                      scenario, s->nodes[node].line, path);
+        return false;
+    }
+    return validate(options, s, node, path) && (node == s->relay || validate_options(options, s, node, path));
+}
+
+bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario)
+{
+    bool good = true;
+    for (uint32_t i = 1; good && i <= s->node_count; i++) {
+        uint32_t node = (s->relay + i) % s->node_count; /* the relay is last: its peers depend on the vehicles' files */
+        good = !tf_scenario_has_config(&s->nodes[node]) || load(options, s, node, scenario);
+    }
+    return good;
+}
+
+bool tf_lab_needs_section(const tf_lab_options *options, const tf_scenario *s, uint32_t node)
+{
+    return !s->nodes[node].is_relay &&
+           (!options->configs[node].has_ticket || (options->configs[s->relay].named_clients & 1u << node) != 0);
+}
