@@ -7,6 +7,8 @@
 #include "node/config/config_internal.h"
 #include "node/mqtt/codec/topic.h"
 
+#define SHARE "$share/"
+
 static tf_slice after(tf_slice text, size_t count)
 {
     return tf_slice_of(text.data + count, text.len - count);
@@ -82,7 +84,22 @@ static tf_err split_rule(tf_slice value, tf_slice *filter, tf_slice *prefix, cha
         *prefix = tf_config_trim(after(*filter, len));
         filter->len = len;
     }
+    if (filter->len >= strlen(SHARE) && memcmp(filter->data, SHARE, strlen(SHARE)) == 0) {
+        return tf_why(why, "%s: $share belongs in the prefix, as in pull = cmd/# $share/GROUP/",
+                      tf_quote(*filter).text);
+    }
     return tf_config_check_filter(*filter, why);
+}
+
+static bool is_shared(const char *prefix)
+{
+    return strncmp(prefix, SHARE, strlen(SHARE)) == 0;
+}
+
+const char *tf_config_topic_prefix(const char *prefix)
+{
+    const char *group_end = is_shared(prefix) ? strchr(prefix + strlen(SHARE), '/') : NULL;
+    return group_end != NULL ? group_end + 1 : prefix;
 }
 
 tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf_slice value, unsigned line, char why[TF_WHY_MAX])
@@ -101,6 +118,9 @@ tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf_slice value, 
     if (prefix.len > 0) {
         memcpy(rule.prefix, prefix.data, prefix.len);
         rule.prefix[prefix.len] = prefix.data[prefix.len - 1] == '/' ? '\0' : '/';
+    }
+    if (is_shared(rule.prefix) && strcspn(rule.prefix + strlen(SHARE), "/") == 0) {
+        return tf_why(why, "%s: expected a group, as in $share/GROUP/", tf_quote(prefix).text);
     }
     if (strstr(rule.filter, "{self}") != NULL || strstr(rule.filter, "{sender}") != NULL ||
         strstr(rule.filter, "{peer}") != NULL) {
@@ -123,11 +143,11 @@ tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf_slice value, 
 
 static tf_slice remote_filter(const tf_config_broker_rule *rule, char out[2 * TF_CONFIG_FILTER_MAX + 1])
 {
-    (void)snprintf(out, 2 * TF_CONFIG_FILTER_MAX + 1, "%s%s", rule->prefix, rule->filter);
+    (void)snprintf(out, 2 * TF_CONFIG_FILTER_MAX + 1, "%s%s", tf_config_topic_prefix(rule->prefix), rule->filter);
     return tf_slice_str(out);
 }
 
-/* Version 3.1.1 has no No Local, so the broker would send back what it was sent. */
+/* Version 3.1.1 and shared subscriptions have no No Local, so the broker would send back what it was sent. */
 static void check_echo(config_parser *p, const tf_config_broker *broker, const tf_config_broker_rule *pull)
 {
     char room[2][2 * TF_CONFIG_FILTER_MAX + 1];
@@ -135,8 +155,8 @@ static void check_echo(config_parser *p, const tf_config_broker *broker, const t
         if (tf_mqtt_filters_overlap(remote_filter(pull, room[0]), remote_filter(&broker->push.list[i], room[1]))) {
             tf_config_complain(p, pull->line,
                                "pull: it overlaps the push on line %u, so the broker would send those messages back; "
-                               "use separate topics or version = 5",
-                               broker->push.list[i].line);
+                               "use separate topics or version = 5%s",
+                               broker->push.list[i].line, is_shared(pull->prefix) ? " without $share" : "");
             return;
         }
     }
@@ -182,7 +202,14 @@ void tf_config_check_broker(config_parser *p, size_t at)
     check_tls(p, broker, lines);
     check_stars(p, &broker->push);
     check_stars(p, &broker->pull);
-    for (size_t i = 0; broker->version == 4 && i < broker->pull.count; i++) {
-        check_echo(p, broker, &broker->pull.list[i]);
+    for (size_t i = 0; i < broker->pull.count; i++) {
+        if (broker->version == 4 || is_shared(broker->pull.list[i].prefix)) {
+            check_echo(p, broker, &broker->pull.list[i]);
+        }
+    }
+    for (size_t i = 0; i < broker->push.count; i++) {
+        if (is_shared(broker->push.list[i].prefix)) {
+            tf_config_complain(p, broker->push.list[i].line, "push: $share/GROUP/ applies only to pull");
+        }
     }
 }

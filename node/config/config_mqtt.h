@@ -40,6 +40,9 @@ typedef struct tf_config_broker_rule {
     unsigned line;
 } tf_config_broker_rule;
 
+/* The part of a rule's prefix that topics have: without the $share/GROUP/ of a shared subscription. */
+const char *tf_config_topic_prefix(const char *prefix);
+
 typedef struct tf_config_broker_rules {
     tf_config_broker_rule *list;
     size_t count;

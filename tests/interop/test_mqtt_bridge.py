@@ -1,5 +1,5 @@
 """A relay without an MQTT listener, bridged to Mosquitto."""
-from mqtt import bridged, clients
+from mqtt import bridged, clients, wire
 from mqtt.bridged import section
 
 import lib
@@ -78,6 +78,45 @@ def test_refused_message_is_named_and_passed_by_trimming(world):
     cloud.receive("data", "behind it")
     relay.counts("push", sent=3, lost=1, backlog=0)
     relay.bridge(state="running")
+
+
+def test_shared_pull_divides_the_messages_among_its_bridges(world):
+    broker = clients.Mosquitto(world)
+    rules = "pull = cmd/# $share/depots/\npull = job $share/depots/eu"
+    depots = [bridged.Relay(world, section(broker, rules, version), data=f"v{version}") for version in wire.VERSIONS]
+    for depot in depots:
+        depot.bridge(state="running")
+    cloud = broker.raw("cloud")
+    for number in "01":
+        cloud.publish("cmd/stop", number).publish("eu/job", number)
+    for depot in depots:
+        depot.counts("pull", sent=2, lost=0)
+    stored = sorted((row["meta"], row["body"]) for depot in depots for row in depot.messages())
+    assert stored == [(f'{{"topic":"{topic}"}}', number) for topic in ("cmd/stop", "job") for number in "01"]
+
+
+def test_pulled_message_without_a_local_topic_is_counted_and_logged(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, 'pull = "#" $share/g/site/'))
+    connection = broker.accept()
+    assert connection.expect(wire.SUBSCRIBE).payload[-1] & 4 == 0, "No Local is forbidden with $share"
+    for topic in "site", "site/", "removed/filter", "site/kept":
+        connection.publish(topic)
+    relay.counts("pull", sent=1, lost=3)
+    relay.admin.wait_metric("bridge_messages_total{bridge=cloud,direction=pull,result=lost}", 3)
+    relay.relay.err.wait_match("event=bridge_lost .*topic=site ")
+
+
+def check(world, config, status):
+    program = world.twofold("check", "-c", world.write("check.conf", config))
+    program.ends(status)
+    return program.err.wait_end().decode()
+
+
+def test_check_refuses_a_share_that_cannot_work(world):
+    for rules, text in [("pull = a/# $share/", "expected a group"), ("pull = $share/g/a", "belongs in the prefix"),
+                        ("push = a $share/g/", "only to pull"), ("push = a\npull = a $share/g/", "overlaps")]:
+        assert text in check(world, section("mqtt://127.0.0.1", rules), lib.BAD_CONFIG)
 
 
 lib.main(globals())

@@ -43,6 +43,15 @@ static void add_filter(tf_mqtt_ledger *ledger, tf_slice text, tf_mqtt_filter_sta
     memcpy(filter->text, text.data, text.len);
 }
 
+/* A plain subscription also covers a shared one. */
+static bool covers(tf_slice outer, tf_slice inner)
+{
+    tf_slice outer_group;
+    tf_slice inner_group;
+    return tf_mqtt_filter_split(outer, &outer_group, &outer) && tf_mqtt_filter_split(inner, &inner_group, &inner) &&
+           (outer_group.len == 0 || tf_slice_eq(outer_group, inner_group)) && tf_mqtt_filter_covers(outer, inner);
+}
+
 /* A broker may send one copy for each subscription that matches, so a filter that another covers is left out. */
 static void want(tf_mqtt_ledger *ledger, const tf_mqtt_bridge_rule *rule)
 {
@@ -50,10 +59,10 @@ static void want(tf_mqtt_ledger *ledger, const tf_mqtt_bridge_rule *rule)
     (void)snprintf(joined, sizeof(joined), "%s%s", rule->prefix, rule->filter);
     tf_slice text = tf_slice_str(joined);
     for (size_t i = ledger->count; i-- > 0;) {
-        if (tf_mqtt_filter_covers(text_of(&ledger->filters[i]), text)) {
+        if (covers(text_of(&ledger->filters[i]), text)) {
             return;
         }
-        if (tf_mqtt_filter_covers(text, text_of(&ledger->filters[i]))) {
+        if (covers(text, text_of(&ledger->filters[i]))) {
             ledger->filters[i] = ledger->filters[--ledger->count];
         }
     }

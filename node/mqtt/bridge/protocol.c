@@ -1,6 +1,7 @@
 #include "node/mqtt/bridge/protocol.h"
 
 #include "node/mqtt/bridge/intake.h"
+#include "node/mqtt/codec/topic.h"
 
 #define KEEPALIVE_SECONDS 60u
 #define CONNACK_LIMIT (30 * TF_SECOND)
@@ -160,6 +161,14 @@ static bool is_wanted(const tf_mqtt_remote_filter *filter)
     return filter->state == TF_MQTT_FILTER_WANTED || filter->state == TF_MQTT_FILTER_REFUSED;
 }
 
+/* No Local on a shared subscription is a protocol error. */
+static bool is_shared(const tf_mqtt_remote_filter *filter)
+{
+    tf_slice group;
+    tf_slice rest;
+    return tf_mqtt_filter_split(tf_slice_of(filter->text, filter->len), &group, &rest) && group.len > 0;
+}
+
 /* A session that is present may still lack a subscription, because an earlier CONNACK can have been lost. */
 static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
 {
@@ -176,7 +185,7 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
         tf_mqtt_subscription_write(&w, type,
                                    &(tf_mqtt_subscription){.filter = tf_slice_of(filter->text, filter->len),
                                                            .qos = p->config.max_qos,
-                                                           .no_local = is_v5,
+                                                           .no_local = is_v5 && !is_shared(filter),
                                                            .retain_as_published = is_v5,
                                                            .retain_handling = is_v5});
         put(p, &(tf_mqtt_packet){

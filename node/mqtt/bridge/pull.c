@@ -115,13 +115,14 @@ static tf_mqtt_verdict discard(tf_mqtt_pull *pull, const char *key, tf_slice nam
     return TF_MQTT_VERDICT_DISCARDED;
 }
 
-/* The topic without its prefix. Empty: no rule asks for it, so it comes from a filter that is being removed. */
+/* The topic without its prefix. Empty: no rule asks for it. */
 static tf_slice local_topic(const tf_mqtt_bridge_settings *settings, tf_slice topic)
 {
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         const tf_mqtt_bridge_rule *rule = &settings->rules[TF_BRIDGE_PULL][i];
-        size_t len = strlen(rule->prefix);
-        if (topic.len > len && memcmp(topic.data, rule->prefix, len) == 0 &&
+        const char *prefix = tf_config_topic_prefix(rule->prefix);
+        size_t len = strlen(prefix);
+        if (topic.len > len && memcmp(topic.data, prefix, len) == 0 &&
             tf_mqtt_filter_matches(tf_slice_str(rule->filter), tf_slice_of(topic.data + len, topic.len - len))) {
             return tf_slice_of(topic.data + len, topic.len - len);
         }
@@ -165,7 +166,10 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
     /* In 3.1.1, the flag marks exactly the messages that every SUBSCRIBE sends again. */
     bool is_replay = publish->retain && context->settings->version == TF_MQTT_V311;
     tf_slice topic = local_topic(context->settings, publish->topic);
-    if (topic.len == 0 || (is_replay && tf_mqtt_ledger_has_retained(pull->ledger, publish))) {
+    if (topic.len == 0) {
+        return discard(pull, "topic", publish->topic, tf_slice_str("no pull rule gives it a local topic"));
+    }
+    if (is_replay && tf_mqtt_ledger_has_retained(pull->ledger, publish)) {
         return TF_MQTT_VERDICT_DISCARDED;
     }
     tf_mqtt_target route;
