@@ -186,6 +186,20 @@ static void check_stars(config_parser *p, const tf_config_broker_rules *rules)
     }
 }
 
+static void check_push(config_parser *p, const tf_config_broker_rule *push)
+{
+    const char *channel = tf_config_find_unmetered(p->config, push->filter);
+    if (is_shared(push->prefix)) {
+        tf_config_complain(p, push->line, "push: $share/GROUP/ applies only to pull");
+    }
+    if (channel != NULL) {
+        tf_config_warn(
+            p, push->line,
+            "push: a bridge to a broker ignores metered = no of channel \"%s\", and sends on the system's route",
+            channel);
+    }
+}
+
 void tf_config_check_broker(config_parser *p, size_t at)
 {
     const tf_config_bridge *bridge = &p->config->bridges[at];
@@ -208,8 +222,6 @@ void tf_config_check_broker(config_parser *p, size_t at)
         }
     }
     for (size_t i = 0; i < broker->push.count; i++) {
-        if (is_shared(broker->push.list[i].prefix)) {
-            tf_config_complain(p, broker->push.list[i].line, "push: $share/GROUP/ applies only to pull");
-        }
+        check_push(p, &broker->push.list[i]);
     }
 }

@@ -79,6 +79,8 @@ TF_MUST_CHECK tf_err tf_config_check_filter(tf_slice filter, char why[TF_WHY_MAX
 void tf_config_check_mqtt(config_parser *p);
 /* Warns if a level of a filter or prefix ends in *, which is a wildcard only in channel names. */
 void tf_config_check_star(config_parser *p, unsigned line, const char *levels);
+/* NULL, or a channel with metered = no that holds topics of this filter. */
+const char *tf_config_find_unmetered(const tf_config *config, const char *filter);
 /* What to write in place of a setting of mosquitto.conf. NULL: the name is not known as one. */
 const char *tf_config_mosquitto_hint(tf_slice name);
 /* The line of a key; 0: it is not set. */

@@ -250,6 +250,34 @@ static bool reaches(const tf_config_mqtt *mqtt, const char *filter, size_t at)
            tf_mqtt_filters_overlap(tf_slice_str(mqtt->topics[at].filter), tf_slice_str(filter));
 }
 
+static bool avoids_metered(const tf_config *config, const char *channel)
+{
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (section->has_metered &&
+            tf_rule_pattern_matches(tf_slice_str(section->pattern), tf_slice_str(channel), NULL)) {
+            return !section->metered;
+        }
+    }
+    return false;
+}
+
+const char *tf_config_find_unmetered(const tf_config *config, const char *filter)
+{
+    const tf_config_mqtt *mqtt = &config->mqtt;
+    for (size_t at = 0; at < mqtt->topic_count; at++) {
+        const tf_config_topic *topic = &mqtt->topics[at];
+        bool is_read = topic->kind != TF_TOPIC_PEER && reaches(mqtt, filter, at);
+        for (size_t i = 0; is_read && i < topic->channels.count; i++) {
+            if (avoids_metered(config, topic->channels.items[i])) {
+                return topic->channels.items[i];
+            }
+        }
+    }
+    bool is_default = reaches(mqtt, filter, mqtt->topic_count) && avoids_metered(config, TF_MQTT_DEFAULT_CHANNEL);
+    return is_default ? TF_MQTT_DEFAULT_CHANNEL : NULL;
+}
+
 const char *tf_config_mqtt_target(const tf_config *config, size_t at)
 {
     const tf_config_mqtt *mqtt = &config->mqtt;

@@ -119,4 +119,11 @@ def test_check_refuses_a_share_that_cannot_work(world):
         assert text in check(world, section("mqtt://127.0.0.1", rules), lib.BAD_CONFIG)
 
 
+def test_check_warns_that_a_push_ignores_metered(world):
+    config = '[topic "video/#"]\nchannel = bulk/video\n[channel "bulk/*"]\nmetered = no\n'
+    for rule, warns in ('push = "#"', True), ("push = alarm/#", False):
+        said = check(world, config + section("mqtt://127.0.0.1", rule), lib.OK)
+        assert ('ignores metered = no of channel "bulk/video"' in said) == warns, said
+
+
 lib.main(globals())
