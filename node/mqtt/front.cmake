@@ -7,6 +7,7 @@ tf_library(tf_mqtt
         mqtt/backlog.c
         mqtt/backlog_read.c
         mqtt/backlog_save.c
+        mqtt/bridge/anchors.c
         mqtt/bridge/bridge.c
         mqtt/bridge/front.c
         mqtt/bridge/intake.c

@@ -1,16 +1,26 @@
 /* The file holds the session's identity (8 bytes), the number of filters (2), each filter as an MQTT string, and then
- * the hashes of a topic and of its retained message (8 bytes each). */
+ * the hashes of a topic and of its retained message (8 bytes each), the second XORed with the tag of its channel's anchor.
+ * A file of release 0.3 ends there. Now a topic hash of 0 follows, then 1 if retained messages are still to be asked for
+ * and otherwise 0 (8 bytes each), and the anchors. */
 #include "node/mqtt/bridge/ledger.h"
 
 #include <stdlib.h>
+#include <sys/stat.h>
 
+#include "node/base/pattern.h"
+#include "node/mqtt/bridge/anchors.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/sys/edge_mem.h"
 #include "node/sys/secret_file.h"
 #include "proto/map.h"
 
 #define RETAINED_MAX 100000u
 #define FILTERS_SIZE(count) (10 + (size_t)(count) * (2 + TF_MQTT_BRIDGE_FILTER_MAX))
 #define RETAINED_SIZE(count) ((size_t)(count)*16)
+#define FILE_SIZE(filters, retained, anchors)                                                                          \
+    (FILTERS_SIZE(filters) + RETAINED_SIZE((retained) + 1) + TF_MQTT_ANCHORS_SIZE(anchors))
+#define FILE_MAX FILE_SIZE(TF_MQTT_BRIDGE_FILTERS_MAX, RETAINED_MAX, TF_MQTT_ANCHORS_MAX)
+#define END_OF_RETAINED 0u
 
 struct tf_mqtt_ledger {
     const tf_mqtt_bridge_context *context;
@@ -18,7 +28,10 @@ struct tf_mqtt_ledger {
     size_t count;
     size_t saved_count; /* of filters that are not gone */
     tf_map retained;
+    tf_mqtt_anchors anchors;
+    bool saved_is_asking;
     bool has_changed;
+    bool saves_at_end; /* in version 5, live messages move the anchors too often to write the file each time */
     char path[TF_PATH_MAX + 64];
 };
 
@@ -69,18 +82,94 @@ static void want(tf_mqtt_ledger *ledger, const tf_mqtt_bridge_rule *rule)
     add_filter(ledger, text, TF_MQTT_FILTER_WANTED);
 }
 
-static void parse(tf_mqtt_ledger *ledger, tf_slice file)
+/* In 3.1.1, the retain flag marks exactly the messages that every SUBSCRIBE sends again. In version 5 it also marks live
+ * ones, so repeats cannot be recognized, and the bridge asks for them only when it may have lost some. */
+static bool gets_replays(const tf_mqtt_ledger *ledger)
+{
+    return ledger->context->settings->version == TF_MQTT_V311;
+}
+
+/* Asking repeats the messages of all channels. Deleting the channel of one {peer} must not cause that. */
+static bool needs_anchor(const tf_mqtt_ledger *ledger, tf_slice channel)
+{
+    size_t index = 0;
+    return gets_replays(ledger) || tf_mqtt_routes_find_channel(ledger->context->routes, channel, &index);
+}
+
+static void ask_for_retained(tf_mqtt_ledger *ledger)
+{
+    for (size_t i = 0; i < ledger->count; i++) {
+        ledger->filters[i].needs_retained = !gets_replays(ledger);
+    }
+}
+
+static bool is_asking(const tf_mqtt_ledger *ledger)
+{
+    bool found = false;
+    for (size_t i = 0; !found && i < ledger->count; i++) {
+        found = ledger->filters[i].needs_retained && ledger->filters[i].state == TF_MQTT_FILTER_WANTED;
+    }
+    return found;
+}
+
+static bool is_target(const tf_config *config, tf_slice channel)
+{
+    bool found = false;
+    for (size_t at = 0; !found && at <= config->mqtt.topic_count; at++) {
+        const char *target = tf_config_mqtt_target(config, at);
+        found = target != NULL && tf_rule_pattern_matches(tf_slice_str(target), channel, NULL);
+    }
+    return found;
+}
+
+/* An upgrade from release 0.3 should not repeat retained messages, unless the store was restored. */
+static void assume_anchors(tf_mqtt_ledger *ledger)
+{
+    const tf_store *store = ledger->context->view.store;
+    tf_store_channel channel;
+    for (uint64_t position = 0; store->table->channel_next(store->ctx, &position, &channel);) {
+        if (needs_anchor(ledger, channel.name) && is_target(ledger->context->host->config, channel.name)) {
+            tf_mqtt_anchors_assume(&ledger->anchors, &channel);
+        }
+    }
+    ledger->has_changed = true;
+}
+
+/* This and the next two return false if the store may lack retained messages, whatever the anchors say. */
+static bool parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
+{
+    const tf_node_view *view = &ledger->context->view;
+    while (tf_rd_left(r) >= RETAINED_SIZE(1)) {
+        uint64_t topic = tf_rd_u64(r);
+        uint64_t value = tf_rd_u64(r);
+        if (topic == END_OF_RETAINED) {
+            ledger->saved_is_asking = value != 0;
+            return tf_mqtt_anchors_read(&ledger->anchors, r) && value == 0;
+        }
+        if (ledger->retained.count == RETAINED_MAX || tf_map_put(&ledger->retained, topic, value) != TF_OK) {
+            return false;
+        }
+    }
+    bool is_durable = view->directory != NULL || view->store->table->sharing != NULL;
+    if (!is_durable || tf_rd_end(r) != TF_OK) {
+        return false;
+    }
+    assume_anchors(ledger);
+    return true;
+}
+
+static bool parse(tf_mqtt_ledger *ledger, tf_slice file)
 {
     const tf_mqtt_bridge_context *context = ledger->context;
     tf_reader r;
     tf_rd_init(&r, file);
     if (tf_rd_u64(&r) != context->settings->session) {
-        return;
+        return false;
     }
     for (size_t left = tf_rd_u16(&r); left > 0; left--) {
         tf_slice text = tf_mqtt_rd_binary(&r);
         if (text.len > TF_MQTT_BRIDGE_FILTER_MAX || !tf_mqtt_filter_is_valid(text)) {
-            return;
+            return false;
         }
         size_t at = 0;
         while (at < ledger->count && !tf_slice_eq(text_of(&ledger->filters[at]), text)) {
@@ -91,25 +180,22 @@ static void parse(tf_mqtt_ledger *ledger, tf_slice file)
         }
         ledger->saved_count++;
     }
-    bool has_messages = context->view.directory != NULL || context->view.store->table->sharing != NULL;
-    for (tf_err err = TF_OK; has_messages && err == TF_OK && tf_rd_left(&r) >= RETAINED_SIZE(1);) {
-        uint64_t topic = tf_rd_u64(&r);
-        err = tf_map_put(&ledger->retained, topic, tf_rd_u64(&r));
-    }
+    return parse_retained(ledger, &r);
 }
 
-static void load(tf_mqtt_ledger *ledger)
+static bool load(tf_mqtt_ledger *ledger)
 {
-    size_t size = FILTERS_SIZE(TF_MQTT_BRIDGE_FILTERS_MAX) + RETAINED_SIZE(RETAINED_MAX);
+    struct stat about;
     FILE *file = fopen(ledger->path, "rbe");
-    uint8_t *bytes = file != NULL ? malloc(size) : NULL;
-    if (bytes != NULL) {
-        parse(ledger, tf_slice_of(bytes, fread(bytes, 1, size, file)));
+    if (file == NULL) {
+        return false;
     }
+    bool fits = fstat(fileno(file), &about) == 0 && about.st_size > 0 && about.st_size <= (off_t)FILE_MAX;
+    uint8_t *bytes = fits ? malloc((size_t)about.st_size) : NULL;
+    bool is_complete = bytes != NULL && parse(ledger, tf_slice_of(bytes, fread(bytes, 1, (size_t)about.st_size, file)));
     free(bytes);
-    if (file != NULL) {
-        (void)fclose(file);
-    }
+    (void)fclose(file);
+    return is_complete;
 }
 
 tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
@@ -129,13 +215,20 @@ tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         want(ledger, &settings->rules[TF_BRIDGE_PULL][i]);
     }
-    load(ledger);
+    tf_mqtt_anchors_init(&ledger->anchors, context->view.mem, tf_edge_rand(), context->view.store);
+    if (!load(ledger)) {
+        ask_for_retained(ledger);
+    }
     return ledger;
 }
 
 void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger)
 {
     if (ledger != NULL) {
+        if (ledger->saves_at_end) {
+            tf_mqtt_ledger_save(ledger);
+        }
+        tf_mqtt_anchors_clear(&ledger->anchors);
         tf_map_clear(&ledger->retained);
         free(ledger->filters);
         free(ledger);
@@ -153,20 +246,44 @@ static uint64_t hash_of(tf_slice bytes)
     return XXH3_64bits(bytes.data, bytes.len);
 }
 
-bool tf_mqtt_ledger_has_retained(const tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish)
+bool tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger)
 {
-    uint64_t payload = 0;
-    return tf_map_get(&ledger->retained, hash_of(publish->topic), &payload) && payload == hash_of(publish->payload);
+    bool has_broken = false;
+    bool is_done = tf_mqtt_anchors_verify(&ledger->anchors, &has_broken);
+    if (has_broken) {
+        ask_for_retained(ledger);
+    }
+    return is_done;
 }
 
-void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish)
+bool tf_mqtt_ledger_has_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
 {
-    (void)tf_map_remove(&ledger->retained, hash_of(publish->topic));
-    if (ledger->retained.count < RETAINED_MAX) {
-        tf_err err = tf_map_put(&ledger->retained, hash_of(publish->topic), hash_of(publish->payload));
-        (void)err; /* the message is then stored again */
+    uint64_t tag = 0;
+    uint64_t noted = 0;
+    return gets_replays(ledger) && tf_mqtt_anchors_find(&ledger->anchors, channel, &tag) &&
+           tf_map_get(&ledger->retained, hash_of(publish->topic), &noted) && noted == (hash_of(publish->payload) ^ tag);
+}
+
+void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
+{
+    uint64_t tag = 0;
+    bool has_anchor = needs_anchor(ledger, channel) && tf_mqtt_anchors_prepare(&ledger->anchors, channel, &tag);
+    if (tf_map_remove(&ledger->retained, hash_of(publish->topic))) {
+        ledger->has_changed = true;
     }
-    ledger->has_changed = true;
+    if (gets_replays(ledger) && has_anchor && ledger->retained.count < RETAINED_MAX) {
+        tf_err err = tf_map_put(&ledger->retained, hash_of(publish->topic), hash_of(publish->payload) ^ tag);
+        (void)err; /* the message is then stored again */
+        ledger->has_changed = true;
+    }
+}
+
+void tf_mqtt_ledger_note_commit(tf_mqtt_ledger *ledger, tf_slice channel, uint64_t seq, int64_t timestamp_ms)
+{
+    if (tf_mqtt_anchors_move(&ledger->anchors, channel, seq, timestamp_ms)) {
+        ledger->has_changed = true;
+    }
+    ledger->saves_at_end = !gets_replays(ledger);
 }
 
 void tf_mqtt_ledger_forget_retained(tf_mqtt_ledger *ledger)
@@ -177,18 +294,20 @@ void tf_mqtt_ledger_forget_retained(tf_mqtt_ledger *ledger)
 
 bool tf_mqtt_ledger_has_changed(const tf_mqtt_ledger *ledger)
 {
-    return ledger->has_changed || count_live(ledger) != ledger->saved_count;
+    return ledger->has_changed || count_live(ledger) != ledger->saved_count ||
+           is_asking(ledger) != ledger->saved_is_asking;
 }
 
 void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
 {
     char why[TF_WHY_MAX];
-    size_t size = FILTERS_SIZE(ledger->count) + RETAINED_SIZE(ledger->retained.count);
+    size_t size = FILE_SIZE(ledger->count, ledger->retained.count, ledger->anchors.by_name.count);
     uint8_t *bytes = malloc(size);
     if (bytes == NULL) {
         return;
     }
-    ledger->has_changed = false;
+    ledger->has_changed = ledger->saves_at_end = false;
+    ledger->saved_is_asking = is_asking(ledger);
     ledger->saved_count = count_live(ledger);
     tf_writer w;
     tf_wr_init(&w, bytes, size);
@@ -204,6 +323,9 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
         tf_wr_u64(&w, topic);
         tf_wr_u64(&w, payload);
     }
+    tf_wr_u64(&w, END_OF_RETAINED);
+    tf_wr_u64(&w, ledger->saved_is_asking);
+    tf_mqtt_anchors_write(&ledger->anchors, &w);
     if (tf_secret_file_replace(ledger->path, tf_slice_of(bytes, tf_wr_len(&w)), why) != TF_OK) {
         TF_MQTT_BRIDGE_LOG(ledger->context, TF_LOG_WARN, "bridge_state_not_saved", tf_log_str("reason", why));
     }

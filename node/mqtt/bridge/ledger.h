@@ -15,9 +15,15 @@ void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger);
 /* For the protocol, which changes their states. */
 tf_mqtt_remote_filter *tf_mqtt_ledger_filters(const tf_mqtt_ledger *ledger, size_t *count);
 
-/* True if this is the retained message that was noted last for its topic. */
-bool tf_mqtt_ledger_has_retained(const tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish);
-void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish);
+/* Call it before each connection. It forgets the retained messages of channels that have lost their history, and has
+ * the filters ask for them. False: the store is reading; call it again. */
+bool tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger);
+
+/* These take a PUBLISH with the retain flag, and its channel. True: the broker repeats a message that is stored there. */
+bool tf_mqtt_ledger_has_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel);
+void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel);
+/* The noted messages of a channel are committed up to this one. */
+void tf_mqtt_ledger_note_commit(tf_mqtt_ledger *ledger, tf_slice channel, uint64_t seq, int64_t timestamp_ms);
 void tf_mqtt_ledger_forget_retained(tf_mqtt_ledger *ledger);
 
 bool tf_mqtt_ledger_has_changed(const tf_mqtt_ledger *ledger);

@@ -187,7 +187,7 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
                                                            .qos = p->config.max_qos,
                                                            .no_local = is_v5 && !is_shared(filter),
                                                            .retain_as_published = is_v5,
-                                                           .retain_handling = is_v5});
+                                                           .retain_handling = is_v5 && !filter->needs_retained});
         put(p, &(tf_mqtt_packet){
                    .type = type, .id = (uint16_t)(FIRST_FILTER_ID + i), .payload = tf_slice_of(entry, tf_wr_len(&w))});
         filter->is_asked = true;
@@ -218,6 +218,7 @@ static void take_filter_answer(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_p
         ask(p, now, TF_MQTT_FILTER_OBSOLETE);
     } else if (packet->payload.len > 0 && packet->payload.data[0] < TF_MQTT_UNSPECIFIED_ERROR) {
         filter->state = TF_MQTT_FILTER_WANTED;
+        filter->needs_retained = false;
     } else {
         filter->state = TF_MQTT_FILTER_REFUSED;
         filter->cause = tf_mqtt_cause_of(packet);

@@ -23,6 +23,7 @@ typedef enum tf_mqtt_filter_state {
 typedef struct tf_mqtt_remote_filter {
     tf_mqtt_filter_state state;
     bool is_asked;
+    bool needs_retained; /* until it is granted, also if the session has it already */
     tf_mqtt_cause cause; /* of the refusal */
     size_t len;
     uint8_t text[TF_MQTT_BRIDGE_FILTER_MAX];

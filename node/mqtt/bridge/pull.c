@@ -16,6 +16,7 @@ typedef struct target {
     tf_local_channel *local;
     tf_inbox inbox;
     size_t unanswered;
+    uint64_t retained_end; /* the ticket after that of its last retained message */
     char name[TF_CHANNEL_NAME_MAX + 1];
 } target;
 
@@ -148,6 +149,10 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
     tf_err err = t != NULL ? tf_local_send(t->local, &send) : TF_ERR_NOMEM;
     if (err == TF_OK) {
         t->unanswered++;
+        if (publish->retain) {
+            t->retained_end = ticket + 1;
+            tf_mqtt_ledger_note_retained(pull->ledger, publish, tf_mqtt_target_channel(route));
+        }
         return TF_MQTT_VERDICT_STORING;
     }
     if (err != TF_ERR_AGAIN) {
@@ -163,14 +168,9 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
     if (fault != NULL) {
         return discard(pull, "topic", publish->topic, tf_slice_str(fault));
     }
-    /* In 3.1.1, the flag marks exactly the messages that every SUBSCRIBE sends again. */
-    bool is_replay = publish->retain && context->settings->version == TF_MQTT_V311;
     tf_slice topic = local_topic(context->settings, publish->topic);
     if (topic.len == 0) {
         return discard(pull, "topic", publish->topic, tf_slice_str("no pull rule gives it a local topic"));
-    }
-    if (is_replay && tf_mqtt_ledger_has_retained(pull->ledger, publish)) {
-        return TF_MQTT_VERDICT_DISCARDED;
     }
     tf_mqtt_target route;
     const char *why = topic.len > TF_MQTT_TOPIC_MAX ? "the topic is too long"
@@ -178,11 +178,10 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
     if (why != NULL) {
         return discard(pull, "topic", publish->topic, tf_slice_str(why));
     }
-    tf_mqtt_verdict verdict = store(pull, publish, &route, ticket);
-    if (is_replay && verdict == TF_MQTT_VERDICT_STORING) {
-        tf_mqtt_ledger_note_retained(pull->ledger, publish);
+    if (publish->retain && tf_mqtt_ledger_has_retained(pull->ledger, publish, tf_mqtt_target_channel(&route))) {
+        return TF_MQTT_VERDICT_DISCARDED;
     }
-    return verdict;
+    return store(pull, publish, &route, ticket);
 }
 
 static bool is_final(tf_slice code)
@@ -192,12 +191,20 @@ static bool is_final(tf_slice code)
            refusal == TF_REFUSAL_CHANNEL_CLOSED;
 }
 
+static void take_ack(tf_mqtt_pull *pull, target *t, const tf_node_event *ack)
+{
+    pull->counts.sent++;
+    t->inbox.retried = TF_REFUSAL_NONE;
+    if (ack->cookie < t->retained_end) {
+        tf_mqtt_ledger_note_commit(pull->ledger, tf_slice_str(t->name), ack->seq, ack->timestamp_ms);
+    }
+}
+
 static void take_answers(tf_mqtt_pull *pull, target *t, tf_mqtt_protocol *protocol)
 {
     for (const tf_node_event *event; (event = tf_local_peek(t->local)) != NULL; tf_local_pop(t->local)) {
         if (event->type == TF_EVENT_ACK) {
-            pull->counts.sent++;
-            t->inbox.retried = TF_REFUSAL_NONE;
+            take_ack(pull, t, event);
         } else if (event->type == TF_EVENT_REFUSED && is_final(event->code)) {
             (void)discard(pull, "target", tf_slice_str(t->name), event->code);
             tf_local_resume(t->local);
