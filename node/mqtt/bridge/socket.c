@@ -141,7 +141,7 @@ static void fail_tls(tf_mqtt_socket *s, const char *text)
     if (verdict != X509_V_OK) {
         s->is_refusal = true;
         (void)tf_why(s->problem, "the broker's certificate is not valid: %s", X509_verify_cert_error_string(verdict));
-    } else if (strcmp(text, TF_TLS_OTHER_SERVICE) == 0) {
+    } else if (s->socket.io.is_other_service) {
         (void)tf_why(s->problem, "the server does not speak TLS 1.2 or 1.3 on this port; " PLAIN_HINT);
     } else if (was_handshaking && !s->is_refusal) {
         (void)tf_why(s->problem, "TLS failed: %s; " PLAIN_HINT, text);
