@@ -10,6 +10,7 @@
 #include "node/rpc/bridge_report.h"
 #include "node/sys/edge_mem.h"
 
+#define VERIFY_POLL (2 * TF_MS) /* about one read of the store */
 #define DRAIN_LIMIT (3 * TF_SECOND)
 #define SAVE_EVERY (5 * TF_SECOND)
 #define BACKOFF_MOST (15 * TF_SECOND)
@@ -225,6 +226,10 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
+    if (!tf_mqtt_ledger_verify(bridge->ledger)) {
+        bridge->dial_at = now + VERIFY_POLL;
+        return;
+    }
     tf_backoff_dial(&bridge->backoff, now);
     bridge->socket = tf_mqtt_socket_new(&bridge->context);
     bridge->needed = 0;
