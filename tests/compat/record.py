@@ -1,4 +1,4 @@
-"""Records the data and interfaces of a release, for tests/integration/test_compat.py.
+"""Records the data and interfaces of a release, for tests/integration/test_compat*.py.
 
     TF_BUILD=BUILD TWOFOLD=BUILD/node/twofold python3 tests/compat/record.py COMMIT
 
@@ -10,22 +10,27 @@ import glob
 import json
 import os
 import re
+import shutil
 import sqlite3
 import subprocess
 import sys
 import tarfile
+from pathlib import Path
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration"))
 import lib  # noqa: E402
 import machine  # noqa: E402
 import mirrors  # noqa: E402
 import postgres  # noqa: E402
+import release_fleet  # noqa: E402
 import release_surface  # noqa: E402
-from releases import ROOT, lines, run  # noqa: E402
+from releases import ROOT, extract, lines, run  # noqa: E402
 
 COMMIT = sys.argv[1]
-ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf examples expected.json key.pem killed killed-home
-    postgres.conf postgres.sql pub.key relay.conf spool sub.key""".split()
+ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf expected.json key.pem killed killed-home
+    postgres.conf postgres.sql pub.key relay.conf spool sub.key acl deploy dialling.conf fleet-embedded fleet-postgres
+    include passwords public.pem broker.password""".split()
+ONLY_DURING_FAULTS = {"twofold_peer_key_conflict", "twofold_peer_poor_uplinks"}  # metrics
 
 # The stores have no age limits, so that their contents do not depend on the date.
 PEERS = """[peer "pub"]
@@ -54,7 +59,33 @@ log_size = 4MiB
 max_in_flight = 16
 max_message = 64KiB
 """
-# Every key except [store] url, which cannot be combined with a mirror and is in POSTGRES.
+# The keys that make a relay dial others. This file is only checked.
+DIALLING = """[node]
+name = car1
+public_address = relay.example.com:7420
+[peer "depot"]
+ticket = {ticket}
+options = uplinks=wlan0,wwan0&metered=wwan0
+[peer "second"]
+ticket_file = fleet-postgres/vehicle.ticket
+[bridge "fleet"]
+peer = depot
+push = up/* cars/{{self}}/*
+pull = cmd/{{self}} cmd
+[bridge "cloud"]
+broker = mqtts://broker.example.com:8883
+push = "#" fleet/
+client_id = {{self}}
+username = depot
+password_file = broker.password
+tls_ca = cert.pem
+tls_cert = cert.pem
+tls_key = key.pem
+alpn = mqtt
+version = 5
+max_qos = 2
+"""
+# Every other key except [store] url, which cannot be combined with a mirror and is in POSTGRES.
 EVERY_KEY = """[node]
 data = observed
 key = observed.key
@@ -69,6 +100,7 @@ join = yes
 transit = yes
 [peer "pub"]
 key = {pub}
+groups = ops
 stream_copy = always
 datagram_copy = standby
 [peer "sub"]
@@ -76,6 +108,12 @@ key = {sub}
 [channel "car/*"]
 home = car
 read = any
+[channel "own/{{peer}}/*"]
+write = {{peer}}
+manage = group:ops
+max_channels = 4
+priority = low
+metered = no
 [channel "*"]
 max_age = 7d
 max_bytes = 10GiB
@@ -86,6 +124,7 @@ write = pub, user:alice
 [service "ssh"]
 address = tcp:127.0.0.1:22
 allow = pub
+priority = high
 [service "wg"]
 address = udp:127.0.0.1:51820
 [mesh]
@@ -117,6 +156,8 @@ level = info
 format = json
 [gateway]
 token_secret = clean/token.secret
+token_key = public.pem
+audience = relay
 realm = example.com
 deny = mallory, trudy
 connections = 100
@@ -127,6 +168,25 @@ tls_key = key.pem
 origins = localhost https://*.example.com
 max_text = 16KiB
 joins = 10
+[mqtt]
+address = 127.0.0.1:0
+tls_cert = cert.pem
+tls_key = key.pem
+tls_ca = cert.pem
+password_file = passwords
+acl_file = acl
+anonymous = no
+sessions = 100
+session_expiry = 1d
+filters = 16
+retained = 1000
+retained_bytes = 1MiB
+max_keepalive = 5m
+receive_maximum = 64
+topic_aliases = 4
+refused = drop
+[topic "alarm/#"]
+channel = alarms
 [admin]
 address = 127.0.0.1:0
 token_file = admin.token
@@ -142,15 +202,21 @@ def git(*arguments):
 def write_configurations(world):
     """Fails unless the files together have every key of the release's table."""
     found = set()
-    for name, text in (("relay.conf", RELAY), ("postgres.conf", POSTGRES), ("every-key.conf", EVERY_KEY)):
+    ticket = Path(world.path("fleet-embedded/vehicle.ticket")).read_text("ascii")
+    for name, text in (("relay.conf", RELAY), ("postgres.conf", POSTGRES), ("every-key.conf", EVERY_KEY),
+                       ("dialling.conf", DIALLING)):
         ids = {key: world.id(key) for key in ("pub", "sub", "car")}
         parser = configparser.ConfigParser()
-        parser.read(world.write(name, text.format(home=release_surface.HOME_ADDRESS, **ids)))
+        parser.read(world.write(name, text.format(home=release_surface.HOME_ADDRESS, ticket=ticket, **ids)))
         found |= {(key, section.split()[0].upper()) for section in parser.sections() for key in parser[section]}
     table = set(re.findall(r'\{"(\w+)", CONFIG_(\w+), CONFIG_TYPE', git("show", COMMIT + ":node/config/config_keys.c")))
     assert found == table, found ^ table
     run(world, *"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem"
         " -subj /CN=localhost -days 36500".split()).ends(0)
+    run(world, *"openssl pkey -in key.pem -pubout -out public.pem".split()).ends(0)
+    run(world, *"mosquitto_passwd -c -b passwords alice secret".split()).ends(0)
+    world.write("acl", "user alice\ntopic readwrite alarm/#\n")
+    os.chmod(world.write("broker.password", "secret\n"), 0o600)
 
 
 def start(world, data):
@@ -228,31 +294,57 @@ def record_killed(world):
     return found
 
 
+def dump(world, server, name):
+    text = run(world, postgres.program("pg_dump"), "--no-owner", server.url).succeeds()
+    world.write(name, re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", text))  # older psql lacks these commands
+
+
 def record_postgres(world, server):
     relay = release_surface.start_on_postgres(world, server)
     fill(world, relay)
     found = describe(world, relay)
     machine.stop(relay)
-    dump = run(world, postgres.program("pg_dump"), "--no-owner", server.url).succeeds()
-    world.write("postgres.sql", re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", dump))  # older psql lacks these commands
+    dump(world, server, "postgres.sql")
     return found
 
 
-def copy_examples(world):
-    os.mkdir(world.path("examples"))
-    for name in git("ls-tree", "--name-only", COMMIT + ":deploy/examples").split():
-        if name.endswith(".c"):
-            world.write("examples/" + name, git("show", f"{COMMIT}:deploy/examples/{name}"))
+def record_fleet(world, name, server):
+    """The release itself must be able to resume from the recorded state."""
+    own, failed = lib.World(), True
+    try:
+        fleet = release_fleet.Fleet(own, server)
+        fleet.fill()
+        os.mkdir(world.path(name))
+        run(own, "cp", "-a", *release_fleet.FILES, world.path(name)).succeeds()
+        if server:
+            dump(world, server, name + "/postgres.sql")
+        else:
+            fleet.depot.command("backup", world.path(name + "/depot-backup")).ends(lib.OK)
+        fleet.resume()
+        found, failed = {"home": own.folder, "relays": fleet.observe()}, False
+        return found
+    finally:
+        own.close(failed)
+
+
+def copy_programs(world):
+    extract(COMMIT, world.folder, "deploy/examples/*.c", "deploy/examples/*.py", "deploy/python/twofold")
+    shutil.copytree(os.environ["TF_BUILD"] + "/include", world.path("include"))
 
 
 @postgres.with_servers
 def record(world, start_server):
+    fleets = {name: record_fleet(world, name, server)
+              for name, server in (("fleet-embedded", None), ("fleet-postgres", start_server()))}
     write_configurations(world)
-    copy_examples(world)
-    expected = {**record_clean(world), "killed": record_killed(world),
+    copy_programs(world)
+    expected = {**fleets, **record_clean(world), "killed": record_killed(world),
                 "postgres": record_postgres(world, start_server()), "symbols": release_surface.symbols(world),
                 **release_surface.observe(world)}
-    assert all(family["series"] for family in expected["metrics"].values()), expected["metrics"]
+    families = [item for found in (expected, *fleets["fleet-embedded"]["relays"].values())
+                for item in found["metrics"].items()]
+    empty = dict(families).keys() - {name for name, family in families if family["series"]}
+    assert empty <= ONLY_DURING_FAULTS, empty
     world.write("expected.json", json.dumps(expected))
     with tarfile.open(os.path.join(ROOT, "tests", "compat", COMMIT + ".tar.xz"), "w:xz") as archive:
         for name in ARCHIVED:

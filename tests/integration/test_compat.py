@@ -1,5 +1,6 @@
-"""Data, configurations and programs of releases 0.1 and 0.2 work with this build (tests/compat/README.md)."""
+"""Data, configurations and programs of the earlier releases work with this build (tests/compat/README.md)."""
 # takes long
+import functools
 import glob
 import json
 import os
@@ -7,12 +8,15 @@ import shutil
 import signal
 import subprocess
 import tarfile
+from pathlib import Path
 
 import lib
 import machine
 import postgres
+import python_package
+import release_fleet
 import release_surface
-from releases import RELEASE_0_1, RELEASE_0_2, ROOT, lines, objects, run
+from releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, ROOT, lines, objects, run
 
 
 def unpack(world, name=RELEASE_0_1):
@@ -138,6 +142,12 @@ def test_frozen_program(world):
     assert program.succeeds() == b"ack 1\nmessage hello\nhead 1\nanswer ping\n"
 
 
+def since_0_2(check):
+    """Defines a test for each release whose archive record.py has written."""
+    for name, release in ("0_2", RELEASE_0_2), ("0_3", RELEASE_0_3):
+        globals()[f"test_{name}_{check.__name__}"] = functools.partial(check, release=release)
+
+
 def check_contents(world, relay, expected, ignored=()):
     """The relay has exactly the recorded channels, with their messages and gaps."""
     found = release_surface.contents(world, relay)
@@ -173,8 +183,8 @@ def check_mirror_resumes(world, relay, name):
     assert [name for name in release_surface.states(world, relay) if "~" in name] == ["car/gps~archive.1"]
 
 
-def check_0_2_store(world, name):
-    expected = unpack(world, RELEASE_0_2)[name]
+def check_mirroring_store(world, release, name):
+    expected = unpack(world, release)[name]
     assert glob.glob(world.path(name + "/store/log/*.seg"))
     world.twofold("store", "check", "--data", name).ends(lib.OK)
     relay = start(world, name)
@@ -185,51 +195,64 @@ def check_0_2_store(world, name):
     world.twofold("store", "check", "--data", name).ends(lib.OK)
 
 
-def test_0_2_store_stopped_cleanly(world):
-    check_0_2_store(world, "clean")
+@since_0_2
+def store_stopped_cleanly(world, release):
+    check_mirroring_store(world, release, "clean")
 
 
-def test_0_2_store_killed_with_unapplied_log(world):
-    check_0_2_store(world, "killed")
+@since_0_2
+def store_killed_with_unapplied_log(world, release):
+    check_mirroring_store(world, release, "killed")
 
 
-def test_0_2_backup(world):
-    expected = unpack(world, RELEASE_0_2)["clean"]
+@since_0_2
+def backup(world, release):
+    expected = unpack(world, release)["clean"]
     world.twofold("restore", "--data", "restored", "backup").ends(lib.OK)
     check_all(world, start(world, "restored"), expected, ignored=("epoch",))
 
 
-def test_0_2_killed_store_is_backed_up_without_a_relay(world):
-    expected = unpack(world, RELEASE_0_2)["killed"]
+@since_0_2
+def killed_store_is_backed_up_without_a_relay(world, release):
+    expected = unpack(world, release)["killed"]
     world.twofold("backup", "--data", "killed", "again").ends(lib.OK)
     world.twofold("restore", "--data", "restored", "again").ends(lib.OK)
     check_contents(world, start(world, "restored"), expected, ignored=("epoch",))
 
 
-def test_0_2_spool(world):
-    unpack(world, RELEASE_0_2)
+@since_0_2
+def spool(world, release):
+    unpack(world, release)
     relay = start(world, "clean")
     world.pub(relay.uri, "spooled", "--spool", "spool").ends(lib.OK)
     assert world.twofold("cat", "-i", world.key("sub"), relay.uri, "spooled").succeeds() == lines(1, 50)
 
 
-@postgres.with_servers
-def test_0_2_postgres_dump(world, start_server):
-    expected = unpack(world, RELEASE_0_2)["postgres"]
-    server = start_server()
+def load_dump(world, server):
     run(world, postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", "postgres.sql", server.url).ends(0)
-    check_all(world, release_surface.start_on_postgres(world, server), expected)
+    return server
 
 
-def test_0_2_configurations_with_every_key_are_valid(world):
-    unpack(world, RELEASE_0_2)
-    for name in ("every-key.conf", "relay.conf"):
+@since_0_2
+def postgres_dump(world, release):
+    @postgres.with_servers
+    def check(world, start_server):
+        expected = unpack(world, release)["postgres"]
+        check_all(world, release_surface.start_on_postgres(world, load_dump(world, start_server())), expected)
+    check(world)
+
+
+@since_0_2
+def configurations_with_every_key_are_valid(world, release):
+    unpack(world, release)
+    for name in ["every-key.conf", "relay.conf"] + ([] if release == RELEASE_0_2 else ["dialling.conf"]):
         result = json.loads(world.twofold("check", "-c", name, "--json").ends(lib.OK)[0])
         assert result["valid"] and result["error_count"] == 0, result
 
 
-def test_0_2_tokens_keep_their_user_and_rights(world):
-    tokens = unpack(world, RELEASE_0_2)["tokens"]
+@since_0_2
+def tokens_keep_their_user_and_rights(world, release):
+    tokens = unpack(world, release)["tokens"]
     relay = start(world, "clean", "--websocket", "127.0.0.1:0")
     ack = release_surface.send_as_user(relay, tokens["full"], "chat")
     assert (ack["type"], ack["seq"], ack["duplicate"]) == ("ack", 1, True), ack
@@ -238,9 +261,7 @@ def test_0_2_tokens_keep_their_user_and_rights(world):
         assert release_surface.hello(relay, tokens[token], "news")[1]["type"] == answer
 
 
-def test_0_2_metrics_and_status_fields_are_kept(world):
-    expected = unpack(world, RELEASE_0_2)
-    found = release_surface.observe(world)
+def check_metrics(found, expected):
     if os.stat("/proc/self/fd").st_size == 0:  # before Linux 6.2
         del expected["metrics"]["process_open_fds"]
     for name, want in expected["metrics"].items():
@@ -250,31 +271,38 @@ def test_0_2_metrics_and_status_fields_are_kept(world):
             assert have["series"][0].keys() >= want["series"][0].keys(), have
         else:
             assert all(labels in have["series"] for labels in want["series"]), (name, have, want)
+
+
+@since_0_2
+def metrics_and_status_fields_are_kept(world, release):
+    expected = unpack(world, release)
+    found = release_surface.observe(world)
+    check_metrics(found, expected)
     changed = {field: (found["status"].get(field), types) for field, types in expected["status"].items()
                if found["status"].get(field) != types}
     assert not changed, changed
 
 
-def test_0_2_symbols_are_exported(world):
-    frozen = unpack(world, RELEASE_0_2)["symbols"]
+@since_0_2
+def symbols_are_exported(world, release):
+    frozen = unpack(world, release)["symbols"]
     missing = set(frozen) - set(release_surface.symbols(world))
     assert "tf_node_new" in frozen and not missing, missing
 
 
-def compile_example(world, name):
-    """Compiles the frozen copy with this build's public header and shared library."""
+def compile_example(world, folder, name, include):
+    """Links the frozen copy with this build's shared library."""
     build = os.environ["TF_BUILD"]
     with open(build + "/CMakeCache.txt", encoding="utf-8") as file:
         flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in file.read() else []
-    run(world, "cc", "-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags, f"examples/{name}.c", "-o", name,
-        f"-I{build}/include", f"-L{build}", f"-Wl,-rpath,{build}", "-ltwofold").ends(0)
+    run(world, "cc", "-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags, f"{folder}/{name}.c", "-o", name,
+        f"-I{include}", f"-L{build}", f"-Wl,-rpath,{build}", "-ltwofold").ends(0)
     return world.path(name)
 
 
-def test_0_2_examples_compile_and_run(world):
-    unpack(world, RELEASE_0_2)
-    embedded, pipeline, pubsub, talk = (compile_example(world, name.removesuffix(".c"))
-                                        for name in sorted(os.listdir(world.path("examples"))))
+def check_examples(world, folder, include):
+    embedded, pipeline, pubsub, talk = (compile_example(world, folder, name, include)
+                                        for name in ("embedded", "pipeline", "pubsub", "talk"))
     relay, key = world.relay(allow=("alice", "bob")), world.key("alice")
     assert run(world, pubsub, key, relay.uri, "news", "one").succeeds() == b'1 "one"\n'
     assert run(world, pipeline, key, relay.uri).succeeds() == b'count "1"\ncount "2"\ncount "3"\n'
@@ -289,6 +317,102 @@ def test_0_2_examples_compile_and_run(world):
     listener = run(world, talk, world.key("bob"), world.id("alice"), relay.uri, stdin=subprocess.PIPE)
     run(world, talk, key, world.id("bob"), relay.uri, stdin=b"hello\n").ends(0)
     listener.out.wait_for("> hello\n")
+    return relay
+
+
+def test_0_2_examples_compile_and_run(world):
+    unpack(world, RELEASE_0_2)
+    check_examples(world, "examples", os.environ["TF_BUILD"] + "/include")
+
+
+def check_0_3_examples(world, include):
+    unpack(world, RELEASE_0_3)
+    relay = check_examples(world, "deploy/examples", include)
+    program = compile_example(world, "deploy/examples", "worker", include)
+    worker = run(world, program, world.key("bob"), relay.uri, "new*", "copies")
+    assert world.sub(relay.uri, "copies", "--from", "first", "-n", "1", key="alice").succeeds() == b"one\n"
+    worker.signal(signal.SIGINT)
+    worker.succeeds()
+
+
+def test_0_3_examples_compile_and_run(world):
+    check_0_3_examples(world, os.environ["TF_BUILD"] + "/include")
+
+
+def test_0_3_examples_built_with_the_released_header_run_on_this_library(world):
+    check_0_3_examples(world, "include")
+
+
+def check_python_examples(world, package):
+    def example(name, channel, **more):
+        return python_package.start(world, f"deploy/examples/{name}.py", world.key("alice"), relay.uri, channel,
+                                    env={"PYTHONPATH": str(package)}, **more)
+
+    def call(*words):
+        return world.twofold("call", "-i", world.key("alice"), relay.uri, "latest", *words).out.wait_end().split()
+
+    unpack(world, RELEASE_0_3)
+    relay = world.relay(allow=("alice",))
+    assert example("sensor", "car/1", stdin=lines(1, 2)).ends(lib.OK)[0] == b"1\n2\n"
+    archive, service = example("archive", "car/*"), example("service", "car/*")
+    archive.out.wait_lines(2)
+    assert objects(archive.out.text()) == [{"channel": "car/1", "seq": seq, "body": f"line-{seq}"} for seq in (1, 2)]
+    service.out.wait_for("serving")
+    assert lib.until(lambda: call("get", "car/1")) == [b"line-2"]
+    assert call("routes")[0] == b"stream"
+    for program in archive, service:
+        program.signal(signal.SIGINT)
+        assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
+
+
+def test_0_3_python_examples_run_on_this_package(world):
+    check_python_examples(world, python_package.SOURCE)
+
+
+def test_0_3_python_package_runs_on_this_library(world):
+    check_python_examples(world, world.path("deploy/python"))
+
+
+def unpack_fleet(world, name):
+    """Remotes name their keys by absolute paths, which move with the home folder."""
+    expected = unpack(world, RELEASE_0_3)[name]
+    for path in Path(world.path(name)).iterdir():
+        path.rename(world.path(path.name))
+    for remote in Path(world.path(".config/twofold/remotes")).iterdir():
+        remote.write_text(remote.read_text("utf-8").replace(expected["home"], world.folder), "utf-8")
+    return expected["relays"]
+
+
+def check_fleet(fleet, expected):
+    fleet.resume()
+    for name, found in fleet.observe().items():
+        check_metrics(found, expected[name])
+        for field, types in expected[name]["status"].items():  # whether a value is known yet depends on timing
+            have = set(found["status"].get(field, ()))
+            assert have and (types == ["null"] or have <= {"null", *types}), (name, field, have, types)
+    for node in fleet.vehicle, fleet.depot:
+        machine.stop(node.relay)
+    fleet.vehicle.command("store", "check").ends(lib.OK)
+
+
+def test_0_3_fleet_resumes_on_the_embedded_store(world):
+    expected = unpack_fleet(world, "fleet-embedded")
+    check_fleet(release_fleet.Fleet(world), expected)
+    world.twofold("store", "check", "--data", "depot").ends(lib.OK)
+
+
+@postgres.with_servers
+def test_0_3_fleet_resumes_on_postgres(world, start_server):
+    expected = unpack_fleet(world, "fleet-postgres")
+    check_fleet(release_fleet.Fleet(world, load_dump(world, start_server())), expected)
+
+
+def test_0_3_fleet_resumes_from_the_backup_of_its_depot_years_later(world):
+    unpack_fleet(world, "fleet-embedded")
+    machine.control(world).passed_s = 3 * 365 * machine.DAY
+    shutil.rmtree(world.path("depot/store"))
+    world.twofold("restore", "--data", "depot", "depot-backup").ends(lib.OK)
+    release_fleet.Fleet(world).resume()
 
 
 lib.main(globals())

@@ -11,13 +11,14 @@ import releases
 import reloading
 from releases import check_wire, lines, run
 
+RELEASE = releases.RELEASE_0_2  # test_compat_wire_0_3.py runs these tests with its own
 NEW = lib.TWOFOLD
 DATA = random.Random(1).randbytes(200000)
 PATIENT = ("--connect-timeout", "1h")
 
 
 def old(world):
-    return releases.binary(world, releases.RELEASE_0_2)
+    return releases.binary(world, RELEASE)
 
 
 def using(binary):
@@ -186,7 +187,7 @@ def test_circuits_cross_transit_relays_of_both_releases(world):
 
 
 def test_released_ends_of_a_circuit_survive_the_removal_of_the_caller(world):
-    """To release 0.2, the abort code `withdrawn` is an ordinary abort."""
+    """To release 0.2, the abort code `withdrawn` is an ordinary abort. Later releases end the session."""
     def allowing(*names):
         return reloading.keys(world, "car", "desk", "pub", *names)
 
@@ -206,10 +207,11 @@ def test_released_ends_of_a_circuit_survive_the_removal_of_the_caller(world):
 
     # A released caller receives that code when the relay removes the member.
     relay.reload(reloading.keys(world, "car", "pub"))
-    lib.until(lambda: not other.up("circuit"))
+    lib.until(lambda: not other.up("circuit") or not other.stats()["connected"])
     relay.reload(allowing())
     other.send()
 
 
 releases.allow_build_time(globals())
-lib.main(globals())
+if __name__ == "__main__":
+    lib.main(globals())
