@@ -1,7 +1,8 @@
-# TF_FUZZ (off): link libFuzzer (clang) into the targets instead of driver.c; they are then no tests.
+# TF_FUZZ (off): link libFuzzer (clang) into the targets instead of driver.c; each test then searches for 20 s.
 option(TF_FUZZ "Build the fuzz targets with libFuzzer (clang)" OFF)
 if(TF_FUZZ)
     target_compile_options(tf_flags INTERFACE -fsanitize=fuzzer-no-link)
+    add_custom_target(fuzzers)
 endif()
 
 # tf_fuzz(<name> [VARIATIONS <n>] [SOURCES <file>...] LINK <library>...): fuzz_<name>.c. As a test it runs corpus/<name>
@@ -17,6 +18,11 @@ function(tf_fuzz name)
     if(TF_FUZZ)
         tf_program(fuzz_${name} SOURCES fuzz_${name}.c ${FUZZ_SOURCES} LINK tf_support ${FUZZ_LINK})
         target_link_options(fuzz_${name} PRIVATE -fsanitize=fuzzer)
+        add_dependencies(fuzzers fuzz_${name})
+        set(found ${CMAKE_CURRENT_BINARY_DIR}/found/${name})
+        file(MAKE_DIRECTORY ${found})
+        tf_test(fuzz_${name} fuzz 600 -max_total_time=20 -verbosity=0 -artifact_prefix=${found}- ${found}
+                ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
     else()
         tf_program(fuzz_${name} SOURCES fuzz_${name}.c driver.c ${FUZZ_SOURCES} LINK tf_support ${FUZZ_LINK})
         tf_test(fuzz_${name} fuzz 600 --variations ${FUZZ_VARIATIONS} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})

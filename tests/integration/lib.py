@@ -11,6 +11,7 @@ and waits that end with the event they wait for. Limits on waits (HANG) only end
 """
 import contextlib
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -28,10 +29,10 @@ for name in ("TWOFOLD", "TF_FORWARDER", "TF_BUILD", "TF_RELEASE_BUILD"):  # prog
 import forwarder as forwarder_module
 
 TWOFOLD = os.environ.get("TWOFOLD")
-HANG = 180  # seconds a test may take; ends what hangs
 LONG = bool(os.environ.get("TF_LONG"))      # the full lengths of outages
 QUICK = bool(os.environ.get("TF_QUICK"))    # smaller workloads, for the default test run
 TIMING = bool(os.environ.get("TF_TIMING"))  # figures of time are asserted, not only printed
+HANG = 900 if LONG else 180  # seconds a test may take; ends what hangs
 
 OK, NEGATIVE, USAGE, UNREACHABLE, REFUSED, TIMEOUT, DEGRADED, DAMAGED, BAD_CONFIG, INTERRUPTED = 0, 1, 2, 3, 4, 5, 6, 7, 8, 130
 
@@ -77,9 +78,24 @@ def until(look, accept=bool):
 
 def with_enough_time(attempt):
     """For a command that must reach some point before its timeout ends it: calls attempt(timeout) with ever longer
-    timeouts, until it returns a true value."""
+    timeouts, until it returns a true value. A false value means only that the time ran out first; the attempt must
+    assert that the result so far is right."""
     timeouts = ("300ms", "2s", "10s", "40s")
-    assert any(attempt(timeout) for timeout in timeouts), f"not with any timeout of {timeouts}"
+    for timeout in timeouts:
+        is_done = attempt(timeout)
+        print(f"        with a timeout of {timeout}: {'done' if is_done else 'unfinished'}", flush=True)
+        if is_done:
+            return
+    raise AssertionError(f"not with any timeout of {timeouts}")
+
+
+def has_reached(text, wanted):
+    """For such an attempt: whether a command's report has `wanted`. If not, it must report a timeout."""
+    if wanted in text:
+        return True
+    print(f"        so far: {text!r:.500}")
+    assert re.search("timed out|no answer| in time", text), f"neither {wanted!r} nor a timeout: {text!r}"
+    return False
 
 
 def without_notices(err):
@@ -410,6 +426,21 @@ def run_one(name, test):
         world.close(failed)
 
 
+def select(tests, suite):
+    """The tests of this script that a suite of tests/run includes. Prints how many it leaves out."""
+    script = pathlib.Path(sys.argv[0])
+    only_in = re.search(r"(?m)^# only in: (.*)", script.read_text("utf-8"))
+    if not suite or not only_in or suite in only_in[1].split():
+        return tests
+    table = pathlib.Path(__file__).with_name("short_cases.txt").read_text("utf-8")
+    short = {"test_" + name for name in re.findall(rf"(?m)^{script.stem.removeprefix('test_')} +(\w+)", table)}
+    if unknown := short - dict(tests).keys():
+        sys.exit(f"short_cases.txt names tests that {script.name} does not have: {' '.join(unknown)}")
+    if len(short) < len(tests):
+        print(f"skipped {len(tests) - len(short)} of {script.name}: left to tests/run {only_in[1].split()[0]}")
+    return [(name, test) for name, test in tests if name in short]
+
+
 def main(names):
     """Runs the tests among names, or those whose names contain an argument of the command line."""
     for program, variable in ((TWOFOLD, "TWOFOLD"), (forwarder_module.BINARY, "TF_FORWARDER")):
@@ -420,6 +451,7 @@ def main(names):
     signal.signal(signal.SIGTERM, terminate)
     tests = [(name, test) for name, test in names.items() if name.startswith("test_") and callable(test)
              and (len(sys.argv) < 2 or any(part in name for part in sys.argv[1:]))]
-    results = [run_one(name, test) for name, test in tests]
+    selected = select(tests, os.environ.pop("TF_SUITE", None))  # scripts that a test starts are not limited
+    results = [run_one(name, test) for name, test in selected] + ["skipped"] * (len(tests) - len(selected))
     print(f"{results.count('ok')} passed, {results.count('failed')} failed, {results.count('skipped')} skipped")
     sys.exit(1 if "failed" in results else 0)

@@ -101,6 +101,7 @@ def test_rollback_is_noticed_when_the_copy_ends_in_a_gap(world):
     check_starts_again(world, roll_back(world, car, depot), depot)
 
 
+@lib.long
 def test_rollback_is_noticed_when_both_sides_have_trimmed(world):
     car, depot = copied_after_snapshot(world)
     trim(world, depot, 5)
@@ -109,6 +110,7 @@ def test_rollback_is_noticed_when_both_sides_have_trimmed(world):
     restart(world, depot).err.wait_for("event=channel_archived")
 
 
+@lib.long
 def test_trimming_alone_archives_nothing(world):
     car, depot = copied_after_snapshot(world)
     trim(world, depot, 5)
@@ -186,6 +188,7 @@ def test_nodes_that_take_turns_with_one_key_are_fetched_once(world):
     take_turns(world, *dialling_home(world), [])
 
 
+@lib.long
 def test_copies_of_one_store_that_take_turns_are_fetched_once(world):
     car, depot = dialling_home(world)
     send(world, car, "a")
@@ -205,7 +208,4 @@ def test_second_node_with_one_key_is_reported(world):
     until(lambda: local.status()["key_conflicts"] == 0)
 
 
-if lib.QUICK:
-    del test_rollback_is_noticed_when_both_sides_have_trimmed, test_trimming_alone_archives_nothing
-    del test_copies_of_one_store_that_take_turns_are_fetched_once
 lib.main(globals())

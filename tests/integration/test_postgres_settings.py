@@ -264,6 +264,7 @@ def test_replies_in_large_tls_records_are_read(world, start):
         machine.stop(relay)
 
 
+@lib.long
 @with_servers
 def test_long_snapshot_is_reported(world, start):
     server = start("fsync = off")
@@ -274,8 +275,5 @@ def test_long_snapshot_is_reported(world, start):
     world.pub(relay.uri, "c", "--count", "2100", "--max-in-flight", "1").succeeds()
     assert len(relay.events("store_slowed")) == 1
 
-
-if lib.QUICK:
-    del test_long_snapshot_is_reported
 
 lib.main(globals())

@@ -109,6 +109,7 @@ def test_answer_to_a_read_is_discarded(world):
     assert cat.ends(REFUSED)[0] == b"first\n"
 
 
+@lib.long
 def test_mirror_does_not_copy_its_backlog(world):
     site = Site(world)
     mirror = Relay(world, "sub", peer(world, "a", "uri = " + site.uri) + keys(world, "pub") +
@@ -123,6 +124,7 @@ def test_mirror_does_not_copy_its_backlog(world):
     assert len(copy.out.data) < IN_SOCKETS
 
 
+@lib.long
 def test_forwarded_data_on_a_stalled_link_is_discarded(world):
     def flood():
         with contextlib.suppress(OSError):
@@ -148,6 +150,4 @@ def test_forwarded_data_on_a_stalled_link_is_discarded(world):
     service.forward.ends(lib.UNREACHABLE)
 
 
-if lib.QUICK:
-    del test_mirror_does_not_copy_its_backlog, test_forwarded_data_on_a_stalled_link_is_discarded
 lib.main(globals())

@@ -38,7 +38,7 @@ def install(world, name, packages, *libraries):
     for library in needed_from(prefix, libraries):
         if not os.path.lexists(os.path.join(folder, os.path.basename(library))):
             os.symlink(library, os.path.join(folder, os.path.basename(library)))
-    world.env.update(LD_LIBRARY_PATH=folder, TF_QUICK="1", CK_FORK="no")
+    world.env.update(LD_LIBRARY_PATH=folder, TF_QUICK="1", TF_LONG="", CK_FORK="no")
     with open(f"/proc/{world.relay().process.pid}/maps", encoding="utf-8") as file:
         loaded = {line.split(maxsplit=5)[-1].strip() for line in file}
     for library in libraries:

@@ -12,6 +12,7 @@
 
 static traffic *t;
 static redial dialler;
+static uint64_t scenario_seed = 1;
 
 /* --- set-up --- */
 
@@ -24,7 +25,7 @@ static inline void program(traffic *unused, uint64_t id)
 
 static inline void make(tf_time rtt)
 {
-    t = traffic_new(1);
+    t = traffic_new(scenario_seed);
     t->program = program;
     for (unsigned end = 0; end < NET_ENDS; end++) {
         net_path_of(t->ends.net, end)->delay = rtt / 2;

@@ -1,6 +1,7 @@
 /* Named scenarios, continued: standby routes, redundancy that is lost without a sign, and routes that come and go. Times are
  * virtual, so the bounds are exact and hold on any machine. */
 #include "tests/sim/scenario.h"
+#include "tests/sim/seeds.h"
 
 static uint64_t lost_in_all(void)
 {
@@ -238,7 +239,7 @@ START_TEST(link_flapping_route_is_not_noticed)
 }
 END_TEST
 
-int main(void)
+static int run_suite(void)
 {
     Suite *suite = suite_create("paths/link, redundancy");
     TCase *tcase = tcase_create("paths/link, redundancy");
@@ -255,5 +256,20 @@ int main(void)
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);
     srunner_free(runner);
+    return failed;
+}
+
+int main(int argc, char **argv)
+{
+    seeds asked = {.first = 1, .last = 1};
+    if (!seeds_parse(&asked, "sim_link_redundancy", argc, argv)) {
+        return 2;
+    }
+    int failed = 0;
+    for (scenario_seed = asked.first; scenario_seed <= asked.last && failed == 0; scenario_seed++) {
+        (void)printf("sim_link_redundancy --seeds %llu\n", (unsigned long long)scenario_seed);
+        (void)fflush(stdout);
+        failed = run_suite();
+    }
     return failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
 }

@@ -49,6 +49,8 @@ def main():
         what = f"{passed} passed, {failed} failed, {skipped} skipped" if sum(numbers) > 1 else reason
         took = float(case.get("time", 0))
         print(f"{word:8} {case.get('name')}" + (f": {what}" if what else "") + (f" ({took:.0f} s)" if took >= 1 else ""))
+        for line in re.findall(r"(?m)^skipped .*", case.findtext("system-out") or "") if sum(numbers) > 1 else ():
+            print(" " * 9 + line)
     if sum(sums) == 0:
         print(f"skipped  {name}: there are no such tests")
         sums[2] = 1
