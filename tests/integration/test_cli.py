@@ -490,9 +490,14 @@ def test_sub_positions_and_ends(world):
     world.pub(relay.uri, "c", stdin=b"1\n2\n3\n4\n5\n").succeeds()
     assert world.sub(relay.uri, "c", "--from", "first", "-n", "2").succeeds() == b"1\n2\n"
     assert world.sub(relay.uri, "c", "--from", "4", "-n", "2").succeeds() == b"4\n5\n"
-    lib.with_enough_time(
-        lambda timeout: world.sub(relay.uri, "c", "--from", "2", "-W", timeout).ends(TIMEOUT) == (b"2\n3\n4\n5\n", ""))
-    lib.with_enough_time(lambda timeout: world.sub(relay.uri, "empty", "-W", timeout).ends(TIMEOUT) == (b"", ""))
+
+    def prints_the_rest(timeout):
+        out, err = world.sub(relay.uri, "c", "--from", "2", "-W", timeout).ends(TIMEOUT)
+        assert b"2\n3\n4\n5\n".startswith(out) and err == "", (out, err)
+        return out.endswith(b"5\n")
+
+    lib.with_enough_time(prints_the_rest)
+    assert world.sub(relay.uri, "empty", "-W", "300ms").ends(TIMEOUT) == (b"", "")
     new = world.sub(relay.uri, "c", "-n", "1")
     number = 0
     while new.is_running():  # until one is sent that is new to it

@@ -35,9 +35,15 @@ def test_removing_an_option_that_is_not_saved_has_no_effect(world):
 
 def test_timeout_names_its_cause(world):
     start(world).kill()
+
+    def names_the_cause(timeout):
+        out, err = world.twofold(*words, "--timeout", timeout).ends(5)
+        assert out == b"", out
+        is_silent_sub = words[0] == "sub" and err == ""  # it does not report a timeout without a cause
+        return not is_silent_sub and lib.has_reached(err, "Connection refused")
+
     for words in (("pub", "r", "c", "x"), ("cat", "r", "c"), ("sub", "r", "c")):
-        lib.with_enough_time(
-            lambda timeout: "Connection refused" in world.twofold(*words, "--timeout", timeout).ends(5)[1])
+        lib.with_enough_time(names_the_cause)
 
 
 def test_start_at_a_time_or_at_the_latest_message(world):

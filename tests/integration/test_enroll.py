@@ -297,8 +297,8 @@ def test_enrollment_waits_for_the_database_and_says_so(world, start):
     depot = Depot(world, store=f"[store]\nkind = postgres\nurl = {server.url}\n")
     ticket = depot.invite("car1")
     server.stop()
-    lib.with_enough_time(lambda timeout: "cannot enroll now" in
-                         world.twofold("enroll", ticket, "--connect-timeout", timeout).ends(lib.UNREACHABLE)[1])
+    lib.with_enough_time(lambda timeout: lib.has_reached(
+        world.twofold("enroll", ticket, "--connect-timeout", timeout).ends(lib.UNREACHABLE)[1], "cannot enroll now"))
     car = Vehicle(world, f"ticket = {ticket}")
     until(lambda: "store" in (car.wait(state="waiting")["reason"] or ""))
     server.start()

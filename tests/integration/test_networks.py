@@ -172,18 +172,25 @@ def serve(listener, greeting):
 
 
 def test_doctor_recognizes_another_service(world):
+    def recognizes(timeout):
+        doctor = world.twofold("doctor", "--json", "-i", world.key("pub"), uri, "--connect-timeout", timeout)
+        found = findings(doctor, UNREACHABLE)
+        if not lib.has_reached(doctor.out.text(), expected):
+            return False
+        assert list(found) == [expected], found
+        assert "[listen] port" in found[expected]["remedy"] and "firewall" not in found[expected]["remedy"], found
+        return True
+
     services = [(b"HTTP/1.1 400 Bad Request\r\n\r\n", "not_a_relay"), (b"SSH-2.0-x\r\n", "not_a_relay"),
                 (b"", "handshake_failed")] + ([] if lib.QUICK else [(None, "handshake_failed")])
     for greeting, expected in services:
         listener = socket.create_server(("127.0.0.1", 0))
         threading.Thread(target=serve, args=(listener, greeting), daemon=True).start()
         uri = f"twofold://{world.id('relay')}@127.0.0.1:{listener.getsockname()[1]}"
-        for timeout in ("10s",) if greeting is None else ("200ms", "2s", "15s"):
-            doctor = world.twofold("doctor", "--json", "-i", world.key("pub"), uri, "--connect-timeout", timeout)
-            if expected in (found := findings(doctor, UNREACHABLE)):
-                break
-        assert list(found) == [expected], found
-        assert "[listen] port" in found[expected]["remedy"] and "firewall" not in found[expected]["remedy"], found
+        if greeting is None:  # only the TLS handshake's own timeout reveals a silent service
+            assert recognizes("10s")
+        else:
+            lib.with_enough_time(recognizes)
 
 
 lib.main(globals())

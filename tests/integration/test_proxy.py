@@ -142,7 +142,7 @@ def test_ping_and_doctor_expect_a_datagram_route_only_with_its_own_address(world
     def blames_the_proxy(timeout):
         failed = world.twofold("doctor", *key, wrong, "--json", "--connect-timeout", timeout).ends(lib.UNREACHABLE)[0]
         assert_no_secret(out, failed.decode())
-        return b"proxy_failed" in failed
+        return lib.has_reached(failed.decode(), "proxy_failed")
 
     lib.with_enough_time(blames_the_proxy)
 

@@ -196,8 +196,9 @@ def test_datagrams_that_do_not_get_through_are_named(world):
     def names_the_route(timeout):
         program = ping(world, relay.uri_via(forwarder), "--routes", "datagram", "--connect-timeout", timeout)
         out, err = program.ends(UNREACHABLE)
-        return out == b"" and err.endswith(f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
-                                           "no reply on the datagram route; check that UDP is not blocked\n")
+        assert out == b"", out
+        return lib.has_reached(err, f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
+                                    "no reply on the datagram route; check that UDP is not blocked\n")
 
     lib.with_enough_time(names_the_route)
 

@@ -28,7 +28,8 @@ def fields(program, word):
 
 def excuse_libmosquitto(reader, log):
     """Corrects the log of mosquitto_sub -d for two faults of its library. It keeps a second copy of a resent PUBLISH,
-    which a resent PUBREL delivers. And it drops a message if writing PUBCOMP fails, which is shown as the number ?."""
+    which a resent PUBREL delivers. And it drops a message if writing PUBCOMP fails, which is shown as the number ?.
+    That failure ends the connection, so it excuses one message of each lost connection."""
     unreleased = {}
 
     def correct(match):
@@ -37,8 +38,12 @@ def excuse_libmosquitto(reader, log):
         elif topic := unreleased.pop(match["released"], None):
             return match["output"] or f"got {reader} {topic} ?\n"
         return ""
-    return re.sub(r"PUBLISH \(d., q2, r0, m(?P<id>\d+), '(?P<topic>[^']+)|"
-                  r"PUBREL \(Mid: (?P<released>\d+)\)\n(.*PUBCOMP.*\n)?(?P<output>> .*\n)?", correct, log)
+    pattern = (r"PUBLISH \(d., q2, r0, m(?P<id>\d+), '(?P<topic>[^']+)|"
+               r"PUBREL \(Mid: (?P<released>\d+)\)\n(.*PUBCOMP.*\n)?(?P<output>> .*\n)?")
+    connections = [re.sub(pattern, correct, part) for part in log.split(" received CONNACK ")]
+    dropped = [part.count(" ?\n") for part in connections]
+    assert max(dropped) <= 1 and dropped[-1] == 0, f"messages that {reader} dropped, by connection: {dropped}"
+    return "".join(connections)
 
 
 class Load:
@@ -121,16 +126,21 @@ class Load:
     def crash(self, rng):
         """Sometimes again while the relay recovers."""
         acked = self.acked()
-        self.world.write("down", "")  # see wait_for_relay in load.py
+        for qos in 1, 2:
+            self.world.write(f"hold{qos}", "")  # see wait_for_relay in load.py
         self.relay.kill()
-        self.relay.start()
         while not lib.QUICK and rng.random() < 0.3:
+            self.relay.start()
             time.sleep(rng.random() / 4)
             self.relay.kill()
-            self.relay.start()
+        os.remove(self.world.path("hold1"))
+        for version in self.versions:
+            refused = f"refused load/1/paho{version}\n"
+            self.paho.out.wait_for(refused, self.paho.out.text().count(refused) + 1)
+        self.relay.start()
         kept = self.retained()
         assert not [topic for topic, number in acked.items() if kept.get(topic, 0) < number], (acked, kept)
-        os.remove(self.world.path("down"))
+        os.remove(self.world.path("hold2"))
         for topic in self.topics("paho"):
             self.paho.out.wait_for(f"up {topic}\n", self.wills + 1)  # each round has one will
             self.paho.out.wait_for(f"ack {topic} {self.count}\n")

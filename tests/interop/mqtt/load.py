@@ -3,7 +3,7 @@
 Arguments: the port and the protocol levels. Each level has a subscriber, and a publisher for QoS 1 and 2. A number on
 stdin makes each publisher count on to it. Output: "subscribed", "ack TOPIC NUMBER", "got READER TOPIC NUMBER", and
 "new CLIENT" for a connection without a session. Paho also has a member of a shared subscription for each level, and
-prints "queued NUMBER", and "up CLIENT" for each connection.
+prints "queued NUMBER", "up CLIENT" for each connection, and "refused CLIENT" for each failed attempt of a publisher.
 """
 import os
 import sys
@@ -44,16 +44,18 @@ def connect(name, version, topic_filter=None, on_publish=None):
     return client
 
 
-def wait_for_relay(*_):
-    """After a failed attempt to reconnect, Paho forgets that it has sent PUBREL, and publishes the message anew."""
-    while os.path.exists("down"):
+def wait_for_relay(qos):
+    """After a failed attempt to reconnect, Paho forgets that it has sent PUBREL, and publishes the message anew.
+    So the test lets only the publishers of QoS 1 dial a relay that is down."""
+    while os.path.exists(f"hold{qos}"):
         time.sleep(0.02)
 
 
 def publisher(version, qos):
     topic = f"load/{qos}/paho{version}"
     client = connect(topic, version, on_publish=lambda _client, _data, number: say("ack", topic, number))
-    client.on_disconnect = wait_for_relay
+    client.on_disconnect = lambda *_: wait_for_relay(qos)
+    client.on_connect_fail = lambda *_: say("refused", topic)
     return lambda number: client.publish(topic, number, qos, retain=True)  # Paho's ids also count from 1
 
 
