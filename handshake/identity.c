@@ -7,6 +7,7 @@
 #include <openssl/x509.h>
 
 #include "handshake/key_formats.h"
+#include "handshake/openssl_exit.h"
 
 struct tf_identity {
     uint8_t seed[TF_SEED_LEN];
@@ -54,6 +55,9 @@ tf_err tf_identity_new(tf_identity **out, const uint8_t seed[TF_SEED_LEN])
 {
     if (out == NULL || seed == NULL) {
         return TF_ERR_USAGE;
+    }
+    if (tf_openssl_has_exited()) {
+        return TF_ERR_CRYPTO;
     }
     ERR_clear_error();
     tf_identity *identity = OPENSSL_zalloc(sizeof(*identity));
@@ -375,6 +379,9 @@ static tf_err ctx_set_identity(SSL_CTX *ctx, const tf_identity *identity)
 tf_err tf_identity_ssl_ctx(SSL_CTX **out, const tf_identity *identity, bool server, tf_tls_allow *allow,
                            void *allow_ctx)
 {
+    if (tf_openssl_has_exited()) {
+        return TF_ERR_CRYPTO;
+    }
     ERR_clear_error();
     if (CRYPTO_THREAD_run_once(&index_once, index_init) != 1 || rule_index < 0 || pin_index < 0 ||
         enrollment_index < 0) {
@@ -414,6 +421,9 @@ static tf_err ssl_set_pin(SSL *ssl, const tf_node_id *pin)
 
 tf_err tf_identity_ssl(SSL **out, SSL_CTX *ctx, const tf_node_id *pin)
 {
+    if (tf_openssl_has_exited()) {
+        return TF_ERR_CRYPTO;
+    }
     ERR_clear_error();
     SSL *ssl = SSL_new(ctx);
     if (ssl == NULL) {
