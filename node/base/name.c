@@ -48,6 +48,16 @@ bool tf_table_name_is_valid(tf_slice name)
            tf_channel_name_is_valid(tf_slice_of(name.data + 1, name.len - 1));
 }
 
+bool tf_name_is_pattern_shard(tf_slice name)
+{
+    return name.len > 2 && tf_slice_eq(tf_slice_of(name.data + 2, name.len - 2), tf_slice_str(TF_PATTERN_SHARD_SUFFIX));
+}
+
+bool tf_name_is_internal(tf_slice name)
+{
+    return tf_table_name_is_valid(name) || tf_name_is_pattern_shard(name);
+}
+
 /* Computes the eight digits side by side, one in each byte of a word. */
 static void hex8(uint32_t value, uint8_t out[8])
 {

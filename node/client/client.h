@@ -29,11 +29,24 @@ typedef struct tf_client_config {
     uint64_t queue_bytes;   /* 16 MiB; one send is always taken */
     tf_time retry_limit;    /* from a send's first refusal; then it is reported. 0: none */
     tf_time session_timeout; /* a send may arrive so long after it was sent; 0: TF_SESSION_TIMEOUT */
+    /* As in release 0.2: overlapping patterns share a handle, requests stay queued when dialling stops, and a new
+     * session opens a deleted channel's name again. */
+    bool acts_as_0_2;
 } tf_client_config;
 
 /* The hub must outlive it. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *config);
 void tf_client_free(tf_client *client); /* unbinds; NULL is fine */
+
+/* The application's sends that have no answer. */
+typedef struct tf_client_unanswered {
+    size_t count;
+    size_t overtaken;  /* those that are older than an acked send, and are not held back from a metered uplink */
+    uint64_t size_max; /* of an overtaken one */
+} tf_client_unanswered;
+
+/* Adds the client's sends to *total. */
+void tf_client_count_unanswered(const tf_client *client, tf_client_unanswered *total);
 
 typedef enum tf_client_stop_cause {
     TF_CLIENT_UNREACHABLE,
@@ -144,11 +157,12 @@ bool tf_client_follow_is_confirming(const tf_sub *sub);
 typedef enum tf_ask_kind {
     TF_ASK_CHANNELS, /* a page of what it stores: after `from` (0: the first), at most `to` (0: what fits) */
     TF_ASK_INFO,
-    TF_ASK_TRIM,  /* what is below `from` is no longer kept */
-    TF_ASK_GAPS,  /* what cannot be had, at or above `from` */
-    TF_ASK_READ,  /* from `from` to `to` */
-    TF_ASK_FORGET, /* the cursor `name` of `owner` */
-    TF_ASK_FORGET_KEYS, /* those older than `from` milliseconds */
+    TF_ASK_TRIM,           /* what is below `from` is no longer kept */
+    TF_ASK_GAPS,           /* what cannot be had, at or above `from` */
+    TF_ASK_READ,           /* from `from` to `to` */
+    TF_ASK_FORGET,         /* the cursor `name` of `owner` */
+    TF_ASK_FORGET_PATTERN, /* this node's cursors `name` of `pattern` and of its channels */
+    TF_ASK_FORGET_KEYS,    /* those older than `from` milliseconds */
     TF_ASK_DELETE,
     TF_ASK_LOOKUP, /* what `name` stands for at the peer: `object` of the answer */
     TF_ASK_REFS    /* a page of its c-list of this connection: after `from`, at most `to` (as CHANNELS) */
@@ -161,6 +175,7 @@ typedef struct tf_ask {
     tf_slice name;
     uint64_t cookie;
     const tf_node_id *owner; /* NULL: this node */
+    tf_slice pattern;
 } tf_ask;
 
 #define TF_CLIENT_ASKS_MAX 64u

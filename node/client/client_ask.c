@@ -1,5 +1,6 @@
 /* Questions with one answer each: asked once their channel is open, again in each session until there is an answer. */
 #include "node/base/name.h"
+#include "node/base/pattern.h"
 #include "node/client/client_internal.h"
 
 typedef struct asking {
@@ -46,6 +47,8 @@ static bool is_valid(const tf_ask *ask)
         return ask->from >= 1 && ask->to >= ask->from;
     case TF_ASK_FORGET:
         return tf_cursor_name_is_valid(ask->name);
+    case TF_ASK_FORGET_PATTERN:
+        return tf_cursor_name_is_valid(ask->name) && tf_pattern_is_valid(ask->pattern);
     case TF_ASK_LOOKUP:
         return tf_channel_name_is_valid(ask->name);
     }
@@ -78,6 +81,9 @@ static void write_args(tf_writer *w, const tf_ask *ask)
         tf_args_forget_cursor_write(w, &(tf_args_forget_cursor){ask->name, ask->owner != NULL,
                                                                 ask->owner != NULL ? *ask->owner : (tf_node_id){{0}}});
         return;
+    case TF_ASK_FORGET_PATTERN:
+        tf_args_watch_write(w, &(tf_args_watch){.pattern = ask->pattern, .durable = ask->name});
+        return;
     case TF_ASK_LOOKUP:
         tf_args_name_write(w, &(tf_args_name){ask->name});
         return;
@@ -103,6 +109,8 @@ static tf_slice method_of(tf_ask_kind kind)
         return tf_slice_str("read");
     case TF_ASK_FORGET:
         return tf_slice_str("forget_cursor");
+    case TF_ASK_FORGET_PATTERN:
+        return tf_slice_str("forget_pattern");
     case TF_ASK_FORGET_KEYS:
         return tf_slice_str("forget_keys");
     case TF_ASK_DELETE:
@@ -117,7 +125,7 @@ static tf_slice method_of(tf_ask_kind kind)
 
 static bool is_of_root(tf_ask_kind kind)
 {
-    return kind == TF_ASK_CHANNELS || kind == TF_ASK_LOOKUP || kind == TF_ASK_REFS;
+    return kind == TF_ASK_CHANNELS || kind == TF_ASK_LOOKUP || kind == TF_ASK_REFS || kind == TF_ASK_FORGET_PATTERN;
 }
 
 tf_err tf_client_ask(tf_client *client, tf_time now, size_t channel, const tf_ask *ask)
@@ -249,6 +257,7 @@ static bool is_valid_answer(tf_ask_kind kind, tf_slice data)
     case TF_ASK_REFS:
         return tf_result_refs_read(data, &r.refs) == TF_OK && are_valid(r.refs.items, ITEM_REF);
     case TF_ASK_FORGET:
+    case TF_ASK_FORGET_PATTERN:
     case TF_ASK_FORGET_KEYS:
     case TF_ASK_DELETE:
     case TF_ASK_LOOKUP:

@@ -277,6 +277,7 @@ struct tf_client {
     bool wants_room;       /* for a channel that has no sends */
     bool has_room_event;
     uint64_t serial; /* sends so far */
+    uint64_t acked_serial; /* the highest of an acked send of the application */
     tf_time wake_at;
     tf_client_stats stats;
     tf_client_wait wait;

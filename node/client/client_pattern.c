@@ -208,9 +208,10 @@ static bool shares(const tf_sub *p, const tf_client_channel *channel)
     const tf_sub *owner = channel->owner;
     tf_subscribe own = {.from = channel->from, .is_last = channel->is_last};
     own.from.kind = own.is_last ? TF_FROM_NEW : own.from.kind;
+    bool is_same = tf_slice_eq(tf_slice_of(channel->durable, channel->durable_len), p->args.durable) &&
+                   (channel->durable_len > 0 || is_same_start(&p->subscribe, owner != NULL ? &owner->subscribe : &own));
     return p->has_handles && channel->sub != TF_SUB_NONE && (owner == NULL || owner->has_handles) &&
-           tf_slice_eq(tf_slice_of(channel->durable, channel->durable_len), p->args.durable) &&
-           (channel->durable_len > 0 || is_same_start(&p->subscribe, owner != NULL ? &owner->subscribe : &own));
+           (is_same || p->client->config.acts_as_0_2);
 }
 
 tf_sub *tf_client_pattern_heir(const tf_client_channel *channel)

@@ -17,6 +17,8 @@ typedef struct tf_hub_request {
     tf_args_open open;
     tf_args_read range;
     tf_args_channels listing;
+    tf_args_watch watch;
+    unsigned commits; /* a watch: how many it has asked for */
 } tf_hub_request;
 
 /* call->channel may be NULL. */
