@@ -143,6 +143,7 @@ tf_err tf_config_join(tf_config *config, const tf_target *uri)
     tf_err err = find_or_add(config, &uri->node, &peer);
     if (err == TF_OK) {
         peer->uri = *uri;
+        tf_target_prefer_address(&peer->uri);
         peer->has_uri = peer->join = true;
     }
     for (size_t i = 0; err == TF_OK && i < config->peer_count; i++) { /* other entries for its relays */

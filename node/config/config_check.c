@@ -42,6 +42,9 @@ static void check_peer(config_parser *p, size_t at)
     if (peer->join && !peer->has_uri) {
         tf_config_complain(p, line, "peer \"%s\": join needs the relay's uri", peer->name);
     }
+    if (peer->join || peer->transit) {
+        tf_target_prefer_address(&peer->uri);
+    }
     if ((peer->join || peer->transit) && peer->uri.via_count > 0) {
         tf_config_complain(p, line, "peer \"%s\": join and transit need a uri without via=", peer->name);
     }

@@ -753,6 +753,12 @@ tf_err tf_node_connect_target(tf_node *node, const tf_target *uri, const tf_conn
         return TF_ERR_USAGE;
     }
     const tf_connect_options given = options != NULL ? *options : (tf_connect_options){0};
+    tf_target joined;
+    if (given.join) {
+        joined = *uri;
+        tf_target_prefer_address(&joined);
+        uri = &joined;
+    }
     tf_peer *peer = tf_peer_find(node, &uri->node);
     if (!may_dial(node, peer, uri, &given)) {
         return TF_ERR_USAGE;

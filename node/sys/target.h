@@ -81,4 +81,12 @@ bool tf_target_has_other_relays(const tf_target *uri);
 /* Like tf_target_format, but with the proxy's credentials: for comparing and copying, never for output. */
 const char *tf_target_format_secret(const tf_target *uri, char out[TF_URI_TEXT_MAX]);
 
+/* A relay is joined at its own address. The URI that it prints may also name the relays that it has joined itself. */
+static inline void tf_target_prefer_address(tf_target *target)
+{
+    if (target->stream.host[0] != '\0') {
+        target->via_count = 0;
+    }
+}
+
 #endif
