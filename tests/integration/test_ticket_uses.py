@@ -18,6 +18,7 @@ class Depot:
     def start(self, address):
         self.relay = lib.Relay([*self.command, address], self.world.env)
         self.world.programs.append(self.relay)
+        until(lambda: self.admin.command("peer", "ls").wait() == lib.OK)
 
     def invite(self, *arguments):
         return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
