@@ -79,6 +79,9 @@ void tf_client_stop(tf_client *client, tf_time now, tf_client_stop_cause cause)
                                  .retryable = cause == TF_CLIENT_UNREACHABLE};
     tf_hub_clock(client->rpc, now);
     tf_client_unbind(client, now);
+    if (client->config.acts_as_0_2 && cause != TF_CLIENT_FREED) {
+        return;
+    }
     client->is_stopped = true;
     for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {
         tf_client_sends_stop(channel, &refusal);
@@ -200,6 +203,9 @@ static void unbind_channel(tf_client_channel *channel)
 {
     if (channel->open != TF_OPEN_REFUSED) {
         tf_client_let_go(channel, channel->deleted ? TF_OPEN_DELETED : TF_OPEN_NONE);
+    }
+    if (channel->open == TF_OPEN_DELETED && channel->client->config.acts_as_0_2) {
+        tf_client_reopen(channel);
     }
     tf_client_sub_let_go(channel, channel->sub == TF_SUB_NONE ? TF_SUB_NONE : TF_SUB_WANTED);
     channel->retry_at = TF_NEVER;

@@ -402,6 +402,9 @@ void tf_client_send_done(tf_item *item, const tf_result_ack *ack)
     out->via = client->conn->via;
     land(item);
     tf_send_queue_remove(&channel->sends, &item->queued);
+    if (!channel->is_leased && item->serial > client->acked_serial) {
+        client->acked_serial = item->serial;
+    }
     client->stats.acked++;
     client->stats.duplicates += ack->duplicate ? 1u : 0u;
     tf_client_queue(client, &item->note);
@@ -506,5 +509,28 @@ void tf_client_sends_clear(tf_client_channel *channel)
     for (tf_queued *send; (send = tf_send_queue_next(&channel->sends, NULL)) != NULL;) {
         tf_send_queue_remove(&channel->sends, send);
         tf_free(channel->client->rpc->mem, tf_item_of(send), tf_item_of(send)->note.size);
+    }
+}
+
+static void count_unanswered(const tf_client_channel *channel, tf_client_unanswered *total)
+{
+    const tf_client *client = channel->client;
+    bool is_held = client->conn != NULL && tf_source_is_held(&channel->source, client->conn);
+    for (tf_queued *send = NULL; (send = tf_send_queue_next(&channel->sends, send)) != NULL;) {
+        bool is_overtaken = !is_held && tf_item_of(send)->serial < client->acked_serial;
+        total->count++;
+        total->overtaken += is_overtaken;
+        if (is_overtaken && send->size > total->size_max) {
+            total->size_max = send->size;
+        }
+    }
+}
+
+void tf_client_count_unanswered(const tf_client *client, tf_client_unanswered *total)
+{
+    for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {
+        if (!channel->is_leased) {
+            count_unanswered(channel, total);
+        }
     }
 }

@@ -28,6 +28,7 @@ struct tf_port {
     struct tf_port_origins *origins;
     struct tf_hub_watcher *watchers; /* hub_watch.c */
     bool has_watched;
+    int64_t first_pattern_ms; /* pattern_cursor.c: when it first created a pattern cursor; 0: never */
     tf_list reads;    /* hub_read.c */
     tf_map channels;  /* hub_serve.c: local -> a channel that the peer holds */
     tf_map batches;   /* port_peer_sends.c: first promise -> current promise and open sends */

@@ -81,7 +81,8 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
         send->meta.len = 0;
     }
     size_t size = sizeof(queued) + send->client_id.len + send->body.len + send->meta.len +
-                  request->subscribe.durable.len + request->open.channel.len;
+                  request->subscribe.durable.len + request->open.channel.len + request->watch.pattern.len +
+                  request->watch.durable.len;
     queued *entry = tf_alloc(hub->config.mem, size);
     if (entry == NULL) {
         return TF_ERR_NOMEM;
@@ -97,6 +98,8 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     entry->request.send.meta = tf_keep(&at, send->meta);
     entry->request.subscribe.durable = tf_keep(&at, request->subscribe.durable);
     entry->request.open.channel = tf_keep(&at, request->open.channel);
+    entry->request.watch.pattern = tf_keep(&at, request->watch.pattern);
+    entry->request.watch.durable = tf_keep(&at, request->watch.durable);
     tf_list_append(&port->queue->entries, &entry->in_port);
     if (call->channel != NULL) {
         call->channel->uses++;

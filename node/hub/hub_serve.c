@@ -254,7 +254,8 @@ static tf_err attempt_open(const tf_port_call *call, tf_hub_request *request)
 
 tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
 {
-    if (!(call->port->config.for_tables ? tf_table_name_is_valid : tf_channel_name_is_valid)(args->channel)) {
+    if (!(call->port->config.for_tables ? tf_table_name_is_valid : tf_channel_name_is_valid)(args->channel) ||
+        tf_name_is_pattern_shard(args->channel)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     return tf_hub_request_query(call, &(tf_hub_request){.attempt = attempt_open, .open = *args});
