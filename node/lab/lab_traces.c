@@ -15,11 +15,8 @@ static bool load(tf_recording *out, const tf_scenario_trace *trace, const char *
     if (tf_trace_file_read(out, path, &error)) {
         return true;
     }
-    (void)fprintf(stderr, "%s:%u: trace %s", scenario_file, trace->line, path);
-    if (error.line != 0) {
-        (void)fprintf(stderr, ":%zu", error.line);
-    }
-    (void)fprintf(stderr, ": %s\n", error.text);
+    (void)fprintf(stderr, "%s:%u: trace ", scenario_file, trace->line);
+    tf_trace_file_print_error(stderr, path, &error);
     return false;
 }
 

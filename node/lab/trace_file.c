@@ -1,7 +1,6 @@
 #include "node/lab/trace_file.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -60,4 +59,13 @@ bool tf_trace_file_read(tf_recording *out, const char *path, tf_recording_error 
     free(recording.times);
     free(text);
     return good;
+}
+
+void tf_trace_file_print_error(FILE *out, const char *path, const tf_recording_error *error)
+{
+    if (error->line != 0) {
+        (void)fprintf(out, "%s:%zu: %s\n", path, error->line, error->text);
+    } else {
+        (void)fprintf(out, "%s: %s\n", path, error->text);
+    }
 }

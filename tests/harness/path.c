@@ -13,11 +13,12 @@
 
 #include "tests/harness/path_command.h"
 
-#define LINE_MAX_BYTES 256
+#define LINE_MAX_BYTES 4200 /* a command with the longest file name */
 #define NS_PER_SECOND 1000000000u
 
 typedef struct tool {
     tf_path path;
+    tf_path_traces traces;
     char line[LINE_MAX_BYTES]; /* what of a command has come */
     size_t line_len;
 } tool;
@@ -32,6 +33,10 @@ static void usage(FILE *out)
         "  delay MS, jitter MS, loss PERCENT, burst PACKETS (lost in a row), repeat PERCENT, rate KBIT/S,\n"
         "  queue BYTES, bloat MS (cross-traffic queue), mtu BYTES, hole 0|1\n"
         "      each may be followed by ab or ba; the value 0 removes the fault\n"
+        "  trace FILE, profile lte|3g|leo|geo|nbiot, offset MS\n"
+        "      replay a recording in Mahimahi's format, or a link generated from SEED with the vehicle at\n"
+        "      the first device. A profile also sets delay, queue and loss. offset moves the replay to that\n"
+        "      position now, and \"trace 0\" ends it. Each may be followed by ab or ba.\n"
         "  rebind\n"
         "      simulate NAT rebinding at the first device: its UDP packets get new source ports, and\n"
         "      packets for the old ports are dropped. Ports are not translated until the first rebind.\n"
@@ -77,7 +82,7 @@ static bool read_commands(tool *t)
     for (char *end = strchr(t->line, '\n'); end != NULL; end = strchr(t->line, '\n')) {
         size_t used = (size_t)(end + 1 - t->line);
         *end = '\0';
-        if (!tf_path_command(&t->path, t->line, stdout)) {
+        if (!tf_path_command(&t->path, &t->traces, t->line, stdout)) {
             (void)fputs("error: unknown command or value out of range\n", stdout);
         }
         (void)fflush(stdout);
@@ -136,12 +141,14 @@ int main(int argc, char **argv)
     for (size_t i = 0; i < TF_PATH_WAYS; i++) {
         tf_test_random_init(&p->ways[i].random, TF_PATH_WAYS * seed + i);
     }
+    t.traces.seed = seed;
     (void)prctl(PR_SET_TIMERSLACK, 1UL, 0UL, 0UL, 0UL);
     (void)puts("ready");
     (void)fflush(stdout);
     int status = serve(&t);
     for (size_t i = 0; i < TF_PATH_WAYS; i++) {
         tf_path_way_free(&p->ways[i]);
+        free(t.traces.recordings[i].times);
         (void)close(p->ends[i]);
     }
     return status;

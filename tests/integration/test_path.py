@@ -137,6 +137,34 @@ def test_a_rate_drops_what_its_queue_does_not_hold(_world):
         balance(lab.paths[0].stats(), "ab")
 
 
+def test_trace_holds_packets_in_its_gap_and_overflows_its_queue(world):
+    hourly = world.write("hourly", "3600000\n" * 100)
+    with field_job.laboratory(delay=1) as lab:
+        path = lab.paths[0]
+        path.set("queue 5500", "ab")
+        path.set(f"trace {hourly}", "ab")
+        subprocess.run(lab.command("a", ["ping", "-c", "8", "-l", "8", "-s", "972", "-W", "0.1", "10.80.0.2"]),
+                       check=False, capture_output=True)
+        stats = path.stats()
+        assert stats["ab_waiting"] >= 5 and stats["ab_overflow"] >= 3, stats
+        path.set("trace 0")
+        assert len(exchange(lab, 10)) == 10
+        path.set("trace " + world.write("late", "".join(f"{ms}\n" for ms in range(3_600_000, 3_900_000, 10))))
+        path.set("offset 3600000")
+        assert len(exchange(lab, 10)) == 10
+
+
+def test_profile_delays_packets_and_survives_invalid_commands(world):
+    with field_job.laboratory(delay=1) as lab:
+        path = lab.paths[0]
+        path.set("profile geo")
+        assert "bad:2: times must not decrease" in path.ask("trace " + world.write("bad", "2\n1\n"))
+        for line in "trace", "trace /dev/zero", "profile 5g", "profile lte up", "offset -1":
+            assert path.ask(line).startswith("error"), line
+        said = subprocess.check_output(lab.command("a", ["ping", "-c", "1", "-W", "60", "10.80.0.2"]), text=True)
+        assert float(said.split("time=")[1].split()[0]) >= 600, said
+
+
 def ask(program, line):
     """The port that the other end saw, and that of the socket."""
     program.stdin.write(line + "\n")
