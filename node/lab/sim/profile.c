@@ -6,7 +6,7 @@
 #define PERCENT UINT64_C(100)
 #define QUARTERS 4u
 
-/* The rates and outages of lte, 3g and leo are fitted to recordings; `tests/bench/lab_agreement --fit` compares them.
+/* The rates and outages of lte, 3g and leo are fitted to recordings, whose statistics are in test_lab_trace.c.
  * geo and nbiot have no recording behind them: their values are typical ones. */
 static const tf_profile profiles[] = {
     {.name = "lte",
@@ -24,7 +24,7 @@ static const tf_profile profiles[] = {
      .kbit = {950, 1350},
      .grant = 1500,
      .drift_ms = 4000,
-     .levels = {5, 55, 105, 145, 230},
+     .levels = {5, 62, 112, 142, 200},
      .flutter = 45,
      .outages = {{50000, 1000, 5000, false}, {4000, 50, 400, false}}},
     {.name = "leo",
