@@ -5,7 +5,7 @@
 #include "node/hub/port.h"
 #include "node/mqtt/routes.h"
 
-#define TF_MQTT_USER_MAX 1024u /* bytes of a user name, which is any UTF-8 */
+#define TF_MQTT_USER_MAX 1024u                       /* bytes of a user name, which is any UTF-8 */
 #define TF_MQTT_CHAIN_LINK ((size_t)16)              /* bytes for each certificate in the summary of a chain */
 #define TF_MQTT_CHAIN_MAX (102 * TF_MQTT_CHAIN_LINK) /* OpenSSL verifies up to 100 intermediate certificates */
 #define TF_MQTT_CERTIFICATE_MAX (TF_MQTT_USER_MAX + TF_MQTT_CHAIN_MAX)

@@ -1,4 +1,4 @@
-"""One set of changes to a channel's history, against every kind of reader and against state derived from the channel."""
+"""One set of changes to a channel's history, against every kind of reader and a bridge's retained messages."""
 import ctypes
 import json
 import pathlib
@@ -11,6 +11,7 @@ from mqtt.retained import retained
 from websocket import raw
 
 import lib
+import postgres
 
 DOOMED = "doomed" * 20000  # so large that damage to it spares the other messages
 
@@ -204,13 +205,13 @@ def write_ledger_of_release_0_3(world, values):
     path.write_bytes(b"".join([path.read_bytes()[:8], wire.u16(1), wire.string("cfg/#"), *hashes]))
 
 
-def check_pulled_value(world, change, version, repeats, is_upgrade=False):
+def check_pulled_value(world, change, version, repeats, is_upgrade=False, options=()):
     """The broker's retained value is served after the change. `repeats` messages are stored again, and only once."""
     broker = clients.Mosquitto(world)
     cloud = broker.raw().publish("cfg/limit", "old", retain=True).publish("cfg/other", "same", retain=True)
     alone = clients.ANONYMOUS + '[topic "cfg/other"]\nchannel = other\n'
     linked = alone + bridged.section(broker, "pull = cfg/#", version)
-    relay = bridged.Relay(world, linked, listeners=("mqtt",))
+    relay = bridged.Relay(world, linked, *options, listeners=("mqtt",))
     values = {"cfg/limit": DOOMED, "cfg/other": "same"}
 
     def count_pulled():
@@ -223,7 +224,11 @@ def check_pulled_value(world, change, version, repeats, is_upgrade=False):
 
     assert count_pulled() == 2
     relay.configure(alone)
-    save(relay)
+    if change in (restore, rollback):
+        save(relay)
+    else:
+        relay.stop()
+        relay.start()
     cloud.publish("cfg/limit", DOOMED, retain=True, qos=int(version == 5))  # 3.1.1 would get a queued copy too
     cloud.settle()
     relay.reload(linked)
@@ -267,6 +272,12 @@ def test_pulled_value_is_renewed_after_a_delete(world):
 @lib.long
 def test_pulled_value_is_renewed_after_damage(world):
     check_pulled_value(world, damage, 4, repeats=1)
+
+
+@lib.long
+@postgres.with_servers
+def test_pulled_value_is_renewed_after_a_delete_on_postgres(world, start):
+    check_pulled_value(world, delete, 4, repeats=1, options=("--store", start("fsync = off").url))
 
 
 def test_pulled_value_is_not_repeated_after_a_trim(world):
