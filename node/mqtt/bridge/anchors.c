@@ -6,6 +6,9 @@
 #include "node/base/name.h"
 #include "node/mqtt/codec/packet.h"
 
+#define WAIT_MIN TF_MS     /* about one read of the store */
+#define WAIT_MAX TF_SECOND /* keeps a stalled store from costing processor time */
+
 typedef struct position {
     uint64_t epoch;
     uint64_t seq;         /* 0: the first message is not committed yet */
@@ -168,12 +171,13 @@ static verdict look_up(const tf_store *store, anchor *a)
     return HOLDS;
 }
 
-bool tf_mqtt_anchors_verify(tf_mqtt_anchors *anchors, bool *has_broken)
+tf_time tf_mqtt_anchors_verify(tf_mqtt_anchors *anchors, bool *has_broken)
 {
     for (anchor *a; (a = next_in(&anchors->unverified, NULL)) != NULL;) {
         switch (look_up(anchors->store, a)) {
         case LATER:
-            return false;
+            anchors->wait = tf_time_min(2 * anchors->wait + WAIT_MIN, WAIT_MAX);
+            return anchors->wait;
         case BROKEN:
             *has_broken = true;
             drop(anchors, a);
@@ -183,6 +187,7 @@ bool tf_mqtt_anchors_verify(tf_mqtt_anchors *anchors, bool *has_broken)
             tf_list_append(&anchors->verified, &a->in_list);
             break;
         }
+        anchors->wait = 0;
     }
     for (anchor *a = next_in(&anchors->verified, NULL), *next = NULL; a != NULL; a = next) {
         next = next_in(&anchors->verified, a);
@@ -191,7 +196,7 @@ bool tf_mqtt_anchors_verify(tf_mqtt_anchors *anchors, bool *has_broken)
             drop(anchors, a);
         }
     }
-    return true;
+    return 0;
 }
 
 bool tf_mqtt_anchors_find(tf_mqtt_anchors *anchors, tf_slice channel, uint64_t *tag)

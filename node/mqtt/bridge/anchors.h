@@ -7,7 +7,7 @@
 #define TF_NODE_MQTT_BRIDGE_ANCHORS_H
 
 #include "node/base/list.h"
-#include "node/store/store.h"
+#include "node/runtime/inspect.h"
 #include "proto/map.h"
 #include "proto/wire.h"
 
@@ -22,6 +22,7 @@ typedef struct tf_mqtt_anchors {
     tf_map by_name;
     tf_list unverified; /* from the file; their messages have not been looked up yet */
     tf_list verified;
+    tf_time wait; /* the last one for the first unverified anchor */
 } tf_mqtt_anchors;
 
 void tf_mqtt_anchors_init(tf_mqtt_anchors *anchors, const tf_mem *mem, const tf_rand *rand, const tf_store *store);
@@ -32,8 +33,9 @@ bool tf_mqtt_anchors_read(tf_mqtt_anchors *anchors, tf_reader *r);
 void tf_mqtt_anchors_write(const tf_mqtt_anchors *anchors, tf_writer *w);
 /* For a ledger of release 0.3: an anchor with the tag 0, which holds if the channel's oldest message is of its epoch. */
 void tf_mqtt_anchors_assume(tf_mqtt_anchors *anchors, const tf_store_channel *channel);
-/* Removes the broken anchors, and sets *has_broken if there is one. False: the store is reading; call it again. */
-bool tf_mqtt_anchors_verify(tf_mqtt_anchors *anchors, bool *has_broken);
+/* Removes the broken anchors, and sets *has_broken if there is one. Returns 0, or while the store is reading, the
+ * time after which to call it again. */
+tf_time tf_mqtt_anchors_verify(tf_mqtt_anchors *anchors, bool *has_broken);
 
 /* False: the channel has no anchor, or it has broken and is now removed. */
 bool tf_mqtt_anchors_find(tf_mqtt_anchors *anchors, tf_slice channel, uint64_t *tag);

@@ -10,7 +10,6 @@
 #include "node/rpc/bridge_report.h"
 #include "node/sys/edge_mem.h"
 
-#define VERIFY_POLL (2 * TF_MS) /* about one read of the store */
 #define DRAIN_LIMIT (3 * TF_SECOND)
 #define SAVE_EVERY (5 * TF_SECOND)
 #define BACKOFF_MOST (15 * TF_SECOND)
@@ -25,8 +24,9 @@ struct tf_mqtt_bridge {
     tf_mqtt_socket *socket; /* NULL: it waits for `dial_at` */
     bool is_open;           /* the protocol runs on the socket */
     bool is_online;
-    bool has_stored; /* in this run */
-    size_t needed;   /* of input */
+    bool awaits_store; /* before it dials */
+    bool has_stored;   /* in this run */
+    size_t needed;     /* of input */
     tf_backoff backoff;
     tf_time dial_at;
     tf_time save_at;
@@ -226,8 +226,10 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
-    if (!tf_mqtt_ledger_verify(bridge->ledger)) {
-        bridge->dial_at = now + VERIFY_POLL;
+    tf_time wait = tf_mqtt_ledger_verify(bridge->ledger);
+    bridge->awaits_store = wait > 0;
+    if (bridge->awaits_store) {
+        bridge->dial_at = now + wait;
         return;
     }
     tf_backoff_dial(&bridge->backoff, now);
@@ -309,7 +311,9 @@ bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge)
 void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out)
 {
     *out = (tf_bridge_status){.state = bridge->is_online ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING};
-    memcpy(out->reason, bridge->offline_because, sizeof(out->reason));
+    (void)tf_why(out->reason, "%s",
+                 bridge->awaits_store ? "pulled retained messages are being looked up in the store"
+                                      : bridge->offline_because);
     tf_mqtt_problem_report(&bridge->refusal, bridge->context.settings->uri, out);
     tf_mqtt_push_report(bridge->push, out);
     tf_mqtt_pull_report(bridge->pull, out);

@@ -246,14 +246,14 @@ static uint64_t hash_of(tf_slice bytes)
     return XXH3_64bits(bytes.data, bytes.len);
 }
 
-bool tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger)
+tf_time tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger)
 {
     bool has_broken = false;
-    bool is_done = tf_mqtt_anchors_verify(&ledger->anchors, &has_broken);
+    tf_time wait = tf_mqtt_anchors_verify(&ledger->anchors, &has_broken);
     if (has_broken) {
         ask_for_retained(ledger);
     }
-    return is_done;
+    return wait;
 }
 
 bool tf_mqtt_ledger_has_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)

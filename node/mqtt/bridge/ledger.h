@@ -16,8 +16,8 @@ void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger);
 tf_mqtt_remote_filter *tf_mqtt_ledger_filters(const tf_mqtt_ledger *ledger, size_t *count);
 
 /* Call it before each connection. It forgets the retained messages of channels that have lost their history, and has
- * the filters ask for them. False: the store is reading; call it again. */
-bool tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger);
+ * the filters ask for them. Returns 0, or while the store is reading, the time after which to call it again. */
+tf_time tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger);
 
 /* These take a PUBLISH with the retain flag, and its channel. True: the broker repeats a message that is stored there. */
 bool tf_mqtt_ledger_has_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel);
