@@ -143,12 +143,6 @@ static bool has_room(const tf_port *port)
     return is_in_step(t) && tf_rows_changes_queued(tf_table_rows(t->table)) < CHANGES_ROOM;
 }
 
-static uint64_t count_nothing(const tf_port *port)
-{
-    (void)port;
-    return 0;
-}
-
 static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const tf_result_open *result, bool *kept)
 {
     (void)promise;
@@ -175,7 +169,6 @@ static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *
     (void)promise;
     tf_table_node *t = tf_port_owner(port);
     tf_refusal code = tf_refusal_find(refusal->code);
-    tf_hub_uncount_refusal(t->view.hub, code);
     if (t->state == STATE_OPENING && code == TF_REFUSAL_CHANNEL_NOT_FOUND) {
         t->state = STATE_ABSENT;
         t->problem = NULL;
@@ -184,11 +177,6 @@ static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *
         fail(t, code == TF_REFUSAL_STORE_FULL ? TF_TABLE_STORE_FULL : TF_TABLE_UNAVAILABLE, tf_refusal_text(code));
     }
     return TF_OK;
-}
-
-static void abandoned(tf_port *port, tf_local promise)
-{
-    (void)port, (void)promise;
 }
 
 static tf_err bind_subscription(tf_port *port, tf_subscription *subscription, tf_local sink)
@@ -261,13 +249,15 @@ static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_del
     return TF_OK;
 }
 
-static tf_err gap(tf_port *port, tf_subscription *subscription, const tf_gap *missing, size_t *cost)
+static tf_err gap(tf_port *port, tf_subscription *subscription, const tf_port_gap *missing, size_t *cost)
 {
     (void)subscription;
     tf_table_node *t = tf_port_owner(port);
-    bool is_lost =
-        is_in_step(t) && missing->next > t->reads_at && tf_slice_eq(missing->reason, tf_slice_str("damaged"));
+    bool is_lost = is_in_step(t) && missing->next > t->reads_at && missing->reason == TF_GAP_DAMAGED;
     *cost = 1;
+    if (missing->reason == TF_GAP_TRIMMED && missing->next == t->reads_at) {
+        return TF_OK; /* the gap before the start, which tf_table_begin has seen */
+    }
     t->reads_at = is_lost ? missing->next : 0;
     check(t, is_lost ? tf_table_skip(t->table, missing->next) : TF_OK);
     wake(port);
@@ -283,12 +273,9 @@ static tf_err ended(tf_port *port, tf_subscription *subscription, const tf_ended
 
 static const tf_port_binding binding = {.wake = wake,
                                         .has_room = has_room,
-                                        .sent = count_nothing,
-                                        .processed = count_nothing,
                                         .opened = opened,
                                         .acked = acked,
                                         .refused = refused,
-                                        .abandoned = abandoned,
                                         .bind = bind_subscription,
                                         .unbind = unbind_subscription,
                                         .subscribed = subscribed,

@@ -137,13 +137,14 @@ static void ended(tf_join *core, tf_refusal refusal, tf_slice message)
     }
 }
 
-static void send_gap(tf_join *core, uint64_t first, const tf_gap *gap)
+static void send_gap(tf_join *core, const tf_port_gap *gap)
 {
-    bool renumbered = tf_slice_eq(gap->reason, tf_slice_str("epoch"));
+    bool renumbered = gap->reason == TF_GAP_EPOCH;
     tf_gw_activity_flush(core);
     tf_gw_frame(join_of(core)->conn, join_of(core),
-                json_pack("{ss s{sI sI so so*}}", "type", "gap", "data", "first", (json_int_t)(renumbered ? 1 : first),
-                          "last", (json_int_t)(gap->next - 1), "reason", tf_json_string(gap->reason), "epoch",
+                json_pack("{ss s{sI sI so so*}}", "type", "gap", "data", "first",
+                          (json_int_t)(renumbered ? 1 : gap->first), "last", (json_int_t)(gap->next - 1), "reason",
+                          tf_json_string(tf_gap_reason_name(gap->reason)), "epoch",
                           renumbered ? tf_gw_hex(gap->epoch) : NULL));
 }
 

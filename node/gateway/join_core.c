@@ -95,12 +95,6 @@ static uint64_t all_sent(const tf_port *port)
     return UINT64_MAX;
 }
 
-static uint64_t none_processed(const tf_port *port)
-{
-    (void)port;
-    return 0;
-}
-
 static tf_err on_opened(tf_port *port, tf_local promise, tf_channel *channel, const tf_result_open *result, bool *kept)
 {
     (void)promise;
@@ -127,9 +121,6 @@ static tf_err on_refused(tf_port *port, tf_local promise, const tf_result_refusa
 {
     tf_join *join = join_of(port);
     tf_refusal code = tf_refusal_find(refusal->code);
-    if (promise == (uintptr_t)join) {
-        tf_hub_uncount_refusal(join->caller->hub, code);
-    }
     if (promise != (uintptr_t)join) {
         tf_join_sends_refused(promise, refusal);
     } else if (code == TF_REFUSAL_FORBIDDEN && join->channel != NULL && !join->has_started && !is_read_only(join)) {
@@ -160,12 +151,6 @@ static void on_unbind(tf_port *port, tf_subscription *subscription)
     join_of(port)->subscription = NULL;
 }
 
-static void report_gap(tf_join *join, uint64_t first, const tf_gap *gap)
-{
-    join->caller->handlers->gap(join, first, gap);
-    join->replay_end = tf_slice_eq(gap->reason, tf_slice_str("epoch")) ? join->channel->head : join->replay_end;
-}
-
 static tf_err on_subscribed(tf_port *port, tf_subscription *subscription, tf_local promise,
                             const tf_result_subscribe *result)
 {
@@ -173,12 +158,6 @@ static tf_err on_subscribed(tf_port *port, tf_subscription *subscription, tf_loc
     tf_join *join = join_of(port);
     join->replay_end = result->head;
     start(join, result->head, true);
-    if (join->asked_epoch != TF_EPOCH_UNKNOWN && join->asked_epoch != result->epoch) { /* while the request waited */
-        tf_gap gap = {.epoch = result->epoch, .next = result->next, .reason = tf_slice_str("epoch")};
-        report_gap(join, result->next, &gap);
-    } else if (result->next > join->asked_next) {
-        report_gap(join, join->asked_next, &(tf_gap){.next = result->next, .reason = tf_slice_str("trimmed")});
-    }
     return TF_OK;
 }
 
@@ -190,10 +169,15 @@ static tf_err on_activity(tf_port *port, tf_subscription *subscription, tf_port_
     return join->caller->handlers->message(join, &delivery->activity);
 }
 
-static tf_err on_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
+static tf_err on_gap(tf_port *port, tf_subscription *subscription, const tf_port_gap *gap, size_t *cost)
 {
+    (void)subscription;
+    tf_join *join = join_of(port);
     *cost = 0;
-    report_gap(join_of(port), tf_subscription_next(subscription), gap);
+    join->caller->handlers->gap(join, gap);
+    if (gap->reason == TF_GAP_EPOCH) {
+        join->replay_end = join->channel->head;
+    }
     return TF_OK;
 }
 
@@ -208,12 +192,10 @@ static tf_err on_ended(tf_port *port, tf_subscription *subscription, const tf_en
     return TF_OK;
 }
 
-/* A join makes no request that is answered through `answered`. */
 static const tf_port_binding binding = {.wake = on_wake,
                                         .has_room = takes_output,
                                         .window_is_full = window_is_full,
                                         .sent = all_sent,
-                                        .processed = none_processed,
                                         .opened = on_opened,
                                         .acked = on_acked,
                                         .refused = on_refused,
@@ -255,11 +237,9 @@ void tf_join_subscribe(tf_join *join, uint64_t next, bool echo)
     if (join->subscription != NULL) {
         tf_hub_unsubscribe(join->subscription);
     }
-    join->asked_next = next != 0 ? next : UINT64_MAX;
-    join->asked_epoch = TF_EPOCH_UNKNOWN;
     if (next != 0) {
         args.from = (tf_from){.kind = TF_FROM_SEQ, .value = next};
-        args.epoch = join->asked_epoch = join->channel->epoch;
+        args.epoch = join->channel->epoch;
         args.has_epoch = args.epoch != TF_EPOCH_UNKNOWN;
     }
     join->state = TF_JOIN_ASKING;

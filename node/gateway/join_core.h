@@ -35,7 +35,7 @@ typedef struct tf_join_handlers {
     void (*started)(tf_join *join, uint64_t head, bool can_read);
     /* TF_ERR_LIMIT_BYTES turns the message into a gap. */
     tf_err (*message)(tf_join *join, const tf_activity *activity);
-    void (*gap)(tf_join *join, uint64_t first, const tf_gap *gap);
+    void (*gap)(tf_join *join, const tf_port_gap *gap);
     /* No more messages come in this turn. */
     void (*flush)(tf_join *join);
     void (*acked)(tf_join *join, const tf_join_send *send, const tf_result_ack *ack);
@@ -77,8 +77,6 @@ struct tf_join {
     tf_port *port;
     tf_channel *channel;
     tf_subscription *subscription;
-    uint64_t asked_next;  /* this and the next: where the subscription was to start */
-    uint64_t asked_epoch; /* TF_EPOCH_UNKNOWN: any */
     uint64_t replay_end;
     uint64_t max_body;
     uint64_t max_in_flight; /* that the hub allows on this channel */

@@ -27,39 +27,15 @@ struct tf_handover {
     kept_cursor carried;
 };
 
-static void wake(tf_port *port)
-{
-    (void)port;
-}
-
-static bool has_room(const tf_port *port)
-{
-    (void)port;
-    return true;
-}
-
-static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
-{
-    (void)port, (void)promise, (void)data;
-    return TF_OK;
-}
-
 static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *refusal)
 {
-    (void)promise;
+    (void)promise, (void)refusal;
     tf_handover *handover = tf_port_owner(port);
     handover->was_refused = true;
-    tf_hub_uncount_refusal(handover->hub, tf_refusal_find(refusal->code));
     return TF_OK;
 }
 
-static void abandoned(tf_port *port, tf_local promise)
-{
-    (void)port, (void)promise;
-}
-
-static const tf_port_binding binding = {
-    .wake = wake, .has_room = has_room, .answered = answered, .refused = refused, .abandoned = abandoned};
+static const tf_port_binding binding = {.refused = refused};
 
 tf_err tf_handover_new(tf_handover **out, tf_hub *hub, tf_time now, const tf_node_id *from, const tf_node_id *to)
 {

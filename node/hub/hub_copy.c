@@ -174,7 +174,7 @@ bool tf_hub_copy_seen(const tf_hub *hub, tf_channel *channel, tf_seen *out)
     return true;
 }
 
-tf_slice tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq)
+tf_gap_reason tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq)
 {
     tf_store_channel stored;
     const tf_store_gap *gap = NULL;
@@ -182,5 +182,8 @@ tf_slice tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64
         hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored) == TF_OK) {
         gap = tf_gaps_find(&stored.gaps, seq);
     }
-    return tf_skip_name(gap != NULL ? gap->reason : TF_SKIP_TRIMMED);
+    if (gap == NULL || gap->reason == TF_SKIP_TRIMMED) {
+        return TF_GAP_TRIMMED;
+    }
+    return gap->reason == TF_SKIP_TOO_LARGE ? TF_GAP_TOO_LARGE : TF_GAP_DAMAGED;
 }

@@ -19,6 +19,8 @@ struct tf_subscription {
     tf_durable *durable;
     tf_waiter *begins; /* its cursor is not durable yet: it is in neither list, and not answered. NULL: it has begun */
     tf_result_subscribe start; /* what the answer is to tell then */
+    uint64_t asked_next;       /* the seq that it asked to start at; UINT64_MAX: none, or its cursor decided */
+    bool asked_other_epoch;
     bool renumbered; /* first of all a gap "epoch" is due */
     tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
     bool echo;
@@ -126,11 +128,12 @@ void tf_hub_set_all_lagging(tf_channel *channel)
     }
 }
 
-static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_slice reason)
+static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_reason reason)
 {
     tf_port *port = subscription->outlet.port;
     size_t cost = 0;
-    tf_gap gap = {.epoch = subscription->outlet.channel->epoch, .next = next, .reason = reason};
+    tf_port_gap gap = {
+        .reason = reason, .epoch = subscription->outlet.channel->epoch, .first = subscription->next, .next = next};
     if (next - 1 == subscription->outlet.channel->head) {
         gap.timestamp_ms = (uint64_t)subscription->outlet.channel->timestamp_ms;
     } else if (next == subscription->ahead && next > subscription->next) {
@@ -155,7 +158,7 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_p
     size_t cost = 0;
     tf_err err = subscription->outlet.port->binding->activity(subscription->outlet.port, subscription, delivery, &cost);
     if (err == TF_ERR_LIMIT_BYTES) {
-        return deliver_gap(subscription, seq + 1, tf_slice_str("too_large"));
+        return deliver_gap(subscription, seq + 1, TF_GAP_TOO_LARGE);
     }
     if (err == TF_OK) {
         subscription->next = seq + 1;
@@ -362,7 +365,7 @@ static fed fed_of(tf_subscription *subscription, tf_err err)
 static fed feed_notice(tf_subscription *subscription)
 {
     if (subscription->over.len == 0) {
-        tf_err err = deliver_gap(subscription, subscription->next, tf_slice_str("epoch"));
+        tf_err err = deliver_gap(subscription, subscription->next, TF_GAP_EPOCH);
         subscription->renumbered = err != TF_OK;
         return fed_of(subscription, err);
     }
@@ -377,7 +380,7 @@ static fed feed_notice(tf_subscription *subscription)
 /* What has been skipped is announced before what follows. */
 static fed feed_expired(tf_subscription *subscription)
 {
-    return fed_of(subscription, deliver_gap(subscription, subscription->ahead, tf_slice_str("expired")));
+    return fed_of(subscription, deliver_gap(subscription, subscription->ahead, TF_GAP_EXPIRED));
 }
 
 /* Delivers a message from the store, in a run with those that follow it and can be read at once. */
@@ -424,7 +427,7 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
         return fed_of(subscription, err);
     case TF_STORE_DAMAGED:
         return has_skipped ? feed_expired(subscription)
-                           : fed_of(subscription, deliver_gap(subscription, stored.seq, tf_slice_str("damaged")));
+                           : fed_of(subscription, deliver_gap(subscription, stored.seq, TF_GAP_DAMAGED));
     case TF_STORE_HERE:
         if (is_expired(subscription, stored.expires_ms)) {
             subscription->ahead++;
@@ -704,6 +707,9 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
                                       .with_expired = args->expired,
                                       .may_restart = args->restart,
                                       .limit = args->limit};
+    bool has_position = args->from.kind == TF_FROM_SEQ && !start->resumed;
+    subscription->asked_next = has_position ? args->from.value : UINT64_MAX;
+    subscription->asked_other_epoch = has_position && args->has_epoch && args->epoch != start->epoch;
     if (port->binding->bind(port, subscription, call->sink) != TF_OK) {
         tf_free(hub->config.mem, subscription, sizeof(*subscription));
         return NULL;
@@ -718,10 +724,29 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
     return subscription;
 }
 
+static tf_err report_first_gap(tf_subscription *subscription)
+{
+    tf_port *port = subscription->outlet.port;
+    const tf_result_subscribe *start = &subscription->start;
+    tf_port_gap gap = {
+        .reason = TF_GAP_TRIMMED, .epoch = start->epoch, .first = subscription->asked_next, .next = start->next};
+    size_t cost = 0;
+    if (subscription->asked_other_epoch) {
+        gap.reason = TF_GAP_EPOCH;
+        gap.first = gap.next;
+    } else if (gap.first >= gap.next) {
+        return TF_OK;
+    }
+    return port->binding->gap(port, subscription, &gap, &cost);
+}
+
 static tf_err answer(tf_subscription *subscription, tf_local promise)
 {
     tf_port *port = subscription->outlet.port;
     tf_err err = port->binding->subscribed(port, subscription, promise, &subscription->start);
+    if (err == TF_OK && port->conn == NULL && !tf_port_has_failed(port)) {
+        err = report_first_gap(subscription);
+    }
     if (err != TF_OK) {
         tf_hub_unsubscribe(subscription);
         return err == TF_ERR_NOMEM ? err : tf_port_refuse(port, promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
@@ -926,11 +951,6 @@ tf_subscription *tf_hub_next_subscription(const tf_port *port, const tf_subscrip
 {
     tf_list_node *next = after == NULL ? port->feeds->all.head.next : after->in_port.next;
     return next == &port->feeds->all.head ? NULL : TF_CONTAINER(next, tf_subscription, in_port);
-}
-
-uint64_t tf_subscription_next(const tf_subscription *subscription)
-{
-    return subscription->next;
 }
 
 tf_slice tf_subscription_durable(const tf_subscription *subscription)

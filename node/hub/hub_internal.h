@@ -15,7 +15,8 @@
 #define TF_HUB_WATCH_LISTS 256u
 
 struct tf_port {
-    const tf_port_binding *binding;
+    const tf_port_binding *binding; /* points to `handlers` */
+    tf_port_binding handlers;       /* the owner's, completed with defaults */
     tf_port_config config;
     tf_hub *hub;
     tf_conn *conn;            /* whose scheduler serves its reads and subscriptions; NULL: tf_port_serve does */
@@ -109,6 +110,8 @@ TF_MUST_CHECK tf_err tf_hub_refuse_after(tf_port *port, tf_local promise, tf_sli
 TF_MUST_CHECK tf_err tf_hub_refuse_call(const tf_port_call *call, tf_refusal refusal);
 /* An empty map: it is done. */
 TF_MUST_CHECK tf_err tf_hub_answer_done(tf_port *port, tf_local promise);
+/* Describes a refusal for this port, and counts it if the statistics cover it. Only a send has a client id. */
+tf_result_refusal tf_port_refusal(const tf_port *port, tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms);
 
 /* -- hub_history.c -- */
 typedef enum tf_history { TF_HISTORY_SAME, TF_HISTORY_CHANGED, TF_HISTORY_LATER } tf_history;

@@ -76,7 +76,7 @@ bool tf_hub_copy_save_head(tf_hub *hub, tf_channel *channel);
 /* True for the cursor in which a copy saves the identity of its head. It belongs to no subscriber. */
 bool tf_hub_is_head_cursor(const tf_node_id *owner);
 /* Why a seq that the store reports as gone is missing. */
-tf_slice tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq);
+tf_gap_reason tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq);
 
 /* -- hub_renew.c -- */
 /* Starts the channel afresh under this epoch, as a mirror if it has an upstream. Its messages become an archive, and
@@ -93,7 +93,7 @@ tf_slice tf_hub_find_archive(const tf_hub *hub, const tf_channel *channel, uint6
                              uint8_t room[TF_CHANNEL_NAME_MAX]);
 #define TF_HUB_UNREAD_MAX 320u
 /* The text of an "epoch" gap, if the durable subscriber has unread messages in archives; otherwise empty. Logs it. */
-tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX]);
+tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_port_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX]);
 
 /* -- hub_forward.c -- */
 /* The unacked sends that one origin may have at the channel's home. */

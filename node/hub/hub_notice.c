@@ -96,7 +96,7 @@ void tf_hub_notify_step(tf_hub *hub, int64_t step_ms)
 
 tf_err tf_hub_refuse_with(const tf_port_call *call, tf_slice client_id, tf_refusal refusal, tf_slice message)
 {
-    tf_result_refusal result = tf_rpc_refusal(&call->hub->rpc, client_id, refusal, 0);
+    tf_result_refusal result = tf_port_refusal(call->port, client_id, refusal, 0);
     result.message = message;
     return call->port->binding->refused(call->port, call->promise, &result);
 }

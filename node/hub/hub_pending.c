@@ -332,7 +332,7 @@ static void end_subscription(tf_waiter *waiter)
 static tf_err refuse(const tf_waiter *waiter, tf_slice client_id, tf_refusal refusal)
 {
     tf_port *port = waiter->port;
-    tf_result_refusal result = tf_rpc_refusal(&port->hub->rpc, client_id, refusal, 0);
+    tf_result_refusal result = tf_port_refusal(port, client_id, refusal, 0);
     if (refusal == TF_REFUSAL_STORE_FULL && tf_store_op_deletes(waiter->pending->kind)) {
         result.message = tf_slice_str("the store is too full to record a deletion; free space on its disk");
     }

@@ -142,7 +142,7 @@ static void collect(const tf_hub *hub, const tf_port *port, const tf_read_reques
             out->later = true;
             return;
         case TF_STORE_GONE:
-            goes_on = skip(out, stored.seq, last, tf_hub_gone_reason(hub, channel, out->next));
+            goes_on = skip(out, stored.seq, last, tf_gap_reason_name(tf_hub_gone_reason(hub, channel, out->next)));
             break;
         case TF_STORE_DAMAGED:
             goes_on = skip(out, stored.seq, last, tf_slice_str("damaged"));

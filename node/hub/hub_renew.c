@@ -132,7 +132,7 @@ static void write_range(tf_writer *w, uint64_t first, const tf_store_channel *ar
     tf_wr_bytes(w, archive->name);
 }
 
-tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX])
+tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_port_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX])
 {
     static const size_t range_max = 72; /* without its name, and with the end of the text */
     const tf_outlet *outlet = tf_subscription_outlet(subscription);
@@ -141,7 +141,7 @@ tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_gap *gap, 
     uint8_t name[TF_CHANNEL_NAME_MAX];
     tf_store_channel archive;
     tf_writer w;
-    if (cursor.len == 0 || !tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
+    if (cursor.len == 0 || gap->reason != TF_GAP_EPOCH) {
         return tf_slice_of(NULL, 0);
     }
     tf_wr_init(&w, room, TF_HUB_UNREAD_MAX);

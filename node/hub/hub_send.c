@@ -315,8 +315,3 @@ void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal)
 {
     hub->rpc.refused[refusal]++;
 }
-
-void tf_hub_uncount_refusal(tf_hub *hub, tf_refusal refusal)
-{
-    hub->rpc.refused[refusal] -= hub->rpc.refused[refusal] > 0;
-}

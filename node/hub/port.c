@@ -7,6 +7,76 @@
 
 #define FEEDS_PER_VISIT 256u
 
+tf_slice tf_gap_reason_name(tf_gap_reason reason)
+{
+    switch (reason) {
+    case TF_GAP_TRIMMED:
+        return tf_slice_str("trimmed");
+    case TF_GAP_DAMAGED:
+        return tf_slice_str("damaged");
+    case TF_GAP_TOO_LARGE:
+        return tf_slice_str("too_large");
+    case TF_GAP_EXPIRED:
+        return tf_slice_str("expired");
+    case TF_GAP_EPOCH:
+        return tf_slice_str("epoch");
+    }
+    TF_UNREACHABLE();
+}
+
+static void ignore_wake(tf_port *port)
+{
+    (void)port;
+}
+
+static bool always_has_room(const tf_port *port)
+{
+    (void)port;
+    return true;
+}
+
+static uint64_t count_nothing(const tf_port *port)
+{
+    (void)port;
+    return 0;
+}
+
+static tf_err ignore_answer(tf_port *port, tf_local promise, tf_slice data)
+{
+    (void)port, (void)promise, (void)data;
+    return TF_OK;
+}
+
+static void ignore_abandoned(tf_port *port, tf_local promise)
+{
+    (void)port, (void)promise;
+}
+
+static tf_err ignore_bind(tf_port *port, tf_subscription *subscription, tf_local sink)
+{
+    (void)port, (void)subscription, (void)sink;
+    return TF_OK;
+}
+
+static void ignore_unbind(tf_port *port, tf_subscription *subscription)
+{
+    (void)port, (void)subscription;
+}
+
+static tf_port_binding with_defaults(const tf_port_binding *given)
+{
+    tf_port_binding all = *given;
+    all.wake = given->wake != NULL ? given->wake : ignore_wake;
+    all.has_room = given->has_room != NULL ? given->has_room : always_has_room;
+    all.sent = given->sent != NULL ? given->sent : count_nothing;
+    all.processed = given->processed != NULL ? given->processed : count_nothing;
+    all.answered = given->answered != NULL ? given->answered : ignore_answer;
+    all.abandoned = given->abandoned != NULL ? given->abandoned : ignore_abandoned;
+    all.bind = given->bind != NULL ? given->bind : ignore_bind;
+    all.unbind = given->unbind != NULL ? given->unbind : ignore_unbind;
+    return all;
+}
+
 tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_binding *binding,
                    const tf_port_config *config)
 {
@@ -16,7 +86,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     if (port == NULL) {
         return TF_ERR_NOMEM;
     }
-    *port = (tf_port){.binding = binding, .config = *config, .hub = hub};
+    *port = (tf_port){.binding = &port->handlers, .handlers = with_defaults(binding), .config = *config, .hub = hub};
     tf_list_init(&port->waiting);
     tf_list_init(&port->reads);
     tf_map_init(&port->channels, mem, hub->hash_key);
@@ -133,10 +203,18 @@ void tf_port_await_store(tf_port *port)
     }
 }
 
+tf_result_refusal tf_port_refusal(const tf_port *port, tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms)
+{
+    if (port->config.counts_requests || (client_id.len > 0 && !port->config.for_tables)) {
+        tf_hub_count_refusal(port->hub, refusal);
+    }
+    return tf_rpc_describe_refusal(client_id, refusal, retry_after_ms);
+}
+
 tf_err tf_hub_refuse_after(tf_port *port, tf_local promise, tf_slice client_id, tf_refusal refusal,
                            uint64_t retry_after_ms)
 {
-    tf_result_refusal result = tf_rpc_refusal(&port->hub->rpc, client_id, refusal, retry_after_ms);
+    tf_result_refusal result = tf_port_refusal(port, client_id, refusal, retry_after_ms);
     return port->binding->refused(port, promise, &result);
 }
 

@@ -23,8 +23,31 @@ typedef struct tf_port_delivery {
     tf_slice encoded; /* empty until the peer binding encodes it for its first subscriber */
 } tf_port_delivery;
 
+typedef enum tf_gap_reason {
+    TF_GAP_TRIMMED,
+    TF_GAP_DAMAGED,
+    TF_GAP_TOO_LARGE,
+    TF_GAP_EXPIRED,
+    TF_GAP_EPOCH /* another history begins, and earlier positions mean nothing in it */
+} tf_gap_reason;
+
+/* Its name on the wire, in events and in logs. */
+tf_slice tf_gap_reason_name(tf_gap_reason reason);
+
+/* A subscription skips the messages from `first` to before `next`. With TF_GAP_EPOCH the two are equal. */
+typedef struct tf_port_gap {
+    tf_gap_reason reason;
+    uint64_t epoch;
+    uint64_t first;
+    uint64_t next;
+    uint64_t timestamp_ms; /* of the message before `next`; 0: unknown */
+} tf_port_gap;
+
 /* The output of a port. Handlers run inside hub calls, including the request that they answer, so they only queue
- * output and never call the hub. Structs and slices are borrowed. An error ends the port unless stated otherwise. */
+ * output and never call the hub. Structs and slices are borrowed. An error ends the port unless stated otherwise.
+ *
+ * A binding needs `refused`, `opened` and `acked` for the requests that it makes, and `subscribed`, `activity`, `gap`
+ * and `ended` if it subscribes. The others may be NULL: the port then has room, counts no outputs, or ignores the call. */
 typedef struct tf_port_binding {
     /* Asks for a call of tf_port_serve. */
     void (*wake)(tf_port *port);
@@ -48,6 +71,8 @@ typedef struct tf_port_binding {
     /* A subscription is valid from bind to unbind. */
     tf_err (*bind)(tf_port *port, tf_subscription *subscription, tf_local sink);
     void (*unbind)(tf_port *port, tf_subscription *subscription);
+    /* If it starts after the seq that was asked for, or in another epoch, `gap` follows at once. A peer gets no such
+     * call, because it derives that gap from the answer. */
     tf_err (*subscribed)(tf_port *port, tf_subscription *subscription, tf_local promise,
                          const tf_result_subscribe *start);
     /* *cost is charged to the subscription's credit. After TF_ERR_AGAIN the output is offered again. An activity that
@@ -56,7 +81,7 @@ typedef struct tf_port_binding {
     /* Optional, both or neither: the size of the runs that the caller takes now, which may be 0, and their delivery. */
     size_t (*run_size)(const tf_port *port);
     tf_err (*activities)(tf_port *port, tf_subscription *subscription, const tf_batch *run);
-    tf_err (*gap)(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost);
+    tf_err (*gap)(tf_port *port, tf_subscription *subscription, const tf_port_gap *gap, size_t *cost);
     tf_err (*ended)(tf_port *port, tf_subscription *subscription, const tf_ended *ended);
 } tf_port_binding;
 
@@ -76,6 +101,7 @@ typedef struct tf_port_config {
     bool all_rights;      /* exempt from access rules */
     bool for_tables;      /* it opens the channels of tables and no others: see hub_table.h */
     bool small_meta;      /* the caller gets no meta above TF_META_SMALL */
+    bool counts_requests; /* the statistics count its refusals of all requests, not only of sends */
     bool tracks_output;   /* it queues much, so tf_hub_has_withdrawn_output must know the channels */
     uint32_t max_message; /* the largest answer that the caller accepts */
     tf_err *error;        /* set by the hub or the binding when the port must end; the binding then frees it */
@@ -83,7 +109,7 @@ typedef struct tf_port_config {
     void *owner;
 } tf_port_config;
 
-/* TF_ERR_NOMEM. The binding is borrowed. Free every port before its hub. */
+/* TF_ERR_NOMEM. The binding is copied. Free every port before its hub. */
 TF_MUST_CHECK tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_binding *binding,
                                  const tf_port_config *config);
 /* Ends its subscriptions. Accepted sends are still committed. NULL is fine. */
@@ -105,12 +131,9 @@ bool tf_port_guard_lists(const tf_port *port, const tf_channel *channel, tf_slic
 bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel);
 /* The meta as this port's caller may receive it. */
 tf_slice tf_port_meta(const tf_port *port, tf_slice meta);
-uint64_t tf_subscription_next(const tf_subscription *subscription);
 
-/* The hub counts its refusals of all requests as refused sends. A binding adds the sends that it refuses itself, and can
- * take another request out of the count from its `refused` handler. */
+/* For a send that a binding refuses itself. */
 void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal);
-void tf_hub_uncount_refusal(tf_hub *hub, tf_refusal refusal);
 
 typedef struct tf_port_call {
     tf_hub *hub;

@@ -159,13 +159,14 @@ static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf
     return deliver_messages(port, subscription, method, tf_batch_args(run));
 }
 
-static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
+static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_port_gap *gap, size_t *cost)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
     uint8_t text[TF_HUB_UNREAD_MAX];
     tf_writer w;
     tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_gap_write_with_message(&w, gap, tf_hub_report_unread(subscription, gap, text));
+    tf_gap told = {gap->epoch, gap->next, tf_gap_reason_name(gap->reason), gap->timestamp_ms};
+    tf_gap_write_with_message(&w, &told, tf_hub_report_unread(subscription, gap, text));
     *cost = tf_wr_len(&w);
     return deliver(port, subscription, tf_slice_str("gap"), written(&w));
 }
@@ -205,6 +206,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
                              .limited = conn->config.limited,
                              .relay = conn->config.relay,
                              .small_meta = conn->config.small_meta,
+                             .counts_requests = true,
                              .tracks_output = true,
                              .max_message = conn->config.session.remote.max_message,
                              .error = &conn->error,

@@ -190,7 +190,7 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
 static void report_gap(const tf_mqtt_cursor *at, uint64_t count, tf_slice reason)
 {
     tf_mqtt_broker *broker = at->backlog->backlogs->broker;
-    if (count > 0 && !tf_slice_eq(reason, tf_slice_str("expired"))) {
+    if (count > 0) {
         broker->counters.missed += count;
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_gap", tf_mqtt_log_bytes("client", at->backlog->name),
                     tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(at->feed)), tf_mqtt_log_uint("messages", count),
@@ -198,7 +198,7 @@ static void report_gap(const tf_mqtt_cursor *at, uint64_t count, tf_slice reason
     }
 }
 
-void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_slice reason)
+void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_gap_reason reason)
 {
     uint64_t count = 0;
     for (tf_mqtt_flight *flight; (flight = first_due(at)) != NULL && flight->seq < next; count++) {
@@ -210,7 +210,9 @@ void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_slice reason)
         at->next = end;
         tf_mqtt_backlog_touch(at->backlog);
     }
-    report_gap(at, count, reason);
+    if (reason != TF_GAP_EXPIRED) {
+        report_gap(at, count, tf_gap_reason_name(reason));
+    }
 }
 
 bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)

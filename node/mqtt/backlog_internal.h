@@ -67,7 +67,7 @@ uint64_t tf_mqtt_cursor_wanted(const tf_mqtt_cursor *at);
 /* Takes the next stored message. False: the backlog has no room, so offer it again. */
 bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity);
 /* The messages before `next` cannot be read. */
-void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_slice reason);
+void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_gap_reason reason);
 /* Frees it if it says no more than its feed. One with a reader stays until its backlog's turn. */
 void tf_mqtt_cursor_tidy(tf_mqtt_cursor *at);
 void tf_mqtt_backlog_update_lagging(tf_mqtt_backlog *backlog);

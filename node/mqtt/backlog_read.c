@@ -67,7 +67,7 @@ void tf_mqtt_reader_close(tf_mqtt_cursor *at)
     }
 }
 
-static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
+static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason)
 {
     tf_mqtt_cursor_skip(TF_CONTAINER(tap, reader, tap)->cursor, next, reason);
 }

@@ -163,16 +163,16 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     return true;
 }
 
-static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
+static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason)
 {
     tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
     tf_mqtt_broker *broker = feed->feeds->broker;
     uint64_t first = tap->next > feed->next ? tap->next : feed->next;
-    if (next > first && broker->counters.subscriptions > 0 && !tf_slice_eq(reason, tf_slice_str("expired"))) {
+    if (next > first && broker->counters.subscriptions > 0 && reason != TF_GAP_EXPIRED) {
         broker->counters.missed += next - first;
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_gap", tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
                     tf_mqtt_log_uint("from", first), tf_mqtt_log_uint("to", next - 1),
-                    tf_mqtt_log_bytes("reason", reason));
+                    tf_mqtt_log_bytes("reason", tf_gap_reason_name(reason)));
     }
     if (next > feed->retained_from) {
         tf_mqtt_retained_skip(feed->source, next);

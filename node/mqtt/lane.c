@@ -33,12 +33,6 @@ static void on_wake(tf_port *port)
     lane->handlers->wake(lane);
 }
 
-static bool has_room(const tf_port *port)
-{
-    (void)port;
-    return true;
-}
-
 /* The lane sees each refusal at once, so the order guard only stops sends that were submitted before it. */
 static uint64_t count_refusals(const tf_port *port)
 {
@@ -74,7 +68,6 @@ static tf_err on_refused(tf_port *port, tf_local promise, const tf_result_refusa
     tf_refusal cause = tf_refusal_find(refusal->code);
     lane->refusals++;
     if (promise == (uintptr_t)lane) {
-        tf_hub_uncount_refusal(broker->hub, cause);
         lane->open_refusal = cause;
     } else if (refusal->retryable || lane->channel->deleted) {
         (void)tf_send_queue_retry(&lane->sends, &send->queued, broker->now, cause,
@@ -90,20 +83,13 @@ static tf_err on_refused(tf_port *port, tf_local promise, const tf_result_refusa
     return TF_OK;
 }
 
-static void on_abandoned(tf_port *port, tf_local promise)
-{
-    (void)port, (void)promise; /* only while the port is freed */
-}
-
 /* A lane only opens and sends. */
 static const tf_port_binding binding = {.wake = on_wake,
-                                        .has_room = has_room,
                                         .sent = count_refusals,
                                         .processed = count_refusals,
                                         .opened = on_opened,
                                         .acked = on_acked,
-                                        .refused = on_refused,
-                                        .abandoned = on_abandoned};
+                                        .refused = on_refused};
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
 

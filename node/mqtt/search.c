@@ -90,7 +90,7 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
            tf_map_put(&search->wanted, hash_of(search, id), true) == TF_OK;
 }
 
-static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
+static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason)
 {
     (void)next, (void)reason;
     on_wake(tap);

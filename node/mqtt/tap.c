@@ -14,12 +14,6 @@ static bool has_room(const tf_port *port)
     return tap->kind->has_room(tap);
 }
 
-static uint64_t no_sends(const tf_port *port)
-{
-    (void)port;
-    return 0;
-}
-
 static tf_err end(tf_port *port)
 {
     tf_mqtt_tap *tap = tf_port_owner(port);
@@ -45,36 +39,7 @@ static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *
     tf_mqtt_tap *tap = tf_port_owner(port);
     (void)promise;
     tap->refusal = tf_refusal_find(refusal->code);
-    tf_hub_uncount_refusal(tap->hub, tap->refusal);
     return end(port);
-}
-
-static void abandoned(tf_port *port, tf_local promise)
-{
-    (void)port;
-    (void)promise;
-}
-
-static tf_err bind_subscription(tf_port *port, tf_subscription *subscription, tf_local sink)
-{
-    (void)port;
-    (void)subscription;
-    (void)sink;
-    return TF_OK;
-}
-
-static void unbind_subscription(tf_port *port, tf_subscription *subscription)
-{
-    (void)port;
-    (void)subscription;
-}
-
-static void skip_to(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
-{
-    if (next > tap->next) {
-        tap->kind->gap(tap, next, reason);
-        tap->next = next;
-    }
 }
 
 static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local promise,
@@ -83,11 +48,7 @@ static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local 
     tf_mqtt_tap *tap = tf_port_owner(port);
     (void)subscription;
     (void)promise;
-    if (start->epoch != tap->epoch) {
-        return end(port);
-    }
-    skip_to(tap, start->next, tf_slice_str("trimmed"));
-    return TF_OK;
+    return start->epoch == tap->epoch ? TF_OK : end(port);
 }
 
 static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
@@ -102,11 +63,15 @@ static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_del
     return TF_OK;
 }
 
-static tf_err gap(tf_port *port, tf_subscription *subscription, const tf_gap *missing, size_t *cost)
+static tf_err gap(tf_port *port, tf_subscription *subscription, const tf_port_gap *missing, size_t *cost)
 {
     (void)subscription;
     *cost = 1;
-    skip_to(tf_port_owner(port), missing->next, missing->reason);
+    tf_mqtt_tap *tap = tf_port_owner(port);
+    if (missing->next > tap->next) {
+        tap->kind->gap(tap, missing->next, missing->reason);
+        tap->next = missing->next;
+    }
     return TF_OK;
 }
 
@@ -119,13 +84,8 @@ static tf_err ended(tf_port *port, tf_subscription *subscription, const tf_ended
 
 static const tf_port_binding binding = {.wake = wake,
                                         .has_room = has_room,
-                                        .sent = no_sends,
-                                        .processed = no_sends,
                                         .opened = opened,
                                         .refused = refused,
-                                        .abandoned = abandoned,
-                                        .bind = bind_subscription,
-                                        .unbind = unbind_subscription,
                                         .subscribed = subscribed,
                                         .activity = activity,
                                         .gap = gap,

@@ -12,7 +12,7 @@ typedef struct tf_mqtt_tap_kind {
     bool (*has_room)(const tf_mqtt_tap *tap);
     bool (*message)(tf_mqtt_tap *tap, const tf_activity *activity); /* false: offer it again */
     /* The messages from tap->next to before `next` cannot be read. */
-    void (*gap)(tf_mqtt_tap *tap, uint64_t next, tf_slice reason);
+    void (*gap)(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason);
 } tf_mqtt_tap_kind;
 
 /* Embed it, zeroed. The owner only reads it. */

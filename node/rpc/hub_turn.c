@@ -36,8 +36,13 @@ tf_err tf_hub_refuse(tf_conn *conn, tf_local promise, tf_slice client_id, tf_ref
 
 tf_result_refusal tf_rpc_refusal(tf_rpc *rpc, tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms)
 {
-    uint64_t after = retry_after_ms != 0 ? retry_after_ms : tf_refusal_retry_after_ms(refusal);
     rpc->refused[refusal]++;
+    return tf_rpc_describe_refusal(client_id, refusal, retry_after_ms);
+}
+
+tf_result_refusal tf_rpc_describe_refusal(tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms)
+{
+    uint64_t after = retry_after_ms != 0 ? retry_after_ms : tf_refusal_retry_after_ms(refusal);
     return (tf_result_refusal){.client_id = client_id,
                                .code = tf_refusal_code(refusal),
                                .message = tf_refusal_message(refusal),

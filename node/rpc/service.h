@@ -128,7 +128,9 @@ tf_object *tf_hub_object(const tf_rpc *rpc, tf_local local);
 TF_MUST_CHECK tf_err tf_hub_answer(tf_conn *conn, tf_local promise, tf_slice data, const tf_mention *refs,
                                    size_t count);
 TF_MUST_CHECK tf_err tf_hub_refuse(tf_conn *conn, tf_local promise, tf_slice client_id, tf_refusal refusal);
-/* Counts a refusal and describes it. retry_after_ms 0: the default of that refusal. */
+/* retry_after_ms 0: the default of that refusal. */
+tf_result_refusal tf_rpc_describe_refusal(tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms);
+/* Also counts it. */
 tf_result_refusal tf_rpc_refusal(tf_rpc *rpc, tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms);
 TF_MUST_CHECK tf_err tf_rpc_send_refusal(tf_rpc *rpc, tf_local promise, const tf_result_refusal *refusal);
 /* Nobody is left who would answer: rejected with that. TF_LOCAL_NONE, and what nobody waits for: no-op. */

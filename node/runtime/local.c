@@ -26,6 +26,7 @@ static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_optio
                                                            : *tf_identity_node_id(node->config.identity),
                              .instance = local->instance,
                              .all_rights = all_rights,
+                             .counts_requests = true,
                              .max_message = TF_MESSAGE_MAX,
                              .error = &local->error,
                              .owner = local};

@@ -88,12 +88,6 @@ static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *
     return TF_OK;
 }
 
-/* Only while the port is freed. The requests stay in their queues, and are reported or freed from there. */
-static void abandoned(tf_port *port, tf_local promise)
-{
-    (void)port, (void)promise;
-}
-
 static tf_err bind_subscription(tf_port *port, tf_subscription *subscription, tf_local sink)
 {
     (void)sink;
@@ -109,22 +103,22 @@ static void unbind_subscription(tf_port *port, tf_subscription *subscription)
     local->subscription = NULL;
 }
 
-static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
+static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_port_gap *gap, size_t *cost)
 {
     uint8_t room[TF_HUB_UNREAD_MAX];
     tf_slice unread = tf_hub_report_unread(subscription, gap, room);
     tf_local_channel *local = tf_port_owner(port);
-    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, gap->reason.len + unread.len);
+    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, unread.len);
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
     item->event.epoch = gap->epoch;
-    item->event.first = local->next;
+    item->event.first = gap->reason == TF_GAP_EPOCH ? local->next : gap->first;
     item->event.seq = gap->next;
-    item->event.code = tf_keep(&item->spare, gap->reason);
+    item->event.code = tf_gap_reason_name(gap->reason);
     item->event.text = unread.len > 0 ? tf_keep(&item->spare, unread) : tf_gap_text(item->event.code);
     local->next = gap->next;
-    if (tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
+    if (gap->reason == TF_GAP_EPOCH) {
         local->rewinds++;
         local->confirmed = 0;
     }
@@ -136,21 +130,16 @@ static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf
 static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local promise,
                          const tf_result_subscribe *start)
 {
+    (void)subscription;
     tf_local_channel *local = tf_port_owner(port);
     tf_local_item *item = take(port, promise);
-    tf_from from = item->args.subscribe.from;
     item->event.epoch = start->epoch;
     item->event.head = start->head;
     item->event.first = start->first;
     item->event.seq = start->next;
     tf_local_emit(item, TF_EVENT_SUBSCRIBED);
-    if (from.kind != TF_FROM_SEQ || start->resumed || start->next <= from.value) {
-        local->next = start->next;
-        return TF_OK;
-    }
-    size_t cost = 0;
-    local->next = from.value;
-    return deliver_gap(port, subscription, &(tf_gap){start->epoch, start->next, tf_slice_str("trimmed"), 0}, &cost);
+    local->next = start->next;
+    return TF_OK;
 }
 
 static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
@@ -202,7 +191,6 @@ const tf_port_binding tf_local_binding = {.wake = wake,
                                           .acked = acked,
                                           .answered = answered,
                                           .refused = refused,
-                                          .abandoned = abandoned,
                                           .bind = bind_subscription,
                                           .unbind = unbind_subscription,
                                           .subscribed = subscribed,

@@ -147,6 +147,9 @@ static tf_err subscribe(const tf_port_call *call, const tf_local_item *item)
     if (args.from.kind == TF_FROM_NEW && (item->is_last || local->floor != 0)) {
         uint64_t next = local->floor != 0 ? local->floor : local->channel->head + 1;
         args.from = (tf_from){TF_FROM_SEQ, item->is_last && next > 1 ? next - 1 : next};
+        if (args.from.value < local->channel->first) { /* the caller named no seq, so this is no gap */
+            args.from.kind = TF_FROM_FIRST;
+        }
     }
     return tf_hub_subscribe(call, &args);
 }
