@@ -111,12 +111,7 @@ endif()
 tf_test(sim_bridge sim 600 ${seeds})
 tf_program(sim_bridge_cases SOURCES nodes/sim_bridge_cases.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_bridge_cases sim 600)
-tf_program(sim_fleet SOURCES nodes/sim_fleet.c nodes/sim_fleet_checks.c nodes/sim_fleet_world.c LINK tf_sim_nodes)
-set(seeds --seeds 1..100)
-if(quick) # one has the disk store, and the other a shared store
-    set(seeds --seeds 3..4)
-endif()
-tf_test(sim_fleet sim 600 ${seeds})
+add_subdirectory(fleet)
 tf_program(sim_narrow
     SOURCES narrow/cases.c narrow/sim_narrow.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_sim_nodes

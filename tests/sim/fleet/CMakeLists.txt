@@ -1,0 +1,39 @@
+tf_program(sim_fleet
+    SOURCES
+        audit.c
+        card.c
+        expected.c
+        files.c
+        findings.c
+        fleet.c
+        incidents.c
+        ledger.c
+        life.c
+        machine.c
+        mqtt.c
+        operator.c
+        plan.c
+        shell.c
+        sim_fleet.c
+        traffic.c
+        uplinks.c
+        world.c
+    LINK
+        tf_daemon
+        tf_sim_nodes
+        PkgConfig::SQLITE
+)
+set_target_properties(sim_fleet PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/..)
+target_compile_definitions(sim_fleet PRIVATE TF_FLEET_MD="${PROJECT_SOURCE_DIR}/deploy/docs/fleet.md")
+target_link_options(sim_fleet PRIVATE LINKER:--wrap=tf_disk_store_open) # card.c
+tf_seeds(2 30)
+tf_test(sim_fleet sim 1800 ${seeds})
+tf_sim_case(sim_fleet_replays sim_fleet --seeds 3 --shift 0 --twice)
+
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS expected.c)
+file(STRINGS expected.c entries REGEX "\\.name = \"")
+foreach(entry ${entries})
+    string(REGEX REPLACE ".*\"(.*)\".*" "\\1" name "${entry}")
+    tf_sim_case(sim_fleet_expected_${name} sim_fleet --expect ${name})
+    set_tests_properties(sim_fleet_expected_${name} PROPERTIES SKIP_RETURN_CODE 77)
+endforeach()

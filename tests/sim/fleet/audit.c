@@ -1,0 +1,246 @@
+/* After a shift has settled: reads the channels of the depot and the vehicles, and accounts for every acked message. */
+#include "tests/sim/fleet/fleet.h"
+
+#define OVERHEAD 200u            /* more than the metadata and client id, which max_bytes counts too */
+#define DEPOT_AGE (30 * DAY)     /* max_age in the manual's file */
+#define COMMAND_AGE (7 * DAY)    /* the default for channels that MQTT publishes to */
+#define CLONE_ALTERNATIONS 3u    /* fewer could be a rollback */
+#define PROMPT (3 * TF_SECOND)   /* on fast links, including a failover between routes */
+#define DETOUR (15 * TF_SECOND)  /* enough to move to another relay, or to give up on a refused message */
+#define PATIENT (90 * TF_SECOND) /* on poor links */
+
+/* One pass over the channels of a machine. */
+typedef struct reading {
+    fleet *fleet;
+    const vehicle *vehicle; /* NULL: the depot */
+    uint32_t newest[VEHICLES_MAX][STREAM_COUNT];
+    bool was_clone; /* the sender of the last position */
+    unsigned alternations;
+} reading;
+
+/* What was published after a message, and so may have pushed it out of its channel. */
+typedef struct newer {
+    uint64_t count;
+    uint64_t bytes;
+} newer;
+
+static void report(const fleet *f, symptom what, circumstances facts, const message *m)
+{
+    found(what, traffic_circumstances(f, m) | facts, "%s",
+          ledger_describe(&f->ledger, (uint32_t)(m - f->ledger.messages)));
+}
+
+static bool is_of_this_shift(const fleet *f, const message *m)
+{
+    return m >= &f->ledger.messages[f->shift.first_message];
+}
+
+/* -- what the stores have ------------------------------------------------------------------------------------------ */
+
+static void check_at_depot(reading *r, message *m, const tf_event *event)
+{
+    char channel[64];
+    const fleet *f = r->fleet;
+    const vehicle *from = &f->vehicles[m->vehicle];
+    const char *topic = streams[m->stream].topic;
+    FORMAT(channel, "cars/car%u/%.*s", m->name, (int)strcspn(topic, "/"), topic);
+    if (strcmp(tf_event_text(event, "channel"), channel) != 0 ||
+        strcmp(tf_event_text(event, "sender"), from->machine.id) != 0 || m->sent_at >= from->cut_off_at) {
+        report(f, UNAUTHORIZED, BIT(AT_DEPOT), m);
+    }
+    const int64_t time_ms = (int64_t)tf_event_number(event, "source_time") - SIM_EPOCH_MS;
+    if (m->stored_in == 0 && m->acked_at != 0 && !m->had_wrong_clock &&
+        (time_ms < (int64_t)(m->sent_at / TF_MS) - 1000 || time_ms > (int64_t)(m->acked_at / TF_MS) + 1000)) {
+        report(f, WRONG_TIME, BIT(AT_DEPOT), m);
+    }
+    if (m->stream == POSITION && m->name == f->shift.focus->name && r->was_clone != (from == f->shift.clone)) {
+        r->was_clone = !r->was_clone;
+        r->alternations++;
+    }
+    m->stored_in = f->audits;
+}
+
+static void check_on_vehicle(const reading *r, message *m)
+{
+    const fleet *f = r->fleet;
+    const vehicle *v = r->vehicle;
+    m->held_in = f->audits;
+    if (streams[m->stream].direction != DOWN) {
+        return;
+    }
+    if (m->name != v->name || m->sent_at >= v->cut_off_at) {
+        report(f, UNAUTHORIZED, BIT(AT_VEHICLE), m);
+    }
+    if (!is_of_this_shift(f, m) && m->store != 0 && m->store != v->store) {
+        report(f, OLD_COMMAND, 0, m);
+    }
+    m->store = v->store;
+}
+
+static void on_stored(void *ctx, const tf_event *event)
+{
+    reading *r = ctx;
+    const fleet *f = r->fleet;
+    tf_slice body;
+    body.data = tf_event_bytes(event, "body", &body.len);
+    const uint32_t number = ledger_identify(&f->ledger, body);
+    message *m = &f->ledger.messages[number];
+    const circumstances place = r->vehicle != NULL ? BIT(AT_VEHICLE) : BIT(AT_DEPOT);
+    if (m->seen_in == f->readings) {
+        report(f, REPEATED, place, m);
+    } else if (number < r->newest[m->vehicle][m->stream]) {
+        report(f, REORDERED, place, m);
+    }
+    m->seen_in = f->readings;
+    r->newest[m->vehicle][m->stream] = number;
+    if (r->vehicle != NULL) {
+        check_on_vehicle(r, m);
+    } else {
+        check_at_depot(r, m, event);
+    }
+}
+
+static void read_store(fleet *f, shell *s, const vehicle *v)
+{
+    reading r = {.fleet = f, .vehicle = v};
+    const shell_command sub = {"alice", .pattern = v != NULL ? "*" : "cars/*", .on_message = on_stored, .ctx = &r};
+    f->readings++;
+    REQUIRE(shell_run(s, &sub));
+    if (r.alternations >= CLONE_ALTERNATIONS && !f->shift.has_key_conflict) {
+        found(CLONE_UNNOTICED, fleet_circumstances(f, f->shift.focus->name), "%u alternations", r.alternations);
+    }
+}
+
+/* -- delays -------------------------------------------------------------------------------------------------------- */
+
+/* Slow and dead routes, noisy neighbors, wrong clocks, reloads and all incidents of other vehicles excuse no delay. */
+static tf_time allowed_delay(const message *m, circumstances given)
+{
+    const direction way = streams[m->stream].direction;
+    const bool passes_broker = HAS(given, AT_BROKER) || m->stream == ORDER;
+    circumstances excuses = INTERRUPTS | (way == UP ? BIT(MAY_NOT_WRITE) : BIT(AGENT_SLEEPS));
+    if (passes_broker) {
+        excuses |= BIT(BROKER_DOWN);
+    } else if (HAS(given, TWO_RELAYS) && (given & (BIT(RELAY_UNLISTED) | BIT(DEAD_ROUTE) | BIT(SLOW_ROUTE))) == 0) {
+        excuses &= ~BIT(DEPOT_RESTART);
+    }
+    if ((given & excuses) != 0) {
+        return TF_NEVER;
+    }
+    if ((given & POOR_LINKS) != 0) {
+        return PATIENT;
+    }
+    return HAS(given, DEPOT_RESTART) || (passes_broker && HAS(given, REFUSED_TOPIC)) ? DETOUR : PROMPT;
+}
+
+static void check_delay(const fleet *f, const message *m, circumstances place, tf_time arrived_at)
+{
+    const circumstances given = traffic_circumstances(f, m) | place;
+    for (EACH_VEHICLE(v, f)) {
+        if (v->name == m->name && v->was_full) {
+            return;
+        }
+    }
+    if (arrived_at != TF_NEVER && arrived_at - m->sent_at > allowed_delay(m, given)) {
+        found(LATE, given, "%s took %.1f s", ledger_describe(&f->ledger, (uint32_t)(m - f->ledger.messages)),
+              (double)(arrived_at - m->sent_at) / TF_SECOND);
+    }
+}
+
+/* -- what is missing ----------------------------------------------------------------------------------------------- */
+
+/* Returns the time of arrival, or TF_NEVER. */
+static tf_time check_delivery(const device *d, const message *m, circumstances facts)
+{
+    const fleet *f = d->fleet;
+    const tf_time arrived_at = d->arrivals[m - f->ledger.messages];
+    const bool is_owed = d == &f->broker ? m->stream != DEBUG : m->sent_at > d->mqtt.subscribed_at;
+    if (arrived_at == 0 && is_owed && traffic_is_for(d, m)) {
+        report(f, NOT_DELIVERED, facts | device_place(d), m);
+    }
+    return arrived_at != 0 ? arrived_at : TF_NEVER;
+}
+
+static void account_for_push(fleet *f, message *m, newer after)
+{
+    const circumstances setup = f->plan->setup;
+    /* The sources of a merged channel have no common order, so earlier messages can push this one out too. */
+    const bool exceeds_share = after.bytes >= DEPOT_SHARE || streams[m->stream].channel == MERGED;
+    if (m->stored_in != f->audits) {
+        m->is_written_off = true;
+        if (world_now() > m->sent_at + DEPOT_AGE || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
+            (m->stored_in == 0 && f->vehicles[m->vehicle].role != MEMBER)) {
+            return;
+        }
+        if (m->stored_in == 0 && m->held_in != f->audits && HAS(setup, SHORT_QUEUES) && after.count > SHORT_QUEUE) {
+            f->losses[m->name]++;
+        } else {
+            report(f, NOT_STORED, BIT(AT_DEPOT), m);
+        }
+    } else if (is_of_this_shift(f, m)) {
+        tf_time first = TF_NEVER;
+        for (EACH_DEPOT(d, f)) {
+            first = tf_time_min(first, check_delivery(&d->backend, m, 0));
+        }
+        check_delay(f, m, BIT(AT_DEPOT), first);
+        check_delay(f, m, BIT(AT_BROKER), check_delivery(&f->broker, m, 0));
+    }
+}
+
+static void account_for_command(const vehicle *v, const message *m)
+{
+    const fleet *f = v->fleet;
+    if (m->store == v->store) {
+        check_delay(f, m, BIT(AT_VEHICLE), check_delivery(&v->agent, m, 0));
+    } else if (m->store == 0 && world_now() < m->sent_at + COMMAND_AGE) {
+        report(f, NOT_STORED, BIT(AT_VEHICLE), m);
+    } else if (m->store == 0 && !v->has_logged_loss) {
+        report(f, LOSS_NOT_REPORTED, BIT(AT_VEHICLE), m);
+    }
+}
+
+static void account_for(fleet *f, message *m, newer after)
+{
+    const stream *s = &streams[m->stream];
+    if (m->acked_at == 0 || m->is_written_off || (s->expires && world_now() > m->sent_at + LIFETIME)) {
+        return;
+    }
+    if (s->direction == UP) {
+        account_for_push(f, m, after);
+        return;
+    }
+    const bool is_evictable = HAS(f->plan->setup, SMALL_MQTT) && after.bytes >= LOCAL_SHARE;
+    for (EACH_VEHICLE(v, f)) {
+        if (v->role != MEMBER || v->name != m->name || !is_of_this_shift(f, m)) {
+            continue;
+        }
+        if (s->direction == DOWN) {
+            account_for_command(v, m);
+        } else if (m->vehicle == v->index) {
+            check_delay(f, m, BIT(AT_VEHICLE), check_delivery(&v->agent, m, is_evictable ? BIT(BEYOND_RETENTION) : 0));
+        }
+    }
+}
+
+void audit(fleet *f)
+{
+    newer after[NAMES_MAX][CHANNEL_COUNT] = {0};
+    world_log("== the operator audits");
+    f->audits++;
+    read_store(f, &f->depots[f->audits % f->depot_count].shell, NULL);
+    for (EACH_VEHICLE(v, f)) {
+        read_store(f, &v->shell, v);
+    }
+    for (message *m = &f->ledger.messages[f->ledger.last]; m > f->ledger.messages; m--) {
+        newer *n = &after[m->name][streams[m->stream].channel];
+        n->count++;
+        n->bytes += m->size + OVERHEAD;
+        account_for(f, m, *n);
+    }
+    for (unsigned name = 0; name < NAMES_MAX; name++) {
+        if (f->losses[name] > 0 && operator_reported_losses(f, name) < f->losses[name]) {
+            found(LOSS_NOT_REPORTED, fleet_circumstances(f, name) | BIT(AT_DEPOT), "car%u has lost %u messages", name,
+                  f->losses[name]);
+        }
+    }
+}

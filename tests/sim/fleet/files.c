@@ -1,0 +1,190 @@
+/* Takes depot.conf and vehicle.conf from the manual, and edits them as an operator would. */
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include "tests/sim/fleet/fleet.h"
+
+/* Of MQTT_PASSWORD, in the format of mosquitto_passwd. */
+#define HASH                                                                                                           \
+    "$6$dHdvZm9sZC1zYWx0$BIh5nVQUWiwJEthagIsT2U0OGMh7I9BpvVkWP3MMh0yYIoRFE6gw58cZ8wKXOYpO9JUZVxSzC8KFiJTQCsVntA=="
+#define STAFF_RIGHTS "user backend\ntopic read cars/#\nuser dispatcher\ntopic write cars/+/agent/#\n"
+#define LINE_LEN (TF_TICKET_TEXT_MAX + PATH_LEN)
+
+typedef struct file {
+    char text[8 * LINE_LEN];
+} file;
+
+static void read_from_manual(file *out, const char *command)
+{
+    size_t len = 0;
+    char *manual = world_read_file(TF_FLEET_MD, &len);
+    const char *start = strstr(manual, command);
+    const char *end = start != NULL ? strstr(start, "\nEOF\n") : NULL;
+    if (end == NULL) {
+        world_fail("%s no longer has `%s`", TF_FLEET_MD, command);
+    }
+    start += strlen(command);
+    FORMAT(out->text, "%.*s\n", (int)(end - start), start);
+    free(manual);
+}
+
+static void splice_text(file *f, char *at, size_t removed, const char *added)
+{
+    static file rest;
+    FORMAT(rest.text, "%s%s", added, at + removed);
+    REQUIRE(strlen(f->text) + strlen(added) < sizeof(f->text));
+    memcpy(at, rest.text, strlen(rest.text) + 1);
+}
+
+/* Returns the end of the section's header, which is appended if it is missing. */
+static char *find_section(file *f, const char *section)
+{
+    char header[LINE_LEN];
+    FORMAT(header, "\n[%s]\n", section);
+    char *at = strstr(f->text, header);
+    if (at == NULL) {
+        at = f->text + strlen(f->text);
+        splice_text(f, at, 0, header);
+    }
+    return at + strlen(header) - 1;
+}
+
+static void unset(file *f, const char *section, const char *key)
+{
+    char start[LINE_LEN];
+    FORMAT(start, "\n%.*s =", (int)strcspn(key, " "), key);
+    char *header = find_section(f, section);
+    char *line = strstr(header, start);
+    const char *next = strstr(header, "\n[");
+    if (line != NULL && (next == NULL || line < next)) {
+        splice_text(f, line, 1 + strcspn(line + 1, "\n"), "");
+    }
+}
+
+static void add(file *f, const char *section, const char *line)
+{
+    char *at = find_section(f, section);
+    splice_text(f, at, 0, line);
+    splice_text(f, at, 0, "\n");
+}
+
+/* Replaces the line with the same key. */
+__attribute__((format(printf, 3, 4))) static void set(file *f, const char *section, const char *format, ...)
+{
+    char line[LINE_LEN];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(line, sizeof(line), format, arguments);
+    va_end(arguments);
+    unset(f, section, line);
+    add(f, section, line);
+}
+
+static void finish(file *out, const fleet *f, const machine *m)
+{
+    set(out, "node", "data = %s", m->data);
+    set(out, "mqtt", "address = 127.0.0.1:%u", MQTT_PORT);
+    if (m->config.database == NULL) {
+        set(out, "store", "segment_size = 256KiB");
+    } else { /* the machine supplies the store, so nothing dials this */
+        set(out, "store", "kind = postgres");
+        set(out, "store", "url = postgresql:///twofold?host=%s", m->data);
+    }
+    if (HAS(f->shift.active, RELOAD)) {
+        set(out, "topic \"unused/#\"", "channel = unused");
+    }
+    world_write_file(m->file, tf_slice_str(out->text));
+}
+
+void files_write_vehicle(const vehicle *v)
+{
+    static file out;
+    const circumstances setup = v->fleet->plan->setup;
+    read_from_manual(&out, "cat > vehicle.conf <<EOF");
+    set(&out, "node", "name = car%u", v->name);
+    set(&out, "peer \"depot\"", "ticket = %s", v->ticket);
+    if ((setup & (BIT(ONE_UPLINK) | BIT(UNMETERED) | BIT(COMPRESS))) != 0) {
+        const char *second = HAS(setup, UNMETERED) ? ",wwan0" : ",wwan0&metered=wwan0";
+        set(&out, "peer \"depot\"", "options = uplinks=wlan0%s%s%s", HAS(setup, ONE_UPLINK) ? "" : second,
+            HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
+    }
+    add(&out, "bridge \"fleet\"", "push = parts/* cars/{self}/parts");
+    set(&out, "mqtt", "anonymous = yes");
+    set(&out, "topic \"alarm/#\"", "channel = up/alarm");
+    set(&out, "topic \"data/#\"", "channel = up/data");
+    set(&out, "topic \"photo/#\"", "channel = up/photo");
+    set(&out, "topic \"counter/#\"", "channel = up/counter");
+    set(&out, "topic \"parts/engine\"", "channel = parts/engine");
+    set(&out, "topic \"parts/tires\"", "channel = parts/tires");
+    set(&out, "topic \"agent/cmd/#\"", "channel = cmd");
+    set(&out, "channel \"up/alarm\"", "priority = high");
+    if (HAS(setup, SHORT_QUEUES)) {
+        set(&out, "channel \"up/*\"", "max_count = %u", SHORT_QUEUE);
+    }
+    if (HAS(setup, SMALL_MQTT)) {
+        set(&out, "channel \"mqtt\"", "max_bytes = %u", LOCAL_SHARE);
+    }
+    finish(&out, v->fleet, &v->machine);
+}
+
+/* Shows one channel of every vehicle to MQTT subscribers. */
+static void add_topic(file *out, const plan *p, const char *level)
+{
+    char section[64];
+    char channels[NAMES_MAX * LABEL_LEN] = "";
+    for (unsigned name = 0; name < p->vehicles + p->surplus; name++) {
+        (void)snprintf(channels + strlen(channels), LABEL_LEN, " cars/car%u/%s", name, level);
+    }
+    FORMAT(section, "topic \"cars/{sender}/%s/#\"", level);
+    set(out, section, "channel =%s", channels);
+}
+
+static void add_login_file(file *out, const char *key, const char *content)
+{
+    char path[PATH_LEN];
+    FORMAT(path, "%s/%s", world_directory(), key);
+    world_write_file(path, tf_slice_str(content));
+    set(out, "mqtt", "%s = %s", key, path);
+}
+
+static void add_mqtt(file *out, const fleet *f)
+{
+    const char *cloud = "bridge \"cloud\"";
+    add_login_file(out, "password_file", "backend:" HASH "\ndispatcher:" HASH "\nguest:" HASH "\n");
+    add_login_file(out, "acl_file",
+                   HAS(f->shift.active, GUEST_BARRED) ? STAFF_RIGHTS
+                                                      : STAFF_RIGHTS "user guest\ntopic read cars/+/alarm/#\n");
+    set(out, "topic \"cars/{peer}/agent/#\"", "channel = cmd/{peer}");
+    add_topic(out, f->plan, "alarm");
+    add_topic(out, f->plan, "data");
+    add_topic(out, f->plan, "photo");
+    set(out, cloud, "broker = mqtt://192.0.2.100");
+    set(out, cloud, "client_id = depot");
+    set(out, cloud, "version = %s", HAS(f->plan->setup, OLD_MQTT) ? "3.1.1" : "5");
+    add(out, cloud, "push = cars/+/alarm/# fleet/");
+    add(out, cloud, "push = cars/+/data/# fleet/");
+    add(out, cloud, "pull = cars/+/agent/# orders/");
+}
+
+void files_write_depot(const depot *d)
+{
+    static file out;
+    const fleet *f = d->fleet;
+    const unsigned index = (unsigned)(d - f->depots);
+    const incident *unlisted = fleet_incident(f, RELAY_UNLISTED, NAMES_MAX);
+    read_from_manual(&out, "cat > depot.conf <<EOF");
+    set(&out, "node", "public_address = 192.0.2.%u:7420", 1 + index);
+    if (unlisted != NULL && unlisted->variant % f->depot_count == index) {
+        unset(&out, "node", "public_address");
+    }
+    if (HAS(f->plan->setup, SMALL_DEPOT)) {
+        set(&out, "channel \"cars/{peer}/*\"", "max_bytes = %u", DEPOT_SHARE);
+    }
+    if (HAS(f->shift.active, MAY_NOT_WRITE)) { /* the first matching section applies */
+        char section[64];
+        FORMAT(section, "[channel \"cars/car%u/*\"]\nread = group:ops\n", f->shift.focus->name);
+        splice_text(&out, out.text, 0, section);
+    }
+    add_mqtt(&out, f);
+    finish(&out, f, &d->machine);
+}

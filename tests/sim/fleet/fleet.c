@@ -1,0 +1,225 @@
+#include "tests/sim/fleet/fleet.h"
+
+#include <stdlib.h>
+
+#define DEPOT_ADDRESS 0xc0000201u         /* 192.0.2.1, as in the manual */
+#define BROKER_ADDRESS 0xc0000264u        /* 192.0.2.100 */
+#define SMALL_DISK (UINT64_C(4096) * KIB) /* the least that the manual allows */
+#define SMALL_DATABASE (UINT64_C(1536) * KIB)
+#define REMOVAL_TIME (2 * TF_SECOND) /* the manual's promise */
+
+vehicle *fleet_next(const fleet *f, const vehicle *after)
+{
+    for (unsigned i = after != NULL ? after->index + 1 : 0; i < f->vehicle_count; i++) {
+        if (f->vehicles[i].role != SCRAPPED) {
+            return &f->vehicles[i];
+        }
+    }
+    return NULL;
+}
+
+static circumstances scope(const fleet *f, unsigned name)
+{
+    return f->shift.focus != NULL && f->shift.focus->name == name ? UINT64_MAX : ~OF_ONE_VEHICLE;
+}
+
+circumstances fleet_circumstances(const fleet *f, unsigned name)
+{
+    const circumstances own = name < NAMES_MAX ? f->history[name] : 0;
+    return f->plan->setup | f->depot_history | own | (f->shift.so_far & scope(f, name));
+}
+
+const incident *fleet_incident(const fleet *f, circumstance kind, unsigned name)
+{
+    return HAS(f->shift.active & scope(f, name), kind) ? &f->shift.plan->details[kind] : NULL;
+}
+
+/* -- logs ---------------------------------------------------------------------------------------------------------- */
+
+static bool has(const char *line, const char *text)
+{
+    return strstr(line, text) != NULL;
+}
+
+static bool is_about(const char *line, const vehicle *v)
+{
+    char peer[LABEL_LEN];
+    FORMAT(peer, ":%.8s ", v->machine.id);
+    return v->machine.id[0] != '\0' && has(line, peer);
+}
+
+static bool reports_full_store(const char *line)
+{
+    return has(line, "=store_not_writable state=full");
+}
+
+static void check_line(const char *line)
+{
+    if (has(line, "=session_failed ") || has(line, "=store_damaged ") || has(line, "=relays_not_applied ")) {
+        world_fail("a relay has logged: %s", line);
+    }
+}
+
+static void on_depot_log(void *ctx, const char *line)
+{
+    fleet *f = ((depot *)ctx)->fleet;
+    check_line(line);
+    if (reports_full_store(line)) {
+        f->shift.so_far |= BIT(DEPOT_WAS_FULL);
+    }
+    for (EACH_VEHICLE(v, f)) {
+        if (!is_about(line, v)) {
+            continue;
+        }
+        const circumstances given = fleet_circumstances(f, v->name);
+        if (has(line, "=peer_enrolled ")) {
+            f->shift.newcomer = v;
+        } else if (has(line, "=peer_removed ")) {
+            v->cut_off_at = tf_time_min(v->cut_off_at, world_now() + REMOVAL_TIME);
+        } else if (has(line, "=session_started ") && world_now() >= v->cut_off_at) {
+            found(UNAUTHORIZED, given, "a removed key has a session: %s", line);
+        } else if (has(line, "=key_conflict ") && HAS(given, CLONE)) {
+            f->shift.has_key_conflict = true;
+        } else if (has(line, "=key_conflict ")) {
+            found(FALSE_CONFLICT, given, "%s", line);
+        }
+    }
+}
+
+static void on_vehicle_log(void *ctx, const char *line)
+{
+    vehicle *v = ctx;
+    check_line(line);
+    v->was_full |= reports_full_store(line);
+    v->has_logged_loss |= has(line, "=bridge_lost ");
+    v->sessions += has(line, "=session_started peer=depot");
+}
+
+/* -- devices ------------------------------------------------------------------------------------------------------- */
+
+static void switch_depot_devices(void *ctx)
+{
+    depot *d = ctx;
+    mqtt_switch(&d->backend.mqtt, d->machine.relay != NULL);
+    mqtt_switch(&d->dispatcher.mqtt, d->machine.relay != NULL);
+    mqtt_switch(&d->guest.mqtt, d->machine.relay != NULL);
+}
+
+static void switch_vehicle_devices(void *ctx)
+{
+    vehicle *v = ctx;
+    mqtt_switch(&v->sensors.mqtt, v->machine.relay != NULL);
+    mqtt_switch(&v->agent.mqtt, v->machine.relay != NULL && fleet_incident(v->fleet, AGENT_SLEEPS, v->name) == NULL);
+}
+
+void fleet_switch_devices(fleet *f)
+{
+    mqtt_switch(&f->broker.mqtt, !HAS(f->shift.active, BROKER_DOWN));
+    for (EACH_VEHICLE(v, f)) {
+        switch_vehicle_devices(v);
+    }
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
+{
+    char label[LABEL_LEN];
+    vehicle *v = &f->vehicles[f->vehicle_count];
+    v->fleet = f;
+    v->index = f->vehicle_count++;
+    v->name = name;
+    v->role = as;
+    v->store = ++f->stores;
+    v->cut_off_at = TF_NEVER;
+    FORMAT(v->ticket, "%s", ticket);
+    FORMAT(v->group, "cars");
+    FORMAT(label, "car%u.%u", name, v->index);
+    const uint64_t capacity = HAS(f->plan->setup, SMALL_CARDS) ? SMALL_DISK : LARGE_DISK;
+    machine_init(&v->machine, &(machine_config){label, NULL, capacity, on_vehicle_log, switch_vehicle_devices, v});
+    uplinks_add(v);
+    shell_init(&v->shell, &v->machine);
+    sim_host *host = world_add_event_host(&v->programs);
+    machine_attach(&v->machine, host);
+    device_init(&v->sensors, f, v, (mqtt_config){host, .name = "sensors"});
+    device_init(&v->agent, f, v, (mqtt_config){host, .name = "agent", .filter = "agent/#"});
+    files_write_vehicle(v);
+    return v;
+}
+
+void fleet_scrap(vehicle *v)
+{
+    machine_scrap(&v->machine);
+    device_clear(&v->sensors);
+    device_clear(&v->agent);
+    v->role = SCRAPPED;
+}
+
+static void add_depot(fleet *f, sim_interface *broker)
+{
+    static const char *const labels[RELAYS_MAX] = {"depot.a", "depot.b"};
+    const unsigned index = f->depot_count++;
+    depot *d = &f->depots[index];
+    machine_config config = {labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d};
+    if (HAS(f->plan->setup, TWO_RELAYS)) {
+        config.database = disk_new(DISK_SLOW, config.label, f->plan->seed + index, tf_test_mem());
+    }
+    if (index > 0) {
+        disk_share(config.database, f->depots[0].machine.config.database);
+    }
+    if (HAS(f->plan->setup, SMALL_DEPOT)) {
+        config.capacity = config.database != NULL ? SMALL_DATABASE : SMALL_DISK;
+    }
+    d->fleet = f;
+    machine_init(&d->machine, &config);
+    d->internet = sim_interface_new(d->machine.process.host, "eth0");
+    sim_interface_set_address(d->internet, DEPOT_ADDRESS + index);
+    world_connect(d->internet, broker);
+    shell_init(&d->shell, &d->machine);
+    world_connect(sim_interface_new(d->shell.process.host, "eth0"), d->internet); /* tickets name that address */
+    sim_host *host = world_add_event_host(&d->programs);
+    machine_attach(&d->machine, host);
+    device_init(&d->backend, f, NULL, (mqtt_config){host, .name = "backend", .logs_in = true, .filter = "cars/#"});
+    device_init(&d->dispatcher, f, NULL, (mqtt_config){host, .name = "dispatcher", .logs_in = true});
+    device_init(&d->guest, f, NULL, (mqtt_config){host, .name = "guest", .logs_in = true, .filter = "cars/#"});
+    files_write_depot(d);
+}
+
+fleet *fleet_new(const plan *p)
+{
+    fleet *f = world_alloc(sizeof(*f));
+    f->plan = p;
+    f->vehicles = world_alloc(VEHICLES_MAX * sizeof(vehicle));
+    f->ledger.messages = world_alloc(MESSAGES_MAX * sizeof(message));
+    sim_interface *broker = sim_interface_new(world_add_event_host(&f->cloud), "eth0");
+    sim_interface_set_address(broker, BROKER_ADDRESS);
+    device_init(&f->broker, f, NULL, (mqtt_config){.host = f->cloud.host});
+    fleet_switch_devices(f);
+    add_depot(f, broker);
+    if (HAS(p->setup, TWO_RELAYS)) {
+        add_depot(f, broker);
+    }
+    return f;
+}
+
+uint64_t fleet_free(fleet *f)
+{
+    for (EACH_VEHICLE(v, f)) {
+        fleet_scrap(v);
+    }
+    for (EACH_DEPOT(d, f)) {
+        machine_scrap(&d->machine);
+        device_clear(&d->backend);
+        device_clear(&d->dispatcher);
+        device_clear(&d->guest);
+    }
+    for (unsigned i = f->depot_count; i-- > 0;) {
+        disk_free(f->depots[i].machine.config.database);
+    }
+    device_clear(&f->broker);
+    const uint64_t trace = world_end();
+    free(f->ledger.messages);
+    free(f->vehicles);
+    free(f);
+    return trace;
+}

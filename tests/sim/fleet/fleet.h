@@ -1,0 +1,179 @@
+/* The machines of a fleet and the programs around them, as the files of this simulation share them. */
+#ifndef TF_TESTS_SIM_FLEET_FLEET_H
+#define TF_TESTS_SIM_FLEET_FLEET_H
+
+#include "tests/sim/fleet/findings.h"
+#include "tests/sim/fleet/ledger.h"
+#include "tests/sim/fleet/mqtt.h"
+#include "tests/sim/fleet/shell.h"
+
+#define RELAYS_MAX 2u
+#define UPLINKS 2u
+#define VEHICLES_MAX (NAMES_MAX + SHIFTS_MAX) /* a shift adds at most one */
+#define SHORT_QUEUE 50u                       /* max_count with SHORT_QUEUES */
+#define DEPOT_SHARE (32u * KIB)               /* max_bytes with SMALL_DEPOT */
+#define LOCAL_SHARE (256u * KIB)              /* max_bytes with SMALL_MQTT */
+
+typedef struct fleet fleet;
+typedef struct vehicle vehicle;
+
+/* An MQTT client or the broker, with what it has received. */
+typedef struct device {
+    fleet *fleet;
+    const vehicle *vehicle; /* NULL: it is at the depot */
+    mqtt mqtt;
+    tf_time *arrivals; /* by message number; 0: none */
+    tf_time reset_at;  /* when its session last went back in time, so that it may get earlier messages again */
+    uint32_t newest[VEHICLES_MAX][STREAM_COUNT];
+} device;
+
+typedef struct depot {
+    fleet *fleet;
+    machine machine;
+    sim_interface *internet;
+    process programs;
+    shell shell;
+    device backend;    /* subscribes to all vehicles */
+    device dispatcher; /* publishes commands */
+    device guest;      /* subscribes to alarms */
+} depot;
+
+typedef enum role {
+    CANDIDATE, /* it competes for the image's ticket */
+    MEMBER,
+    OUTSIDER, /* it came too late, or was removed or replaced */
+    IMPOSTOR, /* a clone */
+    SCRAPPED
+} role;
+
+struct vehicle {
+    fleet *fleet;
+    unsigned index;
+    unsigned name; /* the N of "carN" */
+    role role;
+    unsigned store; /* identifies its store, until a wipe */
+    char ticket[TF_TICKET_TEXT_MAX];
+    char group[LABEL_LEN]; /* that ticket's */
+    machine machine;
+    sim_interface *uplinks[UPLINKS];
+    sim_wire *wires[UPLINKS][RELAYS_MAX];
+    bool is_dark[UPLINKS]; /* in a storm */
+    process programs;
+    shell shell;
+    device sensors;
+    device agent;
+    tf_time cut_off_at; /* from then on its key has no rights; TF_NEVER */
+    bool was_full;      /* this and the next two: from its log, in this shift */
+    bool has_logged_loss;
+    unsigned sessions;
+};
+
+typedef enum order { ORDER_REMOVE, ORDER_INVITE, ORDER_REPLACE, ORDER_REINVITE } order;
+
+struct fleet {
+    const plan *plan;
+    ledger ledger;
+    depot depots[RELAYS_MAX];
+    unsigned depot_count;
+    process cloud;
+    device broker;
+    vehicle *vehicles; /* VEHICLES_MAX */
+    unsigned vehicle_count;
+    unsigned stores;
+    circumstances history[NAMES_MAX]; /* facts about each name */
+    circumstances depot_history;
+    uint64_t idle_bytes; /* an hour, of the costliest healthy vehicle */
+    unsigned audits;
+    unsigned readings;
+    unsigned losses[NAMES_MAX]; /* messages that retention has deleted before they were pushed */
+
+    struct {
+        const shift *plan;
+        tf_time began_at;
+        uint32_t first_message;
+        vehicle *focus;
+        circumstances active;
+        circumstances so_far;
+        bool has_key_conflict;
+        vehicle *newcomer; /* the depot has just enrolled it, and it has no answer yet */
+        vehicle *clone;
+        unsigned orders; /* bits by order: those that the operator repeats until they succeed */
+        machine *asked;  /* for the first of them; NULL: no answer is due */
+        tf_time ask_at;
+        tf_time next_at[VEHICLES_MAX][STREAM_COUNT];
+    } shift;
+};
+
+#define EACH_DEPOT(d, f)                                                                                               \
+    depot *d = (f)->depots;                                                                                            \
+    (d) < (f)->depots + (f)->depot_count;                                                                              \
+    (d)++
+/* Leaves out the scrapped ones. */
+#define EACH_VEHICLE(v, f)                                                                                             \
+    vehicle *v = fleet_next(f, NULL);                                                                                  \
+    (v) != NULL;                                                                                                       \
+    (v) = fleet_next(f, v)
+
+/* fleet.c: the machines */
+fleet *fleet_new(const plan *p);
+/* Also ends the world, and returns its trace. */
+uint64_t fleet_free(fleet *f);
+vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket);
+void fleet_scrap(vehicle *v);
+vehicle *fleet_next(const fleet *f, const vehicle *after);
+/* The setup, history and incidents of this shift that concern a name. NAMES_MAX stands for the depot. */
+circumstances fleet_circumstances(const fleet *f, unsigned name);
+/* The incident, if it is going on and concerns that name; otherwise NULL. */
+const incident *fleet_incident(const fleet *f, circumstance kind, unsigned name);
+/* Switches each device on or off, as its relay and the incidents require. */
+void fleet_switch_devices(fleet *f);
+
+/* files.c: the configuration files, as the setup and the active incidents require */
+void files_write_depot(const depot *d);
+void files_write_vehicle(const vehicle *v);
+
+/* uplinks.c */
+void uplinks_add(vehicle *v);
+/* Applies the active incidents. */
+void uplinks_update(const vehicle *v);
+void uplinks_cut(const vehicle *v, unsigned uplink);
+uint64_t uplinks_bytes(const vehicle *v);
+
+/* traffic.c: the devices, and the checks of what they receive */
+void device_init(device *d, fleet *f, const vehicle *v, mqtt_config config);
+void device_clear(device *d);
+/* AT_VEHICLE, AT_DEPOT or AT_BROKER */
+circumstances device_place(const device *d);
+/* Publishes what is due. */
+void traffic_tick(fleet *f);
+/* Publishes a short message in each regular stream of each member. A final round has none that expires. False: a publisher is not connected. */
+bool traffic_round(fleet *f, bool is_final);
+/* Whether the device's subscription matches the message. */
+bool traffic_is_for(const device *d, const message *m);
+circumstances traffic_circumstances(const fleet *f, const message *m);
+
+/* incidents.c */
+void incident_begin(fleet *f, circumstance kind);
+void incident_end(fleet *f, circumstance kind);
+void incidents_tick(fleet *f);
+/* The vehicle's unsent and unread messages may be gone. */
+void incident_wipe(vehicle *v);
+
+/* operator.c: commands at the depot, and the checks of what the relays report */
+void operator_found_fleet(fleet *f);
+void operator_tick(fleet *f);
+/* NULL if every bridge is running without a backlog; otherwise what is not, valid until the next call. */
+const char *operator_find_backlog(fleet *f);
+void operator_check_registry(fleet *f);
+void operator_check_ticket_expiry(fleet *f);
+void operator_check_relay_lists(fleet *f, const machine *unlisted);
+/* The messages that the depot's status counts as lost for a name. */
+uint64_t operator_reported_losses(fleet *f, unsigned name);
+
+/* audit.c: reads all channels, and accounts for every message */
+void audit(fleet *f);
+
+/* life.c: runs the plan in a world that has begun, and returns the trace */
+uint64_t life_run(const plan *p);
+
+#endif

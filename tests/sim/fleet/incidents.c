@@ -1,0 +1,270 @@
+/* Carries out the incidents of a plan. */
+#include "tests/sim/fleet/fleet.h"
+
+#define DAY_MS ((int64_t)(DAY / TF_MS))
+#define CLONE_TURN (6 * TF_SECOND)
+#define CHANGES_FILES (BIT(RELOAD) | BIT(MAY_NOT_WRITE) | BIT(GUEST_BARRED) | BIT(RELAY_UNLISTED))
+
+static unsigned variant_of(const fleet *f, circumstance kind)
+{
+    return f->shift.plan->details[kind].variant;
+}
+
+/* The machine that the incident strikes. */
+static machine *subject_of(fleet *f, circumstance kind)
+{
+    return HAS(OF_ONE_VEHICLE, kind) ? &f->shift.focus->machine
+                                     : &f->depots[variant_of(f, kind) % f->depot_count].machine;
+}
+
+static const char *image(void)
+{
+    static char path[PATH_LEN];
+    FORMAT(path, "%s/image", world_directory());
+    return path;
+}
+
+/* -- stores -------------------------------------------------------------------------------------------------------- */
+
+/* Of this shift's messages, those that may have been only in the vehicle's store. */
+static void write_off(const vehicle *v, tf_time since)
+{
+    const fleet *f = v->fleet;
+    for (uint32_t number = f->shift.first_message; number <= f->ledger.last; number++) {
+        message *m = &f->ledger.messages[number];
+        const bool is_newer = m->acked_at == 0 || m->acked_at >= since;
+        m->is_written_off |=
+            streams[m->stream].direction == DOWN ? m->name == v->name : m->vehicle == v->index && is_newer;
+    }
+}
+
+void incident_wipe(vehicle *v)
+{
+    machine_wipe_store(&v->machine);
+    write_off(v, 0);
+    mqtt_forget_session(&v->agent.mqtt);
+    v->agent.reset_at = world_now();
+    v->store = ++v->fleet->stores;
+}
+
+/* Its QoS 2 state no longer matches the relay's, so the device starts a new session. */
+static void reset_session(device *d)
+{
+    mqtt_forget_session(&d->mqtt);
+    d->reset_at = world_now();
+}
+
+static void roll_back(fleet *f)
+{
+    vehicle *v = f->shift.focus;
+    machine_load(&v->machine, image());
+    write_off(v, f->shift.began_at + f->shift.plan->details[ROLLBACK].from);
+    reset_session(&v->agent);
+}
+
+static void restore(fleet *f)
+{
+    depot *d = &f->depots[0];
+    const tf_time backup_at = f->shift.began_at + f->shift.plan->details[RESTORE].from;
+    machine_restore(&d->machine, image());
+    for (uint32_t number = f->shift.first_message; number <= f->ledger.last; number++) {
+        message *m = &f->ledger.messages[number];
+        const tf_time seen_at = streams[m->stream].direction == DOWN ? m->acked_at : d->backend.arrivals[number];
+        m->is_before_restore = seen_at == 0 || seen_at >= backup_at;
+        m->is_written_off |= m->is_before_restore && streams[m->stream].direction == DOWN;
+    }
+    reset_session(&d->backend);
+    reset_session(&d->guest);
+    f->broker.reset_at = world_now();
+}
+
+static void begin_clone(fleet *f)
+{
+    vehicle *v = f->shift.focus;
+    machine_save(&v->machine, image());
+    f->shift.clone = fleet_add_vehicle(f, v->name, IMPOSTOR, v->ticket);
+    machine_load(&f->shift.clone->machine, image());
+}
+
+/* In half of the cases, the clone and the original take turns. */
+static void tick_clone(fleet *f)
+{
+    machine *resting = world_now() / CLONE_TURN % 2 == 0 ? &f->shift.clone->machine : &f->shift.focus->machine;
+    if (variant_of(f, CLONE) % 2 == 0) {
+        machine_restart(resting, DISK_STOP, TF_SECOND);
+    }
+}
+
+/* -- clocks -------------------------------------------------------------------------------------------------------- */
+
+/* The clock steps while the relay runs, or across a reboot. */
+static void set_clock(fleet *f, circumstance kind, bool is_wrong)
+{
+    static const int64_t ahead_ms[] = {DAY_MS / 8, 400 * DAY_MS, 5800 * DAY_MS}; /* the last is after 2038 */
+    static const int64_t behind_ms[] = {-DAY_MS / 8, -30 * DAY_MS, -SIM_EPOCH_MS};
+    const bool is_ahead = kind == CLOCK_AHEAD || kind == DEPOT_CLOCK_AHEAD;
+    const unsigned variant = variant_of(f, kind);
+    machine *m = subject_of(f, kind);
+    if ((variant & (is_wrong ? 2 : 4)) != 0) {
+        machine_restart(m, DISK_CRASH, TF_SECOND);
+        f->shift.so_far |= HAS(OF_ONE_VEHICLE, kind) ? BIT(RESTART) : BIT(DEPOT_RESTART);
+    }
+    machine_set_clock_error(m, is_wrong ? (is_ahead ? ahead_ms : behind_ms)[variant % 3] : 0);
+    world_log("%s's clock is off by %.2f days", m->label, (double)m->clock_error_ms / DAY_MS);
+    if (HAS(OF_ONE_VEHICLE, kind)) {
+        f->history[f->shift.focus->name] |= is_ahead ? BIT(CLOCK_WAS_AHEAD) : BIT(CLOCK_WAS_BEHIND);
+    } else {
+        f->depot_history |= is_ahead ? BIT(DEPOT_CLOCK_WAS_AHEAD) : BIT(DEPOT_CLOCK_WAS_BEHIND);
+    }
+}
+
+/* -- storms -------------------------------------------------------------------------------------------------------- */
+
+static void strike(machine *m)
+{
+    const disk_end how = world_draw(4) == 0 ? DISK_CRASH : DISK_KILL;
+    machine_restart(m, how, world_draw(1000) * TF_MS);
+}
+
+static void upset_disk(machine *m)
+{
+    const unsigned kind = world_draw(8);
+    const disk_weather weather = {.spread = (1 + world_draw(40)) * TF_MS,
+                                  .refusals = kind == 0 ? 100 : 0,
+                                  .later = 100,
+                                  .full = kind == 1,
+                                  .failing = kind == 2 && m->card == NULL};
+    machine_set_weather(m, &weather);
+}
+
+/* Strikes between the commit of an enrollment and the arrival of its answer. */
+static void interrupt_enrollment(vehicle *v, machine *relay)
+{
+    const unsigned kind = world_draw(6);
+    if (kind < 2) {
+        strike(kind == 0 ? &v->machine : relay);
+    } else if (kind < 4) {
+        uplinks_cut(v, 0);
+        uplinks_cut(v, 1);
+    }
+}
+
+static void tick_storm(fleet *f)
+{
+    vehicle *v = &f->vehicles[world_draw(f->vehicle_count)];
+    machine *relay = &f->depots[world_draw(f->depot_count)].machine;
+    const unsigned uplink = world_draw(UPLINKS);
+    const unsigned kind = world_draw(2000);
+    if (f->shift.newcomer != NULL) {
+        interrupt_enrollment(f->shift.newcomer, relay);
+    } else if (v->role == SCRAPPED) {
+        return;
+    } else if (kind < 10) {
+        strike(kind < 3 ? relay : &v->machine);
+    } else if (kind < 40) {
+        upset_disk(kind < 25 ? relay : &v->machine);
+    } else if (kind < 55) {
+        uplinks_cut(v, uplink);
+    } else if (kind < 105) {
+        v->is_dark[uplink] = kind < 65;
+        uplinks_update(v);
+    }
+}
+
+void incidents_tick(fleet *f)
+{
+    if (HAS(f->shift.active, STORM)) {
+        tick_storm(f);
+    }
+    if (HAS(f->shift.active, CLONE)) {
+        tick_clone(f);
+    }
+    f->shift.newcomer = NULL;
+}
+
+/* -- beginning and ending ------------------------------------------------------------------------------------------ */
+
+/* Makes the disks, links, devices and files match the active incidents. */
+static void apply(fleet *f, circumstance changed)
+{
+    const disk_weather calm = {.least = TF_MS, .spread = 4 * TF_MS};
+    disk_weather at_depot = calm;
+    if (HAS(f->shift.active, DEPOT_REFUSES)) {
+        at_depot.full = !HAS(f->plan->setup, TWO_RELAYS) || variant_of(f, DEPOT_REFUSES) % 2 == 0;
+        at_depot.failing = !at_depot.full;
+    }
+    for (EACH_DEPOT(d, f)) {
+        machine_set_weather(&d->machine, &at_depot);
+        if (HAS(CHANGES_FILES, changed)) {
+            files_write_depot(d);
+            machine_reload(&d->machine);
+        }
+    }
+    for (EACH_VEHICLE(v, f)) {
+        machine_set_weather(&v->machine, &calm);
+        memset(v->is_dark, 0, sizeof(v->is_dark));
+        uplinks_update(v);
+        if (changed == RELOAD) {
+            files_write_vehicle(v);
+            machine_reload(&v->machine);
+        }
+    }
+    fleet_switch_devices(f);
+}
+
+static bool restarts_at_once(const fleet *f, circumstance kind)
+{
+    return (variant_of(f, kind) & 2) != 0;
+}
+
+void incident_begin(fleet *f, circumstance kind)
+{
+    world_log("== %s begins (variant %u)", plan_describe(BIT(kind)), variant_of(f, kind));
+    f->shift.active |= BIT(kind);
+    f->shift.so_far |= BIT(kind);
+    apply(f, kind);
+    if (kind == RESTART || kind == DEPOT_RESTART) {
+        machine_hold(subject_of(f, kind), (disk_end)(variant_of(f, kind) % 3));
+        if (restarts_at_once(f, kind)) {
+            machine_release(subject_of(f, kind), 0);
+        }
+    } else if (HAS(WRONG_CLOCK, kind)) {
+        set_clock(f, kind, true);
+    } else if (kind == ROLLBACK || kind == RESTORE) {
+        machine_save(subject_of(f, kind), image());
+    } else if (kind == CLONE) {
+        begin_clone(f);
+    } else if (kind == WIPE) {
+        incident_wipe(f->shift.focus);
+    } else if (kind == REMOVE) {
+        f->shift.orders |= BIT(ORDER_REMOVE);
+    } else if (kind == REPLACE) {
+        f->shift.orders |= BIT(ORDER_REPLACE);
+    } else if (kind == REINVITE) {
+        f->shift.orders |= BIT(ORDER_REINVITE);
+    }
+}
+
+void incident_end(fleet *f, circumstance kind)
+{
+    if (kind == RELAY_UNLISTED) {
+        operator_check_relay_lists(f, subject_of(f, kind));
+    }
+    world_log("== %s ends", plan_describe(BIT(kind)));
+    f->shift.active &= ~BIT(kind);
+    apply(f, kind);
+    if ((kind == RESTART || kind == DEPOT_RESTART) && !restarts_at_once(f, kind)) {
+        machine_release(subject_of(f, kind), 0);
+    } else if (HAS(WRONG_CLOCK, kind)) {
+        set_clock(f, kind, false);
+    } else if (kind == ROLLBACK) {
+        roll_back(f);
+    } else if (kind == RESTORE) {
+        restore(f);
+    } else if (kind == CLONE) {
+        write_off(f->shift.clone, 0);
+        fleet_scrap(f->shift.clone);
+    } else if (kind == REMOVE) {
+        f->shift.orders |= BIT(ORDER_INVITE);
+    }
+}

@@ -1,0 +1,73 @@
+/* The kinds of traffic, and a record of every message that was published. A body starts with its message's number. */
+#ifndef TF_TESTS_SIM_FLEET_LEDGER_H
+#define TF_TESTS_SIM_FLEET_LEDGER_H
+
+#include "tests/sim/fleet/plan.h"
+
+#define MESSAGES_MAX 400000u
+#define LIFETIME HOUR /* of the messages that expire */
+
+typedef enum direction { UP, DOWN, LOCAL } direction;
+
+typedef enum stream_id {
+    ALARM,
+    POSITION,
+    SPEED,
+    DEBUG,
+    ENGINE,
+    TIRES,
+    PHOTO,
+    COUNTER,
+    COMMAND,
+    RECALL,
+    ORDER, /* the broker publishes it */
+    CABIN,
+    FRAME,
+    STREAM_COUNT
+} stream_id;
+
+typedef enum channel_id { ALARMS, DATA, MERGED, IMAGES, COUNTERS, COMMANDS, LOCAL_TOPICS, CHANNEL_COUNT } channel_id;
+
+typedef struct stream {
+    const char *topic; /* on the vehicle; going up, its first level is the last one of the depot's channel */
+    direction direction;
+    channel_id channel;
+    uint8_t qos;
+    uint32_t size;
+    tf_time period;
+    circumstances only_in; /* 0: always, for every vehicle */
+    bool expires;
+} stream;
+
+extern const stream streams[STREAM_COUNT];
+
+typedef struct message {
+    stream_id stream;
+    unsigned name;    /* of the vehicle that it is from or for */
+    unsigned vehicle; /* the index of the one that published it; 0 if it goes down */
+    uint32_t size;
+    tf_time sent_at;
+    tf_time acked_at; /* 0: it was not */
+    bool had_wrong_clock;
+    bool is_written_off; /* it need not arrive any more */
+    bool is_before_restore;
+    /* The rest is the audit's. */
+    unsigned seen_in;   /* the number of the last reading that had it */
+    unsigned held_in;   /* the last audit that saw it on a vehicle */
+    unsigned stored_in; /* the last audit that saw it at the depot */
+    unsigned store;     /* of a command: the vehicle's store in which it was seen */
+} message;
+
+typedef struct ledger {
+    message *messages; /* by number, from 1 */
+    uint32_t last;
+} ledger;
+
+/* Returns the body, which is valid until the next call. */
+tf_slice ledger_add(ledger *l, const message *m);
+/* The number of the message with this body. Any other body fails the run. */
+uint32_t ledger_identify(const ledger *l, tf_slice body);
+/* Valid until the next call. */
+const char *ledger_describe(const ledger *l, uint32_t number);
+
+#endif

@@ -1,0 +1,103 @@
+#include "tests/sim/fleet/plan.h"
+
+#include <ctype.h>
+
+#define SHIFTS 5u
+#define SHORTEST_INCIDENT (10 * TF_SECOND)
+
+#define AS_ROW(name, percent) {#name, percent},
+static const struct {
+    const char *name;
+    unsigned percent;
+} kinds[] = {CIRCUMSTANCES(AS_ROW)};
+
+static bool fits(circumstance kind, circumstances chosen)
+{
+    static const circumstances needs[CIRCUMSTANCE_COUNT] = {
+        [RELAY_UNLISTED] = BIT(TWO_RELAYS), [BOND] = BIT(UNMETERED)};
+    static const circumstances excludes[CIRCUMSTANCE_COUNT] = {
+        [PHOTOS] = POOR_LINKS | BIT(SMALL_DEPOT),
+        [SLOW_ROUTE] = POOR_LINKS | BIT(DEAD_ROUTE),
+        [CLOCK_BEHIND] = BIT(CLOCK_AHEAD),
+        [DEPOT_CLOCK_BEHIND] = BIT(DEPOT_CLOCK_AHEAD),
+        [RESTORE] = BIT(TWO_RELAYS), /* the model of a shared store has no backups */
+        [LINGERING] = BIT(STORM),
+        [PARKED_WEEKS] = BIT(PARKED_HOURS) | BIT(TWO_RELAYS), /* the bridge's lease is a commit every few seconds */
+        [UNMETERED] = BIT(ONE_UPLINK),
+        [CELLULAR] = POOR_LINKS,
+        [SATELLITE] = POOR_LINKS,
+    };
+    return (chosen & needs[kind]) == needs[kind] && (chosen & excludes[kind]) == 0 &&
+           !(HAS(CHANGES_STORE, kind) && (chosen & CHANGES_STORE) != 0);
+}
+
+static circumstances choose(tf_test_random *random, circumstances among, circumstances given)
+{
+    for (circumstance kind = 0; kind < CIRCUMSTANCE_COUNT; kind++) {
+        if (HAS(among, kind) && tf_test_random_chance(random, kinds[kind].percent, 100) && fits(kind, given)) {
+            given |= BIT(kind);
+        }
+    }
+    return given & among;
+}
+
+static void make_shift(shift *s, tf_test_random *random, circumstances incidents)
+{
+    *s = (shift){.incidents = incidents, .focus = (unsigned)tf_test_random_below(random, 1000)};
+    for (circumstance kind = 0; kind < INCIDENT_COUNT; kind++) {
+        incident *i = &s->details[kind];
+        i->from = HAS(incidents, ENROLLMENT) ? 0 : tf_test_random_below(random, BUSY_TIME / 3);
+        i->to = i->from + SHORTEST_INCIDENT + tf_test_random_below(random, BUSY_TIME / 2);
+        i->variant = (unsigned)tf_test_random_below(random, 1000000);
+    }
+    if (HAS(incidents, PARKED_WEEKS)) {
+        s->parking = 8 * DAY + tf_test_random_below(random, 13 * DAY);
+    } else if (HAS(incidents, PARKED_HOURS)) {
+        s->parking = tf_test_random_below(random, 4 * HOUR);
+    }
+}
+
+void plan_make(plan *p, uint64_t seed, bool is_month)
+{
+    tf_test_random random;
+    tf_test_random_init(&random, seed);
+    *p = (plan){.seed = seed, .shift_count = is_month ? SHIFTS_MAX : SHIFTS};
+    p->setup = choose(&random, ~ANY_INCIDENT & ~(is_month ? BIT(TWO_RELAYS) : 0), 0);
+    p->vehicles = is_month ? 10 : 2 + (unsigned)tf_test_random_below(&random, 2);
+    p->surplus = (unsigned)tf_test_random_below(&random, 3);
+    make_shift(p->shifts, &random, BIT(ENROLLMENT) | (tf_test_random_chance(&random, 1, 2) ? BIT(STORM) : 0));
+    for (shift *s = p->shifts + 1; s < p->shifts + p->shift_count; s++) {
+        make_shift(s, &random, choose(&random, ANY_INCIDENT, p->setup));
+        if (is_month) {
+            s->incidents = (s->incidents & ~PARKED) | BIT(PARKED_HOURS);
+            s->parking = 30 * DAY / (SHIFTS_MAX - 1);
+        }
+    }
+}
+
+void plan_keep_shift(plan *p, unsigned number)
+{
+    p->shift_count = 1;
+    if (number > 0) {
+        p->surplus = 0;
+        p->shifts[0].incidents = BIT(ENROLLMENT);
+        p->shifts[p->shift_count++] = p->shifts[number];
+    }
+}
+
+const char *plan_describe(circumstances set)
+{
+    static char text[CIRCUMSTANCE_COUNT * 24];
+    size_t len = 0;
+    for (circumstance kind = 0; kind < CIRCUMSTANCE_COUNT; kind++) {
+        if (!HAS(set, kind)) {
+            continue;
+        }
+        for (const char *letter = kinds[kind].name; *letter != '\0'; letter++) {
+            text[len++] = (char)tolower(*letter);
+        }
+        text[len++] = ' ';
+    }
+    text[len > 0 ? len - 1 : 0] = '\0';
+    return text;
+}

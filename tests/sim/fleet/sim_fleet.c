@@ -1,0 +1,155 @@
+/* The life of a fleet in virtual time; see README.md. */
+#include <getopt.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "tests/sim/fleet/fleet.h"
+
+#define USAGE                                                                                                          \
+    "usage: sim_fleet [--seeds A[..[B]]] [--seconds N] [--shift N] [--month] [--twice] [--forbid NAME] [--verbose]\n"  \
+    "       sim_fleet --expect NAME [--verbose]\n"
+#define EXIT_SKIPPED 77
+#define HANDICAPS (POOR_LINKS | BIT(SMALL_DEPOT) | BIT(SMALL_CARDS) | BIT(SHORT_QUEUES))
+#define ALL_SHIFTS SHIFTS_MAX
+#define ATTEMPTS 30u /* shifts that must pass before an expected failure counts as gone */
+
+typedef struct options {
+    uint64_t first;
+    uint64_t last;
+    unsigned long seconds; /* 0: no limit */
+    unsigned shift;
+    bool is_month;
+    bool runs_twice;
+    bool verbose;
+    const expected_failure *expected;
+} options;
+
+/* Returns the expected failures that it has met. */
+static uint64_t run(const options *o, uint64_t seed, unsigned only)
+{
+    static plan p;
+    char replay[96];
+    char part[32] = "";
+    plan_make(&p, seed, o->is_month);
+    if (only != ALL_SHIFTS) {
+        plan_keep_shift(&p, only);
+        FORMAT(part, " --shift %u", only);
+    }
+    FORMAT(replay, "--seeds %" PRIu64 "%s%s", seed, part, o->is_month ? " --month" : "");
+    (void)printf("%s: %s\n", replay, plan_describe(p.setup)); /* first, in case the relay crashes */
+    (void)fflush(stdout);
+    world_begin(seed, replay, o->verbose);
+    const uint64_t trace = life_run(&p);
+    const uint64_t matches = findings_take_matches();
+    for (const expected_failure *entry = expected_failures; entry->name != NULL; entry++) {
+        if (HAS(matches, entry - expected_failures)) {
+            (void)printf("    expected failure: %s\n", entry->name);
+        }
+    }
+    if (o->runs_twice) {
+        world_begin(seed, replay, o->verbose);
+        if (life_run(&p) != trace || findings_take_matches() != matches) {
+            (void)printf("FAILED: two runs of %s differ\n", replay);
+            exit(1);
+        }
+    }
+    return matches;
+}
+
+/* Searches the plans of the smallest fleets for shifts that have just the incidents which show the failure. */
+static int expect(const options *o)
+{
+    static plan p;
+    const circumstances wanted = o->expected->shown_by;
+    unsigned attempts = 0;
+    for (uint64_t seed = 1; attempts < ATTEMPTS; seed++) {
+        plan_make(&p, seed, false);
+        for (unsigned i = 1; p.vehicles == 2 && i < p.shift_count; i++) {
+            if (((p.setup & (wanted | HANDICAPS)) | p.shifts[i].incidents) != wanted) {
+                continue;
+            }
+            attempts++;
+            if (HAS(run(o, seed, i), o->expected - expected_failures)) {
+                return EXIT_SKIPPED;
+            }
+        }
+    }
+    (void)printf("FAILED: %s no longer happens; delete it from tests/sim/fleet/expected.c\n", o->expected->name);
+    return 1;
+}
+
+static const expected_failure *find_entry(const char *name)
+{
+    for (const expected_failure *entry = expected_failures; entry->name != NULL; entry++) {
+        if (strcmp(entry->name, name) == 0) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+static bool take_option(options *o, int letter, const char *value)
+{
+    char *end = NULL;
+    switch (letter) {
+    case 's':
+        o->first = o->last = strtoull(value, &end, 10);
+        if (strcmp(end, "..") == 0) {
+            o->last = UINT64_MAX;
+            return true;
+        }
+        if (strncmp(end, "..", 2) == 0) {
+            o->last = strtoull(end + 2, &end, 10);
+        }
+        return *end == '\0' && o->first <= o->last;
+    case 't':
+        o->seconds = strtoul(value, &end, 10);
+        return *end == '\0';
+    case 'n':
+        o->shift = (unsigned)strtoul(value, &end, 10);
+        return *end == '\0' && o->shift < SHIFTS_MAX;
+    case 'e':
+        o->expected = find_entry(value);
+        return o->expected != NULL;
+    case 'f':
+        findings_forbid(find_entry(value));
+        return find_entry(value) != NULL;
+    default:
+        o->is_month |= letter == 'm';
+        o->runs_twice |= letter == '2';
+        o->verbose |= letter == 'v';
+        return letter != '?';
+    }
+}
+
+int main(int argc, char **argv)
+{
+    static const struct option known[] = {{"seeds", required_argument, NULL, 's'},
+                                          {"seconds", required_argument, NULL, 't'},
+                                          {"shift", required_argument, NULL, 'n'},
+                                          {"expect", required_argument, NULL, 'e'},
+                                          {"forbid", required_argument, NULL, 'f'},
+                                          {"month", no_argument, NULL, 'm'},
+                                          {"twice", no_argument, NULL, '2'},
+                                          {"verbose", no_argument, NULL, 'v'},
+                                          {0}};
+    options o = {.first = 1, .last = 1, .shift = ALL_SHIFTS};
+    bool is_valid = true;
+    for (int letter; is_valid && (letter = getopt_long(argc, argv, "", known, NULL)) != -1;) {
+        is_valid = take_option(&o, letter, optarg);
+    }
+    if (!is_valid || optind < argc) {
+        (void)fputs(USAGE, stderr);
+        return 2;
+    }
+    if (o.expected != NULL) {
+        return expect(&o);
+    }
+    const time_t began = time(NULL);
+    uint64_t seed = o.first;
+    do {
+        (void)run(&o, seed, o.shift);
+    } while (seed++ < o.last && (o.seconds == 0 || difftime(time(NULL), began) < (double)o.seconds));
+    return 0;
+}

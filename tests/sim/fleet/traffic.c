@@ -1,0 +1,218 @@
+/* What the devices publish, and the checks of each message that they receive. */
+#include <stdlib.h>
+
+#include "tests/sim/fleet/fleet.h"
+
+#define SHORT_BODY 16u
+#define STORM_PACE 8u /* so that most faults meet a message in flight */
+#define FLOOD_BURST 100u
+
+circumstances traffic_circumstances(const fleet *f, const message *m)
+{
+    return fleet_circumstances(f, m->name) | (streams[m->stream].expires ? BIT(EXPIRES) : 0) |
+           (m->is_before_restore ? BIT(BEFORE_RESTORE) : 0);
+}
+
+/* -- receiving ----------------------------------------------------------------------------------------------------- */
+
+static bool is_guest(const device *d)
+{
+    return d == &d->fleet->depots[0].guest || d == &d->fleet->depots[1].guest;
+}
+
+static bool is_broker(const device *d)
+{
+    return d == &d->fleet->broker;
+}
+
+circumstances device_place(const device *d)
+{
+    if (d->vehicle != NULL) {
+        return BIT(AT_VEHICLE);
+    }
+    return is_broker(d) ? BIT(AT_BROKER) : BIT(AT_DEPOT);
+}
+
+bool traffic_is_for(const device *d, const message *m)
+{
+    const channel_id channel = streams[m->stream].channel;
+    if (d->vehicle != NULL) {
+        return m->name == d->vehicle->name && (channel == COMMANDS || m->stream == CABIN);
+    }
+    return channel == ALARMS || (!is_guest(d) && (channel == DATA || (channel == IMAGES && !is_broker(d))));
+}
+
+/* Whether the incident was already going on at that time, and still is. */
+static bool is_within(const fleet *f, circumstance kind, unsigned name, tf_time at)
+{
+    const incident *i = fleet_incident(f, kind, name);
+    return i != NULL && at > f->shift.began_at + i->from + TF_SECOND;
+}
+
+static bool is_authorized(const device *d, const message *m, tf_slice topic)
+{
+    char expected[64];
+    const fleet *f = d->fleet;
+    if (d->vehicle != NULL) {
+        return tf_slice_eq(topic, tf_slice_str(streams[m->stream].topic));
+    }
+    FORMAT(expected, "%scars/car%u/%s", is_broker(d) ? "fleet/" : "", m->name, streams[m->stream].topic);
+    return tf_slice_eq(topic, tf_slice_str(expected)) && !is_within(f, MAY_NOT_WRITE, m->name, m->sent_at) &&
+           !(is_guest(d) && is_within(f, GUEST_BARRED, m->name, world_now()));
+}
+
+static bool on_message(void *ctx, const tf_mqtt_packet *publish)
+{
+    device *d = ctx;
+    const fleet *f = d->fleet;
+    const uint32_t number = ledger_identify(&f->ledger, publish->payload);
+    const message *m = &f->ledger.messages[number];
+    const circumstances given = traffic_circumstances(f, m) | device_place(d);
+    const char *text = ledger_describe(&f->ledger, number);
+    const char *name = is_broker(d) ? "broker" : d->mqtt.config.name;
+    if (is_broker(d) && m->stream == DEBUG) {
+        return !HAS(f->shift.active, REFUSED_TOPIC);
+    }
+    world_log("%s gets %s", name, text);
+    if (!traffic_is_for(d, m) || !is_authorized(d, m, publish->topic)) {
+        found(UNAUTHORIZED, given, "%s gets %s as %.*s", name, text, (int)publish->topic.len, publish->topic.data);
+    }
+    if (d->arrivals[number] != 0) {
+        if (publish->qos == 2 && m->sent_at > d->reset_at) {
+            found(REPEATED, given, "%s gets %s", name, text);
+        }
+        return true;
+    }
+    if (streams[m->stream].expires && m->acked_at != 0 && world_now() > m->acked_at + LIFETIME + MINUTE) {
+        found(EXPIRED_DELIVERED, given, "%s gets %s", name, text);
+    }
+    if (number < d->newest[m->vehicle][m->stream] && m->sent_at > d->reset_at) {
+        found(REORDERED, given, "%s gets %s", name, text);
+    }
+    d->newest[m->vehicle][m->stream] = number;
+    d->arrivals[number] = world_now();
+    return true;
+}
+
+static void on_ack(void *ctx, uint32_t number)
+{
+    const device *d = ctx;
+    message *m = &d->fleet->ledger.messages[number];
+    m->acked_at = world_now();
+    m->had_wrong_clock |= d->vehicle != NULL && d->vehicle->machine.clock_error_ms != 0;
+}
+
+static void on_session_lost(void *ctx)
+{
+    const device *d = ctx;
+    const unsigned name = d->vehicle != NULL ? d->vehicle->name : NAMES_MAX;
+    found(SESSION_LOST, fleet_circumstances(d->fleet, name) | device_place(d), "%s", d->mqtt.config.name);
+}
+
+void device_init(device *d, fleet *f, const vehicle *v, mqtt_config config)
+{
+    const bool receives = config.filter != NULL || config.name == NULL;
+    config.version = receives && HAS(f->plan->setup, OLD_MQTT) ? TF_MQTT_V311 : TF_MQTT_V5;
+    config.on_message = on_message;
+    config.on_ack = on_ack;
+    config.on_session_lost = on_session_lost;
+    config.ctx = d;
+    d->fleet = f;
+    d->vehicle = v;
+    d->arrivals = receives ? world_alloc(MESSAGES_MAX * sizeof(tf_time)) : NULL;
+    mqtt_init(&d->mqtt, &config);
+}
+
+void device_clear(device *d)
+{
+    mqtt_clear(&d->mqtt);
+    free(d->arrivals);
+}
+
+/* -- publishing ---------------------------------------------------------------------------------------------------- */
+
+static mqtt *publisher_of(vehicle *v, stream_id id)
+{
+    fleet *f = v->fleet;
+    if (streams[id].direction != DOWN) {
+        return &v->sensors.mqtt;
+    }
+    return id == ORDER ? &f->broker.mqtt : &f->depots[id % f->depot_count].dispatcher.mqtt;
+}
+
+static bool publish(vehicle *v, stream_id id, uint32_t size)
+{
+    char topic[64];
+    uint8_t expiry[TF_MQTT_NUMBER_PROPERTY_MAX];
+    tf_writer properties;
+    const stream *s = &streams[id];
+    ledger *l = &v->fleet->ledger;
+    if (!mqtt_can_publish(publisher_of(v, id))) {
+        return false;
+    }
+    FORMAT(topic, "%scars/car%u/%s", id == ORDER ? "orders/" : "", v->name, s->topic);
+    tf_wr_init(&properties, expiry, sizeof(expiry));
+    if (s->expires) {
+        tf_mqtt_property_write_number(&properties, TF_MQTT_PROP_MESSAGE_EXPIRY, LIFETIME / TF_SECOND);
+    }
+    const message m = {.stream = id,
+                       .name = v->name,
+                       .vehicle = s->direction != DOWN ? v->index : 0,
+                       .size = size,
+                       .sent_at = world_now(),
+                       .had_wrong_clock = v->machine.clock_error_ms != 0};
+    const tf_mqtt_packet packet = {.qos = s->qos,
+                                   .topic = tf_slice_str(s->direction == DOWN ? topic : s->topic),
+                                   .properties = tf_slice_of(expiry, tf_wr_len(&properties)),
+                                   .payload = ledger_add(l, &m)};
+    mqtt_publish(publisher_of(v, id), packet, l->last);
+    return true;
+}
+
+static bool is_flowing(const vehicle *v, stream_id id)
+{
+    const fleet *f = v->fleet;
+    if (streams[id].only_in != 0) {
+        return v == f->shift.focus && (f->shift.active & streams[id].only_in) != 0;
+    }
+    /* The broker gets an ack even if the name is not enrolled. */
+    return id != ORDER || (f->shift.plan->incidents & (BIT(ENROLLMENT) | BIT(REMOVE))) == 0;
+}
+
+static void publish_if_due(vehicle *v, stream_id id)
+{
+    fleet *f = v->fleet;
+    const stream *s = &streams[id];
+    tf_time *next_at = &f->shift.next_at[v->index][id];
+    if (world_now() < *next_at || !is_flowing(v, id)) {
+        return;
+    }
+    const unsigned burst = HAS(f->plan->setup, SMALL_DEPOT) ? MQTT_WINDOW : FLOOD_BURST;
+    for (unsigned count = id == COUNTER ? burst : 1; count > 0; count--) {
+        (void)publish(v, id, s->size);
+    }
+    const tf_time pause = world_draw(2 * (unsigned)s->period) / (HAS(f->shift.active, STORM) ? STORM_PACE : 1);
+    *next_at = world_now() + (s->only_in != 0 ? s->period : pause);
+}
+
+void traffic_tick(fleet *f)
+{
+    for (EACH_VEHICLE(v, f)) {
+        for (stream_id id = 0; id < STREAM_COUNT; id++) {
+            publish_if_due(v, id);
+        }
+    }
+}
+
+bool traffic_round(fleet *f, bool is_final)
+{
+    bool is_complete = true;
+    for (EACH_VEHICLE(v, f)) {
+        for (stream_id id = 0; v->role == MEMBER && id < STREAM_COUNT; id++) {
+            if (streams[id].only_in == 0 && (is_final ? !streams[id].expires : is_flowing(v, id))) {
+                is_complete &= publish(v, id, SHORT_BODY);
+            }
+        }
+    }
+    return is_complete;
+}
