@@ -141,6 +141,7 @@ tf_library(tf_node
         hub/hub_table.c
         hub/hub_time.c
         hub/hub_watch.c
+        hub/pattern_cursor.c
         hub/port.c
         hub/port_peer.c
         hub/port_peer_calls.c

@@ -6,6 +6,7 @@
 #include "node/base/pattern.h"
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
+#include "node/runtime/remote.h"
 #include "proto/limits.h"
 
 typedef enum verb {
@@ -28,7 +29,7 @@ typedef struct channel {
     verb verb;
     uint64_t before; /* trim; 0: not said */
     tf_time older_than;
-    const char *pattern; /* ls */
+    const char *pattern; /* ls, forget-cursor */
     tf_slice cursor;
     tf_node_id owner;
     bool has_owner;
@@ -70,7 +71,8 @@ static json_t *state_report(const tf_channel_state *state)
 /* A report that starts with the name of the command's channel. */
 static json_t *named_report(const channel *c)
 {
-    return TF_REPORT(tf_field_text("channel", tf_remote_name(c->cli.channel)));
+    return TF_REPORT(
+        tf_field_text("channel", c->pattern != NULL ? tf_slice_str(c->pattern) : tf_remote_name(c->cli.channel)));
 }
 
 static void put_row(channel *c, json_t *row, const char *header, const char *layout)
@@ -165,6 +167,9 @@ static tf_err ask(channel *c)
     case VERB_FORGET_KEYS:
         return tf_remote_ask_forget_keys(c->cli.channel, c->older_than / TF_MS, 0);
     case VERB_FORGET_CURSOR:
+        if (c->pattern != NULL) {
+            return tf_peer_ask_forget_pattern(c->cli.peer, tf_slice_str(c->pattern), c->cursor);
+        }
         return c->has_owner ? tf_remote_ask_forget_of(c->cli.channel, &c->owner, c->cursor, 0)
                             : tf_remote_ask_forget(c->cli.channel, c->cursor, 0);
     }
@@ -250,6 +255,9 @@ static int answered(channel *c, const tf_node_event *event)
     if (event->code.len > 0) {
         tf_complain("channel", "%s was refused: %.*s: %.*s", verbs[c->verb], (int)event->code.len,
                     (const char *)event->code.data, (int)event->text.len, (const char *)event->text.data);
+        if (c->pattern != NULL && tf_refusal_find(event->code) == TF_REFUSAL_BAD_REQUEST) {
+            tf_complain("channel", "a pattern needs a relay of release 0.4; name each channel instead");
+        }
         if (c->cli.json) {
             tf_out_refusal(event);
         }
@@ -309,7 +317,15 @@ static bool take_operands(channel *c, tf_options *o)
         (void)tf_usage("channel", "%s", cursor_usage);
         return false;
     }
-    return true;
+    if (!tf_cli_is_pattern(o->operands[2])) {
+        return true;
+    }
+    if (c->has_owner) {
+        (void)tf_usage("channel", "--owner needs one channel, not a pattern");
+        return false;
+    }
+    c->pattern = o->operands[2];
+    return tf_cli_check_pattern("channel", c->pattern);
 }
 
 static int check(channel *c, tf_options *o)
@@ -348,7 +364,7 @@ int tf_cmd_channel(int argc, char **argv)
     }
     int code = check(&c, &o);
     if (code == TF_EXIT_OK) {
-        code = tf_cli_start(&c.cli, o.operands[1], c.verb == VERB_LS ? NULL : o.operands[2]);
+        code = tf_cli_start(&c.cli, o.operands[1], c.verb == VERB_LS || c.pattern != NULL ? NULL : o.operands[2]);
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_error(&c.cli, ask(&c));

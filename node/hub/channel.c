@@ -58,7 +58,7 @@ tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_
 {
     uint64_t hash = hash_name(channels, name);
     TF_ASSERT(name.len <= TF_CHANNEL_NAME_MAX && tf_channels_find(channels, name) == NULL);
-    bool is_table = tf_table_name_is_valid(name);
+    bool is_table = tf_name_is_internal(name);
     if (channels->count >= channels->max && !is_table) {
         return TF_ERR_LIMIT_ITEMS;
     }

@@ -1,7 +1,9 @@
 /* Walks over all channels until one whole walk finds no cursor of the old key. */
 #include "node/hub/handover.h"
 
+#include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/pattern_cursor.h"
 
 #define PAGE 256u /* channels of one step */
 #define POLL (2 * TF_MS)
@@ -23,6 +25,7 @@ struct tf_handover {
     uint64_t position; /* of the walk */
     bool has_found;    /* in this walk */
     bool was_refused;
+    unsigned shard_creations;
     /* A channel at its limit has no room for the copy until the original is deleted. `channel` 0: there is none. */
     kept_cursor carried;
 };
@@ -67,32 +70,14 @@ void tf_handover_free(tf_handover *handover)
 static void queue(tf_handover *handover, const tf_store_channel *stored, const tf_store_cursor *cursor,
                   const tf_node_id *owner, uint64_t next)
 {
-    tf_hub *hub = handover->hub;
-    tf_channel *channel = tf_channels_find(&hub->channels, stored->name);
+    const tf_port_call call = {.hub = handover->hub, .port = handover->port, .promise = PROMISE};
+    tf_store_cursor changed = *cursor;
+    changed.owner = *owner;
+    changed.next = next;
     handover->has_found = true;
-    if (channel == NULL) {
-        if (tf_hub_channel_bring(hub, stored->name, &channel) != TF_OK) {
-            handover->was_refused = true;
-            return;
-        }
-        tf_channel_load(channel, stored);
+    if (tf_hub_cursor_put(handover->hub, &call, stored, &changed) == NULL) {
+        handover->was_refused = true;
     }
-    channel->uses++;
-    tf_pending *pending =
-        channel->stored ? tf_hub_pending_new(hub, handover->port, TF_STORE_CURSOR, channel, cursor->name.len) : NULL;
-    if (pending != NULL) {
-        memcpy(pending->bytes, cursor->name.data, cursor->name.len);
-        pending->client_id_len = cursor->name.len;
-        pending->origin = *owner;
-        pending->seq = next;
-        pending->epoch = next == 0 ? 0 : cursor->epoch;
-        pending->timestamp_ms = cursor->moved_ms;
-        pending->first.promise = PROMISE;
-        handover->port->waiting_opens++;
-        tf_hub_gather(hub, pending);
-    }
-    handover->was_refused = handover->was_refused || pending == NULL;
-    tf_hub_channel_release(hub, channel);
 }
 
 static bool is_copied(const tf_handover *handover, const tf_store_cursor *cursor)
@@ -157,6 +142,11 @@ tf_time tf_handover_run(tf_handover *handover, tf_time now)
     if (handover->was_refused) {
         handover->was_refused = false;
         return now + RETRY;
+    }
+    /* These go first, because deleting the last cursor of a pattern's channels would delete the pattern's too. */
+    const tf_port_call call = {.hub = handover->hub, .port = handover->port, .promise = PROMISE};
+    if (!tf_pattern_cursors_move(&call, &handover->from, &handover->to, &handover->shard_creations)) {
+        return now + POLL;
     }
     for (size_t work = 0; work < PAGE && handover->port->waiting_opens < TF_HUB_OPENS_MAX;) {
         if (!store->table->channel_next(store->ctx, &handover->position, &stored)) {

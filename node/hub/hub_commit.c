@@ -10,6 +10,7 @@
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/hub_watch.h"
+#include "node/hub/pattern_cursor.h"
 
 #define TF_HUB_GROUP_OPS_MIRRORING 4096u       /* fewer syncs while a mirror catches up */
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
@@ -20,6 +21,7 @@ struct tf_hub_commit {
     size_t capacity;
     tf_pending **pending; /* [i] made group.ops[i] */
     bool is_open;         /* the store has the group */
+    bool is_awaited;      /* it changes pattern cursors, for which queued requests may wait */
     uint8_t timelines[TF_HUB_GROUP_TIMELINES];
 };
 
@@ -185,6 +187,7 @@ bool tf_hub_hand_over(tf_hub *hub)
             break;
         }
         leave_gathered(pending);
+        hub->commit->is_awaited |= channel->is_table && channel->change == pending;
         uint8_t *timeline = hub->commit->timelines + timelines;
         size_t len = enter_group(hub, pending, timeline);
         timelines += len;
@@ -367,7 +370,7 @@ static void shared_follow(tf_hub *hub)
         if (channel != NULL && channel->stored) {
             any_deleted = follow_channel(hub, channel) || any_deleted;
         }
-        if (tf_table_name_is_valid(name)) {
+        if (tf_name_is_internal(name)) {
             if (channel == NULL) {
                 tf_hub_tables_wake(hub);
             }
@@ -558,9 +561,13 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         tf_hub_channel_look(hub, channel);
         answer_changes(pending);
         return;
+    case TF_STORE_CURSOR:
+        if (pending->seq != 0 || !tf_pattern_cursors_follow_deletion(hub, pending)) {
+            answer_changes(pending);
+        }
+        return;
     case TF_STORE_FORGET:
     case TF_STORE_EPOCH:
-    case TF_STORE_CURSOR:
         answer_changes(pending);
         return;
     case TF_STORE_APPEND:
@@ -631,13 +638,15 @@ bool tf_hub_poll_store(tf_hub *hub)
     bool any = false;
     while (hub->has_store && hub->store.table->poll(hub->store.ctx, &type)) {
         any = true;
+        bool wakes_ports = type != TF_STORE_GROUP_DONE || hub->commit->is_awaited;
         if (type == TF_STORE_GROUP_DONE) {
+            hub->commit->is_awaited = false;
             complete(hub);
         }
         if (hub->sharing != NULL) {
             shared_follow(hub);
         }
-        if (type == TF_STORE_GROUP_DONE) {
+        if (!wakes_ports) {
             continue;
         }
         tf_list_node *node = NULL;

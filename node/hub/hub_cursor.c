@@ -242,11 +242,49 @@ void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel)
     }
 }
 
+static tf_pending *put(tf_hub *hub, const tf_port_call *call, tf_channel *channel, const tf_store_cursor *cursor)
+{
+    size_t count = 0;
+    tf_pending *pending = new_op(hub, call != NULL ? call->port : NULL, channel, &cursor->owner, cursor->name);
+    if (pending == NULL) {
+        return NULL;
+    }
+    if (call != NULL) {
+        pending->first.promise = call->promise;
+        call->port->waiting_opens++;
+    }
+    pending->seq = cursor->next;
+    pending->epoch = cursor->next == 0 ? 0 : cursor->epoch;
+    pending->timestamp_ms = cursor->moved_ms;
+    tf_durable *durable = cursor->next == 0 ? find(channel, &cursor->owner, cursor->name, &count) : NULL;
+    if (durable != NULL) {
+        disown(durable);
+        tf_hub_durable_release(hub, durable);
+    }
+    tf_hub_gather(hub, pending);
+    return pending;
+}
+
+tf_pending *tf_hub_cursor_put(tf_hub *hub, const tf_port_call *call, const tf_store_channel *stored,
+                              const tf_store_cursor *cursor)
+{
+    tf_channel *channel = tf_channels_find(&hub->channels, stored->name);
+    if (channel == NULL) {
+        if (tf_hub_channel_bring(hub, stored->name, &channel) != TF_OK) {
+            return NULL;
+        }
+        tf_channel_load(channel, stored);
+    }
+    channel->uses++;
+    tf_pending *pending = channel->stored ? put(hub, call, channel, cursor) : NULL;
+    tf_hub_channel_release(hub, channel);
+    return pending;
+}
+
 tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event)
 {
     tf_hub *hub = call->hub;
     tf_args_forget_cursor args;
-    size_t count = 0;
     if (tf_args_forget_cursor_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
@@ -259,17 +297,6 @@ tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_even
     if (call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
-    tf_pending *pending = new_op(hub, call->port, call->channel, owner, args.name);
-    if (pending == NULL) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
-    }
-    pending->first.promise = call->promise;
-    call->port->waiting_opens++;
-    tf_durable *durable = find(call->channel, owner, args.name, &count);
-    if (durable != NULL) {
-        disown(durable);
-        tf_hub_durable_release(hub, durable);
-    }
-    tf_hub_gather(hub, pending);
-    return TF_OK;
+    bool is_queued = put(hub, call, call->channel, &(tf_store_cursor){.owner = *owner, .name = args.name}) != NULL;
+    return is_queued ? TF_OK : tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
 }

@@ -29,6 +29,10 @@ void tf_hub_durable_release(tf_hub *hub, tf_durable *durable);
 void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel);
 /* Where it begins is its position, if it has none yet. NULL: no memory. Else the op with which that becomes durable. */
 tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next);
+/* Queues a change that stores the cursor as given, or deletes it if `next` is 0. Unless `call` is NULL, the commit answers
+ * it. NULL: no memory. */
+tf_pending *tf_hub_cursor_put(tf_hub *hub, const tf_port_call *call, const tf_store_channel *stored,
+                              const tf_store_cursor *cursor);
 TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event);
 /* A pending op of it goes to the store; leaves for good (committed if it is done). No-ops for others. */
 void tf_hub_cursor_goes(tf_pending *pending);

@@ -7,6 +7,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/pattern_cursor.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
 #define SKIPS_MAX 64u /* expired messages that one call of feed_next passes over */
@@ -858,6 +859,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
     args.from.kind = history == TF_HISTORY_CHANGED ? TF_FROM_FIRST : args.from.kind;
     bool is_known = history != TF_HISTORY_LATER && carried != TF_STORE_SEQ_LATER;
     tf_err err = is_known ? find_start(call, &args, &start) : TF_ERR_AGAIN;
+    err = err != TF_OK ? err : tf_pattern_cursors_resume(call, &args, &start);
     if (err != TF_OK) {
         request->is_waiting = err == TF_ERR_AGAIN;
         return request->is_waiting ? TF_OK : tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);

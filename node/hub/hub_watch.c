@@ -7,6 +7,7 @@
 #include "node/base/pattern.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/pattern_cursor.h"
 
 #define WATCHES_MAX 1024u /* per port */
 #define LOOKS_MAX 4096u   /* channels examined for one answer */
@@ -157,12 +158,8 @@ static uint64_t waiting(const tf_source *source)
 
 static const tf_source_kind source_kind = {.turn = take_turn, .waiting = waiting};
 
-tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event)
+static tf_err add_watcher(const tf_port_call *call, tf_args_watch args)
 {
-    tf_args_watch args;
-    if (tf_args_watch_read(event->args, &args) != TF_OK || event->ref_count != 0) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
     watcher *w = tf_alloc(call->hub->config.mem, sizeof(*w));
     if (w == NULL) {
         return TF_ERR_NOMEM;
@@ -192,6 +189,29 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     tf_port_call oldest = call->port->watchers->call; /* the one most likely to have been abandoned */
     remove_at(&call->port->watchers);
     return tf_hub_refuse_call(&oldest, TF_REFUSAL_OVERLOADED);
+}
+
+static tf_err watch_once_saved(const tf_port_call *call, tf_hub_request *request)
+{
+    tf_err err = tf_pattern_cursor_save(call, &request->watch, &request->commits);
+    request->is_waiting = err == TF_ERR_AGAIN;
+    if (err != TF_OK) {
+        return request->is_waiting ? TF_OK : tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    return add_watcher(call, request->watch);
+}
+
+tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event)
+{
+    tf_args_watch args;
+    if (tf_args_watch_read(event->args, &args) != TF_OK || event->ref_count != 0) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    bool begins_listing = args.place.after == 0 && !args.place.wait;
+    if (begins_listing && args.durable.len > 0 && call->hub->has_store) {
+        return tf_hub_request_synced(call, &(tf_hub_request){.attempt = watch_once_saved, .watch = args});
+    }
+    return add_watcher(call, args);
 }
 
 void tf_hub_watchers_init(tf_hub *hub)

@@ -4,6 +4,7 @@
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_names.h"
 #include "node/hub/hub_watch.h"
+#include "node/hub/pattern_cursor.h"
 #include "node/hub/port_peer.h"
 #include "node/rpc/bridge_report.h"
 
@@ -43,6 +44,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
                    {METHOD("publish"), tf_hub_serve_publish},
                    {METHOD("lookup"), tf_hub_serve_lookup},
                    {METHOD("watch"), tf_hub_serve_watch},
+                   {METHOD("forget_pattern"), tf_pattern_cursor_serve_forget},
                    {METHOD("channels"), tf_hub_serve_channels},
                    {METHOD("bridges"), serve_bridges},
                    {METHOD("refs"), tf_hub_serve_refs}};

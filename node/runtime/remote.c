@@ -233,6 +233,12 @@ tf_err tf_peer_ask_refs(tf_peer *peer, uint64_t after, uint64_t cookie)
     return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &question);
 }
 
+tf_err tf_peer_ask_forget_pattern(tf_peer *peer, tf_slice pattern, tf_slice name)
+{
+    tf_ask question = {.kind = TF_ASK_FORGET_PATTERN, .name = name, .pattern = pattern};
+    return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &question);
+}
+
 tf_err tf_peer_lookup(tf_peer *peer, tf_slice name, uint64_t cookie)
 {
     if (peer == NULL || !tf_slice_is_valid(name)) {

@@ -18,6 +18,9 @@ typedef struct tf_sub_options {
  * `cookie` and `name` set instead of `channel`. options may be NULL. TF_ERR_LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *options, tf_sub **out);
 
+/* Deletes this node's cursors of that name, of the pattern and of its channels. The answer is TF_ASKED_FORGET. */
+TF_MUST_CHECK tf_err tf_peer_ask_forget_pattern(tf_peer *peer, tf_slice pattern, tf_slice name);
+
 /* False: invalid arguments. */
 bool tf_subscribe_convert(tf_start start, uint64_t value, tf_slice durable, tf_subscribe *out);
 

@@ -110,7 +110,7 @@ tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_cat
     set_timeline(channel, state->timeline);
     set_name(catalog, channel, state->name);
     catalog->last_number = state->number > catalog->last_number ? state->number : catalog->last_number;
-    channel->is_table = tf_table_name_is_valid(state->name);
+    channel->is_table = tf_name_is_internal(state->name);
     catalog->tables += channel->is_table;
     catalog->messages += counted(channel, state->head + 1 - state->first);
     *out = channel;

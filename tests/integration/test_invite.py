@@ -163,6 +163,18 @@ def test_replacement_takes_over_name_groups_and_cursors(world):
     assert "a ticket for this name is still open" in depot.peer("rm", "car1").ends(lib.OK)[1]
 
 
+def test_replacement_takes_over_a_durable_pattern_without_channels(world):
+    depot = Depot(world)
+    enroll(world, depot.invite("car1"), "car1").ends(lib.OK)
+    durable = (depot.uri, "cmd/*", "--durable", "d", "-n", "1")
+    old = world.sub(*durable, "-v", key="car1")
+    old.err.wait_for("watching")
+    old.kill()
+    world.pub(depot.uri, "cmd/car1", stdin=b"1\n2\n", key="office").succeeds()
+    enroll(world, depot.invite("car1", "--replace"), "car2").ends(lib.OK)
+    assert world.sub(*durable, "--from", "last", key="car2").succeeds() == b"1\n"
+
+
 def test_mistakes_are_explained(world):
     depot = Depot(world, options=admin.LISTEN)
     invite, peer = ("invite", "--data", "relay"), ("peer", "--data", "relay")

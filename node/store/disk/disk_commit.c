@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/base/name.h"
 #include "node/store/disk/disk_internal.h"
 
 #define URGENT_TRIM_BYTES (64u << 10) /* a trim of this size is worth a transaction */
@@ -51,7 +52,7 @@ static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created
 {
     if (op->kind == TF_STORE_CREATE) {
         bool is_full = tf_catalog_count(&store->catalog) + *created >= store->config.channels_max;
-        if (is_full && !tf_store_op_creates_table(op)) {
+        if (is_full && !tf_name_is_internal(op->name)) {
             return TF_REFUSAL_STORE_FULL;
         }
         op->channel = store->next_number + (*created)++;

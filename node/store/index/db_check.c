@@ -212,7 +212,7 @@ static tf_err check_channels(check *c)
                                .head = channel.head,
                                .timestamp_ms = channel.timestamp_ms,
                                .since_ms = channel.keys_since_ms,
-                               .is_table = tf_table_name_is_valid(channel.name)};
+                               .is_table = tf_name_is_internal(channel.name)};
         c->report->channels += !all[c->count].is_table;
         err = check_messages(c, &all[c->count++]);
         if (err != TF_OK) {

@@ -316,7 +316,7 @@ static tf_err put_state(repair *r, const tf_store_channel *c)
 /* c->name may belong to a source: it is last used before the cursors are read. */
 static tf_err put_channel(repair *r, tf_store_channel *c, bool is_indexed)
 {
-    copy k = {.channel = c, .next = c->first, .is_table = tf_table_name_is_valid(c->name)};
+    copy k = {.channel = c, .next = c->first, .is_table = tf_name_is_internal(c->name)};
     tf_store_channel made;
     r->report->channels += !k.is_table;
     tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};

@@ -1,6 +1,7 @@
 #include "node/store/memory/memory.h"
 
 #include "node/base/list.h"
+#include "node/base/name.h"
 #include "node/store/catalog.h"
 #include "node/store/memory/memory_log.h"
 
@@ -82,7 +83,7 @@ static bool create(tf_memory_store *memory, tf_store_op *op)
     uint64_t before = cost_of(old);
     TF_ASSERT(op->replaces == (old != NULL ? old->state.number : 0));
     op->channel = catalog->last_number + 1;
-    if ((tf_catalog_count(catalog) >= memory->config.channels_max && !tf_store_op_creates_table(op)) ||
+    if ((tf_catalog_count(catalog) >= memory->config.channels_max && !tf_name_is_internal(op->name)) ||
         memory->bytes + CHANNEL_COST + op->name.len > memory->config.bytes_max ||
         tf_catalog_create(catalog, op, &listed) != TF_OK) {
         return false;

@@ -201,6 +201,10 @@ static tf_err copy_cursors(work *w, const tf_store_channel *channel, uint64_t id
         put_node(w, &cursor.owner);
         tf_pg_put_bytes(&w->args, cursor.name);
     }
+    if (tf_name_is_pattern_shard(channel->name)) { /* it may have cursors already */
+        return insert(w, "SELECT twofold.set_cursor($1, owner, name, epoch, next, ms) "
+                         "FROM unnest($2, $3, $4, $5, $6) AS c (epoch, next, ms, owner, name)");
+    }
     return insert(w, "INSERT INTO twofold.cursor (channel, epoch, next, moved_ms, owner, name) "
                      "SELECT $1, * FROM unnest($2, $3, $4, $5, $6)");
 }
@@ -313,6 +317,19 @@ static tf_err commit(work *w)
     return err;
 }
 
+static tf_err merge_pattern_shard(work *w, const tf_store_channel *shard)
+{
+    PGresult *found = NULL;
+    tf_pg_args_begin(&w->args, "ib");
+    tf_pg_put(&w->args, shard->epoch);
+    tf_pg_put_bytes(&w->args, shard->name);
+    tf_err err = tf_pg_run(w->conn, "SELECT seq FROM twofold.create_channel(encode($2, 'escape'), $1)", &w->args,
+                           &found, w->why);
+    uint64_t id = tf_pg_scalar(found);
+    PQclear(found);
+    return err == TF_OK ? copy_cursors(w, shard, id) : err;
+}
+
 /* The store does not list the channels of tables, and the report does not count them. */
 static tf_err copy_tables(work *w)
 {
@@ -329,6 +346,8 @@ static tf_err copy_tables(work *w)
             err = tf_pg_run(w->conn, TF_PG_RAISE_SQL, NULL, NULL, w->why);
             err = err == TF_OK ? copy_channel(w, &channel) : err;
             (void)tf_map_remove(&w->ids, channel.number); /* no request is ever resent, so its keys are not needed */
+        } else if (tf_name_is_pattern_shard(channel.name)) {
+            err = merge_pattern_shard(w, &channel);
         }
     }
     return err;

@@ -34,7 +34,7 @@ static tf_err load_index(pass *p, const tf_mem *mem, uint64_t *applied)
     tf_err err = tf_db_applied(p->db, applied);
     while (err == TF_OK && (err = tf_db_channel_next(p->db, &position, &channel)) == TF_OK) {
         err = tf_map_put(&p->heads, channel.number, channel.head);
-        err = err == TF_OK && tf_table_name_is_valid(channel.name) ? tf_map_put(&p->tables, channel.number, 0) : err;
+        err = err == TF_OK && tf_name_is_internal(channel.name) ? tf_map_put(&p->tables, channel.number, 0) : err;
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -187,7 +187,7 @@ static tf_err check_item(pass *p, const tf_log_item *item)
     if (is_void(p, op)) {
         return TF_OK;
     }
-    if (tf_store_op_creates_table(op) || tf_map_get(&p->tables, op->channel, NULL)) {
+    if ((op->kind == TF_STORE_CREATE && tf_name_is_internal(op->name)) || tf_map_get(&p->tables, op->channel, NULL)) {
         tf_err err = tf_map_put(&p->tables, op->channel, 0);
         return err == TF_OK ? track(p, op) : err;
     }

@@ -1,0 +1,33 @@
+/* The cursor of a durable pattern subscription records when the subscription began (C22). It supplies the start in a
+ * matching channel that has no cursor yet.
+ *
+ * It is stored as an ordinary cursor in a *shard*: one of 256 internal channels, chosen by the first byte of its
+ * owner's key, since one channel holds too few cursors for a fleet. Its fields are:
+ *
+ *     name      the hashes of the durable name and of the pattern, then the first 40 bytes of the pattern
+ *     next      one above the highest channel number when it began
+ *     moved_ms  when it began
+ *     epoch     its rank among the cursors of its owner; the lowest is evicted first */
+#ifndef TF_NODE_HUB_PATTERN_CURSOR_H
+#define TF_NODE_HUB_PATTERN_CURSOR_H
+
+#include "node/hub/hub_pending.h"
+
+/* Stores the caller's cursor for this pattern unless it exists. TF_ERR_AGAIN: repeat the call after the next commit, with
+ * the same *commits, which starts at 0. TF_ERR_IO: the shared store is unreachable. A store without room is only logged,
+ * because its subscribers must still be able to read it. */
+TF_MUST_CHECK tf_err tf_pattern_cursor_save(const tf_port_call *call, const tf_args_watch *watch, unsigned *commits);
+/* Moves the start back to the first message since the caller's matching patterns began, unless the channel has a cursor.
+ * TF_ERR_AGAIN: ask again after TF_STORE_READ_READY. */
+TF_MUST_CHECK tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscribe *args,
+                                               tf_result_subscribe *start);
+/* Call it when the deletion of a channel's cursor is committed. If that was a pattern's last one, the pattern's cursor is
+ * deleted too. True: that commit will answer the caller instead. */
+bool tf_pattern_cursors_follow_deletion(tf_hub *hub, const tf_pending *deletion);
+TF_MUST_CHECK tf_err tf_pattern_cursor_serve_forget(const tf_port_call *call, const tf_router_event *event);
+/* Queues one step of giving a key's pattern cursors to another key. True: none is left. *creations starts at 0, and
+ * limits the attempts to create a shard in a full store. */
+bool tf_pattern_cursors_move(const tf_port_call *call, const tf_node_id *from, const tf_node_id *to,
+                             unsigned *creations);
+
+#endif
