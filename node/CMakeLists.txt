@@ -23,6 +23,7 @@ tf_library(tf_node
         base/send_queue.c
         base/traffic.c
         base/uplinks.c
+        sys/compat.c
         sys/edge_mem.c
         sys/endpoint.c
         sys/keyfile.c
@@ -194,6 +195,7 @@ tf_library(tf_node
         runtime/host.c
         runtime/keyring.c
         runtime/leg.c
+        runtime/linger.c
         runtime/local.c
         runtime/local_port.c
         runtime/local_queue.c

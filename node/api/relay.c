@@ -163,6 +163,7 @@ static void free_relay(tf_relay *relay)
 {
     tf_inbox_clear(&relay->inbox);
     tf_outbox_clear(&relay->outbox);
+    tf_peer_free(relay->peer); /* so that freeing the node does not wait beyond the caller's timeout */
     tf_node_free(relay->node);
     tf_fields_free(relay->message);
     tf_fields_free(relay->result);

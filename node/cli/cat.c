@@ -353,6 +353,7 @@ int tf_cmd_cat(int argc, char **argv)
     if (code == TF_EXIT_OK) {
         code = tf_cli_run(&c.cli, take, &c);
     }
+    tf_cli_warn_of_joined_lines(&c.cli);
     tf_cli_end(&c.cli);
     for (size_t i = 0; i < c.source_count; i++) {
         free(c.sources[i].page);

@@ -201,6 +201,9 @@ typedef struct tf_cli {
     bool interrupted;
     bool terminated; /* the last time by TERM */
     unsigned stops;  /* how often */
+    const char *waiting_hint; /* ends each waiting notice; may be NULL */
+    uint64_t joined_lines;    /* bodies without a newline that --raw has written */
+    bool is_joining_judged;
 } tf_cli;
 
 /* The options that clients have in common. The command's struct must begin with its tf_cli. */
@@ -313,7 +316,9 @@ void tf_out_refusal(const tf_node_event *event);
 void tf_out_activity_json(const tf_activity *activity, tf_slice channel);
 /* Call it before printing messages. A terminal shows their channels if they `are_mixed`. */
 void tf_cli_choose_format(tf_cli *cli, bool are_mixed);
-void tf_cli_print_message(const tf_cli *cli, const tf_activity *activity, tf_slice channel);
+void tf_cli_print_message(tf_cli *cli, const tf_activity *activity, tf_slice channel);
+/* Call it after a batch of messages. It warns once if --raw has joined lines, which a reader of lines would not see. */
+void tf_cli_warn_of_joined_lines(tf_cli *cli);
 /* A JSON string, in base64 if the text is not UTF-8. */
 void tf_put_json_text(FILE *out, tf_slice text);
 /* ,"name":"text", or ,"name_base64": where it is no UTF-8. */

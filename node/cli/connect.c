@@ -160,11 +160,12 @@ static void report_wait(const tf_cli *cli, const char *prefix, const tf_wait *wa
     char where[TF_ENDPOINT_TEXT_MAX];
     char note[TF_WHY_MAX];
     char detail[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX + 3];
+    const char *hint = cli->waiting_hint != NULL ? cli->waiting_hint : "";
     tf_slice text = without_address(wait->text, peer_name(cli, where));
     if (cli->uri.alternative_count > 0 && (wait->cause == TF_WAIT_UNREACHABLE || wait->cause == TF_WAIT_WRONG_HOST)) {
-        tf_complain(cli->command, "%s: %s: %.*s%s", prefix, /* the text names the relays */
+        tf_complain(cli->command, "%s: %s: %.*s%s%s", prefix, /* the text names the relays */
                     wait->cause == TF_WAIT_UNREACHABLE ? "no usable relay" : "this client refused a relay",
-                    (int)text.len, (const char *)text.data, proxy_note(cli, note));
+                    (int)text.len, (const char *)text.data, proxy_note(cli, note), hint);
         return;
     }
     bool has_code = wait->code.len > 0;
@@ -176,8 +177,8 @@ static void report_wait(const tf_cli *cli, const char *prefix, const tf_wait *wa
             *at = '?';
         }
     }
-    tf_complain(cli->command, "%s: %s %s: %s%s", prefix, leads[wait->cause], where, detail,
-                wait->cause == TF_WAIT_REFUSED ? "" : proxy_note(cli, note));
+    tf_complain(cli->command, "%s: %s %s: %s%s%s", prefix, leads[wait->cause], where, detail,
+                wait->cause == TF_WAIT_REFUSED ? "" : proxy_note(cli, note), hint);
 }
 
 static void on_waiting(void *user, const tf_wait *wait)

@@ -11,6 +11,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
 #include "node/runtime/node_pipes.h"
+#include "node/sys/compat.h"
 #include "node/tunnel/bridge.h"
 #include "node/tunnel/udp.h"
 #include "paths/listener.h"
@@ -130,6 +131,7 @@ static void on_answer(void *user, tf_pipe *pipe)
     }
     if (f->cli.connect_timeout == NO_CONNECT_LIMIT) { /* local clients do not wait without limit */
         tf_node_set_pipe_patience(f->cli.node, TF_CONNECT_TIMEOUT);
+        f->cli.waiting_hint = NULL;
     }
     int code = info.state == TF_PIPE_FAILED ? report_failure(f, &info) : TF_EXIT_OK;
     if (code == TF_EXIT_OK) { /* only now, since another forward may need the same port of the other protocol */
@@ -299,8 +301,9 @@ int tf_cmd_forward(int argc, char **argv)
     f.max_flows = TF_UDP_SOURCES;
     int code = tf_options_parse(&o, tf_forward_flags, argc, argv, &f) ? check(&f, &o) : TF_EXIT_USAGE;
     bool listens = tf_address_is_set(&f.address);
-    if (listens && f.cli.connect_timeout == 0) {
+    if (listens && f.cli.connect_timeout == 0 && !tf_compat_is_0_2()) {
         f.cli.connect_timeout = NO_CONNECT_LIMIT;
+        f.cli.waiting_hint = "; --connect-timeout limits this wait";
     }
     if (code == TF_EXIT_OK && !listens) {
         code = take_stdio(&f);

@@ -7,6 +7,7 @@
 #include "handshake/node_id.h"
 #include "node/base/bridge_id.h"
 #include "node/cli/cli.h"
+#include "node/sys/compat.h"
 #include "proto/mp.h"
 
 static FILE *redirected;
@@ -165,9 +166,31 @@ void tf_cli_choose_format(tf_cli *cli, bool are_mixed)
 {
     cli->is_terminal = tf_out_is_terminal();
     cli->with_channel |= are_mixed && cli->is_terminal && !cli->raw;
+    if (tf_compat_is_0_2() && !cli->is_terminal) {
+        cli->raw = false;
+    }
 }
 
-void tf_cli_print_message(const tf_cli *cli, const tf_activity *activity, tf_slice channel)
+/* Once a body is binary, the output is taken for a joined file. */
+static void note_joined(tf_cli *cli, tf_slice body)
+{
+    if (cli->is_joining_judged) {
+        return;
+    }
+    cli->is_joining_judged = memchr(body.data, '\0', body.len) != NULL || !tf_utf8_is_valid(body);
+    cli->joined_lines += memchr(body.data, '\n', body.len) == NULL;
+}
+
+void tf_cli_warn_of_joined_lines(tf_cli *cli)
+{
+    if (!cli->is_joining_judged && cli->joined_lines >= 2) {
+        cli->is_joining_judged = true;
+        tf_complain(cli->command, "warning: --raw joins these lines of text without a newline; for one message per "
+                                  "line, omit --raw or set TWOFOLD_COMPAT=0.2");
+    }
+}
+
+void tf_cli_print_message(tf_cli *cli, const tf_activity *activity, tf_slice channel)
 {
     if (cli->json) {
         tf_out_activity_json(activity, channel);
@@ -179,6 +202,7 @@ void tf_cli_print_message(const tf_cli *cli, const tf_activity *activity, tf_sli
     if (!cli->raw || cli->is_terminal || cli->null || cli->with_channel) {
         tf_out_record(activity->body, cli->raw || !cli->is_terminal, cli->null ? '\0' : '\n');
     } else if (activity->body.len > 0) {
+        note_joined(cli, activity->body);
         (void)fwrite(activity->body.data, 1, activity->body.len, tf_out());
     }
 }

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "node/cli/cli.h"
+#include "node/sys/compat.h"
 #include "proto/mp.h"
 
 #define KEY_MAX 48
@@ -152,6 +153,8 @@ static void put_value(FILE *out, const json_t *value, const char *format)
     time_t seconds = (time_t)(number / 1000u);
     if (*style == 't') {
         (void)tf_time_text(number, text);
+    } else if (*style == 'm' && tf_compat_is_0_2()) {
+        (void)snprintf(text, sizeof(text), "%" PRIu64 " ms", number);
     } else if (*style == 'm') {
         exact_duration(number, text, sizeof(text));
     } else if (*style == 'd' && number != 0 && gmtime_r(&seconds, &utc) != NULL) {

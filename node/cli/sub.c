@@ -295,6 +295,7 @@ static int run(sub *s, tf_time end)
             handle(s, &event);
             more = tf_out_queued() >= BATCH_BYTES;
         }
+        tf_cli_warn_of_joined_lines(&s->cli);
         if (!tf_out_flush("sub", &broken_pipe)) {
             return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
         }
@@ -357,7 +358,8 @@ static int check(sub *s, tf_options *o)
         return tf_usage("sub", "--forget requires --durable");
     }
     if (s->forget && patterns > 0) {
-        return tf_usage("sub", "--forget needs one channel, not a pattern; `twofold channel ls` lists them");
+        return tf_usage("sub", "--forget needs one channel, not a pattern; "
+                               "use `twofold channel forget-cursor URI PATTERN NAME`");
     }
     if ((s->wait_for_channel ? (unsigned)s->name_count : patterns) > REQUESTS_MAX) {
         return tf_usage("sub", "at most %d patterns, or channels with --wait-for-channel", REQUESTS_MAX);

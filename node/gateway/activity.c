@@ -3,9 +3,16 @@
 
 #include "node/gateway/internal.h"
 #include "node/http/base64.h"
+#include "node/sys/compat.h"
 #include "proto/mp.h"
 
 #define ENVELOPE_MAX 128u /* of a Phoenix push, without its address and messages */
+
+/* Release 0.2 omitted an empty member. */
+static json_t *or_empty(json_t *member, json_t *(*make_empty)(void))
+{
+    return member != NULL || tf_compat_is_0_2() ? json_incref(member) : make_empty();
+}
 
 /* Any peer can write any meta, so the name counts only if it hashes to the origin. */
 static json_t *sender_of(const tf_gateway *gateway, const tf_activity *activity, const json_t *meta, bool *is_guest)
@@ -58,10 +65,9 @@ static char *encode(const tf_gw_join *join, const tf_activity *activity, tf_gw_f
     json_t *sender = sender_of(join->conn->gateway, activity, meta, &is_guest);
     json_t *message =
         form == TF_GW_FORM_SET
-            ? json_pack("{ss so so so ss so so}", "type", "message", "from", sender, key, content, "timestamp",
+            ? json_pack("{ss so so so ss so* so*}", "type", "message", "from", sender, key, content, "timestamp",
                         iso_time(activity->timestamp_ms), "conversationId", join->core.name, "channelData",
-                        metadata != NULL ? json_incref(metadata) : json_object(), "attachments",
-                        attachments != NULL ? json_incref(attachments) : json_array())
+                        or_empty(metadata, json_object), "attachments", or_empty(attachments, json_array))
             : json_pack("{ss sI so* ss so s{so sO*} sO*}", "type", is_text ? "text" : "binary", "timestamp",
                         (json_int_t)activity->timestamp_ms, "clientId", tf_json_string(activity->client_id), "from",
                         form == TF_GW_FORM_OWN ? "user" : "bot", "sender", sender, "data", key, content, "attachments",

@@ -1,8 +1,7 @@
 /* Validates a send of either binding and converts it to its stored form (G5). */
 #include "node/gateway/internal.h"
 #include "node/http/base64.h"
-
-#define ATTACHMENTS_MAX 10u
+#include "node/sys/compat.h"
 
 size_t tf_gw_text_max(const tf_gw_join *join)
 {
@@ -28,11 +27,12 @@ static size_t encode_meta(const tf_gw_request *request, json_t *metadata, json_t
                           char out[TF_META_MAX + 1])
 {
     const tf_user *user = request->conn->caller.login.user;
+    bool marks_guest = user->is_guest && !tf_compat_is_0_2();
     if (metadata == NULL && attachments == NULL) {
         return (size_t)snprintf(out, TF_META_MAX, "{\"user\":\"%s\"%s}", user->name,
-                                user->is_guest ? ",\"guest\":true" : "");
+                                marks_guest ? ",\"guest\":true" : "");
     }
-    json_t *meta = json_pack("{ss so* sO* sO*}", "user", user->name, "guest", user->is_guest ? json_true() : NULL,
+    json_t *meta = json_pack("{ss so* sO* sO*}", "user", user->name, "guest", marks_guest ? json_true() : NULL,
                              "metadata", metadata, "attachments", attachments);
     char *text = tf_json_write(meta, request->source);
     size_t len = text == NULL ? 0 : (size_t)snprintf(out, TF_META_MAX + 1, "%s", text);
@@ -47,15 +47,6 @@ static size_t encoded_size(const json_t *value, tf_slice source)
     size_t len = text == NULL ? 0 : strlen(text);
     free(text);
     return len;
-}
-
-static bool are_attachments(const json_t *list)
-{
-    bool valid = json_is_array(list) && json_array_size(list) <= ATTACHMENTS_MAX;
-    for (size_t i = 0; valid && i < json_array_size(list); i++) {
-        valid = json_is_object(json_array_get(list, i));
-    }
-    return valid;
 }
 
 static void queue(const tf_gw_request *request, tf_slice body, tf_slice meta)
@@ -87,8 +78,8 @@ static void send_body(const tf_gw_request *request, tf_slice body, json_t *metad
         too_large(request, "the metadata", TF_GW_METADATA_MAX);
     } else if (len > TF_META_MAX) {
         too_large(request, "the total of metadata and attachments", TF_META_MAX);
-    } else if (attachments != NULL && !are_attachments(attachments)) {
-        tf_gw_send_refuse(request, TF_REFUSAL_INVALID_MESSAGE, "attachments must be an array of at most 10 objects");
+    } else if (attachments != NULL && !json_is_array(attachments)) {
+        tf_gw_send_refuse(request, TF_REFUSAL_INVALID_MESSAGE, "attachments must be an array");
     } else {
         queue(request, body, tf_slice_of(meta, len));
     }

@@ -1,12 +1,17 @@
 /* The state of each home, for status and metrics. */
 #include "node/mesh/mirror_internal.h"
 
-/* A channel that the home has deleted loses nothing, so any other reason takes precedence. */
-static void note_stall(tf_home_row *row, tf_slice subject, const tf_mirror_stall *stall)
+/* A channel that the home has deleted has nothing left to copy. */
+static bool is_stalled(const tf_mirror_stall *stall)
 {
     tf_slice deleted = tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND);
-    bool is_minor = stall->len >= deleted.len && memcmp(stall->text, deleted.data, deleted.len) == 0;
-    if (stall->len > 0 && (row->reason.len == 0 || !is_minor)) {
+    bool is_deleted = stall->len >= deleted.len && memcmp(stall->text, deleted.data, deleted.len) == 0;
+    return stall->len > 0 && !is_deleted;
+}
+
+static void note_stall(tf_home_row *row, tf_slice subject, const tf_mirror_stall *stall)
+{
+    if (is_stalled(stall)) {
         row->subject = subject;
         row->reason = tf_slice_of(stall->text, stall->len);
     }
@@ -17,7 +22,7 @@ static void judge_home(const tf_home *home, bool is_connected, tf_home_row *out)
     for (tf_list_node *at = home->channels.head.next; at != &home->channels.head; at = at->next) {
         const tf_mirror *mirror = TF_CONTAINER(at, tf_mirror, in_home);
         out->lag += mirror->upstream.head > mirror->channel->head ? mirror->upstream.head - mirror->channel->head : 0;
-        out->stalled += mirror->stall.len > 0;
+        out->stalled += is_stalled(&mirror->stall);
         out->held += home->conn != NULL && tf_source_is_held(&mirror->source, home->conn);
         note_stall(out, tf_channel_name(mirror->channel), &mirror->stall);
     }

@@ -27,15 +27,20 @@ def test_mirror_without_the_read_right_is_stalled(world):
     wait_stalled(local, "forbidden")
     text = local.command("status").succeeds().decode()
     assert f"car: stalled, channels 1 (1 stalled), lag at least 0, sends waiting 0\n    {GPS}: forbidden" in text, text
+    world.env["TWOFOLD_COMPAT"] = "0.2"
+    depot = restart(world, depot)
+    assert lib.until(lambda: local.status()["mirrors"][0], lambda row: row["stalled"] == 1)["state"] == "up"
+    assert local.metrics()["mirror_homes{state=up}"] == 1
+    del world.env["TWOFOLD_COMPAT"]
     depot = restart(world, depot)
     wait_stalled(local, "forbidden")
     configure(world, "car", peer(world, "depot"))
     Admin(world, "car").command("reload").succeeds()
     local.wait_metric("mirror_homes{state=up}", 1)
     channel(world, car, "delete", GPS).succeeds()
-    wait_stalled(local, "channel_not_found")
-    channel(world, depot, "delete", GPS).succeeds()
-    local.wait_metric("mirror_homes{state=up}", 1)
+    depot.err.wait_for("channel_not_found")
+    row, = local.status()["mirrors"]
+    assert (row["state"], row["stalled"], local.metrics()["mirror_homes{state=up}"]) == ("up", 0, 1), row
 
 
 def test_mirror_with_a_full_disk_is_stalled(world):

@@ -40,12 +40,33 @@ def test_refusals_of_frames_name_the_client_id(world):
                         ("bad_request", text("a", metadata=deep)),
                         ("bad_request", {"type": "text", "metadata": deep, "id": "a"}),
                         ("invalid_message", {"type": "image", "clientId": "a", "data": {"src": "/a.png"}}),
-                        ("invalid_message", text("a", data={"text": "", "attachments": ["a.png"]})),
-                        ("invalid_message", text("a", data={"text": "", "attachments": [{}] * 11}))]:
+                        ("invalid_message", text("a", data={"text": "", "attachments": "a.png"}))]:
         errors = native.send(frame).json(), phoenix.send(["1", "2", TOPIC + "c", "frame", frame]).json()[4]
         assert [(error["data"]["code"], error["data"].get("clientId")) for error in errors] == [(code, "a")] * 2
         assert phoenix.json()[4]["status"] == "ok"
     assert native.send(text("a", data={"text": "", "attachments": [{}] * 10})).json()["seq"] == 1
+
+
+def test_attachments_may_be_any_array(world):
+    gateway = open_gateway(world)
+    sender, reader = gateway.raw().hello(), gateway.raw().hello()
+    for seq, attachments in enumerate((["a.png"], [{}] * 11), 1):
+        assert sender.send(text(f"m{seq}", data={"text": "", "attachments": attachments})).json().get("seq") == seq
+        assert reader.json()["data"]["attachments"] == attachments
+
+
+def test_variable_restores_the_frames_of_0_2(world):
+    world.env["TWOFOLD_COMPAT"] = "0.2"
+    gateway = open_gateway(world)
+    guest = gateway.raw().hello()
+    assert guest.send({"type": "image", "clientId": "a", "data": {}}).json()["data"]["code"] == "bad_request"
+    assert guest.send(text("a")).json()["seq"] == 1
+    stored = json.loads(world.twofold("cat", "-i", world.key("sub"), gateway.relay.uri, "c", "--json").succeeds())
+    assert list(json.loads(stored["meta"])) == ["user"]
+    token = gateway.token("alice", "--expires", "never")
+    user = gateway.raw().hello(token=token)
+    assert user.json()["seq"] == 1
+    assert user.send({"type": "auth", "token": token}).json()["data"] == {"expiresAt": None}
 
 
 def test_resend_is_compared_by_its_text_only(world):

@@ -167,6 +167,7 @@ class Engine:
             part.end()
         with self._node_lock:
             node, self.node = self.node, c_void_p()
+        tf.peer_free(self.peer)  # so that freeing the node does not wait beyond the timeout of close
         tf.node_free(node)
         self.connected = False
         for request in list(self.requests.values()):

@@ -65,6 +65,7 @@ node_pull = _function("node_pull", c_void_p, c_void_p)
 node_drop = _function("node_drop", None, c_void_p, c_uint64)
 node_unexport = _function("node_unexport", None, c_void_p, c_uint64)
 
+peer_free = _function("peer_free", None, c_void_p)
 peer_window = _function("peer_window", c_uint32, c_void_p)
 peer_number = _function("peer_number", c_uint64, c_void_p, c_char_p)
 peer_text = _function("peer_text", c_char_p, c_void_p, c_char_p)

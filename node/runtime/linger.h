@@ -1,0 +1,11 @@
+/* The last sends of a node that is being freed. */
+#ifndef TF_NODE_RUNTIME_LINGER_H
+#define TF_NODE_RUNTIME_LINGER_H
+
+#include "node/twofold.h"
+
+/* Channels take turns, so a program that has waited only for the ack of its last send may still have earlier ones
+ * queued. Runs the node for a bounded time until those are answered, and logs the number of sends that remain. */
+void tf_node_linger(tf_node *node);
+
+#endif

@@ -1,0 +1,99 @@
+"""C programs that end with queued messages, or that rely on the behavior of release 0.2."""
+import subprocess
+from pathlib import Path
+
+import lib
+import machine
+from releases import run
+
+BUILD = Path(lib.TWOFOLD).parents[1]
+
+
+def build(world, name):
+    flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text() else []
+    run(world, "cc", *flags, str(Path(__file__).resolve().with_name("programs") / f"{name}.c"), "-o", "program",
+        f"-I{BUILD}/include", f"-L{BUILD}", f"-Wl,-rpath,{BUILD}", "-ltwofold", "-lssl", "-lcrypto").ends(0)
+
+
+def start(world, mode, relay, stdin=None):
+    return run(world, world.path("program"), mode, world.key("pub"), relay.uri, stdin=stdin)
+
+
+def paused(world, mode, relay):
+    program = start(world, mode, relay, subprocess.PIPE)
+    program.out.wait_lines(1)
+    return program
+
+
+def finish(program):
+    program.process.stdin.close()
+    return program.ends(0)[0].decode().split()[1:]
+
+
+def restart(world, relay):
+    relay.kill()
+    return world.relay(listen=relay.address)
+
+
+def test_exit_handler_can_reconnect_close_and_connect(world):
+    build(world, "exit_handler")
+    for mode, head in ("plain", 101), ("openssl-first", 202):
+        relay = world.relay()
+        program = paused(world, mode, relay)
+        relay = restart(world, relay)
+        assert finish(program) == ["closed", "sent"]
+        assert machine.info(world, relay)["head"] == head
+        relay.kill()
+
+
+def test_calls_fail_after_the_program_has_shut_openssl_down(world):
+    build(world, "exit_handler")
+    relay = world.relay()
+    world.env["ASAN_OPTIONS"] = "detect_leaks=0"
+    program = paused(world, "cleanup", relay)
+    restart(world, relay)
+    assert finish(program) == ["failed", "failed"]
+
+
+def test_free_sends_what_the_last_ack_has_overtaken(world):
+    build(world, "written_for_0_2")
+    relay = world.relay()
+    start(world, "last-ack", relay).succeeds()
+    assert machine.info(world, relay, "data")["head"] == 1000
+
+
+def test_free_gives_up_and_logs_what_it_discards(world):
+    build(world, "written_for_0_2")
+    relay = world.relay()
+    program = paused(world, "last-ack", relay)
+    relay.kill()
+    finish(program)
+    assert "sends_discarded" in program.err.text()
+
+
+def check_behavior(world, deliveries, deleted, unreachable):
+    build(world, "written_for_0_2")
+    relay = world.relay()
+    world.pub(relay.uri, "ov/a", stdin=b"1\n2\n3\n", key="sub").succeeds()
+    assert int(start(world, "overlap", relay).succeeds()) == deliveries
+    program = paused(world, "deleted", relay)
+    relay = restart(world, relay)
+    machine.channel(world, relay, "create", "c").succeeds()
+    assert finish(program) == [deleted]
+    relay.kill()
+    assert start(world, "unreachable", relay).ends(0)[0].decode().strip() == unreachable
+    return relay
+
+
+def test_default_behavior_is_that_of_0_3(world):
+    check_behavior(world, 6, "refused", "closed")
+
+
+def test_variable_restores_the_behavior_of_0_2(world):
+    world.env["TWOFOLD_COMPAT"] = "0.2"
+    relay = check_behavior(world, 3, "acked", "queued")
+    world.env["TWOFOLD_COMPAT"] = "yes"
+    assert "TWOFOLD_COMPAT" in start(world, "unreachable", relay).ends(1)[1]
+
+
+lib.main(globals())
