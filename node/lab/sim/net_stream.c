@@ -9,6 +9,7 @@
 #define REPAIR_TIMER_MAX (1 * TF_SECOND)
 #define TLS_RECORD 22u
 #define PIECES_PER_SECOND 50u
+#define OFFLOAD_BUFFER 65160u /* the 45 full segments that fit in 64 KiB */
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
@@ -149,13 +150,20 @@ static void append(net_stream *s, unsigned end, tf_slice bytes, uint64_t offset)
     schedule(s, end);
 }
 
+/* Linux checks TCP_NOTSENT_LOWAT only when it needs a new buffer, so it first fills the last one. That decides when
+ * datagrams take over from a slow stream. Only replayed links model it, so that other scenarios keep their results. */
+static uint64_t unsent_limit(const net *n)
+{
+    return n->has_replay ? OFFLOAD_BUFFER : (uint64_t)TF_TCP_NOTSENT_LOWAT;
+}
+
 /* Returns the position in the TCP stream after the write. */
 static uint64_t write_to_tcp(net_stream *s, unsigned end, size_t len)
 {
     const sim_tcp_info *info = sim_tcp_get_info(s->tcp, end);
     sim_tcp_write(s->tcp, end, net_now(s->net), len);
     net_flush_tcp(s, end);
-    s->ways[end].blocked = info->written - info->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT;
+    s->ways[end].blocked = info->written - info->sent >= unsent_limit(s->net);
     return info->written;
 }
 
