@@ -58,6 +58,7 @@ tf_program(twofold-lab
         lab_child.c
         lab_client.c
         lab_config.c
+        lab_cubic.c
         lab_forwarders.c
         lab_mesh.c
         lab_namespaces.c

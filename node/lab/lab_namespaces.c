@@ -20,6 +20,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "node/lab/lab_cubic.h"
 #include "node/lab/lab_portal.h"
 #include "node/lab/path.h"
 
@@ -32,6 +33,7 @@ _Static_assert(TF_PATH_NAT_END != RELAY_END, "it is the client that is behind th
 
 typedef struct link_path {
     bool exists;
+    bool has_trace;
     bool is_down; /* cut */
     tf_path path; /* end 0 is the client's */
     char names[TF_PATH_WAYS][IFNAMSIZ];
@@ -173,6 +175,21 @@ static bool configure(int control, const char *device, const char *mine, const c
            set_address(control, SIOCSIFNETMASK, device, "255.255.255.255") && set_up_down(control, device, true);
 }
 
+/* A link with a trace uses CUBIC, as it does in the simulator. */
+static void set_congestion(const tf_lab_net *net, const space *in, const link_path *link, size_t end)
+{
+    if (!link->has_trace) {
+        return;
+    }
+    int error = setns(in->fd, CLONE_NEWNET) == 0 ? tf_lab_use_cubic(link->names[end]) : errno;
+    if (setns(net->home, CLONE_NEWNET) != 0) {
+        error = errno;
+    }
+    if (error != 0) {
+        (void)fprintf(stderr, "twofold-lab: warning: cannot select CUBIC on %s: %s\n", link->names[0], strerror(error));
+    }
+}
+
 static void await_deletion(link_path *link)
 {
     if (link->is_deleting) {
@@ -209,6 +226,7 @@ static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, unsigned i
     if (!good || !configure(in->control, link->names[end], mine, other)) {
         return false;
     }
+    set_congestion(net, in, link, end);
     link->readable[end] = event_new(net->base, link->path.ends[end], EV_READ | EV_PERSIST, on_readable, link);
     return link->readable[end] != NULL && event_add(link->readable[end], NULL) == 0;
 }
@@ -250,6 +268,7 @@ static bool link_new(tf_lab_net *net, uint32_t node, unsigned index)
         tf_path_nat_rebind(&link->path.nat);
     }
     link->exists = true;
+    link->has_trace = tf_scenario_has_trace(net->s, node, index);
     link->path.ends[0] = -1;
     link->path.ends[1] = -1;
     for (size_t i = 0; i < TF_PATH_WAYS; i++) {
@@ -445,6 +464,9 @@ static void set_cut(const tf_lab_net *net, uint32_t node, link_path *link, bool 
     if (down != link->is_down) {
         link->is_down = down;
         (void)set_up_down(net->spaces[node].control, link->names[0], !down);
+        if (!down) {
+            set_congestion(net, &net->spaces[node], link, 0);
+        }
     }
 }
 
