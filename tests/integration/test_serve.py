@@ -160,7 +160,8 @@ def test_timeout_and_interrupt(world):
     def times_out_while_it_runs(timeout):
         out, err = call(world, relay, "wait", world.path("never"), "--timeout", timeout).ends(TIMEOUT)
         assert out == b"", out
-        return lib.has_reached(err, "timed out waiting for the reply") and "event=called method=wait" in server.err.text()
+        was_called = "event=called method=wait" in server.err.text()
+        return lib.has_reached(err, "timed out waiting for the reply") and was_called
 
     lib.with_enough_time(times_out_while_it_runs)
     open(world.path("never"), "wb").close()  # the command ends
