@@ -185,11 +185,6 @@ static void settle(tf_lab_calls *c, uint32_t flow, const tf_node_event *event, t
 
 /* -- the tables ---------------------------------------------------------------------------------------------------- */
 
-static uint64_t excess(uint64_t count, uint64_t expected)
-{
-    return count > expected ? count - expected : 0;
-}
-
 /* The roots, channels and published objects stay in both tables. A passed object that stays is still in `objects`. */
 static uint64_t count_references(const tf_lab_calls *c)
 {
@@ -203,7 +198,8 @@ static uint64_t count_references(const tf_lab_calls *c)
             promises += stays ? 0 : 1;
         }
     }
-    return c->objects + promises + c->relay_promises + excess(c->relay_objects, objects);
+    uint64_t only_at_relay = c->relay_objects > objects ? c->relay_objects - objects : 0;
+    return c->objects + promises + c->relay_promises + only_at_relay;
 }
 
 static void ask_relay(tf_lab_calls *c, uint64_t after, tf_time now)
@@ -229,7 +225,6 @@ static void on_table(tf_lab_calls *c, const tf_node_event *event, tf_time now)
         ask_relay(c, page.next, now);
         return;
     }
-    c->relay_promises = excess(c->relay_promises, 1); /* the query has one */
     c->player->own->references = count_references(c);
     atomic_store(&c->player->own->has_empty_tables, c->player->own->references == 0);
 }
