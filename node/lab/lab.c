@@ -356,7 +356,7 @@ int main(int argc, char **argv)
         (void)fputs(o.help ? usage_text : "twofold-lab " TF_VERSION "\n", stdout);
         return EXIT_HELD;
     }
-    if (!parsed) {
+    if (!parsed || o.file == NULL) {
         (void)fputs(usage_text, stderr);
         return EXIT_USAGE;
     }

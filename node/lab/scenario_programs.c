@@ -136,6 +136,8 @@ static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
         tf_scenario_error(p, "'config' is not supported in a mesh");
     } else if (has_config && node->is_relay && (node->max_in_flight | node->session_timeout | node->keepalive) != 0) {
         tf_scenario_error(p, "a relay with 'config' takes its limits from [limits] in that file");
+    } else if (node->is_direct && node->routes != TF_ROUTES_BOTH && (has_config || tf_scenario_has_program(node))) {
+        tf_scenario_error(p, "'routes' cannot limit a program or vehicle that is 'direct'");
     } else if (node->groups[0] != '\0' && !has_rules) {
         tf_scenario_error(p, "'groups' needs a relay with 'config'");
     } else if (!node->is_relay && (has_config || has_rules) && !tf_peer_name_is_valid(tf_slice_str(node->name))) {

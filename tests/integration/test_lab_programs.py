@@ -251,6 +251,7 @@ def test_mistakes_are_refused_with_their_cause(world):
             (NODES + "client a config /dev/zero", lib.BAD_CONFIG, "at most 1 MiB"),
             (NODES + "client a config depot.conf", lib.BAD_CONFIG, "needs a [peer] section"),
             (NODES + "relay a config dials.conf", lib.BAD_CONFIG, "write 'client a config FILE'"),
+            (NODES + "client a direct routes stream exec true", lib.BAD_CONFIG, "cannot limit a program"),
             (NODES + "client a groups ops exec true", lib.BAD_CONFIG, "needs a relay with 'config'"),
             (NODES + "client a exec true\n[expect]\nlongest-delay < 1s", lib.BAD_CONFIG, "measured only for [traffic]"),
             (CONFIGURED + "client a exec true", lib.BAD_CONFIG, "depot.conf:5: peers"),
