@@ -1,5 +1,12 @@
 #include "node/base/backoff.h"
 
+#include <xxhash.h>
+
+#define RESEND_PROMPT_FOR (600 * TF_SECOND)   /* covers a restart or a quick repair */
+#define HANDSHAKE_PROMPT_FOR (60 * TF_SECOND) /* an operator may be adding the key just now */
+#define RESTART_LEAST (500 * TF_MS)
+#define RESTART_MOST (15 * TF_SECOND)
+
 /* min(cap, TF_BACKOFF_MIN * 2^tries), without overflow. */
 static tf_time ceiling_of(uint32_t tries, tf_time cap)
 {
@@ -35,6 +42,7 @@ void tf_backoff_dial(tf_backoff *backoff, tf_time now)
 
 void tf_backoff_up(tf_backoff *backoff, tf_time now)
 {
+    backoff->refused_at = 0;
     if (!backoff->up) {
         backoff->up = true;
         backoff->up_at = now;
@@ -54,4 +62,34 @@ void tf_backoff_down(tf_backoff *backoff, tf_time now)
     while (backoff->tries > 0 && ceiling_of(backoff->tries, TF_BACKOFF_MAX) > TF_BACKOFF_FLAPPING) {
         backoff->tries--;
     }
+}
+
+/* Takes off up to a quarter. Full jitter would double the traffic under the same cap. */
+static tf_time jittered(tf_time pause, uint64_t seed)
+{
+    return pause - XXH3_64bits(&seed, sizeof(seed)) % (pause / 4 + 1);
+}
+
+tf_time tf_backoff_resend(tf_time age, uint64_t size, uint64_t seed)
+{
+    bool is_costly = size > TF_RESEND_SMALL && age >= RESEND_PROMPT_FOR;
+    return jittered(is_costly ? TF_COSTLY_PAUSE_MAX : tf_time_min(age / 8, TF_RESEND_PAUSE_MAX), seed);
+}
+
+tf_time tf_backoff_handshake(tf_time age, tf_time cap, uint64_t seed)
+{
+    return age < HANDSHAKE_PROMPT_FOR ? 0 : jittered(tf_time_min((age - HANDSHAKE_PROMPT_FOR) / 2, cap), seed);
+}
+
+tf_time tf_backoff_refused(tf_backoff *backoff, tf_time now, tf_time cap, uint64_t seed)
+{
+    if (backoff->refused_at == 0) {
+        backoff->refused_at = now;
+    }
+    return tf_backoff_handshake(now - backoff->refused_at, cap, seed);
+}
+
+tf_time tf_backoff_restart(unsigned failures, uint64_t seed)
+{
+    return jittered(tf_time_min(RESTART_LEAST << (failures < 8 ? failures : 8), RESTART_MOST), seed);
 }

@@ -17,6 +17,7 @@ typedef struct tf_backoff {
     bool up;         /* the stream is */
     tf_time up_at;   /* since then */
     tf_time full_at; /* when the whole burst is there again */
+    tf_time refused_at; /* the first refused handshake since a stream was up; 0: none */
 } tf_backoff;
 
 /* The next wait: what jitter says below `cap` (TF_BACKOFF_MAX; TF_BACKOFF_MAX_REDUNDANT in the first minute while another
@@ -32,5 +33,22 @@ void tf_backoff_dial(tf_backoff *backoff, tf_time now);
 /* The stream is up, or is gone. Repeats change nothing. */
 void tf_backoff_up(tf_backoff *backoff, tf_time now);
 void tf_backoff_down(tf_backoff *backoff, tf_time now);
+
+/* -- Pauses after a refusal. `age` is the time since the first one. `seed` picks the jitter, and need not be random if
+ * it differs between nodes and between calls. -- */
+
+#define TF_RESEND_SMALL 4096u                 /* bytes; a few times what the packets of any request cost */
+#define TF_RESEND_PAUSE_MAX (27 * TF_SECOND)  /* leaves time to resume within 30 s */
+#define TF_COSTLY_PAUSE_MAX (280 * TF_SECOND) /* likewise for five minutes */
+
+/* Before `size` bytes are sent again without knowing whether they will be accepted. It is an eighth of the age, so a
+ * short fault ends without a noticeable delay. Only a large size exceeds TF_RESEND_PAUSE_MAX, after ten minutes. */
+tf_time tf_backoff_resend(tf_time age, uint64_t size, uint64_t seed);
+/* Before another handshake, which costs several kB. It is 0 in the first minute, in which the usual backoff applies. */
+tf_time tf_backoff_handshake(tf_time age, tf_time cap, uint64_t seed);
+/* The same for a dial that was refused just now. */
+tf_time tf_backoff_refused(tf_backoff *backoff, tf_time now, tf_time cap, uint64_t seed);
+/* Before a part of a bridge starts again after so many earlier failures: from 0.5 to 15 s. */
+tf_time tf_backoff_restart(unsigned failures, uint64_t seed);
 
 #endif

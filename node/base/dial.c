@@ -120,6 +120,13 @@ void tf_dial_failed(tf_dial *dial, const tf_dial_view *view)
     schedule(dial, view, dial->began_at);
 }
 
+void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap)
+{
+    tf_time most = dial->max_wait != 0 ? dial->max_wait : cap;
+    tf_time pause = tf_backoff_refused(&dial->backoff, view->now, most, tf_rand_u64(view->rand));
+    dial->at = tf_time_max(dial->at, view->now + pause);
+}
+
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback)
 {
     tf_backoff_up(&dial->backoff, now);

@@ -46,6 +46,8 @@ tf_time tf_dial_hello(tf_dial *dial, const tf_dial_view *view, tf_time rtt, bool
 unsigned tf_dial_max_segment(const tf_dial *dial);
 /* The dial failed or was abandoned. */
 void tf_dial_failed(tf_dial *dial, const tf_dial_view *view);
+/* Follows tf_dial_failed if a node has answered the handshake in vain. The pause grows to `cap`, or to max_wait. */
+void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap);
 /* The dial was welcomed. */
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback);
 /* The stream's socket or the session has ended. */
