@@ -279,7 +279,7 @@ tf_err tf_welcome_encode(const tf_welcome *welcome, uint8_t *buf, size_t cap, si
     msgpack_packer pk;
     msgpack_packer_init(&pk, &w, write_bounded);
     bool has_store = tf_store_id_is_set(welcome->store_id);
-    (void)msgpack_pack_map(&pk, 3 + offer_keys(&welcome->offer) + (size_t)has_store);
+    (void)msgpack_pack_map(&pk, 3 + offer_keys(&welcome->offer) + (size_t)has_store + (size_t)welcome->is_store_down);
     pack_uint(&pk, LITERAL("version"), welcome->version);
     pack_offer(&pk, &welcome->offer, false);
     pack_uint(&pk, LITERAL("generation"), welcome->generation);
@@ -288,6 +288,10 @@ tf_err tf_welcome_encode(const tf_welcome *welcome, uint8_t *buf, size_t cap, si
         pack_text(&pk, LITERAL("store"));
         (void)msgpack_pack_bin(&pk, TF_STORE_ID_LEN);
         (void)msgpack_pack_bin_body(&pk, welcome->store_id, TF_STORE_ID_LEN);
+    }
+    if (welcome->is_store_down) {
+        pack_text(&pk, LITERAL("store_down"));
+        (void)msgpack_pack_true(&pk);
     }
     return pack_end(&w, len);
 }
@@ -627,6 +631,7 @@ static tf_err welcome_read(const msgpack_object *value, tf_welcome *out)
     read_uint(&m, LITERAL("generation"), TF_GENERATION_MAX, &out->generation);
     read_uint(&m, LITERAL("session"), UINT64_MAX, &out->session);
     take_store_id(&m, out->store_id);
+    take_flag(&m, LITERAL("store_down"), &out->is_store_down);
     out->version = (uint32_t)version;
     return m.bad ? TF_ERR_PEER_SYNTAX : tf_welcome_judge(out);
 }

@@ -141,6 +141,7 @@ typedef struct tf_welcome {
     uint64_t session;    /* not 0 */
     tf_offer offer;      /* without offer.resume: a new session */
     uint8_t store_id[TF_STORE_ID_LEN]; /* of the acceptor's store (H14); all zero: none */
+    bool is_store_down;                /* the acceptor cannot reach that store now */
 } tf_welcome;
 
 bool tf_store_id_is_set(const uint8_t id[TF_STORE_ID_LEN]);

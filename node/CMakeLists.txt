@@ -14,6 +14,7 @@ tf_library(tf_node
         base/backoff.c
         base/bridge_id.c
         base/dial.c
+        base/follower.c
         base/name.c
         base/numbered.c
         base/pattern.c
@@ -56,6 +57,7 @@ tf_library(tf_node
         rpc/hub_objects_queue.c
         rpc/hub_turn.c
         rpc/parts.c
+        rpc/ready.c
         rpc/rpc.c
         rpc/scheduler.c
         rpc/string_table.c
@@ -134,9 +136,11 @@ tf_library(tf_node
         hub/hub_queue.c
         hub/hub_quota.c
         hub/hub_read.c
+        hub/hub_ready.c
         hub/hub_renew.c
         hub/hub_retention.c
         hub/hub_rights.c
+        hub/hub_room.c
         hub/hub_send.c
         hub/hub_serve.c
         hub/hub_table.c
@@ -163,6 +167,7 @@ tf_library(tf_node
         client/client_turn.c
         client/client_wait.c
         client/flight.c
+        client/retry.c
         mesh/mirror.c
         mesh/mirror_follow.c
         mesh/mirror_forward.c

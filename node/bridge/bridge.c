@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <xxhash.h>
 
+#include "node/base/backoff.h"
 #include "node/base/name.h"
 #include "node/base/pattern.h"
 #include "node/bridge/lane.h"
@@ -19,6 +20,7 @@
 #define LOOKS_MAX 1024u /* local channels examined in one run */
 #define SAMPLE_EVERY TF_SECOND
 #define SMALL_CHANGES_EVERY (30 * TF_SECOND)
+#define STALLED_CHANGES_EVERY (120 * TF_SECOND) /* a report costs about as much as 15 s of an idle connection */
 
 /* The search for the channels of one rule. A push needs no lease, because the bridge walks the local store. */
 typedef struct finder {
@@ -43,6 +45,7 @@ struct tf_bridge {
     tf_bridge_report report;
     tf_timer sample;
     tf_time reported_at;
+    tf_time stalled_at; /* the first report of the current stall */
     uint64_t sampled_backlog;
     finder finders[]; /* one for each rule; the rules follow */
 };
@@ -63,7 +66,8 @@ static void set_problem(tf_bridge *bridge, size_t rule, const char *problem)
     }
     bridge->finders[rule].problem = problem;
     if (!tf_timer_is_set(&bridge->search)) {
-        tf_timer_set(&bridge->search, tf_edge_now() + tf_lane_backoff(bridge->search_failures++));
+        tf_timer_set(&bridge->search,
+                     tf_edge_now() + tf_backoff_restart(bridge->search_failures++, tf_lanes_seed(&bridge->lanes)));
     }
 }
 
@@ -201,6 +205,12 @@ static void on_sample(void *ctx)
     uint64_t change = backlog > report->backlog ? backlog - report->backlog : report->backlog - backlog;
     bool is_due = backlog == 0 || backlog == bridge->sampled_backlog || change > 8 + report->backlog / 8 ||
                   now - bridge->reported_at >= SMALL_CHANGES_EVERY;
+    if (report->stalled == 0) {
+        bridge->stalled_at = now;
+    } else if (backlog > 0 &&
+               now - bridge->reported_at < tf_time_min((now - bridge->stalled_at) / 4, STALLED_CHANGES_EVERY)) {
+        is_due = false;
+    }
     if ((change > 0 && is_due) || status.stalled != report->stalled || strcmp(status.reason, report->reason) != 0) {
         *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled};
         tf_bridge_reason_set(report->reason, tf_slice_str(status.reason));

@@ -4,20 +4,19 @@
 #include <stdio.h>
 #include <xxhash.h>
 
+#include "node/base/follower.h"
 #include "node/base/send_queue.h"
 #include "node/bridge/end.h"
+#include "node/hub/hub_ready.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/loop.h"
 #include "node/sys/edge_mem.h"
 
-#define BACKOFF_LEAST (500 * TF_MS)
-#define BACKOFF_MOST (15 * TF_SECOND)
 #define RETRIES_ARE_A_STALL (2 * TF_SECOND) /* temporary refusals without progress for this long */
 #define PULL_WINDOW_LARGE ((uint64_t)4 << 20)
 #define PULL_WINDOW_SMALL ((uint64_t)64 << 10)
 #define PULL_WINDOWS_LARGE 4u /* the bridge's first pulls get the large one */
-#define NO_LIMIT UINT64_MAX
 
 #define LANE_LOG(lane, level, event, ...)                                                                              \
     TF_LOG_ABOUT((lane)->lanes->node, &(lane)->lanes->config->peer, level, event,                                      \
@@ -26,7 +25,7 @@
 typedef enum lane_state {
     LANE_IDLE, /* both ends are closed; the next run opens them */
     LANE_OPEN,
-    LANE_FAILED, /* it still takes the answers to earlier sends, until the timer closes it */
+    LANE_FAILED, /* it still takes the answers to earlier sends, until the timer closes its ends */
     LANE_MISSING /* the source does not exist */
 } lane_state;
 
@@ -38,31 +37,22 @@ struct tf_lane {
     lane_state state;
     tf_end from;
     tf_end to;
-    tf_timer retry;
-    unsigned failures;
+    tf_follower progress;
+    tf_timer restart;
+    tf_timer judge;       /* temporary refusals become a stall */
+    tf_retry retry;       /* after a final refusal, the lane uses the peer again only when this allows it */
+    tf_args_ready at_own; /* of a pull: the refusal by this node's channel, if the hub can tell when it ends */
+    uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
     bool is_awaited;    /* a pull of one name, which stays while that channel is missing */
     bool is_unnamed;    /* the target's name is too long */
     bool is_listed;     /* since the ends were opened */
-    bool is_subscribed; /* likewise */
     bool is_resuming;   /* an earlier session may have sent the next message */
-    /* Positions in the source, each the first seq of the rest */
-    uint64_t read;
-    uint64_t done;                      /* everything before it is at the target, or was skipped */
-    uint64_t limit;                     /* the earliest message that was refused since the ends were opened */
-    uint64_t counted;                   /* skipped messages before it are in the counts */
-    uint64_t known;                     /* after the last message that the source is known to have */
-    uint64_t stall_at;                  /* the stall is over when `done` has passed it */
     char code[TF_REFUSAL_CODE_MAX + 1]; /* empty: it is not stalled */
     char reason[TF_BRIDGE_REASON_MAX + 1];
     char source[TF_CHANNEL_NAME_MAX + 1];
     char target[TF_CHANNEL_NAME_MAX + 1];
 };
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 static bool is_code(tf_slice code, const char *name)
 {
@@ -80,12 +70,6 @@ static bool has_sends(const tf_lane *lane)
     return tf_end_oldest(&lane->to, &seq);
 }
 
-/* It has nothing to send, so the state of its target does not matter. */
-static bool is_idle(const tf_lane *lane)
-{
-    return lane->is_subscribed && lane->done >= larger(lane->known, lane->read);
-}
-
 static tf_err find_local_source(const tf_lane *lane, tf_store_channel *out)
 {
     const tf_store *store = lane->lanes->view.store;
@@ -94,19 +78,19 @@ static tf_err find_local_source(const tf_lane *lane, tf_store_channel *out)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-tf_time tf_lane_backoff(unsigned failures)
+uint64_t tf_lanes_seed(const tf_lanes *lanes)
 {
-    return tf_time_min(BACKOFF_LEAST << (failures < 8 ? failures : 8), BACKOFF_MOST);
+    return lanes->view.instance ^ tf_edge_now();
 }
 
 static void close_ends(tf_lane *lane, lane_state state)
 {
     tf_end_close(&lane->from);
     tf_end_close(&lane->to);
-    tf_timer_stop(&lane->retry);
+    tf_timer_stop(&lane->restart);
+    tf_timer_stop(&lane->judge);
     lane->state = state;
-    lane->is_subscribed = false;
-    lane->limit = NO_LIMIT;
+    tf_follower_closed(&lane->progress);
 }
 
 void tf_lane_restart(tf_lane *lane)
@@ -115,11 +99,50 @@ void tf_lane_restart(tf_lane *lane)
     tf_inbox_alert(&lane->from.lease.inbox);
 }
 
-static void on_retry(void *ctx)
+static void restart_later(tf_lane *lane)
+{
+    lane->state = LANE_FAILED;
+    tf_timer_set(&lane->restart,
+                 tf_edge_now() + tf_follower_pause(&lane->progress, tf_lanes_seed(lane->lanes) ^ lane->key));
+}
+
+static bool own_refusal_has_ended(const tf_lane *lane, tf_hub *hub)
+{
+    return lane->at_own.code != TF_REFUSAL_NONE &&
+           tf_hub_predict_refusal(hub, NULL, &lane->at_own) != lane->at_own.code;
+}
+
+/* A push reads its source again even while it waits for the peer, to see whether the message was trimmed or has expired. */
+static void on_restart(void *ctx)
+{
+    tf_lane *lane = ctx;
+    tf_hub *hub = tf_local_hub_enter(lane->lanes->node);
+    if (own_refusal_has_ended(lane, hub)) {
+        tf_retry_end(&lane->retry);
+    }
+    if (lane->direction == TF_BRIDGE_PULL && tf_retry_is_waiting(&lane->retry)) {
+        close_ends(lane, LANE_FAILED);
+        restart_later(lane);
+    } else {
+        lane->at_own.code = TF_REFUSAL_NONE;
+        tf_lane_restart(lane);
+    }
+}
+
+static void on_peer_ready(tf_retry *retry)
+{
+    tf_lane *lane = TF_CONTAINER(retry, tf_lane, retry);
+    bool has_paused = !tf_end_is_held(&lane->to) && (lane->direction == TF_BRIDGE_PUSH || !tf_end_is_held(&lane->from));
+    if (lane->state == LANE_FAILED && has_paused) {
+        tf_timer_set(&lane->restart, tf_edge_now());
+    }
+}
+
+static void on_judge(void *ctx)
 {
     tf_lane *lane = ctx;
     (void)tf_local_hub_enter(lane->lanes->node);
-    tf_lane_restart(lane);
+    tf_inbox_alert(&lane->from.lease.inbox);
 }
 
 tf_lane *tf_lane_next(const tf_lanes *lanes, const tf_lane *lane)
@@ -146,6 +169,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
     bool is_pull = rule->direction == TF_BRIDGE_PULL;
     *lane = (tf_lane){.lanes = lanes,
                       .key = key,
+                      .retry.resume = on_peer_ready,
                       .direction = rule->direction,
                       .window = is_pull ? choose_window(lanes) : 0,
                       .is_awaited = is_pull && !tf_bridge_rule_is_pattern(rule),
@@ -154,7 +178,8 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
     lane->is_unnamed = !tf_bridge_rule_map(rule, source, lane->target);
     tf_inbox_init(&lane->from.lease.inbox, &lanes->ready, lane);
     tf_inbox_init(&lane->to.lease.inbox, &lanes->ready, lane);
-    tf_timer_init(&lane->retry, lanes->node, on_retry, lane);
+    tf_timer_init(&lane->restart, lanes->node, on_restart, lane);
+    tf_timer_init(&lane->judge, lanes->node, on_judge, lane);
     tf_list_append(&lanes->all, &lane->in_all);
     tf_lane_restart(lane);
     return lane;
@@ -163,6 +188,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
 void tf_lane_free(tf_lane *lane)
 {
     close_ends(lane, LANE_IDLE);
+    tf_retry_end(&lane->retry);
     tf_list_remove(&lane->in_all);
     tf_free(lane->lanes->view.mem, lane, sizeof(*lane));
 }
@@ -189,7 +215,7 @@ static void stall(tf_lane *lane, uint64_t seq, tf_slice code, tf_slice text)
     bool is_news = strncmp(lane->code, printable, TF_REFUSAL_CODE_MAX) != 0;
     (void)snprintf(lane->code, sizeof(lane->code), "%.*s", (int)TF_REFUSAL_CODE_MAX, printable);
     tf_bridge_reason_set(lane->reason, text);
-    lane->stall_at = seq;
+    tf_follower_stall(&lane->progress, seq);
     if (is_news) {
         LANE_LOG(lane, TF_LOG_WARN, "bridge_stalled", tf_log_str("target", lane->target), tf_log_uint("seq", seq),
                  tf_log_str("code", lane->code), tf_log_str("reason", lane->reason));
@@ -202,7 +228,8 @@ static void end_stall(tf_lane *lane)
         LANE_LOG(lane, TF_LOG_INFO, "bridge_resumed", tf_log_str("target", lane->target));
     }
     lane->code[0] = lane->reason[0] = '\0';
-    lane->failures = 0;
+    tf_follower_recovered(&lane->progress);
+    tf_retry_end(&lane->retry);
 }
 
 static void log_possible_repeats(const tf_lane *lane, uint64_t seq)
@@ -212,28 +239,70 @@ static void log_possible_repeats(const tf_lane *lane, uint64_t seq)
                                "began may be stored twice"));
 }
 
-/* Nothing from `seq` on is sent or confirmed until the lane starts again. */
-static void fail(tf_lane *lane, uint64_t seq, tf_slice code, tf_slice text)
+/* Nothing from `seq` on is sent or confirmed until the lane starts again. True: the lane is stalled for this reason. */
+static bool fail(tf_lane *lane, uint64_t seq, tf_slice code, tf_slice text)
 {
-    bool is_first = lane->state != LANE_FAILED;
-    if (is_first) {
-        lane->state = LANE_FAILED;
+    bool is_unknown = is_code(code, TF_SEND_UNKNOWN);
+    if (lane->state != LANE_FAILED) {
         tf_end_halt(&lane->to);
-        tf_timer_set(&lane->retry, tf_edge_now() + tf_lane_backoff(lane->failures++));
+        restart_later(lane);
+        if (is_unknown) {
+            log_possible_repeats(lane, seq);
+        }
     }
-    if (is_first && is_code(code, TF_SEND_UNKNOWN)) {
-        log_possible_repeats(lane, seq);
-    } else if (is_first || (seq < lane->limit && !is_code(code, TF_SEND_UNKNOWN))) {
+    bool is_reason = tf_follower_fail(&lane->progress, seq) && !is_unknown;
+    if (is_reason) {
         stall(lane, seq, code, text);
     }
-    lane->limit = seq < lane->limit ? seq : lane->limit;
+    return is_reason;
+}
+
+static void await_peer(tf_lane *lane, const tf_args_ready *request)
+{
+    if (lane->lanes->client != NULL) {
+        tf_retry_refused(&lane->retry, tf_client_retries(lane->lanes->client, tf_edge_now()), request);
+    }
+}
+
+/* Other refusals apply to the following messages too. */
+static bool concerns_one_message(tf_refusal code)
+{
+    return code == TF_REFUSAL_MESSAGE_TOO_LARGE || code == TF_REFUSAL_CLIENT_ID_CONFLICT ||
+           code == TF_REFUSAL_INVALID_MESSAGE;
+}
+
+/* A push waits until the peer would accept the request. A pull waits until this node would, or until the peer no
+ * longer has the messages concerned. */
+static void target_refused(tf_lane *lane, tf_ready_method method, uint64_t seq, tf_slice code, tf_slice text)
+{
+    tf_args_ready request = {tf_slice_str(lane->target), method, tf_refusal_find(code), lane->size, 0};
+    if (!fail(lane, seq, code, text)) {
+        return;
+    }
+    if (lane->direction == TF_BRIDGE_PULL) {
+        tf_hub *hub = tf_local_hub_enter(lane->lanes->node);
+        bool is_predicted = !lane->is_unnamed && tf_hub_predict_refusal(hub, NULL, &request) == request.code;
+        lane->at_own = is_predicted ? request : (tf_args_ready){0};
+        request.channel = tf_slice_str(lane->source);
+        request.method = TF_READY_SUBSCRIBE;
+        if (request.code == TF_REFUSAL_MESSAGE_TOO_LARGE) {
+            request.seq = seq;
+        } else if (is_predicted || lane->is_unnamed) {
+            request.seq = lane->progress.known - 1;
+        }
+    } else if (lane->is_unnamed) {
+        return;
+    } else if (method == TF_READY_OPEN) {
+        request.size = 0;
+    }
+    await_peer(lane, &request);
 }
 
 static void fail_here(tf_lane *lane, tf_err err)
 {
     const char *code = err == TF_ERR_LIMIT_BYTES ? "message_too_large" : "unavailable";
     const char *text = err == TF_ERR_LIMIT_ITEMS ? "too many channels are open on this connection" : tf_err_text(err);
-    fail(lane, lane->read, tf_slice_str(code), tf_slice_str(text));
+    (void)fail(lane, lane->progress.read, tf_slice_str(code), tf_slice_str(text));
 }
 
 /* The handles retry temporary refusals themselves. */
@@ -241,14 +310,15 @@ static void judge_retries(tf_lane *lane)
 {
     tf_inbox *from = &lane->from.lease.inbox;
     tf_inbox *to = &lane->to.lease.inbox;
-    if ((to->is_open || is_idle(lane)) && !has_sends(lane)) {
+    if ((to->is_open || tf_follower_is_idle(&lane->progress)) && !has_sends(lane)) {
         to->retried = TF_REFUSAL_NONE;
     }
     const tf_inbox *refused = to->retried != TF_REFUSAL_NONE ? to : from;
     if (refused->retried != TF_REFUSAL_NONE && tf_edge_now() - refused->retried_since >= RETRIES_ARE_A_STALL) {
-        stall(lane, lane->done, tf_refusal_code(refused->retried), tf_slice_str(refused->retried_text));
-    } else if (refused->retried == TF_REFUSAL_NONE && lane->is_subscribed &&
-               ((lane->done > lane->stall_at && to->is_open) || is_idle(lane))) {
+        stall(lane, lane->progress.done, tf_refusal_code(refused->retried), tf_slice_str(refused->retried_text));
+    } else if (refused->retried != TF_REFUSAL_NONE) {
+        tf_timer_set(&lane->judge, refused->retried_since + RETRIES_ARE_A_STALL);
+    } else if ((tf_follower_has_passed_stall(&lane->progress) && to->is_open) || tf_follower_is_idle(&lane->progress)) {
         end_stall(lane);
     }
 }
@@ -268,11 +338,18 @@ void tf_lane_update_traffic(const tf_lane *lane)
 static void open_target(tf_lane *lane)
 {
     if (lane->is_unnamed) {
-        fail(lane, lane->read, tf_slice_str("bad_request"),
-             tf_slice_str("the target's name would exceed 128 characters"));
+        target_refused(lane, TF_READY_OPEN, lane->progress.read, tf_slice_str("bad_request"),
+                       tf_slice_str("the target's name would exceed 128 characters"));
         return;
     }
     if (tf_end_is_held(&lane->to) || lane->lanes->client == NULL) {
+        return;
+    }
+    if (concerns_one_message(lane->retry.request.code) && lane->progress.read != lane->progress.stall_at) {
+        tf_retry_end(&lane->retry);
+    }
+    if (tf_retry_is_waiting(&lane->retry)) {
+        restart_later(lane);
         return;
     }
     tf_client *client = lane->direction == TF_BRIDGE_PUSH ? lane->lanes->client : NULL;
@@ -296,7 +373,6 @@ static void open_source(tf_lane *lane)
                    (uint32_t)XXH3_64bits(lane->target, strlen(lane->target)));
     lane->state = LANE_OPEN;
     lane->is_listed = false;
-    lane->read = lane->done;
     tf_err err = tf_end_open(&lane->from, lanes->node, is_push ? NULL : lanes->client, lane->source, cursor);
     if (err != TF_OK) {
         fail_here(lane, err);
@@ -311,17 +387,20 @@ static void take_answers(tf_lane *lane)
     for (tf_node_event event; tf_end_peek(&lane->to, &event); tf_end_pop(&lane->to)) {
         if (event.type == TF_EVENT_ACK) {
             counts->sent++;
+            if (lane->state == LANE_OPEN) {
+                tf_retry_succeeded(&lane->retry);
+            }
             lane->to.lease.inbox.retried = TF_REFUSAL_NONE;
         } else if (event.type == TF_EVENT_REFUSED && is_code(event.code, TF_CLIENT_EXPIRED)) {
             counts->expired++;
-            lane->counted = larger(lane->counted, event.cookie + 1);
+            (void)tf_follower_skip(&lane->progress, event.cookie, event.cookie + 1);
         } else if (event.type == TF_EVENT_REFUSED) {
-            fail(lane, event.cookie, event.code, event.text);
-        } else if (event.type == TF_EVENT_CHANNEL_REFUSED && is_idle(lane)) {
+            target_refused(lane, TF_READY_SEND, event.cookie, event.code, event.text);
+        } else if (event.type == TF_EVENT_CHANNEL_REFUSED && tf_follower_is_idle(&lane->progress)) {
             tf_end_close(&lane->to);
             return;
         } else if (event.type == TF_EVENT_CHANNEL_REFUSED) {
-            fail(lane, lane->read, event.code, event.text);
+            target_refused(lane, TF_READY_OPEN, lane->progress.read, event.code, event.text);
         }
     }
 }
@@ -329,12 +408,10 @@ static void take_answers(tf_lane *lane)
 /* Call it only while no answer waits in the inbox: each send is then acked, expired, unanswered or at the limit. */
 static void confirm_prefix(tf_lane *lane)
 {
-    uint64_t done = lane->read;
-    (void)tf_end_oldest(&lane->to, &done);
-    done = done < lane->limit ? done : lane->limit;
-    if (lane->is_subscribed && done > lane->done) {
-        lane->done = done;
-        tf_end_confirm(&lane->from, done - 1);
+    uint64_t oldest = TF_FOLLOWER_NONE;
+    (void)tf_end_oldest(&lane->to, &oldest);
+    if (tf_follower_advance(&lane->progress, oldest)) {
+        tf_end_confirm(&lane->from, lane->progress.done - 1);
     }
 }
 
@@ -342,24 +419,22 @@ static void confirm_prefix(tf_lane *lane)
 
 static void take_subscribed(tf_lane *lane, const tf_node_event *event)
 {
-    lane->known = event->head + 1;
-    if (lane->is_subscribed) { /* a new session */
-        return;
+    if (!lane->progress.is_subscribed && event->seq > event->head) {
+        lane->is_resuming = false;
     }
-    lane->is_subscribed = true;
-    lane->counted = lane->counted <= lane->known ? larger(lane->counted, lane->done) : 0;
-    lane->read = lane->done = event->seq;
-    lane->is_resuming = lane->is_resuming && event->seq <= event->head;
+    if (lane->retry.request.method == TF_READY_SUBSCRIBE && lane->retry.request.size + lane->retry.request.seq == 0) {
+        tf_retry_succeeded(&lane->retry);
+    }
+    tf_follower_subscribed(&lane->progress, event->seq, event->head);
 }
 
 static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
 {
     tf_bridge_counts *counts = &lane->lanes->counts[lane->direction];
-    first = larger(first, lane->counted);
-    if (first >= end) {
+    first = end - tf_follower_skip(&lane->progress, first, end);
+    if (first == end) {
         return;
     }
-    lane->counted = end;
     if (is_code(cause, "expired")) {
         counts->expired += end - first;
         return;
@@ -374,20 +449,19 @@ static bool take_gap(tf_lane *lane, const tf_node_event *gap)
 {
     bool is_epoch = is_code(gap->code, "epoch");
     bool is_too_large = is_code(gap->code, "too_large");
-    if ((is_epoch || is_too_large) && has_sends(lane)) {
+    if (has_sends(lane) && !is_code(gap->code, "expired")) { /* if one is refused, a trim has lost it too */
         return false;
     }
     if (is_too_large) {
-        fail(lane, lane->read, tf_slice_str("message_too_large"), tf_slice_str("it exceeds this node's max_message"));
+        target_refused(lane, TF_READY_SEND, lane->progress.read, tf_slice_str("message_too_large"),
+                       tf_slice_str("it exceeds this node's max_message"));
         return false;
     }
     if (is_epoch) {
-        lane->done = gap->seq;
-        lane->counted = lane->stall_at = 0;
+        tf_follower_rewind(&lane->progress, gap->seq);
     } else {
         count_skipped(lane, gap->first, gap->seq, gap->code);
     }
-    lane->read = gap->seq;
     return true;
 }
 
@@ -395,7 +469,7 @@ static bool take_gap(tf_lane *lane, const tf_node_event *gap)
 static bool take_message(tf_lane *lane, const tf_node_event *message)
 {
     const tf_inbox *target = &lane->to.lease.inbox;
-    lane->known = larger(lane->known, message->seq + 1);
+    tf_follower_offered(&lane->progress, message->seq);
     if (is_stalled(lane) && has_sends(lane)) { /* a retry risks only one message */
         return false;
     }
@@ -403,9 +477,9 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     int64_t wall_ms = expires || lane->is_resuming ? tf_edge_wall_ms() : 0;
     if (expires && message->expires_ms <= wall_ms) {
         count_skipped(lane, message->seq, message->seq + 1, tf_slice_str("expired"));
-        lane->read = message->seq + 1;
         return true;
     }
+    lane->size = message->body.len + message->meta.len;
     if (!target->is_open) {
         open_target(lane);
         return false;
@@ -423,7 +497,7 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
         log_possible_repeats(lane, message->seq);
     }
     lane->is_resuming = false;
-    lane->read = message->seq + 1;
+    tf_follower_took(&lane->progress, message->seq);
     return true;
 }
 
@@ -434,8 +508,10 @@ static bool take_end(tf_lane *lane, const tf_node_event *event)
     }
     if (is_code(event->code, "deleted") || is_code(event->code, "channel_not_found")) {
         lane->state = LANE_MISSING;
-    } else {
-        fail(lane, lane->read, event->code, event->text);
+    } else if (fail(lane, lane->progress.read, event->code, event->text) && lane->direction == TF_BRIDGE_PULL) {
+        await_peer(lane, &(tf_args_ready){.channel = tf_slice_str(lane->source),
+                                          .method = TF_READY_SUBSCRIBE,
+                                          .code = tf_refusal_find(event->code)});
     }
     return false;
 }
@@ -495,7 +571,7 @@ static bool forget_source(tf_lane *lane)
 {
     close_ends(lane, LANE_MISSING);
     end_stall(lane);
-    lane->done = lane->counted = lane->known = 0;
+    lane->progress = (tf_follower){0};
     if (lane->is_listed) {
         tf_lane_restart(lane);
     }
@@ -547,13 +623,10 @@ bool tf_lane_is_drained(const tf_lane *lane, bool is_online)
 static uint64_t backlog_of(const tf_lane *lane)
 {
     tf_store_channel stored;
-    uint64_t first = larger(lane->done, 1);
-    uint64_t end = lane->known;
     if (lane->direction == TF_BRIDGE_PUSH && find_local_source(lane, &stored) == TF_OK) {
-        first = has_sends(lane) ? first : larger(first, stored.first);
-        end = stored.head + 1;
+        return tf_follower_backlog(&lane->progress, has_sends(lane) ? 1 : stored.first, stored.head + 1);
     }
-    return end > first ? end - first : 0;
+    return tf_follower_backlog(&lane->progress, 1, lane->progress.known);
 }
 
 tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online)

@@ -22,8 +22,8 @@ typedef struct tf_lanes {
     tf_bridge_counts counts[TF_BRIDGE_DIRECTIONS];
 } tf_lanes;
 
-/* The pause after so many failures in a row. */
-tf_time tf_lane_backoff(unsigned failures);
+/* For the jitter of a pause that starts now. */
+uint64_t tf_lanes_seed(const tf_lanes *lanes);
 
 /* `source` matches the rule. `key` is the bridge's. NULL: no memory. */
 tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key);

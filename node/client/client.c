@@ -38,6 +38,7 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
     tf_list_init(&client->leases);
     tf_list_init(&client->unwanted);
     tf_list_init(&client->events);
+    tf_retries_init(&client->retries, rpc);
     tf_list_append(&rpc->clients, &client->service.in_clients);
     *out = client;
     return TF_OK;
@@ -47,6 +48,7 @@ static void destroy(tf_client *client)
 {
     tf_client_leases_clear(client);
     tf_client_unbind(client, client->rpc->now);
+    tf_retries_clear(&client->retries);
     tf_client_asks_clear(client);
     tf_client_names_clear(client);
     tf_client_follows_clear(client);
@@ -83,6 +85,7 @@ void tf_client_stop(tf_client *client, tf_time now, tf_client_stop_cause cause)
         return;
     }
     client->is_stopped = true;
+    tf_retries_clear(&client->retries);
     for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {
         tf_client_sends_stop(channel, &refusal);
         if (channel->close_wanted) { /* without memory for the event, it waits for the next session */
@@ -190,6 +193,7 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
     client->conn = conn;
     conn->client = &client->service;
     client->stats.sessions++;
+    tf_retries_bind(&client->retries, conn);
     client->peer_order = TF_ORDER_UNKNOWN;
     client->is_report_due = !tf_list_is_empty(&client->leases);
     tf_client_wait_reset(client);
@@ -230,6 +234,7 @@ void tf_client_unbind(tf_client *client, tf_time now)
     tf_hub_clock(client->rpc, now);
     client->conn->client = NULL;
     client->conn = NULL;
+    tf_retries_bind(&client->retries, NULL);
     forget_requests(&client->requests);
     forget_requests(&client->standing);
     tf_client_patterns_reset(client);

@@ -141,6 +141,11 @@ static bool reserve_index(tf_client *client)
     return true;
 }
 
+static void resume_requests(tf_retry *retry)
+{
+    tf_client_wait_resumed(TF_CONTAINER(retry, tf_client_channel, retry), retry);
+}
+
 /* NULL: no memory. */
 static tf_client_channel *make_channel(tf_client *client, tf_slice name, bool is_private)
 {
@@ -159,6 +164,7 @@ static tf_client_channel *make_channel(tf_client *client, tf_slice name, bool is
                                    .is_private = is_private,
                                    .id_seed = XXH3_64bits_withSeed(&index, sizeof(index), rpc->hash_key),
                                    .retry_at = TF_NEVER,
+                                   .retry.resume = resume_requests,
                                    .open_request = {.kind = TF_REQUEST_OPEN, .channel = channel},
                                    .subscribe_request = {.kind = TF_REQUEST_SUBSCRIBE, .channel = channel},
                                    .close_request = {.kind = TF_REQUEST_CLOSE, .channel = channel},
@@ -181,6 +187,7 @@ static void free_channel(tf_client_channel *channel)
     tf_client_let_go(channel, TF_OPEN_NONE);
     tf_source_sleep(&channel->source);
     tf_client_sends_clear(channel);
+    tf_retry_end(&channel->retry);
     tf_list_remove(&channel->in_all);
     tf_list_remove(&channel->in_active);
     tf_list_remove(&channel->in_unused);

@@ -26,6 +26,7 @@
 #include "node/base/send_room.h"
 #include "node/client/client.h"
 #include "node/client/flight.h"
+#include "node/client/retry.h"
 #include "node/rpc/service.h"
 #include "node/rpc/source.h"
 
@@ -164,6 +165,7 @@ typedef struct tf_client_channel {
     tf_open_state open;
     tf_local remote; /* while open is DONE */
     tf_time retry_at; /* TF_NEVER: nothing waits for a time */
+    tf_retry retry;   /* of the next four */
     tf_request open_request;
     tf_request subscribe_request;
     tf_request close_request;
@@ -187,6 +189,7 @@ typedef struct tf_client_channel {
     uint64_t max_body;
     /* Sends */
     tf_send_queue sends;
+    tf_retry send_retry; /* of the oldest */
     tf_source source;
     tf_send_load load; /* of the sends whose answers were not pulled yet */
     /* For hashes of client ids, far from the seeds of other channels: XXH3 mixes a seed into a short input by xor, so that
@@ -280,6 +283,7 @@ struct tf_client {
     uint64_t acked_serial; /* the highest of an acked send of the application */
     tf_time wake_at;
     tf_client_stats stats;
+    tf_retries retries;
     tf_client_wait wait;
     tf_time retried_until; /* wait.code is out of date if no request is sent by then */
     uint8_t wait_bytes[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX];
@@ -374,7 +378,7 @@ void tf_client_follows_clear(tf_client *client);
 /* Sends a request, whose promise the hub routes to tf_client_resolved. TF_ERR_AGAIN: not now, an answer or room must
  * come first; LIMIT_BYTES: never. */
 TF_MUST_CHECK tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router_send *send);
-/* How long after a retryable refusal it is asked again. */
+/* When a query, watch or name is sent again after a retryable refusal. */
 tf_time tf_client_retry_at(const tf_client *client, const tf_result_refusal *refusal);
 
 /* -- client_batch.c -- */
@@ -391,8 +395,15 @@ void tf_client_wait_begin(tf_client *client);
 void tf_client_wait_reset(tf_client *client);
 void tf_client_wait_refused(const tf_request *request, const tf_result_refusal *refusal);
 
+/* One of the channel's retries has ended its wait. */
+void tf_client_wait_resumed(tf_client_channel *channel, const tf_retry *retry);
+/* The end of the pause that the peer has asked for. */
+tf_time tf_client_wait_until(const tf_client *client, const tf_result_refusal *refusal);
+
 /* -- client_send.c -- */
 void tf_client_sends_init(tf_client_channel *channel);
+/* Its sends wait until the peer is ready for the oldest. */
+bool tf_client_sends_are_held(const tf_client_channel *channel);
 /* Wakes, pauses or stops the channel's source, and sets the timer. */
 void tf_client_sends_schedule(tf_client_channel *channel);
 /* The application has pulled the answer to a send of this weight. */

@@ -42,6 +42,12 @@ void tf_client_leases_clear(tf_client *client)
     }
 }
 
+tf_retries *tf_client_retries(tf_client *client, tf_time now)
+{
+    tf_hub_clock(client->rpc, now);
+    return &client->retries;
+}
+
 /* -- reports ------------------------------------------------------------------------------------------------------- */
 
 void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report)

@@ -5,6 +5,7 @@
 
 #include "node/base/inbox.h"
 #include "node/client/client.h"
+#include "node/client/retry.h"
 #include "node/rpc/bridge_report.h"
 
 /* To be embedded, with an initialized inbox. A client that is freed ends its leases and alerts their inboxes. */
@@ -19,6 +20,9 @@ typedef struct tf_lease {
 
 /* Discards its events and the sends that are not in flight. No-op if it holds nothing. */
 void tf_lease_end(tf_lease *lease, tf_time now);
+
+/* For waiting out a final refusal. The client ends its retries when it is stopped or freed. */
+tf_retries *tf_client_retries(tf_client *client, tf_time now);
 
 /* The client sends the sum of all reports to its peer, in each session and after tf_lease_report_changed. */
 void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report);

@@ -279,13 +279,26 @@ static void gather(const tf_client_channel *channel, tf_queued *send, uint64_t h
     }
 }
 
+/* A retry limit counts from a send's own first refusal, so with a limit each send is tried once. */
+bool tf_client_sends_are_held(const tf_client_channel *channel)
+{
+    const tf_queued *oldest = tf_send_queue_next(&channel->sends, NULL);
+    return oldest != NULL && tf_retry_holds(&channel->send_retry, oldest->size - SEND_OVERHEAD) &&
+           (channel->sends.retry_limit == 0 || oldest->refused_for != TF_REFUSAL_NONE);
+}
+
+static void resume_sends(tf_retry *retry)
+{
+    tf_client_wait_resumed(TF_CONTAINER(retry, tf_client_channel, send_retry), retry);
+}
+
 /* Sends the first waiting send, and those that can share its message. */
 static tf_err submit(tf_send_queue *queue, tf_queued *first)
 {
     tf_client_channel *channel = TF_CONTAINER(queue, tf_client_channel, sends);
     tf_client *client = channel->client;
     tf_batch batch;
-    if (channel->open != TF_OPEN_DONE || !may_send(tf_item_of(first), NULL, 0)) {
+    if (channel->open != TF_OPEN_DONE || tf_client_sends_are_held(channel) || !may_send(tf_item_of(first), NULL, 0)) {
         return TF_ERR_AGAIN;
     }
     uint64_t held_from = tf_client_sub_holds_from(channel);
@@ -332,8 +345,12 @@ void tf_client_sends_schedule(tf_client_channel *channel)
         drop_waiting(channel);
     }
     const tf_send_queue *queue = &channel->sends;
+    if (tf_send_queue_next(queue, NULL) == NULL) {
+        tf_retry_end(&channel->send_retry);
+    }
     tf_time deadline = tf_send_queue_deadline(queue);
-    bool may_go = tf_send_queue_waiting(queue) != NULL && tf_send_queue_allowance(queue) > 0;
+    bool may_go = tf_send_queue_waiting(queue) != NULL && tf_send_queue_allowance(queue) > 0 &&
+                  !tf_client_sends_are_held(channel);
     if (channel->open != TF_OPEN_DONE || queue->waiting_bytes == 0 || channel->is_halted) {
         tf_source_sleep(&channel->source);
     } else if (may_go || channel->client->rpc->now >= deadline) {
@@ -372,9 +389,15 @@ void tf_client_sends_init(tf_client_channel *channel)
     channel->sends.retry_limit = channel->client->config.retry_limit;
     channel->sends.transit = channel->client->config.session_timeout;
     channel->source.kind = &kind;
+    channel->send_retry.resume = resume_sends;
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
+
+static bool is_oldest(const tf_item *item)
+{
+    return &item->queued == tf_send_queue_next(&item->request.channel->sends, NULL);
+}
 
 tf_err tf_client_send_acked(tf_item *item, const tf_router_event *event)
 {
@@ -400,6 +423,9 @@ void tf_client_send_done(tf_item *item, const tf_result_ack *ack)
     out->timestamp_ms = (int64_t)ack->timestamp_ms;
     out->duplicate = ack->duplicate;
     out->via = client->conn->via;
+    if (is_oldest(item)) {
+        tf_retry_succeeded(&channel->send_retry);
+    }
     land(item);
     tf_send_queue_remove(&channel->sends, &item->queued);
     if (!channel->is_leased && item->serial > client->acked_serial) {
@@ -428,6 +454,13 @@ tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal)
     land(item);
     tf_send_fate fate = tf_send_queue_retry(&channel->sends, &item->queued, client->rpc->now,
                                             tf_refusal_find(refusal->code), refusal->retry_after_ms);
+    if (is_oldest(item)) { /* later ones may be refused only to keep their order */
+        tf_retry_refused(&channel->send_retry, &client->retries,
+                         &(tf_args_ready){.channel = tf_client_name_of(channel),
+                                          .method = TF_READY_SEND,
+                                          .code = tf_refusal_find(refusal->code),
+                                          .size = item->body_len + item->meta_len});
+    }
     if (fate == TF_SEND_KEPT) {
         return TF_OK;
     }
@@ -506,6 +539,7 @@ void tf_client_sends_stop(tf_client_channel *channel, const tf_result_refusal *r
 
 void tf_client_sends_clear(tf_client_channel *channel)
 {
+    tf_retry_end(&channel->send_retry);
     for (tf_queued *send; (send = tf_send_queue_next(&channel->sends, NULL)) != NULL;) {
         tf_send_queue_remove(&channel->sends, send);
         tf_free(channel->client->rpc->mem, tf_item_of(send), tf_item_of(send)->note.size);

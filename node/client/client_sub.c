@@ -43,11 +43,12 @@ void tf_client_sub_let_go(tf_client_channel *channel, tf_sub_state state)
 
 void tf_client_sub_cancel(tf_client_channel *channel)
 {
+    tf_retry_end(&channel->retry);
     tf_client_cursor_flush(channel);
     tf_client_cursor_reset(channel);
     tf_client_sub_let_go(channel, TF_SUB_NONE);
     channel->generation++;
-    tf_client_wake(channel->client);
+    tf_client_activate(channel);
 }
 
 uint64_t tf_client_sub_holds_from(const tf_client_channel *channel)
@@ -81,7 +82,8 @@ static uint64_t limit_of(const tf_client_channel *channel)
 
 bool tf_client_sub_wants_more(const tf_client_channel *channel)
 {
-    return channel->sub == TF_SUB_LIVE && limit_of(channel) >= channel->limit + window_of(channel) / 4u;
+    return channel->sub == TF_SUB_LIVE && window_of(channel) > 0 &&
+           limit_of(channel) >= channel->limit + window_of(channel) / 4u;
 }
 
 tf_err tf_client_sub_more(tf_client_channel *channel)

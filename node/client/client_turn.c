@@ -1,7 +1,6 @@
 /* What comes from the peer, and what is due to go out. */
+#include "node/base/backoff.h"
 #include "node/client/client_internal.h"
-
-#define RETRY_LEAST (50 * TF_MS) /* before anything but a send is asked for again, whatever the peer says */
 
 static void on_resolved(tf_awaited *awaited, const tf_router_event *event);
 
@@ -9,8 +8,9 @@ static void on_resolved(tf_awaited *awaited, const tf_router_event *event);
 
 tf_time tf_client_retry_at(const tf_client *client, const tf_result_refusal *refusal)
 {
-    uint64_t after_ms = refusal->retry_after_ms < 60000u ? refusal->retry_after_ms : 60000u;
-    return tf_time_add(client->rpc->now, tf_time_max(after_ms * TF_MS, RETRY_LEAST));
+    const tf_rpc *rpc = client->rpc;
+    tf_time pause = tf_backoff_resend(rpc->now - client->wait.since, 0, rpc->hash_key ^ rpc->now);
+    return tf_time_max(tf_client_wait_until(client, refusal), rpc->now + pause);
 }
 
 tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router_send *send)
@@ -106,6 +106,7 @@ static tf_err step_deleted(tf_client_channel *channel)
     tf_result_refusal refusal = {.code = tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND),
                                  .message = tf_refusal_message(TF_REFUSAL_CHANNEL_NOT_FOUND)};
     tf_client_let_go(channel, TF_OPEN_DELETED);
+    tf_retry_end(&channel->retry);
     if (channel->requests > 0) {
         return TF_ERR_AGAIN;
     }
@@ -124,6 +125,12 @@ static tf_err step_deleted(tf_client_channel *channel)
     return err;
 }
 
+/* A lease opens its channel only in order to send. */
+static bool awaits_retry(const tf_client_channel *channel)
+{
+    return tf_retry_is_waiting(&channel->retry) || (channel->is_leased && tf_client_sends_are_held(channel));
+}
+
 /* Makes one request of the channel other than a send, or sets *is_idle. TF_ERR_AGAIN: one is due but has to wait. */
 static tf_err step(tf_client_channel *channel, bool *is_idle)
 {
@@ -137,6 +144,10 @@ static tf_err step(tf_client_channel *channel, bool *is_idle)
     tf_err err = channel->deleted ? step_deleted(channel) : TF_OK;
     if (err != TF_OK) {
         return err;
+    }
+    if (awaits_retry(channel)) {
+        *is_idle = !tf_client_sub_wants_more(channel);
+        return *is_idle ? TF_OK : tf_client_sub_more(channel);
     }
     if (channel->open == TF_OPEN_NONE) { /* a refused open would free sends whose answers are still due */
         return channel->requests > 0 ? TF_ERR_AGAIN : request_open(channel);
@@ -168,6 +179,9 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     }
     if (asked == TF_OK) {
         asked = tf_client_report_push(client);
+    }
+    if (asked == TF_OK) {
+        asked = tf_retries_run(&client->retries);
     }
     if (asked != TF_OK) {
         return asked;
@@ -237,8 +251,13 @@ static tf_err closed(tf_client_channel *channel)
 
 static void retry_later(tf_client_channel *channel, const tf_result_refusal *refusal)
 {
+    bool creates = channel->open == TF_OPEN_NONE && channel->creates;
+    tf_retry_refused(&channel->retry, &channel->client->retries,
+                     &(tf_args_ready){.channel = tf_client_name_of(channel),
+                                      .method = creates ? TF_READY_OPEN : TF_READY_SUBSCRIBE,
+                                      .code = tf_refusal_find(refusal->code)});
     channel->waiting = true;
-    channel->retry_at = tf_client_retry_at(channel->client, refusal);
+    channel->retry_at = tf_client_wait_until(channel->client, refusal);
     tf_client_wake_at(channel->client, channel->retry_at);
 }
 
@@ -317,6 +336,10 @@ static tf_err close_refused(tf_client_channel *channel, const tf_result_refusal 
 
 static tf_err answered(tf_request *request, const tf_router_event *event)
 {
+    if (request->channel != NULL && request->kind != TF_REQUEST_SEND && request->kind != TF_REQUEST_ASK &&
+        !tf_retry_is_waiting(&request->channel->retry)) {
+        tf_retry_succeeded(&request->channel->retry);
+    }
     switch (request->kind) {
     case TF_REQUEST_OPEN:
         return opened(request->channel, event);
@@ -462,6 +485,9 @@ static void tick(tf_service *service)
 {
     tf_client *client = TF_CONTAINER(service, tf_client, service);
     tf_time now = client->rpc->now;
+    if (now >= tf_retries_deadline(&client->retries)) {
+        tf_client_wake(client);
+    }
     if (now < client->wake_at) {
         return;
     }
@@ -483,7 +509,8 @@ static void tick(tf_service *service)
 
 static tf_time deadline(const tf_service *service)
 {
-    return ((const tf_client *)(const void *)service)->wake_at;
+    const tf_client *client = TF_CONST_CONTAINER(service, tf_client, service);
+    return tf_time_min(client->wake_at, tf_retries_deadline(&client->retries));
 }
 
 static void detached(tf_service *service, tf_conn *conn)

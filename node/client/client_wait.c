@@ -1,15 +1,39 @@
 /* Tracks how long the client has waited for a final answer, and which refusal it is retrying. */
 #include "node/client/client_internal.h"
 
+#define RETRY_LEAST (50 * TF_MS) /* before anything but a send is asked for again, whatever the peer says */
+
 static bool is_waiting(const tf_client *client)
 {
-    return !tf_list_is_empty(&client->requests) || client->rpc->now < client->retried_until;
+    return !tf_list_is_empty(&client->requests) || client->rpc->now < client->retried_until ||
+           tf_retries_cause(&client->retries, TF_REFUSAL_NONE) != TF_REFUSAL_NONE;
 }
 
+/* A retry that waits gets no further refusals, so its cause has to outlast the answers to other requests. */
 void tf_client_wait_reset(tf_client *client)
 {
-    client->wait = (tf_client_wait){.since = client->rpc->now};
+    tf_refusal shown = client->wait.code.len > 0 ? tf_refusal_find(client->wait.code) : TF_REFUSAL_NONE;
+    tf_refusal cause = tf_retries_cause(&client->retries, shown);
+    if (cause == TF_REFUSAL_NONE) {
+        client->wait = (tf_client_wait){0};
+    } else if (cause != shown) {
+        client->wait = (tf_client_wait){.code = tf_refusal_code(cause), .message = tf_refusal_message(cause)};
+    }
+    client->wait.since = client->rpc->now;
     client->retried_until = 0;
+}
+
+void tf_client_wait_resumed(tf_client_channel *channel, const tf_retry *retry)
+{
+    tf_client *client = channel->client;
+    client->retried_until = tf_time_max(client->retried_until, retry->tried_at + TF_SECOND);
+    tf_client_activate(channel);
+}
+
+tf_time tf_client_wait_until(const tf_client *client, const tf_result_refusal *refusal)
+{
+    uint64_t after_ms = refusal->retry_after_ms < 60000u ? refusal->retry_after_ms : 60000u;
+    return tf_time_add(client->rpc->now, tf_time_max(after_ms * TF_MS, RETRY_LEAST));
 }
 
 void tf_client_wait_begin(tf_client *client)

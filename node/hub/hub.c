@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_names.h"
+#include "node/hub/hub_ready.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/hub_watch.h"
@@ -82,11 +83,13 @@ static void tick(tf_service *service)
     tf_hub *hub = TF_CONTAINER(service, tf_hub, service);
     (void)tf_hub_poll_store(hub);
     tf_hub_retention_tick(hub);
+    tf_hub_ready_tick(hub);
 }
 
 static tf_time deadline(const tf_service *service)
 {
-    return tf_hub_retention_deadline((const tf_hub *)(const void *)service);
+    const tf_hub *hub = TF_CONST_CONTAINER(service, tf_hub, service);
+    return tf_time_min(tf_hub_retention_deadline(hub), tf_hub_ready_deadline(hub));
 }
 
 static tf_err make_buffers(tf_hub *hub)
@@ -105,7 +108,7 @@ static tf_err make_buffers(tf_hub *hub)
         return err;
     }
     if (!tf_hub_time_init(hub) || !tf_hub_notices_init(hub) || !tf_hub_names_init(hub) || !tf_hub_pending_init(hub) ||
-        !tf_hub_commit_init(hub)) {
+        !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub)) {
         return TF_ERR_NOMEM;
     }
     hub->root = (tf_object){&tf_hub_root_kind, tf_router_new_object(hub->rpc.router)};
@@ -172,6 +175,7 @@ void tf_hub_free(tf_hub *hub)
     tf_hub_commit_free(hub);
     tf_hub_pending_free_all(hub);
     tf_hub_retention_free(hub);
+    tf_hub_ready_free(hub);
     tf_hub_notices_free(hub);
     tf_hub_time_free(hub);
     tf_channels_clear(&hub->channels);

@@ -7,6 +7,7 @@
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_origin.h"
 #include "node/hub/hub_queue.h"
+#include "node/hub/hub_room.h"
 #include "node/rpc/service.h"
 
 #define TF_HUB_OPENS_MAX 64u                   /* answers of a connection that wait for the creation or end of a channel */
@@ -30,6 +31,8 @@ struct tf_port {
     struct tf_hub_watcher *watchers; /* hub_watch.c */
     bool has_watched;
     int64_t first_pattern_ms; /* pattern_cursor.c: when it first created a pattern cursor; 0: never */
+    tf_list ready_calls; /* hub_ready.c */
+    size_t ready_count;
     tf_list reads;    /* hub_read.c */
     tf_map channels;  /* hub_serve.c: local -> a channel that the peer holds */
     tf_map batches;   /* port_peer_sends.c: first promise -> current promise and open sends */
@@ -67,6 +70,8 @@ struct tf_hub {
     struct tf_hub_retention *retention;
     struct tf_hub_changes *changes;
     struct tf_hub_commit *commit;
+    struct tf_hub_ready *ready;
+    tf_hub_room room;
     struct tf_names *names;
     struct tf_mirrors *mirrors; /* NULL: no channel has another home */
     const tf_mirror_handlers *mirror_handlers;
@@ -120,6 +125,10 @@ typedef enum tf_history { TF_HISTORY_SAME, TF_HISTORY_CHANGED, TF_HISTORY_LATER 
 tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *args);
 /* Where the caller's cursor from an earlier epoch continues: at its position, at 1, or TF_STORE_SEQ_LATER. */
 uint64_t tf_hub_carry_cursor(const tf_port_call *call, tf_slice name);
+
+/* -- hub_send.c -- */
+/* Too many bytes wait for a commit to accept so many more from this port. */
+bool tf_hub_is_overloaded(const tf_port *port, uint64_t bytes);
 
 /* -- hub_serve.c -- */
 TF_MUST_CHECK tf_err tf_hub_close(const tf_port_call *call, tf_hub_request *request);

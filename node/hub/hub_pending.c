@@ -378,6 +378,11 @@ static void tell(const tf_hub *hub, tf_waiter *waiter, tf_refusal refusal)
 
 void tf_hub_refuse_waiters(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
 {
+    bool takes_room = pending->kind == TF_STORE_APPEND || pending->kind == TF_STORE_CREATE;
+    bool is_unwritable = refusal == TF_REFUSAL_UNAVAILABLE && hub->sharing == NULL; /* a shared store says so itself */
+    if (takes_room && pending->refused && (refusal == TF_REFUSAL_STORE_FULL || is_unwritable)) {
+        tf_hub_room_refused(&hub->room, refusal, weight(pending));
+    }
     tell(hub, &pending->first, refusal);
     for (tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
         tell(hub, waiter, refusal);

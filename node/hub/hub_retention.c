@@ -85,6 +85,12 @@ uint32_t tf_hub_max_channels(const tf_retention *keeps)
     return ((const tf_policy *)keeps)->max_channels;
 }
 
+/* A name that is admitted but not created leaves the count again when the limit is reached. */
+bool tf_hub_exceeds_max_channels(tf_hub *hub, tf_slice name)
+{
+    return tf_hub_quota_admit(&hub->retention->quota, hub, name) == TF_ERR_LIMIT_ITEMS;
+}
+
 bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err)
 {
     tf_err verdict = tf_hub_quota_admit(&call->hub->retention->quota, call->hub, name);

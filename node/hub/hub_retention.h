@@ -17,6 +17,8 @@ void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits);
 uint32_t tf_hub_max_channels(const tf_retention *keeps);
 /* Counts a channel that is about to be created against max_channels. False: the call was refused, with result *err. */
 bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err);
+/* Whether max_channels prevents the creation of this channel now. */
+bool tf_hub_exceeds_max_channels(tf_hub *hub, tf_slice name);
 /* A bounded part of the walk, if it is due. */
 void tf_hub_retention_tick(tf_hub *hub);
 tf_time tf_hub_retention_deadline(const tf_hub *hub);

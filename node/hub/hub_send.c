@@ -130,6 +130,14 @@ static tf_err ack_again(const judged *send, const tf_store_key *key)
 
 /* -- may it be accepted? ------------------------------------------------------------------------------------------- */
 
+bool tf_hub_is_overloaded(const tf_port *port, uint64_t bytes)
+{
+    const tf_hub_config *config = &port->hub->config;
+    uint64_t all = tf_hub_committing_bytes(port->hub);
+    return (port->committing_bytes > 0 && port->committing_bytes + bytes > config->commit_bytes_per_peer) ||
+           (all > 0 && all + bytes > config->commit_bytes);
+}
+
 static tf_refusal judge_room(const judged *send)
 {
     const tf_hub *hub = send->call->hub;
@@ -138,10 +146,7 @@ static tf_refusal judge_room(const judged *send)
     if (send->origin->in_flight >= hub->config.max_in_flight || port->in_flight >= total || tf_port_window_is_full(port)) {
         return TF_REFUSAL_TOO_MANY_IN_FLIGHT;
     }
-    uint64_t bytes = size_of(send);
-    uint64_t all = tf_hub_committing_bytes(hub);
-    if ((port->committing_bytes > 0 && port->committing_bytes + bytes > hub->config.commit_bytes_per_peer) ||
-        (all > 0 && all + bytes > hub->config.commit_bytes)) {
+    if (tf_hub_is_overloaded(port, size_of(send))) {
         return TF_REFUSAL_OVERLOADED;
     }
     return rate_wait(send) > 0 ? TF_REFUSAL_RATE_LIMITED : TF_REFUSAL_NONE;

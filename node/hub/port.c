@@ -89,6 +89,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     *port = (tf_port){.binding = &port->handlers, .handlers = with_defaults(binding), .config = *config, .hub = hub};
     tf_list_init(&port->waiting);
     tf_list_init(&port->reads);
+    tf_list_init(&port->ready_calls);
     tf_map_init(&port->channels, mem, hub->hash_key);
     tf_map_init(&port->batches, mem, hub->hash_key);
     tf_map_init(&port->forwarded, mem, hub->hash_key);

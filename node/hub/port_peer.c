@@ -4,6 +4,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_read.h"
+#include "node/hub/hub_ready.h"
 #include "node/hub/hub_watch.h"
 
 static tf_slice written(const tf_writer *w)
@@ -248,5 +249,6 @@ void tf_port_peer_detached(tf_service *service, tf_conn *conn)
         port->hub->mirror_handlers->detached(port);
     }
     tf_hub_watchers_clear(port);
+    tf_hub_ready_clear(port);
     tf_port_free(port);
 }

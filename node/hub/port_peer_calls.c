@@ -3,6 +3,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_names.h"
+#include "node/hub/hub_ready.h"
 #include "node/hub/hub_watch.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/port_peer.h"
@@ -47,6 +48,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
                    {METHOD("forget_pattern"), tf_pattern_cursor_serve_forget},
                    {METHOD("channels"), tf_hub_serve_channels},
                    {METHOD("bridges"), serve_bridges},
+                   {METHOD("ready"), tf_hub_serve_ready},
                    {METHOD("refs"), tf_hub_serve_refs}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {
         if (tf_slice_eq(event->method, methods[i].name)) {

@@ -28,6 +28,7 @@ static tf_err adopt(tf_hub *hub, tf_channel *channel)
         return TF_ERR_NOMEM;
     }
     *mirror = (tf_mirror){.upstream.home = home->number, .call.home = home, .head_call.home = home, .channel = channel};
+    mirror->retry.resume = tf_mirror_resume;
     tf_mirror_sends_init(mirror);
     look_up_traffic(mirror);
     tf_list_append(&home->channels, &mirror->in_home);
@@ -43,6 +44,8 @@ void tf_mirror_free(tf_mirror *mirror)
     tf_mirror_close(mirror);
     tf_mirror_sends_refuse(mirror, tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND),
                            tf_slice_str("the mirror was deleted, or its home has changed"));
+    tf_retry_end(&mirror->retry);
+    tf_retry_end(&mirror->send_retry);
     tf_list_remove(&mirror->in_home);
     tf_list_remove(&mirror->in_active);
     home->channel_count--;
@@ -129,6 +132,7 @@ static tf_home *get_home(tf_mirrors *mirrors, const tf_node_id *id)
         *home = (tf_home){
             .mirrors = mirrors, .hub = mirrors->hub, .id = *id, .number = ++mirrors->homes_made, .retry_at = TF_NEVER};
         home->rpc = tf_hub_rpc(home->hub);
+        tf_retries_init(&home->retries, home->rpc);
         tf_list_init(&home->rules);
         tf_list_init(&home->channels);
         tf_list_init(&home->active);

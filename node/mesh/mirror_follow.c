@@ -22,6 +22,11 @@ void tf_mirror_activate(tf_mirror *mirror)
     }
 }
 
+void tf_mirror_resume(tf_retry *retry)
+{
+    tf_mirror_activate(TF_CONTAINER(retry, tf_mirror, retry));
+}
+
 static void pause_for(tf_mirror *mirror, tf_time delay)
 {
     mirror->is_paused = true;
@@ -66,6 +71,18 @@ static void refused(tf_mirror *mirror, const tf_result_refusal *refusal)
         tf_mirror_close(mirror); /* the name may belong to a new channel by now */
     } else {
         mirror->is_wanted = false;
+    }
+}
+
+/* Takes the home's answer to `open` or `subscribe`. */
+static void pace_calls(tf_mirror *mirror, tf_ready_method method, const tf_result_refusal *refusal)
+{
+    if (refusal == NULL) {
+        tf_retry_succeeded(&mirror->retry);
+    } else if (refusal->retryable) {
+        tf_args_ready request = {
+            .channel = tf_channel_name(mirror->channel), .method = method, .code = tf_refusal_find(refusal->code)};
+        tf_retry_refused(&mirror->retry, &mirror->call.home->retries, &request);
     }
 }
 
@@ -179,6 +196,7 @@ static tf_err subscribed(tf_home_call *call, const tf_router_event *result, cons
     tf_channel *channel = mirror->channel;
     tf_result_subscribe start;
     tf_mirror_activate(mirror);
+    pace_calls(mirror, TF_READY_SUBSCRIBE, refusal);
     if (refusal != NULL) {
         refused(mirror, refusal);
         return TF_OK;
@@ -329,6 +347,7 @@ static tf_err opened(tf_home_call *call, const tf_router_event *result, const tf
     tf_mirror *mirror = TF_CONTAINER(call, tf_mirror, call);
     tf_result_open open;
     tf_mirror_activate(mirror);
+    pace_calls(mirror, mirror->creates ? TF_READY_OPEN : TF_READY_SUBSCRIBE, refusal);
     if (refusal != NULL) {
         refused(mirror, refusal);
         if (mirror->creates && !refusal->retryable) {
@@ -363,7 +382,7 @@ static tf_err follow(tf_mirror *mirror)
 {
     tf_hub *hub = mirror->call.home->hub;
     tf_channel *channel = mirror->channel;
-    if (mirror->is_paused || mirror->call.promise != TF_LOCAL_NONE) {
+    if (mirror->is_paused || tf_retry_is_waiting(&mirror->retry) || mirror->call.promise != TF_LOCAL_NONE) {
         return TF_OK;
     }
     if (mirror->is_wanted && !channel->is_mirror) {

@@ -35,6 +35,11 @@ static forward *forward_at(tf_list_node *node)
     return TF_CONTAINER(node, forward, queued.in_queue);
 }
 
+static uint64_t size_of(const forward *f)
+{
+    return f->send->body_len + f->send->meta_len;
+}
+
 static bool has_same_origin(const tf_pending *a, const tf_pending *b)
 {
     return a->instance == b->instance && tf_node_id_eq(&a->origin, &b->origin);
@@ -55,6 +60,12 @@ tf_refusal tf_mirror_judge(const tf_channel *channel, const tf_args_send *send, 
     if (tf_source_is_held(&mirror->source, home->conn)) {
         *message = tf_slice_str(HELD);
         return TF_REFUSAL_UNAVAILABLE;
+    }
+    if (tf_retry_holds(&mirror->send_retry, send->body.len + send->meta.len)) {
+        *message = mirror->send_retry.request.code == TF_REFUSAL_STORE_FULL
+                       ? tf_slice_str("the store of this channel's home is full; free space or trim a channel there")
+                       : tf_slice_str("the home of this channel is temporarily unavailable");
+        return mirror->send_retry.request.code;
     }
     bool has_room = tf_send_has_room((tf_send_load){FORWARDS_MAX, FORWARD_BYTES},
                                      (tf_send_load){home->forward_count, home->forward_bytes}, mirror->load,
@@ -189,6 +200,11 @@ static void refuse_guarded_as_unavailable(tf_mirror *mirror, tf_slice message)
 static void refuse_in_order(tf_mirror *mirror, forward *f, const tf_result_refusal *refusal)
 {
     tf_refusal code = tf_refusal_find(refusal->code);
+    bool concerns_all_origins = code == TF_REFUSAL_STORE_FULL || code == TF_REFUSAL_UNAVAILABLE;
+    if (concerns_all_origins && !tf_retry_holds(&mirror->send_retry, size_of(f))) {
+        tf_args_ready request = {tf_channel_name(mirror->channel), TF_READY_SEND, code, size_of(f), 0};
+        tf_retry_refused(&mirror->send_retry, &mirror->call.home->retries, &request);
+    }
     for (tf_list_node *node = mirror->sends.sends.head.prev; node != f->queued.in_queue.prev; node = node->prev) {
         if (has_same_origin(forward_at(node)->send, f->send)) {
             guard(forward_at(node), tf_refusal_is_retryable(code) ? code : TF_REFUSAL_UNAVAILABLE);
@@ -218,7 +234,11 @@ static tf_slice client_id(tf_queued *send)
 
 static void acked(tf_queued *const *forwards, const tf_outcome *outcome)
 {
-    tf_hub *hub = tf_mirror_of(forward_of(forwards[0])->send->channel)->call.home->hub;
+    tf_mirror *mirror = tf_mirror_of(forward_of(forwards[0])->send->channel);
+    tf_hub *hub = mirror->call.home->hub;
+    if (!tf_retry_is_waiting(&mirror->send_retry)) {
+        tf_retry_succeeded(&mirror->send_retry);
+    }
     tf_pending *sends[TF_BATCH_ITEMS];
     tf_port_ack acks[TF_BATCH_ITEMS];
     uint8_t ids[TF_BATCH_ITEMS][TF_ACTIVITY_ID_MAX];

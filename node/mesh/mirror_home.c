@@ -164,6 +164,7 @@ void tf_home_unbind(tf_home *home)
     }
     tf_port_get_home(home->conn->served)->home = NULL;
     home->conn = NULL;
+    tf_retries_bind(&home->retries, NULL);
     home->support = TF_HOME_UNTESTED;
     tf_home_relist(home);
     for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
@@ -198,8 +199,19 @@ static void check_port(tf_mirrors *mirrors, tf_port *port)
     if (home != NULL && home->mirrors->serves(tf_port_owner(port))) {
         tf_home_unbind(home);
         home->conn = tf_port_owner(port);
+        tf_retries_bind(&home->retries, home->conn);
         tf_port_get_home(port)->home = home;
         activate_all(home);
+    }
+}
+
+/* The timer is not withdrawn when a wait ends, so it is never set far ahead. */
+static void schedule_retries(const tf_home *home)
+{
+    tf_time at = tf_retries_deadline(&home->retries);
+    if (at != TF_NEVER) {
+        at = tf_time_min(at, home->rpc->now + TF_BACKOFF_MAX);
+        home->mirrors->retry_at = tf_time_min(home->mirrors->retry_at, at);
     }
 }
 
@@ -212,7 +224,11 @@ tf_err tf_home_visit(tf_mirrors *mirrors, tf_port *port)
     if (home == NULL) {
         return TF_OK;
     }
-    tf_err err = push_watches(home);
+    tf_err err = tf_retries_run(&home->retries);
+    schedule_retries(home);
+    if (err == TF_OK) {
+        err = push_watches(home);
+    }
     const tf_list_node *first_blocked = NULL; /* other channels may still give credit, which needs no result */
     while ((err == TF_OK || err == TF_ERR_AGAIN) && home->support != TF_HOME_UNTESTED &&
            tf_list_first(&home->active) != first_blocked) {
@@ -259,6 +275,11 @@ static void tick(tf_service *service)
             resume(home);
         }
         mirrors->retry_at = tf_time_min(mirrors->retry_at, home->retry_at);
+        if (now >= tf_retries_deadline(&home->retries)) {
+            tf_hub_wake(home->conn);
+        } else {
+            schedule_retries(home);
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 
 #include "node/base/send_queue.h"
 #include "node/base/send_room.h"
+#include "node/client/retry.h"
 #include "node/hub/hub_mirror.h"
 #include "node/mesh/mirror.h"
 #include "node/rpc/service.h"
@@ -80,6 +81,7 @@ struct tf_home {
     size_t kept_bytes;        /* see tf_mirror.kept */
     uint64_t traffic_version; /* that the settings of its channels have */
     tf_home_support support;
+    tf_retries retries;
 };
 
 /* The home's history differs from the copy's. The archives are compared with it, newest first, before the copy is
@@ -96,6 +98,7 @@ typedef struct tf_mirror_search {
 typedef struct tf_mirror {
     tf_upstream upstream;
     tf_home_call call; /* open or subscribe */
+    tf_retry retry;    /* of that call */
     tf_object sink;    /* a new one for each subscription, so that late messages of an earlier one are ignored */
     tf_channel *channel;
     tf_list_node in_home;
@@ -112,6 +115,7 @@ typedef struct tf_mirror {
     tf_time kept_until;
     bool is_kept_refused; /* in the last attempt, too */
     tf_send_queue sends;  /* to be forwarded */
+    tf_retry send_retry;  /* while it waits, the mirror refuses sends in the home's place */
     tf_send_load load;
     tf_source source;
     tf_list send_calls; /* in flight */
@@ -157,6 +161,7 @@ void tf_home_cancel(tf_home_call *call);
 
 /* -- mirror_follow.c -- */
 void tf_mirror_activate(tf_mirror *mirror);
+void tf_mirror_resume(tf_retry *retry);
 /* Sends what is due. TF_ERR_AGAIN: the connection has no room now. */
 TF_MUST_CHECK tf_err tf_mirror_step(tf_mirror *mirror);
 /* Drops all references to the home. */

@@ -426,6 +426,8 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     memcpy(welcome.store_id, node->store_id, sizeof(welcome.store_id));
+    const tf_store_sharing *sharing = node->store.table != NULL ? node->store.table->sharing : NULL;
+    welcome.is_store_down = sharing != NULL && !sharing->is_reachable(node->store.ctx);
     start_or_resume(p, id, before, &welcome, &agreed);
 }
 

@@ -407,6 +407,13 @@ static void end_dial(tf_dialler *d, tf_dial_failure failure)
     tf_peer_dial_failed(d->peer, &failure);
     d->restarted = false;
     cancel(d);
+    if (failure.pause_cap != 0 && failure.candidate != NULL) {
+        tf_failover_back_off(d->peer->failover, failure.candidate, failure.pause_cap);
+    } else if (failure.pause_cap != 0) {
+        tf_dial_view view = view_of(d);
+        tf_dial_refused(&d->policy, &view, failure.pause_cap);
+        follow_policy(d, NULL);
+    }
 }
 
 static void dial_failed(tf_dialler *d, const char *text)
@@ -417,7 +424,9 @@ static void dial_failed(tf_dialler *d, const char *text)
 /* Only a peer that has proved its key can refuse. */
 static void dial_refused(tf_dialler *d, uint64_t code, const char *text)
 {
-    end_dial(d, (tf_dial_failure){.cause = TF_WAIT_REFUSED, .code = code, .text = text});
+    bool needs_operator = code == TF_CLOSE_REFUSED || code == TF_CLOSE_UNSUPPORTED_VERSION;
+    tf_time cap = needs_operator ? TF_COSTLY_PAUSE_MAX : TF_RESEND_PAUSE_MAX;
+    end_dial(d, (tf_dial_failure){.cause = TF_WAIT_REFUSED, .code = code, .text = text, .pause_cap = cap});
 }
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
@@ -538,11 +547,11 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
 }
 
 /* For a URI with or=: moves the peer if the WELCOME comes from a candidate. False: the dial was ended instead. */
-static bool choose_relay(tf_dialler *d, const uint8_t store_id[TF_STORE_ID_LEN])
+static bool choose_relay(tf_dialler *d, const tf_welcome *welcome)
 {
     tf_peer *peer = d->peer;
     const tf_candidate *candidate = d->candidate;
-    const char *objection = candidate != NULL ? tf_failover_judge(peer->failover, candidate, store_id) : NULL;
+    const char *objection = candidate != NULL ? tf_failover_judge(peer->failover, candidate, welcome) : NULL;
     if (objection != NULL) {
         tf_acceptor_dismiss(peer->node, &d->dial, TF_CLOSE_NORMAL, objection);
         cancel(d);
@@ -582,7 +591,7 @@ static void answered(tf_dialler *d, const tf_frame *frame)
         err = tf_negotiate_accept(&d->hello, &welcome, &d->hello_state, &agreed);
     }
     if (err == TF_OK) {
-        if (d->peer->failover == NULL || choose_relay(d, welcome.store_id)) {
+        if (d->peer->failover == NULL || choose_relay(d, &welcome)) {
             tf_peer_set_store(d->peer, welcome.store_id);
             tf_enrollment_welcomed(d->peer->node, dialled_key(d), frame->u.payload);
             welcomed(d, &agreed);
@@ -627,6 +636,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
             tf_target_has_proxy(&d->peer->uri) && !d->binding.is_via && !end->opened && end->stage != TF_STAGE_NONE;
         end_dial(d, (tf_dial_failure){.cause = TF_WAIT_UNREACHABLE,
                                       .text = tf_enrollment_failed(d->peer->node, dialled_key(d), end),
+                                      .pause_cap = end->opened && end->alert != 0 ? TF_COSTLY_PAUSE_MAX : 0,
                                       .fault = {end->stage, end->system_error, names_proxy}});
         return;
     }
@@ -640,6 +650,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     }
     end_dial(d, (tf_dial_failure){.cause = TF_WAIT_WRONG_HOST,
                                   .text = text,
+                                  .pause_cap = end->other_node ? TF_COSTLY_PAUSE_MAX : 0,
                                   .is_final = end->other_node && !d->peer->connected && !d->peer->welcomed});
 }
 

@@ -9,6 +9,7 @@
 
 #define PATIENCE_FIRST (1 * TF_SECOND)
 #define UNAVAILABLE_FOR (3 * TF_SECOND) /* before the other relays are tried */
+#define AVAILABLE_AFTER (30 * TF_SECOND) /* a session without that refusal so late has a working store */
 #define CRAWL_GAP (TF_PROBES_DOWN * TF_PROBE_MIN)
 
 typedef struct alternative {
@@ -16,6 +17,7 @@ typedef struct alternative {
     tf_peer *peer;
     tf_host host;
     tf_dial policy;
+    tf_time paused_until;     /* after a handshake in vain; it outlasts a search for a store */
     tf_stream *dial;          /* until its TLS handshake ends */
     size_t address_count;     /* of that dial */
     char failure[TF_WHY_MAX]; /* of the last try since the peer was connected; "": none */
@@ -31,7 +33,10 @@ struct tf_failover {
     bool draining;    /* the relay of this session has refused a request with "draining" */
     bool unavailable; /* it has refused with "unavailable" for a while, and still does */
     bool searching;
+    bool seeks_store; /* the current relay works except for its store, so only one with a store is better */
     tf_time welcomed_at;
+    tf_time outage_since; /* every relay in use has been unavailable since then; 0: there is no such outage */
+    tf_time stays_until;  /* in that outage, the next relay is not tried earlier */
     tf_time closed_at; /* when the current relay's port was found closed; 0: never */
     tf_time patience;  /* how long an unanswered HELLO holds back the other relays */
     char summary[2048];
@@ -93,8 +98,19 @@ void tf_failover_port_closed(tf_failover *f)
 /* A relay that refuses this node or has another store gets the long backoff, because each try interrupts the dialler. */
 static tf_dial_view view_of(const alternative *relay)
 {
+    const tf_failover *f = relay->peer->failover;
+    tf_time now = tf_edge_now();
+    bool is_long_outage = f->seeks_store && now - f->outage_since >= TF_BACKOFF_REDUNDANT_SPAN;
     return (tf_dial_view){
-        .now = tf_edge_now(), .rand = relay->peer->node->rand, .in_use = !relay->refused && !relay->reported};
+        .now = now, .rand = relay->peer->node->rand, .in_use = !relay->refused && !relay->reported && !is_long_outage};
+}
+
+void tf_failover_back_off(tf_failover *f, const tf_candidate *candidate, tf_time cap)
+{
+    alternative *relay = relay_of(f, candidate);
+    tf_dial_view view = view_of(relay);
+    tf_dial_refused(&relay->policy, &view, cap);
+    relay->paused_until = relay->policy.dialling ? 0 : relay->policy.at;
 }
 
 /* Plans the next dial too. */
@@ -185,10 +201,14 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     (void)stream;
     alternative *relay = ctx;
+    bool is_other_node = end->other_node;
     if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {
-        dial_failed(relay, "it does not have the node id in the URI", end->other_node && !relay->peer->welcomed);
+        dial_failed(relay, "it does not have the node id in the URI", is_other_node && !relay->peer->welcomed);
     } else {
         dial_failed(relay, end->text, false);
+    }
+    if (is_other_node) {
+        tf_failover_back_off(relay->peer->failover, &relay->candidate, TF_COSTLY_PAUSE_MAX);
     }
 }
 
@@ -241,11 +261,16 @@ static void start_search(tf_peer *peer, tf_time now)
     f->searching = true;
     f->patience = PATIENCE_FIRST;
     for (size_t step = 1; step < f->count; step++, at += TF_DIAL_STAGGER) {
-        tf_dial *policy = &f->relays[(f->current + step) % f->count].policy;
+        alternative *relay = &f->relays[(f->current + step) % f->count];
+        tf_dial *policy = &relay->policy;
         tf_time allowed_at = now + tf_backoff_until_allowed(&policy->backoff, now);
-        *policy = (tf_dial){.at = tf_time_max(at, allowed_at),
-                            .max_wait = peer->uri.redial_max,
-                            .backoff = {.full_at = policy->backoff.full_at}};
+        if (f->seeks_store && now - f->outage_since >= TF_BACKOFF_REDUNDANT_SPAN) {
+            allowed_at = tf_time_max(allowed_at, relay->paused_until);
+        }
+        *policy = (tf_dial){
+            .at = tf_time_max(at, allowed_at),
+            .max_wait = peer->uri.redial_max,
+            .backoff = {.full_at = policy->backoff.full_at, .refused_at = f->seeks_store ? f->outage_since : 0}};
     }
 }
 
@@ -259,19 +284,42 @@ static void stop_search(tf_failover *f)
     f->searching = false;
 }
 
-tf_time tf_failover_run(tf_failover *f, tf_time now)
+/* Returns when `unavailable` becomes true if nothing changes; a client that waits gets no further refusals. */
+static tf_time judge_refusals(tf_failover *f, tf_time now)
 {
-    tf_peer *peer = f->peer;
+    const tf_peer *peer = f->peer;
     tf_client_wait wait;
     bool waits = peer->connection != NULL && tf_client_get_wait(peer->client, &wait);
     tf_refusal refusal = waits ? tf_refusal_find(wait.code) : TF_REFUSAL_NONE;
     f->draining = f->draining || refusal == TF_REFUSAL_DRAINING;
-    f->unavailable = refusal == TF_REFUSAL_UNAVAILABLE && tf_store_id_is_set(peer->store_id) &&
-                     now >= tf_time_max(wait.since, f->welcomed_at) + UNAVAILABLE_FOR;
+    if (refusal != TF_REFUSAL_UNAVAILABLE || !tf_store_id_is_set(peer->store_id)) {
+        f->unavailable = false;
+        if (now >= f->welcomed_at + AVAILABLE_AFTER) {
+            f->outage_since = f->stays_until = 0;
+        }
+        return TF_NEVER;
+    }
+    if (f->outage_since == 0) {
+        f->outage_since = now;
+    }
+    tf_time at = tf_time_max(tf_time_max(wait.since, f->welcomed_at) + UNAVAILABLE_FOR, f->stays_until);
+    f->unavailable = now >= at;
+    return f->unavailable ? TF_NEVER : at;
+}
+
+tf_time tf_failover_run(tf_failover *f, tf_time now)
+{
+    tf_peer *peer = f->peer;
+    tf_time unavailable_at = judge_refusals(f, now);
+    bool seeks_store = f->unavailable && !f->draining && tf_peer_is_online(peer);
+    if (seeks_store != f->seeks_store) {
+        f->seeks_store = seeks_store;
+        stop_search(f);
+    }
     tf_time at = needed_at(peer);
     if (now < at) {
         stop_search(f);
-        return at;
+        return tf_time_min(at, unavailable_at);
     }
     if (!f->searching) {
         start_search(peer, now);
@@ -306,13 +354,18 @@ static void report_other_store(alternative *relay)
         peer->options.waiting(peer->options.user, &wait);
     }
     relay->reported = true;
+    tf_failover_back_off(peer->failover, &relay->candidate, TF_COSTLY_PAUSE_MAX);
 }
 
-const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const uint8_t store_id[TF_STORE_ID_LEN])
+const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const tf_welcome *welcome)
 {
-    if (!is_equivalent(f->peer, store_id)) {
+    if (!is_equivalent(f->peer, welcome->store_id)) {
         report_other_store(relay_of(f, candidate));
         return "the client uses another store";
+    }
+    if (f->seeks_store && welcome->is_store_down) {
+        tf_failover_back_off(f, candidate, TF_COSTLY_PAUSE_MAX);
+        return "this relay cannot reach the store either";
     }
     return needs_relay(f->peer) ? NULL : "the client stays with its relay";
 }
@@ -325,6 +378,11 @@ void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *ho
     tf_host_copy(host, &relay->host);
     f->current = (size_t)(relay - f->relays);
     relay->reported = false;
+    if (f->outage_since != 0) { /* a relay before 0.4 does not say that it lacks the store too */
+        tf_time now = tf_edge_now();
+        tf_time cap = f->peer->uri.redial_max != 0 ? f->peer->uri.redial_max : TF_COSTLY_PAUSE_MAX;
+        f->stays_until = now + tf_backoff_handshake(now - f->outage_since, cap, tf_rand_u64(f->peer->node->rand));
+    }
     stop_search(f);
 }
 

@@ -17,13 +17,15 @@ void tf_failover_free(tf_failover *f); /* NULL is fine */
 /* Starts, continues or ends the search for another relay. Returns the time of the next call. */
 tf_time tf_failover_run(tf_failover *f, tf_time now);
 /* Takes the WELCOME of a candidate. Returns the reason to decline it, or NULL. */
-const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const uint8_t store_id[TF_STORE_ID_LEN]);
+const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const tf_welcome *welcome);
 /* The peer has moved. Keeps the addresses in *host for the old relay, and replaces them with those of the new one. */
 void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *host);
 /* Takes each WELCOME that is accepted. */
 void tf_failover_welcomed(tf_failover *f);
 /* Records a failed dial of a candidate, or with NULL of the current relay. Stops the peer if all relays refuse it. */
 void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, const char *text, bool refused);
+/* The candidate has answered a handshake in vain: see tf_dial_refused. */
+void tf_failover_back_off(tf_failover *f, const tf_candidate *candidate, tf_time cap);
 /* The current relay's host has refused a TCP connection, so the relay may have died. */
 void tf_failover_port_closed(tf_failover *f);
 void tf_failover_session_over(tf_failover *f, const char *text, bool refused);

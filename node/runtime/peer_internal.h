@@ -107,6 +107,7 @@ typedef struct tf_dial_failure {
     uint64_t code; /* of a refusal */
     const char *text;
     bool is_final;           /* the same would happen again */
+    tf_time pause_cap;       /* for tf_dial_refused; 0: no node has answered */
     const tf_log_field *way; /* the uplink or relay, if there are several */
     tf_dial_fault fault;
 } tf_dial_failure;

@@ -205,6 +205,9 @@ typedef struct tf_store_table {
     /* Damaged ranges that are known, of all channels: as cursor_next. */
     bool (*damage_next)(void *ctx, size_t *position, tf_store_damage *out);
     void (*get_stats)(void *ctx, tf_store_stats *out);
+    /* Tests whether a message with so many bytes of body and meta could be stored now, and stores nothing. TF_OK: it
+     * could, or the store cannot tell. TF_ERR_FULL: it could not. TF_ERR_AGAIN: repeat the call later; no event comes. */
+    tf_err (*test_room)(void *ctx, size_t size);
     const tf_store_sharing *sharing; /* NULL: the hub is its only writer */
 } tf_store_table;
 

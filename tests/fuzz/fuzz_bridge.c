@@ -4,6 +4,7 @@
 #include "node/base/pattern.h"
 #include "node/bridge/rule.h"
 #include "node/rpc/bridge_report.h"
+#include "node/rpc/ready.h"
 #include "tests/fuzz/fuzz.h"
 
 /* An accepted rule maps a channel that matches its source to one that matches its target. */
@@ -53,10 +54,30 @@ static void run_report(tf_slice in)
     TF_ASSERT(report.stalled == 0 || strcmp(again.reason, report.reason) == 0);
 }
 
+static void run_ready(tf_slice in)
+{
+    uint8_t bytes[512];
+    tf_writer w;
+    tf_args_ready args;
+    tf_args_ready again;
+    bool has_waited = false;
+    tf_err err = tf_result_ready_read(in, &has_waited);
+    TF_ASSERT(err == TF_OK || err == TF_ERR_PEER_SYNTAX);
+    if (tf_args_ready_read(in, &args) != TF_OK) {
+        return;
+    }
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_args_ready_write(&w, &args);
+    TF_ASSERT(tf_wr_ok(&w) && tf_args_ready_read(tf_slice_of(bytes, tf_wr_len(&w)), &again) == TF_OK);
+    TF_ASSERT(tf_slice_eq(again.channel, args.channel) && again.method == args.method && again.code == args.code);
+    TF_ASSERT(again.size == args.size && again.seq == args.seq);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     run_rule(tf_slice_of(data, size));
     run_id(tf_slice_of(data, size));
     run_report(tf_slice_of(data, size));
+    run_ready(tf_slice_of(data, size));
     return 0;
 }

@@ -188,6 +188,13 @@ static inline bool stub_damage_next(void *ctx, size_t *position, tf_store_damage
     return (*position)++ == 0;
 }
 
+/* It cannot tell. */
+static inline tf_err stub_test_room(void *ctx, size_t size)
+{
+    (void)ctx, (void)size;
+    return TF_OK;
+}
+
 static inline void stub_get_stats(void *ctx, tf_store_stats *out)
 {
     stub_store *stub = ctx;
@@ -210,6 +217,7 @@ static inline tf_store stub_get(stub_store *stub)
         .cursor_next = stub_cursor_next,
         .damage_next = stub_damage_next,
         .get_stats = stub_get_stats,
+        .test_room = stub_test_room,
     };
     return (tf_store){&table, stub};
 }

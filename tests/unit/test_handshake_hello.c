@@ -75,7 +75,7 @@ START_TEST(hello_welcome_comes_back_as_it_was)
 {
     uint8_t buf[TF_FRAME_PAYLOAD_MAX];
     size_t len = 0;
-    tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}};
+    tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}, true};
     tf_welcome back;
     welcome.offer.resume.session = 0; /* not in a WELCOME: the session has a key of its own */
     ck_assert_int_eq(tf_welcome_encode(&welcome, buf, sizeof(buf), &len), TF_OK);
@@ -83,6 +83,7 @@ START_TEST(hello_welcome_comes_back_as_it_was)
     ck_assert_uint_eq(back.version, welcome.version);
     ck_assert_uint_eq(back.generation, welcome.generation);
     ck_assert_uint_eq(back.session, welcome.session);
+    ck_assert(back.is_store_down);
     assert_same_offer(&back.offer, &welcome.offer);
 }
 END_TEST
@@ -94,7 +95,7 @@ START_TEST(hello_store_id_is_one_optional_key_of_16_bytes)
     uint8_t buf[2048];
     size_t plain_len = 0;
     size_t len = 0;
-    tf_welcome welcome = {1, 1, 1, full_hello().offer, {0}};
+    tf_welcome welcome = {1, 1, 1, full_hello().offer, {0}, false};
     tf_welcome back;
     ck_assert_int_eq(tf_welcome_encode(&welcome, plain, sizeof(plain), &plain_len), TF_OK);
     welcome.store_id[TF_STORE_ID_LEN - 1] = 7;
@@ -163,7 +164,7 @@ START_TEST(hello_welcome_out_of_bounds_is_not_written)
     uint8_t buf[2048];
     size_t len = 0;
     for (size_t i = 0; i < 4; i++) {
-        tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}};
+        tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}, false};
         welcome.offer.resume.session = 0;
         welcome.version = i == 1 ? 0 : welcome.version;
         welcome.offer.datagram.ciphers = i == 2 ? 0 : welcome.offer.datagram.ciphers; /* no cipher that is known */

@@ -218,6 +218,12 @@ static bool slow_damage_next(void *ctx, size_t *position, tf_store_damage *out)
     return s->inner.table->damage_next(s->inner.ctx, position, out);
 }
 
+static tf_err slow_test_room(void *ctx, size_t size)
+{
+    const slow_store *s = ctx;
+    return s->refuses != TF_REFUSAL_NONE ? TF_ERR_FULL : s->inner.table->test_room(s->inner.ctx, size);
+}
+
 static void slow_get_stats(void *ctx, tf_store_stats *out)
 {
     slow_store *s = ctx;
@@ -330,6 +336,7 @@ tf_store slow_get(slow_store *s)
         .cursor_next = slow_cursor_next,
         .damage_next = slow_damage_next,
         .get_stats = slow_get_stats,
+        .test_room = slow_test_room,
         .sharing = s->next != NULL ? &sharing : NULL,
     };
     return (tf_store){&s->table, s};

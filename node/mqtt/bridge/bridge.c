@@ -134,6 +134,10 @@ static void go_offline(tf_mqtt_bridge *bridge, tf_time now, const char *why, boo
     bridge->is_open = bridge->is_online = false;
     tf_backoff_down(&bridge->backoff, now);
     bridge->dial_at = now + tf_backoff_next(&bridge->backoff, tf_edge_rand(), now, BACKOFF_MOST);
+    if (is_refusal) {
+        tf_time pause = tf_backoff_refused(&bridge->backoff, now, TF_COSTLY_PAUSE_MAX, context->view.instance ^ now);
+        bridge->dial_at = tf_time_max(bridge->dial_at, now + pause);
+    }
 }
 
 /* The broker's own explanation counts more than the socket's. */

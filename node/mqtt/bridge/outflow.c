@@ -1,5 +1,6 @@
 #include "node/mqtt/bridge/outflow.h"
 
+#include "node/base/backoff.h"
 #include "node/base/keep.h"
 #include "node/mqtt/codec/meta.h"
 
@@ -9,8 +10,7 @@
 #define DELAY_TOLERATED (100 * TF_MS) /* on top of twice the shortest round trip */
 #define CLASS_WEIGHT 20u              /* a priority gets so many times the bytes of the next */
 #define CLOSES_TO_ISOLATE 2u
-#define RETRY_LEAST (500 * TF_MS)
-#define RETRY_MOST (16 * TF_SECOND)
+#define EXCHANGE_BYTES 300u /* the packets of a PUBLISH and its answer, without the message */
 
 typedef struct flight {
     tf_list_node in_queue;
@@ -178,15 +178,34 @@ static void put_back(tf_mqtt_outflow *outflow, flight *f)
     queue->waiting_bytes += f->size;
 }
 
-static void stall(const flight *f, tf_time now, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
+/* The bytes of one retry of each stalled queue. A new connection counts as a large message. */
+static uint64_t cost_of_retries(const tf_mqtt_outflow *outflow)
+{
+    uint64_t bytes = 0;
+    for (const tf_mqtt_queue *queue = NULL; (queue = next_queue(outflow, queue)) != NULL;) {
+        if (queue->stall == TF_MQTT_STALL_REFUSED || queue->stall == TF_MQTT_STALL_CLOSES) {
+            bytes += TF_CONST_CONTAINER(queue->stalled_on, flight, message)->packet_size;
+            bytes += queue->stall == TF_MQTT_STALL_CLOSES ? TF_RESEND_SMALL : EXCHANGE_BYTES;
+        }
+    }
+    return bytes;
+}
+
+/* MQTT has no way to ask whether a message would be accepted, so the message itself is the probe. */
+static void stall(const tf_mqtt_outflow *outflow, const flight *f, tf_time now, tf_mqtt_stall_kind kind,
+                  const tf_mqtt_cause *cause)
 {
     tf_mqtt_queue *queue = f->queue;
     if (queue->stalled_on == NULL || f->message.seq <= queue->stalled_on->seq) {
         queue->stall = kind;
         queue->cause = *cause;
         queue->stalled_on = &f->message;
-        queue->retry_at = now + tf_time_min(RETRY_LEAST << queue->failures, RETRY_MOST);
-        queue->failures += queue->failures < 8;
+        if (queue->failures == 0) {
+            queue->stalled_at = now;
+        }
+        uint64_t cost = kind == TF_MQTT_STALL_TOO_LARGE ? 0 : cost_of_retries(outflow);
+        queue->retry_at = now + tf_time_max(tf_backoff_restart(queue->failures++, now),
+                                            tf_backoff_resend(now - queue->stalled_at, cost, now));
     }
 }
 
@@ -316,7 +335,7 @@ void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_
         flight *f = TF_CONTAINER(outflow->wire.head.prev, flight, in_wire);
         put_back(outflow, f);
         if (blame != NULL && !f->is_released && f->closes++ >= CLOSES_TO_ISOLATE) {
-            stall(f, now, TF_MQTT_STALL_CLOSES, blame);
+            stall(outflow, f, now, TF_MQTT_STALL_CLOSES, blame);
         }
     }
     outflow->unpinged_bytes = outflow->pinged_bytes = 0;
@@ -419,7 +438,7 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
         *out = packet_of(outflow, f, wall_ms);
         f->packet_size = tf_mqtt_packet_size(out, outflow->terms.version);
         if (f->packet_size > outflow->terms.max_packet) {
-            stall(f, now, TF_MQTT_STALL_TOO_LARGE, &(tf_mqtt_cause){.reason = TF_MQTT_PACKET_TOO_LARGE});
+            stall(outflow, f, now, TF_MQTT_STALL_TOO_LARGE, &(tf_mqtt_cause){.reason = TF_MQTT_PACKET_TOO_LARGE});
             continue;
         }
         if (f->qos > 0 && !take_id(outflow, f)) {
@@ -467,7 +486,7 @@ bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt
         tf_mqtt_cause cause = tf_mqtt_cause_of(packet);
         put_back(outflow, f);
         release_id(outflow, f);
-        stall(f, now, TF_MQTT_STALL_REFUSED, &cause);
+        stall(outflow, f, now, TF_MQTT_STALL_REFUSED, &cause);
         return false;
     }
     if (packet->type == TF_MQTT_PUBREC) {

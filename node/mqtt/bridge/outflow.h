@@ -50,6 +50,7 @@ typedef struct tf_mqtt_queue {
     tf_mqtt_cause cause;
     const tf_mqtt_outgoing *stalled_on;
     tf_time retry_at;
+    tf_time stalled_at; /* the first of the failures */
     unsigned failures;
     uint64_t delivered; /* this and the next two count messages; the owner may reset them */
     uint64_t expired;

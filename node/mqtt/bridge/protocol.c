@@ -1,5 +1,6 @@
 #include "node/mqtt/bridge/protocol.h"
 
+#include "node/base/backoff.h"
 #include "node/mqtt/bridge/intake.h"
 #include "node/mqtt/codec/topic.h"
 
@@ -9,7 +10,7 @@
 #define SILENCE_LIMIT (20 * TF_SECOND)      /* after a PINGREQ, without any progress */
 #define SLOWEST_RATE 8192u                  /* bytes a second at which a proxy may pass on a large message */
 #define ANSWER_LIMIT (60 * TF_SECOND)       /* for a request that the broker is known to have received */
-#define RESUBSCRIBE_EVERY (15 * TF_SECOND)
+#define RESUBSCRIBE_LEAST (15 * TF_SECOND)
 #define CLOSES_ARE_A_REFUSAL 3u
 #define RECEIVE_MAXIMUM 512u
 #define IN_FLIGHT_V5 256u
@@ -223,7 +224,8 @@ static void take_filter_answer(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_p
         filter->state = TF_MQTT_FILTER_REFUSED;
         filter->cause = tf_mqtt_cause_of(packet);
         filter->cause.reason = p->config.version == TF_MQTT_V5 && packet->payload.len > 0 ? packet->payload.data[0] : 0;
-        p->c.resubscribe_at = tf_time_min(p->c.resubscribe_at, now + RESUBSCRIBE_EVERY);
+        tf_time pause = tf_time_max(RESUBSCRIBE_LEAST, tf_backoff_resend(now - p->c.opened_at, 0, now));
+        p->c.resubscribe_at = tf_time_min(p->c.resubscribe_at, now + pause);
     }
     check_online(p);
 }

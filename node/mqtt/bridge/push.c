@@ -3,13 +3,14 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "node/base/follower.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/message.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
 
-#define RETRY_AFTER (2 * TF_SECOND)
+#define RELOAD_AFTER (2 * TF_SECOND)    /* when there was no memory for a lane */
 #define CONFIRM_SKIPPED_AFTER TF_SECOND /* messages that do not match are not worth a commit each */
 #define STALL_CHECK_EVERY TF_SECOND
 
@@ -27,18 +28,14 @@ typedef struct lane {
     tf_list_node in_push;
     lane_state state;
     bool is_wanted; /* by the routes; then `route` is its index */
-    bool is_subscribed;
     size_t route;
     uint64_t number; /* of the channel in the store */
     tf_local_channel *local;
     tf_inbox inbox;
     tf_mqtt_queue queue;
     tf_time retry_at;
-    tf_time confirm_at;
-    /* Positions, each the first seq of the rest */
-    uint64_t read;
-    uint64_t done;
-    uint64_t confirmed;
+    tf_time confirm_at; /* TF_NEVER: the cursor is up to date */
+    tf_follower progress;
     tf_mqtt_problem at_broker;
     tf_mqtt_problem at_store;
     char name[TF_CHANNEL_NAME_MAX + 1];
@@ -90,7 +87,7 @@ static void close_lane(tf_mqtt_push *push, lane *l)
     tf_inbox_init(&l->inbox, &push->ready, l);
     l->local = NULL;
     l->state = LANE_CLOSED;
-    l->is_subscribed = false;
+    tf_follower_closed(&l->progress);
     l->confirm_at = TF_NEVER;
 }
 
@@ -108,7 +105,7 @@ static void fail(const tf_mqtt_push *push, lane *l, tf_time now, tf_slice code, 
     (void)tf_why(reason, "%.*s", (int)text.len, (const char *)text.data);
     tf_mqtt_problem_set(&l->at_store, push->context, l->name, code, reason);
     l->state = LANE_CLOSING;
-    l->retry_at = now + RETRY_AFTER;
+    l->retry_at = now + tf_follower_pause(&l->progress, push->context->view.instance ^ now);
 }
 
 static void fail_here(const tf_mqtt_push *push, lane *l, tf_time now, tf_err err)
@@ -130,7 +127,9 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     (void)snprintf(cursor, sizeof(cursor), "bridge:%s", context->settings->name);
     l->state = LANE_OPEN;
     if (err == TF_OK) {
-        l->done = l->number == stored.number ? l->done : 0;
+        if (l->number != stored.number) {
+            l->progress = (tf_follower){0};
+        }
         l->number = stored.number;
         err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &cursor_owner, true, &l->local);
     }
@@ -292,13 +291,16 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
         if (!is_empty(l)) {
             return false;
         }
-        l->done = l->confirmed = gap->seq;
-    } else if (gap->seq > gap->first && is_code(gap->code, "expired")) {
-        push->counts.expired += gap->seq - gap->first;
-    } else if (gap->seq > gap->first) {
-        count_lost(push, l, gap->seq - gap->first, gap->code);
+        tf_follower_rewind(&l->progress, gap->seq);
+        l->confirm_at = TF_NEVER;
+        return true;
     }
-    l->read = gap->seq;
+    uint64_t skipped = tf_follower_skip(&l->progress, gap->first, gap->seq);
+    if (is_code(gap->code, "expired")) {
+        push->counts.expired += skipped;
+    } else if (skipped > 0) {
+        count_lost(push, l, skipped, gap->code);
+    }
     return true;
 }
 
@@ -312,13 +314,13 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
         tf_err err = tf_mqtt_queue_has_room(&l->queue) ? take_message(push, l, event) : TF_ERR_AGAIN;
         if (err == TF_ERR_NOMEM) {
             fail_here(push, l, now, err);
+        } else if (err == TF_OK) {
+            tf_follower_took(&l->progress, event->seq);
         }
-        l->read = err == TF_OK ? event->seq + 1 : l->read;
         return err == TF_OK;
     }
     if (event->type == TF_EVENT_SUBSCRIBED) {
-        l->is_subscribed = true;
-        l->read = l->done = l->confirmed = event->seq;
+        tf_follower_subscribed(&l->progress, event->seq, event->head);
         tf_mqtt_problem_clear(&l->at_store, push->context, l->name);
     } else if (event->type == TF_EVENT_ENDED || event->type == TF_EVENT_CHANNEL_REFUSED) {
         l->state = LANE_CLOSING;
@@ -375,21 +377,17 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     push->counts.sent += queue->delivered;
     push->counts.expired += queue->expired;
     queue->delivered = queue->expired = queue->discarded = 0;
-    if (!l->is_subscribed) {
-        return false;
+    uint64_t oldest = TF_FOLLOWER_NONE;
+    (void)tf_mqtt_queue_oldest(queue, &oldest);
+    if (tf_follower_advance(&l->progress, oldest)) {
+        tf_follower_recovered(&l->progress);
+        l->confirm_at = tf_time_min(l->confirm_at, now + CONFIRM_SKIPPED_AFTER);
     }
-    l->done = l->read;
-    (void)tf_mqtt_queue_oldest(queue, &l->done);
-    if (l->done <= l->confirmed) {
-        return false;
-    }
-    l->confirm_at = tf_time_min(l->confirm_at, now + CONFIRM_SKIPPED_AFTER);
-    if (!is_urgent && now < l->confirm_at) {
+    if (l->confirm_at == TF_NEVER || (!is_urgent && now < l->confirm_at)) {
         return false;
     }
     l->confirm_at = TF_NEVER;
-    l->confirmed = l->done;
-    return tf_local_confirm(l->local, l->done - 1) == TF_OK; /* a failure only causes resends */
+    return tf_local_confirm(l->local, l->progress.done - 1) == TF_OK; /* a failure only causes resends */
 }
 
 static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now)
@@ -435,7 +433,7 @@ bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, tf_time *deadline)
     bool has_news = has_new_channels(push);
     if (push->needs_lanes) {
         tf_mqtt_push_reload(push);
-        *deadline = tf_time_min(*deadline, now + RETRY_AFTER);
+        *deadline = tf_time_min(*deadline, now + RELOAD_AFTER);
     }
     for (lane *l = next_lane(push, NULL), *next = NULL; l != NULL; l = next) {
         next = next_lane(push, l);
@@ -479,14 +477,13 @@ bool tf_mqtt_push_next_channel(const tf_mqtt_push *push, const void **position, 
     if (l == NULL) {
         return false;
     }
-    uint64_t first = l->done > stored.first ? l->done : stored.first;
     *out = (tf_bridge_channel){.direction = TF_BRIDGE_PUSH,
                                .state = tf_mqtt_problem_is_set(problem_of(l)) ? TF_BRIDGE_STALLED : TF_BRIDGE_RUNNING,
                                .source = l->name,
                                .target = push->context->settings->uri,
                                .code = problem_of(l)->code,
                                .reason = problem_of(l)->reason,
-                               .backlog = stored.head >= first ? stored.head + 1 - first : 0};
+                               .backlog = tf_follower_backlog(&l->progress, stored.first, stored.head + 1)};
     *position = l;
     return true;
 }

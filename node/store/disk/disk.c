@@ -91,6 +91,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .cursor_next = tf_catalog_cursor_next,
         .damage_next = tf_catalog_damage_next,
         .get_stats = disk_get_stats,
+        .test_room = tf_disk_test_room,
     };
     return (tf_store){&table, store};
 }

@@ -155,6 +155,8 @@ struct tf_disk_store {
     bool writer_waits;  /* for released segments */
     bool wants_tables;  /* the writer waits until the applier has raised the version of the index, */
     tf_err tables_err;  /* with this result */
+    size_t room_test;   /* the bytes of records that tf_disk_test_room asks about; 0: none */
+    tf_err room_result; /* TF_ERR_AGAIN until the writer has tested them */
 
     tf_tail_block *made; /* the writer's blocks, oldest first; the caller's thread takes them after group_done */
     tf_tail_block **made_end;
@@ -215,6 +217,7 @@ tf_tail_block *tf_disk_encode(tf_commit_log *log, const tf_store_op *ops, size_t
 void tf_disk_record_durable(tf_disk_store *store);
 /* In the caller's thread: starts to write store->group, or passes it to the writer thread. */
 void tf_disk_write(tf_disk_store *store);
+tf_err tf_disk_test_room(void *ctx, size_t size);
 /* Sets group_done if the asynchronous write has ended well, and passes the group to the writer thread if it has not. */
 void tf_disk_check_write(tf_disk_store *store);
 void *tf_disk_writer_main(void *ctx);

@@ -8,6 +8,7 @@
 
 #define LABEL_FRAME (TF_LOG_GROUP_HEADER + TF_LOG_BLOCK) /* the header and padding of labels, at most */
 #define BACKLOG_MAX (32u << 20) /* bytes in memory that await the index; beyond it, a group waits for the next batch */
+#define MESSAGE_EXTRA 4096u     /* covers a message's record header, client id, timeline and labels */
 #define ASYNC_OPS_MAX 256u
 #define ASYNC_BYTES_MAX (64u << 10)
 #define RECORD_DELAY_MS 10 /* from an asynchronous commit to tf_disk_record_durable, which may wait for the disk */
@@ -336,12 +337,28 @@ static void follow_async_commits(tf_disk_store *store)
     }
 }
 
+/* The mutex is held. */
+static void test_room(tf_disk_store *store)
+{
+    size_t bytes = store->room_test;
+    (void)pthread_mutex_unlock(&store->mutex);
+    tf_err err = tf_commit_log_make_place(store->log, bytes);
+    while (err == TF_ERR_AGAIN && wait_for_release(store)) {
+        err = tf_commit_log_make_place(store->log, bytes);
+    }
+    wake_applier_to_prepare(store);
+    (void)pthread_mutex_lock(&store->mutex);
+    store->room_result = err == TF_OK ? TF_OK : TF_ERR_FULL;
+}
+
 /* Waits for a group; NULL: the store is closed. The mutex is held. */
 static tf_store_group *next_group(tf_disk_store *store)
 {
     while (!store->stop && store->work == NULL) {
         if (atomic_load(&store->is_unrecorded)) {
             follow_async_commits(store);
+        } else if (store->room_result == TF_ERR_AGAIN) {
+            test_room(store);
         } else {
             tf_disk_wait(store, &store->to_writer, INT64_MAX);
         }
@@ -393,7 +410,8 @@ static bool is_ordinary(tf_disk_store *store)
 {
     const tf_store_group *group = store->group;
     (void)pthread_mutex_lock(&store->mutex);
-    bool is_so = store->log_state == TF_STORE_WRITABLE && store->to_apply_bytes <= BACKLOG_MAX;
+    bool is_so = store->log_state == TF_STORE_WRITABLE && store->to_apply_bytes <= BACKLOG_MAX &&
+                 store->room_result != TF_ERR_AGAIN; /* a test of room uses the log */
     (void)pthread_mutex_unlock(&store->mutex);
     is_so = is_so && !store->config.no_async_commit && store->files.table->start_write != NULL &&
             group->count <= ASYNC_OPS_MAX;
@@ -433,6 +451,22 @@ void tf_disk_write(tf_disk_store *store)
     } else {
         wake_writer(store, store->group);
     }
+}
+
+tf_err tf_disk_test_room(void *ctx, size_t size)
+{
+    tf_disk_store *store = ctx;
+    tf_err err = TF_OK; /* during an asynchronous write, which only a store with room starts */
+    (void)pthread_mutex_lock(&store->mutex);
+    if (store->room_test != 0) {
+        err = store->room_result;
+    } else if (!store->is_writing) {
+        err = store->room_result = TF_ERR_AGAIN;
+        (void)pthread_cond_signal(&store->to_writer);
+    }
+    store->room_test = err == TF_ERR_AGAIN ? size + MESSAGE_EXTRA : 0;
+    (void)pthread_mutex_unlock(&store->mutex);
+    return err;
 }
 
 void tf_disk_check_write(tf_disk_store *store)

@@ -283,6 +283,11 @@ static tf_err make_place(tf_commit_log *log, uint64_t span, bool frees_room)
     return err != TF_OK || fits(log, span) ? err : move_on(log, span, frees_room);
 }
 
+tf_err tf_commit_log_make_place(tf_commit_log *log, size_t bytes)
+{
+    return make_place(log, tf_log_group_span(bytes), false);
+}
+
 tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes)
 {
     tf_log_segment segment;

@@ -94,6 +94,9 @@ TF_MUST_CHECK tf_err tf_commit_log_finish(tf_commit_log *log, bool waits);
 bool tf_commit_log_is_pending(const tf_commit_log *log);
 /* Where the records of the last durable group are. */
 tf_log_place tf_commit_log_place(const tf_commit_log *log);
+/* Makes a place for a group with so many bytes of records, as an append would, but writes no group. TF_ERR_AGAIN,
+ * TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM. */
+tf_err tf_commit_log_make_place(tf_commit_log *log, size_t bytes);
 /* For when even the reserve is used up: makes a place for a group with so many bytes of records, if need be in a new
  * segment of just that size, regardless of segments_max and keep_free. TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM. */
 tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes);

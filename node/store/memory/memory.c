@@ -225,6 +225,17 @@ static tf_err memory_key_usage(void *ctx, uint64_t number, tf_store_key_usage *o
     return TF_OK;
 }
 
+static tf_err memory_test_room(void *ctx, size_t size)
+{
+    const tf_memory_store *memory = ctx;
+    uint64_t cost = tf_memlog_cost(&(tf_stored){.client_id.len = TF_CLIENT_ID_MAX, .body.len = size});
+    if (size == 0) { /* it may stand for a new channel */
+        cost = CHANNEL_COST + TF_CHANNEL_NAME_MAX;
+    }
+    bool is_freeing = !tf_list_is_empty(&memory->untidy);
+    return is_freeing || memory->bytes + cost <= memory->config.bytes_max ? TF_OK : TF_ERR_FULL;
+}
+
 static void memory_get_stats(void *ctx, tf_store_stats *out)
 {
     const tf_memory_store *memory = ctx;
@@ -290,6 +301,7 @@ tf_store tf_memory_store_get(tf_memory_store *memory)
         .cursor_next = tf_catalog_cursor_next,
         .damage_next = tf_catalog_damage_next,
         .get_stats = memory_get_stats,
+        .test_room = memory_test_room,
     };
     return (tf_store){&table, memory};
 }

@@ -233,6 +233,7 @@ static tf_store store_of(tf_pg_session *s)
                                          .cursor_next = cursor_next,
                                          .damage_next = damage_next,
                                          .get_stats = get_stats,
+                                         .test_room = tf_pg_session_test_room,
                                          .sharing = &sharing};
     return (tf_store){&table, s};
 }

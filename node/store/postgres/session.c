@@ -34,6 +34,18 @@ void tf_pg_session_wake(tf_pg_session *s)
     }
 }
 
+tf_err tf_pg_session_test_room(void *ctx, size_t size)
+{
+    tf_pg_session *s = ctx;
+    tf_err err = tf_pg_upkeep_test_room(&s->upkeep, size);
+    if (err == TF_ERR_AGAIN) {
+        tf_pg_session_wake(s);
+    } else if (err == TF_ERR_FULL) {
+        s->full_until = tf_edge_now() + FULL_FOR;
+    }
+    return err;
+}
+
 static void end_group(tf_pg_session *s, tf_refusal refusal)
 {
     for (size_t i = 0; refusal != TF_REFUSAL_NONE && i < s->group->count; i++) {

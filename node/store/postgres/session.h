@@ -61,6 +61,8 @@ TF_MUST_CHECK tf_err tf_pg_session_start(tf_pg_session *s, const char *url);
 void tf_pg_session_stop(tf_pg_session *s);
 /* Handles what the descriptors have, waiting at most so long (-1: no limit). Only this changes the replica. */
 void tf_pg_session_work(tf_pg_session *s, int wait_ms);
+/* The store's test_room; `ctx` is the session. */
+tf_err tf_pg_session_test_room(void *ctx, size_t size);
 /* Makes the next tf_pg_session_work send what is wanted. */
 void tf_pg_session_wake(tf_pg_session *s);
 

@@ -1,5 +1,7 @@
 #include "node/store/postgres/upkeep.h"
 
+#include <stdio.h>
+
 #include "node/sys/edge_mem.h"
 
 #define BACKOFF_MAX (60 * TF_SECOND)
@@ -7,7 +9,7 @@
 static const struct {
     const char *sql;
     const char *failure;
-} kinds[] = {
+} kinds[TF_PG_TASKS] = {
     [TF_PG_CHECK] = {NULL, "store_check_failed"},
     [TF_PG_SWEEP] = {"SELECT twofold.sweep(), set_config('synchronous_commit', 'off', true)", "store_sweep_failed"},
     [TF_PG_UPGRADE] = {TF_PG_UPGRADE_SQL, "store_upgrade_failed"},
@@ -21,6 +23,36 @@ void tf_pg_upkeep_want(tf_pg_upkeep *upkeep, tf_pg_task_kind kind)
     upkeep->tasks[kind].is_wanted = true;
 }
 
+tf_err tf_pg_upkeep_test_room(tf_pg_upkeep *upkeep, size_t size)
+{
+    if (!upkeep->tests_room) {
+        upkeep->room_size = size;
+        upkeep->room_result = TF_ERR_AGAIN;
+        tf_pg_upkeep_want(upkeep, TF_PG_ROOM);
+    }
+    upkeep->tests_room = upkeep->room_result == TF_ERR_AGAIN;
+    return upkeep->room_result;
+}
+
+/* The body consists of hashes, which the server cannot compress. No channel has the number 0. */
+static void ask_room(tf_pg_link *link, size_t size)
+{
+    char sql[512];
+    (void)snprintf(sql, sizeof(sql),
+                   "DO $$ BEGIN INSERT INTO twofold.message SELECT 0, pg_backend_pid(), 0, 0, 0, 0, 0, '', '', '', "
+                   "string_agg(sha512(int4send(i)), '') FROM generate_series(0, %zu / 64) i; "
+                   "INSERT INTO twofold.key VALUES (0, 1, 0, 0, 0, 0, int4send(pg_backend_pid()), ''); "
+                   "RAISE SQLSTATE 'TFUND'; EXCEPTION WHEN SQLSTATE 'TFUND' THEN NULL; END $$",
+                   size);
+    tf_pg_link_send(link, sql, NULL);
+}
+
+static bool is_disk_full(const PGresult *result)
+{
+    const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+    return state != NULL && strcmp(state, "53100") == 0;
+}
+
 void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link)
 {
     for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
@@ -30,6 +62,8 @@ void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link)
         }
         if (kind == TF_PG_CHECK) {
             tf_pg_health_ask(link);
+        } else if (kind == TF_PG_ROOM) {
+            ask_room(link, upkeep->room_size);
         } else {
             tf_pg_link_send(link, kinds[kind].sql, NULL);
         }
@@ -61,7 +95,10 @@ bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *hea
         task->place = 0;
         task->backoff = tf_pg_succeeded(*result) ? 0 : tf_time_min(2 * task->backoff + TF_SECOND, BACKOFF_MAX);
         task->retry_at = tf_edge_now() + task->backoff;
-        if (task->backoff != 0) {
+        if (kind == TF_PG_ROOM) { /* a failure is its answer, and the hub paces the tests */
+            upkeep->room_result = is_disk_full(*result) ? TF_ERR_FULL : TF_OK;
+            task->retry_at = 0;
+        } else if (task->backoff != 0) {
             char cause[TF_WHY_MAX];
             (void)tf_pg_explain(link->conn, *result, cause);
             TF_LOG(health->log, TF_LOG_WARN, kinds[kind].failure, NULL, tf_log_str("reason", cause));
