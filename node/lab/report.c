@@ -369,7 +369,9 @@ static void json_pairs(const tf_lab_report *report, FILE *out)
         json_number("delay_p50_us", pair->delay_p50, out);
         json_number("delay_p99_us", pair->delay_p99, out);
         json_number("delay_max_us", pair->delay_max, out);
-        json_number("bits_per_second", pair->rate, out);
+        if (isinf(flow->rate)) {
+            json_number("bits_per_second", pair->rate, out);
+        }
         (void)fputc('}', out);
     }
     (void)fputc(']', out);

@@ -202,6 +202,10 @@ def test_lab_page(world):
     assert "</svg>" in read(os.path.join(docs, "failover.svg"))
 
 
+def test_recorded_networks_page(world):
+    follow("deploy/docs/recorded-networks.md", Machine(world, "server"))
+
+
 def pages():
     patterns = ["*.md", *(f"{folder}/**/*.md" for folder in FOLDERS)]
     found = [page for pattern in patterns for page in glob.glob(pattern, root_dir=ROOT, recursive=True)]
