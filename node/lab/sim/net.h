@@ -36,16 +36,17 @@ typedef struct net_path {
 /* The stream in one direction. */
 typedef struct net_pipe {
     tf_time delay;
-    tf_time jitter;  /* each write takes up to so much longer, and all behind it waits */
-    uint64_t rate;   /* bytes a second; 0: no bound */
-    size_t buffer;   /* bytes written and not yet known to have arrived */
-    size_t queue;    /* with a rate: so many of them wait for it at most, as they do in front of a slow line: what is on its
+    tf_time jitter; /* each write takes up to so much longer, and all behind it waits */
+    uint64_t rate;  /* bytes a second; 0: no bound */
+    size_t buffer;  /* bytes written and not yet known to have arrived */
+    size_t
+        queue; /* with a rate: so many of them wait for it at most, as they do in front of a slow line: what is on its
                         way is a round trip's worth and this; 0: as many as the buffer takes */
     tf_time bloat;   /* as of the path; what finds the queue full comes a round trip later */
     bool hole;       /* nothing arrives, nothing is lost */
     tf_time penalty; /* after the hole it takes so much longer, as TCP's backed-off timers do */
     unsigned of;     /* odds are of so many; 0: 1000 */
-    unsigned loss;   /* of the pieces of NET_PIECE bytes: comes late by a round trip, as TCP repairs it at once if others
+    unsigned loss; /* of the pieces of NET_PIECE bytes: comes late by a round trip, as TCP repairs it at once if others
                         follow, or by timers that double, if it is lost again; all behind it waits */
 } net_pipe;
 
@@ -122,11 +123,19 @@ uint64_t net_ip_bytes(const net *n);
 
 /* -- A bottleneck, packet by packet -------------------------------------------------------------------------------- */
 
+/* A further drop-tail queue behind a bottleneck, for one protocol. */
+typedef struct net_throttle {
+    uint64_t rate; /* bytes a second; 0: no limit */
+    size_t queue;  /* bytes */
+} net_throttle;
+
 /* One direction: a drop-tail queue of IP packets, which the datagrams and all TCP connections share. */
 typedef struct net_bottleneck {
     uint64_t rate;  /* bytes a second; 0: no limit */
     size_t queue;   /* bytes */
     tf_time jitter; /* up to this much more delay, without reordering */
+    net_throttle tcp;
+    net_throttle udp;
 } net_bottleneck;
 
 typedef struct net_bottleneck_stats {

@@ -73,6 +73,22 @@ void net_enqueue(net *n, net_queued event, size_t size, tf_time delay)
     q->last = packet;
 }
 
+/* When the packet leaves the throttle of its protocol; TF_NEVER: that is full. */
+static tf_time pass_throttle(bottleneck_state *q, tf_time now, const net_packet *packet)
+{
+    bool is_segment = packet->event.kind == KIND_SEGMENT;
+    const net_throttle *throttle = is_segment ? &q->set.tcp : &q->set.udp;
+    if (throttle->rate == 0) {
+        return now;
+    }
+    tf_time start = tf_time_max(now, q->free_at[is_segment]);
+    if (start - now > net_transmission(throttle->rate, throttle->queue)) {
+        return TF_NEVER;
+    }
+    q->free_at[is_segment] = start + net_transmission(throttle->rate, packet->size);
+    return q->free_at[is_segment];
+}
+
 void net_depart(net *n, unsigned end)
 {
     bottleneck_state *q = &n->bottlenecks[end];
@@ -81,9 +97,15 @@ void net_depart(net *n, unsigned end)
         q->jitter = q->set.jitter == 0 ? 0 : tf_test_random_below(&n->random, q->set.jitter);
         q->jitter_until = n->clock->now + JITTER_STEP;
     }
-    tf_time *last_at = &q->last_at[packet->event.kind == KIND_SEGMENT];
-    *last_at = tf_time_max(*last_at, n->clock->now + packet->delay + q->jitter);
-    net_push(n, *last_at, packet->event);
+    tf_time leaves = pass_throttle(q, n->clock->now, packet);
+    if (leaves == TF_NEVER) {
+        q->stats.dropped++;
+        free(packet->event.data);
+    } else {
+        tf_time *last_at = &q->last_at[packet->event.kind == KIND_SEGMENT];
+        *last_at = tf_time_max(*last_at, leaves + packet->delay + q->jitter);
+        net_push(n, *last_at, packet->event);
+    }
     q->stats.queued -= packet->size;
     q->first = packet->next;
     free(packet);
