@@ -356,6 +356,15 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
     return TF_EXIT_REFUSED;
 }
 
+void tf_cli_warn_of_joined_lines(tf_cli *cli)
+{
+    if (!cli->is_joining_judged && cli->joined_lines >= 2) {
+        cli->is_joining_judged = true;
+        tf_complain(cli->command, "warning: --raw joins these lines of text without a newline; for one message per "
+                                  "line, omit --raw or set TWOFOLD_COMPAT=0.2");
+    }
+}
+
 int tf_cli_event(tf_cli *cli, const tf_node_event *event)
 {
     if (event->type == TF_EVENT_CONNECT_FAILED) {

@@ -181,15 +181,6 @@ static void note_joined(tf_cli *cli, tf_slice body)
     cli->joined_lines += memchr(body.data, '\n', body.len) == NULL;
 }
 
-void tf_cli_warn_of_joined_lines(tf_cli *cli)
-{
-    if (!cli->is_joining_judged && cli->joined_lines >= 2) {
-        cli->is_joining_judged = true;
-        tf_complain(cli->command, "warning: --raw joins these lines of text without a newline; for one message per "
-                                  "line, omit --raw or set TWOFOLD_COMPAT=0.2");
-    }
-}
-
 void tf_cli_print_message(tf_cli *cli, const tf_activity *activity, tf_slice channel)
 {
     if (cli->json) {
