@@ -44,10 +44,10 @@ struct tf_lane {
     tf_args_ready at_own; /* of a pull: the refusal by this node's channel, if the hub can tell when it ends */
     uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
-    bool is_awaited;    /* a pull of one name, which stays while that channel is missing */
-    bool is_unnamed;    /* the target's name is too long */
-    bool is_listed;     /* since the ends were opened */
-    bool is_resuming;   /* an earlier session may have sent the next message */
+    bool is_awaited;                    /* a pull of one name, which stays while that channel is missing */
+    bool is_unnamed;                    /* the target's name is too long */
+    bool is_listed;                     /* since the ends were opened */
+    bool is_resuming;                   /* an earlier session may have sent the next message */
     char code[TF_REFUSAL_CODE_MAX + 1]; /* empty: it is not stalled */
     char reason[TF_BRIDGE_REASON_MAX + 1];
     char source[TF_CHANNEL_NAME_MAX + 1];
