@@ -83,9 +83,13 @@ tf_time tf_backoff_handshake(tf_time age, tf_time cap, uint64_t seed)
 
 tf_time tf_backoff_refused(tf_backoff *backoff, tf_time now, tf_time cap, uint64_t seed)
 {
-    if (backoff->refused_at == 0) {
+    bool is_another = backoff->last_cap != 0 &&
+                      (cap > backoff->last_cap || now - backoff->last_refused_at > 2 * cap + TF_BACKOFF_MAX);
+    if (backoff->refused_at == 0 || is_another) {
         backoff->refused_at = now;
     }
+    backoff->last_refused_at = now;
+    backoff->last_cap = cap;
     return tf_backoff_handshake(now - backoff->refused_at, cap, seed);
 }
 

@@ -18,6 +18,8 @@ typedef struct tf_backoff {
     tf_time up_at;   /* since then */
     tf_time full_at; /* when the whole burst is there again */
     tf_time refused_at; /* the first refused handshake since a stream was up; 0: none */
+    tf_time last_refused_at; /* the latest one, and its cap; 0: unknown */
+    tf_time last_cap;
 } tf_backoff;
 
 /* The next wait: what jitter says below `cap` (TF_BACKOFF_MAX; TF_BACKOFF_MAX_REDUNDANT in the first minute while another
@@ -46,7 +48,7 @@ void tf_backoff_down(tf_backoff *backoff, tf_time now);
 tf_time tf_backoff_resend(tf_time age, uint64_t size, uint64_t seed);
 /* Before another handshake, which costs several kB. It is 0 in the first minute, in which the usual backoff applies. */
 tf_time tf_backoff_handshake(tf_time age, tf_time cap, uint64_t seed);
-/* The same for a dial that was refused just now. */
+/* The same for a dial that was refused just now. A higher cap, or a long time without refusals, marks a new fault. */
 tf_time tf_backoff_refused(tf_backoff *backoff, tf_time now, tf_time cap, uint64_t seed);
 /* Before a part of a bridge starts again after so many earlier failures: from 0.5 to 15 s. */
 tf_time tf_backoff_restart(unsigned failures, uint64_t seed);

@@ -1,7 +1,9 @@
 #include "node/base/dial.h"
 
-#define LIMIT_GROWN_MAX (5 * TF_SECOND) /* covers a round trip of 4 s, and keeps the gaps between SYNs short */
-#define SEGMENT_SMALL 1200u             /* fits the smallest MTU of IPv6 */
+#define LIMIT_GROWN_MAX (5 * TF_SECOND)   /* covers a round trip of 4 s, and keeps the gaps between SYNs short */
+#define CLOSED_FOR_LONG (540 * TF_SECOND) /* more than a restart or an upgrade takes */
+#define CLOSED_PAUSE_MAX (20 * TF_SECOND) /* with several uplinks and relays, still less than idle traffic */
+#define SEGMENT_SMALL 1200u               /* fits the smallest MTU of IPv6 */
 #define SEGMENT_SMALLEST 536u
 #define STUCK_SMALLEST 2u /* stuck streams before SEGMENT_SMALLEST is used */
 
@@ -127,10 +129,23 @@ void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap)
     dial->at = tf_time_max(dial->at, view->now + pause);
 }
 
+void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view)
+{
+    if (dial->closed_at == 0) {
+        dial->closed_at = view->now;
+    }
+    tf_time age = view->now - dial->closed_at;
+    if (age >= CLOSED_FOR_LONG && dial->max_wait == 0) {
+        dial->at =
+            tf_time_max(dial->at, view->now + tf_backoff_handshake(age, CLOSED_PAUSE_MAX, tf_rand_u64(view->rand)));
+    }
+}
+
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback)
 {
     tf_backoff_up(&dial->backoff, now);
     dial->joined_at = now;
+    dial->closed_at = 0;
     dial->timeouts = 0;
     dial->dialling = dial->returning = dial->renewing = dial->counted = dial->unwelcomed = false;
     dial->displaced = by_fallback;

@@ -17,6 +17,7 @@ typedef struct tf_dial {
     tf_time began_at;
     tf_time joined_at;
     tf_time lost_at;
+    tf_time closed_at; /* the first dial to a closed port since the last handshake; 0: none */
     unsigned timeouts; /* dials that ran out of time since the last handshake */
     unsigned stuck;    /* streams that stopped answering right after their handshake */
     bool counted;      /* the current stream is one of them */
@@ -48,6 +49,8 @@ unsigned tf_dial_max_segment(const tf_dial *dial);
 void tf_dial_failed(tf_dial *dial, const tf_dial_view *view);
 /* Follows tf_dial_failed if a node has answered the handshake in vain. The pause grows to `cap`, or to max_wait. */
 void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap);
+/* Follows tf_dial_failed if the host has refused the TCP connection: the link works, and its bytes are paid for. */
+void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view);
 /* The dial was welcomed. */
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback);
 /* The stream's socket or the session has ended. */

@@ -407,13 +407,15 @@ static void end_dial(tf_dialler *d, tf_dial_failure failure)
     tf_peer_dial_failed(d->peer, &failure);
     d->restarted = false;
     cancel(d);
+    tf_dial_view view = view_of(d);
     if (failure.pause_cap != 0 && failure.candidate != NULL) {
         tf_failover_back_off(d->peer->failover, failure.candidate, failure.pause_cap);
     } else if (failure.pause_cap != 0) {
-        tf_dial_view view = view_of(d);
         tf_dial_refused(&d->policy, &view, failure.pause_cap);
-        follow_policy(d, NULL);
+    } else if (failure.fault.system_error == ECONNREFUSED && failure.candidate == NULL) {
+        tf_dial_port_closed(&d->policy, &view);
     }
+    follow_policy(d, NULL);
 }
 
 static void dial_failed(tf_dialler *d, const char *text)

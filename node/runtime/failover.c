@@ -1,5 +1,6 @@
 #include "node/runtime/failover.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include "node/base/refusal.h"
@@ -37,8 +38,8 @@ struct tf_failover {
     tf_time welcomed_at;
     tf_time outage_since; /* every relay in use has been unavailable since then; 0: there is no such outage */
     tf_time stays_until;  /* in that outage, the next relay is not tried earlier */
-    tf_time closed_at; /* when the current relay's port was found closed; 0: never */
-    tf_time patience;  /* how long an unanswered HELLO holds back the other relays */
+    tf_time closed_at;    /* when the current relay's port was found closed; 0: never */
+    tf_time patience;     /* how long an unanswered HELLO holds back the other relays */
     char summary[2048];
 };
 
@@ -202,6 +203,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     (void)stream;
     alternative *relay = ctx;
     bool is_other_node = end->other_node;
+    bool is_closed = end->system_error == ECONNREFUSED;
     if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {
         dial_failed(relay, "it does not have the node id in the URI", is_other_node && !relay->peer->welcomed);
     } else {
@@ -209,6 +211,9 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     }
     if (is_other_node) {
         tf_failover_back_off(relay->peer->failover, &relay->candidate, TF_COSTLY_PAUSE_MAX);
+    } else if (is_closed) {
+        tf_dial_view view = view_of(relay);
+        tf_dial_port_closed(&relay->policy, &view);
     }
 }
 

@@ -188,6 +188,24 @@ START_TEST(backoff_short_life_of_a_stream_keeps_the_count_within_what_flapping_m
 }
 END_TEST
 
+START_TEST(backoff_after_refusals_starts_again_for_another_fault)
+{
+    tf_backoff backoff = {0};
+    tf_time now = TF_SECOND;
+    const tf_time caps[] = {TF_RESEND_PAUSE_MAX, TF_COSTLY_PAUSE_MAX};
+    for (size_t i = 0; i < 2; i++) {
+        tf_time pause = tf_backoff_refused(&backoff, now, caps[i], now);
+        ck_assert_uint_eq(pause, 0);
+        for (tf_time end = now + HOUR; now < end; now += pause + TF_SECOND) {
+            pause = tf_backoff_refused(&backoff, now, caps[i], now);
+            ck_assert_uint_le(pause, caps[i]);
+        }
+        ck_assert_uint_ge(pause, caps[i] / 4 * 3);
+    }
+    ck_assert_uint_eq(tf_backoff_refused(&backoff, now + HOUR, TF_COSTLY_PAUSE_MAX, now), 0);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {backoff_ceiling_doubles_up_to_the_cap,
@@ -196,6 +214,7 @@ int main(void)
                                   backoff_flapping_path_is_dialled_less_than_once_a_second_and_not_given_up,
                                   backoff_burst_is_there_again_after_quiet,
                                   backoff_short_life_of_a_stream_keeps_the_count_within_what_flapping_may_cost,
+                                  backoff_after_refusals_starts_again_for_another_fault,
                                   NULL};
     return tf_test_run("node/backoff", tests);
 }

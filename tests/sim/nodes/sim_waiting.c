@@ -18,7 +18,7 @@
 typedef enum flow { PUSH, PULL, CLIENT, MIRROR } flow;
 
 /* They are the target's: in a pull, the vehicle's. */
-typedef enum fault { DATABASE_DOWN, DISK_FULL, CLOSED, FORBIDDEN, TOO_LARGE, KEY_REMOVED } fault;
+typedef enum fault { DATABASE_DOWN, DISK_FULL, CLOSED, FORBIDDEN, TOO_LARGE, KEY_REMOVED, STOPPED } fault;
 
 typedef enum variant {
     TWO_RELAYS = 1,
@@ -254,6 +254,8 @@ static void set_fault(bool is_on)
     }
     if (w.s.fault == DISK_FULL) {
         disk_set_weather(w.target->config.disk, cluster_now(w.c), &(disk_weather){.full = is_on});
+    } else if (w.s.fault == STOPPED) {
+        (is_on ? cluster_stop : cluster_start)(w.c, w.target);
     } else if (w.s.fault == FORBIDDEN) {
         const tf_node_policies policies = {.list = &nobody, .count = 1, .restricted = is_on};
         sim_host_enter(w.depots[0]->host);
@@ -276,7 +278,7 @@ static void suffer_for(tf_time time)
     pass(TF_SECOND);
     publish(MESSAGES, w.s.size);
     pass(time);
-    ck_assert_msg(complete_channels() == 0, "%s: the fault has no effect", w.s.name);
+    ck_assert_msg(w.s.fault == STOPPED || complete_channels() == 0, "%s: the fault has no effect", w.s.name);
 }
 
 /* -- measurements -------------------------------------------------------------------------------------------------- */
@@ -315,7 +317,7 @@ START_TEST(long_fault_costs_little_traffic)
     /* Without `ready`, the small request that goes every 24 s costs about as much as the keepalives. */
     uint64_t allowance = (w.s.variants & OLD_DEPOT) != 0 ? 3 * idle : 2 * idle;
     ck_assert_msg(refused <= allowance, "%s: too many bytes", w.s.name);
-    if (w.s.flow <= PULL && w.s.fault != KEY_REMOVED) {
+    if ((w.s.flow == PUSH || w.s.flow == PULL) && w.s.fault != KEY_REMOVED) {
         sim_host_enter(w.car->host);
         ck_assert_str_eq(tf_bridge_text(w.car->dials[0]->peer, "b", "state"), "stalled");
     }
@@ -357,6 +359,22 @@ START_TEST(new_session_does_not_repeat_the_message)
     ck_assert_uint_lt(ip_bytes() - before, LARGE / 4);
     set_fault(false);
     expect_recovery(1, 2 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(stopped_depot_is_dialled_less_often)
+{
+    bearer_stats before;
+    bearer_stats after;
+    start(&(scenario){"stopped", PUSH, STOPPED, 1, SMALL, 0, 0});
+    suffer_for(10 * MINUTE);
+    bearer_get_stats(w.uplinks[0], &before);
+    pass(10 * MINUTE);
+    bearer_get_stats(w.uplinks[0], &after);
+    ck_assert_uint_le(after.failed_dials - before.failed_dials, 41);
+    ck_assert_uint_ge(after.failed_dials - before.failed_dials, 29);
+    set_fault(false);
+    expect_recovery(1, 22 * TF_SECOND);
 }
 END_TEST
 
@@ -411,6 +429,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, short_fault_ends_without_delay, 0, 2);
     tcase_add_test(tests, new_session_does_not_repeat_the_message);
     tcase_add_loop_test(tests, vehicle_finds_the_only_relay_that_recovers, 0, is_quick ? 2 : 4);
+    tcase_add_test(tests, stopped_depot_is_dialled_less_often);
     if (!is_quick) {
         tcase_add_test(tests, one_of_many_stalled_channels_resumes_alone);
         tcase_add_test(tests, message_is_repeated_rarely_if_nothing_else_can_test_the_disk);
