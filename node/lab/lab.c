@@ -117,6 +117,7 @@ static bool one_option(options *o, int option)
         break;
     case 'u':
         o->junit = optarg;
+        good = strncmp(optarg, "--", 2) != 0; /* the file name was left out */
         break;
     case 'n':
         o->check = true;
@@ -166,6 +167,9 @@ static bool parse(options *o, int argc, char **argv)
         }
     }
     o->file = optind < argc ? argv[optind] : NULL;
+    if (argc - optind != 1 && !o->help && !o->version) {
+        (void)fprintf(stderr, "twofold-lab: expected one scenario file, got %d\n", argc - optind);
+    }
     return argc - optind == 1;
 }
 
@@ -195,12 +199,12 @@ static const char *find_twofold(char out[TF_LAB_TEXT_MAX])
 
 /* -- the file ------------------------------------------------------------------------------------------------------ */
 
-static uint8_t *read_file(const char *name, size_t *len)
+static uint8_t *read_file(const char *name, size_t *len, FILE *err)
 {
     uint8_t *bytes = malloc(TF_SCENARIO_FILE_MAX + 1);
     FILE *file = bytes == NULL ? NULL : fopen(name, "re");
     if (file == NULL) {
-        (void)fprintf(stderr, "twofold-lab: %s: %s\n", name, strerror(errno));
+        (void)fprintf(err, "twofold-lab: %s: %s\n", name, strerror(errno));
         free(bytes);
         return NULL;
     }
@@ -208,18 +212,19 @@ static uint8_t *read_file(const char *name, size_t *len)
     bool failed = ferror(file) != 0;
     (void)fclose(file);
     if (failed) {
-        (void)fprintf(stderr, "twofold-lab: %s: %s\n", name, strerror(errno));
+        (void)fprintf(err, "twofold-lab: %s: %s\n", name, strerror(errno));
         free(bytes);
         return NULL;
     }
     return bytes;
 }
 
-static bool load(const char *name, tf_scenario *s)
+static bool load(options *o, tf_scenario *s, FILE *err)
 {
+    const char *name = o->file;
     static tf_scenario_errors errors;
     size_t len = 0;
-    uint8_t *bytes = read_file(name, &len);
+    uint8_t *bytes = read_file(name, &len, err);
     if (bytes == NULL) {
         return false;
     }
@@ -227,15 +232,33 @@ static bool load(const char *name, tf_scenario *s)
     free(bytes);
     for (unsigned i = 0; i < errors.count && i < TF_SCENARIO_ERRORS_MAX; i++) {
         if (errors.list[i].line != 0) {
-            (void)fprintf(stderr, "%s:%u: %s\n", name, errors.list[i].line, errors.list[i].text);
+            (void)fprintf(err, "%s:%u: %s\n", name, errors.list[i].line, errors.list[i].text);
         } else {
-            (void)fprintf(stderr, "%s: %s\n", name, errors.list[i].text);
+            (void)fprintf(err, "%s: %s\n", name, errors.list[i].text);
         }
     }
     if (errors.count > TF_SCENARIO_ERRORS_MAX) {
-        (void)fprintf(stderr, "%s: and %u more\n", name, errors.count - TF_SCENARIO_ERRORS_MAX);
+        (void)fprintf(err, "%s: and %u more\n", name, errors.count - TF_SCENARIO_ERRORS_MAX);
     }
-    return good && tf_lab_traces_load(s, name);
+    return good && tf_lab_traces_load(s, name, o->lab.directory, err) && tf_lab_load_configs(&o->lab, s, name, err);
+}
+
+/* Swapped arguments, or `--junit *.scenario`, name a scenario as the output. It need not be a valid one. */
+static bool would_overwrite_scenario(const char *option, const char *name)
+{
+    struct stat status;
+    FILE *file = name != NULL && stat(name, &status) == 0 && S_ISREG(status.st_mode) ? fopen(name, "re") : NULL;
+    if (file == NULL) {
+        return false;
+    }
+    static char text[TF_SCENARIO_FILE_MAX + 1];
+    text[fread(text, 1, TF_SCENARIO_FILE_MAX, file)] = '\0';
+    (void)fclose(file);
+    bool is_scenario = text[0] != '<' && strstr(text, "[nodes]") != NULL; /* an earlier report may quote one */
+    if (is_scenario) {
+        (void)fprintf(stderr, "twofold-lab: %s would overwrite the scenario %s\n", option, name);
+    }
+    return is_scenario;
 }
 
 /* The paths and commands of a scenario start at its directory, unless it comes from a pipe or a descriptor. */
@@ -298,6 +321,26 @@ static int give_up(const options *o, const tf_lab_report *report, const char *wh
     return EXIT_CANNOT;
 }
 
+/* The errors go to the JUnit report too, because a CI server may show nothing else. */
+static int load_or_report(options *o, tf_scenario *s)
+{
+    const tf_lab_report no_run = {.s = s};
+    char *text = NULL;
+    size_t len = 0;
+    FILE *err = open_memstream(&text, &len);
+    bool good = err != NULL && load(o, s, err);
+    if (err == NULL || fclose(err) != 0 || text == NULL) {
+        free(text);
+        return give_up(o, &no_run, "out of memory");
+    }
+    (void)fputs(text, stderr);
+    if (!good) {
+        (void)write_junit(o, &no_run, text);
+    }
+    free(text);
+    return good ? EXIT_HELD : EXIT_BAD_FILE;
+}
+
 static int show(const options *o, const tf_lab_report reports[RUNS_MAX])
 {
     const tf_lab_report *second = o->compare != 0 ? &reports[1] : NULL;
@@ -325,10 +368,14 @@ static int run_all(const options *o, const tf_scenario *s)
     tf_lab_verdict *verdicts[RUNS_MAX] = {NULL, NULL};
     tf_lab_report reports[RUNS_MAX];
     char why[TF_LAB_TEXT_MAX];
+    tf_lab_options second = o->lab;
+    second.routes = o->compare;
+    if (!tf_lab_can_limit_routes(s, &o->lab, why) || (o->compare != 0 && !tf_lab_can_limit_routes(s, &second, why))) {
+        return give_up(o, &(tf_lab_report){.s = s}, why);
+    }
     int status = EXIT_HELD;
     for (int i = 0; i < (o->compare != 0 ? RUNS_MAX : 1) && status == EXIT_HELD; i++) {
-        tf_lab_options lab = o->lab;
-        lab.routes = i == 1 ? o->compare : o->lab.routes;
+        tf_lab_options lab = i == 1 ? second : o->lab;
         reports[i] = (tf_lab_report){.s = s, .routes = lab.routes};
         reports[i].mode = mode_names[lab.mode];
         bool good = lab.mode == TF_LAB_SIM ? tf_lab_sim_run(s, &lab, &verdicts[i], &reports[i].results, why)
@@ -360,11 +407,14 @@ int main(int argc, char **argv)
         (void)fputs(usage_text, stderr);
         return EXIT_USAGE;
     }
+    if (would_overwrite_scenario("--junit", o.junit) || would_overwrite_scenario("--svg", o.svg)) {
+        return EXIT_USAGE;
+    }
     o.lab.directory = directory_of(o.file, o.directory);
     const tf_lab_report no_run = {.s = &s};
-    if (!load(o.file, &s) || !tf_lab_load_configs(&o.lab, &s, o.file)) {
-        (void)write_junit(&o, &no_run, "the scenario or a file that it names is invalid; --check lists the errors");
-        return EXIT_BAD_FILE;
+    int status = load_or_report(&o, &s);
+    if (status != EXIT_HELD) {
+        return status;
     }
     if (o.check) {
         return write_junit(&o, &no_run, NULL) ? EXIT_HELD : EXIT_CANNOT;

@@ -44,8 +44,10 @@ typedef struct tf_lab_options {
     tf_lab_config configs[TF_SCENARIO_NODES_MAX]; /* by node; zero without `config` */
 } tf_lab_options;
 
-/* Fills in `configs`, once for the process. Errors and warnings go to stderr. scenario: the name of its file. */
-bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario);
+/* Fills in `configs`, once for the process. `errors` also gets warnings. scenario: the name of its file. */
+bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario, FILE *errors);
+/* False, with the reason, if a program or vehicle cannot be limited to the routes. Call it before tf_lab_run. */
+bool tf_lab_can_limit_routes(const tf_scenario *s, const tf_lab_options *options, char why[TF_LAB_TEXT_MAX]);
 /* True for a client that a [peer] section of the relay admits. The other clients are vehicles that enroll. */
 bool tf_lab_needs_section(const tf_lab_options *options, const tf_scenario *s, uint32_t node);
 

@@ -34,7 +34,7 @@ static void print_line(void *out, const char *line)
 }
 
 /* Gives the relay's parser a copy with made-up keys. */
-static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path)
+static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path, FILE *errors)
 {
     static tf_config_errors found;
     char ids[TF_SCENARIO_NODES_MAX][TF_NODE_ID_TEXT_LEN + 1];
@@ -56,16 +56,17 @@ static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32
         err = fclose(copy) == 0 ? tf_config_parse(&parsed, path, text, &found) : TF_ERR_NOMEM;
     }
     if (err == TF_ERR_NOMEM) {
-        (void)fprintf(stderr, "%s: out of memory\n", path);
+        (void)fprintf(errors, "%s: out of memory\n", path);
     } else {
-        tf_config_report(&found, print_line, stderr);
+        tf_config_report(&found, print_line, errors);
     }
     tf_config_free(parsed);
     free(text);
     return err == TF_OK;
 }
 
-static bool validate_options(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path)
+static bool validate_options(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path,
+                             FILE *errors)
 {
     char uri[TF_URI_TEXT_MAX];
     char why[TF_WHY_MAX] = "they are too long";
@@ -75,13 +76,13 @@ static bool validate_options(const tf_lab_options *options, const tf_scenario *s
                 tf_lab_uri_set_options(uri, &s->nodes[node], options->routes, options->mode) &&
                 tf_uri_parse(&parsed, uri, why) == TF_OK;
     if (!good) {
-        (void)fprintf(stderr, "%s:%u: the options of this peer, with those of client %s: %s\n", path,
+        (void)fprintf(errors, "%s:%u: the options of this peer, with those of client %s: %s\n", path,
                       options->configs[node].relay_line, s->nodes[node].name, why);
     }
     return good;
 }
 
-static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *scenario)
+static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *scenario, FILE *errors)
 {
     static uint8_t texts[TF_SCENARIO_NODES_MAX][TF_CONFIG_FILE_MAX + 1]; /* only the pages in use take memory */
     char path[TF_PATH_MAX + TF_SCENARIO_LINE_MAX];
@@ -90,24 +91,25 @@ static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, c
     (void)snprintf(path, sizeof(path), "%s%s", name[0] == '/' ? "" : options->directory, name);
     const char *problem = read_text(path, texts[node], &len);
     if (problem != NULL) {
-        (void)fprintf(stderr, "%s:%u: %s: %s\n", scenario, s->nodes[node].line, path, problem);
+        (void)fprintf(errors, "%s:%u: %s: %s\n", scenario, s->nodes[node].line, path, problem);
         return false;
     }
     tf_lab_config_scan(&options->configs[node], tf_slice_of(texts[node], len), s, node);
     if (node != s->relay && options->configs[node].relay_line == 0) {
-        (void)fprintf(stderr, "%s:%u: %s: a vehicle needs a [peer] section with a ticket or uri for the relay\n",
+        (void)fprintf(errors, "%s:%u: %s: a vehicle needs a [peer] section with a ticket or uri for the relay\n",
                       scenario, s->nodes[node].line, path);
         return false;
     }
-    return validate(options, s, node, path) && (node == s->relay || validate_options(options, s, node, path));
+    return validate(options, s, node, path, errors) &&
+           (node == s->relay || validate_options(options, s, node, path, errors));
 }
 
-bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario)
+bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario, FILE *errors)
 {
     bool good = true;
     for (uint32_t i = 1; good && i <= s->node_count; i++) {
         uint32_t node = (s->relay + i) % s->node_count; /* the relay is last: its peers depend on the vehicles' files */
-        good = !tf_scenario_has_config(&s->nodes[node]) || load(options, s, node, scenario);
+        good = !tf_scenario_has_config(&s->nodes[node]) || load(options, s, node, scenario, errors);
     }
     return good;
 }

@@ -362,12 +362,6 @@ static bool check_node(const tf_scenario *s, uint32_t index, const tf_lab_option
                        node->config, config->outside_line);
         return false;
     }
-    if (needs_route_limit(node, options) && (node->routes & options->routes) != TF_ROUTES_STREAM) {
-        (void)snprintf(why, TF_LAB_TEXT_MAX,
-                       "%s: a program or vehicle cannot be limited to datagrams; use 'standby stream' or a fault",
-                       node->name);
-        return false;
-    }
     if (config->database_line != 0) {
         (void)fprintf(stderr, "twofold-lab: note: %s uses a temporary store on disk instead of PostgreSQL\n",
                       node->name);
@@ -377,6 +371,20 @@ static bool check_node(const tf_scenario *s, uint32_t index, const tf_lab_option
                       "twofold-lab: note: %s sees one link, with the faults of its first working uplink; "
                       "--mode namespaces gives it real interfaces\n",
                       node->name);
+    }
+    return true;
+}
+
+bool tf_lab_can_limit_routes(const tf_scenario *s, const tf_lab_options *options, char why[TF_LAB_TEXT_MAX])
+{
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        const tf_scenario_node *node = &s->nodes[i];
+        if (needs_route_limit(node, options) && (node->routes & options->routes) != TF_ROUTES_STREAM) {
+            (void)snprintf(why, TF_LAB_TEXT_MAX,
+                           "%s: a program or vehicle cannot be limited to datagrams; use 'standby stream' or a fault",
+                           node->name);
+            return false;
+        }
     }
     return true;
 }

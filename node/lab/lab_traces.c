@@ -5,22 +5,21 @@
 
 #include "node/lab/trace_file.h"
 
-static bool load(tf_recording *out, const tf_scenario_trace *trace, const char *scenario_file)
+static bool load(tf_recording *out, const tf_scenario_trace *trace, const char *scenario_file, const char *directory,
+                 FILE *err)
 {
     char path[PATH_MAX + sizeof(trace->file)];
     tf_recording_error error;
-    const char *slash = strrchr(scenario_file, '/');
-    int folder = slash == NULL || trace->file[0] == '/' ? 0 : (int)(slash + 1 - scenario_file);
-    (void)snprintf(path, sizeof(path), "%.*s%s", folder, scenario_file, trace->file);
+    (void)snprintf(path, sizeof(path), "%s%s", trace->file[0] == '/' ? "" : directory, trace->file);
     if (tf_trace_file_read(out, path, &error)) {
         return true;
     }
-    (void)fprintf(stderr, "%s:%u: trace ", scenario_file, trace->line);
-    tf_trace_file_print_error(stderr, path, &error);
+    (void)fprintf(err, "%s:%u: trace ", scenario_file, trace->line);
+    tf_trace_file_print_error(err, path, &error);
     return false;
 }
 
-bool tf_lab_traces_load(tf_scenario *s, const char *scenario_file)
+bool tf_lab_traces_load(tf_scenario *s, const char *scenario_file, const char *directory, FILE *err)
 {
     static tf_recording recordings[TF_SCENARIO_TRACES_MAX];
     bool good = true;
@@ -34,7 +33,7 @@ bool tf_lab_traces_load(tf_scenario *s, const char *scenario_file)
             first++;
         }
         trace->recording = &recordings[first];
-        if (first == i && !load(&recordings[i], trace, scenario_file)) {
+        if (first == i && !load(&recordings[i], trace, scenario_file, directory, err)) {
             good = false;
         }
     }

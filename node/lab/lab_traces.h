@@ -2,10 +2,12 @@
 #ifndef TF_LAB_LAB_TRACES_H
 #define TF_LAB_LAB_TRACES_H
 
+#include <stdio.h>
+
 #include "node/lab/scenario.h"
 
-/* Call once: the recordings last until the program exits. Paths are relative to the directory of `scenario_file`.
- * False: the errors are on stderr. */
-bool tf_lab_traces_load(tf_scenario *s, const char *scenario_file);
+/* Call once: the recordings last until the program exits. `directory` is the prefix of relative paths.
+ * False: the errors are in `err`. */
+bool tf_lab_traces_load(tf_scenario *s, const char *scenario_file, const char *directory, FILE *err);
 
 #endif

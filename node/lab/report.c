@@ -87,11 +87,11 @@ static void table_calls(const tf_lab_report *report, FILE *out)
 
 static void table_traffic(const tf_lab_report *report, FILE *out)
 {
-    if (report->s->flow_count > 0) {
+    if (report->results->pair_count > 0) {
         table_pairs(report, out);
     }
     if (report->s->call_count > 0) {
-        (void)fputs(report->s->flow_count > 0 ? "\n" : "", out);
+        (void)fputs(report->results->pair_count > 0 ? "\n" : "", out);
         table_calls(report, out);
     }
     tf_lab_report_programs(report, out);

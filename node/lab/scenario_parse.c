@@ -588,7 +588,10 @@ static void check_sub(tf_scenario_parser *p, uint32_t sub)
             tf_scenario_error(p, "%s subscribes to %s twice", client, channel);
         }
     }
-    if (!fed && !is_idle(s)) {
+    if (!fed && tf_scenario_needs_processes(s) != NULL) {
+        tf_scenario_error(
+            p, "'%s' has no sender in [traffic]; a program does not count, and a bridge needs 'as CHANNEL'", channel);
+    } else if (!fed && !is_idle(s)) {
         tf_scenario_error(p, "'%s' is neither a client nor a channel with a sender", channel);
     }
 }

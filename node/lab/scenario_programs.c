@@ -155,8 +155,13 @@ static void check_measured(tf_scenario_parser *p, const tf_scenario_expect *expe
     for (uint32_t i = 0; is_of_routes && i < s->node_count; i++) {
         is_measured = is_measured || (tf_scenario_counts_routes(s, i) && !s->nodes[i].is_direct);
     }
-    if (!is_measured) {
-        p->line = expect->line;
+    bool needs_subscriber = expect->key == TF_KEY_LONGEST_GAP || expect->key == TF_KEY_P99_DELAY ||
+                            (expect->key == TF_KEY_LONGEST_DELAY && s->call_count == 0);
+    p->line = expect->line;
+    if (needs_subscriber && s->flow_count > 0 && s->sub_count == 0) {
+        tf_scenario_error(p, "%s: needs a line 'CHANNEL -> CLIENT' in [traffic]; a program's messages are not measured",
+                          tf_scenario_key_name(expect->key));
+    } else if (!is_measured) {
         tf_scenario_error(p, "%s: measured only for [traffic], not for a program or the routes of a vehicle",
                           tf_scenario_key_name(expect->key));
     }

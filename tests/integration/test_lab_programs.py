@@ -238,6 +238,38 @@ def test_junit_has_a_case_for_each_expectation(world):
     assert len(cases) == 9 and len(cases["lost = 0"]) == 0
 
 
+def test_an_impossible_comparison_is_refused_before_the_first_run(world):
+    _, err = start(world, NODES + "client a exec touch ran", "--compare", "datagram").ends(lib.UNREACHABLE)
+    assert "cannot be limited to datagrams" in err and not os.path.exists(world.path("ran")), err
+
+
+def check_files(world, *arguments, text=""):
+    return subprocess.run([lab.LAB, "--check", *arguments], input=text, text=True, capture_output=True,
+                          cwd=world.folder, env=world.env)
+
+
+def test_mistaken_arguments_do_not_overwrite_a_scenario(world):
+    text = NODES + "client a exec true\n"
+    path = world.write("mine", text)
+    for arguments, words in ((["--junit", path, "report.xml"], "--junit would overwrite"),
+                             (["--svg", path, path], "--svg would overwrite"),
+                             (["--junit", path], "expected one scenario file, got 0"),
+                             (["--junit", "--json", path], "invalid option value '--json'")):
+        done = check_files(world, *arguments)
+        assert done.returncode == lib.USAGE and words in done.stderr, done
+        with open(path, encoding="utf-8") as file:
+            assert file.read() == text
+    world.write("report.xml", f"<testsuites>{text}</testsuites>")
+    assert check_files(world, "--junit", "report.xml", path).returncode == lib.OK and "run" in junit(world)
+
+
+def test_a_piped_scenario_finds_its_files_in_the_working_directory(world):
+    world.write("depot.conf", "[node]\n")
+    world.write("steady", "10\n")
+    done = check_files(world, "/dev/stdin", text=CONFIGURED + "client a uplinks w\n[uplink w]\ntrace steady\n")
+    assert done.returncode == lib.OK, done
+
+
 def test_mistakes_are_refused_with_their_cause(world):
     world.write("depot.conf", "[node]\ndata = x\n\n[limits]\npeers = many\n")
     with socket.socket() as outside:
@@ -254,12 +286,16 @@ def test_mistakes_are_refused_with_their_cause(world):
             (NODES + "client a direct routes stream exec true", lib.BAD_CONFIG, "cannot limit a program"),
             (NODES + "client a groups ops exec true", lib.BAD_CONFIG, "needs a relay with 'config'"),
             (NODES + "client a exec true\n[expect]\nlongest-delay < 1s", lib.BAD_CONFIG, "measured only for [traffic]"),
+            (NODES + "client a exec true\n[traffic]\na -> c backlog 1\n[expect]\nlongest-delay < 1s", lib.BAD_CONFIG,
+             ":9: longest-delay: needs a line 'CHANNEL -> CLIENT'"),
+            (NODES + "client a exec true\nclient b\n[traffic]\nc -> b", lib.BAD_CONFIG, "a bridge needs 'as CHANNEL'"),
+            (NODES + "client a uplinks w exec true\n[uplink w]\ntrace none", lib.BAD_CONFIG, "none: No such file"),
             (CONFIGURED + "client a exec true", lib.BAD_CONFIG, "depot.conf:5: peers"),
             (NODES + "client a routes datagram exec true", lib.UNREACHABLE, "cannot be limited to datagrams")]
     for text, status, words in rows:
         os.remove(world.path("report.xml"))
         _, err = start(world, text).ends(status)
-        assert words in err and junit(world)["run"].find("error") is not None, err
+        assert words in err and words in junit(world)["run"].findtext("error"), err
     _, err = start(world, NODES + "client a exec true", mode="sim").ends(lib.UNREACHABLE)
     assert "'exec' needs --mode forwarders or --mode namespaces" in err, err
 
