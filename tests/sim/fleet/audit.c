@@ -14,7 +14,7 @@ typedef struct reading {
     fleet *fleet;
     const vehicle *vehicle; /* NULL: the depot */
     uint32_t newest[VEHICLES_MAX][STREAM_COUNT];
-    bool was_clone; /* the sender of the last position */
+    bool was_clone; /* the sender of the last message in the data channel */
     unsigned alternations;
 } reading;
 
@@ -53,7 +53,8 @@ static void check_at_depot(reading *r, message *m, const tf_event *event)
         (time_ms < (int64_t)(m->sent_at / TF_MS) - 1000 || time_ms > (int64_t)(m->acked_at / TF_MS) + 1000)) {
         report(f, WRONG_TIME, BIT(AT_DEPOT), m);
     }
-    if (m->stream == POSITION && m->name == f->shift.focus->name && r->was_clone != (from == f->shift.clone)) {
+    if (streams[m->stream].channel == DATA && m->name == f->shift.focus->name &&
+        r->was_clone != (from == f->shift.clone)) {
         r->was_clone = !r->was_clone;
         r->alternations++;
     }

@@ -2,7 +2,7 @@
 #include "tests/sim/fleet/fleet.h"
 
 #define DAY_MS ((int64_t)(DAY / TF_MS))
-#define CLONE_TURN (6 * TF_SECOND)
+#define CLONE_TURN (4 * TF_SECOND)
 #define CHANGES_FILES (BIT(RELOAD) | BIT(MAY_NOT_WRITE) | BIT(GUEST_BARRED) | BIT(RELAY_UNLISTED))
 
 static unsigned variant_of(const fleet *f, circumstance kind)
@@ -234,6 +234,8 @@ void incident_begin(fleet *f, circumstance kind)
         machine_save(subject_of(f, kind), image());
     } else if (kind == CLONE) {
         begin_clone(f);
+    } else if (kind == FLOOD) {
+        f->depot_history |= BIT(HAD_FLOOD);
     } else if (kind == WIPE) {
         incident_wipe(f->shift.focus);
     } else if (kind == REMOVE) {

@@ -1,6 +1,7 @@
 #include "tests/sim/fleet/plan.h"
 
 #include <ctype.h>
+#include <strings.h>
 
 #define SHIFTS 5u
 #define SHORTEST_INCIDENT (10 * TF_SECOND)
@@ -67,7 +68,9 @@ void plan_make(plan *p, uint64_t seed, bool is_month)
     p->surplus = (unsigned)tf_test_random_below(&random, 3);
     make_shift(p->shifts, &random, BIT(ENROLLMENT) | (tf_test_random_chance(&random, 1, 2) ? BIT(STORM) : 0));
     for (shift *s = p->shifts + 1; s < p->shifts + p->shift_count; s++) {
-        make_shift(s, &random, choose(&random, ANY_INCIDENT, p->setup));
+        /* Delays can be judged only without interruptions, which few shifts would escape by chance. */
+        const circumstances spared = tf_test_random_chance(&random, 1, 3) ? INTERRUPTS : 0;
+        make_shift(s, &random, choose(&random, ANY_INCIDENT & ~spared, p->setup));
         if (is_month) {
             s->incidents = (s->incidents & ~PARKED) | BIT(PARKED_HOURS);
             s->parking = 30 * DAY / (SHIFTS_MAX - 1);
@@ -83,6 +86,25 @@ void plan_keep_shift(plan *p, unsigned number)
         p->shifts[0].incidents = BIT(ENROLLMENT);
         p->shifts[p->shift_count++] = p->shifts[number];
     }
+}
+
+circumstances plan_parse(const char *names)
+{
+    circumstances set = 0;
+    while (*names != '\0') {
+        const size_t len = strcspn(names, ",");
+        circumstance kind = 0;
+        while (kind < CIRCUMSTANCE_COUNT &&
+               (strlen(kinds[kind].name) != len || strncasecmp(kinds[kind].name, names, len) != 0)) {
+            kind++;
+        }
+        if (kind == CIRCUMSTANCE_COUNT) {
+            return 0;
+        }
+        set |= BIT(kind);
+        names += len + (names[len] == ',');
+    }
+    return set;
 }
 
 const char *plan_describe(circumstances set)

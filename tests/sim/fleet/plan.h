@@ -63,7 +63,8 @@
     X(SATELLITE, 8)
 /* What the checks add to describe a finding. */
 #define FACTS(X)                                                                                                       \
-    X(CLOCK_WAS_AHEAD, 0) /* at any time so far, as are the next three */                                              \
+    X(HAD_FLOOD, 0) /* at any time so far, as are the next four */                                                     \
+    X(CLOCK_WAS_AHEAD, 0)                                                                                              \
     X(CLOCK_WAS_BEHIND, 0)                                                                                             \
     X(DEPOT_CLOCK_WAS_AHEAD, 0)                                                                                        \
     X(DEPOT_CLOCK_WAS_BEHIND, 0)                                                                                       \
@@ -125,6 +126,8 @@ typedef struct plan {
 void plan_make(plan *p, uint64_t seed, bool is_month);
 /* Leaves only this shift, after an enrollment without faults. */
 void plan_keep_shift(plan *p, unsigned number);
+/* Takes names that are separated by commas. 0: one is unknown. */
+circumstances plan_parse(const char *names);
 /* Valid until the next call. */
 const char *plan_describe(circumstances set);
 

@@ -7,7 +7,8 @@
 #include "tests/sim/fleet/fleet.h"
 
 #define USAGE                                                                                                          \
-    "usage: sim_fleet [--seeds A[..[B]]] [--seconds N] [--shift N] [--month] [--twice] [--forbid NAME] [--verbose]\n"  \
+    "usage: sim_fleet [--seeds A[..[B]]] [--seconds N] [--shift N | --with NAME,...] [--month] [--twice]\n"            \
+    "                 [--forbid NAME] [--verbose]\n"                                                                   \
     "       sim_fleet --expect NAME [--verbose]\n"
 #define EXIT_SKIPPED 77
 #define HANDICAPS (POOR_LINKS | BIT(SMALL_DEPOT) | BIT(SMALL_CARDS) | BIT(SHORT_QUEUES))
@@ -19,6 +20,7 @@ typedef struct options {
     uint64_t last;
     unsigned long seconds; /* 0: no limit */
     unsigned shift;
+    circumstances with;
     bool is_month;
     bool runs_twice;
     bool verbose;
@@ -55,6 +57,21 @@ static uint64_t run(const options *o, uint64_t seed, unsigned only)
         }
     }
     return matches;
+}
+
+static void run_seed(const options *o, uint64_t seed)
+{
+    static plan p;
+    if (o->with == 0) {
+        (void)run(o, seed, o->shift);
+        return;
+    }
+    plan_make(&p, seed, o->is_month);
+    for (unsigned i = 0; i < p.shift_count; i++) {
+        if (((p.setup | p.shifts[i].incidents) & o->with) == o->with) {
+            (void)run(o, seed, i);
+        }
+    }
 }
 
 /* Searches the plans of the smallest fleets for shifts that have just the incidents which show the failure. */
@@ -109,6 +126,9 @@ static bool take_option(options *o, int letter, const char *value)
     case 'n':
         o->shift = (unsigned)strtoul(value, &end, 10);
         return *end == '\0' && o->shift < SHIFTS_MAX;
+    case 'w':
+        o->with = plan_parse(value);
+        return o->with != 0;
     case 'e':
         o->expected = find_entry(value);
         return o->expected != NULL;
@@ -125,15 +145,12 @@ static bool take_option(options *o, int letter, const char *value)
 
 int main(int argc, char **argv)
 {
-    static const struct option known[] = {{"seeds", required_argument, NULL, 's'},
-                                          {"seconds", required_argument, NULL, 't'},
-                                          {"shift", required_argument, NULL, 'n'},
-                                          {"expect", required_argument, NULL, 'e'},
-                                          {"forbid", required_argument, NULL, 'f'},
-                                          {"month", no_argument, NULL, 'm'},
-                                          {"twice", no_argument, NULL, '2'},
-                                          {"verbose", no_argument, NULL, 'v'},
-                                          {0}};
+    static const struct option known[] = {
+        {"seeds", required_argument, NULL, 's'},  {"seconds", required_argument, NULL, 't'},
+        {"shift", required_argument, NULL, 'n'},  {"with", required_argument, NULL, 'w'},
+        {"expect", required_argument, NULL, 'e'}, {"forbid", required_argument, NULL, 'f'},
+        {"month", no_argument, NULL, 'm'},        {"twice", no_argument, NULL, '2'},
+        {"verbose", no_argument, NULL, 'v'},      {0}};
     options o = {.first = 1, .last = 1, .shift = ALL_SHIFTS};
     bool is_valid = true;
     for (int letter; is_valid && (letter = getopt_long(argc, argv, "", known, NULL)) != -1;) {
@@ -149,7 +166,7 @@ int main(int argc, char **argv)
     const time_t began = time(NULL);
     uint64_t seed = o.first;
     do {
-        (void)run(&o, seed, o.shift);
+        run_seed(&o, seed);
     } while (seed++ < o.last && (o.seconds == 0 || difftime(time(NULL), began) < (double)o.seconds));
     return 0;
 }

@@ -3,6 +3,7 @@
 
 #define KBIT UINT64_C(125) /* bytes a second */
 #define FAST_RATE (10000 * KBIT)
+#define NARROW_RATE (256 * KBIT)
 #define QUEUE 300000u /* bytes; the deep buffer of a modem */
 
 static void set_up(net *n, circumstances setup, unsigned uplink)
@@ -13,16 +14,12 @@ static void set_up(net *n, circumstances setup, unsigned uplink)
         net_use_profile(n, tf_profile_find((HAS(setup, CELLULAR) ? cellular : satellite)[uplink]), world_draw(1000000));
         return;
     }
-    if (HAS(setup, NARROW)) {
-        net_use_bottleneck(n, CONGESTION_CUBIC);
-    } else {
-        net_use_replay(n);
-    }
+    net_use_bottleneck(n, CONGESTION_CUBIC);
     const tf_time delay = (5 + world_draw(45)) * TF_MS;
     for (unsigned end = 0; end < NET_ENDS; end++) {
         net_path_of(n, end)->delay = net_pipe_of(n, end)->delay = delay;
-        net_path_of(n, end)->queue = net_pipe_of(n, end)->queue = QUEUE;
-        *net_bottleneck_of(n, end) = (net_bottleneck){.rate = 256 * KBIT, .queue = QUEUE};
+        *net_bottleneck_of(n, end) =
+            (net_bottleneck){.rate = HAS(setup, NARROW) ? NARROW_RATE : FAST_RATE, .queue = QUEUE};
     }
 }
 
@@ -67,10 +64,8 @@ static void update_net(const vehicle *v, net *n, tf_routes dead, tf_routes slow)
         } else if (net_pipe_of(n, end)->hole) {
             net_heal_stream(n, end);
         }
-        if ((v->fleet->plan->setup & POOR_LINKS) == 0) {
-            net_path_of(n, end)->rate = (slow & TF_ROUTES_DATAGRAM) != 0 ? rate : FAST_RATE;
-            net_pipe_of(n, end)->rate = (slow & TF_ROUTES_STREAM) != 0 ? rate : FAST_RATE;
-        }
+        net_bottleneck_of(n, end)->udp = (net_throttle){(slow & TF_ROUTES_DATAGRAM) != 0 ? rate : 0, QUEUE};
+        net_bottleneck_of(n, end)->tcp = (net_throttle){(slow & TF_ROUTES_STREAM) != 0 ? rate : 0, QUEUE};
     }
 }
 
