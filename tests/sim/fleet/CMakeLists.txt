@@ -26,9 +26,12 @@ tf_program(sim_fleet
 set_target_properties(sim_fleet PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/..)
 target_compile_definitions(sim_fleet PRIVATE TF_FLEET_MD="${PROJECT_SOURCE_DIR}/deploy/docs/fleet.md")
 target_link_options(sim_fleet PRIVATE LINKER:--wrap=tf_disk_store_open) # card.c
-tf_seeds(2 30)
+set(seeds --seeds 1..30)
+if(quick) # one relay and two, with most kinds of incident between them
+    set(seeds --seeds 653..654)
+endif()
 tf_test(sim_fleet sim 1800 ${seeds})
-tf_sim_case(sim_fleet_replays sim_fleet --seeds 3 --shift 0 --twice)
+tf_sim_case(sim_fleet_replays sim_fleet --seeds 653 --with restore --twice)
 
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS expected.c)
 file(STRINGS expected.c entries REGEX "\\.name = \"")

@@ -48,11 +48,6 @@ static bool is_about(const char *line, const vehicle *v)
     return v->machine.id[0] != '\0' && has(line, peer);
 }
 
-static bool reports_full_store(const char *line)
-{
-    return has(line, "=store_not_writable state=full");
-}
-
 static void check_line(const char *line)
 {
     if (has(line, "=session_failed ") || has(line, "=store_damaged ") || has(line, "=relays_not_applied ")) {
@@ -62,9 +57,10 @@ static void check_line(const char *line)
 
 static void on_depot_log(void *ctx, const char *line)
 {
-    fleet *f = ((depot *)ctx)->fleet;
+    const depot *d = ctx;
+    fleet *f = d->fleet;
     check_line(line);
-    if (reports_full_store(line)) {
+    if (d->machine.is_full) {
         f->shift.so_far |= BIT(DEPOT_WAS_FULL);
     }
     for (EACH_VEHICLE(v, f)) {
@@ -90,7 +86,7 @@ static void on_vehicle_log(void *ctx, const char *line)
 {
     vehicle *v = ctx;
     check_line(line);
-    v->was_full |= reports_full_store(line);
+    v->was_full |= v->machine.is_full;
     v->has_logged_loss |= has(line, "=bridge_lost ");
     v->sessions += has(line, "=session_started peer=depot");
 }

@@ -137,8 +137,12 @@ static void begin_shift(fleet *f, const shift *s)
     f->shift.plan = s;
     f->shift.began_at = world_now();
     f->shift.first_message = f->ledger.last + 1;
+    if (f->depots[0].machine.is_full) {
+        f->shift.so_far |= BIT(DEPOT_WAS_FULL);
+    }
     for (EACH_VEHICLE(v, f)) {
-        v->was_full = v->has_logged_loss = false;
+        v->was_full = v->machine.is_full;
+        v->has_logged_loss = false;
         v->sessions = 0;
         if (place++ == s->focus % f->plan->vehicles) {
             f->shift.focus = v;

@@ -66,10 +66,13 @@ static bool mount(machine *m)
 
 static void on_log(void *ctx, tf_log_level level, const char *line)
 {
-    const machine *m = ctx;
+    machine *m = ctx;
     const char *event = strstr(line, "event=");
     (void)level;
     world_log("%s: %s", m->label, event != NULL ? event : line);
+    if (strstr(line, "event=store_") != NULL) {
+        m->is_full = strstr(line, " state=full ") != NULL;
+    }
     m->config.on_log(m->config.ctx, line);
 }
 

@@ -42,6 +42,7 @@ struct machine {
     tf_log *log;
     tf_daemon *relay; /* NULL: it does not run */
     bool is_draining;
+    bool is_full;   /* according to its log */
     unsigned holds; /* reasons why it must not start */
     tf_time start_at;
     int64_t clock_error_ms;

@@ -147,6 +147,19 @@ static bool is_bridge_idle(const json_t *status)
            number_of(json_object_get(bridge, "pull"), "backlog") == 0;
 }
 
+/* Of the vehicles that are connected to this relay. A stall counts as one message. */
+static uint64_t reported_backlog(const json_t *status)
+{
+    uint64_t backlog = 0;
+    for (unsigned name = 0; name < NAMES_MAX; name++) {
+        const json_t *row = fleet_row(status, name);
+        if (is_text(row, "state", "up") || is_text(row, "state", "stalled")) {
+            backlog += number_of(row, "backlog") + json_is_true(json_object_get(row, "stalled"));
+        }
+    }
+    return backlog;
+}
+
 /* The depot's list tells which candidates have got a use of the ticket. */
 static void sort_candidates(fleet *f, const json_t *status)
 {
@@ -186,6 +199,7 @@ const char *operator_find_backlog(fleet *f)
 {
     const char *problem = NULL;
     unsigned bridges = 0;
+    uint64_t backlog = 0;
     if (f->shift.orders != 0) {
         return "the operator's command keeps failing";
     }
@@ -193,6 +207,7 @@ const char *operator_find_backlog(fleet *f)
         json_t *status = machine_ask(&d->machine, STATUS);
         sort_candidates(f, status);
         bridges += is_bridge_idle(status);
+        backlog += reported_backlog(status);
         problem = describe(&d->machine, json_object_get(status, "bridges"));
         json_decref(status);
     }
@@ -202,10 +217,10 @@ const char *operator_find_backlog(fleet *f)
     for (EACH_VEHICLE(v, f)) {
         problem = find_problem(v);
         if (problem != NULL) {
-            break;
+            return problem;
         }
     }
-    return problem;
+    return backlog > 0 ? "the depot shows a backlog or a stall that no vehicle has" : NULL;
 }
 
 /* -- checks -------------------------------------------------------------------------------------------------------- */

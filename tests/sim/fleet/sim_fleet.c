@@ -34,6 +34,10 @@ static uint64_t run(const options *o, uint64_t seed, unsigned only)
     char replay[96];
     char part[32] = "";
     plan_make(&p, seed, o->is_month);
+    if (only != ALL_SHIFTS && only >= p.shift_count) {
+        (void)fprintf(stderr, "sim_fleet: the last shift is %u\n", p.shift_count - 1);
+        exit(2);
+    }
     if (only != ALL_SHIFTS) {
         plan_keep_shift(&p, only);
         FORMAT(part, " --shift %u", only);
