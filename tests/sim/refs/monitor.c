@@ -42,6 +42,14 @@ static monitor_ref *must_find(const monitor *m, tf_ref ref)
     return r;
 }
 
+void monitor_set_after_drop(monitor *m, tf_ref ref)
+{
+    monitor_ref *r = find(m, ref);
+    if (r != NULL) { /* otherwise a later message of this turn introduces it, and its own REVOKE follows */
+        r->after_drop = true;
+    }
+}
+
 const monitor_ref *monitor_find(const monitor *m, tf_ref ref)
 {
     return find(m, ref);

@@ -12,6 +12,7 @@ typedef struct monitor_ref {
     bool listed[2];     /* it is in the c-list of the side */
     bool dropped;       /* the importer dropped it and has heard no mention since */
     bool forgotten;     /* the owner has executed a drop */
+    bool after_drop;    /* the owner relays it, and it was dropped on its way there */
     uint64_t drop;      /* the importer's DROP */
     uint64_t retired;   /* the owner's RESOLVE or hard REVOKE */
     uint64_t mentioned; /* the owner's last mention */
@@ -57,6 +58,7 @@ bool monitor_sent(monitor *m, tf_side side, tf_slice bytes);
 bool monitor_received(monitor *m, tf_side side, tf_slice bytes);
 /* At the end of a turn of either side. */
 bool monitor_turn_ended(monitor *m);
+void monitor_set_after_drop(monitor *m, tf_ref ref);
 const monitor_ref *monitor_find(const monitor *m, tf_ref ref);
 
 #endif

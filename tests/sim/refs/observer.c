@@ -288,6 +288,38 @@ static bool error_leads_back(const world *w, number object)
     return false;
 }
 
+/* Whether the node has sent a DROP for the ref by which it imports the object, or a relay before it has. */
+static bool was_dropped(const world *w, const node *n, tf_local local)
+{
+    size_t ends = 0;
+    for (const conn_end *e = world_next_end(w, &ends); e != NULL; e = world_next_end(w, &ends)) {
+        uint64_t cursor = 0;
+        tf_session_entry entry;
+        while (e->node == n && tf_session_next_entry(e->session, &cursor, &entry)) {
+            const monitor_ref *r = monitor_find(&e->conn->monitor, entry.ref);
+            if (!entry.is_export && entry.local == local && r != NULL && (r->drop != 0 || r->after_drop)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+void observer_sent(world *w, const conn_end *e, tf_slice bytes)
+{
+    tf_message message;
+    if (tf_message_read(bytes, &message) != TF_OK || message.kind != TF_MESSAGE_REVOKE) {
+        return;
+    }
+    uint64_t cursor = 0;
+    tf_session_entry entry;
+    while (tf_session_next_entry(e->session, &cursor, &entry)) {
+        if (entry.is_export && entry.is_revoked && was_dropped(w, e->node, entry.local)) {
+            monitor_set_after_drop(&e->conn->monitor, entry.ref);
+        }
+    }
+}
+
 void observer_revoked(world *w, node *n, const tf_router_event *event)
 {
     number object = observer_note(w, n, event->local)->thing;
@@ -297,7 +329,8 @@ void observer_revoked(world *w, node *n, const tf_router_event *event)
         return;
     }
     const thing *t = &w->things[object];
-    if (!event->hard && is_code(event->data, TF_CODE_REVOKED) && error_leads_back(w, object)) {
+    if (!event->hard && is_code(event->data, TF_CODE_REVOKED) && error_leads_back(w, object) &&
+        was_dropped(w, n, event->local)) {
         return; /* D11: the error that ends the circle is the first for a node that dropped the object meanwhile */
     }
     number given = read_body(w, 'o', event->data);

@@ -180,6 +180,7 @@ static void collect(world *w, conn_end *e)
         world_trace(w, bytes.data, bytes.len);
         world_say_message(w, e, bytes);
         check_monitor(w, e->conn, monitor_sent(&e->conn->monitor, e->side, bytes));
+        observer_sent(w, e, bytes);
         line_push(&e->out, bytes);
         tf_session_pop_out(e->session);
     }

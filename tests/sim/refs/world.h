@@ -238,6 +238,8 @@ tf_slice observer_outcome_body(world *w, number o, uint8_t buffer[BODY_MAX]);
 number observer_delivered(world *w, node *n, const tf_router_event *event);
 void observer_resolved(world *w, node *n, const tf_router_event *event);
 void observer_revoked(world *w, node *n, const tf_router_event *event);
+/* A node that passes on a revocation can only tell the error that it knows. */
+void observer_sent(world *w, const conn_end *e, tf_slice bytes);
 void observer_dropped(world *w, node *n, const tf_router_event *event);
 /* Nothing moves, every promise is resolved: each message has arrived or cannot. */
 void observer_check_arrived(world *w);
