@@ -78,7 +78,7 @@ START_TEST(link_standby_route_is_silent_but_for_probes)
     if (standby == TF_ROUTE_DATAGRAM) {
         ck_assert_uint_le(t->ends.end[0].packets - packets, 180); /* a probe a second, answers to the peer's */
     } else {
-        ck_assert_uint_le(net_written(t->ends.net, 0) - written, 30u * 400);
+        ck_assert_uint_le(net_written(t->ends.net, 0) - written, (uint64_t)30 * 400);
     }
     finish(TF_SECOND);
 }
@@ -195,7 +195,7 @@ END_TEST
 
 START_TEST(link_loss_is_no_lost_redundancy)
 {
-    static const tf_time intervals[] = {RATE_INTERVAL * 10, 100 * TF_MS, 700 * TF_MS, 3 * TF_SECOND};
+    static const tf_time intervals[] = {(tf_time)RATE_INTERVAL * 10, 100 * TF_MS, 700 * TF_MS, 3 * TF_SECOND};
     start(20 * TF_MS);
     loss(200);
     traffic_start(t, 0, intervals[_i], UINT64_MAX, MESSAGE, MESSAGE);
