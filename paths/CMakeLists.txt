@@ -30,6 +30,7 @@ tf_library(tf_paths
         link_rtt.c
         link_sent.c
         link_slots.c
+        link_spacing.c
         link_sparse.c
         link_spread.c
         link_standby.c

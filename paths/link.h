@@ -23,6 +23,8 @@
 
 typedef struct tf_link tf_link;
 
+#define TF_LINK_RTT_MAX (15 * TF_SECOND) /* timers grow with the round trip up to this */
+
 typedef struct tf_link_config {
     const tf_mem *mem;
     const tf_rand *rand; /* tokens of probes and challenges */
@@ -48,6 +50,7 @@ typedef struct tf_link_config {
     bool compact;                  /* both ends take short frames, and replies in packets (L13) */
     bool bond;                 /* a backlog is spread over the unmetered legs instead of being copied */
     tf_time max_delay;         /* a route with a longer delay gets a substitute, even a metered one; 0: no limit */
+    bool dialler;              /* this end probes more often while messages wait and no route works */
     uint64_t first_seq;        /* 0; tests start near 2^64 */
 } tf_link_config;
 
@@ -78,6 +81,8 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation);
 /* The round trip of a new stream's handshake. If it is far above the estimate of the stream, or of a route that has not
  * been measured, it replaces that estimate until the next sample. */
 void tf_link_expect_rtt(tf_link *link, tf_time rtt);
+/* On a very long or narrow path, about the time in which a probe can be answered. Otherwise 0. */
+tf_time tf_link_spacing(const tf_link *link, tf_route route);
 /* The stream shares its path with the datagram route, and counts as making progress until then. If that path is narrow,
  * the datagram route leaves a backlog to the stream, since copies would double the time. */
 void tf_link_stream_shares_path(tf_link *link, tf_time until);
@@ -96,8 +101,10 @@ void tf_link_datagram_refused(tf_link *link, tf_time now, size_t size);
 
 /* A packet that opened, with the highest number so far, came from an address that is not the one in use: both are
  * challenged now. TF_LINK_EVENT_MOVED gives the verdict: the new address, unless the old one answers within 3 PTO (at most
- * 1 s) or the new one does not. No-op while a test is going on, unless its address is stale. */
+ * 1 s or 2 RTT) or the new one does not. No-op while a test is going on, unless its address is stale. */
 void tf_link_datagram_moved(tf_link *link, tf_time now);
+/* The same for the address of the previous call. Answers that were too late for its test count for this one. */
+void tf_link_datagram_moved_again(tf_link *link, tf_time now);
 /* The test was postponed (L10) and the new address has not answered. A still newer one then takes its place. */
 bool tf_link_datagram_move_is_stale(const tf_link *link);
 /* Whether the new address has answered, so that the peer can be reached there, while the old one may still do so. */

@@ -72,7 +72,7 @@ bool tf_link_control_probe(tf_link *link, tf_time now, tf_route route, tf_writer
         return false;
     }
     uint64_t token = tf_link_route_take_probe(&link->routes[route], now);
-    if (route == TF_ROUTE_DATAGRAM && tf_link_datagram_is_silent(link)) {
+    if (route == TF_ROUTE_DATAGRAM && tf_link_datagram_is_silent(link, tf_link_datagram_sending(link))) {
         token = link->routes[route].token - 1; /* the PONG to a small probe must not revive the route */
     }
     bool written = write_token(w, TF_FRAME_PING, token);

@@ -31,9 +31,10 @@ bool tf_link_datagram_can_send(const tf_link *link)
            link->routes[TF_ROUTE_DATAGRAM].reachable && tf_link_route_is_live(&link->routes[TF_ROUTE_DATAGRAM]);
 }
 
-bool tf_link_datagram_is_silent(const tf_link *link)
+bool tf_link_datagram_is_silent(const tf_link *link, const tf_link_generation *generation)
 {
-    return link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_DOWN && link->datagram.padded >= TF_PADDED_PROBES;
+    return (link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_DOWN && link->datagram.padded >= TF_PADDED_PROBES) ||
+           tf_link_spacing_defers_padding(link, generation);
 }
 
 /* --- copy or carry --- */
@@ -421,12 +422,13 @@ static void pad(tf_writer *w)
     TF_ASSERT(tf_frame_write(w, &frame));
 }
 
-static void pad_unless_silent(tf_link *link, tf_writer *w, tf_link_sent_packet *packet)
+static void pad_unless_silent(tf_link *link, tf_link_generation *generation, tf_writer *w, tf_link_sent_packet *packet)
 {
-    packet->small = tf_link_datagram_is_silent(link);
+    packet->small = tf_link_datagram_is_silent(link, generation);
     link->datagram.padded += link->bond->config.sparse ? 1 : 0;
     if (!packet->small) {
         pad(w);
+        tf_link_spacing_padded(link, generation);
     }
 }
 
@@ -446,11 +448,11 @@ static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_pac
     frame.type = TF_FRAME_CHALLENGE;
     bool for_keys = !next.to_candidate && !next.to_current_only;
     /* the RESPONSE to a small challenge must not confirm the keys */
-    frame.u.token = for_keys && tf_link_datagram_is_silent(link) ? ~next.token : next.token;
+    frame.u.token = for_keys && tf_link_datagram_is_silent(link, next.generation) ? ~next.token : next.token;
     TF_ASSERT(tf_frame_write(&w, &frame));
     tf_link_sent_packet packet = {.eliciting = true};
     if (for_keys) {
-        pad_unless_silent(link, &w, &packet);
+        pad_unless_silent(link, next.generation, &w, &packet);
     } else { /* an address under test may not be sent that much */
         packet.small = is_to_be_proved(link, next.generation);
     }
@@ -520,7 +522,7 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
         return false;
     }
     if (packet.eliciting && is_to_be_proved(link, generation)) {
-        pad_unless_silent(link, &w, &packet);
+        pad_unless_silent(link, generation, &w, &packet);
     } else {
         asks = asks && ask(&w);
     }

@@ -194,7 +194,8 @@ static void heard(tf_link *link, tf_time now, tf_route route)
     if (r->verdict == TF_VERDICT_UP && !sheds) {
         tf_link_recv_heard(&link->bond->recv, tf_link_route_id(link, route));
     }
-    if (r->verdict == TF_VERDICT_DOWN && r->reachable && now - r->probe_at >= DOWN_PROBE_SPACING) {
+    if (r->verdict == TF_VERDICT_DOWN && r->reachable &&
+        now - r->probe_at >= tf_time_max(DOWN_PROBE_SPACING, r->spacing)) {
         tf_link_route_probe(r, now);
     }
 }

@@ -3,6 +3,7 @@
 #include "paths/link_private.h"
 
 #define NARROW_CHALLENGE (400 * TF_MS) /* a padded challenge takes longer at 24 kbit/s or less */
+#define CHALLENGE_SPACINGS 3u          /* both ends send challenges, and each is answered */
 
 size_t tf_link_datagram_find(const tf_link *link, uint64_t number)
 {
@@ -43,6 +44,12 @@ static void retire(tf_link *link, tf_time now, tf_link_generation *generation)
     generation->keys = TF_LINK_KEYS_NONE;
 }
 
+static void schedule_challenge(const tf_link *link, tf_time now, tf_link_generation *generation)
+{
+    tf_time least = CHALLENGE_SPACINGS * tf_link_spacing(link, TF_ROUTE_DATAGRAM);
+    generation->challenge_at = now + tf_time_max(generation->challenge_delay, least);
+}
+
 void tf_link_datagram_up(tf_link *link, tf_time now, uint64_t number)
 {
     tf_link_enter(link, now);
@@ -59,9 +66,9 @@ void tf_link_datagram_up(tf_link *link, tf_time now, uint64_t number)
         .challenge_wanted = true,
         .challenge_since = now,
         .challenge_delay = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt),
-        .challenge_at = now + tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt),
         .retire_at = TF_NEVER,
     };
+    schedule_challenge(link, now, generation);
     tf_link_sent_init(&generation->sent, link->bond->config.mem);
     tf_link_numbers_init(&generation->received, link->bond->config.mem);
     if (number > link->datagram.newest) {
@@ -95,10 +102,12 @@ void tf_link_datagram_confirm(tf_link *link, tf_time now, size_t index)
             old->keys = TF_LINK_KEYS_RETIRING;
         }
         link->datagram.cc.narrow = link->stream.up && now - generation->challenge_since > NARROW_CHALLENGE;
+        tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+        route->large_rtt = tf_time_min(route->large_rtt, now - generation->challenge_since);
         generation->keys = TF_LINK_KEYS_CURRENT;
         link->events.confirmed = true;
         link->events.confirmed_generation = generation->generation;
-        link->routes[TF_ROUTE_DATAGRAM].reachable = true;
+        route->reachable = true;
         tf_link_watch_reset(link, TF_ROUTE_DATAGRAM);
         tf_link_mtu_restart(&link->datagram.mtu); /* its packets may go another way */
     }
@@ -128,7 +137,7 @@ void tf_link_datagram_challenge(tf_link *link, tf_time now)
     if (generation != NULL) {
         generation->challenge_wanted = true;
         generation->challenge_delay = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
-        generation->challenge_at = now + generation->challenge_delay;
+        schedule_challenge(link, now, generation);
     }
 }
 
@@ -138,8 +147,12 @@ void tf_link_datagram_stirred(tf_link *link, tf_time now)
 {
     tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
     if (link->datagram.padded > TF_PADDED_PROBES && route->verdict == TF_VERDICT_DOWN) {
-        tf_link_route_probe(route, now);
-        tf_link_datagram_challenge(link, now);
+        if (!tf_link_spacing_defers_padding(link, tf_link_datagram_sending(link))) {
+            tf_link_route_probe(route, now);
+        }
+        if (!tf_link_spacing_defers_padding(link, with_keys(link, TF_LINK_KEYS_UNCONFIRMED))) {
+            tf_link_datagram_challenge(link, now);
+        }
     }
     link->datagram.padded = 0;
 }
@@ -151,6 +164,7 @@ void tf_link_datagram_proved(tf_link *link, tf_time now)
     bool revived = tf_link_route_proved(route, now);
     d->backoff = 0;
     d->padded = 0;
+    d->pad_spacings = 0;
     d->proved = d->eliciting;
     if (route->verdict == TF_VERDICT_JOINING) {
         tf_link_route_start(route, now, TF_VERDICT_UP);
@@ -221,9 +235,9 @@ static void tick_challenge(tf_link *link, tf_time now, tf_link_generation *gener
 {
     tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
     generation->challenge_wanted = true;
-    generation->challenge_delay =
-        tf_link_route_backoff(route, generation->challenge_delay, now - generation->challenge_since);
-    generation->challenge_at = now + generation->challenge_delay;
+    generation->challenge_delay = tf_link_route_backoff(route, generation->challenge_delay,
+                                                        route->urgent ? 0 : now - generation->challenge_since);
+    schedule_challenge(link, now, generation);
     generation->challenges++;
     if (route->verdict == TF_VERDICT_JOINING && generation->challenges >= TF_PROBES_DOWN) {
         tf_link_route_set(route, now, TF_VERDICT_DOWN);

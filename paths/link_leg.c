@@ -105,11 +105,22 @@ tf_time tf_link_leg_deadline(const tf_link *link)
     return tf_time_min(due, tf_link_ack_deadline(link));
 }
 
+/* The next contact may last only seconds. Whoever saves data by `metered` or a long keepalive keeps the backoff. So does
+ * the acceptor, whose packets no longer pass the dialler's NAT. */
+static bool seeks_contact(const tf_link *link)
+{
+    const tf_link_config *config = &link->bond->config;
+    return config->dialler && link->bond->dead && !tf_link_is_quiet(link) && !link->leg.metered && !link->leg.relayed &&
+           config->keepalive <= TF_KEEPALIVE;
+}
+
 void tf_link_leg_tick(tf_link *link, tf_time now)
 {
+    link->routes[TF_ROUTE_DATAGRAM].urgent = seeks_contact(link);
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         bool was_live = tf_link_route_is_live(&link->routes[i]);
         link->routes[i].congested = tf_link_is_congested(link);
+        link->routes[i].spacing = tf_link_spacing(link, (tf_route)i);
         tf_link_route_tick(&link->routes[i], now);
         if (i == TF_ROUTE_DATAGRAM && was_live && !tf_link_route_is_live(&link->routes[i])) {
             tf_link_datagram_lost(link, now);

@@ -4,14 +4,17 @@
 
 /* One address in so many of a series is tested anyway: the probe that follows a test may make the NAT keep it. */
 #define SERIES_TESTED 64u
+#define LATE_SPAN (4 * TF_LINK_RTT_MAX) /* covers the answer, and the next packet from that address */
 
 /* RFC 9000 8.2.4: what was measured may have been measured through one who stands nearer than the peer and passes packets
  * on, so the old address has at least as long as it would have before any measurement. */
-static tf_time span(tf_time pto)
+static tf_time span(const tf_link *link, tf_time pto)
 {
+    tf_time rtt = tf_time_min(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, TF_LINK_RTT_MAX);
+    tf_time most = tf_time_max(TF_MOVE_SPAN_MAX, 2 * rtt);
     tf_link_rtt unmeasured;
     tf_link_rtt_init(&unmeasured);
-    return tf_time_min(TF_MOVE_PTOS * tf_time_max(pto, tf_link_rtt_pto(&unmeasured)), TF_MOVE_SPAN_MAX);
+    return tf_time_min(TF_MOVE_PTOS * tf_time_max(pto, tf_link_rtt_pto(&unmeasured)), most);
 }
 
 /* The peer may have no keys any more but those of the generation that is not confirmed here: both addresses are asked under
@@ -24,19 +27,35 @@ static void want(tf_link *link, size_t address)
     }
 }
 
+/* From here on base packets may go to the new address, too: what is to be proved with them need not wait for its time. */
+static void answered(tf_link *link, tf_time now)
+{
+    link->datagram.move.answered = true;
+    tf_link_spacing_moved(link);
+    tf_link_datagram_challenge(link, now);
+    if (link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_DOWN) {
+        tf_link_route_probe(&link->routes[TF_ROUTE_DATAGRAM], now);
+    }
+}
+
 static void begin_test(tf_link *link, tf_time now, bool postponed)
 {
     tf_time pto = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
-    link->datagram.move = (tf_link_move){
-        .testing = true,
-        .postponed = postponed,
-        .tokens = {tf_rand_u64(link->bond->config.rand), tf_rand_u64(link->bond->config.rand)},
-        .again_at = now + pto,
-        .ends_at = now + span(pto),
-    };
+    tf_link_move *move = &link->datagram.move;
+    if (now >= move->late_until) {
+        *move = (tf_link_move){.tokens = {tf_rand_u64(link->bond->config.rand), tf_rand_u64(link->bond->config.rand)}};
+    }
+    move->testing = true;
+    move->postponed = postponed;
+    move->again_at = now + pto;
+    move->ends_at = now + span(link, pto);
     want(link, TF_LINK_MOVE_OLD);
-    want(link, TF_LINK_MOVE_NEW);
-    tf_link_datagram_challenge(link, now);
+    if (move->answered) {
+        answered(link, now);
+    } else {
+        want(link, TF_LINK_MOVE_NEW);
+        tf_link_datagram_challenge(link, now);
+    }
 }
 
 /* The route carries only keepalives, each byte is paid for, and a failover would use the stream. */
@@ -47,7 +66,7 @@ static bool may_postpone(const tf_link *link)
 }
 
 /* Behind a NAT that forgets idle flows, each keepalive comes from a new address. Testing them all would triple the cost. */
-void tf_link_datagram_moved(tf_link *link, tf_time now)
+void tf_link_datagram_moved_again(tf_link *link, tf_time now)
 {
     tf_link_enter(link, now);
     tf_link_datagram *d = &link->datagram;
@@ -63,6 +82,12 @@ void tf_link_datagram_moved(tf_link *link, tf_time now)
     } else {
         begin_test(link, now, false);
     }
+}
+
+void tf_link_datagram_moved(tf_link *link, tf_time now)
+{
+    link->datagram.move.late_until = 0;
+    tf_link_datagram_moved_again(link, now);
 }
 
 void tf_link_move_resume(tf_link *link, tf_time now)
@@ -95,13 +120,19 @@ static void decide(tf_link *link, bool moved)
     }
 }
 
-/* From here on base packets may go to the new address, too: what is to be proved with them need not wait for its time. */
-static void answered(tf_link *link, tf_time now)
+/* The new path may be much slower than the one that was measured, so the answers may still come. */
+static void end_unanswered(tf_link_move *move, tf_time now)
 {
-    link->datagram.move.answered = true;
-    tf_link_datagram_challenge(link, now);
-    if (link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_DOWN) {
-        tf_link_route_probe(&link->routes[TF_ROUTE_DATAGRAM], now);
+    *move =
+        (tf_link_move){.decided = true, .tokens = {move->tokens[0], move->tokens[1]}, .late_until = now + LATE_SPAN};
+}
+
+static void note_late_answer(tf_link_move *move, uint64_t token)
+{
+    if (token == move->tokens[TF_LINK_MOVE_OLD]) {
+        move->late_until = 0;
+    } else if (token == move->tokens[TF_LINK_MOVE_NEW]) {
+        move->answered = true;
     }
 }
 
@@ -109,6 +140,9 @@ void tf_link_move_response(tf_link *link, tf_time now, uint64_t token)
 {
     tf_link_move *move = &link->datagram.move;
     if (!move->testing) {
+        if (now < move->late_until) {
+            note_late_answer(move, token);
+        }
         return;
     }
     if (token == move->tokens[TF_LINK_MOVE_OLD]) {
@@ -133,8 +167,10 @@ void tf_link_move_tick(tf_link *link, tf_time now)
     if (!move->testing) {
         return;
     }
-    if (move->ends_at <= now) {
-        decide(link, move->answered);
+    if (move->ends_at <= now && move->answered) {
+        decide(link, true);
+    } else if (move->ends_at <= now) {
+        end_unanswered(move, now);
     } else if (move->again_at <= now) {
         move->again_at = now + tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
         want(link, TF_LINK_MOVE_OLD);

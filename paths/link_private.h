@@ -87,6 +87,7 @@ typedef struct tf_link_generation {
     tf_time challenge_since;
     tf_time challenge_at; /* the next one */
     tf_time challenge_delay;
+    tf_time padded_at; /* the last padded probe or challenge under these keys; 0: the next need not wait */
     tf_time retire_at;
     tf_link_sent sent;
     tf_link_numbers received;
@@ -104,6 +105,7 @@ typedef struct tf_link_move {
     bool answered;                       /* by the new one */
     tf_time again_at;
     tf_time ends_at;
+    tf_time late_until; /* after a test without any answer, its tokens stay valid until then */
     bool decided; /* an event waits to be taken: */
     bool moved;
 } tf_link_move;
@@ -135,6 +137,7 @@ typedef struct tf_link_datagram {
     uint64_t proved;       /* `eliciting` when the route last answered */
     unsigned probes;       /* packets that may go beyond the window */
     unsigned padded;       /* probes of a new or dead route since its last sign of life */
+    unsigned pad_spacings; /* the next padded one waits this many times tf_link_spacing */
     unsigned backoff;      /* PTOs in a row */
     uint64_t loss;         /* of packets, smoothed: 2^30 is all of them */
     tf_time acked_sent_at; /* when the latest packet of those acked was sent */
@@ -401,6 +404,18 @@ void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack);
 tf_time tf_link_ack_deadline(const tf_link *link);
 void tf_link_ack_tick(tf_link *link, tf_time now);
 
+/* --- link_spacing.c --- */
+
+/* The last exchange of a handshake has taken this long. */
+void tf_link_spacing_greeted(tf_link_route *route, tf_time rtt);
+/* A padded probe or challenge was sent. */
+void tf_link_spacing_padded(tf_link *link, tf_link_generation *generation);
+/* A new address has answered, and has had no padded packet yet. */
+void tf_link_spacing_moved(tf_link *link);
+/* The datagram route is new or down, and too slow for another one yet. Each generation has its turn, because the peer
+ * may have only one of them. */
+bool tf_link_spacing_defers_padding(const tf_link *link, const tf_link_generation *generation);
+
 /* --- link_sparse.c --- */
 
 bool tf_link_is_sparse(const tf_link *link);
@@ -476,8 +491,8 @@ void tf_link_stream_tick(tf_link *link, tf_time now);
 /* --- link_datagram.c: what goes into packets --- */
 
 bool tf_link_datagram_can_send(const tf_link *link);
-/* The route is down and shows no sign of life, so its probes are not padded. */
-bool tf_link_datagram_is_silent(const tf_link *link);
+/* Probes are not padded now: the route is down and shows no sign of life, or its path is too slow. */
+bool tf_link_datagram_is_silent(const tf_link *link, const tf_link_generation *generation);
 /* The generation that packets go out under; NULL: there are no keys. */
 tf_link_generation *tf_link_datagram_sending(tf_link *link);
 /* Until when a backlog is left to the stream on a narrow shared path; 0: it is not. */

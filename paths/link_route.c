@@ -170,6 +170,9 @@ bool tf_link_route_pong(tf_link_route *route, tf_time now, uint64_t token)
     if (probe >= route->probes) {
         return false;
     }
+    if (route->spacing != 0) {
+        route->unprobed = false; /* with traffic in every round trip, each PING would cause another */
+    }
     if (route->probes - probe <= TF_LINK_PROBE_TIMES) {
         tf_time sent_at = route->probe_times[probe % TF_LINK_PROBE_TIMES];
         tf_time *rtt = &route->probe_rtts[probe % TF_LINK_PROBE_TIMES];
@@ -212,7 +215,8 @@ static tf_time probe_due(const tf_link_route *route)
         return TF_NEVER;
     }
     if (route->verdict == TF_VERDICT_DOWN) {
-        return route->probe_at + route->down_delay;
+        tf_time delay = route->urgent ? tf_time_min(route->down_delay, TF_PROBE_DOWN_SOON) : route->down_delay;
+        return route->probe_at + tf_time_max(delay, route->spacing);
     }
     if (!tf_link_route_is_live(route)) {
         return TF_NEVER;

@@ -23,6 +23,7 @@ typedef struct tf_link_route {
     tf_time flip_at;
     tf_time wary_until; /* while UP: not trusted until then; TF_NEVER: trusted */
     tf_link_rtt rtt;
+    tf_time large_rtt;  /* of about a base packet: the last handshake, or a padded challenge if that was quicker */
     tf_time keepalive;  /* we are never silent for longer */
     tf_time idle_limit; /* nor is the peer */
     tf_time last_sent;
@@ -39,6 +40,8 @@ typedef struct tf_link_route {
     unsigned unanswered; /* in a row */
     tf_time probe_at;    /* of the last probe */
     tf_time down_delay;  /* between probes of a DOWN route */
+    tf_time spacing;     /* the least time between those: tf_link_spacing at the last tick */
+    bool urgent;         /* messages wait and no route works, so they do not back off */
     uint64_t token;      /* of the first probe; each has the next */
     uint64_t probes;
     tf_time probe_times[TF_LINK_PROBE_TIMES];

@@ -31,6 +31,7 @@ void tf_link_expect_rtt(tf_link *link, tf_time rtt)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_rtt *estimate = &link->routes[i].rtt;
+        tf_link_spacing_greeted(&link->routes[i], rtt);
         if ((i == TF_ROUTE_STREAM || !estimate->measured) && rtt > 2 * tf_time_max(estimate->smoothed, TF_RTT_INITIAL)) {
             tf_link_rtt_restart(estimate);
             estimate->smoothed = estimate->latest = rtt;

@@ -107,6 +107,12 @@ static tf_time span(const tf_link *link, tf_route route)
     return tf_time_max(TF_REDUNDANCY_SPAN, TF_REDUNDANCY_PROBES * tf_link_rtt_probe(&link->routes[route].rtt));
 }
 
+/* On a long path, silence means nothing until an answer could have come. */
+static bool is_overdue(const tf_link_route *r, tf_time silence)
+{
+    return silence >= tf_time_max(2 * r->spacing, r->rtt.least + r->rtt.least / 8);
+}
+
 static void check(tf_link *link, tf_time now, tf_route route, tf_link_watch *watch, bool proved)
 {
     tf_link_route *r = &link->routes[route];
@@ -117,7 +123,7 @@ static void check(tf_link *link, tf_time now, tf_route route, tf_link_watch *wat
         watch->check_at = TF_NEVER;
         tf_routes *told = watch == &link->watch_in[route] ? &link->events.lost_in : &link->events.lost_out;
         *told |= (tf_routes)(1u << route);
-    } else if (tf_link_route_is_live(r) && !r->probing) {
+    } else if (tf_link_route_is_live(r) && !r->probing && is_overdue(r, now - watch->since)) {
         tf_link_route_probe(r, now);
     }
 }

@@ -249,6 +249,7 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
                  .bond = agreed->leg.bond,
                  .max_delay = agreed->leg.max_delay_ms * TF_MS,
                  .addresses = true,
+                 .dialler = agreed->dialler,
                  .flows = (agreed->features & TF_FEATURE_FLOWS) != 0,
                  .compact = (agreed->features & TF_FEATURE_COMPACT) != 0,
                  .recv_window_segments = own->window_segments,

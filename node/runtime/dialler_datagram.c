@@ -186,11 +186,18 @@ static bool may_fall_back(const tf_udp_route *r)
            (tf_connection_live_routes(c) & c->agreed.send_routes & TF_ROUTES_STREAM) == 0;
 }
 
+/* On a very slow path, the time for a probe and for the peer's test of the new address. Otherwise 0. */
+static tf_time move_time(const tf_udp_route *r)
+{
+    return 4 * tf_link_spacing(r->leg->link, TF_ROUTE_DATAGRAM);
+}
+
 /* The time that a new socket needs to get an answer. */
 static tf_time round_trips(const tf_udp_route *r)
 {
     const tf_link *link = r->leg->link;
-    return 2 * tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
+    tf_time rtt = tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
+    return tf_time_max(2 * rtt, move_time(r));
 }
 
 /* Every address by every uplink. */
@@ -203,7 +210,7 @@ static size_t path_count(const tf_udp_route *r)
 static tf_time first_wait(const tf_udp_route *r)
 {
     return r->binding->listed.count > 1 ? TF_REOPEN_MIN + tf_time_max(round_trips(r), 2 * r->hello_rtt)
-                                        : TF_REOPEN_FIRST;
+                                        : tf_time_max(TF_REOPEN_FIRST, move_time(r));
 }
 
 /* All paths once, then with back-off. */

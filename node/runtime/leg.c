@@ -58,7 +58,12 @@ static void moved(tf_leg *leg, tf_datagram *socket, const tf_datagram_path *from
         leg->candidate.path = (tf_datagram_path){.peer = from->peer, .local = from->local};
         leg->candidate.socket = socket;
         leg->candidate.credit = 0;
-        tf_link_datagram_moved(leg->link, tf_edge_now());
+        if (tf_address_eq(&from->peer, &leg->candidate.last)) {
+            tf_link_datagram_moved_again(leg->link, tf_edge_now());
+        } else {
+            leg->candidate.last = from->peer;
+            tf_link_datagram_moved(leg->link, tf_edge_now());
+        }
     }
     if (tf_address_eq(&from->peer, &leg->candidate.path.peer)) {
         leg->candidate.credit += 3 * len;
@@ -122,9 +127,12 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
         }
         return;
     }
+    if (generation > leg->heard_generation) {
+        leg->heard_generation = generation;
+    }
     if (!leg->has_to || leg->socket == NULL) {
         tf_leg_set_datagram(leg, socket, &from->peer, &from->local);
-    } else if (opened.newest && generation == tf_keyring_newest(leg->keyring)) {
+    } else if (opened.newest && generation == leg->heard_generation) {
         moved(leg, socket, from, packet.len);
     }
     err = tf_link_recv_packet(leg->link, tf_edge_now(), generation, opened.pn, opened.plain);

@@ -37,8 +37,10 @@ struct tf_leg {
     struct {
         tf_datagram_path path; /* of an authenticated packet, while its source is challenged; otherwise not set */
         tf_datagram *socket;
-        size_t credit; /* bytes that may still go there: 3 times what came from it */
+        size_t credit;   /* bytes that may still go there: 3 times what came from it */
+        tf_address last; /* the source that was challenged last */
     } candidate;
+    uint64_t heard_generation; /* the newest that the peer has used; it lacks later ones if their WELCOME was lost */
     tf_direct_leg direct;
 };
 

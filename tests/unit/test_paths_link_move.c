@@ -312,6 +312,40 @@ START_TEST(link_move_measures_no_round_trips_meanwhile)
 }
 END_TEST
 
+static bool await_verdict(link_peer *p)
+{
+    tf_link_event event;
+    while (!take_event(p, TF_LINK_EVENT_MOVED, &event)) {
+        link_peer_wait(p, 10 * TF_MS);
+        (void)pull(p);
+    }
+    return event.moved;
+}
+
+START_TEST(link_move_late_answer_counts_only_for_its_address_and_if_the_old_one_is_silent)
+{
+    static const struct {
+        bool same_address;
+        bool old_answers;
+        bool moves;
+    } rows[] = {{true, false, true}, {false, false, false}, {true, true, false}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        link_peer p;
+        make_two_generations(&p);
+        tf_link_datagram_moved(p.link, p.now);
+        const challenges all = pull(&p);
+        ck_assert(!await_verdict(&p));
+        respond(&p, &all.candidate[1]);
+        if (rows[i].old_answers) {
+            respond(&p, &all.current[1]);
+        }
+        (rows[i].same_address ? tf_link_datagram_moved_again : tf_link_datagram_moved)(p.link, p.now);
+        ck_assert(await_verdict(&p) == rows[i].moves);
+        link_peer_free(&p);
+    }
+}
+END_TEST
+
 /* The link of `p` is a metered leg on standby, whose peer has shown two new addresses within one keepalive. */
 static void make_postponed(link_peer *p)
 {
@@ -367,6 +401,7 @@ int main(void)
         link_move_answer_without_a_test_moves_nothing,
         link_move_measures_no_round_trips_meanwhile,
         link_move_postponed_test_begins_when_needed_and_yields_to_a_newer_address,
+        link_move_late_answer_counts_only_for_its_address_and_if_the_old_one_is_silent,
         NULL,
     };
     return tf_test_run("paths/link, a new address", tests);
