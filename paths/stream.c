@@ -557,14 +557,19 @@ int tf_stream_socket(const tf_stream *stream)
     return stream->io.fd;
 }
 
-tf_time tf_stream_rtt(const tf_stream *stream)
+tf_time tf_stream_socket_rtt(int fd)
 {
     struct tcp_info info = {.tcpi_rtt = 0};
     socklen_t len = sizeof(info);
-    if (stream->io.fd < 0 || tf_os->getsockopt(stream->io.fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+    if (fd < 0 || tf_os->getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
         return 0;
     }
     return info.tcpi_rtt;
+}
+
+tf_time tf_stream_rtt(const tf_stream *stream)
+{
+    return tf_stream_socket_rtt(stream->io.fd);
 }
 
 void tf_stream_get_stats(const tf_stream *stream, tf_stream_stats *out)

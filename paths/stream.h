@@ -97,6 +97,7 @@ typedef struct tf_stream_target {
     const tf_bind *fallbacks;    /* each is tried too, once those before it have failed or had their head start */
     size_t fallback_count;       /* below TF_STREAM_BINDS_MAX, asserted */
     tf_time head_start;
+    tf_time renew;               /* see tf_stream_dial; 0: never */
     unsigned max_segment;        /* TCP_MAXSEG; 0: the system's */
     bool several_hosts;          /* other_node is reported only if that happened at every address */
     const tf_proxy *proxy;       /* copied; the addresses are then those of this HTTP proxy. NULL: none */
@@ -109,8 +110,10 @@ typedef struct tf_stream_target {
 /* Starts to dial as RFC 8305 says: families in turn, the next address TF_DIAL_STAGGER after the one before (sooner when
  * there are many, at once when an attempt has failed), and the first whose TLS handshake ends with the pinned key wins;
  * the others are closed. What goes wrong with the network is told by `ended`: of several failures the one that got
- * furthest. TF_ERR_USAGE: no address; TF_ERR_NOMEM,
- * TF_ERR_CRYPTO. */
+ * furthest. TF_ERR_USAGE: no address; TF_ERR_NOMEM, TF_ERR_CRYPTO.
+ *
+ * With `renew`, a dial that no address has answered outlasts its limit, so that the longest round trip fits. The kernel
+ * repeats a SYN ever more rarely, so a new attempt starts beside the old one at that interval. */
 TF_MUST_CHECK tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, const tf_stream_target *target,
                                     const tf_stream_ops *ops, void *ctx);
 
@@ -128,6 +131,9 @@ TF_MUST_CHECK tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env,
 /* The same for the client's handshake, with the pin and the limit of the target. */
 TF_MUST_CHECK tf_err tf_stream_connect(tf_stream **out, const tf_stream_env *env, int fd,
                                        const tf_stream_target *target, const tf_stream_ops *ops, void *ctx);
+
+/* True once the socket has taken any bytes, also those of the TLS handshake. */
+bool tf_stream_has_written(const tf_stream *stream);
 
 /* Another owner for the callbacks from now on (after HELLO it is known whose stream it is). Bytes that wait in tf_stream_in
  * are not told to it again before more come: look at them. */

@@ -7,6 +7,8 @@
 #include "paths/stream_internal.h"
 
 #define SLOW_TLS_MAX (10 * TF_SECOND)
+#define SILENT_MAX (18 * TF_SECOND) /* a round trip of 15 s, also if the first SYN is lost */
+#define STEP_TRIPS 4u               /* a step of the handshake takes one round trip, and a retransmission three */
 
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
 
@@ -208,13 +210,18 @@ static void allow_time(tf_stream *stream, tf_time wanted)
     }
 }
 
-/* A host that was slow to connect gets twice that time for the next step. */
+/* A host that was slow to connect gets twice that time for the next step, and more if the cause is its round trip.
+ * Without TCP timestamps, the kernel has no estimate after a repeated SYN. */
 static void extend_limit(const dial_attempt *attempt)
 {
     stream_dial *dial = attempt->stream->dial;
     tf_time now = tf_os->now();
     tf_time wanted = tf_time_min(2 * (now - attempt->began_at), SLOW_TLS_MAX);
-    allow_time(attempt->stream, wanted);
+    tf_time rtt = tf_stream_socket_rtt(attempt->io.fd);
+    if (rtt == 0 && dial->renew != 0) {
+        rtt = (now - attempt->began_at) / 2;
+    }
+    allow_time(attempt->stream, tf_time_max(wanted, STEP_TRIPS * tf_time_min(rtt, SILENT_MAX)));
     dial->last_resort_at = now + wanted + dial->head_start;
 }
 
@@ -270,6 +277,22 @@ static void read_reply(dial_attempt *attempt)
     }
 }
 
+static bool is_connected(const dial_attempt *attempt)
+{
+    return attempt->io.fd >= 0 && (attempt->ssl != NULL || attempt->tunnelling);
+}
+
+/* A second handshake on the same path would only delay the first. */
+static void stop_duplicates(const dial_attempt *attempt)
+{
+    dial_attempt *all = attempt->stream->dial->attempts;
+    for (dial_attempt *other = all; other < all + TF_STREAM_ATTEMPTS_MAX; other++) {
+        if (other != attempt && other->number == attempt->number) {
+            stop_attempt(other);
+        }
+    }
+}
+
 static void connected(dial_attempt *attempt)
 {
     tf_address local = {.len = 0};
@@ -282,6 +305,7 @@ static void connected(dial_attempt *attempt)
     if (error == 0 && tf_address_eq(&local, &attempt->remote)) {
         error = ECONNREFUSED; /* nobody listens there, and the port that we were given is the one we dialled */
     }
+    stop_duplicates(attempt);
     if (error != 0) {
         const tf_tls_result result = cannot_connect(error);
         attempt_failed(attempt, &result);
@@ -382,6 +406,21 @@ static bool try_address(tf_stream *stream, size_t index)
     return error == 0;
 }
 
+/* The address has attempts, and all of them have waited in vain for `renew`. */
+static bool needs_renewal(const stream_dial *dial, size_t number, tf_time now)
+{
+    bool any = false;
+    for (const dial_attempt *attempt = dial->attempts; attempt < dial->attempts + TF_STREAM_ATTEMPTS_MAX; attempt++) {
+        if (attempt->io.fd >= 0 && attempt->number == number) {
+            if (is_connected(attempt) || now < attempt->began_at + dial->renew) {
+                return false;
+            }
+            any = true;
+        }
+    }
+    return any && dial->renew != 0;
+}
+
 /* An attempt that hangs on a dead path must not delay the retry of one that was refused on a working path. */
 static void retry_failed(tf_stream *stream, tf_time now)
 {
@@ -389,7 +428,7 @@ static void retry_failed(tf_stream *stream, tf_time now)
     if (now >= dial->retry_at) {
         dial->retry_at = now + TF_DIAL_SPACING;
         for (size_t i = 0; i < dial->total && dial->running < TF_STREAM_ATTEMPTS_MAX; i++) {
-            if (dial->retry[i]) {
+            if (dial->retry[i] || needs_renewal(dial, i, now)) {
                 (void)try_address(stream, i);
             }
         }
@@ -428,9 +467,25 @@ void tf_stream_dial_next(tf_stream *stream)
     }
 }
 
+static bool is_silent(const stream_dial *dial)
+{
+    for (size_t i = 0; i < TF_STREAM_ATTEMPTS_MAX; i++) {
+        if (is_connected(&dial->attempts[i])) {
+            return false;
+        }
+    }
+    return dial->running > 0;
+}
+
 void tf_stream_dial_late(tf_stream *stream)
 {
     stream_dial *dial = stream->dial;
+    tf_time now = tf_os->now();
+    if (tf_time_max(now, dial->deadline) < dial->silent_until && is_silent(dial)) {
+        dial->deadline = dial->silent_until;
+        tf_stream_set_limit(stream, dial->deadline - now);
+        return;
+    }
     for (size_t i = 0; i < TF_STREAM_ATTEMPTS_MAX; i++) {
         if (dial->attempts[i].io.fd >= 0) {
             give_up(&dial->attempts[i]);
@@ -462,6 +517,8 @@ static void fill_dial(stream_dial *dial, const tf_stream_target *target)
     }
     dial->several_hosts = target->several_hosts;
     dial->deadline = tf_time_add(tf_os->now(), target->limit);
+    dial->renew = target->renew;
+    dial->silent_until = target->renew != 0 ? tf_os->now() + SILENT_MAX : 0;
     if (target->pin != NULL) {
         dial->pinned = true;
         dial->pin = *target->pin;

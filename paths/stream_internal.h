@@ -63,6 +63,8 @@ typedef struct stream_dial {
     tf_time last_resort_at;
     unsigned max_segment;
     tf_time deadline;
+    tf_time renew;
+    tf_time silent_until; /* replaces an earlier deadline while no attempt has connected */
     bool failed; /* `failure` of the stream is that of the address which got furthest */
     char failure_text[TF_STREAM_TEXT_MAX];
 } stream_dial;
@@ -134,6 +136,9 @@ bool tf_stream_flush(tf_stream *stream);
 TF_MUST_CHECK tf_err tf_stream_new(tf_stream **out, const tf_stream_env *env, const tf_stream_ops *ops, void *ctx);
 /* Makes events of the socket fd. */
 void tf_stream_use_socket(tf_stream *stream, int fd);
+
+/* Like tf_stream_rtt, for any TCP socket. */
+tf_time tf_stream_socket_rtt(int fd);
 
 /* -- stream_end.c -------------------------------------------------------------------------------------------------- */
 

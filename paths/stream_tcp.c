@@ -27,6 +27,11 @@ void tf_stream_cork(tf_stream *stream, bool is_corked)
     (void)tf_os->setsockopt(stream->io.fd, IPPROTO_TCP, TCP_CORK, &on, sizeof(on));
 }
 
+bool tf_stream_has_written(const tf_stream *stream)
+{
+    return stream->ssl != NULL && BIO_number_written(SSL_get_rbio(stream->ssl)) > 0;
+}
+
 bool tf_stream_has_crawled(const tf_stream *stream, tf_stream_mark *mark)
 {
     int queued = tf_stream_is_open(stream) ? tf_os->unacked(stream->io.fd) : -1;

@@ -15,6 +15,7 @@
 
 #define PLACE_PROBE (1 * TF_SECOND) /* how long the holder of an exclusive place may take to answer */
 #define PLACE_PROBE_MAX (5 * TF_SECOND) /* on a slow link; the newcomer abandons its dial after twice this time */
+#define HANDSHAKE_MAX (6 * TF_LINK_RTT_MAX) /* a round trip, and a retransmission each way */
 
 /* TCP and UDP on one address. */
 typedef struct tf_listen {
@@ -46,6 +47,7 @@ typedef struct tf_pending {
     bool lingers; /* nothing is read any more */
     tf_time accepted_at;
     uint64_t turn; /* of the loop, at that time */
+    tf_time opened_at; /* the end of the TLS handshake; 0: not yet */
     /* a HELLO that waits for the holder of its exclusive place to answer a probe */
     bool waits;
     tf_hello hello;
@@ -364,7 +366,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         return;
     }
-    tf_link_expect_rtt(leg->link, tf_edge_now() - p->accepted_at);
+    tf_link_expect_rtt(leg->link, tf_time_min(tf_edge_now() - p->accepted_at, TF_LINK_RTT_MAX));
     tf_stream *stream = p->stream;
     p->stream = NULL;
     tf_node *node = p->node;
@@ -582,8 +584,9 @@ static void on_readable(void *ctx, tf_stream *stream)
 
 static void on_opened(void *ctx, tf_stream *stream)
 {
-    (void)ctx;
     (void)stream;
+    tf_pending *p = ctx;
+    p->opened_at = tf_edge_now();
 }
 
 static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
@@ -607,6 +610,18 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 
 static const tf_stream_ops pending_ops = {.opened = on_opened, .readable = on_readable, .ended = on_ended};
 
+/* Once the client's first flight is answered, the rest depends on the path. Its round trip may be hidden behind a proxy
+ * or a circuit. The first flight and the HELLO each follow another packet at once, unless they are lost. */
+static tf_time handshake_deadline(const tf_pending *p)
+{
+    tf_time last = p->accepted_at + HANDSHAKE_MAX;
+    if (p->opened_at == 0 && tf_stream_has_written(p->stream)) {
+        return last;
+    }
+    tf_time from = tf_time_max(p->accepted_at, p->opened_at);
+    return tf_time_min(last, from + TF_HANDSHAKE_LIMIT + 4 * tf_stream_rtt(p->stream));
+}
+
 static void on_timer(void *ctx)
 {
     tf_pending *p = ctx;
@@ -616,6 +631,11 @@ static void on_timer(void *ctx)
     }
     if (p->waits) {
         (p->request != 0 ? enrollment_decided : place_decided)(p);
+        return;
+    }
+    tf_time deadline = handshake_deadline(p);
+    if (tf_edge_now() < deadline) {
+        tf_timer_set(&p->timer, tf_time_min(deadline, tf_edge_now() + TF_HANDSHAKE_LIMIT));
         return;
     }
     fail_handshake(p, TF_STREAM_TIMEOUT, "no HELLO in time");
@@ -643,7 +663,7 @@ static void accept_stream(tf_node *node, int fd, const tf_peer *via, uint64_t ci
     begin_handshake(p);
     tf_timer_init(&p->timer, node, on_timer, p);
     const tf_stream_env *server = tf_node_server_for(node, is_local);
-    if (tf_stream_accept(&p->stream, server, fd, TF_HANDSHAKE_LIMIT, &pending_ops, p) != TF_OK) {
+    if (tf_stream_accept(&p->stream, server, fd, HANDSHAKE_MAX, &pending_ops, p) != TF_OK) {
         node->stats.handshakes_failed++;
         pending_free(p);
         return;

@@ -17,6 +17,7 @@
 #include "node/sys/target.h"
 
 #define REJOIN_SPAN (10 * TF_SECOND) /* after a relay returns, the member may need a moment to join it again */
+#define RENEW_SOON (6 * TF_SECOND)   /* Linux 6.5 and later repeat a SYN each second for this long */
 
 typedef enum dial_state {
     WAITING,   /* for the redial timer, or for a reason to dial */
@@ -37,6 +38,7 @@ struct tf_dialler {
     const tf_candidate *candidate; /* the current dial goes to this relay instead of the current one; or NULL */
     tf_stream *dial;
     bool restarted; /* the current dial replaces one that a change of the network has ended */
+    unsigned overruns; /* dials in a row that connected and then ran out of time */
     uint64_t hellos;
     tf_hello hello; /* the one that was sent */
     tf_time hello_at;
@@ -126,10 +128,18 @@ static tf_dial_view view_of(const tf_dialler *d)
                           .refused = d->peer->failure.cause == TF_WAIT_REFUSED};
 }
 
+/* The time that a handshake needs beyond its round trips: on a narrow path, or behind a proxy that hides a long one. A
+ * single overrun may have been the start of an outage. */
+static tf_time extra_time(const tf_dialler *d)
+{
+    tf_time known = d->leg != NULL ? 2 * tf_link_spacing(d->leg->link, TF_ROUTE_STREAM) : 0;
+    return d->overruns > 1 && live_routes(d) == 0 ? 2 * TF_LINK_RTT_MAX : known;
+}
+
 static tf_time dial_limit(const tf_dialler *d)
 {
     tf_dial_view view = view_of(d);
-    return tf_dial_limit(&d->policy, &view);
+    return tf_dial_limit(&d->policy, &view) + extra_time(d);
 }
 
 /* The peer dialled us and we took it: it is the peer's to dial again. A member that went silent may never do so. */
@@ -489,8 +499,8 @@ static void dial_opened(void *ctx, tf_stream *stream)
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
     d->hello_at = tf_edge_now();
     tf_dial_view view = view_of(d);
-    tf_timer_set(&d->redial,
-                 d->hello_at + tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer)));
+    tf_time limit = tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer));
+    tf_timer_set(&d->redial, d->hello_at + limit + extra_time(d));
 }
 
 /* The stream went by another leg's uplink, only to bring the datagram keys. It must not carry messages: it would count
@@ -578,6 +588,7 @@ static void answered(tf_dialler *d, const tf_frame *frame)
     tf_welcome welcome;
     tf_agreed agreed;
     char text[TF_STREAM_TEXT_MAX];
+    d->overruns = 0;
     if (frame->type == TF_FRAME_CLOSE) {
         (void)snprintf(text, sizeof(text), "%.*s", (int)frame->u.close.reason.len,
                        (const char *)frame->u.close.reason.data);
@@ -630,6 +641,11 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     tf_dialler *d = ctx;
     char key[TF_NODE_ID_TEXT_LEN + 1];
     char text[TF_STREAM_TEXT_MAX] = "another host answered, without the key in the URI (a captive portal?)";
+    if (end->reason == TF_STREAM_TIMEOUT && end->stage != TF_STAGE_CONNECT) {
+        d->overruns++;
+    } else {
+        d->overruns = 0;
+    }
     if (end->system_error == ECONNREFUSED && d->candidate == NULL && d->peer->failover != NULL) {
         tf_failover_port_closed(d->peer->failover);
     }
@@ -691,13 +707,29 @@ static void dial_circuit(tf_dialler *d)
     }
     tf_dial_view view = view_of(d);
     tf_dial_begin(&d->policy, &view);
-    tf_stream_target target = {.pin = &peer->uri.node, .limit = TF_DIAL_LIMIT + 4 * relay->diallers->list[0].hello_rtt};
+    tf_stream_target target = {.pin = &peer->uri.node,
+                               .limit = TF_DIAL_LIMIT + 4 * relay->diallers->list[0].hello_rtt + extra_time(d)};
     tf_peer_count_dial(peer);
     d->state = DIALLING;
     tf_err err = tf_stream_connect(&d->dial, &peer->node->client, fd, &target, &dial_ops, d);
     if (err != TF_OK) {
         dial_failed(d, tf_err_text(err));
     }
+}
+
+bool tf_dialler_may_wait_long(const tf_peer *peer)
+{
+    return peer->connected || peer->options.connect_timeout >= 2 * TF_DIAL_LIMIT;
+}
+
+/* With a session, the limit already allows for the round trip, unless the path has changed and no route works. */
+static tf_time renewal_interval(const tf_dialler *d)
+{
+    if (live_routes(d) != 0 || !tf_dialler_may_wait_long(d->peer)) {
+        return 0;
+    }
+    return view_of(d).in_use && !tf_peer_is_online(d->peer) && d->peer->uri.redial_max == 0 ? RENEW_SOON
+                                                                                            : TF_DIAL_LIMIT;
 }
 
 static void dial_addresses(tf_dialler *d)
@@ -710,6 +742,7 @@ static void dial_addresses(tf_dialler *d)
     const tf_stream_target target = {.pin = &d->peer->uri.node,
                                      .bind = d->binding.planned,
                                      .limit = dial_limit(d),
+                                     .renew = renewal_interval(d),
                                      .fallback_count = binds - 1,
                                      .max_segment = tf_dial_max_segment(&d->policy)};
     d->state = DIALLING;
@@ -774,6 +807,7 @@ static void on_redial(void *ctx)
     if (d->state == WAITING) {
         (d->binding.is_via ? dial_circuit : start_dial)(d);
     } else if (d->state == DIALLING) {
+        d->overruns++;
         dial_failed(d, "no WELCOME in time");
     }
 }

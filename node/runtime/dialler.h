@@ -66,4 +66,7 @@ void tf_dialler_new_generation(tf_dialler *d, const char *reason);
 /* Everything comes by the other route while this one claims to be up. */
 void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route);
 
+/* A dial may outlast TF_DIAL_LIMIT, and still report its failure before the connect timeout. */
+bool tf_dialler_may_wait_long(const tf_peer *peer);
+
 #endif

@@ -229,6 +229,7 @@ static void dial_addresses(alternative *relay)
     const tf_stream_target target = {.pin = &relay->candidate.where.node,
                                      .bind = relay->candidate.binds,
                                      .limit = TF_DIAL_LIMIT,
+                                     .renew = tf_dialler_may_wait_long(relay->peer) ? TF_DIAL_LIMIT : 0,
                                      .fallback_count = binds - 1,
                                      .max_segment = tf_dial_max_segment(first.policy)};
     relay->address_count = relay->host.count;
