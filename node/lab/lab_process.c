@@ -53,6 +53,9 @@ static const char *last_words(const tf_lab *lab, uint32_t node, const char *suff
     while (len > 0 && out[len - 1] == '\n') {
         len--;
     }
+    if (len == 0) {
+        return "it printed no error";
+    }
     out[len] = '\0';
     char *line = strrchr(out, '\n');
     return line != NULL ? line + 1 : out;
