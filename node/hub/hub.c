@@ -6,6 +6,7 @@
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/hub_watch.h"
+#include "node/hub/pattern_cursor.h"
 #include "node/hub/port_peer.h"
 
 #define VISITS_PER_RUN 256u
@@ -84,12 +85,14 @@ static void tick(tf_service *service)
     (void)tf_hub_poll_store(hub);
     tf_hub_retention_tick(hub);
     tf_hub_ready_tick(hub);
+    tf_pattern_cursors_tick(hub);
 }
 
 static tf_time deadline(const tf_service *service)
 {
     const tf_hub *hub = TF_CONST_CONTAINER(service, tf_hub, service);
-    return tf_time_min(tf_hub_retention_deadline(hub), tf_hub_ready_deadline(hub));
+    return tf_time_min(tf_hub_retention_deadline(hub),
+                       tf_time_min(tf_hub_ready_deadline(hub), tf_pattern_cursors_deadline(hub)));
 }
 
 static tf_err make_buffers(tf_hub *hub)
@@ -176,6 +179,7 @@ void tf_hub_free(tf_hub *hub)
     tf_hub_pending_free_all(hub);
     tf_hub_retention_free(hub);
     tf_hub_ready_free(hub);
+    tf_pattern_cursors_free(hub);
     tf_hub_notices_free(hub);
     tf_hub_time_free(hub);
     tf_channels_clear(&hub->channels);

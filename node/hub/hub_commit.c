@@ -530,6 +530,7 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
 {
     tf_channel *channel = pending->channel;
     pending->done = true;
+    tf_pattern_cursors_note_commit(hub);
     if (pending->renews) {
         tf_hub_renewed(hub, pending);
         return;

@@ -71,6 +71,12 @@ struct tf_hub {
     struct tf_hub_changes *changes;
     struct tf_hub_commit *commit;
     struct tf_hub_ready *ready;
+    struct { /* pattern_cursor.c */
+        struct tf_unsaved_pattern *unsaved;
+        size_t count;
+        bool may_fit;
+        tf_time retry_at;
+    } patterns;
     tf_hub_room room;
     struct tf_names *names;
     struct tf_mirrors *mirrors; /* NULL: no channel has another home */

@@ -12,6 +12,9 @@
 #define QUEUED_MAX 16384u     /* pending changes at which forget_pattern pauses: twice the channels of a subscriber */
 #define HASH_LEN ((size_t)12) /* hexadecimal digits; only the names of one key must differ */
 #define PATTERN_AT (2 * HASH_LEN)
+#define UNSAVED_MAX 1024u /* some 200 kB, and few enough to search */
+#define UNSAVED_PAUSE                                                                                                  \
+    TF_SECOND /* between two tries, since a nearly full store may take one change and refuse the next */
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
 
@@ -171,12 +174,72 @@ static bool walk_next(const shard *s, walk *w)
     return false;
 }
 
+/* -- cursors that a full store has refused ------------------------------------------------------------------------- */
+
+/* It waits in memory until the store commits again. */
+typedef struct tf_unsaved_pattern {
+    struct tf_unsaved_pattern *next;
+    tf_store_cursor cursor;
+    uint8_t name[TF_CURSOR_NAME_MAX];
+} unsaved;
+
+/* The link to it, or the one at the end of the list. */
+static unsaved **find_unsaved(const shard *s, tf_slice name)
+{
+    unsaved **at = &s->hub->patterns.unsaved;
+    while (*at != NULL && !(tf_node_id_eq(&(*at)->cursor.owner, s->owner) && tf_slice_eq((*at)->cursor.name, name))) {
+        at = &(*at)->next;
+    }
+    return at;
+}
+
+static void drop_unsaved(tf_hub *hub, unsaved **at)
+{
+    unsaved *entry = *at;
+    if (entry != NULL) {
+        *at = entry->next;
+        hub->patterns.count--;
+        tf_free(hub->config.mem, entry, sizeof(*entry));
+    }
+}
+
+/* False: there is no room. */
+static bool add_unsaved(const shard *s, tf_store_cursor cursor)
+{
+    unsaved **at = find_unsaved(s, cursor.name);
+    if (*at != NULL) {
+        return true;
+    }
+    unsaved *entry = s->hub->patterns.count < UNSAVED_MAX ? tf_alloc(s->hub->config.mem, sizeof(*entry)) : NULL;
+    if (entry == NULL) {
+        return false;
+    }
+    *entry = (unsaved){.cursor = cursor};
+    memcpy(entry->name, cursor.name.data, cursor.name.len);
+    entry->cursor.name.data = entry->name;
+    entry->cursor.owner = *s->owner;
+    s->hub->patterns.count++;
+    *at = entry;
+    return true;
+}
+
+void tf_pattern_cursors_free(tf_hub *hub)
+{
+    while (hub->patterns.unsaved != NULL) {
+        drop_unsaved(hub, &hub->patterns.unsaved);
+    }
+}
+
 /* -- saving -------------------------------------------------------------------------------------------------------- */
 
 /* A subscription that has cursors already, as after an upgrade, began no later than the oldest of them was set. */
-static tf_store_cursor begin_now(const shard *s, tf_port *port, const tf_args_watch *watch)
+static tf_store_cursor beginning_of(const shard *s, tf_port *port, const tf_args_watch *watch, tf_slice name)
 {
-    tf_store_cursor cursor = {.moved_ms = tf_hub_store_time(s->hub, s->hub->wall_ms)};
+    const unsaved *earlier = *find_unsaved(s, name);
+    if (earlier != NULL) {
+        return earlier->cursor;
+    }
+    tf_store_cursor cursor = {.name = name, .moved_ms = tf_hub_store_time(s->hub, s->hub->wall_ms)};
     walk w = {.pattern = watch->pattern, .durable = watch->durable};
     if (port->first_pattern_ms == 0) {
         port->first_pattern_ms = cursor.moved_ms;
@@ -197,14 +260,12 @@ static void report_loss(const shard *s, tf_slice pattern, tf_slice cause)
 }
 
 /* Queues the next change that a new cursor needs, if there is room. */
-static void add_step(const shard *s, tf_port *port, const tf_args_watch *watch, tf_slice name)
+static void add_step(const shard *s, tf_store_cursor cursor)
 {
     usage u = shard_usage(s);
     if (!s->exists) {
         shard_create(s);
     } else if (!u.is_full) {
-        tf_store_cursor cursor = begin_now(s, port, watch);
-        cursor.name = name;
         cursor.epoch = u.latest + 1;
         (void)shard_put(s, NULL, cursor);
     } else if (u.count > 0 && shard_delete(s, NULL, u.stalest.name)) {
@@ -240,14 +301,52 @@ tf_err tf_pattern_cursor_save(const tf_port_call *call, const tf_args_watch *wat
     if (hub->sharing != NULL && !hub->sharing->is_reachable(hub->store.ctx)) {
         return TF_ERR_IO;
     }
+    cursor = beginning_of(&s, call->port, watch, name);
     if (++*commits <= COMMITS_MAX) {
-        add_step(&s, call->port, watch, name);
+        add_step(&s, cursor);
     }
     if (shard_is_changing(&s)) {
         return TF_ERR_AGAIN;
     }
-    report_loss(&s, watch->pattern, tf_slice_str("the store is full or not writable"));
+    if (add_unsaved(&s, cursor)) {
+        const tf_slice cause = tf_slice_str("the store is full or not writable; make room before the relay restarts");
+        tf_hub_report(hub, "pattern_cursor_unsaved", s.owner, watch->pattern, &cause, 1);
+    } else {
+        report_loss(&s, watch->pattern, tf_slice_str("the store is full or not writable"));
+    }
     return TF_OK;
+}
+
+void tf_pattern_cursors_note_commit(tf_hub *hub)
+{
+    hub->patterns.may_fit = hub->patterns.unsaved != NULL;
+}
+
+tf_time tf_pattern_cursors_deadline(const tf_hub *hub)
+{
+    return hub->patterns.may_fit ? hub->patterns.retry_at : TF_NEVER;
+}
+
+void tf_pattern_cursors_tick(tf_hub *hub)
+{
+    if (hub->rpc.now < tf_pattern_cursors_deadline(hub)) {
+        return;
+    }
+    hub->patterns.may_fit = false;
+    hub->patterns.retry_at = hub->rpc.now + UNSAVED_PAUSE;
+    for (unsaved **at = &hub->patterns.unsaved; *at != NULL;) {
+        tf_store_cursor stored;
+        shard s;
+        shard_init(&s, hub, &(*at)->cursor.owner);
+        if (shard_find(&s, (*at)->cursor.name, &stored)) {
+            drop_unsaved(hub, at);
+            continue;
+        }
+        if (!shard_is_changing(&s)) {
+            add_step(&s, (*at)->cursor);
+        }
+        at = &(*at)->next;
+    }
 }
 
 /* -- resuming ------------------------------------------------------------------------------------------------------ */
@@ -328,6 +427,7 @@ static tf_err forget(const tf_port_call *call, tf_hub_request *request)
     bool has_room = call->port->waiting_opens < TF_HUB_OPENS_MAX;
     shard s;
     shard_init(&s, hub, &deletion.owner);
+    drop_unsaved(hub, find_unsaved(&s, name_of(&request->watch, name)));
     while (has_room && walk_next(&s, &w)) {
         if (tf_hub_may_by_name(call->port, w.channel.name, TF_RIGHT_READ)) {
             last = tf_hub_committing(hub) < QUEUED_MAX ? tf_hub_cursor_put(hub, NULL, &w.channel, &deletion) : NULL;

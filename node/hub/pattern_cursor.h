@@ -14,9 +14,14 @@
 #include "node/hub/hub_pending.h"
 
 /* Stores the caller's cursor for this pattern unless it exists. TF_ERR_AGAIN: repeat the call after the next commit, with
- * the same *commits, which starts at 0. TF_ERR_IO: the shared store is unreachable. A store without room is only logged,
- * because its subscribers must still be able to read it. */
+ * the same *commits, which starts at 0. TF_ERR_IO: the shared store is unreachable. If the store has no room, the cursor
+ * waits in memory, because subscribers must still be able to read. */
 TF_MUST_CHECK tf_err tf_pattern_cursor_save(const tf_port_call *call, const tf_args_watch *watch, unsigned *commits);
+/* These four save the cursors that wait in memory, once the store has committed something else. */
+void tf_pattern_cursors_note_commit(tf_hub *hub);
+tf_time tf_pattern_cursors_deadline(const tf_hub *hub);
+void tf_pattern_cursors_tick(tf_hub *hub);
+void tf_pattern_cursors_free(tf_hub *hub);
 /* Moves the start back to the first message since the caller's matching patterns began, unless the channel has a cursor.
  * TF_ERR_AGAIN: ask again after TF_STORE_READ_READY. */
 TF_MUST_CHECK tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscribe *args,

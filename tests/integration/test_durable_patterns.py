@@ -1,5 +1,6 @@
 """A durable pattern subscription receives everything that was stored since its first run."""
 import json
+import subprocess
 
 import lib
 import machine
@@ -126,13 +127,17 @@ def test_key_with_too_many_patterns_loses_the_least_recently_used(world):
     relay.err.wait_match("pattern_cursor_lost.*0/0/")
 
 
-def test_full_disk_does_not_keep_a_new_pattern_from_reading(world):
+def test_pattern_that_begins_on_a_full_disk_reads_and_skips_nothing(world):
     with machine.small_disk(world, "8m"):
         relay = world.relay(data="disk/relay")
         publish(world, relay, "z/1", "one")
         world.pub(relay.uri, "filler", stdin=(b"x" * 100000 + b"\n") * 100).err.wait_for("store_full")
         assert start(world, relay, "z/*", "--from", "first", "-n", "1").succeeds() == b"one\n"
-        relay.err.wait_for("pattern_cursor_lost")
+        watch(world, relay, "y/*").kill()
+        relay.err.wait_for("pattern_cursor_unsaved")
+        subprocess.run(["mount", "-o", "remount,size=64m", world.path("disk")], check=True)
+        publish(world, relay, "y/1", "one")
+        assert first_body(world, relay, "y/1", "y/*") == "one"
 
 
 def test_python_subscription_survives_a_restore(world):
