@@ -46,7 +46,11 @@ static tf_slice read_bare(config_parser *p, tf_slice value)
             is_doubtful = true;
         }
     }
-    if (is_doubtful || memchr(value.data, ',', value.len) != NULL || tf_user_name_unprefixed(value).len < value.len) {
+    if (tf_user_name_unprefixed(value).len < value.len) {
+        tf_config_warn(p, p->pair_line,
+                       "deny_name: all of %s is one name; remove the prefix, or use quotes if it is part of the name",
+                       tf_quote(value).text);
+    } else if (is_doubtful || memchr(value.data, ',', value.len) != NULL) {
         tf_config_warn(p, p->pair_line, "deny_name: all of %s is one name; put it in quotes if that is intended",
                        tf_quote(value).text);
     }
