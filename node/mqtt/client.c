@@ -26,6 +26,7 @@ static tf_slice without_secret(tf_slice user)
 
 void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, const char *event, const char *why)
 {
+    uint8_t certificate[TF_MQTT_CERTIFICATE_MAX];
     tf_mqtt_packet connect = {0};
     tf_mqtt_header header = {0};
     tf_slice input = tf_mqtt_buffer_bytes(&client->input);
@@ -36,6 +37,11 @@ void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, c
                header.size <= input.len) {
         (void)tf_mqtt_packet_decode(tf_slice_of(input.data, header.size), TF_MQTT_V311, TF_MQTT_FROM_CLIENT, &connect);
         connect.connect.user = without_secret(connect.connect.user);
+        if (connect.connect.user.len == 0) {
+            tf_mqtt_credentials known = {0};
+            client->transport->vouch(client->owner, &known, certificate);
+            connect.connect.user = known.certificate.common_name;
+        }
     }
     TF_MQTT_LOG(tf_mqtt_broker_of(client), level, event,
                 (tf_mqtt_log_field){.key = "address", .address = client->address},

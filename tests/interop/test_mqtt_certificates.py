@@ -124,7 +124,7 @@ def test_reload_disconnects_a_revoked_certificate_and_drops_its_will(world):
     stolen.is_closed(REFUSED)
     old_tls.is_closed(REFUSED)
     before_connect.connect(reason=REFUSED)
-    relay.relay.err.wait_for("the certificate is revoked")
+    relay.relay.err.wait_match("mqtt_refused.* user=pump .*the certificate is revoked")
     for context, session in resumable:
         again = context.wrap_socket(socket.create_connection(("127.0.0.1", relay.port)), session=session)
         wire.Connection(again).connect(reason=REFUSED)
