@@ -47,7 +47,8 @@ struct tf_bridge {
     tf_time reported_at;
     tf_time stalled_at; /* the first report of the current stall */
     uint64_t sampled_backlog;
-    finder finders[]; /* one for each rule; the rules follow */
+    tf_time backlog_since; /* the first of the current samples above 0 */
+    finder finders[];      /* one for each rule; the rules follow */
 };
 
 static bool is_online(const tf_bridge *bridge)
@@ -190,6 +191,18 @@ static void on_search(void *ctx)
     }
 }
 
+/* On a long path, each single message is a backlog until its ack arrives. */
+static bool may_be_in_flight(const tf_bridge *bridge, tf_time now)
+{
+    tf_peer_stats stats = {0};
+    if (bridge->peer != NULL) {
+        tf_peer_get_stats(bridge->peer, &stats);
+    }
+    tf_time rtt =
+        tf_time_max(stats.routes[TF_ROUTE_STREAM].stats.rtt_min, stats.routes[TF_ROUTE_DATAGRAM].stats.rtt_min);
+    return now - bridge->backlog_since + SAMPLE_EVERY < 2 * rtt;
+}
+
 /* Reports cost traffic on a metered link, so a backlog that moves only a little is reported rarely. */
 static void on_sample(void *ctx)
 {
@@ -205,6 +218,12 @@ static void on_sample(void *ctx)
     uint64_t change = backlog > report->backlog ? backlog - report->backlog : report->backlog - backlog;
     bool is_due = backlog == 0 || backlog == bridge->sampled_backlog || change > 8 + report->backlog / 8 ||
                   now - bridge->reported_at >= SMALL_CHANGES_EVERY;
+    if (bridge->sampled_backlog == 0) {
+        bridge->backlog_since = now;
+    }
+    if (report->backlog == 0 && backlog > 0 && may_be_in_flight(bridge, now)) {
+        is_due = false;
+    }
     if (report->stalled == 0) {
         bridge->stalled_at = now;
     } else if (backlog > 0 &&
