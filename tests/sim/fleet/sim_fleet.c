@@ -92,6 +92,7 @@ static int expect(const options *o)
             }
             attempts++;
             if (HAS(run(o, seed, i), o->expected - expected_failures)) {
+                (void)printf("a known fault; see tests/sim/fleet/expected.c\n");
                 return EXIT_SKIPPED;
             }
         }
