@@ -37,11 +37,11 @@ typedef struct tf_link_route {
     bool unprobed;       /* the same for sparse traffic, which causes no probe */
     bool awaits_ack;     /* the last probe was a segment, and this route has not brought its ack */
     bool congested;      /* answers may be waiting behind a backlog, so more may be missed */
+    bool urgent;         /* messages wait and no route works, so probes do not back off */
     unsigned unanswered; /* in a row */
     tf_time probe_at;    /* of the last probe */
     tf_time down_delay;  /* between probes of a DOWN route */
     tf_time spacing;     /* the least time between those: tf_link_spacing at the last tick */
-    bool urgent;         /* messages wait and no route works, so they do not back off */
     uint64_t token;      /* of the first probe; each has the next */
     uint64_t probes;
     tf_time probe_times[TF_LINK_PROBE_TIMES];

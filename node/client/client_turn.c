@@ -336,8 +336,10 @@ static tf_err close_refused(tf_client_channel *channel, const tf_result_refusal 
 
 static tf_err answered(tf_request *request, const tf_router_event *event)
 {
-    if (request->channel != NULL && request->kind != TF_REQUEST_SEND && request->kind != TF_REQUEST_ASK &&
-        !tf_retry_is_waiting(&request->channel->retry)) {
+    const tf_request_kind kind = request->kind;
+    bool is_of_channel = kind == TF_REQUEST_OPEN || kind == TF_REQUEST_SUBSCRIBE || kind == TF_REQUEST_HEAD ||
+                         kind == TF_REQUEST_CLOSE || kind == TF_REQUEST_CONFIRM;
+    if (is_of_channel && !tf_retry_is_waiting(&request->channel->retry)) {
         tf_retry_succeeded(&request->channel->retry);
     }
     switch (request->kind) {

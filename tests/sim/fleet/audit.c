@@ -166,7 +166,7 @@ static void account_for_push(fleet *f, message *m, newer after)
 {
     const circumstances setup = f->plan->setup;
     /* The sources of a merged channel have no common order, so earlier messages can push this one out too. */
-    const bool exceeds_share = after.bytes >= DEPOT_SHARE || streams[m->stream].channel == MERGED;
+    const bool exceeds_share = after.bytes >= (uint64_t)DEPOT_SHARE || streams[m->stream].channel == MERGED;
     if (m->stored_in != f->audits) {
         m->is_written_off = true;
         if (world_now() > m->sent_at + DEPOT_AGE || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
@@ -210,7 +210,7 @@ static void account_for(fleet *f, message *m, newer after)
         account_for_push(f, m, after);
         return;
     }
-    const bool is_evictable = HAS(f->plan->setup, SMALL_MQTT) && after.bytes >= LOCAL_SHARE;
+    const bool is_evictable = HAS(f->plan->setup, SMALL_MQTT) && after.bytes >= (uint64_t)LOCAL_SHARE;
     for (EACH_VEHICLE(v, f)) {
         if (v->role != MEMBER || v->name != m->name || !is_of_this_shift(f, m)) {
             continue;

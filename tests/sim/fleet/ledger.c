@@ -6,19 +6,19 @@
 #define OFFSETS 4096u
 
 const stream streams[STREAM_COUNT] = {
-    [ALARM] = {"alarm/door", UP, ALARMS, 2, 16, .period = 5 * TF_SECOND},
-    [POSITION] = {"data/position", UP, DATA, 1, 60, .period = 3 * TF_SECOND},
-    [SPEED] = {"data/speed", UP, DATA, 1, 16, .period = 10 * TF_SECOND, .expires = true},
-    [DEBUG] = {"data/debug", UP, DATA, 1, 16, .period = 20 * TF_SECOND, .only_in = BIT(REFUSED_TOPIC)},
-    [ENGINE] = {"parts/engine", UP, MERGED, 1, 12000, .period = 30 * TF_SECOND}, /* it travels in parts */
-    [TIRES] = {"parts/tires", UP, MERGED, 1, 16, .period = 10 * TF_SECOND},
-    [PHOTO] = {"photo/front", UP, IMAGES, 1, BODY_MAX, .period = TF_SECOND, .only_in = BIT(PHOTOS)},
-    [COUNTER] = {"counter/ticks", UP, COUNTERS, 1, 8, .period = TF_SECOND, .only_in = BIT(FLOOD)},
-    [COMMAND] = {"agent/cmd/lock", DOWN, COMMANDS, 2, 16, .period = 5 * TF_SECOND},
-    [RECALL] = {"agent/cmd/recall", DOWN, COMMANDS, 1, 16, .period = 10 * TF_SECOND, .expires = true},
-    [ORDER] = {"agent/cmd/order", DOWN, COMMANDS, 1, 200, .period = 10 * TF_SECOND},
-    [CABIN] = {"agent/cabin", LOCAL, LOCAL_TOPICS, 1, 16, .period = 5 * TF_SECOND},
-    [FRAME] = {"camera", LOCAL, LOCAL_TOPICS, 0, 100000, .period = TF_SECOND, .only_in = BIT(CAMERA)},
+    [ALARM] = {"alarm/door", UP, ALARMS, 2, .size = 16, .period = 5 * TF_SECOND},
+    [POSITION] = {"data/position", UP, DATA, 1, .size = 60, .period = 3 * TF_SECOND},
+    [SPEED] = {"data/speed", UP, DATA, 1, .size = 16, .period = 10 * TF_SECOND, .expires = true},
+    [DEBUG] = {"data/debug", UP, DATA, 1, .size = 16, .period = 20 * TF_SECOND, .only_in = BIT(REFUSED_TOPIC)},
+    [ENGINE] = {"parts/engine", UP, MERGED, 1, .size = 12000, .period = 30 * TF_SECOND}, /* it travels in parts */
+    [TIRES] = {"parts/tires", UP, MERGED, 1, .size = 16, .period = 10 * TF_SECOND},
+    [PHOTO] = {"photo/front", UP, IMAGES, 1, .size = BODY_MAX, .period = TF_SECOND, .only_in = BIT(PHOTOS)},
+    [COUNTER] = {"counter/ticks", UP, COUNTERS, 1, .size = 8, .period = TF_SECOND, .only_in = BIT(FLOOD)},
+    [COMMAND] = {"agent/cmd/lock", DOWN, COMMANDS, 2, .size = 16, .period = 5 * TF_SECOND},
+    [RECALL] = {"agent/cmd/recall", DOWN, COMMANDS, 1, .size = 16, .period = 10 * TF_SECOND, .expires = true},
+    [ORDER] = {"agent/cmd/order", DOWN, COMMANDS, 1, .size = 200, .period = 10 * TF_SECOND},
+    [CABIN] = {"agent/cabin", LOCAL, LOCAL_TOPICS, 1, .size = 16, .period = 5 * TF_SECOND},
+    [FRAME] = {"camera", LOCAL, LOCAL_TOPICS, 0, .size = 100000, .period = TF_SECOND, .only_in = BIT(CAMERA)},
 };
 
 /* What follows the number in a body. It compresses to about a half. */

@@ -33,10 +33,10 @@ typedef struct stream {
     direction direction;
     channel_id channel;
     uint8_t qos;
+    bool expires;
     uint32_t size;
     tf_time period;
     circumstances only_in; /* 0: always, for every vehicle */
-    bool expires;
 } stream;
 
 extern const stream streams[STREAM_COUNT];

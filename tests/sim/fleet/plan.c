@@ -107,6 +107,14 @@ circumstances plan_parse(const char *names)
     return set;
 }
 
+static size_t append_lowercase(char *text, size_t len, const char *word)
+{
+    for (; *word != '\0'; word++) {
+        text[len++] = (char)(tolower)(*word);
+    }
+    return len;
+}
+
 const char *plan_describe(circumstances set)
 {
     static char text[CIRCUMSTANCE_COUNT * 24];
@@ -115,9 +123,7 @@ const char *plan_describe(circumstances set)
         if (!HAS(set, kind)) {
             continue;
         }
-        for (const char *letter = kinds[kind].name; *letter != '\0'; letter++) {
-            text[len++] = (char)tolower(*letter);
-        }
+        len = append_lowercase(text, len, kinds[kind].name);
         text[len++] = ' ';
     }
     text[len > 0 ? len - 1 : 0] = '\0';

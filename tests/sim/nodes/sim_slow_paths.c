@@ -162,7 +162,7 @@ START_TEST(contacts_of_three_seconds_deliver)
         tf_store_channel before;
         tf_store_channel after;
         set_outage(true);
-        world_run(&w, (tf_time)(_i + 1) * 57 * TF_SECOND + contact * 370 * TF_MS);
+        world_run(&w, (tf_time)(_i + 1) * 57 * TF_SECOND + contact * (370 * TF_MS));
         ck_assert(disk_peek_channel(w.disk, tf_slice_str("c"), &before));
         set_outage(false);
         world_run(&w, 2700 * TF_MS); /* later packets would not arrive within the contact */

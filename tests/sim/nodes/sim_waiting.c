@@ -391,7 +391,7 @@ START_TEST(message_is_repeated_rarely_if_nothing_else_can_test_the_disk)
 {
     start(&(scenario){"no probe", PUSH, DISK_FULL, 2, 20000, 0, OLD_DEPOT});
     suffer_for(11 * MINUTE);
-    ck_assert_uint_lt(bytes_per_hour(20, false), 60 * w.s.size);
+    ck_assert_uint_lt(bytes_per_hour(20, false), (uint64_t)60 * w.s.size);
     set_fault(false);
     expect_recovery(2, 5 * MINUTE);
 }
