@@ -46,6 +46,9 @@ static void check_hour(const traffic *t, unsigned hour, const size_t most[NET_EN
 
 static void check_silence(traffic *t)
 {
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_path_of(t->ends.net, end)->loss = 0; /* the bound below counts no repeated probes */
+    }
     ends_run_for(&t->ends, 60 * TF_SECOND);
     uint64_t before[NET_ENDS] = {t->ends.end[0].packets, t->ends.end[1].packets};
     ends_run_for(&t->ends, 600 * TF_SECOND);
