@@ -39,6 +39,8 @@
     X(NAMES, 9, "names")           /* resolves the names of peers, and takes circuits that name their callers */       \
     X(COMPACT, 10, "compact")      /* takes short frames and compact messages */                                       \
     X(ZSTD, 11, "zstd")            /* the dialler asks for compressed messages in both directions */                   \
+    X(BULK, 12, "bulk")            /* takes the link's bulk sequence */                                                \
+    X(BULK_COPIES, 13, "bulk-copies") /* the dialler asks for a copy of bulk on every uplink with a slot */            \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {

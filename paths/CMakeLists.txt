@@ -6,6 +6,7 @@ tf_library(tf_paths
         link.c
         link_ack.c
         link_budget.c
+        link_bulk.c
         link_congestion.c
         link_control.c
         link_datagram.c

@@ -21,10 +21,9 @@ const char *tf_verdict_name(tf_verdict verdict)
 
 /* --- life --- */
 
-static tf_err init_recv(tf_link_bond *bond)
+tf_link_recv_config tf_link_recv_config_of(const tf_link_config *config)
 {
-    const tf_link_config *config = &bond->config;
-    const tf_link_recv_config recv = {
+    return (tf_link_recv_config){
         .dedup = config->dedup,
         .rand = config->rand,
         .sender = config->peer,
@@ -35,7 +34,6 @@ static tf_err init_recv(tf_link_bond *bond)
         .max_bytes = config->recv_window_bytes,
         .max_message = config->recv_max_message,
     };
-    return tf_link_recv_init(&bond->recv, &recv, config->mem, &bond->pool);
 }
 
 tf_err tf_link_new(tf_link **out, const tf_link_config *config, tf_time now)
@@ -57,7 +55,8 @@ tf_err tf_link_new(tf_link **out, const tf_link_config *config, tf_time now)
     bond->ring.max_bytes = config->send_window_bytes;
     bond->failure_at = TF_NEVER;
     bond->trim_at = TF_NEVER;
-    tf_err err = init_recv(bond);
+    const tf_link_recv_config recv = tf_link_recv_config_of(config);
+    tf_err err = tf_link_recv_init(&bond->recv, &recv, config->mem, &bond->pool);
     tf_link *link = err == TF_OK ? tf_link_leg_new(bond, &(tf_leg_config){0}) : NULL;
     if (link == NULL) {
         tf_link_recv_free(&bond->recv);
@@ -82,7 +81,7 @@ void tf_link_free(tf_link *link)
     }
     tf_link_flow_out_free(bond);
     tf_link_flow_in_free(bond);
-    tf_free(mem, bond->waiting, bond->waiting_len);
+    tf_link_bulk_free(bond);
     tf_link_recv_free(&bond->recv);
     tf_link_ring_free(&bond->ring);
     tf_link_pool_trim(&bond->pool);
@@ -91,70 +90,9 @@ void tf_link_free(tf_link *link)
 
 /* --- sending --- */
 
-static size_t segments_of(size_t len)
-{
-    return len == 0 ? 1 : (len + TF_SEGMENT_DATA_MAX - 1) / TF_SEGMENT_DATA_MAX;
-}
-
-/* Puts message[from, end) into the ring; it is the whole message or a part of one. There is room. */
-static tf_err push(tf_link *link, tf_time now, tf_slice message, size_t from, size_t end)
-{
-    size_t count = end == from ? 1 : segments_of(end - from);
-    tf_err err = tf_link_ring_reserve(&link->bond->ring, count);
-    for (size_t i = 0; err == TF_OK && i < count; i++) {
-        size_t at = from + i * TF_SEGMENT_DATA_MAX;
-        size_t len = end - at < TF_SEGMENT_DATA_MAX ? end - at : TF_SEGMENT_DATA_MAX;
-        uint8_t flags = (uint8_t)((at == 0 ? TF_SEGMENT_FIRST : 0u) | (at + len == message.len ? TF_SEGMENT_LAST : 0u));
-        err = tf_link_ring_push(&link->bond->ring, now, flags, tf_slice_of(message.data + at, len));
-        if (err != TF_OK) {
-            tf_link_ring_unpush(&link->bond->ring, i);
-        }
-    }
-    return err;
-}
-
-/* The waiting message goes on as far as there is room; without memory it tries again at the next ack. */
-static void feed_waiting(tf_link *link, tf_time now)
-{
-    tf_slice message = tf_slice_of(link->bond->waiting, link->bond->waiting_len);
-    while (link->bond->waiting != NULL) {
-        size_t left = link->bond->waiting_len - link->bond->waiting_at;
-        size_t len = left < TF_SEGMENT_DATA_MAX ? left : TF_SEGMENT_DATA_MAX;
-        if (!tf_link_ring_fits(&link->bond->ring, 1, len) ||
-            push(link, now, message, link->bond->waiting_at, link->bond->waiting_at + len) != TF_OK) {
-            return;
-        }
-        link->bond->waiting_at += len;
-        if (link->bond->waiting_at == link->bond->waiting_len) {
-            tf_free(link->bond->config.mem, link->bond->waiting, link->bond->waiting_len);
-            link->bond->waiting = NULL;
-        }
-    }
-}
-
-static bool is_larger_than_window(const tf_link *link, size_t len)
-{
-    return segments_of(len) > link->bond->ring.max_segments || len > link->bond->ring.max_bytes;
-}
-
 bool tf_link_has_room(const tf_link *link, size_t len)
 {
-    return link->bond->state == TF_LINK_OPEN && link->bond->waiting == NULL && len <= TF_MESSAGE_MAX &&
-           (is_larger_than_window(link, len) || tf_link_ring_fits(&link->bond->ring, segments_of(len), len));
-}
-
-static tf_err send_piecemeal(tf_link *link, tf_time now, tf_slice message)
-{
-    uint8_t *copy = tf_alloc(link->bond->config.mem, message.len);
-    if (copy == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    memcpy(copy, message.data, message.len);
-    link->bond->waiting = copy;
-    link->bond->waiting_len = message.len;
-    link->bond->waiting_at = 0;
-    feed_waiting(link, now);
-    return TF_OK;
+    return link->bond->state == TF_LINK_OPEN && len <= TF_MESSAGE_MAX && tf_link_ring_has_room(&link->bond->ring, len);
 }
 
 static void ring_changed(tf_link *link, tf_time now)
@@ -164,7 +102,7 @@ static void ring_changed(tf_link *link, tf_time now)
     }
 }
 
-tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
+tf_err tf_link_enqueue(tf_link *link, tf_time now, tf_link_ring *ring, tf_slice message)
 {
     tf_link_enter(link, now);
     if (link->bond->state != TF_LINK_OPEN) {
@@ -173,11 +111,10 @@ tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
     if (message.len > TF_MESSAGE_MAX) {
         return TF_ERR_LIMIT_BYTES;
     }
-    if (!tf_link_has_room(link, message.len)) {
+    if (!tf_link_ring_has_room(ring, message.len)) {
         return TF_ERR_AGAIN;
     }
-    tf_err err = is_larger_than_window(link, message.len) ? send_piecemeal(link, now, message)
-                                                          : push(link, now, message, 0, message.len);
+    tf_err err = tf_link_ring_add(ring, now, message);
     if (err == TF_OK) {
         link->bond->messages_sent++;
         tf_link_spread_note_backlog(link);
@@ -186,14 +123,16 @@ tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
     return err;
 }
 
+tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
+{
+    return tf_link_enqueue(link, now, &link->bond->ring, message);
+}
+
 tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message)
 {
-    const tf_link_ring *ring = &link->bond->ring;
-    uint64_t first = ring->next;
+    uint64_t first = link->bond->ring.next;
     tf_err err = tf_link_send(link, now, message);
-    for (uint64_t seq = first; seq < ring->next; seq++) {
-        tf_link_ring_at(ring, seq)->once = true;
-    }
+    tf_link_ring_mark_once(&link->bond->ring, first);
     return err;
 }
 
@@ -201,7 +140,9 @@ void tf_link_acked(tf_link *link, tf_time now)
 {
     link->bond->failures = link->bond->dead ? 1 : 0;
     link->bond->unreachable = false;
-    feed_waiting(link, now);
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        tf_link_ring_feed(ring, now);
+    }
     ring_changed(link, now);
 }
 
@@ -241,7 +182,7 @@ static unsigned legs_with_all_segments(const tf_link_bond *bond, tf_route route)
 {
     unsigned legs = 0;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        uint64_t next = route == TF_ROUTE_STREAM ? leg->stream.next : leg->datagram.next;
+        uint64_t next = leg->cursors[TF_SEQUENCE_MAIN].next[route];
         bool has_all = tf_link_is_delivering(leg, route) && next >= bond->ring.next;
         for (uint64_t seq = bond->ring.floor; has_all && route == TF_ROUTE_STREAM && seq < bond->ring.next; seq++) {
             const tf_link_entry *entry = tf_link_ring_at(&bond->ring, seq);
@@ -371,7 +312,9 @@ tf_routes tf_link_live_routes(const tf_link *link)
 
 bool tf_link_is_transferring(const tf_link *link)
 {
-    return link->bond->ring.bytes > TF_SEGMENT_DATA_MAX || link->bond->recv.open;
+    const tf_link_bond *bond = link->bond;
+    return tf_link_unacked_bytes(bond) > TF_SEGMENT_DATA_MAX || bond->recv.open ||
+           (bond->bulk_recv != NULL && bond->bulk_recv->open);
 }
 
 tf_time tf_link_srtt(const tf_link *link, tf_route route)
@@ -408,7 +351,8 @@ bool tf_link_is_carrying(const tf_link *link)
 
 bool tf_link_is_quiet(const tf_link *link)
 {
-    return link->bond->ring.floor == link->bond->ring.next && link->bond->waiting == NULL;
+    return link->bond->ring.floor == tf_link_ring_end(&link->bond->ring) &&
+           tf_link_bulk_acked(link) == tf_link_bulk_next(link);
 }
 
 bool tf_link_is_busy(const tf_link *link)
@@ -444,6 +388,7 @@ static void trim(tf_link *link, tf_time now)
     }
     tf_link_recv_trim(&link->bond->recv);
     tf_link_ring_trim(&link->bond->ring);
+    tf_link_bulk_trim(link->bond);
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         tf_link_leg_trim(leg);
     }

@@ -48,6 +48,8 @@ typedef struct tf_link_config {
     bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
     bool flows;                /* both ends take FLOW frames */
     bool compact;                  /* both ends take short frames, and replies in packets (L13) */
+    bool bulk;                     /* both ends take the bulk sequence (L22) */
+    bool bulk_copies;              /* a standing backlog keeps its copies on other uplinks */
     bool bond;                 /* a backlog is spread over the unmetered legs instead of being copied */
     tf_time max_delay;         /* a route with a longer delay gets a substitute, even a metered one; 0: no limit */
     bool dialler;              /* this end probes more often while messages wait and no route works */
@@ -177,6 +179,25 @@ void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reas
 /* Like tf_link_close, but while messages are unacked the CLOSE takes only routes that carried them, streams if possible.
  * The peer ignores whatever a CLOSE has overtaken. */
 void tf_link_close_in_order(tf_link *link, tf_time now, tf_close_code code, tf_slice reason);
+
+/* -- bulk ---------------------------------------------------------------------------------------------------------- */
+
+/* A second sequence of messages, with its own order and window. The main sequence overtakes it on every route, and is
+ * copied to every slot even while bulk is sent only once. Both share the budget. */
+
+/* It was negotiated, which the sending functions require. */
+bool tf_link_has_bulk(const tf_link *link);
+/* The path is also slow enough for a backlog to delay other messages. This may change at any time. */
+bool tf_link_prefers_bulk(const tf_link *link);
+/* Like tf_link_send, tf_link_send_once, tf_link_has_room and tf_link_next_message. */
+TF_MUST_CHECK tf_err tf_link_send_bulk(tf_link *link, tf_time now, tf_slice message);
+TF_MUST_CHECK tf_err tf_link_send_bulk_once(tf_link *link, tf_time now, tf_slice message);
+bool tf_link_has_bulk_room(const tf_link *link, size_t len);
+bool tf_link_next_bulk(tf_link *link, tf_slice *message);
+/* The position after the last message that was accepted. */
+uint64_t tf_link_bulk_next(const tf_link *link);
+/* The peer's tf_link_next_bulk has returned every message that ends at or before this position. */
+uint64_t tf_link_bulk_acked(const tf_link *link);
 
 /* -- flows --------------------------------------------------------------------------------------------------------- */
 

@@ -152,7 +152,7 @@ void tf_link_ack_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
     if (owed->due == TF_NEVER && !owed->now) {
         return;
     }
-    if (!write_link_ack(link, route, w)) {
+    if (!tf_link_bulk_write_ack(link, route, w) || !write_link_ack(link, route, w)) {
         owed->now = true;
         return;
     }
@@ -173,13 +173,7 @@ void tf_link_ack_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
 
 tf_err tf_link_ack_judge(const tf_link *link, const tf_link_ack *ack)
 {
-    if (ack->floor > link->bond->ring.next) {
-        return TF_ERR_PEER_ACK;
-    }
-    if (ack->range_count > 0 && ack->ranges[ack->range_count - 1].last >= link->bond->ring.next) {
-        return TF_ERR_PEER_ACK;
-    }
-    return TF_OK;
+    return tf_link_ring_covers(&link->bond->ring, ack) ? TF_OK : TF_ERR_PEER_ACK;
 }
 
 /* Counts of one generation only grow; what comes late tells nothing. */
@@ -199,20 +193,15 @@ static void note_told(tf_link_told *told, const tf_route_count *count)
 
 void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack)
 {
-    bool any = ack->floor > link->bond->ring.floor && tf_link_ring_ack_below(&link->bond->ring, ack->floor);
-    for (size_t i = 0; i < ack->range_count; i++) {
-        if (ack->ranges[i].last >= link->bond->ring.floor) {
-            bool acked = tf_link_ring_ack_range(&link->bond->ring, ack->ranges[i]);
-            any = any || acked;
-        }
-    }
+    bool any = tf_link_ring_ack(&link->bond->ring, ack);
     for (size_t i = 0; i < ack->route_count; i++) {
         note_told(&link->told[ack->routes[i].route], &ack->routes[i]);
         if (ack->routes[i].route == TF_ROUTE_STREAM) {
             tf_link_stream_counted(link, now, &ack->routes[i]);
         }
     }
-    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && ack->floor >= link->stream.next &&
+    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && !tf_link_has_unacked_bulk(link->bond) &&
+        ack->floor >= link->cursors[TF_SEQUENCE_MAIN].next[TF_ROUTE_STREAM] &&
         !tf_link_has_slot(link, TF_ROUTE_DATAGRAM)) { /* a peer that never counts: its floor confirms the stream */
         const tf_route_count all = {.generation = link->stream.generation, .first = link->stream.written};
         tf_link_stream_counted(link, now, &all);

@@ -46,12 +46,15 @@ tf_time tf_link_stalls_at(const tf_link *link, tf_route route)
     return from + span;
 }
 
-bool tf_link_is_within_limit(const tf_link *link, tf_route route)
+bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_ring *ring)
 {
-    const tf_link_ring *ring = &link->bond->ring;
-    uint64_t next = tf_time_max(ring->floor, route == TF_ROUTE_STREAM ? link->stream.next : link->datagram.next);
-    size_t waiting = tf_link_ring_bytes_from(ring, next);
-    return tf_link_unconfirmed(link, route) < tf_route_flight_limit(&link->routes[route].flight, waiting);
+    size_t waiting = ring == NULL ? 0 : tf_link_ring_bytes_from(ring, tf_link_cursor(link, route, ring));
+    size_t unconfirmed = tf_link_unconfirmed(link, route);
+    if (ring == &link->bond->ring) {
+        unconfirmed =
+            tf_excess(unconfirmed, route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight);
+    }
+    return unconfirmed < tf_route_flight_limit(&link->routes[route].flight, waiting);
 }
 
 static bool is_sending(const tf_link *link, tf_route route)
@@ -88,34 +91,60 @@ static size_t room_of_route(const tf_link *link, tf_route route)
     return (size_t)tf_time_min(paced, tf_excess(window_of(link, route), tf_link_unconfirmed(link, route)));
 }
 
-/* The window that the routes in `ids` have free, less the bytes that none of them has looked at yet. */
+/* The ring's bytes that none of the routes in `ids` has looked at yet, and their repairs. */
+static size_t unsent_of(const tf_link_bond *bond, const tf_link_ring *ring, unsigned ids)
+{
+    size_t repairs = 0;
+    uint64_t next = ring->floor;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            if ((ids & tf_link_route_bit(leg, route)) != 0) {
+                next = tf_time_max(next, tf_link_cursor(leg, route, ring));
+                repairs += route == TF_ROUTE_DATAGRAM ? ring->queued[leg->leg.id] * TF_SEGMENT_DATA_MAX : 0;
+            }
+        }
+    }
+    return tf_link_ring_bytes_from(ring, next) + repairs;
+}
+
+/* The window that the routes in `ids` have free, less the bytes that wait for them. */
 static size_t room_of(const tf_link_bond *bond, unsigned ids)
 {
     size_t free = 0;
-    size_t repairs = 0;
-    uint64_t next = bond->ring.floor;
+    unsigned sending = 0;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             if ((ids & tf_link_route_bit(leg, route)) != 0 && is_sending(leg, route)) {
                 free += room_of_route(leg, route);
-                next = tf_time_max(next, route == TF_ROUTE_STREAM ? leg->stream.next : leg->datagram.next);
-                repairs += route == TF_ROUTE_DATAGRAM ? bond->ring.queued[leg->leg.id] * TF_SEGMENT_DATA_MAX : 0;
+                sending |= tf_link_route_bit(leg, route);
             }
         }
     }
-    return (size_t)tf_excess(tf_time_min(free, UNSENT_MAX), tf_link_ring_bytes_from(&bond->ring, next) + repairs);
+    free = (size_t)tf_time_min(free, UNSENT_MAX);
+    for (const tf_link_ring *ring = &bond->ring; ring != NULL; ring = tf_link_ring_after(bond, ring)) {
+        free = (size_t)tf_excess(free, unsent_of(bond, ring, sending));
+    }
+    return free;
+}
+
+/* What the peer's windows allow. Their last part is kept for urgent messages. */
+static size_t room_at_peer(const tf_link_bond *bond)
+{
+    size_t room = SIZE_MAX;
+    for (const tf_link_ring *ring = &bond->ring; ring != NULL; ring = tf_link_ring_after(bond, ring)) {
+        if (ring->waiting != NULL || ring->next - ring->floor >= ring->max_segments - ring->max_segments / 32) {
+            return 0;
+        }
+        room = (size_t)tf_time_min(room, tf_excess(ring->max_bytes - ring->max_bytes / 32, ring->bytes));
+    }
+    return room;
 }
 
 size_t tf_link_budget_left(const tf_link *link)
 {
     const tf_link_bond *bond = link->bond;
-    const tf_link_ring *ring = &bond->ring;
     size_t room = 0;
     bool any = false;
-    /* the last part of the peer's window is kept for urgent messages */
-    if (bond->waiting != NULL || ring->next - ring->floor >= ring->max_segments - ring->max_segments / 32) {
-        return 0;
-    }
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             if (is_sending(leg, route)) {
@@ -125,8 +154,8 @@ size_t tf_link_budget_left(const tf_link *link)
             }
         }
     }
-    room = any ? room : (size_t)tf_excess(TF_FLIGHT_INITIAL, ring->bytes);
-    return (size_t)tf_time_min(room, tf_excess(ring->max_bytes - ring->max_bytes / 32, ring->bytes));
+    room = any ? room : (size_t)tf_excess(TF_FLIGHT_INITIAL, tf_link_unacked_bytes(bond));
+    return (size_t)tf_time_min(room, room_at_peer(bond));
 }
 
 bool tf_link_is_nearly_full(const tf_link_bond *bond)
@@ -134,7 +163,7 @@ bool tf_link_is_nearly_full(const tf_link_bond *bond)
     bool all = true;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            size_t used = (size_t)tf_time_max(bond->ring.bytes, tf_link_unconfirmed(leg, route));
+            size_t used = (size_t)tf_time_max(tf_link_unacked_bytes(bond), tf_link_unconfirmed(leg, route));
             size_t window = window_of(leg, route);
             size_t most = window <= (size_t)TF_CWND_INITIAL ? (size_t)tf_time_min(window, TF_FLIGHT_INITIAL) : window;
             all = all && (!is_sending(leg, route) || used >= most / 8 * 5);
@@ -197,7 +226,8 @@ static void add_route(tf_link_capacity *capacity, const tf_link *leg, tf_route r
     if (rate >= capacity->rate) {
         capacity->rate = rate;
         capacity->budget = budget;
-        capacity->queue_delay = leg->bond->ring.bytes > 0 || leg->routes[route].outstanding ? flight->queue : 0;
+        capacity->queue_delay =
+            tf_link_unacked_bytes(leg->bond) > 0 || leg->routes[route].outstanding ? flight->queue : 0;
     }
 }
 

@@ -8,6 +8,7 @@
 #define AGAIN_REPEATS 2u  /* a retransmission goes twice */
 #define QUEUE_SHORT 128u  /* segments */
 #define QUEUE_TAIL 8u     /* the same during a backlog */
+#define URGENT_MAX ((size_t)TF_CWND_INITIAL) /* may go as one burst */
 #define NARROW_RATE 16384u /* bytes a second */
 
 tf_link_generation *tf_link_datagram_sending(tf_link *link)
@@ -40,29 +41,34 @@ bool tf_link_datagram_is_silent(const tf_link *link, const tf_link_generation *g
 /* --- copy or carry --- */
 
 /* A short queue goes twice like any retransmission; a long one only where it was sent before. */
-static void queue_all(tf_link *link)
+static void queue_all(tf_link *link, tf_link_ring *ring)
 {
-    tf_link_ring *ring = &link->bond->ring;
     bool is_short = ring->next - ring->floor <= (tf_link_has_backlog(link->bond) ? QUEUE_TAIL : QUEUE_SHORT);
-    for (uint64_t seq = ring->floor; seq < link->datagram.next && seq < ring->next; seq++) {
+    for (uint64_t seq = ring->floor; seq < tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring); seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
-            !tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry)) {
+            !tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring, entry)) {
             tf_link_ring_queue(ring, link->leg.id, seq, entry->sent[link->leg.id] || is_short ? AGAIN_REPEATS : 1);
+        }
+    }
+}
+
+static void take_over(tf_link *link, tf_link_ring *ring)
+{
+    bool spreads = link->bond->config.bond || link->uplink != 0 || link->datagram.carrying;
+    for (uint64_t seq = ring->floor; spreads && seq < tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring); seq++) {
+        const tf_link_entry *entry = tf_link_ring_at(ring, seq);
+        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
+            (entry->given & link->bond->spread.trusted) == 0) {
+            tf_link_ring_queue(ring, link->leg.id, seq, 1);
         }
     }
 }
 
 void tf_link_datagram_take_over(tf_link *link)
 {
-    const tf_link_ring *ring = &link->bond->ring;
-    bool spreads = link->bond->config.bond || link->uplink != 0 || link->datagram.carrying;
-    for (uint64_t seq = ring->floor; spreads && seq < link->datagram.next && seq < ring->next; seq++) {
-        const tf_link_entry *entry = tf_link_ring_at(ring, seq);
-        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
-            (entry->given & link->bond->spread.trusted) == 0) {
-            tf_link_ring_queue(&link->bond->ring, link->leg.id, seq, 1);
-        }
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        take_over(link, ring);
     }
 }
 
@@ -75,7 +81,9 @@ static void set_carrying(tf_link *link, tf_time now, bool carrying)
     d->carrying = carrying;
     if (d->carrying) {
         tf_link_sparse_doubt_reply(link, now);
-        queue_all(link);
+        for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+            queue_all(link, ring);
+        }
         d->backoff = 0;
         tf_link_loss_tick(link, now);
     }
@@ -106,21 +114,30 @@ static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
     return any;
 }
 
+/* The stream's copy of these segments may wait behind bulk in the kernel, so the datagram copy is not held back. */
+static bool overtakes_bulk(const tf_link *link, const tf_link_ring *ring)
+{
+    return ring == &link->bond->ring &&
+           (tf_link_has_unacked_bulk(link->bond) || link->datagram.bulk_flight > 0 || link->stream.bulk_flight > 0);
+}
+
 /* Moves the cursor over what is acked and, while it copies, over what waited too long and is with the stream. */
-static void skip_and_shed(tf_link *link, tf_time now)
+static void skip_and_shed(tf_link *link, tf_time now, const tf_link_ring *ring)
 {
     tf_link_datagram *d = &link->datagram;
     tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
-    if (d->next < link->bond->ring.floor) {
-        stats->retired += link->bond->ring.floor - d->next;
-        d->next = link->bond->ring.floor;
+    uint64_t *next = &link->cursors[ring->sequence].next[TF_ROUTE_DATAGRAM];
+    bool may_shed = !d->carrying && !overtakes_bulk(link, ring);
+    if (*next < ring->floor) {
+        stats->retired += ring->floor - *next;
+        *next = ring->floor;
     }
-    for (; d->next < link->bond->ring.next; d->next++) {
-        tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, d->next);
+    for (; *next < ring->next; (*next)++) {
+        tf_link_entry *entry = tf_link_ring_at(ring, *next);
         if (entry->data == NULL) {
             stats->retired++;
-        } else if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry) ||
-                   (!d->carrying && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
+        } else if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring, entry) ||
+                   (may_shed && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
                     is_with_a_stream(link, entry))) {
             entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
             stats->shed++;
@@ -134,35 +151,35 @@ static void skip_and_shed(tf_link *link, tf_time now)
 /* --- what was shed and does not come --- */
 
 /* Moves over what is acked, or in a packet, or waits for one: that is repaired where packets are lost. */
-static void skip_to_shed(tf_link *link)
+static void skip_to_shed(tf_link *link, const tf_link_ring *ring)
 {
-    tf_link_datagram *d = &link->datagram;
-    d->shed = d->shed < link->bond->ring.floor ? link->bond->ring.floor : d->shed;
-    while (d->shed < d->next && d->shed < link->bond->ring.next) {
-        const tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, d->shed);
+    tf_link_cursors *cursors = &link->cursors[ring->sequence];
+    cursors->shed = tf_time_max(cursors->shed, ring->floor);
+    while (cursors->shed < cursors->next[TF_ROUTE_DATAGRAM]) {
+        const tf_link_entry *entry = tf_link_ring_at(ring, cursors->shed);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE) {
             return;
         }
-        d->shed++;
+        cursors->shed++;
     }
 }
 
-tf_time tf_link_datagram_overdue_at(const tf_link *link)
+static tf_time overdue_at(const tf_link *link, const tf_link_ring *ring)
 {
-    const tf_link_datagram *d = &link->datagram;
-    const tf_link_ring *ring = &link->bond->ring;
-    if (d->carrying || d->shed < ring->floor || d->shed >= d->next || d->shed >= ring->next ||
+    const tf_link_cursors *cursors = &link->cursors[ring->sequence];
+    if (link->datagram.carrying || cursors->shed < ring->floor || cursors->shed >= cursors->next[TF_ROUTE_DATAGRAM] ||
         ring->queued[link->leg.id] >= QUEUE_SHORT || !tf_link_datagram_can_send(link) ||
         tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
         return TF_NEVER;
     }
-    const tf_link_entry *entry = tf_link_ring_at(ring, d->shed);
+    const tf_link_entry *entry = tf_link_ring_at(ring, cursors->shed);
     bool is_acked = entry->data == NULL;
     tf_time after = 4 * link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed + TF_COPY_OVERDUE;
     if (is_acked || entry->legs[link->leg.id].copy != TF_LINK_COPY_NONE) {
         return TF_NEVER;
     }
-    if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry)) { /* a copy helps only if it can overtake this leg's stream */
+    if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring,
+                              entry)) { /* a copy helps only if it can overtake this leg's stream */
         bool is_own = (entry->given & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0;
         if (!is_own || entry->once || tf_link_spread_yields(link, TF_ROUTE_DATAGRAM)) {
             return TF_NEVER;
@@ -171,19 +188,41 @@ tf_time tf_link_datagram_overdue_at(const tf_link *link)
     return entry->queued_at + after;
 }
 
+tf_time tf_link_datagram_overdue_at(const tf_link *link)
+{
+    tf_time due = TF_NEVER;
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        due = tf_time_min(due, overdue_at(link, ring));
+    }
+    return due;
+}
+
 /* A stream that is slow and makes progress is not stalled, but what it alone has holds up all that is behind it (P3). */
 void tf_link_datagram_overdue(tf_link *link, tf_time now)
 {
-    while (tf_link_datagram_overdue_at(link) <= now) {
-        tf_link_ring_queue(&link->bond->ring, link->leg.id, link->datagram.shed, 1);
-        skip_to_shed(link);
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        while (overdue_at(link, ring) <= now) {
+            tf_link_ring_queue(ring, link->leg.id, link->cursors[ring->sequence].shed, 1);
+            skip_to_shed(link, ring);
+        }
     }
+}
+
+/* The first ring with segments for this route, or NULL. */
+static tf_link_ring *next_ring(const tf_link *link)
+{
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        if (ring->queued[link->leg.id] > 0 || (tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring) < ring->next &&
+                                               !tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring))) {
+            return ring;
+        }
+    }
+    return NULL;
 }
 
 static bool has_segments(const tf_link *link)
 {
-    return link->bond->ring.queued[link->leg.id] > 0 ||
-           (link->datagram.next < link->bond->ring.next && !tf_link_spread_yields(link, TF_ROUTE_DATAGRAM));
+    return next_ring(link) != NULL;
 }
 
 tf_time tf_link_datagram_narrow_until(const tf_link *link)
@@ -193,7 +232,8 @@ tf_time tf_link_datagram_narrow_until(const tf_link *link)
                   link->routes[TF_ROUTE_STREAM].flight.best_rate < NARROW_RATE / 2;
     /* a stream that has lost its slot fills the path until TCP has delivered what was written */
     bool in_use = link->standby[TF_ROUTE_STREAM].released || link->routes[TF_ROUTE_STREAM].outstanding;
-    bool yields = narrow && link->stream.shares_until != 0 && in_use && link->bond->ring.bytes > (size_t)TF_CWND_MIN;
+    bool yields =
+        narrow && link->stream.shares_until != 0 && in_use && tf_link_unacked_bytes(link->bond) > (size_t)TF_CWND_MIN;
     return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 
@@ -206,6 +246,13 @@ static bool awaits_probe(const tf_link *link)
            stream->outstanding && link->datagram.acked_sent_at <= stream->progress_at;
 }
 
+/* The main sequence has a window of its own beside bulk. */
+static bool is_urgent(const tf_link *link, const tf_link_ring *ring)
+{
+    const tf_link_datagram *d = &link->datagram;
+    return overtakes_bulk(link, ring) && d->cc.in_flight < d->bulk_flight + tf_time_min(d->cc.window, URGENT_MAX);
+}
+
 /* May a packet with segments or fragments go now? Notes what it waits for. */
 static bool may_send_data(tf_link *link, tf_time now)
 {
@@ -213,15 +260,20 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (!tf_link_datagram_can_send(link) || tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
-    skip_and_shed(link, now);
-    skip_to_shed(link);
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        skip_and_shed(link, now, ring);
+        skip_to_shed(link, ring);
+    }
+    const tf_link_ring *ring = next_ring(link);
     const tf_link_generation *sending = tf_link_datagram_sending(link);
     bool fragments = tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
-    if (!(fragments || has_segments(link)) ||
-        sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
+    if ((!fragments && ring == NULL) || sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
         return false;
     }
-    if (!fragments && tf_link_sparse_holds_reply(link, TF_ROUTE_DATAGRAM)) {
+    if (is_urgent(link, ring)) {
+        return true;
+    }
+    if (!fragments && !tf_link_has_unacked_bulk(link->bond) && tf_link_sparse_holds_reply(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
     if (!fragments && tf_link_datagram_narrow_until(link) > now) {
@@ -237,7 +289,7 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (d->probes > 0) {
         return true;
     }
-    if (!tf_link_is_within_limit(link, TF_ROUTE_DATAGRAM)) {
+    if (!tf_link_is_within_limit(link, TF_ROUTE_DATAGRAM, ring)) {
         return false;
     }
     if (!tf_link_congestion_has_room(&d->cc)) {
@@ -254,17 +306,33 @@ static bool may_send_data(tf_link *link, tf_time now)
 
 /* --- packets --- */
 
-static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sent_packet *packet)
+static uint64_t count_segments(const tf_link_sent_packet *packet)
+{
+    uint64_t count = 0;
+    for (size_t i = 0; i < packet->runs_used; i++) {
+        count += packet->runs[i].count;
+    }
+    return count;
+}
+
+static bool write_segment(tf_link *link, const tf_link_ring *ring, uint64_t seq, tf_writer *w,
+                          tf_link_sent_packet *packet)
 {
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
-    frame.u.segment = tf_link_ring_segment(&link->bond->ring, seq);
+    frame.u.segment = tf_link_ring_segment(ring, seq);
     frame.u.segment.flags |= packet->reply ? TF_SEGMENT_REPLY : 0;
-    if (tf_frame_size(&frame) > tf_wr_left(w) || !tf_link_sent_add(packet, seq)) {
+    if (tf_frame_size(&frame) > tf_wr_left(w) || count_segments(packet) == TF_PACKET_SEGMENTS ||
+        !tf_link_sent_add(packet, seq)) {
         return false;
     }
-    TF_ASSERT(packet->data ? tf_frame_write(w, &frame) : tf_link_write_frame(link, TF_ROUTE_DATAGRAM, w, &frame));
-    tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, seq);
+    packet->bulk = ring->sequence == TF_SEQUENCE_BULK;
+    if (packet->bulk) {
+        TF_ASSERT(tf_bulk_frame_write(w, &frame));
+    } else {
+        TF_ASSERT(packet->data ? tf_frame_write(w, &frame) : tf_link_write_frame(link, TF_ROUTE_DATAGRAM, w, &frame));
+    }
+    tf_link_entry *entry = tf_link_ring_at(ring, seq);
     tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
     stats->sent_segments++;
     stats->sent_bytes += entry->len;
@@ -277,32 +345,31 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
     return true;
 }
 
-/* Fills w: what is to be sent again first, then what is new, each in ascending order. */
-static void write_segments(tf_link *link, tf_writer *w, tf_link_sent_packet *packet)
+/* Fills w from one ring: what is to be sent again first, then what is new, each in ascending order. */
+static void write_segments(tf_link *link, tf_link_ring *ring, tf_writer *w, tf_link_sent_packet *packet)
 {
-    tf_link_datagram *d = &link->datagram;
-    tf_link_ring *ring = &link->bond->ring;
+    uint64_t *next = &link->cursors[ring->sequence].next[TF_ROUTE_DATAGRAM];
     uint64_t seq = 0;
     for (uint64_t from = ring->floor; tf_link_ring_next_queued(ring, link->leg.id, from, &seq); from = seq + 1) {
-        if (!write_segment(link, seq, w, packet)) {
+        if (!write_segment(link, ring, seq, w, packet)) {
             return;
         }
         tf_link_ring_queued_sent(ring, link->leg.id, seq);
     }
-    while (d->next < ring->next && !tf_link_spread_yields(link, TF_ROUTE_DATAGRAM)) {
-        tf_link_entry *entry = tf_link_ring_at(ring, d->next);
-        if (entry->data != NULL && tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry)) {
+    while (*next < ring->next && !tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring)) {
+        tf_link_entry *entry = tf_link_ring_at(ring, *next);
+        if (entry->data != NULL && tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring, entry)) {
             return;
         }
         if (entry->data != NULL) {
-            if (!write_segment(link, d->next, w, packet)) {
+            if (!write_segment(link, ring, *next, w, packet)) {
                 return;
             }
             entry->legs[link->leg.id].copy = TF_LINK_COPY_FLYING;
         } else {
             link->stats[TF_ROUTE_DATAGRAM].retired++;
         }
-        d->next++;
+        (*next)++;
     }
 }
 
@@ -336,6 +403,7 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
     if (packet->eliciting && !packet->probe && generation->keys == TF_LINK_KEYS_CURRENT &&
         tf_link_route_is_live(route)) {
         packet->bytes = packet->size;
+        d->bulk_flight += packet->bulk ? packet->bytes : 0;
         if (d->cc.in_flight == 0 && packet->data) {
             tf_route_flight_resume(&route->flight, now);
         }
@@ -465,10 +533,10 @@ static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_pac
 }
 
 /* What is sent again, and what asks after packets, goes in base packets: repair does not depend on the path's MTU. */
-static size_t plain_max(const tf_link *link, const tf_link_generation *generation)
+static size_t plain_max(const tf_link *link, const tf_link_ring *ring, const tf_link_generation *generation)
 {
     const tf_link_datagram *d = &link->datagram;
-    if (link->bond->ring.queued[link->leg.id] > 0 || d->probes > 0 || is_to_be_proved(link, generation)) {
+    if ((ring != NULL && ring->queued[link->leg.id] > 0) || d->probes > 0 || is_to_be_proved(link, generation)) {
         return TF_PACKET_PLAIN_BASE;
     }
     return (size_t)d->mtu.size - TF_PACKET_HEADER - TF_PACKET_TAG;
@@ -496,18 +564,20 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
         d->paced_at = now + BLOCKED_DELAY;
         return false;
     }
-    bool fragments = data && tf_link_flow_has_turn(link, TF_ROUTE_DATAGRAM, has_segments(link));
+    tf_link_ring *ring = next_ring(link);
+    bool fragments = data && !is_urgent(link, ring) && tf_link_flow_has_turn(link, TF_ROUTE_DATAGRAM, ring != NULL);
     tf_writer w; /* fragments are never repaired, so they must not depend on the path's MTU */
-    tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, generation));
+    tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, ring, generation));
     tf_link_sent_packet packet = {0};
     bool asks = false;
-    bool reply = data && tf_link_sparse_is_reply_packet(link) && !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
+    bool reply = data && !tf_link_has_unacked_bulk(link->bond) && tf_link_sparse_is_reply_packet(link) &&
+                 !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
     packet.eliciting = tf_link_control_write(link, now, TF_ROUTE_DATAGRAM, &w);
     packet.reply = reply && !packet.eliciting;
     if (fragments) {
         packet.data = tf_link_flow_write(link, TF_ROUTE_DATAGRAM, &w) > 0;
-    } else if (data) {
-        write_segments(link, &w, &packet);
+    } else if (data && ring != NULL) {
+        write_segments(link, ring, &w, &packet);
         asks = d->carrying && packet.runs_used > 0 && (d->probes > 0 || !has_segments(link));
     }
     packet.eliciting = packet.eliciting || packet.data;

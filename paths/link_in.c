@@ -12,8 +12,17 @@ typedef struct contents {
     bool prompt;   /* something obliging that is not a reply */
 } contents;
 
-static tf_err read_frame(tf_link *link, tf_route route, tf_reader *r, tf_frame *frame)
+typedef struct judgements {
+    tf_link_judgement main;
+    tf_link_judgement bulk; /* begun with its first segment */
+} judgements;
+
+static tf_err read_frame(tf_link *link, tf_route route, tf_reader *r, tf_frame *frame, bool *bulk)
 {
+    *bulk = link->bond->config.bulk && tf_bulk_frame_is_next(r);
+    if (*bulk) {
+        return tf_bulk_frame_read(r, frame);
+    }
     tf_frame_base *base = route == TF_ROUTE_STREAM ? &link->stream.base_in : NULL;
     return link->bond->config.compact ? tf_short_frame_read(r, base, frame) : tf_frame_read(r, frame);
 }
@@ -84,7 +93,28 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
     return TF_OK;
 }
 
+static tf_err judge_bulk(tf_link_bond *bond, const tf_frame *frame, tf_link_judgement *j, tf_link_judged **judged)
+{
+    if (frame->type == TF_FRAME_LINK_ACK) {
+        return tf_link_bulk_judge_ack(bond, &frame->u.link_ack);
+    }
+    tf_err err = tf_link_bulk_open(bond);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (!j->any) {
+        *j = tf_link_recv_judge_begin(bond->bulk_recv);
+    }
+    return tf_link_recv_judge(bond->bulk_recv, j, &frame->u.segment, (*judged)++);
+}
+
 /* --- applying --- */
+
+static tf_err commit(tf_link_bond *bond, const judgements *j)
+{
+    tf_err err = tf_link_recv_judge_commit(&bond->recv, &j->main);
+    return err == TF_OK && j->bulk.any ? tf_link_recv_judge_commit(bond->bulk_recv, &j->bulk) : err;
+}
 
 static void closed_by_peer(tf_link *link, const tf_close *close)
 {
@@ -175,6 +205,23 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
     return TF_OK;
 }
 
+/* Bulk is often sent once, so it does not count for the statistics of missing and late copies. */
+static tf_err apply_bulk(tf_link *link, const tf_link_arrival *arrival, const tf_frame *frame, contents *seen)
+{
+    tf_link_bond *bond = link->bond;
+    if (frame->type == TF_FRAME_LINK_ACK) {
+        if (tf_link_ring_ack(bond->bulk, &frame->u.link_ack)) {
+            tf_link_acked(link, arrival->now);
+        }
+        return TF_OK;
+    }
+    const tf_link_judged *judged = seen->judged++;
+    seen->obliging = seen->data = true;
+    link->bulk_at = arrival->now;
+    tf_link_recv_count(&bond->recv, arrival, frame->u.segment.data.len, !judged->repeat);
+    return judged->repeat ? TF_OK : tf_link_recv_hold(bond->bulk_recv, arrival->route, &frame->u.segment, judged->tag);
+}
+
 static tf_link_arrival arrival_by(const tf_link *link, tf_route route, uint64_t generation)
 {
     tf_link_arrival arrival = {.route = route, .leg = link->leg.id, .generation = generation, .now = link->bond->now};
@@ -202,20 +249,22 @@ static void heard(tf_link *link, tf_time now, tf_route route)
 
 /* --- the stream --- */
 
-static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
+static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame, bool bulk)
 {
     bool reply = take_reply_flag(link, TF_ROUTE_STREAM, frame);
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_STREAM, link->stream.generation);
-    tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
+    judgements j = {.main = tf_link_recv_judge_begin(&link->bond->recv)};
     tf_link_judged judged = {0};
-    tf_err err = judge(link, TF_ROUTE_STREAM, frame, &j, &(tf_link_judged *){&judged});
+    tf_link_judged *out = &judged;
+    tf_err err =
+        bulk ? judge_bulk(link->bond, frame, &j.bulk, &out) : judge(link, TF_ROUTE_STREAM, frame, &j.main, &out);
     if (err != TF_OK) {
         return err;
     }
     contents seen = {.judged = &judged};
-    err = apply(link, now, &arrival, frame, &seen);
+    err = bulk ? apply_bulk(link, &arrival, frame, &seen) : apply(link, now, &arrival, frame, &seen);
     if (err == TF_OK && seen.data) {
-        err = tf_link_recv_judge_commit(&link->bond->recv, &j);
+        err = commit(link->bond, &j);
         tf_link_sparse_requested(link, now, TF_ROUTE_STREAM);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
@@ -235,17 +284,18 @@ tf_err tf_link_recv_stream(tf_link *link, tf_time now, tf_slice in, size_t *cons
     tf_reader r;
     tf_rd_init(&r, in);
     tf_frame frame;
+    bool bulk = false;
     tf_err err = TF_OK;
     bool any = false;
     while (err == TF_OK && link->bond->state == TF_LINK_OPEN) {
         const tf_reader before = r;
-        err = read_frame(link, TF_ROUTE_STREAM, &r, &frame);
+        err = read_frame(link, TF_ROUTE_STREAM, &r, &frame, &bulk);
         if (err == TF_OK && frame.type == TF_FRAME_ADDRESSES && link->bond->config.addresses) {
             r = before;
             break;
         }
         if (err == TF_OK) {
-            err = recv_frame(link, now, &frame);
+            err = recv_frame(link, now, &frame, bulk);
             any = true;
         }
     }
@@ -259,8 +309,7 @@ tf_err tf_link_recv_stream(tf_link *link, tf_time now, tf_slice in, size_t *cons
 
 /* --- packets --- */
 
-static tf_err judge_packet(tf_link *link, tf_slice plain, tf_link_judgement *j,
-                           tf_link_judged judged[TF_PACKET_SEGMENTS])
+static tf_err judge_packet(tf_link *link, tf_slice plain, judgements *j, tf_link_judged judged[TF_PACKET_SEGMENTS])
 {
     tf_reader r;
     tf_rd_init(&r, plain);
@@ -271,13 +320,15 @@ static tf_err judge_packet(tf_link *link, tf_slice plain, tf_link_judgement *j,
     size_t segments = 0;
     while (tf_rd_left(&r) > 0) {
         tf_frame frame;
-        tf_err err = read_frame(link, TF_ROUTE_DATAGRAM, &r, &frame);
+        bool bulk = false;
+        tf_err err = read_frame(link, TF_ROUTE_DATAGRAM, &r, &frame, &bulk);
         if (err == TF_OK && frame.type == TF_FRAME_SEGMENT && ++segments > TF_PACKET_SEGMENTS) {
             err = TF_ERR_PEER_SYNTAX;
         }
         if (err == TF_OK && !closed) {
             (void)take_reply_flag(link, TF_ROUTE_DATAGRAM, &frame);
-            err = judge(link, TF_ROUTE_DATAGRAM, &frame, j, &judged);
+            err = bulk ? judge_bulk(link->bond, &frame, &j->bulk, &judged)
+                       : judge(link, TF_ROUTE_DATAGRAM, &frame, &j->main, &judged);
         }
         if (err != TF_OK) {
             return err == TF_ERR_AGAIN ? TF_ERR_PEER_SYNTAX : err;
@@ -293,11 +344,12 @@ static tf_err apply_packet(tf_link *link, tf_time now, const tf_link_arrival *ar
     tf_rd_init(&r, plain);
     while (tf_rd_left(&r) > 0 && link->bond->state == TF_LINK_OPEN) {
         tf_frame frame;
-        tf_err err = read_frame(link, TF_ROUTE_DATAGRAM, &r, &frame);
+        bool bulk = false;
+        tf_err err = read_frame(link, TF_ROUTE_DATAGRAM, &r, &frame, &bulk);
         TF_ASSERT(err == TF_OK);
         bool reply = take_reply_flag(link, TF_ROUTE_DATAGRAM, &frame);
         seen->prompt = seen->prompt || (!reply && obliges_ack(frame.type));
-        err = apply(link, now, arrival, &frame, seen);
+        err = bulk ? apply_bulk(link, arrival, &frame, seen) : apply(link, now, arrival, &frame, seen);
         if (err != TF_OK) {
             return err;
         }
@@ -341,7 +393,7 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     if (link->bond->state != TF_LINK_OPEN) {
         return TF_OK;
     }
-    tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
+    judgements j = {.main = tf_link_recv_judge_begin(&link->bond->recv)};
     tf_link_judged judged[TF_PACKET_SEGMENTS];
     tf_err err = judge_packet(link, plain, &j, judged);
     if (err != TF_OK) {
@@ -351,7 +403,7 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     contents seen = {.judged = judged};
     err = apply_packet(link, now, &arrival, plain, &seen);
     if (err == TF_OK && seen.data) {
-        err = tf_link_recv_judge_commit(&link->bond->recv, &j);
+        err = commit(link->bond, &j);
         tf_link_sparse_requested(link, now, TF_ROUTE_DATAGRAM);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_watch_received(link, now, TF_ROUTE_DATAGRAM);

@@ -19,6 +19,11 @@ static void insert(tf_link *link)
     *at = link;
 }
 
+static tf_link_cursors cursors_at(uint64_t seq)
+{
+    return (tf_link_cursors){.next = {seq, seq}, .high = seq, .left = UINT64_MAX, .shed = seq};
+}
+
 tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config)
 {
     tf_link *link = tf_alloc(bond->config.mem, sizeof(*link));
@@ -29,11 +34,10 @@ tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config)
     link->leg = *config;
     tf_link_congestion_init(&link->datagram.cc);
     tf_link_mtu_init(&link->datagram.mtu);
-    link->datagram.next = link->datagram.shed = bond->ring.floor;
     link->datagram.loss_at = link->datagram.paced_at = TF_NEVER;
     link->datagram.carrying = true;
-    link->stream.next = link->stream.high = bond->ring.floor;
-    link->stream.left = UINT64_MAX;
+    link->cursors[TF_SEQUENCE_MAIN] = cursors_at(bond->ring.floor);
+    link->cursors[TF_SEQUENCE_BULK] = cursors_at(tf_link_bulk_acked(link));
     tf_link_watch_init(link);
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_route_init(&link->routes[i], &bond->config, bond->now);

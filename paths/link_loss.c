@@ -27,13 +27,18 @@ static void count_fate(tf_link_datagram *d, const tf_link_sent_packet *packet, b
 
 /* --- lost --- */
 
-/* One packet that held the segment is no longer in flight. */
-static void segment_landed(tf_link *link, uint64_t seq, bool lost)
+static tf_link_ring *ring_of(const tf_link *link, const tf_link_sent_packet *packet)
 {
-    if (tf_link_ring_is_acked(&link->bond->ring, seq)) {
+    return packet->bulk ? link->bond->bulk : &link->bond->ring;
+}
+
+/* One packet that held the segment is no longer in flight. */
+static void segment_landed(tf_link *link, tf_link_ring *ring, uint64_t seq, bool lost)
+{
+    if (tf_link_ring_is_acked(ring, seq)) {
         return;
     }
-    tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, seq);
+    tf_link_entry *entry = tf_link_ring_at(ring, seq);
     TF_ASSERT(entry->legs[link->leg.id].flying > 0);
     entry->legs[link->leg.id].flying--;
     if (entry->legs[link->leg.id].flying > 0 || entry->legs[link->leg.id].copy != TF_LINK_COPY_FLYING) {
@@ -42,7 +47,7 @@ static void segment_landed(tf_link *link, uint64_t seq, bool lost)
     entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
     /* also while it only copies: a stream that flows would have brought it before the loss was seen, and this one has not */
     if (lost) {
-        tf_link_ring_queue(&link->bond->ring, link->leg.id, seq, AGAIN_REPEATS);
+        tf_link_ring_queue(ring, link->leg.id, seq, AGAIN_REPEATS);
     }
 }
 
@@ -51,9 +56,10 @@ static void segments_landed(tf_link *link, const tf_link_sent_packet *packet, bo
     for (size_t i = 0; i < packet->runs_used; i++) {
         const tf_link_run *run = &packet->runs[i];
         for (uint64_t seq = run->first; seq < run->first + run->count; seq++) {
-            segment_landed(link, seq, lost);
+            segment_landed(link, ring_of(link, packet), seq, lost);
         }
     }
+    link->datagram.bulk_flight -= packet->bulk ? packet->bytes : 0;
 }
 
 static void packet_lost(tf_link *link, tf_link_sent_packet *packet)
@@ -314,12 +320,12 @@ tf_time tf_link_loss_deadline(const tf_link *link)
 }
 
 /* Queues the segments of a run that are not acked; true: there were any. */
-static bool queue_run(tf_link *link, const tf_link_run *run)
+static bool queue_run(tf_link *link, tf_link_ring *ring, const tf_link_run *run)
 {
     bool any = false;
     for (uint64_t seq = run->first; seq < run->first + run->count; seq++) {
-        if (!tf_link_ring_is_acked(&link->bond->ring, seq)) {
-            tf_link_ring_queue(&link->bond->ring, link->leg.id, seq, AGAIN_REPEATS);
+        if (!tf_link_ring_is_acked(ring, seq)) {
+            tf_link_ring_queue(ring, link->leg.id, seq, AGAIN_REPEATS);
             any = true;
         }
     }
@@ -330,7 +336,7 @@ static bool queue_packet(tf_link *link, const tf_link_sent_packet *packet)
 {
     bool any = false;
     for (size_t i = 0; packet->open && i < packet->runs_used; i++) {
-        any = queue_run(link, &packet->runs[i]) || any;
+        any = queue_run(link, ring_of(link, packet), &packet->runs[i]) || any;
     }
     return any;
 }

@@ -13,6 +13,7 @@
 #include "paths/link_ring.h"
 #include "paths/link_route.h"
 #include "paths/link_sent.h"
+#include "proto/bulk_frame.h"
 #include "proto/short_frame.h"
 
 #define TF_LINK_GENERATIONS 3u /* of datagram keys: retiring, current, unconfirmed */
@@ -52,16 +53,23 @@ typedef struct tf_link_counters {
     uint64_t probes;
 } tf_link_counters;
 
+/* The positions of a leg's routes in one sequence. */
+typedef struct tf_link_cursors {
+    uint64_t next[TF_ROUTE_COUNT]; /* the first segment that the route has not looked at; a new stream starts again */
+    uint64_t high;                 /* one past the highest that a stream has written: below it is a repair */
+    uint64_t left;                 /* the lowest that the stream has left to a mate; UINT64_MAX: none */
+    uint64_t shed; /* the first unacked one that the datagram route may have shed and not queued again */
+} tf_link_cursors;
+
 typedef struct tf_link_stream {
     bool up;
     uint64_t generation;
-    uint64_t next;      /* the first segment not yet looked at in this generation */
-    uint64_t high;      /* one past the highest ever written: below it is a repair */
     uint64_t written;   /* segments, in this generation */
     uint64_t counted;   /* of these, received by the peer as it says */
     uint64_t caught_up; /* STALLED until `counted` reaches it */
     tf_time shares_until; /* see tf_link_stream_shares_path; 0: it does not */
-    uint64_t left;        /* the lowest segment that was left to a mate; UINT64_MAX: none */
+    size_t bulk_flight;   /* unconfirmed bytes up to the last bulk segment */
+    uint64_t bulk_told;   /* the floor in our last ack of the peer's bulk */
     tf_time timed_at;     /* when the peer last confirmed a record whose time is known, */
     tf_time timed_sent;   /* and when that was written */
     tf_link_marks marks;
@@ -126,8 +134,7 @@ typedef struct tf_link_datagram {
     uint64_t newest; /* generation, of all there ever were */
     tf_link_congestion cc;
     tf_link_mtu mtu;
-    uint64_t next;     /* the first segment not yet copied or shed */
-    uint64_t shed;     /* the first that may have been shed, not been queued again and is not acked; at most `next` */
+    size_t bulk_flight; /* of cc.in_flight */
     tf_time held_until; /* the latest request_due: waiting for that is no reason to shed */
     tf_time queued_at;  /* when the uplink last had a queue */
     tf_time last_eliciting; /* in the future while the peer may defer its ack */
@@ -190,6 +197,7 @@ typedef struct tf_link_flow_out tf_link_flow_out;
 typedef struct tf_link_spread {
     tf_time backlog_since;
     tf_time backlog_until;
+    tf_sequence sequence;   /* that holds the backlog */
     unsigned trusted;       /* bits by route id: slots whose mates rely on them */
     unsigned lagging;       /* not trusted, */
     uint64_t lagging_below; /* until everything below is acked */
@@ -208,10 +216,8 @@ typedef struct tf_link_bond {
     tf_link_recv recv;
     tf_link_flow_in *flow_in; /* this and flow_out: NULL until first used */
     tf_link_flow_out *flow_out;
-    /* a message larger than the window, on its way into the ring */
-    uint8_t *waiting;
-    size_t waiting_len;
-    size_t waiting_at;
+    tf_link_ring *bulk; /* this and bulk_recv too; `ring` and `recv` hold the main sequence */
+    tf_link_recv *bulk_recv;
     /* CLOSE of ours */
     uint64_t close_code;
     uint8_t close_reason[TF_CLOSE_REASON_MAX];
@@ -222,6 +228,7 @@ typedef struct tf_link_bond {
     unsigned failures;
     tf_time failure_at;
     bool unreachable;
+    bool bulk_underacked; /* our last ack left out bulk that the user had not taken yet */
     bool hurried;       /* see tf_link_hurry */
     tf_time load_until; /* a leaky bucket that tells sparse traffic from dense */
     tf_link_round round;
@@ -246,6 +253,7 @@ struct tf_link {
     tf_link_told told[TF_ROUTE_COUNT];
     uint64_t responses[TF_LINK_RESPONSES];
     size_t response_count;
+    tf_link_cursors cursors[TF_SEQUENCES];
     tf_link_stream stream;
     tf_link_datagram datagram;
     tf_link_events events;
@@ -272,12 +280,44 @@ static inline unsigned tf_link_route_bits(const tf_link *link, unsigned kinds)
     return kinds << tf_link_route_id(link, 0);
 }
 
+/* For a loop over the rings that exist, the main one first. */
+static inline tf_link_ring *tf_link_ring_after(const tf_link_bond *bond, const tf_link_ring *ring)
+{
+    return ring->sequence == TF_SEQUENCE_MAIN ? bond->bulk : NULL;
+}
+
+static inline size_t tf_link_unacked_bytes(const tf_link_bond *bond)
+{
+    return bond->ring.bytes + (bond->bulk != NULL ? bond->bulk->bytes : 0);
+}
+
+static inline bool tf_link_has_unacked_bulk(const tf_link_bond *bond)
+{
+    return bond->bulk != NULL && bond->bulk->floor != bond->bulk->next;
+}
+
+/* The first segment in the ring that the route has not looked at. */
+static inline uint64_t tf_link_cursor(const tf_link *link, tf_route route, const tf_link_ring *ring)
+{
+    return tf_time_max(ring->floor, link->cursors[ring->sequence].next[route]);
+}
+
 /* Like tf_frame_write, but in the short form if that was agreed. */
 static inline bool tf_link_write_frame(tf_link *link, tf_route route, tf_writer *w, const tf_frame *frame)
 {
     tf_frame_base *base = route == TF_ROUTE_STREAM ? &link->stream.base_out : NULL;
     return link->bond->config.compact ? tf_short_frame_write(w, base, frame) : tf_frame_write(w, frame);
 }
+
+/* --- link_bulk.c --- */
+
+void tf_link_bulk_free(tf_link_bond *bond);
+void tf_link_bulk_trim(tf_link_bond *bond);
+/* Makes sure that bulk_recv exists. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_link_bulk_open(tf_link_bond *bond);
+TF_MUST_CHECK tf_err tf_link_bulk_judge_ack(const tf_link_bond *bond, const tf_link_ack *ack);
+/* Goes before every link ack. False: there is no room. */
+bool tf_link_bulk_write_ack(tf_link *link, tf_route route, tf_writer *w);
 
 /* --- link_budget.c --- */
 
@@ -292,8 +332,8 @@ tf_time tf_link_stalls_at(const tf_link *link, tf_route route);
 bool tf_link_is_nearly_full(const tf_link_bond *bond);
 /* When pacing next makes room on this leg. */
 tf_time tf_link_budget_deadline(const tf_link *link);
-/* The route's unconfirmed bytes allow it to send more. */
-bool tf_link_is_within_limit(const tf_link *link, tf_route route);
+/* The route's unconfirmed bytes allow it to send more of this ring, or of flows if that is NULL. */
+bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_ring *ring);
 
 /* --- link_spread.c --- */
 
@@ -308,8 +348,12 @@ tf_time tf_link_spread_deadline(const tf_link_bond *bond);
 unsigned tf_link_spread_mates(const tf_link *link, tf_route route);
 /* The route takes no new segments now, because another one on its uplink does. */
 bool tf_link_spread_yields(const tf_link *link, tf_route route);
+/* The same for the segments of one ring. */
+bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring);
+/* There is a backlog, and this ring holds it. */
+bool tf_link_is_backlogged(const tf_link_bond *bond, const tf_link_ring *ring);
 /* The route need not send this segment, because a mate has. */
-bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_entry *entry);
+bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_ring *ring, const tf_link_entry *entry);
 void tf_link_spread_give(tf_link *link, tf_route route, tf_link_entry *entry);
 /* The latest round trip of the leg's datagram route was longer than that of an empty path. */
 bool tf_link_spread_sees_queue(const tf_link *link);
@@ -350,6 +394,9 @@ tf_time tf_link_quality_deadline(const tf_link *leg);
 
 /* --- link.c: shared by the slots --- */
 
+tf_link_recv_config tf_link_recv_config_of(const tf_link_config *config);
+/* tf_link_send for either sequence. */
+TF_MUST_CHECK tf_err tf_link_enqueue(tf_link *link, tf_time now, tf_link_ring *ring, tf_slice message);
 /* Every call of the public interface begins with this: time does not go back. */
 void tf_link_enter(tf_link *link, tf_time now);
 /* And every one that may change a verdict ends with this. */

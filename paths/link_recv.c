@@ -331,9 +331,9 @@ static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uin
     }
 }
 
-static tf_err hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag)
+tf_err tf_link_recv_hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag)
 {
-    tf_err err = reserve_recent(recv, segment->seq) ? reserve_held(recv, segment->seq) : TF_ERR_NOMEM;
+    tf_err err = reserve_held(recv, segment->seq);
     if (err != TF_OK) {
         return err;
     }
@@ -363,7 +363,8 @@ tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, c
     if (judged->repeat) {
         count_repeat(recv, arrival, segment->seq);
     } else {
-        tf_err err = hold(recv, arrival->route, segment, judged->tag);
+        tf_err err = reserve_recent(recv, segment->seq) ? tf_link_recv_hold(recv, arrival->route, segment, judged->tag)
+                                                        : TF_ERR_NOMEM;
         if (err != TF_OK) {
             return err;
         }

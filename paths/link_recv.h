@@ -129,6 +129,8 @@ TF_MUST_CHECK tf_err tf_link_recv_judge(const tf_link_recv *recv, tf_link_judgem
 /* NOMEM: the connection must end. */
 TF_MUST_CHECK tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, const tf_segment *segment,
                                          const tf_link_judged *judged);
+/* The same for a segment that is not a repeat, without any statistics. */
+TF_MUST_CHECK tf_err tf_link_recv_hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag);
 /* NOMEM as above. */
 TF_MUST_CHECK tf_err tf_link_recv_judge_commit(tf_link_recv *recv, const tf_link_judgement *j);
 

@@ -221,13 +221,21 @@ void tf_link_get_stats(const tf_link *link, tf_link_stats *out)
 {
     *out = (tf_link_stats){
         .ring_segments = link->bond->ring.next - link->bond->ring.floor,
-        .ring_bytes = link->bond->ring.bytes,
+        .ring_bytes = tf_link_unacked_bytes(link->bond),
         .reorder_segments = link->bond->recv.held_segments,
         .reorder_bytes = link->bond->recv.held_bytes,
         .messages_sent = link->bond->messages_sent,
         .messages_received = link->bond->recv.messages,
         .resumes = link->bond->resumes,
     };
+    if (link->bond->bulk != NULL) {
+        out->ring_segments += link->bond->bulk->next - link->bond->bulk->floor;
+    }
+    if (link->bond->bulk_recv != NULL) {
+        out->reorder_segments += link->bond->bulk_recv->held_segments;
+        out->reorder_bytes += link->bond->bulk_recv->held_bytes;
+        out->messages_received += link->bond->bulk_recv->messages;
+    }
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         const tf_link_route *route = &link->routes[i];
         tf_route_stats *stats = &out->routes[i];

@@ -9,6 +9,7 @@ void tf_link_ring_init(tf_link_ring *ring, const tf_mem *mem, tf_link_pool *pool
 
 void tf_link_ring_free(tf_link_ring *ring)
 {
+    tf_free(ring->mem, ring->waiting, ring->waiting_len);
     (void)tf_link_ring_ack_below(ring, ring->next);
     tf_link_ring_trim(ring);
 }
@@ -88,6 +89,89 @@ void tf_link_ring_unpush(tf_link_ring *ring, size_t segments)
     }
 }
 
+static size_t segments_of(size_t len)
+{
+    return len == 0 ? 1 : (len + TF_SEGMENT_DATA_MAX - 1) / TF_SEGMENT_DATA_MAX;
+}
+
+/* Puts message[from, end) into the ring; it is the whole message or a part of one. There is room. */
+static tf_err push(tf_link_ring *ring, tf_time now, tf_slice message, size_t from, size_t end)
+{
+    size_t count = end == from ? 1 : segments_of(end - from);
+    tf_err err = tf_link_ring_reserve(ring, count);
+    for (size_t i = 0; err == TF_OK && i < count; i++) {
+        size_t at = from + i * TF_SEGMENT_DATA_MAX;
+        size_t len = end - at < TF_SEGMENT_DATA_MAX ? end - at : TF_SEGMENT_DATA_MAX;
+        uint8_t flags = (uint8_t)((at == 0 ? TF_SEGMENT_FIRST : 0u) | (at + len == message.len ? TF_SEGMENT_LAST : 0u));
+        err = tf_link_ring_push(ring, now, flags, tf_slice_of(message.data + at, len));
+        if (err != TF_OK) {
+            tf_link_ring_unpush(ring, i);
+        }
+    }
+    return err;
+}
+
+void tf_link_ring_feed(tf_link_ring *ring, tf_time now)
+{
+    tf_slice message = tf_slice_of(ring->waiting, ring->waiting_len);
+    while (ring->waiting != NULL) {
+        size_t left = ring->waiting_len - ring->waiting_at;
+        size_t len = left < TF_SEGMENT_DATA_MAX ? left : TF_SEGMENT_DATA_MAX;
+        if (!tf_link_ring_fits(ring, 1, len) ||
+            push(ring, now, message, ring->waiting_at, ring->waiting_at + len) != TF_OK) {
+            return;
+        }
+        ring->waiting_at += len;
+        if (ring->waiting_at == ring->waiting_len) {
+            tf_free(ring->mem, ring->waiting, ring->waiting_len);
+            ring->waiting = NULL;
+        }
+    }
+}
+
+static bool is_larger_than_window(const tf_link_ring *ring, size_t len)
+{
+    return segments_of(len) > ring->max_segments || len > ring->max_bytes;
+}
+
+bool tf_link_ring_has_room(const tf_link_ring *ring, size_t len)
+{
+    return ring->waiting == NULL &&
+           (is_larger_than_window(ring, len) || tf_link_ring_fits(ring, segments_of(len), len));
+}
+
+static tf_err send_piecemeal(tf_link_ring *ring, tf_time now, tf_slice message)
+{
+    uint8_t *copy = tf_alloc(ring->mem, message.len);
+    if (copy == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    memcpy(copy, message.data, message.len);
+    ring->waiting = copy;
+    ring->waiting_len = message.len;
+    ring->waiting_at = 0;
+    tf_link_ring_feed(ring, now);
+    return TF_OK;
+}
+
+tf_err tf_link_ring_add(tf_link_ring *ring, tf_time now, tf_slice message)
+{
+    return is_larger_than_window(ring, message.len) ? send_piecemeal(ring, now, message)
+                                                    : push(ring, now, message, 0, message.len);
+}
+
+uint64_t tf_link_ring_end(const tf_link_ring *ring)
+{
+    return ring->next + (ring->waiting == NULL ? 0 : segments_of(ring->waiting_len - ring->waiting_at));
+}
+
+void tf_link_ring_mark_once(tf_link_ring *ring, uint64_t first)
+{
+    for (uint64_t seq = first; seq < ring->next; seq++) {
+        tf_link_ring_at(ring, seq)->once = true;
+    }
+}
+
 size_t tf_link_ring_bytes_from(const tf_link_ring *ring, uint64_t seq)
 {
     return seq == ring->next ? 0 : (uint32_t)(ring->pushed - tf_link_ring_at(ring, seq)->offset);
@@ -132,6 +216,21 @@ bool tf_link_ring_ack_range(tf_link_ring *ring, tf_range range)
             release(ring, entry);
             any = true;
         }
+    }
+    return any;
+}
+
+bool tf_link_ring_covers(const tf_link_ring *ring, const tf_link_ack *ack)
+{
+    return ack->floor <= ring->next && (ack->range_count == 0 || ack->ranges[ack->range_count - 1].last < ring->next);
+}
+
+bool tf_link_ring_ack(tf_link_ring *ring, const tf_link_ack *ack)
+{
+    bool any = ack->floor > ring->floor;
+    (void)tf_link_ring_ack_below(ring, ack->floor);
+    for (size_t i = 0; i < ack->range_count; i++) {
+        any = tf_link_ring_ack_range(ring, ack->ranges[i]) || any;
     }
     return any;
 }

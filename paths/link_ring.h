@@ -10,6 +10,9 @@
 #include "paths/link_pool.h"
 #include "proto/frame.h"
 
+typedef enum tf_sequence { TF_SEQUENCE_MAIN, TF_SEQUENCE_BULK } tf_sequence;
+#define TF_SEQUENCES 2u
+
 /* The copy of a segment that goes by the datagram route. */
 typedef enum tf_link_copy {
     TF_LINK_COPY_NEW,    /* at or after the slot's cursor */
@@ -45,11 +48,16 @@ typedef struct tf_link_ring {
     uint64_t next;   /* the seq of the next segment */
     size_t bytes;    /* of the segments floor .. next - 1 */
     uint32_t pushed; /* bytes ever, modulo 2^32 */
+    tf_sequence sequence;
     size_t max_segments;
     size_t max_bytes;
     size_t queued[TF_LEGS_MAX];        /* entries in state QUEUED */
     uint64_t queued_low[TF_LEGS_MAX];  /* no QUEUED entry lies below, */
     uint64_t queued_high[TF_LEGS_MAX]; /* nor above */
+    /* a message larger than the window, on its way in */
+    uint8_t *waiting;
+    size_t waiting_len;
+    size_t waiting_at;
 } tf_link_ring;
 
 void tf_link_ring_init(tf_link_ring *ring, const tf_mem *mem, tf_link_pool *pool, uint64_t first);
@@ -64,6 +72,17 @@ TF_MUST_CHECK tf_err tf_link_ring_push(tf_link_ring *ring, tf_time now, uint8_t 
 /* Takes back the last `segments` pushes, none of which any slot has seen. */
 void tf_link_ring_unpush(tf_link_ring *ring, size_t segments);
 
+/* Whether tf_link_ring_add takes a message of len bytes now. */
+bool tf_link_ring_has_room(const tf_link_ring *ring, size_t len);
+/* Cuts a message into segments. One that is larger than the window waits, and enters as room appears. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_link_ring_add(tf_link_ring *ring, tf_time now, tf_slice message);
+/* The waiting message goes on as far as there is room and memory. */
+void tf_link_ring_feed(tf_link_ring *ring, tf_time now);
+/* What `next` will be when the waiting message has entered. */
+uint64_t tf_link_ring_end(const tf_link_ring *ring);
+/* Sets `once` in the entries from `first` on. */
+void tf_link_ring_mark_once(tf_link_ring *ring, uint64_t first);
+
 /* The bytes of the segments from seq on. seq: floor .. next. */
 size_t tf_link_ring_bytes_from(const tf_link_ring *ring, uint64_t seq);
 /* seq: below next. */
@@ -77,6 +96,10 @@ tf_segment tf_link_ring_segment(const tf_link_ring *ring, uint64_t seq);
 bool tf_link_ring_ack_below(tf_link_ring *ring, uint64_t floor);
 /* first .. last are acked (last < next). True: something was. */
 bool tf_link_ring_ack_range(tf_link_ring *ring, tf_range range);
+/* The ack names only segments that exist. */
+bool tf_link_ring_covers(const tf_link_ring *ring, const tf_link_ack *ack);
+/* Applies its floor and ranges. True: a segment was released, or the floor has moved. */
+bool tf_link_ring_ack(tf_link_ring *ring, const tf_link_ack *ack);
 
 /* Queues an unacked segment again for the datagram route, to go into `repeats` packets. */
 void tf_link_ring_queue(tf_link_ring *ring, unsigned leg, uint64_t seq, uint8_t repeats);

@@ -22,6 +22,7 @@ typedef struct tf_link_sent_packet {
     uint8_t runs_used;
     bool eliciting; /* obliges an ack; else it is only a number */
     bool data;      /* holds segments or fragments */
+    bool bulk;      /* its segments belong to the bulk sequence */
     bool open;      /* neither acked nor lost */
     bool probe;     /* of the path MTU: outside the window, and no signal of congestion */
     bool small;     /* where base packets were to be proved: its ack does not prove them */

@@ -20,6 +20,16 @@ bool tf_link_has_backlog(const tf_link_bond *bond)
     return bond->now < bond->spread.backlog_until;
 }
 
+bool tf_link_is_backlogged(const tf_link_bond *bond, const tf_link_ring *ring)
+{
+    return tf_link_has_backlog(bond) && ring->sequence == bond->spread.sequence;
+}
+
+static const tf_link_ring *backlog_ring(const tf_link_bond *bond)
+{
+    return bond->spread.sequence == TF_SEQUENCE_BULK ? bond->bulk : &bond->ring;
+}
+
 static unsigned same_uplink(const tf_link *link, tf_route route)
 {
     unsigned ids = link->stream.shares_until != 0 ? tf_link_route_bit(link, route ^ 1u) : 0;
@@ -109,12 +119,17 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
            !stream_leaves_room(link);
 }
 
-bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_entry *entry)
+bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring)
+{
+    return tf_link_is_backlogged(link->bond, ring) && tf_link_spread_yields(link, route);
+}
+
+bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_ring *ring, const tf_link_entry *entry)
 {
     if ((entry->given & link->bond->spread.trusted) == 0) {
         return false;
     }
-    if (tf_link_has_backlog(link->bond)) {
+    if (tf_link_is_backlogged(link->bond, ring)) {
         return (entry->given & tf_link_spread_mates(link, route)) != 0;
     }
     return entry->once && (entry->given & link->bond->spread.trusted & same_uplink(link, route)) != 0;
@@ -152,7 +167,7 @@ tf_time tf_link_backlog_delay(const tf_link *link, size_t len)
 /* A bonded uplink that has become slow does not stall, but what it alone holds keeps back everything else. */
 tf_time tf_link_spread_deadline(const tf_link_bond *bond)
 {
-    const tf_link_ring *ring = &bond->ring;
+    const tf_link_ring *ring = backlog_ring(bond);
     if (!bond->config.bond || ring->floor == ring->next || ring->floor < bond->spread.lagging_below) {
         return TF_NEVER;
     }
@@ -164,10 +179,11 @@ tf_time tf_link_spread_deadline(const tf_link_bond *bond)
 static unsigned find_trusted(tf_link_bond *bond)
 {
     tf_link_spread *spread = &bond->spread;
+    const tf_link_ring *ring = backlog_ring(bond);
     unsigned trusted = 0;
     if (tf_link_spread_deadline(bond) <= bond->now) {
-        spread->lagging = tf_link_ring_at(&bond->ring, bond->ring.floor)->given;
-        spread->lagging_below = bond->ring.next;
+        spread->lagging = tf_link_ring_at(ring, ring->floor)->given;
+        spread->lagging_below = ring->next;
     }
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
@@ -179,7 +195,7 @@ static unsigned find_trusted(tf_link_bond *bond)
             trusted |= tf_link_is_delivering(leg, route) && !rests && !suspect ? tf_link_route_bit(leg, route) : 0;
         }
     }
-    return bond->ring.floor < spread->lagging_below ? trusted & ~spread->lagging : trusted;
+    return ring->floor < spread->lagging_below ? trusted & ~spread->lagging : trusted;
 }
 
 /* A steady load above half of an uplink's rate leaves no room for second copies either. */
@@ -197,13 +213,30 @@ static bool is_half_full(const tf_link_bond *bond)
 /* On a fast path the queue stands in the processors, long before the budget is used up. */
 static bool is_busy(const tf_link_bond *bond)
 {
-    return bond->ring.bytes >= BUSY_BYTES && tf_route_flight_is_fast(&bond->legs->routes[TF_ROUTE_STREAM].flight);
+    return tf_link_unacked_bytes(bond) >= BUSY_BYTES &&
+           tf_route_flight_is_fast(&bond->legs->routes[TF_ROUTE_STREAM].flight);
+}
+
+/* A backlog is in the main sequence only if the peer has no other, or the user does not use it, as on a fast path. */
+static void locate_backlog(tf_link_bond *bond)
+{
+    tf_link_spread *spread = &bond->spread;
+    tf_sequence before = spread->sequence;
+    if (tf_link_has_unacked_bulk(bond)) {
+        spread->sequence = TF_SEQUENCE_BULK;
+    } else if (bond->ring.bytes > TF_FLIGHT_INITIAL) {
+        spread->sequence = TF_SEQUENCE_MAIN;
+    }
+    if (spread->sequence != before) {
+        spread->lagging_below = 0;
+    }
 }
 
 void tf_link_spread_note_backlog(tf_link *link)
 {
     tf_link_bond *bond = link->bond;
-    if (bond->ring.bytes <= TF_PIECE_MIN) {
+    locate_backlog(bond);
+    if (tf_link_unacked_bytes(bond) <= TF_PIECE_MIN) {
         return;
     }
     bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || tf_link_budget_left(link) == 0

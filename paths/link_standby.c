@@ -37,9 +37,8 @@ static void release(tf_link *link, tf_time now, tf_route route)
 {
     tf_link_flow_take_over(link, route);
     link->standby[route].released = true;
-    uint64_t *next = route == TF_ROUTE_STREAM ? &link->stream.next : &link->datagram.next;
-    if (*next < link->bond->ring.floor) {
-        *next = link->bond->ring.floor;
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        link->cursors[ring->sequence].next[route] = tf_link_cursor(link, route, ring);
     }
     tf_link_stream_outstanding(link, now);
 }

@@ -11,11 +11,15 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     tf_link_stream_down(link, now);
     stream->up = true;
     stream->generation = generation;
-    stream->next = link->bond->ring.floor;
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        link->cursors[ring->sequence].next[TF_ROUTE_STREAM] = ring->floor;
+        link->cursors[ring->sequence].left = UINT64_MAX;
+    }
     stream->written = 0;
     stream->counted = 0;
     stream->caught_up = 0;
-    stream->left = UINT64_MAX;
+    stream->bulk_flight = 0;
+    stream->bulk_told = 0;
     stream->marks = (tf_link_marks){0};
     stream->base_in = stream->base_out = (tf_frame_base){0};
     route->reachable = true;
@@ -44,13 +48,14 @@ void tf_link_stream_shares_path(tf_link *link, tf_time until)
     link->stream.shares_until = until;
 }
 
-static uint64_t count_unacked(const tf_link *link, uint64_t first, uint64_t end)
+static void lose_written(tf_link *link, const tf_link_ring *ring)
 {
-    uint64_t count = 0;
-    for (uint64_t seq = first; seq < end; seq++) {
-        count += tf_link_ring_is_acked(&link->bond->ring, seq) ? 0 : 1;
+    uint64_t end = tf_link_cursor(link, TF_ROUTE_STREAM, ring);
+    for (uint64_t seq = ring->floor; seq < ring->next; seq++) {
+        tf_link_entry *entry = tf_link_ring_at(ring, seq);
+        link->stats[TF_ROUTE_STREAM].lost += seq < end && entry->data != NULL ? 1 : 0;
+        entry->given &= (uint8_t)~tf_link_route_bit(link, TF_ROUTE_STREAM);
     }
-    return count;
 }
 
 void tf_link_stream_down(tf_link *link, tf_time now)
@@ -66,9 +71,8 @@ void tf_link_stream_down(tf_link *link, tf_time now)
     route->reachable = false;
     route->outstanding = false;
     tf_link_watch_reset(link, TF_ROUTE_STREAM);
-    link->stats[TF_ROUTE_STREAM].lost += count_unacked(link, link->bond->ring.floor, stream->next);
-    for (uint64_t seq = link->bond->ring.floor; seq < link->bond->ring.next; seq++) {
-        tf_link_ring_at(&link->bond->ring, seq)->given &= (uint8_t)~tf_link_route_bit(link, TF_ROUTE_STREAM);
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        lose_written(link, ring);
     }
     tf_link_route_set(route, now, TF_VERDICT_DOWN);
     tf_link_datagram_choose(link, now);
@@ -79,9 +83,12 @@ void tf_link_stream_down(tf_link *link, tf_time now)
 void tf_link_stream_outstanding(tf_link *link, tf_time now)
 {
     const tf_link_stream *stream = &link->stream;
-    uint64_t next = stream->next > link->bond->ring.floor ? stream->next : link->bond->ring.floor;
-    bool waits = tf_link_may_send_data(link, TF_ROUTE_STREAM) && !tf_link_standby_holds(link, TF_ROUTE_STREAM) &&
-                 next < link->bond->ring.next && !tf_link_spread_yields(link, TF_ROUTE_STREAM);
+    bool waits = false;
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        waits = waits || (tf_link_cursor(link, TF_ROUTE_STREAM, ring) < ring->next &&
+                          !tf_link_spread_withholds(link, TF_ROUTE_STREAM, ring));
+    }
+    waits = waits && tf_link_may_send_data(link, TF_ROUTE_STREAM) && !tf_link_standby_holds(link, TF_ROUTE_STREAM);
     bool outstanding = stream->up && (stream->counted < stream->written || waits);
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
     tf_link_route_outstanding(route, now, outstanding);
@@ -98,6 +105,7 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
     if (!stream->up || count->generation != stream->generation || counted <= stream->counted) {
         return;
     }
+    size_t unconfirmed = stream->marks.bytes;
     counted = counted < stream->written ? counted : stream->written;
     tf_flight_sample sample = tf_link_new_sample(link, TF_ROUTE_STREAM);
     for (uint64_t frames = counted - stream->counted; frames > 0;) {
@@ -108,6 +116,7 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
         }
     }
     stream->counted = counted;
+    stream->bulk_flight = (size_t)tf_excess(stream->bulk_flight, unconfirmed - stream->marks.bytes);
     tf_link_watch_arrived(link, TF_ROUTE_STREAM);
     tf_link_route_progress(route, now);
     tf_link_stream_outstanding(link, now);
@@ -135,57 +144,63 @@ void tf_link_stream_proved(tf_link *link, tf_time now)
 
 void tf_link_stream_take_over(tf_link *link)
 {
-    tf_link_stream *stream = &link->stream;
-    if (stream->left < stream->next) {
-        stream->next = stream->left > link->bond->ring.floor ? stream->left : link->bond->ring.floor;
-        stream->left = UINT64_MAX;
-        tf_link_stream_outstanding(link, link->bond->now);
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        tf_link_cursors *cursors = &link->cursors[ring->sequence];
+        if (cursors->left < cursors->next[TF_ROUTE_STREAM]) {
+            cursors->next[TF_ROUTE_STREAM] = tf_time_max(cursors->left, ring->floor);
+            cursors->left = UINT64_MAX;
+            tf_link_stream_outstanding(link, link->bond->now);
+        }
     }
 }
 
-static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
+static bool write_segment(tf_link *link, const tf_link_ring *ring, bool reply, tf_writer *w)
 {
+    tf_link_cursors *cursors = &link->cursors[ring->sequence];
+    uint64_t seq = cursors->next[TF_ROUTE_STREAM];
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
-    frame.u.segment = tf_link_ring_segment(&link->bond->ring, seq);
+    frame.u.segment = tf_link_ring_segment(ring, seq);
     frame.u.segment.flags |= reply ? TF_SEGMENT_REPLY : 0;
-    if (!tf_link_write_frame(link, TF_ROUTE_STREAM, w, &frame)) {
+    if (!(ring->sequence == TF_SEQUENCE_BULK ? tf_bulk_frame_write(w, &frame)
+                                             : tf_link_write_frame(link, TF_ROUTE_STREAM, w, &frame))) {
         return false;
     }
     tf_link_stream *stream = &link->stream;
     tf_link_counters *stats = &link->stats[TF_ROUTE_STREAM];
     stream->written++;
-    tf_link_spread_give(link, TF_ROUTE_STREAM, tf_link_ring_at(&link->bond->ring, seq));
+    cursors->next[TF_ROUTE_STREAM]++;
+    tf_link_spread_give(link, TF_ROUTE_STREAM, tf_link_ring_at(ring, seq));
     tf_link_flow_give_turn(link, TF_ROUTE_STREAM);
     stats->sent_segments++;
     stats->sent_bytes += frame.u.segment.data.len;
-    if (seq < stream->high) {
+    if (seq < cursors->high) {
         stats->repaired++;
     } else {
-        stream->high = seq + 1;
+        cursors->high = seq + 1;
     }
     return true;
 }
 
 /* Moves the cursor to the next segment that the stream has to send. False: there is none. */
-static bool find_segment(tf_link *link)
+static bool find_segment(tf_link *link, const tf_link_ring *ring)
 {
-    tf_link_stream *stream = &link->stream;
-    const tf_link_ring *ring = &link->bond->ring;
-    if (stream->next < ring->floor) {
-        link->stats[TF_ROUTE_STREAM].retired += ring->floor - stream->next;
-        stream->next = ring->floor;
+    tf_link_cursors *cursors = &link->cursors[ring->sequence];
+    uint64_t *next = &cursors->next[TF_ROUTE_STREAM];
+    if (*next < ring->floor) {
+        link->stats[TF_ROUTE_STREAM].retired += ring->floor - *next;
+        *next = ring->floor;
     }
-    for (; stream->next < ring->next; stream->next++) {
-        const tf_link_entry *entry = tf_link_ring_at(ring, stream->next);
+    for (; *next < ring->next; (*next)++) {
+        const tf_link_entry *entry = tf_link_ring_at(ring, *next);
         if ((entry->given & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0) {
             continue;
         }
         if (entry->data == NULL) {
             link->stats[TF_ROUTE_STREAM].retired++;
-        } else if (tf_link_spread_leaves(link, TF_ROUTE_STREAM, entry)) {
+        } else if (tf_link_spread_leaves(link, TF_ROUTE_STREAM, ring, entry)) {
             link->stats[TF_ROUTE_STREAM].shed++;
-            stream->left = stream->left < stream->next ? stream->left : stream->next;
+            cursors->left = tf_time_min(cursors->left, *next);
         } else {
             return true;
         }
@@ -193,13 +208,39 @@ static bool find_segment(tf_link *link)
     return false;
 }
 
+static bool has_segments(tf_link *link, const tf_link_ring *ring)
+{
+    if (!tf_link_may_send_data(link, TF_ROUTE_STREAM) || link->bond->state != TF_LINK_OPEN ||
+        tf_link_standby_holds(link, TF_ROUTE_STREAM) ||
+        link->cursors[ring->sequence].next[TF_ROUTE_STREAM] >= ring->next) {
+        return false;
+    }
+    if (!find_segment(link, ring) || tf_link_spread_withholds(link, TF_ROUTE_STREAM, ring)) {
+        tf_link_stream_outstanding(link, link->bond->now);
+        return false;
+    }
+    return ring->sequence == TF_SEQUENCE_BULK || !tf_link_sparse_holds_reply(link, TF_ROUTE_STREAM);
+}
+
+/* The first ring from which the stream may send now, or NULL. */
+static const tf_link_ring *next_ring(tf_link *link)
+{
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        if (has_segments(link, ring)) {
+            return tf_link_is_within_limit(link, TF_ROUTE_STREAM, ring) ? ring : NULL;
+        }
+    }
+    return NULL;
+}
+
 /* The peer can read a record only when it is complete, so a record on a slow path is short. */
-static void write_segments(tf_link *link, bool reply, tf_writer *w)
+static void write_segments(tf_link *link, const tf_link_ring *ring, bool reply, tf_writer *w)
 {
     const tf_route_flight *flight = &link->routes[TF_ROUTE_STREAM].flight;
     size_t most = flight->base == 0 && !tf_link_has_backlog(link->bond) ? SIZE_MAX : tf_route_flight_piece(flight);
-    while (tf_wr_len(w) < most && find_segment(link) && write_segment(link, link->stream.next, reply, w)) {
-        link->stream.next++;
+    bool fits = true;
+    while (fits && tf_wr_len(w) < most && find_segment(link, ring)) {
+        fits = write_segment(link, ring, reply, w);
     }
 }
 
@@ -209,19 +250,6 @@ static void write_fragments(tf_link *link, tf_time now, tf_writer *w)
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
     link->stream.written += tf_link_flow_write(link, TF_ROUTE_STREAM, w);
     route->progress_at = tf_time_min(route->progress_at, now);
-}
-
-static bool has_segments(tf_link *link)
-{
-    if (!tf_link_may_send_data(link, TF_ROUTE_STREAM) || link->bond->state != TF_LINK_OPEN ||
-        tf_link_standby_holds(link, TF_ROUTE_STREAM) || link->stream.next >= link->bond->ring.next) {
-        return false;
-    }
-    if (!find_segment(link) || tf_link_spread_yields(link, TF_ROUTE_STREAM)) {
-        tf_link_stream_outstanding(link, link->bond->now);
-        return false;
-    }
-    return !tf_link_sparse_holds_reply(link, TF_ROUTE_STREAM);
 }
 
 /* On a short path, a small window would spend most of its time waiting for a delayed ack. A PING is acked at once. */
@@ -236,7 +264,8 @@ static void ask_for_ack(tf_link *link, tf_time now, tf_writer *w)
     }
 }
 
-static void write_data(tf_link *link, tf_time now, bool fragments, bool reply, tf_writer *w)
+/* Without a ring it writes only fragments. */
+static void write_data(tf_link *link, tf_time now, const tf_link_ring *ring, bool reply, tf_writer *w)
 {
     tf_link_stream *stream = &link->stream;
     uint64_t written = stream->written;
@@ -244,10 +273,17 @@ static void write_data(tf_link *link, tf_time now, bool fragments, bool reply, t
     if (stream->marks.count == 0) {
         tf_route_flight_resume(&link->routes[TF_ROUTE_STREAM].flight, now);
     }
-    if (!fragments) {
-        write_segments(link, reply, w);
+    if (ring == &link->bond->ring) {
+        write_segments(link, ring, reply, w);
+        ring = next_ring(link);
     }
-    if (fragments || (!has_segments(link) && tf_link_flow_waits(link, TF_ROUTE_STREAM))) {
+    if (ring != NULL && ring->sequence == TF_SEQUENCE_BULK) {
+        write_segments(link, ring, false, w);
+        stream->bulk_flight = stream->marks.bytes + tf_wr_len(w) - start;
+        ring = next_ring(link);
+    }
+    if (ring == NULL && tf_link_flow_waits(link, TF_ROUTE_STREAM) &&
+        tf_link_is_within_limit(link, TF_ROUTE_STREAM, NULL)) {
         write_fragments(link, now, w);
     }
     if (stream->written > written) {
@@ -265,15 +301,17 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
     }
     tf_writer w;
     tf_wr_init(&w, buf, cap < TF_STREAM_RECORD ? cap : TF_STREAM_RECORD);
-    bool segments = has_segments(link);
-    bool fragments = tf_link_flow_has_turn(link, TF_ROUTE_STREAM, segments);
-    bool data = (fragments || segments) && tf_link_is_within_limit(link, TF_ROUTE_STREAM);
-    bool reply = data && !tf_link_flow_waits(link, TF_ROUTE_STREAM) && tf_link_sparse_is_reply(link, tf_wr_left(&w));
+    const tf_link_ring *ring = next_ring(link);
+    bool fragments = tf_link_flow_has_turn(link, TF_ROUTE_STREAM, ring != NULL) &&
+                     tf_link_is_within_limit(link, TF_ROUTE_STREAM, NULL);
+    bool data = fragments || ring != NULL;
+    bool reply = data && !tf_link_has_unacked_bulk(link->bond) && !tf_link_flow_waits(link, TF_ROUTE_STREAM) &&
+                 tf_link_sparse_is_reply(link, tf_wr_left(&w));
     if (data || tf_link_control_waits(link, TF_ROUTE_STREAM)) {
         tf_link_control_write(link, now, TF_ROUTE_STREAM, &w);
     }
     if (data) {
-        write_data(link, now, fragments, reply, &w);
+        write_data(link, now, fragments ? NULL : ring, reply, &w);
         tf_link_stream_outstanding(link, now);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_standby_measure(link, now);

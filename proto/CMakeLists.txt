@@ -1,5 +1,6 @@
 tf_library(tf_proto
     SOURCES
+        bulk_frame.c
         clist.c
         err.c
         frame.c

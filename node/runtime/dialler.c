@@ -465,6 +465,7 @@ static void make_hello(tf_dialler *d)
     leg->bond = link.bond && vias == NULL; /* circuits are not uplinks: the connections to their relays bond */
     leg->max_delay_ms = link.max_delay_ms;
     d->hello.offer.features |= link.compress ? TF_FEATURE_ZSTD : 0u;
+    d->hello.offer.features |= d->peer->uri.copies > 1 ? TF_FEATURE_BULK_COPIES : 0u;
     if (vias != NULL) {
         leg->rank = d->id;
         leg->relays = d->binding.is_via ? tf_vias_tags(vias, d->via) : (tf_relay_tags){0};

@@ -277,8 +277,11 @@ static void check_bounds(ends *e, unsigned end)
 {
     tf_link_stats stats;
     tf_link_get_stats(e->end[end].link, &stats);
-    if (stats.ring_segments > e->config.send_window_segments || stats.ring_bytes > e->config.send_window_bytes ||
-        stats.reorder_segments > e->config.recv_window_segments || stats.reorder_bytes > e->config.recv_window_bytes) {
+    uint64_t windows = e->config.bulk ? 2 : 1; /* each sequence has its own */
+    if (stats.ring_segments > windows * e->config.send_window_segments ||
+        stats.ring_bytes > windows * e->config.send_window_bytes ||
+        stats.reorder_segments > windows * e->config.recv_window_segments ||
+        stats.reorder_bytes > windows * e->config.recv_window_bytes) {
         fail(e, end, "more is held than the window allows");
     }
 }

@@ -65,6 +65,17 @@ static void set_up_flows(world *w)
     }
 }
 
+/* Adds bursts of bulk, and lets its readers pause. */
+static void vary_bulk(world *w)
+{
+    traffic_bulk *bulk = &w->traffic->bulk[below(w, NET_ENDS)];
+    bulk->size_max = faults_has(&w->faults, FAULT_TINY_WINDOW) ? 3000 : 8000;
+    bulk->unread = below(w, 8) == 0;
+    if (below(w, 16) == 0) {
+        bulk->due = tf_time_min(bulk->due + below(w, 40), TRAFFIC_BULK_MAX);
+    }
+}
+
 static void program(traffic *t, uint64_t id)
 {
     world *w = &now;
@@ -74,6 +85,9 @@ static void program(traffic *t, uint64_t id)
     }
     if (w->on) {
         faults_one(&w->faults);
+        if (t->ends.config.bulk) {
+            vary_bulk(w);
+        }
         traffic_at(t, net_now(t->ends.net) + 1 + below(w, 100 * TF_MS), TIMER_FAULT);
     }
 }
@@ -137,12 +151,14 @@ static uint64_t run(uint64_t seed, bool verbose)
     redial_init(&w->redial, &w->traffic->ends, TIMER_DIAL);
     faults_draw(&w->faults, &w->traffic->ends, &w->redial);
     w->traffic->ends.config.compact = seed % 3 != 0;
+    w->traffic->ends.config.bulk = seed % 2 == 0;
     ends_start(&w->traffic->ends, configure);
     ends_connect(&w->traffic->ends);
     set_up_flows(w);
     traffic_at(w->traffic, net_now(w->traffic->ends.net), TIMER_FAULT);
     run_to(w, net_now(w->traffic->ends.net) + FAULTS_SPAN);
     w->on = false;
+    w->traffic->bulk[0].unread = w->traffic->bulk[1].unread = false;
     faults_heal(&w->faults);
     tf_time until = net_now(w->traffic->ends.net) + HEAL_SPAN;
     while (!traffic_is_done(w->traffic) || w->traffic->flow[0].on || w->traffic->flow[1].on) {

@@ -59,12 +59,46 @@ static bool send_one(traffic *t, unsigned end)
     return true;
 }
 
+/* Valid until the next call. Every other one is tiny, so that many share a packet. */
+static tf_slice bulk_message(const traffic *t, unsigned end, uint64_t number)
+{
+    static uint8_t bytes[TF_MESSAGE_MAX];
+    size_t len = (size_t)(scramble(~number) % (number % 2 == 0 ? t->bulk[end].size_max + 1 : 3));
+    message_fill(end, ~number, bytes, len);
+    return tf_slice_of(bytes, len);
+}
+
+static void send_bulk(traffic *t, unsigned end)
+{
+    traffic_bulk *bulk = &t->bulk[end];
+    tf_link *link = t->ends.end[end].link;
+    if (bulk->got < bulk->sent && tf_link_bulk_acked(link) >= bulk->positions[bulk->got]) {
+        fail(t, 1 - end, bulk->got, "bulk was acked before it was taken");
+    }
+    while (bulk->sent < bulk->due && tf_link_budget_left(link) > 0 &&
+           tf_link_send_bulk(link, net_now(t->ends.net), bulk_message(t, end, bulk->sent)) == TF_OK) {
+        bulk->positions[bulk->sent++] = tf_link_bulk_next(link);
+    }
+}
+
+static void take_bulk(traffic *t, unsigned end)
+{
+    traffic_bulk *bulk = &t->bulk[1 - end];
+    for (tf_slice got; !bulk->unread && tf_link_next_bulk(t->ends.end[end].link, &got); bulk->got++) {
+        if (bulk->got == bulk->sent || !tf_slice_eq(got, bulk_message(t, 1 - end, bulk->got))) {
+            fail(t, end, bulk->got, "an unexpected bulk message");
+        }
+    }
+}
+
 static void turn(void *ctx, unsigned end)
 {
     traffic *t = ctx;
     traffic_flow *flow = &t->flow[end];
     while (flow->sent < flow->due && send_one(t, end)) {
     }
+    take_bulk(t, end);
+    send_bulk(t, end);
 }
 
 static void timer(void *ctx, unsigned end, uint64_t id)
@@ -172,7 +206,7 @@ void traffic_at(traffic *t, tf_time at, uint64_t id)
 bool traffic_is_done(const traffic *t)
 {
     for (unsigned end = 0; end < NET_ENDS; end++) {
-        if (t->flow[end].got != t->flow[end].due) {
+        if (t->flow[end].got != t->flow[end].due || t->bulk[end].got != t->bulk[end].due) {
             return false;
         }
     }

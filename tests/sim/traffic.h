@@ -6,6 +6,7 @@
 #include "tests/sim/ends.h"
 
 #define TRAFFIC_TIMES 65536u
+#define TRAFFIC_BULK_MAX 256u
 
 typedef struct traffic_flow {
     bool on;
@@ -27,9 +28,20 @@ typedef struct traffic_flow {
     tf_time *arrived_at;           /* each message, by number, is noted here; NULL: not */
 } traffic_flow;
 
+/* A backlog in the bulk sequence. It enters as the budget allows. */
+typedef struct traffic_bulk {
+    uint64_t due;
+    size_t size_max;
+    bool unread; /* the other end takes none for now */
+    uint64_t sent;
+    uint64_t got;
+    uint64_t positions[TRAFFIC_BULK_MAX]; /* after each message */
+} traffic_bulk;
+
 typedef struct traffic {
     ends ends;
     traffic_flow flow[NET_ENDS];                     /* by sending end */
+    traffic_bulk bulk[NET_ENDS];
     void (*program)(struct traffic *t, uint64_t id); /* timers with ids from 2 on; may be NULL */
 } traffic;
 
