@@ -119,9 +119,6 @@ tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf_slice value, 
         memcpy(rule.prefix, prefix.data, prefix.len);
         rule.prefix[prefix.len] = prefix.data[prefix.len - 1] == '/' ? '\0' : '/';
     }
-    if (is_shared(rule.prefix) && strcspn(rule.prefix + strlen(SHARE), "/") == 0) {
-        return tf_why(why, "%s: expected a group, as in $share/GROUP/", tf_quote(prefix).text);
-    }
     if (strstr(rule.filter, "{self}") != NULL || strstr(rule.filter, "{sender}") != NULL ||
         strstr(rule.filter, "{peer}") != NULL) {
         return tf_why(why, "%s: use + for a name in the filter; only the prefix may have {self}",
@@ -147,19 +144,45 @@ static tf_slice remote_filter(const tf_config_broker_rule *rule, char out[2 * TF
     return tf_slice_str(out);
 }
 
-/* Version 3.1.1 and shared subscriptions have no No Local, so the broker would send back what it was sent. */
-static void check_echo(config_parser *p, const tf_config_broker *broker, const tf_config_broker_rule *pull)
+/* The line of a push whose messages this pull would fetch again, or 0. */
+static unsigned find_echo(const tf_config_broker *broker, const tf_config_broker_rule *pull)
 {
     char room[2][2 * TF_CONFIG_FILTER_MAX + 1];
     for (size_t i = 0; i < broker->push.count; i++) {
-        if (tf_mqtt_filters_overlap(remote_filter(pull, room[0]), remote_filter(&broker->push.list[i], room[1]))) {
-            tf_config_complain(p, pull->line,
-                               "pull: it overlaps the push on line %u, so the broker would send those messages back; "
-                               "use separate topics or version = 5%s",
-                               broker->push.list[i].line, is_shared(pull->prefix) ? " without $share" : "");
-            return;
+        const tf_config_broker_rule *push = &broker->push.list[i];
+        if (!is_shared(push->prefix) &&
+            tf_mqtt_filters_overlap(remote_filter(pull, room[0]), remote_filter(push, room[1]))) {
+            return push->line;
         }
     }
+    return 0;
+}
+
+/* Version 3.1.1 and shared subscriptions have no No Local. Release 0.3 accepted any $share and stored nothing from it,
+ * so one that cannot work must not stop the relay. False: leave the rule out. */
+static bool check_pull(config_parser *p, const tf_config_broker *broker, const tf_config_broker_rule *pull)
+{
+    unsigned echo = find_echo(broker, pull);
+    if (!is_shared(pull->prefix)) {
+        if (echo != 0 && broker->version == 4) {
+            tf_config_complain(p, pull->line,
+                               "pull: it overlaps the push on line %u, so the broker would send those messages back; "
+                               "use separate topics or version = 5",
+                               echo);
+        }
+        return true;
+    }
+    if (strcspn(pull->prefix + strlen(SHARE), "/") == 0) {
+        tf_config_warn(p, pull->line, "pull: ignored: expected a group, as in $share/GROUP/");
+        return false;
+    }
+    if (echo != 0) {
+        tf_config_warn(p, pull->line,
+                       "pull: ignored: it overlaps the push on line %u, so the broker would send those messages back; "
+                       "use separate topics, or version = 5 without $share",
+                       echo);
+    }
+    return echo == 0;
 }
 
 static void check_tls(config_parser *p, const tf_config_broker *broker, const config_lines *lines)
@@ -190,7 +213,7 @@ static void check_push(config_parser *p, const tf_config_broker_rule *push)
 {
     const char *channel = tf_config_find_unmetered(p->config, push->filter);
     if (is_shared(push->prefix)) {
-        tf_config_complain(p, push->line, "push: $share/GROUP/ applies only to pull");
+        tf_config_warn(p, push->line, "push: $share/GROUP/ applies only to pull; here it is part of the topic");
     }
     if (channel != NULL) {
         tf_config_warn(
@@ -217,9 +240,7 @@ void tf_config_check_broker(config_parser *p, size_t at)
     check_stars(p, &broker->push);
     check_stars(p, &broker->pull);
     for (size_t i = 0; i < broker->pull.count; i++) {
-        if (broker->version == 4 || is_shared(broker->pull.list[i].prefix)) {
-            check_echo(p, broker, &broker->pull.list[i]);
-        }
+        broker->pull.list[i].is_ignored = !check_pull(p, broker, &broker->pull.list[i]);
     }
     for (size_t i = 0; i < broker->push.count; i++) {
         check_push(p, &broker->push.list[i]);

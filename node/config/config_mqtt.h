@@ -38,6 +38,7 @@ typedef struct tf_config_broker_rule {
     char filter[TF_CONFIG_FILTER_MAX + 1];
     char prefix[TF_CONFIG_FILTER_MAX + 1]; /* "", or without wildcards and ending in / */
     unsigned line;
+    bool is_ignored; /* it cannot work, and has had a warning */
 } tf_config_broker_rule;
 
 /* The part of a rule's prefix that topics have: without the $share/GROUP/ of a shared subscription. */

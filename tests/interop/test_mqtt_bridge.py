@@ -113,10 +113,17 @@ def check(world, config, status):
     return program.err.wait_end().decode()
 
 
-def test_check_refuses_a_share_that_cannot_work(world):
-    for rules, text in [("pull = a/# $share/", "expected a group"), ("pull = $share/g/a", "belongs in the prefix"),
-                        ("push = a $share/g/", "only to pull"), ("push = a\npull = a $share/g/", "overlaps")]:
-        assert text in check(world, section("mqtt://127.0.0.1", rules), lib.BAD_CONFIG)
+def test_share_that_cannot_work_gets_a_warning_and_other_rules_run(world):
+    assert "belongs in the prefix" in check(world, section("mqtt://127.0.0.1", "pull = $share/g/a"), lib.BAD_CONFIG)
+    broker = bridged.Scripted()
+    rules = "pull = b/# $share/\npush = c $share/g/\npush = a\npull = a $share/g/\npull = kept"
+    warnings = check(world, section(broker, rules), lib.OK)
+    assert all(text in warnings for text in ("expected a group", "only to pull", "overlaps")), warnings
+    relay = bridged.Relay(world, section(broker, rules))
+    connection = broker.accept()
+    assert b"kept" in connection.expect(wire.SUBSCRIBE).payload
+    connection.publish("kept")
+    relay.counts("pull", sent=1, lost=0)
 
 
 def test_check_warns_that_a_push_ignores_metered(world):

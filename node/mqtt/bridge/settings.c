@@ -46,9 +46,11 @@ static tf_err take_rules(tf_mqtt_bridge_settings *s, const tf_config_broker *bro
     for (unsigned d = 0; d < TF_BRIDGE_DIRECTIONS; d++) {
         const tf_config_broker_rules *rules = d == TF_BRIDGE_PUSH ? &broker->push : &broker->pull;
         TF_ASSERT(rules->count <= TF_BRIDGE_RULES_MAX);
-        s->rule_counts[d] = rules->count;
         for (size_t i = 0; err == TF_OK && i < rules->count; i++) {
-            tf_mqtt_bridge_rule *rule = &s->rules[d][i];
+            if (rules->list[i].is_ignored) {
+                continue;
+            }
+            tf_mqtt_bridge_rule *rule = &s->rules[d][s->rule_counts[d]++];
             err = expand(rule->filter, sizeof(rule->filter), rules->list[i].filter, self, why);
             err = err != TF_OK ? err : expand(rule->prefix, sizeof(rule->prefix), rules->list[i].prefix, self, why);
             s->fingerprint = mix(mix(s->fingerprint + d, rule->filter), rule->prefix);
