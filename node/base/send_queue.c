@@ -137,6 +137,16 @@ tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time 
     return fate;
 }
 
+void tf_send_queue_hold(const tf_send_queue *queue, tf_queued *first, tf_time now, tf_refusal cause)
+{
+    for (tf_queued *send = first; queue->retry_limit != 0 && send != NULL; send = tf_send_queue_next(queue, send)) {
+        if (send->refused_for == TF_REFUSAL_NONE) {
+            send->refused_since = now;
+            send->refused_for = cause;
+        }
+    }
+}
+
 /* Sends are given up in their order, except that expired ones do not wait for the answers to earlier ones. */
 static tf_time first_overdue(const tf_send_queue *queue, tf_queued **out)
 {

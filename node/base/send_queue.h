@@ -72,6 +72,8 @@ void tf_send_queue_sent(tf_send_queue *queue, tf_queued *send, tf_time now);
 /* A send in flight got a retryable refusal. Unless the result is TF_SEND_KEPT, the caller reports and removes it. */
 tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time now, tf_refusal cause,
                                  uint64_t after_ms);
+/* The channel cannot be opened for now. That starts the retry limit of `first`, which may be NULL, and of later sends. */
+void tf_send_queue_hold(const tf_send_queue *queue, tf_queued *first, tf_time now, tf_refusal cause);
 /* The session is lost, so every send waits again. */
 void tf_send_queue_reset(tf_send_queue *queue);
 

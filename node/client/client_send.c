@@ -92,6 +92,10 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
         return TF_ERR_NOMEM;
     }
     tf_send_queue_add(&ch->sends, &item->queued, now);
+    if (tf_retry_is_waiting(&ch->retry) && ch->retry.request.method == TF_READY_OPEN) {
+        tf_send_queue_hold(&ch->sends, &item->queued, now, ch->retry.request.code);
+        tf_client_wake_at(client, tf_send_queue_deadline(&ch->sends));
+    }
     client->queued_items += ch->is_leased ? 0u : 1u;
     tf_send_load_add(&ch->load, (tf_send_load){1, item->note.weight});
     tf_send_load_add(total_of(ch), (tf_send_load){1, item->note.weight});

@@ -65,6 +65,11 @@ void tf_client_wait_refused(const tf_request *request, const tf_result_refusal *
         return;
     }
     client->retried_until = tf_time_max(client->retried_until, tf_client_retry_at(client, refusal) + TF_SECOND);
+    if (request->kind == TF_REQUEST_OPEN) {
+        const tf_send_queue *sends = &request->channel->sends;
+        tf_send_queue_hold(sends, tf_send_queue_next(sends, NULL), client->rpc->now, tf_refusal_find(refusal->code));
+        tf_client_wake_at(client, tf_send_queue_deadline(sends));
+    }
     if (client->wait.code.len == 0 || !is_follower(request)) {
         uint8_t *at = client->wait_bytes;
         client->wait.code = tf_keep(&at, at_most(refusal->code, TF_REFUSAL_CODE_MAX));
