@@ -38,6 +38,9 @@ static tf_refusal predict_creation(tf_hub *hub, const tf_port *port, tf_slice na
     if (hub->config.known_channels_only || tf_name_is_archive(name) || !may(port, name, TF_RIGHT_WRITE)) {
         return TF_REFUSAL_CHANNEL_NOT_FOUND;
     }
+    if (tf_hub_rights_is_escape(hub->rights, name)) {
+        return TF_REFUSAL_FORBIDDEN;
+    }
     tf_store_stats stats;
     hub->store.table->get_stats(hub->store.ctx, &stats);
     if (stats.channels >= hub->config.max_channels) {

@@ -189,6 +189,24 @@ static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel, tf_sl
     return NULL;
 }
 
+bool tf_hub_rights_is_escape(const tf_hub_rights *rights, tf_slice channel)
+{
+    tf_slice peer = {NULL, 0};
+    if (rule_for(rights, channel, &peer) == NULL || peer.len == 0) {
+        return false;
+    }
+    for (size_t start = 0, end = 0; start < channel.len; start = ++end) {
+        while (end < channel.len && channel.data[end] != '/') {
+            end++;
+        }
+        tf_slice level = tf_slice_of(channel.data + start, end - start);
+        if (tf_slice_eq(level, tf_slice_str(".")) || tf_slice_eq(level, tf_slice_str(".."))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool names(const tf_hub_rights *rights, const key_set *set, const tf_node_id *key, tf_slice peer)
 {
     return has(set, key) || (set->owner && tf_roster_has_name(rights->roster, key, peer)) ||

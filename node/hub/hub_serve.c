@@ -183,6 +183,10 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_WRITE)) {
         return tf_hub_refuse_creation(call, args->channel); /* it may be made by others, and then be read */
     }
+    if (tf_hub_rights_is_escape(hub->rights, args->channel)) {
+        return tf_hub_refuse_with(call, nobody, TF_REFUSAL_FORBIDDEN,
+                                  tf_slice_str("a new channel under {peer} must not have a level . or .."));
+    }
     if (hub->draining && !is_table) {
         return tf_hub_refuse_call(call, TF_REFUSAL_DRAINING);
     }
