@@ -66,6 +66,7 @@ tf_library(tf_node
         store/catalog.c
         store/gaps.c
         store/store.c
+        store/unusable.c
         store/memory/arena.c
         store/memory/memory.c
         store/memory/memory_log.c
@@ -146,6 +147,7 @@ tf_library(tf_node
         hub/hub_table.c
         hub/hub_time.c
         hub/hub_watch.c
+        hub/oldest.c
         hub/pattern_cursor.c
         hub/port.c
         hub/port_peer.c

@@ -89,6 +89,7 @@ include(store/postgres/postgres.cmake)
 tf_library(tf_daemon
     SOURCES
         relay/bridging.c
+        relay/delete_sent.c
         relay/enroll.c
         relay/enrollment/changes.c
         relay/enrollment/enrollment.c

@@ -6,6 +6,7 @@
 
 #include "node/monitor/channels.h"
 #include "node/monitor/summary.h"
+#include "node/runtime/inspect.h"
 #include "proto/version.h"
 
 #define SKIPS_PER_STEP 32u
@@ -97,7 +98,7 @@ json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized)
 {
     tf_summary s;
     tf_monitor_summarize(view->node, &s);
-    if (s.is_shared && !is_authorized) { /* the database's error may name its hosts and users */
+    if ((s.is_shared || tf_node_store_damage(view->node) != NULL) && !is_authorized) { /* it may name hosts or paths */
         s.store_problem = "the store cannot be written";
     }
     return json_pack("{si sb so}", "v", 1, "ready", s.ready, "checks", checks_json(&s));

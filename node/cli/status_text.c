@@ -318,6 +318,10 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
                   span(status, "uptime_seconds").text,
                   json_is_true(json_object_get(status, "ready")) ? "ready" : "not ready");
     print_each(json_object_get(status, "checks"), print_check, color, out);
+    const json_t *deleting = json_object_get(status, "delete_sent");
+    if (text(deleting, "reason")[0] != '\0') {
+        print_text("; nothing can be deleted: ", deleting, "reason", out);
+    }
     (void)fprintf(out, "%s%s%s\n", when(config, "reload_failed", "; the last reload failed"),
                   when(config, "needs_restart", "; changed settings need a restart"),
                   number(store, "damaged_ranges") > 0 ? "; the store is damaged" : "");

@@ -61,6 +61,8 @@ typedef struct tf_config_store {
     uint64_t log_size;           /* all its segments; 0: nothing was said */
     char url[TF_CONFIG_URL_MAX]; /* may hold a password */
     bool async_commit;
+    bool deletes_sent;
+    bool continues_on_damage;
 } tf_config_store;
 
 /* Who may do it, of those that are let in at all. */

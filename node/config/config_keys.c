@@ -77,6 +77,8 @@ static const config_key keys[] = {
      TF_LOG_SEGMENT_SIZE_MAX, TF_LOG_SEGMENT_SIZE, RESTART},
     {"log_size", CONFIG_STORE, CONFIG_TYPE_SIZE, IN_CONFIG(store.log_size), LOG_SIZE_MIN, TIB, RESTART},
     {"async_commit", CONFIG_STORE, CONFIG_TYPE_BOOL, IN_CONFIG(store.async_commit), .initial = true, RESTART},
+    {"when_full", CONFIG_STORE, CONFIG_TYPE_WHEN_FULL, IN_CONFIG(store.deletes_sent)},
+    {"on_damage", CONFIG_STORE, CONFIG_TYPE_ON_DAMAGE, IN_CONFIG(store.continues_on_damage)},
     {"max_in_flight", CONFIG_LIMITS, CONFIG_TYPE_COUNT, IN_CONFIG(limits.max_in_flight), 1, TF_MAX_IN_FLIGHT_MAX,
      RESTART,
      .flag = {11, "max-in-flight", "N",

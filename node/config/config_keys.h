@@ -39,6 +39,8 @@ typedef enum config_type {
     CONFIG_TYPE_PRIORITY,
     CONFIG_TYPE_COPY, /* tf_routes; max: the route */
     CONFIG_TYPE_STORE_KIND,
+    CONFIG_TYPE_WHEN_FULL,
+    CONFIG_TYPE_ON_DAMAGE,
     CONFIG_TYPE_URL,
     CONFIG_TYPE_ACCESS,
     CONFIG_TYPE_LIST, /* tf_config_list; max: its kind */

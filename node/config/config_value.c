@@ -46,6 +46,8 @@ static const struct {
                                 {[TF_CONFIG_STORE_DISK] = {"disk"},
                                  [TF_CONFIG_STORE_MEMORY] = {"memory"},
                                  [TF_CONFIG_STORE_POSTGRES] = {"postgres", "postgresql"}}},
+    [CONFIG_TYPE_WHEN_FULL] = {"refuse or delete_sent", {{"refuse"}, {"delete_sent"}}},
+    [CONFIG_TYPE_ON_DAMAGE] = {"exit or continue", {{"exit"}, {"continue"}}},
     [CONFIG_TYPE_LEVEL] = {"error, warn, info or debug",
                            {[TF_LOG_ERROR] = {"error"},
                             [TF_LOG_WARN] = {"warn", "warning"},
@@ -329,6 +331,8 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_BOOL:
     case CONFIG_TYPE_PRIORITY:
     case CONFIG_TYPE_STORE_KIND:
+    case CONFIG_TYPE_WHEN_FULL:
+    case CONFIG_TYPE_ON_DAMAGE:
     case CONFIG_TYPE_LEVEL:
     case CONFIG_TYPE_FORMAT:
     case CONFIG_TYPE_MQTT_VERSION:

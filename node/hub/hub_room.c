@@ -1,11 +1,14 @@
 #include "node/hub/hub_room.h"
 
+#include "node/hub/hub_internal.h"
+
 void tf_hub_room_refused(tf_hub_room *room, tf_refusal refusal, uint64_t size)
 {
     if (room->refusal == TF_REFUSAL_NONE || size < room->refused_from) {
         room->refused_from = size;
     }
     room->refusal = refusal;
+    room->shortages += refusal == TF_REFUSAL_STORE_FULL;
 }
 
 tf_refusal tf_hub_room_ask(tf_hub_room *room, uint64_t size)
@@ -28,6 +31,7 @@ static void run_test(tf_hub_room *room, const tf_store *store)
     tf_err err = store->table->test_room(store->ctx, (size_t)room->tested);
     room->is_testing = err == TF_ERR_AGAIN;
     room->has_passed = err == TF_OK;
+    room->shortages += err == TF_ERR_FULL && room->refusal == TF_REFUSAL_STORE_FULL;
     if (room->has_passed && room->tested >= room->refused_from) {
         room->refused_from = room->tested + 1;
     }
@@ -47,4 +51,9 @@ void tf_hub_room_test(tf_hub_room *room, const tf_store *store)
     if (room->tested >= room->refused_from) {
         run_test(room, store);
     }
+}
+
+uint64_t tf_hub_shortages(const tf_hub *hub)
+{
+    return hub->room.shortages;
 }

@@ -14,6 +14,7 @@ typedef struct tf_hub_room {
     bool is_testing;
     bool has_passed; /* the last test */
     uint64_t tested;
+    uint64_t shortages;
 } tf_hub_room;
 
 /* The store has refused a message with so many bytes of body and meta, or with 0 a new channel. */
@@ -22,5 +23,10 @@ void tf_hub_room_refused(tf_hub_room *room, tf_refusal refusal, uint64_t size);
 tf_refusal tf_hub_room_ask(tf_hub_room *room, uint64_t size);
 /* Takes the result of a running test, and starts the next one that is needed. */
 void tf_hub_room_test(tf_hub_room *room, const tf_store *store);
+
+struct tf_hub;
+
+/* How often the store has refused a change, or failed a test, for lack of room. */
+uint64_t tf_hub_shortages(const struct tf_hub *hub);
 
 #endif

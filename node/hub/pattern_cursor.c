@@ -394,6 +394,39 @@ tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscri
     return TF_OK;
 }
 
+static bool has_reached(const tf_store *store, const tf_store_cursor *pattern, uint64_t number)
+{
+    uint8_t wanted[HASH_LEN];
+    uint8_t hash[HASH_LEN];
+    tf_store_cursor cursor;
+    memcpy(wanted, pattern->name.data, HASH_LEN);
+    for (size_t position = 0; store->table->cursor_next(store->ctx, number, &position, &cursor);) {
+        write_hash(cursor.name, hash);
+        if (tf_node_id_eq(&cursor.owner, &pattern->owner) && memcmp(hash, wanted, HASH_LEN) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_pattern_cursors_await(tf_hub *hub, uint64_t number, tf_slice name)
+{
+    const tf_store *store = &hub->store;
+    for (unsigned first_byte = 0; first_byte <= UINT8_MAX; first_byte++) {
+        const tf_node_id owner = {{(uint8_t)first_byte}};
+        tf_store_cursor cursor;
+        shard s;
+        shard_init(&s, hub, &owner);
+        for (size_t at = 0; s.exists && store->table->cursor_next(store->ctx, s.stored.number, &at, &cursor);) {
+            if (cursor.name.len > PATTERN_AT && cursor.next <= number &&
+                tf_pattern_matches(pattern_of(&cursor), name) && !has_reached(store, &cursor, number)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* -- deleting and moving ------------------------------------------------------------------------------------------- */
 
 bool tf_pattern_cursors_follow_deletion(tf_hub *hub, const tf_pending *deletion)

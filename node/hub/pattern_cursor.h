@@ -26,6 +26,8 @@ void tf_pattern_cursors_free(tf_hub *hub);
  * TF_ERR_AGAIN: ask again after TF_STORE_READ_READY. */
 TF_MUST_CHECK tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscribe *args,
                                                tf_result_subscribe *start);
+/* True if the channel was created after a matching pattern began, and that subscription has no cursor in it yet. */
+bool tf_pattern_cursors_await(tf_hub *hub, uint64_t number, tf_slice name);
 /* Call it when the deletion of a channel's cursor is committed. If that was a pattern's last one, the pattern's cursor is
  * deleted too. True: that commit will answer the caller instead. */
 bool tf_pattern_cursors_follow_deletion(tf_hub *hub, const tf_pending *deletion);

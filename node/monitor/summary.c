@@ -35,6 +35,9 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
                              ? "the store is full"
                              : "the store cannot be written, or one of its files cannot be read";
     out->store_problem = out->is_shared ? view.store->table->sharing->problem(view.store->ctx) : out->store_problem;
+    if (tf_node_store_damage(node) != NULL) {
+        out->store_problem = tf_node_store_damage(node);
+    }
     out->free_bytes = free_bytes(view.directory, &out->store);
     out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;
 }

@@ -86,6 +86,20 @@ const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, 
     return at == NULL ? NULL : at->feed;
 }
 
+uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed)
+{
+    uint64_t first = feed->next;
+    for (const tf_list_node *node = backlogs->cursors.head.next; node != &backlogs->cursors.head; node = node->next) {
+        const tf_mqtt_cursor *at = TF_CONST_CONTAINER(node, tf_mqtt_cursor, in_all);
+        const tf_mqtt_flight *flight = next_flight(at, NULL);
+        uint64_t seq = flight != NULL ? flight->seq : at->next;
+        if (at->feed == feed && (flight != NULL || tf_mqtt_cursor_has_unread(at)) && seq < first) {
+            first = seq;
+        }
+    }
+    return first;
+}
+
 /* -- flights ------------------------------------------------------------------------------------------------------- */
 
 tf_mqtt_flight *tf_mqtt_flight_new(const tf_mem *mem, tf_slice topic)

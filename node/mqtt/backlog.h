@@ -65,6 +65,8 @@ void tf_mqtt_backlogs_free(tf_mqtt_backlogs *backlogs);
 /* Feeds lagging backlogs, writes records, and returns the next deadline. */
 tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs);
 bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
+/* The first seq that a backlog is owed, or else the position of the feed. */
+uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed);
 /* See `restart` in tf_mqtt_feeds_handlers. */
 void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, uint64_t end);
 /* Call it after tf_mqtt_feeds_reload. Offers every backlog again, because rights may have changed. */

@@ -310,6 +310,13 @@ bool tf_mqtt_front_has_misrouted(const tf_front_host *host)
     return server != NULL && server->broker.misrouted > 0;
 }
 
+uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel)
+{
+    const tf_mqtt_server *server = tf_fronts_find(host, &tf_mqtt_front);
+    bool is_running = server != NULL && tf_mqtt_server_is_running(server);
+    return is_running ? tf_mqtt_sessions_first_owed(server->broker.sessions, channel) : UINT64_MAX;
+}
+
 const tf_front_kind tf_mqtt_front = {.name = "mqtt",
                                      .needs = &tf_mqtt_eras_front,
                                      .check = check,

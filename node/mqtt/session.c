@@ -596,6 +596,19 @@ bool tf_mqtt_sessions_are_ready(const tf_mqtt_sessions *sessions)
     return sessions->is_ready;
 }
 
+uint64_t tf_mqtt_sessions_first_owed(const tf_mqtt_sessions *sessions, tf_slice channel)
+{
+    if (!sessions->is_loaded) {
+        return 1;
+    }
+    for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(sessions->parts.feeds, feed)) != NULL;) {
+        if (tf_slice_eq(tf_mqtt_feed_name(feed), channel)) {
+            return tf_mqtt_backlogs_first_owed(sessions->parts.backlogs, feed);
+        }
+    }
+    return UINT64_MAX;
+}
+
 bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions)
 {
     return !sessions->is_loaded || tf_mqtt_backlogs_are_saved(sessions->parts.backlogs);

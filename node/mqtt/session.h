@@ -29,6 +29,8 @@ void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions);
 bool tf_mqtt_sessions_are_ready(const tf_mqtt_sessions *sessions);
 /* While broker->is_draining, positions are written without delay. True: all were handed to the records. */
 bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions);
+/* The first seq of the channel that a session may still need, or UINT64_MAX. */
+uint64_t tf_mqtt_sessions_first_owed(const tf_mqtt_sessions *sessions, tf_slice channel);
 /* Sends a change of one of the relay's own topics, at QoS 0, to the connected subscribers. Retain it first. */
 void tf_mqtt_sessions_announce(tf_mqtt_sessions *sessions, const tf_mqtt_retained_message *kept);
 

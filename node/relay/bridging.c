@@ -213,6 +213,11 @@ static bool view_at(const bridging *b, size_t at, tf_bridge_view *out)
     return tf_mqtt_bridges_view(b->host, at - b->count, out);
 }
 
+bool tf_bridging_view(const tf_front_host *host, size_t at, tf_bridge_view *out)
+{
+    return view_at(tf_fronts_find(host, &tf_bridging_front), at, out);
+}
+
 /* The stalled ones come first. */
 static json_t *channels_json(const tf_bridge_view *view, tf_slice match, uint64_t limit)
 {

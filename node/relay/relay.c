@@ -219,6 +219,9 @@ static tf_err load_identity(tf_daemon *r, char why[TF_WHY_MAX])
     r->database.directory = r->store;
     if (err == TF_OK && r->config->store.kind == TF_CONFIG_STORE_DISK) {
         err = tf_directory_make(r->store, why);
+        if (r->config->store.continues_on_damage) { /* opening the store reports it */
+            err = TF_OK;
+        }
     }
     const char *key_path = r->config->key[0] != '\0' ? r->config->key : path;
     if (err == TF_OK) {

@@ -21,6 +21,7 @@ typedef struct tf_node_env {
     tf_dedup *dedup;
     const tf_pipe_owner *incoming; /* takes the circuits that end at this node */
     bool no_async_commit;          /* for a disk store */
+    bool continues_on_damage;      /* a disk store that cannot be opened only makes channels unavailable */
 } tf_node_env;
 
 /* Like tf_node_new. */

@@ -3,9 +3,11 @@
 #include <stdlib.h>
 #include <xxhash.h>
 
+#include "node/runtime/inspect.h"
 #include "node/runtime/node_internal.h"
 #include "node/store/disk/disk.h"
 #include "node/store/memory/memory.h"
+#include "node/store/unusable.h"
 #include "proto/wire.h"
 
 typedef struct tf_storage {
@@ -16,6 +18,8 @@ typedef struct tf_storage {
     uint64_t turns;
     size_t damage;         /* ranges that were logged */
     int64_t clock_save_ms; /* when the next save is due, on the steady clock */
+    tf_unusable_store unusable;
+    char failure[TF_WHY_MAX]; /* empty unless `unusable` replaces the disk store */
 } tf_storage;
 
 /* -- the log ------------------------------------------------------------------------------------------------------- */
@@ -186,6 +190,15 @@ static tf_err watch_store(tf_node *node, int fd, short flags, event_callback_fn 
     return node->storage->news != NULL && tf_os->event_add(node->storage->news, TF_NEVER) == 0 ? TF_OK : TF_ERR_NOMEM;
 }
 
+static tf_err continue_without_disk(tf_node *node, const char *why)
+{
+    (void)tf_why(node->storage->failure, "%s", why[0] != '\0' ? why : "the store cannot be opened");
+    node->store = tf_unusable_store_init(&node->storage->unusable);
+    TF_LOG(node->config.log, TF_LOG_WARN, "running_without_store", NULL,
+           tf_log_str("why", "on_damage = continue: channels are refused until you repair the store and restart"));
+    return TF_OK;
+}
+
 static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
 {
     const tf_node_store *store = &node->config.store;
@@ -200,7 +213,9 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
     tf_err err = tf_disk_store_open(&node->storage->disk, &config, why);
     if (err != TF_OK) {
         TF_LOG(node->config.log, TF_LOG_ERROR, "store_failed", NULL, tf_log_str("reason", why));
-        return err;
+        /* A second relay on the same directory must not join with the same key. */
+        bool is_damage = err != TF_ERR_USAGE && err != TF_ERR_NOMEM;
+        return is_damage && node->env.continues_on_damage ? continue_without_disk(node, why) : err;
     }
     node->store = tf_disk_store_get(node->storage->disk);
     log_opened(node);
@@ -244,6 +259,16 @@ tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX])
 size_t tf_storage_damaged_ranges(const tf_node *node)
 {
     return node->storage->damage;
+}
+
+bool tf_storage_is_nearly_full(const tf_node *node)
+{
+    return node->storage->disk != NULL && tf_disk_store_is_index_full(node->storage->disk);
+}
+
+const char *tf_node_store_damage(const tf_node *node)
+{
+    return node->storage->failure[0] != '\0' ? node->storage->failure : NULL;
 }
 
 void tf_storage_run(tf_node *node, tf_time now)

@@ -10,6 +10,8 @@ void tf_storage_free(tf_node *node);
 /* Gives a new hub the clock that was saved. */
 void tf_storage_resume_clock(tf_node *node);
 size_t tf_storage_damaged_ranges(const tf_node *node);
+/* True if a disk store is out of space, even if it still accepts messages. */
+bool tf_storage_is_nearly_full(const tf_node *node);
 /* Makes the store signal its descriptor from now on. True: it has news already. */
 bool tf_storage_sleep(tf_node *node);
 /* The loop has waited. */

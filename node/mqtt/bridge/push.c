@@ -15,7 +15,7 @@
 #define STALL_CHECK_EVERY TF_SECOND
 
 /* Nobody's key, so that the cursors survive a new key and a copy of the store. */
-static const tf_node_id cursor_owner = {"twofold MQTT broker bridges"};
+const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
 
 typedef enum lane_state {
     LANE_CLOSED, /* it is opened when the channel exists, from `retry_at` on */
@@ -131,7 +131,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
             l->progress = (tf_follower){0};
         }
         l->number = stored.number;
-        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &cursor_owner, true, &l->local);
+        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, true, &l->local);
     }
     if (err == TF_OK) {
         tf_local_set_inbox(l->local, &l->inbox);

@@ -7,6 +7,8 @@
 
 typedef struct tf_mqtt_push tf_mqtt_push;
 
+extern const tf_node_id tf_mqtt_push_cursor_owner;
+
 /* NULL: out of memory. */
 tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow);
 /* Its cursors remain. NULL is fine. */

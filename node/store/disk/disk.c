@@ -111,6 +111,14 @@ uint64_t tf_disk_store_turns(const tf_disk_store *store)
     return atomic_load(&store->turns);
 }
 
+bool tf_disk_store_is_index_full(tf_disk_store *store)
+{
+    (void)pthread_mutex_lock(&store->mutex);
+    bool is_full = store->db_state == TF_STORE_FULL;
+    (void)pthread_mutex_unlock(&store->mutex);
+    return is_full;
+}
+
 bool tf_disk_store_has_news(const tf_disk_store *store)
 {
     return atomic_load(&store->group_done);

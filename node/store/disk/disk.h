@@ -64,6 +64,8 @@ const tf_disk_report *tf_disk_store_report(const tf_disk_store *store);
 int tf_disk_store_fd(const tf_disk_store *store);
 /* How often the state (tf_store_stats) has changed: cheap to ask. */
 uint64_t tf_disk_store_turns(const tf_disk_store *store);
+/* The index has no room for what is committed. Appends succeed until the log is used up too. */
+bool tf_disk_store_is_index_full(tf_disk_store *store);
 /* poll would have a group to give. */
 bool tf_disk_store_has_news(const tf_disk_store *store);
 /* Call with true before waiting for the descriptor, and look at has_news once more then; with false when awake: it is not
