@@ -177,17 +177,23 @@ void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reas
     tf_link_control_closing(link->bond);
 }
 
+static bool has_sent_all(const tf_link *leg, tf_route route, const tf_link_ring *ring)
+{
+    bool all = tf_link_cursor(leg, route, ring) == ring->next;
+    for (uint64_t seq = ring->floor; all && route == TF_ROUTE_STREAM && seq < ring->next; seq++) {
+        const tf_link_entry *entry = tf_link_ring_at(ring, seq);
+        all = entry->data == NULL || (entry->given & tf_link_route_bit(leg, route)) != 0;
+    }
+    return all;
+}
+
 /* One bit for each leg whose route of this kind works and has been given every segment. */
 static unsigned legs_with_all_segments(const tf_link_bond *bond, tf_route route)
 {
     unsigned legs = 0;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        uint64_t next = leg->cursors[TF_SEQUENCE_MAIN].next[route];
-        bool has_all = tf_link_is_delivering(leg, route) && next >= bond->ring.next;
-        for (uint64_t seq = bond->ring.floor; has_all && route == TF_ROUTE_STREAM && seq < bond->ring.next; seq++) {
-            const tf_link_entry *entry = tf_link_ring_at(&bond->ring, seq);
-            has_all = entry->data == NULL || (entry->given & tf_link_route_bit(leg, route)) != 0;
-        }
+        bool has_all = tf_link_is_delivering(leg, route) && has_sent_all(leg, route, &bond->ring) &&
+                       (bond->bulk == NULL || has_sent_all(leg, route, bond->bulk));
         legs |= has_all ? 1u << leg->leg.id : 0;
     }
     return legs;
@@ -337,6 +343,16 @@ tf_time tf_link_distance(const tf_link *link)
 uint64_t tf_link_acked_below(const tf_link *link)
 {
     return link->bond->ring.floor;
+}
+
+size_t tf_link_main_unacked(const tf_link *link)
+{
+    return link->bond->ring.bytes;
+}
+
+bool tf_link_has_one_uplink(const tf_link *link)
+{
+    return link->bond->legs->next == NULL;
 }
 
 bool tf_link_is_carrying(const tf_link *link)
