@@ -136,6 +136,7 @@ typedef struct net_bottleneck {
     tf_time jitter; /* up to this much more delay, without reordering */
     net_throttle tcp;
     net_throttle udp;
+    bool polices; /* nothing waits: `queue` is the size of a token bucket, and packets without tokens are dropped */
 } net_bottleneck;
 
 typedef struct net_bottleneck_stats {
@@ -143,6 +144,7 @@ typedef struct net_bottleneck_stats {
     uint64_t dropped;      /* packets that found the queue full */
     uint64_t stream_bytes; /* this and the next: IP bytes sent, including lost ones */
     uint64_t datagram_bytes;
+    uint64_t policed_bytes;
 } net_bottleneck_stats;
 
 /* Call before the first stream opens. Streams are then TCP connections (tcp.h) that deliver each write as one TLS record,

@@ -48,12 +48,30 @@ static void enqueue_replayed(net *n, net_queued event, size_t size, tf_time dela
     net_push(n, at, event);
 }
 
+static void police(net *n, net_queued event, size_t size, tf_time delay)
+{
+    bottleneck_state *q = &n->bottlenecks[1 - event.end];
+    tf_time full_at = tf_time_max(q->full_at, n->clock->now) + net_transmission(q->set.rate, size);
+    if (full_at - n->clock->now > net_transmission(q->set.rate, q->set.queue)) {
+        q->stats.dropped++;
+        q->stats.policed_bytes += size;
+        free(event.data);
+        return;
+    }
+    q->full_at = full_at;
+    net_push(n, n->clock->now + delay, event);
+}
+
 void net_enqueue(net *n, net_queued event, size_t size, tf_time delay)
 {
     unsigned end = 1 - event.end;
     bottleneck_state *q = &n->bottlenecks[end];
     if (n->has_replay) {
         enqueue_replayed(n, event, size, delay);
+        return;
+    }
+    if (q->set.polices) {
+        police(n, event, size, delay);
         return;
     }
     if (q->first != NULL && q->set.rate != 0 && q->stats.queued + size > q->set.queue) {

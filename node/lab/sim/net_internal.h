@@ -107,6 +107,7 @@ typedef struct bottleneck_state {
     tf_time jitter_until;
     tf_time last_at[2]; /* the latest arrival of a datagram, and of a segment */
     tf_time free_at[2]; /* when their throttles are empty */
+    tf_time full_at;    /* when the bucket of a policer is full again */
     tf_fault_way model; /* with has_replay, it replaces the queue above */
 } bottleneck_state;
 
