@@ -124,7 +124,7 @@ tf_test(sim_bridge_cases sim 600)
 add_subdirectory(fleet)
 tf_program(sim_narrow
     SOURCES narrow/cases.c narrow/sim_narrow.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
-    LINK tf_sim_nodes
+    LINK tf_impair tf_sim_nodes
 )
 set(figures python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/figures.py $<TARGET_FILE:sim_narrow>)
 tf_sim_case(sim_narrow ${figures})

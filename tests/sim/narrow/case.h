@@ -24,13 +24,16 @@ typedef struct narrow_uplink {
     tf_time rtt;
     size_t queue;
     tf_time jitter;
-    unsigned loss; /* of 1000 packets */
+    const tf_trace *traces; /* replace the rate: in the backlog's direction, and against it; or NULL */
+    unsigned loss;          /* of 1000 packets */
+    bool polices;           /* `queue` is a token bucket */
     bool metered;
 } narrow_uplink;
 
 typedef enum narrow_action {
     ACTION_NONE,
     ACTION_CUT,
+    ACTION_CUT_TCP,
     ACTION_RESTORE,
     ACTION_SLOW_TENFOLD,
     ACTION_DOWNLOAD
@@ -45,9 +48,12 @@ typedef struct narrow_change {
 /* 0: not checked. */
 typedef struct narrow_targets {
     tf_time p99;        /* of the small messages that are due from `settled` on */
+    tf_time median;     /* of the same */
     tf_time worst;      /* of all small messages */
     double goodput;     /* from `settled` on, as a share of plain TCP on `base_uplink` */
     double link_share;  /* goodput as a share of the first uplink's rate */
+    double neighbor;    /* the same for the download */
+    double policed;     /* the share of IP bytes that a policer drops */
     double cost;        /* IP bytes for each byte of payload, both directions together */
     double metered;     /* IP bytes on the metered uplink for each byte of payload */
     tf_time flow_added; /* to the median delay of plain UDP, without loss */

@@ -131,7 +131,7 @@ static void add_downloads(const backlog *b, narrow_uplink u, congestion_kind con
         c->changes[0] = (narrow_change){.action = ACTION_DOWNLOAD, .second = after ? 10 : -10};
         c->settled = after ? 10 : 0;
         c->seconds = 60 + c->settled;
-        c->targets = (narrow_targets){.link_share = 0.25};
+        c->targets = (narrow_targets){.link_share = 0.25, .neighbor = 0.25};
     }
 }
 
@@ -220,6 +220,47 @@ static void add_flow(const backlog *b, congestion_kind congestion)
     c->targets = (narrow_targets){.flow_added = 20 * TF_MS};
 }
 
+/* The lab's generated links. In both directions, the backlog gets the capacity of the vehicle's side. */
+static void add_profiles(const backlog *b)
+{
+    static const char *const names[] = {"lte", "3g", "leo"};
+    static tf_trace traces[COUNT(names)][NET_ENDS];
+    for (size_t i = 0; i < COUNT(names); i++) {
+        const tf_profile *p = tf_profile_find(names[i]);
+        for (unsigned way = 0; way < NET_ENDS; way++) {
+            traces[i][way] = (tf_trace){.profile = p, .way = way};
+        }
+        narrow_uplink u = {
+            .kbits = p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[i], .loss = p->loss[0] / 1000};
+        narrow_case *c = add(names[i], b, u, CONGESTION_CUBIC);
+        c->seconds *= 2;
+        c->targets = (narrow_targets){.median = 250 * TF_MS, .goodput = 0.85, .link_share = u.loss != 0 ? 0.6 : 0};
+    }
+}
+
+/* Losses without a long queue, which a sender must not mistake for random ones. */
+static void add_short_queues(const backlog *b)
+{
+    const narrow_uplink uplinks[] = {uplink(1000, 50, 0), uplink(5000, 100, 200 * TF_MS), uplink(20000, 30, SHALLOW)};
+    for (size_t i = 0; i < 2 * COUNT(uplinks); i++) {
+        narrow_change cut = {.action = ACTION_CUT_TCP, .second = -1};
+        narrow_uplink u = uplinks[i / 2];
+        narrow_case *c = add(i % 2 == 0 ? "policer" : "policer-udp", b, u, CONGESTION_CUBIC);
+        c->uplinks[0].polices = true;
+        c->targets = (narrow_targets){.link_share = 0.6, .policed = 0.05};
+        if (i % 2 != 0) {
+            c->changes[0] = cut;
+        }
+    }
+    for (unsigned ms = 5; ms <= 20; ms *= 2) {
+        narrow_case *c = add("neighbor", b, uplink(20000, 4 * ms, ms * TF_MS), CONGESTION_CUBIC);
+        c->changes[0] = (narrow_change){.action = ACTION_DOWNLOAD, .second = 3};
+        c->settled = 8;
+        c->seconds = 20;
+        c->targets = (narrow_targets){.link_share = 0.25, .neighbor = 0.25};
+    }
+}
+
 const narrow_case *narrow_cases(size_t *count)
 {
     case_count = 0;
@@ -231,6 +272,10 @@ const narrow_case *narrow_cases(size_t *count)
         add_flow(&flows[1], congestion);
         add_others(SHALLOW, congestion);
         add_others(DEEP, congestion);
+    }
+    for (size_t i = 0; i < NET_ENDS; i++) {
+        add_profiles(&backlogs[i]);
+        add_short_queues(&backlogs[i]);
     }
     *count = case_count;
     return cases;

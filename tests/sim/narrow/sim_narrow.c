@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/lab/trace_file.h"
 #include "tests/sim/narrow/timeline.h"
 #include "tests/sim/narrow/uplinks.h"
 #include "tests/sim/narrow/world.h"
@@ -20,12 +21,15 @@ static const char usage[] =
     "  --verbose[=MS]  print a timeline, with a line every 200 ms\n"
     "  --alone         send no small messages\n"
     "  --seconds=N     measure for N seconds\n"
+    "  --trace=FILE    replace a profile with a recording; a second one is for the acks\n"
     "  --seed=N\n";
 
 typedef struct request {
     narrow_options options;
     const char *words[WORDS_MAX];
     size_t word_count;
+    tf_recording recordings[NET_ENDS];
+    size_t recording_count;
     unsigned seconds;
     bool list;
     bool misses;
@@ -87,10 +91,15 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     double cost = (double)r->ip_bytes[from] / payload;
     double back = (double)r->ip_bytes[1 - from] / payload;
     double metered = (double)r->metered_bytes / payload;
+    double neighbor = (double)r->neighbor / (double)(u->kbits * 125 * (c->seconds - c->settled));
+    double policed = (double)r->policed_bytes / (double)r->ip_bytes[from];
     tf_time flow_limit = u->rtt / 2 + (c->size + UDP_HEADERS) * TF_SECOND / (u->kbits * 125) + want->flow_added;
     note(misses, want->p99 != 0 && r->p99 > want->p99, " p99");
     note(misses, want->worst != 0 && r->worst > want->worst, " max");
     note(misses, want->flow_added != 0 && r->median > flow_limit, " p50");
+    note(misses, want->median != 0 && r->median > want->median, " p50");
+    note(misses, neighbor < want->neighbor, " neighbor");
+    note(misses, want->policed != 0 && policed >= want->policed, " policed");
     note(misses, goodput < want->goodput, " goodput");
     note(misses, link_share < want->link_share, " link");
     note(misses, want->cost != 0 && cost + back > want->cost, " ip");
@@ -107,6 +116,12 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     if (want->metered != 0) {
         (void)printf(" metered %.2f%%", 100 * metered);
     }
+    if (r->neighbor != 0) {
+        (void)printf(" neighbor %.0f%%", 100 * neighbor);
+    }
+    if (u->polices) {
+        (void)printf(" policed %.1f%%", 100 * policed);
+    }
     if (r->dials + r->missing != 0) {
         (void)printf(" dials %" PRIu64 " lost %" PRIu64, r->dials, r->missing / c->size);
     }
@@ -114,10 +129,33 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     return misses[0] == '\0';
 }
 
+/* Seeds the uplink's profile, or replaces it with the recordings, which then begin with the backlog. */
+static void choose_traces(const request *q, narrow_uplink *u, tf_trace traces[NET_ENDS])
+{
+    for (size_t way = 0; way < NET_ENDS; way++) {
+        traces[way] = u->traces[way];
+        traces[way].seed = q->options.seed;
+        if (q->recording_count > 0) {
+            const tf_recording *r = &q->recordings[way % q->recording_count];
+            uint32_t period = r->times[r->count - 1];
+            traces[way] = (tf_trace){.recording = r, .offset_ms = period - (uint32_t)(NARROW_START / TF_MS % period)};
+        }
+    }
+    if (q->recording_count > 0) {
+        const tf_recording *r = &q->recordings[0];
+        u->kbits = r->count * TF_RECORDING_BYTES_PER_LINE * 8 / r->times[r->count - 1] + 1;
+    }
+    u->traces = traces;
+}
+
 static bool run(const request *q, narrow_case c)
 {
     if (q->list) {
         return puts(c.name) >= 0;
+    }
+    tf_trace traces[NET_ENDS];
+    if (c.uplinks[0].traces != NULL) {
+        choose_traces(q, &c.uplinks[0], traces);
     }
     c.seconds = q->seconds != 0 ? c.settled + q->seconds : c.seconds;
     c.alone = c.alone || q->alone;
@@ -141,6 +179,16 @@ static unsigned number_after(const char *arg, const char *prefix)
     return value != 0 && value <= 100000 && *end == '\0' ? (unsigned)value : 0;
 }
 
+static bool read_recording(request *q, const char *path)
+{
+    tf_recording_error error;
+    if (!tf_trace_file_read(&q->recordings[q->recording_count++], path, &error)) {
+        tf_trace_file_print_error(stderr, path, &error);
+        return false;
+    }
+    return true;
+}
+
 static bool parse(request *q, const char *arg)
 {
     if (strcmp(arg, "--list") == 0) {
@@ -159,6 +207,8 @@ static bool parse(request *q, const char *arg)
         q->seconds = number_after(arg, "--seconds=");
     } else if (number_after(arg, "--seed=") != 0) {
         q->options.seed = number_after(arg, "--seed=");
+    } else if (strncmp(arg, "--trace=", strlen("--trace=")) == 0 && q->recording_count < NET_ENDS) {
+        return read_recording(q, arg + strlen("--trace="));
     } else if (arg[0] != '-' && q->word_count < WORDS_MAX) {
         q->words[q->word_count++] = arg;
     } else {
@@ -169,7 +219,7 @@ static bool parse(request *q, const char *arg)
 
 int main(int argc, char **argv)
 {
-    request q = {.options.seed = 1};
+    static request q = {.options.seed = 1};
     size_t count = 0;
     size_t selected = 0;
     size_t missed = 0;

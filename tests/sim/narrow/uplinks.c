@@ -8,6 +8,12 @@ void narrow_shape(net *n, const narrow_case *c, unsigned uplink)
         *net_bottleneck_of(n, end) = (net_bottleneck){.rate = u->kbits * 125, .queue = u->queue, .jitter = u->jitter};
         net_path_of(n, end)->delay = net_pipe_of(n, end)->delay = u->rtt / 2;
         net_path_of(n, end)->loss = net_pipe_of(n, end)->loss = u->loss;
+        net_bottleneck_of(n, end)->polices = u->polices;
+        if (u->traces != NULL) {
+            net_use_replay(n);
+            net_path_of(n, end)->queue = net_pipe_of(n, end)->queue = u->queue;
+            net_replay(n, end, &u->traces[end ^ (c->ways == WAY_DOWN)]);
+        }
     }
 }
 
@@ -33,6 +39,8 @@ void narrow_apply(net *n, const narrow_case *c, const narrow_change *change)
     for (unsigned end = 0; end < NET_ENDS; end++) {
         if (change->action == ACTION_CUT) {
             net_path_of(n, end)->hole = net_pipe_of(n, end)->hole = true;
+        } else if (change->action == ACTION_CUT_TCP) {
+            net_pipe_of(n, end)->hole = true;
         } else if (change->action == ACTION_RESTORE) {
             net_path_of(n, end)->hole = false;
             net_heal_stream(n, end);

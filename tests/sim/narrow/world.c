@@ -196,7 +196,7 @@ static uint64_t backlog_bytes(const narrow_case *c)
         uint64_t later = change->action == ACTION_CUT ? c->uplinks[c->base_uplink].kbits * 125 : rate / 10;
         return rate * (unsigned)change->second + later * (c->seconds - (unsigned)change->second);
     }
-    return rate * c->seconds;
+    return rate * c->seconds * (c->uplinks[0].traces != NULL ? 3 : 2) / 2; /* a trace may exceed its mean */
 }
 
 static void add_transfers(world *w)
@@ -297,6 +297,7 @@ static narrow_result count_traffic(const world *w)
         r.ip_bytes[i % NET_ENDS] += stats.stream_bytes + stats.datagram_bytes;
         r.metered_bytes += w->c->uplinks[i / NET_ENDS].metered ? stats.stream_bytes + stats.datagram_bytes : 0;
         r.dropped += stats.dropped;
+        r.policed_bytes += stats.policed_bytes;
     }
     bearer_get_stats(w->bearer, &connection);
     r.dials = connection.dials;
@@ -343,11 +344,14 @@ static narrow_result measure(world *w)
     narrow_result before = count_traffic(w);
     run_until(w, narrow_time((int)c->settled));
     uint64_t early = delivered(w);
+    uint64_t neighbor = net_downloaded(bearer_net(w->bearer), c->ways == WAY_DOWN);
     run_until(w, narrow_time((int)c->seconds));
     uint64_t in_time = delivered(w) - early;
+    neighbor = net_downloaded(bearer_net(w->bearer), c->ways == WAY_DOWN) - neighbor;
     drain(w);
     narrow_result r = count_traffic(w);
     r.delivered = in_time;
+    r.neighbor = neighbor;
     r.ip_bytes[0] -= before.ip_bytes[0];
     r.ip_bytes[1] -= before.ip_bytes[1];
     r.metered_bytes -= before.metered_bytes;

@@ -16,9 +16,11 @@ typedef struct narrow_result {
     uint64_t refused;   /* sends of small messages that found the queue full */
     uint64_t missing;   /* bytes that never arrived */
     uint64_t delivered; /* bytes of the backlog, from `settled` to the end of the case's time */
+    uint64_t neighbor;  /* the same for the download */
     uint64_t payload;   /* this and the rest: until the backlog has drained */
     uint64_t ip_bytes[NET_ENDS];
     uint64_t metered_bytes;
+    uint64_t policed_bytes;
     uint64_t dropped; /* packets */
     uint64_t dials;
     uint64_t trace;
