@@ -1,0 +1,242 @@
+"""One run of tests/bench/traces: one system carries alarms, and usually a load, over replayed uplinks."""
+import contextlib
+import dataclasses
+import itertools
+import math
+import os
+import socket
+import sys
+import time
+
+import bench
+import narrow_run
+from hosts import SERVER, field
+from narrow_run import SMALL_SIZE, Lines
+from narrow_site import DEPOT, IPPROTO_MPTCP, SMALL, VEHICLE, Site
+
+ALARM_INTERVAL = 0.05
+MESSAGE_SIZE = 4000
+BACKLOG = 750  # messages that always wait: more than any window, and fewer than Mosquitto's queue holds
+PHOTO_SIZE = 200_000
+FAULT_AT = 8  # seconds; rate control has settled by then
+CAMERA = f"""import asyncio, os, sys, twofold.aio
+async def snap(method, body):
+    return b"" if body else os.urandom(500000)
+async def main():
+    relay = await twofold.aio.connect(sys.argv[1], identity="camera.key")
+    await relay.serve("cam", snap)
+    if sys.argv[2] == "down":
+        async for message in await relay.subscribe("{SMALL}", start="first"):
+            os.write(0, message.body + b"\\n")
+    sends = []
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        sends.append(asyncio.ensure_future(relay.publish("{SMALL}", line[:-1])))
+asyncio.run(main())"""
+CALLER = """import os, sys, twofold
+relay = twofold.connect(sys.argv[1], identity="caller.key")
+while True:
+    relay.call("cam", "snap", os.urandom(500000) if sys.argv[2] == "down" else b"", timeout=600)"""
+
+
+@dataclasses.dataclass(frozen=True)
+class Run:
+    system: str  # "tcp", "mptcp", "mosquitto", "idle" for the raw datagrams alone, or the path of twofold
+    uplinks: tuple[tuple[str, ...], ...]  # for each, the commands of tf-path
+    direction: str
+    seconds: float
+    load: str = "backlog"  # or "photos", "calls", "none"
+    cuts_first: bool = False
+    throttle: tuple[str, int] | None = None  # a protocol and kbit/s; 0 drops it
+
+
+@dataclasses.dataclass
+class Result:
+    """The delays are in seconds, in the order of sending."""
+    rate: float  # of the load's payload, in bit/s
+    alarms: list[float]
+    raw: list[float]  # of a datagram that is copied to every uplink beside the load
+    load: list[float]
+    noise: float
+
+
+class RawCopies:
+    """Each datagram carries the count of those sent, so a later one also repairs a loss."""
+
+    def __init__(self, meter: narrow_run.Meter) -> None:
+        site = meter.site
+        self.sent: list[float] = []
+        self.seen: list[tuple[float, int]] = []
+        self.outputs = []
+        for number in range(site.run.uplinks):
+            ends = {end: site.make_socket(end, socket.SOCK_DGRAM) for end in (VEHICLE, DEPOT)}
+            ends[DEPOT].bind((SERVER, 0))
+            ends[VEHICLE].setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"pa%d" % number)
+            ends[VEHICLE].connect(ends[DEPOT].getsockname())
+            ends[VEHICLE].send(b"0")
+            ends[DEPOT].connect(ends[DEPOT].recvfrom(SMALL_SIZE)[1])
+            self.outputs.append(ends[site.source])
+            meter.start_thread(self.receive, ends[site.sink])
+
+    def send(self) -> None:
+        self.sent.append(time.monotonic())
+        for output in self.outputs:
+            output.send(b"%0*d" % (SMALL_SIZE, len(self.sent)))
+
+    def receive(self, source: socket.socket) -> None:
+        while data := source.recv(SMALL_SIZE):
+            self.seen.append((time.monotonic(), int(data)))
+
+    def delays(self) -> list[float]:
+        arrived: list[float] = []
+        for when, count in sorted(self.seen):
+            arrived += [when] * (count - len(arrived))
+        return [end - start for start, end in zip(self.sent, arrived)]
+
+
+def open_mosquitto(site: Site) -> tuple:
+    """Each topic has connections of its own."""
+    pub, sub = site.hosts.start_mosquitto()
+    inputs, outputs = [], []
+    for topic in "bulk", "small":
+        for end, command, ours in (site.sink, sub, outputs), (site.source, pub, inputs):
+            near, far = site.keep(*socket.socketpair())
+            site.start(end, *[topic if word == "c" else word for word in command], "--nodelay", stdin=far, stdout=far)
+            ours.append(near)
+    bench.wait_until(lambda: site.hosts.read("server").count("New client") == 4, site.hosts.processes[0], "a client")
+    time.sleep(1)  # for the subscriptions, which the broker does not log
+    return *inputs, outputs
+
+
+def open_sockets(site: Site, is_multipath: bool) -> tuple:
+    """The alarms have a connection of their own."""
+    bulk, _, outputs = site.open_mptcp() if is_multipath else site.open_tcp()
+    small, _, more = site.open_tcp(IPPROTO_MPTCP if is_multipath else 0)
+    small.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return bulk, small, outputs + more
+
+
+def start_python(site: Site, end: str, program: str, uri: str, **options) -> None:
+    library = os.path.join(os.path.dirname(os.path.dirname(site.programs.twofold)), "libtwofold.so")
+    env = {**os.environ, "PYTHONPATH": os.path.join(bench.ROOT, "deploy", "python"), "TWOFOLD_LIBRARY": library}
+    site.start(end, sys.executable, "-c", program, uri, site.run.direction, env=env, **options)
+
+
+def open_camera(site: Site, uris: dict[str, str]) -> tuple:
+    near, far = site.keep(*socket.socketpair())
+    start_python(site, VEHICLE, CAMERA, uris[VEHICLE], stdin=far)
+    return (None, near, [site.start_sub(uris)]) if site.source == VEHICLE else (None, site.start_pub(uris, SMALL), [near])
+
+
+def throttle(site: Site, protocol: str, rate: int) -> None:
+    """On the NAT of the first uplink."""
+    if rate == 0:
+        site.lab.nft("n0", "add table ip cut; add chain ip cut c { type filter hook forward priority 0; }\n"
+                           f"add rule ip cut c ip protocol {protocol} drop")
+        return
+    device = "wan" if site.source == VEHICLE else "pb0"
+    number = socket.IPPROTO_TCP if protocol == "tcp" else socket.IPPROTO_UDP
+    field.run(*site.lab.command("n0", ["tc", "-batch", "-"]),
+              text=f"qdisc add dev {device} root handle 1: htb\n"
+                   f"class add dev {device} parent 1: classid 1:1 htb rate {rate}kbit\n"
+                   f"filter add dev {device} parent 1: protocol ip u32 match ip protocol {number} 0xff flowid 1:1\n")
+
+
+class Drive:
+    def __init__(self, stack: contextlib.ExitStack, run: Run, is_verbose: bool) -> None:
+        self.run, self.end = run, math.inf
+        shape = narrow_run.Run(narrow_run.Link(10e6, 0.05, "250kB", "cubic"), "", run.direction, run.seconds,
+                               uplinks=len(run.uplinks), options="?uplinks=pa0,pa1" * (len(run.uplinks) > 1))
+        self.site = Site(stack, narrow_run.Programs(run.system, "", is_verbose), shape)
+        self.meter = narrow_run.Meter(self.site)
+        self.raw = RawCopies(self.meter)
+        self.tell_paths(lambda commands: ["rate 0", *commands])
+        bulk, small, outputs = self.open_system()
+        self.load = Lines(ord("b"), PHOTO_SIZE if run.load == "photos" else MESSAGE_SIZE, bulk)
+        self.alarms = Lines(ord("s"), SMALL_SIZE, small)
+        for output in outputs:
+            self.meter.start_thread(narrow_run.receive_lines, output, {ord("b"): self.load, ord("s"): self.alarms})
+        for lines in self.load, self.alarms:
+            if lines.output:
+                lines.send()
+        self.meter.wait(lambda: not self.load.is_pending() and not self.alarms.is_pending())
+        self.meter.settle()
+
+    def tell_paths(self, choose) -> None:
+        for path, commands in zip(self.site.lab.paths, self.run.uplinks):
+            for command in choose(commands):
+                path.set(command)
+
+    def open_system(self) -> tuple:
+        if self.run.system == "idle":
+            return None, None, []
+        if self.run.system == "mosquitto":
+            return open_mosquitto(self.site)
+        if self.run.system in ("tcp", "mptcp"):
+            return open_sockets(self.site, self.run.system == "mptcp")
+        if self.run.load == "calls":
+            self.uris = self.site.start_reachable_relay(DEPOT)
+            return open_camera(self.site, self.uris)
+        return self.site.open_bridge()
+
+    def repeat(self, interval: float, step) -> None:
+        for due in itertools.count(self.end - self.run.seconds, interval):
+            if due >= self.end:
+                return
+            time.sleep(max(0, due - time.monotonic()))
+            step()
+
+    def refill(self) -> None:
+        if time.monotonic() < self.end:
+            self.load.send(BACKLOG - (len(self.load.sent) - len(self.load.arrived)))
+
+    def start_traffic(self) -> None:
+        load = self.run.load
+        if load == "photos":
+            self.meter.start_thread(self.repeat, 1, self.load.send)
+        elif load == "calls":
+            start_python(self.site, DEPOT, CALLER, self.uris[DEPOT])
+            self.meter.start_thread(self.repeat, 4 * ALARM_INTERVAL, self.alarms.send)
+        else:
+            self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.raw.send)
+            if self.alarms.output:
+                self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.alarms.send)
+            if self.load.output and load == "backlog":
+                self.meter.start_thread(self.repeat, 0.2, self.refill)
+
+    def measure(self) -> Result:
+        run, meter = self.run, self.meter
+        self.tell_paths(lambda commands: ["offset 0"] * commands[0].startswith(("trace", "profile")))
+        self.end = time.monotonic() + run.seconds
+        self.start_traffic()
+        meter.pause(FAULT_AT)
+        if run.cuts_first:
+            self.site.lab.paths[0].set("hole 1")
+        if run.throttle:
+            throttle(self.site, *run.throttle)
+        meter.pause(self.end + 1 - time.monotonic())
+        timed = self.load if run.load == "photos" else self.alarms
+        meter.wait(lambda: not timed.is_pending(), lambda: len(timed.arrived))
+        if self.site.programs.verbose:
+            by_second = itertools.groupby(zip(timed.sent[1:], delays_of(timed)), lambda pair: int(pair[0]))
+            print(run, self.site.describe(), "\nworst delay by second, ms:",
+                  *(round(1000 * max(delay for _, delay in pairs)) for _, pairs in by_second), file=sys.stderr)
+        rate = sum(when <= self.end for when in self.load.arrived[1:]) * self.load.size * 8 / run.seconds
+        return Result(rate, delays_of(self.alarms), self.raw.delays(), delays_of(self.load), meter.result.noise)
+
+
+def delays_of(lines: Lines) -> list[float]:
+    return [end - start for start, end in zip(lines.sent[1:], lines.arrived[1:])]
+
+
+def measure(run: Run, is_verbose: bool) -> Result:
+    """Raises bench.Failed if delivery is incorrect or stops."""
+    with contextlib.ExitStack() as stack:
+        drive = Drive(stack, run, is_verbose)
+        # From here on, the start of another run must not delay this one.
+        processes = [*drive.site.hosts.processes, *(path.process for path in drive.site.lab.paths)]
+        for pid in os.getpid(), *(process.pid for process in processes):
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                with contextlib.suppress(PermissionError, ProcessLookupError):
+                    os.sched_setscheduler(int(thread), os.SCHED_RR, os.sched_param(10))
+        stack.callback(os.sched_setscheduler, 0, os.SCHED_OTHER, os.sched_param(0))
+        return drive.measure()
