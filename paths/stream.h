@@ -98,6 +98,7 @@ typedef struct tf_stream_target {
     size_t fallback_count;       /* below TF_STREAM_BINDS_MAX, asserted */
     tf_time head_start;
     tf_time renew;               /* see tf_stream_dial; 0: never */
+    tf_time retry;               /* the same */
     unsigned max_segment;        /* TCP_MAXSEG; 0: the system's */
     bool several_hosts;          /* other_node is reported only if that happened at every address */
     const tf_proxy *proxy;       /* copied; the addresses are then those of this HTTP proxy. NULL: none */
@@ -113,7 +114,10 @@ typedef struct tf_stream_target {
  * furthest. TF_ERR_USAGE: no address; TF_ERR_NOMEM, TF_ERR_CRYPTO.
  *
  * With `renew`, a dial that no address has answered outlasts its limit, so that the longest round trip fits. The kernel
- * repeats a SYN ever more rarely, so a new attempt starts beside the old one at that interval. */
+ * repeats a SYN ever more rarely, so a new attempt starts beside the old one at that interval.
+ *
+ * With `retry` too, a brief attempt starts at that interval instead, and replaces the previous brief one. The rate of SYNs
+ * then does not depend on the kernel. The first attempt remains, in case the round trip is longer than `retry`. */
 TF_MUST_CHECK tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, const tf_stream_target *target,
                                     const tf_stream_ops *ops, void *ctx);
 

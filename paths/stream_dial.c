@@ -359,7 +359,7 @@ static dial_attempt *place_for_attempt(stream_dial *dial)
 }
 
 /* 0: under way. */
-static int start_attempt(tf_stream *stream, size_t index)
+static int start_attempt(tf_stream *stream, size_t index, bool is_brief)
 {
     stream_dial *dial = stream->dial;
     const tf_address *address = &dial->addresses[index % dial->count];
@@ -383,6 +383,7 @@ static int start_attempt(tf_stream *stream, size_t index)
     dial_attempt *attempt = place_for_attempt(dial);
     *attempt = (dial_attempt){.stream = stream, .io = {.fd = fd}, .remote = *address, .number = index};
     attempt->began_at = tf_os->now();
+    attempt->is_brief = is_brief;
     dial->running++;
     wait_for(attempt, EV_WRITE);
     return 0;
@@ -397,7 +398,7 @@ void tf_stream_dial_stop(tf_stream *stream)
 
 static bool try_address(tf_stream *stream, size_t index)
 {
-    int error = start_attempt(stream, index);
+    int error = start_attempt(stream, index, false);
     if (error != 0) {
         const tf_tls_result result = cannot_connect(error);
         note_failure(stream, &stream->dial->addresses[index % stream->dial->count], TF_STAGE_CONNECT, &result);
@@ -418,7 +419,32 @@ static bool needs_renewal(const stream_dial *dial, size_t number, tf_time now)
             any = true;
         }
     }
-    return any && dial->renew != 0;
+    return any && dial->renew != 0 && dial->brief_span == 0;
+}
+
+/* One for each binding whose attempts are silent. Its addresses take turns. */
+static void replace_brief_attempts(tf_stream *stream)
+{
+    stream_dial *dial = stream->dial;
+    size_t silent[TF_STREAM_BINDS_MAX][TF_STREAM_ATTEMPTS_MAX];
+    size_t counts[TF_STREAM_BINDS_MAX] = {0};
+    for (dial_attempt *attempt = dial->attempts; attempt < dial->attempts + TF_STREAM_ATTEMPTS_MAX; attempt++) {
+        size_t bind = attempt->number / dial->count;
+        if (attempt->io.fd < 0 || is_connected(attempt)) {
+            continue;
+        }
+        if (attempt->is_brief) {
+            stop_attempt(attempt);
+        } else {
+            silent[bind][counts[bind]++] = attempt->number;
+        }
+    }
+    for (size_t bind = 0; bind < TF_STREAM_BINDS_MAX && dial->running < TF_STREAM_ATTEMPTS_MAX; bind++) {
+        if (counts[bind] > 0) {
+            (void)start_attempt(stream, silent[bind][dial->briefs % counts[bind]], true); /* the first one reports */
+        }
+    }
+    dial->briefs++;
 }
 
 /* An attempt that hangs on a dead path must not delay the retry of one that was refused on a working path. */
@@ -433,7 +459,11 @@ static void retry_failed(tf_stream *stream, tf_time now)
             }
         }
     }
-    tf_stream_again_in(stream, dial->retry_at - now);
+    if (now >= dial->brief_at) {
+        dial->brief_at = now + dial->brief_span;
+        replace_brief_attempts(stream);
+    }
+    tf_stream_again_in(stream, tf_time_min(dial->retry_at, dial->brief_at) - now);
 }
 
 /* RFC 8305: the next address has its turn after a while, or at once when one has failed. All get one, so the while is
@@ -518,6 +548,8 @@ static void fill_dial(stream_dial *dial, const tf_stream_target *target)
     dial->several_hosts = target->several_hosts;
     dial->deadline = tf_time_add(tf_os->now(), target->limit);
     dial->renew = target->renew;
+    dial->brief_span = target->retry;
+    dial->brief_at = target->retry != 0 ? tf_os->now() + target->retry : TF_NEVER;
     dial->silent_until = target->renew != 0 ? tf_os->now() + SILENT_MAX : 0;
     if (target->pin != NULL) {
         dial->pinned = true;

@@ -37,6 +37,7 @@ typedef struct dial_attempt {
     size_t number; /* in the order in which they began */
     tf_time began_at;
     tf_node_id rejected;
+    bool is_brief;   /* see tf_stream_dial */
     bool tunnelling; /* CONNECT was sent */
     tf_proxy_reply reply;
 } dial_attempt;
@@ -64,6 +65,9 @@ typedef struct stream_dial {
     unsigned max_segment;
     tf_time deadline;
     tf_time renew;
+    tf_time brief_span; /* `retry` of the target */
+    tf_time brief_at;
+    size_t briefs;        /* so far */
     tf_time silent_until; /* replaces an earlier deadline while no attempt has connected */
     bool failed; /* `failure` of the stream is that of the address which got furthest */
     char failure_text[TF_STREAM_TEXT_MAX];

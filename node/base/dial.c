@@ -141,6 +141,14 @@ void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view)
     }
 }
 
+void tf_dial_unanswered(tf_dial *dial)
+{
+    if (dial->counted) {
+        dial->stuck--;
+        dial->counted = false;
+    }
+}
+
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback)
 {
     tf_backoff_up(&dial->backoff, now);

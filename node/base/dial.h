@@ -51,6 +51,8 @@ void tf_dial_failed(tf_dial *dial, const tf_dial_view *view);
 void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap);
 /* Follows tf_dial_failed if the host has refused the TCP connection: the link works, and its bytes are paid for. */
 void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view);
+/* No SYN was answered, so the last stream has met an outage and not a small MTU. */
+void tf_dial_unanswered(tf_dial *dial);
 /* The dial was welcomed. */
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback);
 /* The stream's socket or the session has ended. */

@@ -289,6 +289,11 @@ bool tf_client_has_unacked(const tf_client *client)
     return client->queued_items > 0;
 }
 
+bool tf_client_has_backlog(const tf_client *client)
+{
+    return tf_client_has_unacked(client) || client->leased_loads[0].count + client->leased_loads[1].count > 0;
+}
+
 uint32_t tf_client_window(const tf_client *client)
 {
     if (client->conn == NULL) {

@@ -266,6 +266,7 @@ bool tf_client_next_abandoned_event(tf_rpc *rpc, tf_client_event *out);
 bool tf_client_is_in_use(const tf_client *client); /* it has channels, names or queries */
 bool tf_client_has_room(const tf_client *client); /* tf_client_send would take a send of no great size */
 bool tf_client_has_unacked(const tf_client *client); /* sends without an answer, or with one that was not pulled yet */
+bool tf_client_has_backlog(const tf_client *client); /* the same, or a bridge has messages to push */
 uint32_t tf_client_window(const tf_client *client); /* sends that may be in flight; 0 while not bound */
 size_t tf_client_in_flight(const tf_client *client);
 

@@ -18,6 +18,8 @@
 
 #define REJOIN_SPAN (10 * TF_SECOND) /* after a relay returns, the member may need a moment to join it again */
 #define RENEW_SOON (6 * TF_SECOND)   /* Linux 6.5 and later repeat a SYN each second for this long */
+#define RETRY_SOON (750 * TF_MS)     /* a contact of 3 s then has room for 3.5 round trips of 600 ms */
+#define RETRY_UNMEASURED (950 * TF_MS) /* just before the kernel would repeat the SYN */
 
 typedef enum dial_state {
     WAITING,   /* for the redial timer, or for a reason to dial */
@@ -40,6 +42,7 @@ struct tf_dialler {
     bool restarted; /* the current dial replaces one that a change of the network has ended */
     unsigned overruns; /* dials in a row that connected and then ran out of time */
     uint64_t hellos;
+    tf_time tcp_rtt; /* of the last dial that connected; 0: unknown */
     tf_hello hello; /* the one that was sent */
     tf_time hello_at;
     tf_time hello_rtt;
@@ -489,6 +492,7 @@ static void dial_opened(void *ctx, tf_stream *stream)
         cancel(d);
         return;
     }
+    d->tcp_rtt = tf_stream_rtt(stream);
     make_hello(d);
     const tf_slice request = tf_enrollment_request(d->peer->node, dialled_key(d), stream, buf);
     if (tf_hello_encode(&d->hello, payload, sizeof(payload), &len) != TF_OK ||
@@ -500,7 +504,7 @@ static void dial_opened(void *ctx, tf_stream *stream)
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
     d->hello_at = tf_edge_now();
     tf_dial_view view = view_of(d);
-    tf_time limit = tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer));
+    tf_time limit = tf_dial_hello(&d->policy, &view, d->tcp_rtt, tf_peer_has_list(d->peer));
     tf_timer_set(&d->redial, d->hello_at + limit + extra_time(d));
 }
 
@@ -647,6 +651,9 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     } else {
         d->overruns = 0;
     }
+    if (end->reason == TF_STREAM_TIMEOUT && end->stage == TF_STAGE_CONNECT) {
+        tf_dial_unanswered(&d->policy);
+    }
     if (end->system_error == ECONNREFUSED && d->candidate == NULL && d->peer->failover != NULL) {
         tf_failover_port_closed(d->peer->failover);
     }
@@ -733,6 +740,22 @@ static tf_time renewal_interval(const tf_dialler *d)
                                                                                             : TF_DIAL_LIMIT;
 }
 
+/* While messages wait, a short contact must not fall between two SYNs. The first dial on an unknown path sends no extra
+ * ones, because the path may be very narrow. */
+static tf_time retry_interval(const tf_dialler *d)
+{
+    bool is_metered = tf_egress_matches(d->peer->uri.metered, d->binding.planned[0].interface);
+    if (renewal_interval(d) != RENEW_SOON || is_metered || view_of(d).refused ||
+        !tf_client_has_backlog(d->peer->client)) {
+        return 0;
+    }
+    if (d->tcp_rtt == 0) {
+        return d->policy.timeouts > 0 ? RETRY_UNMEASURED : 0;
+    }
+    tf_time interval = tf_time_max(d->tcp_rtt + d->tcp_rtt / 4, RETRY_SOON);
+    return interval < RENEW_SOON / 2 ? interval : 0;
+}
+
 static void dial_addresses(tf_dialler *d)
 {
     size_t binds = tf_binding_plan(&d->binding, live_routes(d), d->policy.returning);
@@ -744,6 +767,7 @@ static void dial_addresses(tf_dialler *d)
                                      .bind = d->binding.planned,
                                      .limit = dial_limit(d),
                                      .renew = renewal_interval(d),
+                                     .retry = retry_interval(d),
                                      .fallback_count = binds - 1,
                                      .max_segment = tf_dial_max_segment(&d->policy)};
     d->state = DIALLING;

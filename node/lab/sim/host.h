@@ -58,6 +58,8 @@ void sim_host_set_state(sim_host *host, sim_host_state state);
 /* sim_world_next returns the host at `at` even if it has no callback due, or once its pause ends. Only the soonest
  * request is kept. */
 void sim_host_wake_at(sim_host *host, tf_time at);
+/* The pause between SYNs doubles, as before Linux 6.5. By default it stays at 1 s. */
+void sim_host_set_syn_backoff(sim_host *host, bool on);
 /* Its wall clock is SIM_EPOCH_MS, plus the world's time, plus this. */
 void sim_host_set_clock_offset(sim_host *host, int64_t offset_ms);
 

@@ -59,6 +59,7 @@ typedef struct sim_socket {
     bool refused;
     tf_time step_at;
     tf_time syn_at;
+    tf_time syn_timeout;
     tf_time user_timeout;
 } sim_socket;
 
@@ -106,6 +107,7 @@ struct sim_host {
     tf_time turn_at;  /* of its last turn */
     unsigned turns;   /* without a rest */
     bool is_queued;
+    bool has_syn_backoff;
     sim_host *next_queued;
 };
 

@@ -61,6 +61,11 @@ static void fail(sim_socket *socket, int error)
 
 /* -- the handshake ------------------------------------------------------------------------------------------------- */
 
+void sim_host_set_syn_backoff(sim_host *host, bool on)
+{
+    host->has_syn_backoff = on;
+}
+
 static sim_socket *find_listener(const sim_socket *dialler)
 {
     return sim_socket_at(far_end(dialler)->host, SOCKET_LISTENER, &dialler->remote);
@@ -98,14 +103,15 @@ static void take_step(sim_socket *socket, tf_time now)
     if (socket->kind == SOCKET_DIALLING) {
         bool sent = socket->wire != NULL && passes(socket, socket->end);
         socket->syn_at = now;
+        socket->syn_timeout = socket->host->has_syn_backoff ? tf_time_max(2 * socket->syn_timeout, RETRY) : RETRY;
         socket->kind = sent ? SOCKET_SYN_SENT : SOCKET_DIALLING;
-        socket->step_at = now + (sent ? delay_from(socket, socket->end) : RETRY);
+        socket->step_at = now + (sent ? delay_from(socket, socket->end) : socket->syn_timeout);
     } else if (socket->kind == SOCKET_SYN_SENT) {
         bool answered = far_end(socket)->nat == SIM_NAT_NONE && is_answered(socket);
         socket->refused = socket->wire->closed || (!is_captive(socket) && find_listener(socket) == NULL);
         socket->kind = answered ? SOCKET_SYN_ANSWERED : SOCKET_DIALLING;
         socket->step_at = answered ? now + delay_from(socket, 1 - socket->end)
-                                   : now + tf_excess(RETRY, delay_from(socket, socket->end));
+                                   : now + tf_excess(socket->syn_timeout, delay_from(socket, socket->end));
     } else if (socket->kind == SOCKET_INCOMING) {
         socket->kind = SOCKET_TCP;
     } else if (socket->refused) {
