@@ -32,16 +32,17 @@
     X(STREAM_STANDBY, 1, "stream-standby") /* the dialler asks the acceptor to keep this route on standby */           \
     X(DATAGRAM_STANDBY, 2, "datagram-standby")                                                                         \
     X(CIRCUITS, 3, "circuits")                                                                                         \
-    X(DIRECT, 4, "direct")         /* takes ADDRESSES frames */                                                        \
-    X(FLOWS, 6, "flows")           /* takes FLOW frames */                                                             \
-    X(BATCH, 7, "batch")           /* takes `sends` and `activities` */                                                \
-    X(PARTS, 8, "parts")           /* takes messages in parts, up to max_unfinished */                                 \
-    X(NAMES, 9, "names")           /* resolves the names of peers, and takes circuits that name their callers */       \
-    X(COMPACT, 10, "compact")      /* takes short frames and compact messages */                                       \
-    X(ZSTD, 11, "zstd")            /* the dialler asks for compressed messages in both directions */                   \
-    X(BULK, 12, "bulk")            /* takes the link's bulk sequence */                                                \
+    X(DIRECT, 4, "direct")            /* takes ADDRESSES frames */                                                     \
+    X(FLOWS, 6, "flows")              /* takes FLOW frames */                                                          \
+    X(PIPELINE, 14, "pipeline")       /* takes sends to the promise of `open` */                                       \
+    X(BATCH, 7, "batch")              /* takes `sends` and `activities` */                                             \
+    X(PARTS, 8, "parts")              /* takes messages in parts, up to max_unfinished */                              \
+    X(NAMES, 9, "names")              /* resolves the names of peers, and takes circuits that name their callers */    \
+    X(COMPACT, 10, "compact")         /* takes short frames and compact messages */                                    \
+    X(ZSTD, 11, "zstd")               /* the dialler asks for compressed messages in both directions */                \
+    X(BULK, 12, "bulk")               /* takes the link's bulk sequence */                                             \
     X(BULK_COPIES, 13, "bulk-copies") /* the dialler asks for a copy of bulk on every uplink with a slot */            \
-    X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
+    X(LARGE_META, 5, "large-meta")    /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {
 #define X(name, bit, text) TF_FEATURE_##name = 1 << (bit),

@@ -164,6 +164,7 @@ tf_library(tf_node
         client/client_lease.c
         client/client_names.c
         client/client_pattern.c
+        client/client_pipeline.c
         client/client_send.c
         client/client_sub.c
         client/client_turn.c

@@ -26,6 +26,7 @@ typedef struct tf_value {
     uint32_t users;
     uint32_t hops; /* how far it has come (D13); at most TF_HOPS_MAX */
     tf_resolution_kind kind;
+    bool is_callable;  /* DATA: messages go to refs[0] */
     tf_record *object; /* OBJECT */
     tf_slice data;     /* DATA, REJECTION */
     size_t size;       /* of this block, data included */

@@ -27,8 +27,10 @@ tf_err tf_client_batch_request(tf_client_channel *channel, const tf_batch *sends
     }
     b->request = (tf_request){.kind = TF_REQUEST_SEND, .is_batch = true, .channel = channel};
     b->flight = tf_flight_of(&channel->sends, sends->count, b->room);
-    tf_router_send send = {
-        .target = channel->remote, .method = tf_slice_str("sends"), .args = tf_batch_args(sends), .want_result = true};
+    tf_router_send send = {.target = tf_client_send_target(channel),
+                           .method = tf_slice_str("sends"),
+                           .args = tf_batch_args(sends),
+                           .want_result = true};
     tf_err err = tf_client_request(client, &b->request, &send);
     if (err != TF_OK) {
         tf_client_batch_free(&b->request);

@@ -85,6 +85,7 @@ typedef struct tf_item {
     size_t client_id_len;
     size_t meta_len;
     size_t body_len;
+    bool is_resend;  /* queued.was_sent before its latest submission */
     uint8_t bytes[]; /* client id, meta, body */
 } tf_item;
 
@@ -179,6 +180,8 @@ typedef struct tf_client_channel {
     bool is_stale; /* something was refused or has ended, so opening the name again asks the peer */
     bool has_history; /* the peer checks `seen` */
     bool is_mirror;
+    bool awaits_open;    /* the last `open` took no sends on its promise, so the next one gets none */
+    tf_time resend_span; /* by the last `open`: how long after its first attempt a send may be repeated */
     bool close_wanted;
     bool close_requested;
     /* Of a lease */
@@ -274,6 +277,7 @@ struct tf_client {
     tf_list events;
     tf_note *current; /* given out last */
     size_t in_flight;
+    size_t pipelined; /* bytes sent to promises of `open` in this session */
     size_t queued_items;
     tf_send_load loads[2]; /* of all channels; those that may be held (unmetered_only) share a room of their own */
     tf_send_load leased_loads[2];
@@ -293,6 +297,15 @@ struct tf_client {
 extern const tf_service tf_client_service;
 extern const tf_object_kind tf_client_sink_kind;
 TF_MUST_CHECK tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal);
+
+/* -- client_pipeline.c -- */
+/* The object or promise that takes the channel's sends. */
+tf_local tf_client_send_target(const tf_client_channel *channel);
+/* The channel is open, or this send need not wait for that. `send` may be NULL. */
+bool tf_client_pipeline_allows(const tf_client_channel *channel, const tf_queued *send);
+void tf_client_pipeline_sent(tf_item *item);
+/* `open` has been answered; NULL: refused. */
+void tf_client_pipeline_end(tf_client_channel *channel, const tf_result_open *result);
 
 /* -- client.c -- */
 /* The channel may have something to send: it is looked at when the hub runs. */

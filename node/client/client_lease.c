@@ -96,6 +96,9 @@ tf_err tf_client_report_push(tf_client *client)
     client->report_request.kind = TF_REQUEST_REPORT;
     tf_err err = tf_client_request(client, &client->report_request, &send);
     client->is_report_due = err != TF_OK;
+    if (err == TF_OK && client->conn->config.pipelines) { /* such a peer serves this call */
+        client->peer_order = TF_ORDER_GUARDED;
+    }
     return err == TF_ERR_AGAIN ? TF_OK : err;
 }
 

@@ -207,6 +207,7 @@ static void sent(tf_item *item)
     client->stats.sent++;
     client->stats.resent += item->queued.was_sent;
     client->in_flight++;
+    tf_client_pipeline_sent(item);
     tf_send_queue_sent(&item->request.channel->sends, &item->queued, client->rpc->now);
 }
 
@@ -220,7 +221,7 @@ static tf_err send_alone(tf_item *item)
     tf_wr_init(&w, rpc->scratch, rpc->scratch_size);
     tf_args_send_write(&w, &args);
     TF_ASSERT(tf_wr_ok(&w));
-    tf_router_send send = {.target = channel->remote,
+    tf_router_send send = {.target = tf_client_send_target(channel),
                            .method = tf_slice_str("send"),
                            .args = tf_slice_of(rpc->scratch, tf_wr_len(&w)),
                            .want_result = true};
@@ -238,7 +239,8 @@ static tf_err send_alone(tf_item *item)
 static bool is_too_large(const tf_item *item)
 {
     const tf_client_channel *channel = item->request.channel;
-    return channel->is_leased && !TF_SEND_FITS(item->body_len, item->meta_len, channel->max_body);
+    return channel->is_leased && channel->open == TF_OPEN_DONE &&
+           !TF_SEND_FITS(item->body_len, item->meta_len, channel->max_body);
 }
 
 /* Where no order guard covers final refusals, a lease keeps its order by having one send in flight. */
@@ -262,7 +264,8 @@ static bool may_send(const tf_item *item, const uint64_t *id_hashes, size_t befo
             return false;
         }
     }
-    return tf_send_window_has_room(window, reserve, client->in_flight + before, own) && lease_allows(channel, own) &&
+    return tf_client_pipeline_allows(channel, &item->queued) &&
+           tf_send_window_has_room(window, reserve, client->in_flight + before, own) && lease_allows(channel, own) &&
            (!channel->is_mirror || own < channel->mirror_window) && !tf_map_get(&client->ids, item->id_hash, NULL);
 }
 
@@ -302,7 +305,7 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     tf_client_channel *channel = TF_CONTAINER(queue, tf_client_channel, sends);
     tf_client *client = channel->client;
     tf_batch batch;
-    if (channel->open != TF_OPEN_DONE || tf_client_sends_are_held(channel) || !may_send(tf_item_of(first), NULL, 0)) {
+    if (tf_client_sends_are_held(channel) || !may_send(tf_item_of(first), NULL, 0)) {
         return TF_ERR_AGAIN;
     }
     uint64_t held_from = tf_client_sub_holds_from(channel);
@@ -355,7 +358,8 @@ void tf_client_sends_schedule(tf_client_channel *channel)
     tf_time deadline = tf_send_queue_deadline(queue);
     bool may_go = tf_send_queue_waiting(queue) != NULL && tf_send_queue_allowance(queue) > 0 &&
                   !tf_client_sends_are_held(channel);
-    if (channel->open != TF_OPEN_DONE || queue->waiting_bytes == 0 || channel->is_halted) {
+    if (!tf_client_pipeline_allows(channel, tf_send_queue_waiting(queue)) || queue->waiting_bytes == 0 ||
+        channel->is_halted) {
         tf_source_sleep(&channel->source);
     } else if (may_go || channel->client->rpc->now >= deadline) {
         tf_source_wake(&channel->source, channel->client->conn);

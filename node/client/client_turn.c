@@ -220,6 +220,7 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
     }
     note->event.epoch = result.epoch;
     tf_client_queue(channel->client, note);
+    tf_client_pipeline_end(channel, &result);
     channel->open = TF_OPEN_DONE;
     channel->remote = event->refs[0].local;
     channel->is_stale = false;
@@ -266,6 +267,7 @@ static tf_err open_refused(tf_client_channel *channel, const tf_result_refusal *
 {
     bool is_missing = tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
     channel->open = TF_OPEN_NONE;
+    tf_client_pipeline_end(channel, NULL);
     if (refusal->retryable) {
         retry_later(channel, refusal);
         return TF_OK;

@@ -52,7 +52,12 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_result_open_write(&w, result);
     tf_mention ref = {channel->object.local, TF_REF_OBJECT};
-    tf_err err = tf_hub_answer(port->conn, promise, written(&w), &ref, 1);
+    const tf_rpc *rpc = &port->hub->rpc;
+    const tf_answer answer = {promise, TF_RESOLUTION_DATA, .data = written(&w), .refs = &ref, .ref_count = 1};
+    /* a mirror has its own window, which the client learns from this answer */
+    tf_err err = port->conn->config.pipelines && !result->is_mirror
+                     ? tf_router_resolve_callable(rpc->router, rpc->now, &answer)
+                     : tf_router_resolve(rpc->router, rpc->now, &answer, 1);
     mentioned(port->hub, channel);
     const tf_record *record = tf_refs_find(tf_hub_refs(port->hub), ref.local);
     *kept = record != NULL && tf_session_knows(port->conn->session, record);

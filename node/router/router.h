@@ -111,6 +111,9 @@ TF_MUST_CHECK tf_err tf_router_deliver(tf_router *router, tf_time now, const tf_
  * they fit. A promise that nobody refers to (any more) is skipped. USAGE: decided by a peer, resolved already, to a promise, or
  * twice; LIMIT_*: more than a peer that waits for it takes; NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_router_resolve(tf_router *router, tf_time now, const tf_answer *answers, size_t count);
+/* Resolves one promise to data that mentions one object. Messages to the promise go to that object, instead of being
+ * rejected. */
+TF_MUST_CHECK tf_err tf_router_resolve_callable(tf_router *router, tf_time now, const tf_answer *answer);
 
 typedef struct tf_revocation {
     tf_local object; /* of the application */

@@ -326,6 +326,20 @@ tf_err tf_router_resolve(tf_router *r, tf_time now, const tf_answer *answers, si
     return err;
 }
 
+tf_err tf_router_resolve_callable(tf_router *r, tf_time now, const tf_answer *answer)
+{
+    TF_ASSERT(answer->kind == TF_RESOLUTION_DATA && answer->ref_count == 1 && answer->refs[0].kind == TF_REF_OBJECT);
+    tf_router_clock(r, now);
+    settlement one;
+    tf_err err = resolve_all(r, answer, 1, &one);
+    if (err == TF_OK && one.promise != NULL) {
+        one.promise->value->is_callable = true;
+    }
+    (void)tf_router_settle_all(r);
+    tf_router_flush(r);
+    return err;
+}
+
 /* Peers have it from the start: it cannot be revoked (D11). */
 static bool is_root(const tf_record *object)
 {

@@ -263,7 +263,9 @@ static tf_routed hold(tf_router *r, const tf_parcel *parcel, tf_record *promise,
 /* What a resolved promise stands for; NULL: nothing that can be sent to, *answer is what its sender gets. */
 static tf_record *final_target(const tf_router *r, tf_record *target, tf_value **answer)
 {
-    if (target->state == TF_RECORD_RESOLVED) {
+    if (target->state == TF_RECORD_RESOLVED && target->value->is_callable) {
+        target = target->value->refs[0];
+    } else if (target->state == TF_RECORD_RESOLVED) {
         *answer = target->value->kind == TF_RESOLUTION_DATA ? tf_refs_standard(&r->refs, TF_CODE_CANNOT_SEND_TO_DATA)
                                                             : target->value;
         target = target->value->kind == TF_RESOLUTION_OBJECT ? target->value->object : NULL;

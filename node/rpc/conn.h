@@ -17,6 +17,7 @@ typedef struct tf_conn_config {
     tf_session_config session; /* refs and root: tf_hub_refs, tf_hub_root */
     bool small_meta; /* the peer lacks the feature "large-meta" */
     bool batches;    /* the feature "batch" was agreed */
+    bool pipelines;  /* the feature "pipeline" was agreed */
     bool relay;                /* the peer has the `relay` right: the origin it states is believed (S1) */
     bool limited;              /* the peer has only the rights that name it */
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
