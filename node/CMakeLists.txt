@@ -1,6 +1,7 @@
 # Apart from the rest: pure, and all that the simulators of references need.
 tf_library(tf_router
     SOURCES
+        router/deferred.c
         router/router.c
         router/router_app.c
         router/router_route.c
@@ -45,6 +46,7 @@ tf_library(tf_node
         sys/why.c
         sys/zstd_codec.c
         rpc/batch.c
+        rpc/bodies.c
         rpc/bridge_report.c
         rpc/calls.c
         rpc/calls_map.c
@@ -56,6 +58,7 @@ tf_library(tf_node
         rpc/hub_objects.c
         rpc/hub_objects_queue.c
         rpc/hub_turn.c
+        rpc/pacing.c
         rpc/parts.c
         rpc/ready.c
         rpc/rpc.c

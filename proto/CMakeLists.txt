@@ -11,6 +11,7 @@ tf_library(tf_proto
         retire.c
         session.c
         session_announce.c
+        session_book.c
         session_events.c
         session_in.c
         session_judge.c

@@ -53,6 +53,7 @@ typedef struct tf_clist_entry {
     bool is_later; /* in tf_clist.later */
     bool touched;
     bool due;
+    bool is_withheld;                       /* an export: its promise is resolved, but the answer is deferred (D16) */
     bool due_hard;                          /* due: its identity goes, too (D12) */
     struct tf_clist_entry *previous, *next; /* all of its kind and side, oldest first; next also chains spare ones */
     struct tf_clist_entry *touched_next;

@@ -17,6 +17,7 @@
 struct tf_session;
 struct tf_clist_entry;
 struct tf_held;
+struct tf_deferred;
 
 typedef struct tf_record tf_record;
 
@@ -60,6 +61,8 @@ struct tf_record {
     struct tf_held *first, *last; /* messages that wait for the resolution, in order */
     tf_record *forwards; /* a second name of a result (D8): when this promise is resolved, so is that one, */
     tf_record *source;   /* which counts as a reference to this one */
+    struct tf_deferred *deferred; /* a result: its call, while that is deferred (D16) */
+    tf_local callee;              /* a result: the target of its call, if its answer keeps an order */
     tf_record *settling_next;
     bool is_settling;
     tf_record *note_next;

@@ -38,6 +38,7 @@ static void init(tf_session *s, const tf_session_config *config)
     };
     tf_clist_init(&s->clist, s, config->side, config->refs, config->mem, config->hash_key);
     tf_retire_init(&s->retire, config->mem);
+    tf_map_init(&s->booked.shares, config->mem, config->hash_key);
     tf_session_queue_init(&s->out, config->mem, config->hash_key);
 }
 
@@ -176,6 +177,7 @@ void tf_session_free(tf_session *s)
     leave_written(s);
     tf_clist_clear(&s->clist);
     tf_retire_clear(&s->retire);
+    tf_map_clear(&s->booked.shares);
     tf_session_queue_clear(&s->out, s->mem);
     free_scratch(s);
     tf_free(s->mem, s, sizeof(*s));
@@ -213,6 +215,7 @@ void tf_session_trim(tf_session *s)
     }
     tf_clist_trim(&s->clist);
     tf_retire_trim(&s->retire);
+    tf_map_trim(&s->booked.shares);
     tf_session_queue_trim(&s->out, s->mem);
     free_scratch(s);
 }

@@ -130,6 +130,7 @@ typedef struct tf_delivery {
     tf_record *result; /* NULL: none. An unresolved promise that has no owner and is not exported to this peer: the peer
                           decides it then, this session is its owner */
     uint32_t share;    /* who pays for the room in the out queue: 0 this node, else another session's number (D15) */
+    bool was_booked;   /* its booking has just ended, so it is not refused for lack of room */
 } tf_delivery;
 
 /* Sends a message; what it mentions that is resolved or revoked already is announced right after it (D8, D11). LIMIT_*
@@ -137,6 +138,25 @@ typedef struct tf_delivery {
  * result not as above, a method that is none), AGAIN (the out queue is beyond TF_OUT_QUEUE_*, or the share beyond
  * TF_SHARE_*: later), CLOSED, or NOMEM: nothing was sent or changed. */
 TF_MUST_CHECK tf_err tf_session_deliver(tf_session *s, tf_time now, const tf_delivery *delivery);
+
+/* Room in the queue and within the peer's limits, for a delivery that will be made later (D16). */
+typedef struct tf_booking {
+    uint32_t share;
+    uint32_t bytes;
+    uint32_t numbers[2]; /* by tf_ref_kind */
+    bool has_result;
+} tf_booking;
+
+/* is_reserved: the caller bounds the bytes of such deliveries itself. Errors are those of tf_session_deliver, but USAGE
+ * means that it is so close to a limit that only delivering it can tell. */
+TF_MUST_CHECK tf_err tf_session_book(tf_session *s, const tf_delivery *delivery, bool is_reserved, tf_booking *out);
+void tf_session_unbook(tf_session *s, const tf_booking *booking);
+
+/* tf_session_announce skips this session for an exported promise. A mention of the promise still resolves it (D7). */
+void tf_session_withhold(tf_session *s, const tf_record *promise);
+bool tf_session_is_withheld(const tf_session *s, const tf_record *promise);
+/* No-op unless it is still withheld. */
+void tf_session_announce_withheld(tf_session *s, const tf_record *promise);
 
 /* The record was settled (tf_refs_settle), and hard is set if it is: every session that exports it will tell its peer
  * at its next flush: RESOLVE, REVOKE soft, or, of what is exported by now, REVOKE hard. Marks those sessions due. */

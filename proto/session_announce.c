@@ -39,9 +39,31 @@ void tf_session_note_named(tf_session *s, tf_clist_entry *entry, uint32_t depth)
 void tf_session_announce(tf_record *record)
 {
     for (tf_clist_entry *entry = record->exports; entry != NULL; entry = entry->export_next) {
+        if (entry->is_withheld) {
+            continue;
+        }
         entry->due_hard = record->hard;
         set_due(entry->session, entry, 0, 0);
         tf_session_mark_due(entry->session);
+    }
+}
+
+void tf_session_withhold(tf_session *s, const tf_record *promise)
+{
+    tf_clist_of_record(&s->clist, promise)->is_withheld = true;
+}
+
+bool tf_session_is_withheld(const tf_session *s, const tf_record *promise)
+{
+    const tf_clist_entry *entry = tf_clist_of_record(&s->clist, promise);
+    return entry != NULL && entry->is_withheld;
+}
+
+void tf_session_announce_withheld(tf_session *s, const tf_record *promise)
+{
+    if (tf_session_is_withheld(s, promise)) {
+        set_due(s, tf_clist_of_record(&s->clist, promise), 0, 0);
+        tf_session_mark_due(s);
     }
 }
 

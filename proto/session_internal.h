@@ -69,6 +69,15 @@ typedef struct tf_turn {
     size_t freed[2]; /* by tf_ref_kind: numbers of ours that the peer may still count until this turn is acked */
 } tf_turn;
 
+/* The sum of all bookings. Only session_book.c changes it. */
+typedef struct tf_booked {
+    tf_map shares;
+    size_t items;
+    size_t bytes;
+    size_t results;
+    size_t numbers[2]; /* by tf_ref_kind */
+} tf_booked;
+
 struct tf_session {
     const tf_mem *mem;
     tf_refs *node;
@@ -100,6 +109,7 @@ struct tf_session {
     tf_session_fault fault;
 
     tf_session_queue out;
+    tf_booked booked;
     tf_scratch refs;  /* tf_ref: what the message that is being made names, in order */
     tf_scratch named; /* tf_clist_entry *: the same */
     tf_scratch lines; /* tf_session_line */
@@ -147,8 +157,16 @@ void tf_session_forget_export(tf_session *s, tf_clist_entry *entry);
 
 TF_MUST_CHECK tf_err tf_session_judge(tf_session *s, tf_judgement *j);
 
+/* -- session_book.c -- */
+
+size_t tf_session_booked_results(const tf_session *s, uint32_t share);
+
 /* -- session_out.c -- */
 
+/* The peer's limits allow that many more refs, beside the booked ones. */
+bool tf_session_has_numbers(const tf_session *s, tf_ref_kind kind, size_t wanted);
+/* The errors of tf_session_deliver for its size, its result and its share of the queue. */
+TF_MUST_CHECK tf_err tf_session_check_room(const tf_session *s, const tf_delivery *delivery);
 /* Room for messages that need not go now: drops and acks. */
 bool tf_session_has_room(const tf_session *s);
 /* Drops every touched import that nothing needs. NOMEM: the rest stays touched. */

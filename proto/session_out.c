@@ -61,17 +61,17 @@ uint64_t tf_session_ack_delta(const tf_session *s)
 
 /* -- references ---------------------------------------------------------------------------------------------------- */
 
-static bool has_number(const tf_session *s, tf_ref_kind kind, size_t wanted)
+bool tf_session_has_numbers(const tf_session *s, tf_ref_kind kind, size_t wanted)
 {
     size_t most = kind == TF_REF_OBJECT ? s->remote.max_refs : s->remote.max_promises;
-    size_t used = s->clist.known[s->side][kind] + s->turn.freed[kind];
+    size_t used = s->clist.known[s->side][kind] + s->turn.freed[kind] + s->booked.numbers[kind];
     return used <= most && wanted <= most - used;
 }
 
 static tf_err allocate(tf_session *s, tf_record *record, tf_clist_role role, tf_clist_entry **out)
 {
     tf_ref_kind kind = record->kind;
-    if (!has_number(s, kind, 1)) {
+    if (!tf_session_has_numbers(s, kind, 1)) {
         return TF_ERR_LIMIT_ITEMS;
     }
     *out = tf_clist_add(&s->clist, tf_ref_make(s->next_out[kind]++, kind, s->side), record, role);
@@ -140,8 +140,8 @@ bool tf_session_knows(const tf_session *s, const tf_record *record)
 tf_err tf_session_can_announce(const tf_session *s, size_t data_len, size_t ref_count, size_t new_objects,
                                size_t new_promises)
 {
-    if (ref_count > TF_REFS_PER_MESSAGE || !has_number(s, TF_REF_OBJECT, new_objects) ||
-        !has_number(s, TF_REF_PROMISE, new_promises)) {
+    if (ref_count > TF_REFS_PER_MESSAGE || !tf_session_has_numbers(s, TF_REF_OBJECT, new_objects) ||
+        !tf_session_has_numbers(s, TF_REF_PROMISE, new_promises)) {
         return TF_ERR_LIMIT_ITEMS;
     }
     bool fits =
@@ -163,8 +163,20 @@ static bool has_result_room(const tf_session *s, uint32_t share)
 {
     size_t quarter = s->remote.max_results / 4;
     size_t most = quarter < TF_SHARE_RESULTS ? TF_SHARE_RESULTS : quarter;
-    return s->clist.results[TF_CLIST_IMPORT] < s->remote.max_results &&
-           (share == 0 || tf_clist_charged(&s->clist, share) < most);
+    return s->clist.results[TF_CLIST_IMPORT] + s->booked.results < s->remote.max_results &&
+           (share == 0 || tf_clist_charged(&s->clist, share) + tf_session_booked_results(s, share) < most);
+}
+
+tf_err tf_session_check_room(const tf_session *s, const tf_delivery *delivery)
+{
+    if (delivery->args.len > s->remote.max_message) {
+        return TF_ERR_LIMIT_BYTES;
+    }
+    if (delivery->ref_count > TF_REFS_PER_MESSAGE ||
+        (delivery->result != NULL && !has_result_room(s, delivery->share))) {
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    return tf_session_queue_has_room(&s->out, delivery->share) ? s->failed : TF_ERR_AGAIN;
 }
 
 static tf_err check_delivery(const tf_session *s, const tf_delivery *delivery)
@@ -177,14 +189,7 @@ static tf_err check_delivery(const tf_session *s, const tf_delivery *delivery)
         delivery->method.len == 0 || delivery->method.len > TF_METHOD_MAX || !tf_utf8_is_valid(delivery->method)) {
         return TF_ERR_USAGE;
     }
-    if (delivery->args.len > s->remote.max_message) {
-        return TF_ERR_LIMIT_BYTES;
-    }
-    if (delivery->ref_count > TF_REFS_PER_MESSAGE ||
-        (delivery->result != NULL && !has_result_room(s, delivery->share))) {
-        return TF_ERR_LIMIT_ITEMS;
-    }
-    return tf_session_queue_has_room(&s->out, delivery->share) ? s->failed : TF_ERR_AGAIN;
+    return delivery->was_booked ? s->failed : tf_session_check_room(s, delivery);
 }
 
 /* Gives everything in the delivery its ref: the result first, then what is mentioned (D4). */

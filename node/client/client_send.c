@@ -143,6 +143,20 @@ static void land(const tf_item *item)
     }
 }
 
+static void recall_deferred(const tf_client_channel *channel, const tf_result_refusal *refusal)
+{
+    tf_client *client = channel->client;
+    if (!tf_router_has_deferred(client->rpc->router, channel->remote)) {
+        return;
+    }
+    for (tf_list_node *node = client->requests.head.next; node != &client->requests.head; node = node->next) {
+        const tf_request *request = TF_CONTAINER(node, tf_request, in_requests);
+        if (request->channel == channel && request->kind == TF_REQUEST_SEND) {
+            tf_rpc_recall_send(client->rpc, request->promise, refusal);
+        }
+    }
+}
+
 static tf_err report_refused(tf_item *item, const tf_result_refusal *refusal)
 {
     tf_client_channel *channel = item->request.channel;
@@ -454,6 +468,9 @@ tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal)
     tf_client_channel *channel = item->request.channel;
     tf_client *client = channel->client;
     client->stats.refusals++;
+    if (refusal->retryable || channel->is_leased) {
+        recall_deferred(channel, refusal);
+    }
     if (!refusal->retryable) {
         return report_refused(item, refusal);
     }

@@ -187,7 +187,7 @@ static tracked_output *output_for(tf_port *port, tf_slice name)
     if (last != NULL && tf_slice_eq(tf_slice_of(last->channel, last->len), name)) {
         return last;
     }
-    forget_outputs(port, port->binding->processed(port));
+    forget_outputs(port, tf_pacing_delivered(port->conn));
     tracked_output *made =
         port->access->output_count < TRACKED_OUTPUTS_MAX ? tf_alloc(port->hub->config.mem, sizeof(*made)) : NULL;
     if (made != NULL) {
@@ -201,7 +201,7 @@ static tracked_output *output_for(tf_port *port, tf_slice name)
 
 void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t until)
 {
-    if (!port->config.tracks_output || until <= port->binding->processed(port)) {
+    if (!port->config.tracks_output || until <= tf_pacing_delivered(port->conn)) {
         return;
     }
     tracked_output *output = output_for(port, tf_channel_name(channel));
@@ -211,7 +211,7 @@ void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t unti
 
 static bool is_withdrawn(const tf_port *port, tf_slice channel, uint64_t until)
 {
-    return until > port->binding->processed(port) && !tf_hub_may_by_name(port, channel, TF_RIGHT_READ);
+    return until > tf_pacing_delivered(port->conn) && !tf_hub_may_by_name(port, channel, TF_RIGHT_READ);
 }
 
 bool tf_hub_has_withdrawn_output(const tf_conn *conn)
@@ -220,7 +220,7 @@ bool tf_hub_has_withdrawn_output(const tf_conn *conn)
     if (port == NULL || may_do_all(port)) {
         return false;
     }
-    bool found = port->access->untracked_until > port->binding->processed(port);
+    bool found = port->access->untracked_until > tf_pacing_delivered(port->conn);
     for (tf_list_node *node = port->access->outputs.head.next; !found && node != &port->access->outputs.head; node = node->next) {
         const tracked_output *output = output_at(node);
         found = is_withdrawn(port, tf_slice_of(output->channel, output->len), output->until);

@@ -61,6 +61,17 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_channel *c
     return delivery;
 }
 
+/* Deliveries whose bytes have gone ahead are cancelled, unless the sink serves another subscription too. */
+static void recall_deliveries(const tf_subscription *subscription)
+{
+    const tf_conn *conn = subscription->outlet.port->conn;
+    const tf_watch *sink = &subscription->outlet.sink;
+    if (conn != NULL && sink->same_local.next == NULL &&
+        tf_chain_first(&conn->rpc->watches, sink->local) == &sink->same_local) {
+        tf_router_recall_notices(conn->session, sink->local);
+    }
+}
+
 static void wake_source(tf_subscription *subscription)
 {
     tf_source *source = &subscription->outlet.source;
@@ -217,11 +228,12 @@ static tf_err deliver_run(tf_subscription *subscription, const run *r)
 
 /* -- live ---------------------------------------------------------------------------------------------------------- */
 
-/* S8: the sender has its ack and moves over its own message by it. */
+/* S8: the sender has its ack and moves over its own message by it, unless the ack has overtaken earlier deliveries. */
 static bool is_own(const tf_subscription *subscription, const tf_pending *pending)
 {
-    return subscription->outlet.port == pending->first.port && pending->first.promise != TF_LOCAL_NONE && !pending->stated &&
-           !subscription->echo;
+    return subscription->outlet.port == pending->first.port && pending->first.promise != TF_LOCAL_NONE &&
+           !pending->stated && !subscription->echo &&
+           !tf_router_has_deferred(subscription->outlet.port->hub->rpc.router, subscription->outlet.sink.local);
 }
 
 /* May it get one more message of about that size at once? */
@@ -598,6 +610,9 @@ void tf_hub_unsubscribe(tf_subscription *subscription)
 {
     tf_port *port = subscription->outlet.port;
     tf_hub *hub = port->hub;
+    if (subscription->over.len == 0) {
+        recall_deliveries(subscription);
+    }
     give_up_waiting(subscription);
     tf_list_remove(&subscription->in_port);
     tf_list_remove(&subscription->in_subscribers);
@@ -615,6 +630,7 @@ void tf_hub_unsubscribe(tf_subscription *subscription)
 static void make_over(tf_subscription *subscription, tf_slice reason)
 {
     subscription->over = reason;
+    recall_deliveries(subscription);
     if (subscription->begins == NULL) {
         set_lagging(subscription);
     }

@@ -290,6 +290,9 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
         return TF_ERR_NOMEM;
     }
     *request = made;
+    if (port->conn != NULL) {
+        tf_router_order_answer(call->hub->rpc.router, call->promise, call->channel->object.local);
+    }
     call->channel->uses++;
     tf_list_append(&port->reads, &request->in_port);
     wake_source(port, call->channel);

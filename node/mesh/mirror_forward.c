@@ -196,6 +196,18 @@ static void refuse_guarded_as_unavailable(tf_mirror *mirror, tf_slice message)
                                                 .retry_after_ms = tf_refusal_retry_after_ms(TF_REFUSAL_UNAVAILABLE)});
 }
 
+/* The sends of a call have one origin, so its first one stands for all. */
+static void recall_guarded(const tf_mirror *mirror, const tf_result_refusal *refusal)
+{
+    const tf_list_node *end = &mirror->send_calls.head;
+    for (tf_list_node *node = end->next; node != end; node = node->next) {
+        const send_call *c = TF_CONTAINER(node, send_call, in_mirror);
+        if (c->room[0] != NULL && forward_of(c->room[0])->is_guarded) {
+            tf_rpc_recall_send(c->call.home->rpc, c->call.promise, refusal);
+        }
+    }
+}
+
 /* Our next message acknowledges this refusal, which lifts the home's order guard (S7). Ours must be up before that. */
 static void refuse_in_order(tf_mirror *mirror, forward *f, const tf_result_refusal *refusal)
 {
@@ -210,6 +222,7 @@ static void refuse_in_order(tf_mirror *mirror, forward *f, const tf_result_refus
             guard(forward_at(node), tf_refusal_is_retryable(code) ? code : TF_REFUSAL_UNAVAILABLE);
         }
     }
+    recall_guarded(mirror, refusal);
     refuse(f, refusal);
     refuse_guarded(mirror, refusal);
 }

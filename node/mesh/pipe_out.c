@@ -27,6 +27,7 @@ static tf_err deliver(const tf_pipe *pipe, tf_slice method, const tf_writer *w)
 {
     tf_rpc *rpc = pipe->pipes->rpc;
     tf_router_send send = {.target = pipe->remote.local, .method = method, .args = {rpc->scratch, tf_wr_len(w)}};
+    send.overtakes = tf_slice_eq(method, LIT("credit")); /* it concerns the other direction */
     return tf_router_deliver(rpc->router, rpc->now, &send, NULL);
 }
 
@@ -99,6 +100,9 @@ static tf_err send_data(tf_pipe *pipe, size_t most)
     tf_slice bytes = tf_pipe_buffer_peek(&pipe->output);
     most = tf_pipe_min(most, conn->config.session.remote.max_message - ENVELOPE);
     bytes.len = tf_pipe_min(tf_pipe_min(bytes.len, most), pipe->send_limit - pipe->sent);
+    if (!tf_source_offer(&pipe->source, bytes)) {
+        return TF_OK;
+    }
     tf_writer w = begin(pipe, 2);
     tf_calls_write_uint(&w, LIT("offset"), pipe->sent);
     tf_calls_write_bin(&w, LIT("bytes"), bytes);
@@ -114,11 +118,15 @@ static tf_err send_data(tf_pipe *pipe, size_t most)
     return err;
 }
 
+static bool is_circuit(const tf_pipe *pipe)
+{
+    return pipe->uplink.group != 0 || pipe->peer_uplink.group != 0;
+}
+
 /* The only output of a circuit that receives bulk data is usually the inner link's ack, which the next one repeats. */
 static bool holds_only_an_ack(const tf_pipe *pipe)
 {
-    bool is_circuit = pipe->uplink.group != 0 || pipe->peer_uplink.group != 0;
-    return is_circuit && pipe->output.len <= INNER_ACK_MAX && pipe->received - pipe->answered >= TF_PIECE_MIN;
+    return is_circuit(pipe) && pipe->output.len <= INNER_ACK_MAX && pipe->received - pipe->answered >= TF_PIECE_MIN;
 }
 
 static void update_source(tf_pipe *pipe)
@@ -126,6 +134,7 @@ static void update_source(tf_pipe *pipe)
     tf_source *source = &pipe->source;
     bool can_send = has_data(pipe) || pipe->uplink_due;
     source->sends_once = pipe->uplink.once || pipe->peer_uplink.once || holds_only_an_ack(pipe);
+    source->is_prompt = is_circuit(pipe);
     tf_source_set_traffic(source, (tf_traffic){.priority = pipe->owner.priority});
     if (!can_send && pipe->output.len == 0) {
         tf_source_sleep(source);

@@ -153,6 +153,7 @@ void tf_router_detach(tf_router *r, tf_time now, tf_session *session)
     peer->failed = true; /* nothing is sent to it any more */
     tf_router_release(r, now, tf_session_peer_root(session)); /* held since the session was made */
     tf_router_break_fences(r, peer);
+    tf_router_end_deferred(peer);
     end_session(r, peer);
     tf_router_disown_held(r, peer);
     (void)tf_router_settle_all(r);

@@ -100,6 +100,7 @@ typedef struct tf_router_send {
     const tf_mention *refs;
     size_t ref_count;
     bool want_result;
+    bool overtakes; /* it need not wait behind deferred calls to its target (deferred.h) */
 } tf_router_send;
 
 /* Sends a message to an object or promise, wherever it is. *result (may be NULL without want_result): the promise for its

@@ -152,7 +152,8 @@ static tf_err send_named(tf_router *r, const tf_router_send *send, tf_record **p
                         .args = send->args,
                         .result = *promise,
                         .refs = r->named,
-                        .ref_count = send->ref_count};
+                        .ref_count = send->ref_count,
+                        .overtakes = send->overtakes};
     tf_err err = send_parcel(r, &parcel);
     if (err != TF_OK && *promise != NULL) {
         (*promise)->holds = 0;
@@ -201,7 +202,7 @@ static tf_err check_value(const tf_answer *answer)
 static tf_err check_promise(tf_record *promise)
 {
     bool can = promise->kind == TF_REF_PROMISE && promise->state == TF_RECORD_LIVE && promise->owner == NULL &&
-               !promise->is_fenced && promise->source == NULL && promise->found == NULL;
+               !promise->is_fenced && promise->source == NULL && promise->deferred == NULL && promise->found == NULL;
     promise->found = can ? promise : promise->found;
     return can ? TF_OK : TF_ERR_USAGE;
 }

@@ -4,7 +4,7 @@
 #define TF_NODE_ROUTER_INTERNAL_H
 
 #include "node/base/list.h"
-#include "node/router/router.h"
+#include "node/router/deferred.h"
 #include "proto/limits.h"
 
 /* D9: a resolution that waits until the peer has processed what was pipelined to the promise. */
@@ -19,6 +19,14 @@ typedef struct tf_tally {
     size_t items;
     size_t bytes;
 } tf_tally;
+
+/* The messages that are deferred towards one peer. Only deferred.c changes it. */
+typedef struct tf_deferred_queues {
+    const tf_pacer *pacer; /* NULL: the rest is unused */
+    tf_map by_key;
+    tf_list queues;
+    size_t answers;
+} tf_deferred_queues;
 
 /* A session that is attached. */
 typedef struct tf_router_peer {
@@ -38,6 +46,7 @@ typedef struct tf_router_peer {
     tf_map guards;     /* target -> peer_processed that lifts the guard (D15) */
     uint64_t guard_all; /* the same, for targets that found no room there */
     uint64_t guard_last;
+    tf_deferred_queues deferred;
 } tf_router_peer;
 
 /* A message on its way: borrowed from a session's event, from the application, or from a tf_held. */
@@ -49,6 +58,7 @@ typedef struct tf_parcel {
     tf_record *result; /* NULL: none; decided by this node */
     tf_record *const *refs;
     size_t ref_count;
+    bool overtakes;
 } tf_parcel;
 
 /* A message that waits: for a resolution (chained in the promise), or for the application (chained in `ready`). It counts as
@@ -57,6 +67,7 @@ typedef struct tf_held {
     struct tf_held *next;
     tf_list_node in_peer; /* none: of this node, or of a peer that is gone */
     size_t size;
+    bool is_charged;  /* to its sender's tally. A deferred call has a booking instead */
     tf_parcel parcel; /* everything in it points into this block */
     tf_record *refs[];
 } tf_held;
@@ -108,6 +119,15 @@ tf_routed tf_router_route(tf_router *r, const tf_parcel *parcel, tf_record **tar
 void tf_router_route_held(tf_router *r, tf_held *held);
 /* Copies a message. AGAIN: it has no room beside what waits of the same sender; NOMEM. */
 TF_MUST_CHECK tf_err tf_router_held_new(tf_router *r, const tf_parcel *parcel, tf_held **out);
+/* The same without a charge. NULL: no memory. */
+tf_held *tf_router_copy(tf_router *r, const tf_parcel *parcel);
+/* The message waits for the promise, and is charged even beyond its sender's limits. */
+void tf_router_wait_for(tf_router *r, tf_record *promise, tf_held *held);
+bool tf_router_holds_too_much(tf_router *r, tf_router_peer *from);
+tf_delivery tf_router_delivery_of(const tf_parcel *parcel, tf_record *target);
+/* Into the session of the target's owner. `booking` has just ended, or is NULL. */
+TF_MUST_CHECK tf_err tf_router_send_over(tf_router *r, const tf_parcel *parcel, tf_record *target,
+                                         const tf_booking *booking);
 void tf_router_held_free(tf_router *r, tf_held *held);
 void tf_router_ready(tf_router *r, tf_held *held);
 /* A result and its second name (D8), its source, have nothing to do with each other any more. */
@@ -117,6 +137,18 @@ void tf_router_disown_held(tf_router *r, tf_router_peer *peer);
 /* D15: a send of this peer to the target is to be refused. */
 bool tf_router_is_guarded(tf_router_peer *from, tf_local target);
 void tf_router_overloaded(tf_router *r, const tf_parcel *parcel);
+
+/* -- deferred.c -- */
+
+/* Errors are those of tf_session_deliver. */
+TF_MUST_CHECK tf_err tf_router_send_or_defer(tf_router_peer *to, const tf_parcel *parcel, tf_record *target);
+/* Call it right before a resolved promise is announced. */
+void tf_router_defer_answers(tf_router *r, tf_record *promise);
+/* The peer has resolved or revoked the target, and that is settled or fenced. Its deferred calls follow, in order. */
+void tf_router_redirect_deferred(tf_router_peer *peer, tf_record *target);
+/* The peer has rejected a call. Deferred calls would ack an `overloaded` and pass its guard (D15), so they share it. */
+void tf_router_guard_deferred(tf_router_peer *peer, const tf_record *result, tf_slice rejection);
+void tf_router_end_deferred(tf_router_peer *peer);
 
 /* -- router_settle.c -- */
 

@@ -19,15 +19,12 @@ static tf_tally *tally_of(tf_router *r, tf_router_peer *from)
 
 static void charge(tf_router *r, tf_held *held)
 {
-    tf_router_peer *from = held->parcel.from;
-    tf_tally *tally = tally_of(r, from);
+    tf_tally *tally = tally_of(r, held->parcel.from);
+    held->is_charged = true;
     tally->items++;
     tally->bytes += held->size;
     r->stats.held_items++;
     r->stats.held_bytes += held->size;
-    if (from != NULL) {
-        tf_list_append(&from->held, &held->in_peer);
-    }
 }
 
 static void discharge(tf_router *r, tf_held *held)
@@ -37,7 +34,6 @@ static void discharge(tf_router *r, tf_held *held)
     tally->bytes -= held->size;
     r->stats.held_items--;
     r->stats.held_bytes -= held->size;
-    tf_list_remove(&held->in_peer);
 }
 
 static bool has_room(const tf_tally *tally, size_t size)
@@ -46,15 +42,17 @@ static bool has_room(const tf_tally *tally, size_t size)
            (tally->items == 0 || size <= TF_HELD_BYTES_MAX - tally->bytes);
 }
 
-tf_err tf_router_held_new(tf_router *r, const tf_parcel *parcel, tf_held **out)
+bool tf_router_holds_too_much(tf_router *r, tf_router_peer *from)
+{
+    return !has_room(tally_of(r, from), 0);
+}
+
+tf_held *tf_router_copy(tf_router *r, const tf_parcel *parcel)
 {
     size_t size = size_of(parcel);
-    if (!has_room(tally_of(r, parcel->from), size)) {
-        return TF_ERR_AGAIN;
-    }
     tf_held *held = tf_alloc(r->mem, size);
     if (held == NULL) {
-        return TF_ERR_NOMEM;
+        return NULL;
     }
     *held = (tf_held){.size = size, .parcel = *parcel};
     uint8_t *bytes = (uint8_t *)&held->refs[parcel->ref_count];
@@ -73,6 +71,21 @@ tf_err tf_router_held_new(tf_router *r, const tf_parcel *parcel, tf_held **out)
     if (parcel->result != NULL) {
         tf_refs_hold(parcel->result);
     }
+    if (parcel->from != NULL) {
+        tf_list_append(&parcel->from->held, &held->in_peer);
+    }
+    return held;
+}
+
+tf_err tf_router_held_new(tf_router *r, const tf_parcel *parcel, tf_held **out)
+{
+    if (!has_room(tally_of(r, parcel->from), size_of(parcel))) {
+        return TF_ERR_AGAIN;
+    }
+    tf_held *held = tf_router_copy(r, parcel);
+    if (held == NULL) {
+        return TF_ERR_NOMEM;
+    }
     charge(r, held);
     *out = held;
     return TF_OK;
@@ -83,7 +96,10 @@ void tf_router_held_free(tf_router *r, tf_held *held)
     if (held == NULL) {
         return;
     }
-    discharge(r, held);
+    if (held->is_charged) {
+        discharge(r, held);
+    }
+    tf_list_remove(&held->in_peer);
     for (size_t i = 0; i < held->parcel.ref_count; i++) {
         tf_refs_release(&r->refs, held->refs[i]);
     }
@@ -114,8 +130,11 @@ void tf_router_ready(tf_router *r, tf_held *held)
     r->ready_last = held;
 }
 
-static void wait_for(tf_record *promise, tf_held *held)
+void tf_router_wait_for(tf_router *r, tf_record *promise, tf_held *held)
 {
+    if (!held->is_charged) {
+        charge(r, held);
+    }
     held->next = NULL;
     *(promise->first == NULL ? &promise->first : &promise->last->next) = held;
     promise->last = held;
@@ -199,21 +218,34 @@ void tf_router_part_names(tf_router *r, tf_record *result)
     tf_refs_release(&r->refs, second);
 }
 
-static tf_err send_over(tf_router *r, tf_session *session, const tf_parcel *parcel, tf_record *target)
+tf_delivery tf_router_delivery_of(const tf_parcel *parcel, tf_record *target)
 {
-    tf_delivery delivery = {.target = target,
-                            .method = parcel->method,
-                            .args = parcel->args,
-                            .refs = parcel->refs,
-                            .ref_count = parcel->ref_count,
-                            .result = parcel->result,
-                            .share = parcel->from == NULL ? 0 : parcel->from->share};
+    return (tf_delivery){.target = target,
+                         .method = parcel->method,
+                         .args = parcel->args,
+                         .refs = parcel->refs,
+                         .ref_count = parcel->ref_count,
+                         .result = parcel->result,
+                         .share = parcel->from == NULL ? 0 : parcel->from->share};
+}
+
+tf_err tf_router_send_over(tf_router *r, const tf_parcel *parcel, tf_record *target, const tf_booking *booking)
+{
+    tf_session *session = target->owner;
+    tf_delivery delivery = tf_router_delivery_of(parcel, target);
+    if (booking != NULL) {
+        delivery.was_booked = true;
+        delivery.share = booking->share; /* its sender may be gone */
+    }
     bool second = parcel->result != NULL && tf_session_knows(session, parcel->result);
     if (second) {
         delivery.result = second_name(r, parcel->result);
         if (delivery.result == NULL) {
             return TF_ERR_NOMEM;
         }
+    }
+    if (parcel->result != NULL) {
+        parcel->result->callee = delivery.result->callee = target->local;
     }
     tf_err err = tf_session_deliver(session, r->now, &delivery);
     if (err != TF_OK && second) {
@@ -229,7 +261,7 @@ static tf_err send_over(tf_router *r, tf_session *session, const tf_parcel *parc
 static tf_routed forward(tf_router *r, const tf_parcel *parcel, tf_record *target, tf_err *err)
 {
     tf_router_peer *to = tf_router_peer_of(target->owner);
-    *err = to == NULL || to->failed ? TF_ERR_AGAIN : send_over(r, target->owner, parcel, target);
+    *err = to == NULL || to->failed ? TF_ERR_AGAIN : tf_router_send_or_defer(to, parcel, target);
     if (*err == TF_OK) {
         r->stats.forwarded += parcel->from == NULL ? 0 : 1;
         return TF_ROUTED;
@@ -250,7 +282,7 @@ static tf_routed hold(tf_router *r, const tf_parcel *parcel, tf_record *promise,
     tf_held *held = NULL;
     *err = tf_router_held_new(r, parcel, &held);
     if (*err == TF_OK) {
-        wait_for(promise, held);
+        tf_router_wait_for(r, promise, held);
         return TF_ROUTED;
     }
     if (parcel->from == NULL) {

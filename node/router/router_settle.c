@@ -61,6 +61,9 @@ static void follow(tf_router *r, tf_record *record)
     if (record->kind == TF_REF_PROMISE) {
         release_held(r, record);
     }
+    if (record->state == TF_RECORD_RESOLVED) {
+        tf_router_defer_answers(r, record);
+    }
     record->is_settling = false; /* until now nobody was told (tf_session_note_named) */
     if (record->state == TF_RECORD_LIVE) { /* a result whose message has gone to its decider: what waited for that goes there */
         return;
@@ -270,7 +273,11 @@ bool tf_router_resolved(tf_router *r, tf_router_peer *peer, const tf_session_eve
 {
     tf_record *promise = event->record;
     bool fenced = needs_fence(peer, event);
+    bool is_rejected = event->kind == TF_RESOLUTION_REJECTION;
     if (!fenced && is_for_app_only(promise, event)) {
+        if (is_rejected) {
+            tf_router_guard_deferred(peer, promise, event->data);
+        }
         return tell_app(r, peer, event, out);
     }
     tf_value *value = value_of(r, event);
@@ -284,6 +291,10 @@ bool tf_router_resolved(tf_router *r, tf_router_peer *peer, const tf_session_eve
         tf_router_settle(r, promise, value);
     }
     tf_value_release(&r->refs, value);
+    if (is_rejected) {
+        tf_router_guard_deferred(peer, promise, event->data);
+    }
+    tf_router_redirect_deferred(peer, promise);
     return false;
 }
 
@@ -302,4 +313,5 @@ void tf_router_revoked(tf_router *r, tf_router_peer *peer, const tf_session_even
     object->hard = event->hard;
     tf_router_settle(r, object, value);
     tf_value_release(&r->refs, value);
+    tf_router_redirect_deferred(peer, object);
 }

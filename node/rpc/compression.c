@@ -14,6 +14,7 @@
 #define FAILURES_MAX 30u
 #define TRENDS 32u
 #define SPANS 32u
+#define ALL_HISTORIES ((size_t)2 * TF_HISTORIES) /* those of the main sequence, then those of the bulk sequence */
 
 typedef struct history {
     size_t len;
@@ -48,14 +49,14 @@ struct tf_compression {
     tf_compression_totals totals;
     /* Sending */
     uint64_t sent;
-    slot slots[TF_HISTORIES];
+    slot slots[ALL_HISTORIES];
     trend trends[TRENDS];
     span spans[SPANS]; /* a ring */
     size_t first_span;
     size_t span_count;
     /* Receiving */
     size_t max_message;
-    history *received[TF_HISTORIES];
+    history *received[ALL_HISTORIES];
     uint8_t *unpacked;
     size_t unpacked_len;
 };
@@ -81,7 +82,7 @@ void tf_compression_free(tf_compression *c)
     if (c == NULL) {
         return;
     }
-    for (size_t i = 0; i < TF_HISTORIES; i++) {
+    for (size_t i = 0; i < ALL_HISTORIES; i++) {
         tf_free(c->mem, c->slots[i].history, sizeof(history));
         tf_free(c->mem, c->received[i], sizeof(history));
     }
@@ -154,20 +155,26 @@ size_t tf_compression_capacity(const tf_compression *c, uint64_t stream, size_t 
     return capacity > size ? capacity : size;
 }
 
+static slot *slots_of(tf_compression *c, uint64_t stream)
+{
+    return &c->slots[(stream & TF_STREAM_BULK) != 0 ? TF_HISTORIES : 0];
+}
+
 /* The slot as it is sent. 0: the message gets no history. */
 static unsigned choose_slot(tf_compression *c, uint64_t stream)
 {
+    slot *slots = slots_of(c, stream);
     unsigned oldest = 0;
     if (stream == TF_STREAM_NONE) {
         return 0;
     }
     for (unsigned i = 0; i < TF_HISTORIES; i++) {
-        if (c->slots[i].stream == stream) {
+        if (slots[i].stream == stream) {
             return i + 1;
         }
-        oldest = c->slots[i].used_at < c->slots[oldest].used_at ? i : oldest;
+        oldest = slots[i].used_at < slots[oldest].used_at ? i : oldest;
     }
-    slot *s = &c->slots[oldest];
+    slot *s = &slots[oldest];
     bool is_free = s->stream == TF_STREAM_NONE || c->sent - s->used_at >= IDLE_MESSAGES;
     return is_free && provide(c, &s->history) ? RESTART | (oldest + 1) : 0;
 }
@@ -176,7 +183,7 @@ static tf_slice encode(tf_compression *c, uint64_t stream, tf_slice message)
 {
     uint8_t *room = c->codec->room;
     unsigned slot_byte = choose_slot(c, stream);
-    const history *h = slot_byte == 0 ? NULL : c->slots[(slot_byte & ~RESTART) - 1].history;
+    const history *h = slot_byte == 0 ? NULL : slots_of(c, stream)[(slot_byte & ~RESTART) - 1].history;
     tf_writer w;
     tf_wr_init(&w, room, TF_COMPRESSED_HEADER);
     tf_wr_u8(&w, MARK);
@@ -197,8 +204,9 @@ tf_slice tf_compression_pack(tf_compression *c, uint64_t stream, tf_slice messag
     if (stream == TF_STREAM_OPAQUE || message.len < (stream == TF_STREAM_NONE ? ALONE_MIN : STREAM_MIN)) {
         return none;
     }
-    *t = t->stream == stream ? (trend){.stream = stream, .pause = t->pause, .failures = t->failures}
-                             : (trend){.stream = stream};
+    uint64_t source = stream & ~TF_STREAM_BULK;
+    *t = t->stream == source ? (trend){.stream = source, .pause = t->pause, .failures = t->failures}
+                             : (trend){.stream = source};
     if (message.len > TF_CODEC_MAX) {
         return none;
     }
@@ -215,7 +223,7 @@ tf_slice tf_compression_pack(tf_compression *c, uint64_t stream, tf_slice messag
     if (packed.len > max) {
         return none;
     }
-    *t = (trend){.stream = stream, .plain = (uint16_t)message.len, .packed = (uint16_t)packed.len};
+    *t = (trend){.stream = source, .plain = (uint16_t)message.len, .packed = (uint16_t)packed.len};
     return packed;
 }
 
@@ -225,7 +233,7 @@ void tf_compression_sent(tf_compression *c, uint64_t stream, tf_slice message, t
     c->sent++;
     c->totals.saved_sent += message.len - packed.len;
     if (slot_byte != 0) {
-        slot *s = &c->slots[(slot_byte & ~RESTART) - 1];
+        slot *s = &slots_of(c, stream)[(slot_byte & ~RESTART) - 1];
         s->stream = stream;
         s->used_at = c->sent;
         remember(s->history, slot_byte, message);
@@ -240,7 +248,7 @@ bool tf_is_compressed(tf_slice message)
 }
 
 /* *out stays NULL for slot 0. */
-static tf_err find_history(tf_compression *c, unsigned slot_byte, history **out)
+static tf_err find_history(tf_compression *c, history **received, unsigned slot_byte, history **out)
 {
     unsigned number = slot_byte & ~RESTART;
     if (slot_byte == 0) {
@@ -249,15 +257,15 @@ static tf_err find_history(tf_compression *c, unsigned slot_byte, history **out)
     if (number == 0 || number > TF_HISTORIES) {
         return TF_ERR_PEER_SYNTAX;
     }
-    if (c->received[number - 1] == NULL && (slot_byte & RESTART) == 0) {
+    if (received[number - 1] == NULL && (slot_byte & RESTART) == 0) {
         return TF_ERR_PEER_STATE;
     }
-    bool has_memory = provide(c, &c->received[number - 1]);
-    *out = c->received[number - 1];
+    bool has_memory = provide(c, &received[number - 1]);
+    *out = received[number - 1];
     return has_memory ? TF_OK : TF_ERR_NOMEM;
 }
 
-tf_err tf_compression_unpack(tf_compression *c, tf_slice in, tf_slice *out)
+static tf_err unpack(tf_compression *c, history **received, tf_slice in, tf_slice *out)
 {
     tf_reader r;
     history *h = NULL;
@@ -270,7 +278,7 @@ tf_err tf_compression_unpack(tf_compression *c, tf_slice in, tf_slice *out)
     if (tf_rd_end(&r) != TF_OK || !tf_is_compressed(in) || len <= in.len) {
         return TF_ERR_PEER_SYNTAX;
     }
-    tf_err err = len > c->max_message ? TF_ERR_PEER_LIMIT : find_history(c, slot_byte, &h);
+    tf_err err = len > c->max_message ? TF_ERR_PEER_LIMIT : find_history(c, received, slot_byte, &h);
     if (err != TF_OK) {
         return err;
     }
@@ -289,6 +297,16 @@ tf_err tf_compression_unpack(tf_compression *c, tf_slice in, tf_slice *out)
         remember(h, slot_byte, *out);
     }
     return TF_OK;
+}
+
+tf_err tf_compression_unpack(tf_compression *c, tf_slice in, tf_slice *out)
+{
+    return unpack(c, c->received, in, out);
+}
+
+tf_err tf_compression_unpack_bulk(tf_compression *c, tf_slice in, tf_slice *out)
+{
+    return unpack(c, c->received + TF_HISTORIES, in, out);
 }
 
 void tf_compression_release(tf_compression *c)

@@ -8,12 +8,13 @@
 
 #include "node/base/codec.h"
 
-#define TF_HISTORIES 8u /* in each direction */
+#define TF_HISTORIES 8u /* in each direction, for each of the link's sequences */
 #define TF_HISTORY_SIZE 4096u
 #define TF_COMPRESSED_HEADER 5u
 
 #define TF_STREAM_NONE 0u           /* each message is compressed alone, if it is large */
 #define TF_STREAM_OPAQUE UINT64_MAX /* never compressed */
+#define TF_STREAM_BULK (UINT64_C(1) << 63) /* set in a stream to pack a message for the bulk sequence */
 
 /* Both directions of one session. */
 typedef struct tf_compression tf_compression;
@@ -47,6 +48,7 @@ bool tf_is_compressed(tf_slice message);
 /* *out is a link message, not yet validated, and is valid until tf_compression_release. TF_ERR_PEER_SYNTAX,
  * TF_ERR_PEER_LIMIT, TF_ERR_PEER_STATE or TF_ERR_NOMEM: the session must end. */
 TF_MUST_CHECK tf_err tf_compression_unpack(tf_compression *c, tf_slice in, tf_slice *out);
+TF_MUST_CHECK tf_err tf_compression_unpack_bulk(tf_compression *c, tf_slice in, tf_slice *out);
 void tf_compression_release(tf_compression *c);
 
 #endif

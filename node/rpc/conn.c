@@ -16,6 +16,10 @@ tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
     }
     *conn = (tf_conn){.config = *config, .trim_at = TF_NEVER, .sends_compact = config->link.compact};
     conn->compact_in.strings.mem = conn->compact_out.strings.mem = config->mem;
+    conn->bulk_compact_in.strings.mem = conn->bulk_compact_out.strings.mem = config->mem;
+    tf_pacing_init(&conn->pacing);
+    tf_bodies_init(&conn->bodies, config->mem, config->session.hash_key, config->parts_limit,
+                   config->session.local.max_message);
     err = tf_link_new(&conn->link, &config->link, now);
     if (err == TF_OK) {
         err = tf_session_new(&conn->session, &config->session);
@@ -44,6 +48,11 @@ void tf_conn_free(tf_conn *conn)
     tf_parts_clear(&conn->parts);
     tf_compact_clear(&conn->compact_in);
     tf_compact_clear(&conn->compact_out);
+    tf_compact_clear(&conn->bulk_compact_in);
+    tf_compact_clear(&conn->bulk_compact_out);
+    tf_bodies_clear(&conn->bodies);
+    tf_pacing_clear(conn);
+    tf_transfers_clear(&conn->scheduler.transfers);
     tf_compression_free(conn->compression);
     tf_session_free(conn->session);
     tf_link_free(conn->link);
@@ -92,7 +101,8 @@ bool tf_conn_has_rival(const tf_conn *conn)
 
 bool tf_conn_is_transferring(const tf_conn *conn)
 {
-    return conn->parts.reserved > 0 || tf_link_is_transferring(conn->link);
+    return conn->parts.reserved > 0 || conn->bodies.held > 0 || !tf_list_is_empty(&conn->pacing.all) ||
+           tf_link_is_transferring(conn->link);
 }
 
 const tf_compression *tf_conn_compression(const tf_conn *conn)
@@ -133,7 +143,7 @@ static bool is_fast(tf_conn *conn)
     tf_time now = conn->rpc->now;
     tf_time span = now - conn->sampled_at;
     if (span >= SAMPLE_SPAN) {
-        uint64_t acked = tf_link_acked_below(conn->link);
+        uint64_t acked = tf_link_acked_below(conn->link) + tf_link_bulk_acked(conn->link);
         conn->is_fast = span < TF_SECOND && acked - conn->sampled_acked >= span / FAST_SEGMENT_TIME &&
                         !tf_conn_is_distant(conn) && conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
         conn->sampled_at = now;
@@ -151,10 +161,19 @@ size_t tf_conn_batch_size(tf_conn *conn)
     return is_fast(conn) ? TF_BATCH_LARGE : TF_BATCH_SMALL;
 }
 
-static tf_err send_as_is(tf_conn *conn, tf_slice message, bool once)
+static tf_err send_as_is(tf_conn *conn, tf_slice message, tf_sending how)
 {
+    tf_link *link = conn->link;
     tf_time now = conn->rpc->now;
-    return once ? tf_link_send_once(conn->link, now, message) : tf_link_send(conn->link, now, message);
+    if (how.is_bulk) {
+        return how.once ? tf_link_send_bulk_once(link, now, message) : tf_link_send_bulk(link, now, message);
+    }
+    return how.once ? tf_link_send_once(link, now, message) : tf_link_send(link, now, message);
+}
+
+static bool link_has_room(const tf_conn *conn, size_t len, tf_sending how)
+{
+    return how.is_bulk ? tf_link_has_bulk_room(conn->link, len) : tf_link_has_room(conn->link, len);
 }
 
 size_t tf_conn_capacity(const tf_conn *conn, uint64_t stream, size_t size)
@@ -162,37 +181,50 @@ size_t tf_conn_capacity(const tf_conn *conn, uint64_t stream, size_t size)
     return conn->compression == NULL ? size : tf_compression_capacity(conn->compression, stream, size);
 }
 
-tf_err tf_conn_send_compressed(tf_conn *conn, tf_slice message, uint64_t stream, size_t max, bool once)
+tf_err tf_conn_send_compressed(tf_conn *conn, tf_slice message, size_t max, tf_sending how)
 {
+    uint64_t stream = how.is_bulk ? how.stream | TF_STREAM_BULK : how.stream;
     tf_slice packed = tf_compression_pack(conn->compression, stream, message, max);
-    tf_err err = packed.len == 0 ? TF_ERR_LIMIT_BYTES : send_as_is(conn, packed, once);
+    tf_err err = packed.len == 0 ? TF_ERR_LIMIT_BYTES : send_as_is(conn, packed, how);
     if (err == TF_OK) {
         tf_compression_sent(conn->compression, stream, message, packed);
     }
     return err;
 }
 
-/* A message that finds the link full is offered again and again, and is not compressed each time. */
-static tf_err send_smaller(tf_conn *conn, tf_slice message, uint64_t stream, bool once)
-{
-    tf_err err = TF_ERR_LIMIT_BYTES;
-    if (conn->compression != NULL && tf_link_has_room(conn->link, message.len)) {
-        err = tf_conn_send_compressed(conn, message, stream, message.len, once);
-    }
-    return err == TF_ERR_LIMIT_BYTES ? send_as_is(conn, message, once) : err;
-}
-
 /* On a fast link, processor time matters more than bytes. */
-tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, uint64_t stream, bool once)
+tf_slice tf_conn_encode(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, tf_sending how,
+                        uint8_t room[TF_COMPACT_ROOM])
 {
     if (!conn->sends_compact || message.len >= TF_COMPACT_MAX || is_fast(conn) ||
-        !tf_link_has_room(conn->link, message.len + TF_COMPACT_GROWTH)) {
-        return send_smaller(conn, message, stream, once);
+        !link_has_room(conn, message.len + TF_COMPACT_GROWTH, how)) {
+        return message;
     }
-    uint8_t room[TF_COMPACT_ROOM];
-    tf_err err = send_smaller(conn, tf_compact_encode(&conn->compact_out, message, excerpt, room), stream, once);
-    conn->sends_compact = err == TF_OK; /* otherwise our state is ahead of the peer's for good */
+    conn->has_encoded = true;
+    return tf_compact_encode(how.is_bulk ? &conn->bulk_compact_out : &conn->compact_out, message, excerpt, room);
+}
+
+/* A message that finds the link full is offered again and again, and is not compressed each time. */
+tf_err tf_conn_send_encoded(tf_conn *conn, tf_slice message, tf_sending how)
+{
+    tf_err err = TF_ERR_LIMIT_BYTES;
+    if (conn->compression != NULL && link_has_room(conn, message.len, how)) {
+        err = tf_conn_send_compressed(conn, message, message.len, how);
+    }
+    if (err == TF_ERR_LIMIT_BYTES) {
+        err = send_as_is(conn, message, how);
+    }
+    if (err != TF_OK && conn->has_encoded) {
+        conn->sends_compact = false; /* our state is ahead of the peer's for good */
+    }
+    conn->has_encoded = false;
     return err;
+}
+
+tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, tf_sending how)
+{
+    uint8_t room[TF_COMPACT_ROOM];
+    return tf_conn_send_encoded(conn, tf_conn_encode(conn, message, excerpt, how, room), how);
 }
 
 bool tf_conn_is_distant(const tf_conn *conn)

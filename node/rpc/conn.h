@@ -49,6 +49,9 @@ bool tf_conn_has_rival(const tf_conn *conn);
 /* True while a message has arrived in part, or much of ours is unacked. */
 bool tf_conn_is_transferring(const tf_conn *conn);
 
+/* Hands all deferred calls and answers to the link, before it is closed in order. */
+void tf_conn_flush_deferred(tf_conn *conn, tf_time now);
+
 /* NULL: messages are not compressed. */
 const tf_compression *tf_conn_compression(const tf_conn *conn);
 

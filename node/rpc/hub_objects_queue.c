@@ -158,6 +158,7 @@ tf_err tf_hub_app_call(const tf_call *call, tf_object *object)
     if (note == NULL) {
         return refuse_call(rpc, conn, event);
     }
+    tf_router_order_answer(rpc->router, event->result, object->local);
     note->event.type = TF_APP_CALL;
     note->event.local = object->local;
     note->conn = conn;

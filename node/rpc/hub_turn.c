@@ -63,6 +63,18 @@ tf_err tf_rpc_send_refusal(tf_rpc *rpc, tf_local promise, const tf_result_refusa
     return reject(rpc, promise, tf_slice_of(bytes, tf_wr_len(&w)));
 }
 
+void tf_rpc_recall_send(tf_rpc *rpc, tf_local promise, const tf_result_refusal *cause)
+{
+    uint8_t bytes[REFUSAL_BYTES];
+    tf_writer w;
+    tf_refusal code = tf_refusal_find(cause->code);
+    tf_result_refusal refusal = tf_rpc_describe_refusal(
+        (tf_slice){NULL, 0}, tf_refusal_is_retryable(code) ? code : TF_REFUSAL_UNAVAILABLE, cause->retry_after_ms);
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_result_refusal_write(&w, &refusal);
+    tf_router_recall(rpc->router, promise, tf_slice_of(bytes, tf_wr_len(&w)));
+}
+
 void tf_hub_abandon(tf_rpc *rpc, tf_local promise, tf_code code)
 {
     if (promise != TF_LOCAL_NONE && tf_router_is_known(rpc->router, promise)) {

@@ -39,6 +39,9 @@ tf_err tf_rpc_attach(tf_rpc *rpc, tf_conn *conn, void *served)
     if (err != TF_OK) {
         return err;
     }
+    if (tf_link_has_bulk(conn->link)) {
+        tf_router_set_pacer(conn->session, &tf_conn_pacer);
+    }
     conn->rpc = rpc;
     conn->served = served;
     tf_list_init(&conn->calls);
@@ -177,6 +180,9 @@ static tf_err take_compact(tf_rpc *rpc, tf_conn *conn, tf_slice compact)
 
 static tf_err take_uncompressed(tf_rpc *rpc, tf_conn *conn, tf_slice message)
 {
+    if (tf_body_is_join(message) && tf_link_has_bulk(conn->link)) {
+        return tf_bodies_recv_join(&conn->bodies, message);
+    }
     bool is_compact = conn->config.link.compact && tf_is_compact(message);
     return is_compact ? take_compact(rpc, conn, message) : take_plain(rpc, conn, message);
 }
@@ -192,20 +198,77 @@ static tf_err take_compressed(tf_rpc *rpc, tf_conn *conn, tf_slice compressed)
     return err;
 }
 
+static tf_err restore_bulk(tf_conn *conn, tf_slice message)
+{
+    uint8_t room[TF_COMPACT_ROOM];
+    bool is_compressed = conn->compression != NULL && tf_is_compressed(message);
+    tf_err err = is_compressed ? tf_compression_unpack_bulk(conn->compression, message, &message) : TF_OK;
+    if (err == TF_OK && conn->config.link.compact && tf_is_compact(message)) {
+        err = tf_compact_decode(&conn->bulk_compact_in, message, room, &message);
+    }
+    if (err == TF_OK) {
+        err = tf_bodies_recv_bulk(&conn->bodies, message);
+    }
+    if (is_compressed) {
+        tf_compression_release(conn->compression);
+    }
+    return err;
+}
+
+/* This and the next two set *took if there was a message. */
+static tf_err take_bulk(tf_conn *conn, bool *took)
+{
+    tf_slice message;
+    if (tf_bodies_are_full(&conn->bodies) || !tf_link_next_bulk(conn->link, &message)) {
+        return TF_OK;
+    }
+    *took = true;
+    return restore_bulk(conn, message);
+}
+
+static tf_err take_joined(tf_rpc *rpc, tf_conn *conn, bool *took)
+{
+    uint8_t room[TF_COMPACT_ROOM];
+    tf_slice message;
+    tf_err err = tf_bodies_complete(&conn->bodies, &message);
+    if (err != TF_OK || message.len == 0) {
+        return err;
+    }
+    *took = true;
+    if (conn->config.link.compact && tf_is_compact(message)) {
+        err = tf_compact_decode(&conn->compact_in, message, room, &message);
+    }
+    if (err == TF_OK) {
+        err = tf_hub_turn(rpc, conn, message);
+    }
+    tf_bodies_release(&conn->bodies);
+    return err;
+}
+
+static tf_err take_main(tf_rpc *rpc, tf_conn *conn, bool *took)
+{
+    tf_slice message = {NULL, 0};
+    if (!tf_link_next_message(conn->link, &message, &conn->via)) {
+        return TF_OK;
+    }
+    *took = true;
+    bool is_compressed = conn->compression != NULL && tf_is_compressed(message);
+    return is_compressed ? take_compressed(rpc, conn, message) : take_uncompressed(rpc, conn, message);
+}
+
 /* Takes messages from the link. True: there may be more. */
 static bool take_messages(tf_rpc *rpc, tf_conn *conn)
 {
     for (size_t i = 0; i < MESSAGES_PER_VISIT; i++) {
-        tf_slice message = {NULL, 0};
-        if (!tf_link_next_message(conn->link, &message, &conn->via)) {
-            return false;
+        bool took = false;
+        tf_err err = take_bulk(conn, &took);
+        if (err == TF_OK) {
+            err = tf_bodies_have_join(&conn->bodies) ? take_joined(rpc, conn, &took) : take_main(rpc, conn, &took);
         }
-        bool is_compressed = conn->compression != NULL && tf_is_compressed(message);
-        tf_err err = is_compressed ? take_compressed(rpc, conn, message) : take_uncompressed(rpc, conn, message);
         if (err != TF_OK) {
             tf_hub_fail(conn, err);
         }
-        if (conn->failed) {
+        if (conn->failed || !took) {
             return false;
         }
     }

@@ -11,7 +11,10 @@
 #define OFFERED_ENVELOPE_MAX 4096u               /* what a session message holds beside the offered bytes */
 #define STANDING_SPAN (100 * TF_MS)              /* a backlog that lasts this long shows that the link is slow */
 #define COMPRESSED_PIECE_MAX ((size_t)48 * 1024) /* with its tolerance and envelope, it fits TF_CODEC_MAX */
-#define FRESH_POOL TF_PRIORITY_COUNT
+#define FRESH_POOL TF_PRIORITY_COUNT             /* in the bulk sequence, also for bodies that take one turn */
+#define MAIN_LOAD_MIN 4096u                      /* a few small messages never crowd the main sequence */
+#define MAIN_LOAD_MAX 16384u                     /* after a failover, 500 kbit/s resend this in a quarter of a second */
+#define ACTIVITY_FIELDS_MAX 512u                 /* what an activity holds beside its body and meta */
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
 
@@ -40,8 +43,51 @@ static bool fits_piece(size_t len, size_t piece)
 
 static bool has_room(const tf_conn *conn)
 {
-    return tf_link_budget_left(conn->link) > tf_session_out_bytes(conn->session);
+    return tf_link_budget_left(conn->link) > tf_session_out_bytes(conn->session) + conn->pacing.main_bytes &&
+           tf_list_is_empty(&conn->pacing.tails);
 }
+
+/* -- which sequence ------------------------------------------------------------------------------------------------ */
+
+static bool may_be_bulk(const tf_conn *conn, size_t len)
+{
+    size_t most = min_size(conn->scheduler.transfers.pool_size, conn->config.session.remote.max_message);
+    return len > TF_BULK_MIN && len + TF_BODY_OVERHEAD <= most && tf_link_prefers_bulk(conn->link);
+}
+
+/* Live traffic has become a load: its copies would fill the only uplink, or it would hold up a failover to another. */
+static bool is_main_crowded(const tf_conn *conn)
+{
+    size_t load = tf_link_main_unacked(conn->link) + tf_session_out_bytes(conn->session) + conn->pacing.main_bytes;
+    return load > MAIN_LOAD_MIN &&
+           load > (tf_link_has_one_uplink(conn->link) ? tf_link_get_capacity(conn->link).budget / 2 : MAIN_LOAD_MAX);
+}
+
+/* The hub relies on its acks and refusals entering the session at once, so messages of their size always do. */
+static bool needs_turn(const tf_conn *conn, size_t len)
+{
+    return len > TF_OUTCOME_MAX && may_be_bulk(conn, len) &&
+           (len > TF_FRESH_MAX || !fits_piece(len, piece_size(conn)) || is_main_crowded(conn));
+}
+
+/* A fresh source keeps to the main sequence, except that a single uplink should not carry several pieces twice. */
+static bool goes_as_bulk(const tf_source *source, size_t len)
+{
+    const tf_conn *conn = source->conn;
+    if (!may_be_bulk(conn, len)) {
+        return false;
+    }
+    return !tf_list_has(&source->in_fresh) || len > TF_FRESH_MAX ||
+           (!fits_piece(len, conn->scheduler.piece) && tf_link_has_one_uplink(conn->link)) ||
+           (source->traffic.priority != TF_PRIORITY_HIGH && is_main_crowded(conn));
+}
+
+static unsigned pool_of(const tf_source *source, bool is_bulk, bool is_fresh)
+{
+    return (is_bulk ? TF_TRANSFER_POOLS : 0) + (is_fresh ? FRESH_POOL : (unsigned)tf_turn_order_rank(source));
+}
+
+/* -- streams of compression ---------------------------------------------------------------------------------------- */
 
 static uint64_t stream_of(tf_source *source, const tf_conn *conn)
 {
@@ -68,7 +114,7 @@ void tf_source_claim_output(tf_source *source, tf_conn *conn)
 
 /* -- states of a source -------------------------------------------------------------------------------------------- */
 
-static void ask_for_run(tf_conn *conn)
+void tf_scheduler_ask_for_run(tf_conn *conn)
 {
     if (!conn->scheduler.is_visited) {
         tf_hub_wake(conn);
@@ -107,7 +153,7 @@ static void resume(tf_source *source)
 
 static void wake_pool_queues(tf_scheduler *s)
 {
-    for (size_t pool = 0; pool < TF_TRANSFER_POOLS; pool++) {
+    for (size_t pool = 0; pool < TF_ALL_POOLS; pool++) {
         tf_list_node *node = tf_list_first(&s->pool_queues[pool]);
         if (node != NULL && TF_CONTAINER(node, tf_source, in_pool)->state == TF_SOURCE_PAUSED) {
             resume(TF_CONTAINER(node, tf_source, in_pool));
@@ -130,11 +176,16 @@ static void end_transfer(tf_scheduler *s, tf_transfer **transfer)
     wake_pool_queues(s);
 }
 
+void tf_scheduler_cancel(tf_conn *conn, tf_transfer **transfer)
+{
+    end_transfer(&conn->scheduler, transfer);
+    tf_scheduler_ask_for_run(conn);
+}
+
 void tf_source_cancel(tf_source *source)
 {
     if (source->transfer != NULL) {
-        end_transfer(&source->conn->scheduler, &source->transfer);
-        ask_for_run(source->conn);
+        tf_scheduler_cancel(source->conn, &source->transfer);
     }
 }
 
@@ -148,9 +199,9 @@ void tf_source_wake(tf_source *source, tf_conn *conn)
     if (source->state == TF_SOURCE_ASLEEP || is_waiting) {
         source->conn = conn;
         resume(source);
-        ask_for_run(conn);
+        tf_scheduler_ask_for_run(conn);
     } else if (source->state == TF_SOURCE_BLOCKED) {
-        ask_for_run(conn);
+        tf_scheduler_ask_for_run(conn);
     }
 }
 
@@ -159,7 +210,7 @@ static void give_way(tf_source *source)
 {
     if (tf_list_has(&source->in_pool)) {
         leave_pool_queue(source);
-        ask_for_run(source->conn);
+        tf_scheduler_ask_for_run(source->conn);
     }
 }
 
@@ -197,7 +248,7 @@ void tf_source_set_traffic(tf_source *source, tf_traffic traffic)
     tf_source_pause(source);
     source->traffic = traffic;
     resume(source);
-    ask_for_run(source->conn);
+    tf_scheduler_ask_for_run(source->conn);
 }
 
 bool tf_source_is_held(const tf_source *source, const tf_conn *conn)
@@ -210,7 +261,7 @@ bool tf_source_may_bypass(const tf_source *source, const tf_conn *conn, size_t l
     const tf_scheduler *s = &conn->scheduler;
     bool goes_whole = len <= TF_PIECE_MIN || len > s->transfers.pool_size || fits_piece(len, piece_size(conn));
     return goes_whole && s->order.count == 0 && source->state == TF_SOURCE_ASLEEP && has_room(conn) &&
-           !tf_source_is_held(source, conn);
+           !tf_source_is_held(source, conn) && !needs_turn(conn, len + ACTIVITY_FIELDS_MAX);
 }
 
 static void hold(tf_source *source)
@@ -232,11 +283,14 @@ static bool has_turn(const tf_source *source)
 
 /* Sources get their reservations in order of arrival, so smaller messages cannot starve a large one. False: there is no
  * memory for a copy, so the message goes whole. */
-static bool start_transfer(tf_source *source, tf_slice bytes)
+static bool start_transfer(tf_source *source, tf_slice bytes, bool is_bulk, bool is_short)
 {
     tf_scheduler *s = &source->conn->scheduler;
+    if (is_bulk != (source->pool >= TF_TRANSFER_POOLS)) {
+        leave_pool_queue(source);
+    }
     if (!tf_list_has(&source->in_pool)) {
-        source->pool = tf_list_has(&source->in_fresh) ? FRESH_POOL : (unsigned)tf_turn_order_rank(source);
+        source->pool = pool_of(source, is_bulk, is_short || tf_list_has(&source->in_fresh));
         tf_list_append(&s->pool_queues[source->pool], &source->in_pool);
     }
     tf_err err = TF_ERR_AGAIN;
@@ -259,38 +313,90 @@ static void correct_estimate(tf_source *source, size_t len)
     set_ready(source, waiting > len ? waiting : len);
 }
 
-bool tf_source_offer(tf_source *source, tf_slice bytes)
+static void finish(tf_source *source)
+{
+    tf_transfer_set_once(source->transfer, source->sends_once);
+    source->conn->scheduler.finishing = source->transfer;
+    source->transfer = NULL;
+}
+
+/* True: the message is made in this turn. */
+static bool offer_new(tf_source *source, tf_slice bytes)
 {
     tf_conn *conn = source->conn;
+    tf_scheduler *s = &conn->scheduler;
+    bool is_bulk = s->finishing == NULL && goes_as_bulk(source, bytes.len);
+    bool is_short = fits_piece(bytes.len, s->piece);
+    if (!is_short && bytes.len + OFFERED_ENVELOPE_MAX <= TF_CODEC_MAX &&
+        bytes.len <= tf_conn_capacity(conn, s->stream, s->piece)) {
+        uint64_t stream = is_bulk ? s->stream | TF_STREAM_BULK : s->stream;
+        if (tf_compression_pack(conn->compression, stream, bytes, s->piece).len == 0) {
+            return false; /* the capacity has fallen, and the next turn makes a smaller batch or parts */
+        }
+        is_short = true;
+    }
+    if (!is_short && (s->turn.is_overdraft || (tf_list_has(&source->in_fresh) && bytes.len > source->fresh_left))) {
+        correct_estimate(source, bytes.len);
+        return false;
+    }
+    if ((is_short && !is_bulk) || bytes.len > s->transfers.pool_size ||
+        !start_transfer(source, bytes, is_bulk, is_short)) {
+        return true;
+    }
+    if (!is_short || source->transfer == NULL) {
+        return false;
+    }
+    finish(source);
+    return true;
+}
+
+bool tf_source_offer(tf_source *source, tf_slice bytes)
+{
     if (!has_turn(source)) {
         return true;
     }
-    tf_scheduler *s = &conn->scheduler;
+    tf_scheduler *s = &source->conn->scheduler;
     if (source->transfer != NULL && tf_slice_eq(tf_transfer_bytes(source->transfer), bytes)) {
         if (s->finishing != NULL || !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
             s->has_offered = true;
             return false;
         }
-        s->finishing = source->transfer;
-        source->transfer = NULL;
+        finish(source);
         return true;
     }
     tf_source_cancel(source);
-    if (fits_piece(bytes.len, s->piece) || bytes.len >= conn->config.session.remote.max_message) {
-        return true; /* the latter fails at once */
-    }
-    if (bytes.len + OFFERED_ENVELOPE_MAX <= TF_CODEC_MAX && bytes.len <= tf_conn_capacity(conn, s->stream, s->piece)) {
-        /* If it does not fit after all, the capacity falls, and the next turn makes a smaller batch or parts. */
-        s->has_offered = tf_compression_pack(conn->compression, s->stream, bytes, s->piece).len == 0;
-        return !s->has_offered;
-    }
-    if (s->turn.is_overdraft || (tf_list_has(&source->in_fresh) && bytes.len > source->fresh_left)) {
-        s->has_offered = true;
-        correct_estimate(source, bytes.len);
-        return false;
-    }
-    s->has_offered = bytes.len <= s->transfers.pool_size && start_transfer(source, bytes);
+    /* A message that is too large fails at once. */
+    s->has_offered = bytes.len < source->conn->config.session.remote.max_message && !offer_new(source, bytes);
     return !s->has_offered;
+}
+
+static bool is_finishing(const tf_scheduler *s, size_t len)
+{
+    return s->finishing != NULL && len >= tf_transfer_bytes(s->finishing).len;
+}
+
+tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len)
+{
+    const tf_scheduler *s = &conn->scheduler;
+    if (s->turn.source != NULL) {
+        return is_finishing(s, len) && tf_transfer_is_bulk(s->finishing) ? TF_PACE_BEGUN : TF_PACE_NOW;
+    }
+    return needs_turn(conn, len) ? TF_PACE_LATER : TF_PACE_NOW;
+}
+
+tf_prepared tf_scheduler_hand_over(tf_conn *conn, size_t len)
+{
+    tf_scheduler *s = &conn->scheduler;
+    const tf_source *source = s->turn.source;
+    tf_prepared prepared = {.stream = source != NULL ? s->stream : TF_STREAM_NONE};
+    if (source != NULL && is_finishing(s, len)) {
+        prepared.transfer = s->finishing;
+        prepared.is_prompt =
+            (source->is_prompt || tf_list_has(&source->in_fresh)) && tf_link_has_one_uplink(conn->link);
+        s->finishing = NULL;
+    }
+    s->deferred += prepared.transfer != NULL ? tf_transfer_left(prepared.transfer) : len;
+    return prepared;
 }
 
 tf_slice tf_source_offered(const tf_source *source)
@@ -322,7 +428,7 @@ bool tf_source_may_batch_in_parts(const tf_source *source, size_t size)
         return false;
     }
     const tf_scheduler *s = &source->conn->scheduler;
-    unsigned pool = (unsigned)tf_turn_order_rank(source);
+    unsigned pool = pool_of(source, may_be_bulk(source->conn, TF_BATCH_LARGE), false);
     return size > TF_BATCH_SMALL && size < TF_BATCH_LARGE && !s->turn.is_fresh &&
            source->conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE &&
            tf_list_is_empty(&s->pool_queues[pool]) && tf_transfers_have_room(&s->transfers, pool, 2 * TF_BATCH_LARGE);
@@ -337,7 +443,7 @@ void tf_scheduler_init(tf_conn *conn)
     tf_list_init(&s->blocked);
     tf_list_init(&s->paused);
     tf_list_init(&s->held);
-    for (size_t pool = 0; pool < TF_TRANSFER_POOLS; pool++) {
+    for (size_t pool = 0; pool < TF_ALL_POOLS; pool++) {
         tf_list_init(&s->pool_queues[pool]);
     }
     s->transfers = (tf_transfers){
@@ -406,8 +512,9 @@ static tf_err flush(tf_conn *conn, bool once)
     while (tf_session_peek_out(conn->session, &message)) {
         uint64_t stream =
             conn->compression != NULL ? tf_compression_stream_of(conn->compression, s->flushed) : TF_STREAM_OPAQUE;
-        tf_err err = s->finishing != NULL ? tf_transfer_send_last(&s->transfers, s->finishing, message)
-                                          : tf_conn_send(conn, message, NULL, stream, once);
+        tf_err err = s->finishing != NULL
+                         ? tf_transfer_send_last(&s->transfers, s->finishing, message)
+                         : tf_conn_send(conn, message, NULL, (tf_sending){.stream = stream, .once = once});
         if (err != TF_OK) {
             return err;
         }
@@ -417,6 +524,15 @@ static tf_err flush(tf_conn *conn, bool once)
     }
     if (s->finishing != NULL) {
         end_transfer(s, &s->finishing);
+    }
+    if (s->transfers.discarded != NULL) {
+        tf_err err = tf_transfers_send_discards(&s->transfers, now);
+        if (err == TF_OK) {
+            wake_pool_queues(s);
+            tf_scheduler_ask_for_run(conn);
+        } else if (err != TF_ERR_AGAIN) {
+            return err;
+        }
     }
     return tf_transfers_send_cancels(&s->transfers, now);
 }
@@ -439,6 +555,7 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
     tf_source *source = s->turn.source;
     uint64_t sent = tf_session_sent(conn->session);
     s->has_offered = false;
+    s->deferred = 0;
     s->stream = stream_of(source, conn);
     tf_err err = source->kind->turn(source, min_size(s->piece, QUANTUM_MAX));
     if (tf_session_sent(conn->session) > sent) {
@@ -449,6 +566,7 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
     if (s->finishing != NULL) {
         *bytes = min_size(*bytes, tf_transfer_left(s->finishing));
     }
+    *bytes += s->deferred;
     if (source != NULL && !s->has_offered) {
         leave_pool_queue(source);
         if (*bytes > 0) {
@@ -467,6 +585,26 @@ typedef struct run {
     tf_err link_err; /* of handing output to the link */
 } run;
 
+static bool has_part(const tf_source *source, size_t piece)
+{
+    return source->transfer != NULL && !fits_piece(tf_transfer_left(source->transfer), piece) &&
+           (source->kind->is_obsolete == NULL || !source->kind->is_obsolete(source));
+}
+
+/* Returns the bytes to charge. A full bulk sequence stops only its own sources. */
+static size_t send_part(tf_scheduler *s, tf_source *source, run *r)
+{
+    size_t left = tf_transfer_left(source->transfer);
+    tf_err err = tf_transfer_send_next(&s->transfers, source->transfer, s->piece);
+    if (err == TF_ERR_AGAIN && tf_transfer_is_bulk(source->transfer)) {
+        set_aside(source, TF_SOURCE_BLOCKED, &s->blocked);
+        return 0;
+    }
+    r->link_err = err;
+    size_t bytes = left - tf_transfer_left(source->transfer); /* more than a piece if it was compressed */
+    return bytes > s->piece ? bytes : s->piece;
+}
+
 static tf_err take_turn(tf_conn *conn, run *r)
 {
     tf_scheduler *s = &conn->scheduler;
@@ -476,11 +614,8 @@ static tf_err take_turn(tf_conn *conn, run *r)
     tf_err err = TF_OK;
     if (tf_source_is_held(source, conn)) {
         hold(source);
-    } else if (source->transfer != NULL && !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
-        size_t left = tf_transfer_left(source->transfer);
-        r->link_err = tf_transfer_send_next(&s->transfers, source->transfer, s->piece);
-        bytes = left - tf_transfer_left(source->transfer); /* more than a piece if it was compressed */
-        bytes = bytes > s->piece ? bytes : s->piece;
+    } else if (has_part(source, s->piece)) {
+        bytes = send_part(s, source, r);
     } else {
         err = ask_source(conn, &bytes);
     }
@@ -514,6 +649,51 @@ static void resume_waiting(tf_conn *conn)
     }
 }
 
+static tf_err admit_ready(tf_conn *conn)
+{
+    tf_prepared prepared;
+    tf_err err = TF_OK;
+    for (tf_deferred *message; err == TF_OK && (message = tf_pacing_take_ready(conn, &prepared)) != NULL;) {
+        uint64_t number = tf_session_sent(conn->session);
+        conn->scheduler.finishing = prepared.transfer;
+        tf_router_admit(conn->rpc->router, conn->rpc->now, message);
+        if (conn->compression != NULL && tf_session_sent(conn->session) > number) {
+            tf_compression_assign(conn->compression, number, prepared.stream);
+        }
+        err = flush(conn, false);
+    }
+    return err;
+}
+
+/* A join that follows its body at once saves a round trip, but later messages wait for that body. On a single uplink
+ * they are behind it anyway, unless a backlog keeps the body queued. */
+static tf_err advance_deferred(tf_conn *conn)
+{
+    if (tf_list_is_empty(&conn->pacing.all)) {
+        return TF_OK;
+    }
+    tf_err err = tf_pacing_advance(conn);
+    if (conn->scheduler.order.count == 0 && tf_link_has_one_uplink(conn->link) &&
+        (tf_pacing_has_one_unacked(&conn->pacing) || has_room(conn))) {
+        tf_pacing_skip_acks(conn);
+    }
+    return err == TF_OK ? admit_ready(conn) : err;
+}
+
+void tf_conn_flush_deferred(tf_conn *conn, tf_time now)
+{
+    if (conn->rpc == NULL || conn->scheduler.is_stopped || tf_list_is_empty(&conn->pacing.all)) {
+        return;
+    }
+    tf_hub_clock(conn->rpc, now);
+    tf_err err = flush(conn, false);
+    for (bool any = true; err == TF_OK && any;) { /* calls to the result of an admitted call may be deferred next */
+        tf_pacing_skip_all(conn);
+        any = !tf_list_is_empty(&conn->pacing.ready);
+        err = admit_ready(conn);
+    }
+}
+
 tf_err tf_scheduler_run(tf_conn *conn, bool *more)
 {
     tf_scheduler *s = &conn->scheduler;
@@ -521,6 +701,9 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
     tf_err err = TF_OK;
     resume_waiting(conn);
     s->drained_at = s->has_backlog ? s->drained_at : conn->rpc->now;
+    if (r.link_err == TF_OK) {
+        r.link_err = advance_deferred(conn);
+    }
     size_t piece = s->order.count > 0 ? piece_size(conn) : 0;
     while (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
         s->turn = tf_turn_order_next(&s->order, min_size(piece, QUANTUM_MAX), has_room(conn));
@@ -533,6 +716,10 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
         }
         s->piece = s->turn.is_overdraft ? min_size(piece, (size_t)2 * TF_SEGMENT_DATA_MAX) : piece;
         err = take_turn(conn, &r);
+        s->turn.source = NULL;
+        if (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
+            r.link_err = advance_deferred(conn);
+        }
     }
     s->turn.source = NULL;
     s->has_backlog = s->order.count > 0;

@@ -3,8 +3,10 @@
 #ifndef TF_NODE_RPC_SCHEDULER_H
 #define TF_NODE_RPC_SCHEDULER_H
 
-#include "node/rpc/transfer.h"
+#include "node/rpc/pacing.h"
 #include "node/rpc/turn_order.h"
+
+#define TF_BULK_MIN 512u /* up to this size, a message is not worth a body and a join */
 
 typedef struct tf_scheduler {
     tf_turn_order order; /* the sources that are ready; the others are in one of three lists */
@@ -12,7 +14,7 @@ typedef struct tf_scheduler {
     tf_list paused;
     tf_list held;
     tf_transfers transfers;
-    tf_list pool_queues[TF_TRANSFER_POOLS]; /* sources that wait for a reservation */
+    tf_list pool_queues[TF_ALL_POOLS];      /* sources that wait for a reservation */
     tf_transfer *finishing;                 /* its session message is being written, or waits for the link */
     uint64_t flushed;                       /* session messages so far */
     tf_time drained_at;                     /* when a run last began without a backlog */
@@ -23,6 +25,7 @@ typedef struct tf_scheduler {
     tf_turn turn;
     uint64_t stream;
     size_t piece;
+    size_t deferred; /* bytes that its deferred messages have yet to send */
     bool has_offered;
 } tf_scheduler;
 
@@ -34,5 +37,12 @@ void tf_scheduler_stop(tf_conn *conn);
 TF_MUST_CHECK tf_err tf_scheduler_flush(tf_conn *conn);
 /* Flushes, and gives turns. Sets *more if it stopped only to let other connections work. */
 TF_MUST_CHECK tf_err tf_scheduler_run(tf_conn *conn, bool *more);
+
+/* -- for pacing.c -- */
+void tf_scheduler_ask_for_run(tf_conn *conn);
+tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len);
+/* A message with a body of that size was deferred. The caller gets the transfer that the turn has offered for it. */
+tf_prepared tf_scheduler_hand_over(tf_conn *conn, size_t len);
+void tf_scheduler_cancel(tf_conn *conn, tf_transfer **transfer);
 
 #endif

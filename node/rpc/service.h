@@ -2,6 +2,7 @@
 #ifndef TF_NODE_RPC_SERVICE_H
 #define TF_NODE_RPC_SERVICE_H
 
+#include "node/rpc/bodies.h"
 #include "node/rpc/bridge_report.h"
 #include "node/rpc/compact.h"
 #include "node/rpc/handlers.h"
@@ -20,10 +21,15 @@ struct tf_conn {
     uint64_t sampled_acked;
     bool is_fast;
     bool sends_compact;
+    bool has_encoded; /* between tf_conn_encode and tf_conn_send_encoded */
     tf_scheduler scheduler;
+    tf_pacing pacing;
     tf_parts parts;
+    tf_bodies bodies;
     tf_compact compact_in;
     tf_compact compact_out;
+    tf_compact bulk_compact_in;
+    tf_compact bulk_compact_out;
     tf_compression *compression; /* NULL: it is off */
     /* The dispatcher's */
     tf_rpc *rpc; /* NULL: not attached */
@@ -82,12 +88,20 @@ static inline void tf_hub_clock(tf_rpc *rpc, tf_time now)
 /* -- conn.c -- */
 /* A message went or came. */
 void tf_conn_used(tf_conn *conn, tf_time now);
-/* Hands a message to the link, compact and compressed where that pays. `excerpt` describes a part, and is NULL for a
- * session message. `stream`: see compression.h. `once` and the errors: see tf_link_send_once. */
-TF_MUST_CHECK tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, uint64_t stream,
-                                  bool once);
+/* How a message is handed to the link. */
+typedef struct tf_sending {
+    uint64_t stream; /* see compression.h */
+    bool once;       /* see tf_link_send_once, also for the errors */
+    bool is_bulk;
+} tf_sending;
+/* Sends it compact and compressed where that pays. `excerpt` describes a part, and is NULL for a session message. */
+TF_MUST_CHECK tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, tf_sending how);
 /* The same if compression makes at most `max` bytes of it. TF_ERR_LIMIT_BYTES: it does not, and nothing was sent. */
-TF_MUST_CHECK tf_err tf_conn_send_compressed(tf_conn *conn, tf_slice message, uint64_t stream, size_t max, bool once);
+TF_MUST_CHECK tf_err tf_conn_send_compressed(tf_conn *conn, tf_slice message, size_t max, tf_sending how);
+/* The two halves of tf_conn_send. The result of the first must be sent, whole or as a join, or the session must end. */
+tf_slice tf_conn_encode(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, tf_sending how,
+                        uint8_t room[TF_COMPACT_ROOM]);
+TF_MUST_CHECK tf_err tf_conn_send_encoded(tf_conn *conn, tf_slice message, tf_sending how);
 /* How many bytes of the stream will probably fit into `size` bytes on the link. At least `size`. */
 size_t tf_conn_capacity(const tf_conn *conn, uint64_t stream, size_t size);
 /* The size for batches of live traffic to this peer now: 0 for none, TF_BATCH_SMALL or TF_BATCH_LARGE (C26). */
@@ -133,6 +147,9 @@ tf_result_refusal tf_rpc_describe_refusal(tf_slice client_id, tf_refusal refusal
 /* Also counts it. */
 tf_result_refusal tf_rpc_refusal(tf_rpc *rpc, tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms);
 TF_MUST_CHECK tf_err tf_rpc_send_refusal(tf_rpc *rpc, tf_local promise, const tf_result_refusal *refusal);
+/* If the send with this result is still deferred, it would ack a refusal and pass the peer's order guard (S7). It is
+ * refused here instead, as the guard would. */
+void tf_rpc_recall_send(tf_rpc *rpc, tf_local promise, const tf_result_refusal *cause);
 /* Nobody is left who would answer: rejected with that. TF_LOCAL_NONE, and what nobody waits for: no-op. */
 void tf_hub_abandon(tf_rpc *rpc, tf_local promise, tf_code code);
 

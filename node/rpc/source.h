@@ -1,6 +1,6 @@
 /* A source is a producer of bulk output on one connection: a subscription, a read, one channel's sends or a pipe. Its
- * data stays where it is until the connection's scheduler gives it a turn. All other messages enter the session at
- * once. Pure. Not thread-safe. */
+ * data stays where it is until the connection's scheduler gives it a turn. A large call or answer becomes a source
+ * too (pacing.h). All other messages enter the session at once. Pure. Not thread-safe. */
 #ifndef TF_NODE_RPC_SOURCE_H
 #define TF_NODE_RPC_SOURCE_H
 
@@ -20,6 +20,8 @@ typedef struct tf_source_kind {
     uint64_t (*waiting)(const tf_source *source);
     /* Optional. Called when it becomes held, so that it can give back shared limits. It may sleep or be freed. */
     void (*held)(tf_source *source);
+    /* Optional. True: its unfinished message is no longer needed, so it gets a turn instead of sending a part. */
+    bool (*is_obsolete)(const tf_source *source);
     bool is_opaque; /* its output is never compressed */
 } tf_source_kind;
 
@@ -35,6 +37,7 @@ typedef enum tf_source_state {
 struct tf_source {
     const tf_source_kind *kind;
     bool sends_once; /* its output has a copy on another connection: see tf_link_send_once. May change at any time */
+    bool is_prompt;  /* its backlog has urgent messages in it, so it waits for acks no more than a fresh source does */
     /* The scheduler's */
     bool has_sent; /* since it last became ready */
     tf_source_state state;

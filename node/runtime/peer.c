@@ -872,6 +872,7 @@ void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left)
     tf_legs_forget_relay(peer, has_left);
     tf_diallers_retract(peer->diallers, reason);
     if (peer->connection != NULL && peer->closed) {
+        tf_conn_flush_deferred(peer->connection->conn, tf_edge_now());
         tf_link_close_in_order(peer->connection->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(reason));
     }
     close_session(peer, TF_CLOSE_NORMAL, reason);

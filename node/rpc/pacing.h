@@ -1,0 +1,48 @@
+/* The pacer of one connection (node/router/deferred.h). It follows each deferred message through these steps:
+ *
+ * 1. Its bytes are handed to the link. A source's message is deferred with only a tail left. Any other becomes a source
+ *    itself, once its predecessor has passed this step, so that reservations at the peer are made in order.
+ * 2. The peer acks them.
+ * 3. The scheduler admits it to the session, after its predecessor. Pure. */
+#ifndef TF_NODE_RPC_PACING_H
+#define TF_NODE_RPC_PACING_H
+
+#include "node/base/list.h"
+#include "node/router/deferred.h"
+#include "node/rpc/transfer.h"
+
+/* What a turn leaves to be done for its message. */
+typedef struct tf_prepared {
+    tf_transfer *transfer; /* NULL: the message goes whole */
+    uint64_t stream;
+    bool is_prompt; /* it follows its bytes without waiting for their ack */
+} tf_prepared;
+
+/* To be embedded. */
+typedef struct tf_pacing {
+    tf_list all;
+    tf_list tails;     /* whose last bytes the bulk sequence has yet to take */
+    tf_list unacked;   /* in the order of the bulk sequence */
+    tf_list ready;     /* and first in their queues */
+    tf_list admitted;  /* before their bytes were acked */
+    size_t main_bytes; /* that prepared messages will add to the main sequence */
+} tf_pacing;
+
+extern const tf_pacer tf_conn_pacer;
+
+void tf_pacing_init(tf_pacing *pacing);
+/* The router has removed all deferred messages. */
+void tf_pacing_clear(tf_conn *conn);
+/* Sends tails and notes acks. Errors are those of tf_link_send_bulk, except TF_ERR_AGAIN. */
+TF_MUST_CHECK tf_err tf_pacing_advance(tf_conn *conn);
+bool tf_pacing_has_one_unacked(const tf_pacing *pacing);
+/* The messages that wait for an ack stop waiting. */
+void tf_pacing_skip_acks(tf_conn *conn);
+/* All messages stop waiting. */
+void tf_pacing_skip_all(tf_conn *conn);
+/* Returns a message that must be passed to tf_router_admit, or NULL. The caller gets its transfer. */
+tf_deferred *tf_pacing_take_ready(tf_conn *conn, tf_prepared *out);
+/* Like tf_session_peer_processed, but below the count of sent messages at which any unfinished message was deferred. */
+uint64_t tf_pacing_delivered(const tf_conn *conn);
+
+#endif
