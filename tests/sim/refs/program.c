@@ -83,6 +83,8 @@ void plan_make(plan *p, uint64_t seed, shape s, bool order)
     p->drops_roots = !order && draw(&r, 8) == 0 && p->weights[OP_JOIN] == 0;
     p->wild_errors = draw(&r, 3) == 0;
     p->releases_first = !order && draw(&r, 4) == 0;
+    p->large = seed % 2 == 0 ? 1 + draw(&r, 5) : 0;
+    p->admit = 1 + draw(&r, 6);
 }
 
 void program_make(const plan *p, step *steps, size_t count)

@@ -98,7 +98,7 @@ void recount_node(world *w, node *n)
     tf_router_stats stats;
     tf_router_get_stats(n->router, &stats);
     expect_all(w, n);
-    bool exact = stats.held_items == 0 && stats.fences == 0; /* what waits counts, too */
+    bool exact = stats.held_items == 0 && stats.fences == 0 && n->deferred == 0; /* what waits counts, too */
     size_t position = 0;
     size_t count = 0;
     for (const tf_record *r = next_record(refs, &position); r != NULL; r = next_record(refs, &position)) {

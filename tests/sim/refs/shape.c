@@ -23,6 +23,7 @@ static void connect_side(world *w, conn *c, tf_side side, unsigned at)
     };
     CHECK(w, tf_session_new(&e->session, &config) == TF_OK, "tf_session_new", "node %u", at);
     CHECK(w, tf_router_attach(n->router, e->session, e) == TF_OK, "tf_router_attach", "node %u", at);
+    slow_link_attach(w, e);
 }
 
 void world_connect_nodes(world *w, unsigned a, unsigned b)

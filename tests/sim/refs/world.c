@@ -88,6 +88,7 @@ void world_init(world *w, const plan *p, bool verbose)
                  .verbose = verbose,
                  .now = TF_SECOND,
                  .trace = UINT64_C(0xcbf29ce484222325)};
+    tf_list_init(&w->slow);
     tf_test_heap_init(&w->heap);
     tf_test_random_init(&w->random, p->seed * 2 + 7);
     w->node_count = world_nodes_of(w);
@@ -373,7 +374,7 @@ static void settle(world *w)
             receive(w, e);
             continue;
         }
-        if (cut_failed(w)) {
+        if (cut_failed(w) || slow_link_admit(w)) {
             continue;
         }
         tf_time next = next_deadline(w);
@@ -495,6 +496,9 @@ void world_step(world *w, const step *s)
     conn_end *e = NULL;
     switch (s->op) {
     case OP_RECV:
+        if (w->plan.large > 0 && world_chance(w, w->plan.admit)) {
+            (void)slow_link_admit(w);
+        }
         e = pick_line(w, s->pick);
         if (e != NULL) {
             receive(w, e);

@@ -11,6 +11,7 @@
 #ifndef TF_TESTS_SIM_REFS_WORLD_H
 #define TF_TESTS_SIM_REFS_WORLD_H
 
+#include "node/base/list.h"
 #include "node/lab/sim/support.h"
 #include "node/router/router.h"
 #include "tests/sim/refs/monitor.h"
@@ -89,6 +90,7 @@ typedef struct node {
     note *notes; /* by local id */
     size_t note_capacity;
     size_t value_bytes; /* at the beginning */
+    size_t deferred;    /* messages on a slow link */
 } node;
 
 typedef struct line_item {
@@ -108,6 +110,7 @@ typedef struct conn_end conn_end;
 struct conn_end {
     conn *conn;
     conn_end *self;
+    struct world *world;
     tf_side side;
     node *node;
     tf_session *session;
@@ -139,6 +142,7 @@ typedef struct world {
     unsigned node_count, conn_count;
     node nodes[NODES_MAX];
     conn conns[CONNS_MAX];
+    tf_list slow; /* deferred messages */
     thing *things;
     size_t thing_count, thing_capacity;
     said_message *messages;
@@ -204,6 +208,12 @@ tf_time world_deadline(const world *w, const node *n);
 void world_tick(world *w, node *n, tf_time now);
 /* The way down: promises are resolved, handles given back, and nothing is left. */
 void world_end(world *w);
+
+/* -- slow_link.c --------------------------------------------------------------------------------------------------- */
+
+void slow_link_attach(world *w, conn_end *e);
+/* A random deferred message enters its session. False: there is none. */
+bool slow_link_admit(world *w);
 
 /* -- app.c --------------------------------------------------------------------------------------------------------- */
 
