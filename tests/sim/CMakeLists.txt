@@ -47,6 +47,7 @@ tf_library(tf_sim_refs
         refs/recount.c
         refs/say.c
         refs/shape.c
+        refs/slow_link.c
         refs/world.c
     LINK
         tf_support
