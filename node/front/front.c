@@ -47,19 +47,6 @@ const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice p
     return NULL;
 }
 
-const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path)
-{
-    if (!tf_http_skip(&path, "/")) {
-        return NULL;
-    }
-    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        if (f->state != NULL && f->kind->adopt != NULL && tf_slice_eq(path, tf_slice_str(f->kind->name))) {
-            return f;
-        }
-    }
-    return NULL;
-}
-
 void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind)
 {
     for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {

@@ -61,8 +61,9 @@ typedef struct tf_front_kind {
      * False: out of memory. */
     bool (*metrics)(const void *front, struct evbuffer *out);
     const tf_front_route *routes; /* ends with a row that has no path */
-    /* Takes the WebSocket clients whose path is "/" and the name, and whose subprotocol is the name. */
+    /* Takes the WebSocket clients whose path is "/" and the name, or that offer one of the subprotocols. */
     void (*adopt)(void *front, const tf_front_client *client);
+    const char *const *subprotocols; /* ends with NULL */
     void (*free)(void *front);
 } tf_front_kind;
 
@@ -105,8 +106,6 @@ bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
 json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t limit);
 /* The route with this path among the front ends that are on, and the state of its front end. NULL: there is none. */
 const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front);
-/* The front end that is on and adopts the WebSocket clients of this path, or NULL. */
-const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path);
 
 /* Whether the text contains the `match` of a status request, in any letter case. */
 bool tf_front_matches(tf_slice text, tf_slice match);

@@ -77,17 +77,41 @@ static tf_slice find_token(const tf_http_request *request, uint8_t room[TF_HTTP_
     return token;
 }
 
-static const char *select_protocol(const tf_gw_conn *conn, const tf_http_request *request)
+static const char *first_offered(const tf_http_request *request, const char *const *names)
+{
+    while (*names != NULL && !tf_upgrade_offers(request, *names)) {
+        names++;
+    }
+    return *names;
+}
+
+static const char *select_own_protocol(const tf_gw_conn *conn, const tf_http_request *request)
 {
     static const char *const native[] = {"converger.v1", "converger.v1+json", NULL};
     static const char *const phoenix[] = {"phoenix", NULL};
-    const tf_front *adopter = tf_fronts_find_adopter(conn->gateway->host, request->path);
-    const char *const adopted[] = {adopter != NULL ? adopter->kind->name : NULL, NULL};
-    const char *const *name = adopter != NULL ? adopted : conn->is_phoenix ? phoenix : native;
-    while (*name != NULL && !tf_upgrade_offers(request, *name)) {
-        name++;
+    return first_offered(request, conn->is_phoenix ? phoenix : native);
+}
+
+/* The front end that takes this client instead of the gateway, or NULL. */
+static const tf_front *find_adopter(const tf_gw_conn *conn, const tf_http_request *request)
+{
+    const tf_front_host *host = conn->gateway->host;
+    tf_slice name = request->path;
+    bool has_name = tf_http_skip(&name, "/");
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->state != NULL && f->kind->adopt != NULL &&
+            ((has_name && tf_slice_eq(name, tf_slice_str(f->kind->name))) ||
+             (first_offered(request, f->kind->subprotocols) != NULL && select_own_protocol(conn, request) == NULL))) {
+            return f;
+        }
     }
-    return *name;
+    return NULL;
+}
+
+static const char *select_protocol(const tf_gw_conn *conn, const tf_http_request *request)
+{
+    const tf_front *adopter = find_adopter(conn, request);
+    return adopter != NULL ? first_offered(request, adopter->kind->subprotocols) : select_own_protocol(conn, request);
 }
 
 static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
@@ -96,7 +120,7 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
     uint8_t room[TF_HTTP_HEAD_MAX];
     conn->is_phoenix = tf_slice_eq(request->path, tf_slice_str(PHOENIX_PATH));
     if (!conn->is_phoenix && !tf_slice_eq(request->path, tf_slice_str(NATIVE_PATH)) &&
-        tf_fronts_find_adopter(gateway->host, request->path) == NULL) {
+        find_adopter(conn, request) == NULL) {
         return refuse(conn, 404, "the endpoints are /mqtt, " NATIVE_PATH " and " PHOENIX_PATH);
     }
     if (!request->is_websocket) {
@@ -179,7 +203,7 @@ static void serve(tf_gw_conn *conn, tf_slice head, uint8_t *early, size_t len)
     if (answer_health_check(conn, &request) || !check_endpoint(conn, &request)) {
         return;
     }
-    const tf_front *adopter = tf_fronts_find_adopter(conn->gateway->host, request.path);
+    const tf_front *adopter = find_adopter(conn, &request);
     if (adopter == NULL) {
         if (upgrade(conn, &request)) {
             tf_ws_feed(conn->ws, tf_slice_of(early, len));

@@ -218,7 +218,7 @@ static void cut(void *owner, uint8_t reason, const char *why)
 static void answer(void *owner, tf_mqtt_type type, uint16_t id, uint8_t reason)
 {
     tf_mqtt_client *client = owner;
-    if (reason != TF_MQTT_SUCCESS && client->version == TF_MQTT_V311 &&
+    if (reason != TF_MQTT_SUCCESS && id != 0 && client->version == TF_MQTT_V311 &&
         !tf_mqtt_broker_of(client)->limits.drops_refused) {
         client->is_mute = true;
         tf_mqtt_client_cut(client, TF_MQTT_NOT_AUTHORIZED, "a publish was refused; see [mqtt] refused");

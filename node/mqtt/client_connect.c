@@ -1,5 +1,6 @@
 /* From CONNECT to CONNACK: the login, the will, the takeover of a session, and the commit. */
 #include "node/mqtt/client_internal.h"
+#include "node/mqtt/publish_queue.h"
 
 #define TIMEOUT (10 * TF_SECOND) /* for each state before CONNACK */
 #define POLL (10 * TF_MS)
@@ -56,6 +57,7 @@ void tf_mqtt_connect_start(tf_mqtt_client *client)
     size_t size = 0;
     tf_mqtt_fault fault = decode(client, &packet, &size);
     client->version = fault.reason == TF_MQTT_UNSUPPORTED_VERSION ? TF_MQTT_V311 : packet.connect.version;
+    client->is_v31 = packet.connect.is_v31;
     fault = fault.why != NULL ? fault : log_in(client, &packet);
     if (fault.why != NULL) {
         tf_mqtt_client_end(client, fault);
@@ -122,7 +124,8 @@ static tf_mqtt_fault make_will(tf_mqtt_client *client, const tf_mqtt_connect *co
                                 .retain = connect->will_retain};
     tf_mqtt_fault fault = tf_mqtt_publication_place(&will, &client->clients->placement);
     if (fault.reason == TF_MQTT_NOT_AUTHORIZED) {
-        fault.why = "the client may not publish to the topic of its will";
+        tf_mqtt_report_refusal(client->author, will.topic, "the client may not publish to the topic of its will");
+        return (tf_mqtt_fault){0};
     }
     if (fault.why != NULL) {
         return (tf_mqtt_fault){client->version == TF_MQTT_V5 ? fault.reason : TF_MQTT_NOT_AUTHORIZED, fault.why};
@@ -201,7 +204,7 @@ static void admit(tf_mqtt_client *client)
 
 /* -- CONNACK ------------------------------------------------------------------------------------------------------- */
 
-/* In Mosquitto's order. Like Mosquitto, it states a Maximum Packet Size only if the operator has lowered it. */
+/* In Mosquitto's order. The default Maximum Packet Size leaves room for a topic beside the largest body. */
 static void write_properties(tf_writer *w, const tf_mqtt_client *client, const tf_mqtt_packet *connect)
 {
     const tf_mqtt_limits *limits = &tf_mqtt_broker_of(client)->limits;
@@ -219,9 +222,8 @@ static void write_properties(tf_writer *w, const tf_mqtt_client *client, const t
     if (expiry_s != expiry_of(connect)) {
         tf_mqtt_property_write_number(w, TF_MQTT_PROP_SESSION_EXPIRY, expiry_s);
     }
-    if (limits->max_body < TF_BODY_MAX) {
-        tf_mqtt_property_write_number(w, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE, limits->max_body);
-    }
+    tf_mqtt_property_write_number(w, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE,
+                                  limits->max_body + (limits->max_body < TF_BODY_MAX ? 0 : TF_MQTT_ENVELOPE));
     tf_mqtt_property_write_number(w, TF_MQTT_PROP_RECEIVE_MAXIMUM, client->receive_maximum);
 }
 
@@ -250,7 +252,7 @@ static void accept_client(tf_mqtt_client *client)
     broker->counters.connects++;
     tf_mqtt_client_enter(client, TF_MQTT_OPEN);
     tf_mqtt_client_write(client, &(tf_mqtt_packet){.type = TF_MQTT_CONNACK,
-                                                   .session_present = client->was_present,
+                                                   .session_present = client->was_present && !client->is_v31,
                                                    .properties = tf_slice_of(properties, tf_wr_len(&w))});
     tf_mqtt_client_log(client, TF_MQTT_LOG_DEBUG, "mqtt_connected", client->was_present ? "resumed" : "new session");
     tf_mqtt_buffer_drop(&client->clients->buffers, &client->input, size);

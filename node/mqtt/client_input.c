@@ -3,13 +3,20 @@
 #include "node/mqtt/client_internal.h"
 
 #define CONTROL_MAX ((size_t)64 << 10) /* the largest CONNECT; any other packet but PUBLISH may have this much, too */
-#define ENVELOPE 2048u                 /* what a PUBLISH may have beyond the largest body */
+/* Of an oversized PUBLISH, so much is kept beyond the largest body. It exceeds any topic and properties that can be
+ * stored, so the remainder is still refused. */
+#define KEPT_HEAD ((size_t)128 << 10)
 
 static const tf_mqtt_fault no_fault = {0};
 
 static tf_slice after(tf_slice bytes, size_t len)
 {
     return len < bytes.len ? tf_slice_of(bytes.data + len, bytes.len - len) : tf_slice_of(NULL, 0);
+}
+
+static tf_mqtt_fault decode(const tf_mqtt_client *client, tf_slice bytes, tf_mqtt_packet *out)
+{
+    return tf_mqtt_packet_decode(bytes, client->is_v31 ? TF_MQTT_V31 : client->version, TF_MQTT_FROM_CLIENT, out);
 }
 
 /* -- PUBLISH ------------------------------------------------------------------------------------------------------- */
@@ -54,7 +61,8 @@ static tf_mqtt_fault publish(tf_mqtt_client *client, const tf_mqtt_packet *packe
     uint8_t refusal = 0;
     tf_mqtt_fault fault = resolve_alias(client, packet, &publication.topic);
     fault = fault.why != NULL ? fault : tf_mqtt_publisher_add(client->publisher, &publication, &arrival, &refusal);
-    if (refusal != 0 && client->version == TF_MQTT_V311 && !tf_mqtt_broker_of(client)->limits.drops_refused) {
+    if (refusal != 0 && packet->qos > 0 && client->version == TF_MQTT_V311 &&
+        !tf_mqtt_broker_of(client)->limits.drops_refused) {
         return (tf_mqtt_fault){TF_MQTT_NOT_AUTHORIZED, "a publish was refused; see [mqtt] refused"};
     }
     return fault;
@@ -177,8 +185,7 @@ void tf_mqtt_input_take_held(tf_mqtt_client *client, bool is_forced)
         tf_mqtt_header header = {0};
         tf_mqtt_packet packet;
         (void)tf_mqtt_header_read(bytes, &header);
-        (void)tf_mqtt_packet_decode(tf_slice_of(bytes.data, header.size), client->version, TF_MQTT_FROM_CLIENT,
-                                    &packet);
+        (void)decode(client, tf_slice_of(bytes.data, header.size), &packet);
         bool waits = !is_forced && is_blocked(client, &packet);
         tf_mqtt_fault fault = waits ? no_fault : dispatch(client, &packet, &waits);
         if (waits && !is_forced) {
@@ -197,7 +204,7 @@ void tf_mqtt_input_take_held(tf_mqtt_client *client, bool is_forced)
 static tf_mqtt_fault take_packet(tf_mqtt_client *client, tf_slice bytes)
 {
     tf_mqtt_packet packet;
-    tf_mqtt_fault fault = tf_mqtt_packet_decode(bytes, client->version, TF_MQTT_FROM_CLIENT, &packet);
+    tf_mqtt_fault fault = decode(client, bytes, &packet);
     if (fault.why != NULL) {
         return fault;
     }
@@ -222,12 +229,15 @@ static tf_mqtt_fault take_packet(tf_mqtt_client *client, tf_slice bytes)
 
 static tf_mqtt_fault judge_header(const tf_mqtt_client *client, const tf_mqtt_header *header)
 {
-    size_t largest = (size_t)tf_mqtt_broker_of(client)->limits.max_body + ENVELOPE;
+    size_t largest = (size_t)tf_mqtt_broker_of(client)->limits.max_body + TF_MQTT_ENVELOPE;
     if (client->state == TF_MQTT_AWAITING && header->type != TF_MQTT_CONNECT) {
         return (tf_mqtt_fault){TF_MQTT_PROTOCOL_ERROR, "the first packet is not CONNECT"};
     }
     if (client->state == TF_MQTT_AWAITING && header->size > CONTROL_MAX) {
         return (tf_mqtt_fault){TF_MQTT_PACKET_TOO_LARGE, "CONNECT is larger than 64 KiB"};
+    }
+    if (header->type == TF_MQTT_PUBLISH && tf_mqtt_broker_of(client)->limits.drops_refused) {
+        return no_fault;
     }
     if (header->size > largest && (header->type == TF_MQTT_PUBLISH || header->size > CONTROL_MAX)) {
         return (tf_mqtt_fault){TF_MQTT_PACKET_TOO_LARGE, "the packet is larger than [limits] max_message allows"};
@@ -268,11 +278,26 @@ static size_t take_packets(tf_mqtt_client *client, tf_slice bytes)
     return taken;
 }
 
+/* Lowers the length in the header of an oversized, incomplete packet, so that the rest of it takes no memory. */
+static void cut_short(tf_mqtt_client *client)
+{
+    tf_slice bytes = tf_mqtt_buffer_bytes(&client->input);
+    tf_mqtt_header header = {0};
+    size_t kept = (size_t)tf_mqtt_broker_of(client)->limits.max_body + KEPT_HEAD + bytes.len;
+    if (client->state != TF_MQTT_OPEN || tf_mqtt_header_read(bytes, &header).why != NULL || header.size <= kept) {
+        return;
+    }
+    tf_mqtt_header_shorten(client->input.data + client->input.start, kept);
+    client->excess = header.size - kept;
+    client->missing = kept - bytes.len;
+}
+
 void tf_mqtt_input_run(tf_mqtt_client *client)
 {
     tf_slice bytes = tf_mqtt_buffer_bytes(&client->input);
     if (client->state == TF_MQTT_OPEN) {
         tf_mqtt_buffer_drop(&client->clients->buffers, &client->input, take_packets(client, bytes));
+        cut_short(client);
     } else if (client->state == TF_MQTT_AWAITING && bytes.len > 0 && frame(client, bytes) > 0) {
         tf_mqtt_connect_start(client);
     }
@@ -289,6 +314,12 @@ void tf_mqtt_client_feed(tf_mqtt_client *client, tf_slice bytes)
         client->was_suspended = false;
     }
     while (bytes.len > 0 && client->state <= TF_MQTT_OPEN) {
+        if (client->excess > 0 && client->input.len == 0) {
+            tf_slice rest = after(bytes, client->excess);
+            client->excess -= bytes.len - rest.len;
+            bytes = rest;
+            continue;
+        }
         size_t len = bytes.len;
         if (client->state == TF_MQTT_OPEN && client->input.len == 0) {
             bytes = after(bytes, take_packets(client, bytes));

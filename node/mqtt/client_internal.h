@@ -7,6 +7,7 @@
 #include "node/mqtt/publisher.h"
 #include "node/mqtt/session.h"
 
+#define TF_MQTT_ENVELOPE 2048u /* what a PUBLISH may have beyond the largest body */
 #define TF_MQTT_OUT_OF_MEMORY ((tf_mqtt_fault){TF_MQTT_SERVER_BUSY, "out of memory"})
 
 struct tf_mqtt_clients {
@@ -44,6 +45,7 @@ struct tf_mqtt_client {
     tf_mqtt_buffer releases; /* packet ids whose PUBCOMP waits for a commit */
     tf_mqtt_buffer *aliases; /* NULL until one is set */
     size_t missing;          /* bytes that the packet in `input` needs at least */
+    size_t excess;           /* bytes to discard after that packet, which was cut short */
     size_t releasing;        /* bytes of `releases` that the waiter covers */
     size_t unread;           /* about the size of the answers since the output last had room */
     tf_time since;           /* the start of the state */
@@ -55,6 +57,7 @@ struct tf_mqtt_client {
     uint16_t keepalive_s;
     uint16_t alias_maximum;   /* this and the next: as announced */
     uint16_t receive_maximum; /* 0: none */
+    bool is_v31;
     bool was_present;
     bool is_accepted;
     bool asked_for_expiry;

@@ -9,6 +9,7 @@
 #include "node/mqtt/retained.h"
 #include "node/mqtt/server.h"
 #include "node/mqtt/session.h"
+#include "node/mqtt/sys_broker.h"
 #include "node/mqtt/sys_topics.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/node_api.h"
@@ -80,6 +81,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     deadline = tf_time_min(deadline, tf_mqtt_retained_run(broker->retained));
     deadline = tf_time_min(deadline, tf_mqtt_sys_topics_run(server->sys_topics));
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
+    deadline = tf_time_min(deadline, tf_mqtt_sys_broker_run(&server->sys_broker, broker));
     deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
     tf_mqtt_conns_visit(server);
     broker->counters.records_waiting = tf_mqtt_records_waiting(broker->records);
@@ -246,6 +248,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     tf_list_init(&server->transient);
     tf_list_init(&server->changed);
     tf_mqtt_server_enter(server);
+    server->sys_broker.started_at = server->broker.now;
     server->turn = evtimer_new(tf_node_loop(host->node), on_turn, server);
     server->broker.logins = tf_mqtt_logins_new(host, server->broker.hub);
     bool has_memory = tf_listeners_init(&server->listeners, &listeners_kind, host, server) && server->turn != NULL &&
@@ -317,6 +320,8 @@ uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel)
     return is_running ? tf_mqtt_sessions_first_owed(server->broker.sessions, channel) : UINT64_MAX;
 }
 
+static const char *const subprotocols[] = {"mqtt", "mqttv3.1", NULL};
+
 const tf_front_kind tf_mqtt_front = {.name = "mqtt",
                                      .needs = &tf_mqtt_eras_front,
                                      .check = check,
@@ -327,5 +332,6 @@ const tf_front_kind tf_mqtt_front = {.name = "mqtt",
                                      .is_drained = is_drained,
                                      .status = tf_mqtt_status,
                                      .metrics = tf_mqtt_metrics,
+                                     .subprotocols = subprotocols,
                                      .adopt = tf_mqtt_conn_adopt,
                                      .free = server_free};

@@ -52,6 +52,7 @@ tf_library(tf_mqtt
         mqtt/search.c
         mqtt/session.c
         mqtt/shared.c
+        mqtt/sys_broker.c
         mqtt/sys_topics.c
         mqtt/tap.c
         mqtt/tasks.c

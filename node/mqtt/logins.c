@@ -281,9 +281,28 @@ static void finish(tf_mqtt_login *login, const char *problem)
     tf_list_append(&login->logins->checked, &login->in_queue);
 }
 
+static bool looks_like_token(tf_slice password)
+{
+    size_t dots = 0;
+    for (size_t i = 0; i < password.len; i++) {
+        dots += password.data[i] == '.';
+    }
+    return dots == 2 && password.data[0] == 'e'; /* the base64 of "{" */
+}
+
+/* Many devices always send a password. It is ignored if nothing could check it, and the client needs none. */
+static bool is_password_checked(const tf_mqtt_logins *logins, const tf_mqtt_credentials *given)
+{
+    const tf_config *config = logins->host->config;
+    bool needs_none = !config->mqtt.require_password && tf_config_mqtt_admits_anonymous(config);
+    return given->password.len > 0 &&
+           (!needs_none || config->mqtt.password_file[0] != '\0' || looks_like_token(given->password));
+}
+
 static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credentials *credentials, void *owner)
 {
-    tf_mqtt_proof proof = credentials->password.len > 0 ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
+    bool is_checked = is_password_checked(logins, credentials);
+    tf_mqtt_proof proof = is_checked ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
     if (credentials->has_certificate && !logins->host->config->mqtt.require_password) {
         proof = TF_MQTT_BY_CERTIFICATE;
     }
@@ -292,21 +311,12 @@ static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credenti
         return NULL;
     }
     login->owner = owner;
-    if (login->password.len > 0) {
+    if (is_checked) {
         tf_list_append(&logins->waiting, &login->in_queue);
     } else {
         finish(login, NULL);
     }
     return login;
-}
-
-static bool looks_like_token(tf_slice password)
-{
-    size_t dots = 0;
-    for (size_t i = 0; i < password.len; i++) {
-        dots += password.data[i] == '.';
-    }
-    return dots == 2 && password.data[0] == 'e'; /* the base64 of "{" */
 }
 
 static const char *check_token(tf_mqtt_login *login)

@@ -423,7 +423,10 @@ tf_mqtt_fault tf_mqtt_publisher_add(tf_mqtt_publisher *publisher, const tf_mqtt_
     }
     tf_mqtt_fault fault = tf_mqtt_publication_place(publication, &publisher->set->placement);
     if (fault.reason == TF_MQTT_PACKET_TOO_LARGE) {
-        return fault;
+        if (!publisher->set->broker->limits.drops_refused) {
+            return fault;
+        }
+        fault.reason = TF_MQTT_IMPLEMENTATION_ERROR; /* an ack has no code for the size */
     }
     if (fault.why != NULL) {
         *refusal = fault.reason;

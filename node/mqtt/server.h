@@ -5,6 +5,7 @@
 #include "node/front/listeners.h"
 #include "node/mqtt/client.h"
 #include "node/mqtt/records_node.h"
+#include "node/mqtt/sys_broker.h"
 
 typedef struct tf_mqtt_server {
     tf_mqtt_broker broker;
@@ -13,6 +14,7 @@ typedef struct tf_mqtt_server {
     tf_mqtt_records_node *session_records;
     tf_mqtt_records_node *retained_records;
     struct tf_mqtt_sys_topics *sys_topics;
+    tf_mqtt_sys_broker sys_broker;
     tf_mqtt_routes *prepared_routes;
     struct event *turn;
     tf_list admitted;  /* connections that are authenticated and not closed */

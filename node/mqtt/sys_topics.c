@@ -83,35 +83,43 @@ static const char *state_of(tf_mqtt_sys_topics *t, const char *name)
     return tf_health_name(state.is_degraded ? TF_HEALTH_DEGRADED : state.works ? TF_HEALTH_UP : TF_HEALTH_DOWN);
 }
 
-static bool is_retained(const tf_mqtt_sys_topics *t, const tf_mqtt_retained_message *m)
+static bool is_retained(tf_mqtt_retained *retained, const tf_mqtt_retained_message *m)
 {
     tf_mqtt_retained_walk walk = {0};
     tf_mqtt_retained_message old;
     size_t budget = 2;
-    tf_mqtt_retained_begin(t->broker->retained, &walk);
-    bool exists = tf_mqtt_retained_next(t->broker->retained, &walk, m->topic, &budget, &old) == TF_OK;
+    tf_mqtt_retained_begin(retained, &walk);
+    bool exists = tf_mqtt_retained_next(retained, &walk, m->topic, &budget, &old) == TF_OK;
     bool is_same = exists ? tf_slice_eq(old.body, m->body) : m->body.len == 0;
-    tf_mqtt_retained_end(t->broker->retained, &walk);
+    tf_mqtt_retained_end(retained, &walk);
     return is_same;
+}
+
+bool tf_mqtt_sys_publish(tf_mqtt_broker *broker, const char *topic, const char *body)
+{
+    tf_mqtt_retained_message m = {.topic = tf_slice_str(topic),
+                                  .body = tf_slice_str(body),
+                                  .sender = broker->node_id,
+                                  .timestamp_ms = (uint64_t)broker->wall_ms};
+    if (!tf_mqtt_topic_is_valid(m.topic) || is_retained(broker->retained, &m)) {
+        return true;
+    }
+    if (tf_mqtt_retained_set_own(broker->retained, &m) != TF_OK) {
+        return false;
+    }
+    tf_mqtt_sessions_announce(broker->sessions, &m);
+    return true;
 }
 
 static void look_at(tf_mqtt_sys_topics *t, const suspect *s)
 {
     char topic[sizeof(PREFIX) + sizeof(s->name)];
     (void)snprintf(topic, sizeof(topic), PREFIX "%s", s->name);
-    tf_mqtt_retained_message m = {.topic = tf_slice_str(topic),
-                                  .body = tf_slice_str(state_of(t, s->name)),
-                                  .sender = t->broker->node_id,
-                                  .timestamp_ms = (uint64_t)t->broker->wall_ms};
-    if (m.body.len == 0) {
+    const char *state = state_of(t, s->name);
+    if (state[0] == '\0') {
         tf_mqtt_retained_check_senders(t->broker->retained);
     }
-    if (!tf_mqtt_topic_is_valid(m.topic) || is_retained(t, &m)) {
-        return;
-    }
-    if (tf_mqtt_retained_set_own(t->broker->retained, &m) == TF_OK) {
-        tf_mqtt_sessions_announce(t->broker->sessions, &m);
-    } else {
+    if (!tf_mqtt_sys_publish(t->broker, topic, state)) {
         add_suspect(t, t->later, tf_slice_str(s->name), t->broker->now + TF_SECOND);
     }
 }

@@ -14,4 +14,7 @@ void tf_mqtt_sys_topics_free(tf_mqtt_sys_topics *topics);
 /* In each turn, before the clients. Returns its next deadline. */
 tf_time tf_mqtt_sys_topics_run(tf_mqtt_sys_topics *topics);
 
+/* Retains and delivers a value of the relay, if it has changed. False: out of memory. */
+bool tf_mqtt_sys_publish(tf_mqtt_broker *broker, const char *topic, const char *body);
+
 #endif

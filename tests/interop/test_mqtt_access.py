@@ -132,7 +132,8 @@ def test_acl_file_decides_as_in_mosquitto(world):
     door.receive("front door/bell", "2")
     assert [alice.receive().payload, alice.receive().payload] == [b"1", b"3"]
     door.subscribe("house/#").publish("users/front door-box", "4").receive(payload="4")
-    login(relay, "alice", "w", will=wire.will("lobby"), reason=REFUSED)
+    login(relay, "alice", "w", will=wire.will("lobby"))
+    relay.relay.err.wait_for("the topic of its will")
 
 
 def test_reload_withdraws_rights_and_a_bad_file_changes_nothing(world):
@@ -206,7 +207,7 @@ def test_client_certificate_names_the_user(world):
     relay = clients.Relay(world, clients.ANONYMOUS + "".join(f"{key} = {world.path(files[key])}\n" for key in files))
     message = "-t", "cars/car 7/gps", "-q", "1", "-m"
     relay.pub(*car, "-u", "other", *message, "mine").succeeds()
-    for options in stranger, nameless, car[:2], (*car, "-u", "car 7", "-P", "wrong"):
+    for options in stranger, nameless, car[:2], (*car, "-u", "car 7", "-P", "e.wrong.token"):
         assert relay.pub(*options, *message, "forged").wait() != 0, options
     assert relay.stored() == ["mine"]
 

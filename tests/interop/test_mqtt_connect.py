@@ -24,7 +24,7 @@ def pass_time(clock, relay, seconds):
 def test_connack_states_the_limits(world):
     world.cap_memory()
     relay = Relay(world, ANONYMOUS + "receive_maximum = 20")
-    assert relay.raw("a").connack.raw == bytes.fromhex("20 09 0000 06 22000a 210014")  # the bytes that Mosquitto sends
+    assert relay.raw("a").connack.raw == bytes.fromhex("20 0e 0000 0b 22000a 27000ff800 210014")
     assigned = [relay.raw().connack.properties["assigned_client_id"] for _ in range(2)]
     assert assigned[0] != assigned[1]
     relay.raw("", 4).settle()
@@ -33,7 +33,7 @@ def test_connack_states_the_limits(world):
     relay.reload(ANONYMOUS + "max_keepalive = 60s\nsession_expiry = 1h\ntopic_aliases = 0\nsessions = 6")
     for keepalive, told in (0, 60), (61, 60), (60, None):
         properties = relay.raw("b", keepalive=keepalive, session_expiry=3601).connack.properties
-        assert properties.pop("server_keepalive", None) == told
+        assert properties.pop("server_keepalive", None) == told and properties.pop("maximum_packet_size")
         assert properties == {"session_expiry": 3600, "receive_maximum": 1024}
     clients = [relay.raw("c", 4, keepalive=0), relay.raw("d").send(wire.publish(5, "a", topic_alias=1))]
     clients[1].is_closed(0x94)
@@ -67,7 +67,7 @@ def test_bad_input_ends_only_its_connection(world):
     relay = Relay(world)
     watcher, before = relay.raw("watcher").subscribe("#"), peak()
     for version, refused in (4, 5), (5, 0x87):
-        relay.raw("a", version, username="eyJsecret", password="wrong", reason=refused).is_closed()
+        relay.raw("a", version, username="eyJsecret", password="e.wrong.token", reason=refused).is_closed()
         for bad, reason in malformed(version):
             client = relay.raw("a", version).send(wire.publish(version, "before", qos=1, id=9), bad)
             client.expect(wire.PUBACK, id=9)
@@ -75,7 +75,7 @@ def test_bad_input_ends_only_its_connection(world):
                 assert client.expect(DISCONNECT).reason in ([reason] if reason else [0x81, 0x82, 0x90]), bad
             client.is_closed()
             watcher.receive("before")
-    for name, level in ("MQIsdp", 3), ("MQTT", 6):
+    for name, level in ("MQIsdp", 4), ("MQTT", 6):
         client = relay.socket(4).send(packet(CONNECT, string(name) + bytes([level, 2, 0, 0]) + string("a")))
         client.expect(CONNACK, reason=1)
         client.is_closed()
@@ -136,7 +136,7 @@ def test_wills(world):
         watcher.publish("mark", qos=0).receive("mark")
 
     for version in VERSIONS:
-        relay.raw("car", version, will=will("$SYS/x"), reason={4: 5, 5: 0x87}[version]).is_closed()
+        relay.raw("car", version, will=will("x" * 4097), reason={4: 5, 5: 0x90}[version]).is_closed()
         relay.raw("car", version, will=will("gone", "never")).disconnect()
         car = relay.raw("car", version, will=will("gone", "lost", qos=2))
         car.send(wire.publish(version, "data", "last")).close()

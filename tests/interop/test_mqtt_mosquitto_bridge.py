@@ -6,7 +6,7 @@ import lib
 
 def check_bridge(world, settings):
     relay = clients.Relay(world)
-    here = relay.raw().subscribe("#", "$SYS/broker/#", qos=1).publish("early", "1", retain=True)
+    here = relay.raw().subscribe("#", "$SYS/broker/connection/#", qos=1).publish("early", "1", retain=True)
     here.receive("early")
     broker = clients.Mosquitto(world, f"allow_anonymous true\nconnection relay\naddress 127.0.0.1:{relay.port}\n"
                                       f"topic # both 1\n{settings}")

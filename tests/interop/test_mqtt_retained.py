@@ -67,7 +67,7 @@ def test_state_of_each_peer_is_retained_and_announced(world):
     watcher.receive(prefix + "car", "down")
     world.twofold("peer", "rm", "car", "--data", "relay").ends(0)
     watcher.receive(prefix + "car", "")
-    assert retained(relay, "$SYS/#") == {}
+    assert retained(relay, "$SYS/twofold/#") == {}
     relay.stop()
 
 

@@ -91,7 +91,7 @@ static const row invalid[] = {
     {V3, CLIENT, "f0 00", 0x82},
     {V3, CLIENT, "e0 01 00", 0x81},
     {V3, CLIENT, "10 0c 0004 4d515458 04 02 003c 0000", 0x82},
-    {V3, CLIENT, "10 0e 0006 4d5149736470 03 02 003c 0000", 0x84},
+    {V3, CLIENT, "10 0e 0006 4d5149736470 04 02 003c 0000", 0x84},
     {V3, CLIENT, "10 07" MQTT "06", 0x84},
     {V3, CLIENT, "10 0c" MQTT "04 03 003c 0000", 0x81},               /* the reserved flag */
     {V3, CLIENT, "10 0c" MQTT "04 22 003c 0000", 0x81},               /* Will Retain without a will */
@@ -104,7 +104,7 @@ static const row invalid[] = {
     {V5, CLIENT, "10 12" MQTT "05 02 003c 05 1800000001 0000", 0x82}, /* Will Delay outside the will */
     {V3, SERVER, "20 02 02 00", 0x81},
     {V5, CLIENT, "36 06 0001 61 0001 00", 0x81},
-    {V5, CLIENT, "38 04 0001 61 00", 0x81},
+    {V3, CLIENT, "6a 02 0001", 0x81},
     {V5, CLIENT, "32 06 0001 61 0000 00", 0x82},
     {V5, CLIENT, "30 03 0000 00", 0x81},
     {V3, CLIENT, "30 03 0001 2b", 0x81},

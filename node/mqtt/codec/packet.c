@@ -47,7 +47,8 @@ tf_mqtt_fault tf_mqtt_header_read(tf_slice stream, tf_mqtt_header *out)
     if (out->type == TF_MQTT_PUBLISH && (flags & 6) == 6) {
         return (tf_mqtt_fault){TF_MQTT_MALFORMED_PACKET, "the QoS is 3"};
     }
-    if (out->type != TF_MQTT_PUBLISH && flags != fixed_flags(out->type)) {
+    const bool is_resent = fixed_flags(out->type) != 0 && flags == (fixed_flags(out->type) | FLAG_DUP); /* in 3.1 */
+    if (out->type != TF_MQTT_PUBLISH && flags != fixed_flags(out->type) && !is_resent) {
         return (tf_mqtt_fault){TF_MQTT_MALFORMED_PACKET, "the fixed header has invalid flags"};
     }
     size_t length = 0;
@@ -62,6 +63,18 @@ tf_mqtt_fault tf_mqtt_header_read(tf_slice stream, tf_mqtt_header *out)
         }
     }
     return (tf_mqtt_fault){0};
+}
+
+void tf_mqtt_header_shorten(uint8_t *header, size_t size)
+{
+    size_t last = 1;
+    while (header[last] >= 0x80) {
+        last++;
+    }
+    size_t length = size - last - 1;
+    for (size_t i = 1; i <= last; i++, length >>= 7) {
+        header[i] = (uint8_t)((header[i] & 0x80u) | (length & 0x7f));
+    }
 }
 
 /* Decoding. The first fault counts, and an overrun comes before any check of the values that it zeroed. */
@@ -120,13 +133,16 @@ static void decode_protocol(decoder *d, tf_mqtt_connect *c)
 {
     const tf_slice name = tf_mqtt_rd_binary(&d->r);
     uint8_t level = tf_rd_u8(&d->r);
-    c->is_bridge = level == (0x80 | TF_MQTT_V311);
-    level = c->is_bridge ? TF_MQTT_V311 : level;
     const bool is_mqtt = tf_slice_eq(name, tf_slice_of("MQTT", 4));
     require(d, is_mqtt || tf_slice_eq(name, tf_slice_of("MQIsdp", 6)), TF_MQTT_PROTOCOL_ERROR,
             "the protocol name is not MQTT");
-    require(d, is_mqtt && (level == TF_MQTT_V311 || level == TF_MQTT_V5), TF_MQTT_UNSUPPORTED_VERSION,
-            "the protocol version is not 3.1.1 or 5");
+    c->is_v31 = !is_mqtt && (level & 0x7f) == TF_MQTT_V31;
+    c->is_bridge = level == (0x80 | (is_mqtt ? TF_MQTT_V311 : TF_MQTT_V31));
+    if (c->is_v31 || c->is_bridge) {
+        level = TF_MQTT_V311;
+    }
+    require(d, (is_mqtt || c->is_v31) && (level == TF_MQTT_V311 || level == TF_MQTT_V5), TF_MQTT_UNSUPPORTED_VERSION,
+            "the protocol version is not 3.1, 3.1.1 or 5");
     if (d->fault.why == NULL) {
         c->version = (tf_mqtt_version)level;
     }
@@ -188,8 +204,7 @@ static void decode_publish(decoder *d, uint8_t flags, tf_mqtt_packet *p)
 {
     p->retain = (flags & FLAG_RETAIN) != 0;
     p->qos = flags >> 1 & 3;
-    p->dup = (flags & FLAG_DUP) != 0;
-    require(d, p->qos > 0 || !p->dup, TF_MQTT_MALFORMED_PACKET, "DUP is set at QoS 0");
+    p->dup = (flags & FLAG_DUP) != 0 && p->qos > 0; /* some devices set it at QoS 0, against the standard */
     p->topic = tf_mqtt_rd_binary(&d->r);
     p->id = p->qos > 0 ? read_id(d, TF_MQTT_PROTOCOL_ERROR) : 0;
     p->properties = read_properties(d, TF_MQTT_PUBLISH);
@@ -306,6 +321,8 @@ tf_mqtt_fault tf_mqtt_packet_decode(tf_slice bytes, tf_mqtt_version version, tf_
     *out = (tf_mqtt_packet){.type = header.type};
     tf_rd_init(&d.r, bytes);
     const uint8_t flags = tf_rd_u8(&d.r) & 0x0f;
+    require(&d, header.type == TF_MQTT_PUBLISH || (flags & FLAG_DUP) == 0 || version == TF_MQTT_V31,
+            TF_MQTT_MALFORMED_PACKET, "the fixed header has invalid flags");
     require(&d, header.size == bytes.len, TF_MQTT_MALFORMED_PACKET, "the remaining length is not the packet's");
     require(&d, (forbidden >> header.type & 1) == 0, TF_MQTT_PROTOCOL_ERROR,
             "this type of packet is not allowed in this direction");

@@ -9,7 +9,8 @@
 #define TF_MQTT_ACK_MAX 6u    /* any packet without properties, topic, list or payload, except CONNECT */
 
 /* The numbers are the protocol levels. */
-typedef enum tf_mqtt_version { TF_MQTT_V311 = 4, TF_MQTT_V5 = 5 } tf_mqtt_version;
+/* TF_MQTT_V31 is only for decoding. Everything else treats such a client as TF_MQTT_V311. */
+typedef enum tf_mqtt_version { TF_MQTT_V31 = 3, TF_MQTT_V311 = 4, TF_MQTT_V5 = 5 } tf_mqtt_version;
 
 typedef struct tf_mqtt_header {
     tf_mqtt_type type;
@@ -18,6 +19,7 @@ typedef struct tf_mqtt_header {
 
 typedef struct tf_mqtt_connect {
     tf_mqtt_version version;
+    bool is_v31;    /* only decoded: MQTT 3.1, which is reported as 3.1.1 */
     bool is_bridge; /* only decoded: the level 0x84 of a Mosquitto bridge, which is 3.1.1 otherwise */
     bool clean_start;
     bool has_user;
@@ -69,6 +71,8 @@ typedef struct tf_mqtt_packet {
 /* Reads the fixed header at the start of a stream, and checks its type, flags and length. The caller compares
  * out->size with its limit, and waits for that many bytes. */
 tf_mqtt_fault tf_mqtt_header_read(tf_slice stream, tf_mqtt_header *out);
+/* Changes a complete, valid header in place to that of a smaller packet of `size` bytes. */
+void tf_mqtt_header_shorten(uint8_t *header, size_t size);
 
 /* Decodes one whole packet, with its fixed header. It checks everything that needs no state: the direction, flags,
  * strings, properties, packet ids, subscription options, and the syntax of topics and filters (see topic.h). The caller
