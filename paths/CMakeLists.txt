@@ -7,6 +7,7 @@ tf_library(tf_paths
         link_ack.c
         link_budget.c
         link_bulk.c
+        link_carrier.c
         link_congestion.c
         link_control.c
         link_datagram.c
@@ -16,6 +17,7 @@ tf_library(tf_paths
         link_flow_queue.c
         link_in.c
         link_keys.c
+        link_lag.c
         link_leg.c
         link_loss.c
         link_marks.c

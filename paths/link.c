@@ -55,6 +55,7 @@ tf_err tf_link_new(tf_link **out, const tf_link_config *config, tf_time now)
     bond->ring.max_bytes = config->send_window_bytes;
     bond->failure_at = TF_NEVER;
     bond->trim_at = TF_NEVER;
+    bond->lag.wake_at = TF_NEVER;
     const tf_link_recv_config recv = tf_link_recv_config_of(config);
     tf_err err = tf_link_recv_init(&bond->recv, &recv, config->mem, &bond->pool);
     tf_link *link = err == TF_OK ? tf_link_leg_new(bond, &(tf_leg_config){0}) : NULL;

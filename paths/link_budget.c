@@ -54,7 +54,11 @@ bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_
         unconfirmed =
             tf_excess(unconfirmed, route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight);
     }
-    return unconfirmed < tf_route_flight_limit(&link->routes[route].flight, waiting);
+    const tf_route_flight *flight = &link->routes[route].flight;
+    if (flight->base == 0 && ring != NULL && ring->sequence == TF_SEQUENCE_BULK) {
+        return unconfirmed < flight->window; /* it may take over the whole window of a much faster route */
+    }
+    return unconfirmed < tf_route_flight_limit(flight, waiting);
 }
 
 static bool is_sending(const tf_link *link, tf_route route)

@@ -55,7 +55,8 @@ static void queue_all(tf_link *link, tf_link_ring *ring)
 
 static void take_over(tf_link *link, tf_link_ring *ring)
 {
-    bool spreads = link->bond->config.bond || link->uplink != 0 || link->datagram.carrying;
+    bool spreads =
+        link->bond->config.bond || link->uplink != 0 || link->datagram.carrying || link->bond->lag.routes != 0;
     for (uint64_t seq = ring->floor; spreads && seq < tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring); seq++) {
         const tf_link_entry *entry = tf_link_ring_at(ring, seq);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
@@ -243,7 +244,8 @@ static bool awaits_probe(const tf_link *link)
 {
     const tf_link_route *stream = &link->routes[TF_ROUTE_STREAM];
     return link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) && stream->verdict == TF_VERDICT_STALLED &&
-           stream->outstanding && link->datagram.acked_sent_at <= stream->progress_at;
+           stream->outstanding && link->datagram.acked_sent_at <= stream->progress_at &&
+           !tf_link_lag_is_throttled(link);
 }
 
 /* The main sequence has a window of its own beside bulk. */

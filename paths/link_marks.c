@@ -40,7 +40,7 @@ bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, 
     if (mark->frames > 0) {
         return false;
     }
-    sample->sent_at = now - (uint32_t)((uint32_t)now - mark->sent_at);
+    sample->sent_at = tf_link_marks_oldest_at(marks, now);
     sample->flight = mark->flight;
     sample->delivered = marks->unsampled;
     marks->unsampled = 0;
@@ -52,4 +52,9 @@ bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, 
 size_t tf_link_marks_oldest(const tf_link_marks *marks)
 {
     return marks->count == 0 ? 0 : marks->marks[marks->first].bytes;
+}
+
+tf_time tf_link_marks_oldest_at(const tf_link_marks *marks, tf_time now)
+{
+    return marks->count == 0 ? TF_NEVER : now - (uint32_t)((uint32_t)now - marks->marks[marks->first].sent_at);
 }

@@ -28,5 +28,7 @@ void tf_link_marks_add(tf_link_marks *marks, tf_time now, size_t frames, size_t 
 bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, tf_flight_sample *sample);
 /* The bytes of the oldest mark. */
 size_t tf_link_marks_oldest(const tf_link_marks *marks);
+/* The time of its last write. TF_NEVER: there is none. */
+tf_time tf_link_marks_oldest_at(const tf_link_marks *marks, tf_time now);
 
 #endif

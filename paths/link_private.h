@@ -199,9 +199,32 @@ typedef struct tf_link_spread {
     tf_time backlog_until;
     tf_sequence sequence;   /* that holds the backlog */
     unsigned trusted;       /* bits by route id: slots whose mates rely on them */
-    unsigned lagging;       /* not trusted, */
-    uint64_t lagging_below; /* until everything below is acked */
 } tf_link_spread;
+
+typedef struct tf_link_lag {
+    unsigned routes; /* bits by route id: not trusted until they have delivered what they held */
+    tf_time since;   /* when the last of them was found */
+    tf_time wake_at; /* for a probe */
+} tf_link_lag;
+
+typedef struct tf_link_throttle {
+    tf_time score;       /* the time in which datagrams overtook the stream, less that in which they did not */
+    tf_time compared_at; /* when the last packet that was compared was sent */
+    bool leads;          /* it overtook the stream */
+} tf_link_throttle;
+
+typedef struct tf_link_carrier {
+    const tf_link *leg; /* NULL: all uplinks are on trial */
+    tf_time began;      /* this and the next: of the current round; 0: there is no backlog */
+    tf_time ends;
+    unsigned rounds; /* since `leg` changed */
+    bool is_alone;   /* it needs no help now */
+} tf_link_carrier;
+
+typedef struct tf_link_carried {
+    uint64_t bytes; /* confirmed when the round began */
+    uint64_t rate;  /* in the last rounds in which the leg had the backlog */
+} tf_link_carried;
 
 /* What the legs of a connection share. */
 typedef struct tf_link_bond {
@@ -213,6 +236,8 @@ typedef struct tf_link_bond {
     tf_link_pool pool;
     tf_link_ring ring;
     tf_link_spread spread;
+    tf_link_lag lag;
+    tf_link_carrier carrier;
     tf_link_recv recv;
     tf_link_flow_in *flow_in; /* this and flow_out: NULL until first used */
     tf_link_flow_out *flow_out;
@@ -260,6 +285,8 @@ struct tf_link {
     tf_routes close_to; /* our CLOSE has yet to go by these */
     tf_link_standby standby[TF_ROUTE_COUNT];
     tf_link_quality quality;
+    tf_link_throttle throttle;
+    tf_link_carried carried;
     tf_link_watch watch_out[TF_ROUTE_COUNT]; /* of what we send */
     tf_link_watch watch_in[TF_ROUTE_COUNT];  /* of what the peer sends */
 };
@@ -344,7 +371,9 @@ void tf_link_spread_note_backlog(tf_link *link);
 /* The slots or their verdicts may have changed. */
 void tf_link_spread_update(tf_link *link);
 tf_time tf_link_spread_deadline(const tf_link_bond *bond);
-/* The trusted routes with which this one shares a backlog, as bits by route id. */
+/* The routes with which this one may share a backlog, as bits by route id. */
+unsigned tf_link_spread_group(const tf_link *link, tf_route route);
+/* Those of them that are trusted. */
 unsigned tf_link_spread_mates(const tf_link *link, tf_route route);
 /* The route takes no new segments now, because another one on its uplink does. */
 bool tf_link_spread_yields(const tf_link *link, tf_route route);
@@ -361,6 +390,20 @@ bool tf_link_spread_sees_queue(const tf_link *link);
  * circuit, unless another is much faster. If two shared a backlog, each would count the other's queue as part of its
  * base delay. Returns its leg and sets *route. NULL: there is none. */
 const tf_link *tf_link_spread_leader(const tf_link *link, tf_route *route);
+
+/* --- link_lag.c --- */
+
+/* Compares the `usable` slots that share the backlog in `ring`, and returns those that are far behind. */
+unsigned tf_link_lag_update(tf_link_bond *bond, const tf_link_ring *ring, unsigned usable);
+/* Datagrams keep overtaking the leg's stream, so the uplink has room that the stream cannot use. */
+bool tf_link_lag_is_throttled(const tf_link *leg);
+
+/* --- link_carrier.c --- */
+
+void tf_link_carrier_update(tf_link_bond *bond);
+/* The leg takes no bulk now, because another uplink carries the backlog. */
+bool tf_link_carrier_rests(const tf_link *leg);
+tf_time tf_link_carrier_deadline(const tf_link_bond *bond);
 
 /* --- link_leg.c --- */
 

@@ -336,7 +336,8 @@ void tf_link_quality_update(tf_link_bond *bond, tf_time now)
         return;
     }
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        if (!is_up(leg) || !(leg->standby[TF_ROUTE_STREAM].released || leg->standby[TF_ROUTE_DATAGRAM].released)) {
+        if (!is_up(leg) || tf_link_carrier_rests(leg) ||
+            !(leg->standby[TF_ROUTE_STREAM].released || leg->standby[TF_ROUTE_DATAGRAM].released)) {
             skip_round(&leg->quality);
         }
         if (tf_link_live_routes(leg) == 0) {

@@ -7,7 +7,6 @@
 #define QUEUE_LEAST (8 * TF_MS)
 #define EMPTY_SPAN (500 * TF_MS) /* plus six round trips: TCP itself empties the queue for a while after a loss */
 #define BUSY_BYTES ((size_t)64 * 1024)
-#define LAG_EXTRA (100 * TF_MS)
 
 void tf_link_set_circuit_uplink(tf_link *link, uint64_t uplink, bool metered)
 {
@@ -39,14 +38,19 @@ static unsigned same_uplink(const tf_link *link, tf_route route)
     return ids & ~tf_link_route_bit(link, route);
 }
 
-unsigned tf_link_spread_mates(const tf_link *link, tf_route route)
+unsigned tf_link_spread_group(const tf_link *link, tf_route route)
 {
     const tf_link_bond *bond = link->bond;
     unsigned ids = same_uplink(link, route);
     for (const tf_link *leg = bond->legs; bond->config.bond && !link->leg.metered && leg != NULL; leg = leg->next) {
         ids |= leg->leg.metered ? 0 : tf_link_route_bits(leg, TF_ROUTES_BOTH);
     }
-    return ids & bond->spread.trusted & ~tf_link_route_bit(link, route);
+    return ids & ~tf_link_route_bit(link, route);
+}
+
+unsigned tf_link_spread_mates(const tf_link *link, tf_route route)
+{
+    return tf_link_spread_group(link, route) & link->bond->spread.trusted;
 }
 
 bool tf_link_spread_sees_queue(const tf_link *link)
@@ -108,6 +112,9 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
     if (link->leg.metered && link->standby[route].back_at != TF_NEVER) {
         return true; /* it is no longer needed */
     }
+    if (tf_link_carrier_rests(link)) {
+        return true;
+    }
     unsigned beside = same_uplink(link, route) & bond->spread.trusted;
     if ((bond->spread.trusted & tf_link_route_bit(link, route)) == 0) {
         return beside != 0;
@@ -116,7 +123,7 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
         return circuit_yields(link, route);
     }
     return route == TF_ROUTE_DATAGRAM && (beside & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0 &&
-           !stream_leaves_room(link);
+           !tf_link_lag_is_throttled(link) && !stream_leaves_room(link);
 }
 
 bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring)
@@ -164,27 +171,14 @@ tf_time tf_link_backlog_delay(const tf_link *link, size_t len)
     return rate == 0 ? 0 : slowest_delay(link->bond, link->bond->spread.trusted) + len * TF_SECOND / rate;
 }
 
-/* A bonded uplink that has become slow does not stall, but what it alone holds keeps back everything else. */
 tf_time tf_link_spread_deadline(const tf_link_bond *bond)
 {
-    const tf_link_ring *ring = backlog_ring(bond);
-    if (!bond->config.bond || ring->floor == ring->next || ring->floor < bond->spread.lagging_below) {
-        return TF_NEVER;
-    }
-    const tf_link_entry *oldest = tf_link_ring_at(ring, ring->floor);
-    bool alone = oldest->given != 0 && (oldest->given & (oldest->given - 1)) == 0;
-    return alone ? oldest->queued_at + 3 * slowest_delay(bond, oldest->given) + LAG_EXTRA : TF_NEVER;
+    return tf_time_min(bond->lag.wake_at, tf_link_carrier_deadline(bond));
 }
 
 static unsigned find_trusted(tf_link_bond *bond)
 {
-    tf_link_spread *spread = &bond->spread;
-    const tf_link_ring *ring = backlog_ring(bond);
     unsigned trusted = 0;
-    if (tf_link_spread_deadline(bond) <= bond->now) {
-        spread->lagging = tf_link_ring_at(ring, ring->floor)->given;
-        spread->lagging_below = ring->next;
-    }
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             bool rests = route == TF_ROUTE_DATAGRAM && tf_link_datagram_narrow_until(leg) > bond->now;
@@ -195,7 +189,7 @@ static unsigned find_trusted(tf_link_bond *bond)
             trusted |= tf_link_is_delivering(leg, route) && !rests && !suspect ? tf_link_route_bit(leg, route) : 0;
         }
     }
-    return ring->floor < spread->lagging_below ? trusted & ~spread->lagging : trusted;
+    return trusted & ~tf_link_lag_update(bond, backlog_ring(bond), trusted);
 }
 
 /* A steady load above half of an uplink's rate leaves no room for second copies either. */
@@ -221,14 +215,10 @@ static bool is_busy(const tf_link_bond *bond)
 static void locate_backlog(tf_link_bond *bond)
 {
     tf_link_spread *spread = &bond->spread;
-    tf_sequence before = spread->sequence;
     if (tf_link_has_unacked_bulk(bond)) {
         spread->sequence = TF_SEQUENCE_BULK;
     } else if (bond->ring.bytes > TF_FLIGHT_INITIAL) {
         spread->sequence = TF_SEQUENCE_MAIN;
-    }
-    if (spread->sequence != before) {
-        spread->lagging_below = 0;
     }
 }
 
@@ -257,7 +247,7 @@ static void follow_stream(tf_link *link)
     tf_route_flight *own = &link->routes[TF_ROUTE_DATAGRAM].flight;
     if (link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) &&
         tf_link_is_delivering(link, TF_ROUTE_STREAM) && tf_route_flight_is_contested(stream) &&
-        own->base < stream->base / 2) {
+        own->base < stream->base / 2 && !tf_link_lag_is_throttled(link)) {
         tf_route_flight_join(own, stream);
     }
 }
@@ -267,6 +257,7 @@ void tf_link_spread_update(tf_link *link)
     tf_link_bond *bond = link->bond;
     unsigned before = bond->spread.trusted;
     bond->spread.trusted = find_trusted(bond);
+    tf_link_carrier_update(bond);
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         if ((before & ~bond->spread.trusted) != 0) {
             tf_link_stream_take_over(leg);

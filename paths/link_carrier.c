@@ -1,0 +1,106 @@
+/* Gives a standing backlog of bulk to one uplink, the *carrier* (PROTOCOL.md L22). The queues of the others stay empty for
+ * the main sequence. Only a loaded uplink shows its rate, so all send copies at first, and again when the choice is in
+ * doubt. The carrier never leaves a segment to another uplink. Sets of routes are bits by route id. */
+#include "paths/link_private.h"
+
+#define ROUND (500 * TF_MS)   /* plus four round trips */
+#define TRIAL_ROUNDS 3u       /* a window needs the first two to open */
+#define REST_ROUNDS 40u       /* so copies load a slower uplink for less than a tenth of the time */
+#define OVERDUE (400 * TF_MS) /* plus two round trips; a cellular uplink often pauses for less */
+
+/* Circuits are left to the connections that carry them. */
+static bool is_candidate(const tf_link *leg)
+{
+    return !leg->leg.metered && !leg->leg.relayed &&
+           (leg->bond->spread.trusted & tf_link_route_bits(leg, TF_ROUTES_BOTH)) != 0;
+}
+
+static tf_time distance(const tf_link *leg)
+{
+    return tf_time_max(leg->routes[TF_ROUTE_STREAM].rtt.least, leg->routes[TF_ROUTE_DATAGRAM].rtt.least);
+}
+
+static uint64_t confirmed_bytes(const tf_link *leg)
+{
+    uint64_t bytes = 0;
+    for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+        bytes += tf_excess(leg->stats[route].sent_bytes, tf_link_unconfirmed(leg, route));
+    }
+    return bytes;
+}
+
+bool tf_link_carrier_rests(const tf_link *leg)
+{
+    const tf_link_carrier *c = &leg->bond->carrier;
+    return c->is_alone && leg != c->leg && !leg->leg.metered && !leg->leg.relayed;
+}
+
+static void begin_round(tf_link_bond *bond)
+{
+    tf_link_carrier *c = &bond->carrier;
+    c->began = bond->now;
+    c->ends = bond->now + ROUND;
+    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        leg->carried.bytes = confirmed_bytes(leg);
+        c->ends = tf_time_max(c->ends, is_candidate(leg) ? bond->now + ROUND + 4 * distance(leg) : 0);
+    }
+}
+
+/* A less preferred uplink must be clearly faster. */
+static const tf_link *fastest(const tf_link_bond *bond, const tf_link *best)
+{
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        if (is_candidate(leg) && (best == NULL || leg->carried.rate > best->carried.rate + best->carried.rate / 4)) {
+            best = leg;
+        }
+    }
+    return best;
+}
+
+static void end_round(tf_link_bond *bond)
+{
+    tf_link_carrier *c = &bond->carrier;
+    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        uint64_t rate = tf_excess(confirmed_bytes(leg), leg->carried.bytes) * TF_SECOND / (bond->now - c->began);
+        if (c->leg == NULL || c->leg == leg) {
+            leg->carried.rate = c->leg == NULL && c->rounds == 0 ? rate : (leg->carried.rate + rate) / 2;
+        }
+    }
+    c->rounds++;
+    if (c->leg == NULL ? c->rounds == TRIAL_ROUNDS : c->rounds == REST_ROUNDS || fastest(bond, c->leg) != c->leg) {
+        c->leg = c->leg == NULL ? fastest(bond, NULL) : NULL;
+        c->rounds = 0;
+    }
+    begin_round(bond);
+}
+
+/* The others help from then on. Their acks empty the ring, so it cannot show when the carrier has recovered. */
+static tf_time overdue_at(const tf_link *leg)
+{
+    const tf_link_ring *ring = leg->bond->bulk;
+    if (ring->floor == ring->next) {
+        return TF_NEVER;
+    }
+    return tf_link_ring_at(ring, ring->floor)->queued_at + OVERDUE + 2 * distance(leg);
+}
+
+void tf_link_carrier_update(tf_link_bond *bond)
+{
+    tf_link_carrier *c = &bond->carrier;
+    if (bond->legs->next == NULL || bond->config.bond || bond->config.bulk_copies || bond->bulk == NULL ||
+        !tf_link_is_backlogged(bond, bond->bulk)) {
+        *c = (tf_link_carrier){0};
+        return;
+    }
+    if (c->ends == 0) {
+        begin_round(bond);
+    } else if (bond->now >= c->ends) {
+        end_round(bond);
+    }
+    c->is_alone = c->leg != NULL && is_candidate(c->leg) && bond->now < overdue_at(c->leg);
+}
+
+tf_time tf_link_carrier_deadline(const tf_link_bond *bond)
+{
+    return bond->carrier.is_alone ? overdue_at(bond->carrier.leg) : TF_NEVER;
+}

@@ -1,0 +1,169 @@
+/* Finds a slot that makes progress, but holds up a backlog that a mate could deliver sooner (PROTOCOL.md L19).
+ *
+ * A delay proves nothing, since the whole uplink may have paused. But a shared queue keeps the order of its routes. So the
+ * evidence is a *lead*: the mate has delivered something that was sent this much later than a segment which is still
+ * missing. RACK (RFC 8985) detects losses within one route in the same way. Sets of routes are bits by route id. */
+#include "paths/link_private.h"
+
+#define LEAD_MIN (5 * TF_MS)    /* the peer may read its two sockets in either order */
+#define SLACK (50 * TF_MS)      /* for delayed acks and timers */
+#define JITTER_MAX (35 * TF_MS) /* the round trip of an idle cellular uplink varies by about this much */
+#define PROBE_SPACING (25 * TF_MS)
+#define SCORE_MAX (1 * TF_SECOND) /* above the threshold: so long a backlog must pass without a lead */
+
+/* When the latest data or probe that has arrived by the route was sent. */
+static tf_time arrived_until(const tf_link *leg, tf_route route)
+{
+    tf_time data = route == TF_ROUTE_STREAM ? leg->stream.timed_sent : leg->datagram.acked_sent_at;
+    return tf_time_max(data, leg->routes[route].alive_at);
+}
+
+static tf_time round_trip(const tf_link_route *route)
+{
+    return tf_time_max(route->rtt.smoothed, route->rtt.latest);
+}
+
+/* A route without data needs probes to show a lead. TF_NEVER: an answer is on its way. */
+static tf_time next_probe(const tf_link_route *route)
+{
+    return route->probing || route->outstanding ? TF_NEVER
+                                                : route->probe_at + tf_time_max(PROBE_SPACING, route->spacing);
+}
+
+static void probe_at(tf_link *leg, tf_route route, tf_time at)
+{
+    tf_link_bond *bond = leg->bond;
+    at = tf_time_max(at, next_probe(&leg->routes[route]));
+    if (at <= bond->now) {
+        tf_link_route_probe(&leg->routes[route], bond->now);
+    } else {
+        bond->lag.wake_at = tf_time_min(bond->lag.wake_at, at);
+    }
+}
+
+/* --- a stream with a bottleneck of its own --- */
+
+/* TCP is also behind while it repairs a loss, which takes about two round trips. */
+static tf_time score_threshold(const tf_link *leg)
+{
+    return 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.least + SLACK;
+}
+
+bool tf_link_lag_is_throttled(const tf_link *leg)
+{
+    return leg->throttle.score > score_threshold(leg);
+}
+
+static tf_time queue_of(const tf_link_route *route)
+{
+    return tf_excess(route->rtt.latest, route->rtt.least);
+}
+
+/* Beside a much faster stream, datagrams would add little but losses. */
+static bool could_match_stream(const tf_link *leg)
+{
+    tf_time rtt = leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
+    return leg->datagram.cc.window > leg->routes[TF_ROUTE_STREAM].flight.rate * rtt / TF_SECOND;
+}
+
+static void score_stream(tf_link *leg)
+{
+    tf_link_throttle *t = &leg->throttle;
+    const tf_link_route *datagram = &leg->routes[TF_ROUTE_DATAGRAM];
+    tf_time arrived = arrived_until(leg, TF_ROUTE_DATAGRAM);
+    if (arrived < t->compared_at + PROBE_SPACING) {
+        return;
+    }
+    tf_time span = tf_time_min(arrived - t->compared_at, datagram->rtt.least + PROBE_SPACING);
+    tf_time lead = tf_excess(arrived, tf_link_marks_oldest_at(&leg->stream.marks, leg->bond->now));
+    t->compared_at = arrived;
+    /* On a full uplink, losses explain a lead. */
+    t->leads = lead > LEAD_MIN && queue_of(datagram) <= JITTER_MAX && could_match_stream(leg);
+    if (t->leads) {
+        t->score = tf_time_min(t->score + span, score_threshold(leg) + SCORE_MAX);
+    } else if (tf_link_spread_sees_queue(leg) || !could_match_stream(leg)) {
+        t->score = tf_excess(t->score, span);
+    } else {
+        t->score = tf_excess(t->score, span / 4); /* a slow stream with a small window is often empty for a moment */
+    }
+}
+
+static void watch_stream(tf_link *leg, const tf_link_ring *ring, unsigned usable)
+{
+    unsigned both = tf_link_route_bits(leg, TF_ROUTES_BOTH);
+    if (leg->stream.shares_until == 0 || (usable & both) != both || !tf_link_has_backlog(leg->bond) ||
+        tf_route_flight_is_fast(&leg->routes[TF_ROUTE_STREAM].flight)) {
+        return;
+    }
+    score_stream(leg);
+    if (ring->floor != ring->next && (leg->throttle.leads || !tf_link_spread_sees_queue(leg))) {
+        probe_at(leg, TF_ROUTE_DATAGRAM, 0);
+    }
+}
+
+/* --- a slot that is far behind --- */
+
+/* The lead that neither a repair nor the holder's longer path explains. */
+static tf_time excessive_lead(const tf_link *holder, tf_route held_by, const tf_link *mate, tf_route route)
+{
+    tf_time rtt = round_trip(&mate->routes[route]);
+    if (holder != mate) {
+        return 2 * (tf_time_max(rtt, holder->routes[held_by].rtt.least) + SLACK);
+    }
+    bool is_known = held_by == TF_ROUTE_STREAM && tf_link_lag_is_throttled(holder);
+    tf_time queue = tf_excess(rtt, mate->routes[route].rtt.least + JITTER_MAX); /* a full one loses repairs too */
+    return (is_known ? rtt : 2 * rtt) + 2 * queue + SLACK;
+}
+
+/* The mates that have a long lead over a segment which the holder sent at `sent_at`. */
+static unsigned find_leaders(const tf_link *holder, tf_route held_by, tf_time sent_at, unsigned mates)
+{
+    unsigned leaders = 0;
+    for (tf_link *leg = holder->bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            unsigned bit = mates & tf_link_route_bit(leg, route);
+            tf_time overdue = bit != 0 ? sent_at + excessive_lead(holder, held_by, leg, route) : TF_NEVER;
+            if (arrived_until(leg, route) >= overdue) {
+                leaders |= bit;
+            } else {
+                probe_at(leg, route, overdue);
+            }
+        }
+    }
+    return leaders;
+}
+
+static void watch_route(tf_link *leg, tf_route route, const tf_link_ring *ring, unsigned usable)
+{
+    tf_link_lag *lag = &leg->bond->lag;
+    unsigned bit = tf_link_route_bit(leg, route);
+    if (!leg->routes[route].outstanding || arrived_until(leg, route) >= lag->since) {
+        lag->routes &= ~bit; /* it has caught up */
+    }
+    const tf_link_entry *oldest = ring->floor != ring->next ? tf_link_ring_at(ring, ring->floor) : NULL;
+    if (oldest == NULL || (oldest->given & usable & ~lag->routes) != bit || !leg->routes[route].outstanding) {
+        return;
+    }
+    unsigned mates = tf_link_spread_group(leg, route) & usable & ~(unsigned)oldest->given;
+    unsigned leaders = find_leaders(leg, route, oldest->queued_at, mates);
+    if (leaders == 0) {
+        return;
+    }
+    lag->routes = (lag->routes | bit) & ~leaders;
+    lag->since = leg->bond->now;
+    if (route == TF_ROUTE_STREAM && (leaders & tf_link_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0 &&
+        queue_of(&leg->routes[TF_ROUTE_DATAGRAM]) <= JITTER_MAX) {
+        leg->throttle.score = tf_time_max(leg->throttle.score, score_threshold(leg) + SCORE_MAX / 4);
+    }
+}
+
+unsigned tf_link_lag_update(tf_link_bond *bond, const tf_link_ring *ring, unsigned usable)
+{
+    bond->lag.wake_at = TF_NEVER;
+    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        watch_stream(leg, ring, usable);
+        watch_route(leg, TF_ROUTE_STREAM, ring, usable);
+        watch_route(leg, TF_ROUTE_DATAGRAM, ring, usable);
+    }
+    return bond->lag.routes;
+}
