@@ -6,6 +6,7 @@
 
 #include "node/lab/sim/support.h"
 #include "paths/link.h"
+#include "proto/bulk_frame.h"
 #include "proto/short_frame.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -28,6 +29,9 @@ typedef struct world {
     bool delivered[UINT8_MAX + 1]; /* datagrams, by seq */
     bool ended; /* by a PEER_ error or out of memory */
     bool compact;
+    bool has_bulk;
+    bool in_bulk; /* sends, segments and link acks refer to that sequence */
+    uint64_t bulk_taken;
 } world;
 
 static tf_link_stats stats_of(const world *w)
@@ -40,8 +44,9 @@ static tf_link_stats stats_of(const world *w)
 static void check_bounds(const world *w)
 {
     tf_link_stats stats = stats_of(w);
-    TF_ASSERT(stats.ring_segments <= WINDOW_SEGMENTS && stats.ring_bytes <= WINDOW_BYTES);
-    TF_ASSERT(stats.reorder_segments <= WINDOW_SEGMENTS && stats.reorder_bytes <= WINDOW_BYTES);
+    uint64_t windows = w->has_bulk ? 2 : 1;
+    TF_ASSERT(stats.ring_segments <= windows * WINDOW_SEGMENTS && stats.ring_bytes <= windows * WINDOW_BYTES);
+    TF_ASSERT(stats.reorder_segments <= windows * WINDOW_SEGMENTS && stats.reorder_bytes <= windows * WINDOW_BYTES);
     TF_ASSERT(w->heap.live_bytes <= MEMORY_MAX);
 }
 
@@ -53,6 +58,10 @@ static void check_frames(const world *w, tf_slice bytes)
     tf_rd_init(&r, bytes);
     while (tf_rd_left(&r) > 0) {
         tf_frame frame;
+        if (w->has_bulk && tf_bulk_frame_is_next(&r)) {
+            TF_ASSERT(tf_bulk_frame_read(&r, &frame) == TF_OK);
+            continue;
+        }
         TF_ASSERT((w->compact ? tf_short_frame_read(&r, NULL, &frame) : tf_frame_read(&r, &frame)) == TF_OK);
     }
 }
@@ -88,6 +97,10 @@ static void take(world *w)
         for (size_t i = 0; i < message.len; i++) {
             sum ^= message.data[i];
         }
+    }
+    for (; tf_link_next_bulk(w->link, &message); w->bulk_taken++) {
+        TF_ASSERT(message.len <= MESSAGE_MAX);
+        free(tf_test_exact(message));
     }
     for (tf_flow_datagram *d; (d = tf_link_flow_next(w->link)) != NULL; tf_flow_datagram_unref(d)) {
         TF_ASSERT(d->len <= TF_FLOW_SIZE_MAX && d->missing == 0);
@@ -158,7 +171,8 @@ static void give_frame(world *w, const tf_frame *frame)
     uint8_t buf[TF_PACKET_PLAIN_MAX];
     tf_writer tw;
     tf_wr_init(&tw, buf, sizeof(buf));
-    TF_ASSERT(tf_frame_write(&tw, frame));
+    bool bulk = w->in_bulk && (frame->type == TF_FRAME_SEGMENT || frame->type == TF_FRAME_LINK_ACK);
+    TF_ASSERT(bulk ? tf_bulk_frame_write(&tw, frame) : tf_frame_write(&tw, frame));
     give(w, tf_slice_of(buf, tf_wr_len(&tw)));
 }
 
@@ -171,9 +185,12 @@ static void give_segment(world *w)
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
     frame.u.segment.seq = tf_link_next_expected(w->link) + at % 16 - (at >= 0xc0 ? 8 : 0);
+    if (w->in_bulk) {
+        frame.u.segment.seq = w->bulk_taken + at % 16;
+    }
     frame.u.segment.flags = (how & 0x10u) == 0 ? TF_SEGMENT_FIRST | TF_SEGMENT_LAST : how & 3u;
     frame.u.segment.data = tf_slice_of(text, 1 + (how & 0x80u ? how % 50u : frame.u.segment.seq % 50u));
-    frame.u.segment.flags |= w->compact && (how & 0x40u) != 0 ? TF_SEGMENT_REPLY : 0;
+    frame.u.segment.flags |= w->compact && !w->in_bulk && (how & 0x40u) != 0 ? TF_SEGMENT_REPLY : 0;
     give_frame(w, &frame);
 }
 
@@ -204,6 +221,9 @@ static void give_link_ack(world *w)
     frame.type = TF_FRAME_LINK_ACK;
     tf_link_ack *ack = &frame.u.link_ack;
     ack->floor = tf_link_send_next(w->link) + 1 - tf_fuzz_u8(&w->input) % 16;
+    if (w->in_bulk) {
+        ack->floor = tf_link_bulk_acked(w->link) + ack->floor % 8;
+    }
     ack->range_count = tf_fuzz_u8(&w->input) % 4;
     uint64_t missing = ack->floor;
     for (size_t i = 0; i < ack->range_count; i++) {
@@ -257,11 +277,12 @@ static void act_send(world *w)
 {
     static const uint8_t zeroes[MESSAGE_MAX];
     size_t len = (size_t)tf_fuzz_u8(&w->input) * (MESSAGE_MAX / 255);
-    bool room = tf_link_has_room(w->link, len);
-    uint64_t next = tf_link_send_next(w->link);
-    tf_err err = tf_link_send(w->link, w->now, tf_slice_of(zeroes, len));
+    uint64_t (*position)(const tf_link *) = w->in_bulk ? tf_link_bulk_next : tf_link_send_next;
+    bool room = (w->in_bulk ? tf_link_has_bulk_room : tf_link_has_room)(w->link, len);
+    uint64_t next = position(w->link);
+    tf_err err = (w->in_bulk ? tf_link_send_bulk : tf_link_send)(w->link, w->now, tf_slice_of(zeroes, len));
     TF_ASSERT(room || err != TF_OK);
-    TF_ASSERT(err == TF_OK || tf_link_send_next(w->link) == next);
+    TF_ASSERT(err == TF_OK || position(w->link) == next);
 }
 
 static void act_wait(world *w)
@@ -283,6 +304,7 @@ static void act_route(world *w)
     case 0:
         w->generation = w->generation + 1 < GENERATIONS ? w->generation + 1 : w->generation;
         tf_link_stream_up(w->link, w->now, w->generation);
+        tf_link_stream_shares_path(w->link, w->has_bulk ? w->now + TF_SECOND : 0);
         tf_link_datagram_up(w->link, w->now, w->generation);
         return;
     case 1:
@@ -321,6 +343,7 @@ static void step(world *w)
         use_flow(w, operation >= 0xec);
         return;
     }
+    w->in_bulk = w->has_bulk && operation >= 0x70;
     operations[operation % (sizeof(operations) / sizeof(operations[0]))](w);
     tf_link_event event;
     while (tf_link_next_event(w->link, &event)) {
@@ -338,6 +361,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tf_test_random_init(&w->random, 1);
     uint8_t routes = tf_fuzz_u8(&w->input);
     w->compact = routes >= 0x80;
+    w->has_bulk = (routes & 0x40u) != 0;
     const tf_link_config config = {
         .mem = &w->heap.mem,
         .rand = &w->random.rand,
@@ -354,6 +378,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .peer_keepalive = TF_KEEPALIVE,
         .sparse = true,
         .flows = true,
+        .bulk = w->has_bulk,
         .compact = w->compact,
         .first_seq = FIRST_SEQ,
     };

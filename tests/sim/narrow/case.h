@@ -36,7 +36,8 @@ typedef enum narrow_action {
     ACTION_CUT_TCP,
     ACTION_RESTORE,
     ACTION_SLOW_TENFOLD,
-    ACTION_DOWNLOAD
+    ACTION_DOWNLOAD,
+    ACTION_THROTTLE
 } narrow_action;
 
 typedef struct narrow_change {
@@ -44,6 +45,12 @@ typedef struct narrow_change {
     int second; /* from the start of the backlog */
     unsigned uplink;
 } narrow_change;
+
+typedef struct narrow_throttle {
+    tf_route route;
+    unsigned ways;
+    net_throttle limit; /* a rate of 0 cuts the route */
+} narrow_throttle;
 
 /* 0: not checked. */
 typedef struct narrow_targets {
@@ -64,12 +71,15 @@ typedef struct narrow_case {
     narrow_load load;
     unsigned ways;
     size_t size; /* of a message of the backlog */
+    tf_time period; /* between those messages, whose delays then count too; 0: all are due at once */
     unsigned channels;
+    unsigned copies; /* 0: the default */
     bool alone; /* without small messages */
     bool bond;
     bool is_sample; /* it runs by default */
     narrow_uplink uplinks[NARROW_UPLINKS];
     narrow_change changes[NARROW_CHANGES]; /* in order of time */
+    narrow_throttle throttle;
     congestion_kind congestion;
     unsigned seconds;
     unsigned settled; /* seconds */

@@ -31,6 +31,18 @@ static void start_downloads(net *n, const narrow_case *c, congestion_kind kind)
     }
 }
 
+static void throttle_route(net *n, unsigned end, tf_route route, net_throttle limit)
+{
+    net_bottleneck *bottleneck = net_bottleneck_of(n, end);
+    if (route == TF_ROUTE_STREAM) {
+        bottleneck->tcp = limit;
+        net_pipe_of(n, end)->hole = limit.rate == 0;
+    } else {
+        bottleneck->udp = limit;
+        net_path_of(n, end)->hole = limit.rate == 0;
+    }
+}
+
 void narrow_apply(net *n, const narrow_case *c, const narrow_change *change)
 {
     if (change->action == ACTION_DOWNLOAD) {
@@ -46,6 +58,8 @@ void narrow_apply(net *n, const narrow_case *c, const narrow_change *change)
             net_heal_stream(n, end);
         } else if (change->action == ACTION_SLOW_TENFOLD) {
             net_bottleneck_of(n, end)->rate /= 10;
+        } else if (change->action == ACTION_THROTTLE && (c->throttle.ways >> end & 1u) != 0) {
+            throttle_route(n, end, c->throttle.route, c->throttle.limit);
         }
     }
 }

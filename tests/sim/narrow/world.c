@@ -204,7 +204,7 @@ static void add_transfers(world *w)
     const narrow_case *c = w->c;
     transfer backlog = {.size = c->size, .count = backlog_bytes(c) / c->size + 1, .channels = c->channels};
     backlog.kind = c->load == LOAD_PIPE ? TRANSFER_PIPE : c->load == LOAD_FLOW ? TRANSFER_FLOW : TRANSFER_CHANNELS;
-    backlog.period = c->load == LOAD_FLOW ? c->size * TF_SECOND / FLOW_RATE : 0;
+    backlog.period = c->load == LOAD_FLOW ? c->size * TF_SECOND / FLOW_RATE : c->period;
     for (unsigned from = 0; from < NET_ENDS; from++) {
         if ((c->ways >> from & 1u) != 0) {
             add_transfer(w, from, "bulk", &backlog);
@@ -230,7 +230,8 @@ static void add_nodes(world *w, uint64_t seed)
     }
     w->bearer = cluster_join(w->cluster, w->ends[0], w->ends[1]);
     if (c->uplinks[1].kbits != 0) {
-        bearer_uplinks two = {.count = 2, .metered = c->uplinks[1].metered ? 2 : 0, .bond = c->bond};
+        bearer_uplinks two = {
+            .count = 2, .metered = c->uplinks[1].metered ? 2 : 0, .copies = c->copies, .bond = c->bond};
         bearer_set_uplinks(w->bearer, &two);
     }
     for (unsigned i = 0; i < NARROW_UPLINKS && c->uplinks[i].kbits != 0; i++) {
