@@ -136,6 +136,21 @@ endforeach()
 tf_long_sim_case(sim_narrow_targets sim_narrow --misses matrix deep cubic ^256k ^forward)
 tf_long_sim_case(sim_narrow_cost sim_narrow --misses cost,bond,bond-cut-first,bond-cut-second deep cubic)
 tf_long_sim_case(sim_narrow_changes sim_narrow --misses flow,fast-dies,outage,equal,slow-and-fast cubic)
+tf_program(sim_throttle
+    SOURCES narrow/sim_throttle.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
+    LINK tf_impair tf_sim_nodes
+)
+target_link_options(sim_throttle PRIVATE LINKER:--wrap=tf_connection_hello)
+tf_test(sim_throttle sim 600)
+foreach(setup one released two bond)
+    tf_long_sim_case(sim_throttle_${setup} sim_throttle ${setup} 1 20)
+endforeach()
+tf_program(sim_two_uplinks
+    SOURCES narrow/sim_two_uplinks.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
+    LINK tf_impair tf_sim_nodes
+)
+tf_test(sim_two_uplinks sim 600)
+tf_long_sim_case(sim_two_uplinks_cut sim_two_uplinks cut 1 16)
 tf_program(sim_bottleneck SOURCES narrow/sim_bottleneck.c LINK tf_sim_net PkgConfig::CHECK)
 tf_test(sim_bottleneck sim 600)
 # The test's own allocation failures are limited to the circuit core (mesh.c).
