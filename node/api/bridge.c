@@ -9,10 +9,12 @@
 #include "node/runtime/enrollment.h"
 #include "node/runtime/peer.h"
 
-enum { OPTION_PUSH, OPTION_PULL, OPTION_SELF, OPTIONS };
+enum { OPTION_PUSH, OPTION_PULL, OPTION_SELF, OPTION_START, OPTIONS };
 
-static const tf_named option_table[OPTIONS + 1] = {
-    [OPTION_PUSH] = {.name = "push"}, [OPTION_PULL] = {.name = "pull"}, [OPTION_SELF] = {.name = "self"}};
+static const tf_named option_table[OPTIONS + 1] = {[OPTION_PUSH] = {.name = "push"},
+                                                   [OPTION_PULL] = {.name = "pull"},
+                                                   [OPTION_SELF] = {.name = "self"},
+                                                   [OPTION_START] = {.name = "start"}};
 
 static tf_bridge *find(const tf_peer *peer, const char *name)
 {
@@ -40,7 +42,7 @@ static tf_err read_rules(const tf_peer *peer, tf_options_list options, const cha
     size_t counts[TF_BRIDGE_DIRECTIONS] = {0};
     for (; options != NULL && options[0] != NULL; options += 2) {
         const tf_named *option = tf_named_find(option_table, options[0]);
-        if (option == &option_table[OPTION_SELF]) {
+        if (option == &option_table[OPTION_SELF] || option == &option_table[OPTION_START]) {
             continue;
         }
         tf_bridge_rule rule = {.direction = option == &option_table[OPTION_PUSH] ? TF_BRIDGE_PUSH : TF_BRIDGE_PULL};
@@ -77,6 +79,11 @@ tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list optio
     if (tf_named_parse(options, option_table, values) != TF_OK) {
         return TF_ERR_USAGE;
     }
+    const char *start = values[OPTION_START].text != NULL ? values[OPTION_START].text : "first";
+    const bool starts_new = strcmp(start, "new") == 0;
+    if (!starts_new && strcmp(start, "first") != 0) {
+        return tf_fail(TF_ERR_USAGE, "start: expected first or new");
+    }
     if (!tf_node_own_name(tf_peer_node(peer), tf_peer_id(peer), self)) {
         self[0] = '\0';
     }
@@ -85,7 +92,8 @@ tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list optio
         return tf_fail_if(TF_ERR_NOMEM);
     }
     tf_bridge *bridge = NULL;
-    tf_bridge_config config = {.name = name, .peer = *tf_peer_id(peer), .ends_with_peer = true, .rules = rules};
+    tf_bridge_config config = {
+        .name = name, .peer = *tf_peer_id(peer), .ends_with_peer = true, .starts_new = starts_new, .rules = rules};
     const char *given = values[OPTION_SELF].text;
     tf_err err = read_rules(peer, options, given != NULL ? given : self, &config, rules);
     err = err != TF_OK ? err : tf_fail_if(tf_bridge_new(&bridge, tf_peer_node(peer), &config));

@@ -29,12 +29,16 @@ void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report 
 void tf_lease_report_changed(const tf_lease *lease);
 
 /* Yields TF_CLIENT_OPENED with the `name` of each readable channel that matches, now or later, and possibly again.
- * TF_CLIENT_CHANNEL_REFUSED ends that. TF_ERR_LIMIT_ITEMS, NOMEM. */
-TF_MUST_CHECK tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern);
+ * TF_CLIENT_CHANNEL_REFUSED ends that. `durable` may be empty. TF_ERR_LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern,
+                                    tf_slice durable);
+#define TF_LEASE_CREATED "created" /* the event's code if the channel is known to be newer than the watch */
 
 /* Subscribes to an existing channel, from the cursor or else from its first message. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_slice name,
                                         tf_slice cursor);
+/* Directly after that: without a cursor, it starts after the last message instead. */
+void tf_lease_skip_history(const tf_lease *lease);
 /* Sets the bytes that the peer may deliver ahead. At first it is TF_LEASE_WINDOW_LEAST. */
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes);
 #define TF_LEASE_WINDOW_LEAST 1024u

@@ -1,6 +1,7 @@
 /* Pattern subscriptions (N11): `watch` finds the channels, and each gets an ordinary subscription. */
 #include "node/base/pattern.h"
 #include "node/client/client_internal.h"
+#include "node/client/client_lease.h"
 
 #define CLOCK_SLACK_MS 1000u
 
@@ -251,7 +252,8 @@ static tf_err choose_start(const tf_sub *p, const tf_channel_state *state, listi
 static tf_err found(tf_sub *p, const tf_channel_state *state, listing kind)
 {
     if (p->inbox != NULL) {
-        return report_name(p, TF_CLIENT_OPENED, state->name, (tf_slice){NULL, 0}, (tf_slice){NULL, 0});
+        const tf_slice code = kind == LISTING_CREATED ? tf_slice_str(TF_LEASE_CREATED) : (tf_slice){NULL, 0};
+        return report_name(p, TF_CLIENT_OPENED, state->name, code, (tf_slice){NULL, 0});
     }
     tf_client_channel *channel = tf_client_follow_channel(p, state->name);
     if (channel != NULL) {

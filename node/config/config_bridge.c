@@ -112,6 +112,10 @@ void tf_config_check_bridge(config_parser *p, size_t at)
     if (bridge->push.count + bridge->pull.count + bridge->broker.push.count + bridge->broker.pull.count == 0) {
         tf_config_complain(p, line, "bridge \"%s\" has neither push nor pull", bridge->name);
     }
+    if (bridge->starts_new && bridge->pull.count + bridge->broker.push.count == 0) {
+        tf_config_warn(p, tf_config_line_of(CONFIG_BRIDGE, "start", &p->bridge_lines[at]),
+                       "start = new has no effect here: it applies to a pull from a relay, and to a push to a broker");
+    }
     for (size_t i = 0; i < bridge->pull.count; i++) {
         check_cycle(p, bridge, i);
     }

@@ -21,10 +21,11 @@ typedef struct tf_config_bridge_rules {
 typedef struct tf_config_bridge {
     char name[TF_PEER_NAME_MAX + 1];
     char peer[TF_REALM_MAX + 1];
+    bool starts_new;
     size_t peer_at; /* in tf_config.peers */
     tf_config_bridge_rules push;
     tf_config_bridge_rules pull;
-    tf_config_broker broker; /* with an address, the four members above are empty */
+    tf_config_broker broker; /* with an address, there is no peer, push or pull above */
 } tf_config_bridge;
 
 static inline bool tf_config_bridge_has_broker(const tf_config_bridge *bridge)

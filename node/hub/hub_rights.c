@@ -241,6 +241,17 @@ tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel)
     return r == NULL ? tf_slice_of(NULL, 0) : tf_slice_of(r->pattern, r->pattern_len);
 }
 
+const tf_node_id *tf_hub_rights_addressee(const tf_hub_rights *rights, tf_slice channel)
+{
+    tf_slice peer;
+    const rule *r = rule_for(rights, channel, &peer);
+    if (r == NULL || !r->sets[READERS].owner || r->sets[WRITERS].owner) {
+        return NULL;
+    }
+    const tf_known_key *named = tf_roster_find_name(rights->roster, peer);
+    return named != NULL ? &named->id : NULL;
+}
+
 bool tf_hub_rights_are_same(const tf_hub_rights *rights, tf_slice a, tf_slice b)
 {
     tf_slice peer_a;

@@ -47,6 +47,8 @@ unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key,
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel);
 /* True if the rule has {peer}, and the name has a level "." or "..". As a path, it could be another peer's. */
 bool tf_hub_rights_is_escape(const tf_hub_rights *rights, tf_slice channel);
+/* The peer that {peer} names in this channel, if that lets it read but not write. Otherwise NULL. */
+const tf_node_id *tf_hub_rights_addressee(const tf_hub_rights *rights, tf_slice channel);
 /* True if every key has the same rights to both names. */
 bool tf_hub_rights_are_same(const tf_hub_rights *rights, tf_slice a, tf_slice b);
 /* True if a list has one of the groups of this entry. */

@@ -6,6 +6,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_table.h"
+#include "node/hub/pull_cursor.h"
 
 #define PER_KEY_MAX 128u      /* twice the patterns of one connection */
 #define COMMITS_MAX 3u        /* of one save: making room, writing, and one retry */
@@ -377,12 +378,13 @@ tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscri
         store->table->cursor_find(store->ctx, call->channel->number, owner, args->durable, &cursor) == TF_OK) {
         return TF_OK;
     }
+    const bool is_pull = tf_cursor_is_of_pull(args->durable);
+    const tf_slice durable = is_pull ? tf_slice_str(TF_PULL_CURSOR_PREFIX) : args->durable;
     shard_init(&s, call->hub, owner);
     for (size_t position = 0; shard_next(&s, &position, &cursor);) {
         /* A subscriber that names the channel chooses its own start, unless it once waited for exactly this channel. */
-        bool applies = call->port->has_watched || tf_channel_name_is_valid(pattern_of(&cursor));
-        uint64_t seq =
-            applies && covers(&cursor, args->durable, call->channel) ? first_owed(call, &cursor) : UINT64_MAX;
+        bool applies = is_pull || call->port->has_watched || tf_channel_name_is_valid(pattern_of(&cursor));
+        uint64_t seq = applies && covers(&cursor, durable, call->channel) ? first_owed(call, &cursor) : UINT64_MAX;
         if (seq == TF_STORE_SEQ_LATER) {
             return TF_ERR_AGAIN;
         }

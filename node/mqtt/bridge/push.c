@@ -28,6 +28,7 @@ typedef struct lane {
     tf_list_node in_push;
     lane_state state;
     bool is_wanted; /* by the routes; then `route` is its index */
+    bool skips_history; /* until it has subscribed, or found the channel missing */
     size_t route;
     uint64_t number; /* of the channel in the store */
     tf_local_channel *local;
@@ -113,13 +114,19 @@ static void fail_here(const tf_mqtt_push *push, lane *l, tf_time now, tf_err err
     fail(push, l, now, tf_slice_str("unavailable"), tf_slice_str(tf_err_text(err)));
 }
 
+/* With start = new it creates a missing channel, so that a cursor marks the start for the next run too. */
 static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
 {
     const tf_mqtt_bridge_context *context = push->context;
     tf_store_channel stored;
     tf_err err = find_source(push, l, &stored);
     l->retry_at = TF_NEVER;
-    if (err == TF_ERR_CLOSED) {
+    const bool creates = err == TF_ERR_CLOSED && l->skips_history;
+    if (creates) {
+        l->skips_history = false;
+        stored.number = 0;
+        err = TF_OK;
+    } else if (err == TF_ERR_CLOSED) {
         tf_mqtt_problem_clear(&l->at_store, context, l->name);
         return;
     }
@@ -131,11 +138,13 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
             l->progress = (tf_follower){0};
         }
         l->number = stored.number;
-        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, true, &l->local);
+        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, !creates,
+                               &l->local);
     }
     if (err == TF_OK) {
         tf_local_set_inbox(l->local, &l->inbox);
-        err = tf_local_subscribe_durable(l->local, TF_START_FIRST, 0, tf_slice_str(cursor));
+        err = tf_local_subscribe_durable(l->local, l->skips_history ? TF_START_NEW : TF_START_FIRST, 0,
+                                         tf_slice_str(cursor));
     }
     if (err != TF_OK) {
         fail_here(push, l, now, err);
@@ -159,6 +168,7 @@ static lane *lane_for(tf_mqtt_push *push, tf_slice name)
     }
     if (l == NULL && (l = calloc(1, sizeof(*l))) != NULL) {
         memcpy(l->name, name.data, name.len);
+        l->skips_history = push->context->settings->starts_new;
         l->confirm_at = TF_NEVER;
         tf_inbox_init(&l->inbox, &push->ready, l);
         tf_mqtt_queue_add(push->outflow, &l->queue);
@@ -320,6 +330,11 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
         return err == TF_OK;
     }
     if (event->type == TF_EVENT_SUBSCRIBED) {
+        tf_store_channel stored;
+        if (l->number == 0 && find_source(push, l, &stored) == TF_OK) {
+            l->number = stored.number;
+        }
+        l->skips_history = false;
         tf_follower_subscribed(&l->progress, event->seq, event->head);
         tf_mqtt_problem_clear(&l->at_store, push->context, l->name);
     } else if (event->type == TF_EVENT_ENDED || event->type == TF_EVENT_CHANNEL_REFUSED) {

@@ -185,7 +185,7 @@ static tf_err fill(tf_mqtt_bridge_settings *s, const tf_config_broker *broker, c
     }
     s->session = mix(mix(0, s->uri), s->client_id);
     err = err != TF_OK ? err : expand(s->user, sizeof(s->user), broker->username, self, why);
-    s->fingerprint = mix(s->session + (uint64_t)s->version * 4 + s->max_qos, s->user);
+    s->fingerprint = mix(s->session + (uint64_t)s->starts_new * 64 + (uint64_t)s->version * 4 + s->max_qos, s->user);
     err = err != TF_OK ? err : take_rules(s, broker, self, why);
     if (err == TF_OK && broker->password_file[0] != '\0') {
         err = read_password(s, broker->password_file, why);
@@ -203,6 +203,7 @@ tf_err tf_mqtt_bridge_settings_new(tf_mqtt_bridge_settings **out, const tf_confi
         return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
     }
     memcpy(s->name, section->name, sizeof(s->name));
+    s->starts_new = section->starts_new;
     bool has_name = tf_config_own_name(config, config->peer_count == 1 ? config->peers : NULL, self);
     tf_err err = fill(s, &section->broker, has_name ? self : "", owner, reason);
     if (err != TF_OK) {

@@ -19,6 +19,7 @@ typedef struct tf_mqtt_bridge_settings {
     struct ssl_ctx_st *tls; /* NULL: none */
     tf_mqtt_version version;
     uint8_t max_qos;
+    bool starts_new;
     uint64_t session;     /* identifies the session at the broker */
     uint64_t fingerprint; /* of everything, including the contents of the files */
     char client_id[TF_MQTT_BRIDGE_FILTER_MAX];

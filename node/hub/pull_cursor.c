@@ -1,0 +1,153 @@
+#include "node/hub/pull_cursor.h"
+
+#include "node/hub/hub_cursor.h"
+#include "node/hub/hub_internal.h"
+
+#define PREFIX_LEN (sizeof(TF_PULL_CURSOR_PREFIX) - 1)
+#define TARGET_LEN 9u  /* a colon and eight hexadecimal digits */
+#define COMMITS_MAX 4u /* other commits and reads may end before the one that it waits for */
+
+bool tf_cursor_is_of_pull(tf_slice name)
+{
+    if (name.len <= PREFIX_LEN + TARGET_LEN || memcmp(name.data, TF_PULL_CURSOR_PREFIX, PREFIX_LEN) != 0) {
+        return false;
+    }
+    const uint8_t *target = name.data + name.len - TARGET_LEN;
+    for (size_t i = 1; i < TARGET_LEN; i++) {
+        if (memchr("0123456789abcdef", target[i], 16) == NULL) {
+            return false;
+        }
+    }
+    return target[0] == ':';
+}
+
+void tf_hub_set_succession(tf_hub *hub, tf_hub_succession *has_succeeded, const void *ctx)
+{
+    hub->has_succeeded = has_succeeded;
+    hub->succession_ctx = ctx;
+}
+
+static bool is_addressed_to(const tf_hub *hub, tf_slice channel, const tf_node_id *key)
+{
+    const tf_node_id *addressee = tf_hub_rights_addressee(hub->rights, channel);
+    return addressee != NULL && tf_node_id_eq(addressee, key);
+}
+
+/* A key that was enrolled again under another name is recognized by having lost the name's own channel. */
+bool tf_pull_cursor_passes(const tf_hub *hub, tf_slice channel, const tf_node_id *owner, const tf_node_id *key)
+{
+    if (tf_node_id_eq(owner, key)) {
+        return true;
+    }
+    if (tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_ENROLLED)) {
+        return is_addressed_to(hub, channel, key) &&
+               (tf_hub_rights_of(hub->rights, owner, channel) & TF_RIGHT_READ) == 0;
+    }
+    return hub->has_succeeded != NULL && hub->has_succeeded(hub->succession_ctx, owner, key);
+}
+
+/* The pushes of this node have cursors of the same form. */
+static bool is_pull(const tf_port_call *call, tf_slice name)
+{
+    return call->port->conn != NULL && tf_cursor_is_of_pull(name);
+}
+
+static bool find_own(const tf_port_call *call, tf_slice name, tf_store_cursor *out)
+{
+    const tf_store *store = &call->hub->store;
+    return store->table->cursor_find(store->ctx, call->channel->number, &call->port->config.id, name, out) == TF_OK;
+}
+
+/* Programs may share a key, and then only the names of their bridges tell their targets apart. */
+static bool is_same_pull(const tf_port_call *call, tf_slice a, tf_slice b)
+{
+    if (!call->port->conn->config.exclusive) {
+        return tf_slice_eq(a, b);
+    }
+    return memcmp(a.data + a.len - TARGET_LEN, b.data + b.len - TARGET_LEN, TARGET_LEN) == 0;
+}
+
+static bool next_earlier(const tf_port_call *call, tf_slice name, size_t *at, tf_store_cursor *out)
+{
+    const tf_store *store = &call->hub->store;
+    const tf_node_id *key = &call->port->config.id;
+    while (store->table->cursor_next(store->ctx, call->channel->number, at, out)) {
+        if (tf_cursor_is_of_pull(out->name) && is_same_pull(call, out->name, name) &&
+            !(tf_node_id_eq(&out->owner, key) && tf_slice_eq(out->name, name)) &&
+            tf_pull_cursor_passes(call->hub, tf_channel_name(call->channel), &out->owner, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_further(const tf_channel *channel, const tf_store_cursor *a, const tf_store_cursor *b)
+{
+    if (b->next != 0 && (a->epoch == channel->epoch) != (b->epoch == channel->epoch)) {
+        return a->epoch == channel->epoch;
+    }
+    return a->next > b->next;
+}
+
+static bool is_full(const tf_port_call *call)
+{
+    const tf_store *store = &call->hub->store;
+    tf_store_cursor cursor;
+    return store->table->cursor_next(store->ctx, call->channel->number, &(size_t){TF_CURSORS_PER_CHANNEL - 1}, &cursor);
+}
+
+/* The earlier cursors are deleted only once the new one is committed. */
+tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *args, unsigned *commits)
+{
+    const tf_store_channel channel = {.name = tf_channel_name(call->channel)};
+    tf_store_cursor furthest = {0};
+    tf_store_cursor earlier;
+    if (!is_pull(call, args->durable)) {
+        return TF_OK;
+    }
+    const bool has_own = find_own(call, args->durable, &furthest);
+    if (has_own ? args->has_epoch && *commits == 0 : is_full(call)) { /* it only reconnects, or is refused next */
+        return TF_OK;
+    }
+    bool is_behind = false;
+    for (size_t at = 0; next_earlier(call, args->durable, &at, &earlier);) {
+        if (is_further(call->channel, &earlier, &furthest)) {
+            furthest = earlier;
+            is_behind = true;
+        }
+    }
+    if (is_behind) {
+        furthest.owner = call->port->config.id;
+        furthest.name = args->durable;
+        tf_pending *copy = ++*commits <= COMMITS_MAX ? tf_hub_cursor_put(call->hub, NULL, &channel, &furthest) : NULL;
+        if (copy == NULL) {
+            return TF_ERR_IO;
+        }
+        copy->is_awaited = true;
+        return TF_ERR_AGAIN;
+    }
+    for (size_t at = 0; next_earlier(call, args->durable, &at, &earlier);) {
+        earlier.next = 0;
+        (void)tf_hub_cursor_put(call->hub, NULL, &channel, &earlier);
+    }
+    return TF_OK;
+}
+
+/* A restore starts a new epoch, but keeps the numbers. In a channel of its own, a peer is owed every message. */
+void tf_pull_cursor_include_losses(const tf_port_call *call, tf_slice name, tf_result_subscribe *start)
+{
+    tf_store_cursor cursor;
+    if (!is_pull(call, name) || start->next != start->first || call->channel->is_mirror) {
+        return;
+    }
+    uint64_t owed = start->next;
+    if (find_own(call, name, &cursor)) {
+        owed = cursor.next;
+    } else if (is_addressed_to(call->hub, tf_channel_name(call->channel), &call->port->config.id)) {
+        owed = 1;
+    }
+    if (owed < start->next) {
+        start->next = owed;
+        start->resumed = true;
+    }
+}

@@ -1,0 +1,120 @@
+"""A vehicle fetches each command once, whatever happens to the vehicle, and is told of those that it has missed."""
+# only in: ci extra
+import shutil
+
+import fleet_life
+import lib
+import releases
+
+EVERYBODY = "pull = all* cmd\npull = cmd/{self} cmd\n"
+
+
+def fetch_two(fleet, channel="cmd/car1", **settings):
+    """Returns a stopped vehicle that has confirmed two commands."""
+    car = fleet.vehicle("car1", **settings).start()
+    fleet.send(channel, "unlock", "reboot")
+    car.expect("unlock", "reboot")
+    fleet.wait_confirmed(channel)
+    return car.stop()
+
+
+def check_position_survives_a_new_invitation(fleet):
+    car = fetch_two(fleet, "all", rules=EVERYBODY)
+    fleet.first.command("peer", "rm", "car1").ends(lib.OK)
+    fleet.send("all", "wash")
+    car.wipe().configure(ticket=fleet.last.ticket("car1"), section="renamed").start().expect("wash")
+    fleet.wait_confirmed("all")
+    fleet.vehicle("car2", rules=EVERYBODY).start().expect("unlock", "reboot", "wash")
+
+
+def check_position_survives_a_rollback_and_a_replacement(fleet):
+    car = fetch_two(fleet)
+    car.copy_to(car.data + ".copy")
+    fleet.send("cmd/car1", "wash")
+    car.configure(section="renamed").start()
+    fleet.wait_confirmed("cmd/car1")
+    shutil.move(car.data + ".copy", car.stop().wipe().data)
+    fleet.send("cmd/car1", "dry")
+    car.configure(section="fleet").start().expect("unlock", "reboot", "dry")
+    fleet.wait_confirmed("cmd/car1")
+    car.stop().wipe().configure(ticket=fleet.last.ticket("car1", "--replace"), section="third")
+    fleet.send("cmd/car1", "park")
+    car.start().expect("park")
+
+
+def test_position_stays_with_the_name_when_its_key_gets_another(world):
+    fleet = fleet_life.Fleet(world)
+    car = fetch_two(fleet)
+    fleet.first.command("peer", "rm", "car1").ends(lib.OK)
+    world.twofold("enroll", fleet.first.ticket("spare"), "--as", "spare", "-i", car.data + "/key").ends(lib.OK)
+    fleet.send("cmd/car1", "wash")
+    car.wipe().configure(ticket=fleet.first.ticket("car1")).start().expect("wash")
+
+
+def test_another_target_has_its_own_position(world):
+    fleet = fleet_life.Fleet(world)
+    car = fleet.vehicle("car1", rules="pull = cmd/{self} other\n").start()
+    fleet.send("cmd/car1", "unlock")
+    fleet.wait_confirmed("cmd/car1")
+    car.stop().configure(rules=fleet_life.RULES).start().expect("unlock")
+    fleet.wait_confirmed("cmd/car1", cursors=2)
+
+
+def check_start_new_skips_only_what_precedes_the_first_contact(fleet):
+    fleet.send("all", "old")
+    car = fleet.vehicle("car1", rules="push = none\n").start()
+    car.pub("up/gps", 1).succeeds()
+    car.stop().configure(rules=EVERYBODY + "push = up/* cars/{self}/*\nstart = new\n").start()
+    fleet.operate("sub", fleet.first.uri, "cars/*", "--from", "first", "-n", "1")
+    fleet.wait_confirmed("all")
+    fleet.send("all/live", "live")
+    car.expect("live")
+    expected = ["live"]
+    for channel in "all", "cmd/car1", "all/later":
+        car.stop()
+        fleet.send(channel, channel)
+        expected.append(channel)
+        car.start().expect(*expected)
+
+
+def test_vehicle_is_told_of_commands_that_were_trimmed(world):
+    fleet = fleet_life.Fleet(world)
+    car, depot = fetch_two(fleet), fleet.first
+    fleet.send("cmd/car1", "a", "b", "c")
+    fleet.send("cmd/car2", "a", "b")
+    depot.command("backup", world.path("backup")).ends(lib.OK)
+    shutil.rmtree(depot.stop().data + "/store")
+    depot.command("restore", world.path("backup")).ends(lib.OK)
+    depot.start()
+    for car, before, lost, rest in (car, "5", 2, ("unlock", "reboot", "c")), (fleet.vehicle("car2"), "2", 1, ("b",)):
+        fleet.operate("channel", "trim", depot.uri, "cmd/" + car.settings["name"], "--before", before)
+        car.start().expect(*rest)
+        assert car.status()["bridges"][0]["pull"]["lost"] == lost
+
+
+def test_cursor_of_release_0_3_is_adopted(world):
+    old = releases.binary(world, releases.RELEASE_0_3)
+    fleet = fleet_life.Fleet(world, binaries=(old,))
+    car = fetch_two(fleet, binary=old)
+    fleet.first.command("peer", "rm", "car1").ends(lib.OK)
+    fleet.first.binary = car.binary = lib.TWOFOLD
+    fleet.first.stop().start()
+    fleet.send("cmd/car1", "wash")
+    car.configure(ticket=fleet.first.ticket("car1"), section="renamed", rules=EVERYBODY + "start = new\n")
+    car.wipe().start().expect("wash")
+
+
+def test_start_new_with_a_depot_of_release_0_3(world):
+    fleet = fleet_life.Fleet(world, binaries=(releases.binary(world, releases.RELEASE_0_3),))
+    fleet.send("all", "old")
+    car = fleet.vehicle("car1", rules=EVERYBODY + "start = new\n").start()
+    fleet.wait_confirmed("all")
+    channels = "all", "cmd/car1", "all/later"
+    for count, channel in enumerate(channels, 1):
+        fleet.send(channel, channel)
+        car.expect(*channels[:count])
+
+
+fleet_life.on_both_stores(globals())
+releases.allow_build_time({name: test for name, test in globals().items() if "0_3" in name})
+lib.main(globals())
