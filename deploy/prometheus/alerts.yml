@@ -161,6 +161,42 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Enrolled peers report a stalled bridge"}
 
+      # Every relay of a store reports the same fleet, so these leave out the instance.
+      - alert: TwofoldFleetLostMessages
+        expr: >-
+          max without (instance) (twofold_fleet_lost_messages - min_over_time(twofold_fleet_lost_messages[1h])) > 0
+        labels: {severity: critical}
+        annotations: {summary: "Enrolled peers lost {{ $value }} messages before they could send them"}
+
+      - alert: TwofoldFleetStoreFull
+        expr: max without (instance) (twofold_fleet_full_peers) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "Enrolled peers refuse messages, because their store is full"}
+
+      - alert: TwofoldFleetStoreDamaged
+        expr: max without (instance) (twofold_fleet_damaged_peers) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "Enrolled peers have a damaged or read-only store"}
+
+      # A peer that shuts down is not missing. One whose power is cut is, so a few of those must not be enough:
+      # it takes three, 40% of the connected peers, and 20% of the day's peak.
+      - alert: TwofoldFleetDisconnected
+        expr: >-
+          max without (instance) (
+            (twofold_fleet_missing_peers - min_over_time(twofold_fleet_missing_peers[10m])) >= 3
+            > 0.4 * max_over_time(twofold_fleet_connected_peers[10m])
+            > 0.2 * max_over_time(twofold_fleet_connected_peers[1d]))
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} enrolled peers lost their connection within 10 minutes"}
+
+      - alert: TwofoldFleetKeyConflict
+        expr: max without (instance) (twofold_fleet_key_conflicts) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Two nodes use the key of an enrolled peer"}
+
       - alert: TwofoldRegistryStalled
         expr: twofold_fleet_registry_ok == 0
         for: 5m

@@ -239,3 +239,78 @@ tests:
       - expr: *firing
         eval_time: 35m
         exp_samples: []
+  - name: faults of vehicles alert once for both relays
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_lost_messages{instance="a"}', values: 7x9 19907x80}
+      - {series: 'twofold_fleet_lost_messages{instance="b"}', values: 7x9 19907x80}
+      - {series: 'twofold_fleet_full_peers{instance="a"}', values: 0x9 1x10 0x70}
+      - {series: 'twofold_fleet_full_peers{instance="b"}', values: 0x9 1x10 0x70}
+      - {series: 'twofold_fleet_damaged_peers{instance="a"}', values: 0x9 1x10 0x70}
+      - {series: 'twofold_fleet_damaged_peers{instance="b"}', values: 0x9 1x10 0x70}
+      - {series: 'twofold_fleet_key_conflicts{instance="a"}', values: 0x9 1x10 0x70}
+      - {series: 'twofold_fleet_key_conflicts{instance="b"}', values: 0x9 1x10 0x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="TwofoldFleetLostMessages"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetStoreFull"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetStoreDamaged"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetKeyConflict"}', value: 1}
+      - expr: *firing
+        eval_time: 80m
+        exp_samples: []
+  - name: a restart of the relay is no new loss
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_lost_messages', values: 500x5 _x7 500x10}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
+        eval_time: 20m
+        exp_samples: []
+  - name: half of the fleet drops out
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_connected_peers{instance="a"}', values: 100x9 50x20}
+      - {series: 'twofold_fleet_connected_peers{instance="b"}', values: 100x9 50x20}
+      - {series: 'twofold_fleet_missing_peers{instance="a"}', values: 30x9 80x20}
+      - {series: 'twofold_fleet_missing_peers{instance="b"}', values: 30x9 80x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="TwofoldFleetDisconnected"}', value: 1}
+  - name: the whole fleet shuts down at once
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_connected_peers', values: 100x9 0x20}
+      - {series: 'twofold_fleet_missing_peers', values: 0x30}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
+        eval_time: 30m
+        exp_samples: []
+  - name: the whole fleet is switched off within an hour
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_connected_peers', values: 120x9 120-2x60 0x20}
+      - {series: 'twofold_fleet_missing_peers', values: 0x9 0+2x60 120x20}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
+        eval_time: 90m
+        exp_samples: []
+  - name: the fleet moves to another relay
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_connected_peers', values: 100x9 0 100x20}
+      - {series: 'twofold_fleet_missing_peers', values: 0x9 100 0x20}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
+        eval_time: 30m
+        exp_samples: []

@@ -128,12 +128,37 @@ static bool put_mirrors(struct evbuffer *out, const tf_node *node)
     return PUT_ALL(out, rows);
 }
 
+/* Alerts compare these with their earlier values, so they have no sample while the relay cannot know them. */
+static bool put_fleet_faults(struct evbuffer *out, const tf_fleet *fleet)
+{
+    const series rows[] = {
+        {"twofold_fleet_connected_peers", "Enrolled peers with a working session on any relay.", fleet->connected},
+        {"twofold_fleet_missing_peers", "Enrolled peers that left without closing their session.", fleet->missing},
+        {"twofold_fleet_full_peers", "Enrolled peers that last reported a full store.",
+         fleet->stores[TF_REPORTED_FULL]},
+        {"twofold_fleet_damaged_peers", "Enrolled peers that last reported a damaged or read-only store.",
+         fleet->stores[TF_REPORTED_DAMAGED]},
+        {"twofold_fleet_wrong_clock_peers", "Enrolled peers whose clock is off by over a minute.", fleet->wrong_clocks},
+        {"twofold_fleet_refused_peers", "Keys that could not enroll or return in the last day.", fleet->refusal_count},
+        {"twofold_fleet_key_conflicts", "Enrolled keys that two nodes use.", fleet->key_conflicts},
+        {"twofold_fleet_waiting_messages", "Messages that enrolled peers have yet to pull.", fleet->waiting},
+        {"twofold_fleet_lost_messages", "Messages that peers deleted before they could push them.", fleet->lost},
+    };
+    const bool is_known =
+        fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;
+    bool ok = true;
+    for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
+        ok = is_known ? put_all(out, &rows[i], 1) : tf_metrics_head(out, rows[i].name, rows[i].help);
+    }
+    return ok;
+}
+
 static bool put_fleet(struct evbuffer *out, const tf_monitor *monitor, const tf_survey *survey)
 {
     tf_fleet fleet;
     tf_err err = tf_monitor_fleet(monitor, survey, NULL, NULL, &fleet);
     const series rows[] = {
-        {"twofold_fleet_peers{state=\"up\"}", "Enrolled peers, by their state on this relay.",
+        {"twofold_fleet_peers{state=\"up\"}", "Enrolled peers, by their state in the whole store.",
          fleet.states[TF_FLEET_UP]},
         {"twofold_fleet_peers{state=\"degraded\"}", NULL, fleet.states[TF_FLEET_DEGRADED]},
         {"twofold_fleet_peers{state=\"stalled\"}", NULL, fleet.states[TF_FLEET_STALLED]},
@@ -143,8 +168,9 @@ static bool put_fleet(struct evbuffer *out, const tf_monitor *monitor, const tf_
         {"twofold_fleet_invitations", "Open invitations.", fleet.invitations},
         {"twofold_fleet_registry_ok", "Whether the list of enrolled peers is up to date.", fleet.problem == NULL},
     };
+    bool ok = err == TF_OK && PUT_ALL(out, rows) && put_fleet_faults(out, &fleet);
     tf_fleet_clear(&fleet);
-    return err == TF_OK && PUT_ALL(out, rows);
+    return ok;
 }
 
 static bool put_channels(struct evbuffer *out, const tf_admin_view *view, bool sizes)

@@ -10,6 +10,9 @@
 #include "proto/version.h"
 
 #define SKIPS_PER_STEP 32u
+#define LARGE_FLEET 50u /* more rows than a terminal shows */
+#define SUMMARY_ROWS 20u
+#define SUMMARY_OTHERS 5u /* peers and channels, which take several lines each */
 #define INT(value) ((json_int_t)(value))
 
 typedef struct listed {
@@ -333,12 +336,20 @@ static tf_err put_fleet(status *s, struct evbuffer *out)
     if (tf_monitor_fleet(s->view->monitor, &s->survey, tf_status_selects, &s->query, &s->fleet) != TF_OK) {
         return TF_ERR_NOMEM;
     }
-    if (s->fleet.enrolled == 0) {
+    if (s->fleet.enrolled == 0 && s->fleet.refusal_count == 0) {
         return begin_peers(s, out);
+    }
+    if (s->query.may_summarize && s->fleet.enrolled + s->fleet.refusal_count > LARGE_FLEET) {
+        s->query.omits_enrolled = true;
+        s->query.fleet_limit = SUMMARY_ROWS;
+        s->query.limit = SUMMARY_OTHERS;
+        if (put_text(out, ",\"summary\":true") != TF_ERR_AGAIN) {
+            return TF_ERR_NOMEM;
+        }
     }
     tf_fleet_move_to_top(&s->fleet, s->query.match);
     s->part = put_fleet_row;
-    tf_err err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet), JSON_EMBED);
+    tf_err err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet, &s->query), JSON_EMBED);
     return err == TF_ERR_AGAIN ? put_text(out, ",\"peers\":[") : err;
 }
 
@@ -399,6 +410,11 @@ static const char *read_query(const tf_http_request *request, tf_status_query *q
     query->omits_enrolled = tf_slice_eq(text, tf_slice_str("no"));
     if (text.len > 0 && !query->omits_enrolled && !tf_slice_eq(text, tf_slice_str("yes"))) {
         return "enrolled: expected yes or no\n";
+    }
+    text = tf_http_parameter(request, "summary", room);
+    query->may_summarize = tf_slice_eq(text, tf_slice_str("auto"));
+    if (text.len > 0 && !query->may_summarize) {
+        return "summary: expected auto\n";
     }
     text = tf_http_parameter(request, "fleet_state", room);
     for (int i = 0; i < TF_FLEET_STATES; i++) {

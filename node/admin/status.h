@@ -13,6 +13,7 @@ typedef struct tf_status_query {
     uint64_t fleet_limit;
     tf_fleet_state fleet_state; /* TF_FLEET_STATES: any */
     bool omits_enrolled;        /* from "peers" */
+    bool may_summarize;
 } tf_status_query;
 
 /* Whether the text contains the query's `match`, in any letter case. */
@@ -22,7 +23,7 @@ json_t *tf_status_id(const tf_node_id *id);
 /* A tf_fleet_select whose ctx is the query. */
 bool tf_status_selects(const void *query, const tf_registry_peer *peer, tf_fleet_state state);
 /* The members of "fleet" except "peers". */
-json_t *tf_status_fleet(const tf_fleet *fleet);
+json_t *tf_status_fleet(const tf_fleet *fleet, const tf_status_query *query);
 json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row);
 /* Sets "backlog", "stalled" and "stall_reason". */
 void tf_status_add_report(json_t *object, tf_peer_report report, const char *stall);

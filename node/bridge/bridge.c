@@ -9,6 +9,8 @@
 #include "node/base/pattern.h"
 #include "node/bridge/lane.h"
 #include "node/hub/archive.h"
+#include "node/hub/hub_room.h"
+#include "node/hub/pull_cursor.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -19,6 +21,7 @@
 #define LANES_MAX 8192u
 #define LOOKS_MAX 1024u /* local channels examined in one run */
 #define SAMPLE_EVERY TF_SECOND
+#define REFUSAL_LASTS (5 * TF_SECOND) /* when_full = delete_sent makes room within two seconds */
 #define SMALL_CHANGES_EVERY (30 * TF_SECOND)
 #define STALLED_CHANGES_EVERY (120 * TF_SECOND) /* a report costs about as much as 15 s of an idle connection */
 
@@ -48,6 +51,7 @@ struct tf_bridge {
     tf_time stalled_at; /* the first report of the current stall */
     uint64_t sampled_backlog;
     tf_time backlog_since; /* the first of the current samples above 0 */
+    tf_time refused_since; /* by this node's store; TF_NEVER: it takes messages */
     finder finders[];      /* one for each rule; the rules follow */
 };
 
@@ -72,8 +76,8 @@ static void set_problem(tf_bridge *bridge, size_t rule, const char *problem)
     }
 }
 
-/* Rules that give a source the same target share its lane. */
-static void add_source(tf_bridge *bridge, size_t at, tf_slice source)
+/* Rules that give a source the same target share its lane. is_new: the source was created while the bridge watched. */
+static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_new)
 {
     const tf_bridge_rule *rule = &bridge->config.rules[at];
     char target[TF_CHANNEL_NAME_MAX + 1];
@@ -95,6 +99,8 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source)
         if (lane != NULL) {
             tf_lane_free(lane);
         }
+    } else if (bridge->config.starts_new && rule->direction == TF_BRIDGE_PULL && !is_new) {
+        tf_lane_skip_history(lane);
     }
 }
 
@@ -111,7 +117,7 @@ static bool scan_store(tf_bridge *bridge)
         for (size_t i = 0; i < bridge->config.rule_count; i++) {
             const tf_bridge_rule *rule = &bridge->config.rules[i];
             if (rule->direction == TF_BRIDGE_PUSH && tf_pattern_matches(tf_slice_str(rule->source), stored.name)) {
-                add_source(bridge, i, stored.name);
+                add_source(bridge, i, stored.name, false);
             }
         }
     }
@@ -123,14 +129,15 @@ static void take_listings(tf_bridge *bridge, finder *f)
     size_t at = (size_t)(f - bridge->finders);
     for (tf_client_event event; tf_lease_peek(&f->watch, &event); tf_lease_pop(&f->watch)) {
         if (event.type == TF_CLIENT_OPENED && tf_channel_name_is_valid(event.name)) {
-            add_source(bridge, at, event.name);
+            add_source(bridge, at, event.name, tf_slice_eq(event.code, tf_slice_str(TF_LEASE_CREATED)));
         } else if (event.type == TF_CLIENT_CHANNEL_REFUSED) {
             set_problem(bridge, at, "bad_request: the peer cannot list its channels; upgrade it");
         }
     }
 }
 
-/* A pull of one name also opens it directly, because a watch is silent about a channel that it may not read. */
+/* A pull of one name also opens it directly, because a watch is silent about a channel that it may not read.
+ * A durable watch makes the peer record the first contact, and begin later channels at their first message. */
 static void start_finder(tf_bridge *bridge, size_t at)
 {
     const tf_bridge_rule *rule = &bridge->config.rules[at];
@@ -142,10 +149,12 @@ static void start_finder(tf_bridge *bridge, size_t at)
         return;
     }
     if (!tf_bridge_rule_is_pattern(rule)) {
-        add_source(bridge, at, tf_slice_str(rule->source));
+        add_source(bridge, at, tf_slice_str(rule->source), false);
     }
     tf_client *client = bridge->lanes.client;
-    tf_err err = client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source));
+    const tf_slice durable = tf_slice_str(bridge->config.starts_new ? TF_PULL_CURSOR_PREFIX : "");
+    tf_err err =
+        client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source), durable);
     if (err != TF_OK) {
         set_problem(bridge, at,
                     err == TF_ERR_NOMEM ? "overloaded: out of memory"
@@ -203,6 +212,32 @@ static bool may_be_in_flight(const tf_bridge *bridge, tf_time now)
     return now - bridge->backlog_since + SAMPLE_EVERY < 2 * rtt;
 }
 
+static tf_reported_store store_state(const tf_bridge *bridge)
+{
+    const tf_node *node = bridge->lanes.node;
+    const tf_refusal refusal = tf_hub_lasting_refusal(bridge->lanes.view.hub);
+    if (tf_node_store_damage(node) != NULL) {
+        return TF_REPORTED_DAMAGED;
+    }
+    if (refusal != TF_REFUSAL_NONE) {
+        return refusal == TF_REFUSAL_STORE_FULL ? TF_REPORTED_FULL : TF_REPORTED_DAMAGED;
+    }
+    return tf_node_inspect(node).damaged_ranges > 0 ? TF_REPORTED_DAMAGED : TF_REPORTED_OK;
+}
+
+/* Returns the state to report, which leaves out brief refusals. */
+static tf_reported_store sample_store(tf_bridge *bridge, tf_time now)
+{
+    tf_hub *hub = bridge->lanes.view.hub;
+    tf_hub_test_refusal(hub);
+    if (tf_hub_lasting_refusal(hub) == TF_REFUSAL_NONE || tf_node_store_damage(bridge->lanes.node) != NULL) {
+        bridge->refused_since = TF_NEVER;
+        return store_state(bridge);
+    }
+    bridge->refused_since = tf_time_min(bridge->refused_since, now);
+    return now - bridge->refused_since >= REFUSAL_LASTS ? store_state(bridge) : bridge->report.store;
+}
+
 /* Reports cost traffic on a metered link, so a backlog that moves only a little is reported rarely. */
 static void on_sample(void *ctx)
 {
@@ -230,8 +265,10 @@ static void on_sample(void *ctx)
                now - bridge->reported_at < tf_time_min((now - bridge->stalled_at) / 4, STALLED_CHANGES_EVERY)) {
         is_due = false;
     }
-    if ((change > 0 && is_due) || status.stalled != report->stalled || strcmp(status.reason, report->reason) != 0) {
-        *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled};
+    const tf_reported_store store = sample_store(bridge, now);
+    if ((change > 0 && is_due) || store != report->store || status.stalled != report->stalled ||
+        strcmp(status.reason, report->reason) != 0) {
+        *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled, .store = store};
         tf_bridge_reason_set(report->reason, tf_slice_str(status.reason));
         bridge->reported_at = now;
         if (bridge->reporter.client != NULL) {
@@ -240,7 +277,7 @@ static void on_sample(void *ctx)
         }
     }
     bridge->sampled_backlog = backlog;
-    tf_timer_set(&bridge->sample, backlog > 0 ? now + SAMPLE_EVERY : TF_NEVER);
+    tf_timer_set(&bridge->sample, backlog > 0 || bridge->refused_since != TF_NEVER ? now + SAMPLE_EVERY : TF_NEVER);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -283,7 +320,7 @@ static bool run(tf_local_task *task)
             tf_lane_free(lane);
         }
     }
-    if (has_worked && !tf_timer_is_set(&bridge->sample)) {
+    if (!tf_timer_is_set(&bridge->sample) && (has_worked || store_state(bridge) != bridge->report.store)) {
         tf_timer_set(&bridge->sample, tf_edge_now() + SAMPLE_EVERY);
     }
     return has_worked;
@@ -304,6 +341,7 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     }
     *bridge = (tf_bridge){.task = {.run = run, .free = free_task},
                           .size = size,
+                          .refused_since = TF_NEVER,
                           .config = *config,
                           .lanes = {.node = node, .view = view, .config = &bridge->config}};
     (void)snprintf(bridge->name, sizeof(bridge->name), "%s", config->name);
@@ -320,6 +358,7 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     for (size_t i = 0; i < config->rule_count; i++) {
         tf_inbox_init(&bridge->finders[i].watch.inbox, &bridge->ready, &bridge->finders[i]);
     }
+    bridge->report.store = store_state(bridge);
     tf_local_task_start(node, &bridge->task);
     (void)follow_peer(bridge);
     start_over(bridge);

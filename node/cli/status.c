@@ -40,7 +40,8 @@ static int show(const tf_admin_client *client)
     json_t *status = NULL;
     bool color = tf_out_is_terminal() && getenv("NO_COLOR") == NULL;
     bool redraws = client->watch && !client->json && tf_out_is_terminal();
-    int code = tf_admin_client_ask(client, "GET", redraws ? "/api/v1/status?limit=100" : "/api/v1/status", &status);
+    const char *path = redraws ? "/api/v1/status?summary=auto&limit=100" : "/api/v1/status?summary=auto";
+    int code = tf_admin_client_ask(client, "GET", client->json ? "/api/v1/status" : path, &status);
     if (code == TF_EXIT_OK && redraws) {
         redraw(status, color);
     } else if (code == TF_EXIT_OK && !client->json) {

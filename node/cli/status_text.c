@@ -184,16 +184,49 @@ static void print_enrollment(const json_t *enrollment, bool color, FILE *out)
     (void)fputc('\n', out);
 }
 
-static void print_vehicle(const json_t *peer, double now_ms, bool color, FILE *out)
+static void print_count(const json_t *object, const char *key, const char *words, FILE *out)
+{
+    if (number(object, key) > 0) {
+        (void)fprintf(out, ", %.0f %s", number(object, key), words);
+    }
+}
+
+static void print_last_seen(const json_t *peer, const json_t *fleet, FILE *out)
+{
+    cell age;
+    double unseen_ms = number(fleet, "time_ms") - number(peer, "last_seen_ms");
+    (void)tf_time_text(unseen_ms > 0 ? (tf_time)(unseen_ms / 1000) * TF_SECOND : 0, age.text);
+    (void)fprintf(out, ", last seen %s ago", age.text);
+}
+
+static void print_faults(const json_t *peer, FILE *out)
+{
+    cell offset;
+    double seconds = number(peer, "clock_offset_seconds");
+    (void)fputs(when(peer, "key_conflict", ", two nodes use this key"), out);
+    if (strcmp(text(peer, "store"), "ok") != 0) {
+        print_text(", store ", peer, "store", out);
+    }
+    print_count(peer, "lost", "lost", out);
+    if (seconds != 0) {
+        (void)tf_time_text((tf_time)(seconds < 0 ? -seconds : seconds) * TF_SECOND, offset.text);
+        (void)fprintf(out, ", clock %s %s", offset.text, seconds < 0 ? "behind" : "ahead");
+    }
+}
+
+static bool has_several_relays(const json_t *fleet)
+{
+    return json_array_size(json_object_get(fleet, "relays")) > 1;
+}
+
+static void print_vehicle(const json_t *peer, const json_t *fleet, bool color, FILE *out)
 {
     const json_t *uplinks = json_object_get(peer, "uplinks");
     const json_t *groups = json_object_get(peer, "groups");
-    double unseen_ms = now_ms - number(peer, "last_seen_ms");
-    cell age;
     print_text("  ", peer, "name", out);
     print_state(peer, color, out);
-    (void)fprintf(out, "%s%s", when(peer, "key_conflict", ", two nodes use this key"),
-                  when(peer, "joined", ", joined"));
+    print_faults(peer, out);
+    (void)fputs(when(peer, "joined", ", joined"), out);
     for (size_t i = 0; i < json_array_size(uplinks); i++) {
         const json_t *uplink = json_array_get(uplinks, i);
         (void)fprintf(out, "%s%s%s", i == 0 ? ", uplinks " : " + ", text(uplink, "state"),
@@ -202,9 +235,12 @@ static void print_vehicle(const json_t *peer, double now_ms, bool color, FILE *o
     if (json_is_number(json_object_get(peer, "backlog"))) {
         (void)fprintf(out, ", backlog %.0f", number(peer, "backlog"));
     }
+    print_count(peer, "waiting", "waiting", out);
+    if (has_several_relays(fleet)) {
+        print_text(", on ", peer, "relay", out);
+    }
     if (strcmp(text(peer, "state"), "down") == 0 || strcmp(text(peer, "state"), "offline") == 0) {
-        (void)tf_time_text(unseen_ms > 0 ? (tf_time)(unseen_ms / 1000) * TF_SECOND : 0, age.text);
-        (void)fprintf(out, ", last seen %s ago", age.text);
+        print_last_seen(peer, fleet, out);
     }
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const char *group = json_string_value(json_array_get(groups, i));
@@ -216,20 +252,80 @@ static void print_vehicle(const json_t *peer, double now_ms, bool color, FILE *o
     (void)fputc('\n', out);
 }
 
+static void print_fleet_relay(const json_t *relay, bool color, FILE *out)
+{
+    (void)color;
+    print_text("  relay ", relay, "name", out);
+    if (strcmp(text(relay, "state"), "up") == 0) {
+        (void)fprintf(out, ": %.0f connected\n", number(relay, "connected"));
+    } else {
+        (void)fprintf(out, ": %s, so its peers show as offline\n",
+                      strcmp(text(relay, "state"), "older") == 0 ? "runs an older release" : "has stopped reporting");
+    }
+}
+
+static void print_refused(const json_t *peer, const json_t *fleet, bool color, FILE *out)
+{
+    print_text("  ", peer, text(peer, "name")[0] != '\0' ? "name" : "id", out);
+    print_state(peer, color, out);
+    (void)fprintf(out, ", key %.8s", text(peer, "id"));
+    print_text(", from ", peer, "address", out);
+    print_last_seen(peer, fleet, out);
+    print_text("\n    ", peer, "reason", out);
+    (void)fputc('\n', out);
+}
+
+static void print_omitted(double total, const json_t *shown, const char *what, FILE *out)
+{
+    if (total > (double)json_array_size(shown)) {
+        (void)fprintf(out, "  ... and %.0f more %s; --json lists all\n", total - (double)json_array_size(shown), what);
+    }
+}
+
+static void print_fault_counts(const json_t *fleet, FILE *out)
+{
+    static const char *const faults[][2] = {{"key_conflicts", "with a key used twice"},
+                                            {"damaged", "damaged"},
+                                            {"full", "full"},
+                                            {"wrong_clocks", "with a wrong clock"},
+                                            {"refused_count", "refused"}};
+    const char *before = "\n  problems: ";
+    for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++) {
+        if (number(fleet, faults[i][0]) > 0) {
+            (void)fprintf(out, "%s%.0f %s", before, number(fleet, faults[i][0]), faults[i][1]);
+            before = ", ";
+        }
+    }
+}
+
 static void print_fleet(const json_t *fleet, bool color, FILE *out)
 {
     const json_t *states = json_object_get(fleet, "states");
     const json_t *peers = json_object_get(fleet, "peers");
+    const json_t *refused = json_object_get(fleet, "refused");
     if (fleet == NULL) {
         return;
     }
     (void)fprintf(
-        out, "\nfleet: %.0f enrolled: %.0f up, %.0f degraded, %.0f stalled, %.0f down, %.0f offline; backlog %.0f\n",
+        out, "\nfleet: %.0f enrolled: %.0f up, %.0f degraded, %.0f stalled, %.0f down, %.0f offline; backlog %.0f",
         number(fleet, "enrolled"), number(states, "up"), number(states, "degraded"), number(states, "stalled"),
         number(states, "down"), number(states, "offline"), number(fleet, "backlog"));
-    for (size_t i = 0; i < json_array_size(peers); i++) {
-        print_vehicle(json_array_get(peers, i), number(fleet, "time_ms"), color, out);
+    print_count(fleet, "waiting", "waiting", out);
+    print_count(fleet, "lost", "lost", out);
+    print_fault_counts(fleet, out);
+    print_text("\n  these rows may be out of date: ", fleet, "problem", out);
+    (void)fputc('\n', out);
+    if (has_several_relays(fleet)) {
+        print_each(json_object_get(fleet, "relays"), print_fleet_relay, color, out);
     }
+    for (size_t i = 0; i < json_array_size(peers); i++) {
+        print_vehicle(json_array_get(peers, i), fleet, color, out);
+    }
+    print_omitted(number(fleet, "matched"), peers, "peers", out);
+    for (size_t i = 0; i < json_array_size(refused); i++) {
+        print_refused(json_array_get(refused, i), fleet, color, out);
+    }
+    print_omitted(number(fleet, "refused_count"), refused, "refused keys", out);
 }
 
 static void print_channel(const json_t *channel, bool color, FILE *out)
@@ -313,6 +409,7 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     const json_t *totals = json_object_get(status, "totals");
     const json_t *store = json_object_get(status, "store");
     const json_t *circuits = json_object_get(status, "circuits");
+    const bool is_summary = json_is_true(json_object_get(status, "summary"));
     print_text("relay: ", status, text(status, "uri")[0] != '\0' ? "uri" : "id", out);
     (void)fprintf(out, "\n  version: %s, running for %s\n  state: %s", text(status, "version"),
                   span(status, "uptime_seconds").text,
@@ -348,7 +445,15 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     }
     print_fleet(json_object_get(status, "fleet"), color, out);
     print_each(json_object_get(status, "peers"), print_peer, color, out);
+    if (is_summary) {
+        double others = number(peers, "up") + number(peers, "degraded") + number(peers, "down") +
+                        number(peers, "offline") - number(json_object_get(status, "fleet"), "sessions");
+        print_omitted(others, json_object_get(status, "peers"), "peers that are not enrolled", out);
+    }
     print_each(json_object_get(status, "channels"), print_channel, color, out);
+    if (is_summary) {
+        print_omitted(number(store, "channels"), json_object_get(status, "channels"), "channels", out);
+    }
     print_gateway(json_object_get(status, "websocket"), color, out);
     print_mqtt(json_object_get(status, "mqtt"), color, out);
 }

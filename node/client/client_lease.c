@@ -71,6 +71,9 @@ static tf_bridge_report sum_reports(const tf_client *client)
         if (report != NULL && sum.stalled == 0) {
             memcpy(sum.reason, report->reason, sizeof(sum.reason));
         }
+        if (report != NULL && report->store > sum.store) {
+            sum.store = report->store;
+        }
         sum.backlog += report != NULL ? report->backlog : 0;
         sum.stalled += report != NULL ? report->stalled : 0;
     }
@@ -86,6 +89,10 @@ tf_err tf_client_report_push(tf_client *client)
     uint8_t bytes[TF_RESULT_SMALL_MAX];
     tf_writer w;
     tf_bridge_report sum = sum_reports(client);
+    const tf_reported_store store = sum.store;
+    if (store == client->conn->reported_store) {
+        sum.store = TF_REPORTED_NOTHING;
+    }
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_bridge_report_write(&w, &sum);
     TF_ASSERT(tf_wr_ok(&w));
@@ -99,16 +106,19 @@ tf_err tf_client_report_push(tf_client *client)
     if (err == TF_OK && client->conn->config.pipelines) { /* such a peer serves this call */
         client->peer_order = TF_ORDER_GUARDED;
     }
+    if (err == TF_OK) {
+        client->conn->reported_store = store;
+    }
     return err == TF_ERR_AGAIN ? TF_OK : err;
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
-tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern)
+tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern, tf_slice durable)
 {
     tf_hub_clock(client->rpc, now);
-    tf_err err =
-        tf_client_follow_new(client, pattern, &(tf_subscribe){.from.kind = TF_FROM_FIRST}, true, &lease->watch);
+    tf_err err = tf_client_follow_new(client, pattern, &(tf_subscribe){.from.kind = TF_FROM_FIRST, .durable = durable},
+                                      true, &lease->watch);
     if (err == TF_OK) {
         lease->watch->inbox = &lease->inbox;
         begin(lease, client);
@@ -142,6 +152,11 @@ tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_sl
         tf_lease_end(lease, now);
     }
     return err;
+}
+
+void tf_lease_skip_history(const tf_lease *lease)
+{
+    lease->channel->from.kind = TF_FROM_NEW;
 }
 
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes)

@@ -91,6 +91,7 @@ struct tf_front_host {
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
     void *relay;
     tf_reloads reloads;
+    struct tf_presence_node *presence;
     struct tf_admitter *admitter;
     struct tf_registry_node *registry; /* the admitter's */
     struct tf_monitor *monitor;

@@ -1,14 +1,17 @@
 #include "node/monitor/fleet.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
+#include "node/fleet/presence_node.h"
 #include "node/fleet/registry_node.h"
-#include "node/sys/edge_mem.h"
+#include "node/hub/hub_table.h"
+#include "node/monitor/waiting.h"
+#include "node/runtime/inspect.h"
 
-typedef struct session_list {
-    const tf_peer_row **rows; /* the best of each enrolled key, sorted by id */
-    size_t count;
-} session_list;
+#define SIGHTING_DELAY_MS 90000   /* a sighting can reach the registry this much later */
+#define CONFLICT_SHOWN_MS 3600000 /* a second node that runs is refused again much sooner */
+#define DAY_MS 86400000           /* for signs that recur only when a vehicle is driven again */
 
 const char *tf_fleet_state_name(tf_fleet_state state)
 {
@@ -16,80 +19,205 @@ const char *tf_fleet_state_name(tf_fleet_state state)
     return names[state];
 }
 
-static int compare_id_with_session(const void *id, const void *session)
+static bool is_recent(const tf_fleet *fleet, int64_t time_ms, int64_t span_ms)
 {
-    return memcmp(id, &(*(const tf_peer_row *const *)session)->id, sizeof(tf_node_id));
+    return time_ms != 0 && llabs(fleet->now_ms - time_ms) < span_ms;
 }
 
-/* Of one key's sessions, the first works, has bridges and is the healthiest, in this order of importance. */
-static int compare_sessions(const void *left, const void *right)
-{
-    const tf_peer_row *a = *(const tf_peer_row *const *)left;
-    const tf_peer_row *b = *(const tf_peer_row *const *)right;
-    int order = compare_id_with_session(&a->id, right);
-    order = order != 0 ? order : (a->health.state == TF_HEALTH_DOWN) - (b->health.state == TF_HEALTH_DOWN);
-    order = order != 0 ? order : b->report.is_known - a->report.is_known;
-    order = order != 0 ? order : (int)b->health.state - (int)a->health.state;
-    return order != 0 ? order : (b->since > a->since) - (b->since < a->since);
-}
+/* -- relays and refusals ------------------------------------------------------------------------------------------- */
 
-/* Returns the number of all sessions of enrolled keys. */
-static size_t list_sessions(const tf_survey *survey, session_list *out)
+static bool has_ever_reported(const tf_rows *rows, const tf_registry_relay *registered)
 {
-    size_t all = 0;
-    for (size_t i = 0; i < survey->row_count; i++) {
-        if (survey->rows[i].is_enrolled) {
-            out->rows[all++] = &survey->rows[i];
+    tf_presence_relay relay;
+    for (const tf_row *at = NULL; tf_presence_next_relay(rows, &at, &relay);) {
+        if (tf_node_id_eq(&relay.key, &registered->key) || strcmp(relay.name, registered->address) == 0) {
+            return true;
         }
     }
-    qsort((void *)out->rows, all, sizeof(const tf_peer_row *), compare_sessions);
-    for (size_t i = 0; i < all; i++) {
-        if (out->count == 0 || compare_id_with_session(&out->rows[i]->id, (void *)&out->rows[out->count - 1]) != 0) {
-            out->rows[out->count++] = out->rows[i];
-        }
-    }
-    return all;
+    return false;
 }
 
-static tf_fleet_row make_row(const tf_sightings *sightings, const session_list *sessions, const tf_registry_peer *peer,
-                             int64_t now_ms)
+static int compare_relays(const void *left, const void *right)
 {
-    tf_fleet_row row = {.id = peer->key, .state = TF_FLEET_OFFLINE, .seen_ms = peer->seen_ms};
-    const tf_peer_row *const *found =
-        (const tf_peer_row *const *)bsearch(&peer->key, (const void *)sessions->rows, sessions->count,
-                                            sizeof(const tf_peer_row *), compare_id_with_session);
-    memcpy(row.name, peer->name, sizeof(row.name));
-    if (found == NULL) {
-        row.report = tf_sightings_last_report(sightings, &peer->key, peer->seen_ms);
+    const tf_presence_relay *a = &((const tf_fleet_relay *)left)->relay;
+    const tf_presence_relay *b = &((const tf_fleet_relay *)right)->relay;
+    int order = strverscmp(a->name, b->name);
+    return order != 0 ? order : memcmp(&a->key, &b->key, sizeof(a->key));
+}
+
+static void list_relays(const tf_sightings *s, tf_fleet *out)
+{
+    tf_registry_relay registered[TF_REGISTRY_RELAYS_MAX];
+    tf_presence_relay relay;
+    const tf_presence_relay *self = tf_presence_node_self(s->presence);
+    out->relays[out->relay_count++].relay = *self;
+    for (const tf_row *at = NULL;
+         out->relay_count <= TF_PRESENCE_RELAYS_MAX && tf_presence_node_next_relay(s->presence, &at, &relay);) {
+        if (relay.run != self->run) {
+            out->relays[out->relay_count++].relay = relay;
+        }
+    }
+    const size_t count = out->is_loaded && tf_hub_is_shared(tf_node_inspect(s->node).hub)
+                             ? tf_registry_relays(tf_registry_node_rows(s->registry), out->now_ms, registered)
+                             : 0;
+    for (const tf_registry_relay *r = registered; r < registered + count; r++) {
+        if (!tf_node_id_eq(&r->key, &self->key) && !has_ever_reported(tf_presence_node_rows(s->presence), r)) {
+            tf_fleet_relay *older = &out->relays[out->relay_count++];
+            *older = (tf_fleet_relay){.relay.key = r->key, .is_older = true};
+            (void)snprintf(older->relay.name, sizeof(older->relay.name), "%s", r->address);
+        }
+    }
+    qsort(out->relays, out->relay_count, sizeof(*out->relays), compare_relays);
+}
+
+static int compare_refusals(const void *left, const void *right)
+{
+    const tf_presence_refusal *a = left;
+    const tf_presence_refusal *b = right;
+    if ((a->name[0] == '\0') != (b->name[0] == '\0')) {
+        return a->name[0] == '\0' ? 1 : -1;
+    }
+    int order = strverscmp(a->name, b->name);
+    return order != 0 ? order : memcmp(&a->key, &b->key, sizeof(a->key));
+}
+
+static bool was_enrolled_since(const tf_sightings *s, const tf_presence_refusal *refusal)
+{
+    tf_registry_peer former;
+    return tf_sightings_is_enrolled(s, &refusal->key) ||
+           (tf_registry_find_former(tf_registry_node_rows(s->registry), &refusal->key, &former) &&
+            strcmp(former.name, refusal->name) != 0);
+}
+
+static void list_refusals(const tf_sightings *s, tf_fleet *out)
+{
+    tf_presence_refusal refusal;
+    for (const tf_row *at = NULL; tf_presence_next_refusal(tf_presence_node_rows(s->presence), &at, &refusal);) {
+        if (is_recent(out, refusal.time_ms, DAY_MS) && !was_enrolled_since(s, &refusal)) {
+            out->refusals[out->refusal_count++] = refusal;
+        }
+    }
+    qsort(out->refusals, out->refusal_count, sizeof(*out->refusals), compare_refusals);
+}
+
+/* -- rows ---------------------------------------------------------------------------------------------------------- */
+
+static tf_fleet_relay *relay_of(const tf_fleet *fleet, const tf_presence_session *session)
+{
+    for (size_t i = 0; i < fleet->relay_count; i++) {
+        if (fleet->relays[i].relay.run == session->run) {
+            return &fleet->relays[i];
+        }
+    }
+    return NULL;
+}
+
+/* A relay that the peer has left keeps its session for a while, but has not heard from it since. */
+static bool is_better(const tf_presence_session *a, const tf_presence_session *b)
+{
+    if ((a->state > TF_PRESENCE_DOWN) != (b->state > TF_PRESENCE_DOWN)) {
+        return a->state > TF_PRESENCE_DOWN;
+    }
+    return a->has_bridges != b->has_bridges ? a->has_bridges : a->heard_ms > b->heard_ms;
+}
+
+static void choose_session(const tf_fleet *fleet, const tf_presence_peer *peer, tf_fleet_row *row)
+{
+    const char *reason = "not connected";
+    for (const tf_presence_session *s = peer->sessions; s < peer->sessions + peer->session_count; s++) {
+        tf_fleet_relay *relay = relay_of(fleet, s);
+        const bool is_outdated = tf_presence_is_earlier(s->heard_ms, peer->facts.heard_ms);
+        if (relay == NULL || (is_outdated && (s->state == TF_PRESENCE_DOWN || !relay->relay.is_live))) {
+            continue;
+        }
+        if (!relay->relay.is_live) {
+            reason = "its relay has stopped reporting";
+        } else if (row->relay == NULL || is_better(s, &row->session)) {
+            row->session = *s;
+            row->relay = relay;
+        }
+    }
+    if (row->relay == NULL) {
+        (void)snprintf(row->session.reason, sizeof(row->session.reason), "%s", reason);
+    }
+}
+
+static tf_fleet_row make_row(const tf_sightings *s, const tf_fleet *fleet, const tf_registry_peer *enrolled)
+{
+    tf_presence_peer peer;
+    tf_presence_node_find_peer(s->presence, &enrolled->key, &peer);
+    tf_fleet_row row = {.id = enrolled->key,
+                        .facts = peer.facts,
+                        .seen_ms = enrolled->seen_ms,
+                        .has_key_conflict = is_recent(fleet, peer.facts.conflict_ms, CONFLICT_SHOWN_MS)};
+    memcpy(row.name, enrolled->name, sizeof(row.name));
+    choose_session(fleet, &peer, &row);
+    if (row.session.state > TF_PRESENCE_DOWN) {
+        row.state = row.session.state == TF_PRESENCE_UP ? TF_FLEET_UP : TF_FLEET_DEGRADED;
+        row.seen_ms = fleet->now_ms;
+        if (!row.session.has_bridges) {
+            row.facts = (tf_presence_facts){.clock_s = peer.facts.clock_s};
+        } else if (row.facts.report.stalled > 0) {
+            row.state = TF_FLEET_STALLED;
+        }
         return row;
     }
-    row.session = *found;
-    row.report = row.session->report;
-    if (row.session->health.state == TF_HEALTH_DOWN) {
-        row.state = TF_FLEET_DOWN;
+    row.state = row.relay != NULL ? TF_FLEET_DOWN : TF_FLEET_OFFLINE;
+    if (enrolled->seen_ms <= peer.noted_ms + SIGHTING_DELAY_MS) {
+        row.seen_ms = peer.facts.heard_ms;
+    } else if (peer.session_count == 0) { /* its last session was on a relay of release 0.3 */
+        row.facts = (tf_presence_facts){0};
         return row;
     }
-    row.state = row.session->health.state == TF_HEALTH_UP ? TF_FLEET_UP : TF_FLEET_DEGRADED;
-    row.state = row.report.is_stalled ? TF_FLEET_STALLED : row.state;
-    row.seen_ms = now_ms;
+    row.is_missing = !peer.facts.has_left;
     return row;
 }
 
-/* A key conflict is the worst problem. A peer that has left with a backlog comes before those that are up. */
+static void count_row(tf_fleet *fleet, const tf_fleet_row *row)
+{
+    fleet->enrolled++;
+    fleet->states[row->state]++;
+    fleet->stores[row->facts.report.store]++;
+    fleet->missing += row->is_missing;
+    fleet->key_conflicts += row->has_key_conflict;
+    fleet->wrong_clocks += row->facts.clock_s != 0;
+    fleet->backlog += row->facts.report.backlog;
+    fleet->waiting += row->waiting;
+    fleet->lost += row->lost;
+    if (row->relay != NULL && row->state != TF_FLEET_DOWN) {
+        fleet->connected++;
+        row->relay->connected++;
+    }
+}
+
+/* The first condition that holds gives the rank. Faults that need an operator come before those of the network. */
 static int rank(const tf_fleet_row *row)
 {
-    if (row->session != NULL && row->session->has_key_conflict) {
-        return -1;
+    const tf_bridge_report *report = &row->facts.report;
+    const bool conditions[] = {
+        row->has_key_conflict,
+        report->store > TF_REPORTED_OK,
+        row->state == TF_FLEET_STALLED,
+        row->lost > 0,
+        row->state == TF_FLEET_DOWN,
+        row->state == TF_FLEET_DEGRADED,
+        row->facts.clock_s != 0,
+        row->state == TF_FLEET_OFFLINE && report->backlog + report->stalled + row->waiting > 0,
+        row->state == TF_FLEET_UP,
+        true,
+    };
+    int at = 0;
+    while (!conditions[at]) {
+        at++;
     }
-    bool has_left_work = row->state == TF_FLEET_OFFLINE && (row->report.backlog > 0 || row->report.is_stalled);
-    return has_left_work ? 2 * TF_FLEET_UP - 1 : 2 * (int)row->state;
+    return at;
 }
 
 static int compare_rows(const void *left, const void *right)
 {
     const tf_fleet_row *a = left;
     const tf_fleet_row *b = right;
-    return rank(a) != rank(b) ? rank(a) - rank(b) : strverscmp(a->name, b->name);
+    return a->rank != b->rank ? a->rank - b->rank : strverscmp(a->name, b->name);
 }
 
 static uint64_t count_invitations(const tf_rows *rows, int64_t now_ms)
@@ -102,44 +230,57 @@ static uint64_t count_invitations(const tf_rows *rows, int64_t now_ms)
     return count;
 }
 
-tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_fleet_select *select, const void *ctx,
-                        tf_fleet *out)
+static tf_err list_peers(const tf_sightings *s, tf_fleet_select *select, const void *ctx, tf_fleet *out)
 {
-    const tf_sightings *sightings = tf_monitor_sightings(monitor);
-    *out = (tf_fleet){0};
-    if (sightings->registry == NULL) {
-        return TF_OK;
-    }
-    const tf_rows *rows = tf_registry_node_rows(sightings->registry);
-    session_list sessions = {.rows = (const tf_peer_row **)calloc(survey->row_count + 1, sizeof(const tf_peer_row *))};
-    out->rows = calloc((select != NULL ? tf_registry_peer_count(rows) : 0) + 1, sizeof(tf_fleet_row));
-    if (sessions.rows == NULL || out->rows == NULL) {
-        free((void *)sessions.rows);
-        return TF_ERR_NOMEM;
-    }
-    out->sessions = list_sessions(survey, &sessions);
-    out->now_ms = tf_registry_node_now_ms(sightings->registry);
-    out->problem = tf_registry_node_problem(sightings->registry);
-    out->invitations = count_invitations(rows, out->now_ms);
+    tf_waiting waiting;
     tf_registry_peer peer;
-    for (const tf_row *at = NULL; tf_registry_next_peer(rows, &at, &peer);) {
-        tf_registry_node_freshen(sightings->registry, &peer);
-        tf_fleet_row row = make_row(sightings, &sessions, &peer, out->now_ms);
-        out->enrolled++;
-        out->states[row.state]++;
-        out->backlog += row.report.backlog;
+    tf_err err = tf_waiting_count(&waiting, s->node);
+    for (const tf_row *at = NULL;
+         err == TF_OK && tf_registry_next_peer(tf_registry_node_rows(s->registry), &at, &peer);) {
+        tf_registry_node_freshen(s->registry, &peer);
+        tf_fleet_row row = make_row(s, out, &peer);
+        row.waiting = tf_waiting_for(&waiting, &peer.key);
+        row.rank = rank(&row);
+        count_row(out, &row);
         if (select != NULL && select(ctx, &peer, row.state)) {
             out->rows[out->row_count++] = row;
         }
     }
-    free((void *)sessions.rows);
+    tf_waiting_clear(&waiting);
     qsort(out->rows, out->row_count, sizeof(tf_fleet_row), compare_rows);
-    return TF_OK;
+    return err;
+}
+
+tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_fleet_select *select, const void *ctx,
+                        tf_fleet *out)
+{
+    const tf_sightings *s = tf_monitor_sightings(monitor);
+    const tf_rows *rows = tf_registry_node_rows(s->registry);
+    const size_t refusals = tf_rows_count(tf_presence_node_rows(s->presence), TF_PRESENCE_REFUSAL);
+    *out = (tf_fleet){.now_ms = tf_registry_node_now_ms(s->registry),
+                      .is_loaded = tf_registry_node_is_loaded(s->registry) && tf_presence_node_is_loaded(s->presence),
+                      .problem = tf_registry_node_problem(s->registry),
+                      .rows = calloc((select != NULL ? tf_registry_peer_count(rows) : 0) + 1, sizeof(tf_fleet_row)),
+                      .relays = calloc(TF_FLEET_RELAYS_MAX, sizeof(tf_fleet_relay)),
+                      .refusals = calloc(refusals + 1, sizeof(tf_presence_refusal))};
+    if (out->rows == NULL || out->relays == NULL || out->refusals == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < survey->row_count; i++) {
+        out->sessions += survey->rows[i].is_enrolled;
+        out->session_states[survey->rows[i].health.state] += survey->rows[i].is_enrolled;
+    }
+    out->invitations = count_invitations(rows, out->now_ms);
+    list_relays(s, out);
+    list_refusals(s, out);
+    return tf_registry_peer_count(rows) > 0 ? list_peers(s, select, ctx, out) : TF_OK;
 }
 
 void tf_fleet_clear(tf_fleet *fleet)
 {
     free(fleet->rows);
+    free(fleet->relays);
+    free(fleet->refusals);
 }
 
 void tf_fleet_move_to_top(tf_fleet *fleet, tf_slice name)
@@ -157,7 +298,7 @@ void tf_fleet_move_to_top(tf_fleet *fleet, tf_slice name)
 bool tf_monitor_find_enrolled(const tf_monitor *monitor, const tf_node_id *id, tf_registry_peer *out)
 {
     const tf_registry_node *registry = tf_monitor_sightings(monitor)->registry;
-    if (registry == NULL || !tf_registry_find_peer(tf_registry_node_rows(registry), id, out)) {
+    if (!tf_registry_find_peer(tf_registry_node_rows(registry), id, out)) {
         return false;
     }
     tf_registry_node_freshen(registry, out);

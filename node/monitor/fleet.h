@@ -1,9 +1,12 @@
-/* The enrolled peers of a relay's store, each with the state of its best session on this relay. */
+/* The enrolled and refused peers of a relay's store. It is made from shared state, so every relay shows the same. */
 #ifndef TF_NODE_MONITOR_FLEET_H
 #define TF_NODE_MONITOR_FLEET_H
 
+#include "node/fleet/presence.h"
 #include "node/fleet/registry.h"
 #include "node/monitor/peers.h"
+
+#define TF_FLEET_RELAYS_MAX (1 + TF_PRESENCE_RELAYS_MAX + TF_REGISTRY_RELAYS_MAX)
 
 /* In the order in which rows are listed. */
 typedef enum tf_fleet_state {
@@ -17,26 +20,51 @@ typedef enum tf_fleet_state {
 
 const char *tf_fleet_state_name(tf_fleet_state state);
 
+typedef struct tf_fleet_relay {
+    tf_presence_relay relay;
+    uint64_t connected;
+    bool is_older; /* its release shares no sessions */
+} tf_fleet_relay;
+
 typedef struct tf_fleet_row {
     tf_node_id id;
-    char name[TF_PEER_NAME_MAX + 1];
-    tf_fleet_state state;
-    tf_peer_report report;
+    tf_presence_session session; /* the best one; of an offline peer, only its `reason` is set */
+    tf_presence_facts facts;
+    tf_fleet_relay *relay; /* NULL: it is offline */
     int64_t seen_ms;
-    const tf_peer_row *session; /* in the survey; NULL: it has none */
+    uint64_t waiting;
+    uint64_t lost;
+    tf_fleet_state state;
+    int rank; /* the lower, the worse */
+    char name[TF_PEER_NAME_MAX + 1];
+    bool has_key_conflict;
+    bool is_missing; /* it is not connected, and did not close its last session */
 } tf_fleet_row;
 
-/* A copy that stays valid as long as the survey from which it was made. */
+/* A copy that stays valid while the node runs. */
 typedef struct tf_fleet {
     uint64_t enrolled;
     uint64_t states[TF_FLEET_STATES];
+    uint64_t stores[TF_REPORTED_STORES];
+    uint64_t connected;
+    uint64_t missing;
+    uint64_t key_conflicts;
+    uint64_t wrong_clocks;
     uint64_t backlog;
-    uint64_t sessions;
+    uint64_t waiting;
+    uint64_t lost;
+    uint64_t sessions; /* on this relay */
+    uint64_t session_states[TF_HEALTH_STATES];
     uint64_t invitations; /* open ones */
     int64_t now_ms;
+    bool is_loaded;
     const char *problem; /* static; NULL: the list of peers is up to date */
     tf_fleet_row *rows;  /* the selected ones, problems first */
     size_t row_count;
+    tf_fleet_relay *relays; /* by name */
+    size_t relay_count;
+    tf_presence_refusal *refusals; /* by name */
+    size_t refusal_count;
 } tf_fleet;
 
 typedef bool tf_fleet_select(const void *ctx, const tf_registry_peer *peer, tf_fleet_state state);

@@ -8,6 +8,7 @@
 #include "node/runtime/grants.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
+#include "node/runtime/loop.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 
@@ -15,14 +16,18 @@
 #define CONFLICT_SHOWN (3600 * TF_SECOND)
 
 typedef struct session {
+    tf_list_node in_new;
+    uint64_t number;
     tf_route_totals counted[TF_ROUTE_COUNT]; /* already added to an account */
     uint64_t metered_sent;                   /* likewise */
     uint64_t metered_received;
     uint64_t dropped;
+    tf_time began_at;
     tf_time seen_at;
     tf_time since;
     tf_time grace_until; /* 0: over */
     tf_health health;
+    bool was_enrolled; /* when it began */
     bool was_whole;  /* both routes have been up together */
     bool was_spread; /* and they came from different hosts then */
 } session;
@@ -30,6 +35,8 @@ typedef struct session {
 struct tf_monitor {
     tf_map sessions;
     tf_sightings sightings;
+    tf_list new_sessions; /* of enrolled keys, oldest first; they are noted again when their grace ends */
+    tf_timer grace;
     uint64_t dropped;
     tf_account other;
     tf_node *node;
@@ -61,18 +68,35 @@ static bool has_own_account(const tf_node *node, const tf_grant *grant)
     return named == NULL || named->kind != TF_KNOWN_CONFIGURED || tf_node_id_eq(&named->id, &grant->id);
 }
 
-static session *session_of(tf_monitor *m, const tf_connection_view *c, tf_time now)
+static session *find_session(const tf_monitor *m, uint64_t number)
 {
     uint64_t found = 0;
-    if (tf_map_get(&m->sessions, c->session, &found)) {
-        return (session *)(uintptr_t)found;
+    return tf_map_get(&m->sessions, number, &found) ? (session *)(uintptr_t)found : NULL;
+}
+
+static session *session_of(tf_monitor *m, const tf_connection_view *c, tf_time now)
+{
+    session *s = find_session(m, c->session);
+    if (s != NULL) {
+        return s;
     }
-    session *s = tf_alloc(m->sessions.mem, sizeof(*s));
+    s = tf_alloc(m->sessions.mem, sizeof(*s));
     if (s == NULL || tf_map_put(&m->sessions, c->session, (uintptr_t)s) != TF_OK) {
         tf_free(m->sessions.mem, s, sizeof(*s));
         return NULL;
     }
-    *s = (session){.since = now, .grace_until = now + START_GRACE, .health = {.reason = "", .state = TF_HEALTH_UP}};
+    *s = (session){.number = c->session,
+                   .began_at = now,
+                   .since = now,
+                   .grace_until = now + START_GRACE,
+                   .health = {.reason = "", .state = TF_HEALTH_UP}};
+    s->was_enrolled = tf_sightings_is_enrolled(&m->sightings, &c->peer_id);
+    if (s->was_enrolled) {
+        if (tf_list_is_empty(&m->new_sessions)) {
+            tf_timer_set(&m->grace, s->grace_until);
+        }
+        tf_list_append(&m->new_sessions, &s->in_new);
+    }
     tf_account *account = account_of(m, &c->peer_id);
     account->sessions++;
     account->newest_session = c->session;
@@ -173,6 +197,62 @@ static session *update(tf_monitor *m, const tf_connection_view *c, tf_account *a
     return s;
 }
 
+/* The best session works, is that of a relay, has bridges and is the healthiest, in this order of importance. */
+static unsigned merit_of(const tf_connection_view *c, const session *s)
+{
+    return 16u * (s->health.state != TF_HEALTH_DOWN) + 8u * c->agreed->peer_exclusive +
+           4u * (tf_conn_bridge_report(c->conn) != NULL) + s->health.state;
+}
+
+/* Records the best session of a key, if it is enrolled and has one besides `ending`. */
+static void note_key(const tf_monitor *m, const tf_node_id *key, const tf_connection *ending)
+{
+    tf_connection_view best = {0};
+    const session *chosen = NULL;
+    if (!tf_sightings_is_enrolled(&m->sightings, key)) {
+        return;
+    }
+    for (const tf_connection *at = NULL; (at = tf_connection_next_of(m->node, key, at)) != NULL;) {
+        const tf_connection_view view = tf_connection_inspect(at);
+        const session *s = at != ending ? find_session(m, view.session) : NULL;
+        if (s != NULL && (chosen == NULL || merit_of(&view, s) > merit_of(&best, chosen))) {
+            best = view;
+            chosen = s;
+        }
+    }
+    if (chosen != NULL) {
+        tf_peer_stats stats = {0};
+        tf_connection_add_stats(best.connection, false, &stats);
+        tf_sightings_note(&m->sightings, &best, &chosen->health, &stats);
+    }
+}
+
+static void end_graces(void *ctx)
+{
+    tf_monitor *m = ctx;
+    for (tf_list_node *first; (first = tf_list_first(&m->new_sessions)) != NULL;) {
+        const session *s = TF_CONTAINER(first, session, in_new);
+        if (tf_edge_now() < s->began_at + START_GRACE) {
+            tf_timer_set(&m->grace, s->began_at + START_GRACE);
+            return;
+        }
+        tf_list_remove(first);
+        const tf_connection *c = tf_connection_by_session(m->node, s->number);
+        if (c != NULL) {
+            const tf_connection_view view = tf_connection_inspect(c);
+            tf_peer_stats stats;
+            (void)update(m, &view, account_of(m, &view.peer_id), &stats);
+            note_key(m, &view.peer_id, NULL);
+        }
+    }
+}
+
+static void observe_refusal(void *observer, const tf_refused_peer *peer)
+{
+    const tf_monitor *m = observer;
+    tf_sightings_refused(&m->sightings, peer);
+}
+
 static void observe(void *observer, const tf_connection *connection, tf_change change)
 {
     tf_monitor *m = observer;
@@ -188,6 +268,11 @@ static void observe(void *observer, const tf_connection *connection, tf_change c
     }
     tf_account *account = account_of(m, &c->peer_id);
     session *s = update(m, c, account, &stats);
+    if (change == TF_CHANGE_ENDED && s != NULL &&
+        (s->was_enrolled || tf_sightings_is_enrolled(&m->sightings, &c->peer_id))) {
+        tf_sightings_note(&m->sightings, c, NULL, NULL);
+    }
+    note_key(m, &c->peer_id, change == TF_CHANGE_ENDED ? connection : NULL);
     if (s == NULL || change != TF_CHANGE_ENDED) {
         return;
     }
@@ -198,18 +283,20 @@ static void observe(void *observer, const tf_connection *connection, tf_change c
     if (s->health.state != TF_HEALTH_DOWN) {
         tf_sightings_saw(&m->sightings, c);
     }
-    tf_sightings_ended(&m->sightings, c);
+    tf_list_remove(&s->in_new);
     (void)tf_map_remove(&m->sessions, c->session);
     tf_free(m->sessions.mem, s, sizeof(*s));
 }
 
-tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry)
+tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry, struct tf_presence_node *presence)
 {
     tf_monitor *m = malloc(sizeof(*m));
     if (m != NULL) {
-        *m = (tf_monitor){.node = node, .other = {.label = TF_MONITOR_OTHER}};
+        *m = (tf_monitor){.sightings = {node, registry, presence}, .node = node, .other = {.label = TF_MONITOR_OTHER}};
         tf_map_init(&m->sessions, tf_node_inspect(node).mem, tf_rand_u64(tf_edge_rand()));
-        tf_sightings_init(&m->sightings, node, registry);
+        tf_list_init(&m->new_sessions);
+        tf_timer_init(&m->grace, node, end_graces, m);
+        tf_node_observe_refusals(node, observe_refusal, m);
         tf_node_observe(node, observe, m);
     }
     return m;
@@ -223,11 +310,12 @@ void tf_monitor_free(tf_monitor *m)
         return;
     }
     tf_node_observe(m->node, NULL, NULL);
+    tf_node_observe_refusals(m->node, NULL, NULL);
     for (size_t at = 0; tf_map_next(&m->sessions, &at, &key, &value);) {
         tf_free(m->sessions.mem, (session *)(uintptr_t)value, sizeof(session));
     }
     tf_map_clear(&m->sessions);
-    tf_sightings_clear(&m->sightings);
+    tf_timer_stop(&m->grace);
     free(m->accounts);
     free(m);
 }
@@ -269,6 +357,7 @@ void tf_monitor_note_connected(tf_monitor *m)
         const tf_connection_view view = tf_connection_inspect(at);
         if (view.live != 0) {
             tf_sightings_saw(&m->sightings, &view);
+            note_key(m, &view.peer_id, NULL);
         }
     }
     tf_sightings_prune(&m->sightings);
@@ -402,6 +491,7 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
         if (s == NULL) {
             return TF_ERR_NOMEM;
         }
+        note_key(m, &c->peer_id, NULL);
         tf_traffic_stats traffic = tf_connection_traffic(at);
         add_gauges(&out->accounts[index].now, &s->health, &stats);
         add_traffic(&out->accounts[index].now, &traffic);

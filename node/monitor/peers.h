@@ -1,4 +1,4 @@
-/* Follows the state of a node's sessions, and keeps totals per configured key that outlast them. It sets no timer. */
+/* Follows the state of a node's sessions, and keeps totals per configured key that outlast them. */
 #ifndef TF_NODE_MONITOR_PEERS_H
 #define TF_NODE_MONITOR_PEERS_H
 
@@ -92,9 +92,9 @@ typedef struct tf_survey {
 
 typedef struct tf_monitor tf_monitor;
 
-/* Create it before the node first runs, call tf_monitor_configure, and free it before the node and the registry, which
- * may be NULL. NULL: out of memory. */
-tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry);
+/* Create it before the node first runs, call tf_monitor_configure, and free it before the node and the two tables.
+ * NULL: out of memory. */
+tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry, struct tf_presence_node *presence);
 void tf_monitor_free(tf_monitor *monitor);
 /* Adopts the node's grants and dialled peers. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_monitor_configure(tf_monitor *monitor);

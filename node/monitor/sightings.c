@@ -1,53 +1,18 @@
 #include "node/monitor/sightings.h"
 
+#include <stdio.h>
+
+#include "node/fleet/presence_node.h"
 #include "node/fleet/registry_node.h"
-#include "node/rpc/bridge_report.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
 #include "node/sys/edge_mem.h"
 
-#define NOTE_DELAY_MS 90000    /* a note can reach the store this much later */
 #define BACKLOG_MAX UINT32_MAX /* so that no peer can make the sum overflow */
-
-typedef struct departure {
-    tf_node_id id;
-    tf_peer_report report;
-    int64_t at_ms;
-    struct departure *next_removed;
-} departure;
-
-static uint64_t key_of(const tf_node_id *id)
-{
-    uint64_t key = 0;
-    memcpy(&key, id, sizeof(key));
-    return key;
-}
-
-static departure *find(const tf_sightings *s, const tf_node_id *id)
-{
-    uint64_t found = 0;
-    return tf_map_get(&s->departures, key_of(id), &found) ? (departure *)(uintptr_t)found : NULL;
-}
-
-void tf_sightings_init(tf_sightings *s, const tf_node *node, struct tf_registry_node *registry)
-{
-    *s = (tf_sightings){.node = node, .registry = registry};
-    tf_map_init(&s->departures, tf_node_inspect(node).mem, tf_rand_u64(tf_edge_rand()));
-}
-
-void tf_sightings_clear(tf_sightings *s)
-{
-    uint64_t key = 0;
-    uint64_t value = 0;
-    for (size_t at = 0; tf_map_next(&s->departures, &at, &key, &value);) {
-        tf_free(s->departures.mem, (departure *)(uintptr_t)value, sizeof(departure));
-    }
-    tf_map_clear(&s->departures);
-}
 
 bool tf_sightings_is_enrolled(const tf_sightings *s, const tf_node_id *id)
 {
-    const tf_known_key *known = s->registry != NULL ? tf_node_find_key(s->node, id) : NULL;
+    const tf_known_key *known = tf_node_find_key(s->node, id);
     tf_registry_peer peer;
     return known != NULL &&
            (known->kind == TF_KNOWN_ENROLLED || tf_registry_find_peer(tf_registry_node_rows(s->registry), id, &peer));
@@ -64,53 +29,98 @@ tf_peer_report tf_peer_report_of(const tf_connection_view *c)
                             .is_stalled = report->stalled > 0};
 }
 
-void tf_sightings_saw(tf_sightings *s, const tf_connection_view *c)
+void tf_sightings_saw(const tf_sightings *s, const tf_connection_view *c)
 {
-    if (s->registry != NULL) {
-        tf_registry_node_seen(s->registry, &c->peer_id, tf_slice_str(c->agreed->peer_software));
-    }
+    tf_registry_node_seen(s->registry, &c->peer_id, tf_slice_str(c->agreed->peer_software));
 }
 
-/* Without memory, the backlog is shown as unknown. */
-void tf_sightings_ended(tf_sightings *s, const tf_connection_view *c)
+static tf_presence_uplink_state route_state(const tf_peer_route *route)
 {
-    tf_peer_report report = tf_peer_report_of(c);
-    if (!report.is_known || !tf_sightings_is_enrolled(s, &c->peer_id)) {
+    if (route->stats.verdict == TF_VERDICT_UP) {
+        return route->slot ? TF_PRESENCE_UPLINK_UP : TF_PRESENCE_UPLINK_STANDBY;
+    }
+    return route->stats.verdict == TF_VERDICT_STALLED ? TF_PRESENCE_UPLINK_STALLED : TF_PRESENCE_UPLINK_DOWN;
+}
+
+/* An uplink is as good as the better of its two routes. */
+static void add_route(tf_presence_uplink *uplink, const tf_peer_route *route)
+{
+    if (!route->agreed || !route->carries) {
         return;
     }
-    departure *d = find(s, &c->peer_id);
-    if (d == NULL) {
-        d = tf_alloc(s->departures.mem, sizeof(*d));
-        if (d == NULL || tf_map_put(&s->departures, key_of(&c->peer_id), (uintptr_t)d) != TF_OK) {
-            tf_free(s->departures.mem, d, sizeof(*d));
-            return;
-        }
+    uplink->is_metered |= route->metered;
+    if (route_state(route) > uplink->state) {
+        uplink->state = route_state(route);
     }
-    *d = (departure){.id = c->peer_id, .report = report, .at_ms = tf_registry_node_now_ms(s->registry)};
+    if (route->stats.verdict == TF_VERDICT_UP && uplink->rtt_us == 0) {
+        uplink->rtt_us = (uint32_t)tf_time_min(route->stats.srtt / (TF_MS / 1000), UINT32_MAX);
+    }
 }
 
-tf_peer_report tf_sightings_last_report(const tf_sightings *s, const tf_node_id *id, int64_t seen_ms)
+static int64_t store_time_of(const tf_sightings *s, tf_time at)
 {
-    const departure *d = find(s, id);
-    bool is_current = d != NULL && memcmp(&d->id, id, sizeof(*id)) == 0 && seen_ms <= d->at_ms + NOTE_DELAY_MS;
-    return is_current ? d->report : (tf_peer_report){0};
+    return tf_registry_node_now_ms(s->registry) - (int64_t)((tf_edge_now() - at) / TF_MS);
 }
 
-void tf_sightings_prune(tf_sightings *s)
+void tf_sightings_note(const tf_sightings *s, const tf_connection_view *c, const tf_health *health,
+                       const tf_peer_stats *stats)
 {
-    uint64_t key = 0;
-    uint64_t value = 0;
-    departure *removed = NULL;
-    for (size_t at = 0; tf_map_next(&s->departures, &at, &key, &value);) {
-        departure *d = (departure *)(uintptr_t)value;
-        if (!tf_sightings_is_enrolled(s, &d->id)) {
-            d->next_removed = removed;
-            removed = d;
+    static const tf_presence_state states[TF_HEALTH_STATES] = {[TF_HEALTH_DOWN] = TF_PRESENCE_DOWN,
+                                                               [TF_HEALTH_DEGRADED] = TF_PRESENCE_DEGRADED,
+                                                               [TF_HEALTH_UP] = TF_PRESENCE_UP};
+    const tf_bridge_report *report = tf_conn_bridge_report(c->conn);
+    const tf_time heard = tf_link_heard(tf_conn_link(c->conn));
+    tf_presence_note note = {.key = c->peer_id,
+                             .facts = {.heard_ms = store_time_of(s, heard != 0 ? heard : tf_edge_now()),
+                                       .conflict_ms = c->contested_at != 0 ? store_time_of(s, c->contested_at) : 0,
+                                       .has_report = report != NULL,
+                                       .has_left = c->closed_by_peer}};
+    if (report != NULL) {
+        note.facts.report = *report;
+        note.facts.report.backlog = tf_peer_report_of(c).backlog;
+    }
+    if (health != NULL) {
+        note.session = (tf_presence_session){.instance = c->agreed->peer_instance,
+                                             .heard_ms = note.facts.heard_ms,
+                                             .state = states[health->state],
+                                             .is_exclusive = c->agreed->peer_exclusive,
+                                             .has_joined = c->agreed->peer_joins,
+                                             .has_bridges = report != NULL};
+        (void)snprintf(note.session.reason, sizeof(note.session.reason), "%s", health->reason);
+        for (size_t id = 0; id < stats->route_count; id++) {
+            add_route(&note.session.uplinks[id / TF_ROUTE_COUNT], &stats->all_routes[id]);
         }
     }
-    for (departure *d = removed; d != NULL; d = removed) {
-        removed = d->next_removed;
-        (void)tf_map_remove(&s->departures, key_of(&d->id));
-        tf_free(s->departures.mem, d, sizeof(*d));
+    tf_presence_node_note(s->presence, &note);
+}
+
+void tf_sightings_refused(const tf_sightings *s, const tf_refused_peer *peer)
+{
+    char address[TF_ADDRESS_TEXT_MAX];
+    tf_registry_peer former;
+    const bool was_removed = tf_registry_find_former(tf_registry_node_rows(s->registry), peer->key, &former);
+    if ((!was_removed && !peer->has_ticket) || tf_registry_node_problem(s->registry) != NULL) {
+        return;
+    }
+    const char *reason = peer->reason;
+    if (reason == NULL) {
+        reason = was_removed ? tf_registry_outcome_text(TF_REGISTRY_KEY_REMOVED)
+                             : "it is not enrolled, and no invitation is open";
+    }
+    tf_presence_refusal refusal = {.key = *peer->key, .time_ms = tf_registry_node_now_ms(s->registry)};
+    (void)snprintf(refusal.name, sizeof(refusal.name), "%s", was_removed ? former.name : peer->name);
+    (void)snprintf(refusal.address, sizeof(refusal.address), "%.63s", tf_address_format(peer->address, address));
+    (void)snprintf(refusal.reason, sizeof(refusal.reason), "%s", reason);
+    tf_presence_node_refused(s->presence, &refusal);
+}
+
+void tf_sightings_prune(const tf_sightings *s)
+{
+    const tf_rows *rows = tf_presence_node_rows(s->presence);
+    tf_node_id key;
+    for (const tf_row *row = NULL; (row = tf_rows_next(rows, TF_PRESENCE_PEER, row)) != NULL;) {
+        if (tf_presence_key_of(row, &key) && tf_registry_is_removed(tf_registry_node_rows(s->registry), &key)) {
+            tf_presence_node_forget(s->presence, &key);
+        }
     }
 }

@@ -1,11 +1,12 @@
-/* Records when each enrolled peer was last heard from, and keeps the last report of its bridges while it is away. */
+/* Records what a relay sees of enrolled and refused peers in the tables of its store. */
 #ifndef TF_NODE_MONITOR_SIGHTINGS_H
 #define TF_NODE_MONITOR_SIGHTINGS_H
 
-#include "node/twofold.h"
-#include "proto/map.h"
+#include "node/monitor/health.h"
 
 struct tf_connection_view;
+struct tf_presence_node;
+struct tf_refused_peer;
 struct tf_registry_node;
 
 /* What a peer has reported about its bridges to this relay. */
@@ -15,24 +16,21 @@ typedef struct tf_peer_report {
     bool is_stalled;
 } tf_peer_report;
 
-/* A plain struct to embed. */
 typedef struct tf_sightings {
-    tf_map departures;
     const tf_node *node;
-    struct tf_registry_node *registry; /* NULL: nothing is recorded */
+    struct tf_registry_node *registry;
+    struct tf_presence_node *presence;
 } tf_sightings;
-
-void tf_sightings_init(tf_sightings *sightings, const tf_node *node, struct tf_registry_node *registry);
-void tf_sightings_clear(tf_sightings *sightings);
 
 bool tf_sightings_is_enrolled(const tf_sightings *sightings, const tf_node_id *id);
 tf_peer_report tf_peer_report_of(const struct tf_connection_view *c);
-/* The session works, or did until now. This and the next ignore keys that are not enrolled. */
-void tf_sightings_saw(tf_sightings *sightings, const struct tf_connection_view *c);
-void tf_sightings_ended(tf_sightings *sightings, const struct tf_connection_view *c);
-/* The report of the key's last session here. It is unknown if the peer was seen later, on another relay. */
-tf_peer_report tf_sightings_last_report(const tf_sightings *sightings, const tf_node_id *id, int64_t seen_ms);
-/* Forgets the keys that are no longer enrolled. */
-void tf_sightings_prune(tf_sightings *sightings);
+/* The session works, or did until now. Keys that are not enrolled are ignored. */
+void tf_sightings_saw(const tf_sightings *sightings, const struct tf_connection_view *c);
+/* Records the session as the best one of its enrolled key. `health` NULL: it ends. */
+void tf_sightings_note(const tf_sightings *sightings, const struct tf_connection_view *c, const tf_health *health,
+                       const tf_peer_stats *stats);
+void tf_sightings_refused(const tf_sightings *sightings, const struct tf_refused_peer *peer);
+/* Forgets the keys that were removed. */
+void tf_sightings_prune(const tf_sightings *sightings);
 
 #endif

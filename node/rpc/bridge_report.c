@@ -9,11 +9,14 @@ void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
     while (len < TF_BRIDGE_REASON_MAX && report->reason[len] != '\0') {
         len++;
     }
-    tf_mp_wr_map(w, report->stalled > 0 ? 3 : 1);
+    tf_mp_wr_map(w, (report->stalled > 0 ? 3u : 1u) + (report->store != TF_REPORTED_NOTHING));
     tf_calls_write_uint(w, LIT("backlog"), report->backlog);
     if (report->stalled > 0) {
         tf_calls_write_uint(w, LIT("stalled"), report->stalled);
         tf_calls_write_str(w, LIT("reason"), tf_slice_of(report->reason, len));
+    }
+    if (report->store != TF_REPORTED_NOTHING) {
+        tf_calls_write_uint(w, LIT("store"), report->store);
     }
 }
 
@@ -31,17 +34,22 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
     typedef struct report_map {
         uint64_t backlog;
         uint64_t stalled;
+        uint64_t store;
         tf_slice reason;
     } report_map;
     static const tf_field fields[] = {{NAME("backlog"), UINT, false, offsetof(report_map, backlog)},
                                       {NAME("stalled"), UINT, true, offsetof(report_map, stalled)},
+                                      {NAME("store"), UINT, true, offsetof(report_map, store)},
                                       {NAME("reason"), STR, true, offsetof(report_map, reason)}};
     report_map map = {0};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, &map, NULL);
     if (err != TF_OK || map.backlog > INT64_MAX || map.stalled > UINT32_MAX) {
         return TF_ERR_PEER_SYNTAX;
     }
-    *out = (tf_bridge_report){.backlog = map.backlog, .stalled = map.stalled};
+    *out = (tf_bridge_report){.backlog = map.backlog,
+                              .stalled = map.stalled,
+                              .store =
+                                  map.store < TF_REPORTED_STORES ? (tf_reported_store)map.store : TF_REPORTED_DAMAGED};
     tf_bridge_reason_set(out->reason, map.reason);
     return TF_OK;
 }
@@ -49,11 +57,22 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
 tf_err tf_bridge_report_serve(tf_conn *conn, const tf_router_event *event)
 {
     static const uint8_t empty_map[] = {0x80};
+    const tf_reported_store store = conn->bridges.store;
     if (event->ref_count != 0 || tf_bridge_report_read(event->args, &conn->bridges) != TF_OK) {
         return tf_hub_refuse(conn, event->result, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
     }
-    conn->has_bridges = true;
+    if (conn->bridges.store == TF_REPORTED_NOTHING) {
+        conn->bridges.store = store;
+    }
+    conn->has_bridges = conn->has_new_report = true;
     return tf_hub_answer(conn, event->result, tf_slice_of(empty_map, sizeof(empty_map)), NULL, 0);
+}
+
+bool tf_conn_take_new_report(tf_conn *conn)
+{
+    const bool is_new = conn->has_new_report;
+    conn->has_new_report = false;
+    return is_new;
 }
 
 const tf_bridge_report *tf_conn_bridge_report(const tf_conn *conn)

@@ -9,10 +9,21 @@
 
 #define TF_BRIDGE_REASON_MAX 255u
 
+/* The state of the reporting node's own store. The values are sent and stored. */
+typedef enum tf_reported_store {
+    TF_REPORTED_NOTHING,
+    TF_REPORTED_OK,
+    TF_REPORTED_FULL,
+    TF_REPORTED_DAMAGED /* or it cannot be written for another reason */
+} tf_reported_store;
+
+#define TF_REPORTED_STORES (TF_REPORTED_DAMAGED + 1)
+
 typedef struct tf_bridge_report {
     uint64_t backlog;                      /* messages that it has yet to push */
     uint64_t stalled;                      /* channels */
     char reason[TF_BRIDGE_REASON_MAX + 1]; /* of one of them; printable ASCII */
+    tf_reported_store store;               /* on the wire, NOTHING means unchanged */
 } tf_bridge_report;
 
 void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report);
@@ -24,5 +35,7 @@ void tf_bridge_reason_set(char out[TF_BRIDGE_REASON_MAX + 1], tf_slice text);
 TF_MUST_CHECK tf_err tf_bridge_report_serve(tf_conn *conn, const tf_router_event *event);
 /* The peer's latest report in this session. NULL: it has sent none. */
 const tf_bridge_report *tf_conn_bridge_report(const tf_conn *conn);
+/* True once after each report. */
+bool tf_conn_take_new_report(tf_conn *conn);
 
 #endif

@@ -13,10 +13,12 @@ from websocket import ROOT
 from websocket.clients import node, node_modules, run
 
 import admin
+import fleet_life
 import fleet_status
 import lib
 import mesh
 import mirrors
+import postgres
 from machine import until
 
 RULES = ROOT / "deploy" / "prometheus"
@@ -47,17 +49,18 @@ def open_page(world, port, enter=list):
     return ask
 
 
-def start_prometheus(world, port, enter):
+def start_prometheus(world, port, enter, *more_ports):
     """Uses the shipped rules without their delays. Returns a function that evaluates a query."""
     rules = world.write("rules.yml", re.sub(r"for: \w+", "for: 0s", (RULES / "alerts.yml").read_text()))
-    job = {"job_name": "twofold", "static_configs": [{"targets": [f"127.0.0.1:{port}"]}],
+    job = {"job_name": "twofold", "static_configs": [{"targets": [f"127.0.0.1:{p}" for p in (port, *more_ports)]}],
            "authorization": {"credentials_file": world.path("token")}}
     world.write("prometheus.yml", json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
                                               "rule_files": [rules], "scrape_configs": [job]}))
     server = run(world, *enter([installed("prometheus"), "--config.file=prometheus.yml", "--storage.tsdb.path=tsdb",
-                                "--web.listen-address=127.0.0.1:9090"]))
+                                "--web.listen-address=127.0.0.1:0"]))
     server.err.wait_for("Server is ready")
-    curl = enter(["curl", "-sS", "--noproxy", "*", "http://127.0.0.1:9090/api/v1/query", "--data-urlencode"])
+    address = server.err.wait_match(r'msg="Listening on" address=(\S+)\s')[1].decode()
+    curl = enter(["curl", "-sS", "--noproxy", "*", f"http://{address}/api/v1/query", "--data-urlencode"])
     return lambda query: json.loads(run(world, *curl, "query=" + query).succeeds())["data"]["result"]
 
 
@@ -155,6 +158,34 @@ def test_page_lists_a_fleet_by_pages_and_states(world):
     assert page("count", "img") == 0
     page("untaint")
     page("close")
+
+
+@postgres.with_servers
+def test_pages_and_alerts_of_two_relays_show_the_same_troubles(world, start):
+    fleet = fleet_life.Fleet(world, start(), options=admin.LISTEN)
+    ports = [admin.port_of(relay.relay) for relay in fleet.relays]
+    world.write("token", "not required")
+    query = start_prometheus(world, ports[0], list, ports[1])
+
+    def wait_alerts(*names):
+        lib.until(lambda: {found["metric"]["alertname"] for found in query('ALERTS{alertname=~"TwofoldFleet.*"}')},
+                  lambda firing: firing == {"TwofoldFleet" + name for name in names})
+
+    cars = fleet.add_troubled_vehicles()
+    fleet_life.Vehicle(world, "twin", name="parked", ticket=fleet.first.ticket()).start()
+    wait_alerts("Stalled", "StoreFull", "KeyConflict")
+    for number, port in enumerate(ports):
+        page = open_page(world, port)
+        for row, words in enumerate(("key used twice", fleet.last.address, "forbidden"), 2):
+            page("wait", f"#fleet tr:nth-child({row})", words)
+        page("wait", "#fleet tr:has-text('parked') [data-label=Waiting]", "2")
+        page("wait", "#notices", "1 peer has a full store: full. 1 peer has a stalled bridge: stalled.")
+        page("wait", "#refused", "parked")
+        page("screenshots", f"relay{number}")
+        page("close")
+    for car in reversed(cars.values()):
+        car.relay.kill()
+    wait_alerts("Disconnected", "StoreFull", "KeyConflict")
 
 
 def test_page_shows_mqtt_clients_as_text(world):

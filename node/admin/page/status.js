@@ -10,12 +10,16 @@
  *   compress: boolean, saved_sent_bytes: number, saved_received_bytes: number}} Traffic
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
  *   & {session: string | null, state_seconds: number, key_conflict: boolean, joined: boolean, traffic: Traffic | null,
- *   backlog: number | null, stalled: boolean, routes: Route[]}} Peer
+ *   backlog: number | null, stalled: boolean, enrolled: boolean, routes: Route[]}} Peer
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
  *   & {groups: string[], joined: boolean, key_conflict: boolean, backlog: number | null, last_seen_ms: number,
+ *   relay: string | null, store: string | null, waiting: number, lost: number, clock_offset_seconds: number | null,
  *   uplinks: {leg: number, state: string, metered: boolean, rtt_seconds: number | null}[]}} Vehicle
- * @typedef {Record<"enrolled" | "backlog" | "sessions" | "time_ms" | "matched", number>
- *   & {states: Record<string, number>, peers: Vehicle[]}} Fleet
+ * @typedef {Record<"enrolled" | "backlog" | "sessions" | "time_ms" | "matched" | "waiting" | "lost" | "full" | "damaged"
+ *   | "key_conflicts" | "wrong_clocks" | "refused_count", number>
+ *   & {states: Record<string, number>, session_states: Record<string, number>, peers: Vehicle[], problem?: string,
+ *   relays: (Record<"id" | "name" | "state", string> & {connected: number})[],
+ *   refused: (Record<"id" | "name" | "reason" | "address", string> & {last_seen_ms: number})[]}} Fleet
  * @typedef {Record<"head" | "messages" | "bytes" | "subscribers" | "lag", number>
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
  * @typedef {object} Status
@@ -154,12 +158,14 @@ function rate(key, total, format) {
 
 /** @param {Record<string, Content>[]} rows cells by the title of their column */
 function table(rows) {
-  const body = rows.map((row) => element("tr", ...Object.entries(row).map(([title, content]) => {
-    const cell = element("td", content);
-    cell.dataset.label = title;
-    return cell;
-  })));
-  return element("table", element("tr", ...Object.keys(rows[0]).map((title) => element("th", title))), ...body);
+  /** @param {string} tag @param {string} title @param {Content} content */
+  const cell = (tag, title, content) => {
+    const made = element(tag, content);
+    made.dataset.label = title;
+    return made;
+  };
+  const body = rows.map((row) => element("tr", ...Object.entries(row).map((entry) => cell("td", ...entry))));
+  return element("table", element("tr", ...Object.keys(rows[0]).map((title) => cell("th", title, title))), ...body);
 }
 
 /** @param {Record<string, Content>[]} rows */
@@ -238,29 +244,60 @@ function chooser(selector, choice, ...children) {
   return button;
 }
 
-/** @param {Vehicle} vehicle @param {number} now the relay's time, in milliseconds */
-function vehicleRow(vehicle, now) {
+/** @param {{last_seen_ms: number}} peer @param {Fleet} fleet */
+const ago = (peer, fleet) => `${duration(Math.max(0, fleet.time_ms - peer.last_seen_ms) / 1000)} ago`;
+
+/** @param {Vehicle} vehicle @param {Fleet} fleet */
+function vehicleRow(vehicle, fleet) {
+  const { store, lost, clock_offset_seconds: offset } = vehicle;
   const away = vehicle.state === "down" || vehicle.state === "offline";
   const name = chooser("button.link", { match: vehicle.name, show: "" }, vehicle.name);
-  const state = vehicle.key_conflict ? colored("warn", "span.state", "key used twice") : badge(vehicle.state);
+  const state = badge(vehicle.state);
   name.title = vehicle.id;
   state.title = vehicle.reason;
+  const faults = [vehicle.key_conflict && "key used twice",
+    offset && `clock ${duration(Math.abs(offset))} ${offset < 0 ? "behind" : "ahead"}`].filter(Boolean);
   const uplinks = vehicle.uplinks.map(({ state, metered, rtt_seconds: rtt }) => colored(state, "span.state.uplink",
     state === "up" && rtt !== null ? milliseconds(rtt) : state, metered ? " (metered)" : ""));
   return {
     Name: element("span", name, " ", element("small.muted", vehicle.groups.join(", "))),
-    State: state,
-    Uplinks: element("span", ...(uplinks.length ? uplinks : ["–"]),
+    State: element("span", state, ...faults.map((fault) => colored("warn", "span.state.fault", String(fault))),
       vehicle.stall_reason && element("span.reason.muted", vehicle.stall_reason)),
+    Uplinks: element("span", ...(uplinks.length ? uplinks : ["–"])),
+    ...fleet.relays.length > 1 && { Relay: vehicle.relay ?? "–" },
+    Store: store && store !== "ok" ? colored("error", "span.state", store) : store ?? "–",
     Backlog: vehicle.backlog === null ? "–" : count(vehicle.backlog),
-    "Last seen": away ? `${duration(Math.max(0, now - vehicle.last_seen_ms) / 1000)} ago` : "now",
+    Waiting: count(vehicle.waiting),
+    Lost: lost ? colored("error", "span.state", count(lost)) : "0",
+    "Last seen": away ? ago(vehicle, fleet) : "now",
     Software: element("span.muted", vehicle.software),
   };
 }
 
+/** @param {Fleet} fleet @param {string} self the id of this relay */
+function relayLine({ relays }, self) {
+  return relays.length < 2 ? "" : element("p.relays", element("span.muted", "Relays"),
+    ...relays.map(({ id, name, state, connected }) => element("span",
+      colored(state === "up" ? "up" : "warn", "span.state", name), id === self ? " (this one)" : "",
+      element("span.muted", ` ${{ silent: "not reporting", older: "older release" }[state] ?? `${count(connected)} connected`}`))));
+}
+
+/** @param {Fleet} [fleet] */
+function drawRefused(fleet) {
+  if (!fleet?.refused.length) return fill("refused");
+  const { refused, refused_count: total } = fleet;
+  fill("refused", element("h2", refused.length < total ? `Refused (${refused.length} of ${count(total)})` : "Refused"),
+    card(refused.map((peer) => ({
+      Name: annotated(peer.name || "unknown", `key ${peer.id.slice(0, 8)}`),
+      Reason: peer.reason, Address: peer.address, "Last attempt": ago(peer, fleet),
+    }))));
+}
+
 /** Shows one page of rows. The relay selects and sorts them, so the size of the fleet costs the browser nothing.
- * @param {Fleet} fleet */
-function drawFleet({ enrolled, states, backlog, matched, peers, time_ms: now }) {
+ * @param {Fleet} fleet @param {string} self the id of this relay */
+function drawFleet(fleet, self) {
+  const { enrolled, states, backlog, waiting, lost, matched, peers } = fleet;
+  const totals = `Backlog on peers: ${count(backlog)} · Waiting for peers: ${count(waiting)} · Lost: ${count(lost)}`;
   if (fleetOffset >= matched) fleetOffset = Math.max(0, Math.ceil(matched / FLEET_PAGE) - 1) * FLEET_PAGE;
   const choices = Object.entries({ "": enrolled, ...states }).map(([show, total]) => {
     const label = `${count(total)} ${show || "enrolled"}`;
@@ -274,9 +311,9 @@ function drawFleet({ enrolled, states, backlog, matched, peers, time_ms: now }) 
     return button;
   });
   const range = `${count(fleetOffset + 1)} to ${count(fleetOffset + peers.length)} of ${count(matched)}`;
-  fill("fleet", element("h2", "Fleet"),
-    element("div.choices", ...choices, element("span.muted", `Total backlog: ${count(backlog)}`)),
-    card(peers.map((vehicle) => vehicleRow(vehicle, now)), "No enrolled peer matches."),
+  fill("fleet", element("h2", "Fleet"), relayLine(fleet, self),
+    element("div.choices", ...choices, element("span.muted", totals)),
+    card(peers.map((vehicle) => vehicleRow(vehicle, fleet)), "No enrolled peer matches."),
     matched > FLEET_PAGE ? element("div.choices", element("span.muted", range), ...turns) : "");
 }
 
@@ -291,16 +328,35 @@ function drawBridges(bridges) {
   fill("bridges", ...(rows.length ? [element("h2", "Bridges"), card(rows)] : []));
 }
 
+/** @param {Fleet} fleet */
+function vehicleWarnings(fleet) {
+  /** @param {number} total @param {string} fault @param {(vehicle: Vehicle) => unknown} has */
+  const warn = (total, fault, has) =>
+    total && `${count(total)} ${total > 1 ? "peers have" : "peer has"} ${fault}${names(fleet.peers.filter(has), total)}`;
+  const { lost, refused_count: refused } = fleet;
+  return [
+    fleet.problem && "The fleet's rows may be out of date.",
+    ...fleet.relays.map(({ name, state }) => state !== "up" && !fleet.problem
+      && `Relay ${name} ${state === "older" ? "runs an older release" : "has stopped reporting"}, so its peers show as offline.`),
+    warn(fleet.key_conflicts, "a key that two nodes use", (vehicle) => vehicle.key_conflict),
+    warn(fleet.damaged, "a damaged store", (vehicle) => vehicle.store === "damaged"),
+    warn(fleet.full, "a full store", (vehicle) => vehicle.store === "full"),
+    warn(fleet.states.stalled, "a stalled bridge", (vehicle) => vehicle.state === "stalled"),
+    warn(fleet.wrong_clocks, "a wrong clock", (vehicle) => vehicle.clock_offset_seconds),
+    lost && `${count(lost)} ${lost > 1 ? "messages were" : "message was"} lost`
+      + names(fleet.peers.filter((vehicle) => vehicle.lost)),
+    refused && `${count(refused)} ${refused > 1 ? "keys were" : "key was"} refused${names(fleet.refused, refused)}`,
+  ];
+}
+
 /** @param {Status} status */
 function fleetWarnings({ fleet, bridges = [], enrollments = [], enrollment }) {
-  const stalled = fleet?.states.stalled;
   return [
     enrollment?.problem && `Peers cannot enroll: ${enrollment.problem}.`,
     ...enrollments.map(({ name, state, reason }) =>
       state !== "enrolled" && `Not enrolled with ${name}${reason ? `: ${reason}` : ""}.`),
     ...bridges.map(({ name, state, reason }) => state === "stalled" && `Bridge ${name} is stalled: ${reason}.`),
-    stalled && `${count(stalled)} ${stalled > 1 ? "peers have" : "peer has"} a stalled bridge`
-      + names(fleet.peers.filter((vehicle) => vehicle.state === "stalled"), stalled),
+    ...fleet ? vehicleWarnings(fleet) : [],
   ];
 }
 
@@ -320,11 +376,19 @@ function more(shown, total) {
   return shown >= PAGE && shown < total && (shown >= limit || !filter.value) ? button : "";
 }
 
+/** Counts each enrolled peer once, on whichever relay it is, together with the other peers of this relay.
+ * @param {Status} status */
+function peerStates({ peer_states: here, fleet }) {
+  /** @param {"up" | "degraded" | "down"} state */
+  const total = (state) => here[state] + (fleet ? fleet.states[state] - fleet.session_states[state] : 0);
+  return { up: total("up"), degraded: total("degraded"), down: total("down"), stalled: fleet?.states.stalled ?? 0 };
+}
+
 /** @param {Status} status */
 function drawNotices(status) {
-  const { checks, config, store, mirrors, websocket, mqtt, key_conflicts: conflicts, peer_states: states } = status;
+  const { checks, config, store, mirrors, websocket, mqtt, fleet, key_conflicts: conflicts } = status;
   const peers = [...status.peers, ...(filter.value.trim() ? [] : status.fleet?.peers ?? [])];
-  const { degraded, down } = states;
+  const { degraded, down } = peerStates(status);
   /** @template {{state: string}} T @param {T[]} items @param {string} state */
   const only = (items, state) => items.filter((item) => item.state === state);
   const [away, stalled] = [only(mirrors, "down"), only(mirrors, "stalled")];
@@ -338,7 +402,8 @@ function drawNotices(status) {
   const warnings = [
     degraded && `${count(degraded)} ${degraded > 1 ? "peers have lost their" : "peer has lost its"} redundancy`
       + names(only(peers, "degraded"), degraded),
-    conflicts && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
+    conflicts && (!fleet?.key_conflicts || status.peers.some((peer) => peer.key_conflict && !peer.enrolled))
+      && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
     ...fleetWarnings(status),
@@ -383,23 +448,25 @@ function draw(status) {
   const { peers, fleet, channels, store, circuits, totals, websocket, peer_states: states } = status;
   const freeSpace = store.kind === "postgres" ? "unknown" : bytes(store.free_bytes);
   const expected = states.up + states.degraded + states.down;
+  const all = peerStates(status);
   uptime = status.uptime_seconds;
   drawNotices(status);
   fill("relay", `relay ${status.id.slice(0, 8)} · ${status.version} · running for ${duration(uptime)}`);
   fill("uri", status.uri);
   fill("tiles", ...Object.entries({
-    "Peers up": `${count(states.up)} of ${count(expected)}`,
+    "Peers up": `${count(all.up)} of ${count(all.up + all.degraded + all.down + all.stalled)}`,
     "Messages in": rate("accepted", totals.accepted, perSecond),
     "Messages out": rate("delivered", totals.delivered, perSecond),
     "Free space": freeSpace,
   }).map(([title, value]) => element("div.card", element("span.muted", title), element("b", value))));
-  if (fleet) drawFleet(fleet);
+  if (fleet) drawFleet(fleet, status.id);
   else fill("fleet");
+  drawRefused(fleet);
   drawBridges(status.bridges ?? []);
   const inFleet = filter.value.trim() ? 0 : fleet?.sessions ?? 0;
-  const nobody = inFleet ? "Select a name in the fleet to see its routes." : "No peer is connected.";
+  const nobody = inFleet ? "Select a name in the fleet to see its routes." : "No peer is connected to this relay.";
   fill("peers", ...peers.map(peerCard), more(peers.length, expected + states.offline - inFleet),
-    peers.length ? "" : card([], filter.value ? "No peer matches." : nobody));
+    peers.length ? "" : card([], filter.value ? "No peer of this relay matches." : nobody));
   fill("channels", card(channels.map((channel) => ({
     Channel: annotated(channel.name, channel.mirror && "mirror", channel.closed && "closed"),
     Rate: rate(`channel ${channel.name}`, channel.head, perSecond),

@@ -1,0 +1,92 @@
+#include "node/monitor/waiting.h"
+
+#include <xxhash.h>
+
+#include "node/hub/hub_rights.h"
+#include "node/hub/pull_cursor.h"
+#include "node/runtime/inspect.h"
+#include "node/sys/edge_mem.h"
+
+static uint64_t hash_of(const tf_waiting *waiting, const tf_node_id *key)
+{
+    return XXH3_64bits_withSeed(key->bytes, TF_NODE_ID_LEN, waiting->hash_key);
+}
+
+static uint64_t value_of(const tf_map *map, uint64_t key)
+{
+    uint64_t value = 0;
+    (void)tf_map_get(map, key, &value);
+    return value;
+}
+
+/* Of a peer's cursors the furthest counts, because one that it has stopped using stays behind for ever. A channel that
+ * is addressed to a peer counts before that peer has a cursor. */
+static tf_err find_positions(const tf_waiting *waiting, const tf_node_view *view, const tf_store_channel *channel,
+                             tf_map *positions)
+{
+    const tf_hub_rights *rights = tf_hub_get_rights(view->hub);
+    const tf_node_id *addressee = tf_hub_rights_addressee(rights, channel->name);
+    tf_err err = addressee != NULL ? tf_map_put(positions, hash_of(waiting, addressee), channel->first) : TF_OK;
+    tf_store_cursor cursor;
+    for (size_t at = 0;
+         err == TF_OK && view->store->table->cursor_next(view->store->ctx, channel->number, &at, &cursor);) {
+        const tf_node_id *reader = &cursor.owner;
+        const bool is_pull = tf_cursor_is_of_pull(cursor.name);
+        if (addressee != NULL && (tf_node_id_eq(reader, addressee) ||
+                                  (is_pull && tf_pull_cursor_passes(view->hub, channel->name, reader, addressee)))) {
+            reader = addressee;
+        } else if (!is_pull ||
+                   (rights != NULL && (tf_hub_rights_of(rights, reader, channel->name) & TF_RIGHT_READ) == 0)) {
+            continue;
+        }
+        const uint64_t next = cursor.next > channel->first ? cursor.next : channel->first;
+        if (next > value_of(positions, hash_of(waiting, reader))) {
+            err = tf_map_put(positions, hash_of(waiting, reader), next);
+        }
+    }
+    return err;
+}
+
+static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_store_channel channel)
+{
+    uint8_t name[TF_CHANNEL_NAME_MAX];
+    tf_map positions;
+    uint64_t key = 0;
+    uint64_t next = 0;
+    if (channel.first > channel.head || channel.name.len > sizeof(name)) {
+        return TF_OK;
+    }
+    channel.name.data = memcpy(name, channel.name.data, channel.name.len);
+    tf_map_init(&positions, view->mem, waiting->hash_key);
+    tf_err err = find_positions(waiting, view, &channel, &positions);
+    for (size_t at = 0; err == TF_OK && tf_map_next(&positions, &at, &key, &next);) {
+        if (next <= channel.head) {
+            err = tf_map_put(&waiting->by_key, key, value_of(&waiting->by_key, key) + channel.head + 1 - next);
+        }
+    }
+    tf_map_clear(&positions);
+    return err;
+}
+
+tf_err tf_waiting_count(tf_waiting *out, const tf_node *node)
+{
+    const tf_node_view view = tf_node_inspect(node);
+    tf_store_channel channel;
+    tf_err err = TF_OK;
+    out->hash_key = tf_rand_u64(tf_edge_rand());
+    tf_map_init(&out->by_key, view.mem, ~out->hash_key);
+    for (uint64_t at = 0; err == TF_OK && view.store->table->channel_next(view.store->ctx, &at, &channel);) {
+        err = count_channel(out, &view, channel);
+    }
+    return err;
+}
+
+uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key)
+{
+    return value_of(&waiting->by_key, hash_of(waiting, key));
+}
+
+void tf_waiting_clear(tf_waiting *waiting)
+{
+    tf_map_clear(&waiting->by_key);
+}

@@ -1,0 +1,19 @@
+/* Counts the stored messages that each peer has yet to pull. It uses only the store and the access rules, so it covers
+ * peers that are offline or on another relay. */
+#ifndef TF_NODE_MONITOR_WAITING_H
+#define TF_NODE_MONITOR_WAITING_H
+
+#include "node/twofold.h"
+#include "proto/map.h"
+
+typedef struct tf_waiting {
+    tf_map by_key;
+    uint64_t hash_key;
+} tf_waiting;
+
+/* Reads no message. Takes time in proportion to the channels and cursors. TF_ERR_NOMEM. Clear it in either case. */
+TF_MUST_CHECK tf_err tf_waiting_count(tf_waiting *out, const tf_node *node);
+uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key);
+void tf_waiting_clear(tf_waiting *waiting);
+
+#endif

@@ -1,0 +1,140 @@
+"""Every relay of a store shows the same fleet."""
+# takes long
+# only in: ci extra
+import pathlib
+
+import fleet_life
+import lib
+import machine
+import postgres
+import releases
+from fleet_life import Fleet, Vehicle
+
+
+def check_troubled_vehicles_show_on_every_relay(fleet):
+    cars = fleet.add_troubled_vehicles()
+    fleet.wait_same_view()
+    fleet.wait_metrics(full_peers=1, key_conflicts=1, waiting_messages=2, connected_peers=3, missing_peers=0)
+    for relay in fleet.relays:
+        assert [row["name"] for row in relay.fleet()["peers"]] == ["cloned", "full", "stalled", "parked", "alice"]
+        text = relay.text()
+        for words in "full: up, store full", "two nodes use this key", "parked: offline, backlog 0, 2 waiting":
+            assert words in text, text
+
+    machine.channel(fleet.world, cars["full"], "delete", "up/img").ends(lib.OK)
+    fleet.wait_row("full", store="ok")
+    cars["parked"].start()
+    fleet.wait_row("parked", state="up", waiting=0)
+    cars["stalled"].stop()
+    cars["parked"].relay.kill()
+    fleet.wait_metrics(missing_peers=1)
+    for relay in fleet.relays:
+        relay.stop().start()
+    assert "forbidden" in fleet.wait_row("stalled", state="offline", backlog=3, stalled=True)["stall_reason"]
+
+
+def check_refused_vehicle_shows_until_it_is_enrolled(fleet):
+    def wait_refused(*expected):
+        for relay in fleet.relays:
+            rows = lib.until(lambda: relay.fleet()["refused"], lambda rows: len(rows) == len(expected))
+            assert all(row["name"] == name and words in row["reason"] for row, (name, words) in zip(rows, expected)), rows
+
+    ticket = fleet.last.ticket("--uses", "2")
+    Vehicle(fleet.world, "car1", ticket=ticket).start()
+    fleet.wait_row("car1", state="up")
+    twin = Vehicle(fleet.world, "twin", name="car1", ticket=ticket).start()
+    wait_refused(("car1", "name"))
+    assert "\n  car1: refused, key " in fleet.first.text()
+    twin.stop().configure(name="car2").start()
+    wait_refused()
+    fleet.world.pub(fleet.first.uri, "c", "a stranger has no row").ends(lib.REFUSED)
+    fleet.first.command("peer", "rm", "car2").ends(lib.OK)
+    twin.stop().start()
+    Vehicle(fleet.world, "late", ticket=ticket).start()
+    wait_refused(("car2", "removed"), ("", "no invitation is open"))
+    fleet.wait_metrics(refused_peers=2)
+
+
+def check_damaged_store_shows_at_the_depot(fleet):
+    car = fleet.vehicle("car1", more=fleet_life.SMALL + "on_damage = continue\n").start()
+    car.pub("up/gps", 1).succeeds()
+    fleet.wait_row("car1", store="ok")
+    pathlib.Path(car.stop().data, "store", "index.db").write_bytes(b"")
+    car.start()
+    fleet.send("cmd/car1", "unlock")
+    fleet.wait_row("car1", store="damaged", waiting=1)
+    fleet.wait_metrics(damaged_peers=1)
+
+
+@postgres.with_servers
+def test_row_follows_a_vehicle_to_another_relay(world, start):
+    fleet = Fleet(world, start())
+    fleet.vehicle("car1", fleet.last).start()
+    lost = fleet.vehicle("car2", fleet.last).start()
+    for name in "car1", "car2":
+        fleet.wait_row(name, state="up", relay=fleet.last.address)
+    fleet.relays.pop().relay.kill()
+    lost.relay.kill()
+    fleet.wait_row("car1", state="up", relay=fleet.first.address)
+    fleet.wait_row("car2", state="offline", reason="its relay has stopped reporting")
+    assert f"relay {fleet.last.address}: has stopped reporting" in fleet.first.text()
+    fleet.last.start()
+    fleet.wait_row("car2", reason="not connected")
+    fleet.last.stop()
+    lib.until(fleet.first.fleet, lambda found: [relay["name"] for relay in found["relays"]] == [fleet.first.address])
+
+
+@postgres.with_servers
+def test_rows_recover_when_the_database_loses_commits(world, start):
+    server = start()
+    fleet = Fleet(world, server)
+    leaves, arrives = (fleet.vehicle(name, fleet.last).start() for name in ("leaves", "arrives"))
+    fleet.wait_row("arrives", state="up")
+    arrives.stop()
+    fleet.wait_row("arrives", state="offline")
+    fleet.wait_row("leaves", state="up")
+    postgres.run(postgres.program("pg_basebackup"), "-h", server.folder, "-U", "postgres", "-D", server.data + ".copy",
+                 "-c", "fast", "--no-sync")
+    leaves.stop()
+    arrives.start()
+    fleet.wait_row("leaves", state="offline")
+    fleet.wait_row("arrives", state="up")
+    server.stop()
+    lib.until(fleet.first.text, lambda text: "these rows may be out of date" in text)
+    server.data += ".copy"
+    server.start()
+    fleet.wait_metrics(registry_ok=1)
+    fleet.vehicle("later", fleet.last).start()
+    for name, state in ("later", "up"), ("leaves", "offline"), ("arrives", "up"):
+        fleet.wait_row(name, state=state)
+
+
+@postgres.with_servers
+def test_relay_and_vehicle_of_release_0_3_stay_in_service(world, start):
+    old = releases.binary(world, releases.RELEASE_0_3)
+    fleet = Fleet(world, start(), binaries=(lib.TWOFOLD, old))
+    fleet.relays.pop()
+    fleet.vehicle("old", binary=old).start()
+    fleet.wait_row("old", state="up", backlog=0, store=None)
+    car = fleet.vehicle("new", fleet.last.stop().start(), rules=fleet_life.RULES).start()
+    fleet.send("cmd/new", "unlock")
+    car.expect("unlock")
+    assert fleet.last.status()["ready"] and fleet.last.fleet()["states"]["up"] == 1
+    assert f"relay {fleet.last.address}: runs an older release" in fleet.first.text()
+
+
+def test_status_of_a_large_fleet_is_a_summary_with_the_worst_rows(world):
+    fleet = Fleet(world)
+    ticket = fleet.first.ticket("--uses", "50")
+    for name in (f"car{number}" for number in range(50)):
+        world.twofold("enroll", ticket, "--name", name, "--as", name, "-i", world.path(name)).ends(lib.OK)
+    fleet.vehicle("van", rules="push = up/* other/*\n").start().pub("up/gps", 1).succeeds()
+    fleet.wait_row("van", state="stalled")
+    text = fleet.first.text()
+    assert text.count("\n") < 40 and "\n  van: stalled" in text and "... and 32 more peers" in text, text
+    assert len(postgres.objects(fleet.first.command("status", "--json").succeeds())[0]["fleet"]["peers"]) == 52
+
+
+fleet_life.on_both_stores(globals())
+releases.allow_build_time({name: test for name, test in globals().items() if "0_3" in name})
+lib.main(globals())
