@@ -156,6 +156,7 @@ tf_library(tf_node
         hub/port_peer.c
         hub/port_peer_calls.c
         hub/port_peer_sends.c
+        hub/pull_cursor.c
         hub/timeline.c
         client/client.c
         client/client_ask.c
@@ -232,6 +233,8 @@ tf_library(tf_node
         bridge/lane.c
         bridge/rule.c
         fleet/admitter.c
+        fleet/presence.c
+        fleet/presence_node.c
         fleet/registry.c
         fleet/registry_node.c
         fleet/registry_record.c

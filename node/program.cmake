@@ -61,6 +61,7 @@ tf_library(tf_app
         monitor/peers.c
         monitor/sightings.c
         monitor/summary.c
+        monitor/waiting.c
         mqtt/codec/meta.c
         mqtt/codec/packet.c
         mqtt/codec/properties.c

@@ -45,6 +45,7 @@ struct tf_lane {
     uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
     bool is_awaited;                    /* a pull of one name, which stays while that channel is missing */
+    bool skips_history;                 /* until it has subscribed, or found the source missing */
     bool is_unnamed;                    /* the target's name is too long */
     bool is_listed;                     /* since the ends were opened */
     bool is_resuming;                   /* an earlier session may have sent the next message */
@@ -196,6 +197,11 @@ void tf_lane_free(tf_lane *lane)
 uint64_t tf_lane_key(const tf_lane *lane)
 {
     return lane->key;
+}
+
+void tf_lane_skip_history(tf_lane *lane)
+{
+    lane->skips_history = true;
 }
 
 void tf_lane_listed(tf_lane *lane)
@@ -376,6 +382,8 @@ static void open_source(tf_lane *lane)
     tf_err err = tf_end_open(&lane->from, lanes->node, is_push ? NULL : lanes->client, lane->source, cursor);
     if (err != TF_OK) {
         fail_here(lane, err);
+    } else if (lane->skips_history) {
+        tf_lease_skip_history(&lane->from.lease);
     }
 }
 
@@ -425,6 +433,7 @@ static void take_subscribed(tf_lane *lane, const tf_node_event *event)
     if (lane->retry.request.method == TF_READY_SUBSCRIBE && lane->retry.request.size + lane->retry.request.seq == 0) {
         tf_retry_succeeded(&lane->retry);
     }
+    lane->skips_history = false;
     tf_follower_subscribed(&lane->progress, event->seq, event->head);
 }
 
@@ -572,6 +581,7 @@ static bool forget_source(tf_lane *lane)
     close_ends(lane, LANE_MISSING);
     end_stall(lane);
     lane->progress = (tf_follower){0};
+    lane->skips_history = false;
     if (lane->is_listed) {
         tf_lane_restart(lane);
     }

@@ -48,6 +48,7 @@ static const struct {
                                  [TF_CONFIG_STORE_POSTGRES] = {"postgres", "postgresql"}}},
     [CONFIG_TYPE_WHEN_FULL] = {"refuse or delete_sent", {{"refuse"}, {"delete_sent"}}},
     [CONFIG_TYPE_ON_DAMAGE] = {"exit or continue", {{"exit"}, {"continue"}}},
+    [CONFIG_TYPE_START] = {"first or new", {{"first"}, {"new"}}},
     [CONFIG_TYPE_LEVEL] = {"error, warn, info or debug",
                            {[TF_LOG_ERROR] = {"error"},
                             [TF_LOG_WARN] = {"warn", "warning"},
@@ -333,6 +334,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_STORE_KIND:
     case CONFIG_TYPE_WHEN_FULL:
     case CONFIG_TYPE_ON_DAMAGE:
+    case CONFIG_TYPE_START:
     case CONFIG_TYPE_LEVEL:
     case CONFIG_TYPE_FORMAT:
     case CONFIG_TYPE_MQTT_VERSION:

@@ -3,6 +3,7 @@
 #include "node/base/list.h"
 #include "node/fleet/registry_record.h"
 #include "node/hub/hub_table.h"
+#include "node/hub/pull_cursor.h"
 #include "node/runtime/enroller.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
@@ -129,6 +130,15 @@ static void on_peer_removed(void *ctx, const tf_registry_peer *peer)
     const tf_admitter *admitter = ctx;
     log_peer(admitter, TF_LOG_INFO, "peer_removed", peer);
     tf_node_remove_enrolled(admitter->node, &peer->key);
+}
+
+static bool has_succeeded(const void *ctx, const tf_node_id *former, const tf_node_id *key)
+{
+    const tf_rows *rows = tf_registry_node_rows(((const tf_admitter *)ctx)->registry);
+    tf_registry_peer before;
+    tf_registry_peer now;
+    return tf_registry_find_former(rows, former, &before) && tf_registry_find_peer(rows, key, &now) &&
+           strcmp(before.name, now.name) == 0;
 }
 
 /* -- requests ------------------------------------------------------------------------------------------------------ */
@@ -381,6 +391,7 @@ tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owne
         return err;
     }
     tf_node_set_enroller(node, &(tf_enroller){enroller_state, on_request, ticket_use, list_relays, admitter});
+    tf_hub_set_succession(view.hub, has_succeeded, admitter);
     *out = admitter;
     return TF_OK;
 }
@@ -391,6 +402,7 @@ void tf_admitter_close(tf_admitter *admitter)
         return;
     }
     tf_node_set_enroller(admitter->node, NULL);
+    tf_hub_set_succession(admitter->view.hub, NULL, NULL);
     tf_registry_node_close(admitter->registry);
     for (tf_list_node *first; (first = tf_list_first(&admitter->attempts)) != NULL ||
                               (first = tf_list_first(&admitter->postponed)) != NULL;) {

@@ -21,7 +21,7 @@ struct tf_hub_commit {
     size_t capacity;
     tf_pending **pending; /* [i] made group.ops[i] */
     bool is_open;         /* the store has the group */
-    bool is_awaited;      /* it changes pattern cursors, for which queued requests may wait */
+    bool is_awaited;      /* it changes cursors for which queued requests may wait */
     uint8_t timelines[TF_HUB_GROUP_TIMELINES];
 };
 
@@ -188,6 +188,7 @@ bool tf_hub_hand_over(tf_hub *hub)
         }
         leave_gathered(pending);
         hub->commit->is_awaited |= channel->is_table && channel->change == pending;
+        hub->commit->is_awaited |= pending->is_awaited;
         uint8_t *timeline = hub->commit->timelines + timelines;
         size_t len = enter_group(hub, pending, timeline);
         timelines += len;
@@ -371,7 +372,7 @@ static void shared_follow(tf_hub *hub)
             any_deleted = follow_channel(hub, channel) || any_deleted;
         }
         if (tf_name_is_internal(name)) {
-            if (channel == NULL) {
+            if (channel == NULL || is_new) {
                 tf_hub_tables_wake(hub);
             }
             continue;

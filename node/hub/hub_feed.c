@@ -8,6 +8,7 @@
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/pattern_cursor.h"
+#include "node/hub/pull_cursor.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
 #define SKIPS_MAX 64u /* expired messages that one call of feed_next passes over */
@@ -826,6 +827,9 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
         start->next = start->resumed ? carried : start->first;
     }
     tf_durable_state cursor = tf_hub_durable_state(durable);
+    if (cursor.next == 0 && (renumbered || args->from.kind != TF_FROM_NEW)) {
+        tf_pull_cursor_include_losses(call, args->durable, start);
+    }
     resume(call, args, cursor.next, start);
     bool is_new = cursor.committed == 0;
     bool is_full = is_new && call->port->waiting_opens >= TF_HUB_OPENS_MAX;
@@ -875,6 +879,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
     args.from.kind = history == TF_HISTORY_CHANGED ? TF_FROM_FIRST : args.from.kind;
     bool is_known = history != TF_HISTORY_LATER && carried != TF_STORE_SEQ_LATER;
     tf_err err = is_known ? find_start(call, &args, &start) : TF_ERR_AGAIN;
+    err = err != TF_OK ? err : tf_pull_cursor_adopt(call, &args, &request->commits);
     err = err != TF_OK ? err : tf_pattern_cursors_resume(call, &args, &start);
     if (err != TF_OK) {
         request->is_waiting = err == TF_ERR_AGAIN;

@@ -58,6 +58,8 @@ struct tf_hub {
     int64_t wall_ms;
     tf_hub_rights *rights; /* NULL: everybody may do everything */
     uint64_t rights_changes;
+    bool (*has_succeeded)(const void *ctx, const tf_node_id *former, const tf_node_id *key); /* see pull_cursor.h */
+    const void *succession_ctx;
     uint32_t burst;                      /* sends that a rate limit always admits at once */
     tf_rate_limit rates[TF_RATES];       /* of an origin */
     tf_rate_limit relay_rates[TF_RATES]; /* of all origins of a relay together */

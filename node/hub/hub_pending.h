@@ -34,6 +34,7 @@ typedef struct tf_pending {
     bool stated;        /* the origin is not the connection's own: no echo rule here (S8) */
     bool refused;       /* marked while a group is completed */
     bool done;          /* it is durable, and so here */
+    bool is_awaited;    /* by a queued request */
     bool is_mirror;     /* CREATE */
     bool is_behind;     /* APPEND to a shared store: subscribers get it from the store, or have it already */
     tf_refusal if_new;  /* see tf_store_op */

@@ -8,6 +8,7 @@ void tf_hub_room_refused(tf_hub_room *room, tf_refusal refusal, uint64_t size)
         room->refused_from = size;
     }
     room->refusal = refusal;
+    room->last_refused = size;
     room->shortages += refusal == TF_REFUSAL_STORE_FULL;
 }
 
@@ -56,4 +57,16 @@ void tf_hub_room_test(tf_hub_room *room, const tf_store *store)
 uint64_t tf_hub_shortages(const tf_hub *hub)
 {
     return hub->room.shortages;
+}
+
+tf_refusal tf_hub_lasting_refusal(const tf_hub *hub)
+{
+    return hub->room.last_refused >= hub->room.refused_from ? hub->room.refusal : TF_REFUSAL_NONE;
+}
+
+void tf_hub_test_refusal(tf_hub *hub)
+{
+    if (tf_hub_room_ask(&hub->room, hub->room.last_refused) != TF_REFUSAL_NONE) {
+        tf_hub_room_test(&hub->room, &hub->store);
+    }
 }

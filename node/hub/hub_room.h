@@ -8,6 +8,7 @@
 typedef struct tf_hub_room {
     tf_refusal refusal;    /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */
     uint64_t refused_from; /* smaller sizes are expected to fit */
+    uint64_t last_refused;
     bool is_wanted;        /* a refused size was asked for since the last test began: */
     uint64_t least_wanted;
     uint64_t most_wanted;
@@ -28,5 +29,9 @@ struct tf_hub;
 
 /* How often the store has refused a change, or failed a test, for lack of room. */
 uint64_t tf_hub_shortages(const struct tf_hub *hub);
+/* The store's latest refusal, until a test shows that it would take that message. Otherwise TF_REFUSAL_NONE. */
+tf_refusal tf_hub_lasting_refusal(const struct tf_hub *hub);
+/* Takes the result of the previous such test, and starts the next. */
+void tf_hub_test_refusal(struct tf_hub *hub);
 
 #endif

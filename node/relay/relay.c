@@ -6,6 +6,7 @@
 
 #include "node/admin/admin.h"
 #include "node/config/secret.h"
+#include "node/fleet/presence_node.h"
 #include "node/relay/enrollment/enrollment.h"
 #include "node/relay/fronts.h"
 #include "node/relay/internal.h"
@@ -292,12 +293,15 @@ static tf_err open_shared_parts(tf_daemon *r, char why[TF_WHY_MAX])
 {
     tf_front_host *host = &r->host;
     const tf_admitter_owner owner = tf_registrar_owner(host);
-    tf_err err = tf_admitter_open(&host->admitter, r->node, &owner);
+    tf_err err = tf_presence_node_open(&host->presence, r->node);
+    if (err == TF_OK) {
+        err = tf_admitter_open(&host->admitter, r->node, &owner);
+    }
     if (err != TF_OK) {
         return tf_why_failed(err, "cannot start enrollment", why);
     }
     host->registry = tf_admitter_registry(host->admitter);
-    host->monitor = tf_monitor_new(r->node, host->registry);
+    host->monitor = tf_monitor_new(r->node, host->registry, host->presence);
     r->seen_timer = evtimer_new(tf_node_loop(r->node), note_connected, r);
     if (host->monitor == NULL || r->seen_timer == NULL) {
         return TF_ERR_NOMEM;
@@ -408,6 +412,7 @@ void tf_daemon_drain(tf_daemon *relay)
     tf_log_event(relay->log, TF_LOG_INFO, "draining", NULL);
     tf_node_drain(relay->node);
     tf_fronts_drain(&relay->host);
+    tf_presence_node_drain(relay->host.presence);
 }
 
 bool tf_daemon_is_drained(const tf_daemon *relay)
@@ -416,7 +421,8 @@ bool tf_daemon_is_drained(const tf_daemon *relay)
         return false;
     }
     return tf_edge_now() >= relay->drain_ends ||
-           (tf_node_is_drained(relay->node) && tf_fronts_are_drained(&relay->host));
+           (tf_node_is_drained(relay->node) && tf_fronts_are_drained(&relay->host) &&
+            tf_presence_node_is_drained(relay->host.presence));
 }
 
 void tf_daemon_free(tf_daemon *relay)
@@ -431,6 +437,7 @@ void tf_daemon_free(tf_daemon *relay)
     tf_event_free(relay->seen_timer);
     tf_monitor_free(relay->host.monitor);
     tf_admitter_close(relay->host.admitter);
+    tf_presence_node_close(relay->host.presence);
     tf_events_close(&relay->events);
     tf_node_free(relay->node);
     tf_postgres_close(&relay->database.shared);

@@ -19,6 +19,7 @@ typedef struct tf_conn_config {
     bool batches;    /* the feature "batch" was agreed */
     bool pipelines;  /* the feature "pipeline" was agreed */
     bool relay;                /* the peer has the `relay` right: the origin it states is believed (S1) */
+    bool exclusive;            /* the peer is the only node with its key, as a relay is */
     bool limited;              /* the peer has only the rights that name it */
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
     uint32_t parts_limit;        /* bytes of unfinished messages that we accept; 0: "parts" was not agreed */

@@ -49,6 +49,8 @@ struct tf_conn {
     size_t call_bytes;
     uint64_t calls_guarded; /* until its peer has processed so many messages of ours, calls are refused */
     bool has_bridges;       /* the peer has reported them */
+    bool has_new_report;
+    tf_reported_store reported_store; /* ours, as the peer knows it */
     tf_bridge_report bridges;
 };
 

@@ -34,6 +34,8 @@ typedef struct tf_acceptor {
     tf_list lingers; /* tf_pending, the oldest first */
     size_t linger_count;
     tf_gate gate;
+    void (*observe_refusal)(void *ctx, const tf_refused_peer *peer);
+    void *observer;
 } tf_acceptor;
 
 typedef struct tf_pending {
@@ -496,6 +498,21 @@ void tf_node_answer_enrollment(tf_node *node, uint64_t number, tf_enroller_verdi
     }
 }
 
+void tf_node_observe_refusals(tf_node *node, void (*observe)(void *ctx, const tf_refused_peer *peer), void *ctx)
+{
+    node->acceptor->observe_refusal = observe;
+    node->acceptor->observer = ctx;
+}
+
+static void report_refusal(const tf_pending *p, const tf_node_id *key, const char *reason)
+{
+    const bool has_ticket = tf_identity_is_enrolling(tf_stream_ssl(p->stream));
+    const tf_refused_peer peer = {key, tf_stream_remote(p->stream), p->name, reason, has_ticket};
+    if (p->node->acceptor->observe_refusal != NULL) {
+        p->node->acceptor->observe_refusal(p->node->acceptor->observer, &peer);
+    }
+}
+
 /* Without a verdict in time, the request may still take effect. The dialler's next try then finds its key known. */
 static void enrollment_decided(tf_pending *p)
 {
@@ -510,6 +527,9 @@ static void enrollment_decided(tf_pending *p)
         refuse_as(p, TF_CLOSE_TOO_MANY, p->is_decided ? p->reason : "the store has not answered; try again", NULL);
     } else if (p->verdict == TF_ENROLLER_REFUSE || tf_stream_peer_id(p->stream, &id) != TF_OK) {
         tf_gate_count_failure(&p->node->acceptor->gate, p->stream);
+        if (tf_stream_peer_id(p->stream, &id) == TF_OK) {
+            report_refusal(p, &id, p->reason);
+        }
         refuse_as(p, TF_CLOSE_REFUSED, p->reason, NULL);
     } else {
         answer(p, &id, &p->hello);
@@ -606,6 +626,9 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
                                    tf_log_str("text", end->text), tf_log_node("key", end->key)};
     tf_log_write(node->config.log, TF_LOG_WARN, refused ? "handshake_refused" : "handshake_failed", NULL, fields,
                  end->key != NULL ? 4 : 3);
+    if (end->key != NULL) {
+        report_refusal(p, end->key, NULL);
+    }
     pending_free(p);
 }
 

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/rpc/bridge_report.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
 #include "node/sys/target.h"
@@ -280,6 +281,7 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
         .relay = tf_node_trusts_as_relay(node, &c->peer_id),
         .peer_max_in_flight = theirs->max_in_flight,
         .limited = c->limited,
+        .exclusive = c->agreed.peer_exclusive,
         .owner = c,
         .mem = node->mem,
     };
@@ -403,6 +405,7 @@ tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agr
 void tf_connection_contest(tf_connection *c)
 {
     c->contested_at = tf_edge_now();
+    tf_connection_notify(c, TF_CHANGE_ROUTE);
 }
 
 /* -- faults -------------------------------------------------------------------------------------------------------- */
@@ -622,7 +625,11 @@ void tf_connection_flush(tf_connection *c)
         tf_leg_check_tcp(leg, now);
         if (tf_link_take_quality_change(leg->link)) {
             log_quality(leg);
+            tf_connection_notify(c, TF_CHANGE_ROUTE);
         }
+    }
+    if (tf_conn_take_new_report(c->conn)) {
+        tf_connection_notify(c, TF_CHANGE_ROUTE);
     }
     watch_loss(c, now);
     if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->limits.session_timeout)) {

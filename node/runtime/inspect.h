@@ -71,7 +71,7 @@ tf_traffic_stats tf_connection_traffic(const tf_connection *c);
 typedef enum tf_change {
     TF_CHANGE_OPENED,  /* the first handshake is complete, and the peer's client is bound */
     TF_CHANGE_RESUMED, /* a later handshake of a leg */
-    TF_CHANGE_ROUTE,   /* a verdict or an address */
+    TF_CHANGE_ROUTE,   /* a verdict, an address, an uplink's quality, the peer's report, or a conflict */
     TF_CHANGE_ENDED    /* the conn and its links are freed after the call */
 } tf_change;
 
@@ -79,5 +79,17 @@ typedef void tf_observer(void *ctx, const tf_connection *c, tf_change change);
 
 /* A node has one observer. NULL removes it. */
 void tf_node_observe(tf_node *node, tf_observer *observe, void *ctx);
+
+/* A key that was refused for good in its handshake. The pointers are borrowed. */
+typedef struct tf_refused_peer {
+    const tf_node_id *key;
+    const tf_address *address;
+    const char *name;   /* that it asked for, or "" */
+    const char *reason; /* NULL: TLS has refused the key as unknown, before it was proved */
+    bool has_ticket;
+} tf_refused_peer;
+
+/* NULL removes the observer. */
+void tf_node_observe_refusals(tf_node *node, void (*observe)(void *ctx, const tf_refused_peer *peer), void *ctx);
 
 #endif

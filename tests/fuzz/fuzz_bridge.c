@@ -50,7 +50,7 @@ static void run_report(tf_slice in)
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_bridge_report_write(&w, &report);
     TF_ASSERT(tf_wr_ok(&w) && tf_bridge_report_read(tf_slice_of(bytes, tf_wr_len(&w)), &again) == TF_OK);
-    TF_ASSERT(again.backlog == report.backlog && again.stalled == report.stalled);
+    TF_ASSERT(again.backlog == report.backlog && again.stalled == report.stalled && again.store == report.store);
     TF_ASSERT(report.stalled == 0 || strcmp(again.reason, report.reason) == 0);
 }
 

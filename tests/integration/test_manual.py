@@ -106,7 +106,7 @@ def wait_for_acks(publisher, route):
 
 def follow(page, server, client=None):
     """Runs the examples of a page in order."""
-    values, running = {}, []
+    values, running = {"depot.example": "192.0.2.1"}, []
     blocks = list(examples(page))
     assert blocks, f"{page} has no examples"
     for script, expected in blocks:

@@ -61,6 +61,23 @@ def test_cursor_waits_for_puback_and_survives_kill(world):
     relay.counts("push", sent=3, backlog=0)
 
 
+def test_start_new_skips_only_what_precedes_the_bridge(world):
+    broker = bridged.Scripted()
+    topics = '[topic "a/later"]\nchannel = later\n'
+    bridge = topics + section(broker, "push = a/#\nstart = new")
+    relay = bridged.Relay(world, topics)
+    relay.put("a/b", "old")
+    relay.reload(bridge)
+    first = broker.accept()
+    relay.put("a/b", "new")
+    first.receive("a/b", "new")
+    relay.counts("push", sent=1, backlog=0)
+    relay.reload(topics)
+    relay.put("a/later", "meanwhile", channel="later")
+    relay.reload(bridge)
+    broker.accept().receive("a/later", "meanwhile")
+
+
 def test_refused_message_is_named_and_passed_by_trimming(world):
     world.cap_memory()
     broker = clients.Mosquitto(world, "allow_anonymous true\nmessage_size_limit 10")

@@ -3,6 +3,7 @@
 #include <strings.h>
 
 #include "node/base/text_in.h"
+#include "node/fleet/presence_node.h"
 #include "node/relay/enrollment/internal.h"
 #include "node/runtime/acceptor.h"
 
@@ -44,6 +45,14 @@ const tf_endpoint *tf_registrar_address(const tf_registrar *r)
     const tf_endpoint *address = &r->host->config->public_address;
     address = address->port != 0 ? address : &r->listener;
     return r->listens && address->port != 0 ? address : NULL;
+}
+
+static void publish_address(const tf_registrar *r)
+{
+    char text[TF_ENDPOINT_TEXT_MAX];
+    const tf_endpoint *address = tf_registrar_address(r);
+    tf_admitter_set_address(r->admitter, address);
+    tf_presence_node_set_name(r->host->presence, address != NULL ? tf_endpoint_format(address, text) : "");
 }
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
@@ -98,7 +107,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     *r = (tf_registrar){
         .host = host, .admitter = host->admitter, .registry = host->registry, .store = host->config->store.kind};
     choose_listener(r);
-    tf_admitter_set_address(r->admitter, tf_registrar_address(r));
+    publish_address(r);
     return TF_OK;
 }
 
@@ -106,7 +115,7 @@ static tf_err reload(void *front, bool is_accepted)
 {
     const tf_registrar *r = front;
     if (is_accepted) {
-        tf_admitter_set_address(r->admitter, tf_registrar_address(r));
+        publish_address(r);
         warn_of_shared_names(r->host);
     }
     return TF_OK;
