@@ -46,6 +46,32 @@ tf_time tf_link_stalls_at(const tf_link *link, tf_route route)
     return from + span;
 }
 
+static size_t window_of(const tf_link *link, tf_route route)
+{
+    size_t window = link->routes[route].flight.window;
+    return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
+}
+
+/* A stream that starts behind the bulk of its own datagram route would take that queue for the length of the path. */
+static bool awaits_handover(const tf_link *link)
+{
+    return link->stream.bulk_flight == 0 && link->datagram.bulk_flight > 0 &&
+           (tf_link_spread_mates(link, TF_ROUTE_STREAM) & tf_link_route_bit(link, TF_ROUTE_DATAGRAM)) != 0 &&
+           tf_link_spread_yields(link, TF_ROUTE_DATAGRAM);
+}
+
+/* Bulk that the budget of a faster route has admitted does not get the margin above the window. */
+static bool may_add_bulk(const tf_link *link, tf_route route, size_t waiting)
+{
+    size_t flight = route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight;
+    size_t repairs = route == TF_ROUTE_STREAM ? 0 : link->bond->bulk->queued[link->leg.id] * TF_SEGMENT_DATA_MAX;
+    bool is_behind = waiting + repairs > 2 * tf_route_flight_piece(&link->routes[route].flight);
+    if (is_behind && (flight >= window_of(link, route) || (route == TF_ROUTE_STREAM && awaits_handover(link)))) {
+        return false;
+    }
+    return flight < tf_link_carrier_limit(link);
+}
+
 bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_ring *ring)
 {
     size_t waiting = ring == NULL ? 0 : tf_link_ring_bytes_from(ring, tf_link_cursor(link, route, ring));
@@ -54,23 +80,16 @@ bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_
         unconfirmed =
             tf_excess(unconfirmed, route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight);
     }
-    const tf_route_flight *flight = &link->routes[route].flight;
-    if (flight->base == 0 && ring != NULL && ring->sequence == TF_SEQUENCE_BULK) {
-        return unconfirmed < flight->window; /* it may take over the whole window of a much faster route */
+    if (ring != NULL && ring->sequence == TF_SEQUENCE_BULK && !may_add_bulk(link, route, waiting)) {
+        return false;
     }
-    return unconfirmed < tf_route_flight_limit(flight, waiting);
+    return unconfirmed < tf_route_flight_limit(&link->routes[route].flight, waiting);
 }
 
 static bool is_sending(const tf_link *link, tf_route route)
 {
     return tf_link_has_slot(link, route) && tf_link_may_send_data(link, route) && link->routes[route].reachable &&
            !tf_link_spread_yields(link, route);
-}
-
-static size_t window_of(const tf_link *link, tf_route route)
-{
-    size_t window = link->routes[route].flight.window;
-    return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
 }
 
 /* An unmetered leg has carried this backlog and is still heard, so it may only seem to have stalled. */

@@ -6,6 +6,7 @@
 #define ROUND (500 * TF_MS)   /* plus four round trips */
 #define TRIAL_ROUNDS 3u       /* a window needs the first two to open */
 #define REST_ROUNDS 40u       /* so copies load a slower uplink for less than a tenth of the time */
+#define HELPER_QUEUE (80 * TF_MS) /* enough for delayed acks */
 #define OVERDUE (400 * TF_MS) /* plus two round trips; a cellular uplink often pauses for less */
 
 /* Circuits are left to the connections that carry them. */
@@ -35,6 +36,16 @@ bool tf_link_carrier_rests(const tf_link *leg)
     return c->is_alone && leg != c->leg && !leg->leg.metered && !leg->leg.relayed;
 }
 
+/* While the carrier is in trouble, the main sequence depends on this uplink, whose routes may still be in slow start. */
+size_t tf_link_carrier_limit(const tf_link *leg)
+{
+    const tf_link *carrier = leg->bond->carrier.leg;
+    if (carrier == NULL || carrier == leg || leg->carried.rate == 0) {
+        return SIZE_MAX;
+    }
+    return (size_t)(leg->carried.rate * (distance(leg) + HELPER_QUEUE) / TF_SECOND) + TF_SEGMENT_DATA_MAX;
+}
+
 static void begin_round(tf_link_bond *bond)
 {
     tf_link_carrier *c = &bond->carrier;
@@ -57,24 +68,39 @@ static const tf_link *fastest(const tf_link_bond *bond, const tf_link *best)
     return best;
 }
 
+static void measure(tf_link *leg)
+{
+    const tf_link_carrier *c = &leg->bond->carrier;
+    uint64_t rate = tf_excess(confirmed_bytes(leg), leg->carried.bytes) * TF_SECOND / (leg->bond->now - c->began);
+    if (c->leg == NULL && c->rounds == 0) {
+        leg->carried.rate = rate;
+    } else if (c->leg == NULL || c->leg == leg) {
+        leg->carried.rate = (leg->carried.rate + rate) / 2;
+    } else if (leg->carried.rate != 0) {
+        leg->carried.rate = tf_time_max(leg->carried.rate, rate);
+    }
+}
+
 static void end_round(tf_link_bond *bond)
 {
     tf_link_carrier *c = &bond->carrier;
+    bool has_newcomer = false;
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        uint64_t rate = tf_excess(confirmed_bytes(leg), leg->carried.bytes) * TF_SECOND / (bond->now - c->began);
-        if (c->leg == NULL || c->leg == leg) {
-            leg->carried.rate = c->leg == NULL && c->rounds == 0 ? rate : (leg->carried.rate + rate) / 2;
-        }
+        measure(leg);
+        has_newcomer = has_newcomer || (is_candidate(leg) && leg->carried.rate == 0);
     }
     c->rounds++;
-    if (c->leg == NULL ? c->rounds == TRIAL_ROUNDS : c->rounds == REST_ROUNDS || fastest(bond, c->leg) != c->leg) {
-        c->leg = c->leg == NULL ? fastest(bond, NULL) : NULL;
+    if (c->leg == NULL && c->rounds == TRIAL_ROUNDS) {
+        c->leg = fastest(bond, NULL);
+        c->rounds = 0;
+    } else if (c->leg != NULL && (c->rounds == REST_ROUNDS || has_newcomer || fastest(bond, c->leg) != c->leg)) {
+        c->leg = NULL;
         c->rounds = 0;
     }
     begin_round(bond);
 }
 
-/* The others help from then on. Their acks empty the ring, so it cannot show when the carrier has recovered. */
+/* The other uplinks help for as long as the oldest segment is overdue. */
 static tf_time overdue_at(const tf_link *leg)
 {
     const tf_link_ring *ring = leg->bond->bulk;

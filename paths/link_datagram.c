@@ -209,12 +209,25 @@ void tf_link_datagram_overdue(tf_link *link, tf_time now)
     }
 }
 
+/* The next queued segment from `from` on. While the route leaves bulk to another, it repairs only its own losses. */
+static bool next_repair(const tf_link *link, tf_link_ring *ring, uint64_t from, uint64_t *seq)
+{
+    bool found = tf_link_ring_next_queued(ring, link->leg.id, from, seq);
+    bool only_own =
+        found && ring->sequence == TF_SEQUENCE_BULK && tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring);
+    while (found && only_own && !tf_link_ring_at(ring, *seq)->sent[link->leg.id]) {
+        found = tf_link_ring_next_queued(ring, link->leg.id, *seq + 1, seq);
+    }
+    return found;
+}
+
 /* The first ring with segments for this route, or NULL. */
 static tf_link_ring *next_ring(const tf_link *link)
 {
     for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
-        if (ring->queued[link->leg.id] > 0 || (tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring) < ring->next &&
-                                               !tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring))) {
+        uint64_t seq = 0;
+        if (next_repair(link, ring, ring->floor, &seq) || (tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring) < ring->next &&
+                                                           !tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring))) {
             return ring;
         }
     }
@@ -352,7 +365,7 @@ static void write_segments(tf_link *link, tf_link_ring *ring, tf_writer *w, tf_l
 {
     uint64_t *next = &link->cursors[ring->sequence].next[TF_ROUTE_DATAGRAM];
     uint64_t seq = 0;
-    for (uint64_t from = ring->floor; tf_link_ring_next_queued(ring, link->leg.id, from, &seq); from = seq + 1) {
+    for (uint64_t from = ring->floor; next_repair(link, ring, from, &seq); from = seq + 1) {
         if (!write_segment(link, ring, seq, w, packet)) {
             return;
         }

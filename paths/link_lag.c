@@ -92,7 +92,7 @@ static void watch_stream(tf_link *leg, const tf_link_ring *ring, unsigned usable
 {
     unsigned both = tf_link_route_bits(leg, TF_ROUTES_BOTH);
     if (leg->stream.shares_until == 0 || (usable & both) != both || !tf_link_has_backlog(leg->bond) ||
-        tf_route_flight_is_fast(&leg->routes[TF_ROUTE_STREAM].flight)) {
+        tf_link_carrier_rests(leg) || tf_route_flight_is_fast(&leg->routes[TF_ROUTE_STREAM].flight)) {
         return;
     }
     score_stream(leg);

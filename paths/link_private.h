@@ -403,6 +403,8 @@ bool tf_link_lag_is_throttled(const tf_link *leg);
 void tf_link_carrier_update(tf_link_bond *bond);
 /* The leg takes no bulk now, because another uplink carries the backlog. */
 bool tf_link_carrier_rests(const tf_link *leg);
+/* The leg sends bulk only while fewer bytes of it are unconfirmed. */
+size_t tf_link_carrier_limit(const tf_link *leg);
 tf_time tf_link_carrier_deadline(const tf_link_bond *bond);
 
 /* --- link_leg.c --- */

@@ -176,6 +176,16 @@ tf_time tf_link_spread_deadline(const tf_link_bond *bond)
     return tf_time_min(bond->lag.wake_at, tf_link_carrier_deadline(bond));
 }
 
+/* A route that stalls often is shown as stalled for a while. Bulk can wait for a repair, so it relies on one sooner. */
+static bool is_reliable(const tf_link *leg, tf_route route)
+{
+    const tf_link_route *r = &leg->routes[route];
+    if (leg->bond->spread.sequence == TF_SEQUENCE_MAIN) {
+        return tf_link_is_delivering(leg, route);
+    }
+    return tf_link_has_slot(leg, route) && r->reachable && r->verdict == TF_VERDICT_UP;
+}
+
 static unsigned find_trusted(tf_link_bond *bond)
 {
     unsigned trusted = 0;
@@ -186,7 +196,7 @@ static unsigned find_trusted(tf_link_bond *bond)
             /* the other route's stall may mean that their uplink has failed */
             bool suspect =
                 bond->config.bond && other->verdict == TF_VERDICT_STALLED && leg->routes[route].heard_at < other->since;
-            trusted |= tf_link_is_delivering(leg, route) && !rests && !suspect ? tf_link_route_bit(leg, route) : 0;
+            trusted |= is_reliable(leg, route) && !rests && !suspect ? tf_link_route_bit(leg, route) : 0;
         }
     }
     return trusted & ~tf_link_lag_update(bond, backlog_ring(bond), trusted);
@@ -202,6 +212,14 @@ static bool is_half_full(const tf_link_bond *bond)
                       2 * tf_route_flight_time(flight, leg->stream.marks.bytes) > flight->base + TF_LINK_ACK_DELAY);
     }
     return any;
+}
+
+/* The user may have stopped at a limit of its own, while the window of a failed route is still being sent again. */
+static bool has_old_bulk(const tf_link_bond *bond)
+{
+    const tf_link_ring *ring = bond->bulk;
+    return ring != NULL && ring->bytes > TF_FLIGHT_INITIAL &&
+           bond->now > tf_link_ring_at(ring, ring->floor)->queued_at + BACKLOG_LINGER;
 }
 
 /* On a fast path the queue stands in the processors, long before the budget is used up. */
@@ -229,7 +247,7 @@ void tf_link_spread_note_backlog(tf_link *link)
     if (tf_link_unacked_bytes(bond) <= TF_PIECE_MIN) {
         return;
     }
-    bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || tf_link_budget_left(link) == 0
+    bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || has_old_bulk(bond) || tf_link_budget_left(link) == 0
                                             : tf_link_is_nearly_full(bond) && tf_link_budget_left(link) == 0;
     if (!stands && !is_busy(bond)) {
         return;
@@ -263,7 +281,9 @@ void tf_link_spread_update(tf_link *link)
             tf_link_stream_take_over(leg);
             tf_link_datagram_take_over(leg);
         }
-        leg->datagram.queued_at = tf_link_spread_sees_queue(leg) ? bond->now : leg->datagram.queued_at;
+        if (tf_link_spread_sees_queue(leg) || tf_link_carrier_limit(leg) != SIZE_MAX) {
+            leg->datagram.queued_at = bond->now; /* an uplink that we spare shows nothing about its stream */
+        }
         follow_stream(leg);
         tf_link_flow_update(leg);
     }
