@@ -145,7 +145,9 @@ static void watch_route(tf_link *leg, tf_route route, const tf_link_ring *ring, 
         return;
     }
     unsigned mates = tf_link_spread_group(leg, route) & usable & ~(unsigned)oldest->given;
-    unsigned leaders = find_leaders(leg, route, oldest->queued_at, mates);
+    uint64_t now_ms = leg->bond->now / TF_MS;
+    tf_time given_at = (now_ms - (uint16_t)(now_ms - oldest->given_ms)) * TF_MS;
+    unsigned leaders = find_leaders(leg, route, given_at, mates);
     if (leaders == 0) {
         return;
     }

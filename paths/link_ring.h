@@ -32,6 +32,7 @@ typedef struct tf_link_entry {
     tf_time queued_at;
     uint32_t offset; /* the ring's `pushed` before it */
     uint16_t len;
+    uint16_t given_ms;      /* when a route last sent its first copy, modulo 2^16 */
     uint8_t given;          /* bits by route id: the routes that have sent it, a stream in its current generation */
     bool once;              /* see tf_link_send_once */
     uint8_t flags;          /* TF_SEGMENT_* */

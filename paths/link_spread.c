@@ -147,6 +147,9 @@ void tf_link_spread_give(tf_link *link, tf_route route, tf_link_entry *entry)
     if (entry->given == 0 && tf_link_has_backlog(link->bond)) {
         entry->queued_at = link->bond->now; /* waiting for the window does not make it overdue */
     }
+    if ((entry->given & tf_link_route_bit(link, route)) == 0) {
+        entry->given_ms = (uint16_t)(link->bond->now / TF_MS);
+    }
     entry->given |= (uint8_t)tf_link_route_bit(link, route);
 }
 
@@ -219,7 +222,8 @@ static bool has_old_bulk(const tf_link_bond *bond)
 {
     const tf_link_ring *ring = bond->bulk;
     return ring != NULL && ring->bytes > TF_FLIGHT_INITIAL &&
-           bond->now > tf_link_ring_at(ring, ring->floor)->queued_at + BACKLOG_LINGER;
+           bond->now > tf_link_ring_at(ring, ring->floor)->queued_at + BACKLOG_LINGER +
+                           slowest_delay(bond, bond->spread.trusted);
 }
 
 /* On a fast path the queue stands in the processors, long before the budget is used up. */
@@ -247,9 +251,9 @@ void tf_link_spread_note_backlog(tf_link *link)
     if (tf_link_unacked_bytes(bond) <= TF_PIECE_MIN) {
         return;
     }
-    bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || has_old_bulk(bond) || tf_link_budget_left(link) == 0
+    bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || tf_link_budget_left(link) == 0
                                             : tf_link_is_nearly_full(bond) && tf_link_budget_left(link) == 0;
-    if (!stands && !is_busy(bond)) {
+    if (!stands && !is_busy(bond) && !has_old_bulk(bond)) {
         return;
     }
     if (!tf_link_has_backlog(bond)) {
@@ -275,6 +279,9 @@ void tf_link_spread_update(tf_link *link)
     tf_link_bond *bond = link->bond;
     unsigned before = bond->spread.trusted;
     bond->spread.trusted = find_trusted(bond);
+    if (has_old_bulk(bond)) {
+        tf_link_spread_note_backlog(link);
+    }
     tf_link_carrier_update(bond);
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         if ((before & ~bond->spread.trusted) != 0) {
