@@ -32,6 +32,7 @@
     X(STREAM_STANDBY, 1, "stream-standby") /* the dialler asks the acceptor to keep this route on standby */           \
     X(DATAGRAM_STANDBY, 2, "datagram-standby")                                                                         \
     X(CIRCUITS, 3, "circuits")                                                                                         \
+    X(POSITIONS, 15, "positions")     /* takes the claims of pushes */                                                 \
     X(DIRECT, 4, "direct")            /* takes ADDRESSES frames */                                                     \
     X(FLOWS, 6, "flows")              /* takes FLOW frames */                                                          \
     X(PIPELINE, 14, "pipeline")       /* takes sends to the promise of `open` */                                       \

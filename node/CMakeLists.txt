@@ -60,6 +60,7 @@ tf_library(tf_node
         rpc/hub_turn.c
         rpc/pacing.c
         rpc/parts.c
+        rpc/push.c
         rpc/ready.c
         rpc/rpc.c
         rpc/scheduler.c
@@ -67,6 +68,8 @@ tf_library(tf_node
         rpc/transfer.c
         rpc/turn_order.c
         store/catalog.c
+        store/position.c
+        store/positions.c
         store/gaps.c
         store/store.c
         store/unusable.c
@@ -93,6 +96,7 @@ tf_library(tf_node
         store/index/db_keys.c
         store/index/db_merge.c
         store/index/db_part.c
+        store/index/db_positions.c
         store/index/db_read.c
         store/index/db_ref.c
         store/index/db_repair.c
@@ -122,6 +126,7 @@ tf_library(tf_node
         store/tools/restore.c
         hub/archive.c
         hub/channel.c
+        hub/claim.c
         hub/guard.c
         hub/handover.c
         hub/hub.c
@@ -137,6 +142,7 @@ tf_library(tf_node
         hub/hub_notice.c
         hub/hub_origin.c
         hub/hub_pending.c
+        hub/hub_push.c
         hub/hub_queue.c
         hub/hub_quota.c
         hub/hub_read.c
@@ -145,12 +151,15 @@ tf_library(tf_node
         hub/hub_retention.c
         hub/hub_rights.c
         hub/hub_room.c
+        hub/hub_search.c
         hub/hub_send.c
         hub/hub_serve.c
+        hub/hub_share.c
         hub/hub_table.c
         hub/hub_time.c
         hub/hub_watch.c
         hub/oldest.c
+        hub/lazy_cursor.c
         hub/pattern_cursor.c
         hub/port.c
         hub/port_peer.c
@@ -169,6 +178,7 @@ tf_library(tf_node
         client/client_names.c
         client/client_pattern.c
         client/client_pipeline.c
+        client/client_position.c
         client/client_send.c
         client/client_sub.c
         client/client_turn.c
@@ -231,6 +241,8 @@ tf_library(tf_node
         bridge/bridge.c
         bridge/end.c
         bridge/lane.c
+        bridge/push.c
+        bridge/push_record.c
         bridge/rule.c
         fleet/admitter.c
         fleet/presence.c

@@ -7,12 +7,17 @@
 #define HASH_DIGITS 16u
 #define NUMBER_DIGITS_MAX 19u /* so that a number cannot overflow */
 
-tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_t count, uint8_t out[TF_CLIENT_ID_MAX])
+uint64_t tf_bridge_id_hash(const tf_slice *parts, size_t count)
 {
     uint64_t hash = 0;
     for (size_t i = 0; i < count; i++) {
         hash = XXH3_64bits_withSeed(parts[i].data, parts[i].len, hash);
     }
+    return hash;
+}
+
+tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_t count, uint8_t out[TF_CLIENT_ID_MAX])
+{
     size_t len = 0;
     out[len++] = 'b';
     out[len++] = '~';
@@ -20,7 +25,7 @@ tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_
     out[len++] = '~';
     len += tf_decimal(source.seq, out + len);
     out[len++] = '~';
-    tf_hex16(hash, out + len);
+    tf_hex16(tf_bridge_id_hash(parts, count), out + len);
     return tf_slice_of(out, len + HASH_DIGITS);
 }
 
@@ -44,4 +49,16 @@ tf_bridge_source tf_bridge_id_read(tf_slice id)
         is_valid = (id.data[at] >= '0' && id.data[at] <= '9') || (id.data[at] >= 'a' && id.data[at] <= 'f');
     }
     return is_valid ? source : (tf_bridge_source){0};
+}
+
+tf_bridge_mark tf_bridge_id_mark(tf_slice id)
+{
+    tf_bridge_mark mark = {.seq = tf_bridge_id_read(id).seq};
+    if (mark.seq == 0 || mark.seq >= TF_BRIDGE_SEQ_END) {
+        return (tf_bridge_mark){0};
+    }
+    for (size_t at = id.len - HASH_DIGITS; at < id.len; at++) {
+        mark.hash = mark.hash << 4 | ((id.data[at] & 15u) + 9u * (id.data[at] >= 'a'));
+    }
+    return mark;
 }

@@ -11,9 +11,31 @@ typedef struct tf_bridge_source {
     uint64_t time_ms;
 } tf_bridge_source;
 
+#define TF_BRIDGE_SEQ_END ((uint64_t)1 << 61)
+#define TF_BRIDGE_COUNT_MAX ((uint64_t)1 << 40) /* of skipped messages, so that no sender can overflow a sum */
+
+/* Names one message of a source. The hash covers its epoch. */
+typedef struct tf_bridge_mark {
+    uint64_t seq;  /* 0: before the first message */
+    uint64_t hash; /* 0: unknown */
+} tf_bridge_mark;
+
+static inline bool tf_bridge_mark_eq(tf_bridge_mark a, tf_bridge_mark b)
+{
+    return a.seq == b.seq && a.hash == b.hash;
+}
+
+static inline uint64_t tf_bridge_count_add(uint64_t count, uint64_t more)
+{
+    return count + more < TF_BRIDGE_COUNT_MAX ? count + more : TF_BRIDGE_COUNT_MAX;
+}
+
 /* `parts` are hashed: the message's id, sender, client id, meta and body. */
+uint64_t tf_bridge_id_hash(const tf_slice *parts, size_t count);
 tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_t count, uint8_t out[TF_CLIENT_ID_MAX]);
 /* All zero if the id does not have that form. */
 tf_bridge_source tf_bridge_id_read(tf_slice id);
+/* The same, and also if its seq is not below TF_BRIDGE_SEQ_END. */
+tf_bridge_mark tf_bridge_id_mark(tf_slice id);
 
 #endif

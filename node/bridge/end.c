@@ -21,6 +21,16 @@ tf_err tf_end_open(tf_end *end, tf_node *node, tf_client *client, const char *na
     return cursor == NULL ? TF_OK : tf_local_subscribe_durable(end->local, TF_START_FIRST, 0, tf_slice_str(cursor));
 }
 
+tf_err tf_end_open_at(tf_end *end, tf_node *node, const char *name, uint64_t seq)
+{
+    tf_err err = tf_local_open(node, tf_slice_str(name), &(tf_local_options){.existing_only = true}, &end->local);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_local_set_inbox(end->local, &end->lease.inbox);
+    return tf_local_subscribe(end->local, TF_START_SEQ, seq);
+}
+
 void tf_end_close(tf_end *end)
 {
     tf_inbox *inbox = &end->lease.inbox;
@@ -67,9 +77,7 @@ bool tf_end_is_busy(const tf_end *end)
 
 void tf_end_confirm(const tf_end *end, uint64_t seq)
 {
-    tf_err err = end->local != NULL
-                     ? tf_local_confirm(end->local, seq)
-                     : tf_client_confirm(end->lease.client, tf_edge_now(), tf_lease_channel(&end->lease), seq);
+    tf_err err = tf_client_confirm(end->lease.client, tf_edge_now(), tf_lease_channel(&end->lease), seq);
     (void)err;
 }
 

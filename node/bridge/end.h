@@ -14,6 +14,8 @@ typedef struct tf_end {
 /* `client` is NULL for a channel of this node. With a cursor the end is a source, and otherwise a target, which is
  * created if missing. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_end_open(tf_end *end, tf_node *node, tf_client *client, const char *name, const char *cursor);
+/* Opens a source of this node at a seq, without a cursor. */
+TF_MUST_CHECK tf_err tf_end_open_at(tf_end *end, tf_node *node, const char *name, uint64_t seq);
 /* Discards its events and its waiting sends. No-op if it is closed. */
 void tf_end_close(tf_end *end);
 bool tf_end_is_held(const tf_end *end);
@@ -24,7 +26,7 @@ void tf_end_pop(tf_end *end);
 /* An answer to a send or to a confirmation is due. */
 bool tf_end_is_busy(const tf_end *end);
 
-/* Of a source: moves the cursor past `seq`. A confirmation that fails only causes resends. */
+/* Of the peer's source: moves the cursor past `seq`. A confirmation that fails only causes resends. */
 void tf_end_confirm(const tf_end *end, uint64_t seq);
 
 /* Of a target: sends a message of the source, with its seq as the cookie. drop_at: see tf_send. TF_ERR_AGAIN: an answer

@@ -7,6 +7,7 @@
 #include "node/base/follower.h"
 #include "node/base/send_queue.h"
 #include "node/bridge/end.h"
+#include "node/bridge/push.h"
 #include "node/hub/hub_ready.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
@@ -17,6 +18,8 @@
 #define PULL_WINDOW_LARGE ((uint64_t)4 << 20)
 #define PULL_WINDOW_SMALL ((uint64_t)64 << 10)
 #define PULL_WINDOWS_LARGE 4u /* the bridge's first pulls get the large one */
+#define EARLY_BYTES ((uint64_t)24 << 10) /* that a push queues before the target is open: a link's first window */
+#define SEND_BYTES 48u                   /* beside its body and meta, mostly for its client id */
 
 #define LANE_LOG(lane, level, event, ...)                                                                              \
     TF_LOG_ABOUT((lane)->lanes->node, &(lane)->lanes->config->peer, level, event,                                      \
@@ -38,6 +41,8 @@ struct tf_lane {
     tf_end from;
     tf_end to;
     tf_follower progress;
+    tf_push *push;  /* NULL: a pull */
+    uint64_t start; /* unless 0, the source was opened at this seq instead of at the cursor */
     tf_timer restart;
     tf_timer judge;       /* temporary refusals become a stall */
     tf_retry retry;       /* after a final refusal, the lane uses the peer again only when this allows it */
@@ -53,6 +58,7 @@ struct tf_lane {
     char reason[TF_BRIDGE_REASON_MAX + 1];
     char source[TF_CHANNEL_NAME_MAX + 1];
     char target[TF_CHANNEL_NAME_MAX + 1];
+    char cursor[TF_CURSOR_NAME_MAX + 1];
 };
 
 static bool is_code(tf_slice code, const char *name)
@@ -92,6 +98,9 @@ static void close_ends(tf_lane *lane, lane_state state)
     tf_timer_stop(&lane->judge);
     lane->state = state;
     tf_follower_closed(&lane->progress);
+    if (lane->push != NULL) {
+        tf_push_closed(lane->push);
+    }
 }
 
 void tf_lane_restart(tf_lane *lane)
@@ -177,6 +186,12 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
                       .is_resuming = true};
     memcpy(lane->source, source.data, source.len);
     lane->is_unnamed = !tf_bridge_rule_map(rule, source, lane->target);
+    (void)snprintf(lane->cursor, sizeof(lane->cursor), "bridge:%s:%08" PRIx32, lanes->config->name,
+                   (uint32_t)XXH3_64bits(lane->target, strlen(lane->target)));
+    if (!is_pull && (lane->push = tf_push_new(lanes, lane, lane->source, lane->target, lane->cursor)) == NULL) {
+        tf_free(lanes->view.mem, lane, sizeof(*lane));
+        return NULL;
+    }
     tf_inbox_init(&lane->from.lease.inbox, &lanes->ready, lane);
     tf_inbox_init(&lane->to.lease.inbox, &lanes->ready, lane);
     tf_timer_init(&lane->restart, lanes->node, on_restart, lane);
@@ -190,6 +205,7 @@ void tf_lane_free(tf_lane *lane)
 {
     close_ends(lane, LANE_IDLE);
     tf_retry_end(&lane->retry);
+    tf_push_free(lane->push);
     tf_list_remove(&lane->in_all);
     tf_free(lane->lanes->view.mem, lane, sizeof(*lane));
 }
@@ -256,7 +272,7 @@ static bool fail(tf_lane *lane, uint64_t seq, tf_slice code, tf_slice text)
             log_possible_repeats(lane, seq);
         }
     }
-    bool is_reason = tf_follower_fail(&lane->progress, seq) && !is_unknown;
+    bool is_reason = tf_follower_fail(&lane->progress, seq) && !is_unknown && !is_code(code, TF_PUSH_MOVED);
     if (is_reason) {
         stall(lane, seq, code, text);
     }
@@ -362,6 +378,8 @@ static void open_target(tf_lane *lane)
     tf_err err = tf_end_open(&lane->to, lane->lanes->node, client, lane->target, NULL);
     if (err != TF_OK) {
         fail_here(lane, err);
+    } else if (lane->push != NULL) {
+        tf_push_opened(lane->push, &lane->to.lease);
     }
     tf_lane_update_traffic(lane);
 }
@@ -374,12 +392,12 @@ static void open_source(tf_lane *lane)
     if (lanes->is_draining || (!is_push && lanes->client == NULL)) {
         return;
     }
-    char cursor[TF_CURSOR_NAME_MAX + 1];
-    (void)snprintf(cursor, sizeof(cursor), "bridge:%s:%08" PRIx32, lanes->config->name,
-                   (uint32_t)XXH3_64bits(lane->target, strlen(lane->target)));
+    lane->start = is_push ? tf_push_start(lane->push) : 0;
     lane->state = LANE_OPEN;
     lane->is_listed = false;
-    tf_err err = tf_end_open(&lane->from, lanes->node, is_push ? NULL : lanes->client, lane->source, cursor);
+    tf_err err = lane->start != 0 ? tf_end_open_at(&lane->from, lanes->node, lane->source, lane->start)
+                                  : tf_end_open(&lane->from, lanes->node, is_push ? NULL : lanes->client, lane->source,
+                                                lane->cursor);
     if (err != TF_OK) {
         fail_here(lane, err);
     } else if (lane->skips_history) {
@@ -395,6 +413,9 @@ static void take_answers(tf_lane *lane)
     for (tf_node_event event; tf_end_peek(&lane->to, &event); tf_end_pop(&lane->to)) {
         if (event.type == TF_EVENT_ACK) {
             counts->sent++;
+            if (lane->push != NULL) {
+                tf_push_acked(lane->push, event.client_id);
+            }
             if (lane->state == LANE_OPEN) {
                 tf_retry_succeeded(&lane->retry);
             }
@@ -418,7 +439,12 @@ static void confirm_prefix(tf_lane *lane)
 {
     uint64_t oldest = TF_FOLLOWER_NONE;
     (void)tf_end_oldest(&lane->to, &oldest);
-    if (tf_follower_advance(&lane->progress, oldest)) {
+    if (!tf_follower_advance(&lane->progress, oldest)) {
+        return;
+    }
+    if (lane->push != NULL) {
+        tf_push_advanced(lane->push, lane->progress.done);
+    } else {
         tf_end_confirm(&lane->from, lane->progress.done - 1);
     }
 }
@@ -434,7 +460,10 @@ static void take_subscribed(tf_lane *lane, const tf_node_event *event)
         tf_retry_succeeded(&lane->retry);
     }
     lane->skips_history = false;
-    tf_follower_subscribed(&lane->progress, event->seq, event->head);
+    if (lane->push != NULL && lane->start == 0 && !lane->progress.is_subscribed) {
+        tf_push_begin(lane->push, event->seq);
+    }
+    tf_follower_subscribed(&lane->progress, lane->start != 0 ? lane->start : event->seq, event->head);
 }
 
 static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
@@ -453,6 +482,32 @@ static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice 
              tf_log_uint("last", end - 1), tf_log_bytes("reason", cause));
 }
 
+/* The target learns of a loss or of another history from the claim of a new `open`. */
+static void push_gap(tf_lane *lane, const tf_node_event *gap, bool is_epoch)
+{
+    if (is_epoch) {
+        tf_push_begin(lane->push, gap->seq);
+    } else {
+        tf_push_lost(lane->push, gap->first, gap->seq);
+    }
+    if (is_epoch || tf_push_has_news(lane->push)) {
+        tf_end_close(&lane->to);
+    }
+}
+
+/* The messages before this seq are few enough to be sent without knowing the target's position. */
+static uint64_t early_end(const tf_lane *lane)
+{
+    return lane->progress.done + EARLY_BYTES / (lane->size + SEND_BYTES);
+}
+
+/* With keys, a resumed lane first needs their age from the target. */
+static bool may_send_early(const tf_lane *lane, uint64_t seq)
+{
+    return lane->push != NULL && (tf_push_has_position(lane->push) || !lane->is_resuming) &&
+           tf_end_is_held(&lane->to) && !is_stalled(lane) && lane->state == LANE_OPEN && seq < early_end(lane);
+}
+
 /* This and the next two return false if the event has to wait. */
 static bool take_gap(tf_lane *lane, const tf_node_event *gap)
 {
@@ -465,6 +520,9 @@ static bool take_gap(tf_lane *lane, const tf_node_event *gap)
         target_refused(lane, TF_READY_SEND, lane->progress.read, tf_slice_str("message_too_large"),
                        tf_slice_str("it exceeds this node's max_message"));
         return false;
+    }
+    if (lane->push != NULL && !is_code(gap->code, "expired")) {
+        push_gap(lane, gap, is_epoch);
     }
     if (is_epoch) {
         tf_follower_rewind(&lane->progress, gap->seq);
@@ -491,7 +549,9 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     lane->size = message->body.len + message->meta.len;
     if (!target->is_open) {
         open_target(lane);
-        return false;
+        if (!may_send_early(lane, message->seq)) {
+            return false;
+        }
     }
     uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - wall_ms) : TF_NEVER;
     tf_err err = tf_end_send(&lane->to, message, left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0);
@@ -529,6 +589,9 @@ static void read_source(tf_lane *lane)
 {
     for (tf_node_event event; lane->state == LANE_OPEN && tf_end_peek(&lane->from, &event); tf_end_pop(&lane->from)) {
         bool is_taken = true;
+        if (lane->push != NULL && !tf_push_is_ready(lane->push)) {
+            return;
+        }
         if (event.type == TF_EVENT_SUBSCRIBED) {
             take_subscribed(lane, &event);
         } else if (event.type == TF_EVENT_ACTIVITY) {
@@ -588,10 +651,43 @@ static bool forget_source(tf_lane *lane)
     return lane->is_listed || lane->is_awaited;
 }
 
+/* False: the lane must wait until it knows where its target is. */
+static bool run_push(tf_lane *lane)
+{
+    uint64_t resends_end = lane->progress.read < early_end(lane) ? lane->progress.read : early_end(lane);
+    tf_push_step step = tf_push_run(lane->push, resends_end);
+    const tf_inbox *query = tf_push_inbox(lane->push);
+    if (step == TF_PUSH_HOLD && query->retried != TF_REFUSAL_NONE) {
+        stall(lane, lane->progress.done, tf_refusal_code(query->retried), tf_slice_str(query->retried_text));
+    } else if (step == TF_PUSH_CLOSE) {
+        tf_end_close(&lane->to);
+    } else if (step == TF_PUSH_RESTART) {
+        end_stall(lane);
+        tf_lane_restart(lane);
+    } else if (step == TF_PUSH_BACK_OFF) {
+        close_ends(lane, LANE_FAILED);
+        restart_later(lane);
+    }
+    return step == TF_PUSH_GO;
+}
+
+static void rest_push(tf_lane *lane)
+{
+    if (tf_push_has_news(lane->push)) {
+        tf_end_close(&lane->to);
+    }
+    if (!tf_end_is_held(&lane->to) && !lane->is_unnamed) {
+        tf_push_rest(lane->push);
+    }
+}
+
 bool tf_lane_run(tf_lane *lane)
 {
     if (lane->state == LANE_IDLE) {
         open_source(lane);
+    }
+    if (lane->push != NULL && !run_push(lane)) {
+        return true;
     }
     take_answers(lane);
     confirm_prefix(lane);
@@ -610,6 +706,9 @@ bool tf_lane_run(tf_lane *lane)
     if (lane->state == LANE_OPEN) {
         judge_retries(lane);
     }
+    if (lane->state == LANE_OPEN && lane->push != NULL && tf_follower_is_idle(&lane->progress)) {
+        rest_push(lane);
+    }
     if (lane->from.lease.client != NULL) {
         tf_lease_set_window(&lane->from.lease, is_stalled(lane) ? TF_LEASE_WINDOW_LEAST : lane->window);
     }
@@ -620,6 +719,9 @@ bool tf_lane_run(tf_lane *lane)
 
 void tf_lane_drain(const tf_lane *lane)
 {
+    if (lane->push != NULL) {
+        tf_push_drain(lane->push);
+    }
     tf_end_halt(&lane->to);
 }
 

@@ -1,6 +1,6 @@
 /* A lane moves one source channel into its target. It keeps no messages: it reads with a durable cursor, sends under
  * derived client ids, and confirms the prefix that the target has answered. After any failure it closes both ends and
- * starts again at the cursor, and the target recognizes the resends. */
+ * starts again at the cursor, and the target recognizes the resends. A push leaves its cursor and its start to push.h. */
 #ifndef TF_NODE_BRIDGE_LANE_H
 #define TF_NODE_BRIDGE_LANE_H
 
@@ -10,7 +10,7 @@
 
 typedef struct tf_lane tf_lane;
 
-/* What the lanes of a bridge share. They change only `ready`, `all` and `counts`. */
+/* What the lanes of a bridge share. They change only `ready`, `all` and the counts. */
 typedef struct tf_lanes {
     tf_node *node;
     tf_node_view view; /* only its constant fields are used */
@@ -20,6 +20,7 @@ typedef struct tf_lanes {
     tf_list all;
     tf_list ready; /* tf_inbox, whose owner is a lane that must run */
     tf_bridge_counts counts[TF_BRIDGE_DIRECTIONS];
+    uint64_t cursor_saves; /* commits only for the cursor of a push */
 } tf_lanes;
 
 /* For the jitter of a pause that starts now. */

@@ -36,6 +36,7 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
     tf_list_init(&client->asks);
     tf_list_init(&client->names);
     tf_list_init(&client->leases);
+    tf_list_init(&client->queries.due);
     tf_list_init(&client->unwanted);
     tf_list_init(&client->events);
     tf_retries_init(&client->retries, rpc);
@@ -194,6 +195,7 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
     conn->client = &client->service;
     client->stats.sessions++;
     tf_retries_bind(&client->retries, conn);
+    tf_client_queries_reset(client);
     client->peer_order = TF_ORDER_UNKNOWN;
     client->pipelined = 0;
     client->is_report_due = !tf_list_is_empty(&client->leases);

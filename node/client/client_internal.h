@@ -5,6 +5,7 @@
  * client_event.c  the queue of events
  * client_follow.c subscriptions with a handle of their own
  * client_lease.c  the channels, watches and reports of bridges
+ * client_position.c what pushes ask about their positions
  * client_send.c   each channel's sends, as a source of the connection
  * client_batch.c  sends that share one request (C27)
  * client_sub.c    subscriptions: position, activities, gaps (P2)
@@ -188,6 +189,7 @@ typedef struct tf_client_channel {
     bool is_leased;
     bool is_halted;
     tf_inbox *inbox; /* NULL once the lease has ended */
+    struct tf_exchange *exchange; /* of a push, while its lease lasts */
     uint64_t window; /* of its subscription */
     uint64_t max_body;
     /* Sends */
@@ -270,6 +272,11 @@ struct tf_client {
     tf_list names;  /* that are published, or are to be or not to be */
     size_t name_count;
     tf_list leases;
+    struct { /* client_position.c */
+        tf_list due;
+        size_t asked;
+        tf_time pause_until;
+    } queries;
     tf_request report_request;
     bool is_report_due;
     tf_peer_order peer_order;
@@ -378,6 +385,16 @@ void tf_client_discard(tf_client *client, tf_note *note);
 /* -- client_lease.c -- */
 TF_MUST_CHECK tf_err tf_client_report_push(tf_client *client);
 void tf_client_leases_clear(tf_client *client);
+
+/* -- client_position.c -- */
+struct tf_position_query;
+/* For an `open` that is sent now, and for its result. TF_ERR_PEER_SYNTAX. */
+tf_push_claim tf_client_claim(const tf_client_channel *channel);
+TF_MUST_CHECK tf_err tf_client_claim_answered(const tf_client_channel *channel, tf_slice result);
+TF_MUST_CHECK tf_err tf_client_queries_push(tf_client *client);
+/* A session has begun. */
+void tf_client_queries_reset(tf_client *client);
+void tf_client_query_free(struct tf_position_query *q);
 
 /* -- client_follow.c -- */
 /* TF_ERR_USAGE, LIMIT_ITEMS, NOMEM. */

@@ -20,8 +20,11 @@ void tf_lease_end(tf_lease *lease, tf_time now)
     tf_list_remove(&lease->in_client);
     if (lease->channel != NULL) {
         lease->channel->inbox = NULL;
+        lease->channel->exchange = NULL;
         tf_lease_halt(lease);
         tf_client_release(client, now, lease->channel->index);
+    } else if (lease->query != NULL) {
+        tf_client_query_free(lease->query);
     } else if (lease->watch != NULL) {
         tf_client_follow_end(lease->watch, now);
     } else {
@@ -30,6 +33,7 @@ void tf_lease_end(tf_lease *lease, tf_time now)
     lease->client = NULL;
     lease->channel = NULL;
     lease->watch = NULL;
+    lease->query = NULL;
     lease->report = NULL;
 }
 

@@ -1,5 +1,5 @@
 /* A bridge's use of a client, beside the program's. Its events go to an inbox, and its sends have room of their own.
- * A lease holds a channel, a watch or a report. Pure. */
+ * A lease holds a channel, a watch, a query or a report. Pure. */
 #ifndef TF_NODE_CLIENT_LEASE_H
 #define TF_NODE_CLIENT_LEASE_H
 
@@ -15,6 +15,7 @@ typedef struct tf_lease {
     tf_list_node in_client;
     struct tf_client_channel *channel;
     tf_sub *watch;
+    struct tf_position_query *query;
     const tf_bridge_report *report;
 } tf_lease;
 

@@ -44,7 +44,8 @@ static tf_err request_open(tf_client_channel *channel)
     tf_client *client = channel->client;
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_args_open_write(&w, &(tf_args_open){.channel = tf_slice_of(channel->name, channel->name_len),
-                                            .existing_only = !channel->creates});
+                                           .existing_only = !channel->creates,
+                                           .push = tf_client_claim(channel)});
     TF_ASSERT(tf_wr_ok(&w));
     tf_router_send send = {.target = tf_session_peer_root(client->conn->session),
                            .method = tf_slice_str("open"),
@@ -183,6 +184,9 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     if (asked == TF_OK) {
         asked = tf_retries_run(&client->retries);
     }
+    if (asked == TF_OK) {
+        asked = tf_client_queries_push(client);
+    }
     if (asked != TF_OK) {
         return asked;
     }
@@ -211,7 +215,7 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
 {
     tf_result_open result;
     if (event->kind != TF_RESOLUTION_DATA || event->ref_count != 1 || event->refs[0].kind != TF_REF_OBJECT ||
-        tf_result_open_read(event->data, &result) != TF_OK) {
+        tf_result_open_read(event->data, &result) != TF_OK || tf_client_claim_answered(channel, event->data) != TF_OK) {
         return TF_ERR_PEER_SYNTAX;
     }
     tf_note *note = tf_client_note(channel, TF_CLIENT_OPENED, 0);
@@ -498,7 +502,7 @@ static void tick(tf_service *service)
     client->wake_at = TF_NEVER;
     tf_client_asks_tick(client);
     tf_client_names_tick(client);
-    if (!tf_list_is_empty(&client->patterns)) {
+    if (!tf_list_is_empty(&client->patterns) || !tf_list_is_empty(&client->queries.due)) {
         tf_client_wake(client);
     }
     for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {

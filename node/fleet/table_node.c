@@ -304,7 +304,8 @@ static void open_channel(tf_table_node *t, tf_time now)
     check(t, t->port == NULL ? tf_port_new(&t->port, t->view.hub, now, &binding, &config) : TF_OK);
     if (t->state == STATE_OPENING) {
         tf_port_call call = call_of(t);
-        check(t, tf_hub_open(&call, &(tf_args_open){tf_slice_str(t->config.name), t->creating == 0}));
+        check(t, tf_hub_open(&call, &(tf_args_open){.channel = tf_slice_str(t->config.name),
+                                                    .existing_only = t->creating == 0}));
     }
 }
 

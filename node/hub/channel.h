@@ -50,6 +50,11 @@ typedef struct tf_channel {
     struct tf_pending *trim;   /* the trim that has gathered: it may still grow */
     size_t uses;  /* connections that have it open, subscriptions, changes that wait, that somebody refers to it */
     size_t subscriptions;
+    struct { /* hub_share.c */
+        uint64_t size;
+        uint64_t keys_left; /* before it looks again */
+        tf_time full_until;
+    } share;
     tf_list subscribers; /* all of them */
     tf_list live; /* subscriptions that get what is committed at once */
     tf_list durables; /* positions of durable subscriptions (S10) */

@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_names.h"
+#include "node/hub/hub_push.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
@@ -76,6 +77,7 @@ static void init_tables(tf_hub *hub)
     tf_channels_init(&hub->channels, mem, hub->hash_key, (size_t)larger(hub->config.max_channels, TF_CHANNELS_MAX));
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
+    tf_list_init(&hub->lazy.cursors);
     tf_hub_watchers_init(hub);
 }
 
@@ -111,7 +113,7 @@ static tf_err make_buffers(tf_hub *hub)
         return err;
     }
     if (!tf_hub_time_init(hub) || !tf_hub_notices_init(hub) || !tf_hub_names_init(hub) || !tf_hub_pending_init(hub) ||
-        !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub)) {
+        !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub) || !tf_hub_pushes_init(hub)) {
         return TF_ERR_NOMEM;
     }
     hub->root = (tf_object){&tf_hub_root_kind, tf_router_new_object(hub->rpc.router)};
@@ -177,6 +179,7 @@ void tf_hub_free(tf_hub *hub)
     tf_hub_rights_free(hub->rights);
     tf_hub_commit_free(hub);
     tf_hub_pending_free_all(hub);
+    tf_hub_pushes_free(hub);
     tf_hub_retention_free(hub);
     tf_hub_ready_free(hub);
     tf_pattern_cursors_free(hub);

@@ -6,10 +6,12 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_push.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/hub_watch.h"
+#include "node/hub/lazy_cursor.h"
 #include "node/hub/pattern_cursor.h"
 
 #define TF_HUB_GROUP_OPS_MIRRORING 4096u       /* fewer syncs while a mirror catches up */
@@ -21,7 +23,8 @@ struct tf_hub_commit {
     size_t capacity;
     tf_pending **pending; /* [i] made group.ops[i] */
     bool is_open;         /* the store has the group */
-    bool is_awaited;      /* it changes cursors for which queued requests may wait */
+    bool is_awaited;      /* it has changes for which queued requests may wait */
+    bool was_full;        /* the cause of the store's last refusal */
     uint8_t timelines[TF_HUB_GROUP_TIMELINES];
 };
 
@@ -103,6 +106,12 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
         op->message = tf_hub_pending_message(pending);
         op->if_new = pending->if_new;
         op->reserve = channel->reserve;
+        if (pending->intake != NULL) {
+            tf_intake_fill_op(pending, op);
+        }
+        return;
+    case TF_STORE_POSITION:
+        tf_intake_fill_op(pending, op);
         return;
     case TF_STORE_TRIM:
         op->seq = pending->seq <= head ? pending->seq : head + 1;
@@ -150,6 +159,9 @@ static tf_refusal judge_late(tf_hub *hub, tf_pending *pending)
     if (channel->deleted || (pending->kind == TF_STORE_APPEND && channel->closed && hub->sharing == NULL)) {
         return channel->deleted ? TF_REFUSAL_CHANNEL_NOT_FOUND : TF_REFUSAL_CHANNEL_CLOSED;
     }
+    if (pending->intake != NULL && !tf_intake_allows(pending)) {
+        return TF_REFUSAL_CLIENT_ID_CONFLICT;
+    }
     bool follows_refused = pending->copy_from != 0 && pending->copy_from != channel->given + 1;
     if (follows_refused || (pending->renews && hub->commit->group.count == 0 && !tf_hub_renew_prepare(hub, pending))) {
         return TF_REFUSAL_UNAVAILABLE;
@@ -169,6 +181,7 @@ bool tf_hub_hand_over(tf_hub *hub)
     if (hub->mirrors != NULL && tf_hub_committing(hub) > TF_HUB_GROUP_OPS && hub->commit->capacity == TF_HUB_GROUP_OPS) {
         (void)resize(hub, TF_HUB_GROUP_OPS_MIRRORING);
     }
+    tf_lazy_cursors_gather(hub);
     hub->commit->group.count = 0;
     while ((node = tf_list_first(tf_hub_gathered(hub))) != NULL && hub->commit->group.count < hub->commit->capacity) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
@@ -189,6 +202,7 @@ bool tf_hub_hand_over(tf_hub *hub)
         leave_gathered(pending);
         hub->commit->is_awaited |= channel->is_table && channel->change == pending;
         hub->commit->is_awaited |= pending->is_awaited;
+        hub->commit->is_awaited |= pending->kind == TF_STORE_CREATE;
         uint8_t *timeline = hub->commit->timelines + timelines;
         size_t len = enter_group(hub, pending, timeline);
         timelines += len;
@@ -247,6 +261,7 @@ static bool mark(tf_hub *hub)
         }
         any = true;
         pending->refused = true;
+        hub->commit->was_full = hub->commit->group.ops[i].outcome == TF_REFUSAL_STORE_FULL;
         pending->channel->closing = false;
         pending->channel->deleting = false;
         if (hub->commit->group.ops[i].timeline.len > 0) {
@@ -382,6 +397,7 @@ static void shared_follow(tf_hub *hub)
         }
         tf_hub_retention_changed(hub, name);
     }
+    tf_hub_pushes_follow(hub);
     if (any_deleted) {
         tf_hub_end_reading(hub);
     }
@@ -570,6 +586,7 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         return;
     case TF_STORE_FORGET:
     case TF_STORE_EPOCH:
+    case TF_STORE_POSITION:
         answer_changes(pending);
         return;
     case TF_STORE_APPEND:
@@ -634,6 +651,19 @@ static void complete(tf_hub *hub)
     hub->commit->group.count = 0;
 }
 
+tf_refusal tf_hub_commit_failure(const tf_hub *hub)
+{
+    return hub->commit->was_full ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
+}
+
+void tf_hub_wake_waiting(tf_hub *hub)
+{
+    for (tf_list_node *node; (node = tf_list_first(&hub->later)) != NULL;) {
+        tf_list_remove(node);
+        tf_port_wake(TF_CONTAINER(node, tf_port, in_later));
+    }
+}
+
 bool tf_hub_poll_store(tf_hub *hub)
 {
     tf_store_event_type type = TF_STORE_READ_READY;
@@ -657,10 +687,7 @@ bool tf_hub_poll_store(tf_hub *hub)
             tf_list_remove(node); /* ports take turns at asking first, because the store limits its open reads */
             tf_list_append(&hub->later, node);
         }
-        while ((node = tf_list_first(&hub->later)) != NULL) {
-            tf_list_remove(node);
-            tf_port_wake(TF_CONTAINER(node, tf_port, in_later));
-        }
+        tf_hub_wake_waiting(hub);
     }
     return any;
 }

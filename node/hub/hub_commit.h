@@ -12,5 +12,10 @@ void tf_hub_commit_free(tf_hub *hub);
 bool tf_hub_hand_over(tf_hub *hub);
 /* Takes what the store has to tell. True: there was something. */
 bool tf_hub_poll_store(tf_hub *hub);
+/* Wakes the ports whose requests wait for the store. */
+void tf_hub_wake_waiting(tf_hub *hub);
+/* For a request that finds its change undone: TF_REFUSAL_STORE_FULL if that was the store's last refusal, and otherwise
+ * TF_REFUSAL_UNAVAILABLE. */
+tf_refusal tf_hub_commit_failure(const tf_hub *hub);
 
 #endif

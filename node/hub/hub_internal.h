@@ -38,6 +38,13 @@ struct tf_port {
     tf_map batches;   /* port_peer_sends.c: first promise -> current promise and open sends */
     tf_map forwarded; /* hub_forward.c: hash of origin and home -> unacked sends */
     tf_port_home home;
+    struct { /* hub_push.c */
+        tf_list intakes;
+        size_t count;
+        bool has_claimed;
+        uint64_t rewinds; /* of its sender, at its last claim */
+    } pushes;
+    struct tf_port_search *search; /* hub_search.c */
     /* Its share of the pending changes */
     tf_list waiting; /* tf_waiter */
     size_t waiting_opens;
@@ -73,6 +80,11 @@ struct tf_hub {
     struct tf_hub_changes *changes;
     struct tf_hub_commit *commit;
     struct tf_hub_ready *ready;
+    struct tf_hub_pushes *pushes;
+    struct { /* lazy_cursor.c */
+        tf_list cursors;
+        bool is_urgent;
+    } lazy;
     struct { /* pattern_cursor.c */
         struct tf_unsaved_pattern *unsaved;
         size_t count;

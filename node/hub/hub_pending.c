@@ -5,6 +5,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_push.h"
 
 struct tf_hub_changes {
     tf_map sends;     /* hash -> tf_pending, chained */
@@ -255,6 +256,9 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
     tf_list_remove(&pending->in_queue);
     leave_channel(pending);
     tf_hub_cursor_left(hub, pending);
+    if (pending->intake != NULL) {
+        tf_intake_left(pending);
+    }
     if (pending->counted && pending->channel->upstream != NULL) {
         hub->mirror_handlers->changed(pending->channel);
     }
@@ -332,7 +336,8 @@ static void end_subscription(tf_waiter *waiter)
 static tf_err refuse(const tf_waiter *waiter, tf_slice client_id, tf_refusal refusal)
 {
     tf_port *port = waiter->port;
-    tf_result_refusal result = tf_port_refusal(port, client_id, refusal, 0);
+    bool has_moved = waiter->pending->intake != NULL && refusal == TF_REFUSAL_CLIENT_ID_CONFLICT;
+    tf_result_refusal result = has_moved ? tf_intake_moved(client_id) : tf_port_refusal(port, client_id, refusal, 0);
     if (refusal == TF_REFUSAL_STORE_FULL && tf_store_op_deletes(waiter->pending->kind)) {
         result.message = tf_slice_str("the store is too full to record a deletion; free space on its disk");
     }
@@ -378,10 +383,14 @@ static void tell(const tf_hub *hub, tf_waiter *waiter, tf_refusal refusal)
 
 void tf_hub_refuse_waiters(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
 {
-    bool takes_room = pending->kind == TF_STORE_APPEND || pending->kind == TF_STORE_CREATE;
+    bool takes_room =
+        pending->kind == TF_STORE_APPEND || pending->kind == TF_STORE_CREATE || pending->kind == TF_STORE_POSITION;
     bool is_unwritable = refusal == TF_REFUSAL_UNAVAILABLE && hub->sharing == NULL; /* a shared store says so itself */
     if (takes_room && pending->refused && (refusal == TF_REFUSAL_STORE_FULL || is_unwritable)) {
         tf_hub_room_refused(&hub->room, refusal, weight(pending));
+    }
+    if (pending->intake != NULL) {
+        tf_intake_refused(pending, refusal);
     }
     tell(hub, &pending->first, refusal);
     for (tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {

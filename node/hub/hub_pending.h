@@ -42,6 +42,8 @@ typedef struct tf_pending {
     uint64_t epoch;     /* APPEND: of its id; CREATE, EPOCH */
     uint64_t copy_from; /* APPEND, unless 0: it comes from the home, and covers the seqs from this one to `seq` */
     size_t copy_cost;
+    struct tf_intake *intake;   /* POSITION, and the APPEND of a push, */
+    tf_bridge_mark mark;        /* which has this place in its source */
     struct tf_durable *durable; /* CURSOR: whose position it sets; NULL: deletes one */
     uint64_t seq;               /* TRIM: what is below goes; CURSOR: the position, 0 deletes it */
     int64_t timestamp_ms;       /* FORGET: keys before it */

@@ -18,7 +18,9 @@ typedef struct tf_hub_request {
     tf_args_read range;
     tf_args_channels listing;
     tf_args_watch watch;
-    unsigned commits; /* a watch: how many it has asked for */
+    tf_push_search search;
+    bool has_begun;   /* a search; a claim: it has asked for its channel's creation */
+    unsigned commits; /* a watch or a claim: how many it has asked for */
 } tf_hub_request;
 
 /* call->channel may be NULL. */

@@ -4,6 +4,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
+#include "node/hub/hub_share.h"
 
 #define CHECK_EVERY (500 * TF_MS) /* as often as `unavailable` tells a client to retry */
 #define CHECKS_MAX 16384u         /* at a time: some milliseconds of work, and half a million calls in 15 s */
@@ -57,13 +58,16 @@ static tf_refusal predict_send(tf_hub *hub, const tf_port *port, const tf_args_r
     if (request->code == TF_REFUSAL_MESSAGE_TOO_LARGE && request->size > hub->max_body) { /* a small meta is exempt */
         return TF_REFUSAL_MESSAGE_TOO_LARGE;
     }
-    const tf_channel *channel = tf_hub_channel_find(hub, request->channel);
+    tf_channel *channel = tf_hub_channel_find(hub, request->channel);
     if (channel != NULL && channel->upstream != NULL) {
         tf_slice reason;
         return hub->mirror_handlers->judge(channel, &(tf_args_send){.body.len = (size_t)request->size}, &reason);
     }
     if (is_closed) {
         return TF_REFUSAL_CHANNEL_CLOSED;
+    }
+    if (port != NULL && channel != NULL && tf_hub_share_is_full(port, channel)) {
+        return TF_REFUSAL_STORE_FULL;
     }
     if (port != NULL && tf_hub_is_overloaded(port, request->size)) {
         return TF_REFUSAL_OVERLOADED;

@@ -272,6 +272,11 @@ bool tf_hub_rights_list_groups(const tf_hub_rights *rights, const tf_known_key *
     return false;
 }
 
+const tf_roster *tf_hub_rights_roster(const tf_hub_rights *rights)
+{
+    return rights != NULL ? rights->roster : NULL;
+}
+
 bool tf_hub_rights_knows_as(const tf_hub_rights *rights, const tf_node_id *key, tf_known_kind kind)
 {
     const tf_known_key *known = rights == NULL || rights->roster == NULL ? NULL : tf_roster_find(rights->roster, key);

@@ -53,6 +53,8 @@ const tf_node_id *tf_hub_rights_addressee(const tf_hub_rights *rights, tf_slice 
 bool tf_hub_rights_are_same(const tf_hub_rights *rights, tf_slice a, tf_slice b);
 /* True if a list has one of the groups of this entry. */
 bool tf_hub_rights_list_groups(const tf_hub_rights *rights, const tf_known_key *key);
+/* NULL for NULL, and if they were not extended. */
+const tf_roster *tf_hub_rights_roster(const tf_hub_rights *rights);
 /* True if tf_roster_find gives the key this kind. */
 bool tf_hub_rights_knows_as(const tf_hub_rights *rights, const tf_node_id *key, tf_known_kind kind);
 

@@ -3,6 +3,8 @@
 #include "node/base/name.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_push.h"
+#include "node/hub/hub_share.h"
 
 /* One send in judgement. */
 typedef struct judged {
@@ -13,6 +15,8 @@ typedef struct judged {
     uint64_t acked; /* messages of ours that its sender had processed */
     tf_slice why;   /* unless empty, the message of its refusal */
     tf_refusal if_new; /* unless NONE, a shared store only looks up its key */
+    tf_intake *intake; /* of a push, which then has the mark */
+    tf_bridge_mark mark;
 } judged;
 
 static uint64_t size_of(const judged *send)
@@ -27,7 +31,7 @@ static tf_time rate_wait(const judged *send)
 
 static bool is_bridged(const judged *send)
 {
-    return tf_hub_is_bridged(send->call->port, send->args.client_id);
+    return send->call->intake != TF_LOCAL_NONE || tf_hub_is_bridged(send->call->port, send->args.client_id);
 }
 
 static tf_err tell_refusal(const judged *send, tf_refusal refusal)
@@ -114,9 +118,6 @@ static tf_err ack_again(const judged *send, const tf_store_key *key)
 {
     uint8_t id[TF_ACTIVITY_ID_MAX];
     tf_port *port = send->call->port;
-    if (tf_store_digest(send->args.body) != key->digest) {
-        return refuse(send, TF_REFUSAL_CLIENT_ID_CONFLICT);
-    }
     forget_refusal(send);
     send->call->hub->stats.duplicates++;
     tf_port_ack ack = {.promise = send->call->promise,
@@ -126,6 +127,32 @@ static tf_err ack_again(const judged *send, const tf_store_key *key)
                                   .timestamp_ms = (uint64_t)key->timestamp_ms,
                                   .duplicate = true}};
     return ack.promise == TF_LOCAL_NONE ? TF_OK : port->binding->acked(port, &ack, 1);
+}
+
+static tf_err answer_known(const judged *send, const tf_store_key *key)
+{
+    const tf_port_call *call = send->call;
+    if (tf_store_digest(send->args.body) != key->digest) {
+        return refuse(send, TF_REFUSAL_CLIENT_ID_CONFLICT);
+    }
+    if (send->intake != NULL && tf_hub_guard_find(call->port, send->origin, call->channel->object.local) == NULL) {
+        tf_intake_pass(send->intake, send->mark);
+    }
+    return ack_again(send, key);
+}
+
+/* A position does not tell which seq a message got, so the ack names the head. No send follows a refusal here. */
+static tf_err answer_by_position(const judged *send, tf_intake_verdict verdict)
+{
+    const tf_port_call *call = send->call;
+    const tf_channel *channel = call->channel;
+    if (verdict == TF_INTAKE_TAKEN) {
+        return ack_again(
+            send, &(tf_store_key){channel->head > 0 ? channel->head : 1, channel->epoch, channel->timestamp_ms, 0});
+    }
+    tf_result_refusal refusal = tf_intake_moved(send->args.client_id);
+    forget_refusal(send);
+    return call->port->binding->refused(call->port, call->promise, &refusal);
 }
 
 /* -- may it be accepted? ------------------------------------------------------------------------------------------- */
@@ -206,6 +233,9 @@ static tf_err accept(const judged *send)
         tf_guard_accepted(guard, send->key);
         tf_hub_guard_release(call->port, send->origin, call->channel->object.local);
     }
+    if (send->intake != NULL) {
+        tf_intake_accept(send->intake, pending, send->mark);
+    }
     pending->first.promise = call->promise;
     pending->first.origin = send->origin;
     tf_hub_rate_take(call->port, send->origin, size_of(send));
@@ -215,6 +245,20 @@ static tf_err accept(const judged *send)
         tf_hub_gather(call->hub, pending);
     }
     return TF_OK;
+}
+
+/* The last check of a send that would get a key. */
+static tf_err accept_within_share(judged *send, bool *is_waiting)
+{
+    bool adds_key = send->intake == NULL && send->if_new == TF_REFUSAL_NONE;
+    tf_err err = adds_key ? tf_hub_share_admit_key(send->call->port, send->call->channel) : TF_OK;
+    *is_waiting = err == TF_ERR_AGAIN;
+    if (err == TF_ERR_FULL) {
+        send->why = tf_slice_str(TF_SHARE_IS_FULL);
+        tf_hub_notify(send->call, "share_full", send->why);
+        return refuse(send, TF_REFUSAL_STORE_FULL);
+    }
+    return *is_waiting ? TF_OK : accept(send);
 }
 
 /* Only the home knows whether it is a resend. A mirror without a home becomes a local channel at its first send. */
@@ -236,14 +280,14 @@ static tf_err decide_mirrored(judged *send)
 }
 
 /* Only the store knows whether it is a resend, so a final refusal waits for a lookup (S3, S13). */
-static tf_err decide_shared(judged *send)
+static tf_err decide_shared(judged *send, bool *is_waiting)
 {
     const tf_hub *hub = send->call->hub;
     if (!hub->sharing->is_reachable(hub->store.ctx)) {
         return refuse(send, TF_REFUSAL_UNAVAILABLE);
     }
     tf_refusal refusal = judge(send);
-    if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
+    if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal) && send->intake == NULL) {
         send->if_new = refusal;
         refusal = hub->draining ? TF_REFUSAL_DRAINING : judge_room(send);
     }
@@ -255,7 +299,7 @@ static tf_err decide_shared(judged *send)
         }
         tf_guard_refused(guard, send->key, TF_REFUSAL_OVERLOADED);
     }
-    return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
+    return refusal == TF_REFUSAL_NONE ? accept_within_share(send, is_waiting) : refuse(send, refusal);
 }
 
 static tf_err decide(judged *send, bool *is_waiting)
@@ -263,6 +307,13 @@ static tf_err decide(judged *send, bool *is_waiting)
     const tf_port_call *call = send->call;
     const tf_node_id *node = &send->origin->node;
     tf_store_key key;
+    if (call->intake != TF_LOCAL_NONE) {
+        send->mark = tf_bridge_id_mark(send->args.client_id);
+        tf_intake_verdict verdict = tf_intake_judge(call, send->mark, &send->intake);
+        if (verdict != TF_INTAKE_NEXT) {
+            return answer_by_position(send, verdict);
+        }
+    }
     if (call->channel->upstream != NULL || call->channel->is_mirror || call->channel->renewing) {
         return decide_mirrored(send);
     }
@@ -272,7 +323,7 @@ static tf_err decide(judged *send, bool *is_waiting)
         return join(send, pending);
     }
     if (call->hub->sharing != NULL) {
-        return decide_shared(send);
+        return decide_shared(send, is_waiting);
     }
     tf_err err = call->hub->store.table->find(call->hub->store.ctx, call->channel->number, node, send->args.client_id,
                                               &key);
@@ -281,10 +332,10 @@ static tf_err decide(judged *send, bool *is_waiting)
         return TF_OK;
     }
     if (err == TF_OK) {
-        return ack_again(send, &key);
+        return answer_known(send, &key);
     }
     tf_refusal refusal = err == TF_ERR_CLOSED ? judge(send) : TF_REFUSAL_UNAVAILABLE;
-    return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
+    return refusal == TF_REFUSAL_NONE ? accept_within_share(send, is_waiting) : refuse(send, refusal);
 }
 
 static tf_err attempt(const tf_port_call *call, tf_hub_request *request)

@@ -1,6 +1,8 @@
 /* Opening, closing and deleting channels. */
 #include "node/base/name.h"
 #include "node/hub/hub_access.h"
+#include "node/hub/hub_commit.h"
+#include "node/hub/hub_push.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/port_peer.h"
@@ -214,9 +216,39 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
     return err;
 }
 
-/* A channel that is not in memory. */
-static tf_err open_stored(const tf_port_call *call, const tf_args_open *args)
+static tf_err finish_open(const tf_port_call *call, tf_hub_request *request, tf_channel *channel)
 {
+    return request->open.push.source != 0 ? tf_hub_push_open(call, request, channel)
+                                          : tf_hub_answer_open(call->port, call->promise, channel);
+}
+
+/* `channel` is NULL or not stored. The commit cannot answer a claim, so such a request waits and is attempted again. */
+static tf_err open_missing(const tf_port_call *call, tf_hub_request *request, const tf_channel *channel)
+{
+    tf_pending *creation = channel != NULL ? channel->change : NULL;
+    if (request->open.push.source == 0) {
+        return creation == NULL ? create_channel(call, &request->open) : tf_hub_wait_call(call, creation);
+    }
+    if (creation != NULL) {
+        request->is_waiting = true;
+        return TF_OK;
+    }
+    if (request->has_begun) {
+        return tf_hub_refuse_call(call, tf_hub_commit_failure(call->hub));
+    }
+    tf_err err = create_channel(call, &request->open);
+    channel = tf_channels_find(&call->hub->channels, request->open.channel);
+    if (channel != NULL && channel->change != NULL) {
+        channel->change->first.promise = TF_LOCAL_NONE;
+        request->is_waiting = request->has_begun = true;
+    }
+    return err;
+}
+
+/* A channel that is not in memory. */
+static tf_err open_stored(const tf_port_call *call, tf_hub_request *request)
+{
+    const tf_args_open *args = &request->open;
     tf_hub *hub = call->hub;
     tf_channel *channel = NULL;
     tf_store_channel stored;
@@ -225,7 +257,7 @@ static tf_err open_stored(const tf_port_call *call, const tf_args_open *args)
         return tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND);
     }
     if (err == TF_ERR_CLOSED) {
-        return create_channel(call, args);
+        return open_missing(call, request, NULL);
     }
     if (err != TF_OK) {
         return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
@@ -235,7 +267,7 @@ static tf_err open_stored(const tf_port_call *call, const tf_args_open *args)
     }
     tf_channel_load(channel, &stored);
     channel->uses++;
-    err = tf_hub_answer_open(call->port, call->promise, channel);
+    err = finish_open(call, request, channel);
     tf_hub_channel_release(hub, channel);
     return err;
 }
@@ -248,12 +280,9 @@ static tf_err attempt_open(const tf_port_call *call, tf_hub_request *request)
     }
     tf_channel *channel = tf_channels_find(&call->hub->channels, args->channel);
     if (channel == NULL) {
-        return open_stored(call, args);
+        return open_stored(call, request);
     }
-    if (channel->stored) {
-        return tf_hub_answer_open(call->port, call->promise, channel);
-    }
-    return channel->change == NULL ? create_channel(call, args) : tf_hub_wait_call(call, channel->change);
+    return channel->stored ? finish_open(call, request, channel) : open_missing(call, request, channel);
 }
 
 tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
@@ -262,7 +291,11 @@ tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
         tf_name_is_pattern_shard(args->channel)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    return tf_hub_request_query(call, &(tf_hub_request){.attempt = attempt_open, .open = *args});
+    tf_hub_request request = {.attempt = attempt_open, .open = *args};
+    if (args->push.source != 0) {
+        return call->promise == TF_LOCAL_NONE ? TF_OK : tf_hub_request_synced(call, &request);
+    }
+    return tf_hub_request_query(call, &request);
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */

@@ -3,6 +3,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_push.h"
 #include "node/hub/hub_read.h"
 
 #define FEEDS_PER_VISIT 256u
@@ -89,6 +90,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     *port = (tf_port){.binding = &port->handlers, .handlers = with_defaults(binding), .config = *config, .hub = hub};
     tf_list_init(&port->waiting);
     tf_list_init(&port->reads);
+    tf_list_init(&port->pushes.intakes);
     tf_list_init(&port->ready_calls);
     tf_map_init(&port->channels, mem, hub->hash_key);
     tf_map_init(&port->batches, mem, hub->hash_key);
@@ -113,6 +115,7 @@ void tf_port_free(tf_port *port)
     tf_hub_reads_clear(port);
     tf_hub_waiters_clear(port);
     tf_hub_origins_free(port);
+    tf_hub_pushes_clear(port);
     tf_hub_ports_clear(port);
     tf_hub_access_free(port);
     tf_map_clear(&port->forwarded);

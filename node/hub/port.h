@@ -141,6 +141,7 @@ typedef struct tf_port_call {
     tf_channel *channel; /* from `opened`; NULL for tf_hub_open */
     tf_local promise;    /* the binding's cookie, returned with the answer; TF_LOCAL_NONE: no answer is wanted */
     tf_local sink;       /* tf_hub_subscribe only: an object of the router or TF_LOCAL_NONE, passed to `bind` */
+    tf_local intake;     /* tf_hub_send only: the intake of a push (hub_push.h), or TF_LOCAL_NONE */
 } tf_port_call;
 
 /* Requests. Each is answered or refused through the binding; an error ends the port. Run the hub afterwards. */

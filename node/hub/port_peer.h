@@ -18,6 +18,8 @@ static inline tf_port *tf_conn_port(const tf_conn *conn)
 TF_MUST_CHECK tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more);
 void tf_port_peer_detached(tf_service *service, tf_conn *conn);
 
+TF_MUST_CHECK tf_err tf_hub_serve_send(const tf_port_call *call, const tf_router_event *event);
+
 /* port_peer_sends.c: the method `sends`, and the handlers of the binding that may concern a send of a batch. */
 TF_MUST_CHECK tf_err tf_port_peer_serve_sends(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_port_peer_acked(tf_port *port, const tf_port_ack *acks, size_t count);

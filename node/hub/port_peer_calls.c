@@ -3,6 +3,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_names.h"
+#include "node/hub/hub_push.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_watch.h"
 #include "node/hub/pattern_cursor.h"
@@ -48,6 +49,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
                    {METHOD("forget_pattern"), tf_pattern_cursor_serve_forget},
                    {METHOD("channels"), tf_hub_serve_channels},
                    {METHOD("bridges"), serve_bridges},
+                   {METHOD("position"), tf_hub_serve_position},
                    {METHOD("ready"), tf_hub_serve_ready},
                    {METHOD("refs"), tf_hub_serve_refs}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {
@@ -58,7 +60,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
     return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
 }
 
-static tf_err tf_hub_serve_send(const tf_port_call *call, const tf_router_event *event)
+tf_err tf_hub_serve_send(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_send args;
     if (tf_args_send_read(event->args, &args) != TF_OK || event->ref_count != 0) {

@@ -9,22 +9,27 @@ tf_err tf_args_open_read(tf_slice in, tf_args_open *out)
 {
     typedef struct open_map {
         tf_slice channel;
+        tf_slice push;
         bool create;
     } open_map;
     static const tf_field fields[] = {{NAME("channel"), STR, false, offsetof(open_map, channel)},
-                                      {NAME("create"), BOOL, true, offsetof(open_map, create)}};
+                                      {NAME("create"), BOOL, true, offsetof(open_map, create)},
+                                      {NAME("push"), BIN, true, offsetof(open_map, push)}};
     open_map map = {.create = true};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), STRICT, &map, NULL);
     *out = (tf_args_open){.channel = map.channel, .existing_only = !map.create};
-    return err;
+    return err == TF_OK && map.push.data != NULL ? tf_push_claim_read(map.push, &out->push) : err;
 }
 
 void tf_args_open_write(tf_writer *w, const tf_args_open *args)
 {
-    tf_mp_wr_map(w, args->existing_only ? 2 : 1);
+    tf_mp_wr_map(w, 1u + args->existing_only + (args->push.source != 0));
     tf_calls_write_str(w, LIT("channel"), args->channel);
     if (args->existing_only) {
         tf_calls_write_bool(w, LIT("create"), false);
+    }
+    if (args->push.source != 0) {
+        tf_push_claim_write(w, &args->push);
     }
 }
 

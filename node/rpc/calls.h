@@ -8,6 +8,7 @@
 
 #include "node/base/refusal.h"
 #include "node/rpc/public.h"
+#include "node/rpc/push.h"
 #include "proto/limits.h"
 #include "proto/wire.h"
 
@@ -18,6 +19,7 @@
 typedef struct tf_args_open {
     tf_slice channel; /* any text: the hub judges it */
     bool existing_only; /* a missing one is not made (`create`: false) */
+    tf_push_claim push;
 } tf_args_open;
 
 /* Of the root: a page of what it stores. */

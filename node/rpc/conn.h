@@ -15,6 +15,7 @@ typedef struct tf_conn tf_conn;
 typedef struct tf_conn_config {
     tf_link_config link;       /* peer, peer_instance and session name the connection */
     tf_session_config session; /* refs and root: tf_hub_refs, tf_hub_root */
+    bool positions;            /* the feature "positions" was agreed */
     bool small_meta; /* the peer lacks the feature "large-meta" */
     bool batches;    /* the feature "batch" was agreed */
     bool pipelines;  /* the feature "pipeline" was agreed */

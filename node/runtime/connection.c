@@ -107,9 +107,9 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     tf_hello_init(hello);
     tf_offer *offer = &hello->offer;
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
-    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS | TF_FEATURE_BATCH |
-                      TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS | TF_FEATURE_NAMES | TF_FEATURE_COMPACT | TF_FEATURE_BULK |
-                      TF_FEATURE_PIPELINE;
+    offer->features = TF_FEATURE_POSITIONS | TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS |
+                      TF_FEATURE_BATCH | TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS | TF_FEATURE_NAMES |
+                      TF_FEATURE_COMPACT | TF_FEATURE_BULK | TF_FEATURE_PIPELINE;
     offer->routes = routes;
     offer->data = (tf_data_routes){data, data};
     while (offer->datagram.connection_id == 0 || tf_sockets_find_leg(node, offer->datagram.connection_id) != NULL) {
@@ -264,6 +264,7 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
                  .sparse = agreed->sparse,
                  .keepalive = agreed->keepalive,
                  .peer_keepalive = agreed->peer_keepalive},
+        .positions = (agreed->features & TF_FEATURE_POSITIONS) != 0,
         .batches = (agreed->features & TF_FEATURE_BATCH) != 0,
         .pipelines = (agreed->features & TF_FEATURE_PIPELINE) != 0,
         .parts_limit = agreed->own_unfinished,

@@ -8,6 +8,7 @@ void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, 
 {
     *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key, .extra_size = extra_size};
     tf_map_init(&catalog->names, mem, hash_key);
+    tf_positions_init(&catalog->positions, mem, hash_key);
 }
 
 void tf_catalog_free_channel(const tf_catalog *catalog, tf_catalog_channel *channel)
@@ -30,7 +31,14 @@ void tf_catalog_clear(tf_catalog *catalog)
     tf_numbered_clear(&catalog->channels, catalog->mem);
     tf_free(catalog->mem, catalog->damage, catalog->damage_capacity * sizeof(*catalog->damage));
     tf_map_clear(&catalog->names);
+    tf_positions_clear(&catalog->positions);
     tf_catalog_init(catalog, catalog->mem, catalog->hash_key, catalog->extra_size);
+}
+
+const tf_positions *tf_catalog_positions(void *ctx)
+{
+    const tf_catalog *catalog = ctx;
+    return &catalog->positions;
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
@@ -354,6 +362,10 @@ static void apply_message(tf_catalog *catalog, tf_catalog_channel *channel, cons
     channel->state.timestamp_ms = op->message.timestamp_ms;
     channel->state.appended += tf_stored_bytes(&op->message);
     set_timeline(channel, op->timeline);
+    if (tf_store_op_has_position(op)) {
+        tf_positions_advance(&catalog->positions, &op->position.key, tf_bridge_id_mark(op->message.client_id),
+                             op->message.timestamp_ms);
+    }
 }
 
 tf_err tf_catalog_apply(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op)
@@ -385,6 +397,7 @@ tf_err tf_catalog_apply(tf_catalog *catalog, tf_catalog_channel *channel, const 
         tf_catalog_remove(catalog, channel);
         return TF_OK;
     case TF_STORE_CREATE:
+    case TF_STORE_POSITION:
         break;
     }
     TF_UNREACHABLE();

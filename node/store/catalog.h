@@ -40,6 +40,7 @@ typedef struct tf_catalog {
     tf_store_damage *damage; /* sorted by nothing */
     size_t damage_count;
     size_t damage_capacity;
+    tf_positions positions;
 } tf_catalog;
 
 #define TF_CATALOG_DAMAGE_MAX 65536u /* ranges; what is found beyond is answered, but not remembered */
@@ -51,7 +52,7 @@ void tf_catalog_clear(tf_catalog *catalog);
 TF_MUST_CHECK tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_catalog_channel **out);
 /* Applies a CREATE, whose `channel` is set. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_catalog_create(tf_catalog *catalog, const tf_store_op *op, tf_catalog_channel **out);
-/* Applies any other op. An APPEND is above the head, and a message's timeline is reserved. After a DELETE the caller
+/* Applies another op of a channel. An APPEND is above the head, and a message's timeline is reserved. After a DELETE the caller
  * owns the channel. TF_ERR_NOMEM, LIMIT_ITEMS: nothing changed. */
 TF_MUST_CHECK tf_err tf_catalog_apply(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op);
 /* Makes room for a timeline of `len` bytes. False: out of memory. */
@@ -86,6 +87,7 @@ tf_err tf_catalog_channel_find(void *ctx, tf_slice name, tf_store_channel *out);
 bool tf_catalog_channel_next(void *ctx, uint64_t *position, tf_store_channel *out);
 tf_err tf_catalog_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out);
 bool tf_catalog_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out);
+const tf_positions *tf_catalog_positions(void *ctx);
 bool tf_catalog_damage_next(void *ctx, size_t *position, tf_store_damage *out);
 
 #endif

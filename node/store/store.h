@@ -10,6 +10,7 @@
 
 #include "node/base/refusal.h"
 #include "node/store/gaps.h"
+#include "node/store/positions.h"
 #include "node/store/public.h"
 #include "proto/limits.h"
 #include "proto/types.h"
@@ -86,7 +87,8 @@ typedef enum tf_store_op_kind {
     TF_STORE_FORGET, /* the keys of messages with a timestamp below `time_ms` are forgotten; never moves back */
     TF_STORE_EPOCH,  /* the channel's numbering goes on under a new epoch */
     TF_STORE_CURSOR,
-    TF_STORE_DELETE /* removes the channel with its messages, keys and cursors; no later op may name it */
+    TF_STORE_DELETE,  /* removes the channel with its messages, keys and cursors; no later op may name it */
+    TF_STORE_POSITION /* sets or deletes the position of a push; its `channel` is 0 */
 } tf_store_op_kind;
 
 /* How far an append may use the room that a disk store reserves for deleting. Each level has a bounded part of it. */
@@ -114,7 +116,15 @@ typedef struct tf_store_op {
     bool is_duplicate;  /* out: nothing was stored, because the key exists */
     tf_refusal if_new;  /* unless NONE, the op only looks up its key, and this is its outcome if there is none */
     tf_store_key key;   /* out, if the outcome is NONE or CLIENT_ID_CONFLICT: the stored key */
+    /* POSITION. An APPEND may have the key: the message then advances that position, and gets no deduplication key. */
+    tf_position position;
+    uint64_t expected; /* with either, in a shared store: the stamp of the position before this group */
 } tf_store_op;
+
+static inline bool tf_store_op_has_position(const tf_store_op *op)
+{
+    return op->position.key.lane != 0;
+}
 
 /* Belongs to the hub; it and all its slices stay valid until it is completed. */
 typedef struct tf_store_group {
@@ -150,6 +160,7 @@ typedef struct tf_store_damage {
  *   concern that op alone. An APPEND that has waited so long that its key may be forgotten is refused UNAVAILABLE.
  * - The appends of a group take effect before its other ops. CREATE returns the channel if it exists already. A cursor
  *   never moves back within an epoch. A TRIM or CURSOR with `epoch` set applies only to that epoch of the channel.
+ * - It refuses an op with CLIENT_ID_CONFLICT if its position is not the expected one.
  * - It holds no mirrors, archives or timelines.
  * - Channels and cursors are read from a local copy, which changes only in `poll`. After TF_STORE_GROUP_DONE the copy
  *   includes that group. */
@@ -169,6 +180,8 @@ typedef struct tf_store_sharing {
     int (*fd)(void *ctx);
     const uint8_t *(*id)(void *ctx);
     const char *(*problem)(void *ctx);
+    /* A relay that does not use positions, such as one of release 0.3, is connected or was a few seconds ago. */
+    bool (*has_older_relays)(void *ctx);
 } tf_store_sharing;
 
 typedef struct tf_store_table {
@@ -208,6 +221,8 @@ typedef struct tf_store_table {
     /* Tests whether a message with so many bytes of body and meta could be stored now, and stores nothing. TF_OK: it
      * could, or the store cannot tell. TF_ERR_FULL: it could not. TF_ERR_AGAIN: repeat the call later; no event comes. */
     tf_err (*test_room)(void *ctx, size_t size);
+    /* Valid until the next `poll` or `submit`. If the function or its result is NULL, the store keeps no positions. */
+    const tf_positions *(*positions)(void *ctx);
     const tf_store_sharing *sharing; /* NULL: the hub is its only writer */
 } tf_store_table;
 

@@ -144,7 +144,9 @@ static const tf_node_id owner = {{7}};
 static void write_arguments(tf_writer *w, size_t index)
 {
     switch (index) {
-    case 0: tf_args_open_write(w, &(tf_args_open){id, true}); break;
+    case 0:
+        tf_args_open_write(w, &(tf_args_open){.channel = id, .existing_only = true});
+        break;
     case 1: tf_args_send_write(w, &(tf_args_send){id, id, true, owner, 7, id, 9, 1}); break;
     case 2: tf_args_subscribe_write(w, &(tf_args_subscribe){{TF_FROM_TIME, 9}, true, 5, true, 6, id, {7, 8, 9}, true, true}); break;
     case 3: tf_args_read_write(w, &(tf_args_read){1, 1}); break;

@@ -11,7 +11,8 @@ static tf_local root_of(const setup *s)
 static tf_local ask_open(setup *s, const char *name, bool existing_only)
 {
     raw_args args;
-    tf_args_open_write(raw_begin(&args), &(tf_args_open){tf_slice_str(name), existing_only});
+    tf_args_open_write(raw_begin(&args),
+                       &(tf_args_open){.channel = tf_slice_str(name), .existing_only = existing_only});
     return raw_ask(s->raw, root_of(s), "open", &args);
 }
 

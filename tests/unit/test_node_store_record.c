@@ -275,7 +275,7 @@ START_TEST(record_of_a_later_version_is_told_from_damage)
     tf_store_op op = append_of(4, 0, 4);
     tf_log_record record;
     size_t size = tf_record_write(bytes, sizeof(bytes), KEY, 1, &op);
-    bytes[12] = 5; /* the version */
+    bytes[12] = 200; /* the version */
     ck_assert_int_eq(tf_record_read_trusted(tf_slice_of(bytes, size), &record), TF_ERR_USAGE);
     bytes[12] = 0;
     ck_assert_int_eq(tf_record_read_trusted(tf_slice_of(bytes, size), &record), TF_ERR_DAMAGED);

@@ -17,6 +17,17 @@ static void store_ops(const slow_store *s, tf_store_op *ops, size_t count)
     (void)s->inner.table->poll(s->inner.ctx, &type);
 }
 
+static const tf_positions *slow_positions(void *ctx)
+{
+    const slow_store *s = ctx;
+    return s->inner.table->positions(s->inner.ctx);
+}
+
+static tf_position position_of(const slow_store *s, const tf_store_op *op)
+{
+    return tf_positions_get(s->inner.table->positions(s->inner.ctx), &op->position.key);
+}
+
 /* A shared store checks the key of a message, and numbers it. */
 static void append_shared(const slow_store *s, tf_store_op *op, const tf_store_channel *channel)
 {
@@ -25,6 +36,11 @@ static void append_shared(const slow_store *s, tf_store_op *op, const tf_store_c
     if (s->inner.table->find(s->inner.ctx, op->channel, &m->origin, m->client_id, &op->key) == TF_OK) {
         op->is_duplicate = op->key.digest == digest;
         op->outcome = op->is_duplicate ? TF_REFUSAL_NONE : TF_REFUSAL_CLIENT_ID_CONFLICT;
+        if (tf_store_op_has_position(op)) {
+            tf_store_op move = {.kind = TF_STORE_POSITION, .position = position_of(s, op)};
+            tf_position_advance(&move.position, tf_bridge_id_mark(m->client_id), m->timestamp_ms);
+            store_ops(s, &move, 1);
+        }
     } else if (op->if_new != TF_REFUSAL_NONE || channel->closed) {
         op->outcome = channel->closed ? TF_REFUSAL_CHANNEL_CLOSED : op->if_new;
     } else {
@@ -93,8 +109,20 @@ static void store_shared(slow_store *s, tf_store_op *op)
 
 static void commit_part(slow_store *s, size_t from, size_t count)
 {
+    tf_store_op *ops = s->group->ops + from;
+    bool is_full = false;
     for (size_t i = 0; s->next != NULL && i < count; i++) {
-        store_shared(s, &s->group->ops[from + i]);
+        tf_position position = position_of(s, &ops[i]);
+        bool is_expected = tf_position_stamp(&position) == ops[i].expected;
+        ops[i].outcome = is_expected ? TF_REFUSAL_NONE : TF_REFUSAL_CLIENT_ID_CONFLICT;
+    }
+    for (size_t i = 0; s->next != NULL && i < count; i++) {
+        if (ops[i].outcome == TF_REFUSAL_NONE && ops[i].kind == TF_STORE_APPEND && is_full) {
+            ops[i].outcome = TF_REFUSAL_STORE_FULL;
+        } else if (ops[i].outcome == TF_REFUSAL_NONE) {
+            store_shared(s, &ops[i]);
+            is_full = is_full || ops[i].outcome == TF_REFUSAL_STORE_FULL;
+        }
     }
     if (s->next == NULL && count > 0) {
         store_ops(s, s->group->ops + from, count);
@@ -318,10 +346,17 @@ void slow_free(slow_store *s)
     tf_memory_store_free(s->memory);
 }
 
+static bool shared_has_older_relays(void *ctx)
+{
+    (void)ctx;
+    return false;
+}
+
 tf_store slow_get(slow_store *s)
 {
-    static const tf_store_sharing sharing = {shared_changed_next, shared_sync, shared_is_synced, shared_is_reachable,
-                                             shared_now_ms,       shared_fd,   shared_id,        shared_problem};
+    static const tf_store_sharing sharing = {shared_changed_next, shared_sync,    shared_is_synced,
+                                             shared_is_reachable, shared_now_ms,  shared_fd,
+                                             shared_id,           shared_problem, shared_has_older_relays};
     s->table = (tf_store_table){
         .submit = slow_submit,
         .poll = slow_poll,
@@ -337,6 +372,7 @@ tf_store slow_get(slow_store *s)
         .damage_next = slow_damage_next,
         .get_stats = slow_get_stats,
         .test_room = slow_test_room,
+        .positions = slow_positions,
         .sharing = s->next != NULL ? &sharing : NULL,
     };
     return (tf_store){&s->table, s};

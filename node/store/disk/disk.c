@@ -89,6 +89,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .key_usage = tf_disk_key_usage,
         .cursor_find = tf_catalog_cursor_find,
         .cursor_next = tf_catalog_cursor_next,
+        .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
         .get_stats = disk_get_stats,
         .test_room = tf_disk_test_room,

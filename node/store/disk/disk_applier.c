@@ -501,13 +501,14 @@ static void write_clock(tf_disk_store *store)
 }
 
 /* The mutex is held, and again at the end. */
-static void allow_tables(tf_disk_store *store)
+static void raise_version(tf_disk_store *store)
 {
+    unsigned version = store->wanted_version;
     (void)pthread_mutex_unlock(&store->mutex);
-    tf_err err = tf_db_allow_tables(store->apply_db);
+    tf_err err = tf_db_raise_version(store->apply_db, version);
     (void)pthread_mutex_lock(&store->mutex);
-    store->tables_err = err;
-    store->wants_tables = false;
+    store->raise_err = err;
+    store->wanted_version = 0;
     (void)pthread_cond_signal(&store->to_writer);
 }
 
@@ -563,8 +564,8 @@ static bool work(applier *a)
     bool collects = a->collecting && a->spare && !store->stop;
     if (store->clock_changed) {
         write_clock(store);
-    } else if (store->wants_tables) {
-        allow_tables(store);
+    } else if (store->wanted_version != 0) {
+        raise_version(store);
     } else if (is_due(prepare_when(a))) {
         prepare(a);
     } else if (wants_rescue(a) && (a->retry_ms == INT64_MAX || is_due(a->retry_ms))) {

@@ -58,6 +58,9 @@ static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created
         op->channel = store->next_number + (*created)++;
         return TF_REFUSAL_NONE;
     }
+    if (op->kind == TF_STORE_POSITION) {
+        return TF_REFUSAL_NONE;
+    }
     bool is_cursor = op->kind == TF_STORE_CURSOR;
     tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, is_cursor ? op->cursor.channel : op->channel);
     if (channel == NULL) {
@@ -132,7 +135,7 @@ static void learn_keys(tf_disk_store *store, const tf_tail_block *block)
     for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
         tf_map *answers = &store->lookups.by_hash;
         tf_stored m;
-        if (!entry->is_message || entry->channel->state.keys_since_ms == TF_STORE_NO_KEYS ||
+        if (!entry->has_key || entry->channel->state.keys_since_ms == TF_STORE_NO_KEYS ||
             (entry->is_followed && answers->count == 0)) {
             continue;
         }

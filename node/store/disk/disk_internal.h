@@ -153,8 +153,9 @@ struct tf_disk_store {
     bool clock_changed;
     bool is_urgent;     /* the queued blocks are applied after the shorter delay */
     bool writer_waits;  /* for released segments */
-    bool wants_tables;  /* the writer waits until the applier has raised the version of the index, */
-    tf_err tables_err;  /* with this result */
+    unsigned wanted_version; /* unless 0, the writer waits until the applier has raised the index to it, */
+    tf_err raise_err;        /* with this result */
+    unsigned raised_version; /* the highest so far; only the thread that has the group uses it */
     size_t room_test;   /* the bytes of records that tf_disk_test_room asks about; 0: none */
     tf_err room_result; /* TF_ERR_AGAIN until the writer has tested them */
 

@@ -121,6 +121,16 @@ static tf_err load_holes(tf_disk_store *store, uint64_t channel)
     return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
+static tf_err load_positions(tf_disk_store *store)
+{
+    tf_position position;
+    tf_err err = TF_OK;
+    for (uint64_t row = 0; err == TF_OK && (err = tf_db_position_next(store->apply_db, &row, &position)) == TF_OK;) {
+        err = tf_positions_put(&store->catalog.positions, &position);
+    }
+    return err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
 static tf_err load_channels(tf_disk_store *store)
 {
     uint64_t position = 0;
@@ -139,7 +149,7 @@ static tf_err load_channels(tf_disk_store *store)
             err = load_holes(store, state.number);
         }
     }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return err == TF_ERR_CLOSED ? load_positions(store) : err;
 }
 
 /* -- what the log has beyond it --------------------------------------------------------------------------- */

@@ -281,17 +281,20 @@ void tf_disk_record_durable(tf_disk_store *store)
     tf_log_durable_write(&store->files, &store->durable, tf_commit_log_key(log), tf_commit_log_next_lsn(log) - 1);
 }
 
-/* The index gets its new version before the log names a table. Otherwise release 0.2 would report the log as damaged
- * after a crash (L37). */
-static tf_refusal allow_tables(tf_disk_store *store)
+/* The index gets its new version before the log names a table or a position. Otherwise an earlier release would report
+ * the log as damaged after a crash (L37, L39). */
+static tf_refusal raise_version(tf_disk_store *store, unsigned version)
 {
     (void)pthread_mutex_lock(&store->mutex);
-    store->wants_tables = true;
+    store->wanted_version = version;
     (void)pthread_cond_signal(&store->to_applier);
-    while (store->wants_tables && !store->stop) {
+    while (store->wanted_version != 0 && !store->stop) {
         tf_disk_wait(store, &store->to_writer, INT64_MAX);
     }
-    tf_err err = store->wants_tables ? TF_ERR_CLOSED : store->tables_err;
+    tf_err err = store->wanted_version != 0 ? TF_ERR_CLOSED : store->raise_err;
+    if (err == TF_OK) {
+        store->raised_version = version;
+    }
     (void)pthread_mutex_unlock(&store->mutex);
     return err == TF_OK ? TF_REFUSAL_NONE : err == TF_ERR_FULL ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
 }
@@ -301,8 +304,8 @@ static bool write_group(tf_disk_store *store, tf_store_group *group, size_t *res
 {
     batch b = {.store = store, .group = group, .refuse_rest = TF_REFUSAL_NONE, .reserve_used = reserve_used};
     for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
-        if (op->outcome == TF_REFUSAL_NONE && tf_store_op_creates_table(op)) {
-            op->outcome = allow_tables(store);
+        if (op->outcome == TF_REFUSAL_NONE && tf_db_version_for(op) > store->raised_version) {
+            op->outcome = raise_version(store, tf_db_version_for(op));
         }
     }
     while (b.at < group->count) {
@@ -416,7 +419,7 @@ static bool is_ordinary(tf_disk_store *store)
     is_so = is_so && !store->config.no_async_commit && store->files.table->start_write != NULL &&
             group->count <= ASYNC_OPS_MAX;
     for (size_t i = 0; is_so && i < group->count; i++) {
-        is_so = !tf_store_op_creates_table(&group->ops[i]);
+        is_so = tf_db_version_for(&group->ops[i]) <= store->raised_version;
     }
     return is_so;
 }

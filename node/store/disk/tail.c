@@ -154,6 +154,17 @@ tf_err tf_tail_find(const tf_tail *tail, const tf_catalog_channel *channel, cons
     return TF_ERR_CLOSED;
 }
 
+uint64_t tf_tail_count_keys(const tf_catalog_channel *channel, uint64_t seq)
+{
+    const tf_tail_channel *part = tf_tail_of(channel);
+    uint64_t count = 0;
+    for (size_t back = 1; back <= part->count && seq + back <= channel->state.head; back++) {
+        const tf_tail_entry *entry = *slot(part, part->count - back);
+        count += entry != NULL && entry->has_key;
+    }
+    return count;
+}
+
 static void index_key(tf_tail *tail, tf_tail_entry *entry, const tf_stored *m, run *last)
 {
     entry->id_end = m->client_id.data[m->client_id.len - 1];
@@ -194,6 +205,7 @@ static tf_err apply_message(tf_tail *tail, tf_tail_entry *entry, const tf_store_
         *slot(part, part->count++) = i < lost ? NULL : entry;
     }
     entry->is_message = true;
+    entry->has_key = !tf_store_op_has_position(op);
     part->is_suspect = false;
     return tf_catalog_apply(tail->catalog, channel, op);
 }
@@ -215,6 +227,9 @@ static bool is_void(const tf_catalog *catalog, const tf_catalog_channel *channel
 
 static tf_err apply_op(tf_tail *tail, tf_tail_entry *entry, const tf_store_op *op)
 {
+    if (op->kind == TF_STORE_POSITION) {
+        return tf_positions_put(&tail->catalog->positions, &op->position);
+    }
     entry->channel = tf_catalog_by_number(tail->catalog, op->channel);
     entry->is_void = is_void(tail->catalog, entry->channel, op);
     if (entry->is_void) {
@@ -268,7 +283,7 @@ tf_err tf_tail_apply(tf_tail *tail, tf_tail_block *block)
         tf_tail_record(entry, &record);
         tf_err err = apply_op(tail, entry, &record.op);
         result = err != TF_OK ? err : result;
-        if (entry->is_message) {
+        if (entry->has_key) {
             index_key(tail, entry, &record.op.message, &last);
         }
     }
@@ -280,7 +295,7 @@ tf_tail_block *tf_tail_evict(tf_tail *tail)
     tf_tail_block *block = tail->oldest;
     TF_ASSERT(block != NULL);
     for (tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
-        if (entry->is_message && !entry->follows) {
+        if (entry->has_key && !entry->follows) {
             tf_chain_remove(&tail->keys, entry->hash, &entry->same_hash);
         }
         if (entry->is_message) {

@@ -53,8 +53,10 @@ TF_MUST_CHECK tf_err tf_db_applied(tf_db *db, uint64_t *lsn);
 
 /* -- writing ------------------------------------------------------------------------------------------------------- */
 
-/* Between batches: durably raises the version of the file to the one that allows the channels of tables. */
-TF_MUST_CHECK tf_err tf_db_allow_tables(tf_db *db);
+/* The version that the file needs before the op is logged; 0: any. */
+unsigned tf_db_version_for(const tf_store_op *op);
+/* Between batches: durably raises the file to at least such a version. */
+TF_MUST_CHECK tf_err tf_db_raise_version(tf_db *db, unsigned version);
 TF_MUST_CHECK tf_err tf_db_apply_begin(tf_db *db);
 /* Takes one op (not its outcome); op may go, its slices must stay valid until the batch ends. LSNs grow within a batch; an
  * LSN that was applied is skipped. CREATE: op->channel is its number. TF_ERR_DAMAGED: the op does not fit (an unknown channel, a
@@ -146,6 +148,8 @@ TF_MUST_CHECK tf_err tf_db_gap_next(tf_db *db, uint64_t channel, uint64_t after,
 
 /* As tf_db_channel_next; cursors that are made, moved or deleted meanwhile may come or not. */
 TF_MUST_CHECK tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out);
+/* The positions of pushes, from *row = 0. A damaged one is all zero. TF_ERR_CLOSED: the end. */
+TF_MUST_CHECK tf_err tf_db_position_next(tf_db *db, uint64_t *row, tf_position *out);
 
 /* All keys, some thousands at a time in no order, while others are added and merged: a key that was there at the
  * beginning is given at least once (unless it is forgotten). A key that was forgotten may still come. */

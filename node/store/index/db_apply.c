@@ -15,6 +15,7 @@ tf_err tf_db_apply_begin(tf_db *db)
         return err;
     }
     db->append_count = 0;
+    db->moving = (tf_position){0};
     db->in_batch = true;
     err = tf_db_state_load(db);
     if (err != TF_OK) {
@@ -76,8 +77,10 @@ static tf_err append(tf_db *db, const tf_store_op *op)
         return TF_ERR_NOMEM;
     }
     db->appends = all;
-    db->appends[db->append_count++] = (tf_db_append){.channel = op->channel, .message = op->message};
-    return tf_db_timeline_put(db, op->channel, op->timeline);
+    bool is_pushed = tf_store_op_has_position(op);
+    all[db->append_count++] = (tf_db_append){.channel = op->channel, .message = op->message, .is_keyless = is_pushed};
+    tf_err err = is_pushed ? tf_db_position_advance(db, op) : TF_OK;
+    return err == TF_OK ? tf_db_timeline_put(db, op->channel, op->timeline) : err;
 }
 
 tf_err tf_db_apply_flush(tf_db *db)
@@ -87,7 +90,7 @@ tf_err tf_db_apply_flush(tf_db *db)
         err = tf_db_keys_store(db);
     }
     db->append_count = 0;
-    return err;
+    return err == TF_OK ? tf_db_positions_flush(db) : err;
 }
 
 /* Earlier messages of the batch are stored first, because the head moves past them. */
@@ -173,6 +176,8 @@ tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op)
         return move_cursor(db, &op->cursor);
     case TF_STORE_DELETE:
         return delete_channel(db, op->channel);
+    case TF_STORE_POSITION:
+        return tf_db_position_put(db, &op->position);
     }
     TF_UNREACHABLE();
 }

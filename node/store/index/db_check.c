@@ -68,6 +68,7 @@ typedef struct check {
     sums *channels; /* by number */
     size_t count;
     size_t capacity;
+    bool has_positions;
     bool keys_unknown; /* a part of them cannot be read */
 
     /* Of the channel that is being read: */
@@ -112,6 +113,22 @@ static tf_err check_segments(check *c)
     uint64_t row = 0;
     tf_err err = tf_db_value(c->db, TF_DB_SEGMENTS_CHECK, TF_DB_ARGS(0), &row);
     return end_scan(c, err == TF_OK ? TF_ERR_DAMAGED : err, "the table of log segments is inconsistent");
+}
+
+static tf_err check_positions(check *c)
+{
+    tf_position position;
+    tf_err err = TF_OK;
+    for (uint64_t row = 0; err == TF_OK && (err = tf_db_position_next(c->db, &row, &position)) == TF_OK;) {
+        err = position.generation != 0 ? TF_OK : TF_ERR_DAMAGED;
+    }
+    c->has_positions = tf_db_has_positions(c->db);
+    return end_scan(c, err, "the position of a push is unreadable");
+}
+
+static bool needs_key(const check *c, tf_slice client_id)
+{
+    return !c->has_positions || tf_bridge_id_read(client_id).seq == 0;
 }
 
 static uint64_t number_of(uint64_t hash, const tf_store_key *key)
@@ -169,7 +186,7 @@ static tf_err add_block(check *c, sums *s, const tf_db_block *block, uint64_t se
     tf_stored m;
     for (; seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
         c->report->messages += !s->is_table;
-        if (m.timestamp_ms >= s->since_ms) {
+        if (m.timestamp_ms >= s->since_ms && needs_key(c, m.client_id)) {
             const tf_store_key key = key_of(&m);
             s->messages += number_of(tf_db_entry_hash(c->db->key_secret, s->number, &m.origin, m.client_id), &key);
         }
@@ -245,7 +262,7 @@ static void add_keys(check *c, const tf_db_keys *keys)
         sums *s = sums_of(c, e->channel);
         c->report->keys++;
         if (s != NULL && e->key.seq >= s->first && e->key.timestamp_ms >= s->since_ms) {
-            s->keys += number_of(e->hash, &e->key);
+            s->keys += needs_key(c, e->client_id) ? number_of(e->hash, &e->key) : 0;
         }
     }
 }
@@ -271,7 +288,7 @@ static tf_err check_keys_of(check *c, sums *s, const tf_db_block *block, uint64_
 {
     tf_stored m;
     for (; seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
-        if (m.timestamp_ms < s->since_ms) {
+        if (m.timestamp_ms < s->since_ms || !needs_key(c, m.client_id)) {
             continue;
         }
         tf_store_key key;
@@ -312,6 +329,7 @@ static tf_err check_all(check *c)
 {
     tf_err err = check_structure(c);
     err = err == TF_OK ? check_segments(c) : err;
+    err = err == TF_OK ? check_positions(c) : err;
     if (err == TF_OK) {
         err = check_channels(c);
     }

@@ -109,6 +109,12 @@
     X(CURSOR_PUT, "INSERT INTO cursors(channel, epoch, next, moved_ms, owner, name) VALUES (?1, ?2, ?3, ?4, ?5, ?6) "  \
                   "ON CONFLICT(channel, owner, name) DO UPDATE SET epoch = ?2, next = ?3, moved_ms = ?4")              \
     X(CURSOR_DROP, "DELETE FROM cursors WHERE channel = ?1 AND owner = ?2 AND name = ?3")                              \
+    X(GET_VERSION, "PRAGMA user_version")                                                                              \
+    X(POSITION_GET, "SELECT sum, data FROM positions WHERE key = ?1")                                                  \
+    X(POSITION_NEXT, "SELECT sum, data, id FROM positions WHERE id > ?1 ORDER BY id LIMIT 1")                          \
+    X(POSITION_PUT, "INSERT INTO positions(sum, key, data) VALUES (?1, ?2, ?3) "                                       \
+                    "ON CONFLICT(key) DO UPDATE SET sum = ?1, data = ?3")                                              \
+    X(POSITION_DROP, "DELETE FROM positions WHERE key = ?1")                                                           \
     X(RUN_LIST, "SELECT id, level, bits, keys, first_part, parts_done, merged_into, damaged, "                         \
                 "(SELECT next_part FROM state) FROM key_runs ORDER BY id DESC")                                        \
     X(RUN_PUT, "INSERT INTO key_runs(level, bits, first_part, keys, parts_done, merged_into, damaged) "                \
@@ -146,6 +152,7 @@ typedef struct tf_db_append {
     uint64_t channel;
     tf_stored message;
     tf_log_place place;
+    bool is_keyless;
 } tf_db_append;
 
 typedef struct tf_db_run {
@@ -186,6 +193,7 @@ struct tf_db {
     tf_db_append *appends;
     size_t append_count;
     size_t append_capacity;
+    tf_position moving; /* db_positions.c: of the latest pushed message, and not written yet */
 
     tf_db_run *runs; /* see tf_db_runs_load */
     size_t run_count;
@@ -314,6 +322,15 @@ TF_MUST_CHECK tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op);
 TF_MUST_CHECK tf_err tf_db_apply_flush(tf_db *db);
 /* An empty timeline changes nothing. */
 TF_MUST_CHECK tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice timeline);
+
+/* -- db_positions.c ------------------------------------------------------------------------------------------------ */
+
+/* These three belong to the open batch. */
+TF_MUST_CHECK tf_err tf_db_position_put(tf_db *db, const tf_position *position);
+TF_MUST_CHECK tf_err tf_db_position_advance(tf_db *db, const tf_store_op *append);
+TF_MUST_CHECK tf_err tf_db_positions_flush(tf_db *db);
+/* If so, a message with the client id of a bridge need not have a key. */
+bool tf_db_has_positions(tf_db *db);
 
 /* -- db_blocks.c --------------------------------------------------------------------------------------------------- */
 

@@ -6,6 +6,7 @@
 #include "node/base/name.h"
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
+#include "node/store/index/db_schema.h"
 
 #define BATCH_BLOCKS 64u
 #define MISSES_MAX (1u << 20) /* numbers that are tried one by one where the channel table is unreadable */
@@ -31,6 +32,7 @@ typedef struct repair {
     bool is_behind; /* the LSN of `from` is lost, so `log` also has later changes */
     tf_db_block *batch[BATCH_BLOCKS]; /* whose messages are in the open batch */
     size_t batch_count;
+    bool has_positions;
 } repair;
 
 /* -- finding the blocks -------------------------------------------------------------------------------------------- */
@@ -167,6 +169,9 @@ static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_
     for (; err == TF_OK && seq <= last && tf_db_block_message(block, seq, m); seq++) {
         k->time_ms = m->timestamp_ms = m->timestamp_ms > k->time_ms ? m->timestamp_ms : k->time_ms;
         err = tf_db_apply_any(r->to, &op);
+        if (err == TF_OK && r->has_positions && tf_bridge_id_read(m->client_id).seq != 0) {
+            r->to->appends[r->to->append_count - 1].is_keyless = true; /* put_keys copies the key if there is one */
+        }
         r->report->messages += !k->is_table;
         k->next = seq + 1;
     }
@@ -473,6 +478,39 @@ static tf_err put_keys(repair *r)
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
+/* -- positions ----------------------------------------------------------------------------------------------------- */
+
+static tf_err copy_positions(repair *r, tf_db *from, bool *is_damaged)
+{
+    tf_position position;
+    tf_err err = TF_OK;
+    for (uint64_t row = 0; err == TF_OK && (err = tf_db_position_next(from, &row, &position)) == TF_OK;) {
+        *is_damaged = *is_damaged || position.generation == 0;
+        err = position.generation != 0 ? tf_db_position_put(r->to, &position) : TF_OK;
+    }
+    *is_damaged = *is_damaged || err == TF_ERR_DAMAGED;
+    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
+}
+
+/* A position that is behind its messages could repeat them, whereas without one the sender searches the messages. So
+ * positions come only from an index that is up to date. */
+static tf_err put_positions(repair *r)
+{
+    bool is_damaged = r->is_behind;
+    r->has_positions = tf_db_has_positions(r->from.db) || (r->log.db != NULL && tf_db_has_positions(r->log.db));
+    if (!r->has_positions) {
+        return TF_OK;
+    }
+    tf_err err = tf_db_schema_raise(r->to, TF_DB_VERSION_POSITIONS);
+    if (err == TF_OK && !r->is_behind) {
+        err = copy_positions(r, r->from.db, &is_damaged);
+    }
+    if (is_damaged) {
+        tf_check_add_text(r->report, TF_CHECK_INDEX, 0, 0, "positions of pushes could not be read");
+    }
+    return err;
+}
+
 /* -- all of it ----------------------------------------------------------------------------------------------------- */
 
 /* Reads the LSN of the new database, and finds the blocks of both sources. */
@@ -503,6 +541,7 @@ static tf_err salvage(repair *r)
     if (err != TF_OK) {
         return err;
     }
+    err = put_positions(r);
     for (uint64_t number = 1; err == TF_OK && number < TF_STORE_NUMBER_END;) {
         err = put_one(r, &number);
     }

@@ -66,7 +66,7 @@ static tf_err add_batch(tf_db *db)
         if (i == 0 || db->appends[i].channel != db->appends[i - 1].channel) {
             err = tf_db_channel_floor(db, db->appends[i].channel, &floor_ms);
         }
-        if (err != TF_OK || floor_ms == TF_STORE_NO_KEYS) {
+        if (err != TF_OK || floor_ms == TF_STORE_NO_KEYS || db->appends[i].is_keyless) {
             continue;
         }
         const tf_stored *m = &db->appends[i].message;

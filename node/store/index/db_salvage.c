@@ -243,6 +243,9 @@ static tf_err apply_item(salvage *s, const tf_log_item *item)
         return TF_OK;
     }
     s->report->log_records += item->type == TF_LOG_RECORD ? 1 : 0;
+    if (op->kind == TF_STORE_POSITION) {
+        return tf_db_apply_any(s->db, op);
+    }
     if (op->channel == 0 || op->channel >= TF_STORE_NUMBER_END) {
         return TF_OK;
     }

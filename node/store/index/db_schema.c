@@ -153,25 +153,41 @@ static tf_err empty_wal(tf_db *db)
     return db->has_old_wal ? err : TF_OK;
 }
 
-static tf_err raise_version(tf_db *db)
+unsigned tf_db_version_for(const tf_store_op *op)
 {
-    _Static_assert(TF_DB_VERSION == 5, "this statement must not lower a later version");
-    return exec(db, "PRAGMA user_version = 5");
+    if (op->kind == TF_STORE_POSITION) {
+        return TF_DB_VERSION_POSITIONS;
+    }
+    return tf_store_op_creates_table(op) ? TF_DB_VERSION_TABLES : 0;
+}
+
+tf_err tf_db_schema_raise(tf_db *db, unsigned version)
+{
+    uint64_t current = 0;
+    tf_err err = tf_db_value(db, TF_DB_GET_VERSION, TF_DB_ARGS(0), &current);
+    if (err != TF_OK || current >= version) {
+        return err;
+    }
+    if (version == TF_DB_VERSION_TABLES) {
+        return exec(db, "PRAGMA user_version = " TF_DB_TEXT(TF_DB_VERSION_TABLES));
+    }
+    return exec(db, "CREATE TABLE positions(id INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, sum INTEGER NOT NULL, "
+                    "data BLOB NOT NULL) STRICT; PRAGMA user_version = " TF_DB_TEXT(TF_DB_VERSION_POSITIONS));
 }
 
 tf_err tf_db_schema_admit_name(tf_db *db, tf_slice name)
 {
-    return tf_table_name_is_valid(name) ? raise_version(db) : TF_OK;
+    return tf_table_name_is_valid(name) ? tf_db_schema_raise(db, TF_DB_VERSION_TABLES) : TF_OK;
 }
 
-tf_err tf_db_allow_tables(tf_db *db)
+tf_err tf_db_raise_version(tf_db *db, unsigned version)
 {
     tf_err err = tf_db_finish_open(db);
     if (err == TF_OK && (db->has_stand_ins || db->has_old_wal)) {
         return TF_ERR_FULL;
     }
     err = err == TF_OK ? tf_db_begin(db, true) : err;
-    return err == TF_OK ? tf_db_finish(db, raise_version(db)) : err;
+    return err == TF_OK ? tf_db_finish(db, tf_db_schema_raise(db, version)) : err;
 }
 
 tf_err tf_db_schema_refresh(tf_db *db)

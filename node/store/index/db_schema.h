@@ -19,9 +19,11 @@
  *     expiries    channels with spans, and after a delete also blocks, that are yet to be removed
  *     highest     one row: the highest channel number that version 2 has created or deleted
  *     gaps        ranges of a mirror that its home could not supply (store/gaps.h)
+ *     positions   of pushes (store/position.h), each with its XXH3-64
  *
  * Version 2 added key_spans, timelines, expiries and highest; version 3 added gaps; version 4 added refs and segments.
  * Version 5 has the same tables. A file gets it with its first channel whose name starts with '$' (FORMAT.md, L37).
+ * Version 6 added positions. A file gets it with its first position (L39).
  * An older file can be read without migrating it.
  *
  * PRAGMA application_id and user_version (the version of the tables) name the file. */
@@ -31,7 +33,9 @@
 #include "node/store/index/db.h"
 
 #define TF_DB_APPLICATION_ID 0x74776f66 /* "twof" */
-#define TF_DB_VERSION 5
+#define TF_DB_VERSION 6
+#define TF_DB_VERSION_POSITIONS 6
+#define TF_DB_VERSION_TABLES 5
 #define TF_DB_VERSION_PLAIN 4 /* of a new or migrated file */
 
 /* Makes or migrates the tables and sets the connection up; see tf_db_open for errors. */
@@ -39,6 +43,8 @@ TF_MUST_CHECK tf_err tf_db_schema_prepare(tf_db *db, const tf_db_config *config,
 /* Completes the migration and checkpoint that were postponed on a full disk; returns TF_OK if it is still full. Until
  * then tf_db_apply_op returns TF_ERR_FULL, while reading, tf_db_apply_early and tf_db_reclaim work. */
 TF_MUST_CHECK tf_err tf_db_finish_open(tf_db *db);
+/* Within a transaction: raises the file to at least this version. */
+TF_MUST_CHECK tf_err tf_db_schema_raise(tf_db *db, unsigned version);
 /* Within the transaction that gives a channel this name: raises the version if the name needs it. */
 TF_MUST_CHECK tf_err tf_db_schema_admit_name(tf_db *db, tf_slice name);
 /* Between transactions: notices that another connection has migrated the file. */

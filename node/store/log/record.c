@@ -7,16 +7,18 @@
 /* checksum(8) size(4) version(1) kind(1) lsn(8), then what the kind has (L20). */
 #define CHECKED_FROM 8u
 #define VERSION_AT 12u
-#define VERSION 4u
+#define VERSION 5u
 #define FLAG_EXPIRES 1u
 #define FLAG_META 2u
 #define FLAG_TIMELINE 4u
+#define FLAG_POSITION 8u
 
 /* Numbers of kinds on the disk (L22): they never change their meaning. */
 _Static_assert(TF_STORE_CREATE == 0 && TF_STORE_APPEND == 1 && TF_STORE_CLOSE == 2 && TF_STORE_TRIM == 3 &&
                    TF_STORE_FORGET == 4 && TF_STORE_EPOCH == 5 && TF_STORE_CURSOR == 6 && TF_STORE_DELETE == 7,
                "the kind of a record is that of its op plus 1");
 #define KIND_GAP 9u
+#define KIND_POSITION 10u
 
 static uint64_t checksum(const uint8_t *record, size_t size, uint64_t key)
 {
@@ -29,12 +31,15 @@ size_t tf_record_bound(const tf_store_op *op)
 {
     const tf_stored *m = &op->message;
     return TF_RECORD_HEADER + 128u + op->name.len + op->archive.len + op->cursor.name.len + m->client_id.len +
-           m->meta.len + op->timeline.len + m->body.len;
+           m->meta.len + op->timeline.len + m->body.len + (tf_store_op_has_position(op) ? TF_POSITION_KEY_MAX : 0);
 }
 
 /* The lowest version that can express the op (L21). */
 static uint8_t version_of(const tf_store_op *op)
 {
+    if (tf_store_op_has_position(op)) {
+        return 5;
+    }
     if (tf_store_op_creates_table(op)) {
         return 4;
     }
@@ -44,6 +49,14 @@ static uint8_t version_of(const tf_store_op *op)
     return op->kind == TF_STORE_DELETE || (op->kind == TF_STORE_APPEND && op->timeline.len > 0) ? 2 : 1;
 }
 
+static uint8_t kind_of(const tf_store_op *op)
+{
+    if (op->kind == TF_STORE_POSITION) {
+        return KIND_POSITION;
+    }
+    return (uint8_t)(op->skip != TF_SKIP_NONE ? KIND_GAP : (unsigned)op->kind + 1);
+}
+
 static void write_name(tf_writer *w, tf_slice name, size_t max)
 {
     TF_ASSERT(name.len >= 1 && name.len <= max);
@@ -51,11 +64,11 @@ static void write_name(tf_writer *w, tf_slice name, size_t max)
     tf_wr_bytes(w, name);
 }
 
-static void write_message(tf_writer *w, const tf_stored *m, tf_slice timeline)
+static void write_message(tf_writer *w, const tf_stored *m, tf_slice timeline, const tf_position_key *key)
 {
     TF_ASSERT(m->meta.len <= TF_META_MAX && m->body.len <= TF_BODY_MAX && timeline.len <= TF_STORE_TIMELINE_MAX);
     tf_wr_u8(w, (uint8_t)((m->expires_ms != 0 ? FLAG_EXPIRES : 0) | (m->meta.len != 0 ? FLAG_META : 0) |
-                          (timeline.len != 0 ? FLAG_TIMELINE : 0)));
+                          (timeline.len != 0 ? FLAG_TIMELINE : 0) | (key->lane != 0 ? FLAG_POSITION : 0)));
     tf_wr_var(w, m->seq);
     tf_wr_u64(w, m->epoch);
     tf_wr_u64(w, (uint64_t)m->timestamp_ms);
@@ -72,6 +85,9 @@ static void write_message(tf_writer *w, const tf_stored *m, tf_slice timeline)
     if (timeline.len != 0) {
         tf_wr_var(w, timeline.len);
         tf_wr_bytes(w, timeline);
+    }
+    if (key->lane != 0) {
+        tf_position_key_write(w, key);
     }
     tf_wr_bytes(w, m->body);
 }
@@ -116,7 +132,7 @@ static void write_fields(tf_writer *w, const tf_store_op *op)
         if (op->skip != TF_SKIP_NONE) {
             write_gap(w, op);
         } else {
-            write_message(w, &op->message, op->timeline);
+            write_message(w, &op->message, op->timeline, &op->position.key);
         }
         return;
     case TF_STORE_CLOSE:
@@ -134,6 +150,9 @@ static void write_fields(tf_writer *w, const tf_store_op *op)
     case TF_STORE_CURSOR:
         write_cursor(w, &op->cursor);
         return;
+    case TF_STORE_POSITION:
+        tf_position_write(w, &op->position);
+        return;
     }
     TF_UNREACHABLE();
 }
@@ -149,7 +168,7 @@ size_t tf_record_write(uint8_t *out, size_t cap, uint64_t key, uint64_t lsn, con
     tf_wr_init(&w, out + CHECKED_FROM, TF_RECORD_HEADER - CHECKED_FROM);
     tf_wr_u32(&w, (uint32_t)size);
     tf_wr_u8(&w, version_of(op));
-    tf_wr_u8(&w, (uint8_t)(op->skip != TF_SKIP_NONE ? KIND_GAP : (unsigned)op->kind + 1));
+    tf_wr_u8(&w, kind_of(op));
     tf_wr_u64(&w, lsn);
     tf_wr_init(&w, out, CHECKED_FROM);
     tf_wr_u64(&w, checksum(out, size, key));
@@ -214,10 +233,10 @@ static tf_slice read_part(tf_reader *r, size_t max)
     return part;
 }
 
-static void read_message(tf_reader *r, tf_stored *m, tf_slice *timeline)
+static void read_message(tf_reader *r, tf_stored *m, tf_slice *timeline, tf_position_key *key)
 {
     unsigned flags = tf_rd_u8(r);
-    if ((flags & ~(FLAG_EXPIRES | FLAG_META | FLAG_TIMELINE)) != 0) {
+    if ((flags & ~(FLAG_EXPIRES | FLAG_META | FLAG_TIMELINE | FLAG_POSITION)) != 0) {
         tf_rd_fail(r);
     }
     m->seq = tf_rd_var(r);
@@ -229,6 +248,9 @@ static void read_message(tf_reader *r, tf_stored *m, tf_slice *timeline)
     m->client_id = read_name(r, TF_CLIENT_ID_MAX);
     m->meta = (flags & FLAG_META) != 0 ? read_part(r, TF_META_MAX) : tf_slice_of(NULL, 0);
     *timeline = (flags & FLAG_TIMELINE) != 0 ? read_part(r, TF_STORE_TIMELINE_MAX) : tf_slice_of(NULL, 0);
+    if ((flags & FLAG_POSITION) != 0) {
+        tf_position_key_read(r, key);
+    }
     m->body = tf_rd_bytes(r, tf_rd_left(r));
     if (m->body.len > TF_BODY_MAX) {
         tf_rd_fail(r);
@@ -272,10 +294,13 @@ static void read_gap(tf_reader *r, tf_store_op *op)
 
 static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
 {
-    if (kind == 0 || kind > KIND_GAP) {
+    if (kind == 0 || kind > KIND_POSITION) {
         return TF_ERR_DAMAGED;
     }
     op->kind = kind == KIND_GAP ? TF_STORE_APPEND : (tf_store_op_kind)(kind - 1);
+    if (kind == KIND_POSITION) {
+        op->kind = TF_STORE_POSITION;
+    }
     op->channel = tf_rd_var(r);
     switch (op->kind) {
     case TF_STORE_CREATE:
@@ -285,7 +310,7 @@ static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
         if (kind == KIND_GAP) {
             read_gap(r, op);
         } else {
-            read_message(r, &op->message, &op->timeline);
+            read_message(r, &op->message, &op->timeline, &op->position.key);
         }
         break;
     case TF_STORE_CLOSE:
@@ -303,6 +328,9 @@ static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
     case TF_STORE_CURSOR:
         op->cursor.channel = op->channel;
         read_cursor(r, &op->cursor);
+        break;
+    case TF_STORE_POSITION:
+        tf_position_read(r, &op->position);
         break;
     }
     return tf_rd_end(r) == TF_OK ? TF_OK : TF_ERR_DAMAGED;

@@ -10,7 +10,9 @@
 
 #define TF_RECORD_HEADER 22u
 /* Of any op: an append with the largest client id, meta and body is the largest. */
-#define TF_RECORD_MAX (TF_RECORD_HEADER + 128u + TF_CLIENT_ID_MAX + TF_META_MAX + TF_STORE_TIMELINE_MAX + TF_BODY_MAX)
+#define TF_RECORD_MAX                                                                                                  \
+    (TF_RECORD_HEADER + 128u + TF_CLIENT_ID_MAX + TF_META_MAX + TF_STORE_TIMELINE_MAX + TF_POSITION_KEY_MAX +          \
+     TF_BODY_MAX)
 
 /* Set in the LSN of a label: a record that restates a fact about a channel, and is not a change (L33). */
 #define TF_RECORD_LABEL (UINT64_C(1) << 63)

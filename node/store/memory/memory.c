@@ -104,7 +104,7 @@ static bool append_message(tf_memory_store *memory, channel *c, const tf_store_o
     TF_ASSERT(m->seq == c->listed->state.head + 1);
     if (memory->bytes + tf_memlog_cost(m) > memory->config.bytes_max ||
         !tf_catalog_reserve_timeline(&memory->catalog, c->listed, op->timeline.len) ||
-        !tf_memlog_append(&c->log, &memory->keys, hash, op->channel, m)) {
+        !tf_memlog_append(&c->log, tf_store_op_has_position(op) ? NULL : &memory->keys, hash, op->channel, m)) {
         return false;
     }
     tf_err err = tf_catalog_apply(&memory->catalog, c->listed, op);
@@ -137,11 +137,23 @@ static bool change(tf_memory_store *memory, channel *c, const tf_store_op *op)
     return true;
 }
 
+static bool set_position(tf_memory_store *memory, const tf_position *position)
+{
+    tf_positions *positions = &memory->catalog.positions;
+    uint64_t before = positions->totals.positions;
+    tf_err err = tf_positions_put(positions, position);
+    memory->bytes += (positions->totals.positions - before) * TF_POSITION_COST;
+    return err == TF_OK;
+}
+
 /* False: there is no room, and nothing changed. */
 static bool apply(tf_memory_store *memory, tf_store_op *op)
 {
     if (op->kind == TF_STORE_CREATE) {
         return create(memory, op);
+    }
+    if (op->kind == TF_STORE_POSITION) {
+        return set_position(memory, &op->position);
     }
     channel *c = channel_by_number(memory, op->channel);
     if (op->kind != TF_STORE_APPEND) {
@@ -220,7 +232,7 @@ static uint64_t memory_find_bytes(void *ctx, uint64_t number, uint64_t bytes)
 static tf_err memory_key_usage(void *ctx, uint64_t number, tf_store_key_usage *out)
 {
     const tf_memlog *log = &channel_by_number(ctx, number)->log;
-    out->count = log->head + 1 - log->keys_from;
+    out->count = log->key_count;
     out->bytes = out->count * tf_memlog_cost(&(tf_stored){.seq = 0});
     return TF_OK;
 }
@@ -299,6 +311,7 @@ tf_store tf_memory_store_get(tf_memory_store *memory)
         .key_usage = memory_key_usage,
         .cursor_find = tf_catalog_cursor_find,
         .cursor_next = tf_catalog_cursor_next,
+        .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
         .get_stats = memory_get_stats,
         .test_room = memory_test_room,

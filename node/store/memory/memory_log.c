@@ -11,6 +11,7 @@ struct tf_memlog_page {
     tf_arena texts;     /* the small ones */
     size_t text_bytes;  /* in it */
     size_t record_bytes;
+    bool has_keys;
     tf_memlog_entry *at[PAGE];
 };
 
@@ -56,9 +57,14 @@ void tf_memlog_init(tf_memlog *log, const tf_mem *mem)
     *log = (tf_memlog){.mem = mem, .first = 1, .texts_from = 1, .keys_from = 1};
 }
 
+static tf_memlog_page **place_of(const tf_memlog *log, uint64_t seq)
+{
+    return &log->pages[log->begin + (size_t)((seq - 1) / PAGE - log->base)];
+}
+
 static tf_memlog_page *page_of(const tf_memlog *log, uint64_t seq)
 {
-    return log->pages[log->begin + (size_t)((seq - 1) / PAGE - log->base)];
+    return *place_of(log, seq);
 }
 
 static tf_memlog_entry *record_at(const tf_memlog *log, uint64_t seq)
@@ -107,6 +113,9 @@ static tf_memlog_page *reserve_page(tf_memlog *log)
 
 static void free_page(tf_memlog *log, tf_memlog_page *page)
 {
+    if (page == NULL) {
+        return;
+    }
     log->used -= page->record_bytes + page->text_bytes;
     tf_arena_clear(&page->records);
     tf_arena_clear(&page->texts);
@@ -154,7 +163,7 @@ bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t hash, uint64_t 
 {
     size_t len = message->meta.len + message->body.len;
     tf_memlog_page *page = reserve_page(log);
-    if (page == NULL || tf_map_reserve(shard_of(keys, hash), 1) != TF_OK) {
+    if (page == NULL || (keys != NULL && tf_map_reserve(shard_of(keys, hash), 1) != TF_OK)) {
         return false;
     }
     uint8_t *text = len >= LARGE ? tf_alloc(log->mem, len) : tf_arena_take(&page->texts, len);
@@ -181,8 +190,12 @@ bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t hash, uint64_t 
     memcpy(record->client_id, message->client_id.data, message->client_id.len);
     (void)tf_keep(&text, message->meta);
     (void)tf_keep(&text, message->body);
-    tf_err err = tf_chain_add(shard_of(keys, hash), hash, &record->same_hash);
-    TF_ASSERT(err == TF_OK); /* there was room */
+    if (keys != NULL) {
+        tf_err err = tf_chain_add(shard_of(keys, hash), hash, &record->same_hash);
+        TF_ASSERT(err == TF_OK); /* there was room */
+        record->has_key = page->has_keys = true;
+        log->key_count++;
+    }
     page->at[log->head++ % PAGE] = record;
     count_in(log, page, record);
     return true;
@@ -200,20 +213,34 @@ static void tidy_texts(tf_memlog *log, size_t *budget)
             page->text_bytes = 0;
             tf_arena_clear(&page->texts);
         }
+        if ((log->texts_from - 1) % PAGE == 0 && !page->has_keys) { /* an older key must not hold it */
+            free_page(log, page);
+            *place_of(log, log->texts_from - 1) = NULL;
+        }
     }
 }
 
+static bool has_key(const tf_memlog *log, uint64_t seq)
+{
+    return page_of(log, seq) != NULL && record_at(log, seq)->has_key;
+}
+
+/* Also if the next message has no key. */
 static bool has_old_key(const tf_memlog *log)
 {
-    return log->keys_from <= log->head && record_at(log, log->keys_from)->timestamp_ms < log->keys_since_ms;
+    return log->keys_from <= log->head &&
+           (!has_key(log, log->keys_from) || record_at(log, log->keys_from)->timestamp_ms < log->keys_since_ms);
 }
 
 bool tf_memlog_tidy(tf_memlog *log, tf_memkeys *keys, size_t budget)
 {
     tidy_texts(log, &budget);
     for (; budget > 0 && has_old_key(log); budget--) {
-        tf_memlog_entry *record = record_at(log, log->keys_from);
-        tf_chain_remove(shard_of(keys, record->hash), record->hash, &record->same_hash);
+        if (has_key(log, log->keys_from)) {
+            tf_memlog_entry *record = record_at(log, log->keys_from);
+            tf_chain_remove(shard_of(keys, record->hash), record->hash, &record->same_hash);
+            log->key_count--;
+        }
         log->keys_from++;
     }
     uint64_t needed = log->texts_from < log->keys_from ? log->texts_from : log->keys_from;

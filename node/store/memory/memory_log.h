@@ -26,6 +26,7 @@ typedef struct tf_memlog_entry {
     uint32_t client_id_len;
     uint32_t meta_len;
     uint32_t body_len;
+    bool has_key;
     uint8_t client_id[];
 } tf_memlog_entry;
 
@@ -44,7 +45,8 @@ typedef struct tf_memlog_page tf_memlog_page;
 
 typedef struct tf_memlog {
     const tf_mem *mem;
-    tf_memlog_page **pages; /* pages[begin] holds the seqs from base * (a page) + 1 on */
+    tf_memlog_page *
+        *pages; /* pages[begin] holds the seqs from base * (a page) + 1 on; NULL: trimmed, and without keys */
     size_t begin;
     size_t end;
     size_t capacity;
@@ -54,6 +56,7 @@ typedef struct tf_memlog {
     uint64_t texts_from;   /* the texts below are freed; follows first */
     uint64_t keys_from;    /* the keys below are forgotten; follows keys_since_ms */
     int64_t keys_since_ms;
+    uint64_t key_count;
     uint64_t appended;     /* bytes, ever */
     uint64_t used;         /* memory, about */
 } tf_memlog;
@@ -63,7 +66,8 @@ void tf_memlog_clear(tf_memlog *log); /* its keys have gone before */
 
 /* What an append of that message takes, about. */
 uint64_t tf_memlog_cost(const tf_stored *message);
-/* Stores it at head + 1, whatever its own seq is. `hash`: of its key. False: no memory, nothing changed. */
+/* Stores it at head + 1, whatever its own seq is. `hash`: of its key; with `keys` NULL it gets none.
+ * False: no memory, nothing changed. */
 bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t hash, uint64_t channel, const tf_stored *message);
 /* first <= seq <= head */
 void tf_memlog_read(const tf_memlog *log, uint64_t seq, tf_stored *out);

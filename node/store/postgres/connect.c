@@ -178,3 +178,59 @@ tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why
     }
     return err;
 }
+
+static tf_err ask(PGconn *conn, const char *sql, uint64_t *out, char why[TF_WHY_MAX])
+{
+    PGresult *found = NULL;
+    tf_err err = tf_pg_run(conn, sql, NULL, &found, why);
+    *out = tf_pg_scalar(found);
+    PQclear(found);
+    return err;
+}
+
+static tf_err add_positions(PGconn *conn, char why[TF_WHY_MAX])
+{
+    uint64_t count = 0;
+    tf_err err = ask(conn,
+                     "SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace "
+                     "WHERE n.nspname = 'twofold' AND c.relname = 'position'",
+                     &count, why);
+    if (err == TF_OK && count == 0 && run_script(conn, (const char *)positions_sql, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    if (err == TF_OK) {
+        err = ask(conn,
+                  "SELECT count(*) FROM unnest('{select,insert,update,delete}'::text[]) p "
+                  "WHERE NOT has_table_privilege('twofold.position', p)",
+                  &count, why);
+    }
+    if (err == TF_OK && count > 0) {
+        return tf_why(why, "the role needs SELECT, INSERT, UPDATE and DELETE on twofold.position");
+    }
+    return err;
+}
+
+tf_err tf_pg_prepare_positions(PGconn *conn, char why[TF_WHY_MAX])
+{
+    char ignored[TF_WHY_MAX];
+    /* It does not wait for a standby; the first commit that uses the table does. Without the row of the store, a restore
+     * is under way, and will bring the table. */
+    tf_err err = run_script(conn,
+                            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '5s'; "
+                            "SET LOCAL synchronous_commit = local; SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")",
+                            why);
+    if (err == TF_OK && read_schema(conn, &(tf_pg_schema){{0}}, why) != TF_OK) {
+        err = TF_ERR_USAGE;
+    }
+    err = err == TF_OK ? add_positions(conn, why) : err;
+    if (err == TF_OK) { /* a restored dump holds transaction ids of another server */
+        err = run_script(conn,
+                         "UPDATE twofold.position SET changed = pg_current_xact_id() "
+                         "WHERE changed >= pg_snapshot_xmax(pg_current_snapshot()); COMMIT",
+                         why);
+    }
+    if (err != TF_OK) {
+        (void)run_script(conn, "ROLLBACK", ignored);
+    }
+    return err;
+}

@@ -36,6 +36,16 @@
     "FOR t IN " TF_PG_UPGRADABLE_SQL " ORDER BY relname DESC LOOP "                                                    \
     "EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL, SET (vacuum_truncate = off)', t); END LOOP; END $$"
 
+/* Each connection of a relay that uses positions holds a shared advisory lock. Any other connection that looks like a
+ * relay's belongs to an older one. Only the name shows that of another role. */
+#define TF_PG_ANNOUNCE_SQL "SELECT pg_advisory_lock_shared(1953984358, 4)"
+#define TF_PG_OLDER_RELAYS_SQL                                                                                         \
+    "SELECT FROM pg_stat_get_activity(NULL) WHERE datid = (SELECT oid FROM pg_database WHERE datname = "               \
+    "current_database()) AND (query ~ '^(SELECT|WITH).* twofold[.](changes|commit_group|resume)[(]' OR "               \
+    "(state IS NULL OR state = 'disabled') AND application_name IN ('twofold', current_setting('application_name'))) " \
+    "AND pid <> pg_backend_pid() "                                                                                     \
+    "AND pid NOT IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND classid = 1953984358 AND objid = 4)"
+
 #define TF_PG_SEVERAL_STORES                                                                                           \
     "the table twofold.store has several rows, as after a restore into a database that a relay had started on; "       \
     "stop all relays, drop the schema twofold and restore again"
@@ -56,5 +66,8 @@ TF_MUST_CHECK tf_err tf_pg_run(PGconn *conn, const char *sql, const tf_pg_args *
 /* Connects, and creates or upgrades the schema, safely against others that do the same. The caller frees *conn,
  * also after an error. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why[TF_WHY_MAX]);
+/* Adds the table of positions if it is missing, and prepares it for use. TF_ERR_USAGE: the role may not use it, or it
+ * cannot be created. TF_ERR_IO. Any thread. */
+TF_MUST_CHECK tf_err tf_pg_prepare_positions(PGconn *conn, char why[TF_WHY_MAX]);
 
 #endif

@@ -7,6 +7,7 @@
 #include "node/store/disk/disk.h"
 #include "node/store/index/db.h"
 #include "node/store/postgres/connect.h"
+#include "node/store/postgres/group.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/keyfile.h"
 #include "proto/map.h"
@@ -190,7 +191,7 @@ static tf_err copy_cursors(work *w, const tf_store_channel *channel, uint64_t id
     tf_pg_args_begin(&w->args, "iIIIBB");
     tf_pg_put(&w->args, id);
     while (source.table->cursor_next(source.ctx, channel->number, &count, &cursor)) {
-        if (tf_node_id_eq(&cursor.owner, &(tf_node_id){{0}})) { /* a mirror's own record of its head */
+        if (tf_node_id_eq(&cursor.owner, &(tf_node_id){{0}})) { /* a mirror's or a push's own record */
             continue;
         }
         w->copy->cursors++;
@@ -298,6 +299,24 @@ static tf_err copy_keys(work *w)
     return err;
 }
 
+/* The database may have the position of a deleted channel with the same name, which the copy replaces. */
+static tf_err copy_positions(work *w)
+{
+    tf_position position;
+    tf_err err = TF_OK;
+    for (uint64_t row = 0; err == TF_OK;) {
+        err = tf_db_position_next(w->db, &row, &position);
+        if (err != TF_OK || position.generation == 0) {
+            return err == TF_ERR_CLOSED ? TF_OK : unreadable(w, err != TF_OK ? err : TF_ERR_DAMAGED);
+        }
+        tf_pg_args_begin(&w->args, "biiI");
+        tf_pg_put_position(&w->args, &position, 0);
+        err = insert(w, "SELECT twofold.set_position($1, $2, coalesce((SELECT twofold.stamp(generation, hash, next) "
+                        "FROM twofold.position WHERE sender = $1 AND lane = $2), $3), $4)");
+    }
+    return err;
+}
+
 static void on_notice(void *ctx, const PGresult *notice)
 {
     work *w = ctx;
@@ -367,6 +386,7 @@ static tf_err copy_all(work *w)
     }
     err = err == TF_OK ? copy_tables(w) : err;
     err = err == TF_OK ? copy_keys(w) : err;
+    err = err == TF_OK ? copy_positions(w) : err;
     return err == TF_OK ? commit(w) : err;
 }
 
@@ -377,6 +397,9 @@ tf_err tf_postgres_copy_store(tf_postgres_copy *copy, char why[TF_WHY_MAX])
     tf_map_init(&w.ids, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
     tf_err err = open_source(&w);
     err = err == TF_OK ? tf_pg_prepare(&w.conn, copy->url, &schema, why) : err;
+    if (err == TF_OK && tf_db_position_next(w.db, &(uint64_t){0}, &(tf_position){0}) == TF_OK) {
+        err = tf_pg_prepare_positions(w.conn, why);
+    }
     err = err == TF_OK ? copy_all(&w) : err;
     memcpy(copy->store_id, schema.id, sizeof(schema.id));
     PQfinish(w.conn);

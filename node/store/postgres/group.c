@@ -2,10 +2,21 @@
 
 #define FIRST_OF_APPENDS 1u /* parameter */
 #define FIRST_OF_OTHERS 11u
-#define AFTER_BATCH ", $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)" TF_PG_DURABLY
+#define WITH_KEYS 18u
+#define FIRST_OF_MARKS 19u
+#define FIRST_OF_RUNS 22u
+#define FIRST_OF_POSITIONS 25u
+#define TYPES "iIIIIIIBBBBBIIIIBB"
+#define AFTER_BATCH ", $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18"
+#define AFTER_OTHERS ", $19, $20, $21, $22, $23, $24, $25, $26, $27, $28, $29"
+#define COMMIT_GROUP(batch) "SELECT * FROM twofold.commit_group(" batch AFTER_BATCH ")" TF_PG_DURABLY
+#define COMMIT_PUSHES(batch) "SELECT * FROM twofold.commit_pushes(" batch AFTER_BATCH AFTER_OTHERS ")" TF_PG_DURABLY
+/* The function updates the same row, so its argument forces the update to run first. */
+#define RAISE "WITH raised AS (" TF_PG_RAISE_SQL " RETURNING 1) "
+#define RAISED_BATCH "(SELECT $1 + 0 * count(*) FROM raised)"
 
 /* As in the type twofold.result. */
-enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED, STALE };
+enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED, STALE, POSITION_MOVED };
 
 static void write_append(const tf_store_op *op, tf_pg_args *args)
 {
@@ -43,21 +54,71 @@ static void write_other(const tf_store_op *op, tf_pg_args *args)
     tf_pg_put_bytes(args, is_cursor ? cursor->name : op->name);
 }
 
-const char *tf_pg_group_sql(const tf_store_group *group)
+static void put_key(tf_pg_args *args, const tf_position_key *key, uint64_t expected)
 {
-    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
-        if (op->outcome == TF_REFUSAL_NONE && tf_store_op_creates_table(op)) {
-            /* The function updates the same row, so its argument forces the update to run first. */
-            return "WITH raised AS (" TF_PG_RAISE_SQL " RETURNING 1) "
-                   "SELECT * FROM twofold.commit_group((SELECT $1 + 0 * count(*) FROM raised)" AFTER_BATCH;
-        }
-    }
-    return "SELECT * FROM twofold.commit_group($1" AFTER_BATCH;
+    tf_pg_put_bytes(args, tf_sender_bytes(&key->sender));
+    tf_pg_put(args, key->lane);
+    tf_pg_put(args, expected);
 }
 
-void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *args)
+void tf_pg_put_position(tf_pg_args *args, const tf_position *position, uint64_t expected)
 {
-    tf_pg_args_begin(args, "iIIIIIIBBBBBIIIIBB");
+    uint64_t numbers[TF_POSITION_NUMBERS];
+    tf_position_get_numbers(position, numbers);
+    put_key(args, &position->key, expected);
+    for (size_t i = 0, array = args->next; i < TF_POSITION_NUMBERS; i++) {
+        tf_pg_seek(args, array);
+        tf_pg_put(args, numbers[i]);
+    }
+}
+
+/* A run is the consecutive appends of one push. */
+static void write_runs(const tf_store_group *group, tf_pg_args *args)
+{
+    const tf_position_key *current = NULL;
+    uint64_t runs = 0;
+    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        if (op->outcome != TF_REFUSAL_NONE || op->kind != TF_STORE_APPEND) {
+            continue;
+        }
+        bool is_pushed = tf_store_op_has_position(op);
+        if (is_pushed && (current == NULL || !tf_position_key_eq(current, &op->position.key))) {
+            current = &op->position.key;
+            runs++;
+            tf_pg_seek(args, FIRST_OF_RUNS);
+            put_key(args, current, op->expected);
+        }
+        tf_bridge_mark mark = tf_bridge_id_mark(op->message.client_id);
+        tf_pg_seek(args, FIRST_OF_MARKS);
+        tf_pg_put(args, is_pushed ? runs : 0);
+        tf_pg_put(args, mark.seq);
+        tf_pg_put(args, mark.hash);
+    }
+}
+
+static bool has_op(const tf_store_group *group, bool (*matches)(const tf_store_op *op))
+{
+    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        if (op->outcome == TF_REFUSAL_NONE && matches(op)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *tf_pg_group_sql(const tf_store_group *group)
+{
+    bool raises = has_op(group, tf_store_op_creates_table);
+    if (has_op(group, tf_store_op_has_position)) {
+        return raises ? RAISE COMMIT_PUSHES(RAISED_BATCH) : COMMIT_PUSHES("$1");
+    }
+    return raises ? RAISE COMMIT_GROUP(RAISED_BATCH) : COMMIT_GROUP("$1");
+}
+
+void tf_pg_group_write(const tf_store_group *group, uint64_t batch, bool pushes_need_keys, tf_pg_args *args)
+{
+    bool has_positions = has_op(group, tf_store_op_has_position);
+    tf_pg_args_begin(args, has_positions ? TYPES "iIIIBIIBIII" : TYPES);
     tf_pg_put(args, batch);
     for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
         TF_ASSERT(!op->is_mirror && op->replaces == 0 && op->skip == TF_SKIP_NONE);
@@ -66,9 +127,17 @@ void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *
         }
         if (op->kind == TF_STORE_APPEND) {
             write_append(op, args);
+        } else if (op->kind == TF_STORE_POSITION) {
+            tf_pg_seek(args, FIRST_OF_POSITIONS);
+            tf_pg_put_position(args, &op->position, op->expected);
         } else {
             write_other(op, args);
         }
+    }
+    if (has_positions) {
+        tf_pg_seek(args, WITH_KEYS);
+        tf_pg_put(args, pushes_need_keys);
+        write_runs(group, args);
     }
 }
 
@@ -87,6 +156,8 @@ static tf_refusal refusal_of(const tf_store_op *op, uint64_t outcome)
         return TF_REFUSAL_STORE_FULL;
     case STALE:
         return TF_REFUSAL_UNAVAILABLE;
+    case POSITION_MOVED:
+        return TF_REFUSAL_CLIENT_ID_CONFLICT;
     default:
         return TF_REFUSAL_INTERNAL;
     }
@@ -112,15 +183,19 @@ bool tf_pg_group_read(tf_store_group *group, const PGresult *result)
     int count = 0;
     int next_append = 0;
     int next_other = 0;
+    int next_position = 0;
     for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
         count += op->outcome == TF_REFUSAL_NONE;
+        next_position += op->outcome == TF_REFUSAL_NONE && op->kind != TF_STORE_POSITION;
         next_other += op->outcome == TF_REFUSAL_NONE && op->kind == TF_STORE_APPEND;
     }
     if (PQntuples(result) != count) {
         return false;
     }
     for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
-        if (op->outcome == TF_REFUSAL_NONE) {
+        if (op->outcome == TF_REFUSAL_NONE && op->kind == TF_STORE_POSITION) {
+            read_op(op, (tf_pg_row){result, next_position++, 0});
+        } else if (op->outcome == TF_REFUSAL_NONE) {
             read_op(op, (tf_pg_row){result, op->kind == TF_STORE_APPEND ? next_append++ : next_other++, 0});
         }
     }

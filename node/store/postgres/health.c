@@ -2,7 +2,20 @@
 
 #include "node/store/postgres/replica.h"
 
-enum { NO_FSYNC, NO_FULL_PAGES, UNLOGGED, NO_STANDBY, OUTDATED, UPGRADABLE, READ_ONLY, SEVERAL_STORES, FINDINGS };
+enum {
+    NO_FSYNC,
+    NO_FULL_PAGES,
+    UNLOGGED,
+    NO_STANDBY,
+    OUTDATED,
+    UPGRADABLE,
+    READ_ONLY,
+    SEVERAL_STORES,
+    OLDER,
+    FINDINGS
+};
+
+#define OLDER_CHECKS 5u /* one a second; an older relay that has lost its connections dials as often */
 
 /* A column for each finding, in the order above, and then the backend. */
 #define CHECK_SQL                                                                                                      \
@@ -12,7 +25,7 @@ enum { NO_FSYNC, NO_FULL_PAGES, UNLOGGED, NO_STANDBY, OUTDATED, UPGRADABLE, READ
     "current_setting('synchronous_standby_names') = '', "                                                              \
     "EXISTS (" TF_PG_OUTDATED_SQL "), EXISTS (" TF_PG_UPGRADABLE_SQL "), "                                             \
     "current_setting('transaction_read_only') = 'on', (SELECT count(*) > 1 FROM twofold.store), "                      \
-    "pg_backend_pid()::bigint"
+    "EXISTS (" TF_PG_OLDER_RELAYS_SQL "), pg_backend_pid()::bigint"
 
 static const struct {
     const char *event;
@@ -55,6 +68,20 @@ static void report_pooler(tf_pg_health *health)
     health->is_pooled = true;
 }
 
+static void track_older_relays(tf_pg_health *health)
+{
+    if (has(health->findings, OLDER)) {
+        if (health->older_relays == 0) {
+            TF_LOG(health->log, TF_LOG_INFO, "store_has_older_relay", NULL,
+                   tf_log_str("reason", "pushed messages keep their deduplication keys until every relay is upgraded"));
+        }
+        health->older_relays = OLDER_CHECKS;
+    } else if (health->older_relays > 0 && --health->older_relays == 0) {
+        TF_LOG(health->log, TF_LOG_INFO, "store_relays_upgraded", NULL,
+               tf_log_str("reason", "no relay of an older release is connected"));
+    }
+}
+
 bool tf_pg_health_take(tf_pg_health *health, const PGresult *check, char why[TF_WHY_MAX])
 {
     tf_pg_row row = {.result = check};
@@ -69,6 +96,7 @@ bool tf_pg_health_take(tf_pg_health *health, const PGresult *check, char why[TF_
             TF_LOG(health->log, TF_LOG_WARN, warnings[i].event, NULL, tf_log_str("reason", warnings[i].reason));
         }
     }
+    track_older_relays(health);
     if (tf_pg_get(&row) == health->backend) { /* the reader and the writer share one */
         report_pooler(health);
     }

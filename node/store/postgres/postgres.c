@@ -74,6 +74,12 @@ static bool cursor_next(void *ctx, uint64_t channel, size_t *position, tf_store_
     return tf_catalog_cursor_next(catalog_of(ctx), channel, position, out);
 }
 
+static const tf_positions *positions(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->has_positions ? &s->replica.catalog.positions : NULL;
+}
+
 /* A missing or invalid row is reported to its reader, but not recorded. */
 static bool damage_next(void *ctx, size_t *position, tf_store_damage *out)
 {
@@ -196,6 +202,12 @@ static const char *problem(void *ctx)
     return s->problem;
 }
 
+static bool has_older_relays(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->health.older_relays > 0;
+}
+
 static void get_stats(void *ctx, tf_store_stats *out)
 {
     const tf_pg_session *s = ctx;
@@ -220,7 +232,8 @@ static tf_store store_of(tf_pg_session *s)
                                              .now_ms = now_ms,
                                              .fd = descriptor,
                                              .id = identity,
-                                             .problem = problem};
+                                             .problem = problem,
+                                             .has_older_relays = has_older_relays};
     static const tf_store_table table = {.submit = submit,
                                          .poll = poll_events,
                                          .channel_find = channel_find,
@@ -234,6 +247,7 @@ static tf_store store_of(tf_pg_session *s)
                                          .damage_next = damage_next,
                                          .get_stats = get_stats,
                                          .test_room = tf_pg_session_test_room,
+                                         .positions = positions,
                                          .sharing = &sharing};
     return (tf_store){&table, s};
 }

@@ -10,7 +10,8 @@ if(NOT TARGET PkgConfig::LIBPQ)
 endif()
 
 tf_embed(schema schema_sql ${CMAKE_CURRENT_LIST_DIR}/schema.sql)
-file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h CONTENT "${schema}")
+tf_embed(positions positions_sql ${CMAKE_CURRENT_LIST_DIR}/positions.sql)
+file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h CONTENT "${schema}${positions}")
 tf_library(tf_postgres
     SOURCES
         store/postgres/connect.c

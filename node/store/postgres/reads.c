@@ -3,6 +3,13 @@
 #define CACHE_BYTES ((size_t)32 << 20) /* more than the pages of one job */
 #define OPEN_MAX (2 * (size_t)TF_PG_ASKED_MAX)
 
+/* Counts the oldest keys, and assumes that later messages have a key as often. Pushed ones have none. */
+#define COUNT_KEYS_SQL                                                                                                 \
+    "WITH live AS NOT MATERIALIZED (SELECT seq, stored_ms FROM twofold.key WHERE channel = $1 AND seq > 0 AND "        \
+    "stored_ms >= (SELECT keys_since_ms FROM twofold.channel WHERE id = $1)) "                                         \
+    "SELECT count(*) * ((SELECT seq FROM live ORDER BY stored_ms DESC, seq DESC LIMIT 1) + 1 - min(seq)) / "           \
+    "(max(seq) + 1 - min(seq)) FROM (SELECT seq FROM live ORDER BY stored_ms, seq LIMIT 4096) oldest"
+
 static void drop(tf_pg_reads *reads, tf_pg_question *q)
 {
     reads->bytes -= q->answer != NULL ? PQresultMemorySize(q->answer) : 0;
@@ -106,7 +113,7 @@ void tf_pg_reads_send(tf_pg_reads *reads, tf_pg_link *link, tf_pg_args *args)
     static const char *const statements[] = {[TF_PG_PAGE] = "SELECT * FROM twofold.read_page($1, $2)",
                                              [TF_PG_TIME] = "SELECT twofold.find_seq($1, $2, false)",
                                              [TF_PG_BYTES] = "SELECT twofold.find_seq($1, $2, true)",
-                                             [TF_PG_KEYS] = "SELECT twofold.count_keys($1)"};
+                                             [TF_PG_KEYS] = COUNT_KEYS_SQL};
     tf_pg_question *q = NULL;
     while (reads->asked_count < reads->open_count && reads->asked_count < TF_PG_ASKED_MAX &&
            (q = oldest(reads, TF_PG_WANTED)) != NULL) {

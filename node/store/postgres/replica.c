@@ -6,7 +6,7 @@
 #define EMPTY_SNAPSHOT "1:1:"
 #define STALE_MS ((int64_t)12 * 3600 * 1000) /* half the time for which deleted rows are kept */
 
-enum { PART_HEAD, PART_CHANNEL, PART_CURSOR };
+enum { PART_HEAD, PART_CHANNEL, PART_CURSOR, PART_POSITION };
 enum { FLAG_CLOSED = 1, FLAG_DELETED = 2 };
 
 /* A row of twofold.changes. */
@@ -76,6 +76,9 @@ void tf_pg_replica_put_heads(const tf_pg_replica *replica, tf_pg_args *args)
 static bool is_valid(const change *c)
 {
     const tf_store_channel *state = &c->state;
+    if (c->part == PART_POSITION) {
+        return true;
+    }
     if (c->part == PART_CURSOR) {
         return c->has_owner && state->name.len >= 1 && state->name.len <= TF_CURSOR_NAME_MAX;
     }
@@ -107,8 +110,21 @@ static tf_err apply_channel(tf_pg_replica *replica, const change *c)
     return TF_OK;
 }
 
+/* An invalid row belongs to no sender. */
+static tf_err apply_position(tf_pg_replica *replica, tf_slice stored)
+{
+    tf_reader r;
+    tf_position position;
+    tf_rd_init(&r, stored);
+    tf_position_read(&r, &position);
+    return tf_rd_end(&r) == TF_OK ? tf_positions_put(&replica->catalog.positions, &position) : TF_OK;
+}
+
 static tf_err apply_row(tf_pg_replica *replica, const change *c)
 {
+    if (c->part == PART_POSITION) {
+        return apply_position(replica, c->state.name);
+    }
     if (c->part == PART_CHANNEL) {
         return apply_channel(replica, c);
     }
@@ -152,6 +168,9 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
     for (int i = 1; i < rows && err == TF_OK; i++) {
         change c = change_at(*result, i);
         err = apply_row(replica, &c);
+    }
+    if (err == TF_OK && all) {
+        err = tf_positions_count_rewinds(&replica->catalog.positions, &replica->replaced.positions);
     }
     if (err != TF_OK && all) { /* the channels that are missing from a partial load would look deleted */
         swap_catalogs(replica);

@@ -9,11 +9,11 @@
  * of the group, because PostgreSQL serializes the commits of transactions that notify. The backend and the start
  * of its server follow the columns of twofold.changes. */
 #define TF_PG_CHANGES_COLUMNS 12
-#define TF_PG_CHANGES_SQL                                                                                              \
+#define TF_PG_CHANGES_SQL(function)                                                                                    \
     "SELECT c.*, pg_backend_pid()::bigint, pg_postmaster_start_time() "                                                \
     "FROM (SELECT set_config('synchronous_commit', 'off', true), "                                                     \
     "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
-    "twofold.changes(encode($1, 'escape')::pg_snapshot) c"
+    "twofold." function "(encode($1, 'escape')::pg_snapshot) c"
 #define TF_PG_RESUME_SQL                                                                                               \
     "SELECT twofold.resume(least($1, (SELECT min(version) FROM twofold.store)), "                                      \
     "$2, $3, $4, $5, $6, $7, $8)" TF_PG_DURABLY

@@ -82,7 +82,10 @@ static void *dial(void *ctx)
 {
     tf_pg_dial *d = ctx;
     d->conns[0] = tf_pg_connect(d->url, d->why);
-    d->conns[1] = d->conns[0] != NULL ? tf_pg_connect(d->url, d->why) : NULL;
+    tf_err err = d->conns[0] != NULL ? tf_pg_run(d->conns[0], TF_PG_SESSION_SQL, NULL, NULL, d->why) : TF_ERR_IO;
+    err = err == TF_OK ? tf_pg_prepare_positions(d->conns[0], d->why) : err;
+    d->has_positions = err == TF_OK;
+    d->conns[1] = err != TF_ERR_IO ? tf_pg_connect(d->url, d->why) : NULL;
     (void)eventfd_write(d->done, 1);
     return NULL;
 }
@@ -106,7 +109,9 @@ static void ask_changes(tf_pg_session *s)
 {
     tf_pg_replica_ask(&s->replica, s->phase == TF_PG_RESUMING, s->is_committing || s->phase == TF_PG_RESUMING,
                       &s->args);
-    tf_pg_link_send(&s->writer, TF_PG_CHANGES_SQL, &s->args);
+    tf_pg_link_send(&s->writer,
+                    s->has_positions ? TF_PG_CHANGES_SQL("changes_with_positions") : TF_PG_CHANGES_SQL("changes"),
+                    &s->args);
     s->syncs_sent++;
 }
 
@@ -124,7 +129,11 @@ static void end_dial(tf_pg_session *s)
     tf_pg_link_open(&s->writer, s->dial.conns[0], s->epoll);
     tf_pg_link_open(&s->reader, s->dial.conns[1], s->epoll);
     tf_pg_link_send(&s->reader, TF_PG_SESSION_SQL, NULL);
-    tf_pg_link_send(&s->writer, TF_PG_SESSION_SQL, NULL);
+    s->has_positions = s->dial.has_positions;
+    if (s->has_positions) {
+        tf_pg_link_send(&s->reader, TF_PG_ANNOUNCE_SQL, NULL);
+        tf_pg_link_send(&s->writer, TF_PG_ANNOUNCE_SQL, NULL);
+    }
     tf_pg_link_send(&s->writer, "LISTEN twofold", NULL);
     tf_pg_health_ask(&s->writer);
     tf_pg_args_begin(&s->args, "ibiIIIIB");
@@ -179,6 +188,10 @@ static void resumed(tf_pg_session *s)
     if (lost > 0) {
         TF_LOG(s->log, TF_LOG_ERROR, "commits_lost", NULL, tf_log_uint("channels", lost),
                tf_log_str("reason", "the database has lost committed messages; these channels start a new epoch"));
+    }
+    if (!s->has_positions) {
+        TF_LOG(s->log, TF_LOG_WARN, "store_without_positions", NULL, tf_log_str("reason", s->dial.why),
+               tf_log_str("advice", "pushes use deduplication keys; start a relay once as the owner of the schema"));
     }
     s->phase = TF_PG_UP;
     tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
@@ -293,7 +306,7 @@ static void send_wanted(tf_pg_session *s)
         (s->group != NULL || s->syncs_wanted > s->syncs_sent)) {
         s->is_committing = s->group != NULL;
         if (s->is_committing) {
-            tf_pg_group_write(s->group, s->batch, &s->args);
+            tf_pg_group_write(s->group, s->batch, s->health.older_relays > 0, &s->args);
             tf_pg_link_send(&s->writer, tf_pg_group_sql(s->group), &s->args);
         }
         ask_changes(s);

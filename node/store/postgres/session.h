@@ -19,6 +19,7 @@ typedef struct tf_pg_dial {
     char *url;
     int done; /* an eventfd */
     PGconn *conns[2];
+    bool has_positions; /* otherwise `why` has the reason */
     char why[TF_WHY_MAX];
 } tf_pg_dial;
 
@@ -29,6 +30,7 @@ typedef struct tf_pg_session {
     int timer;
     int wake; /* an eventfd: a call has left work for the next poll */
     bool is_woken;
+    bool has_positions;
     tf_pg_phase phase;
     tf_time backoff;
     tf_pg_dial dial;

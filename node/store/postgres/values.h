@@ -6,7 +6,7 @@
 
 #include "proto/types.h"
 
-#define TF_PG_ARGS_MAX 18u
+#define TF_PG_ARGS_MAX 29u
 
 typedef struct tf_pg_arg {
     uint8_t *bytes;

@@ -51,6 +51,9 @@ static bool is_void(const pass *p, const tf_store_op *op)
     if (op->kind == TF_STORE_CREATE) {
         return head != NO_CHANNEL || !can_be(op->channel);
     }
+    if (op->kind == TF_STORE_POSITION) {
+        return false;
+    }
     return head == NO_CHANNEL || (op->kind == TF_STORE_APPEND && op->message.seq <= head);
 }
 
@@ -166,7 +169,7 @@ static const char *misfit(const pass *p, const tf_store_op *op)
     if (op->kind == TF_STORE_CREATE) {
         return can_be(op->channel) ? NULL : "invalid channel number";
     }
-    if (head == NO_CHANNEL) {
+    if (head == NO_CHANNEL && op->kind != TF_STORE_POSITION) {
         return "a change refers to an unknown channel";
     }
     bool skips = op->kind == TF_STORE_APPEND && (op->skip != TF_SKIP_NONE ? op->seq : op->message.seq) > head + 1;

@@ -175,6 +175,7 @@ static void apply(model *m, size_t i)
         c->cursors[note->cursor].next = op->cursor.next;
         c->cursors[note->cursor].moved_ms = op->cursor.moved_ms;
         return;
+    case TF_STORE_POSITION:
     case TF_STORE_DELETE: /* never drawn */
         break;
     }
@@ -270,6 +271,7 @@ static taken was_taken(const model *m, size_t i, tf_store store, const tf_store_
     case TF_STORE_CURSOR:
         return was_cursor_taken(m, i, store);
     case TF_STORE_DELETE:
+    case TF_STORE_POSITION:
         break;
     }
     TF_UNREACHABLE();

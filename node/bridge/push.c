@@ -1,0 +1,416 @@
+#include "node/bridge/push.h"
+
+#include "node/bridge/push_record.h"
+#include "node/client/client_position.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/local_hub.h"
+#include "node/sys/edge_mem.h"
+
+#define READ_POLL (2 * TF_MS) /* the store announces a finished read only to ports */
+#define FIRST_PAGE 8u         /* marks; usually the first one matches */
+#define PROMPT_RESTARTS 3u    /* without an agreement; more suggest a second machine with this key */
+
+typedef enum push_state {
+    PUSH_UNREAD, /* the claim lacks the hash of its message */
+    PUSH_FOLLOWING,
+    PUSH_COMPARING, /* the target's position with the source */
+    PUSH_SEARCHING
+} push_state;
+
+typedef enum likeness { SAME, OTHER, UNKNOWN, LATER } likeness;
+
+struct tf_push {
+    tf_lanes *lanes;
+    const char *source;
+    push_state state;
+    bool is_keyed; /* by the target's last answer */
+    bool is_ours;  /* `theirs` is a position in the source's history */
+    unsigned restarts;
+    uint64_t told;        /* the target accounts for the messages before it */
+    tf_bridge_mark acked; /* the highest */
+    tf_exchange exchange;
+    tf_push_answer theirs;
+    tf_lease query;
+    tf_timer poll;
+    tf_push_record record;
+};
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static tf_push_claim *claim_of(tf_push *push)
+{
+    return &push->exchange.args.claim;
+}
+
+/* -- the source ---------------------------------------------------------------------------------------------------- */
+
+static bool find_source(const tf_push *push, tf_store_channel *out)
+{
+    const tf_store *store = push->lanes->view.store;
+    return store->table->channel_find(store->ctx, tf_slice_str(push->source), out) == TF_OK;
+}
+
+/* Sets the hash, which is 0 if the source does not have the message. False: not yet; the lane will run again. */
+static bool read_hash(tf_push *push, const tf_store_channel *source, tf_bridge_mark *mark)
+{
+    const tf_store *store = push->lanes->view.store;
+    tf_stored m;
+    bool is_kept = mark->seq >= source->first && mark->seq <= source->head;
+    tf_store_presence presence =
+        is_kept ? store->table->read(store->ctx, source->number, mark->seq, &m) : TF_STORE_GONE;
+    mark->hash = 0;
+    if (presence == TF_STORE_LATER) {
+        tf_timer_set(&push->poll, tf_edge_now() + READ_POLL);
+    } else if (presence == TF_STORE_HERE) {
+        uint8_t id[TF_ACTIVITY_ID_MAX];
+        const tf_slice parts[] = {tf_slice_of(id, tf_stored_id(m.epoch, m.seq, id)),
+                                  tf_slice_of(m.origin.bytes, TF_NODE_ID_LEN), m.client_id, m.meta, m.body};
+        mark->hash = tf_bridge_id_hash(parts, sizeof(parts) / sizeof(parts[0]));
+    }
+    return presence != TF_STORE_LATER;
+}
+
+static likeness compare(tf_push *push, const tf_store_channel *source, tf_bridge_mark theirs)
+{
+    tf_bridge_mark ours = theirs;
+    if (theirs.seq > source->head) {
+        return OTHER;
+    }
+    if (!read_hash(push, source, &ours)) {
+        return LATER;
+    }
+    if (ours.hash == 0 || theirs.hash == 0) {
+        return UNKNOWN;
+    }
+    return ours.hash == theirs.hash ? SAME : OTHER;
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void on_poll(void *ctx)
+{
+    tf_push *push = ctx;
+    (void)tf_local_hub_enter(push->lanes->node);
+    tf_inbox_alert(&push->query.inbox);
+}
+
+static void end_query(tf_push *push)
+{
+    tf_lease_end(&push->query, tf_edge_now());
+    push->query.inbox.retried = TF_REFUSAL_NONE;
+    push->exchange.has_result = false;
+}
+
+static bool start_query(tf_push *push)
+{
+    end_query(push);
+    return push->lanes->client != NULL &&
+           tf_lease_query(&push->query, push->lanes->client, tf_edge_now(), &push->exchange) == TF_OK;
+}
+
+tf_push *tf_push_new(tf_lanes *lanes, tf_lane *lane, const char *source, const char *target, const char *cursor)
+{
+    tf_push *push = tf_alloc(lanes->view.mem, sizeof(*push));
+    if (push != NULL) {
+        *push = (tf_push){
+            .lanes = lanes, .source = source, .state = PUSH_FOLLOWING, .exchange.args.channel = tf_slice_str(target)};
+        tf_inbox_init(&push->query.inbox, &lanes->ready, lane);
+        tf_timer_init(&push->poll, lanes->node, on_poll, push);
+        tf_push_record_init(&push->record, lanes, source, cursor);
+    }
+    return push;
+}
+
+void tf_push_free(tf_push *push)
+{
+    if (push != NULL) {
+        tf_push_closed(push);
+        tf_push_record_flush(&push->record);
+        tf_free(push->lanes->view.mem, push, sizeof(*push));
+    }
+}
+
+uint64_t tf_push_start(const tf_push *push)
+{
+    tf_store_channel source;
+    return find_source(push, &source) && tf_push_record_is_of(&push->record, &source) ? push->exchange.args.claim.next
+                                                                                      : 0;
+}
+
+void tf_push_begin(tf_push *push, uint64_t next)
+{
+    tf_store_channel source;
+    if (find_source(push, &source)) {
+        tf_push_record_load(&push->record, &source, next);
+    }
+    tf_push_closed(push);
+    *claim_of(push) = (tf_push_claim){.source = tf_store_digest(tf_slice_str(push->source)) | 1u,
+                                      .generation = tf_push_record_generation(&push->record),
+                                      .after.seq = next - 1,
+                                      .next = next};
+    push->told = next;
+    push->acked = (tf_bridge_mark){0};
+    push->state = PUSH_UNREAD;
+    tf_inbox_alert(&push->query.inbox);
+}
+
+void tf_push_opened(tf_push *push, const tf_lease *target)
+{
+    end_query(push);
+    tf_lease_claim(target, &push->exchange);
+}
+
+void tf_push_closed(tf_push *push)
+{
+    end_query(push);
+    tf_list_remove(&push->query.inbox.in_ready);
+    tf_timer_stop(&push->poll);
+    push->exchange.args.search = (tf_push_search){0};
+    if (push->state != PUSH_UNREAD) {
+        push->state = PUSH_FOLLOWING;
+    }
+}
+
+void tf_push_drain(tf_push *push)
+{
+    tf_push_record_flush(&push->record);
+}
+
+/* -- in step ------------------------------------------------------------------------------------------------------- */
+
+void tf_push_acked(tf_push *push, tf_slice client_id)
+{
+    tf_bridge_mark mark = tf_bridge_id_mark(client_id);
+    if (mark.seq > push->acked.seq) {
+        push->acked = mark;
+    }
+}
+
+void tf_push_lost(tf_push *push, uint64_t first, uint64_t end)
+{
+    tf_push_claim *claim = claim_of(push);
+    claim->lost += end - smaller(end, first > claim->next ? first : claim->next);
+}
+
+/* The cursor stays before skipped messages until the target has counted them, so that a restart finds them again. With
+ * keys it is stored at once, because they expire. */
+void tf_push_advanced(tf_push *push, uint64_t done)
+{
+    tf_push_claim *claim = claim_of(push);
+    if (push->acked.seq >= done) { /* an ack has overtaken another */
+        claim->after = (tf_bridge_mark){.seq = done - 1};
+    } else if (push->acked.seq > claim->after.seq) {
+        claim->after = push->acked;
+    }
+    if (push->is_keyed || claim->after.seq >= push->told) {
+        push->told = push->is_keyed ? done : claim->after.seq + 1;
+        claim->lost = 0;
+    }
+    claim->next = done;
+    tf_push_record_move(&push->record, push->told, push->is_keyed);
+}
+
+bool tf_push_has_news(const tf_push *push)
+{
+    const tf_push_claim *claim = &push->exchange.args.claim;
+    return !push->is_keyed && (claim->lost > 0 || claim->next > push->told);
+}
+
+/* A question that is under way is not replaced, or steady losses could keep every answer from arriving. */
+void tf_push_rest(tf_push *push)
+{
+    const tf_push_claim *claim = claim_of(push);
+    if (push->state == PUSH_FOLLOWING && push->query.client == NULL && claim->next > 1) {
+        (void)start_query(push);
+    }
+}
+
+bool tf_push_is_ready(const tf_push *push)
+{
+    return push->state == PUSH_FOLLOWING;
+}
+
+bool tf_push_has_position(const tf_push *push)
+{
+    return push->exchange.args.claim.generation != 0;
+}
+
+const tf_inbox *tf_push_inbox(const tf_push *push)
+{
+    return &push->query.inbox;
+}
+
+static void adopt(tf_push *push, uint64_t generation)
+{
+    tf_push_claim *claim = claim_of(push);
+    claim->generation = generation;
+    claim->replaces = 0;
+    tf_push_record_set_generation(&push->record, generation, claim->after.seq + 1);
+}
+
+static void take_agreement(tf_push *push, const tf_push_answer *answer)
+{
+    tf_push_claim *claim = claim_of(push);
+    adopt(push, answer->generation);
+    push->restarts = 0;
+    if (!push->is_keyed && push->exchange.asked.next > push->told) {
+        push->told = push->exchange.asked.next;
+        claim->lost -= smaller(claim->lost, push->exchange.asked.lost);
+    }
+    tf_push_advanced(push, claim->next);
+    if (tf_push_has_news(push)) {
+        end_query(push);
+    }
+}
+
+/* -- out of step --------------------------------------------------------------------------------------------------- */
+
+static void log_move(const tf_push *push, const char *event, uint64_t next, const char *why)
+{
+    const tf_lanes *lanes = push->lanes;
+    TF_LOG_ABOUT(lanes->node, &lanes->config->peer, TF_LOG_WARN, event, tf_log_str("bridge", lanes->config->name),
+                 tf_log_str("source", push->source), tf_log_uint("seq", next), tf_log_str("why", why));
+}
+
+static tf_push_step continue_after(tf_push *push, tf_bridge_mark mark)
+{
+    tf_push_claim *claim = claim_of(push);
+    const tf_push_answer *theirs = &push->theirs;
+    uint64_t next = mark.seq + 1;
+    claim->after = push->acked = mark;
+    if (push->is_ours && mark.seq == theirs->last.seq) {
+        if (claim->next > next) { /* both ends have skipped these */
+            next = smaller(claim->next, theirs->next);
+        }
+        adopt(push, theirs->generation);
+    } else if (theirs->generation == 0) {
+        claim->generation = claim->replaces = 0;
+    } else {
+        claim->replaces = smaller(theirs->generation, TF_PUSH_GENERATION_MAX - 1);
+    }
+    if (next < push->told) {
+        log_move(push, "bridge_rewound", next, "the target has lost messages, as after a restore; they are sent again");
+    } else if (!push->is_ours && theirs->generation != 0) {
+        log_move(push, "bridge_forked", next, "the target's last message is not one of this store");
+    }
+    claim->next = push->told = next;
+    claim->lost = 0;
+    tf_push_record_move(&push->record, next, false);
+    return ++push->restarts > PROMPT_RESTARTS ? TF_PUSH_BACK_OFF : TF_PUSH_RESTART;
+}
+
+/* The target holds no message that the source has. Either it has deleted them, or its history has gone back. */
+static tf_bridge_mark choose_without_match(const tf_push *push, const tf_store_channel *source)
+{
+    const tf_push_claim *claim = &push->exchange.args.claim;
+    const tf_push_answer *theirs = &push->theirs;
+    uint64_t start = tf_push_record_start(&push->record);
+    bool was_replaced = claim->generation != 0 && claim->generation < theirs->generation;
+    if (push->is_ours && (theirs->next >= push->told || (start != 0 && !was_replaced))) {
+        return theirs->last;
+    }
+    if (theirs->generation < claim->generation) { /* what the source has trimmed since `start` is lost */
+        return (tf_bridge_mark){.seq = (start != 0 ? smaller(start, source->first) : source->first) - 1};
+    }
+    return claim->after.seq + 1 == push->told ? claim->after : (tf_bridge_mark){.seq = push->told - 1};
+}
+
+/* Skipping to a position needs proof that its message is ours, unless the source has nothing before it to send. */
+static tf_push_step compare_position(tf_push *push, const tf_store_channel *source, uint64_t resends_end)
+{
+    const tf_push_claim *claim = claim_of(push);
+    const tf_bridge_mark last = push->theirs.last;
+    likeness found = push->theirs.generation != 0 ? compare(push, source, last) : OTHER;
+    if (found == LATER) {
+        return TF_PUSH_HOLD;
+    }
+    bool is_same_generation = push->theirs.generation == claim->generation;
+    bool skips_nothing = last.seq < source->first || last.seq < claim->next;
+    push->is_ours = found == SAME || (found == UNKNOWN && is_same_generation && skips_nothing);
+    if (found == SAME && is_same_generation && last.seq >= claim->next && last.seq < resends_end) {
+        push->state = PUSH_FOLLOWING;
+        return TF_PUSH_GO;
+    }
+    if (push->is_ours && last.seq > claim->after.seq && (is_same_generation || push->theirs.generation == 1)) {
+        return continue_after(push, last);
+    }
+    push->exchange.args.search = (tf_push_search){
+        .limit = FIRST_PAGE,
+        .low = push->is_ours && last.seq > source->first ? last.seq : source->first,
+        .high = source->head,
+        .until = push->is_ours ? last.hash : 0,
+    };
+    push->state = PUSH_SEARCHING;
+    return start_query(push) ? TF_PUSH_CLOSE : TF_PUSH_BACK_OFF;
+}
+
+static tf_push_step take_page(tf_push *push, const tf_store_channel *source)
+{
+    tf_result_position *page = &push->exchange.result;
+    tf_push_search *search = &push->exchange.args.search;
+    if (page->answer.verdict != TF_PUSH_DIFFERS || page->answer.generation != push->theirs.generation ||
+        (push->is_ours && page->answer.next != push->theirs.next) ||
+        (search->before != 0 && page->before >= search->before)) {
+        return TF_PUSH_BACK_OFF;
+    }
+    while (page->marks.len > 0) {
+        tf_reader r;
+        tf_rd_init(&r, page->marks);
+        tf_bridge_mark mark = tf_push_mark_read(&r);
+        likeness found = compare(push, source, mark);
+        if (found == SAME || found == LATER) {
+            return found == SAME ? continue_after(push, mark) : TF_PUSH_HOLD;
+        }
+        page->marks = tf_rd_bytes(&r, tf_rd_left(&r));
+    }
+    if (page->before == 0) {
+        return continue_after(push, choose_without_match(push, source));
+    }
+    search->before = page->before;
+    search->limit = smaller(8 * search->limit, TF_PUSH_PAGE_MAX);
+    return start_query(push) ? TF_PUSH_HOLD : TF_PUSH_BACK_OFF;
+}
+
+static tf_push_step take_answer(tf_push *push, const tf_store_channel *source, uint64_t resends_end)
+{
+    push->exchange.has_result = false;
+    push->theirs = push->exchange.result.answer;
+    push->is_keyed = push->theirs.verdict == TF_PUSH_KEYED;
+    if (push->theirs.verdict != TF_PUSH_DIFFERS) {
+        take_agreement(push, &push->theirs);
+        return TF_PUSH_GO;
+    }
+    push->state = PUSH_COMPARING;
+    return compare_position(push, source, resends_end);
+}
+
+tf_push_step tf_push_run(tf_push *push, uint64_t resends_end)
+{
+    tf_store_channel source;
+    bool has_result = push->exchange.has_result;
+    if (push->state == PUSH_FOLLOWING && !has_result) {
+        return TF_PUSH_GO;
+    }
+    if (!find_source(push, &source) || !tf_push_record_is_of(&push->record, &source)) {
+        push->state = PUSH_FOLLOWING;
+        return TF_PUSH_RESTART;
+    }
+    switch (push->state) {
+    case PUSH_UNREAD:
+        if (!read_hash(push, &source, &claim_of(push)->after)) {
+            return TF_PUSH_HOLD;
+        }
+        push->state = PUSH_FOLLOWING;
+        return TF_PUSH_GO;
+    case PUSH_FOLLOWING:
+        return take_answer(push, &source, resends_end);
+    case PUSH_COMPARING:
+        return has_result ? TF_PUSH_RESTART : compare_position(push, &source, resends_end);
+    case PUSH_SEARCHING:
+        return has_result ? take_page(push, &source) : TF_PUSH_HOLD;
+    }
+    TF_UNREACHABLE();
+}

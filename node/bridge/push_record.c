@@ -1,0 +1,108 @@
+#include "node/bridge/push_record.h"
+
+#include <xxhash.h>
+
+#include "node/hub/hub_mirror.h"
+#include "node/rpc/push.h"
+#include "node/runtime/local_hub.h"
+#include "node/sys/edge_mem.h"
+
+/* A cursor that no other commit has taken along gets its own: soon while that adds few syncs, and otherwise late. */
+#define SAVE_SOON (2 * TF_SECOND)
+#define SAVE_LATE (3600 * TF_SECOND)
+#define MESSAGES_PER_SAVE 32u
+
+static void save_if_needed(tf_push_record *record, tf_lazy_cursor *cursor)
+{
+    if (!tf_lazy_cursor_is_stored(record->lanes->view.hub, cursor)) {
+        record->lanes->cursor_saves += tf_list_has(&cursor->in_hub);
+        tf_lazy_cursor_moved(tf_local_hub_enter(record->lanes->node), cursor, true);
+        tf_timer_set(&record->save, tf_edge_now() + SAVE_LATE); /* the store may refuse it */
+    }
+}
+
+static void on_save(void *ctx)
+{
+    tf_push_record *record = ctx;
+    save_if_needed(record, &record->cursor);
+    save_if_needed(record, &record->generation);
+}
+
+void tf_push_record_init(tf_push_record *record, tf_lanes *lanes, const char *source, const char *cursor)
+{
+    const tf_lazy_cursor hidden = {.channel = tf_slice_str(source), .value.name = tf_slice_str(cursor)};
+    *record = (tf_push_record){.lanes = lanes, .cursor = hidden, .generation = hidden};
+    record->cursor.value.owner = tf_hub_get_config(lanes->view.hub)->node_id;
+    tf_timer_init(&record->save, lanes->node, on_save, record);
+}
+
+void tf_push_record_flush(tf_push_record *record)
+{
+    tf_lazy_cursor_flush(record->lanes->view.hub, &record->cursor);
+    tf_lazy_cursor_flush(record->lanes->view.hub, &record->generation);
+    tf_timer_stop(&record->save);
+}
+
+void tf_push_record_load(tf_push_record *record, const tf_store_channel *source, uint64_t next)
+{
+    const tf_store *store = record->lanes->view.store;
+    tf_store_cursor *generation = &record->generation.value;
+    tf_store_cursor stored;
+    if (store->table->cursor_find(store->ctx, source->number, &generation->owner, generation->name, &stored) != TF_OK) {
+        stored = (tf_store_cursor){0};
+    }
+    generation->channel = record->cursor.value.channel = source->number;
+    generation->epoch = stored.epoch;
+    generation->next = stored.next;
+    record->cursor.value.epoch = source->epoch;
+    record->cursor.value.next = next;
+}
+
+bool tf_push_record_is_of(const tf_push_record *record, const tf_store_channel *source)
+{
+    return record->cursor.value.channel == source->number && record->cursor.value.epoch == source->epoch;
+}
+
+static void moved(tf_push_record *record, tf_lazy_cursor *cursor, bool is_urgent)
+{
+    const tf_lanes *lanes = record->lanes;
+    bool is_cheap = lanes->cursor_saves <= lanes->counts[TF_BRIDGE_PUSH].sent / MESSAGES_PER_SAVE;
+    tf_lazy_cursor_moved(lanes->view.hub, cursor, is_urgent || lanes->is_draining);
+    tf_timer_set(&record->save, tf_edge_now() + (is_cheap || is_urgent ? SAVE_SOON : SAVE_LATE));
+}
+
+void tf_push_record_move(tf_push_record *record, uint64_t next, bool is_urgent)
+{
+    if (record->cursor.value.next != next) {
+        record->cursor.value.next = next;
+        moved(record, &record->cursor, is_urgent);
+    }
+}
+
+/* The upper half of the hidden cursor's epoch. The generation is the lower half. */
+static uint64_t peer_tag(const tf_push_record *record)
+{
+    return XXH3_64bits(&record->lanes->config->peer, sizeof(tf_node_id)) & ~(uint64_t)TF_PUSH_GENERATION_MAX;
+}
+
+uint64_t tf_push_record_generation(const tf_push_record *record)
+{
+    uint64_t generation = record->generation.value.epoch ^ peer_tag(record);
+    return generation <= TF_PUSH_GENERATION_MAX ? generation : 0;
+}
+
+uint64_t tf_push_record_start(const tf_push_record *record)
+{
+    return record->generation.value.next;
+}
+
+void tf_push_record_set_generation(tf_push_record *record, uint64_t generation, uint64_t start)
+{
+    tf_store_cursor *value = &record->generation.value;
+    uint64_t epoch = generation != 0 ? peer_tag(record) | generation : 0;
+    if (value->epoch != epoch) {
+        value->epoch = epoch;
+        value->next = generation != 0 ? start : 0;
+        moved(record, &record->generation, true);
+    }
+}

@@ -1,0 +1,215 @@
+#include "node/store/positions.h"
+
+#include <xxhash.h>
+
+#include "node/base/chain.h"
+
+typedef struct account {
+    tf_chain same_hash;
+    tf_sender sender;
+    tf_list entries;
+    tf_push_totals totals;
+} account;
+
+typedef struct entry {
+    tf_position position;
+    tf_chain same_hash;
+    tf_list_node in_account;
+    account *account;
+} entry;
+
+typedef struct walk {
+    size_t slot;
+    tf_chain *next;
+} walk;
+
+/* The caller may free the result before the next step. */
+static tf_chain *step(const tf_map *map, walk *w)
+{
+    uint64_t hash = 0;
+    uint64_t value = 0;
+    tf_chain *at = w->next;
+    if (at == NULL && tf_map_next(map, &w->slot, &hash, &value)) {
+        at = tf_chain_of(value);
+    }
+    w->next = at != NULL ? at->next : NULL;
+    return at;
+}
+
+void tf_positions_init(tf_positions *positions, const tf_mem *mem, uint64_t hash_key)
+{
+    *positions = (tf_positions){.mem = mem, .hash_key = hash_key};
+    tf_map_init(&positions->by_key, mem, hash_key);
+    tf_map_init(&positions->senders, mem, hash_key);
+}
+
+void tf_positions_clear(tf_positions *positions)
+{
+    tf_chain *at = NULL;
+    for (walk w = {0}; (at = step(&positions->by_key, &w)) != NULL;) {
+        tf_free(positions->mem, TF_CONTAINER(at, entry, same_hash), sizeof(entry));
+    }
+    for (walk w = {0}; (at = step(&positions->senders, &w)) != NULL;) {
+        tf_free(positions->mem, TF_CONTAINER(at, account, same_hash), sizeof(account));
+    }
+    tf_map_clear(&positions->by_key);
+    tf_map_clear(&positions->senders);
+    positions->totals = (tf_push_totals){0};
+}
+
+/* -- lookups ------------------------------------------------------------------------------------------------------- */
+
+static uint64_t hash_sender(const tf_positions *positions, const tf_sender *sender)
+{
+    return XXH3_64bits_withSeed(sender, sizeof(*sender), positions->hash_key);
+}
+
+static uint64_t hash_key(const tf_positions *positions, const tf_position_key *key)
+{
+    return hash_sender(positions, &key->sender) ^ key->lane;
+}
+
+static account *find_account(const tf_positions *positions, const tf_sender *sender)
+{
+    tf_chain *at = tf_chain_first(&positions->senders, hash_sender(positions, sender));
+    while (at != NULL && memcmp(&TF_CONTAINER(at, account, same_hash)->sender, sender, sizeof(*sender)) != 0) {
+        at = at->next;
+    }
+    return at != NULL ? TF_CONTAINER(at, account, same_hash) : NULL;
+}
+
+static entry *find_entry(const tf_positions *positions, const tf_position_key *key)
+{
+    tf_chain *at = tf_chain_first(&positions->by_key, hash_key(positions, key));
+    while (at != NULL && !tf_position_key_eq(&TF_CONTAINER(at, entry, same_hash)->position.key, key)) {
+        at = at->next;
+    }
+    return at != NULL ? TF_CONTAINER(at, entry, same_hash) : NULL;
+}
+
+tf_position tf_positions_get(const tf_positions *positions, const tf_position_key *key)
+{
+    const entry *e = find_entry(positions, key);
+    return e != NULL ? e->position : (tf_position){.key = *key};
+}
+
+const tf_position *tf_positions_next(const tf_positions *positions, const tf_sender *sender, const tf_position *after)
+{
+    const entry *e = after != NULL ? TF_CONST_CONTAINER(after, entry, position) : NULL;
+    const account *a = e != NULL ? e->account : find_account(positions, sender);
+    if (a == NULL) {
+        return NULL;
+    }
+    tf_list_node *at = e != NULL ? e->in_account.next : a->entries.head.next;
+    return at != &a->entries.head ? &TF_CONTAINER(at, entry, in_account)->position : NULL;
+}
+
+tf_push_totals tf_positions_totals(const tf_positions *positions, const tf_sender *sender)
+{
+    const account *a = find_account(positions, sender);
+    return a != NULL ? a->totals : (tf_push_totals){0};
+}
+
+/* -- changes ------------------------------------------------------------------------------------------------------- */
+
+/* This and the next return NULL without memory. */
+static account *get_account(tf_positions *positions, const tf_sender *sender)
+{
+    account *a = find_account(positions, sender);
+    if (a != NULL) {
+        return a;
+    }
+    a = tf_alloc(positions->mem, sizeof(*a));
+    if (a == NULL || tf_chain_add(&positions->senders, hash_sender(positions, sender), &a->same_hash) != TF_OK) {
+        tf_free(positions->mem, a, sizeof(*a));
+        return NULL;
+    }
+    a->sender = *sender;
+    tf_list_init(&a->entries);
+    return a;
+}
+
+static entry *add_entry(tf_positions *positions, const tf_position_key *key)
+{
+    account *a = get_account(positions, &key->sender);
+    entry *e = a != NULL ? tf_alloc(positions->mem, sizeof(*e)) : NULL;
+    if (e == NULL || tf_chain_add(&positions->by_key, hash_key(positions, key), &e->same_hash) != TF_OK) {
+        tf_free(positions->mem, e, sizeof(*e));
+        return NULL;
+    }
+    e->account = a;
+    tf_list_append(&a->entries, &e->in_account);
+    return e;
+}
+
+static void recount(tf_push_totals *totals, const tf_position *from, const tf_position *to)
+{
+    totals->positions = totals->positions + (to->generation != 0) - (from->generation != 0);
+    totals->lost += to->lost - from->lost;
+    totals->expired += to->expired - from->expired;
+    totals->conflicts += to->conflicts - from->conflicts;
+    if ((int64_t)to->lost_ms > totals->lost_ms) {
+        totals->lost_ms = (int64_t)to->lost_ms;
+    }
+    if ((int64_t)to->conflict_ms > totals->conflict_ms) {
+        totals->conflict_ms = (int64_t)to->conflict_ms;
+    }
+}
+
+static void set(tf_positions *positions, entry *e, const tf_position *position)
+{
+    recount(&positions->totals, &e->position, position);
+    recount(&e->account->totals, &e->position, position);
+    e->position = *position;
+}
+
+tf_err tf_positions_put(tf_positions *positions, const tf_position *position)
+{
+    entry *e = find_entry(positions, &position->key);
+    if (position->generation != 0) {
+        if (e == NULL && (e = add_entry(positions, &position->key)) == NULL) {
+            return TF_ERR_NOMEM;
+        }
+        set(positions, e, position);
+    } else if (e != NULL) {
+        tf_chain_remove(&positions->by_key, hash_key(positions, &position->key), &e->same_hash);
+        tf_list_remove(&e->in_account);
+        set(positions, e, &(tf_position){0});
+        tf_free(positions->mem, e, sizeof(*e));
+    }
+    return TF_OK;
+}
+
+void tf_positions_advance(tf_positions *positions, const tf_position_key *key, tf_bridge_mark message, int64_t now_ms)
+{
+    entry *e = find_entry(positions, key);
+    if (e != NULL) {
+        tf_position moved = e->position;
+        tf_position_advance(&moved, message, now_ms);
+        set(positions, e, &moved);
+    }
+}
+
+static bool is_behind(const tf_position *a, const tf_position *b)
+{
+    return a->generation != b->generation ? a->generation < b->generation : a->next < b->next;
+}
+
+tf_err tf_positions_count_rewinds(tf_positions *positions, const tf_positions *earlier)
+{
+    tf_chain *at = NULL;
+    for (walk w = {0}; (at = step(&earlier->senders, &w)) != NULL;) {
+        const account *old = TF_CONTAINER(at, account, same_hash);
+        account *a = get_account(positions, &old->sender);
+        if (a == NULL) {
+            return TF_ERR_NOMEM;
+        }
+        a->totals.rewinds = old->totals.rewinds;
+        for (const tf_position *before = NULL; (before = tf_positions_next(earlier, &old->sender, before)) != NULL;) {
+            tf_position now = tf_positions_get(positions, &before->key);
+            a->totals.rewinds += is_behind(&now, before);
+        }
+        positions->totals.rewinds += a->totals.rewinds;
+    }
+    return TF_OK;
+}

@@ -1,0 +1,399 @@
+"""The target of a push keeps its position: restores, rollbacks, clones and upgrades lose and repeat nothing."""
+# takes long
+# only in: ci extra
+import glob
+import os
+import signal
+import sqlite3
+import subprocess
+
+import lib
+import postgres
+import releases
+from lib import OK, until
+from push_site import EMBEDDED, GPS, PUSH, RULES, Relay, Site, on_both_stores, shared
+from releases import lines, run
+
+
+def has_conflict(depot):
+    return "key_conflict" in depot.program.err.text()
+
+
+def take_image(car, image):
+    car.stop()
+    car.save(image)
+    car.start()
+
+
+@on_both_stores
+def test_restored_depot_is_refilled(make_site):
+    site = make_site()
+    depot, car = site.depot, site.vehicle()
+    site.back_up("empty")
+    car.push(1, 5)
+    site.back_up("five")
+    car.push(6, 10)
+    site.restore("five")
+    car.put(11, 12)
+    depot.holds((1, 12))
+    assert depot.info()["keys"] == 0
+    car.stop()
+    site.restore("empty")
+    car.start()  # with nothing to send
+    depot.holds((1, 12))
+    assert not has_conflict(depot)
+
+
+@on_both_stores
+def test_deleted_and_trimmed_history_stays_away(make_site):
+    site = make_site()
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5)
+    depot.run("channel trim", GPS, "--before", "6")
+    car.program.kill()
+    car.start()
+    car.push(6, 7)
+    depot.holds((6, 7))
+    car.stop()
+    depot.run("channel delete", GPS)
+    depot.program.kill()
+    depot.start()
+    car.start()
+    car.push(1, 1, "up/other")
+    assert GPS.encode() not in depot.run("channel ls")
+    car.push(8, 9)
+    depot.holds((8, 9))
+    depot.run("channel delete", GPS)
+    car.push(10, 11)
+    depot.holds((10, 11))
+
+
+@on_both_stores
+def test_rolled_back_vehicle_continues_at_the_fork(make_site):
+    """The image has unsent messages, of which the depot later trims some. A second source shares the target."""
+    site = make_site()
+    depot, car = site.depot, site.vehicle(rules="push = up/* cars/{self}/gps\n")
+    car.push(1, 5)
+    depot.stop()
+    car.put(6, 20)
+    take_image(car, "image")
+    depot.start()
+    car.push(21, 700)
+    car.push(701, 800, "up/other")
+    depot.run("channel trim", GPS, "--before", "10")
+    held = [(10, 800)]
+    for new in (1001, 1900), (2001, 2002):  # beyond the position, and short of it
+        depot.stop()
+        car.stop()
+        car.load("image")
+        car.start()
+        car.put(*new)
+        depot.start()
+        held.append(new)
+        depot.holds(*held)
+    assert not has_conflict(depot)
+
+
+@on_both_stores
+def test_restored_replaced_and_wiped_vehicle_repeats_nothing(make_site):
+    site = make_site()
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5)
+    depot.stop()
+    car.put(6, 8)
+    car.tool("backup", "eight")
+    depot.start()
+    car.push(9, 12)
+    site.back_up("twelve")
+    car.stop()
+    car.wipe()
+    car.tool("restore", "eight")
+    car.start()
+    car.put(21, 30)
+    depot.holds((1, 12), (21, 30))
+    site.restore("twelve")
+    depot.holds((1, 12), (21, 30))
+
+    car.stop()
+    spare = Relay(site.world, "spare", EMBEDDED)
+    spare.stop()
+    spare.load("car1")
+    spare.config = site.vehicle_config("car1", "--replace")
+    spare.start()
+    spare.put(31, 32)
+    depot.holds((1, 12), (21, 32))
+    site.back_up("replaced")
+    spare.stop()
+    spare.wipe()
+    spare.start()
+    spare.put(41, 70)
+    depot.holds((1, 12), (21, 32), (41, 70))
+    assert not has_conflict(depot)
+    site.restore("replaced")
+    depot.holds((1, 12), (21, 32), (41, 70))
+
+
+@on_both_stores
+def test_alternating_histories_are_a_key_conflict(make_site):
+    site = make_site()
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5)
+    car.stop()
+    car.save("clone")
+    clone = Relay(site.world, "clone", car.config)
+    clone.stop()
+    for turn, machine in enumerate([car, clone, car, clone, car], 1):
+        machine.start()
+        machine.put(5 * turn + 1, 5 * turn + 5)
+        depot.holds((1, 5 * turn + 5))
+        machine.stop()
+        assert has_conflict(depot) == (turn >= 3)
+
+
+@on_both_stores
+def test_depot_counts_lost_messages_once_and_durably(make_site):
+    site = make_site()
+    depot, car = site.depot, site.vehicle()
+
+    def lose(first, last, before):
+        depot.program.kill()
+        car.put(first, last)
+        car.run("channel trim", "up/gps", "--before", str(before))
+        for _ in range(2):
+            car.stop()
+            car.start()
+        depot.start()
+
+    lose(1, 100, 91)  # before there is a position
+    depot.holds((91, 100))
+    assert depot.row()["lost"] == 90
+    car.drain()
+    lose(101, 110, 111)  # and no message follows
+    until(lambda: depot.row()["lost"] == 100)
+    site.back_up("counted")
+    car.push(111, 120)
+    car.run("channel trim", "up/gps", "--before", "116")
+    site.restore("counted")
+    depot.holds((91, 100), (116, 120))
+    car.stop()
+    depot.program.kill()
+    depot.start()
+    assert depot.row()["lost"] == 105
+
+
+@on_both_stores
+def test_first_position_is_checked_against_keys(make_site):
+    """The old vehicle's cursor is behind messages that the depot has stored and trimmed."""
+    old = releases.binary(make_site.args[0], releases.RELEASE_0_3)
+    site = make_site(binary=old)
+    depot, car = site.depot, site.vehicle(binary=old)
+    car.push(1, 5)
+    site.back_up("old")
+    depot.stop()
+    car.put(6, 10)
+    car.stop()
+    car.save("unacked")
+    depot.start(old)
+    car.start(old)
+    depot.holds((1, 10))
+    depot.run("channel trim", GPS, "--before", "9")
+    car.stop()
+    car.load("unacked")
+    depot.program.kill()
+    depot.start()
+    car.start()
+    car.push(11, 15)
+    depot.holds((9, 15))
+    assert depot.info()["keys"] == 10
+    site.restore("old")
+    depot.holds((1, 15))
+
+
+@on_both_stores
+def test_new_peer_starts_at_the_cursor(make_site):
+    site = make_site()
+    first = Relay(site.world, "first", EMBEDDED + "[node]\naccept = local\n")
+    config = site.vehicle_config("car1", rules=f"push = up/gps {GPS}\n")
+    key = first.uri.removeprefix("twofold://").partition("@")[0]
+    car = Relay(site.world, "car1",
+                config.replace("peer = depot", "peer = first") + f'[peer "first"]\nkey = {key}\nuri = {first.uri}\n')
+    car.push(1, 5)
+    car.stop()
+    car.config = config
+    car.start()
+    car.put(6, 8)
+    site.depot.holds((6, 8))
+
+
+@on_both_stores
+def test_only_the_vehicle_that_exceeds_its_share_is_refused(make_site):
+    site = make_site(rules="max_bytes = 64KiB\n")
+    world, depot, car = site.world, site.depot, site.vehicle()
+    inventor = site.vehicle("car2", "push = up/* cars/{self}/all\n")
+    for number in range(260):
+        inventor.put(1, 1, channel=f"up/{number}")
+    assert "keys and positions" in until(inventor.bridge, lambda row: row["state"] == "stalled")["reason"]
+
+    run(world, lib.TWOFOLD, "enroll", "-i", world.key("pub"), depot.tool("invite", "car3")).ends(OK)
+    chooser = run(world, lib.TWOFOLD, "pub", "-i", world.key("pub"), depot.uri, "cars/car3/ids", "--id-from", "sha256",
+                  stdin=lines(1, 6000))
+    chooser.err.wait_for("keys and positions")
+    stored = depot.info("cars/car3/ids")["head"]
+    car.push(1, 6000)
+    assert (depot.info()["head"], depot.info()["keys"], depot.info("cars/car3/ids")["head"]) == (6000, 0, stored)
+    world.write("depot.conf", depot.config.replace("64KiB", "64MiB"))
+    depot.admin.command("reload").ends(OK)
+    chooser.ends(OK)
+    inventor.drain()
+    assert depot.info("cars/car2/all")["head"] == 260
+
+
+def test_memory_store_is_refilled_after_a_restart(world):
+    depot = Relay(world, "depot", "[store]\nkind = memory\n[node]\naccept = local\n")
+    key = depot.uri.removeprefix("twofold://").partition("@")[0]
+    car = Relay(world, "car1", f'{EMBEDDED}[node]\naccept = local\nname = car1\n[peer "depot"]\nkey = {key}\n'
+                               f'uri = {depot.uri}\n[bridge "fleet"]\npeer = depot\n{PUSH}')
+    car.push(1, 600)
+    assert depot.info()["keys"] == 0
+    depot.stop()
+    depot.start()
+    depot.holds((1, 600))
+
+
+def test_damaged_position_and_lost_index_are_repaired(world):
+    site = Site(world)
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5, "up/deleted")
+    car.push(1, 5)
+    depot.run("channel delete", "cars/car1/deleted")
+    index = world.path("depot/store/index.db")
+    depot.program.kill()
+    depot.tool("store", "check")
+    for file in glob.glob(index + "*"):
+        os.remove(file)
+    for last in 6, 7:
+        assert run(world, lib.TWOFOLD, "store", "check", "--data", "depot").process.wait() != OK
+        run(world, lib.TWOFOLD, "store", "repair", "--data", "depot").process.wait()
+        depot.tool("store", "check")
+        depot.start()
+        car.push(last, last)
+        car.push(last, last, "up/deleted")
+        depot.holds((1, last))
+        depot.holds((6, last), channel="cars/car1/deleted")
+        assert depot.info()["keys"] == 0
+        depot.stop()
+        with sqlite3.connect(index) as db:
+            db.execute("UPDATE positions SET sum = 0 WHERE id = 2")
+        db.close()
+
+
+def test_release_0_3_opens_a_vehicle_and_refuses_a_depot_with_positions(world):
+    old = releases.binary(world, releases.RELEASE_0_3)
+    site = Site(world)
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5)
+    depot.program.kill()  # the position is only in the log
+    run(world, old, "relay", "-c", "depot.conf", "--data", "depot").err.wait_for("written by a newer twofold")
+    depot.start()
+    for binary, first in (old, 6), (None, 11):
+        car.stop()
+        car.start(binary)
+        car.put(first, first + 4)
+        depot.holds((1, first + 4))
+    assert not has_conflict(depot)
+
+
+@postgres.with_servers
+def test_store_copy_keeps_positions(world, start):
+    site, server = Site(world), start("fsync = off")
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5)
+    depot.run("channel delete", GPS)
+    depot.stop()
+    depot.tool("store", "copy", server.url)
+    depot.config = shared(server) + RULES
+    depot.start()
+    car.put(6, 7)
+    depot.holds((6, 7))
+
+
+@postgres.with_servers
+def test_commit_of_a_relay_that_the_vehicle_has_left_is_not_repeated(world, start):
+    server = start("fsync = off")
+    site = Site(world, server)
+    first, second = site.depot, Relay(world, "other", site.depot.config)
+    first.program.err.wait_for("relays=2")
+    car = site.vehicle()
+    car.push(1, 5)
+    if "session_started peer=car1" in second.program.err.text():
+        first, second = second, first
+    waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%commit_pushes%'"
+    lock = lib.Program([postgres.program("psql"), "-XqAt", server.url], stdin=subprocess.PIPE)
+    world.programs.append(lock)
+    postgres.write(lock, f"BEGIN; SELECT 'locked' FROM twofold.channel WHERE name = '{GPS}' FOR UPDATE;".encode())
+    lock.out.wait_for("locked")
+    car.put(6, 10)
+    server.wait_sql(waiting, 1)
+    first.program.kill()
+    server.wait_sql(waiting, 2)
+    postgres.write(lock, b"COMMIT;")
+    car.put(11, 12)
+    second.holds((1, 12))
+
+
+@postgres.with_servers
+def test_idle_vehicle_refills_what_a_failover_lost(world, start):
+    primary = start("fsync = off")
+    standby = start("fsync = off", primary=primary)
+    site = Site(world, store=shared(primary, standby))
+    car = site.vehicle()
+    car.push(1, 5)
+    standby.wait_sql("SELECT seq FROM twofold.position", 5)
+    standby.stop(signal.SIGINT)
+    car.push(6, 10)
+    car.push(1, 3, "up/new")
+    primary.stop()
+    standby.start()
+    standby.promote()
+    site.depot.program.err.wait_for("commits_lost")
+    site.depot.holds((1, 10))
+    site.depot.holds((1, 3), channel="cars/car1/new")
+
+
+@postgres.with_servers
+def test_pushes_keep_keys_while_a_relay_of_0_3_runs(world, start):
+    old, server = releases.binary(world, releases.RELEASE_0_3), start("fsync = off")
+    site = Site(world, server)
+    depot, car = site.depot, site.vehicle()
+    car.push(1, 5)
+    other = Relay(world, "other", depot.config, old)
+    depot.program.err.wait_for("store_has_older_relay")
+    car.push(6, 10)
+    other.holds((1, 10))
+    assert depot.info()["keys"] == 5
+    other.stop()
+    depot.program.err.wait_for("store_relays_upgraded")
+    car.push(11, 15)
+    assert depot.info()["keys"] == 5
+
+
+@postgres.with_servers
+def test_role_that_cannot_add_the_table_uses_keys(world, start):
+    server = start("fsync = off")
+    Relay(world, "owner", shared(server), releases.binary(world, releases.RELEASE_0_3)).stop()
+    server.sql("CREATE ROLE relay LOGIN; GRANT USAGE ON SCHEMA twofold TO relay; "
+               "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA twofold TO relay")
+    site = Site(world, store=shared(server, user="relay"))
+    depot, car = site.depot, site.vehicle()
+    depot.program.err.wait_for("store_without_positions")
+    car.push(1, 5)
+    depot.stop()
+    Relay(world, "owner", shared(server)).stop()
+    depot.start()
+    car.push(6, 10)
+    depot.holds((1, 10))
+    assert depot.info()["keys"] == 5
+
+
+releases.allow_build_time(globals())
+lib.main(globals())
