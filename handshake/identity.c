@@ -8,12 +8,15 @@
 
 #include "handshake/key_formats.h"
 #include "handshake/openssl_exit.h"
+#include "proto/wire.h"
 
 struct tf_identity {
     uint8_t seed[TF_SEED_LEN];
     tf_node_id node_id;
     EVP_PKEY *key;
     X509 *certificate;
+    tf_identity *previous; /* may be NULL */
+    tf_node_id first_id;
 };
 
 void tf_wipe(void *secret, size_t len)
@@ -48,6 +51,7 @@ static tf_err identity_fill(tf_identity *identity)
     if (EVP_PKEY_get_raw_public_key(identity->key, identity->node_id.bytes, &len) != 1 || len != TF_NODE_ID_LEN) {
         return TF_ERR_CRYPTO;
     }
+    identity->first_id = identity->node_id;
     return certificate_fill(identity->certificate, identity->key);
 }
 
@@ -155,12 +159,30 @@ tf_err tf_identity_parse(tf_identity **out, tf_slice text)
 
 void tf_identity_free(tf_identity *identity)
 {
-    if (identity == NULL) {
-        return;
+    while (identity != NULL) {
+        tf_identity *previous = identity->previous;
+        X509_free(identity->certificate);
+        EVP_PKEY_free(identity->key);
+        OPENSSL_clear_free(identity, sizeof(*identity));
+        identity = previous;
     }
-    X509_free(identity->certificate);
-    EVP_PKEY_free(identity->key);
-    OPENSSL_clear_free(identity, sizeof(*identity));
+}
+
+void tf_identity_set_history(tf_identity *identity, tf_identity **previous, const tf_node_id *first)
+{
+    identity->previous = *previous;
+    identity->first_id = *first;
+    *previous = NULL;
+}
+
+const tf_node_id *tf_identity_previous_id(const tf_identity *identity)
+{
+    return identity->previous != NULL ? &identity->previous->node_id : &identity->node_id;
+}
+
+const tf_node_id *tf_identity_first_id(const tf_identity *identity)
+{
+    return &identity->first_id;
 }
 
 void tf_identity_format(const tf_identity *identity, char out[TF_IDENTITY_TEXT_LEN + 1])
@@ -202,10 +224,23 @@ _Static_assert(sizeof(alpn_list) == sizeof(TF_ALPN), "a length and the name");
 static const char enroll_alpn_list[] = "\x10" TF_ALPN_ENROLL "\x09" TF_ALPN;
 _Static_assert(sizeof(TF_ALPN_ENROLL) - 1 == 0x10 && sizeof(TF_ALPN) - 1 == 0x09, "the lengths in that list");
 
+/* An ALPN name that no server selects, with its length byte: "key/" and the first 8 characters of a node id. */
+#define HINT_PREFIX "\x0ckey/"
+#define HINT_PREFIX_LEN (sizeof(HINT_PREFIX) - 1)
+#define HINT_LEN (HINT_PREFIX_LEN + 8)
+
+static void write_hint(const tf_node_id *id, uint8_t out[HINT_LEN])
+{
+    char text[HINT_PREFIX_LEN + TF_NODE_ID_TEXT_LEN + 1] = HINT_PREFIX;
+    tf_node_id_format(id, text + HINT_PREFIX_LEN);
+    memcpy(out, text, HINT_LEN);
+}
+
 /* Who is let in: kept with the SSL_CTX. The pin of one SSL is kept with that SSL. */
 typedef struct tls_rule {
     tf_tls_allow *allow;
     void *allow_ctx;
+    bool enrolls; /* of a client */
 } tls_rule;
 
 static CRYPTO_ONCE index_once = CRYPTO_ONCE_STATIC_INIT;
@@ -250,6 +285,8 @@ bool tf_identity_is_enrolling(const SSL *ssl)
 
 tf_err tf_identity_request_enrollment(SSL_CTX *ctx)
 {
+    tls_rule *rule = SSL_CTX_get_ex_data(ctx, rule_index);
+    rule->enrolls = true;
     const int failed =
         SSL_CTX_set_alpn_protos(ctx, (const unsigned char *)enroll_alpn_list, sizeof(enroll_alpn_list) - 1);
     return failed == 0 ? TF_OK : TF_ERR_CRYPTO;
@@ -303,26 +340,47 @@ static int alpn_select(SSL *ssl, const unsigned char **out, unsigned char *out_l
     return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
-/* alpn_select is not asked when the client offers no ALPN at all. */
-static int client_hello_check(SSL *ssl, int *alert, void *arg)
+static bool hints_at_other_key(tf_slice extension, const tf_node_id *key)
 {
-    (void)arg;
-    const unsigned char *data = NULL;
-    size_t len = 0;
-    if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation, &data, &len) == 1) {
-        return SSL_CLIENT_HELLO_SUCCESS;
+    uint8_t hint[HINT_LEN];
+    tf_reader r;
+    write_hint(key, hint);
+    tf_rd_init(&r, extension);
+    (void)tf_rd_u16(&r);
+    while (tf_rd_ok(&r) && tf_rd_left(&r) > 0) {
+        const tf_slice name = tf_rd_bytes(&r, tf_rd_u8(&r));
+        if (name.len == HINT_LEN - 1 && memcmp(name.data, hint + 1, HINT_PREFIX_LEN - 1) == 0) {
+            return memcmp(name.data, hint + 1, name.len) != 0;
+        }
     }
-    *alert = SSL_AD_NO_APPLICATION_PROTOCOL;
-    return SSL_CLIENT_HELLO_ERROR;
+    return false;
 }
 
-static tf_err ctx_set_alpn(SSL_CTX *ctx, bool server)
+/* alpn_select is not asked when the client offers no ALPN at all, and comes too late to choose the key. */
+static int client_hello_check(SSL *ssl, int *alert, void *arg)
+{
+    const tf_identity *previous = arg;
+    const unsigned char *data = NULL;
+    size_t len = 0;
+    if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation, &data, &len) != 1) {
+        *alert = SSL_AD_NO_APPLICATION_PROTOCOL;
+        return SSL_CLIENT_HELLO_ERROR;
+    }
+    if (previous != NULL && !hints_at_other_key(tf_slice_of(data, len), &previous->node_id) &&
+        SSL_use_cert_and_key(ssl, previous->certificate, previous->key, NULL, 1) != 1) {
+        *alert = SSL_AD_INTERNAL_ERROR;
+        return SSL_CLIENT_HELLO_ERROR;
+    }
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+static tf_err ctx_set_alpn(SSL_CTX *ctx, const tf_identity *identity, bool server)
 {
     if (!server) {
         return SSL_CTX_set_alpn_protos(ctx, alpn_list, sizeof(alpn_list)) == 0 ? TF_OK : TF_ERR_CRYPTO;
     }
     SSL_CTX_set_alpn_select_cb(ctx, alpn_select, NULL);
-    SSL_CTX_set_client_hello_cb(ctx, client_hello_check, NULL);
+    SSL_CTX_set_client_hello_cb(ctx, client_hello_check, identity->previous);
     return TF_OK;
 }
 
@@ -344,8 +402,8 @@ static tf_err ctx_set_behaviour(SSL_CTX *ctx)
 {
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-    SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
-                              SSL_MODE_RELEASE_BUFFERS);
+    SSL_CTX_set_mode(ctx,
+                     SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_read_ahead(ctx, 1);
     SSL_CTX_set_max_cert_list(ctx, TF_CERTIFICATE_MESSAGE_MAX);
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
@@ -360,7 +418,7 @@ static tf_err ctx_set_rule(SSL_CTX *ctx, tf_tls_allow *allow, void *allow_ctx)
     if (rule == NULL) {
         return TF_ERR_NOMEM;
     }
-    *rule = (tls_rule){allow, allow_ctx};
+    *rule = (tls_rule){.allow = allow, .allow_ctx = allow_ctx};
     if (SSL_CTX_set_ex_data(ctx, rule_index, rule) != 1) {
         OPENSSL_free(rule);
         return TF_ERR_NOMEM;
@@ -393,7 +451,7 @@ tf_err tf_identity_ssl_ctx(SSL_CTX **out, const tf_identity *identity, bool serv
     }
     tf_err err = ctx_set_algorithms(ctx);
     err = err != TF_OK ? err : ctx_set_behaviour(ctx);
-    err = err != TF_OK ? err : ctx_set_alpn(ctx, server);
+    err = err != TF_OK ? err : ctx_set_alpn(ctx, identity, server);
     err = err != TF_OK ? err : ctx_set_rule(ctx, allow, allow_ctx);
     err = err != TF_OK ? err : ctx_set_identity(ctx, identity);
     if (err != TF_OK) {
@@ -406,6 +464,16 @@ out:
     return err;
 }
 
+static tf_err ssl_set_hint(SSL *ssl, const tf_node_id *pin)
+{
+    uint8_t list[sizeof(enroll_alpn_list) + HINT_LEN];
+    const tls_rule *rule = SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), rule_index);
+    const tf_slice names = rule->enrolls ? tf_slice_str(enroll_alpn_list) : tf_slice_of(alpn_list, sizeof(alpn_list));
+    memcpy(list, names.data, names.len);
+    write_hint(pin, list + names.len);
+    return SSL_set_alpn_protos(ssl, list, (unsigned)(names.len + HINT_LEN)) == 0 ? TF_OK : TF_ERR_NOMEM;
+}
+
 static tf_err ssl_set_pin(SSL *ssl, const tf_node_id *pin)
 {
     tf_node_id *copy = OPENSSL_memdup(pin, sizeof(*pin));
@@ -416,7 +484,7 @@ static tf_err ssl_set_pin(SSL *ssl, const tf_node_id *pin)
         OPENSSL_free(copy);
         return TF_ERR_NOMEM;
     }
-    return TF_OK;
+    return SSL_is_server(ssl) ? TF_OK : ssl_set_hint(ssl, pin);
 }
 
 tf_err tf_identity_ssl(SSL **out, SSL_CTX *ctx, const tf_node_id *pin)
@@ -451,6 +519,13 @@ tf_err tf_identity_peer_id(const SSL *ssl, tf_node_id *out)
         return TF_ERR_PEER_AUTH;
     }
     return certificate_key(SSL_get0_peer_certificate(ssl), out);
+}
+
+tf_node_id tf_identity_shown_id(const SSL *ssl)
+{
+    tf_node_id id = {{0}};
+    (void)certificate_key(SSL_get_certificate(ssl), &id);
+    return id;
 }
 
 bool tf_identity_error_is_refusal(unsigned long openssl_error)

@@ -18,7 +18,14 @@ struct ssl_ctx_st; /* OpenSSL's SSL_CTX */
 
 #define TF_ALPN "twofold/1"
 #define TF_ALPN_ENROLL "twofold-enroll/1" /* the same protocol, and the HELLO may hold a ticket's secret */
-#define TF_CERTIFICATE_MESSAGE_MAX 4096 /* bytes of a peer's TLS Certificate message */
+#define TF_CERTIFICATE_MESSAGE_MAX 4096   /* bytes of a peer's TLS Certificate message */
+
+/* Gives an identity its history, before it is used. It takes `previous`, which may be NULL. A server shows that key to
+ * clients that hint at it or give no hint, so the identity must then outlive its contexts. */
+void tf_identity_set_history(tf_identity *identity, tf_identity **previous, const tf_node_id *first);
+/* Both are the identity's own id if it has no history. */
+const tf_node_id *tf_identity_previous_id(const tf_identity *identity);
+const tf_node_id *tf_identity_first_id(const tf_identity *identity);
 
 /* Whether this key may complete a handshake. Called in the middle of it, before the peer has proved that it holds the
  * key: it must answer only, and change nothing. */
@@ -31,7 +38,8 @@ TF_MUST_CHECK tf_err tf_identity_ssl_ctx(struct ssl_ctx_st **out, const tf_ident
                                          tf_tls_allow *allow, void *allow_ctx);
 
 /* An SSL of a context made above, in its accept or connect state; the caller frees it with SSL_free. pin (copied): the
- * one key that is accepted, instead of asking `allow`; NULL: ask. If the SSL has app data, that is a tf_node_id which
+ * one key that is accepted, instead of asking `allow`, and that a client hints at; NULL: ask.
+ * If the SSL has app data, that is a tf_node_id which
  * receives a rejected key. TF_ERR_NOMEM, TF_ERR_CRYPTO. */
 TF_MUST_CHECK tf_err tf_identity_ssl(struct ssl_st **out, struct ssl_ctx_st *ctx, const tf_node_id *pin);
 
@@ -51,6 +59,9 @@ bool tf_identity_is_enrolling(const struct ssl_st *ssl);
 
 /* The key that the peer has proved to hold. TF_ERR_PEER_AUTH before the handshake is finished. */
 TF_MUST_CHECK tf_err tf_identity_peer_id(const struct ssl_st *ssl, tf_node_id *out);
+
+/* The key that this end has shown. */
+tf_node_id tf_identity_shown_id(const struct ssl_st *ssl);
 
 /* Whether a code of the OpenSSL error queue is an alert by which the peer says that it does not let us in or does not
  * speak our protocol. In TLS 1.3 a dialler meets it at its first read. It means "refused", not "unreachable". */

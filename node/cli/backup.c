@@ -3,6 +3,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
 #include "node/cli/report.h"
+#include "node/cli/restored_fleet.h"
 #include "node/cli/store_copy.h"
 #include "node/sys/edge_mem.h"
 
@@ -10,6 +11,7 @@ typedef struct backup {
     tf_cli_store store;
     const char *directory; /* of the backup */
     bool damaged_too;
+    json_t *fleet; /* of a restored store; NULL: it has none */
 } backup;
 
 const tf_option tf_backup_flags[] = {
@@ -44,8 +46,12 @@ static int print(const backup *b, const tf_manifest *m, const char *what)
                                tf_field_uint("applied_lsn", m->applied_lsn), tf_field_uint("channels", m->channels),
                                tf_field_uint("messages", m->messages), tf_field_uint("bytes", m->size),
                                tf_field_str("sha256", m->sum));
+    (void)json_object_set(report, "fleet", b->fleet);
     tf_report_print(stdout, report, b->store.json,
                     "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
+    if (b->fleet != NULL && !b->store.json) {
+        tf_restored_fleet_print(b->fleet);
+    }
     return tf_out_finish(b->store.command, TF_EXIT_OK);
 }
 
@@ -94,7 +100,9 @@ int tf_cmd_restore(int argc, char **argv)
     if (code != TF_EXIT_OK) {
         return code;
     }
-    const tf_backup_config config = config_of(&b);
+    tf_backup_config config = config_of(&b);
+    config.inspect = tf_restored_fleet_read;
+    config.ctx = &b.fleet;
     tf_cli_note_owner(&b.store, true);
     tf_err err = tf_directory_make(b.store.directory, why);
     tf_progress_begin("restoring");
@@ -103,7 +111,8 @@ int tf_cmd_restore(int argc, char **argv)
     tf_cli_restore_owner(&b.store, err == TF_OK);
     if (err != TF_OK) {
         tf_complain("restore", "%s", why);
-        return tf_cli_store_exit(err);
     }
-    return print(&b, &manifest, "restored");
+    code = err == TF_OK ? print(&b, &manifest, "restored") : tf_cli_store_exit(err);
+    json_decref(b.fleet);
+    return code;
 }

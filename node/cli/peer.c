@@ -1,4 +1,4 @@
-/* peer: lists and removes the enrolled peers and open invitations of a running relay. */
+/* peer: lists, changes and removes the enrolled peers and open invitations of a running relay. */
 #include "node/base/roster.h"
 #include "node/cli/admin_get.h"
 #include "node/cli/report.h"
@@ -6,8 +6,14 @@
 
 #define RESOURCE_MAX 128u
 
+typedef struct command {
+    tf_admin_client client;
+    const char *groups;
+} command;
+
 const tf_option tf_peer_flags[] = {
     TF_CLI_STORE_OPTIONS,
+    {0, "groups", "LIST", "set: all groups of the peer, separated by commas; '' for none", TF_TEXT(command, groups)},
     {0, "json", NULL, "print one JSON object per line on stdout (v = 1)", TF_FLAG(tf_admin_client, json)},
     {0},
 };
@@ -55,7 +61,8 @@ static void print_table(const json_t *rows, bool has_peers)
                       "LAST SEEN");
         (void)snprintf(layout, sizeof(layout),
                        "{name:-%d}  {_groups:-%d}  [software?{software:-%d}|{_none:-%d}]  "
-                       "[connected?now                 |{last_seen_ms:-20d}]  {id}\n",
+                       "[connected?now                 |{last_seen_ms:-20d}]  {id}[needs_previous_key?  (needs the "
+                       "previous key)]\n",
                        name, groups, software, software);
     } else {
         (void)fprintf(tf_out(), "%-16s  %-*s  %-*s  %7s  %7s  EXPIRES\n", "INVITE", name, "NAME", groups, "GROUPS",
@@ -66,6 +73,11 @@ static void print_table(const json_t *rows, bool has_peers)
                        name, groups);
     }
     tf_report_render(tf_out(), rows, layout);
+}
+
+void tf_cli_print_invitations(const json_t *rows)
+{
+    print_table(rows, false);
 }
 
 static int list(const tf_admin_client *client, bool has_peers)
@@ -83,16 +95,48 @@ static int list(const tf_admin_client *client, bool has_peers)
     return code;
 }
 
+/* A new reference to the peer in a result, with the relays that have not confirmed its change. */
+static json_t *changed_peer(const json_t *result)
+{
+    json_t *peer = json_incref(json_object_get(result, "peer"));
+    (void)json_object_set(peer, "unconfirmed", json_object_get(result, "unconfirmed"));
+    return peer;
+}
+
+static int set_groups(const tf_admin_client *client, const char *name, const char *groups)
+{
+    char resource[RESOURCE_MAX + TF_GROUPS_TEXT_MAX];
+    json_t *result = NULL;
+    size_t count = 0;
+    for (tf_slice rest = tf_slice_str(groups), group; tf_groups_next(&rest, &group); count++) {
+        if (!tf_peer_name_is_valid(group)) {
+            return tf_usage("peer",
+                            "--groups: '%.*s' is not a group's name: use " TF_PEER_NAME_RULE ", but not \"any\"",
+                            (int)group.len, (const char *)group.data);
+        }
+    }
+    if (count > TF_PEER_GROUPS_MAX) {
+        return tf_usage("peer", "--groups: a peer can be in at most %u groups", TF_PEER_GROUPS_MAX);
+    }
+    (void)snprintf(resource, sizeof(resource), TF_ROUTE_SET "?name=%s&groups=%s", name, count > 0 ? groups : ",");
+    int code = tf_admin_client_call(client, "POST", resource, &result);
+    json_t *peer = changed_peer(result);
+    if (peer != NULL) {
+        add_text_fields(peer);
+        tf_report_print(tf_out(), peer, client->json,
+                        count > 0 ? "{name} is now in {_groups}\n" : "{name} is now in no group\n");
+    }
+    json_decref(result);
+    return code;
+}
+
 static int remove_peer(const tf_admin_client *client, const char *name)
 {
     char resource[RESOURCE_MAX];
     json_t *result = NULL;
-    if (!tf_peer_name_is_valid(tf_slice_str(name))) {
-        return tf_usage("peer", "'%s' is not a peer's name; `twofold peer ls` lists them", name);
-    }
     (void)snprintf(resource, sizeof(resource), TF_ROUTE_REMOVE "?name=%s", name);
     int code = tf_admin_client_call(client, "POST", resource, &result);
-    json_t *peer = json_incref(json_object_get(result, "peer"));
+    json_t *peer = changed_peer(result);
     if (peer != NULL) {
         bool is_open = json_is_true(json_object_get(result, "ticket_is_open"));
         tf_report_print(tf_out(), TF_REPORT_ADD(peer, tf_field_bool("ticket_is_open", is_open)), client->json,
@@ -122,25 +166,37 @@ static int revoke_invitation(const tf_admin_client *client, const char *operand)
     return code;
 }
 
+static int change(const command *c, const char *verb, const char *operand)
+{
+    if (strcmp(verb, "revoke") == 0) {
+        return revoke_invitation(&c->client, operand);
+    }
+    if (!tf_peer_name_is_valid(tf_slice_str(operand))) {
+        return tf_usage("peer", "'%s' is not a peer's name; `twofold peer ls` lists them", operand);
+    }
+    return c->groups != NULL ? set_groups(&c->client, operand, c->groups) : remove_peer(&c->client, operand);
+}
+
 int tf_cmd_peer(int argc, char **argv)
 {
     tf_options o;
-    tf_admin_client client = {.command = "peer"};
-    if (!tf_options_parse(&o, tf_peer_flags, argc, argv, &client)) {
+    command c = {.client = {.command = "peer"}};
+    if (!tf_options_parse(&o, tf_peer_flags, argc, argv, &c)) {
         return TF_EXIT_USAGE;
     }
     const char *verb = o.operand_count > 0 ? o.operands[0] : "";
+    bool sets = strcmp(verb, "set") == 0;
     bool lists = o.operand_count == 1 && (strcmp(verb, "ls") == 0 || strcmp(verb, "invites") == 0);
-    bool changes = o.operand_count == 2 && (strcmp(verb, "rm") == 0 || strcmp(verb, "revoke") == 0);
+    bool changes = o.operand_count == 2 && (sets || strcmp(verb, "rm") == 0 || strcmp(verb, "revoke") == 0);
     if (!lists && !changes) {
-        return tf_usage("peer", "expected one of: ls, rm NAME, invites, revoke INVITE");
+        return tf_usage("peer", "expected one of: ls, rm NAME, invites, revoke INVITE, set NAME --groups LIST");
     }
-    int code = tf_admin_client_locate(&client);
-    if (code == TF_EXIT_OK && lists) {
-        code = list(&client, strcmp(verb, "ls") == 0);
-    } else if (code == TF_EXIT_OK) {
-        code =
-            strcmp(verb, "rm") == 0 ? remove_peer(&client, o.operands[1]) : revoke_invitation(&client, o.operands[1]);
+    if (sets != (c.groups != NULL)) {
+        return tf_usage("peer", sets ? "set needs --groups LIST; use '' for no group" : "--groups applies only to set");
+    }
+    int code = tf_admin_client_locate(&c.client);
+    if (code == TF_EXIT_OK) {
+        code = lists ? list(&c.client, strcmp(verb, "ls") == 0) : change(&c, verb, o.operands[1]);
     }
     return tf_out_finish("peer", code);
 }

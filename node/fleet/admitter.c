@@ -4,10 +4,12 @@
 #include "node/fleet/registry_record.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/pull_cursor.h"
+#include "node/runtime/acceptor.h"
 #include "node/runtime/enroller.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/loop.h"
+#include "node/runtime/own_keys.h"
 #include "node/sys/edge_mem.h"
 
 _Static_assert(TF_ENROLLER_HASH_LEN == TF_REGISTRY_HASH_LEN, "both are SHA-256");
@@ -51,8 +53,17 @@ void tf_admitter_set_address(tf_admitter *admitter, const tf_endpoint *address)
     tf_node_announce_relays(admitter->node); /* the registry may never report this change, if it is undone first */
 }
 
+/* The registration under a key that this relay has given up may outlast its start. */
+static bool is_own_key(const tf_admitter *admitter, const tf_node_id *key)
+{
+    tf_node_id newest = *key;
+    (void)tf_registry_find_successor(tf_registry_node_rows(admitter->registry), key, &newest);
+    return tf_node_id_eq(key, &admitter->view.id) || tf_node_id_eq(&newest, &admitter->view.id) ||
+           tf_node_id_eq(key, tf_node_previous_id(admitter->node));
+}
+
 /* An embedded store has one relay. Other entries in it came with a backup. */
-void tf_admitter_relays(const tf_admitter *admitter, const tf_endpoint *own, tf_relay_list *out)
+static void list_registered(const tf_admitter *admitter, const tf_endpoint *own, tf_relay_list *out)
 {
     tf_registry_relay relays[TF_REGISTRY_RELAYS_MAX];
     char why[TF_WHY_MAX];
@@ -62,13 +73,74 @@ void tf_admitter_relays(const tf_admitter *admitter, const tf_endpoint *own, tf_
                        : 0;
     out->count = 0;
     if (own != NULL) {
-        out->items[out->count++] = (tf_uri_via){admitter->view.id, *own};
+        out->items[out->count++] = (tf_uri_via){*tf_node_previous_id(admitter->node), *own};
     }
     for (size_t i = 0; i < count && out->count < TF_TICKET_RELAYS_MAX; i++) {
         tf_uri_via *item = &out->items[out->count];
         item->node = relays[i].key;
-        out->count += !tf_node_id_eq(&item->node, &admitter->view.id) &&
+        out->count += !is_own_key(admitter, &item->node) &&
                       tf_endpoint_parse(&item->address, tf_slice_str(relays[i].address), false, why) == TF_OK;
+    }
+}
+
+void tf_admitter_key_changes(const tf_admitter *admitter, tf_key_changes *out)
+{
+    tf_relay_list others;
+    list_registered(admitter, NULL, &others);
+    out->count = 0;
+    if (!tf_node_id_eq(tf_node_previous_id(admitter->node), &admitter->view.id)) {
+        out->items[out->count++] = (tf_key_change){*tf_node_previous_id(admitter->node), admitter->view.id};
+    }
+    for (size_t i = 0; i < others.count && out->count < TF_TICKET_RELAYS_MAX; i++) {
+        tf_key_change change = {.previous = others.items[i].node};
+        if (tf_registry_find_successor(tf_registry_node_rows(admitter->registry), &change.previous, &change.key)) {
+            out->items[out->count++] = change;
+        }
+    }
+}
+
+void tf_admitter_relays(const tf_admitter *admitter, const tf_endpoint *own, tf_relay_list *out)
+{
+    tf_key_changes changes;
+    tf_admitter_key_changes(admitter, &changes);
+    list_registered(admitter, own, out);
+    (void)tf_relay_list_follow(out, &changes);
+}
+
+void tf_admitter_ticket_relays(const tf_admitter *admitter, const tf_endpoint *own, tf_relay_list *out)
+{
+    tf_relay_list registered;
+    list_registered(admitter, own, &registered);
+    tf_admitter_relays(admitter, own, out);
+    if (out->count == TF_TICKET_RELAYS_MAX && !tf_relay_list_has(out, &registered.items[0].node)) {
+        out->count--;
+    }
+    for (size_t i = 0; i < registered.count && out->count < TF_TICKET_RELAYS_MAX; i++) {
+        if (!tf_relay_list_has(out, &registered.items[i].node)) {
+            out->items[out->count++] = registered.items[i];
+        }
+    }
+}
+
+/* Two keys with the same tag cannot be told apart, so the peer stays listed. */
+bool tf_admitter_needs_previous_key(const tf_admitter *admitter, const tf_key_changes *changes, const tf_node_id *peer)
+{
+    const tf_key_tags saved = tf_registry_node_saved_keys(admitter->registry, peer);
+    for (const tf_key_change *c = changes->items; c < changes->items + changes->count; c++) {
+        if (!tf_key_tags_have(&saved, &c->key) || memcmp(c->key.bytes, c->previous.bytes, TF_KEY_TAG_LEN) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void on_welcomed(void *ctx, const tf_node_id *key, const tf_key_tags *saved)
+{
+    const tf_admitter *admitter = ctx;
+    tf_key_changes changes;
+    tf_admitter_key_changes(admitter, &changes);
+    if (changes.count > 0) {
+        tf_registry_node_note_keys(admitter->registry, key, saved);
     }
 }
 
@@ -81,6 +153,9 @@ static bool lacks_keys(const tf_admitter *admitter)
 
 const char *tf_admitter_problem(const tf_admitter *admitter)
 {
+    if (tf_outage_is_shedding(tf_acceptor_outage(admitter->node))) {
+        return "the database is unreachable, so enrolled peers are sent to another relay";
+    }
     return lacks_keys(admitter) ? "memory ran out, so some enrolled peers are not admitted yet"
                                 : tf_registry_node_problem(admitter->registry);
 }
@@ -121,6 +196,11 @@ static void on_peer_added(void *ctx, const tf_registry_peer *peer)
     tf_admitter *admitter = ctx;
     if (tf_registry_node_is_loaded(admitter->registry)) {
         log_peer(admitter, TF_LOG_INFO, "peer_enrolled", peer);
+        if (tf_is_default_host_name(peer->name)) {
+            const tf_log_peer about = {peer->name, peer->key};
+            TF_LOG(admitter->view.log, TF_LOG_WARN, "default_host_name", &about,
+                   tf_log_str("reason", TF_DEFAULT_HOST_NAME_WARNING));
+        }
     }
     add_key(admitter, peer);
 }
@@ -210,7 +290,7 @@ static void finish(attempt *a, tf_registry_outcome outcome)
     if (a->number != 0) {
         answer(a->admitter, a->number, outcome);
     }
-    if (a->is_optional && tf_registry_outcome_is_retryable(outcome)) {
+    if (a->is_optional && (tf_registry_outcome_is_retryable(outcome) || outcome == TF_REGISTRY_OLDER_RELAYS)) {
         postpone(a);
         return;
     }
@@ -272,14 +352,19 @@ static tf_ticket_use ticket_use(void *ctx, const tf_node_id *key, const uint8_t 
                                                     : TF_TICKET_CLOSED;
 }
 
+static bool is_reserved(void *ctx, tf_slice name)
+{
+    const tf_admitter *admitter = ctx;
+    return admitter->owner.is_reserved != NULL && admitter->owner.is_reserved(admitter->owner.ctx, name);
+}
+
 /* True if the ticket lets an enrolled key replace itself. TF_REGISTRY_ENROLL does that on relays of every release. */
 static bool replaces_itself(const attempt *a)
 {
-    const tf_admitter_owner *owner = &a->admitter->owner;
     tf_registry_invitation invitation;
     return tf_registry_find_ticket(tf_registry_node_rows(a->admitter->registry), a->hash, &invitation) &&
            invitation.replaces && ticket_use(a->admitter, &a->key, a->hash) == TF_TICKET_PENDING &&
-           (owner->is_reserved == NULL || !owner->is_reserved(owner->ctx, tf_slice_str(invitation.name)));
+           !is_reserved(a->admitter, tf_slice_str(invitation.name));
 }
 
 static void submit(attempt *a, tf_slice name, tf_slice software)
@@ -337,12 +422,13 @@ static void on_request(void *ctx, const tf_enroller_request *request)
 }
 
 /* An incomplete list would make peers forget relays. */
-static void list_relays(void *ctx, tf_relay_list *out)
+static void list_relays(void *ctx, tf_enroll_answer *out)
 {
     const tf_admitter *admitter = ctx;
     if (tf_registry_node_is_loaded(admitter->registry)) {
-        tf_admitter_relays(admitter, admitter->address.port != 0 ? &admitter->address : NULL, out);
+        list_registered(admitter, admitter->address.port != 0 ? &admitter->address : NULL, &out->relays);
     }
+    tf_admitter_key_changes(admitter, &out->changes);
 }
 
 static void on_relays_changed(void *ctx)
@@ -359,12 +445,6 @@ static void on_loaded(void *ctx)
     if (admitter->owner.loaded != NULL) {
         admitter->owner.loaded(admitter->owner.ctx);
     }
-}
-
-static bool is_reserved(void *ctx, tf_slice name)
-{
-    const tf_admitter *admitter = ctx;
-    return admitter->owner.is_reserved != NULL && admitter->owner.is_reserved(admitter->owner.ctx, name);
 }
 
 tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owner *owner)
@@ -390,8 +470,9 @@ tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owne
         tf_admitter_close(admitter);
         return err;
     }
-    tf_node_set_enroller(node, &(tf_enroller){enroller_state, on_request, ticket_use, list_relays, admitter});
     tf_hub_set_succession(view.hub, has_succeeded, admitter);
+    tf_node_set_enroller(node,
+                         &(tf_enroller){enroller_state, on_request, ticket_use, list_relays, on_welcomed, admitter});
     *out = admitter;
     return TF_OK;
 }

@@ -95,6 +95,22 @@ bool tf_registry_is_removed(const tf_rows *rows, const tf_node_id *key)
     return find(rows, tf_registry_key_of_node(TF_KIND_REMOVED, key)) != NULL;
 }
 
+bool tf_registry_find_successor(const tf_rows *rows, const tf_node_id *previous, tf_node_id *out)
+{
+    const tf_row *row = find(rows, tf_registry_key_of_node(TF_KIND_SUCCESSOR, previous));
+    if (row == NULL || tf_row_value(row).len != TF_NODE_ID_LEN) {
+        return false;
+    }
+    memcpy(out->bytes, tf_row_value(row).data, TF_NODE_ID_LEN);
+    return true;
+}
+
+tf_key_tags tf_registry_saved_keys(const tf_rows *rows, const tf_node_id *peer)
+{
+    const tf_row *row = find(rows, tf_registry_key_of_node(TF_KIND_SAVED_KEYS, peer));
+    return row != NULL ? tf_key_tags_of(tf_row_value(row)) : (tf_key_tags){.len = 0};
+}
+
 size_t tf_registry_peer_count(const tf_rows *rows)
 {
     return tf_rows_count(rows, TF_KIND_PEER);
@@ -216,6 +232,12 @@ static bool add_groups(tf_registry_groups *to, const tf_registry_groups *more)
         to->count += at == to->count;
     }
     return true;
+}
+
+bool tf_registry_groups_include(const tf_registry_groups *all, const tf_registry_groups *some)
+{
+    tf_registry_groups both = *all;
+    return add_groups(&both, some) && both.count == all->count;
 }
 
 /* A removed peer can be replaced too. */
@@ -359,7 +381,23 @@ static void remove_peer(tf_rows *rows, tf_registry_peer *peer, int64_t now_ms)
 {
     peer->seen_ms = now_ms;
     drop(rows, tf_registry_key_of_node(TF_KIND_PEER, &peer->key));
+    drop(rows, tf_registry_key_of_node(TF_KIND_SAVED_KEYS, &peer->key));
     tf_registry_peer_put(rows, TF_KIND_REMOVED, peer, false);
+}
+
+static tf_registry_outcome set_groups(tf_rows *rows, const tf_registry_request *request)
+{
+    tf_registry_peer peer;
+    bool waits = false;
+    const tf_registry_kind kind = request->replaces ? TF_KIND_REMOVED : TF_KIND_PEER;
+    if (!find_holder(rows, kind, request->name, &peer) || !tf_slice_eq(request->name, TF_TEXT_IN(peer.name)) ||
+        !tf_registry_peer_read(find(rows, tf_registry_key_of_node(kind, &peer.key)), &peer, &waits)) {
+        return TF_REGISTRY_NO_SUCH_PEER;
+    }
+    peer.groups.count = 0;
+    (void)add_groups(&peer.groups, &request->groups);
+    tf_registry_peer_put(rows, kind, &peer, waits);
+    return TF_REGISTRY_OK;
 }
 
 /* Returns true if the new key has to wait for its cursors. */
@@ -483,18 +521,23 @@ static tf_registry_outcome redeem(tf_rows *rows, const tf_registry_request *requ
 
 /* -- requests of the relays themselves ----------------------------------------------------------------------------- */
 
-static tf_registry_outcome note_sightings(tf_rows *rows, tf_reader *r, int64_t now_ms)
+static tf_registry_outcome note_sightings(tf_rows *rows, tf_reader *r, bool has_keys, int64_t now_ms)
 {
     tf_registry_sighting sighting;
     tf_registry_peer peer;
     bool waits = false;
     while (tf_rd_left(r) > 0) {
         tf_registry_sighting_read(r, &sighting);
+        const tf_slice keys = tf_rd_bytes(r, has_keys ? tf_rd_len(r, sizeof(sighting.keys.bytes)) : 0);
         if (!tf_rd_ok(r)) {
             return TF_REGISTRY_BAD_REQUEST;
         }
         int64_t seen_ms = sighting.time_ms < now_ms ? sighting.time_ms : now_ms;
         const tf_row *row = find(rows, tf_registry_key_of_node(TF_KIND_PEER, &sighting.key));
+        if (row != NULL && keys.len > 0) {
+            const tf_registry_key key = tf_registry_key_of_node(TF_KIND_SAVED_KEYS, &sighting.key);
+            tf_rows_put(rows, tf_registry_key_slice(&key), keys);
+        }
         if (tf_registry_peer_read(row, &peer, &waits) && seen_ms >= peer.seen_ms) {
             peer.seen_ms = seen_ms;
             if (sighting.software[0] != '\0') {
@@ -536,6 +579,35 @@ static tf_registry_outcome register_relay(tf_rows *rows, tf_reader *r, int64_t n
     return TF_REGISTRY_OK;
 }
 
+static tf_registry_outcome set_successor(tf_rows *rows, tf_reader *r)
+{
+    tf_node_id previous;
+    tf_node_id successor;
+    if (!tf_registry_successor_read(r, &previous, &successor)) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    const tf_registry_key key = tf_registry_key_of_node(TF_KIND_SUCCESSOR, &previous);
+    if (tf_node_id_eq(&previous, &successor)) {
+        drop(rows, key);
+        return TF_REGISTRY_OK;
+    }
+    tf_rows_put(rows, tf_registry_key_slice(&key), tf_slice_of(successor.bytes, TF_NODE_ID_LEN));
+    drop_oldest(rows, TF_KIND_SUCCESSOR, RELAY_ROWS_MAX);
+    return TF_REGISTRY_OK;
+}
+
+/* Each note reaches the relays as a change of one row. */
+static tf_registry_outcome pass_note(tf_rows *rows, tf_slice bytes)
+{
+    static const uint8_t key = TF_KIND_NOTE;
+    tf_registry_note note;
+    if (!tf_registry_note_read(bytes, &note)) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    tf_rows_put(rows, tf_slice_of(&key, 1), bytes);
+    return TF_REGISTRY_OK;
+}
+
 static tf_registry_outcome end_handover(tf_rows *rows, tf_reader *r)
 {
     tf_node_id from;
@@ -570,6 +642,8 @@ static tf_registry_outcome apply_request(tf_rows *rows, tf_slice bytes, int64_t 
         return enroll(rows, &(enrollment){.request = &request, .reserved = reserved, .now_ms = now_ms});
     case TF_REGISTRY_REDEEM:
         return redeem(rows, &request, now_ms);
+    case TF_REGISTRY_SET_GROUPS:
+        return set_groups(rows, &request);
     case TF_REGISTRY_REMOVE:
         if (!tf_registry_find_name(rows, request.name, &peer)) {
             return TF_REGISTRY_NO_SUCH_PEER;
@@ -586,13 +660,33 @@ static uint32_t apply(tf_rows *rows, tf_slice request, int64_t time_ms)
     int64_t now_ms = time_ms > 0 ? time_ms : 0;
     tf_rd_init(&r, request);
     unsigned verb = tf_rd_u8(&r);
-    return verb == TF_VERB_SEEN          ? note_sightings(rows, &r, now_ms)
-           : verb == TF_VERB_RELAY       ? register_relay(rows, &r, now_ms)
-           : verb == TF_VERB_HANDED_OVER ? end_handover(rows, &r)
-                                         : apply_request(rows, request, now_ms);
+    switch (verb) {
+    case TF_VERB_SEEN:
+    case TF_VERB_SEEN_WITH_KEYS:
+        return note_sightings(rows, &r, verb == TF_VERB_SEEN_WITH_KEYS, now_ms);
+    case TF_VERB_RELAY:
+        return register_relay(rows, &r, now_ms);
+    case TF_VERB_HANDED_OVER:
+        return end_handover(rows, &r);
+    case TF_VERB_SUCCESSOR:
+        return set_successor(rows, &r);
+    case TF_VERB_NOTE:
+        return pass_note(rows, tf_rd_bytes(&r, tf_rd_left(&r)));
+    default:
+        return apply_request(rows, request, now_ms);
+    }
+}
+
+static bool needs_snapshot(tf_slice request, uint32_t outcome)
+{
+    return outcome == TF_REGISTRY_OK &&
+           (request.data[0] == TF_REGISTRY_REDEEM || request.data[0] == TF_REGISTRY_SET_GROUPS);
 }
 
 tf_table_rules tf_registry_rules(void)
 {
-    return (tf_table_rules){.apply = apply, .watched = 1u << TF_KIND_PEER | 1u << TF_KIND_OPEN | 1u << TF_KIND_RELAY};
+    return (tf_table_rules){.apply = apply,
+                            .needs_snapshot = needs_snapshot,
+                            .watched = 1u << TF_KIND_PEER | 1u << TF_KIND_OPEN | 1u << TF_KIND_RELAY |
+                                       1u << TF_KIND_SUCCESSOR | 1u << TF_KIND_NOTE};
 }

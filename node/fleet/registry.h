@@ -6,10 +6,12 @@
 #define TF_NODE_FLEET_REGISTRY_H
 
 #include "handshake/offer.h"
+#include "node/base/key_tags.h"
 #include "node/base/name.h"
 #include "node/base/wire_reasons.h"
 #include "node/fleet/table.h"
 
+#define TF_REGISTRY_TABLE "$registry"
 #define TF_REGISTRY_HASH_LEN 32u
 #define TF_REGISTRY_ADDRESS_MAX 263u /* HOST:PORT */
 #define TF_REGISTRY_PEERS_MAX 100000u
@@ -36,7 +38,9 @@
     X(NAME_RESERVED, "name_reserved", "the name belongs to a [peer] section of the relay")                             \
     X(NAME_TAKEN, "name_taken", TF_REASON_NAME_TAKEN)                                                                  \
     X(NO_SUCH_PEER, "no_such_peer", "no enrolled peer has this name")                                                  \
-    X(TOO_MANY_GROUPS, "too_many_groups", "with the ticket's groups, this key would be in too many")
+    X(TOO_MANY_GROUPS, "too_many_groups", "with the ticket's groups, this key would be in too many")                   \
+    X(OLDER_RELAYS, "older_relays",                                                                                    \
+      "a relay of release 0.3 uses this store, and would ignore a change of groups; upgrade it first")
 
 typedef enum tf_registry_outcome {
 #define TF_X(name, code, text) TF_REGISTRY_##name,
@@ -85,12 +89,34 @@ typedef struct tf_registry_relay {
     int64_t seen_ms;
 } tf_registry_relay;
 
+/* These numbers are stored. */
+typedef enum tf_registry_note_type {
+    TF_NOTE_ROLL_CALL = 1, /* each other relay confirms that it has applied the requests before this note */
+    TF_NOTE_CONFIRMED,     /* key: of that relay */
+    TF_NOTE_CLAIM,         /* another process wants `key`, which `instance` holds; time_ms: since when */
+    TF_NOTE_PROBING,       /* this and the rest: answers of the holder's relay */
+    TF_NOTE_KEPT,
+    TF_NOTE_GONE,
+    TF_NOTE_YIELDED /* the holder was alive, but has come later */
+} tf_registry_note_type;
+
+/* A message to the running relays of the store. It changes no right, so release 0.3 may skip it. */
+typedef struct tf_registry_note {
+    unsigned type;
+    tf_node_id key;
+    tf_node_id relay; /* of a claim: the relay that must answer */
+    uint64_t number;  /* random; an answer repeats it */
+    uint64_t instance;
+    int64_t time_ms;
+} tf_registry_note;
+
 typedef enum tf_registry_verb {
     TF_REGISTRY_INVITE = 1, /* hash, name or "", groups, uses, lifetime_ms, replaces */
     TF_REGISTRY_REVOKE,     /* invitation */
     TF_REGISTRY_ENROLL,     /* hash, key, name (the invitation's has precedence), software */
     TF_REGISTRY_REMOVE,     /* name */
-    TF_REGISTRY_REDEEM = 8  /* hash, key of an enrolled peer, and its name if the invitation must have that name */
+    TF_REGISTRY_REDEEM = 8, /* hash, key of an enrolled peer, and its name if the invitation must have that name */
+    TF_REGISTRY_SET_GROUPS  /* name, groups. With `replaces`, of a removed peer, for the key that will replace it */
 } tf_registry_verb;
 
 /* Slices are borrowed and may hold anything: invalid ones are refused. */
@@ -122,6 +148,12 @@ bool tf_registry_find_former(const tf_rows *rows, const tf_node_id *key, tf_regi
 /* The invitation with this hash, open or not. */
 bool tf_registry_find_ticket(const tf_rows *rows, const uint8_t hash[TF_REGISTRY_HASH_LEN],
                              tf_registry_invitation *out);
+
+/* The new key of the relay that is registered under `previous`. */
+bool tf_registry_find_successor(const tf_rows *rows, const tf_node_id *previous, tf_node_id *out);
+/* The relays' keys that a peer had saved when it last connected while a relay had two keys. */
+tf_key_tags tf_registry_saved_keys(const tf_rows *rows, const tf_node_id *peer);
+bool tf_registry_groups_include(const tf_registry_groups *all, const tf_registry_groups *some);
 
 /* Iterators, in no particular order: *at starts as NULL. Finish within one callback of the event loop. */
 bool tf_registry_next_peer(const tf_rows *rows, const tf_row **at, tf_registry_peer *out);

@@ -12,9 +12,9 @@
 #include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/loop.h"
+#include "node/runtime/own_keys.h"
 #include "node/sys/edge_mem.h"
 
-#define TABLE_NAME "$registry"
 #define ANSWER_TIMEOUT (9 * TF_SECOND)
 #define RETRY TF_SECOND /* of the relay's own requests */
 #define SIGHTINGS_DELAY TF_SECOND
@@ -71,7 +71,13 @@ struct tf_registry_node {
     chore address_chore;
     char address[TF_REGISTRY_ADDRESS_MAX + 1];
 
+    chore successor_chore;
+
+    tf_list listeners;
+    size_t notes; /* with the table; its address is their cookie */
+
     chore sightings_chore;
+    bool has_keys; /* some of the unwritten sightings do */
     uint64_t hash_key;
     tf_map sightings; /* hash of the key -> sighting, chained */
     tf_list unwritten;
@@ -187,6 +193,27 @@ void tf_registry_node_freshen(const tf_registry_node *registry, tf_registry_peer
     }
 }
 
+tf_key_tags tf_registry_node_saved_keys(const tf_registry_node *registry, const tf_node_id *peer)
+{
+    const sighting *s = find_sighting(registry, peer);
+    return s != NULL && s->seen.keys.len > 0 ? s->seen.keys
+                                             : tf_registry_saved_keys(tf_registry_node_rows(registry), peer);
+}
+
+void tf_registry_node_note_keys(tf_registry_node *registry, const tf_node_id *peer, const tf_key_tags *keys)
+{
+    const tf_key_tags before = tf_registry_node_saved_keys(registry, peer);
+    if (tf_slice_eq(tf_key_tags_slice(&before), tf_key_tags_slice(keys))) {
+        return;
+    }
+    tf_registry_node_seen(registry, peer, tf_slice_str(""));
+    sighting *s = find_sighting(registry, peer);
+    if (s != NULL) {
+        s->seen.keys = *keys;
+        registry->has_keys = true;
+    }
+}
+
 static void end_sightings(tf_registry_node *registry, bool is_written)
 {
     for (sighting *s; (s = first_sighting(&registry->writing)) != NULL;) {
@@ -195,6 +222,9 @@ static void end_sightings(tf_registry_node *registry, bool is_written)
         } else {
             list_unwritten(registry, s);
         }
+    }
+    if (registry->unwritten_count == 0) {
+        registry->has_keys = false;
     }
     registry->batch_left = is_written ? registry->batch_left : 0;
     registry->sightings_chore.not_before = registry->batch_left > 0 ? 0 : tf_edge_now() + SIGHTINGS_INTERVAL;
@@ -214,11 +244,15 @@ static tf_time write_sightings(tf_registry_node *registry, tf_time now)
     }
     registry->batch_left = registry->batch_left > 0 ? registry->batch_left : registry->unwritten_count;
     tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_wr_u8(&w, TF_VERB_SEEN);
+    tf_wr_u8(&w, registry->has_keys ? (uint8_t)TF_VERB_SEEN_WITH_KEYS : (uint8_t)TF_VERB_SEEN);
     for (; registry->batch_left > 0 && tf_wr_left(&w) >= TF_REGISTRY_SIGHTING_MAX; registry->batch_left--) {
         sighting *s = first_sighting(&registry->unwritten);
         TF_ASSERT(s != NULL);
         tf_registry_sighting_write(&w, &s->seen);
+        if (registry->has_keys) {
+            tf_wr_var(&w, s->seen.keys.len);
+            tf_wr_bytes(&w, tf_key_tags_slice(&s->seen.keys));
+        }
         s->is_writing = true;
         s->is_newer = false;
         tf_list_remove(&s->in_list);
@@ -255,7 +289,8 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
     tf_registry_relay stored;
     chore *c = &registry->address_chore;
     tf_slice address = TF_TEXT_IN(registry->address);
-    bool is_stored = tf_registry_relay_read(find_row(registry, TF_KIND_RELAY, &registry->view.id), &stored);
+    bool is_stored =
+        tf_registry_relay_read(find_row(registry, TF_KIND_RELAY, tf_node_previous_id(registry->node)), &stored);
     if (c->is_pending || (!is_stored && address.len == 0)) {
         return TF_NEVER;
     }
@@ -265,10 +300,67 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
     }
     if (now >= c->not_before) {
         tf_wr_init(&w, bytes, sizeof(bytes));
-        tf_registry_registration_write(&w, &registry->view.id, address);
+        tf_registry_registration_write(&w, tf_node_previous_id(registry->node), address);
         start_chore(registry, c, bytes, &w);
     }
     return c->not_before;
+}
+
+/* This also repairs a snapshot of release 0.3, which lacks the requests that it has skipped. */
+static tf_time register_successor(tf_registry_node *registry, tf_time now)
+{
+    uint8_t bytes[1 + 2 * TF_NODE_ID_LEN];
+    tf_writer w;
+    chore *c = &registry->successor_chore;
+    const tf_node_id *previous = tf_node_previous_id(registry->node);
+    tf_node_id stored = *previous;
+    (void)tf_registry_find_successor(tf_registry_node_rows(registry), previous, &stored);
+    if (c->is_pending || tf_node_id_eq(&stored, &registry->view.id)) {
+        return TF_NEVER;
+    }
+    if (now >= c->not_before) {
+        tf_wr_init(&w, bytes, sizeof(bytes));
+        tf_registry_successor_write(&w, previous, &registry->view.id);
+        start_chore(registry, c, bytes, &w);
+    }
+    return c->not_before;
+}
+
+/* -- notes --------------------------------------------------------------------------------------------------------- */
+
+void tf_registry_node_listen(tf_registry_node *registry, tf_registry_listener *listener)
+{
+    tf_list_append(&registry->listeners, &listener->in_list);
+}
+
+void tf_registry_node_post(tf_registry_node *registry, const tf_registry_note *note)
+{
+    uint8_t bytes[TF_TABLE_REQUEST_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_registry_note_write(&w, note);
+    if (registry->notes < TF_REGISTRY_REQUESTS_MAX &&
+        tf_table_node_request(registry->table, tf_slice_of(bytes, tf_wr_len(&w)), false, &registry->notes) == TF_OK) {
+        registry->notes++;
+    }
+}
+
+static void report_note(tf_registry_node *registry, const tf_row *row)
+{
+    tf_registry_note note;
+    if (!registry->is_loaded || row == NULL || !tf_registry_note_read(tf_row_value(row), &note)) {
+        return;
+    }
+    if (note.type == TF_NOTE_ROLL_CALL && !tf_node_id_eq(&note.key, &registry->view.id)) {
+        tf_registry_node_post(
+            registry, &(tf_registry_note){.type = TF_NOTE_CONFIRMED, .key = registry->view.id, .number = note.number});
+    }
+    for (tf_list_node *at = registry->listeners.head.next; at != &registry->listeners.head; at = at->next) {
+        const tf_registry_listener *listener = TF_CONTAINER(at, tf_registry_listener, in_list);
+        if (listener->noted != NULL) {
+            listener->noted(listener->ctx, &note);
+        }
+    }
 }
 
 /* -- handovers ----------------------------------------------------------------------------------------------------- */
@@ -353,6 +445,12 @@ static tf_time complete(const tf_registry_node *registry, const question *q, tf_
             answer->outcome = tf_registry_is_removed(rows, &q->key) ? TF_REGISTRY_KEY_REMOVED : TF_REGISTRY_UNAVAILABLE;
         }
         return waits ? TF_NEVER : 0;
+    case TF_REGISTRY_SET_GROUPS:
+        if (!tf_registry_find_name(rows, tf_slice_str(q->name), &answer->peer) &&
+            !tf_registry_find_removed(rows, tf_slice_str(q->name), &answer->peer)) {
+            answer->outcome = TF_REGISTRY_UNAVAILABLE;
+        }
+        return 0;
     case TF_REGISTRY_REMOVE:
         if (!tf_registry_find_removed(rows, tf_slice_str(q->name), &answer->peer)) {
             answer->peer = (tf_registry_peer){0};
@@ -399,7 +497,8 @@ static void on_turn(void *ctx)
     tf_time now = tf_edge_now();
     tf_time next = TF_NEVER;
     if (registry->is_settled && tf_table_node_is_current(registry->table)) {
-        next = tf_time_min(register_address(registry, now), hand_over(registry, now));
+        next = register_successor(registry, now);
+        next = tf_time_min(next, tf_time_min(register_address(registry, now), hand_over(registry, now)));
         next = tf_time_min(next, write_sightings(registry, now));
     }
     next = tf_time_min(next, give_answers(registry, now));
@@ -458,6 +557,10 @@ static void on_change(void *ctx, const tf_row_change *change)
         report_peer(registry, change);
     } else if (kind == TF_KIND_RELAY) {
         registry->relays_changed = registry->relays_changed || !has_same_address(change);
+    } else if (kind == TF_KIND_SUCCESSOR) {
+        registry->relays_changed = true;
+    } else if (kind == TF_KIND_NOTE) {
+        report_note(registry, change->after);
     } else {
         registry->none_open = false;
     }
@@ -477,6 +580,10 @@ static void on_answer(void *ctx, void *cookie, tf_table_result result, uint32_t 
         chore *c = &registry->address_chore;
         c->is_pending = false;
         c->not_before = is_applied && c->not_before != 0 ? tf_edge_now() + ADDRESS_INTERVAL : c->not_before;
+    } else if (cookie == &registry->successor_chore) {
+        registry->successor_chore = (chore){.not_before = tf_edge_now() + (is_applied ? ADDRESS_INTERVAL : RETRY)};
+    } else if (cookie == &registry->notes) {
+        registry->notes--;
     } else if (cookie == &registry->sightings_chore) {
         registry->sightings_chore.is_pending = false;
         end_sightings(registry, is_applied);
@@ -495,7 +602,7 @@ static void on_settled(void *ctx)
 {
     tf_registry_node *registry = ctx;
     const tf_registry_owner *owner = &registry->owner;
-    bool exists = tf_hub_has_table(registry->view.hub, tf_slice_str(TABLE_NAME));
+    bool exists = tf_hub_has_table(registry->view.hub, tf_slice_str(TF_REGISTRY_TABLE));
     if (exists && registry->was_absent && tf_hub_is_shared(registry->view.hub)) {
         registry->tickets_at = tf_edge_now() + REGISTRATION_WAIT;
     }
@@ -511,6 +618,12 @@ static void on_settled(void *ctx)
             owner->loaded(owner->ctx);
         }
     }
+    for (tf_list_node *at = registry->listeners.head.next; at != &registry->listeners.head; at = at->next) {
+        const tf_registry_listener *listener = TF_CONTAINER(at, tf_registry_listener, in_list);
+        if (listener->settled != NULL) {
+            listener->settled(listener->ctx);
+        }
+    }
     wake(registry);
 }
 
@@ -519,7 +632,8 @@ static void on_settled(void *ctx)
 static bool is_from_operator(tf_slice request)
 {
     uint8_t verb = request.data[0];
-    return verb == TF_REGISTRY_INVITE || verb == TF_REGISTRY_REVOKE || verb == TF_REGISTRY_REMOVE;
+    return verb == TF_REGISTRY_INVITE || verb == TF_REGISTRY_REVOKE || verb == TF_REGISTRY_REMOVE ||
+           verb == TF_REGISTRY_SET_GROUPS;
 }
 
 tf_err tf_registry_node_open(tf_registry_node **out, tf_node *node, const tf_registry_owner *owner)
@@ -531,14 +645,15 @@ tf_err tf_registry_node_open(tf_registry_node **out, tf_node *node, const tf_reg
     }
     *registry =
         (tf_registry_node){.owner = *owner, .node = node, .view = view, .hash_key = tf_rand_u64(tf_edge_rand())};
-    registry->was_absent = !tf_hub_has_table(view.hub, tf_slice_str(TABLE_NAME));
+    registry->was_absent = !tf_hub_has_table(view.hub, tf_slice_str(TF_REGISTRY_TABLE));
     tf_list_init(&registry->asked);
+    tf_list_init(&registry->listeners);
     tf_list_init(&registry->decided);
     tf_list_init(&registry->unwritten);
     tf_list_init(&registry->writing);
     tf_map_init(&registry->sightings, view.mem, registry->hash_key);
     tf_timer_init(&registry->timer, node, on_turn, registry);
-    tf_table_node_config config = {.name = TABLE_NAME,
+    tf_table_node_config config = {.name = TF_REGISTRY_TABLE,
                                    .rules = tf_registry_rules(),
                                    .is_urgent = is_from_operator,
                                    .changed = on_change,
@@ -614,6 +729,9 @@ static tf_registry_outcome judge_early(const tf_registry_node *registry, const t
     tf_registry_outcome outcome = tf_registry_request_check(request);
     if (outcome != TF_REGISTRY_OK || request->verb == TF_REGISTRY_REVOKE || request->verb == TF_REGISTRY_REMOVE) {
         return outcome;
+    }
+    if (request->verb == TF_REGISTRY_SET_GROUPS) {
+        return TF_REGISTRY_OK;
     }
     reserved->requested = is_reserved(registry, request->name);
     if (request->verb == TF_REGISTRY_INVITE) {

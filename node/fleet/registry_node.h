@@ -6,6 +6,7 @@
 #ifndef TF_NODE_FLEET_REGISTRY_NODE_H
 #define TF_NODE_FLEET_REGISTRY_NODE_H
 
+#include "node/base/list.h"
 #include "node/fleet/registry.h"
 #include "node/twofold.h"
 
@@ -31,7 +32,7 @@ typedef struct tf_registry_owner {
 typedef struct tf_registry_answer {
     tf_registry_outcome outcome;
     /* With TF_REGISTRY_OK: */
-    tf_registry_peer peer;             /* ENROLL, REMOVE */
+    tf_registry_peer peer;             /* ENROLL, REMOVE, SET_GROUPS */
     tf_registry_invitation invitation; /* INVITE, REVOKE; REMOVE if ticket_is_open */
     bool ticket_is_open;               /* REMOVE: the invitation that the peer used can still admit other keys */
 } tf_registry_answer;
@@ -60,12 +61,29 @@ TF_MUST_CHECK tf_err tf_registry_node_request(tf_registry_node *registry, const 
 /* Drops the answers to all requests with this ctx. They may still take effect. */
 void tf_registry_node_cancel(tf_registry_node *registry, const void *ctx);
 
+/* A plain struct to embed. Either handler may be NULL, and neither may remove a listener. */
+typedef struct tf_registry_listener {
+    tf_list_node in_list;
+    void (*noted)(void *ctx, const tf_registry_note *note); /* of any relay, including this one */
+    void (*settled)(void *ctx);                             /* the rows may have changed, and the owner knows how */
+    void *ctx;
+} tf_registry_listener;
+
+/* Until tf_list_remove(&listener->in_list). */
+void tf_registry_node_listen(tf_registry_node *registry, tf_registry_listener *listener);
+/* Sends a note. It is lost if the store does not take it. */
+void tf_registry_node_post(tf_registry_node *registry, const tf_registry_note *note);
+
 /* Notes that a peer is connected, or was until now. Call it when a session starts or ends. The notes are
  * written in batches, at most every 10 s. Keys that are not enrolled are ignored. */
 void tf_registry_node_seen(tf_registry_node *registry, const tf_node_id *key, tf_slice software);
 /* Updates `seen_ms` and `software` from a note that has not been written yet. */
 void tf_registry_node_freshen(const tf_registry_node *registry, tf_registry_peer *peer);
-/* Sets the HOST:PORT of this relay; empty: none. It is registered as soon as the table exists, and kept fresh. */
+/* The same pair for the relays' keys that a peer has saved. */
+void tf_registry_node_note_keys(tf_registry_node *registry, const tf_node_id *peer, const tf_key_tags *keys);
+tf_key_tags tf_registry_node_saved_keys(const tf_registry_node *registry, const tf_node_id *peer);
+/* Sets the HOST:PORT of this relay; empty: none. It is registered as soon as the table exists, and kept fresh.
+ * A relay with a previous key registers under that one, which peers of every release can dial. */
 void tf_registry_node_set_address(tf_registry_node *registry, tf_slice address);
 
 #endif

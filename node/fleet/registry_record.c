@@ -316,10 +316,9 @@ bool tf_registry_handover_read(const tf_row *row, tf_node_id *from, tf_node_id *
 
 /* -- requests ------------------------------------------------------------------------------------------------------ */
 
-static tf_registry_outcome check_invitation(const tf_registry_request *request)
+static tf_registry_outcome check_names(const tf_registry_request *request)
 {
-    if (request->uses == 0 || request->lifetime_ms == 0 || request->groups.count > TF_PEER_GROUPS_MAX ||
-        (request->replaces && (request->name.len == 0 || request->uses != 1))) {
+    if (request->groups.count > TF_PEER_GROUPS_MAX) {
         return TF_REGISTRY_BAD_REQUEST;
     }
     for (size_t i = 0; i < request->groups.count; i++) {
@@ -330,11 +329,22 @@ static tf_registry_outcome check_invitation(const tf_registry_request *request)
     return is_name_or_empty(request->name) ? TF_REGISTRY_OK : TF_REGISTRY_NAME_INVALID;
 }
 
+static tf_registry_outcome check_invitation(const tf_registry_request *request)
+{
+    if (request->uses == 0 || request->lifetime_ms == 0 ||
+        (request->replaces && (request->name.len == 0 || request->uses != 1))) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    return check_names(request);
+}
+
 tf_registry_outcome tf_registry_request_check(const tf_registry_request *request)
 {
     switch (request->verb) {
     case TF_REGISTRY_INVITE:
         return check_invitation(request);
+    case TF_REGISTRY_SET_GROUPS:
+        return check_names(request);
     case TF_REGISTRY_REVOKE:
     case TF_REGISTRY_REDEEM:
     case TF_REGISTRY_ENROLL: /* the invitation may have the name */
@@ -363,6 +373,8 @@ void tf_registry_request_write(tf_writer *w, const tf_registry_request *request,
         write_text(w, is_software(request->software) ? request->software : none);
     } else if (request->verb == TF_REGISTRY_REVOKE) {
         tf_wr_u64(w, request->invitation);
+    } else if (request->verb == TF_REGISTRY_SET_GROUPS) {
+        write_groups(w, &request->groups);
     }
 }
 
@@ -372,7 +384,8 @@ bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry
     tf_rd_init(&r, in);
     unsigned verb = tf_rd_u8(&r);
     unsigned flags = tf_rd_u8(&r);
-    if (verb < TF_REGISTRY_INVITE || (verb > TF_REGISTRY_REMOVE && verb != TF_REGISTRY_REDEEM)) {
+    if (verb < TF_REGISTRY_INVITE ||
+        (verb > TF_REGISTRY_REMOVE && verb != TF_REGISTRY_REDEEM && verb != TF_REGISTRY_SET_GROUPS)) {
         return false;
     }
     *out = (tf_registry_request){.verb = (tf_registry_verb)verb, .replaces = (flags & FLAG_REPLACES) != 0};
@@ -389,6 +402,8 @@ bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry
         out->software = read_text(&r, is_software);
     } else if (verb == TF_REGISTRY_REVOKE) {
         out->invitation = tf_rd_u64(&r);
+    } else if (verb == TF_REGISTRY_SET_GROUPS) {
+        read_groups(&r, &out->groups);
     }
     return tf_rd_end(&r) == TF_OK && tf_registry_request_check(out) == TF_REGISTRY_OK;
 }
@@ -433,4 +448,42 @@ bool tf_registry_handed_over_read(tf_reader *r, tf_node_id *from, tf_node_id *to
     read_into(r, from->bytes, TF_NODE_ID_LEN);
     read_into(r, to->bytes, TF_NODE_ID_LEN);
     return tf_rd_end(r) == TF_OK && !tf_node_id_eq(from, to);
+}
+
+void tf_registry_successor_write(tf_writer *w, const tf_node_id *previous, const tf_node_id *key)
+{
+    tf_wr_u8(w, TF_VERB_SUCCESSOR);
+    write_node(w, previous);
+    write_node(w, key);
+}
+
+bool tf_registry_successor_read(tf_reader *r, tf_node_id *previous, tf_node_id *key)
+{
+    read_into(r, previous->bytes, TF_NODE_ID_LEN);
+    read_into(r, key->bytes, TF_NODE_ID_LEN);
+    return tf_rd_end(r) == TF_OK;
+}
+
+void tf_registry_note_write(tf_writer *w, const tf_registry_note *note)
+{
+    tf_wr_u8(w, TF_VERB_NOTE);
+    tf_wr_u8(w, (uint8_t)note->type);
+    write_node(w, &note->key);
+    write_node(w, &note->relay);
+    tf_wr_u64(w, note->number);
+    tf_wr_u64(w, note->instance);
+    tf_wr_u64(w, (uint64_t)note->time_ms);
+}
+
+bool tf_registry_note_read(tf_slice bytes, tf_registry_note *out)
+{
+    tf_reader r;
+    tf_rd_init(&r, bytes);
+    out->type = tf_rd_u8(&r);
+    read_into(&r, out->key.bytes, TF_NODE_ID_LEN);
+    read_into(&r, out->relay.bytes, TF_NODE_ID_LEN);
+    out->number = tf_rd_u64(&r);
+    out->instance = tf_rd_u64(&r);
+    out->time_ms = (int64_t)tf_rd_u64(&r);
+    return tf_rd_end(&r) == TF_OK;
 }

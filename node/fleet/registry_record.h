@@ -8,18 +8,22 @@
 
 /* These numbers are stored. The comments name the rest of the key. */
 typedef enum tf_registry_kind {
-    TF_KIND_PEER,     /* its key */
-    TF_KIND_REMOVED,  /* its key; the value is that of the peer, with the time of removal as seen_ms */
-    TF_KIND_NAME,     /* in lower case */
-    TF_KIND_OPEN,     /* the id of an invitation, which may have expired since */
-    TF_KIND_CLOSED,   /* the same */
-    TF_KIND_RELAY,    /* its key */
-    TF_KIND_HANDOVER, /* the replaced key, then its successor; no value */
-    TF_KIND_USED      /* a key, then the id of an invitation that it has used besides the one in its row; no value */
+    TF_KIND_PEER,       /* its key */
+    TF_KIND_REMOVED,    /* its key; the value is that of the peer, with the time of removal as seen_ms */
+    TF_KIND_NAME,       /* in lower case */
+    TF_KIND_OPEN,       /* the id of an invitation, which may have expired since */
+    TF_KIND_CLOSED,     /* the same */
+    TF_KIND_RELAY,      /* its key */
+    TF_KIND_HANDOVER,   /* the replaced key, then its successor; no value */
+    TF_KIND_USED,       /* a key, then the id of an invitation that it has used besides the one in its row; no value */
+    TF_KIND_SAVED_KEYS, /* the key of a peer; the value is a tf_key_tags */
+    TF_KIND_SUCCESSOR,  /* the previous key of a relay; the value is its new key */
+    TF_KIND_NOTE        /* nothing; the value is the last note */
 } tf_registry_kind;
 
 /* They share the numbers of tf_registry_verb. */
 enum { TF_VERB_SEEN = TF_REGISTRY_REMOVE + 1, TF_VERB_RELAY, TF_VERB_HANDED_OVER };
+enum { TF_VERB_SEEN_WITH_KEYS = TF_REGISTRY_SET_GROUPS + 1, TF_VERB_SUCCESSOR, TF_VERB_NOTE };
 
 /* Configurations differ, so the relay that makes a request records which names it reserves. */
 typedef struct tf_registry_reserved {
@@ -68,11 +72,12 @@ void tf_registry_request_write(tf_writer *w, const tf_registry_request *request,
 bool tf_registry_request_read(tf_slice in, tf_registry_request *out, tf_registry_reserved *reserved);
 
 /* An entry of TF_VERB_SEEN, which has any number of them. */
-#define TF_REGISTRY_SIGHTING_MAX (TF_NODE_ID_LEN + 10u + TF_SOFTWARE_MAX)
+#define TF_REGISTRY_SIGHTING_MAX (TF_NODE_ID_LEN + 10u + TF_SOFTWARE_MAX + sizeof(tf_key_tags))
 typedef struct tf_registry_sighting {
     tf_node_id key;
     int64_t time_ms;
     char software[TF_SOFTWARE_MAX + 1];
+    tf_key_tags keys; /* empty: unchanged. TF_VERB_SEEN_WITH_KEYS has them after each entry */
 } tf_registry_sighting;
 
 /* Invalid text becomes "". */
@@ -85,5 +90,10 @@ void tf_registry_registration_write(tf_writer *w, const tf_node_id *key, tf_slic
 bool tf_registry_registration_read(tf_reader *r, tf_registry_relay *out);
 void tf_registry_handed_over_write(tf_writer *w, const tf_node_id *from, const tf_node_id *to);
 bool tf_registry_handed_over_read(tf_reader *r, tf_node_id *from, tf_node_id *to);
+/* Equal keys withdraw a successor. */
+void tf_registry_successor_write(tf_writer *w, const tf_node_id *previous, const tf_node_id *key);
+bool tf_registry_successor_read(tf_reader *r, tf_node_id *previous, tf_node_id *key);
+void tf_registry_note_write(tf_writer *w, const tf_registry_note *note);
+bool tf_registry_note_read(tf_slice bytes, tf_registry_note *out);
 
 #endif

@@ -48,7 +48,7 @@ static tf_slice read_memo(const char *path, uint8_t bytes[MEMO_MAX])
     return tf_slice_of(bytes, len);
 }
 
-static void save_memo(const tf_front_host *host, const tf_config_peer *peer, const tf_enroll_answer *learned)
+static bool save_memo(const tf_front_host *host, const tf_config_peer *peer, const tf_enroll_answer *learned)
 {
     char path[TF_PATH_MAX];
     char why[TF_WHY_MAX];
@@ -63,7 +63,9 @@ static void save_memo(const tf_front_host *host, const tf_config_peer *peer, con
     if (!tf_slice_eq(memo, read_memo(path, bytes[1])) && tf_secret_file_replace(path, memo, why) != TF_OK) {
         TF_LOG(host->log, TF_LOG_WARN, "relays_not_saved", NULL, tf_log_str("section", peer->name),
                tf_log_str("reason", why));
+        return false;
     }
+    return true;
 }
 
 static bool has_own_section(const tf_config *config, const tf_config_peer *except, const tf_node_id *relay)
@@ -119,9 +121,11 @@ static bool recall(tf_enroll_answer *out, const char *path, const tf_relay_list 
         return true;
     }
     bool is_same_store = false;
-    tf_relay_list merged = *named;
+    tf_relay_list current = *named;
+    (void)tf_relay_list_follow(&current, &out->changes);
+    tf_relay_list merged = current;
     for (const tf_uri_via *old = out->relays.items; old < out->relays.items + out->relays.count; old++) {
-        if (tf_relay_list_has(named, &old->node)) {
+        if (tf_relay_list_has(&current, &old->node)) {
             is_same_store = true;
         } else if (merged.count < TF_TICKET_RELAYS_MAX) {
             merged.items[merged.count++] = *old;
@@ -148,15 +152,19 @@ static void on_answered(void *ctx, tf_enrollment *enrollment)
     const enrollments *all = ctx;
     const tf_enrollment_view *view = tf_enrollment_inspect(enrollment);
     tf_config *config = tf_relay_config(all->host->relay);
-    tf_enroll_answer learned = {.relays = view->relays};
+    tf_enroll_answer learned = {.relays = view->relays, .changes = view->changes};
     size_t at = 0;
     while (all->sections[at].enrollment != enrollment) {
         at++;
     }
     memcpy(learned.name, view->name, sizeof(learned.name));
-    save_memo(all->host, &config->peers[at], &learned);
+    const bool is_saved = save_memo(all->host, &config->peers[at], &learned);
     if (apply(config, at, tf_node_get_id(all->host->node), &learned)) {
         tf_relay_reapply_config(all->host->relay);
+    }
+    if (is_saved && at < all->count && all->sections[at].enrollment != NULL) {
+        tf_relay_list_of_uri(&learned.relays, &config->peers[at].uri);
+        tf_enrollment_set_saved(all->sections[at].enrollment, &learned.relays);
     }
 }
 
@@ -174,6 +182,8 @@ static uint64_t hash_settings(const tf_config *config, const tf_config_peer *pee
 static tf_err open_section(enrollments *all, const tf_config_peer *peer, section *out)
 {
     const tf_config *config = all->host->config;
+    char path[TF_PATH_MAX];
+    tf_enroll_answer learned;
     tf_relay_list relays;
     out->settings = hash_settings(config, peer);
     for (section *old = all->sections; old < all->sections + all->count; old++) {
@@ -184,8 +194,15 @@ static tf_err open_section(enrollments *all, const tf_config_peer *peer, section
         }
     }
     tf_relay_list_of_uri(&relays, &peer->uri);
-    const tf_enrollment_config enrollment = {&relays,     &peer->ticket, config->name, peer->enrolled_name,
-                                             on_answered, all,           false};
+    memo_path(path, all->host->data, tf_node_get_id(all->host->node), peer);
+    const tf_enrollment_config enrollment = {.relays = &relays,
+                                             .ticket = &peer->ticket,
+                                             .name = config->name,
+                                             .known_name = peer->enrolled_name,
+                                             .answered = on_answered,
+                                             .ctx = all,
+                                             .changes = recall(&learned, path, &peer->ticket.relays) ? &learned.changes
+                                                                                                     : NULL};
     return tf_node_add_enrollment(all->host->node, &enrollment, &out->enrollment);
 }
 
@@ -262,8 +279,9 @@ static json_t *section_status(const tf_node *node, const tf_config_peer *peer, c
 {
     char reason[TF_WHY_MAX] = "";
     tf_wait wait;
-    if (view->state == TF_ENROLLMENT_WAITING && state_of(view) == WAITING &&
-        tf_peer_get_wait(tf_peer_find(node, &peer->key), &wait) && wait.text.len > 0) {
+    const bool is_unanswered = view->state == TF_ENROLLMENT_WAITING && state_of(view) == WAITING;
+    if (tf_peer_get_wait(tf_peer_find(node, &peer->key), &wait) && wait.text.len > 0 &&
+        (is_unanswered || wait.cause == TF_WAIT_WRONG_HOST)) {
         (void)tf_why(reason, "%.*s", (int)wait.text.len, (const char *)wait.text.data);
     } else if (state_of(view) != ENROLLED) {
         (void)tf_why(reason, "%s", view->reason);

@@ -8,13 +8,13 @@
 
 #include "node/runtime/connection.h"
 #include "node/runtime/enroller_gate.h"
+#include "node/runtime/other_relays.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
+#include "node/runtime/store_watch.h"
 #include "paths/listener.h"
 #include "proto/frame.h"
 
-#define PLACE_PROBE (1 * TF_SECOND) /* how long the holder of an exclusive place may take to answer */
-#define PLACE_PROBE_MAX (5 * TF_SECOND) /* on a slow link; the newcomer abandons its dial after twice this time */
 #define HANDSHAKE_MAX (6 * TF_LINK_RTT_MAX) /* a round trip, and a retransmission each way */
 
 /* TCP and UDP on one address. */
@@ -36,6 +36,8 @@ typedef struct tf_acceptor {
     tf_gate gate;
     void (*observe_refusal)(void *ctx, const tf_refused_peer *peer);
     void *observer;
+    tf_other_relays others;
+    tf_outage *outage;
 } tf_acceptor;
 
 typedef struct tf_pending {
@@ -46,20 +48,20 @@ typedef struct tf_pending {
     uint64_t circuit;
     tf_timer timer;
     bool is_local; /* see tf_node_admits */
-    bool lingers; /* nothing is read any more */
+    bool lingers;  /* nothing is read any more */
     tf_time accepted_at;
-    uint64_t turn; /* of the loop, at that time */
+    uint64_t turn;     /* of the loop, at that time */
     tf_time opened_at; /* the end of the TLS handshake; 0: not yet */
     /* a HELLO that waits for the holder of its exclusive place to answer a probe */
     bool waits;
     tf_hello hello;
-    uint64_t holder; /* its session */
-    tf_time asked_at;
+    tf_place_probe probe; /* without a session: the holder is at another relay */
     /* a HELLO that asks about enrollment; with a request's number, it waits for the enroller */
     bool wants_answer;
     bool is_decided;
     uint64_t request;
     tf_gate_ticket ticket;
+    tf_key_tags saved;
     char name[TF_PEER_NAME_MAX + 1]; /* that it asks for */
     tf_enroller_verdict verdict;
     char reason[TF_CLOSE_REASON_MAX + 1];
@@ -167,7 +169,8 @@ tf_err tf_acceptor_init(tf_node *node)
     tf_list_init(&node->acceptor->handshakes);
     tf_list_init(&node->acceptor->lingers);
     tf_timer_init(&node->acceptor->relief, node, on_relief, node);
-    return TF_OK;
+    node->acceptor->outage = tf_outage_new(node);
+    return node->acceptor->outage != NULL ? TF_OK : TF_ERR_NOMEM;
 }
 
 void tf_acceptor_drop_all(tf_node *node)
@@ -281,15 +284,32 @@ static tf_connection *holder_of_place(tf_node *node, const tf_node_id *id, const
     return NULL;
 }
 
-static void ask_holder(tf_pending *p, tf_connection *holder, const tf_hello *hello)
+static void refuse_second_instance(tf_pending *p)
 {
-    p->waits = true;
-    p->hello = *hello;
-    p->holder = holder->session;
-    p->asked_at = tf_edge_now();
-    tf_link_probe(holder->link, p->asked_at);
-    tf_connection_touch(holder);
-    tf_timer_set(&p->timer, tf_time_add(p->asked_at, PLACE_PROBE));
+    refuse(p, TF_CLOSE_KEY_IN_USE, "another instance of this identity is connected");
+}
+
+/* False: the HELLO waits for a holder, here or at another relay, or was refused. */
+static bool take_place(tf_pending *p, const tf_node_id *id, const tf_hello *hello)
+{
+    const tf_other_relays *others = &p->node->acceptor->others;
+    tf_connection *holder = holder_of_place(p->node, id, hello);
+    tf_place_state state = TF_PLACE_FREE;
+    p->probe = (tf_place_probe){.session = 0};
+    if (holder != NULL) {
+        p->probe = tf_place_ask(holder);
+        state = TF_PLACE_UNDECIDED;
+    } else if (hello->offer.exclusive && others->claim != NULL && tf_place_holder(p->node, id) == NULL) {
+        state = others->claim(others->ctx, id, hello->offer.instance);
+    }
+    if (state == TF_PLACE_HELD) {
+        refuse_second_instance(p);
+    } else if (state == TF_PLACE_UNDECIDED) {
+        p->waits = true;
+        p->hello = *hello;
+        tf_timer_set(&p->timer, tf_edge_now() + TF_PLACE_PROBE);
+    }
+    return state == TF_PLACE_FREE;
 }
 
 static tf_negotiate_session session_state(tf_node *node, const tf_connection *c, unsigned leg_id)
@@ -312,13 +332,22 @@ static tf_connection *resumable(const tf_node *node, const tf_node_id *id, const
     return same ? c : NULL;
 }
 
-static tf_connection *session_of_instance(const tf_node *node, const tf_node_id *id, uint64_t instance)
+static bool uses_previous_key(const tf_pending *p)
 {
-    tf_connection *c = tf_connection_next_of(node, id, NULL);
-    while (c != NULL && c->agreed.peer_instance != instance) {
-        c = tf_connection_next_of(node, id, c);
+    const tf_node_id shown = tf_identity_shown_id(tf_stream_ssl(p->stream));
+    return !tf_node_id_eq(&shown, tf_node_get_id(p->node));
+}
+
+/* A dialler may take this node's two keys for two relays, and then needs a session with each. It joins only once. */
+static tf_connection *session_of_instance(const tf_pending *p, const tf_node_id *id, const tf_offer *offer)
+{
+    for (tf_connection *c = NULL; (c = tf_connection_next_of(p->node, id, c)) != NULL;) {
+        if (c->agreed.peer_instance == offer->instance &&
+            (c->agreed.uses_previous_key == uses_previous_key(p) || (c->agreed.peer_joins && offer->join))) {
+            return c;
+        }
     }
-    return c;
+    return NULL;
 }
 
 static bool write_welcome(tf_pending *p, const tf_node_id *id, const tf_welcome *welcome)
@@ -328,6 +357,7 @@ static bool write_welcome(tf_pending *p, const tf_node_id *id, const tf_welcome 
     size_t len = 0;
     const tf_slice enrollment =
         p->wants_answer ? tf_gate_answer(&p->node->acceptor->gate, p->node, id, &p->ticket, buf) : tf_slice_of(NULL, 0);
+    tf_gate_welcomed(&p->node->acceptor->gate, p->stream, id, p->saved);
     return tf_welcome_encode(welcome, payload, sizeof(payload), &len) == TF_OK &&
            tf_greeting_add_enrollment(payload, sizeof(payload), &len, enrollment) == TF_OK &&
            tf_leg_write_frame(p->stream, TF_FRAME_WELCOME, tf_slice_of(payload, len));
@@ -396,13 +426,15 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         refuse(p, TF_CLOSE_REFUSED, "this key is admitted only through the relay that names it");
         return;
     }
-    tf_connection *holder = holder_of_place(node, id, theirs);
-    if (holder != NULL) {
-        ask_holder(p, holder, theirs);
+    if (tf_outage_sheds(node->acceptor->outage, id)) {
+        refuse_as(p, TF_CLOSE_DRAINING, TF_OUTAGE_REASON, NULL);
+        return;
+    }
+    if (!take_place(p, id, theirs)) {
         return;
     }
     tf_connection *c = resumable(node, id, theirs);
-    tf_connection *before = c != NULL ? c : session_of_instance(node, id, theirs->offer.instance);
+    tf_connection *before = c != NULL ? c : session_of_instance(p, id, &theirs->offer);
     if (before != NULL && !p->is_local && tf_connection_is_confined(before)) {
         refuse(p, TF_CLOSE_REFUSED, "this session was admitted from loopback, and cannot continue from elsewhere");
         return;
@@ -416,7 +448,8 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     tf_connection_hello(node, id, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
-    ours.offer.features |= TF_FEATURE_DIRECT | TF_FEATURE_ZSTD | tf_negotiate_standby_features(TF_ROUTES_BOTH);
+    ours.offer.features |=
+        TF_FEATURE_DIRECT | TF_FEATURE_ZSTD | TF_FEATURE_FAILOVER | tf_negotiate_standby_features(TF_ROUTES_BOTH);
     ours.offer.features |= TF_FEATURE_BULK_COPIES;
     ours.offer.leg.present = true;
     const tf_connection *accepted = before != NULL && !before->agreed.dialler ? before : NULL;
@@ -431,38 +464,26 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     memcpy(welcome.store_id, node->store_id, sizeof(welcome.store_id));
-    const tf_store_sharing *sharing = node->store.table != NULL ? node->store.table->sharing : NULL;
-    welcome.is_store_down = sharing != NULL && !sharing->is_reachable(node->store.ctx);
+    welcome.is_store_down = tf_outage_is_down(node->acceptor->outage);
+    agreed.is_store_down = welcome.is_store_down;
+    agreed.uses_previous_key = uses_previous_key(p);
     start_or_resume(p, id, before, &welcome, &agreed);
-}
-
-/* A holder whose packets still arrive gets two round trips to answer. */
-static bool may_still_answer(const tf_pending *p, const tf_connection *holder)
-{
-    tf_time patience = tf_time_min(2 * tf_link_least_srtt(holder->link), PLACE_PROBE_MAX);
-    return tf_link_heard(holder->link) >= p->asked_at && tf_edge_now() < p->asked_at + patience;
 }
 
 /* The probe's time is over: the first instance keeps its place while it answers, else it is replaced. */
 static void place_decided(tf_pending *p)
 {
     tf_node_id id;
-    tf_connection *holder = tf_connection_by_session(p->node, p->holder);
-    bool has_answered = holder != NULL && tf_link_alive_at(holder->link) >= p->asked_at;
-    if (holder != NULL && !has_answered && may_still_answer(p, holder)) {
-        tf_timer_set(&p->timer, tf_edge_now() + PLACE_PROBE);
+    const tf_place_state state = p->probe.session != 0 ? tf_place_decide(p->node, &p->probe) : TF_PLACE_FREE;
+    if (state == TF_PLACE_UNDECIDED) {
+        tf_timer_set(&p->timer, tf_edge_now() + TF_PLACE_PROBE);
         return;
     }
     p->waits = false;
-    if (has_answered) {
-        TF_LOG_SESSION(holder, TF_LOG_WARN, "key_conflict",
-                       tf_log_str("reason", "two running nodes use this key; the second was refused"));
-        tf_connection_contest(holder);
-        refuse(p, TF_CLOSE_KEY_IN_USE, "another instance of this identity is connected");
+    if (state == TF_PLACE_HELD) {
+        tf_place_contest(tf_connection_by_session(p->node, p->probe.session));
+        refuse_second_instance(p);
         return;
-    }
-    if (holder != NULL) {
-        tf_connection_close(holder, TF_CLOSE_KEY_IN_USE, "replaced by another instance");
     }
     tf_err err = tf_stream_peer_id(p->stream, &id);
     if (err != TF_OK) {
@@ -470,6 +491,54 @@ static void place_decided(tf_pending *p)
         return;
     }
     answer(p, &id, &p->hello);
+}
+
+/* -- a shared store ------------------------------------------------------------------------------------------------ */
+
+tf_outage *tf_acceptor_outage(const tf_node *node)
+{
+    return node->acceptor->outage;
+}
+
+void tf_node_set_other_relays(tf_node *node, const tf_other_relays *others)
+{
+    node->acceptor->others = others != NULL ? *others : (tf_other_relays){0};
+}
+
+bool tf_node_is_other_relay(const tf_node *node, const tf_node_id *key)
+{
+    const tf_other_relays *others = &node->acceptor->others;
+    return others->has_key != NULL && others->has_key(others->ctx, key);
+}
+
+void tf_node_review_place(tf_node *node, const tf_node_id *key)
+{
+    tf_node_id id;
+    const tf_list *handshakes = &node->acceptor->handshakes;
+    for (tf_list_node *at = handshakes->head.next; at != &handshakes->head; at = at->next) {
+        tf_pending *p = TF_CONTAINER(at, tf_pending, in_list);
+        if (p->waits && p->request == 0 && p->probe.session == 0 && tf_stream_peer_id(p->stream, &id) == TF_OK &&
+            tf_node_id_eq(&id, key)) {
+            tf_timer_set(&p->timer, 0);
+        }
+    }
+}
+
+/* False: the HELLO does not ask for a watch, or may not. */
+static bool start_watch(tf_pending *p, tf_slice payload)
+{
+    tf_node *node = p->node;
+    tf_node_id id;
+    tf_time interval = 0;
+    if (!tf_store_watch_read_request(payload, &interval) || !tf_store_id_is_set(node->store_id) || p->via != NULL ||
+        tf_stream_peer_id(p->stream, &id) != TF_OK ||
+        !(tf_node_admits(node, &id, p->is_local) || tf_node_is_other_relay(node, &id))) {
+        return false;
+    }
+    tf_stream_consume(p->stream, tf_stream_in(p->stream).len);
+    tf_outage_add_watcher(node->acceptor->outage, &p->stream, &id, interval);
+    pending_free(p);
+    return true;
 }
 
 /* -- enrollment ---------------------------------------------------------------------------------------------------- */
@@ -541,6 +610,9 @@ static void enroll_or_answer(tf_pending *p, const tf_node_id *id, const tf_hello
     tf_gate *gate = &p->node->acceptor->gate;
     tf_enroll_request request;
     p->wants_answer = tf_gate_read(gate, payload, &request);
+    if (p->wants_answer) {
+        p->saved = request.saved;
+    }
     if (!p->wants_answer || !request.has_secret || !tf_identity_is_enrolling(tf_stream_ssl(p->stream)) ||
         p->node->draining || !tf_gate_take_ticket(gate, p->node, id, &request, &p->ticket)) {
         answer(p, id, hello);
@@ -588,6 +660,9 @@ static void on_readable(void *ctx, tf_stream *stream)
     }
     if (err == TF_OK && frame.type != TF_FRAME_HELLO) {
         err = TF_ERR_PEER_STATE;
+    }
+    if (err == TF_OK && start_watch(p, frame.u.payload)) {
+        return;
     }
     if (err == TF_OK) {
         err = tf_hello_decode(&hello, frame.u.payload);
@@ -804,6 +879,7 @@ void tf_acceptor_free(tf_node *node)
     if (node->acceptor == NULL) {
         return;
     }
+    tf_outage_free(node->acceptor->outage);
     tf_acceptor_drop_all(node);
     for (tf_listen *listen; (listen = node->acceptor->listens) != NULL;) {
         node->acceptor->listens = listen->next;

@@ -4,6 +4,7 @@
 #ifndef TF_NODE_RUNTIME_ACCEPTOR_H
 #define TF_NODE_RUNTIME_ACCEPTOR_H
 
+#include "node/runtime/outage.h"
 #include "node/twofold.h"
 #include "paths/stream.h"
 
@@ -25,5 +26,6 @@ void tf_acceptor_drop_all(tf_node *node);
 void tf_acceptor_linger(tf_node *node, tf_stream **stream, tf_slice last);
 /* The same, with a CLOSE frame as the last bytes. */
 void tf_acceptor_dismiss(tf_node *node, tf_stream **stream, tf_close_code code, const char *reason);
+tf_outage *tf_acceptor_outage(const tf_node *node);
 
 #endif

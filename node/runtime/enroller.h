@@ -31,8 +31,10 @@ typedef struct tf_enroller {
     void (*request)(void *ctx, const tf_enroller_request *request);
     /* The state of a ticket that an enrolled key presents. It must not wait for the store. */
     tf_ticket_use (*ticket_use)(void *ctx, const tf_node_id *key, const uint8_t hash[TF_ENROLLER_HASH_LEN]);
-    /* Fills an empty list with the store's relays, for the WELCOME of each enrolled peer. */
-    void (*relays)(void *ctx, tf_relay_list *out);
+    /* Adds the store's relays and their new keys to an empty answer, for the WELCOME of each enrolled peer. */
+    void (*relays)(void *ctx, tf_enroll_answer *out);
+    /* A peer is welcomed, and has saved these keys of relays. */
+    void (*welcomed)(void *ctx, const tf_node_id *key, const tf_key_tags *saved);
     void *ctx;
 } tf_enroller;
 

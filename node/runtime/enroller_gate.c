@@ -96,6 +96,24 @@ static const tf_known_key *find_enrolled(const tf_node *node, const tf_node_id *
     return known != NULL && known->kind == TF_KNOWN_ENROLLED ? known : NULL;
 }
 
+static uint64_t hash_relays(const tf_enroll_answer *answer)
+{
+    return XXH3_64bits_withSeed(answer->changes.items, answer->changes.count * sizeof(tf_key_change),
+                                tf_relay_list_hash(&answer->relays));
+}
+
+void tf_gate_welcomed(const tf_gate *gate, tf_stream *stream, const tf_node_id *key, tf_key_tags saved)
+{
+    if (gate->enroller.welcomed == NULL) {
+        return;
+    }
+    if (saved.len == 0) {
+        const tf_node_id dialled = tf_identity_shown_id(tf_stream_ssl(stream));
+        tf_key_tags_add(&saved, &dialled);
+    }
+    gate->enroller.welcomed(gate->enroller.ctx, key, &saved);
+}
+
 tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, const tf_gate_ticket *ticket,
                         uint8_t buf[TF_ENROLL_ANSWER_MAX])
 {
@@ -103,8 +121,8 @@ tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *ke
     const tf_known_key *known = find_enrolled(node, key);
     if (known != NULL && gate->enroller.relays != NULL) {
         (void)snprintf(answer.name, sizeof(answer.name), "%s", known->name);
-        gate->enroller.relays(gate->enroller.ctx, &answer.relays);
-        const uint64_t hash = tf_relay_list_hash(&answer.relays);
+        gate->enroller.relays(gate->enroller.ctx, &answer);
+        const uint64_t hash = hash_relays(&answer);
         gate->announced = gate->announced == 0 || gate->announced == hash ? hash : SEVERAL_LISTS;
     }
     if (ticket->is_present && gate->enroller.ticket_use != NULL) {
@@ -116,15 +134,15 @@ tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *ke
 
 void tf_gate_announce(tf_gate *gate, const tf_node *node)
 {
-    tf_relay_list relays = {.count = 0};
+    tf_enroll_answer answer = {.name = ""};
     if (gate->announced != 0 && gate->enroller.relays != NULL) {
-        gate->enroller.relays(gate->enroller.ctx, &relays);
+        gate->enroller.relays(gate->enroller.ctx, &answer);
     }
-    if (relays.count == 0 || tf_relay_list_hash(&relays) == gate->announced) {
+    if (answer.relays.count == 0 || hash_relays(&answer) == gate->announced) {
         return;
     }
-    gate->announced = tf_relay_list_hash(&relays);
-    TF_LOG(node->config.log, TF_LOG_INFO, "relays_announced", NULL, tf_log_uint("relays", relays.count));
+    gate->announced = hash_relays(&answer);
+    TF_LOG(node->config.log, TF_LOG_INFO, "relays_announced", NULL, tf_log_uint("relays", answer.relays.count));
     for (tf_leg *leg = NULL; (leg = tf_leg_next(node, leg)) != NULL;) {
         const tf_connection *c = leg->connection;
         if (leg->stream != NULL && leg->via == NULL && c->peer == NULL && find_enrolled(node, &c->peer_id) != NULL) {

@@ -42,6 +42,8 @@ void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream);
 /* The answer for the WELCOME of this key. */
 tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, const tf_gate_ticket *ticket,
                         uint8_t buf[TF_ENROLL_ANSWER_MAX]);
+/* Call it with each WELCOME. A peer that has reported no keys has saved the one that it dialled. */
+void tf_gate_welcomed(const tf_gate *gate, tf_stream *stream, const tf_node_id *key, tf_key_tags saved);
 /* Implements tf_node_announce_relays. */
 void tf_gate_announce(tf_gate *gate, const tf_node *node);
 

@@ -25,25 +25,48 @@ struct tf_enrollment {
     bool pins_relays;   /* the user has overridden or= */
     char remote[TF_REMOTES_NAME_MAX + 1];
     tf_node_id via; /* the relay that has answered last */
+    tf_key_tags saved;
+    tf_node_id former; /* this and the next: as in tf_saved_remote */
+    bool has_former;
     tf_timer timer;
     void (*answered)(void *ctx, tf_enrollment *enrollment);
     void *ctx;
 };
 
+static bool has_relay(const tf_enrollment *e, const tf_node_id *relay)
+{
+    return tf_relay_list_has(&e->view.relays, relay) || tf_relay_list_has(&e->ticket.relays, relay) ||
+           tf_relay_list_has(&e->view.relays, tf_key_changes_follow(&e->view.changes, relay));
+}
+
+static bool is_same_relay(const tf_enrollment *e, const tf_node_id *a, const tf_node_id *b)
+{
+    return tf_node_id_eq(tf_key_changes_follow(&e->view.changes, a), tf_key_changes_follow(&e->view.changes, b));
+}
+
+/* The secret goes only to the relays that the ticket itself names, under any of their keys. */
+static bool is_in_ticket(const tf_enrollment *e, const tf_node_id *relay)
+{
+    size_t at = 0;
+    while (at < e->ticket.relays.count && !is_same_relay(e, &e->ticket.relays.items[at].node, relay)) {
+        at++;
+    }
+    return at < e->ticket.relays.count;
+}
+
 static tf_enrollment *find(const tf_node *node, const tf_node_id *relay)
 {
     tf_enrollment *e = node->enrollments;
-    while (e != NULL && !tf_relay_list_has(&e->view.relays, relay) && !tf_relay_list_has(&e->ticket.relays, relay)) {
+    while (e != NULL && !has_relay(e, relay)) {
         e = e->next;
     }
     return e;
 }
 
-/* The secret goes only to the relays that the ticket itself names. */
-static tf_enrollment *find_ticket(const tf_node *node, const tf_node_id *relay)
+bool tf_enrollment_is_same_relay(const tf_node *node, const tf_node_id *a, const tf_node_id *b)
 {
-    tf_enrollment *e = find(node, relay);
-    return e != NULL && tf_relay_list_has(&e->ticket.relays, relay) ? e : NULL;
+    const tf_enrollment *e = find(node, a);
+    return e != NULL && is_same_relay(e, a, b);
 }
 
 const tf_enrollment_view *tf_enrollment_inspect(const tf_enrollment *enrollment)
@@ -65,8 +88,8 @@ bool tf_node_own_name(const tf_node *node, const tf_node_id *relay, char out[TF_
 
 const tf_stream_env *tf_enrollment_client(const tf_node *node, const tf_node_id *relay)
 {
-    const tf_enrollment *e = find_ticket(node, relay);
-    return e != NULL ? &e->client : &node->client;
+    const tf_enrollment *e = find(node, relay);
+    return e != NULL && is_in_ticket(e, relay) ? &e->client : &node->client;
 }
 
 tf_slice tf_enrollment_request(const tf_node *node, const tf_node_id *relay, tf_stream *stream,
@@ -76,8 +99,8 @@ tf_slice tf_enrollment_request(const tf_node *node, const tf_node_id *relay, tf_
     if (e == NULL) {
         return tf_slice_of(buf, 0);
     }
-    e->has_presented = tf_relay_list_has(&e->ticket.relays, relay) && tf_identity_is_enrolling(tf_stream_ssl(stream));
-    tf_enroll_request request = {.has_secret = e->has_presented, .must_apply = e->must_apply};
+    e->has_presented = is_in_ticket(e, relay) && tf_identity_is_enrolling(tf_stream_ssl(stream));
+    tf_enroll_request request = {.has_secret = e->has_presented, .must_apply = e->must_apply, .saved = e->saved};
     memcpy(request.secret, e->ticket.secret, sizeof(request.secret));
     memcpy(request.name, e->ticket.name, sizeof(request.name));
     const tf_slice bytes = tf_enroll_request_write(&request, buf);
@@ -91,6 +114,22 @@ static const char *set_state(tf_enrollment *e, tf_enrollment_state state, const 
     (void)snprintf(e->view.reason, sizeof(e->view.reason), "%s", reason);
     e->node->awake = true;
     return e->view.reason;
+}
+
+static void take_relays(tf_enrollment *e, tf_enroll_answer *answer, const tf_node_id *via)
+{
+    for (const tf_key_change *c = answer->changes.items; c < answer->changes.items + answer->changes.count; c++) {
+        if (tf_relay_list_has(&e->view.relays, &c->previous)) {
+            TF_LOG_ABOUT(e->node, &c->previous, TF_LOG_INFO, "relay_key_changed", tf_log_node("key", &c->key));
+        }
+    }
+    tf_key_changes_merge(&e->view.changes, &answer->changes, &e->ticket.relays);
+    (void)tf_relay_list_follow(&answer->relays, &answer->changes);
+    const bool has_new_keys = tf_relay_list_follow(&e->view.relays, &answer->changes);
+    if (tf_relay_list_refresh(&e->view.relays, &answer->relays, tf_key_changes_follow(&answer->changes, via)) ||
+        has_new_keys) {
+        e->has_changed = true;
+    }
 }
 
 void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_slice payload)
@@ -112,6 +151,10 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
     }
     if (strcmp(answer.name, e->view.name) != 0 && answer.name[0] != '\0') {
         TF_LOG_ABOUT(node, relay, TF_LOG_INFO, "enrolled", tf_log_str("name", answer.name));
+        if (tf_is_default_host_name(answer.name) && e->has_presented) {
+            TF_LOG_ABOUT(node, relay, TF_LOG_WARN, "default_host_name",
+                         tf_log_str("reason", TF_DEFAULT_HOST_NAME_WARNING));
+        }
     }
     if (e->has_presented && answer.use != e->view.use) {
         e->view.use = answer.use;
@@ -122,7 +165,7 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
     }
     (void)set_state(e, TF_ENROLLMENT_ADMITTED, "");
     memcpy(e->view.name, answer.name, sizeof(e->view.name));
-    e->has_changed = tf_relay_list_refresh(&e->view.relays, &answer.relays, relay) || e->has_changed;
+    take_relays(e, &answer, relay);
     e->via = *relay;
     tf_timer_set(&e->timer, 0);
 }
@@ -153,7 +196,7 @@ const char *tf_enrollment_rejected(const tf_node *node, const tf_node_id *relay,
     }
     if (e->view.name[0] != '\0') {
         text = "the relay no longer accepts this key; it was probably removed or replaced";
-    } else if (tf_relay_list_has(&e->ticket.relays, relay)) {
+    } else if (is_in_ticket(e, relay)) {
         text = !e->has_presented ? TOO_OLD
                : tf_edge_wall_ms() >= e->ticket.expires_ms
                    ? "the ticket has expired"
@@ -174,6 +217,29 @@ const char *tf_enrollment_failed(const tf_node *node, const tf_node_id *relay, c
 }
 
 /* -- a changed list ------------------------------------------------------------------------------------------------ */
+
+static tf_key_tags tags_of(const tf_relay_list *relays)
+{
+    tf_key_tags tags = {.len = 0};
+    for (size_t i = 0; i < relays->count; i++) {
+        tf_key_tags_add(&tags, &relays->items[i].node);
+    }
+    return tags;
+}
+
+void tf_enrollment_set_saved(tf_enrollment *e, const tf_relay_list *relays)
+{
+    const tf_key_tags before = e->saved;
+    const tf_peer *peer = tf_peer_at(e->node, &e->via);
+    e->saved = tags_of(relays);
+    if (peer == NULL || peer->connection == NULL ||
+        tf_slice_eq(tf_key_tags_slice(&before), tf_key_tags_slice(&e->saved))) {
+        return;
+    }
+    for (const tf_leg *leg = peer->connection->legs; leg != NULL; leg = leg->next) {
+        tf_dialler_new_generation(tf_dialler_of(leg), "relays_saved");
+    }
+}
 
 static void update_peer(const tf_enrollment *e)
 {
@@ -204,9 +270,14 @@ static void on_answered(void *ctx)
         return;
     }
     update_peer(e);
-    if (e->remote[0] != '\0' && tf_remotes_set_relays(e->remote, &e->view.relays, &e->via, why) != TF_OK) {
-        TF_LOG_ABOUT(e->node, &e->via, TF_LOG_WARN, "relays_not_saved", tf_log_str("reason", why));
+    if (e->remote[0] == '\0') {
+        return;
     }
+    if (tf_remotes_set_relays(e->remote, &e->view.relays, &e->via, why) != TF_OK) {
+        TF_LOG_ABOUT(e->node, &e->via, TF_LOG_WARN, "relays_not_saved", tf_log_str("reason", why));
+        return;
+    }
+    tf_enrollment_set_saved(e, &e->view.relays);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -271,6 +342,10 @@ tf_err tf_node_add_enrollment(tf_node *node, const tf_enrollment_config *config,
     e->must_apply = config->must_apply;
     e->client.tls = NULL;
     e->view.relays = *config->relays;
+    e->saved = tags_of(config->relays);
+    if (config->changes != NULL) {
+        e->view.changes = *config->changes;
+    }
     (void)snprintf(e->view.name, sizeof(e->view.name), "%s", config->known_name != NULL ? config->known_name : "");
     tf_timer_init(&e->timer, node, on_answered, e);
     tf_err err = config->ticket != NULL ? take_ticket(e, config->ticket, config->name) : TF_OK;
@@ -307,8 +382,16 @@ tf_err tf_node_follow_remote(tf_node *node, const char *text)
     tf_err err = tf_node_add_enrollment(node, &config, &e);
     if (err == TF_OK) {
         memcpy(e->remote, name, sizeof(name));
+        e->has_former = remote.has_former;
+        e->former = remote.former;
         e->pins_relays = strstr(text, "?or=") != NULL || strstr(text, "&or=") != NULL;
         memcpy(e->ticket.name, remote.enrolled, sizeof(e->ticket.name)); /* -i may select another key */
     }
     return err;
+}
+
+const tf_node_id *tf_node_former_relay(const tf_node *node, const tf_node_id *relay)
+{
+    const tf_enrollment *e = find(node, relay);
+    return e != NULL && e->has_former ? &e->former : NULL;
 }

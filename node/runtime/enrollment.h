@@ -18,7 +18,8 @@ typedef struct tf_enrollment_config {
      * gives a changed list to the dialled peer. */
     void (*answered)(void *ctx, tf_enrollment *enrollment);
     void *ctx;
-    bool must_apply; /* see tf_enroll_request */
+    bool must_apply;               /* see tf_enroll_request */
+    const tf_key_changes *changes; /* from an earlier enrollment; may be NULL */
 } tf_enrollment_config;
 
 typedef enum tf_enrollment_state {
@@ -34,6 +35,7 @@ typedef struct tf_enrollment_view {
     char name[TF_PEER_NAME_MAX + 1]; /* as enrolled; "": not enrolled yet, or the relay has configured this key */
     tf_relay_list relays;
     tf_ticket_use use;
+    tf_key_changes changes; /* all that it has learned; `relays` has their new keys */
 } tf_enrollment_view;
 
 /* Everything is copied. It replaces each enrollment without `answered` that has one of its relays. `out` may be NULL:
@@ -41,9 +43,13 @@ typedef struct tf_enrollment_view {
 TF_MUST_CHECK tf_err tf_node_add_enrollment(tf_node *node, const tf_enrollment_config *config, tf_enrollment **out);
 void tf_enrollment_free(tf_enrollment *enrollment); /* NULL is fine */
 const tf_enrollment_view *tf_enrollment_inspect(const tf_enrollment *enrollment);
+/* For `answered`: the node would dial these relays after a restart. The relay is told if that has changed. */
+void tf_enrollment_set_saved(tf_enrollment *enrollment, const tf_relay_list *relays);
 
 /* If the text of a URI names a remote that was saved by enrollment, keeps that remote's list of relays up to date. */
 TF_MUST_CHECK tf_err tf_node_follow_remote(tf_node *node, const char *text);
+/* A key that one of the relays of that remote had before. NULL: none. */
+const tf_node_id *tf_node_former_relay(const tf_node *node, const tf_node_id *relay);
 
 /* The name that `{self}` stands for towards a relay: the one that it has enrolled this node under, else the ticket's,
  * else the one that was given with the ticket, else the host name. False: the host name is not a valid name. */

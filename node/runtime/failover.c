@@ -5,12 +5,15 @@
 
 #include "node/base/refusal.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/store_watch.h"
 #include "node/runtime/watch.h"
 
 #define PATIENCE_FIRST (1 * TF_SECOND)
-#define UNAVAILABLE_FOR (3 * TF_SECOND) /* before the other relays are tried */
+#define UNAVAILABLE_FOR (3 * TF_SECOND)  /* before the other relays are tried */
 #define AVAILABLE_AFTER (30 * TF_SECOND) /* a session without that refusal so late has a working store */
+#define RESUME_WAIT (2 * TF_SECOND)      /* for a relay that has closed the stream only to send a new WELCOME */
 #define CRAWL_GAP (TF_PROBES_DOWN * TF_PROBE_MIN)
 
 typedef struct alternative {
@@ -20,10 +23,12 @@ typedef struct alternative {
     tf_dial policy;
     tf_time paused_until;     /* after a handshake in vain; it outlasts a search for a store */
     tf_stream *dial;          /* until its TLS handshake ends */
+    tf_store_watch watch;     /* while it runs, the relay is not dialled */
     size_t address_count;     /* of that dial */
     char failure[TF_WHY_MAX]; /* of the last try since the peer was connected; "": none */
     bool refused;             /* that failure would happen again */
     bool reported;            /* the program knows that it has another store */
+    bool lacks_store;         /* it has said so in this search */
 } alternative;
 
 struct tf_failover {
@@ -32,10 +37,12 @@ struct tf_failover {
     size_t count;
     size_t current;   /* the one whose id and address are in peer->uri */
     bool draining;    /* the relay of this session has refused a request with "draining" */
-    bool unavailable; /* it has refused with "unavailable" for a while, and still does */
+    bool unavailable; /* it has been without its store for a while, and still is */
     bool searching;
     bool seeks_store; /* the current relay works except for its store, so only one with a store is better */
     tf_time welcomed_at;
+    tf_time searching_since;
+    tf_time told_at;      /* when this node last learned that its relay has lost the store; 0: the relay has it */
     tf_time outage_since; /* every relay in use has been unavailable since then; 0: there is no such outage */
     tf_time stays_until;  /* in that outage, the next relay is not tried earlier */
     tf_time closed_at;    /* when the current relay's port was found closed; 0: never */
@@ -130,6 +137,9 @@ static void dial_failed(alternative *relay, const char *text, bool refused)
                  tf_log_str("reason", text));
     tf_failover_dial_failed(relay->peer->failover, &relay->candidate, text, refused);
     end_dial(relay);
+    if (relay->peer->failover->seeks_store && relay->policy.max_wait == 0) { /* it may return with its store */
+        relay->policy.at = tf_time_min(relay->policy.at, tf_edge_now() + TF_RESEND_PAUSE_MAX);
+    }
 }
 
 /* Until then, a HELLO that awaits its answer has priority over other relays. 0: there is none. */
@@ -183,6 +193,12 @@ static void on_opened(void *ctx, tf_stream *stream)
     tf_time held = held_until(peer);
     if (!f->searching || !needs_relay(peer) || tf_edge_now() < held) {
         end_dial(relay);
+        return;
+    }
+    if (relay->lacks_store) { /* two keepalives apart, the reports cost a small part of what the idle session does */
+        relay->dial = NULL;
+        end_dial(relay);
+        tf_store_watch_start(&relay->watch, stream, 2 * tf_time_max(peer->uri.keepalive, peer->node->limits.keepalive));
         return;
     }
     if (held != 0) { /* relays that are all slow must not interrupt each other for ever */
@@ -239,9 +255,27 @@ static void dial_addresses(alternative *relay)
     }
 }
 
+static void end_watch(alternative *relay, tf_time now)
+{
+    const tf_store_report report = relay->watch.report;
+    tf_store_watch_stop(&relay->watch);
+    relay->lacks_store = report == TF_WATCH_STORE_DOWN;
+    if (report == TF_WATCH_UNANSWERED) {
+        tf_failover_back_off(relay->peer->failover, &relay->candidate, TF_COSTLY_PAUSE_MAX);
+    } else if (report == TF_WATCH_STORE_WORKS) {
+        (void)tf_dial_soon(&relay->policy, now);
+    }
+}
+
 /* Starts a dial that is due, and follows its name lookup. Returns when the next dial is due. */
 static tf_time run_relay(alternative *relay, tf_time now, tf_time not_before)
 {
+    if (relay->watch.stream != NULL && relay->watch.report != TF_WATCH_STORE_WORKS && now < relay->watch.deadline) {
+        return relay->watch.deadline;
+    }
+    if (relay->watch.stream != NULL) {
+        end_watch(relay, now);
+    }
     if (now >= tf_time_max(relay->policy.at, not_before)) {
         tf_dial_view view = view_of(relay);
         tf_dial_begin(&relay->policy, &view);
@@ -265,6 +299,7 @@ static void start_search(tf_peer *peer, tf_time now)
     tf_failover *f = peer->failover;
     tf_time at = !peer->welcomed ? now + TF_DIAL_STAGGER : now;
     f->searching = true;
+    f->searching_since = now;
     f->patience = PATIENCE_FIRST;
     for (size_t step = 1; step < f->count; step++, at += TF_DIAL_STAGGER) {
         alternative *relay = &f->relays[(f->current + step) % f->count];
@@ -286,6 +321,8 @@ static void stop_search(tf_failover *f)
         tf_stream_free(relay->dial);
         relay->dial = NULL;
         tf_host_stop(&relay->host);
+        tf_store_watch_stop(&relay->watch);
+        relay->lacks_store = false;
     }
     f->searching = false;
 }
@@ -298,7 +335,10 @@ static tf_time judge_refusals(tf_failover *f, tf_time now)
     bool waits = peer->connection != NULL && tf_client_get_wait(peer->client, &wait);
     tf_refusal refusal = waits ? tf_refusal_find(wait.code) : TF_REFUSAL_NONE;
     f->draining = f->draining || refusal == TF_REFUSAL_DRAINING;
-    if (refusal != TF_REFUSAL_UNAVAILABLE || !tf_store_id_is_set(peer->store_id)) {
+    const bool was_told =
+        peer->connection != NULL && peer->connection->agreed.dialler && peer->connection->agreed.is_store_down;
+    if ((refusal != TF_REFUSAL_UNAVAILABLE && !was_told) || !tf_store_id_is_set(peer->store_id)) {
+        f->told_at = 0;
         f->unavailable = false;
         if (now >= f->welcomed_at + AVAILABLE_AFTER) {
             f->outage_since = f->stays_until = 0;
@@ -308,7 +348,11 @@ static tf_time judge_refusals(tf_failover *f, tf_time now)
     if (f->outage_since == 0) {
         f->outage_since = now;
     }
-    tf_time at = tf_time_max(tf_time_max(wait.since, f->welcomed_at) + UNAVAILABLE_FOR, f->stays_until);
+    if (f->told_at == 0) {
+        f->told_at = now;
+    }
+    const tf_time since = was_told ? f->told_at : tf_time_max(wait.since, f->welcomed_at);
+    tf_time at = tf_time_max(since + UNAVAILABLE_FOR, f->stays_until);
     f->unavailable = now >= at;
     return f->unavailable ? TF_NEVER : at;
 }
@@ -365,13 +409,17 @@ static void report_other_store(alternative *relay)
 
 const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const tf_welcome *welcome)
 {
-    if (!is_equivalent(f->peer, welcome->store_id)) {
+    if (!is_equivalent(f->peer, welcome->store_id) &&
+        !tf_enrollment_is_same_relay(f->peer->node, &f->peer->uri.node, &candidate->where.node)) {
         report_other_store(relay_of(f, candidate));
         return "the client uses another store";
     }
     if (f->seeks_store && welcome->is_store_down) {
-        tf_failover_back_off(f, candidate, TF_COSTLY_PAUSE_MAX);
+        relay_of(f, candidate)->lacks_store = true;
         return "this relay cannot reach the store either";
+    }
+    if (welcome->is_store_down && f->peer->connection != NULL && tf_edge_now() < f->searching_since + RESUME_WAIT) {
+        return "this relay cannot reach the store";
     }
     return needs_relay(f->peer) ? NULL : "the client stays with its relay";
 }

@@ -1,6 +1,7 @@
 #include "node/sys/ticket.h"
 
 #include <stdio.h>
+#include <strings.h>
 #include <unistd.h>
 #include <xxhash.h>
 
@@ -220,7 +221,7 @@ bool tf_ticket_withhold(char *text)
 
 /* -- the request and its answer ------------------------------------------------------------------------------------ */
 
-enum { HAS_SECRET = 1, MUST_APPLY = 2 };
+enum { HAS_SECRET = 1, MUST_APPLY = 2, HAS_KEYS = 4 };
 
 const char *tf_ticket_use_text(tf_ticket_use use)
 {
@@ -240,10 +241,17 @@ tf_slice tf_enroll_request_write(const tf_enroll_request *request, uint8_t buf[T
 {
     tf_writer w;
     tf_wr_init(&w, buf, TF_ENROLL_REQUEST_MAX);
-    tf_wr_u8(&w, (uint8_t)((request->has_secret ? HAS_SECRET : 0) | (request->must_apply ? MUST_APPLY : 0)));
+    tf_wr_u8(&w, (uint8_t)((request->has_secret ? HAS_SECRET : 0) | (request->must_apply ? MUST_APPLY : 0) |
+                           (request->saved.len > 0 ? HAS_KEYS : 0)));
     if (request->has_secret) {
         tf_wr_bytes(&w, tf_slice_of(request->secret, TF_TICKET_SECRET_LEN));
         write_text(&w, request->name);
+    }
+    const size_t len = request->saved.len < tf_wr_left(&w) ? request->saved.len
+                                                           : (tf_wr_left(&w) - 1) / TF_KEY_TAG_LEN * TF_KEY_TAG_LEN;
+    if (len > 0) {
+        tf_wr_u8(&w, (uint8_t)len);
+        tf_wr_bytes(&w, tf_slice_of(request->saved.bytes, len));
     }
     return tf_slice_of(buf, tf_wr_len(&w));
 }
@@ -258,6 +266,13 @@ tf_err tf_enroll_request_read(tf_enroll_request *out, tf_slice bytes)
         read_bytes(&r, out->secret, TF_TICKET_SECRET_LEN);
         read_name(&r, out->name);
     }
+    if ((flags & HAS_KEYS) != 0) {
+        const tf_slice tags = tf_rd_bytes(&r, tf_rd_u8(&r));
+        out->saved = tf_key_tags_of(tags);
+        if (out->saved.len != tags.len || bytes.len > TF_ENROLL_REQUEST_MAX) {
+            tf_rd_fail(&r);
+        }
+    }
     return tf_rd_ok(&r) ? TF_OK : TF_ERR_PEER_SYNTAX;
 }
 
@@ -267,8 +282,17 @@ tf_slice tf_enroll_answer_write(const tf_enroll_answer *answer, uint8_t buf[TF_E
     tf_wr_init(&w, buf, TF_ENROLL_ANSWER_MAX);
     write_text(&w, answer->name);
     write_list(&w, &answer->relays);
-    if (answer->use != TF_TICKET_USED) {
+    if (answer->use != TF_TICKET_USED || answer->changes.count > 0) {
         tf_wr_u8(&w, (uint8_t)answer->use);
+    }
+    if (answer->changes.count > 0) { /* all fit, unless eight host names average 190 characters */
+        const size_t room = (tf_wr_left(&w) - 1) / sizeof(tf_key_change);
+        const size_t count = answer->changes.count < room ? answer->changes.count : room;
+        tf_wr_u8(&w, (uint8_t)count);
+        for (size_t i = 0; i < count; i++) {
+            tf_wr_bytes(&w, tf_slice_of(answer->changes.items[i].previous.bytes, TF_NODE_ID_LEN));
+            tf_wr_bytes(&w, tf_slice_of(answer->changes.items[i].key.bytes, TF_NODE_ID_LEN));
+        }
     }
     return tf_slice_of(buf, tf_wr_len(&w));
 }
@@ -281,6 +305,13 @@ tf_err tf_enroll_answer_read(tf_enroll_answer *out, tf_slice bytes)
     read_list(&r, &out->relays);
     const unsigned use = tf_rd_left(&r) > 0 ? tf_rd_u8(&r) : TF_TICKET_USED;
     out->use = use < TF_TICKET_INAPPLICABLE ? (tf_ticket_use)use : TF_TICKET_INAPPLICABLE;
+    const size_t count = tf_rd_left(&r) > 0 ? tf_rd_u8(&r) : 0;
+    const bool is_whole = count <= TF_TICKET_RELAYS_MAX && count * sizeof(tf_key_change) <= tf_rd_left(&r);
+    out->changes.count = is_whole ? count : 0;
+    for (size_t i = 0; i < out->changes.count; i++) {
+        read_bytes(&r, out->changes.items[i].previous.bytes, TF_NODE_ID_LEN);
+        read_bytes(&r, out->changes.items[i].key.bytes, TF_NODE_ID_LEN);
+    }
     return tf_rd_ok(&r) ? TF_OK : TF_ERR_PEER_SYNTAX;
 }
 
@@ -391,6 +422,59 @@ bool tf_relay_list_refresh(tf_relay_list *list, const tf_relay_list *reported, c
         }
     }
     return has_changed;
+}
+
+/* -- new keys ------------------------------------------------------------------------------------------------------ */
+
+const tf_node_id *tf_key_changes_follow(const tf_key_changes *changes, const tf_node_id *id)
+{
+    for (size_t i = 0; i < changes->count; i++) {
+        if (tf_node_id_eq(&changes->items[i].previous, id)) {
+            return &changes->items[i].key;
+        }
+    }
+    return id;
+}
+
+void tf_key_changes_merge(tf_key_changes *changes, const tf_key_changes *later, const tf_relay_list *kept)
+{
+    tf_key_change all[2 * TF_TICKET_RELAYS_MAX];
+    size_t count = 0;
+    for (const tf_key_change *old = changes->items; old < changes->items + changes->count; old++) {
+        const tf_node_id *key = tf_key_changes_follow(later, &old->key);
+        if (tf_key_changes_follow(later, &old->previous) == &old->previous && !tf_node_id_eq(key, &old->previous)) {
+            all[count++] = (tf_key_change){old->previous, *key};
+        }
+    }
+    memcpy(all + count, later->items, later->count * sizeof(*all));
+    count += later->count;
+    changes->count = 0;
+    for (size_t i = 0; i < count && changes->count < TF_TICKET_RELAYS_MAX; i++) {
+        if (changes->count + count - i <= TF_TICKET_RELAYS_MAX || tf_relay_list_has(kept, &all[i].previous)) {
+            changes->items[changes->count++] = all[i];
+        }
+    }
+}
+
+bool tf_relay_list_follow(tf_relay_list *list, const tf_key_changes *changes)
+{
+    const uint64_t before = tf_relay_list_hash(list);
+    const size_t count = list->count;
+    list->count = 0;
+    for (size_t i = 0; i < count; i++) {
+        const tf_uri_via entry = {*tf_key_changes_follow(changes, &list->items[i].node), list->items[i].address};
+        if (!has_entry(list, &entry)) {
+            list->items[list->count++] = entry;
+        }
+    }
+    return tf_relay_list_hash(list) != before;
+}
+
+/* -- host names ---------------------------------------------------------------------------------------------------- */
+
+bool tf_is_default_host_name(const char *name)
+{
+    return strcasecmp(name, "localhost") == 0 || strcasecmp(name, "localhost.localdomain") == 0;
 }
 
 bool tf_host_peer_name(char out[TF_PEER_NAME_MAX + 1])

@@ -2,6 +2,7 @@
 #ifndef TF_NODE_SYS_TICKET_H
 #define TF_NODE_SYS_TICKET_H
 
+#include "node/base/key_tags.h"
 #include "node/base/name.h"
 #include "node/sys/target.h"
 
@@ -17,6 +18,17 @@ typedef struct tf_relay_list {
     size_t count;
     tf_uri_via items[TF_TICKET_RELAYS_MAX];
 } tf_relay_list;
+
+typedef struct tf_key_change {
+    tf_node_id previous;
+    tf_node_id key;
+} tf_key_change;
+
+/* Relays that have a new key. */
+typedef struct tf_key_changes {
+    size_t count;
+    tf_key_change items[TF_TICKET_RELAYS_MAX];
+} tf_key_changes;
 
 typedef struct tf_ticket {
     tf_relay_list relays; /* at least one; the first has issued the ticket */
@@ -40,6 +52,7 @@ typedef struct tf_enroll_request {
     uint8_t secret[TF_TICKET_SECRET_LEN];
     char name[TF_PEER_NAME_MAX + 1]; /* with a secret: the name that it wants; "": it has none */
     bool must_apply; /* from `enroll`: an enrolled key also wants a ticket without a name, and a refusal if it fails */
+    tf_key_tags saved; /* the relays' keys that it would dial after a restart */
 } tf_enroll_request;
 
 /* What became of the ticket of a key that the relay admits anyway. These numbers are on the wire. */
@@ -61,6 +74,7 @@ typedef struct tf_enroll_answer {
     char name[TF_PEER_NAME_MAX + 1]; /* of the dialler; "": the relay admits its key without enrollment */
     tf_relay_list relays;            /* may be empty */
     tf_ticket_use use;
+    tf_key_changes changes; /* `relays` has their previous keys */
 } tf_enroll_answer;
 
 /* The writers return the bytes in `buf`. The readers return TF_ERR_PEER_SYNTAX, and ignore bytes after the last field. */
@@ -81,6 +95,19 @@ bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id);
  * True if the list has changed. */
 bool tf_relay_list_refresh(tf_relay_list *list, const tf_relay_list *reported, const tf_node_id *via);
 
+/* The new key of that relay, or else `id`. */
+const tf_node_id *tf_key_changes_follow(const tf_key_changes *changes, const tf_node_id *id);
+/* Adds later changes, so that each earlier key leads to the newest. If there is no room, the oldest change is dropped
+ * whose previous key is not in `kept`. */
+void tf_key_changes_merge(tf_key_changes *changes, const tf_key_changes *later, const tf_relay_list *kept);
+/* Replaces previous keys, and drops the entries that then repeat. True if the list has changed. */
+bool tf_relay_list_follow(tf_relay_list *list, const tf_key_changes *changes);
+
+#define TF_DEFAULT_HOST_NAME_WARNING                                                                                   \
+    "enrolled as localhost, and a peer cannot be renamed; give each machine its own host name before its first start"
+
+/* True for the host name of a machine that has not been given one. */
+bool tf_is_default_host_name(const char *name);
 /* The host name, or its first label if the whole is no valid name of a peer. False, and "": neither is valid. */
 bool tf_host_peer_name(char out[TF_PEER_NAME_MAX + 1]);
 

@@ -13,24 +13,11 @@ import lib
 import python_package
 import releases
 import reloading
+from depots import MEMORY, Depot
 from lib import until
 from postgres import with_servers
 
-MEMORY = "[store]\nkind = memory\n"
-RULES = '[channel "cars/{peer}/*"]\nwrite = {peer}\nread = {peer}\n'
 ENROLL_ALPN = "twofold-enroll/1"
-
-
-class Depot:
-    def __init__(self, world, data="depot", store=MEMORY, listen="127.0.0.1:0"):
-        self.admin = admin.Admin(world, data)
-        self.relay = world.relay("-c", world.write(data + ".conf", store + RULES), allow=(), data=data, listen=listen)
-
-    def invite(self, *arguments):
-        return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
-
-    def names(self):
-        return [row["name"] for row in releases.objects(self.admin.get("/api/v1/enrolled"))[:-1]]
 
 
 class Vehicle:

@@ -2,36 +2,9 @@
 import admin
 import lib
 import releases
+from depots import DISK, Depot, enroll, shared
 from lib import until
 from postgres import with_servers
-
-RULES = '[channel "secret"]\nwrite = group:ops\n'
-
-
-class Depot:
-    def __init__(self, world, store="segment_size = 1MiB", data="depot", program=lib.TWOFOLD):
-        self.world, self.admin = world, admin.Admin(world, data)
-        config = world.write(data + ".conf", f"[store]\n{store}\n{RULES}")
-        self.command = [program, "relay", "-c", config, "--data", world.path(data), "--print-uri", "--listen"]
-        self.start("127.0.0.1:0")
-
-    def start(self, address):
-        self.relay = lib.Relay([*self.command, address], self.world.env)
-        self.world.programs.append(self.relay)
-        until(lambda: self.admin.command("peer", "ls").wait() == lib.OK)
-
-    def invite(self, *arguments):
-        return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
-
-    def rows(self, kind):
-        return releases.objects(self.admin.get("/api/v1/" + kind))[:-1]
-
-    def groups(self):
-        return {row["name"]: sorted(row["groups"]) for row in self.rows("enrolled")}
-
-    def uses(self):
-        """Of each open ticket."""
-        return sorted(row["used"] for row in self.rows("invitations"))
 
 
 def vehicle_config(world, ticket):
@@ -44,12 +17,8 @@ def start_vehicle(world, ticket):
     return car
 
 
-def enroll(world, ticket, name):
-    return world.twofold("enroll", ticket, "-i", world.key(name), "--name", name, "--as", name)
-
-
 def test_vehicle_that_kept_its_key_uses_up_its_replacement_ticket(world):
-    depot = Depot(world)
+    depot = Depot(world, store=DISK)
     start_vehicle(world, depot.invite("--group", "cars")).kill()
     ticket = depot.invite("car1", "--replace", "--group", "beta")
     start_vehicle(world, ticket).kill()
@@ -62,7 +31,7 @@ def test_vehicle_that_kept_its_key_uses_up_its_replacement_ticket(world):
 
 
 def test_vehicle_leaves_a_ticket_that_does_not_name_it_and_says_so(world):
-    depot = Depot(world)
+    depot = Depot(world, store=DISK)
     start_vehicle(world, depot.invite()).kill()
     for arguments, words in ((), "does not name it"), (("car2",), "another name"):
         car = start_vehicle(world, depot.invite(*arguments, "--group", "ops"))
@@ -74,7 +43,7 @@ def test_vehicle_leaves_a_ticket_that_does_not_name_it_and_says_so(world):
 
 
 def test_enroll_applies_each_ticket_once_for_a_known_key(world):
-    depot = Depot(world)
+    depot = Depot(world, store=DISK)
     tickets = [depot.invite("--uses", "5"), depot.invite("--uses", "5", "--group", "a"), depot.invite("--group", "ops")]
     for _ in range(2):
         for ticket in tickets:
@@ -82,8 +51,7 @@ def test_enroll_applies_each_ticket_once_for_a_known_key(world):
         assert (depot.groups(), depot.uses()) == ({"bob": ["a", "ops"]}, [1, 1])
         world.twofold("pub", "bob", "secret", "x").succeeds()
         enroll(world, depot.invite("bob", "--replace"), "bob").succeeds()
-        depot.relay.kill()
-        depot.start(depot.relay.address)
+        depot.start()
     assert "already been used" in enroll(world, tickets[2], "other").ends(lib.REFUSED)[1]
     enroll(world, tickets[0], "other").succeeds()
     assert "already been used" in enroll(world, tickets[2], "other").ends(lib.REFUSED)[1]
@@ -93,7 +61,7 @@ def test_enroll_applies_each_ticket_once_for_a_known_key(world):
 @with_servers
 def test_vehicle_is_admitted_without_the_database_and_its_ticket_applies_later(world, start):
     server = start()
-    depot = Depot(world, f"kind = postgres\nurl = {server.url}")
+    depot = Depot(world, store=shared(server.url))
     start_vehicle(world, depot.invite()).kill()
     ticket = depot.invite("car1", "--replace", "--group", "beta")
     server.stop()
@@ -106,10 +74,10 @@ def test_vehicle_is_admitted_without_the_database_and_its_ticket_applies_later(w
 @lib.long
 @with_servers
 def test_released_relay_of_the_same_store_closes_a_used_ticket(world, start):
-    store = f"kind = postgres\nurl = {start().url}"
-    depot = Depot(world, store)
-    tickets = depot.invite(), depot.invite("--group", "ops")
-    old = Depot(world, store, "old", releases.binary(world, releases.RELEASE_0_3))
+    store = shared(start().url)
+    depot = Depot(world, store=store)
+    tickets = depot.invite(), depot.invite()
+    old = Depot(world, "old", store, program=releases.binary(world, releases.RELEASE_0_3))
     until(lambda: old.uses() == [0, 0])
     for ticket in tickets:
         world.twofold("enroll", ticket, "--name", "bob").succeeds()

@@ -6,6 +6,7 @@
 #include "node/base/roster.h"
 #include "node/fleet/registry_record.h"
 #include "node/relay/enrollment/internal.h"
+#include "node/relay/enrollment/roll_call.h"
 #include "node/sys/edge_mem.h"
 
 #define BAD_REQUEST(...) tf_registrar_error("400 Bad Request", "bad_request", __VA_ARGS__)
@@ -17,6 +18,8 @@ typedef struct change {
     char name[TF_PEER_NAME_MAX + 1];
     tf_endpoint address; /* this and the next: of an invitation */
     tf_ticket ticket;
+    tf_roll_call *roll_call; /* NULL, or it delays this answer: */
+    tf_registry_answer answer;
 } change;
 
 /* -- the id of an invitation --------------------------------------------------------------------------------------- */
@@ -53,6 +56,18 @@ static void warn(json_t *warnings, bool applies, json_t *text)
     json_decref(text);
 }
 
+static void warn_of_inherited_groups(const change *c, json_t *warnings)
+{
+    char groups[TF_GROUPS_TEXT_MAX];
+    tf_registry_peer peer;
+    if (c->request.replaces && c->request.groups.count > 0 &&
+        tf_registry_find_name(tf_registry_node_rows(c->registrar->registry), tf_slice_str(c->name), &peer)) {
+        warn(warnings, !tf_registry_groups_include(&c->request.groups, &peer.groups),
+             json_sprintf("%s also keeps its groups (%s); to withdraw them, run `twofold peer set %s --groups LIST`",
+                          c->name, tf_groups_join(peer.groups.names, peer.groups.count, groups), c->name));
+    }
+}
+
 static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warnings)
 {
     const tf_config *config = c->registrar->host->config;
@@ -62,7 +77,8 @@ static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warn
                      "add [channel] sections with read and write"));
     warn(warnings, c->registrar->store == TF_CONFIG_STORE_MEMORY,
          json_string("the store is in memory, so the relay forgets this ticket and all enrolled peers when it stops"));
-    tf_admitter_relays(c->registrar->admitter, &c->address, &c->ticket.relays);
+    warn_of_inherited_groups(c, warnings);
+    tf_admitter_ticket_relays(c->registrar->admitter, &c->address, &c->ticket.relays);
     c->ticket.expires_ms = answer->invitation.expires_ms;
     json_t *result = json_pack("{so ss}", "invitation", tf_registrar_invitation_json(&answer->invitation), "ticket",
                                tf_ticket_format(&c->ticket, text));
@@ -112,6 +128,19 @@ static json_t *removed(const change *c, const tf_registry_answer *answer, json_t
                      answer->ticket_is_open);
 }
 
+static json_t *regrouped(const change *c, const tf_registry_answer *answer, json_t *warnings)
+{
+    char groups[TF_GROUPS_TEXT_MAX];
+    const tf_registry_peer *peer = &answer->peer;
+    const tf_log_peer about = {peer->name, peer->key};
+    TF_LOG(c->registrar->host->log, TF_LOG_INFO, "groups_set", &about,
+           tf_log_str("groups", tf_groups_join(peer->groups.names, peer->groups.count, groups)));
+    warn_of_named_ticket(c, warnings);
+    warn(warnings, tf_config_find_peer(c->registrar->host->config, &peer->key) != NULL,
+         json_string("a [peer] section or --allow also names this key, and the rights from there stay"));
+    return json_pack("{so}", "peer", tf_registrar_peer_json(c->registrar, *peer));
+}
+
 static tf_http_reply success(change *c, const tf_registry_answer *answer)
 {
     tf_log *log = c->registrar->host->log;
@@ -126,8 +155,13 @@ static tf_http_reply success(change *c, const tf_registry_answer *answer)
     } else if (c->request.verb == TF_REGISTRY_REVOKE) {
         TF_LOG(log, TF_LOG_INFO, "invitation_revoked", NULL, tf_log_str("invitation", id));
         details = revoked(answer, warnings);
+    } else if (c->request.verb == TF_REGISTRY_SET_GROUPS) {
+        details = regrouped(c, answer, warnings);
     } else {
         details = removed(c, answer, warnings);
+    }
+    if (c->roll_call != NULL) {
+        (void)json_object_set_new(details, "unconfirmed", tf_roll_call_report(c->roll_call, warnings));
     }
     json_t *result = json_pack("{si sb so}", "v", 1, "ok", true, "warnings", warnings);
     if (json_object_update_new(result, details) != 0) {
@@ -159,7 +193,7 @@ static tf_http_reply failure(const change *c, tf_registry_outcome outcome)
                                   "--replace to give it to a new key",
                                   c->name);
     }
-    if (outcome == TF_REGISTRY_NAME_RESERVED) {
+    if (outcome == TF_REGISTRY_NAME_RESERVED || outcome == TF_REGISTRY_OLDER_RELAYS) {
         return tf_registrar_error("409 Conflict", code, "'%s': %s", c->name, text);
     }
     if (outcome == TF_REGISTRY_BAD_REQUEST) { /* everything else was checked before */
@@ -174,14 +208,54 @@ static void release(void *state)
 {
     change *c = state;
     tf_registry_node_cancel(c->registrar->registry, c);
+    tf_roll_call_free(c->roll_call);
     tf_wipe(c, sizeof(*c));
     free(c);
+}
+
+static void on_confirmed(void *ctx)
+{
+    change *c = ctx;
+    tf_http_answer(c->call, success(c, &c->answer));
 }
 
 static void on_answer(void *ctx, const tf_registry_answer *answer)
 {
     change *c = ctx;
+    const bool withdraws = c->request.verb == TF_REGISTRY_REMOVE || c->request.verb == TF_REGISTRY_SET_GROUPS;
+    if (answer->outcome == TF_REGISTRY_OK && withdraws && c->registrar->is_shared) {
+        c->answer = *answer;
+        c->roll_call = tf_roll_call_new(c->registrar->host, on_confirmed, c);
+        if (c->roll_call == NULL) {
+            tf_http_answer(c->call, failure(c, TF_REGISTRY_UNAVAILABLE));
+        }
+        return;
+    }
     tf_http_answer(c->call, answer->outcome == TF_REGISTRY_OK ? success(c, answer) : failure(c, answer->outcome));
+}
+
+static void on_groups_reset(void *ctx, const tf_registry_answer *answer)
+{
+    change *c = ctx;
+    if (answer->outcome != TF_REGISTRY_OK) {
+        tf_http_answer(c->call, failure(c, answer->outcome));
+    } else if (tf_registry_node_request(c->registrar->registry, &c->request, on_answer, c) != TF_OK) {
+        tf_http_answer(c->call, failure(c, TF_REGISTRY_UNAVAILABLE));
+    }
+}
+
+/* A removal has withdrawn the peer's groups. A replacement that names others must not bring them back. */
+static tf_err ask_registry(change *c)
+{
+    tf_registry_node *registry = c->registrar->registry;
+    tf_registry_peer peer;
+    if (c->request.replaces && c->request.groups.count > 0 &&
+        tf_registry_find_removed(tf_registry_node_rows(registry), c->request.name, &peer) &&
+        !tf_registry_groups_include(&c->request.groups, &peer.groups)) {
+        const tf_registry_request reset = {.verb = TF_REGISTRY_SET_GROUPS, .name = c->request.name, .replaces = true};
+        return tf_registry_node_request(registry, &reset, on_groups_reset, c);
+    }
+    return tf_registry_node_request(registry, &c->request, on_answer, c);
 }
 
 static tf_http_reply submit(const change *draft, const tf_http_request *request)
@@ -193,7 +267,7 @@ static tf_http_reply submit(const change *draft, const tf_http_request *request)
     *c = *draft;
     c->call = request->call;
     c->request.name = tf_slice_str(c->name);
-    tf_err err = tf_registry_node_request(c->registrar->registry, &c->request, on_answer, c);
+    tf_err err = ask_registry(c);
     if (err != TF_OK) {
         release(c);
         return tf_registrar_error("503 Service Unavailable", "busy", "the relay is busy (%s); try again",
@@ -271,6 +345,9 @@ tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request)
     if (problem != NULL) {
         return BAD_REQUEST("%s", problem);
     }
+    if (c.request.replaces && c.request.groups.count > 0 && !tf_registry_node_is_loaded(r->registry)) {
+        return tf_registrar_unavailable(r);
+    }
     if (!r->listens) {
         return BAD_REQUEST("the relay has no listener, so no peer can enroll at it; invite at a relay that listens");
     }
@@ -304,6 +381,20 @@ tf_http_reply tf_registrar_remove(void *front, const tf_http_request *request)
     change c = {.registrar = front, .request = {.verb = TF_REGISTRY_REMOVE}};
     if (!copy_name(c.name, tf_http_parameter(request, "name", room))) {
         return BAD_REQUEST("%s", tf_registry_outcome_text(TF_REGISTRY_NAME_INVALID));
+    }
+    return submit(&c, request);
+}
+
+tf_http_reply tf_registrar_set(void *front, const tf_http_request *request)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    change c = {.registrar = front, .request = {.verb = TF_REGISTRY_SET_GROUPS}};
+    if (!copy_name(c.name, tf_http_parameter(request, "name", room))) {
+        return BAD_REQUEST("%s", tf_registry_outcome_text(TF_REGISTRY_NAME_INVALID));
+    }
+    const tf_slice groups = tf_http_parameter(request, "groups", room);
+    if (groups.len == 0 || (!tf_slice_eq(groups, tf_slice_str(",")) && !read_groups(&c.request.groups, groups))) {
+        return BAD_REQUEST("groups: expected at most 16 names, separated by commas, or a lone comma for none");
     }
     return submit(&c, request);
 }

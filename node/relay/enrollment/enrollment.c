@@ -3,9 +3,14 @@
 #include <strings.h>
 
 #include "node/base/text_in.h"
+#include "node/fleet/holders.h"
 #include "node/fleet/presence_node.h"
+#include "node/hub/hub_table.h"
 #include "node/relay/enrollment/internal.h"
+#include "node/relay/enrollment/rollback.h"
+#include "node/relay/enrollment/shedding.h"
 #include "node/runtime/acceptor.h"
+#include "node/runtime/inspect.h"
 
 /* -- addresses ----------------------------------------------------------------------------------------------------- */
 
@@ -108,7 +113,23 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
         .host = host, .admitter = host->admitter, .registry = host->registry, .store = host->config->store.kind};
     choose_listener(r);
     publish_address(r);
-    return TF_OK;
+    r->is_shared = tf_hub_is_shared(tf_node_inspect(host->node).hub);
+    if (!r->is_shared) {
+        return TF_OK;
+    }
+    r->holders = tf_holders_new(host->node, host->registry, host->presence);
+    r->shedding = tf_shedding_new(host->node, host->admitter);
+    r->rollback = tf_rollback_new(host);
+    return r->holders != NULL && r->shedding != NULL && r->rollback != NULL ? TF_OK : TF_ERR_NOMEM;
+}
+
+static void free_front(void *front)
+{
+    tf_registrar *r = front;
+    tf_holders_free(r->holders);
+    tf_shedding_free(r->shedding);
+    tf_rollback_free(r->rollback);
+    free(r);
 }
 
 static tf_err reload(void *front, bool is_accepted)
@@ -122,9 +143,13 @@ static tf_err reload(void *front, bool is_accepted)
 }
 
 static const tf_front_route routes[] = {
-    {TF_ROUTE_INVITE, true, tf_registrar_invite}, {TF_ROUTE_INVITATIONS, false, tf_registrar_list_invitations},
-    {TF_ROUTE_REVOKE, true, tf_registrar_revoke}, {TF_ROUTE_ENROLLED, false, tf_registrar_list_peers},
-    {TF_ROUTE_REMOVE, true, tf_registrar_remove}, {0},
+    {TF_ROUTE_INVITE, true, tf_registrar_invite},
+    {TF_ROUTE_INVITATIONS, false, tf_registrar_list_invitations},
+    {TF_ROUTE_REVOKE, true, tf_registrar_revoke},
+    {TF_ROUTE_ENROLLED, false, tf_registrar_list_peers},
+    {TF_ROUTE_REMOVE, true, tf_registrar_remove},
+    {TF_ROUTE_SET, true, tf_registrar_set},
+    {0},
 };
 
 const tf_front_kind tf_enrollment_front = {.name = "enrollment",
@@ -133,4 +158,4 @@ const tf_front_kind tf_enrollment_front = {.name = "enrollment",
                                            .status = tf_registrar_status,
                                            .metrics = tf_registrar_metrics,
                                            .routes = routes,
-                                           .free = free};
+                                           .free = free_front};

@@ -14,15 +14,21 @@
 #define TF_ROUTE_REVOKE "/api/v1/invitations/revoke" /* POST; invitation */
 #define TF_ROUTE_ENROLLED "/api/v1/enrolled"
 #define TF_ROUTE_REMOVE "/api/v1/enrolled/remove" /* POST; name */
+#define TF_ROUTE_SET "/api/v1/enrolled/set"       /* POST; name, groups (a lone comma for none) */
 
 #define TF_INVITE_LIFETIME (TF_SECOND * 3600 * 24)
 #define TF_INVITE_USES_MAX 1000000u
 #define TF_INVITATION_ID_TEXT_MAX 17u
+#define TF_RESTORE_WARNING                                                                                             \
+    "later removals, changes of groups, revocations and uses of tickets are undone; repeat `peer rm` and `peer set`, " \
+    "and invite later peers again"
 
 extern const tf_front_kind tf_enrollment_front;
 /* For the host's admitter. It reserves the names of the [peer] sections. */
 tf_admitter_owner tf_registrar_owner(tf_front_host *host);
 
+/* NULL: out of memory. */
+json_t *tf_registrar_invitation_json(const tf_registry_invitation *invitation);
 /* Returns `out`. */
 const char *tf_invitation_id_text(uint64_t id, char out[TF_INVITATION_ID_TEXT_MAX]);
 /* Reads that text, or takes the id from a ticket. */

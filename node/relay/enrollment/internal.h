@@ -12,6 +12,10 @@ typedef struct tf_registrar {
     tf_config_store_kind store;
     bool listens;
     tf_endpoint listener; /* port 0: none that peers can dial */
+    bool is_shared;       /* the store; otherwise the rest is NULL */
+    struct tf_holders *holders;
+    struct tf_shedding *shedding;
+    struct tf_rollback *rollback;
 } tf_registrar;
 
 /* -- enrollment.c -- */
@@ -25,14 +29,14 @@ const tf_endpoint *tf_registrar_address(const tf_registrar *r);
 tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_revoke(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_remove(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_set(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_list_peers(void *front, const tf_http_request *request);
 tf_http_reply tf_registrar_list_invitations(void *front, const tf_http_request *request);
 
 /* -- report.c -- */
 
-/* These two return NULL if memory runs out. */
+/* NULL: out of memory. */
 json_t *tf_registrar_peer_json(const tf_registrar *r, tf_registry_peer peer);
-json_t *tf_registrar_invitation_json(const tf_registry_invitation *invitation);
 tf_http_reply tf_registrar_error(const char *status, const char *code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* The error for a registry that cannot be read or written now. */

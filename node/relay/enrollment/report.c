@@ -3,6 +3,7 @@
 #include <stdarg.h>
 
 #include "handshake/node_id.h"
+#include "node/fleet/presence_node.h"
 #include "node/relay/enrollment/internal.h"
 #include "node/runtime/inspect.h"
 
@@ -37,16 +38,22 @@ static bool is_connected(const tf_node *node, const tf_node_id *key)
 json_t *tf_registrar_peer_json(const tf_registrar *r, tf_registry_peer peer)
 {
     char invitation[TF_INVITATION_ID_TEXT_MAX];
-    bool connected = is_connected(r->host->node, &peer.key);
+    tf_presence_holder elsewhere;
+    bool connected =
+        is_connected(r->host->node, &peer.key) || tf_presence_node_holder(r->host->presence, &peer.key, &elsewhere);
     tf_registry_node_freshen(r->registry, &peer);
     for (char *c = peer.software; *c != '\0'; c++) { /* the peer chose it */
         *c = (char)(*c >= ' ' && *c <= '~' ? *c : '?');
     }
-    return json_pack("{si ss so so ss sb sI sI ss}", "v", 1, "name", peer.name, "id", id_json(&peer.key), "groups",
+    tf_key_changes changes;
+    tf_admitter_key_changes(r->admitter, &changes);
+    json_t *needs_key =
+        changes.count > 0 ? json_boolean(tf_admitter_needs_previous_key(r->admitter, &changes, &peer.key)) : NULL;
+    return json_pack("{si ss so so ss sb sI sI ss so*}", "v", 1, "name", peer.name, "id", id_json(&peer.key), "groups",
                      groups_json(&peer.groups), "software", peer.software, "connected", connected, "enrolled_ms",
                      (json_int_t)peer.enrolled_ms, "last_seen_ms",
                      (json_int_t)(connected ? tf_registry_node_now_ms(r->registry) : peer.seen_ms), "invitation",
-                     tf_invitation_id_text(peer.invitation, invitation));
+                     tf_invitation_id_text(peer.invitation, invitation), "needs_previous_key", needs_key);
 }
 
 json_t *tf_registrar_invitation_json(const tf_registry_invitation *invitation)

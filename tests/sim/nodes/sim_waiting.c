@@ -383,7 +383,36 @@ START_TEST(vehicle_finds_the_only_relay_that_recovers)
     start(&(scenario){"one relay", PUSH, DATABASE_DOWN, 1, SMALL, 0, TWO_RELAYS});
     suffer_for(_i < 2 ? 20 * TF_SECOND : 20 * MINUTE);
     disk_set_weather(w.depots[_i % 2]->config.disk, cluster_now(w.c), &(disk_weather){0});
-    expect_recovery(1, _i < 2 ? 5 * TF_SECOND : 5 * MINUTE);
+    expect_recovery(1, 5 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(vehicle_finds_a_relay_that_restarts_with_its_database)
+{
+    start(&(scenario){"restart", PUSH, DATABASE_DOWN, 1, SMALL, 0, TWO_RELAYS});
+    suffer_for(15 * MINUTE);
+    cluster_kill(w.c, w.depots[1]);
+    pass((tf_time)_i * 101 * TF_SECOND);
+    disk_set_weather(w.depots[1]->config.disk, cluster_now(w.c), &(disk_weather){0});
+    cluster_start(w.c, w.depots[1]);
+    expect_recovery(1, 30 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(idle_vehicle_moves_only_to_a_relay_with_the_database)
+{
+    start(&(scenario){"idle", PULL, DATABASE_DOWN, 1, SMALL, 0, TWO_RELAYS});
+    const tf_peer *peer = w.car->dials[0]->peer;
+    const uint64_t session =
+        tf_connection_inspect(tf_connection_next_of(w.car->node, &w.depots[0]->side.id, NULL)).session;
+    for (unsigned i = 0; i < 2; i++) {
+        set_fault(i == 0);
+        pass(MINUTE);
+        ck_assert_ptr_nonnull(tf_connection_by_session(w.car->node, session));
+    }
+    disk_set_weather(w.depots[0]->config.disk, cluster_now(w.c), &(disk_weather){.failing = true});
+    pass(10 * TF_SECOND);
+    ck_assert(tf_node_id_eq(tf_peer_id(peer), &w.depots[1]->side.id));
 }
 END_TEST
 
@@ -430,7 +459,9 @@ int main(int argc, char **argv)
     tcase_add_test(tests, new_session_does_not_repeat_the_message);
     tcase_add_loop_test(tests, vehicle_finds_the_only_relay_that_recovers, 0, is_quick ? 2 : 4);
     tcase_add_test(tests, stopped_depot_is_dialled_less_often);
+    tcase_add_test(tests, idle_vehicle_moves_only_to_a_relay_with_the_database);
     if (!is_quick) {
+        tcase_add_loop_test(tests, vehicle_finds_a_relay_that_restarts_with_its_database, 0, 4);
         tcase_add_test(tests, one_of_many_stalled_channels_resumes_alone);
         tcase_add_test(tests, message_is_repeated_rarely_if_nothing_else_can_test_the_disk);
         tcase_add_test(tests, wait_of_hours_stays_cheap_and_keeps_its_cause);

@@ -1,0 +1,17 @@
+/* [node] previous_key, and the file `key-history` in the data directory. The file has three node ids, one on each line:
+ * the relay's first, previous and current one. It keeps the first id after previous_key is removed. */
+#ifndef TF_NODE_RELAY_KEY_HISTORY_H
+#define TF_NODE_RELAY_KEY_HISTORY_H
+
+#include "node/sys/keyfile.h"
+#include "node/sys/log.h"
+
+/* Reads the previous key, which must differ from `current` unless that is NULL. The caller frees *out, also after an
+ * error. */
+TF_MUST_CHECK tf_err tf_previous_key_load(tf_identity **out, const char *path, const tf_identity *current,
+                                          char why[TF_WHY_MAX]);
+/* Gives the identity its history, and updates the file. `previous_path` may be "". */
+TF_MUST_CHECK tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, const char *data,
+                                         tf_log *log, char why[TF_WHY_MAX]);
+
+#endif

@@ -1,0 +1,12 @@
+/* The earlier keys of a node whose key was replaced. Each is the node's id if there is none. node.c implements it. */
+#ifndef TF_NODE_RUNTIME_OWN_KEYS_H
+#define TF_NODE_RUNTIME_OWN_KEYS_H
+
+#include "node/twofold.h"
+
+/* The node still answers under this key. */
+const tf_node_id *tf_node_previous_id(const tf_node *node);
+/* Whatever the node stores under its own id, or derives from it, keeps using this one. */
+const tf_node_id *tf_node_first_id(const tf_node *node);
+
+#endif

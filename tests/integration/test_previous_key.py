@@ -1,0 +1,143 @@
+"""A depot gets a new key, and nobody visits a vehicle."""
+# only in: ci extra
+import shutil
+import subprocess
+
+import lib
+import releases
+import reloading
+from depots import DISK, Car, Depot, enroll, on_both_stores, shared
+from lib import until
+from postgres import with_servers
+
+
+def wait_behind(depot, *names):
+    until(lambda: tuple(row["name"] for row in depot.rows("enrolled") if row.get("needs_previous_key")),
+          lambda found: found == names)
+
+
+def exchange(world, car, count):
+    """One more message goes each way, and no earlier one has repeated."""
+    expected = [str(number + 1) for number in range(count)]
+    car.publish(expected[-1])
+    world.twofold("pub", "bob", "cmd/" + car.data, expected[-1]).succeeds()
+    sub = world.twofold("sub", "bob", f"cars/{car.data}/up", "--from", "first", "-n", str(count), "--wait-for-channel")
+    assert sub.ends(lib.OK)[0].decode().split() == car.commands(count) == expected
+
+
+@on_both_stores
+def running_parked_and_unused_vehicles_learn_the_key(world, store):
+    depot = Depot(world, store=store)
+    image, old_uri = depot.invite("--uses", "9"), depot.relay.uri
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    service = reloading.Service(world)
+    running = Car(world, "running", image, service.section + "allow = group:ops@depot\n").connected()
+    parked = Car(world, "parked", image).connected()
+    exchange(world, running, 1)
+    parked.relay.kill()
+    backend = world.twofold("sub", "bob", "cars/running/up", "--from", "first")
+    backend.out.wait_lines(1)
+
+    depot.replace_key()
+    wait_behind(depot, "parked")
+    lines = depot.admin.command("peer", "ls").succeeds().decode().splitlines()
+    assert [line.split()[0] for line in lines if "previous key" in line] == ["parked"]
+    for uri in old_uri, depot.relay.uri:
+        world.pub(uri, "secret", "x", "--routes", "datagram", key="bob").succeeds()
+    parked.start()
+    unused = Car(world, "unused", image).connected()
+    wait_behind(depot)
+    new_image = depot.invite()
+
+    depot.start()
+    parked.start()
+    exchange(world, running, 2)
+    for car in parked, unused, Car(world, "new", new_image).connected():
+        exchange(world, car, 1)
+    backend.out.wait_lines(2)
+    enroll(world, depot.invite("--group", "ops"), "pub").succeeds()
+    service.connect("running@pub")
+    world.pub(old_uri, "secret", "x", key="bob").ends(lib.REFUSED)
+
+
+@on_both_stores
+def released_vehicles_keep_the_old_key_until_they_are_upgraded(world, store):
+    old = releases.binary(world, releases.RELEASE_0_3)
+    depot = Depot(world, store=store)
+    before = Car(world, "before", depot.invite(), program=old).connected()
+    depot.replace_key()
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    for car in before, Car(world, "after", depot.invite(), program=old).connected():
+        exchange(world, car, 1)
+    wait_behind(depot, "after", "before")
+    before.program = lib.TWOFOLD
+    before.start()
+    wait_behind(depot, "after")
+
+
+@with_servers
+def test_vehicles_move_to_a_relay_whose_key_has_changed(world, start):
+    store = shared(start().url)
+    first, second = Depot(world, "first", store), Depot(world, "second", store)
+    image = first.invite("--uses", "9", "--group", "ops")
+    new = Car(world, "new", image).connected()
+    old = Car(world, "old", image, program=releases.binary(world, releases.RELEASE_0_3)).connected()
+    enroll(world, image, "bob").succeeds()
+    second.replace_key()
+    for depot in first, second:
+        wait_behind(depot, "bob", "old")
+    first.relay.kill()
+    for car in new, old:
+        exchange(world, car, 1)
+    second.start()
+    exchange(world, new, 2)
+
+
+def test_vehicle_enrolls_again_after_two_new_keys_and_a_restore(world):
+    depot = Depot(world, store=DISK)
+    image = depot.invite()
+    depot.admin.command("backup", "saved").succeeds()
+    car = Car(world, "car1", image).connected()
+    for _ in range(2):
+        depot.replace_key()
+        wait_behind(depot)
+    depot.relay.kill()
+    shutil.rmtree(world.path("depot/store"))
+    depot.admin.command("restore", "saved").succeeds()
+    car.start()
+    depot.start()
+    until(lambda: depot.names() == ["car1"])
+
+
+def test_spool_follows_its_remote_to_the_new_key(world):
+    depot = Depot(world, store=DISK)
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    depot.relay.kill()
+    command = "pub", "bob", "secret", "--spool", "spool"
+    pub = world.twofold(*command, "spooled-text")
+    until(lambda: subprocess.run(["grep", "-rqs", "spooled-text", world.path("spool")], check=False).returncode == 0)
+    pub.kill()
+    depot.replace_key()
+    world.twofold("pub", "bob", "secret", "first").succeeds()
+    depot.start()
+    world.twofold(*command, "last").ends(lib.OK)
+    assert world.twofold("cat", "bob", "secret").succeeds() == b"first\nspooled-text\nlast\n"
+
+
+def test_stranded_vehicle_says_why(world):
+    depot = Depot(world, store=DISK)
+    car = Car(world, "car1", depot.invite()).connected()
+    depot.start(f"[node]\nkey = {world.key('other')}\n")
+    until(lambda: world.id("other") in (car.admin.status()["enrollments"][0]["reason"] or ""))
+
+
+def test_missing_or_unchanged_previous_key_is_an_error(world):
+    for previous, words in (world.path("missing"), "missing"), (world.key("pub"), "current key"):
+        config = world.write("bad.conf", f"[node]\nkey = {world.key('pub')}\nprevious_key = {previous}\n")
+        for status, *command in (lib.BAD_CONFIG, "check"), (lib.NEGATIVE, "relay", "--listen", "127.0.0.1:0"):
+            err = world.twofold(*command, "-c", config).ends(status)[1]
+            assert "previous_key" in err and words in err, err
+
+
+releases.allow_build_time(globals())
+lib.main(globals())

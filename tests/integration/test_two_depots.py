@@ -1,0 +1,159 @@
+"""Two relays of one PostgreSQL store: cloned keys, a relay without its database, and a restore."""
+# only in: ci extra
+import json
+import signal
+
+import lib
+import postgres
+import releases
+import reloading
+from depots import Car, Depot, enroll, shared
+from lib import until
+from postgres import with_servers
+
+
+class Pair:
+    """Each relay has its own role, so that it can be cut off alone. Tickets name `first` first."""
+
+    def __init__(self, world, start):
+        self.server = start()
+        self.server.sql("CREATE ROLE first SUPERUSER LOGIN; CREATE ROLE second SUPERUSER LOGIN")
+        self.first, self.second = (Depot(world, name, shared(postgres.url(self.server, user=name)))
+                                   for name in ("first", "second"))
+        enroll(world, self.second.invite("--group", "ops"), "alice").succeeds()
+        for depot in self.first, self.second:
+            until(lambda: len(depot.admin.status().get("enrollment", {}).get("relays", ())) == 2)
+        self.ticket = self.first.invite("--uses", "9")
+
+    def cut(self, depot):
+        self.server.sql(f"ALTER ROLE {depot.data} NOLOGIN")
+        self.server.sql(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{depot.data}'")
+        depot.relay.err.wait_for("event=store_not_writable")
+
+    def mend(self, depot):
+        self.server.sql(f"ALTER ROLE {depot.data} LOGIN")
+
+    def on_first(self, make):
+        """Makes a peer while only the first relay answers."""
+        self.second.relay.signal(signal.SIGSTOP)
+        made = make()
+        self.second.relay.signal(signal.SIGCONT)
+        return made
+
+    def conflicts(self):
+        return self.first.relay.events("key_conflict") + self.second.relay.events("key_conflict")
+
+
+def wait_connected(depot, name):
+    until(lambda: any(row["name"] == name and row["state"] == "up" for row in depot.admin.status()["fleet"]["peers"]))
+
+
+@with_servers
+def test_clone_is_refused_by_every_relay(world, start):
+    pair = Pair(world, start)
+    car = pair.on_first(lambda: Car(world, "car1", pair.ticket).connected())
+    wait_connected(pair.second, "car1")
+    clone = car.clone("clone", pair.second.invite())
+    for depot in pair.first, pair.second:
+        depot.relay.err.wait_match("event=hello_refused .*key_in_use")
+    world.twofold("pub", "alice", "cmd/car1", "unlock").succeeds()
+    assert car.commands(1) == ["unlock"]
+    assert pair.conflicts() and not clone.relay.events("session_started")
+    car.relay.kill()
+    clone.connected()
+
+
+@with_servers
+def test_later_of_two_admitted_holders_is_closed(world, start):
+    pair = Pair(world, start)
+    other_ticket = pair.second.invite()
+    car = pair.on_first(lambda: Car(world, "car1", pair.ticket).connected())
+    wait_connected(pair.second, "car1")
+    pair.server.stop()
+    pair.second.relay.err.wait_for("event=store_not_writable")
+    clone = car.clone("clone", other_ticket).connected()
+    pair.server.start()
+    clone.relay.err.wait_match("event=session_closed .*key_in_use")
+    until(pair.conflicts)
+    assert "key_in_use" not in car.relay.err.text()
+
+
+@with_servers
+def test_restart_and_failover_are_no_conflict(world, start):
+    pair = Pair(world, start)
+    car = pair.on_first(lambda: Car(world, "car1", pair.ticket).connected())
+    wait_connected(pair.second, "car1")
+    car.relay.signal(signal.SIGSTOP)  # as after a power cut, its session stays
+    restarted = car.clone("restarted", pair.second.invite()).connected()
+    restarted.publish("one")
+    pair.second.relay.kill()
+    world.twofold("pub", "alice", "cmd/car1", "go").succeeds()
+    assert restarted.commands(1) == ["go"]
+    assert not pair.conflicts() and "key_in_use" not in restarted.relay.err.text()
+
+
+@with_servers
+def test_relay_without_its_database_sheds_its_peers_and_is_named(world, start):
+    old = releases.binary(world, releases.RELEASE_0_3)
+    pair, service = Pair(world, start), reloading.Service(world)
+    enroll(world, pair.first.invite("--group", "ops"), "pub").succeeds()
+    cars = pair.on_first(lambda: [
+        Car(world, "new", pair.ticket).connected(),
+        Car(world, "old", pair.ticket, service.section + "allow = group:ops@depot\n", program=old).connected()])
+    service.connect("old@pub")
+    pair.cut(pair.first)
+    out, err = pair.second.admin.command("peer", "rm", "pub", "--json").ends(lib.OK)
+    assert json.loads(out)["unconfirmed"] == [{"id": pair.first.relay.node, "address": pair.first.relay.address}]
+    assert pair.first.relay.address + " has not confirmed" in err
+    service.wait_reset()
+    for car in cars:
+        world.twofold("pub", "alice", "cmd/" + car.data, "go").succeeds()
+        assert car.commands(1) == ["go"]
+    assert "sent to another relay" in pair.first.admin.status()["enrollment"]["problem"]
+    pair.mend(pair.first)
+    until(lambda: "pub" not in pair.first.names())
+    world.pub(pair.first.relay.uri, "secret", "x", key="alice").succeeds()
+    pair.second.admin.command("peer", "set", "new", "--groups", "a").succeeds()
+    assert pair.first.groups()["new"] == ["a"] and not pair.conflicts()
+    pair.first.relay.signal(signal.SIGTERM)
+    pair.first.relay.ends(lib.OK)
+    pair.second.admin.command("peer", "set", "new", "--groups", "b").succeeds()
+
+
+@with_servers
+def test_peers_stay_until_one_relay_has_the_database_again(world, start):
+    pair, service = Pair(world, start), reloading.Service(world)
+    enroll(world, pair.first.invite("--group", "ops"), "pub").succeeds()
+    config = service.section + "allow = group:ops@depot\n"
+    car = pair.on_first(lambda: Car(world, "car1", pair.ticket, config).connected())
+    for depot in pair.second, pair.first:
+        pair.cut(depot)
+    car.publish("one")
+    pair.second.relay.err.wait_for("cannot reach the store either")
+    service.connect("car1@pub")
+    assert not pair.first.relay.events("shedding_peers") and not car.relay.events("failover")
+    pair.mend(pair.second)
+    sub = world.twofold("sub", "alice", "cars/car1/up", "--from", "first", "-n", "1", "--wait-for-channel")
+    assert sub.ends(lib.OK)[0] == b"one\n"
+
+
+@with_servers
+def test_relay_reports_a_restored_database(world, start):
+    server = start()
+    depot = Depot(world, store=shared(server.url))
+    ticket = depot.invite()
+    opened, = depot.rows("invitations")
+    dump = server.folder + "/dump"
+    postgres.run(postgres.program("pg_dump"), "-Fc", "-f", dump, server.url)
+    enroll(world, ticket, "bob").succeeds()
+    depot.start()
+    assert not depot.relay.events("registry_restored")
+    depot.relay.kill()
+    server.sql("DROP SCHEMA twofold CASCADE")
+    postgres.run(postgres.program("pg_restore"), "-d", server.url, dump)
+    depot.start()
+    depot.relay.err.wait_match(f"event=registry_restored .*undone.*open_tickets=1 invitations={opened['id']}")
+
+
+releases.allow_build_time(globals())
+lib.main(globals())
