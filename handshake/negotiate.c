@@ -205,6 +205,7 @@ tf_err tf_negotiate_accept(const tf_hello *ours, const tf_welcome *welcome, cons
     agree_on_peer(agreed, &ours->offer, &welcome->offer);
     agree_on_welcome(agreed, welcome);
     agreed->features &= ours->offer.features;
+    agreed->is_store_down = welcome->is_store_down;
     agreed->leg = ours->offer.leg;
     agreed->leg.present = ours->offer.leg.present && welcome->offer.leg.present;
     agreed->upstream_only = (agreed->leg.bond && !welcome->offer.leg.bond) ||

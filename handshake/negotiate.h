@@ -20,7 +20,7 @@ typedef struct tf_negotiate_session {
     uint64_t receive_next;    /* the link seq that we expect next */
     uint64_t send_floor;      /* our ring holds send_floor .. send_next - 1 */
     uint64_t send_next;
-    uint64_t new_session; /* acceptor: the id for a session that is not resumed; random, not 0 */
+    uint64_t new_session;  /* acceptor: the id for a session that is not resumed; random, not 0 */
     uint64_t attempt;      /* acceptor: of the HELLO that started the session */
     uint64_t last_counter; /* acceptor: of the last HELLO that was accepted on the leg; 0: none */
 } tf_negotiate_session;
@@ -28,16 +28,16 @@ typedef struct tf_negotiate_session {
 /* The outcome, the same on both ends (seen from each). */
 typedef struct tf_agreed {
     bool dialler;
-    bool sparse;                /* both ends follow L13 */
+    bool sparse; /* both ends follow L13 */
     uint32_t version;
     tf_features features;
     tf_routes routes;
     tf_routes send_routes; /* that may carry our messages */
     tf_routes receive_routes;
-    tf_cipher cipher;                /* this and the next four: when routes contains TF_ROUTES_DATAGRAM */
-    uint64_t local_connection_id;    /* in packets to us */
-    uint64_t remote_connection_id;   /* in packets to the peer */
-    uint16_t remote_port;            /* as tf_datagram_offer */
+    tf_cipher cipher;              /* this and the next four: when routes contains TF_ROUTES_DATAGRAM */
+    uint64_t local_connection_id;  /* in packets to us */
+    uint64_t remote_connection_id; /* in packets to the peer */
+    uint16_t remote_port;          /* as tf_datagram_offer */
     char remote_host[TF_HOST_MAX + 1];
     tf_peer_limits peer_limits; /* what we keep to: the peer's, cut to our own upper bounds */
     tf_peer_limits own_limits;  /* what the peer keeps to */
@@ -51,19 +51,21 @@ typedef struct tf_agreed {
     char peer_software[TF_SOFTWARE_MAX + 1];
     uint64_t generation;
     uint64_t session;
-    bool resumed;       /* false: a new session; what was known of an older one with this instance is over (D14) */
-    bool joined;        /* acceptor: not resumed, but another HELLO of this attempt has started the session */
-    uint64_t peer_next; /* resumed: the peer holds our segments below this */
-    tf_leg_offer leg;   /* the dialler's; `present` only if both ends support legs */
-    bool upstream_only; /* dialler: the acceptor ignores the leg's `bond` and `max_delay_ms` */
+    bool resumed;           /* false: a new session; what was known of an older one with this instance is over (D14) */
+    bool joined;            /* acceptor: not resumed, but another HELLO of this attempt has started the session */
+    uint64_t peer_next;     /* resumed: the peer holds our segments below this */
+    tf_leg_offer leg;       /* the dialler's; `present` only if both ends support legs */
+    bool upstream_only;     /* dialler: the acceptor ignores the leg's `bond` and `max_delay_ms` */
+    bool is_store_down;     /* as in the WELCOME */
+    bool uses_previous_key; /* acceptor: of its own two */
 } tf_agreed;
 
 /* The acceptor's side: theirs is what came, ours the own configuration (with a fresh connection id). Fills in the
  * WELCOME to send and what is agreed. TF_ERR_PEER_VERSION: no version in common; TF_ERR_PEER_REFUSED: no route in common
  * that may carry data in some direction (close with TF_CLOSE_UNSUPPORTED_VERSION, TF_CLOSE_REFUSED). TF_ERR_PEER_REPLAY: a
  * newer HELLO has overtaken this one; close only its stream. */
-TF_MUST_CHECK tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello *ours, const tf_negotiate_session *state,
-                                         tf_welcome *welcome, tf_agreed *agreed);
+TF_MUST_CHECK tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello *ours,
+                                         const tf_negotiate_session *state, tf_welcome *welcome, tf_agreed *agreed);
 
 /* The dialler's side: ours is the HELLO that was sent. TF_ERR_PEER_STATE: an answer that does not fit what was offered
  * or the session; TF_ERR_PEER_VERSION: a version that was not offered. *agreed is written only on TF_OK. */

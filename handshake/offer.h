@@ -43,6 +43,7 @@
     X(ZSTD, 11, "zstd")               /* the dialler asks for compressed messages in both directions */                \
     X(BULK, 12, "bulk")               /* takes the link's bulk sequence */                                             \
     X(BULK_COPIES, 13, "bulk-copies") /* the dialler asks for a copy of bulk on every uplink with a slot */            \
+    X(FAILOVER, 15, "failover")       /* the dialler knows other relays, and is told of an outage of the store */      \
     X(LARGE_META, 5, "large-meta")    /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {
@@ -100,11 +101,11 @@ typedef struct tf_resume {
 
 /* The leg that a stream belongs to (H13). A WELCOME repeats it if the acceptor supports legs. */
 typedef struct tf_leg_offer {
-    uint64_t attempt; /* how many sessions the dialler has started with this peer */
-    uint64_t counter; /* grows with each HELLO of this leg */
-    uint64_t rank;    /* lower is preferred */
-    unsigned id;      /* below TF_LEGS_MAX */
-    unsigned copies;  /* as in tf_link_config */
+    uint64_t attempt;      /* how many sessions the dialler has started with this peer */
+    uint64_t counter;      /* grows with each HELLO of this leg */
+    uint64_t rank;         /* lower is preferred */
+    unsigned id;           /* below TF_LEGS_MAX */
+    unsigned copies;       /* as in tf_link_config */
     uint32_t max_delay_ms; /* as in tf_link_config; 0: none */
     bool bond;             /* as in tf_link_config */
     bool metered;
@@ -122,10 +123,10 @@ typedef struct tf_offer {
     tf_datagram_offer datagram; /* when routes contains TF_ROUTES_DATAGRAM */
     tf_peer_limits limits;
     uint32_t max_unfinished; /* with TF_FEATURE_PARTS: bytes that the peer may reserve for unfinished messages */
-    uint32_t keepalive_ms; /* the longest that the sender will be silent on a route */
+    uint32_t keepalive_ms;   /* the longest that the sender will be silent on a route */
     uint64_t instance;
     bool exclusive;
-    bool join; /* the sender wants to be reached through the receiver */
+    bool join;   /* the sender wants to be reached through the receiver */
     bool sparse; /* follows the rules for sparse traffic (L13); in a WELCOME, both ends do */
     tf_resume resume;
     tf_leg_offer leg;
@@ -141,9 +142,9 @@ typedef struct tf_hello {
 
 typedef struct tf_welcome {
     uint32_t version;
-    uint64_t generation; /* from 1 */
-    uint64_t session;    /* not 0 */
-    tf_offer offer;      /* without offer.resume: a new session */
+    uint64_t generation;               /* from 1 */
+    uint64_t session;                  /* not 0 */
+    tf_offer offer;                    /* without offer.resume: a new session */
     uint8_t store_id[TF_STORE_ID_LEN]; /* of the acceptor's store (H14); all zero: none */
     bool is_store_down;                /* the acceptor cannot reach that store now */
 } tf_welcome;

@@ -230,12 +230,15 @@ tf_library(tf_node
         runtime/node_pipes.c
         runtime/node_policy.c
         runtime/node_rejection.c
+        runtime/outage.c
         runtime/peer.c
+        runtime/place.c
         runtime/remote.c
         runtime/remote_event.c
         runtime/sockets.c
         runtime/stats.c
         runtime/storage.c
+        runtime/store_watch.c
         runtime/vias.c
         runtime/watch.c
         bridge/bridge.c
@@ -245,6 +248,7 @@ tf_library(tf_node
         bridge/push_record.c
         bridge/rule.c
         fleet/admitter.c
+        fleet/holders.c
         fleet/presence.c
         fleet/presence_node.c
         fleet/registry.c

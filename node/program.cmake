@@ -96,7 +96,11 @@ tf_library(tf_daemon
         relay/enrollment/enrollment.c
         relay/enrollment/listing.c
         relay/enrollment/report.c
+        relay/enrollment/roll_call.c
+        relay/enrollment/rollback.c
+        relay/enrollment/shedding.c
         relay/fronts.c
+        relay/key_history.c
         relay/load.c
         relay/moved.c
         relay/policy.c
@@ -146,6 +150,7 @@ tf_program(twofold
         cli/relay_notify.c
         cli/reload.c
         cli/remote.c
+        cli/restored_fleet.c
         cli/serve.c
         cli/status.c
         cli/status_text.c

@@ -7,6 +7,7 @@
 #include "node/cli/report.h"
 #include "node/config/config_relays.h"
 #include "node/relay/fronts.h"
+#include "node/relay/key_history.h"
 #include "node/store/postgres/postgres.h"
 
 typedef struct checker {
@@ -40,6 +41,17 @@ static void check_data(checker *c)
     }
 }
 
+static void check_previous_key(checker *c, const tf_identity *current)
+{
+    char why[TF_WHY_MAX];
+    tf_identity *previous = NULL;
+    if (c->config->previous_key[0] != '\0' &&
+        tf_previous_key_load(&previous, c->config->previous_key, current, why) != TF_OK) {
+        tf_findings_error(&c->found, "[node] previous_key", why);
+    }
+    tf_identity_free(previous);
+}
+
 /* The relay creates a missing key. Its data directory is usually closed to other users, which is no error. */
 static void check_identity(checker *c)
 {
@@ -50,12 +62,14 @@ static void check_identity(checker *c)
     bool named = config->key[0] != '\0';
     (void)snprintf(path, sizeof(path), "%s%s", named ? config->key : config->data, named ? "" : "/key");
     if (named ? is_missing(path) : (config->data[0] == '\0' || access(path, F_OK) != 0)) {
+        check_previous_key(c, NULL);
         return;
     }
     if (tf_keyfile_load(&identity, path, why) != TF_OK) {
         tf_findings_error(&c->found, "[node] key", why);
         return;
     }
+    check_previous_key(c, identity);
     const tf_config_peer *self = tf_config_find_peer(config, tf_identity_node_id(identity));
     if (self != NULL && self->has_uri) {
         (void)tf_why(why, "peer \"%s\" has this relay's own key, so it cannot be dialled", self->name);

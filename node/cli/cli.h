@@ -141,6 +141,9 @@ extern const tf_option tf_status_flags[], tf_reload_flags[], tf_pub_flags[], tf_
     tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[], tf_restore_flags[], tf_store_flags[],
     tf_token_flags[], tf_remote_flags[];
 extern const tf_option tf_enroll_flags[], tf_invite_flags[], tf_peer_flags[];
+struct json_t;
+/* Prints the table of `peer invites`. */
+void tf_cli_print_invitations(const struct json_t *rows);
 const tf_option *tf_relay_options(void);
 /* NULL: the command has no options. */
 const tf_option *tf_options_of(const tf_command *command);
@@ -199,8 +202,8 @@ typedef struct tf_cli {
     tf_time started;
     struct event *signals[3];
     bool interrupted;
-    bool terminated; /* the last time by TERM */
-    unsigned stops;  /* how often */
+    bool terminated;          /* the last time by TERM */
+    unsigned stops;           /* how often */
     const char *waiting_hint; /* ends each waiting notice; may be NULL */
     uint64_t joined_lines;    /* bodies without a newline that --raw has written */
     bool is_joining_judged;

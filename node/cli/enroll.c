@@ -65,6 +65,9 @@ static int report(const enroll *e)
     } else if (e->name != NULL && strcmp(e->name, saved.enrolled) != 0) {
         tf_complain("enroll", "--name was not used: the ticket or an earlier enrollment has named this key");
     }
+    if (tf_is_default_host_name(saved.enrolled)) {
+        tf_complain("enroll", "warning: " TF_DEFAULT_HOST_NAME_WARNING);
+    }
     json_t *line = TF_REPORT(tf_field_if(saved.enrolled[0] != '\0', tf_field_str("name", saved.enrolled)),
                              tf_field_str("remote", e->remote), tf_field_str("uri", text));
     tf_report_print(stdout, line, e->cli.json, "[name?enrolled as {name}; ]saved the remote {remote}\n");

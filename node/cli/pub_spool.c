@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "node/runtime/enrollment.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/named_uri.h"
 
@@ -52,12 +53,16 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
 {
     char why[TF_WHY_MAX] = "";
     tf_spool_stats stats;
-    tf_node_id alternatives[TF_URI_OR_MAX];
+    tf_node_id alternatives[TF_URI_OR_MAX + 1];
     const char *member = tf_target_member_name(&cli->uri); /* the spool belongs to the name, whichever key has it */
     size_t count = member != NULL ? cli->uri.via_count - 1 : cli->uri.alternative_count;
     for (size_t i = 0; i < count; i++) {
         alternatives[i] = member != NULL ? tf_named_member_id(tf_slice_str(member), &cli->uri.via[i + 1].node)
                                          : cli->uri.alternatives[i].node;
+    }
+    const tf_node_id *former = tf_node_former_relay(cli->node, member != NULL ? &cli->uri.via[0].node : &cli->uri.node);
+    if (former != NULL) {
+        alternatives[count++] = member != NULL ? tf_named_member_id(tf_slice_str(member), former) : *former;
     }
     tf_err err = open_directory(s, why);
     if (err == TF_OK) {

@@ -117,6 +117,7 @@ typedef struct tf_config_admin {
 typedef struct tf_config {
     char data[TF_CONFIG_PATH_MAX];
     char key[TF_CONFIG_PATH_MAX];
+    char previous_key[TF_CONFIG_PATH_MAX];
     char name[TF_PEER_NAME_MAX + 1];
     tf_endpoint public_address; /* port 0: not set */
     tf_accept accept;

@@ -31,6 +31,7 @@ static const config_key keys[] = {
     {"data", CONFIG_NODE, CONFIG_TYPE_PATH, IN_CONFIG(data), RESTART,
      .flag = {6, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"}},
     {"key", CONFIG_NODE, CONFIG_TYPE_PATH, IN_CONFIG(key), RESTART},
+    {"previous_key", CONFIG_NODE, CONFIG_TYPE_PATH, IN_CONFIG(previous_key), RESTART},
     {"name", CONFIG_NODE, CONFIG_TYPE_NAME, IN_CONFIG(name),
      .flag = {14, "name", "NAME", "this node's name, unless its ticket has one (default: the host name)"}},
     {"public_address", CONFIG_NODE, CONFIG_TYPE_ENDPOINT, IN_CONFIG(public_address)},

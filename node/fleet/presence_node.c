@@ -437,6 +437,7 @@ void tf_presence_node_set_name(tf_presence_node *p, const char *name)
 void tf_presence_node_drain(tf_presence_node *p)
 {
     p->drain_until = tf_edge_now() + DRAIN_PATIENCE;
+    p->not_before = 0;
     if (p->write_at != TF_NEVER) {
         write_within(p, 0);
     }

@@ -29,6 +29,8 @@ typedef struct tf_table_rules {
      * and after damage to the store so may the rows. */
     uint32_t (*apply)(tf_rows *rows, tf_slice request, int64_t time_ms);
     unsigned watched; /* see tf_rows_new */
+    /* Optional. True for a request that an older release skips, and so can learn of only from a snapshot. */
+    bool (*needs_snapshot)(tf_slice request, uint32_t outcome);
 } tf_table_rules;
 
 typedef struct tf_table_config {
@@ -84,6 +86,10 @@ TF_MUST_CHECK tf_err tf_table_skip(tf_table *table, uint64_t next);
 tf_slice tf_table_wrap(tf_slice request, uint8_t room[TF_TABLE_RECORD_MAX]);
 /* The next message of a snapshot, to be appended in order. Empty: none is due, or `window` are still unread. */
 tf_slice tf_table_compact(tf_table *table, size_t window, uint8_t room[TF_TABLE_RECORD_MAX]);
+/* True while no snapshot covers the last request that needs one. */
+bool tf_table_owes_snapshot(const tf_table *table);
+/* Makes a snapshot due now, unless this replica is writing one. */
+void tf_table_force_snapshot(tf_table *table);
 /* A message of the snapshot may not have been appended. A new one is written later. */
 void tf_table_abort_compaction(tf_table *table);
 /* True once after the table has read a complete snapshot. */

@@ -5,6 +5,7 @@
 #include "node/mqtt/eras_front.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/own_keys.h"
 #include "node/sys/edge_mem.h"
 
 /* The peer whose messages a bridge pulls into this channel. Empty: there is none, or more than one. */
@@ -35,7 +36,7 @@ static tf_slice name_of(const void *ctx, const tf_node_id *key, tf_slice channel
             return tf_slice_str(known->name);
         }
     }
-    bool is_pulled = host->config->bridge_count > 0 && tf_node_id_eq(key, tf_node_get_id(host->node));
+    bool is_pulled = host->config->bridge_count > 0 && tf_node_id_eq(key, tf_node_first_id(host->node));
     return is_pulled ? source_of(host->config, channel) : tf_slice_str("");
 }
 

@@ -5,6 +5,7 @@
 #include "node/hub/hub_table.h"
 #include "node/mqtt/records_rows.h"
 #include "node/runtime/inspect.h"
+#include "node/runtime/own_keys.h"
 
 _Static_assert(TF_MQTT_DIGEST_LEN == SHA256_DIGEST_LENGTH, "the digest is SHA-256");
 
@@ -65,7 +66,8 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
     tf_table_node_config table = {
         .name = name, .rules = {.apply = tf_mqtt_request_apply}, .answered = answered, .settled = settled, .ctx = n};
     tf_mqtt_records_config config = {
-        view.mem, view.id, wake, ctx, {rows, request, digest, n}, .is_sole_relay = !tf_hub_is_shared(view.hub)};
+        view.mem, *tf_node_first_id(node),    wake,
+        ctx,      {rows, request, digest, n}, .is_sole_relay = !tf_hub_is_shared(view.hub)};
     tf_err err = tf_mqtt_records_new(&n->records, &config);
     err = err == TF_OK ? tf_table_node_open(&n->table, node, &table) : err;
     if (err != TF_OK) {

@@ -10,6 +10,7 @@
 #include "node/relay/enrollment/enrollment.h"
 #include "node/relay/fronts.h"
 #include "node/relay/internal.h"
+#include "node/relay/key_history.h"
 #include "node/relay/load.h"
 #include "node/relay/policy.h"
 #include "node/relay/store.h"
@@ -228,10 +229,10 @@ static tf_err load_identity(tf_daemon *r, char why[TF_WHY_MAX])
     if (err == TF_OK) {
         err = tf_keyfile_load_or_create(&r->identity, key_path, tf_edge_rand(), &made, why);
     }
-    if (made) {
+    if (made && r->config->previous_key[0] == '\0') {
         warn_if_store_exists(r, key_path);
     }
-    return err;
+    return err != TF_OK ? err : tf_key_history_load(r->identity, r->config->previous_key, data, r->log, why);
 }
 
 static tf_err make_node(tf_daemon *r, char why[TF_WHY_MAX])

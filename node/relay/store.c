@@ -4,6 +4,7 @@
 
 #include "node/relay/moved.h"
 #include "node/runtime/inspect.h"
+#include "node/runtime/own_keys.h"
 
 tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX], tf_config *config, char why[TF_WHY_MAX])
 {
@@ -54,7 +55,7 @@ void tf_relay_default_realm(tf_config *config, tf_node *node)
     const tf_node_view view = tf_node_inspect(node);
     const tf_store_sharing *sharing = view.store->table->sharing;
     if (sharing == NULL) {
-        tf_node_id_format(&view.id, realm);
+        tf_node_id_format(tf_node_first_id(node), realm);
         return;
     }
     const uint8_t *id = sharing->id(view.store->ctx);

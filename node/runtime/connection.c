@@ -124,6 +124,7 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     offer->exclusive = node->config.exclusive;
     const tf_peer *peer = tf_peer_find(node, to);
     offer->join = tf_peers_join(node, to);
+    offer->features |= peer != NULL && peer->failover != NULL ? TF_FEATURE_FAILOVER : 0u;
     offer->features |= peer != NULL && tf_peer_is_meshed(peer) && !peer->uri.no_direct ? TF_FEATURE_DIRECT : 0u;
 }
 
@@ -335,6 +336,7 @@ tf_err tf_connection_accept(tf_connection **out, tf_node *node, const tf_node_id
                          .session = agreed->session,
                          .agreed = *agreed,
                          .attempt = agreed->leg.attempt,
+                         .started_at = tf_edge_now(),
                          .lost_since = tf_edge_now(),
                          .silent_since = TF_NEVER,
                          .next = node->connections->first};

@@ -21,6 +21,7 @@ struct tf_connection {
     tf_leg *legs;
     tf_agreed agreed; /* in the last handshake of any leg */
     tf_timer timer;
+    tf_time started_at;
     tf_time lost_since;       /* no route carries; TF_NEVER: one does */
     tf_time silent_since;     /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
     tf_time probe_allowed_at; /* on behalf of a refused client */

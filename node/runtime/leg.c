@@ -418,7 +418,7 @@ static tf_err make_keys(tf_leg *leg)
     tf_keys_params params = {.dialler = agreed->dialler,
                              .cipher = agreed->cipher,
                              .version = agreed->version,
-                             .local = *tf_node_get_id(node),
+                             .local = tf_identity_shown_id(tf_stream_ssl(leg->stream)),
                              .remote = leg->connection->peer_id,
                              .session = leg->connection->session,
                              .generation = agreed->generation,

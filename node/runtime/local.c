@@ -3,6 +3,7 @@
 #include "node/runtime/arguments.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_internal.h"
+#include "node/runtime/own_keys.h"
 #include "node/runtime/remote.h"
 
 tf_hub *tf_local_hub_enter(tf_node *node)
@@ -22,8 +23,7 @@ static void on_retry(void *ctx)
 static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_options *options, bool all_rights)
 {
     tf_node *node = local->node;
-    tf_port_config config = {.id = options->origin != NULL ? *options->origin
-                                                           : *tf_identity_node_id(node->config.identity),
+    tf_port_config config = {.id = options->origin != NULL ? *options->origin : *tf_node_first_id(node),
                              .instance = local->instance,
                              .all_rights = all_rights,
                              .counts_requests = true,

@@ -9,6 +9,8 @@
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/linger.h"
 #include "node/runtime/node_pipes.h"
+#include "node/runtime/other_relays.h"
+#include "node/runtime/own_keys.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
 #include "node/runtime/storage.h"
@@ -21,7 +23,7 @@
 
 static bool allow(void *ctx, const tf_node_id *id)
 {
-    return tf_node_allows(ctx, id);
+    return tf_node_allows(ctx, id) || tf_node_is_other_relay(ctx, id);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -232,6 +234,16 @@ const tf_node_id *tf_node_get_id(const tf_node *node)
     return tf_identity_node_id(node->config.identity);
 }
 
+const tf_node_id *tf_node_previous_id(const tf_node *node)
+{
+    return tf_identity_previous_id(node->config.identity);
+}
+
+const tf_node_id *tf_node_first_id(const tf_node *node)
+{
+    return tf_identity_first_id(node->config.identity);
+}
+
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
 /* True: there is more to do. */
@@ -248,6 +260,9 @@ static bool run_hub(tf_node *node)
                      notice->name_len > 0 ? 2 : 1);
     }
     tf_storage_run(node, now);
+    if (node->store.table->sharing != NULL) {
+        tf_outage_review(tf_acceptor_outage(node));
+    }
     return more;
 }
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/runtime/connection.h"
+#include "node/runtime/own_keys.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/watch.h"
 #include "node/sys/named_uri.h"
@@ -22,7 +23,8 @@ struct tf_vias {
 size_t tf_vias_count(const tf_node *node, const tf_target *member)
 {
     for (size_t i = 0; i < member->via_count; i++) {
-        if (tf_node_id_eq(&member->via[i].node, tf_node_get_id(node))) {
+        if (tf_node_id_eq(&member->via[i].node, tf_node_get_id(node)) ||
+            tf_node_id_eq(&member->via[i].node, tf_node_previous_id(node))) {
             return 0;
         }
     }

@@ -14,6 +14,7 @@
 #include "node/sys/target.h"
 
 #define FILE_MAX 16384u
+#define FORMER "# former relay: " /* a comment, because release 0.3 rejects unknown settings */
 #define SUFFIX ".conf"
 #define ALPHANUMERIC "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
@@ -58,6 +59,10 @@ static tf_slice trim(const uint8_t *start, const uint8_t *end)
 /* Returns what is wrong with the line, or NULL. It never quotes the line, which may contain a password. */
 static const char *parse_line(tf_saved_remote *out, tf_slice line)
 {
+    if (line.len > strlen(FORMER) && memcmp(line.data, FORMER, strlen(FORMER)) == 0) {
+        out->has_former =
+            tf_node_id_parse(&out->former, trim(line.data + strlen(FORMER), line.data + line.len)) == TF_OK;
+    }
     if (line.len == 0 || line.data[0] == '#') {
         return NULL;
     }
@@ -301,6 +306,11 @@ static tf_slice format_remote(const tf_saved_remote *remote, char out[FILE_MAX])
     if (remote->identity[0] != '\0') {
         len += snprintf(out + len, FILE_MAX - (size_t)len, "identity = %s\n", remote->identity);
     }
+    if (remote->has_former) {
+        char id[TF_NODE_ID_TEXT_LEN + 1];
+        tf_node_id_format(&remote->former, id);
+        len += snprintf(out + len, FILE_MAX - (size_t)len, FORMER "%s\n", id);
+    }
     if (remote->enrolled[0] != '\0') {
         (void)snprintf(out + len, FILE_MAX - (size_t)len, "enrolled = %s\n", remote->enrolled);
     }
@@ -419,6 +429,10 @@ tf_err tf_remotes_set_relays(const char *name, const tf_relay_list *relays, cons
     tf_relay_list before;
     if (!tf_remotes_find(&remote, &before, name) || remote.enrolled[0] == '\0' || !tf_relay_list_has(&before, via)) {
         return TF_OK;
+    }
+    if (!tf_relay_list_has(relays, via)) {
+        remote.has_former = true;
+        remote.former = *via;
     }
     tf_err err = tf_saved_remote_set_relays(&remote, relays, why);
     return err != TF_OK ? err : tf_remotes_save(name, &remote, why);

@@ -39,6 +39,14 @@ static void check_answer(tf_slice bytes)
     TF_ASSERT(known.count <= TF_TICKET_RELAYS_MAX && tf_relay_list_has(&known, &via));
     TF_ASSERT(!tf_relay_list_refresh(&known, &answer.relays, &via));
     TF_ASSERT(tf_relay_list_uri(&known, "copies=2", uri, NULL) == TF_OK);
+    tf_key_changes learned = {.count = known.count};
+    for (size_t i = 0; i < known.count; i++) {
+        learned.items[i] = (tf_key_change){{{(uint8_t)i}}, known.items[i].node};
+    }
+    tf_key_changes_merge(&learned, &answer.changes, &known);
+    (void)tf_relay_list_follow(&known, &answer.changes);
+    TF_ASSERT(learned.count <= TF_TICKET_RELAYS_MAX &&
+              tf_relay_list_has(&known, tf_key_changes_follow(&answer.changes, &via)));
 }
 
 static void check_carriage(tf_slice value)

@@ -35,6 +35,9 @@ OTHERS = [b"\1\5" + block(2) + struct.pack(">Q", 1 << 20) + text(b"newer"), b"\1
           b"\1\4\0" + text(b"car"), b"\1\2\0\0" + block(1)[:8]]
 INPUTS = {
     "requests": (0, [invite(1, uses=3), enroll(1, 1, b"car"), enroll(1, 3, b"CAR"), *REPLACE, *OTHERS]),
+    "management": (0, [invite(1), enroll(1, 1, b"car"), b"\1\x09\0" + text(b"car") + b"\1" + text(b"ops"),
+                       b"\1\x0a" + block(1) + bytes(8) + text(b"") + text(b"ab"), b"\1\x0b" + block(9) + block(8),
+                       b"\1\x0c\3" + block(1) + block(9) + bytes(24), *OTHERS]),
     "expiry": (0, [invite(1, b"car", lifetime=500), enroll(1, 1), invite(2), enroll(2, 1, b"car")]),
     "snapshot": (9, [PARTS[0], enroll(1, 4, b"van"), PARTS[1], snapshot(3, 2), *REPLACE, *OTHERS]),
     "lost_part": (9, [b"", PARTS[1], snapshot(3, 2), *REPLACE]),

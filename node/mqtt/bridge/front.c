@@ -10,6 +10,7 @@
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/loop.h"
+#include "node/runtime/own_keys.h"
 #include "node/sys/edge_mem.h"
 
 #define START_AGAIN_AFTER TF_SECOND
@@ -316,7 +317,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     tf_node_view view = tf_node_inspect(host->node);
     b->task = (tf_local_task){.run = run, .free = stop_task};
     b->host = host;
-    b->context = (tf_mqtt_bridge_context){.host = host, .view = view, .owner = view.id};
+    b->context = (tf_mqtt_bridge_context){.host = host, .view = view, .owner = *tf_node_first_id(host->node)};
     b->timer_at = TF_NEVER;
     const tf_store_sharing *sharing = view.store->table->sharing;
     if (sharing != NULL) {

@@ -8,6 +8,7 @@
 #ifndef TF_NODE_STORE_BACKUP_H
 #define TF_NODE_STORE_BACKUP_H
 
+#include "node/store/index/db.h"
 #include "node/store/tools/check.h"
 #include "node/store/tools/manifest.h"
 #include "node/sys/why.h"
@@ -18,6 +19,9 @@ typedef struct tf_backup_config {
     bool damaged_too;   /* what can be read is copied although there is damage */
     const tf_mem *mem;
     const tf_rand *rand; /* restore: the new epochs */
+    /* restore, optional: may read the index of the new store, which has all its messages */
+    void (*inspect)(void *ctx, tf_db *db);
+    void *ctx;
 } tf_backup_config;
 
 /* Makes the directory, or takes an empty one. `check` is what was found in the copy. TF_ERR_USAGE: it is not empty, there is

@@ -124,6 +124,9 @@ static tf_err renew_epochs(work *w, const tf_manifest *m, char why[TF_WHY_MAX])
     if (err == TF_OK) {
         err = renew_all(w->to.db, w->config->rand, applied);
     }
+    if (err == TF_OK && w->config->inspect != NULL) {
+        w->config->inspect(w->config->ctx, w->to.db);
+    }
     return err == TF_OK ? tf_folder_finish_db(&w->to, why) : tf_folder_explain(&w->to, err, why);
 }
 
