@@ -403,10 +403,16 @@ static uint64_t waiting_bytes(const tf_source *source)
     return TF_CONST_CONTAINER(source, tf_client_channel, source)->sends.waiting_bytes;
 }
 
+static uint64_t allowance(const tf_source *source)
+{
+    const tf_client_channel *channel = TF_CONST_CONTAINER(source, tf_client_channel, source);
+    return tf_flight_allowance(&channel->sends, tf_client_window(channel->client), channel->client->in_flight);
+}
+
 void tf_client_sends_init(tf_client_channel *channel)
 {
     static const tf_send_handlers handlers = {submit, give_up};
-    static const tf_source_kind kind = {.turn = take_turn, .waiting = waiting_bytes};
+    static const tf_source_kind kind = {.turn = take_turn, .waiting = waiting_bytes, .allowance = allowance};
     tf_send_queue_init(&channel->sends, &handlers);
     channel->sends.retry_limit = channel->client->config.retry_limit;
     channel->sends.transit = channel->client->config.session_timeout;

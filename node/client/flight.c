@@ -1,5 +1,6 @@
 #include "node/client/flight.h"
 
+#include "node/base/send_room.h"
 #include "node/rpc/service.h"
 #include "proto/mp.h"
 
@@ -25,6 +26,13 @@ size_t tf_flight_begin_batch(tf_batch *batch, const tf_source *source, const tf_
         window_left >= 2 * (size_t)TF_BATCH_ITEMS && first->drop_at == 0 && tf_source_may_batch_in_parts(source, size);
     tf_batch_init(batch, is_long ? sizeof(batch->bytes) : size);
     return TF_BATCH_ITEMS;
+}
+
+uint64_t tf_flight_allowance(const tf_send_queue *queue, size_t window, size_t in_flight)
+{
+    const tf_queued *next = tf_send_queue_waiting(queue);
+    size_t usable = window - window / TF_SEND_RESERVE_PART;
+    return next == NULL || in_flight >= usable ? 0 : (uint64_t)(usable - in_flight) * next->size;
 }
 
 tf_flight tf_flight_of(const tf_send_queue *queue, size_t count, tf_queued **room)

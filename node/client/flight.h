@@ -26,6 +26,8 @@ bool tf_flight_may_batch(const tf_conn *conn, size_t window);
 /* Initializes the batch of a source's turn, which begins with `first`, and returns the most sends that it may take.
  * window_left: the free places in the sender's window. The batch must be passed to tf_source_offer. */
 size_t tf_flight_begin_batch(tf_batch *batch, const tf_source *source, const tf_queued *first, size_t window_left);
+/* The allowance of a source (source.h) whose sends are like its next one. `in_flight` counts all that share the window. */
+uint64_t tf_flight_allowance(const tf_send_queue *queue, size_t window, size_t in_flight);
 /* Takes the first `count` waiting sends. `room` holds that many, and lives as long as the flight. */
 tf_flight tf_flight_of(const tf_send_queue *queue, size_t count, tf_queued **room);
 /* Applies a result. If sends remain open, `awaited` now waits for the promise *rest, which is held.

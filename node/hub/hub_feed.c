@@ -574,7 +574,14 @@ static uint64_t subscription_waiting(const tf_source *source)
     return subscription->over.len > 0 ? 0 : tf_channel_estimate(subscription->outlet.channel, subscription->next, UINT64_MAX);
 }
 
-static const tf_source_kind subscription_kind = {.turn = subscription_turn, .waiting = subscription_waiting};
+static uint64_t subscription_allowance(const tf_source *source)
+{
+    const tf_subscription *subscription = TF_CONST_CONTAINER(source, tf_subscription, outlet.source);
+    return subscription->limit > subscription->sent ? subscription->limit - subscription->sent : 0;
+}
+
+static const tf_source_kind subscription_kind = {
+    .turn = subscription_turn, .waiting = subscription_waiting, .allowance = subscription_allowance};
 
 static void init_source(tf_subscription *subscription)
 {

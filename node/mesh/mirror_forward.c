@@ -417,10 +417,17 @@ static uint64_t waiting_bytes(const tf_source *source)
     return TF_CONST_CONTAINER(source, tf_mirror, source)->sends.waiting_bytes;
 }
 
+static uint64_t allowance(const tf_source *source)
+{
+    const tf_mirror *mirror = TF_CONST_CONTAINER(source, tf_mirror, source);
+    return tf_flight_allowance(&mirror->sends, FORWARDS_MAX, mirror->call.home->forwards_in_flight);
+}
+
 void tf_mirror_sends_init(tf_mirror *mirror)
 {
     static const tf_send_handlers handlers = {submit, give_up};
-    static const tf_source_kind kind = {.turn = take_turn, .waiting = waiting_bytes, .held = held};
+    static const tf_source_kind kind = {
+        .turn = take_turn, .waiting = waiting_bytes, .allowance = allowance, .held = held};
     tf_send_queue_init(&mirror->sends, &handlers);
     tf_list_init(&mirror->send_calls);
     mirror->source.kind = &kind;

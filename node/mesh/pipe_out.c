@@ -146,6 +146,21 @@ static void update_source(tf_pipe *pipe)
     }
 }
 
+/* Each message of a backlog costs a join, so on a slow link it spans several turns. */
+static size_t data_size(const tf_pipe *pipe, size_t size)
+{
+    const tf_source *source = &pipe->source;
+    if (tf_source_offered(source).len > 0) {
+        return tf_source_offered(source).len;
+    }
+    if (pipe->output.len <= size + size / 4) {
+        return SIZE_MAX; /* a short rest would cost a message of its own */
+    }
+    bool is_long =
+        !is_circuit(pipe) && tf_link_prefers_bulk(source->conn->link) && tf_source_may_batch_in_parts(source, size);
+    return is_long ? TF_BATCH_LARGE : size - DATA_ENVELOPE;
+}
+
 /* Reports take turns too, because a relay sends one for each that it receives. */
 static tf_err take_turn(tf_source *source, size_t size)
 {
@@ -156,8 +171,7 @@ static tf_err take_turn(tf_source *source, size_t size)
     } else if (pipe->uplink_due) {
         err = send_uplink(pipe);
     } else if (has_data(pipe)) {
-        bool fits = pipe->output.len <= size + size / 4; /* a short rest would cost a message of its own */
-        err = send_data(pipe, fits ? SIZE_MAX : size - DATA_ENVELOPE);
+        err = send_data(pipe, data_size(pipe, size));
     }
     update_source(pipe);
     if (!has_data(pipe) && (pipe->output_ended || pipe->info.state == TF_PIPE_FAILED)) {
@@ -173,7 +187,14 @@ static uint64_t count_waiting(const tf_source *source)
     return len < TF_PIPE_BUFFER ? len : 2 * len;
 }
 
-const tf_source_kind tf_pipe_source_kind = {.turn = take_turn, .waiting = count_waiting, .is_opaque = true};
+static uint64_t count_credit(const tf_source *source)
+{
+    const tf_pipe *pipe = TF_CONST_CONTAINER(source, tf_pipe, source);
+    return pipe->send_limit - pipe->sent;
+}
+
+const tf_source_kind tf_pipe_source_kind = {
+    .turn = take_turn, .waiting = count_waiting, .allowance = count_credit, .is_opaque = true};
 
 static tf_err send_abort(tf_pipe *pipe)
 {

@@ -2,6 +2,11 @@
 
 #include "node/rpc/service.h"
 
+/* A join in packets of its own costs about 300 bytes with its acks. A group makes that a hundredth. */
+#define GROUP_SEGMENTS 24u
+#define GROUP_SPAN_MAX (500 * TF_MS)
+#define GROUP_SPAN_MIN (25 * TF_MS) /* the joins of a fast uplink must not fill a slow one, which gets their copies */
+
 typedef enum step { UNSENT, TAIL, UNACKED, READY } step;
 
 typedef struct paced {
@@ -165,14 +170,36 @@ void tf_pacing_clear(tf_conn *conn)
     }
 }
 
-tf_err tf_pacing_advance(tf_conn *conn)
+/* It needs no timer, because the backlog's next ack brings another run. */
+static bool is_group_due(const tf_conn *conn, uint64_t acked)
+{
+    tf_time span = conn->rpc->now - conn->pacing.grouped_at;
+    if (span < GROUP_SPAN_MIN) {
+        return false;
+    }
+    const tf_list_node *end = &conn->pacing.unacked.head;
+    for (tf_list_node *node = end->next; node != end; node = node->next) {
+        const paced *p = TF_CONTAINER(node, paced, in_step);
+        if (p->position > acked) {
+            break;
+        }
+        if (p->prepared.join != TF_JOIN_IN_GROUP || acked - p->position >= GROUP_SEGMENTS) {
+            return true;
+        }
+    }
+    return span >= GROUP_SPAN_MAX;
+}
+
+tf_err tf_pacing_advance(tf_conn *conn, bool has_backlog)
 {
     tf_pacing *pacing = &conn->pacing;
     uint64_t acked = tf_link_bulk_acked(conn->link);
     for (paced *p; (p = first_in(&pacing->admitted)) != NULL && p->position <= acked;) {
         free_paced(conn, p);
     }
-    for (paced *p; (p = first_in(&pacing->unacked)) != NULL && p->position <= acked;) {
+    bool is_due = !has_backlog || is_group_due(conn, acked);
+    for (paced *p; is_due && (p = first_in(&pacing->unacked)) != NULL && p->position <= acked;) {
+        pacing->grouped_at = conn->rpc->now;
         set_ready(conn, p);
     }
     for (paced *p; (p = first_in(&pacing->tails)) != NULL;) {
@@ -181,12 +208,11 @@ tf_err tf_pacing_advance(tf_conn *conn)
             return err == TF_ERR_AGAIN ? TF_OK : err;
         }
         p->position = tf_link_bulk_next(conn->link);
-        if (p->prepared.is_prompt) {
-            set_ready(conn, p);
-        } else {
-            p->step = UNACKED;
-            tf_list_remove(&p->in_step);
-            tf_list_append(&pacing->unacked, &p->in_step);
+        p->step = UNACKED;
+        tf_list_remove(&p->in_step);
+        tf_list_append(&pacing->unacked, &p->in_step);
+        if (p->prepared.join == TF_JOIN_AT_ONCE) {
+            tf_pacing_skip_acks(conn); /* earlier bodies arrive before this one */
         }
     }
     return TF_OK;

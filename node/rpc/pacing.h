@@ -11,11 +11,18 @@
 #include "node/router/deferred.h"
 #include "node/rpc/transfer.h"
 
+/* When a message follows its body. */
+typedef enum tf_join_time {
+    TF_JOIN_AT_ONCE,
+    TF_JOIN_ON_ACK,
+    TF_JOIN_IN_GROUP /* a little later during a backlog, so that joins and their answers share packets */
+} tf_join_time;
+
 /* What a turn leaves to be done for its message. */
 typedef struct tf_prepared {
     tf_transfer *transfer; /* NULL: the message goes whole */
     uint64_t stream;
-    bool is_prompt; /* it follows its bytes without waiting for their ack */
+    tf_join_time join;
 } tf_prepared;
 
 /* To be embedded. */
@@ -26,6 +33,7 @@ typedef struct tf_pacing {
     tf_list ready;     /* and first in their queues */
     tf_list admitted;  /* before their bytes were acked */
     size_t main_bytes; /* that prepared messages will add to the main sequence */
+    tf_time grouped_at; /* when acked messages were last made ready */
 } tf_pacing;
 
 extern const tf_pacer tf_conn_pacer;
@@ -34,7 +42,7 @@ void tf_pacing_init(tf_pacing *pacing);
 /* The router has removed all deferred messages. */
 void tf_pacing_clear(tf_conn *conn);
 /* Sends tails and notes acks. Errors are those of tf_link_send_bulk, except TF_ERR_AGAIN. */
-TF_MUST_CHECK tf_err tf_pacing_advance(tf_conn *conn);
+TF_MUST_CHECK tf_err tf_pacing_advance(tf_conn *conn, bool has_backlog);
 bool tf_pacing_has_one_unacked(const tf_pacing *pacing);
 /* The messages that wait for an ack stop waiting. */
 void tf_pacing_skip_acks(tf_conn *conn);

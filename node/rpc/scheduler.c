@@ -55,10 +55,15 @@ static bool may_be_bulk(const tf_conn *conn, size_t len)
     return len > TF_BULK_MIN && len + TF_BODY_OVERHEAD <= most && tf_link_prefers_bulk(conn->link);
 }
 
+static size_t main_load(const tf_conn *conn)
+{
+    return tf_link_main_unacked(conn->link) + tf_session_out_bytes(conn->session) + conn->pacing.main_bytes;
+}
+
 /* Live traffic has become a load: its copies would fill the only uplink, or it would hold up a failover to another. */
 static bool is_main_crowded(const tf_conn *conn)
 {
-    size_t load = tf_link_main_unacked(conn->link) + tf_session_out_bytes(conn->session) + conn->pacing.main_bytes;
+    size_t load = main_load(conn);
     return load > MAIN_LOAD_MIN &&
            load > (tf_link_has_one_uplink(conn->link) ? tf_link_get_capacity(conn->link).budget / 2 : MAIN_LOAD_MAX);
 }
@@ -384,6 +389,17 @@ tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len)
     return needs_turn(conn, len) ? TF_PACE_LATER : TF_PACE_NOW;
 }
 
+/* Waiting for the ack doubles the round trip that a window must cover, so a source that is short of window hurries. */
+static tf_join_time join_time(const tf_source *source, size_t len)
+{
+    const tf_link *link = source->conn->link;
+    if (source->is_prompt || tf_list_has(&source->in_fresh) ||
+        (source->kind->allowance != NULL && source->kind->allowance(source) < tf_link_get_capacity(link).budget / 2)) {
+        return tf_link_has_one_uplink(link) ? TF_JOIN_AT_ONCE : TF_JOIN_ON_ACK;
+    }
+    return len <= TF_BATCH_LARGE + ACTIVITY_FIELDS_MAX ? TF_JOIN_IN_GROUP : TF_JOIN_ON_ACK;
+}
+
 tf_prepared tf_scheduler_hand_over(tf_conn *conn, size_t len)
 {
     tf_scheduler *s = &conn->scheduler;
@@ -391,8 +407,7 @@ tf_prepared tf_scheduler_hand_over(tf_conn *conn, size_t len)
     tf_prepared prepared = {.stream = source != NULL ? s->stream : TF_STREAM_NONE};
     if (source != NULL && is_finishing(s, len)) {
         prepared.transfer = s->finishing;
-        prepared.is_prompt =
-            (source->is_prompt || tf_list_has(&source->in_fresh)) && tf_link_has_one_uplink(conn->link);
+        prepared.join = join_time(source, len);
         s->finishing = NULL;
     }
     s->deferred += prepared.transfer != NULL ? tf_transfer_left(prepared.transfer) : len;
@@ -672,7 +687,7 @@ static tf_err advance_deferred(tf_conn *conn)
     if (tf_list_is_empty(&conn->pacing.all)) {
         return TF_OK;
     }
-    tf_err err = tf_pacing_advance(conn);
+    tf_err err = tf_pacing_advance(conn, conn->scheduler.order.count > 0);
     if (conn->scheduler.order.count == 0 && tf_link_has_one_uplink(conn->link) &&
         (tf_pacing_has_one_unacked(&conn->pacing) || has_room(conn))) {
         tf_pacing_skip_acks(conn);
@@ -694,6 +709,22 @@ void tf_conn_flush_deferred(tf_conn *conn, tf_time now)
     }
 }
 
+/* After a failover, bulk that is being resent can take the whole budget for seconds. The main sequence still moves. */
+static tf_turn next_turn(tf_conn *conn, size_t quantum)
+{
+    tf_turn_order *order = &conn->scheduler.order;
+    bool room = has_room(conn);
+    if (room || tf_link_bulk_acked(conn->link) == tf_link_bulk_next(conn->link)) {
+        return tf_turn_order_next(order, quantum, room);
+    }
+    tf_turn urgent = tf_turn_order_next_urgent(order);
+    if (urgent.source != NULL && !tf_link_has_one_uplink(conn->link) && !is_main_crowded(conn)) {
+        return urgent;
+    }
+    tf_turn_order_refund(order, main_load(conn));
+    return tf_turn_order_next(order, quantum, false);
+}
+
 tf_err tf_scheduler_run(tf_conn *conn, bool *more)
 {
     tf_scheduler *s = &conn->scheduler;
@@ -706,7 +737,7 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
     }
     size_t piece = s->order.count > 0 ? piece_size(conn) : 0;
     while (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
-        s->turn = tf_turn_order_next(&s->order, min_size(piece, QUANTUM_MAX), has_room(conn));
+        s->turn = next_turn(conn, min_size(piece, QUANTUM_MAX));
         if (s->turn.source == NULL) {
             break;
         }

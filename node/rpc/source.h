@@ -18,6 +18,8 @@ typedef struct tf_source_kind {
     tf_err (*turn)(tf_source *source, size_t size);
     /* An estimate of all bytes that it has to send, in constant time. A source that wakes with few goes first. */
     uint64_t (*waiting)(const tf_source *source);
+    /* Optional. About how many more bytes its window or credit allows. Asked in its turn, before the message counts. */
+    uint64_t (*allowance)(const tf_source *source);
     /* Optional. Called when it becomes held, so that it can give back shared limits. It may sleep or be freed. */
     void (*held)(tf_source *source);
     /* Optional. True: its unfinished message is no longer needed, so it gets a turn instead of sending a part. */

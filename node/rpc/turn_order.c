@@ -112,6 +112,18 @@ tf_turn tf_turn_order_next(tf_turn_order *order, size_t quantum, bool has_room)
     return (tf_turn){is_fresh ? fresh : first_in_round(c, quantum), rank, is_fresh, .is_outranked = rank > top};
 }
 
+tf_turn tf_turn_order_next_urgent(const tf_turn_order *order)
+{
+    return (tf_turn){.source = first_fresh(&order->classes[0], TF_FRESH_LEVELS), .is_fresh = true};
+}
+
+void tf_turn_order_refund(tf_turn_order *order, size_t unacked)
+{
+    if (order->overdrawn > unacked) {
+        order->overdrawn = unacked;
+    }
+}
+
 static void charge_classes(tf_turn_order *order, const tf_turn *turn, int64_t bytes)
 {
     for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {

@@ -41,6 +41,10 @@ void tf_turn_order_add(tf_turn_order *order, tf_source *source, uint64_t waiting
 void tf_turn_order_remove(tf_turn_order *order, tf_source *source);
 /* Without room, only fresh sources with a small message get turns, for a few quanta in all. */
 tf_turn tf_turn_order_next(tf_turn_order *order, size_t quantum, bool has_room);
+/* A turn for the first fresh source of class high, if there is one. */
+tf_turn tf_turn_order_next_urgent(const tf_turn_order *order);
+/* At most that many bytes of the overdraft are still on their way. */
+void tf_turn_order_refund(tf_turn_order *order, size_t unacked);
 void tf_turn_order_charge(tf_turn_order *order, const tf_turn *turn, size_t bytes);
 
 #endif
