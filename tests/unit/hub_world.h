@@ -59,6 +59,7 @@ typedef struct world {
     uint32_t max_message;
     bool relay; /* the dialler has the relay right */
     uint32_t max_in_flight; /* told to clients; 0: the hub's */
+    bool bulk;              /* the features "bulk", "parts" and "compact" */
     bool raw_batches; /* raw ends have the feature "batch" too */
     uint8_t raw_id; /* number of the node id of raw ends; 0: 99 */
 } world;
@@ -135,6 +136,8 @@ static inline tf_conn *world_make(world *w, world_end *end, const world_end *pee
                                    .recv_max_message = w->max_message,
                                    .keepalive = TF_KEEPALIVE,
                                    .peer_keepalive = TF_KEEPALIVE};
+    config.link.bulk = config.link.compact = w->bulk;
+    config.parts_limit = config.peer_parts_limit = w->bulk ? 8u << 20 : 0;
     config.session = (tf_session_config){.side = side,
                                          .local = limits,
                                          .remote = limits,
