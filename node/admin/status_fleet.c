@@ -73,6 +73,7 @@ json_t *tf_status_fleet(const tf_fleet *fleet, const tf_status_query *query)
         {"backlog", fleet->backlog},
         {"waiting", fleet->waiting},
         {"lost", fleet->lost},
+        {"lost_recently", fleet->losing},
         {"full", fleet->stores[TF_REPORTED_FULL]},
         {"damaged", fleet->stores[TF_REPORTED_DAMAGED]},
         {"key_conflicts", fleet->key_conflicts},
@@ -141,11 +142,11 @@ json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row)
                                "state", tf_fleet_state_name(row->state), "reason", row->session.reason, "joined",
                                row->session.has_joined, "key_conflict", row->has_key_conflict, "uplinks",
                                uplinks_json(&row->session), "last_seen_ms", (json_int_t)row->seen_ms);
-    (void)json_object_update_new(object, json_pack("{so? sI sI ss? so?}", "relay",
-                                                   row->relay != NULL ? relay_name(&row->relay->relay) : NULL,
-                                                   "waiting", (json_int_t)row->waiting, "lost", (json_int_t)row->lost,
-                                                   "store", stores[report->store], "clock_offset_seconds",
-                                                   row->facts.clock_s != 0 ? json_integer(row->facts.clock_s) : NULL));
+    (void)json_object_update_new(
+        object, json_pack("{so? sI sI sb ss? so?}", "relay", row->relay != NULL ? relay_name(&row->relay->relay) : NULL,
+                          "waiting", (json_int_t)row->waiting, "lost", (json_int_t)row->lost, "lost_recently",
+                          row->has_lost_recently, "store", stores[report->store], "clock_offset_seconds",
+                          row->facts.clock_s != 0 ? json_integer(row->facts.clock_s) : NULL));
     tf_status_add_report(object, (tf_peer_report){report->backlog, row->facts.has_report, report->stalled > 0},
                          report->stalled > 0 ? report->reason : "");
     return object;

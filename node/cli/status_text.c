@@ -287,6 +287,7 @@ static void print_fault_counts(const json_t *fleet, FILE *out)
     static const char *const faults[][2] = {{"key_conflicts", "with a key used twice"},
                                             {"damaged", "damaged"},
                                             {"full", "full"},
+                                            {"lost_recently", "with losses in the last day"},
                                             {"wrong_clocks", "with a wrong clock"},
                                             {"refused_count", "refused"}};
     const char *before = "\n  problems: ";

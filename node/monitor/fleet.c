@@ -5,13 +5,14 @@
 
 #include "node/fleet/presence_node.h"
 #include "node/fleet/registry_node.h"
-#include "node/hub/hub_table.h"
+#include "node/hub/hub_push.h"
 #include "node/monitor/waiting.h"
 #include "node/runtime/inspect.h"
 
-#define SIGHTING_DELAY_MS 90000   /* a sighting can reach the registry this much later */
-#define CONFLICT_SHOWN_MS 3600000 /* a second node that runs is refused again much sooner */
-#define DAY_MS 86400000           /* for signs that recur only when a vehicle is driven again */
+#define SIGHTING_DELAY_MS 90000      /* a sighting can reach the registry this much later */
+#define CONFLICT_SHOWN_MS 3600000    /* a second node that runs is refused again much sooner */
+#define LOST_MAX ((uint64_t)1 << 36) /* the sum of 100,000 stays exact in Prometheus, whatever a peer claims */
+#define DAY_MS 86400000              /* for signs that recur only when a vehicle is driven again */
 
 const char *tf_fleet_state_name(tf_fleet_state state)
 {
@@ -57,7 +58,7 @@ static void list_relays(const tf_sightings *s, tf_fleet *out)
             out->relays[out->relay_count++].relay = relay;
         }
     }
-    const size_t count = out->is_loaded && tf_hub_is_shared(tf_node_inspect(s->node).hub)
+    const size_t count = out->is_loaded && tf_hub_has_older_relays(tf_node_inspect(s->node).hub)
                              ? tf_registry_relays(tf_registry_node_rows(s->registry), out->now_ms, registered)
                              : 0;
     for (const tf_registry_relay *r = registered; r < registered + count; r++) {
@@ -146,10 +147,14 @@ static tf_fleet_row make_row(const tf_sightings *s, const tf_fleet *fleet, const
 {
     tf_presence_peer peer;
     tf_presence_node_find_peer(s->presence, &enrolled->key, &peer);
+    const tf_push_totals pushes = tf_hub_push_totals(tf_node_inspect(s->node).hub, &enrolled->key);
     tf_fleet_row row = {.id = enrolled->key,
                         .facts = peer.facts,
                         .seen_ms = enrolled->seen_ms,
-                        .has_key_conflict = is_recent(fleet, peer.facts.conflict_ms, CONFLICT_SHOWN_MS)};
+                        .lost = pushes.lost < LOST_MAX ? pushes.lost : LOST_MAX,
+                        .has_lost_recently = is_recent(fleet, pushes.lost_ms, DAY_MS),
+                        .has_key_conflict = is_recent(fleet, peer.facts.conflict_ms, CONFLICT_SHOWN_MS) ||
+                                            is_recent(fleet, pushes.conflict_ms, DAY_MS)};
     memcpy(row.name, enrolled->name, sizeof(row.name));
     choose_session(fleet, &peer, &row);
     if (row.session.state > TF_PRESENCE_DOWN) {
@@ -184,6 +189,7 @@ static void count_row(tf_fleet *fleet, const tf_fleet_row *row)
     fleet->backlog += row->facts.report.backlog;
     fleet->waiting += row->waiting;
     fleet->lost += row->lost;
+    fleet->losing += row->has_lost_recently;
     if (row->relay != NULL && row->state != TF_FLEET_DOWN) {
         fleet->connected++;
         row->relay->connected++;
@@ -198,7 +204,7 @@ static int rank(const tf_fleet_row *row)
         row->has_key_conflict,
         report->store > TF_REPORTED_OK,
         row->state == TF_FLEET_STALLED,
-        row->lost > 0,
+        row->has_lost_recently,
         row->state == TF_FLEET_DOWN,
         row->state == TF_FLEET_DEGRADED,
         row->facts.clock_s != 0,

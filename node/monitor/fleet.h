@@ -38,6 +38,7 @@ typedef struct tf_fleet_row {
     int rank; /* the lower, the worse */
     char name[TF_PEER_NAME_MAX + 1];
     bool has_key_conflict;
+    bool has_lost_recently;
     bool is_missing; /* it is not connected, and did not close its last session */
 } tf_fleet_row;
 
@@ -50,6 +51,7 @@ typedef struct tf_fleet {
     uint64_t missing;
     uint64_t key_conflicts;
     uint64_t wrong_clocks;
+    uint64_t losing;
     uint64_t backlog;
     uint64_t waiting;
     uint64_t lost;

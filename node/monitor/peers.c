@@ -28,8 +28,8 @@ typedef struct session {
     tf_time grace_until; /* 0: over */
     tf_health health;
     bool was_enrolled; /* when it began */
-    bool was_whole;  /* both routes have been up together */
-    bool was_spread; /* and they came from different hosts then */
+    bool was_whole;    /* both routes have been up together */
+    bool was_spread;   /* and they came from different hosts then */
 } session;
 
 struct tf_monitor {

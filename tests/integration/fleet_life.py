@@ -7,6 +7,7 @@ import signal
 
 import fleet_status
 import lib
+import machine
 import postgres
 import releases
 
@@ -123,6 +124,17 @@ class Fleet:
             text = re.sub(r'"rtt_seconds": [^,}]+', "", json.dumps(fleet))
             return text.replace(str(fleet["time_ms"]), "now")
         lib.until(lambda: {view(relay) for relay in self.relays}, lambda views: len(views) == 1)
+
+    def add_losing_vehicle(self):
+        """It loses 90 messages while its bridge does not push them."""
+        car = self.vehicle("losing").start()
+        car.pub("up/gps", 1).succeeds()
+        lib.until(lambda: car.status()["bridges"][0]["push"]["sent"])
+        car.stop().configure(rules="push = none\n").start().pub("up/gps", 100).succeeds()
+        machine.channel(self.world, car, "trim", "up/gps", "--before", "92").ends(lib.OK)
+        car.stop().configure(rules=RULES).start()
+        self.wait_row("losing", lost=90, backlog=0)
+        return car
 
     def add_troubled_vehicles(self):
         """Returns them by name, once every relay shows their troubles."""

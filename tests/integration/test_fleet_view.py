@@ -37,7 +37,8 @@ def check_refused_vehicle_shows_until_it_is_enrolled(fleet):
     def wait_refused(*expected):
         for relay in fleet.relays:
             rows = lib.until(lambda: relay.fleet()["refused"], lambda rows: len(rows) == len(expected))
-            assert all(row["name"] == name and words in row["reason"] for row, (name, words) in zip(rows, expected)), rows
+            for row, (name, words) in zip(rows, expected):
+                assert row["name"] == name and words in row["reason"], rows
 
     ticket = fleet.last.ticket("--uses", "2")
     Vehicle(fleet.world, "car1", ticket=ticket).start()
@@ -53,6 +54,14 @@ def check_refused_vehicle_shows_until_it_is_enrolled(fleet):
     Vehicle(fleet.world, "late", ticket=ticket).start()
     wait_refused(("car2", "removed"), ("", "no invitation is open"))
     fleet.wait_metrics(refused_peers=2)
+
+
+def check_lost_messages_show_at_the_depot(fleet):
+    fleet.add_losing_vehicle().stop()
+    fleet.first.stop().start()
+    fleet.wait_row("losing", state="offline", lost=90, lost_recently=True)
+    fleet.wait_metrics(lost_messages=90)
+    assert "\n  losing: offline, 90 lost" in fleet.last.text()
 
 
 def check_damaged_store_shows_at_the_depot(fleet):

@@ -160,6 +160,7 @@ def test_page_lists_a_fleet_by_pages_and_states(world):
     page("close")
 
 
+@lib.long
 @postgres.with_servers
 def test_pages_and_alerts_of_two_relays_show_the_same_troubles(world, start):
     fleet = fleet_life.Fleet(world, start(), options=admin.LISTEN)
@@ -172,20 +173,22 @@ def test_pages_and_alerts_of_two_relays_show_the_same_troubles(world, start):
                   lambda firing: firing == {"TwofoldFleet" + name for name in names})
 
     cars = fleet.add_troubled_vehicles()
-    fleet_life.Vehicle(world, "twin", name="parked", ticket=fleet.first.ticket()).start()
+    fleet_life.Vehicle(world, "twin", name="alice", ticket=fleet.first.ticket()).start()
     wait_alerts("Stalled", "StoreFull", "KeyConflict")
+    cars["losing"] = fleet.add_losing_vehicle()
+    wait_alerts("Stalled", "StoreFull", "KeyConflict", "LostMessages")
     for number, port in enumerate(ports):
         page = open_page(world, port)
         for row, words in enumerate(("key used twice", fleet.last.address, "forbidden"), 2):
             page("wait", f"#fleet tr:nth-child({row})", words)
         page("wait", "#fleet tr:has-text('parked') [data-label=Waiting]", "2")
         page("wait", "#notices", "1 peer has a full store: full. 1 peer has a stalled bridge: stalled.")
-        page("wait", "#refused", "parked")
+        page("wait", "#refused", "alice")
         page("screenshots", f"relay{number}")
         page("close")
     for car in reversed(cars.values()):
         car.relay.kill()
-    wait_alerts("Disconnected", "StoreFull", "KeyConflict")
+    wait_alerts("Disconnected", "StoreFull", "KeyConflict", "LostMessages")
 
 
 def test_page_shows_mqtt_clients_as_text(world):

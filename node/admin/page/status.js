@@ -14,9 +14,9 @@
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
  *   & {groups: string[], joined: boolean, key_conflict: boolean, backlog: number | null, last_seen_ms: number,
  *   relay: string | null, store: string | null, waiting: number, lost: number, clock_offset_seconds: number | null,
- *   uplinks: {leg: number, state: string, metered: boolean, rtt_seconds: number | null}[]}} Vehicle
+ *   lost_recently: boolean, uplinks: {leg: number, state: string, metered: boolean, rtt_seconds: number | null}[]}} Vehicle
  * @typedef {Record<"enrolled" | "backlog" | "sessions" | "time_ms" | "matched" | "waiting" | "lost" | "full" | "damaged"
- *   | "key_conflicts" | "wrong_clocks" | "refused_count", number>
+ *   | "key_conflicts" | "wrong_clocks" | "refused_count" | "lost_recently", number>
  *   & {states: Record<string, number>, session_states: Record<string, number>, peers: Vehicle[], problem?: string,
  *   relays: (Record<"id" | "name" | "state", string> & {connected: number})[],
  *   refused: (Record<"id" | "name" | "reason" | "address", string> & {last_seen_ms: number})[]}} Fleet
@@ -261,16 +261,17 @@ function vehicleRow(vehicle, fleet) {
     state === "up" && rtt !== null ? milliseconds(rtt) : state, metered ? " (metered)" : ""));
   return {
     Name: element("span", name, " ", element("small.muted", vehicle.groups.join(", "))),
-    State: element("span", state, ...faults.map((fault) => colored("warn", "span.state.fault", String(fault))),
-      vehicle.stall_reason && element("span.reason.muted", vehicle.stall_reason)),
+    State: state,
     Uplinks: element("span", ...(uplinks.length ? uplinks : ["–"])),
     ...fleet.relays.length > 1 && { Relay: vehicle.relay ?? "–" },
     Store: store && store !== "ok" ? colored("error", "span.state", store) : store ?? "–",
     Backlog: vehicle.backlog === null ? "–" : count(vehicle.backlog),
     Waiting: count(vehicle.waiting),
-    Lost: lost ? colored("error", "span.state", count(lost)) : "0",
+    Lost: vehicle.lost_recently ? colored("error", "span.notable", count(lost)) : count(lost),
     "Last seen": away ? ago(vehicle, fleet) : "now",
     Software: element("span.muted", vehicle.software),
+    Problems: element("span", ...faults.map((fault) => colored("warn", "span.state.fault", String(fault))),
+      ...vehicle.stall_reason ? [element("span.muted", vehicle.stall_reason)] : []),
   };
 }
 
@@ -289,7 +290,7 @@ function drawRefused(fleet) {
   fill("refused", element("h2", refused.length < total ? `Refused (${refused.length} of ${count(total)})` : "Refused"),
     card(refused.map((peer) => ({
       Name: annotated(peer.name || "unknown", `key ${peer.id.slice(0, 8)}`),
-      Reason: peer.reason, Address: peer.address, "Last attempt": ago(peer, fleet),
+      Reason: peer.reason, Address: peer.address, "Last seen": ago(peer, fleet),
     }))));
 }
 
@@ -333,7 +334,7 @@ function vehicleWarnings(fleet) {
   /** @param {number} total @param {string} fault @param {(vehicle: Vehicle) => unknown} has */
   const warn = (total, fault, has) =>
     total && `${count(total)} ${total > 1 ? "peers have" : "peer has"} ${fault}${names(fleet.peers.filter(has), total)}`;
-  const { lost, refused_count: refused } = fleet;
+  const refused = fleet.refused_count;
   return [
     fleet.problem && "The fleet's rows may be out of date.",
     ...fleet.relays.map(({ name, state }) => state !== "up" && !fleet.problem
@@ -343,9 +344,8 @@ function vehicleWarnings(fleet) {
     warn(fleet.full, "a full store", (vehicle) => vehicle.store === "full"),
     warn(fleet.states.stalled, "a stalled bridge", (vehicle) => vehicle.state === "stalled"),
     warn(fleet.wrong_clocks, "a wrong clock", (vehicle) => vehicle.clock_offset_seconds),
-    lost && `${count(lost)} ${lost > 1 ? "messages were" : "message was"} lost`
-      + names(fleet.peers.filter((vehicle) => vehicle.lost)),
-    refused && `${count(refused)} ${refused > 1 ? "keys were" : "key was"} refused${names(fleet.refused, refused)}`,
+    warn(fleet.lost_recently, "lost messages in the last day", (vehicle) => vehicle.lost_recently),
+    refused && `${count(refused)} ${refused > 1 ? "nodes were" : "node was"} refused${names(fleet.refused, refused)}`,
   ];
 }
 
@@ -398,7 +398,7 @@ function drawNotices(status) {
     websocket?.problem && `WebSocket clients cannot connect: ${websocket.problem}.`,
     mqtt?.problem && `New MQTT clients cannot connect: ${mqtt.problem}.`,
     down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down${names(only(peers, "down"), down)}`,
-  ].filter(Boolean).join(" ");
+  ].filter(Boolean).join("\n");
   const warnings = [
     degraded && `${count(degraded)} ${degraded > 1 ? "peers have lost their" : "peer has lost its"} redundancy`
       + names(only(peers, "degraded"), degraded),
@@ -414,7 +414,7 @@ function drawNotices(status) {
       + names(status.peers.filter((peer) => peer.traffic?.held_bytes)),
     config.reload_failed && "The last reload failed.",
     config.needs_restart && "Changed settings need a restart.",
-  ].filter(Boolean).join(" ");
+  ].filter(Boolean).join("\n");
   fill("notices", errors && colored("error", "p.notice", errors), warnings && colored("warn", "p.notice", warnings),
     errors || warnings ? "" : colored("up", "p.notice", "Ready. No peer is degraded or down."));
   document.title = errors || warnings ? `twofold: ${errors || warnings}` : "twofold";

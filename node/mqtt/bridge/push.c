@@ -27,7 +27,7 @@ typedef enum lane_state {
 typedef struct lane {
     tf_list_node in_push;
     lane_state state;
-    bool is_wanted; /* by the routes; then `route` is its index */
+    bool is_wanted;     /* by the routes; then `route` is its index */
     bool skips_history; /* until it has subscribed, or found the channel missing */
     size_t route;
     uint64_t number; /* of the channel in the store */
