@@ -43,7 +43,7 @@
     X(ZSTD, 11, "zstd")               /* the dialler asks for compressed messages in both directions */                \
     X(BULK, 12, "bulk")               /* takes the link's bulk sequence */                                             \
     X(BULK_COPIES, 13, "bulk-copies") /* the dialler asks for a copy of bulk on every uplink with a slot */            \
-    X(FAILOVER, 15, "failover")       /* the dialler knows other relays, and is told of an outage of the store */      \
+    X(FAILOVER, 16, "failover")       /* the dialler knows other relays, and is told of an outage of the store */      \
     X(LARGE_META, 5, "large-meta")    /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {
