@@ -194,7 +194,10 @@ static void log_peer(const tf_admitter *admitter, tf_log_level level, const char
 static void on_peer_added(void *ctx, const tf_registry_peer *peer)
 {
     tf_admitter *admitter = ctx;
-    if (tf_registry_node_is_loaded(admitter->registry)) {
+    const tf_known_key *known = tf_node_find_key(admitter->node, &peer->key);
+    if (known != NULL && known->kind == TF_KNOWN_ENROLLED) {
+        log_peer(admitter, TF_LOG_INFO, "peer_changed", peer);
+    } else if (tf_registry_node_is_loaded(admitter->registry)) {
         log_peer(admitter, TF_LOG_INFO, "peer_enrolled", peer);
         if (tf_is_default_host_name(peer->name)) {
             const tf_log_peer about = {peer->name, peer->key};

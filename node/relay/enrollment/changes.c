@@ -5,8 +5,10 @@
 
 #include "node/base/roster.h"
 #include "node/fleet/registry_record.h"
+#include "node/hub/hub_push.h"
 #include "node/relay/enrollment/internal.h"
 #include "node/relay/enrollment/roll_call.h"
+#include "node/runtime/inspect.h"
 #include "node/sys/edge_mem.h"
 
 #define BAD_REQUEST(...) tf_registrar_error("400 Bad Request", "bad_request", __VA_ARGS__)
@@ -138,6 +140,9 @@ static json_t *regrouped(const change *c, const tf_registry_answer *answer, json
     warn_of_named_ticket(c, warnings);
     warn(warnings, tf_config_find_peer(c->registrar->host->config, &peer->key) != NULL,
          json_string("a [peer] section or --allow also names this key, and the rights from there stay"));
+    warn(warnings, tf_hub_has_older_relays(tf_node_inspect(c->registrar->host->node).hub),
+         json_string("a relay of release 0.3 has connected meanwhile, and may have missed this change; upgrade it, and "
+                     "repeat the command"));
     return json_pack("{so}", "peer", tf_registrar_peer_json(c->registrar, *peer));
 }
 

@@ -5,6 +5,7 @@
 #include "handshake/node_id.h"
 #include "node/fleet/admitter.h"
 #include "node/fleet/presence_node.h"
+#include "node/hub/hub_push.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/loop.h"
 #include "node/runtime/node_api.h"
@@ -27,12 +28,13 @@ struct tf_roll_call {
     relay missing[RELAYS_MAX];
 };
 
-static bool was_ever_present(const tf_presence_node *presence, const tf_node_id *key)
+/* While an older relay is connected, one that has stopped may have returned with that release. */
+static bool is_accounted_for(const tf_presence_node *presence, const tf_node_id *key, bool has_older)
 {
     tf_presence_relay row;
     for (const tf_row *at = NULL; tf_presence_next_relay(tf_presence_node_rows(presence), &at, &row);) {
         if (tf_node_id_eq(&row.key, key)) {
-            return true;
+            return !row.has_stopped || !has_older;
         }
     }
     return false;
@@ -43,6 +45,7 @@ static void list_relays(tf_roll_call *call, const tf_front_host *host)
 {
     tf_presence_relay row;
     tf_relay_list registered;
+    const bool has_older = tf_hub_has_older_relays(tf_node_inspect(host->node).hub);
     for (const tf_row *at = NULL;
          call->count < TF_PRESENCE_RELAYS_MAX && tf_presence_node_next_relay(host->presence, &at, &row);) {
         if (!tf_node_id_eq(&row.key, tf_node_get_id(host->node))) {
@@ -53,9 +56,9 @@ static void list_relays(tf_roll_call *call, const tf_front_host *host)
     }
     tf_admitter_relays(host->admitter, NULL, &registered);
     for (const tf_uri_via *item = registered.items; item < registered.items + registered.count; item++) {
-        if (!was_ever_present(host->presence, &item->node)) {
+        if (!is_accounted_for(host->presence, &item->node, has_older)) {
             relay *r = &call->missing[call->count++];
-            *r = (relay){.key = item->node, .can_confirm = true};
+            *r = (relay){.key = item->node, .can_confirm = !has_older};
             (void)tf_endpoint_format(&item->address, r->address);
         }
     }
