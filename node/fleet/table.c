@@ -312,9 +312,9 @@ tf_err tf_table_skip(tf_table *table, uint64_t next)
 
 /* -- compaction ---------------------------------------------------------------------------------------------------- */
 
-bool tf_table_owes_snapshot(const tf_table *table)
+uint64_t tf_table_owed_seq(const tf_table *table)
 {
-    return table->owed_seq != 0;
+    return table->owed_seq;
 }
 
 void tf_table_force_snapshot(tf_table *table)

@@ -86,8 +86,8 @@ TF_MUST_CHECK tf_err tf_table_skip(tf_table *table, uint64_t next);
 tf_slice tf_table_wrap(tf_slice request, uint8_t room[TF_TABLE_RECORD_MAX]);
 /* The next message of a snapshot, to be appended in order. Empty: none is due, or `window` are still unread. */
 tf_slice tf_table_compact(tf_table *table, size_t window, uint8_t room[TF_TABLE_RECORD_MAX]);
-/* True while no snapshot covers the last request that needs one. */
-bool tf_table_owes_snapshot(const tf_table *table);
+/* The seq of the last request that needs a snapshot; 0: one covers it. */
+uint64_t tf_table_owed_seq(const tf_table *table);
 /* Makes a snapshot due now, unless this replica is writing one. */
 void tf_table_force_snapshot(tf_table *table);
 /* A message of the snapshot may not have been appended. A new one is written later. */

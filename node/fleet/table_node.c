@@ -73,7 +73,8 @@ struct tf_table_node {
     size_t creating; /* queued requests that create the channel */
     tf_table_trim trim;
     tf_time trim_at;
-    tf_time force_at; /* no snapshot is forced earlier */
+    uint64_t owed_seq; /* the last that the table has named */
+    tf_time force_at;  /* no snapshot is forced earlier */
 };
 
 static request *first_of(const tf_list *list)
@@ -248,6 +249,9 @@ static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_del
     if (err == TF_OK) {
         answer_own(t, a->client_id, outcome);
     }
+    if (tf_table_owed_seq(t->table) != 0) {
+        t->owed_seq = tf_table_owed_seq(t->table);
+    }
     check(t, err == TF_ERR_AGAIN ? TF_OK : err);
     return TF_OK;
 }
@@ -372,7 +376,7 @@ static bool may_send(const tf_table_node *t)
 /* Only a shared store can get a reader of an older release. */
 static tf_time forced_snapshot_at(const tf_table_node *t)
 {
-    return tf_hub_is_shared(t->view.hub) && tf_table_is_current(t->table) && tf_table_owes_snapshot(t->table)
+    return tf_hub_is_shared(t->view.hub) && tf_table_is_current(t->table) && tf_table_owed_seq(t->table) != 0
                ? t->force_at
                : TF_NEVER;
 }
@@ -553,6 +557,15 @@ const tf_rows *tf_table_node_rows(const tf_table_node *t)
 bool tf_table_node_is_current(const tf_table_node *t)
 {
     return t->state == STATE_READING && tf_table_is_current(t->table);
+}
+
+bool tf_table_node_suits_older_readers(const tf_table_node *t)
+{
+    const tf_store *store = t->view.store;
+    tf_store_channel channel;
+    return !tf_hub_is_shared(t->view.hub) ||
+           (store->table->channel_find(store->ctx, tf_slice_str(t->config.name), &channel) == TF_OK &&
+            channel.first > t->owed_seq);
 }
 
 const char *tf_table_node_problem(const tf_table_node *t)
