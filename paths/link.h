@@ -1,7 +1,8 @@
 /* The link of one connection: two slots, one order (PROTOCOL.md "Link"; design of the slots, acks, repair and verdicts).
  *
- * One unacked ring feeds both slots; segments that come in by either are de-duplicated, put in order and assembled to
- * messages at one merge point. Pure: frames, packets, time and slot changes in; frames, packets, a deadline, messages and
+ * Each sequence has one unacked ring that feeds both slots, and one merge point where segments from either are
+ * de-duplicated, put in order and assembled to messages.
+ * Pure: frames, packets, time and slot changes in; frames, packets, a deadline, messages and
  * events out. It never calls back, owns no socket and no key. Not thread-safe.
  *
  * A connection has up to TF_LEGS_MAX legs, and a tf_link is the handle of one. Calls about a route, a stream or packets apply
