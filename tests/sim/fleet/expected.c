@@ -3,10 +3,6 @@
 #include "tests/sim/fleet/findings.h"
 
 const expected_failure expected_failures[] = {
-    {.name = "throttled_route_delays_large_messages",
-     .shown_by = BIT(ONE_UPLINK) | BIT(PHOTOS) | BIT(SLOW_ROUTE),
-     .signatures = {{LATE, .all = BIT(PHOTOS) | BIT(SLOW_ROUTE)}}},
-
     {.name = "restored_depot_is_not_refilled",
      .shown_by = BIT(RESTORE),
      .signatures = {{NOT_STORED, .all = BIT(AT_DEPOT) | BIT(BEFORE_RESTORE)}}},
