@@ -44,6 +44,20 @@ static void check_hour(const traffic *t, unsigned hour, const size_t most[NET_EN
     }
 }
 
+/* A keepalive takes three packets, and a lost packet can cause another such exchange at each end. An hour loses at most 50
+ * packets on average. The bound allows for 100, which is seven standard deviations more. */
+static void check_idle_cost_under_loss(traffic *t)
+{
+    ends_run_for(&t->ends, 60 * TF_SECOND);
+    uint64_t before = t->ends.end[0].packets + t->ends.end[1].packets;
+    ends_run_for(&t->ends, HOUR);
+    uint64_t packets = t->ends.end[0].packets + t->ends.end[1].packets - before;
+    (void)printf("an idle hour under loss: %llu packets\n", (unsigned long long)packets);
+    if (packets > (HOUR / t->ends.config.keepalive + 100) * 3 * NET_ENDS) {
+        fail(t, "loss makes an idle link costly");
+    }
+}
+
 static void check_silence(traffic *t)
 {
     for (unsigned end = 0; end < NET_ENDS; end++) {
@@ -98,6 +112,7 @@ static void run(uint64_t seed)
                  (unsigned long long)route->mtu, (unsigned long long)(t->flow[0].longest_late / TF_MS));
     traffic_stop(t, 0);
     traffic_stop(t, 1);
+    check_idle_cost_under_loss(t);
     check_silence(t);
     traffic_free(t);
 }
