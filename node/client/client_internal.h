@@ -306,6 +306,10 @@ extern const tf_object_kind tf_client_sink_kind;
 TF_MUST_CHECK tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal);
 
 /* -- client_pipeline.c -- */
+/* `open` has been called. */
+void tf_client_pipeline_begin(tf_client_channel *channel);
+/* A send was refused. True: only because the promise takes none, and the answer of `open` is still to come. */
+bool tf_client_pipeline_bounced(tf_client_channel *channel, const tf_result_refusal *refusal);
 /* The object or promise that takes the channel's sends. */
 tf_local tf_client_send_target(const tf_client_channel *channel);
 /* The channel is open, or this send need not wait for that. `send` may be NULL. */

@@ -6,6 +6,22 @@
 
 _Static_assert(PIPELINED_MAX / SEND_COST < TF_HELD_ITEMS_MAX, "the peer has room for them");
 
+/* A call whose body goes ahead as bulk would wait for a round trip, and then find its promise resolved to data. */
+void tf_client_pipeline_begin(tf_client_channel *channel)
+{
+    tf_source_sleep(&channel->source);
+    channel->source.avoids_bulk = true;
+}
+
+bool tf_client_pipeline_bounced(tf_client_channel *channel, const tf_result_refusal *refusal)
+{
+    if (channel->open != TF_OPEN_REQUESTED || !tf_slice_eq(refusal->code, tf_slice_str("cannot_send_to_data"))) {
+        return false;
+    }
+    channel->awaits_open = true;
+    return true;
+}
+
 tf_local tf_client_send_target(const tf_client_channel *channel)
 {
     return channel->open == TF_OPEN_REQUESTED ? channel->open_request.promise : channel->remote;
@@ -56,6 +72,7 @@ static void recall(tf_client_channel *channel)
 
 void tf_client_pipeline_end(tf_client_channel *channel, const tf_result_open *result)
 {
+    channel->source.avoids_bulk = false;
     channel->awaits_open = result == NULL || result->is_mirror;
     if (result != NULL) {
         bool has_limit = result->dedup_age_ms != 0 && result->dedup_age_ms < TF_NEVER / TF_MS;

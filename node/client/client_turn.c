@@ -54,6 +54,7 @@ static tf_err request_open(tf_client_channel *channel)
     tf_err err = tf_client_request(client, &channel->open_request, &send);
     if (err == TF_OK) {
         channel->open = TF_OPEN_REQUESTED;
+        tf_client_pipeline_begin(channel);
         channel->asked_to_create = channel->creates;
     }
     return err;
@@ -390,6 +391,10 @@ static void note_final_refusal(const tf_request *request, const tf_result_refusa
 
 tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
 {
+    if (request->kind == TF_REQUEST_SEND && tf_client_pipeline_bounced(request->channel, refusal)) {
+        const tf_result_refusal again = {.code = tf_refusal_code(TF_REFUSAL_OVERLOADED), .retryable = true};
+        return tf_client_send_refused(TF_CONTAINER(request, tf_item, request), &again);
+    }
     tf_client_wait_refused(request, refusal);
     if (request->channel == NULL) {
         TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||

@@ -330,7 +330,7 @@ static bool offer_new(tf_source *source, tf_slice bytes)
 {
     tf_conn *conn = source->conn;
     tf_scheduler *s = &conn->scheduler;
-    bool is_bulk = s->finishing == NULL && goes_as_bulk(source, bytes.len);
+    bool is_bulk = s->finishing == NULL && !source->avoids_bulk && goes_as_bulk(source, bytes.len);
     bool is_short = fits_piece(bytes.len, s->piece);
     if (!is_short && bytes.len + OFFERED_ENVELOPE_MAX <= TF_CODEC_MAX &&
         bytes.len <= tf_conn_capacity(conn, s->stream, s->piece)) {
@@ -439,7 +439,7 @@ size_t tf_source_batch_size(const tf_source *source)
 /* Such a batch must not wait for the reservation of a large message, nor delay a quiet channel. */
 bool tf_source_may_batch_in_parts(const tf_source *source, size_t size)
 {
-    if (!has_turn(source)) {
+    if (!has_turn(source) || source->avoids_bulk) {
         return false;
     }
     const tf_scheduler *s = &source->conn->scheduler;

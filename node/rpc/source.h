@@ -40,6 +40,8 @@ struct tf_source {
     const tf_source_kind *kind;
     bool sends_once; /* its output has a copy on another connection: see tf_link_send_once. May change at any time */
     bool is_prompt;  /* its backlog has urgent messages in it, so it waits for acks no more than a fresh source does */
+    bool
+        avoids_bulk; /* its calls must enter the session at once, in short batches. Set it without an unfinished message */
     /* The scheduler's */
     bool has_sent; /* since it last became ready */
     tf_source_state state;
