@@ -37,6 +37,7 @@ tf_library(tf_paths
         link_sparse.c
         link_spread.c
         link_standby.c
+        link_steady.c
         link_stream.c
         link_watch.c
         listener.c

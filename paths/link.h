@@ -299,6 +299,8 @@ bool tf_link_is_quiet(const tf_link *link);
 bool tf_link_is_busy(const tf_link *link);
 /* For an owner that waits until the link is not busy: the peer is asked for deferred acks, and may defer no more. */
 void tf_link_hurry(tf_link *link, tf_time now);
+/* Starts this leg's MTU discovery, which otherwise waits for traffic that needs it. */
+void tf_link_discover_mtu(tf_link *link, tf_time now);
 
 typedef struct tf_link_stats {
     tf_route_stats routes[TF_ROUTE_COUNT];

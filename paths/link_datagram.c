@@ -9,6 +9,7 @@
 #define QUEUE_SHORT 128u  /* segments */
 #define QUEUE_TAIL 8u     /* the same during a backlog */
 #define URGENT_MAX ((size_t)TF_CWND_INITIAL) /* may go as one burst */
+#define BRIEF_SESSION 6u                     /* packets with data: enough to open a channel, send a message and leave */
 #define NARROW_RATE 16384u /* bytes a second */
 
 tf_link_generation *tf_link_datagram_sending(tf_link *link)
@@ -401,6 +402,16 @@ static void bound_unanswered(tf_link *link, tf_link_generation *generation)
     }
 }
 
+/* The probes would be a third of the bytes of a session with one short message. On a very slow path they
+ * take seconds, so only a large message starts them. */
+static bool is_worth_mtu_search(const tf_link *link, const tf_link_sent_packet *packet)
+{
+    bool is_used = link->datagram.carrying || link->datagram.with_data > BRIEF_SESSION;
+    bool is_cheap = is_used && link->routes[TF_ROUTE_DATAGRAM].spacing == 0;
+    return !link->bond->config.sparse || is_cheap || packet->size > TF_MTU_SMALL ||
+           tf_link_unacked_bytes(link->bond) > TF_MTU_SMALL;
+}
+
 /* Numbers the packet in w and keeps its record. */
 static void finish(tf_link *link, tf_time now, tf_link_generation *generation, const tf_link_sent_packet *built,
                    size_t len, tf_link_packet *out)
@@ -430,10 +441,11 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         packet->flight = (uint32_t)d->cc.in_flight;
         tf_link_route_outstanding(route, now, true);
         d->last_eliciting = packet->reply ? now + TF_REPLY_ACK_DELAY : now;
-        route->progress_at = packet->reply ? d->last_eliciting : tf_time_min(route->progress_at, now);
+        route->progress_at = tf_time_min(route->progress_at, now);
     }
     if (packet->data) {
         d->with_data++;
+        tf_link_steady_sent(link, now, TF_ROUTE_DATAGRAM, packet->reply);
         tf_route_flight_sent(&route->flight, now, packet->size);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
@@ -442,7 +454,7 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);
         tf_link_sparse_sent(link, now, TF_ROUTE_DATAGRAM);
     }
-    if (packet->runs_used > 0) {
+    if (packet->runs_used > 0 && is_worth_mtu_search(link, packet)) {
         tf_link_mtu_used(&d->mtu, now);
     }
     if (!packet->eliciting) {
@@ -606,7 +618,9 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
     if (tf_wr_len(&w) == 0) {
         return false;
     }
-    if (packet.eliciting && is_to_be_proved(link, generation)) {
+    if (packet.eliciting && link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_JOINING) {
+        packet.small = true; /* it only answers; our challenge tests the path */
+    } else if (packet.eliciting && is_to_be_proved(link, generation)) {
         pad_unless_silent(link, generation, &w, &packet);
     } else {
         asks = asks && ask(&w);
@@ -614,6 +628,12 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
     finish(link, now, generation, &packet, tf_wr_len(&w), out);
     d->asked = packet.eliciting ? asks : d->asked;
     return true;
+}
+
+void tf_link_discover_mtu(tf_link *link, tf_time now)
+{
+    tf_link_enter(link, now);
+    tf_link_mtu_used(&link->datagram.mtu, now);
 }
 
 /* A probe of the path MTU, when there is nothing else to send and the path works. */

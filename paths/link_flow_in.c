@@ -64,6 +64,7 @@ static tf_flow_datagram *find_or_add(tf_link_bond *bond, const tf_fragment *frag
 
 bool tf_link_flow_accept(tf_link_bond *bond, const tf_fragment *fragment)
 {
+    tf_link_sparse_burden(bond);
     if (bond->flow_in == NULL) {
         bond->flow_in = tf_alloc(bond->config.mem, sizeof(*bond->flow_in));
     }

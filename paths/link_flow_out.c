@@ -236,6 +236,7 @@ static bool write_fragment(tf_link *link, tf_route route, cursor *c, tf_writer *
 
 size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w)
 {
+    tf_link_sparse_burden(link->bond);
     cursor *c = &link->bond->flow_out->cursors[tf_link_route_id(link, route)];
     size_t count = 0;
     size_t most = tf_route_flight_piece(&link->routes[route].flight);

@@ -368,13 +368,18 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
         out_of_order = tf_link_numbers_add(&link->datagram.generations[index].received, now, number);
         tf_link_datagram_opened(link, now, index);
     }
+    if (out_of_order) {
+        tf_link_sparse_burden(link->bond);
+    }
     if (!seen->obliging) {
         return;
     }
     if (index < TF_LINK_GENERATIONS) {
         tf_link_ack_owe_packet(link, index);
     }
-    tf_link_sparse_doubt_reply(link, now); /* unless this packet has acked it */
+    if (!tf_link_steady_sends(link, TF_ROUTE_DATAGRAM)) { /* else packets cross all the time */
+        tf_link_sparse_doubt_reply(link, now);            /* unless this packet has acked it */
+    }
     if (!seen->prompt && !seen->asking && !out_of_order) {
         tf_link_ack_owe_by(link, TF_ROUTE_DATAGRAM, now + TF_REPLY_ACK_DELAY);
         return;

@@ -515,6 +515,8 @@ bool tf_link_is_sparse(const tf_link *link);
 bool tf_link_sparse_applies(const tf_link *link, tf_route route);
 /* Segments were sent or received. Schedules a probe unless traffic is sparse. */
 void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route);
+/* This transfer counts as a large one: it has fragments of a flow, or is out of order. */
+void tf_link_sparse_burden(tf_link_bond *bond);
 /* Segments that need a prompt ack were sent. They count as a probe. */
 void tf_link_sparse_sent(tf_link *link, tf_time now, tf_route route);
 /* Frames from the route have been applied. */
@@ -534,6 +536,22 @@ void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route);
 bool tf_link_sparse_holds_reply(const tf_link *link, tf_route route);
 /* Segments came by the route. If it is on standby, the peer has failed over and may have missed our reply. */
 void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route);
+
+/* --- link_steady.c --- */
+
+/* Data follows data closely on this route. */
+bool tf_link_steady_sends(const tf_link *link, tf_route route);
+bool tf_link_steady_receives(const tf_link *link, tf_route route);
+void tf_link_steady_received(tf_link *link, tf_time now, tf_route route);
+/* The peer has failed over: a route on which its messages have stopped is probed at once. */
+void tf_link_steady_doubt(tf_link *link, tf_time now);
+/* Call these two after the route's progress and unconfirmed bytes are updated. */
+void tf_link_steady_sent(tf_link *link, tf_time now, tf_route route, bool is_deferred);
+void tf_link_steady_acked(tf_link *link, tf_time now, tf_route route);
+/* The waiting segments need no prompt ack. is_reply: they go with an ack that the peer is waiting for. */
+bool tf_link_steady_may_defer(const tf_link *link, tf_route route, bool is_reply);
+/* The stream brings the same LINK_ACK, so this packet needs only its PACKET_ACK. */
+bool tf_link_steady_omits_link_ack(const tf_link *link, tf_route route);
 
 /* --- link_standby.c --- */
 

@@ -130,6 +130,7 @@ void tf_link_route_probe(tf_link_route *route, tf_time now)
     route->traffic = false;
     route->unprobed = false;
     route->awaits_ack = false;
+    route->silent_at = 0;
     route->probe_at = now;
 }
 
@@ -229,7 +230,7 @@ static tf_time probe_due(const tf_link_route *route)
     if (route->probing || route->traffic || route->awaits_ack) {
         due = tf_time_min(due, route->probe_at + tf_link_rtt_probe(&route->rtt));
     }
-    return due;
+    return route->silent_at != 0 && !route->probing ? tf_time_min(due, route->silent_at) : due;
 }
 
 tf_time tf_link_route_deadline(const tf_link_route *route)

@@ -13,6 +13,21 @@
 #define TF_LINK_PONGS 4u       /* answers that wait to be sent; an older one is displaced */
 #define TF_LINK_PROBE_TIMES 8u /* probes of which the time is known when the answer comes, and the answer later */
 
+/* Of the records or packets with data in one direction. */
+typedef struct tf_link_cadence {
+    tf_time at;  /* of the last */
+    tf_time gap; /* smoothed */
+} tf_link_cadence;
+
+/* Only link_steady.c changes it. */
+typedef struct tf_link_steady {
+    tf_link_cadence in;
+    tf_link_cadence out;
+    tf_time unacked_since; /* the last ack, or the first data after all was acked; 0: all is acked */
+    tf_time prompt_at;     /* the last data whose ack may not be deferred, */
+    uint64_t prompt_count; /* and the stream's count of written frames after it */
+} tf_link_steady;
+
 typedef struct tf_link_route {
     tf_verdict verdict;
     tf_time since;
@@ -40,6 +55,7 @@ typedef struct tf_link_route {
     bool urgent;         /* messages wait and no route works, so probes do not back off */
     unsigned unanswered; /* in a row */
     tf_time probe_at;    /* of the last probe */
+    tf_time silent_at;   /* a probe is due then, unless more data comes; 0: none */
     tf_time down_delay;  /* between probes of a DOWN route */
     tf_time spacing;     /* the least time between those: tf_link_spacing at the last tick */
     uint64_t token;      /* of the first probe; each has the next */
@@ -59,6 +75,7 @@ typedef struct tf_link_route {
     tf_time progress_at; /* when it last told of more, or when there was first something outstanding; in the
                             future while the peer may defer its ack */
     tf_time request_due; /* a reply waits until then for the copy of its request; 0: none is expected */
+    tf_link_steady steady;
     uint64_t downs;
 } tf_link_route;
 

@@ -5,8 +5,13 @@
 #define SETTLING (1 * TF_SECOND) /* a route that has just come up is probed and acked in full */
 #define REPLY_SEGMENTS 4u
 #define LONE_SPACING (200 * TF_MS) /* only a request after so much silence delays its reply on a slower route */
+#define SMALL_SPACING                                                                                                  \
+    (11 * TF_MS / 10)        /* in place of TF_SPARSE_SPACING: 200 requests and replies a second on two routes */
+#define COPY_LAG (4 * TF_MS) /* a copy that shares the path arrives about this much later */
 #define RTT_SAMPLES 12u  /* a deferred ack gives no RTT sample, so none is deferred before the estimate has settled, */
 #define RTT_REFRESH 128u /* and one in this many is prompt */
+#define RTT_SAMPLES_SLOW 4u /* on a very slow path, where each takes many seconds */
+#define RTT_SAMPLES_RECEIVER 8u
 
 bool tf_link_is_sparse(const tf_link *link)
 {
@@ -20,11 +25,26 @@ bool tf_link_sparse_applies(const tf_link *link, tf_route route)
            link->bond->now - r->shown_since >= SETTLING;
 }
 
+static void add_load(tf_link_bond *bond, tf_time load)
+{
+    tf_time most = bond->now + 2 * (TF_SPARSE_BURST * TF_SPARSE_SPACING);
+    bond->load_until = tf_time_min(tf_time_max(bond->load_until, bond->now) + load, most);
+}
+
+void tf_link_sparse_burden(tf_link_bond *bond)
+{
+    add_load(bond, TF_SPARSE_SPACING - SMALL_SPACING);
+}
+
 void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route)
 {
-    tf_time most = now + 2 * (TF_SPARSE_BURST * TF_SPARSE_SPACING);
-    link->bond->load_until = tf_time_min(tf_time_max(link->bond->load_until, now) + TF_SPARSE_SPACING, most);
-    if (tf_link_sparse_applies(link, route)) {
+    const tf_link_ring *ring = &link->bond->ring;
+    bool is_large = link->bulk_at == now || ring->bytes > (ring->next - ring->floor) * (TF_SEGMENT_DATA_MAX / 2) ||
+                    tf_link_has_backlog(link->bond) || tf_link_has_unacked_bulk(link->bond);
+    add_load(link->bond, is_large ? TF_SPARSE_SPACING : SMALL_SPACING);
+    /* a receiver has only probes to measure by, and its timeouts depend on the result */
+    bool needs_samples = tf_link_steady_receives(link, route) && link->routes[route].rtt.samples < RTT_SAMPLES_RECEIVER;
+    if (tf_link_sparse_applies(link, route) && !needs_samples) {
         link->routes[route].unprobed = true;
     } else {
         tf_link_route_traffic(&link->routes[route]);
@@ -64,7 +84,9 @@ void tf_link_sparse_heard(tf_link *link, tf_time now, tf_route route)
 void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route)
 {
     tf_link_route *r = &link->routes[route];
-    if (r->unprobed && !r->probing && tf_link_route_is_live(r)) {
+    /* with traffic in every round trip, each PING would cause another */
+    bool is_steady = tf_link_steady_sends(link, route) || tf_link_steady_receives(link, route);
+    if (r->unprobed && !is_steady && !r->probing && tf_link_route_is_live(r)) {
         tf_link_route_probe(r, now);
     }
 }
@@ -86,12 +108,19 @@ static bool is_ambiguous(const tf_link *link)
 static bool may_defer_ack(const tf_link *link, tf_route route, uint64_t sent)
 {
     const tf_link_ring *ring = &link->bond->ring;
-    bool small = ring->next - ring->floor <= REPLY_SEGMENTS && ring->bytes <= TF_SEGMENT_DATA_MAX;
     /* in a small window, an unacked reply could block the next message */
     bool wide = ring->max_segments >= TF_WINDOW_SEGMENTS / 2 && ring->max_bytes >= TF_WINDOW_BYTES / 2;
-    bool measured = link->routes[route].rtt.samples >= RTT_SAMPLES && sent % RTT_REFRESH != 0;
-    return link->owed[route].units > 0 && measured && small && wide && tf_link_sparse_applies(link, route) &&
-           !link->bond->hurried && !is_ambiguous(link);
+    const tf_link_route *r = &link->routes[route];
+    bool measured = r->rtt.samples >= (r->spacing != 0 ? RTT_SAMPLES_SLOW : RTT_SAMPLES) && sent % RTT_REFRESH != 0;
+    if (!measured || !wide || !tf_link_sparse_applies(link, route) || link->bond->hurried || is_ambiguous(link)) {
+        return false;
+    }
+    bool is_reply = link->owed[route].units > 0;
+    if (tf_link_steady_sends(link, route)) {
+        return tf_link_steady_may_defer(link, route, is_reply);
+    }
+    return is_reply && tf_link_unconfirmed(link, route) == 0 && ring->next - ring->floor <= REPLY_SEGMENTS &&
+           ring->bytes <= TF_SEGMENT_DATA_MAX;
 }
 
 void tf_link_hurry(tf_link *link, tf_time now)
@@ -104,17 +133,22 @@ void tf_link_hurry(tf_link *link, tf_time now)
 
 bool tf_link_sparse_is_reply(const tf_link *link, size_t room)
 {
-    return link->stream.counted == link->stream.written && room >= (size_t)2 * TF_PACKET_BASE &&
-           may_defer_ack(link, TF_ROUTE_STREAM, link->stream.written);
+    return room >= (size_t)2 * TF_PACKET_BASE && may_defer_ack(link, TF_ROUTE_STREAM, link->stream.written);
 }
 
 /* Only beside a stream that carries the reply too, and only if no other route brings the peer this packet's ack. */
 bool tf_link_sparse_is_reply_packet(const tf_link *link)
 {
     const tf_link_datagram *d = &link->datagram;
-    return link->bond->config.compact && d->cc.in_flight == 0 && !d->carrying && d->probes == 0 &&
-           link->bond->ring.queued[link->leg.id] == 0 && !link->owed[TF_ROUTE_DATAGRAM].full &&
-           may_defer_ack(link, TF_ROUTE_DATAGRAM, d->with_data);
+    return link->bond->config.compact && !d->carrying && d->probes == 0 && link->bond->ring.queued[link->leg.id] == 0 &&
+           !link->owed[TF_ROUTE_DATAGRAM].full && may_defer_ack(link, TF_ROUTE_DATAGRAM, d->with_data);
+}
+
+static void resume_stall_timer(tf_link_route *r, tf_time now)
+{
+    if (r->progress_at > now) {
+        r->progress_at = r->steady.unacked_since != 0 ? r->steady.unacked_since : now;
+    }
 }
 
 void tf_link_sparse_doubt_reply(tf_link *link, tf_time now)
@@ -122,23 +156,34 @@ void tf_link_sparse_doubt_reply(tf_link *link, tf_time now)
     tf_link_route *r = &link->routes[TF_ROUTE_DATAGRAM];
     if (link->datagram.last_eliciting > now) {
         link->datagram.last_eliciting -= TF_REPLY_ACK_DELAY;
-        r->progress_at = r->progress_at > now ? link->datagram.last_eliciting : r->progress_at;
+        resume_stall_timer(r, now);
     }
+}
+
+/* How long a reply waits on `other` for the copy of a request that has come by `route`. */
+static tf_time copy_lag(const tf_link *link, tf_route route, const tf_link_route *other)
+{
+    if (link->bond->now - link->bond->data_at < LONE_SPACING) {
+        return COPY_LAG;
+    }
+    tf_time slower = tf_time_min(tf_excess(other->rtt.smoothed, link->routes[route].rtt.smoothed), LONE_SPACING / 2);
+    /* the spacing is at least the time of a base packet, which holds about eight small ones */
+    return tf_time_max(tf_time_max(slower, COPY_LAG), other->spacing / 8);
 }
 
 void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route)
 {
     link->routes[route].request_due = 0;
-    if (now - link->bond->data_at < LONE_SPACING || !tf_link_is_delivering(link, route)) {
+    tf_link_steady_received(link, now, route);
+    if (!tf_link_is_delivering(link, route) || !tf_link_is_sparse(link)) {
         return;
     }
-    tf_time own = link->routes[route].rtt.smoothed;
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
             tf_link_route *r = &leg->routes[i];
-            if (r->rtt.smoothed > own && leg->received[i].lately + 1 == link->bond->recv.news &&
+            if (r != &link->routes[route] && leg->received[i].lately + 1 == link->bond->recv.news &&
                 tf_link_sparse_applies(leg, (tf_route)i)) {
-                r->request_due = now + tf_time_min(r->rtt.smoothed - own, LONE_SPACING / 2);
+                r->request_due = tf_time_max(r->request_due, now + copy_lag(link, route, r));
                 leg->datagram.held_until = leg->routes[TF_ROUTE_DATAGRAM].request_due;
             }
         }
@@ -147,7 +192,9 @@ void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route)
 
 bool tf_link_sparse_holds_reply(const tf_link *link, tf_route route)
 {
-    return link->routes[route].request_due > link->bond->now && link->bond->ring.bytes <= TF_SEGMENT_DATA_MAX;
+    const tf_link_ring *ring = &link->bond->ring;
+    return link->routes[route].request_due > link->bond->now &&
+           tf_link_ring_bytes_from(ring, tf_link_cursor(link, route, ring)) <= TF_SEGMENT_DATA_MAX;
 }
 
 void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route)
@@ -155,12 +202,13 @@ void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route)
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         tf_link_route *r = &leg->routes[TF_ROUTE_STREAM];
         if (r->progress_at > now && r != &link->routes[route] && tf_link_standby_holds(link, route)) {
-            r->progress_at -= TF_REPLY_ACK_DELAY;
+            resume_stall_timer(r, now);
             tf_link_route_probe(r, now);
             tf_link_stream_tick(leg, now);
         }
         if (tf_link_standby_holds(link, route)) {
             tf_link_sparse_doubt_reply(leg, now);
+            tf_link_steady_doubt(leg, now);
         }
     }
 }

@@ -119,6 +119,7 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
     stream->bulk_flight = (size_t)tf_excess(stream->bulk_flight, unconfirmed - stream->marks.bytes);
     tf_link_watch_arrived(link, TF_ROUTE_STREAM);
     tf_link_route_progress(route, now);
+    tf_link_steady_acked(link, now, TF_ROUTE_STREAM);
     tf_link_stream_outstanding(link, now);
     tf_link_stream_proved(link, now);
 }
@@ -315,10 +316,9 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
         tf_link_stream_outstanding(link, now);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_standby_measure(link, now);
+        tf_link_steady_sent(link, now, TF_ROUTE_STREAM, reply);
     }
-    if (reply) {
-        tf_link_route_progress(&link->routes[TF_ROUTE_STREAM], now + TF_REPLY_ACK_DELAY);
-    } else if (data) {
+    if (data && !reply) {
         tf_link_watch_sent(link, now, TF_ROUTE_STREAM);
         tf_link_sparse_sent(link, now, TF_ROUTE_STREAM);
     }

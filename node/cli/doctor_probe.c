@@ -271,6 +271,7 @@ static bool measure(probe *p)
     }
     bool sizing = works(datagram) && !is_circuit(p);
     for (unsigned i = 0; answered && sizing && i < MTU_ROUNDS && datagram->stats.mtu <= TF_PACKET_BASE; i++) {
+        tf_network_discover_mtu(p->cli.peer);
         answered = query(p);
     }
     if (!answered && !p->failed) {

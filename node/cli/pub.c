@@ -8,6 +8,7 @@
 #include "node/cli/progress.h"
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_spool.h"
+#include "node/runtime/network.h"
 #include "node/runtime/peer_expiry.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
@@ -33,6 +34,7 @@ typedef struct pub {
     bool online;
     uint64_t spool_extra; /* see spool_window */
     bool clock_warned;
+    bool is_short;  /* the last message of the input fits one packet */
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
     uint64_t answered;
     uint64_t acked;
@@ -349,6 +351,7 @@ static tf_time take_input(pub *p)
         if (!take(p, body)) {
             break;
         }
+        p->is_short = body.len <= TF_SEGMENT_DATA_MAX;
     }
     return p->input.code < 0 && !is_held(p) && tf_pub_input_is_ready(&p->input) ? 0 : TF_NEVER;
 }
@@ -511,6 +514,9 @@ static void turn(pub *p)
     tf_time wait = feed(p);
     tf_time now = tf_edge_now();
     tf_time end = tf_cli_deadline(&p->cli);
+    if (!p->connected && p->is_short && tf_pub_input_is_over(&p->input) && pending(p) == 1) {
+        tf_network_expect_brief_session(p->cli.peer);
+    }
     if (p->shows_progress && (tf_pub_input_is_over(&p->input) || !isatty(p->input.fd))) { /* nobody is typing */
         wait = tf_time_min(wait, tf_progress_spool(&p->meter, p->acked, pending(p)));
     }

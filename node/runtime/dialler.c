@@ -59,6 +59,7 @@ struct tf_diallers {
     tf_egress_set found; /* the uplinks that exist now */
     uint64_t filtered;   /* a digest of those that were last logged as filtered */
     bool shares;
+    bool is_brief;  /* see tf_network_expect_brief_session */
     unsigned count; /* in use */
     unsigned capacity;
     tf_dialler list[];
@@ -518,6 +519,18 @@ static void close_borrowed_stream(tf_dialler *d)
     tf_dialler_stream_lost(d);
 }
 
+/* A route on an uplink of its own does not wait, since that uplink may be the better one. */
+static void open_datagram_route(const tf_dialler *d, const tf_agreed *agreed)
+{
+    bool may_wait = d->set->is_brief && d->hellos == 1 && agreed->send_routes == TF_ROUTES_BOTH &&
+                    !tf_peer_has_list(d->peer) && !tf_binding_has_fallback(&d->binding);
+    if (may_wait) {
+        tf_udp_route_find_later(d->udp);
+    } else {
+        tf_udp_route_find(d->udp);
+    }
+}
+
 /* The answer is good: the session goes on, or a new one begins. */
 static void welcomed(tf_dialler *d, const tf_agreed *agreed)
 {
@@ -559,7 +572,7 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     }
     follow_policy(d, NULL);
     if (err == TF_OK && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
-        tf_udp_route_find(d->udp);
+        open_datagram_route(d, agreed);
     }
 }
 
@@ -969,6 +982,20 @@ void tf_network_suggest_addresses(tf_peer *peer, const tf_resolved *stream, cons
 {
     tf_host_suggest(&peer->diallers->hosts[TF_ROUTE_STREAM], stream);
     tf_host_suggest(&peer->diallers->hosts[TF_ROUTE_DATAGRAM], datagram);
+}
+
+void tf_network_expect_brief_session(tf_peer *peer)
+{
+    peer->diallers->is_brief = true;
+}
+
+void tf_network_discover_mtu(tf_peer *peer)
+{
+    for (const tf_dialler *d = peer->diallers->list; d < peer->diallers->list + peer->diallers->count; d++) {
+        if (live_routes(d) != 0) {
+            tf_link_discover_mtu(d->leg->link, tf_edge_now());
+        }
+    }
 }
 
 tf_err tf_diallers_new(tf_diallers **out, tf_peer *peer)

@@ -7,6 +7,7 @@
 #include "node/runtime/sockets.h"
 
 #define REOPEN_METERED (900 * TF_SECOND)
+#define COMMIT_TIME (100 * TF_MS) /* a disk creates a channel and stores a message */
 
 struct tf_udp_route {
     const tf_peer *peer;
@@ -20,6 +21,7 @@ struct tf_udp_route {
     tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
     size_t count;
     size_t at; /* the address in use */
+    tf_timer postponed;
     tf_timer reopen;
     uint32_t reopens; /* since the route was up */
     tf_time reopened_at;
@@ -274,6 +276,19 @@ void tf_udp_route_find(tf_udp_route *r)
     find_address(r);
 }
 
+void tf_udp_route_find_later(tf_udp_route *r)
+{
+    tf_timer_set(&r->postponed, tf_edge_now() + r->hello_rtt + r->hello_rtt / 4 + COMMIT_TIME);
+}
+
+static void on_postponed(void *ctx)
+{
+    tf_udp_route *r = ctx;
+    if (r->socket == NULL) {
+        tf_udp_route_find(r);
+    }
+}
+
 void tf_udp_route_reopen(tf_udp_route *r)
 {
     if (is_ours(r) && !tf_timer_is_set(&r->reopen)) {
@@ -369,6 +384,7 @@ tf_udp_route *tf_udp_route_new(tf_binding *binding, tf_host hosts[TF_ROUTE_COUNT
                             .stream_host = &hosts[TF_ROUTE_STREAM],
                             .host = &hosts[TF_ROUTE_DATAGRAM]};
         tf_timer_init(&r->reopen, r->peer->node, on_reopen, r);
+        tf_timer_init(&r->postponed, r->peer->node, on_postponed, r);
     }
     return r;
 }
@@ -378,6 +394,7 @@ void tf_udp_route_free(tf_udp_route *r)
     if (r != NULL) {
         tf_udp_route_close_socket(r);
         tf_timer_stop(&r->reopen);
+        tf_timer_stop(&r->postponed);
         tf_free(r->peer->node->mem, r, sizeof(*r));
     }
 }

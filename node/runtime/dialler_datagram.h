@@ -15,6 +15,8 @@ void tf_udp_route_free(tf_udp_route *r); /* NULL is fine */
 void tf_udp_route_set_leg(tf_udp_route *r, tf_leg *leg, tf_time hello_rtt);
 /* Looks for an address, unless the route works. */
 void tf_udp_route_find(tf_udp_route *r);
+/* The same, after the time of one request and its answer. */
+void tf_udp_route_find_later(tf_udp_route *r);
 /* Takes another socket and the next address at once. */
 void tf_udp_route_reopen(tf_udp_route *r);
 /* Moves a live route to a better uplink. */

@@ -103,6 +103,8 @@ tf_program(sim_uplinks SOURCES nodes/sim_uplinks.c nodes/sim_cluster_world.c LIN
 tf_test(sim_uplinks sim 600)
 tf_program(sim_slow_paths SOURCES nodes/sim_slow_paths.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_slow_paths sim 600)
+tf_program(sim_small_messages SOURCES nodes/sim_small_messages.c LINK tf_sim_nodes PkgConfig::CHECK)
+tf_test(sim_small_messages sim 600)
 tf_program(sim_dials SOURCES nodes/sim_dials.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_dials sim 600)
 tf_program(sim_cluster_net SOURCES nodes/sim_cluster_net.c LINK tf_sim_net PkgConfig::CHECK)

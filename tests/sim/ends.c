@@ -74,6 +74,7 @@ void ends_start(ends *e, void (*configure)(tf_link_config *config, unsigned end)
         if (configure != NULL) {
             configure(&config, end);
         }
+        config.dialler = end == 0;
         if (tf_link_new(&s->link, &config, net_now(e->net)) != TF_OK) {
             fail(e, end, "tf_link_new");
         }

@@ -16,6 +16,7 @@
 
 static const uint8_t zeroes[REPLY];
 static tf_time replied_at;
+static tf_time requested_at;
 static bool compact; /* the feature, and the sizes of its messages; see with_compact */
 
 /* One bare TCP ack is assumed for each record from end 1; end 0's records are acked by the answers to them. */
@@ -64,6 +65,7 @@ static void on_message(void *ctx, unsigned end, tf_slice message, tf_route via)
     if (end == 0) {
         replied_at = net_now(t->ends.net);
     } else {
+        requested_at = net_now(t->ends.net);
         traffic_at(t, net_now(t->ends.net) + 2 * TF_MS, TIMER_DIAL + 1);
     }
 }
@@ -73,6 +75,12 @@ static void reply(traffic *unused, uint64_t id)
     (void)unused;
     (void)id;
     ck_assert_int_eq(ends_send(&t->ends, 1, tf_slice_of(zeroes, compact ? COMPACT_REPLY : REPLY)), TF_OK);
+}
+
+static void ignore(traffic *unused, uint64_t id)
+{
+    (void)unused;
+    (void)id;
 }
 
 /* Returns how long the last request waited for its reply. */
@@ -276,6 +284,82 @@ START_TEST(link_lost_reply_packet_is_repaired_no_later)
 }
 END_TEST
 
+/* The longest times without an arrival. */
+typedef struct silence {
+    tf_time requests;
+    tf_time replies;
+} silence;
+
+/* Sends without waiting for replies. */
+static void stream_requests(tf_time span, tf_time interval, silence *longest)
+{
+    for (tf_time at = 0; at < span; at += TF_MS) {
+        if (at % interval == 0) {
+            ck_assert_int_eq(ends_send(&t->ends, 0, tf_slice_of(zeroes, COMPACT_REQUEST)), TF_OK);
+        }
+        ends_run_for(&t->ends, TF_MS);
+        longest->requests = tf_time_max(longest->requests, net_now(t->ends.net) - requested_at);
+        longest->replies = tf_time_max(longest->replies, net_now(t->ends.net) - replied_at);
+    }
+}
+
+/* A route fails out of end 0, out of end 1, or both. The other one carries too, or is on standby. */
+START_TEST(link_failover_of_steady_requests_is_no_slower)
+{
+    tf_route route = (tf_route)(_i % 2);
+    unsigned ways = (unsigned)_i / 2 % 3 + 1;
+    tf_time interval = (_i / 6 % 2 == 0 ? 10 : 50) * TF_MS;
+    silence gaps[2] = {0};
+    for (tf_time run = 0; run < 10; run++) { /* five phases of the regular probes */
+        tf_time sparse = run % 2;
+        compact = sparse == 1;
+        begin(_i < 12 ? 0 : (tf_routes)(1u << other_than(route)), TF_KEEPALIVE, sparse == 1);
+        (void)exchange(1, TF_SECOND);
+        stream_requests(3 * TF_SECOND + run / 2 * (TF_PROBE_MIN / 5), interval, &(silence){0});
+        for (unsigned end = 0; end < NET_ENDS; end++) {
+            bool dead = (ways & 1u << end) != 0;
+            net_pipe_of(t->ends.net, end)->hole = dead && route == TF_ROUTE_STREAM;
+            net_path_of(t->ends.net, end)->hole = dead && route == TF_ROUTE_DATAGRAM;
+        }
+        stream_requests(TF_SECOND, interval, &gaps[sparse]);
+        traffic_free(t);
+    }
+    ck_assert_uint_le(gaps[1].requests, gaps[0].requests + 5 * TF_MS);
+    /* replies move to a standby route when the first request has come by it */
+    ck_assert_uint_le(gaps[1].replies, gaps[0].replies + (_i < 12 ? 5 * TF_MS : RTT / 2));
+}
+END_TEST
+
+/* A subscriber sends no data of its own, but must dial again when its address stops working. */
+START_TEST(link_receiver_of_steady_messages_notices_an_outage)
+{
+    begin(0, TF_KEEPALIVE, true);
+    traffic_start(t, 1, 20 * TF_MS, UINT64_MAX, MESSAGE, MESSAGE);
+    ends_run_for(&t->ends, 3 * TF_SECOND);
+    stream_hole(true);
+    datagram_hole(true);
+    ends_run_for(&t->ends, (TF_PROBES_DOWN + 1) * TF_PROBE_MIN);
+    ck_assert_uint_eq(tf_link_live_routes(t->ends.end[0].link), 0);
+    traffic_free(t);
+}
+END_TEST
+
+START_TEST(link_steady_traffic_that_pauses_causes_no_stall)
+{
+    begin((tf_routes)(_i / 2), TF_KEEPALIVE, true);
+    (void)exchange(1, TF_SECOND);
+    if (_i % 2 == 1) {
+        t->program = ignore;
+    }
+    for (tf_time interval = 7 * TF_MS; interval < 200 * TF_MS; interval += 19 * TF_MS) {
+        stream_requests(40 * interval, interval, &(silence){0});
+        ends_run_for(&t->ends, 2 * TF_SECOND);
+        ck_assert(tf_link_is_quiet(t->ends.end[0].link) && tf_link_is_quiet(t->ends.end[1].link));
+    }
+    end_without_a_stall();
+}
+END_TEST
+
 START_TEST(link_that_hurries_waits_for_no_deferred_ack)
 {
     begin(0, TF_KEEPALIVE, true);
@@ -325,6 +409,9 @@ static TCase *compact_cases(void)
     tcase_add_loop_test(tcase, link_r9_failover_to_standby_is_no_slower, 0, 6);
     tcase_add_loop_test(tcase, link_short_frames_need_the_feature_and_are_limited_in_a_packet, 0, 3);
     tcase_add_test(tcase, link_that_hurries_waits_for_no_deferred_ack);
+    tcase_add_loop_test(tcase, link_failover_of_steady_requests_is_no_slower, 0, 24);
+    tcase_add_test(tcase, link_receiver_of_steady_messages_notices_an_outage);
+    tcase_add_loop_test(tcase, link_steady_traffic_that_pauses_causes_no_stall, 0, 6);
     return tcase;
 }
 

@@ -53,7 +53,10 @@ START_TEST(link_mtu_is_found_for_each_direction_once_data_flows)
     ck_assert_uint_eq(mtu(0), TF_PACKET_BASE);
     ck_assert_uint_eq(mtu(1), TF_PACKET_BASE);
     traffic_start(t, 0, TF_MS, 1, MESSAGE, MESSAGE);
-    traffic_start(t, 1, TF_MS, 1, MESSAGE, MESSAGE);
+    ends_run_for(&t->ends, TF_SECOND);
+    ck_assert_uint_eq(mtu(0), TF_PACKET_BASE); /* one short message is not worth a search */
+    traffic_start(t, 0, TF_MS, 10, MESSAGE, MESSAGE);
+    traffic_start(t, 1, TF_MS, 1, LARGE_MIN, LARGE_MIN);
     ends_run_for(&t->ends, 10 * TF_SECOND);
     ck_assert_uint_eq(mtu(0), 1392);
     ck_assert_uint_eq(mtu(1), 1472);
@@ -86,7 +89,7 @@ START_TEST(link_mtu_is_raised_with_data_only)
 {
     start_with(20 * TF_MS, false);
     set_mtu(1300);
-    traffic_start(t, 0, TF_MS, 1, MESSAGE, MESSAGE);
+    traffic_start(t, 0, TF_MS, 10, MESSAGE, MESSAGE);
     ends_run_for(&t->ends, 20 * TF_SECOND);
     ck_assert_uint_eq(mtu(0), 1252);
     set_mtu(0);
@@ -94,7 +97,7 @@ START_TEST(link_mtu_is_raised_with_data_only)
     ends_run_for(&t->ends, 2 * TF_MTU_RAISE);
     ck_assert_uint_eq(mtu(0), 1252);
     ck_assert_uint_le(t->ends.end[0].frames_bytes - bytes, 2 * TF_MTU_RAISE / TF_KEEPALIVE * 1000);
-    traffic_start(t, 0, TF_MS, 2, MESSAGE, MESSAGE);
+    traffic_start(t, 0, TF_MS, 11, MESSAGE, MESSAGE);
     ends_run_for(&t->ends, TF_SECOND);
     ck_assert_uint_eq(mtu(0), TF_PACKET_MAX);
     finish(TF_SECOND);
