@@ -1,0 +1,52 @@
+/* How a store's clock has been set. It tells how long ago the clock showed a reading, even if it has stepped since.
+ *
+ * A skew is a clock's reading minus that of the steady clock. A period has one skew. A run is a series of periods in
+ * which the steady clock never stopped. Time within a run is known. The time off between runs is inferred from the last
+ * skew of each, on the assumption that a clock which was set is then right. All values are milliseconds. Pure. */
+#ifndef TF_NODE_HUB_CLOCK_HISTORY_H
+#define TF_NODE_HUB_CLOCK_HISTORY_H
+
+#include "proto/wire.h"
+
+#define TF_CLOCK_PERIODS 18u /* so that the file `clock` fits one sector */
+#define TF_CLOCK_HISTORY_BYTES (1u + 25u * TF_CLOCK_PERIODS)
+
+typedef struct tf_clock_period {
+    int64_t from_ms; /* on the steady clock */
+    int64_t skew_ms;
+    int64_t peer_skew_ms; /* of a bridge's peer, if has_peer */
+    bool has_peer;
+    bool starts_run;
+} tf_clock_period;
+
+/* Zero-initialize it. The queries need at least one period. */
+typedef struct tf_clock_history {
+    size_t count;
+    tf_clock_period periods[TF_CLOCK_PERIODS];
+} tf_clock_history;
+
+/* When a reading was taken. */
+typedef struct tf_clock_moment {
+    size_t period; /* unless is_known, the first period after it */
+    int64_t skew_ms;
+    bool is_known; /* the reading belongs to a period */
+} tf_clock_moment;
+
+/* Begins a period. A full history forgets its oldest. */
+void tf_clock_history_add(tf_clock_history *history, int64_t steady_ms, int64_t skew_ms, bool starts_run);
+void tf_clock_history_set_peer(tf_clock_history *history, int64_t skew_ms);
+const tf_clock_period *tf_clock_history_last(const tf_clock_history *history);
+
+/* The last moment up to `latest_ms` on the steady clock at which the clock showed the reading. */
+tf_clock_moment tf_clock_history_find(const tf_clock_history *history, int64_t reading_ms, int64_t latest_ms);
+/* The time off since then. Where the clocks disagree, it is the shortest that is plausible. Without a peer,
+ * `other_skew_ms` is a second opinion on the present. */
+int64_t tf_clock_history_time_off(const tf_clock_history *history, tf_clock_moment since, int64_t other_skew_ms);
+/* The lowest reading from `steady_ms` on. */
+int64_t tf_clock_history_lowest(const tf_clock_history *history, int64_t steady_ms);
+
+/* Both take TF_CLOCK_HISTORY_BYTES. A malformed history is read as an empty one. */
+void tf_clock_history_write(const tf_clock_history *history, tf_writer *w);
+void tf_clock_history_read(tf_clock_history *history, tf_reader *r);
+
+#endif

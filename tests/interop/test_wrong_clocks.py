@@ -1,0 +1,315 @@
+"""Sessions, tickets, leases, times and expiry under clocks that start wrong or step, on both durable stores."""
+# only in: ci extra
+import contextlib
+import time
+
+from mqtt import bridged, clients
+
+import lib
+import machine
+import postgres
+import releases
+from lib import until
+from machine import DAY, HOUR
+
+YEAR = 365 * DAY
+TO_1970 = 1000 - int(time.time())
+OPEN = "[node]\naccept = local\n" + clients.ANONYMOUS
+PERSISTENT = {"clean": False, "session_expiry": 7 * DAY}
+
+
+class Host(bridged.Relay):
+    """A relay with a clock of its own, which its commands and its database share."""
+
+    def __init__(self, world, name, config=OPEN, database=None):
+        plain = dict(world.env)
+        self.clock, self.database = machine.control(world, name + ".machine"), database
+        self.env, world.env = world.env, plain
+        super().__init__(world, config, *(("--store", database.url) if database else ()), data=name,
+                         listeners=("mqtt",), allow=() if config.startswith(OPEN) else ("pub",))
+
+    def start(self):
+        plain, self.world.env = self.world.env, self.env
+        super().start()
+        self.world.env = plain
+        self.raw().disconnect()  # it has loaded its sessions
+
+    def restart(self, error):
+        self.stop()
+        self.set_clock(error)
+        self.start()
+
+    def set_clock(self, error):
+        self.clock.stepped_s = error
+        if self.database:
+            set_database_clock(self.database, error + self.clock.passed_s)
+        if self.relay.is_running():
+            until(lambda: self.run("channel ls").wait() == lib.OK)  # it has read the database's clock
+
+    def elapse(self, seconds):
+        self.clock.passed_s += seconds
+        self.set_clock(self.clock.stepped_s)
+
+    def run(self, command, *arguments):
+        return self.world.twofold(*command.split(), "-i", self.world.key("pub"), self.relay.uri, *arguments,
+                                  env=self.env)
+
+    def pub(self, channel, body, expires=None):
+        self.run("pub", channel, body, *(("--expires", expires) if expires else ())).ends(lib.OK)
+
+    def take(self, channel, count):
+        sub = self.run("sub", channel, "--from", "first", "--json")
+        sub.out.wait_lines(count)
+        sub.kill()
+        return releases.objects(bytes(sub.out.data))[:count]
+
+    def first_alive(self, channel):
+        return self.take(channel, 1)[0]["body"]
+
+    def minutes_left(self, message):
+        return (message["expires"] / 1000 - time.time() - self.clock.stepped_s - self.clock.passed_s) / 60
+
+    def invite(self, *arguments):
+        return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
+
+    def rows(self, listing):
+        return releases.objects(self.admin.get("/api/v1/" + listing))[:-1]
+
+
+def set_database_clock(database, error):
+    database.sql("CREATE OR REPLACE FUNCTION twofold.now_ms() RETURNS bigint LANGUAGE sql "
+                 f"RETURN floor((extract(epoch FROM clock_timestamp()) + {error}) * 1000)")
+
+
+def await_tables(database):
+    if database:
+        database.wait_sql("SELECT count(*) FROM twofold.channel WHERE name LIKE '$%' AND head_ms > twofold.now_ms()", 0)
+
+
+def on_both_stores(test):
+    """Calls test(world, database) with None, and in a second test with PostgreSQL."""
+    globals()[test.__name__ + "_on_postgres"] = postgres.with_servers(lambda world, start: test(world, start()))
+    return lambda world: test(world, None)
+
+
+def pair(world, database):
+    depot = Host(world, "depot", database=database)
+    key = depot.relay.uri.removeprefix("twofold://").partition("@")[0]
+    car = Host(world, "car", f'{OPEN}\n[peer "depot"]\nkey = {key}\nuri = {depot.relay.uri}\n'
+                             '[bridge "fleet"]\npeer = depot\npush = up up\npull = cmd cmd\n')
+    car.bridge(state="running")
+    return car, depot
+
+
+def admits(world, ticket, name):
+    status = world.twofold("enroll", ticket, "-i", world.key(name), "--name", name, "--as", name).wait()
+    assert status in (lib.OK, lib.REFUSED), status
+    return status == lib.OK
+
+
+@on_both_stores
+def test_mqtt_session_ages_only_while_the_relay_runs(world, database):
+    relay = Host(world, "relay", database=database)
+    relay.set_clock(-30 * DAY)
+    for name in "agent", "gone":
+        relay.raw(name, **PERSISTENT).subscribe("a", qos=1).disconnect()
+    relay.raw().publish("a", "queued")
+    relay.restart(0)
+    relay.elapse(4 * DAY)
+    relay.raw().publish("b")
+    relay.restart(8 * DAY)
+    agent = relay.raw("agent", **PERSISTENT)
+    assert agent.connack.session_present
+    agent.receive("a", "queued")
+    relay.elapse(4 * DAY)
+    assert not relay.raw("gone", **PERSISTENT).connack.session_present
+
+
+@on_both_stores
+def test_retained_message_keeps_its_lifetime_through_steps(world, database):
+    relay = Host(world, "relay", database=database)
+    relay.set_clock(-30 * DAY)
+    relay.raw().publish("a", "kept", retain=True, message_expiry=HOUR)
+    for change, error in (relay.set_clock, YEAR), (relay.set_clock, 0), (relay.restart, 0):
+        change(error)
+        client = relay.raw().subscribe("a").publish("a", "fresh", message_expiry=HOUR)
+        for body in "kept", "fresh":
+            assert HOUR - 300 < client.receive("a", body).properties["message_expiry"] <= HOUR + 5
+
+
+@on_both_stores
+def test_waiting_message_keeps_its_lifetime_through_steps(world, database):
+    relay = Host(world, "relay", database=database)
+    for error in -30 * DAY, YEAR, 0:
+        relay.set_clock(error)
+        relay.pub("c", "command", "1h")
+    for _ in range(3):
+        relay.pub("c", "lasting")
+    relay.elapse(HOUR // 2)
+    messages = relay.take("c", 3)
+    assert [message["seq"] for message in messages] == [1, 2, 3]
+    assert all(25 < relay.minutes_left(message) < 31 for message in messages), messages
+    relay.elapse(HOUR)
+    assert relay.first_alive("c") == "lasting"
+
+
+@on_both_stores
+def test_tickets_and_messages_expire_while_the_relay_is_off(world, database):
+    relay = Host(world, "relay", clients.ANONYMOUS, database)
+    tickets = [relay.invite("--expires", lifetime) for lifetime in ("1h", "30d")]
+    relay.pub("c", "short", "1h")
+    relay.pub("c", "long", "30d")
+    relay.restart(8 * DAY)
+    assert relay.first_alive("c") == "long"
+    assert [admits(world, ticket, "car1") for ticket in tickets] == [False, True]
+
+
+def test_clock_that_returns_at_a_restart_expires_nothing(world):
+    relay = Host(world, "relay")
+    relay.restart(-30 * DAY)
+    relay.pub("c", "waited", "1h")
+    relay.pub("c", "lasting")
+    relay.restart(0)
+    assert relay.first_alive("c") == "waited"
+
+
+def test_time_off_counts_when_every_boot_starts_in_1970(world):
+    relay = Host(world, "relay")
+    relay.restart(TO_1970)
+    relay.pub("c", "short", "1h")
+    relay.pub("c", "long", "30d")
+    relay.pub("c", "lasting")
+    relay.set_clock(0)
+    relay.elapse(HOUR // 2)
+    assert relay.first_alive("c") == "short"
+    relay.restart(TO_1970 - HOUR // 2)
+    relay.set_clock(DAY)
+    assert relay.first_alive("c") == "long"
+
+
+@on_both_stores
+def test_tickets_follow_a_corrected_clock(world, database):
+    depot = Host(world, "depot", clients.ANONYMOUS, database)
+    image = depot.invite("--expires", "30d", "--uses", "2")
+    depot.invite("--expires", "never")
+    assert admits(world, depot.invite("car0"), "car0")
+    depot.set_clock(400 * DAY)
+    early = depot.invite("--expires", "1h")
+    depot.admin.command("peer", "rm", "car0").ends(lib.OK)
+    depot.set_clock(0)
+    await_tables(database)
+    late = depot.invite("--expires", "1h")
+    assert len(depot.rows("invitations")) == 4
+    depot.elapse(2 * HOUR)
+    assert not admits(world, early, "car1") and not admits(world, late, "car1")
+    until(lambda: len(depot.rows("invitations")) == 2)
+    depot.restart(0)
+    assert [admits(world, image, name) for name in ("car1", "car2", "car3")] == [True, True, False]
+    world.twofold("enroll", depot.invite("car0"), "-i", world.key("car0"), "--as", "again").ends(lib.OK)
+
+
+@on_both_stores
+def test_source_time_is_what_the_clock_showed(world, database):
+    car, depot = pair(world, database)
+    for source, target, channel in (car, depot, "up"), (depot, car, "cmd"):
+        source.set_clock(13 * YEAR)
+        source.pub(channel, "ahead")
+        source.restart(0)
+        before = time.time()
+        source.pub(channel, "right")
+        assert before - 1 < target.take(channel, 2)[1]["source_time"] / 1000 < time.time() + 1
+        ahead, right = source.take(channel, 2)
+        assert ahead["timestamp"] <= right["timestamp"]
+
+
+@on_both_stores
+def test_bridge_converts_expiry_between_clocks(world, database):
+    car, depot = pair(world, database)
+    changes = [(car.restart, TO_1970), (car.set_clock, 13 * YEAR), (car.set_clock, 0), (depot.set_clock, 3 * HOUR),
+               (car.restart, 0), (depot.set_clock, 0)]
+    for count, (change, error) in enumerate(changes, 1):
+        change(error)
+        for source, target, channel in (car, depot, "up"), (depot, car, "cmd"):
+            source.pub(channel, "fresh", "1h")
+            source.pub(channel, "lasting")
+            assert target.first_alive(channel) == "fresh"
+            messages = target.take(channel, 2 * count)[::2]
+            assert all(55 < target.minutes_left(message) < 61 for message in messages), (count, messages)
+
+
+def test_push_asks_the_depot_before_it_trusts_a_long_time_off(world):
+    car, depot = pair(world, None)
+    depot.stop()
+    car.pub("up", "waited", "1h")
+    car.pub("up", "lasting")
+    car.restart(400 * DAY)
+    car.bridge(state="waiting")
+    depot.start()
+    assert depot.first_alive("up") == "waited"
+
+
+def test_push_to_a_broker_keeps_waiting_messages_through_a_step(world):
+    broker = bridged.Scripted()
+    relay = Host(world, "relay", f"{OPEN}\n" + bridged.section(broker, "push = a"))
+    relay.raw().publish("a", "waited", message_expiry=HOUR).publish("a", "lasting")
+    relay.set_clock(YEAR)
+    assert HOUR - 300 < broker.accept().receive("a", "waited").properties["message_expiry"] <= HOUR
+
+
+@postgres.with_servers
+def test_step_of_the_database_clock_trims_nothing(world, start):
+    relay = Host(world, "relay", OPEN + '\n[channel "*"]\nmax_age = 1h\n', start())
+    relay.pub("c", "old")
+    relay.elapse(HOUR * 3 // 4)
+    relay.pub("c", "young")
+    relay.set_clock(3 * HOUR)
+    relay.elapse(HOUR // 2)
+    assert until(lambda: machine.info(world, relay.relay)["first"], lambda first: first > 1) == 2
+
+
+@postgres.with_servers
+def test_broker_bridge_is_taken_over_after_a_corrected_clock(world, start):
+    database, config = start(), bridged.section(clients.Mosquitto(world), "push = a")
+    first = bridged.Relay(world, config, "--store", database.url, data="first")
+    first.bridge(state="running")
+    second = bridged.Relay(world, config, "--store", database.url, data="second")
+    second.bridge("another relay of this store runs it")
+    set_database_clock(database, HOUR)
+    database.wait_sql("SELECT head_ms > twofold.now_ms() - 60000 FROM twofold.channel WHERE name = '$bridges'", "t")
+    first.kill()
+    set_database_clock(database, 0)
+    second.bridge(state="running")
+
+
+@contextlib.contextmanager
+def release_0_3(world):
+    current, lib.TWOFOLD = lib.TWOFOLD, releases.binary(world, "d07ca2f2")
+    try:
+        yield
+    finally:
+        lib.TWOFOLD = current
+
+
+@postgres.with_servers
+def test_released_relay_of_the_store_agrees_about_tickets(world, start):
+    database = start()
+    with release_0_3(world):
+        old = Host(world, "old", clients.ANONYMOUS, database)
+    new = Host(world, "new", clients.ANONYMOUS, database)
+    new.set_clock(3 * HOUR)
+    new.invite("--expires", "never")
+    new.set_clock(0)
+    old.set_clock(0)
+    await_tables(database)
+    for relay, name in (old, "car1"), (new, "car2"):
+        assert admits(world, relay.invite("--expires", "1h", "--uses", "2"), name)
+    until(lambda: old.rows("invitations") == new.rows("invitations"))
+    assert all(row["expires_ms"] / 1000 < time.time() + HOUR for row in old.rows("invitations")[:2])
+    old.restart(0)
+    old.invite()  # waits for the registry
+    assert [row["name"] for row in old.rows("enrolled")] == ["car1", "car2"]
+    assert not new.relay.events("commits_lost")
+
+
+test_released_relay_of_the_store_agrees_about_tickets.hang = releases.BUILD_SECONDS + lib.HANG
+lib.main(globals())

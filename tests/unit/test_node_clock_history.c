@@ -1,0 +1,128 @@
+/* The history of a clock against a model that knows the true time, and the clocks of a bridge's session. */
+#include "node/hub/clock_history.h"
+#include "node/lab/sim/support.h"
+#include "node/rpc/peer_clock.h"
+#include "tests/support/check_main.h"
+
+#define MINUTE_MS ((int64_t)60000)
+#define DAY_MS (1440 * MINUTE_MS)
+#define EPOCH_MS ((int64_t)1700000000000)
+
+static tf_test_random chance;
+
+static int64_t draw(int64_t end)
+{
+    return (int64_t)tf_test_random_below(&chance, (uint64_t)end);
+}
+
+static int64_t draw_error(void)
+{
+    const int64_t errors[] = {0, -DAY_MS / 8, DAY_MS / 8, 400 * DAY_MS, MINUTE_MS - EPOCH_MS};
+    return errors[draw(5)];
+}
+
+static void save_and_load(tf_clock_history *history)
+{
+    uint8_t bytes[TF_CLOCK_HISTORY_BYTES];
+    tf_writer w;
+    tf_reader r;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_clock_history_write(history, &w);
+    *history = (tf_clock_history){0};
+    tf_rd_init(&r, tf_slice_of(bytes, tf_wr_len(&w)));
+    tf_clock_history_read(history, &r);
+}
+
+/* Each run has two periods with any clock, and then one with the right time. */
+static void check_ages(void)
+{
+    struct {
+        int64_t reading_ms, steady_ms, off_ms;
+    } taken[2 * TF_CLOCK_PERIODS];
+    tf_clock_history history = {0};
+    int64_t steady_ms = 1;
+    int64_t off_ms = 0;
+    for (size_t i = 0; i < sizeof(taken) / sizeof(taken[0]); i++) {
+        if (i % 3 == 0) {
+            save_and_load(&history);
+            off_ms += draw(20 * DAY_MS);
+        }
+        const int64_t skew_ms = EPOCH_MS + off_ms + (i % 3 == 2 ? 0 : draw_error());
+        tf_clock_history_add(&history, steady_ms, skew_ms, i % 3 == 0);
+        taken[i].steady_ms = steady_ms + MINUTE_MS + draw(DAY_MS);
+        taken[i].reading_ms = taken[i].steady_ms + skew_ms;
+        taken[i].off_ms = off_ms;
+        steady_ms = taken[i].steady_ms + MINUTE_MS;
+        for (size_t k = i + 1 - history.count; i % 3 == 2 && k <= i; k++) {
+            const tf_clock_moment then = tf_clock_history_find(&history, taken[k].reading_ms, taken[k].steady_ms);
+            ck_assert_int_eq(taken[k].reading_ms - then.skew_ms, taken[k].steady_ms);
+            ck_assert_int_eq(tf_clock_history_time_off(&history, then, skew_ms), off_ms - taken[k].off_ms);
+            ck_assert_int_le(tf_clock_history_lowest(&history, taken[k].steady_ms), taken[i - (k < i)].reading_ms);
+        }
+    }
+}
+
+START_TEST(ages_are_exact_if_each_run_ends_with_the_right_time)
+{
+    tf_test_random_init(&chance, 1);
+    for (int life = 0; life < 200; life++) {
+        check_ages();
+    }
+}
+END_TEST
+
+START_TEST(peer_tells_the_time_off_of_a_clock_that_is_never_set)
+{
+    tf_clock_history history = {0};
+    tf_clock_history_add(&history, 0, 0, true);
+    tf_clock_history_set_peer(&history, EPOCH_MS);
+    tf_clock_history_add(&history, DAY_MS, -DAY_MS, true);
+    const tf_clock_moment then = tf_clock_history_find(&history, MINUTE_MS, MINUTE_MS);
+    ck_assert_int_eq(tf_clock_history_time_off(&history, then, -DAY_MS), 0);
+    tf_clock_history_set_peer(&history, EPOCH_MS + 8 * DAY_MS);
+    ck_assert_int_eq(tf_clock_history_time_off(&history, then, -DAY_MS), 8 * DAY_MS);
+}
+END_TEST
+
+static tf_own_clock clock_at(int64_t true_ms, int64_t first_error_ms, int64_t error_ms)
+{
+    return (tf_own_clock){EPOCH_MS + true_ms + error_ms, error_ms - first_error_ms};
+}
+
+START_TEST(session_converts_expiry_whichever_clock_steps)
+{
+    tf_test_random_init(&chance, 2);
+    for (int i = 0; i < 2000; i++) {
+        const int64_t car_ms = draw_error();
+        const int64_t depot_ms = draw_error();
+        const int64_t delay_ms = draw(20000); /* of the report; the answer has none */
+        tf_peer_clock caller = {0};
+        tf_peer_clock callee = {0};
+        uint8_t answer[TF_PEER_CLOCK_ANSWER_MAX];
+        tf_writer w;
+        tf_wr_init(&w, answer, sizeof(answer));
+        tf_peer_clock_reported(&caller, clock_at(0, car_ms, car_ms));
+        tf_peer_clock_answer(&callee, clock_at(delay_ms, 0, depot_ms), tf_peer_clock_time(caller.reported), &w);
+        const tf_own_clock car = clock_at(delay_ms, car_ms, draw_error());
+        const tf_own_clock depot = clock_at(delay_ms, 0, draw_error());
+        const int64_t at_car_ms = car.wall_ms - car.stepped_ms + 60 * MINUTE_MS;
+        const int64_t at_depot_ms = depot.wall_ms + 60 * MINUTE_MS;
+        int64_t late_ms =
+            tf_peer_clock_accept(&callee, depot, tf_peer_clock_export(&caller, car, at_car_ms)) - at_depot_ms;
+        ck_assert(late_ms >= 0 && late_ms <= delay_ms);
+        ck_assert_int_eq(tf_peer_clock_take_answer(&caller, car, tf_slice_of(answer, tf_wr_len(&w))), TF_OK);
+        late_ms = tf_peer_clock_accept(&callee, depot, tf_peer_clock_export(&caller, car, at_car_ms)) - at_depot_ms;
+        ck_assert(late_ms >= 0 && late_ms <= (car_ms == depot_ms ? 0 : delay_ms / 2 + 1));
+        const int64_t pulled_ms = at_depot_ms + tf_peer_clock_session_ahead(&callee, depot);
+        ck_assert_int_eq(tf_peer_clock_import(&caller, car, pulled_ms), at_car_ms - late_ms);
+    }
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {ages_are_exact_if_each_run_ends_with_the_right_time,
+                                  peer_tells_the_time_off_of_a_clock_that_is_never_set,
+                                  session_converts_expiry_whichever_clock_steps, NULL};
+    return tf_test_run("node clock history", tests);
+}
