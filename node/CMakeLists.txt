@@ -60,6 +60,7 @@ tf_library(tf_node
         rpc/hub_turn.c
         rpc/pacing.c
         rpc/parts.c
+        rpc/peer_clock.c
         rpc/push.c
         rpc/ready.c
         rpc/rpc.c
@@ -127,6 +128,7 @@ tf_library(tf_node
         hub/archive.c
         hub/channel.c
         hub/claim.c
+        hub/clock_history.c
         hub/guard.c
         hub/handover.c
         hub/hub.c
@@ -135,6 +137,7 @@ tf_library(tf_node
         hub/hub_commit.c
         hub/hub_copy.c
         hub/hub_cursor.c
+        hub/hub_expiry.c
         hub/hub_feed.c
         hub/hub_forward.c
         hub/hub_history.c

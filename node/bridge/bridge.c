@@ -10,6 +10,7 @@
 #include "node/bridge/lane.h"
 #include "node/hub/archive.h"
 #include "node/hub/hub_room.h"
+#include "node/hub/hub_time.h"
 #include "node/hub/pull_cursor.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
@@ -42,7 +43,10 @@ struct tf_bridge {
     tf_list ready;    /* the inboxes of the finders and of the report */
     uint64_t scanned; /* the number of the last local channel that was examined */
     uint64_t traffic_version;
-    tf_timer search; /* starts the finders again after a problem */
+    uint64_t clock_version;
+    int64_t stepped_ms;    /* of the own clock, at the last run */
+    bool knows_peer_clock; /* in this session */
+    tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
     tf_lease reporter;
     tf_bridge_report report;
@@ -189,6 +193,29 @@ static bool follow_peer(tf_bridge *bridge)
     return had_peer || bridge->peer != NULL;
 }
 
+static void follow_clocks(tf_bridge *bridge)
+{
+    const tf_hub *hub = bridge->lanes.view.hub;
+    const bool has_client = bridge->reporter.client != NULL;
+    int64_t ahead_ms = 0;
+    const bool knew = bridge->knows_peer_clock;
+    bridge->knows_peer_clock = has_client && tf_lease_peer_clock(&bridge->reporter, &ahead_ms);
+    if (bridge->knows_peer_clock && !knew) {
+        tf_hub_note_peer_clock(tf_local_hub_enter(bridge->lanes.node), ahead_ms);
+    } else if (bridge->clock_version == tf_hub_clock_version(hub)) {
+        return;
+    }
+    if (has_client && bridge->stepped_ms != tf_hub_stepped(hub)) {
+        (void)tf_local_hub_enter(bridge->lanes.node);
+        tf_lease_report_changed(&bridge->reporter);
+    }
+    for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
+        tf_lane_follow_clock(lane, bridge->clock_version != tf_hub_clock_version(hub));
+    }
+    bridge->stepped_ms = tf_hub_stepped(hub);
+    bridge->clock_version = tf_hub_clock_version(hub);
+}
+
 static void on_search(void *ctx)
 {
     tf_bridge *bridge = ctx;
@@ -303,6 +330,7 @@ static bool run(tf_local_task *task)
     if (has_worked) {
         start_over(bridge);
     }
+    follow_clocks(bridge);
     has_worked = scan_store(bridge) || has_worked;
     tf_list_remove(&bridge->reporter.inbox.in_ready);
     for (finder *f; (f = next_ready(&bridge->ready)) != NULL; has_worked = true) {

@@ -9,6 +9,7 @@
 #include "node/bridge/end.h"
 #include "node/bridge/push.h"
 #include "node/hub/hub_ready.h"
+#include "node/hub/hub_time.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/loop.h"
@@ -53,6 +54,7 @@ struct tf_lane {
     bool skips_history;                 /* until it has subscribed, or found the source missing */
     bool is_unnamed;                    /* the target's name is too long */
     bool is_listed;                     /* since the ends were opened */
+    bool has_expiries;                  /* of a push: it has read a message that expires, or a gap of such */
     bool is_resuming;                   /* an earlier session may have sent the next message */
     char code[TF_REFUSAL_CODE_MAX + 1]; /* empty: it is not stalled */
     char reason[TF_BRIDGE_REASON_MAX + 1];
@@ -218,6 +220,15 @@ uint64_t tf_lane_key(const tf_lane *lane)
 void tf_lane_skip_history(tf_lane *lane)
 {
     lane->skips_history = true;
+}
+
+void tf_lane_follow_clock(tf_lane *lane, bool has_changed)
+{
+    if (has_changed && lane->has_expiries && lane->state == LANE_OPEN && !tf_follower_is_idle(&lane->progress)) {
+        tf_lane_restart(lane);
+    } else {
+        tf_inbox_alert(&lane->from.lease.inbox);
+    }
 }
 
 void tf_lane_listed(tf_lane *lane)
@@ -516,6 +527,11 @@ static bool take_gap(tf_lane *lane, const tf_node_event *gap)
     if (has_sends(lane) && !is_code(gap->code, "expired")) { /* if one is refused, a trim has lost it too */
         return false;
     }
+    if (is_code(gap->code, "expired") && lane->direction == TF_BRIDGE_PUSH &&
+        tf_hub_awaits_peer_clock(lane->lanes->view.hub)) {
+        lane->has_expiries = true;
+        return false;
+    }
     if (is_too_large) {
         target_refused(lane, TF_READY_SEND, lane->progress.read, tf_slice_str("message_too_large"),
                        tf_slice_str("it exceeds this node's max_message"));
@@ -542,10 +558,12 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     }
     bool expires = message->expires_ms != 0 && lane->direction == TF_BRIDGE_PUSH;
     int64_t wall_ms = expires || lane->is_resuming ? tf_edge_wall_ms() : 0;
-    if (expires && message->expires_ms <= wall_ms) {
+    int64_t unstepped_ms = wall_ms - tf_hub_stepped(lane->lanes->view.hub);
+    if (expires && message->expires_ms <= unstepped_ms) {
         count_skipped(lane, message->seq, message->seq + 1, tf_slice_str("expired"));
         return true;
     }
+    lane->has_expiries |= expires;
     lane->size = message->body.len + message->meta.len;
     if (!target->is_open) {
         open_target(lane);
@@ -553,7 +571,7 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
             return false;
         }
     }
-    uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - wall_ms) : TF_NEVER;
+    uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - unstepped_ms) : TF_NEVER;
     tf_err err = tf_end_send(&lane->to, message, left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0);
     if (err != TF_OK) {
         if (err != TF_ERR_AGAIN && !has_sends(lane)) {

@@ -43,6 +43,8 @@ void tf_lane_listed(tf_lane *lane);
 void tf_lane_check_source(tf_lane *lane);
 /* The client has changed. */
 void tf_lane_restart(tf_lane *lane);
+/* The peer has confirmed the clock, or tf_hub_clock_version has changed. */
+void tf_lane_follow_clock(tf_lane *lane, bool has_changed);
 /* The node's traffic settings have changed. */
 void tf_lane_update_traffic(const tf_lane *lane);
 void tf_lane_drain(const tf_lane *lane);

@@ -198,6 +198,7 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
     tf_client_queries_reset(client);
     client->peer_order = TF_ORDER_UNKNOWN;
     client->pipelined = 0;
+    client->clock = (tf_peer_clock){0};
     client->is_report_due = !tf_list_is_empty(&client->leases);
     tf_client_wait_reset(client);
     for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {

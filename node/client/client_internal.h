@@ -280,6 +280,7 @@ struct tf_client {
     tf_request report_request;
     bool is_report_due;
     tf_peer_order peer_order;
+    tf_peer_clock clock; /* as the caller of the reports */
     tf_list unwanted; /* tf_note: of leases that have ended; tf_client_sweep frees them */
     tf_list events;
     tf_note *current; /* given out last */

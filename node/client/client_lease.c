@@ -67,6 +67,13 @@ void tf_lease_report_changed(const tf_lease *lease)
     tf_client_wake(lease->client);
 }
 
+bool tf_lease_peer_clock(const tf_lease *lease, int64_t *ahead_ms)
+{
+    const tf_client *client = lease->client;
+    *ahead_ms = tf_peer_clock_session_ahead(&client->clock, client->rpc->clock);
+    return client->clock.is_answered;
+}
+
 static tf_bridge_report sum_reports(const tf_client *client)
 {
     tf_bridge_report sum = {0};
@@ -97,6 +104,9 @@ tf_err tf_client_report_push(tf_client *client)
     if (store == client->conn->reported_store) {
         sum.store = TF_REPORTED_NOTHING;
     }
+    if (tf_peer_clock_is_due(&client->clock, client->rpc->clock)) {
+        sum.time_s = tf_peer_clock_time(client->rpc->clock);
+    }
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_bridge_report_write(&w, &sum);
     TF_ASSERT(tf_wr_ok(&w));
@@ -112,6 +122,9 @@ tf_err tf_client_report_push(tf_client *client)
     }
     if (err == TF_OK) {
         client->conn->reported_store = store;
+    }
+    if (err == TF_OK && sum.time_s != 0) {
+        tf_peer_clock_reported(&client->clock, client->rpc->clock);
     }
     return err == TF_ERR_AGAIN ? TF_OK : err;
 }

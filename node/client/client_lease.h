@@ -28,6 +28,10 @@ tf_retries *tf_client_retries(tf_client *client, tf_time now);
 /* The client sends the sum of all reports to its peer, in each session and after tf_lease_report_changed. */
 void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report);
 void tf_lease_report_changed(const tf_lease *lease);
+/* How far the session's clock is ahead; 0 with a peer that does not tell. False: the first report is unanswered.
+ * The expiries of a lease's sends and events are by the unstepped clock (node/rpc/peer_clock.h), and the timestamp of
+ * a message is what the peer's clock showed. */
+bool tf_lease_peer_clock(const tf_lease *lease, int64_t *ahead_ms);
 
 /* Yields TF_CLIENT_OPENED with the `name` of each readable channel that matches, now or later, and possibly again.
  * TF_CLIENT_CHANNEL_REFUSED ends that. `durable` may be empty. TF_ERR_LIMIT_ITEMS, NOMEM. */

@@ -206,11 +206,16 @@ static tf_err give_up(tf_queued *send, tf_send_fate fate)
 
 static tf_args_send args_of(const tf_item *item)
 {
+    const tf_client *client = item->request.client;
     const uint8_t *meta = item->bytes + item->client_id_len;
+    int64_t expires_ms = item->expires_ms;
+    if (item->request.channel->is_leased) {
+        expires_ms = tf_peer_clock_export(&client->clock, client->rpc->clock, expires_ms);
+    }
     return (tf_args_send){.client_id = tf_item_client_id(item),
                           .body = tf_slice_of(meta + item->meta_len, item->body_len),
                           .meta = tf_slice_of(meta, item->meta_len),
-                          .expires_ms = (uint64_t)item->expires_ms};
+                          .expires_ms = (uint64_t)expires_ms};
 }
 
 static void sent(tf_item *item)
@@ -273,6 +278,9 @@ static bool may_send(const tf_item *item, const uint64_t *id_hashes, size_t befo
     size_t own = channel->sends.in_flight + before;
     uint32_t window = tf_client_window(client);
     uint32_t reserve = client->channel_count > 1 ? (window + TF_SEND_RESERVE_PART - 1) / TF_SEND_RESERVE_PART : 0;
+    if (channel->is_leased && item->expires_ms != 0 && !client->clock.has_reported) {
+        return false; /* the peer needs the report's time first */
+    }
     for (size_t i = 0; i < before; i++) {
         if (id_hashes[i] == item->id_hash) {
             return false;

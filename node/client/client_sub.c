@@ -327,6 +327,19 @@ static tf_err accept_activity(tf_client_channel *channel, const tf_activity *act
     return err;
 }
 
+static tf_err accept_for_lease(tf_client_channel *channel, const tf_activities *run, size_t at, tf_slice args)
+{
+    const tf_client *client = channel->client;
+    const int64_t clock_ms = run->count == 1 ? tf_activity_read_clock(args) : 0;
+    tf_activity activity = run->items[at];
+    activity.expires_ms =
+        (uint64_t)tf_peer_clock_import(&client->clock, client->rpc->clock, (int64_t)activity.expires_ms);
+    if (clock_ms != 0) {
+        activity.timestamp_ms = (uint64_t)clock_ms;
+    }
+    return accept_activity(channel, &activity, run->costs[at]);
+}
+
 tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice method, tf_slice args)
 {
     tf_activities run;
@@ -339,7 +352,8 @@ tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice method, tf_sl
     tf_err err = take(channel, run.cost) ? TF_OK : TF_ERR_PEER_LIMIT;
     uint64_t before = channel->next;
     for (size_t i = 0; i < run.count && err == TF_OK; i++) {
-        err = accept_activity(channel, &run.items[i], run.costs[i]);
+        err = channel->is_leased ? accept_for_lease(channel, &run, i, args)
+                                 : accept_activity(channel, &run.items[i], run.costs[i]);
     }
     if (channel->next != before) {
         const tf_activity *last = &run.items[channel->next - 1 - run.items[0].seq];

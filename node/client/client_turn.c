@@ -371,7 +371,7 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
         return TF_OK;
     case TF_REQUEST_REPORT:
         request->client->peer_order = TF_ORDER_GUARDED;
-        return TF_OK;
+        return tf_peer_clock_take_answer(&request->client->clock, request->client->rpc->clock, event->data);
     case TF_REQUEST_SEND:
         return tf_client_send_acked(TF_CONTAINER(request, tf_item, request), event);
     }
@@ -426,6 +426,7 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
         return TF_OK;
     case TF_REQUEST_REPORT:
         request->client->peer_order = TF_ORDER_UNGUARDED;
+        request->client->clock.is_answered = true;
         return TF_OK;
     case TF_REQUEST_SEND:
         return tf_client_send_refused(TF_CONTAINER(request, tf_item, request), refusal);

@@ -138,8 +138,12 @@ bool tf_registry_next_peer(const tf_rows *rows, const tf_row **at, tf_registry_p
 
 bool tf_registry_next_invitation(const tf_rows *rows, int64_t now_ms, const tf_row **at, tf_registry_invitation *out)
 {
-    do {
-        *at = tf_rows_next(rows, TF_KIND_OPEN, *at);
+    do { /* a clock that was ahead may have closed some too early */
+        const unsigned kind = *at == NULL ? TF_KIND_OPEN : tf_row_key(*at).data[0];
+        *at = tf_rows_next(rows, kind, *at);
+        if (*at == NULL && kind == TF_KIND_OPEN) {
+            *at = tf_rows_next(rows, TF_KIND_CLOSED, NULL);
+        }
     } while (*at != NULL &&
              !(tf_registry_invitation_read(*at, out) && tf_registry_invitation_state(out, now_ms) == TF_REGISTRY_OK));
     return *at != NULL;
@@ -190,7 +194,7 @@ static bool is_listed_open(const tf_rows *rows, const tf_registry_invitation *in
 static void close_invitation(tf_rows *rows, const tf_registry_invitation *invitation)
 {
     tf_slice name = TF_TEXT_IN(invitation->name);
-    if (name.len > 0) {
+    if (name.len > 0 && is_listed_open(rows, invitation)) {
         tf_registry_name state = tf_registry_name_get(rows, name);
         state.invitations -= state.invitations > 0;
         state.invited_until_ms = state.invitations > 0 ? state.invited_until_ms : 0;
@@ -287,6 +291,11 @@ static tf_registry_outcome invite(tf_rows *rows, const tf_registry_request *requ
         state.invited_until_ms = made.expires_ms > state.invited_until_ms ? made.expires_ms : state.invited_until_ms;
         tf_registry_name_put(rows, request->name, &state);
     }
+    tf_registry_peer removed;
+    if (tf_registry_find_removed(rows, request->name, &removed) && removed.seen_ms > now_ms) {
+        removed.seen_ms = now_ms; /* the clock has gone back, and this invitation is still the later one */
+        tf_registry_peer_put(rows, TF_KIND_REMOVED, &removed, false);
+    }
     tf_registry_invitation_put(rows, TF_KIND_OPEN, &made);
     return TF_REGISTRY_OK;
 }
@@ -297,7 +306,7 @@ static tf_registry_outcome revoke_invitation(tf_rows *rows, uint64_t id)
     if (!tf_registry_find_invitation(rows, id, &invitation)) {
         return TF_REGISTRY_UNKNOWN_TICKET;
     }
-    if (is_listed_open(rows, &invitation)) {
+    if (tf_registry_invitation_state(&invitation, 0) == TF_REGISTRY_OK) { /* an expired one may become valid again */
         invitation.is_revoked = true;
         close_invitation(rows, &invitation);
     }
@@ -377,9 +386,18 @@ tf_registry_outcome tf_registry_judge_enrollment(const tf_rows *rows, const tf_r
     return judge_enrollment(rows, &(enrollment){.request = request, .now_ms = now_ms});
 }
 
+/* The removal is dated after the invitations for its name, even if the clock has gone back since they were made. */
 static void remove_peer(tf_rows *rows, tf_registry_peer *peer, int64_t now_ms)
 {
+    const tf_slice name = TF_TEXT_IN(peer->name);
+    const bool is_invited = tf_registry_name_get(rows, name).invitations > 0;
+    tf_registry_invitation open;
     peer->seen_ms = now_ms;
+    for (const tf_row *at = NULL; is_invited && tf_registry_next_invitation(rows, now_ms, &at, &open);) {
+        if (open.created_ms > peer->seen_ms && tf_slice_eq(TF_TEXT_IN(open.name), name)) {
+            peer->seen_ms = open.created_ms + 1;
+        }
+    }
     drop(rows, tf_registry_key_of_node(TF_KIND_PEER, &peer->key));
     drop(rows, tf_registry_key_of_node(TF_KIND_SAVED_KEYS, &peer->key));
     tf_registry_peer_put(rows, TF_KIND_REMOVED, peer, false);
@@ -419,7 +437,7 @@ static void spend_use(tf_rows *rows, tf_registry_invitation *invitation, int64_t
 {
     invitation->used += invitation->used < UINT32_MAX;
     if (tf_registry_invitation_state(invitation, now_ms) == TF_REGISTRY_OK) {
-        tf_registry_invitation_put(rows, TF_KIND_OPEN, invitation);
+        tf_registry_invitation_put(rows, is_listed_open(rows, invitation) ? TF_KIND_OPEN : TF_KIND_CLOSED, invitation);
     } else {
         close_invitation(rows, invitation);
     }
@@ -538,7 +556,7 @@ static tf_registry_outcome note_sightings(tf_rows *rows, tf_reader *r, bool has_
             const tf_registry_key key = tf_registry_key_of_node(TF_KIND_SAVED_KEYS, &sighting.key);
             tf_rows_put(rows, tf_registry_key_slice(&key), keys);
         }
-        if (tf_registry_peer_read(row, &peer, &waits) && seen_ms >= peer.seen_ms) {
+        if (tf_registry_peer_read(row, &peer, &waits) && (seen_ms >= peer.seen_ms || peer.seen_ms > now_ms)) {
             peer.seen_ms = seen_ms;
             if (sighting.software[0] != '\0') {
                 memcpy(peer.software, sighting.software, sizeof(peer.software));

@@ -2,6 +2,7 @@
  * the batches of sightings, and the end of each handover of cursors. */
 #include "node/fleet/registry_node.h"
 
+#include <stdlib.h>
 #include <xxhash.h>
 
 #include "node/base/chain.h"
@@ -10,6 +11,7 @@
 #include "node/hub/handover.h"
 #include "node/hub/hub_push.h"
 #include "node/hub/hub_table.h"
+#include "node/hub/hub_time.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/loop.h"
@@ -25,6 +27,7 @@
 #define ADDRESS_INTERVAL (60 * TF_SECOND) /* between two registrations of the same address */
 #define ADDRESS_CHECK (3600 * TF_SECOND)
 #define ADDRESS_FRESH_MS ((int64_t)24 * 3600 * 1000)
+#define FUTURE_MS 60000             /* more than an ordinary adjustment of a clock */
 #define REGISTRATION_WAIT TF_SECOND /* for the other relays of a new table, so that the first ticket names them */
 
 typedef struct question {
@@ -62,7 +65,8 @@ struct tf_registry_node {
     bool is_loaded;
     bool is_settled; /* the owner knows all changes */
     bool relays_changed;
-    uint64_t last_open; /* this and the next spare most searches for an open invitation */
+    uint64_t last_open; /* this and the next two spare most searches for an open invitation */
+    int64_t searched_ms;
     bool none_open;
 
     tf_list asked;   /* with the table */
@@ -87,6 +91,9 @@ struct tf_registry_node {
     tf_list writing;   /* with the table */
     size_t batch_left; /* the first of `unwritten`, which belong to the current batch */
     size_t unwritten_count;
+
+    chore lapse_chore; /* due at `not_before`, or after a step of the clock or a new invitation */
+    uint64_t clock_version;
 
     chore handover_chore;
     tf_handover *handover;
@@ -188,7 +195,7 @@ void tf_registry_node_seen(tf_registry_node *registry, const tf_node_id *key, tf
 void tf_registry_node_freshen(const tf_registry_node *registry, tf_registry_peer *peer)
 {
     const sighting *s = find_sighting(registry, &peer->key);
-    if (s != NULL && s->seen.time_ms >= peer->seen_ms) {
+    if (s != NULL && (s->seen.time_ms >= peer->seen_ms || peer->seen_ms > tf_registry_node_now_ms(registry))) {
         peer->seen_ms = s->seen.time_ms;
         if (s->seen.software[0] != '\0') {
             memcpy(peer->software, s->seen.software, sizeof(peer->software));
@@ -298,7 +305,7 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
         return TF_NEVER;
     }
     if (is_stored && tf_slice_eq(address, tf_slice_str(stored.address)) &&
-        stored.seen_ms > tf_registry_node_now_ms(registry) - ADDRESS_FRESH_MS) {
+        llabs(stored.seen_ms - tf_registry_node_now_ms(registry)) < ADDRESS_FRESH_MS) {
         return now + ADDRESS_CHECK;
     }
     if (now >= c->not_before) {
@@ -325,6 +332,62 @@ static tf_time register_successor(tf_registry_node *registry, tf_time now)
         tf_wr_init(&w, bytes, sizeof(bytes));
         tf_registry_successor_write(&w, previous, &registry->view.id);
         start_chore(registry, c, bytes, &w);
+    }
+    return c->not_before;
+}
+
+/* -- invitations from before the clock went back ------------------------------------------------------------------- */
+
+/* The rest of an invitation's lifetime in elapsed time. INT64_MAX: the rules end it no later, or its age is unknown. */
+static int64_t time_left(const tf_registry_node *registry, const tf_registry_invitation *invitation)
+{
+    int64_t age_ms = 0;
+    if (invitation->expires_ms == INT64_MAX || invitation->created_ms < 0 ||
+        invitation->expires_ms < invitation->created_ms ||
+        !tf_hub_clock_age(registry->view.hub, invitation->created_ms, &age_ms) ||
+        age_ms < tf_registry_node_now_ms(registry) - invitation->created_ms + TF_CLOCK_STEP_MS) {
+        return INT64_MAX;
+    }
+    return invitation->expires_ms - invitation->created_ms - (age_ms > 0 ? age_ms : 0);
+}
+
+/* An invitation of unknown age that is dated in the future may have any age. */
+static bool may_have_lapsed(const tf_registry_node *registry, const tf_registry_invitation *invitation)
+{
+    const bool is_undated = invitation->expires_ms != INT64_MAX &&
+                            invitation->created_ms > tf_registry_node_now_ms(registry) + FUTURE_MS &&
+                            !tf_hub_clock_age(registry->view.hub, invitation->created_ms, &(int64_t){0});
+    return is_undated || time_left(registry, invitation) <= 0;
+}
+
+/* A revocation holds for every relay of the store, and after the hub has forgotten the step. */
+static tf_time revoke_lapsed(tf_registry_node *registry, tf_time now)
+{
+    chore *c = &registry->lapse_chore;
+    if (c->is_pending || tf_hub_clock_history(registry->view.hub)->count < 2) {
+        return TF_NEVER;
+    }
+    if (now < c->not_before) {
+        return c->not_before;
+    }
+    (void)tf_local_hub_enter(registry->node);
+    const int64_t now_ms = tf_registry_node_now_ms(registry);
+    tf_registry_invitation open;
+    c->not_before = TF_NEVER;
+    for (const tf_row *at = NULL; tf_registry_next_invitation(tf_registry_node_rows(registry), now_ms, &at, &open);) {
+        const int64_t left_ms = time_left(registry, &open);
+        if (left_ms <= 0) {
+            uint8_t bytes[TF_TABLE_REQUEST_MAX];
+            tf_writer w;
+            tf_wr_init(&w, bytes, sizeof(bytes));
+            tf_registry_request_write(&w, &(tf_registry_request){.verb = TF_REGISTRY_REVOKE, .invitation = open.id},
+                                      (tf_registry_reserved){0});
+            start_chore(registry, c, bytes, &w);
+            break;
+        }
+        if ((tf_time)left_ms < (c->not_before - now) / TF_MS) {
+            c->not_before = now + (tf_time)left_ms * TF_MS;
+        }
     }
     return c->not_before;
 }
@@ -510,6 +573,7 @@ static void on_turn(void *ctx)
         next = register_successor(registry, now);
         next = tf_time_min(next, tf_time_min(register_address(registry, now), hand_over(registry, now)));
         next = tf_time_min(next, write_sightings(registry, now));
+        next = tf_time_min(next, revoke_lapsed(registry, now));
     }
     next = tf_time_min(next, give_answers(registry, now));
     if (!tf_timer_is_set(&registry->timer)) { /* else a handler has woken it */
@@ -573,6 +637,9 @@ static void on_change(void *ctx, const tf_row_change *change)
         report_note(registry, change->after);
     } else {
         registry->none_open = false;
+        if (change->before == NULL) {
+            registry->lapse_chore.not_before = 0;
+        }
     }
 }
 
@@ -597,6 +664,8 @@ static void on_answer(void *ctx, void *cookie, tf_table_result result, uint32_t 
     } else if (cookie == &registry->sightings_chore) {
         registry->sightings_chore.is_pending = false;
         end_sightings(registry, is_applied);
+    } else if (cookie == &registry->lapse_chore) {
+        registry->lapse_chore = (chore){.not_before = is_applied ? 0 : tf_edge_now() + RETRY};
     } else if (cookie == &registry->handover_chore) {
         registry->handover_chore = (chore){.not_before = is_applied ? 0 : tf_edge_now() + RETRY};
     } else {
@@ -615,6 +684,11 @@ static void on_settled(void *ctx)
     bool exists = tf_hub_has_table(registry->view.hub, tf_slice_str(TF_REGISTRY_TABLE));
     if (exists && registry->was_absent && tf_hub_is_shared(registry->view.hub)) {
         registry->tickets_at = tf_edge_now() + REGISTRATION_WAIT;
+    }
+    if (registry->clock_version != tf_hub_clock_version(registry->view.hub)) {
+        registry->clock_version = tf_hub_clock_version(registry->view.hub);
+        registry->lapse_chore.not_before = 0;
+        registry->relays_changed = true;
     }
     registry->was_absent = !exists;
     registry->is_settled = true;
@@ -719,6 +793,10 @@ bool tf_registry_node_has_open_invitation(tf_registry_node *registry)
         tf_registry_invitation_state(&open, now_ms) == TF_REGISTRY_OK) {
         return true;
     }
+    if (now_ms < registry->searched_ms) {
+        registry->none_open = false;
+    }
+    registry->searched_ms = now_ms;
     registry->none_open = registry->none_open || !tf_registry_next_invitation(rows, now_ms, &at, &open);
     registry->last_open = registry->none_open ? 0 : open.id;
     return !registry->none_open;
@@ -767,11 +845,15 @@ static tf_registry_outcome judge_early(const tf_registry_node *registry, const t
     if (request->verb == TF_REGISTRY_INVITE) {
         return reserved->requested ? TF_REGISTRY_NAME_RESERVED : TF_REGISTRY_OK;
     }
-    reserved->invited = tf_registry_find_ticket(rows, request->hash, &invitation) &&
-                        is_reserved(registry, tf_slice_str(invitation.name));
+    const bool is_known = tf_registry_find_ticket(rows, request->hash, &invitation);
+    reserved->invited = is_known && is_reserved(registry, tf_slice_str(invitation.name));
     const int64_t now_ms = tf_registry_node_now_ms(registry);
     outcome = request->verb == TF_REGISTRY_REDEEM ? tf_registry_judge_redemption(rows, request, now_ms)
                                                   : tf_registry_judge_enrollment(rows, request, now_ms);
+    if (outcome == TF_REGISTRY_OK && is_known && may_have_lapsed(registry, &invitation) &&
+        !tf_registry_has_used(rows, &request->key, request->hash)) {
+        return TF_REGISTRY_EXPIRED;
+    }
     bool is_final = outcome == TF_REGISTRY_USED_UP || outcome == TF_REGISTRY_REVOKED ||
                     outcome == TF_REGISTRY_EXPIRED ||
                     (!tf_hub_is_shared(registry->view.hub) && registry->question_count == 0);

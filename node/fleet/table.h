@@ -1,6 +1,6 @@
 /* A table is keyed state that is kept as a log of requests. Every replica applies the same requests in seq order, with
- * their timestamps as the only clock, and so reaches the same rows. Snapshots in the same log let its start be trimmed.
- * README.md has the format.
+ * their recorded times as the only clock, and so reaches the same rows. Those times go back when the clock does.
+ * Snapshots in the same log let its start be trimmed. README.md has the format.
  *
  * This is one replica. It knows nothing of channels: table_node.h connects it to one. Its driver reads the log from
  * tf_table_position, starts again with tf_table_begin whenever that position is not the next one of its reader, and
@@ -52,6 +52,7 @@ typedef struct tf_table_message {
     uint64_t epoch; /* of the log when the message was stored */
     int64_t time_ms;
     tf_slice body;
+    int64_t held_ms; /* how far that timestamp was ahead of the clock */
 } tf_table_message;
 
 typedef struct tf_table_trim {

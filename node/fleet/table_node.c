@@ -238,6 +238,7 @@ static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_del
     tf_table_message message = {.seq = a->seq, .time_ms = (int64_t)a->timestamp_ms, .body = a->body};
     uint64_t seq = 0;
     uint32_t outcome = 0;
+    message.held_ms = message.time_ms - delivery->clock_ms;
     *cost = 1;
     wake(port);
     if (!is_in_step(t) || a->seq != t->reads_at || !tf_client_id_split(a->id, &message.epoch, &seq)) {

@@ -258,6 +258,7 @@ bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms)
         bool stirred = tf_hub_hand_over(hub);
         stirred = tf_hub_poll_store(hub) || stirred;
         if (stirred) {
+            tf_hub_time_tick(hub, now); /* a shared store may have read its clock */
             tf_rpc_settle_all(&hub->rpc);
         }
         if (!stirred || visits >= VISITS_PER_RUN) {

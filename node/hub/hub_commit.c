@@ -4,6 +4,7 @@
 #include "node/base/name.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_cursor.h"
+#include "node/hub/hub_expiry.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_push.h"
@@ -80,6 +81,9 @@ static size_t enter_group(const tf_hub *hub, tf_pending *pending, uint8_t timeli
     pending->seq = channel->given = is_copy ? pending->seq : channel->given + 1;
     pending->epoch = is_copy ? pending->epoch : channel->epoch;
     pending->timestamp_ms = channel->given_ms;
+    if (!is_copy) {
+        tf_hub_expiry_stamp(hub, pending, channel->given_ms);
+    }
     return len;
 }
 

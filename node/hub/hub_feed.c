@@ -5,6 +5,7 @@
 
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_cursor.h"
+#include "node/hub/hub_expiry.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/pattern_cursor.h"
@@ -27,6 +28,7 @@ struct tf_subscription {
     tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
     bool echo;
     bool with_expired;
+    bool is_pull; /* of a bridge whose session has a clock (C40) */
     bool may_restart;
     uint64_t sent;  /* bytes of activities */
     uint64_t limit; /* that it may be sent; at the limit it is in neither list */
@@ -55,9 +57,43 @@ void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t
                          .expires_ms = (uint64_t)stored->expires_ms};
 }
 
-static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_channel *channel, const tf_stored *stored)
+static int64_t expiry_of(const tf_subscription *subscription, const tf_stored *stored)
 {
-    tf_hub_activity(channel, stored, delivery->id, &delivery->activity);
+    const tf_outlet *outlet = &subscription->outlet;
+    return stored->expires_ms == 0 ? 0 : tf_hub_expiry(outlet->port->hub, tf_channel_name(outlet->channel), stored);
+}
+
+static bool is_pull(const tf_port *port, tf_slice cursor)
+{
+    return port->conn != NULL && port->conn->clock.is_known && tf_cursor_is_of_pull(cursor);
+}
+
+static int64_t session_ahead(const tf_subscription *subscription)
+{
+    const tf_port *port = subscription->outlet.port;
+    return subscription->is_pull ? tf_peer_clock_session_ahead(&port->conn->clock, port->hub->rpc.clock) : 0;
+}
+
+static bool is_held_up(const tf_stored *stored)
+{
+    return tf_stored_clock(stored) != stored->timestamp_ms;
+}
+
+/* True if this subscriber gets the message with other times than the rest do. */
+static bool needs_own_times(const tf_subscription *subscription, const tf_stored *stored)
+{
+    return subscription->is_pull &&
+           (is_held_up(stored) || (stored->expires_ms != 0 && session_ahead(subscription) != 0));
+}
+
+static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_subscription *subscription,
+                                 const tf_stored *stored)
+{
+    tf_hub_activity(subscription->outlet.channel, stored, delivery->id, &delivery->activity);
+    delivery->activity.expires_ms =
+        (uint64_t)tf_expiry_shift(expiry_of(subscription, stored), session_ahead(subscription));
+    delivery->clock_ms = tf_stored_clock(stored);
+    delivery->states_clock = subscription->is_pull && is_held_up(stored);
     delivery->encoded = (tf_slice){NULL, 0};
     return delivery;
 }
@@ -181,9 +217,10 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_p
     return err;
 }
 
-static bool is_expired(const tf_subscription *subscription, int64_t expires_ms)
+static bool is_expired(const tf_subscription *subscription, const tf_stored *stored)
 {
-    return !subscription->with_expired && tf_hub_has_expired(subscription->outlet.port->hub, expires_ms);
+    return !subscription->with_expired &&
+           tf_hub_has_expired(subscription->outlet.port->hub, expiry_of(subscription, stored));
 }
 
 /* -- runs (C29) ---------------------------------------------------------------------------------------------------- */
@@ -206,11 +243,14 @@ static bool run_add(run *r, const tf_subscription *subscription, const tf_stored
     tf_activity activity;
     bool is_first = r->batch.count == 0;
     bool suits = is_first || stored->epoch == r->id_epoch;
-    if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->outlet.port->hub, stored->expires_ms)) {
+    int64_t expires_ms = expiry_of(subscription, stored);
+    if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->outlet.port->hub, expires_ms) ||
+        needs_own_times(subscription, stored)) {
         return false;
     }
     r->id_epoch = stored->epoch;
     tf_hub_activity(subscription->outlet.channel, stored, is_first ? id : NULL, &activity);
+    activity.expires_ms = (uint64_t)expires_ms;
     return tf_batch_add_activity(&r->batch, &activity);
 }
 
@@ -270,11 +310,11 @@ static void fan_out_one(tf_hub *hub, const tf_pending *pending)
         }
         if (is_own(subscription, pending)) {
             subscription->next = pending->seq + 1;
-        } else if (is_expired(subscription, pending->expires_ms) ||
+        } else if (is_expired(subscription, &stored) || needs_own_times(subscription, &stored) ||
                    !takes_now(hub, subscription, pending->body_len + pending->meta_len)) {
             set_lagging(subscription);
         } else {
-            delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
+            delivery = delivery == NULL ? prepare(&room, subscription, &stored) : delivery;
             delivered_live(hub, subscription, 1, deliver_activity(subscription, pending->seq, delivery));
         }
     }
@@ -297,6 +337,17 @@ static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *
     return r->batch.count > 0;
 }
 
+static bool may_share_run(const tf_subscription *subscription, tf_pending *const *changes, size_t count)
+{
+    for (size_t i = 0; subscription->is_pull && i < count; i++) {
+        tf_stored stored = tf_hub_pending_message(changes[i]);
+        if (needs_own_times(subscription, &stored)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Delivers a run from the start of the changes, which all come from one port, to the subscribers that take this size.
  * Returns its length, or 0 if nobody got one. Sets *has_others if a live subscriber may still need its messages. */
 static size_t offer_run(tf_hub *hub, tf_pending *const *changes, size_t count, size_t size, bool *has_others)
@@ -310,7 +361,9 @@ static size_t offer_run(tf_hub *hub, tf_pending *const *changes, size_t count, s
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_channel);
         node = node->next;
         if (subscription->next != first->seq || run_size(subscription->outlet.port) != size ||
-            (subscription->outlet.port == first->first.port && !subscription->echo) || !takes_now(hub, subscription, size)) {
+            !may_share_run(subscription, changes, r.batch.count) ||
+            (subscription->outlet.port == first->first.port && !subscription->echo) ||
+            !takes_now(hub, subscription, size)) {
             *has_others = true;
             continue;
         }
@@ -417,7 +470,7 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
     }
     tf_port_delivery room;
     tf_err err = r.batch.count > 0 ? deliver_run(subscription, &r)
-                                   : deliver_activity(subscription, stored->seq, prepare(&room, channel, stored));
+                                   : deliver_activity(subscription, stored->seq, prepare(&room, subscription, stored));
     if (err == TF_OK && is_counted(subscription)) {
         hub->stats.from_store += r.batch.count > 0 ? r.batch.count : 1;
     }
@@ -443,7 +496,7 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
         return has_skipped ? feed_expired(subscription)
                            : fed_of(subscription, deliver_gap(subscription, stored.seq, TF_GAP_DAMAGED));
     case TF_STORE_HERE:
-        if (is_expired(subscription, stored.expires_ms)) {
+        if (is_expired(subscription, &stored)) {
             subscription->ahead++;
             subscription->ahead_ms = stored.timestamp_ms;
             return FED_ONE;
@@ -730,6 +783,7 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
                                       .start = *start,
                                       .echo = args->echo,
                                       .with_expired = args->expired,
+                                      .is_pull = is_pull(port, args->durable),
                                       .may_restart = args->restart,
                                       .limit = args->limit};
     bool has_position = args->from.kind == TF_FROM_SEQ && !start->resumed;

@@ -61,7 +61,7 @@ tf_stored tf_hub_pending_message(const tf_pending *pending)
                        .epoch = pending->epoch,
                        .expires_ms = pending->expires_ms,
                        .origin = pending->origin,
-                       .instance = pending->instance,
+                       .instance = pending->clock_note != 0 ? pending->clock_note : pending->instance,
                        .client_id = tf_hub_pending_client_id(pending),
                        .meta = tf_hub_pending_meta(pending),
                        .body = tf_hub_pending_body(pending)};

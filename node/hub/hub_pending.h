@@ -38,6 +38,7 @@ typedef struct tf_pending {
     bool is_mirror;     /* CREATE */
     bool is_behind;     /* APPEND to a shared store: subscribers get it from the store, or have it already */
     tf_refusal if_new;  /* see tf_store_op */
+    bool has_lifetime;  /* APPEND: see hub_expiry.h */
     bool renews;        /* CREATE, EPOCH: see tf_hub_renew. The name of the archive is in the place of the client id */
     uint64_t epoch;     /* APPEND: of its id; CREATE, EPOCH */
     uint64_t copy_from; /* APPEND, unless 0: it comes from the home, and covers the seqs from this one to `seq` */
@@ -48,6 +49,8 @@ typedef struct tf_pending {
     uint64_t seq;               /* TRIM: what is below goes; CURSOR: the position, 0 deletes it */
     int64_t timestamp_ms;       /* FORGET: keys before it */
     int64_t expires_ms;
+    int64_t stepped_ms;   /* tf_hub_stepped when it was accepted */
+    uint64_t clock_note;  /* unless 0, it is stored in the place of `instance` */
     size_t client_id_len; /* CURSOR: of the name */
     size_t body_len;
     size_t meta_len;

@@ -2,9 +2,11 @@
 
 #include "node/base/keep.h"
 #include "node/hub/hub_access.h"
+#include "node/hub/hub_expiry.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_share.h"
+#include "node/hub/hub_time.h"
 
 #define CHECK_EVERY (500 * TF_MS) /* as often as `unavailable` tells a client to retry */
 #define CHECKS_MAX 16384u         /* at a time: some milliseconds of work, and half a million calls in 15 s */
@@ -23,7 +25,7 @@ typedef struct held_call {
     tf_args_ready args;
     bool has_read; /* the message at args.seq, which gave the next two */
     uint64_t epoch;
-    int64_t expires_ms;
+    int64_t expires_ms; /* by the unstepped clock */
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } held_call;
 
@@ -118,9 +120,10 @@ static bool is_message_kept(const tf_hub *hub, held_call *call)
         }
         call->has_read = true;
         call->epoch = stored.epoch;
-        call->expires_ms = message.expires_ms;
+        call->expires_ms = tf_expiry_shift(tf_hub_expiry(hub, call->args.channel, &message), -tf_hub_stepped(hub));
     }
-    return stored.epoch == call->epoch && (call->expires_ms == 0 || hub->wall_ms < call->expires_ms);
+    return stored.epoch == call->epoch &&
+           !tf_hub_has_expired(hub, tf_expiry_shift(call->expires_ms, tf_hub_stepped(hub)));
 }
 
 static bool must_wait(tf_hub *hub, held_call *call)

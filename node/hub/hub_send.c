@@ -2,6 +2,7 @@
  * before is acked again whatever else is wrong by now. */
 #include "node/base/name.h"
 #include "node/hub/hub_access.h"
+#include "node/hub/hub_expiry.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_push.h"
 #include "node/hub/hub_share.h"
@@ -216,7 +217,7 @@ static tf_err accept(const judged *send)
     pending->instance = send->origin->instance;
     pending->stated = send->origin->serial != 0;
     pending->if_new = send->if_new;
-    pending->timestamp_ms = call->hub->sharing != NULL ? call->hub->sharing->now_ms(call->hub->store.ctx) : 0;
+    tf_hub_expiry_accept(call->port, pending);
     bool is_home = call->channel->upstream == NULL;
     tf_err err = TF_OK;
     if (send->if_new == TF_REFUSAL_NONE) {

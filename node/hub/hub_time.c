@@ -1,18 +1,24 @@
 /* The hub's time (S12). Ages are measured on a steady clock that follows the monotonic clock and continues across
- * restarts. The wall clock only supplies timestamps and decides `expires`. */
+ * restarts. The wall clock supplies timestamps, decides dates, and tells how long the hub was off. */
 #include "node/hub/hub_time.h"
 
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_table.h"
 
-#define STEP_LEAST_MS 2000
-#define DOUBT_MS 600000 /* how long a forward step does not count for `expires` */
+#define DOUBT_MS 600000   /* how long a forward step does not count for a date, or as time off */
+#define LONG_OFF_MS 60000 /* longer than a reboot */
 
 typedef struct tf_hub_clocks {
     bool started;
     tf_hub_time time;
-    int64_t offset_ms;       /* steady minus monotonic */
-    int64_t trusted_skew_ms; /* wall minus steady before the recent steps */
-    int64_t doubt_until_ms;  /* steady */
+    int64_t offset_ms;        /* steady minus monotonic */
+    int64_t trusted_skew_ms;  /* wall minus steady before the recent steps */
+    int64_t doubt_until_ms;   /* steady */
+    int64_t skew_ms;          /* wall minus steady at the last step */
+    int64_t resumed_ms;       /* steady, at the start */
+    int64_t resumed_skew_ms;  /* of the last period before the start */
+    tf_clock_history history; /* of the store's clock */
+    uint64_t version;
 } tf_hub_clocks;
 
 bool tf_hub_time_init(tf_hub *hub)
@@ -58,6 +64,28 @@ bool tf_hub_get_time(const tf_hub *hub, tf_time now, tf_hub_time *out)
     return hub->clock->started;
 }
 
+static int64_t store_skew(const tf_hub *hub)
+{
+    return tf_hub_store_time(hub, hub->wall_ms) - hub->clock->time.steady_ms;
+}
+
+/* A restart that neither clock has noticed continues the period. */
+static void start_history(tf_hub *hub)
+{
+    tf_hub_clocks *clock = hub->clock;
+    const int64_t skew_ms = store_skew(hub);
+    const bool is_new = clock->history.count == 0;
+    clock->skew_ms = hub->wall_ms - clock->time.steady_ms;
+    clock->resumed_ms = clock->time.steady_ms;
+    clock->resumed_skew_ms = is_new ? skew_ms : tf_clock_history_last(&clock->history)->skew_ms;
+    if (is_new || tf_clock_differs(skew_ms, clock->resumed_skew_ms)) {
+        tf_clock_history_add(&clock->history, clock->time.steady_ms, skew_ms, true);
+        clock->version += !is_new;
+    } else if (hub->sharing == NULL) {
+        clock->skew_ms = clock->resumed_skew_ms;
+    }
+}
+
 /* The steady clock continues from its saved reading or from the newest message, whichever is later. A store without
  * timelines starts it at the newest timestamp, so that old timestamps can serve as its readings. */
 static void start(tf_hub *hub, int64_t now_ms)
@@ -79,6 +107,26 @@ static void start(tf_hub *hub, int64_t now_ms)
     time->wall_ms = time->wall_ms != 0 ? time->wall_ms : hub->wall_ms;
     hub->clock->offset_ms = time->steady_ms - now_ms;
     hub->clock->started = true;
+    start_history(hub);
+}
+
+/* Small steps add up until they count. */
+static void follow_steps(tf_hub *hub)
+{
+    tf_hub_clocks *clock = hub->clock;
+    const int64_t wall_skew_ms = hub->wall_ms - clock->time.steady_ms;
+    const int64_t store_skew_ms = store_skew(hub);
+    hub->rpc.clock.wall_ms = hub->wall_ms;
+    if (tf_clock_differs(wall_skew_ms, clock->skew_ms)) {
+        hub->rpc.clock.stepped_ms += wall_skew_ms - clock->skew_ms;
+        clock->skew_ms = wall_skew_ms;
+        clock->version++;
+    }
+    if (tf_clock_differs(store_skew_ms, tf_clock_history_last(&clock->history)->skew_ms)) {
+        tf_clock_history_add(&clock->history, clock->time.steady_ms, store_skew_ms, false);
+        clock->version++;
+        tf_hub_tables_wake(hub);
+    }
 }
 
 void tf_hub_time_tick(tf_hub *hub, tf_time now)
@@ -93,20 +141,132 @@ void tf_hub_time_tick(tf_hub *hub, tf_time now)
     int64_t steady_ms = clock->time.steady_ms;
     int64_t step_ms = wall_ms - clock->time.wall_ms;
     clock->time.wall_ms = wall_ms;
-    if (step_ms >= STEP_LEAST_MS || step_ms <= -STEP_LEAST_MS) {
+    if (tf_clock_differs(step_ms, 0)) {
         clock->trusted_skew_ms = steady_ms < clock->doubt_until_ms ? clock->trusted_skew_ms : skew_ms;
         clock->doubt_until_ms = steady_ms + DOUBT_MS;
         tf_hub_notify_step(hub, step_ms);
     }
+    follow_steps(hub);
+}
+
+void tf_hub_set_wall(tf_hub *hub, tf_time now, int64_t wall_ms)
+{
+    if (hub->clock->started) {
+        hub->wall_ms = wall_ms;
+        tf_hub_time_tick(hub, now);
+    }
+}
+
+int64_t tf_hub_wall(const tf_hub *hub)
+{
+    return hub->wall_ms;
+}
+
+int64_t tf_hub_stepped(const tf_hub *hub)
+{
+    return hub->rpc.clock.stepped_ms;
+}
+
+/* -- the history --------------------------------------------------------------------------------------------------- */
+
+const tf_clock_history *tf_hub_clock_history(const tf_hub *hub)
+{
+    return &hub->clock->history;
+}
+
+void tf_hub_resume_history(tf_hub *hub, const tf_clock_history *history)
+{
+    TF_ASSERT(!hub->clock->started);
+    hub->clock->history = *history;
+}
+
+uint64_t tf_hub_clock_version(const tf_hub *hub)
+{
+    return hub->clock->version;
+}
+
+/* The skew before a recent step of this run, or else the present one. */
+static int64_t trusted_store_skew(const tf_hub_clocks *clock)
+{
+    const tf_clock_period *period = tf_clock_history_last(&clock->history);
+    while (period > clock->history.periods && !period->starts_run &&
+           clock->time.steady_ms < period->from_ms + DOUBT_MS) {
+        period--;
+    }
+    return period->skew_ms;
+}
+
+void tf_hub_note_peer_clock(tf_hub *hub, int64_t ahead_ms)
+{
+    tf_hub_clocks *clock = hub->clock;
+    const tf_clock_period *now = tf_clock_history_last(&clock->history);
+    const int64_t skew_ms = clock->skew_ms + ahead_ms;
+    if (tf_clock_differs(skew_ms, now->has_peer ? now->peer_skew_ms : trusted_store_skew(clock))) {
+        clock->version++;
+    }
+    tf_clock_history_set_peer(&clock->history, skew_ms);
+}
+
+bool tf_hub_awaits_peer_clock(const tf_hub *hub)
+{
+    const tf_clock_period *now = tf_clock_history_last(&hub->clock->history);
+    return !now->has_peer && now->skew_ms - hub->clock->resumed_skew_ms > LONG_OFF_MS;
+}
+
+/* -- expiry -------------------------------------------------------------------------------------------------------- */
+
+static int64_t time_off(const tf_hub_clocks *clock, tf_clock_moment since)
+{
+    return tf_clock_history_time_off(&clock->history, since, trusted_store_skew(clock));
+}
+
+int64_t tf_hub_clock_shift(const tf_hub *hub, int64_t reading_ms, int64_t latest_ms)
+{
+    const tf_hub_clocks *clock = hub->clock;
+    if (!clock->started) {
+        return 0;
+    }
+    const tf_clock_moment then =
+        tf_clock_history_find(&clock->history, reading_ms, earlier(latest_ms, clock->time.steady_ms));
+    const int64_t shift_ms = clock->skew_ms - then.skew_ms - time_off(clock, then);
+    return tf_clock_differs(shift_ms, 0) ? shift_ms : 0;
+}
+
+bool tf_hub_clock_age(const tf_hub *hub, int64_t reading_ms, int64_t *age_ms)
+{
+    const tf_hub_clocks *clock = hub->clock;
+    if (!clock->started) {
+        return false;
+    }
+    const tf_clock_moment then = tf_clock_history_find(&clock->history, reading_ms, clock->time.steady_ms);
+    *age_ms = clock->time.steady_ms - (reading_ms - then.skew_ms) + time_off(clock, then);
+    return then.is_known;
+}
+
+int64_t tf_hub_date(const tf_hub *hub, int64_t expires_ms)
+{
+    const tf_hub_clocks *clock = hub->clock;
+    const bool is_doubted = tf_hub_has_expired(hub, expires_ms) && clock->time.steady_ms < clock->doubt_until_ms &&
+                            expires_ms > clock->time.steady_ms + clock->trusted_skew_ms;
+    return is_doubted ? tf_expiry_shift(expires_ms, clock->skew_ms - clock->trusted_skew_ms) : expires_ms;
+}
+
+int64_t tf_hub_resumed_expiry(const tf_hub *hub, int64_t expires_ms)
+{
+    const tf_hub_clocks *clock = hub->clock;
+    if (hub->sharing != NULL) { /* the history is that of another clock */
+        return tf_hub_date(hub, expires_ms);
+    }
+    return tf_expiry_shift(expires_ms,
+                           tf_hub_clock_shift(hub, clock->resumed_ms + clock->resumed_skew_ms, clock->resumed_ms));
 }
 
 bool tf_hub_has_expired(const tf_hub *hub, int64_t expires_ms)
 {
-    const tf_hub_clocks *clock = hub->clock;
-    int64_t steady_ms = clock->time.steady_ms;
-    return expires_ms != 0 && expires_ms <= hub->wall_ms &&
-           (steady_ms >= clock->doubt_until_ms || expires_ms <= steady_ms + clock->trusted_skew_ms);
+    return expires_ms != 0 && expires_ms <= hub->wall_ms;
 }
+
+/* -- timestamps and ages ------------------------------------------------------------------------------------------- */
 
 static size_t add_mark(const tf_hub *hub, tf_channel *channel, tf_mark now, uint8_t timeline[TF_STORE_TIMELINE_MAX])
 {
@@ -153,8 +313,8 @@ int64_t tf_hub_keys_floor(const tf_hub *hub, const tf_store_channel *stored, int
 {
     int64_t all = stored->timestamp_ms + 1;
     if (hub->sharing != NULL) { /* timestamps are readings of the store's clock */
-        int64_t age_ms = hub->clock->time.steady_ms - steady_ms;
-        int64_t floor_ms = hub->sharing->now_ms(hub->store.ctx) - age_ms - TF_TIMELINE_SLACK_MS;
+        int64_t lowest_ms = tf_clock_history_lowest(&hub->clock->history, steady_ms);
+        int64_t floor_ms = earlier(lowest_ms, steady_ms + store_skew(hub)) - TF_TIMELINE_SLACK_MS;
         return stored->head > 0 ? later(earlier(floor_ms, all), 0) : 0;
     }
     if (stored->timeline.len == 0) {

@@ -2,14 +2,43 @@
 #ifndef TF_NODE_HUB_TIME_H
 #define TF_NODE_HUB_TIME_H
 
+#include "node/hub/clock_history.h"
 #include "node/hub/port.h"
+#include "node/rpc/peer_clock.h"
 
 struct tf_pending;
 
 bool tf_hub_time_init(tf_hub *hub);
 void tf_hub_time_free(tf_hub *hub);
 void tf_hub_time_tick(tf_hub *hub, tf_time now);
+/* Notices a step between runs of the hub. */
+void tf_hub_set_wall(tf_hub *hub, tf_time now, int64_t wall_ms);
+int64_t tf_hub_wall(const tf_hub *hub);
+/* The wall clock minus the unstepped one: see node/rpc/peer_clock.h. */
+int64_t tf_hub_stepped(const tf_hub *hub);
+
+/* To keep the history across a restart. It is resumed before the first run. */
+const tf_clock_history *tf_hub_clock_history(const tf_hub *hub);
+void tf_hub_resume_history(tf_hub *hub, const tf_clock_history *history);
+/* Grows after time off, a step, or a peer that disagrees. Expiries that were read before may then be wrong. */
+uint64_t tf_hub_clock_version(const tf_hub *hub);
+/* A bridge has learned how far its peer's clock is ahead. */
+void tf_hub_note_peer_clock(tf_hub *hub, int64_t ahead_ms);
+/* True while only the own clock says that the node was off for long. */
+bool tf_hub_awaits_peer_clock(const tf_hub *hub);
+
+/* What converts a time by the store's clock, as it was set when it showed `reading_ms`, to the present wall clock. It
+ * showed that by `latest_ms` on the steady clock. */
+int64_t tf_hub_clock_shift(const tf_hub *hub, int64_t reading_ms, int64_t latest_ms);
+/* How long ago the store's clock showed the reading. False: it never did, as far as the hub knows. */
+bool tf_hub_clock_age(const tf_hub *hub, int64_t reading_ms, int64_t *age_ms);
+/* These return an expiry by the present wall clock: of a date, which ignores a forward step for 10 minutes, and of a
+ * lifetime that was saved before the hub started. */
+int64_t tf_hub_date(const tf_hub *hub, int64_t expires_ms);
+int64_t tf_hub_resumed_expiry(const tf_hub *hub, int64_t expires_ms);
+/* For an expiry by the present wall clock, such as that of a delivery. */
 bool tf_hub_has_expired(const tf_hub *hub, int64_t expires_ms);
+
 /* Sets channel->given_ms for a new message. If that needs a mark, writes the new timeline and returns its length. */
 size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX]);
 /* The same for a message from the home, which keeps its timestamp. Its age counts from now. */

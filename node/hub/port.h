@@ -18,7 +18,9 @@ typedef struct tf_port_ack {
 
 /* One message on its way to any number of subscribers. */
 typedef struct tf_port_delivery {
-    tf_activity activity;
+    tf_activity activity; /* its expiry is by the present wall clock */
+    int64_t clock_ms;     /* see tf_stored_clock */
+    bool states_clock;    /* to a peer (C40) */
     uint8_t id[TF_ACTIVITY_ID_MAX];
     tf_slice encoded; /* empty until the peer binding encodes it for its first subscriber */
 } tf_port_delivery;

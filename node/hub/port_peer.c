@@ -133,7 +133,8 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
 {
     tf_port_delivery reduced;
     if (tf_port_meta(port, delivery->activity.meta).len < delivery->activity.meta.len) {
-        reduced = (tf_port_delivery){.activity = delivery->activity};
+        reduced = *delivery;
+        reduced.encoded.len = 0;
         reduced.activity.meta.len = 0;
         delivery->encoded.len = 0; /* the scratch buffer is overwritten */
         delivery = &reduced;
@@ -141,7 +142,7 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
     if (delivery->encoded.len == 0) {
         tf_writer w;
         tf_wr_init(&w, port->hub->rpc.scratch, port->hub->rpc.scratch_size);
-        tf_activity_write(&w, &delivery->activity);
+        tf_activity_write_with_clock(&w, &delivery->activity, delivery->states_clock ? delivery->clock_ms : 0);
         delivery->encoded = written(&w);
     }
     if (!tf_source_offer(&tf_subscription_outlet(subscription)->source, delivery->encoded)) {

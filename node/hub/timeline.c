@@ -80,3 +80,17 @@ int64_t tf_timeline_floor(tf_slice timeline, int64_t steady_ms)
     }
     return floor_ms;
 }
+
+int64_t tf_timeline_stored_by(tf_slice timeline, int64_t timestamp_ms)
+{
+    int64_t next_ms = INT64_MAX;
+    for (size_t i = timeline.len / MARK_BYTES; i-- > 0;) {
+        tf_mark mark = mark_at(timeline, i);
+        if (mark.timestamp_ms <= timestamp_ms) {
+            int64_t passed = timestamp_ms - mark.timestamp_ms;
+            return passed < next_ms - mark.steady_ms ? mark.steady_ms + passed : next_ms;
+        }
+        next_ms = mark.steady_ms;
+    }
+    return next_ms;
+}

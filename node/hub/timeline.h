@@ -24,5 +24,7 @@ bool tf_timeline_continues(tf_mark last, tf_mark now);
 size_t tf_timeline_add(tf_slice timeline, tf_mark mark, uint8_t out[TF_STORE_TIMELINE_MAX]);
 /* Every message with a lower timestamp than the result was stored by steady_ms. 0: that is before the first mark. */
 int64_t tf_timeline_floor(tf_slice timeline, int64_t steady_ms);
+/* The steady time, to within the slack, by which a message with this timestamp was stored. INT64_MAX: unknown. */
+int64_t tf_timeline_stored_by(tf_slice timeline, int64_t timestamp_ms);
 
 #endif

@@ -65,9 +65,8 @@ static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mq
 {
     const tf_mqtt_broker *broker = feed->feeds->broker;
     const char *problem = tf_mqtt_message_read(broker->routes, feed->index, activity, &feed->feeds->room, out);
-    int64_t stored_ms = (int64_t)activity->timestamp_ms; /* fresher than the broker's clock between turns */
     out->feed = feed;
-    out->wall_ms = stored_ms > broker->wall_ms ? stored_ms : broker->wall_ms;
+    out->wall_ms = tf_hub_wall(broker->hub); /* fresher than the broker's clock between turns */
     return problem;
 }
 
@@ -106,21 +105,22 @@ bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_
                              .sender = kept->sender,
                              .client = meta.client,
                              .time_ms = kept->prefix_len > 0 ? kept->timestamp_ms : 0,
-                             .expires_ms = (int64_t)kept->expires_ms,
+                             .expires_ms = tf_mqtt_retained_expiry(kept, feeds->broker),
                              .wall_ms = feeds->broker->wall_ms};
     return true;
 }
 
 static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message)
 {
+    const int64_t expires_ms = tf_expiry_shift(message->expires_ms, -tf_hub_stepped(feed->feeds->broker->hub));
     tf_mqtt_retained_message kept = {.topic = message->topic,
                                      .meta = activity->meta,
                                      .body = activity->body,
                                      .sender = activity->sender,
                                      .seq = activity->seq,
                                      .timestamp_ms =
-                                         message->prefix_len > 0 ? message->time_ms : activity->timestamp_ms,
-                                     .expires_ms = activity->expires_ms,
+                                         message->prefix_len > 0 ? message->time_ms : (uint64_t)feed->tap.clock_ms,
+                                     .expires_ms = (uint64_t)expires_ms,
                                      .prefix_len = message->prefix_len,
                                      .qos = message->qos};
     return tf_mqtt_retained_take(feed->source, &kept) == TF_OK;

@@ -1,6 +1,7 @@
 #include "node/mqtt/lane.h"
 
 #include "node/base/name.h"
+#include "node/hub/hub_time.h"
 
 static tf_mqtt_send *send_of(tf_queued *queued)
 {
@@ -122,7 +123,8 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
         tf_args_send args = {.client_id = tf_slice_of(id, tf_client_id_make(send->id.instance, send->id.counter, id)),
                              .body = send->body,
                              .meta = send->meta,
-                             .expires_ms = send->expires_ms};
+                             .expires_ms =
+                                 (uint64_t)tf_expiry_shift((int64_t)send->expires_ms, tf_hub_stepped(call.hub))};
         tf_send_queue_sent(queue, first, 0); /* without transit, the time is not used */
         note(lane, tf_hub_send(&call, &args));
     } else if (err != TF_ERR_AGAIN) {

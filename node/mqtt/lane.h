@@ -15,7 +15,7 @@ typedef struct tf_mqtt_send {
     tf_mqtt_id id;
     tf_slice body;
     tf_slice meta;
-    uint64_t expires_ms;
+    uint64_t expires_ms; /* by the unstepped clock (node/rpc/peer_clock.h) */
 } tf_mqtt_send;
 
 /* All but `admit` may run inside the hub. */

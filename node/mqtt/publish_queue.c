@@ -1,6 +1,7 @@
 #include "node/mqtt/publish_queue.h"
 
 #include "node/base/keep.h"
+#include "node/hub/hub_time.h"
 #include "node/mqtt/codec/meta.h"
 
 #define PUBLISH_BYTES_MIN 64u /* that a publish counts as */
@@ -284,7 +285,9 @@ tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const t
     if (publish != NULL) {
         publish->lane = lane;
         publish->author = tf_mqtt_author_hold(publication->author);
-        publish->send.expires_ms = (uint64_t)tf_mqtt_expires_ms(publication->properties, queue->tasks->broker->wall_ms);
+        const tf_mqtt_broker *broker = queue->tasks->broker;
+        publish->send.expires_ms =
+            (uint64_t)tf_mqtt_expires_ms(publication->properties, broker->wall_ms - tf_hub_stepped(broker->hub));
         tf_mqtt_lane_add(lane, &publish->send);
     }
     return publish;

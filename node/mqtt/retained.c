@@ -59,8 +59,9 @@ struct tf_mqtt_retained {
     tf_mqtt_waiter commit;
     tf_time loaded_at;
     tf_time checkpoint_at;
-    uint64_t expires_ms; /* no message expires earlier */
-    tf_time sweep_at;    /* not before */
+    uint64_t expires_ms;    /* no message expires earlier */
+    uint64_t clock_version; /* of the hub, at the last sweep */
+    tf_time sweep_at;       /* not before */
     bool has_checked_senders;
 };
 
@@ -159,6 +160,13 @@ static void drop(tf_mqtt_retained *r, tf_mqtt_kept *kept)
     note_change(r, kept);
 }
 
+int64_t tf_mqtt_retained_expiry(const tf_mqtt_retained_message *message, const tf_mqtt_broker *broker)
+{
+    const int64_t expires_ms = (int64_t)message->expires_ms;
+    return message->is_resumed ? tf_hub_resumed_expiry(broker->hub, expires_ms)
+                               : tf_expiry_shift(expires_ms, tf_hub_stepped(broker->hub));
+}
+
 /* Without `keeps` the message clears its topic. */
 static tf_err apply(source *s, tf_mqtt_kept *kept, tf_mqtt_retained_message message, uint64_t epoch, bool keeps)
 {
@@ -173,20 +181,24 @@ static tf_err apply(source *s, tf_mqtt_kept *kept, tf_mqtt_retained_message mess
     kept->epoch = epoch;
     kept->seq = message.seq;
     kept->timestamp_ms = message.timestamp_ms;
-    if (keeps && message.expires_ms != 0 && message.expires_ms < r->expires_ms) {
-        r->expires_ms = message.expires_ms;
+    const uint64_t expires_ms = (uint64_t)tf_mqtt_retained_expiry(&message, r->broker);
+    if (keeps && expires_ms != 0 && expires_ms < r->expires_ms) {
+        r->expires_ms = expires_ms;
         tf_mqtt_wake(r->broker);
     }
     return TF_OK;
 }
 
-/* Several channels can hold one topic, and only their timestamps order them. */
+/* Several channels can hold one topic, and only their timestamps order them. A time in the future orders nothing. */
 static bool is_outdated(const source *s, const tf_mqtt_kept *kept, const tf_mqtt_retained_message *m, uint64_t epoch)
 {
     if (kept->source == s) {
         return kept->epoch == s->epoch && (epoch != s->epoch || m->seq <= kept->seq);
     }
-    return kept->source == NULL ? kept->message != NULL : kept->timestamp_ms > m->timestamp_ms;
+    const tf_hub *hub = s->retained->broker->hub;
+    const uint64_t future_ms = (uint64_t)(tf_hub_store_time(hub, tf_hub_wall(hub)) + TF_CLOCK_STEP_MS);
+    const bool was_ahead = kept->timestamp_ms > future_ms && m->timestamp_ms <= future_ms;
+    return kept->source == NULL ? kept->message != NULL : kept->timestamp_ms > m->timestamp_ms && !was_ahead;
 }
 
 static bool is_of_removed_peer(const tf_mqtt_retained *r, const tf_mqtt_retained_message *m)
@@ -200,7 +212,7 @@ tf_err tf_mqtt_retained_take(source *s, const tf_mqtt_retained_message *message)
     tf_mqtt_kept *kept = tf_mqtt_kept_hold(r->set, message->topic);
     tf_err err = kept == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err == TF_OK && !is_outdated(s, kept, message, s->epoch)) {
-        bool keeps = message->body.len > 0 && !tf_mqtt_retained_has_expired(message, r->broker->wall_ms);
+        bool keeps = message->body.len > 0 && !tf_mqtt_retained_has_expired(message, r->broker);
         keeps = keeps && !is_of_removed_peer(r, message) && tf_mqtt_kept_admit(r->set, kept, message);
         bool changes = keeps || kept->message != NULL || expects_older(s);
         err = changes ? apply(s, kept, *message, s->epoch, keeps) : TF_OK;
@@ -246,18 +258,34 @@ static void check_senders(tf_mqtt_retained *r)
     }
 }
 
+/* Records have the expiry by the wall clock, so a step changes them. */
+static void check_expiry(tf_mqtt_retained *r, tf_mqtt_kept *kept, bool has_stepped)
+{
+    const uint64_t expires_ms = (uint64_t)tf_mqtt_retained_expiry(kept->message, r->broker);
+    if (expires_ms <= (uint64_t)r->broker->wall_ms) {
+        drop(r, kept);
+        return;
+    }
+    if (expires_ms < r->expires_ms) {
+        r->expires_ms = expires_ms;
+    }
+    if (has_stepped) {
+        note_change(r, kept);
+        checkpoint_by(r, 0);
+    }
+}
+
 static tf_time sweep(tf_mqtt_retained *r)
 {
     const tf_mqtt_broker *broker = r->broker;
-    if (r->expires_ms <= (uint64_t)broker->wall_ms && broker->now >= r->sweep_at) {
+    const bool has_stepped = r->clock_version != tf_hub_clock_version(broker->hub);
+    if (has_stepped || (r->expires_ms <= (uint64_t)broker->wall_ms && broker->now >= r->sweep_at)) {
+        r->clock_version = tf_hub_clock_version(broker->hub);
         r->expires_ms = UINT64_MAX;
         r->sweep_at = broker->now + SWEEP_PAUSE;
         for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
-            const tf_mqtt_retained_message *m = kept->message;
-            if (m != NULL && tf_mqtt_retained_has_expired(m, broker->wall_ms)) {
-                drop(r, kept);
-            } else if (m != NULL && m->expires_ms != 0 && m->expires_ms < r->expires_ms) {
-                r->expires_ms = m->expires_ms;
+            if (kept->message != NULL && kept->message->expires_ms != 0) {
+                check_expiry(r, kept, has_stepped);
             }
         }
     }
@@ -285,7 +313,7 @@ static tf_err write_topic(const tf_mqtt_retained *r, const tf_mqtt_kept *kept)
     tf_wr_u64(&w, m->seq);
     tf_wr_bytes(&w, tf_slice_of(m->sender.bytes, TF_NODE_ID_LEN));
     tf_wr_u64(&w, m->timestamp_ms);
-    tf_wr_u64(&w, m->expires_ms);
+    tf_wr_u64(&w, (uint64_t)tf_mqtt_retained_expiry(m, r->broker));
     tf_wr_u8(&w, m->qos);
     tf_wr_var(&w, m->prefix_len);
     tf_wr_var(&w, m->meta.len);
@@ -352,11 +380,13 @@ static tf_err read_topic(void *ctx, tf_slice topic, tf_slice value)
     if (kept == NULL) {
         return TF_ERR_NOMEM;
     }
+    const int64_t saved_ms = (int64_t)m.expires_ms;
+    m.is_resumed = saved_ms != 0;
     bool is_news = !is_outdated(s, kept, &m, epoch);
     tf_err err = is_news ? apply(s, kept, m, epoch, true) : TF_OK;
     kept->is_marked = from->only != NULL;
     kept->has_record = kept->has_record || from->only == NULL;
-    if (is_news && err == TF_OK && from->only != NULL) {
+    if (is_news && err == TF_OK && (from->only != NULL || tf_mqtt_retained_expiry(&m, r->broker) != saved_ms)) {
         note_change(r, kept);
     }
     tf_mqtt_kept_release(r->set, kept);

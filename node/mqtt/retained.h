@@ -15,10 +15,14 @@ typedef struct tf_mqtt_retained_message {
     tf_node_id sender; /* the origin */
     uint64_t seq;
     uint64_t timestamp_ms;
-    uint64_t expires_ms; /* 0: never */
+    uint64_t expires_ms; /* by the unstepped clock, unless is_resumed; 0: never */
     size_t prefix_len;   /* the bytes of `topic` that a {sender} section put in front; each prefix has a limit */
     uint8_t qos;
+    bool is_resumed; /* loaded at the start: the expiry is by the clock of the previous run */
 } tf_mqtt_retained_message;
+
+/* By the present wall clock; 0: never. */
+int64_t tf_mqtt_retained_expiry(const tf_mqtt_retained_message *message, const tf_mqtt_broker *broker);
 
 /* It holds back the hub's trims from now on, so call it before the hub first runs, with broker->routes set. `records`
  * are borrowed, and are its own (TF_MQTT_RETAINED_TABLE): it runs them. TF_ERR_NOMEM. */

@@ -280,7 +280,7 @@ tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_wal
             return TF_ERR_CLOSED;
         }
         const tf_mqtt_retained_message *m = walk->at->message;
-        if (m != NULL && walk->at->serial <= walk->began && !tf_mqtt_retained_has_expired(m, set->broker->wall_ms) &&
+        if (m != NULL && walk->at->serial <= walk->began && !tf_mqtt_retained_has_expired(m, set->broker) &&
             tf_mqtt_filter_matches(filter, m->topic)) {
             *out = *m;
             return TF_OK;

@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MQTT_RETAINED_SET_H
 #define TF_NODE_MQTT_RETAINED_SET_H
 
+#include "node/hub/hub_time.h"
 #include "node/mqtt/retained.h"
 
 /* A topic. It stays in the set while it has a message or is held. */
@@ -51,9 +52,9 @@ void tf_mqtt_retained_set_begin(tf_mqtt_retained_set *set, tf_mqtt_retained_walk
 TF_MUST_CHECK tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk, tf_slice filter,
                                                size_t *budget, tf_mqtt_retained_message *out);
 
-static inline bool tf_mqtt_retained_has_expired(const tf_mqtt_retained_message *message, int64_t wall_ms)
+static inline bool tf_mqtt_retained_has_expired(const tf_mqtt_retained_message *message, const tf_mqtt_broker *broker)
 {
-    return message->expires_ms != 0 && message->expires_ms <= (uint64_t)wall_ms;
+    return tf_hub_has_expired(broker->hub, tf_mqtt_retained_expiry(message, broker));
 }
 
 #endif

@@ -7,12 +7,18 @@
 
 #include "node/base/chain.h"
 #include "node/base/keep.h"
+#include "node/hub/hub_table.h"
 #include "node/mqtt/filters.h"
 
 #define SWEEP_INTERVAL (250 * TF_MS) /* at least, between two searches for expired sessions */
 #define LOAD_RETRY (20 * TF_MS)
 #define MS_PER_S 1000
 #define STATE_HEAD_SIZE 12u
+/* The kinds of a saved absence. Release 0.3 saved a wall time, and takes these for one in the future. */
+#define LEFT_AT ((uint64_t)1 << 62)  /* on the hub's steady clock */
+#define AWAY_FOR ((uint64_t)1 << 61) /* in a shared store, which may outlive that clock */
+#define AWAY_SAVES 128               /* in the expiry of a session: about hourly for a week */
+#define AWAY_SAVE_LEAST_MS 10000
 
 /* What the stored sessions are loaded into. It is made anew if loading fails. */
 typedef struct parts {
@@ -51,6 +57,7 @@ struct tf_mqtt_session {
     bool has_state_record;
     uint32_t expiry_s; /* as asked for */
     int64_t left_ms;   /* on the broker's steady clock; before 0 if it left before the start */
+    int64_t saved_ms;  /* when its absence was last saved, on the same clock */
     tf_slice user;
     tf_slice client_id;
     uint8_t bytes[];
@@ -111,7 +118,24 @@ static tf_slice key_of(const tf_mqtt_session *session, uint8_t room[sizeof(uint6
     return tf_slice_of(room, sizeof(uint64_t));
 }
 
-/* The expiry, the wall time at which the client left (0: it is connected), and the outbox. */
+static int64_t steady_ms(const tf_mqtt_broker *broker)
+{
+    tf_hub_time time;
+    (void)tf_hub_get_time(broker->hub, broker->now, &time);
+    return time.steady_ms;
+}
+
+static uint64_t absence_of(const tf_mqtt_session *session)
+{
+    const tf_mqtt_broker *broker = session->sessions->broker;
+    const int64_t away_ms = now_ms(session->sessions) - session->left_ms;
+    if (tf_hub_is_shared(broker->hub) || away_ms > steady_ms(broker)) {
+        return AWAY_FOR | (uint64_t)away_ms;
+    }
+    return LEFT_AT | (uint64_t)(steady_ms(broker) - away_ms);
+}
+
+/* The expiry, the client's absence (0: it is connected), and the outbox. */
 static tf_err save_state(tf_mqtt_session *session, tf_slice key)
 {
     const tf_mqtt_broker *broker = session->sessions->broker;
@@ -120,11 +144,10 @@ static tf_err save_state(tf_mqtt_session *session, tf_slice key)
     if (value == NULL) {
         return TF_ERR_NOMEM;
     }
-    int64_t left_wall_ms = broker->wall_ms - (now_ms(session->sessions) - session->left_ms);
     tf_writer w;
     tf_wr_init(&w, value, size);
     tf_wr_u32(&w, session->expiry_s);
-    tf_wr_u64(&w, session->backlog.is_online || left_wall_ms < 0 ? 0 : (uint64_t)left_wall_ms);
+    tf_wr_u64(&w, session->backlog.is_online ? 0 : absence_of(session));
     tf_mqtt_outbox_write_record(&session->outbox, &w);
     TF_ASSERT(tf_wr_ok(&w));
     tf_err err = tf_mqtt_records_put(broker->records, TF_MQTT_RECORD_OUTBOUND, key, tf_slice_of(value, tf_wr_len(&w)));
@@ -250,6 +273,26 @@ static tf_time expires_at(const tf_mqtt_session *session)
     return session->backlog.is_online ? TF_NEVER : at_ms <= 0 ? 0 : (tf_time)at_ms * TF_MS;
 }
 
+/* A shared store gets an absence again from time to time. A restart forgets the rest. */
+static tf_time saves_at(const tf_mqtt_session *session)
+{
+    if (session->backlog.is_online || !tf_hub_is_shared(session->sessions->broker->hub)) {
+        return TF_NEVER;
+    }
+    const int64_t interval_ms = (int64_t)tf_mqtt_session_expiry(session) * MS_PER_S / AWAY_SAVES + AWAY_SAVE_LEAST_MS;
+    return (tf_time)(session->saved_ms + interval_ms) * TF_MS;
+}
+
+static void plan_sweep(tf_mqtt_session *session)
+{
+    tf_mqtt_sessions *sessions = session->sessions;
+    if (saves_at(session) <= sessions->broker->now) {
+        session->saved_ms = now_ms(sessions);
+        tf_mqtt_backlog_save_soon(&session->backlog);
+    }
+    sessions->sweep_at = tf_time_min(sessions->sweep_at, tf_time_min(expires_at(session), saves_at(session)));
+}
+
 static void expire(tf_mqtt_session *session)
 {
     tf_mqtt_broker *broker = session->sessions->broker;
@@ -270,7 +313,7 @@ static tf_time sweep(tf_mqtt_sessions *sessions)
             if (expires_at(session) <= now) {
                 expire(session);
             } else {
-                sessions->sweep_at = tf_time_min(sessions->sweep_at, expires_at(session));
+                plan_sweep(session);
             }
         }
     }
@@ -341,7 +384,7 @@ void tf_mqtt_session_detach(tf_mqtt_session *session)
     tf_mqtt_sessions *sessions = session->sessions;
     tf_list_remove(&session->in_waiting);
     session->has_mark = false;
-    session->left_ms = now_ms(sessions);
+    session->left_ms = session->saved_ms = now_ms(sessions);
     tf_mqtt_backlog_set_online(&session->backlog, false);
     tf_mqtt_outbox_detach(&session->outbox);
     if (tf_mqtt_session_expiry(session) == 0) {
@@ -350,7 +393,7 @@ void tf_mqtt_session_detach(tf_mqtt_session *session)
     }
     tf_mqtt_filters_update(&session->filters);
     tf_mqtt_backlog_save_soon(&session->backlog);
-    sessions->sweep_at = tf_time_min(sessions->sweep_at, expires_at(session));
+    plan_sweep(session);
 }
 
 /* A new filter gets the retained messages as of now, and nothing that was stored before. */
@@ -437,7 +480,7 @@ static tf_err load_session(void *ctx, tf_slice key, tf_slice value)
     }
     session->has_record = true;
     session->expiry_s = UINT32_MAX;
-    session->left_ms = now_ms(sessions);
+    session->left_ms = session->saved_ms = now_ms(sessions);
     tf_mqtt_backlog_set_durable(&session->backlog, true);
     return tf_map_put(&sessions->by_number, number, (uintptr_t)session);
 }
@@ -454,7 +497,7 @@ static tf_mqtt_session *session_of(const tf_mqtt_sessions *sessions, tf_slice ke
                                                                             : NULL;
 }
 
-/* A session that was connected at a crash expires as if it had left at this start. */
+/* A session that was connected at a crash, or saved by release 0.3, expires as if it had left at this start. */
 static tf_err load_state(void *ctx, tf_slice key, tf_slice value)
 {
     const tf_mqtt_sessions *sessions = ctx;
@@ -467,11 +510,15 @@ static tf_err load_state(void *ctx, tf_slice key, tf_slice value)
     tf_rd_init(&r, value);
     session->has_state_record = true;
     session->expiry_s = tf_rd_u32(&r);
-    int64_t left_wall_ms = (int64_t)(tf_rd_u64(&r) & INT64_MAX);
-    if (left_wall_ms == 0) {
+    const uint64_t absence = tf_rd_u64(&r);
+    const int64_t ms = (int64_t)(absence & (AWAY_FOR - 1));
+    if ((absence & AWAY_FOR) != 0) {
+        session->left_ms -= ms;
+    } else if ((absence & LEFT_AT) != 0 && !tf_hub_is_shared(sessions->broker->hub) &&
+               ms <= steady_ms(sessions->broker)) {
+        session->left_ms -= steady_ms(sessions->broker) - ms;
+    } else {
         tf_mqtt_backlog_save_soon(&session->backlog);
-    } else if (left_wall_ms < sessions->broker->wall_ms) {
-        session->left_ms -= sessions->broker->wall_ms - left_wall_ms;
     }
     return tf_mqtt_outbox_read_record(&session->outbox, &r);
 }

@@ -56,6 +56,7 @@ static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_del
     tf_mqtt_tap *tap = tf_port_owner(port);
     (void)subscription;
     *cost = 1;
+    tap->clock_ms = delivery->clock_ms;
     if (!tap->kind->message(tap, &delivery->activity)) {
         return TF_ERR_AGAIN;
     }

@@ -22,9 +22,10 @@ struct tf_mqtt_tap {
     tf_port *port;       /* NULL: closed */
     tf_channel *channel; /* NULL until an open is answered */
     uint64_t epoch;
-    uint64_t head; /* when the open was answered */
-    uint64_t next; /* 0: not reading */
-    tf_err error;  /* it has ended, and must be closed */
+    uint64_t head;    /* when the open was answered */
+    uint64_t next;    /* 0: not reading */
+    int64_t clock_ms; /* tf_stored_clock of the message that is being delivered */
+    tf_err error;     /* it has ended, and must be closed */
     tf_refusal refusal;
 };
 

@@ -43,6 +43,9 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
     env.store = &store->shared;
+    if (snprintf(store->clock_file, sizeof(store->clock_file), "%s.clock", store->directory) < (int)TF_PATH_MAX) {
+        env.clock_file = store->clock_file;
+    }
     return tf_node_new_on(out, settings, &env, why);
 }
 

@@ -5,11 +5,13 @@
 #include "node/config/config.h"
 #include "node/runtime/node_env.h"
 #include "node/store/postgres/postgres.h"
+#include "node/sys/keyfile.h"
 
 typedef struct tf_relay_store {
     const char *directory;  /* of the embedded store, whether or not it is used */
     const tf_node_env *env; /* optional; its store replaces the configured one */
     tf_store shared;        /* zero unless it is open */
+    char clock_file[TF_PATH_MAX];
 } tf_relay_store;
 
 /* Applies --store to the configuration and checks the result. TF_ERR_USAGE. */

@@ -9,8 +9,11 @@ void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
     while (len < TF_BRIDGE_REASON_MAX && report->reason[len] != '\0') {
         len++;
     }
-    tf_mp_wr_map(w, (report->stalled > 0 ? 3u : 1u) + (report->store != TF_REPORTED_NOTHING));
+    tf_mp_wr_map(w, (report->stalled > 0 ? 3u : 1u) + (report->store != TF_REPORTED_NOTHING) + (report->time_s != 0));
     tf_calls_write_uint(w, LIT("backlog"), report->backlog);
+    if (report->time_s != 0) {
+        tf_calls_write_uint(w, LIT("time"), report->time_s);
+    }
     if (report->stalled > 0) {
         tf_calls_write_uint(w, LIT("stalled"), report->stalled);
         tf_calls_write_str(w, LIT("reason"), tf_slice_of(report->reason, len));
@@ -33,11 +36,13 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
 {
     typedef struct report_map {
         uint64_t backlog;
+        uint64_t time_s;
         uint64_t stalled;
         uint64_t store;
         tf_slice reason;
     } report_map;
     static const tf_field fields[] = {{NAME("backlog"), UINT, false, offsetof(report_map, backlog)},
+                                      {NAME("time"), UINT, true, offsetof(report_map, time_s)},
                                       {NAME("stalled"), UINT, true, offsetof(report_map, stalled)},
                                       {NAME("store"), UINT, true, offsetof(report_map, store)},
                                       {NAME("reason"), STR, true, offsetof(report_map, reason)}};
@@ -48,6 +53,7 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
     }
     *out = (tf_bridge_report){.backlog = map.backlog,
                               .stalled = map.stalled,
+                              .time_s = map.time_s,
                               .store =
                                   map.store < TF_REPORTED_STORES ? (tf_reported_store)map.store : TF_REPORTED_DAMAGED};
     tf_bridge_reason_set(out->reason, map.reason);
@@ -56,7 +62,8 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
 
 tf_err tf_bridge_report_serve(tf_conn *conn, const tf_router_event *event)
 {
-    static const uint8_t empty_map[] = {0x80};
+    uint8_t answer[TF_PEER_CLOCK_ANSWER_MAX];
+    tf_writer w;
     const tf_reported_store store = conn->bridges.store;
     if (event->ref_count != 0 || tf_bridge_report_read(event->args, &conn->bridges) != TF_OK) {
         return tf_hub_refuse(conn, event->result, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
@@ -65,7 +72,9 @@ tf_err tf_bridge_report_serve(tf_conn *conn, const tf_router_event *event)
         conn->bridges.store = store;
     }
     conn->has_bridges = conn->has_new_report = true;
-    return tf_hub_answer(conn, event->result, tf_slice_of(empty_map, sizeof(empty_map)), NULL, 0);
+    tf_wr_init(&w, answer, sizeof(answer));
+    tf_peer_clock_answer(&conn->clock, conn->rpc->clock, conn->bridges.time_s, &w);
+    return tf_hub_answer(conn, event->result, tf_slice_of(answer, tf_wr_len(&w)), NULL, 0);
 }
 
 bool tf_conn_take_new_report(tf_conn *conn)

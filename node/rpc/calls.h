@@ -218,6 +218,8 @@ tf_slice tf_gap_message(tf_slice in);
 void tf_gap_write_with_message(tf_writer *w, const tf_gap *gap, tf_slice message);
 TF_MUST_CHECK tf_err tf_ended_read(tf_slice in, tf_ended *out);
 void tf_activity_write(tf_writer *w, const tf_activity *activity);
+/* Adds the key `clock` (C40), unless it is 0. */
+void tf_activity_write_with_clock(tf_writer *w, const tf_activity *activity, int64_t clock_ms);
 void tf_gap_write(tf_writer *w, const tf_gap *gap);
 void tf_ended_write(tf_writer *w, const tf_ended *ended);
 

@@ -531,7 +531,12 @@ tf_err tf_activity_read(tf_slice in, tf_activity *out)
 
 void tf_activity_write(tf_writer *w, const tf_activity *activity)
 {
-    tf_mp_wr_map(w, 7u + (activity->meta.len > 0 ? 1u : 0u) + (activity->expires_ms != 0 ? 1u : 0u));
+    tf_activity_write_with_clock(w, activity, 0);
+}
+
+void tf_activity_write_with_clock(tf_writer *w, const tf_activity *activity, int64_t clock_ms)
+{
+    tf_mp_wr_map(w, 7u + (activity->meta.len > 0) + (activity->expires_ms != 0) + (clock_ms != 0));
     tf_calls_write_uint(w, LIT("epoch"), activity->epoch);
     tf_calls_write_uint(w, LIT("seq"), activity->seq);
     tf_calls_write_str(w, LIT("id"), activity->id);
@@ -544,6 +549,9 @@ void tf_activity_write(tf_writer *w, const tf_activity *activity)
     }
     if (activity->expires_ms != 0) {
         tf_calls_write_uint(w, LIT("expires"), activity->expires_ms);
+    }
+    if (clock_ms != 0) {
+        tf_calls_write_uint(w, LIT("clock"), (uint64_t)clock_ms);
     }
 }
 

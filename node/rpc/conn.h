@@ -22,6 +22,7 @@ typedef struct tf_conn_config {
     bool relay;                /* the peer has the `relay` right: the origin it states is believed (S1) */
     bool exclusive;            /* the peer is the only node with its key, as a relay is */
     bool limited;              /* the peer has only the rights that name it */
+    bool is_local;             /* the peer connected from this machine, and so has its clock */
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
     uint32_t parts_limit;        /* bytes of unfinished messages that we accept; 0: "parts" was not agreed */
     uint32_t peer_parts_limit;   /* the same, as the peer announced it */

@@ -7,6 +7,7 @@
 #include "node/rpc/compact.h"
 #include "node/rpc/handlers.h"
 #include "node/rpc/hub_objects.h"
+#include "node/rpc/peer_clock.h"
 #include "node/rpc/scheduler.h"
 
 struct tf_conn {
@@ -52,6 +53,7 @@ struct tf_conn {
     bool has_new_report;
     tf_reported_store reported_store; /* ours, as the peer knows it */
     tf_bridge_report bridges;
+    tf_peer_clock clock; /* as the callee of those reports */
 };
 
 struct tf_rpc {
@@ -63,6 +65,7 @@ struct tf_rpc {
     tf_service *server; /* serves every connection */
 
     tf_time now;
+    tf_own_clock clock; /* set by the hub */
     tf_router *router;
     tf_pipe_service *pipes;
     tf_map objects;  /* local -> tf_object */

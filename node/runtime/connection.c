@@ -265,6 +265,7 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
                  .sparse = agreed->sparse,
                  .keepalive = agreed->keepalive,
                  .peer_keepalive = agreed->peer_keepalive},
+        .is_local = c->is_local,
         .positions = (agreed->features & TF_FEATURE_POSITIONS) != 0,
         .batches = (agreed->features & TF_FEATURE_BATCH) != 0,
         .pipelines = (agreed->features & TF_FEATURE_PIPELINE) != 0,

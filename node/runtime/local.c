@@ -1,5 +1,6 @@
 /* The API of the node's own channels. */
 #include "node/base/name.h"
+#include "node/hub/hub_time.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_internal.h"
@@ -8,7 +9,9 @@
 
 tf_hub *tf_local_hub_enter(tf_node *node)
 {
-    tf_port_set_clock(node->hub, tf_edge_now());
+    const tf_time now = tf_edge_now();
+    tf_port_set_clock(node->hub, now);
+    tf_hub_set_wall(node->hub, now, tf_edge_wall_ms());
     node->awake = true;
     return node->hub;
 }

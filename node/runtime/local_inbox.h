@@ -20,7 +20,8 @@ tf_local_task *tf_local_task_next(const tf_node *node, const tf_local_task *task
 TF_MUST_CHECK tf_err tf_local_open_as(tf_node *node, tf_slice name, const tf_node_id *origin, bool existing_only,
                                       tf_local_channel **out);
 /* Call it right after tf_local_open. The handle then reads ahead and queues less, and a final refusal of a send halts
- * it. */
+ * it.
+ * Its expiries are then by the unstepped clock (node/rpc/peer_clock.h), and a message has tf_stored_clock as its time. */
 void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox);
 /* The next event, which is valid until tf_local_pop or tf_local_free. NULL: none. */
 const tf_node_event *tf_local_peek(const tf_local_channel *local);

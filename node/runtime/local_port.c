@@ -1,5 +1,6 @@
 /* The port binding of local channels: turns the hub's output into events. */
 #include "node/hub/hub_mirror.h"
+#include "node/hub/hub_time.h"
 #include "node/runtime/local_internal.h"
 
 static void wake(tf_port *port)
@@ -161,6 +162,10 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
     item->event.sender = message->sender;
     item->event.timestamp_ms = (int64_t)message->timestamp_ms;
     item->event.expires_ms = (int64_t)message->expires_ms;
+    if (local->inbox != NULL) {
+        item->event.timestamp_ms = delivery->clock_ms;
+        item->event.expires_ms = tf_expiry_shift(item->event.expires_ms, -tf_hub_stepped(local->node->hub));
+    }
     item->event.id = tf_keep(&item->spare, message->id);
     item->event.client_id = tf_keep(&item->spare, message->client_id);
     item->event.body = tf_keep(&item->spare, message->body);

@@ -1,5 +1,6 @@
 /* Submits a local channel's requests to its port, and reports their refusals. */
 #include "node/hub/hub_mirror.h"
+#include "node/hub/hub_time.h"
 #include "node/runtime/local_internal.h"
 
 tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, size_t bytes)
@@ -154,6 +155,14 @@ static tf_err subscribe(const tf_port_call *call, const tf_local_item *item)
     return tf_hub_subscribe(call, &args);
 }
 
+static tf_err send_to_hub(const tf_local_channel *local, const tf_port_call *call, tf_args_send args)
+{
+    if (local->inbox != NULL) {
+        args.expires_ms = (uint64_t)tf_expiry_shift((int64_t)args.expires_ms, tf_hub_stepped(call->hub));
+    }
+    return tf_hub_send(call, &args);
+}
+
 static tf_err request(tf_local_channel *local, tf_local_item *item)
 {
     tf_port_call call = {
@@ -164,7 +173,7 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
     case TF_LOCAL_SEND:
         TF_ASSERT(local->channel != NULL);
         local->floor = local->floor != 0 ? local->floor : local->channel->head + 1;
-        return tf_hub_send(&call, &item->args.send);
+        return send_to_hub(local, &call, item->args.send);
     case TF_LOCAL_SUBSCRIBE:
         return subscribe(&call, item);
     case TF_LOCAL_CONFIRM:

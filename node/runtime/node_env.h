@@ -14,6 +14,7 @@
 typedef struct tf_node_env {
     const tf_limits *limits;        /* copied; replaces config->limits. Each is in its range */
     const tf_store *store;          /* replaces config->store */
+    const char *clock_file;         /* with `store`: where the hub's clock is saved */
     void (*close_store)(void *ctx); /* called after the sessions have ended, before the hub is freed */
     void *ctx;
     const tf_hub_config *hub;       /* the limits that tf_node_config does not set */

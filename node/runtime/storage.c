@@ -1,13 +1,16 @@
 #include "node/runtime/storage.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <xxhash.h>
 
+#include "node/hub/hub_time.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/node_internal.h"
 #include "node/store/disk/disk.h"
 #include "node/store/memory/memory.h"
 #include "node/store/unusable.h"
+#include "node/sys/secret_file.h"
 #include "proto/wire.h"
 
 typedef struct tf_storage {
@@ -20,6 +23,7 @@ typedef struct tf_storage {
     int64_t clock_save_ms; /* when the next save is due, on the steady clock */
     tf_unusable_store unusable;
     char failure[TF_WHY_MAX]; /* empty unless `unusable` replaces the disk store */
+    uint64_t clock_version;   /* that was saved */
 } tf_storage;
 
 /* -- the log ------------------------------------------------------------------------------------------------------- */
@@ -96,11 +100,21 @@ static void log_opened(tf_node *node)
 
 /* -- the clock ----------------------------------------------------------------------------------------------------- */
 
-/* The hub's steady clock survives restarts in the store's file `clock`.
+/* The hub's steady clock survives restarts in the store's file `clock`, or in the node's own for a shared store.
  * The file holds six big-endian u64: steady, origin and wall time, the system's uptime, a hash of its boot id, and the
- * XXH3-64 of those five. Downtime counts only within one boot, where the uptime measures it. */
+ * XXH3-64 of those five. Downtime counts only within one boot, where the uptime measures it. The clock's history
+ * and its XXH3-64 follow, which releases before 0.4 neither read nor update. The first hash seeds the second. */
 #define SAVE_INTERVAL_MS 60000
+#define OWN_FILE_INTERVAL_MS 3600000 /* the event loop waits for that write */
 #define CHECKED_BYTES 40u
+#define HISTORY_AT (CHECKED_BYTES + 8u)
+
+_Static_assert(HISTORY_AT + TF_CLOCK_HISTORY_BYTES + 8u <= sizeof(tf_disk_clock), "the file holds the history");
+
+static uint64_t history_hash(const tf_disk_clock *clock)
+{
+    return XXH3_64bits_withSeed(clock->bytes + HISTORY_AT, TF_CLOCK_HISTORY_BYTES, XXH3_64bits(clock, CHECKED_BYTES));
+}
 
 typedef struct boot {
     uint64_t id; /* 0: unknown */
@@ -120,42 +134,69 @@ static boot this_boot(void)
     return (boot){XXH3_64bits(id, strlen(id)), ms + (*fraction == '.' ? strtoull(fraction + 1, NULL, 10) * 10 : 0)};
 }
 
+static bool load_clock(const tf_node *node, tf_disk_clock *out)
+{
+    if (node->storage->disk != NULL) {
+        *out = tf_disk_store_report(node->storage->disk)->clock;
+        return true;
+    }
+    FILE *file = node->env.clock_file != NULL ? fopen(node->env.clock_file, "rbe") : NULL;
+    if (file == NULL) {
+        return false;
+    }
+    const bool is_whole = fread(out, sizeof(*out), 1, file) == 1;
+    (void)fclose(file);
+    return is_whole;
+}
+
 void tf_storage_resume_clock(tf_node *node)
 {
     tf_hub_time time;
     tf_reader r;
-    if (node->storage->disk == NULL) {
+    tf_disk_clock saved;
+    if (!load_clock(node, &saved)) {
         return;
     }
-    const tf_disk_clock *saved = &tf_disk_store_report(node->storage->disk)->clock;
-    tf_rd_init(&r, tf_slice_of(saved, sizeof(*saved)));
+    tf_rd_init(&r, tf_slice_of(&saved, sizeof(saved)));
     time.steady_ms = (int64_t)tf_rd_u64(&r);
     time.origin_ms = (int64_t)tf_rd_u64(&r);
     time.wall_ms = (int64_t)tf_rd_u64(&r);
     uint64_t uptime_ms = tf_rd_u64(&r);
     boot now = this_boot();
     bool same_boot = tf_rd_u64(&r) == now.id && now.id != 0 && now.uptime_ms >= uptime_ms;
-    if (tf_rd_u64(&r) != XXH3_64bits(saved, CHECKED_BYTES)) {
+    if (tf_rd_u64(&r) != XXH3_64bits(&saved, CHECKED_BYTES)) {
         return;
     }
     int64_t down_ms = same_boot ? (int64_t)(now.uptime_ms - uptime_ms) : 0;
     time.steady_ms += down_ms;
     time.wall_ms = same_boot ? time.wall_ms + down_ms : 0;
     tf_hub_resume_time(node->hub, tf_edge_now(), &time);
+    tf_clock_history history;
+    tf_clock_history_read(&history, &r);
+    if (tf_rd_u64(&r) == history_hash(&saved)) {
+        tf_hub_resume_history(node->hub, &history);
+    }
 }
 
-/* Saves at most once a minute, unless is_final. */
+/* Saves at most once a minute, unless is_final or the clock has stepped. */
 static void save_clock(tf_node *node, tf_time now, bool is_final)
 {
-    tf_disk_clock clock;
     tf_hub_time time;
     tf_writer w;
-    if (node->storage->disk == NULL || node->hub == NULL || !tf_hub_get_time(node->hub, now, &time) ||
-        (!is_final && time.steady_ms < node->storage->clock_save_ms)) {
+    char why[TF_WHY_MAX];
+    tf_disk_store *disk = node->storage->disk;
+    if ((disk == NULL && node->env.clock_file == NULL) || node->hub == NULL ||
+        !tf_hub_get_time(node->hub, now, &time)) {
         return;
     }
+    const bool has_stepped = node->storage->clock_version != tf_hub_clock_version(node->hub);
+    if (!is_final && !has_stepped && time.steady_ms < node->storage->clock_save_ms) {
+        return;
+    }
+    node->storage->clock_version = tf_hub_clock_version(node->hub);
+    tf_disk_clock clock = {0};
     boot current = this_boot();
-    node->storage->clock_save_ms = time.steady_ms + SAVE_INTERVAL_MS;
+    node->storage->clock_save_ms = time.steady_ms + (disk != NULL ? SAVE_INTERVAL_MS : OWN_FILE_INTERVAL_MS);
     tf_wr_init(&w, clock.bytes, sizeof(clock));
     tf_wr_u64(&w, (uint64_t)time.steady_ms);
     tf_wr_u64(&w, (uint64_t)time.origin_ms);
@@ -163,7 +204,13 @@ static void save_clock(tf_node *node, tf_time now, bool is_final)
     tf_wr_u64(&w, current.uptime_ms);
     tf_wr_u64(&w, current.id);
     tf_wr_u64(&w, XXH3_64bits(&clock, CHECKED_BYTES));
-    tf_disk_store_save_clock(node->storage->disk, &clock);
+    tf_clock_history_write(tf_hub_clock_history(node->hub), &w);
+    tf_wr_u64(&w, history_hash(&clock));
+    if (disk != NULL) {
+        tf_disk_store_save_clock(disk, &clock, has_stepped);
+    } else if (tf_secret_file_replace(node->env.clock_file, tf_slice_of(&clock, sizeof(clock)), why) != TF_OK) {
+        TF_LOG(node->config.log, TF_LOG_WARN, "clock_not_saved", NULL, tf_log_str("reason", why));
+    }
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */

@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "node/base/name.h"
+#include "node/store/clock_note.h"
 
 uint64_t tf_store_digest(tf_slice body)
 {
@@ -14,6 +15,12 @@ size_t tf_stored_id(uint64_t epoch, uint64_t seq, uint8_t out[TF_ACTIVITY_ID_MAX
     tf_hex16(epoch, out);
     out[16] = '-';
     return 17u + tf_decimal(seq, out + 17);
+}
+
+int64_t tf_stored_clock(const tf_stored *message)
+{
+    const int64_t reading_ms = (int64_t)(tf_clock_note_of(message->instance) & TF_CLOCK_NOTE_READING);
+    return reading_ms != 0 && reading_ms < message->timestamp_ms ? reading_ms : message->timestamp_ms;
 }
 
 uint64_t tf_stored_bytes(const tf_stored *message)

@@ -23,7 +23,7 @@ typedef struct tf_stored {
     int64_t timestamp_ms;
     int64_t expires_ms; /* it need not be delivered from then on; 0: never expires */
     tf_node_id origin;
-    uint64_t instance; /* of the origin */
+    uint64_t instance; /* of the origin, or a note about the clock (node/store/clock_note.h) */
     tf_slice client_id;
     tf_slice meta; /* at most TF_META_MAX */
     tf_slice body;
@@ -200,7 +200,7 @@ typedef struct tf_store_table {
     bool (*channel_next)(void *ctx, uint64_t *position, tf_store_channel *out);
     /* The key of a send: TF_OK; TF_ERR_CLOSED: none, or forgotten; TF_ERR_AGAIN: not known yet; TF_ERR_IO. */
     tf_err (*find)(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out);
-    /* 1 <= seq <= head. Slices: valid until the next call on the store. */
+    /* 1 <= seq <= head. Slices: valid until the next call on the store other than channel_find. */
     tf_store_presence (*read)(void *ctx, uint64_t channel, uint64_t seq, tf_stored *out);
     /* The first kept seq whose timestamp is not below; head + 1 when there is none. While that cannot be read, the first
      * that is kept: nothing is trimmed for a fault of the disk. */
@@ -235,6 +235,8 @@ typedef struct tf_store {
 uint64_t tf_store_digest(tf_slice body);
 /* The id of a message (S1): the epoch in hexadecimal, '-', the seq in decimal. Returns its length. */
 size_t tf_stored_id(uint64_t epoch, uint64_t seq, uint8_t out[TF_ACTIVITY_ID_MAX]);
+/* What the store's clock showed when the message was stored. It is below a timestamp that was held up. */
+int64_t tf_stored_clock(const tf_stored *message);
 /* What a message counts for in tf_store_channel.bytes. */
 uint64_t tf_stored_bytes(const tf_stored *message);
 /* Moves a cursor to the start of the channel that `create` makes, under another epoch so that its owner is told. */

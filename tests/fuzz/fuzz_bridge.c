@@ -3,7 +3,9 @@
 #include "node/base/name.h"
 #include "node/base/pattern.h"
 #include "node/bridge/rule.h"
+#include "node/hub/clock_history.h"
 #include "node/rpc/bridge_report.h"
+#include "node/rpc/peer_clock.h"
 #include "node/rpc/ready.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -51,7 +53,47 @@ static void run_report(tf_slice in)
     tf_bridge_report_write(&w, &report);
     TF_ASSERT(tf_wr_ok(&w) && tf_bridge_report_read(tf_slice_of(bytes, tf_wr_len(&w)), &again) == TF_OK);
     TF_ASSERT(again.backlog == report.backlog && again.stalled == report.stalled && again.store == report.store);
+    TF_ASSERT(again.time_s == report.time_s);
     TF_ASSERT(report.stalled == 0 || strcmp(again.reason, report.reason) == 0);
+}
+
+/* No time that a peer states overflows, or turns an expiry into none. */
+static void run_clock(tf_slice in)
+{
+    const tf_own_clock own = {.wall_ms = 1700000000000, .stepped_ms = -5000};
+    const int64_t expiries[] = {1, own.wall_ms, INT64_MAX};
+    uint8_t answer[TF_PEER_CLOCK_ANSWER_MAX];
+    tf_peer_clock caller = {0};
+    tf_bridge_report report;
+    tf_writer w;
+    TF_ASSERT(tf_activity_read_clock(in) >= 0);
+    tf_peer_clock_reported(&caller, own);
+    TF_ASSERT(tf_peer_clock_take_answer(&caller, own, in) == TF_OK || !caller.is_known);
+    for (size_t i = 0; i < sizeof(expiries) / sizeof(expiries[0]); i++) {
+        TF_ASSERT(tf_peer_clock_export(&caller, own, expiries[i]) > 0);
+        TF_ASSERT(tf_peer_clock_import(&caller, own, expiries[i]) > 0);
+    }
+    if (tf_bridge_report_read(in, &report) == TF_OK) {
+        tf_wr_init(&w, answer, sizeof(answer));
+        tf_peer_clock_answer(&(tf_peer_clock){0}, own, report.time_s, &w);
+        TF_ASSERT(tf_wr_ok(&w) && tf_peer_clock_take_answer(&caller, own, tf_slice_of(answer, tf_wr_len(&w))) == TF_OK);
+    }
+}
+
+static void run_clock_history(tf_slice in)
+{
+    uint8_t padded[TF_CLOCK_HISTORY_BYTES] = {0};
+    tf_clock_history history;
+    tf_reader r;
+    if (in.len > 0) {
+        memcpy(padded, in.data, in.len < sizeof(padded) ? in.len : sizeof(padded));
+    }
+    tf_rd_init(&r, tf_slice_of(padded, sizeof(padded)));
+    tf_clock_history_read(&history, &r);
+    tf_clock_history_add(&history, 100000, 5000, true);
+    const tf_clock_moment then = tf_clock_history_find(&history, 50000, 100000);
+    TF_ASSERT(then.period < history.count && tf_clock_history_time_off(&history, then, 0) < INT64_MAX);
+    TF_ASSERT(tf_clock_history_lowest(&history, 0) <= 105000);
 }
 
 static void run_ready(tf_slice in)
@@ -78,6 +120,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     run_rule(tf_slice_of(data, size));
     run_id(tf_slice_of(data, size));
     run_report(tf_slice_of(data, size));
+    run_clock(tf_slice_of(data, size));
+    run_clock_history(tf_slice_of(data, size));
     run_ready(tf_slice_of(data, size));
     return 0;
 }

@@ -128,6 +128,7 @@ endif()
 tf_unit_test(test_node_hub_rates tf_node)
 tf_unit_test(test_node_hub_queue tf_node)
 tf_unit_test(test_node_hub_time tf_node)
+tf_unit_test(test_node_clock_history tf_node)
 tf_unit_test(test_node_hub_slow tf_node)
 tf_unit_test(test_node_hub_window tf_node)
 # Again, where many names, origins or guards have the same hash.

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "node/base/backoff.h"
+#include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
@@ -216,7 +217,7 @@ static void receive(tf_mqtt_bridge *bridge, tf_time now)
 /* True: more may be sent at once. */
 static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 {
-    int64_t wall_ms = tf_edge_wall_ms();
+    int64_t wall_ms = tf_edge_wall_ms() - tf_hub_stepped(bridge->context.view.hub); /* as in the expiries */
     bool has_sent = false;
     tf_mqtt_socket_flush(bridge->socket, bridge->needed > 0);
     while (tf_mqtt_socket_has_room(bridge->socket) && tf_mqtt_protocol_send(bridge->protocol, now, wall_ms)) {

@@ -1,5 +1,5 @@
-/* Chooses one of the relays of a shared store to run a bridge. Leases are rows of the table $bridges, and expire by the
- * store's clock. A holder stops using its lease some seconds before another relay can get it. */
+/* Chooses one of the relays of a shared store to run a bridge. Leases are rows of the table $bridges, and expire in
+ * elapsed time. A holder stops using its lease some seconds before another relay can get it. */
 #ifndef TF_NODE_MQTT_BRIDGE_LEASE_H
 #define TF_NODE_MQTT_BRIDGE_LEASE_H
 

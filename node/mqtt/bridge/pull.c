@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/codec/meta.h"
 #include "node/mqtt/codec/topic.h"
@@ -140,7 +141,8 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
     tf_remote_send_args send = {.client_id = tf_slice_of(id, tf_client_id_make(pull->mark, ++pull->last_id, id)),
                                 .body = publish->payload,
                                 .meta = tf_slice_of(pull->meta, tf_mqtt_meta_write(&meta, pull->meta)),
-                                .expires_ms = tf_mqtt_expires_ms(publish->properties, tf_edge_wall_ms()),
+                                .expires_ms = tf_mqtt_expires_ms(
+                                    publish->properties, tf_edge_wall_ms() - tf_hub_stepped(pull->context->view.hub)),
                                 .cookie = ticket};
     if (send.meta.len == 0 || !TF_SEND_FITS(send.body.len, send.meta.len, TF_BODY_MAX)) {
         return discard(pull, "topic", publish->topic, tf_slice_str("the message or its properties are too large"));

@@ -143,11 +143,12 @@ bool tf_disk_store_read_problem(tf_disk_store *store, char why[TF_WHY_MAX])
     return why[0] != '\0';
 }
 
-void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
+void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock, bool sync)
 {
     (void)pthread_mutex_lock(&store->mutex);
     store->clock = *clock;
     store->clock_changed = true;
+    store->clock_needs_sync |= sync;
     (void)pthread_cond_signal(&store->to_applier);
     (void)pthread_mutex_unlock(&store->mutex);
 }

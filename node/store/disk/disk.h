@@ -33,9 +33,9 @@ typedef struct tf_disk_store_config {
     bool no_async_commit;  /* the writer thread makes every commit */
 } tf_disk_store_config;
 
-/* The content of the file `clock`, which the store does not interpret. It is not synced, so it may be old or torn. */
+/* The content of the file `clock`, which the store does not interpret. It is rarely synced, so it may be old or torn. */
 typedef struct tf_disk_clock {
-    uint8_t bytes[48];
+    uint8_t bytes[512];
 } tf_disk_clock;
 
 /* What the start found. */
@@ -77,6 +77,6 @@ int tf_disk_store_errno(tf_disk_store *store);
  * TF_STORE_UNAVAILABLE until the read succeeds. */
 bool tf_disk_store_read_problem(tf_disk_store *store, char why[TF_WHY_MAX]);
 /* Writes the file `clock` in the background, at the latest when the store closes. */
-void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock);
+void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock, bool sync);
 
 #endif

@@ -491,10 +491,15 @@ static void write_clock(tf_disk_store *store)
 {
     tf_disk_clock clock = store->clock;
     tf_file *file = NULL;
-    store->clock_changed = false;
+    const bool sync = store->clock_needs_sync;
+    store->clock_changed = store->clock_needs_sync = false;
     (void)pthread_mutex_unlock(&store->mutex);
     if (tf_files_open(&store->files, TF_DISK_CLOCK, TF_FILE_ANY, &file) == TF_OK) {
         (void)tf_files_write(&store->files, file, 0, tf_slice_of(&clock, sizeof(clock)));
+        if (sync) {
+            (void)tf_files_sync(&store->files, file);
+            (void)store->files.table->sync_dir(store->files.ctx, "");
+        }
         tf_files_close(&store->files, file);
     }
     (void)pthread_mutex_lock(&store->mutex);

@@ -151,6 +151,7 @@ struct tf_disk_store {
     int64_t failed_ms;
     _Atomic bool stop; /* may be read without the mutex */
     bool clock_changed;
+    bool clock_needs_sync;
     bool is_urgent;     /* the queued blocks are applied after the shorter delay */
     bool writer_waits;  /* for released segments */
     unsigned wanted_version; /* unless 0, the writer waits until the applier has raised the index to it, */

@@ -4,6 +4,7 @@
 #include "node/sys/edge_mem.h"
 
 #define EMPTY_SNAPSHOT "1:1:"
+#define STEP_LEAST_MS 2000                   /* a timestamp that is ahead by less is soon reached */
 #define STALE_MS ((int64_t)12 * 3600 * 1000) /* half the time for which deleted rows are kept */
 
 enum { PART_HEAD, PART_CHANNEL, PART_CURSOR, PART_POSITION };
@@ -93,6 +94,9 @@ static tf_err apply_channel(tf_pg_replica *replica, const change *c)
     tf_catalog_channel *known = tf_catalog_by_number(catalog, c->state.number);
     bool is_deleted = (c->flags & FLAG_DELETED) != 0;
     replica->bytes += (is_deleted ? 0 : c->state.bytes) - (known != NULL ? known->state.bytes : 0);
+    if (tf_name_is_internal(c->state.name) && c->state.timestamp_ms > replica->latest_ms) {
+        replica->latest_ms = c->state.timestamp_ms;
+    }
     if (known == NULL) {
         return is_deleted ? TF_OK : tf_catalog_add(catalog, &c->state, &known);
     }
@@ -185,6 +189,13 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
     replica->clock_at = tf_edge_now();
     replica->has_garbage = head.flags != 0;
     return err;
+}
+
+bool tf_pg_replica_take_step_back(tf_pg_replica *replica)
+{
+    const bool has_stepped = replica->latest_ms >= replica->clock_ms + STEP_LEAST_MS;
+    replica->latest_ms = replica->clock_ms;
+    return has_stepped;
 }
 
 bool tf_pg_replica_changed_next(tf_pg_replica *replica, tf_slice *name, bool *is_new)

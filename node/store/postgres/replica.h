@@ -28,11 +28,14 @@ typedef struct tf_pg_replica {
     uint64_t bytes;           /* of all kept messages */
     int64_t clock_ms;         /* of the database at the last changes, */
     tf_time clock_at;         /* and when they arrived */
+    int64_t latest_ms;        /* of that clock and of the timestamps of tables */
     bool has_garbage;
 } tf_pg_replica;
 
 void tf_pg_replica_init(tf_pg_replica *replica);
 void tf_pg_replica_clear(tf_pg_replica *replica);
+/* True once after the clock was found behind an earlier reading or the timestamp of a table. */
+bool tf_pg_replica_take_step_back(tf_pg_replica *replica);
 /* The parameters of TF_PG_CHANGES_SQL: for all rows, or for those that have changed. */
 void tf_pg_replica_ask(const tf_pg_replica *replica, bool all, bool notify, tf_pg_args *args);
 /* Adds the last six parameters of TF_PG_RESUME_SQL. */

@@ -234,6 +234,9 @@ static bool take_changes(tf_pg_session *s)
     } else {
         s->backoff = BACKOFF_FIRST;
     }
+    if (tf_pg_replica_take_step_back(&s->replica)) {
+        tf_pg_upkeep_want(&s->upkeep, TF_PG_REWIND);
+    }
     if (s->replica.has_garbage) {
         tf_pg_upkeep_want(&s->upkeep, TF_PG_SWEEP);
     }

@@ -6,12 +6,25 @@
 
 #define BACKOFF_MAX (60 * TF_SECOND)
 
+/* Relays of every release judge a table's requests by their timestamps, so these must follow a corrected clock. A message
+ * that tables skip carries the lower timestamp, because twofold.resume takes a changed head for a lost commit. */
+#define REWIND_SQL                                                                                                     \
+    "WITH ahead AS MATERIALIZED (SELECT id FROM twofold.channel WHERE name LIKE '$%' AND NOT deleted "                 \
+    "AND head_ms > twofold.now_ms() ORDER BY id FOR NO KEY UPDATE), "                                                  \
+    "rewound AS (UPDATE twofold.channel SET head = head + 1, head_ms = twofold.now_ms(), "                             \
+    "keys_since_ms = least(keys_since_ms, twofold.now_ms() - 600000), appended_bytes = appended_bytes + 2, "           \
+    "changed = pg_current_xact_id() WHERE id IN (SELECT id FROM ahead) RETURNING *), "                                 \
+    "marked AS (INSERT INTO twofold.message SELECT id, head, epoch, head_ms, 0, 0, appended_bytes - 2, "               \
+    "decode(repeat('00', 32), 'hex'), '-', '', decode('00', 'hex') FROM rewound) "                                     \
+    "UPDATE twofold.garbage SET due = now() WHERE due > now() AND kind <> 'tombstones'"
+
 static const struct {
     const char *sql;
     const char *failure;
 } kinds[TF_PG_TASKS] = {
     [TF_PG_CHECK] = {NULL, "store_check_failed"},
     [TF_PG_SWEEP] = {"SELECT twofold.sweep(), set_config('synchronous_commit', 'off', true)", "store_sweep_failed"},
+    [TF_PG_REWIND] = {REWIND_SQL, "store_sweep_failed"},
     [TF_PG_UPGRADE] = {TF_PG_UPGRADE_SQL, "store_upgrade_failed"},
     /* Autovacuum has no user, and its snapshots keep no rows. The feedback of a standby has no database. */
     [TF_PG_SNAPSHOTS] = {"SELECT min(backend_xmin::text::bigint) FROM pg_stat_activity "
@@ -100,6 +113,7 @@ bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *hea
             task->retry_at = 0;
         } else if (task->backoff != 0) {
             char cause[TF_WHY_MAX];
+            task->is_wanted |= kind == TF_PG_REWIND; /* nothing else asks for it again */
             (void)tf_pg_explain(link->conn, *result, cause);
             TF_LOG(health->log, TF_LOG_WARN, kinds[kind].failure, NULL, tf_log_str("reason", cause));
         } else if (kind == TF_PG_CHECK) {

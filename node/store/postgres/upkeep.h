@@ -9,6 +9,7 @@ typedef enum tf_pg_task_kind {
     TF_PG_SWEEP,     /* deletes trimmed rows */
     TF_PG_UPGRADE,   /* of a schema that was in use at the start, or was restored since */
     TF_PG_SNAPSHOTS, /* looks for an old snapshot */
+    TF_PG_REWIND,    /* after the clock has gone back */
     TF_PG_ROOM,      /* inserts a message and rolls it back */
     TF_PG_TASKS
 } tf_pg_task_kind;

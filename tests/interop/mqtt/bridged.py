@@ -19,9 +19,9 @@ def section(broker, rules, version=5, name="cloud"):
 class Relay(clients.Relay):
     """It has no MQTT listener."""
 
-    def __init__(self, world, config, *options, data="relay", listeners=()):
+    def __init__(self, world, config, *options, data="relay", listeners=(), **more):
         self.admin = admin.Admin(world, data)
-        super().__init__(world, config, *options, data=data, listeners=listeners)
+        super().__init__(world, config, *options, data=data, listeners=listeners, **more)
 
     def bridge(self, reason="", at=0, **wanted):
         """Waits until the status of a bridge has these fields and this text in its reason."""

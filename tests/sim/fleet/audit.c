@@ -203,6 +203,7 @@ static void account_for_command(const vehicle *v, const message *m)
 static void account_for(fleet *f, message *m, newer after)
 {
     const stream *s = &streams[m->stream];
+    m->is_written_off |= s->expires && fleet_may_misjudge_age(f, m, m->sent_at);
     if (m->acked_at == 0 || m->is_written_off || (s->expires && world_now() > m->sent_at + LIFETIME)) {
         return;
     }

@@ -29,6 +29,23 @@ circumstances fleet_circumstances(const fleet *f, unsigned name)
     return f->plan->setup | f->depot_history | own | (f->shift.so_far & scope(f, name));
 }
 
+static bool may_misjudge_age(const machine *relay, const message *m, tf_time set_after)
+{
+    return relay->started_at >= m->sent_at && relay->clock_set_at >= set_after;
+}
+
+bool fleet_may_misjudge_age(const fleet *f, const message *m, tf_time set_after)
+{
+    bool may = false;
+    for (EACH_DEPOT(d, f)) {
+        may |= may_misjudge_age(&d->machine, m, set_after);
+    }
+    for (EACH_VEHICLE(v, f)) {
+        may |= v->name == m->name && may_misjudge_age(&v->machine, m, set_after);
+    }
+    return may;
+}
+
 const incident *fleet_incident(const fleet *f, circumstance kind, unsigned name)
 {
     return HAS(f->shift.active & scope(f, name), kind) ? &f->shift.plan->details[kind] : NULL;

@@ -123,6 +123,9 @@ void fleet_scrap(vehicle *v);
 vehicle *fleet_next(const fleet *f, const vehicle *after);
 /* The setup, history and incidents of this shift that concern a name. NAMES_MAX stands for the depot. */
 circumstances fleet_circumstances(const fleet *f, unsigned name);
+/* True if a relay on the message's way has started since it was sent, and its clock was set since `set_after`. Such a
+ * relay cannot always tell a step from time switched off. */
+bool fleet_may_misjudge_age(const fleet *f, const message *m, tf_time set_after);
 /* The incident, if it is going on and concerns that name; otherwise NULL. */
 const incident *fleet_incident(const fleet *f, circumstance kind, unsigned name);
 /* Switches each device on or off, as its relay and the incidents require. */

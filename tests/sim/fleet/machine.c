@@ -86,6 +86,7 @@ static void start(machine *m)
         return;
     }
     world_log("%s starts", m->label);
+    m->started_at = world_now();
     sim_host_set_state(m->process.host, SIM_HOST_RUNNING);
     if (tf_daemon_open(&m->relay, &options, &failure) == TF_OK) {
         tf_node_id_format(tf_node_get_id(tf_daemon_node(m->relay)), m->id);
@@ -219,6 +220,7 @@ void machine_reload(machine *m)
 void machine_set_clock_error(machine *m, int64_t error_ms)
 {
     m->clock_error_ms = error_ms;
+    m->clock_set_at = world_now();
     sim_host_set_clock_offset(m->process.host, error_ms);
 }
 

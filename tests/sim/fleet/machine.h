@@ -46,6 +46,8 @@ struct machine {
     unsigned holds; /* reasons why it must not start */
     tf_time start_at;
     int64_t clock_error_ms;
+    tf_time clock_set_at;
+    tf_time started_at;
     int admin; /* the socket of a request; -1: none */
     struct evbuffer *reply;
 };

@@ -83,7 +83,10 @@ static bool on_message(void *ctx, const tf_mqtt_packet *publish)
         }
         return true;
     }
-    if (streams[m->stream].expires && m->acked_at != 0 && world_now() > m->acked_at + LIFETIME + MINUTE) {
+    /* A vehicle also measures its time off by the clock that the depot had when their session began. */
+    const tf_time set_after = HAS(given, DEPOT_CLOCK_WAS_AHEAD) ? 0 : m->sent_at;
+    if (streams[m->stream].expires && m->acked_at != 0 && world_now() > m->acked_at + LIFETIME + MINUTE &&
+        !fleet_may_misjudge_age(d->fleet, m, set_after)) {
         found(EXPIRED_DELIVERED, given, "%s gets %s", name, text);
     }
     if (number < d->newest[m->vehicle][m->stream] && m->sent_at > d->reset_at) {
