@@ -7,7 +7,11 @@
 #define WINDOW_NOISY WINDOW_INITIAL /* losses that look like noise do not take it below */
 #define QUEUE_PACKETS 3u            /* Veno: fewer of ours in the queue of the path are none */
 #define NOISE_PARTS 4u              /* where one in so many bytes is lost, it is no noise (a policer has no queue) */
-#define GROWTH_TIME (125 * TF_MS)    /* on a longer path it still grows by a packet in this time, to keep up with CUBIC */
+#define GROWTH_TIME (125 * TF_MS) /* on a longer path it still grows by a packet in this time, to keep up with CUBIC */
+#define SHORT_QUEUE_MAX                                                                                                \
+    (15 * TF_MS)                   /* above the jitter of a radio link, and below the queue that link_flight.c keeps */
+#define NOISE_STEP (2 * TF_SECOND) /* rarer losses than this hardly slow TCP */
+#define NOISE_STEPS_MAX 8u
 #define BURST_PACKETS 10u
 #define BURST_TIME (2 * TF_MS)
 
@@ -24,6 +28,9 @@ void tf_link_congestion_restart(tf_link_congestion *cc)
     cc->unproved = 0;
     cc->limited = false;
     cc->pace_at = 0;
+    cc->full_queue = 0;
+    cc->noise_until = 0;
+    cc->policer = (tf_link_policer){0};
 }
 
 bool tf_link_congestion_has_room(const tf_link_congestion *cc)
@@ -52,6 +59,45 @@ void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     cc->pace_at += spacing(cc, rtt, bytes);
     cc->growth = (size_t)tf_time_max(PACKET, PACKET * rtt->smoothed / GROWTH_TIME);
     cc->in_flight += bytes;
+}
+
+static tf_time queue_delay(const tf_link_rtt *rtt)
+{
+    return rtt->smoothed > rtt->least ? rtt->smoothed - rtt->least : 0;
+}
+
+static bool has_queue(const tf_link_congestion *cc, const tf_link_rtt *rtt)
+{
+    return queue_delay(rtt) > tf_time_min(cc->full_queue / 2, SHORT_QUEUE_MAX) &&
+           cc->window * queue_delay(rtt) / rtt->smoothed >= QUEUE_PACKETS * PACKET;
+}
+
+bool tf_link_congestion_is_noisy(const tf_link_congestion *cc, tf_time now)
+{
+    return cc->noise_until > now + 2 * NOISE_STEP && cc->policer.limit == 0;
+}
+
+void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes)
+{
+    cc->pace_at = tf_time_max(cc->pace_at, tf_link_policer_sent(&cc->policer, now, bytes));
+    if (cc->in_flight >= cc->window / 4 * 3) {
+        cc->limited = true; /* the budget holds a backlog back before the window is quite full */
+    }
+    cc->full_queue = tf_time_max(cc->full_queue, queue_delay(rtt));
+    if (tf_link_congestion_is_noisy(cc, now) && !has_queue(cc, rtt)) {
+        cc->growth = (size_t)tf_time_max(cc->growth, cc->window / 8);
+    }
+}
+
+static void note_loss(tf_link_congestion *cc, tf_time now, bool congested)
+{
+    cc->full_queue -= cc->full_queue / 64;
+    if (congested) {
+        cc->noise_until -= tf_time_min(cc->noise_until, NOISE_STEP);
+    } else {
+        cc->noise_until =
+            tf_time_min(tf_time_max(cc->noise_until, now) + NOISE_STEP, now + NOISE_STEPS_MAX * NOISE_STEP);
+    }
 }
 
 void tf_link_congestion_catch_up(tf_link_congestion *cc)
@@ -95,8 +141,7 @@ void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t by
 /* Does the loss come from a full queue or a policer, or is it noise? */
 static bool is_congested(const tf_link_congestion *cc, const tf_link_rtt *rtt)
 {
-    tf_time waiting = rtt->smoothed > rtt->least ? rtt->smoothed - rtt->least : 0;
-    if (rtt->smoothed > 0 && cc->window * waiting / rtt->smoothed >= QUEUE_PACKETS * PACKET) {
+    if (has_queue(cc, rtt)) {
         return true;
     }
     return cc->round_lost >= WINDOW_NOISY / NOISE_PARTS && cc->round_lost * (NOISE_PARTS - 1) > cc->round_acked;
@@ -115,8 +160,9 @@ void tf_link_congestion_lost(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     cc->before_window = cc->window;
     cc->before_threshold = cc->threshold;
     bool congested = is_congested(cc, rtt);
+    note_loss(cc, now, congested);
     size_t window = congested ? cc->window * 7 / 10 : cc->window * 9 / 10;
-    size_t least = congested ? WINDOW_MIN : WINDOW_NOISY;
+    size_t least = congested && now >= cc->reorders_until ? WINDOW_MIN : WINDOW_NOISY;
     if (window < least) {
         window = cc->window < least ? cc->window : least;
     }
@@ -128,6 +174,7 @@ void tf_link_congestion_lost(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
 
 void tf_link_congestion_came(tf_link_congestion *cc, size_t count)
 {
+    tf_link_policer_came(&cc->policer, count);
     if (cc->unproved > count) {
         cc->unproved -= count;
     } else if (cc->unproved > 0) {

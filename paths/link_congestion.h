@@ -1,9 +1,11 @@
-/* How much the datagram slot may have in flight, and how fast it may send: NewReno as in RFC 9002 §7, less harsh where
- * the round trip shows no queue (then a loss is taken for noise, as in TCP Veno), with a pacer. Belongs to the slot, not
- * to a generation of keys. Plain struct. */
+/* How much the datagram slot may have in flight, and how fast it may send: NewReno as in RFC 9002 §7, with a pacer. A
+ * loss without a queue is taken for noise, as in TCP Veno. While such losses prevail and the queue stays short compared
+ * with the longest one seen, the window of a backlog grows quickly, as in TCP-Illinois. Belongs to the slot, not to a
+ * generation of keys. Plain struct. */
 #ifndef TF_PATHS_LINK_CONGESTION_H
 #define TF_PATHS_LINK_CONGESTION_H
 
+#include "paths/link_policer.h"
 #include "paths/link_rtt.h"
 
 typedef struct tf_link_congestion {
@@ -20,6 +22,10 @@ typedef struct tf_link_congestion {
     size_t before_threshold; /* and this, too */
     bool limited;            /* the window, not the sender, was the bound since the last ack */
     tf_time pace_at;         /* the next packet may go then */
+    tf_time reorders_until;  /* packets keep coming too late for loss detection, so a loss is doubtful */
+    tf_time full_queue;      /* the longest queue delay of late */
+    tf_time noise_until;     /* a leaky bucket: losses without a queue fill it, and the others empty it */
+    tf_link_policer policer;
     bool narrow; /* the path may be too slow for a full initial window */
 } tf_link_congestion;
 
@@ -32,6 +38,10 @@ bool tf_link_congestion_has_room(const tf_link_congestion *cc);
 tf_time tf_link_congestion_pace(const tf_link_congestion *cc);
 
 void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes);
+/* The packet just sent belongs to a backlog. */
+void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes);
+/* The path keeps losing packets although its queue is far from full. */
+bool tf_link_congestion_is_noisy(const tf_link_congestion *cc, tf_time now);
 /* Until the next packet is sent, acks grow the window by half in each round trip. */
 void tf_link_congestion_catch_up(tf_link_congestion *cc);
 void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t bytes);

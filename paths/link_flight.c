@@ -1,3 +1,8 @@
+/* The model of the path is BBR's (Cardwell et al., "BBR: Congestion-Based Congestion Control", 2016): a windowed maximum
+ * of the delivery rate, a least delay, a start that doubles the window, and drains that measure the least delay again
+ * (ProbeRTT). The goal is SCReAM's (RFC 8298): a short queue in our own direction, measured with the peer's receive
+ * times, and a longer one beside flows that fill the queue anyway. That queue replaces BBR's cycle of pacing gains, since
+ * it reveals a higher rate as soon as there is one. Losses are left to TCP and link_congestion.c. */
 #include "paths/link_flight.h"
 
 #include "paths/link.h"
@@ -16,10 +21,14 @@
 #define FAST_RATE 50000000u                          /* the largest message takes 20 ms */
 #define FAST_BASE (2 * TF_MS)
 #define FAST_WINDOW ((size_t)128 * 1024)
-#define EMPTY_ROUNDS 3u     /* before the window grows beyond what the rate explains */
-#define DRAIN_SPACING 3u    /* rounds between drains: usually at least, */
-#define DRAIN_ELEVATED 20u  /* at most while the base contains somebody else's queue, */
-#define DRAIN_OTHERWISE 64u /* and at most */
+#define RATE_PERIOD 5u               /* target delays; the maximum rate covers one or two periods */
+#define QUEUE_MAX (150 * TF_MS)      /* that the maximum rate may cause while the path is slower */
+#define OUTAGE (100 * TF_MS)         /* beyond the target: the rest of a longer gap says nothing about the rate */
+#define UNREPORTED_MAX (300 * TF_MS) /* if the path has failed instead, this much more waits in its queue */
+#define DRAIN_TIME (200 * TF_MS)     /* as in BBR: a higher base must last this long */
+#define DRAIN_SPACING 3u             /* rounds between drains: usually at least, */
+#define DRAIN_ELEVATED 20u           /* at most while the base contains somebody else's queue, */
+#define DRAIN_OTHERWISE 64u          /* and at most */
 #define BACKOFF_MAX 5u
 
 static size_t larger(size_t a, size_t b)
@@ -105,7 +114,8 @@ size_t tf_route_flight_piece(const tf_route_flight *flight)
 
 static void begin_round(tf_route_flight *flight, tf_time now)
 {
-    flight->round = (tf_flight_round){.since = now, .least_delay = TF_NEVER};
+    flight->round =
+        (tf_flight_round){.since = now, .least_delay = TF_NEVER, .delivered_before = flight->round.delivered};
 }
 
 static size_t initial_window(tf_time distance)
@@ -129,13 +139,14 @@ void tf_route_flight_join(tf_route_flight *flight, const tf_route_flight *other)
 
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
 {
+    flight->round.span += flight->base;
+    flight->reported_at = now + flight->base; /* the first ack cannot come sooner */
     if (now - flight->round.since >= PAUSE) {
         flight->phase = TF_FLIGHT_STARTING;
         flight->window = initial_window(flight->base == 0 ? 0 : flight->best_base);
         flight->rate = tf_time_min(flight->rate, rate_of(flight->window, flight->base));
         flight->rounds = 0;
-        flight->top_rate = 0;
-        flight->recent_rate = 0;
+        flight->max_rate[0] = flight->max_rate[1] = 0;
         flight->queue = 0;
         begin_round(flight, now);
     }
@@ -169,21 +180,22 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
 static bool needs_drain(const tf_route_flight *flight, tf_time distance)
 {
     tf_time delay = flight->round.least_delay;
-    bool delay_leapt = flight->backoff == 0 && delay > 2 * target(flight) + LONG_QUEUE;
-    bool stays_high = flight->high_rounds >= DRAIN_SPACING << flight->backoff;
-    bool rate_fell = flight->rate < flight->top_rate / 3 * 2 && flight->high_rounds >= 2;
+    bool stays_high =
+        flight->high_rounds >= (delay > 2 * target(flight) + LONG_QUEUE ? 2 : DRAIN_SPACING << flight->backoff);
     bool rival_left = foreign_queue(flight) > SLACK && flight->rate > flight->old_rate / 2 * 3 &&
                       delay > flight->base + allowance(flight) / 4 * 3;
     bool elevated =
         flight->base > tf_time_min(flight->best_base, distance + tf_route_flight_time(flight, EXTRA)) + 2 * SLACK;
     unsigned spacing = elevated ? DRAIN_ELEVATED : DRAIN_OTHERWISE;
-    return delay_leapt || flight->rounds >= (stays_high || rate_fell || rival_left ? DRAIN_SPACING : spacing);
+    return flight->rounds >= (stays_high || rival_left ? DRAIN_SPACING : spacing);
 }
 
 static void begin_drain(tf_route_flight *flight, tf_time now)
 {
     flight->phase = TF_FLIGHT_DRAINING;
     flight->drain_at = now;
+    flight->drained_at = 0;
+    flight->new_base = TF_NEVER;
     flight->undrained = flight->window;
     flight->old_base = flight->base;
     flight->window = larger(flight->window / 4, EXTRA + 1) - EXTRA;
@@ -192,8 +204,11 @@ static void begin_drain(tf_route_flight *flight, tf_time now)
 
 static bool is_drained(const tf_route_flight *flight, const tf_flight_sample *sample)
 {
-    return flight->phase == TF_FLIGHT_DRAINING && sample->sent_at >= flight->drain_at &&
-           sample->flight <= flight->window + tf_route_flight_piece(flight) + SLOW_PIECE / 2;
+    if (flight->phase != TF_FLIGHT_DRAINING || sample->sent_at < flight->drain_at) {
+        return false;
+    }
+    size_t window = tf_route_flight_window(flight, flight->reported_at + flight->lateness.latest + TF_LINK_ACK_DELAY);
+    return sample->flight <= window + tf_route_flight_piece(flight) + SLOW_PIECE / 2;
 }
 
 static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
@@ -208,18 +223,26 @@ static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
     flight->peer_queue = peer_queue;
     size_t measured = bytes_in(flight->rate, target(flight)) + EXTRA;
     flight->window = fallen ? smaller(flight->undrained, measured) : flight->undrained;
-    flight->old_rate = flight->top_rate = flight->rate;
-    flight->high_rounds = flight->empty_rounds = 0;
+    flight->old_rate = flight->rate;
+    flight->high_rounds = 0;
 }
 
 /* Traffic outside the budget can keep the queue from draining. */
-static void end_draining_round(tf_route_flight *flight, const tf_flight_sample *last)
+static void end_draining_round(tf_route_flight *flight, tf_time now, const tf_flight_sample *last)
 {
-    if (is_drained(flight, last)) {
-        tf_time own = smaller(last->flight, 2 * EXTRA) * TF_SECOND / tf_time_max(flight->best_rate, 1);
-        end_drain(flight, tf_time_max(tf_excess(flight->last_delay, own), flight->best_base), last->peer_sends);
-    } else if (++flight->rounds >= DRAIN_SPACING) {
-        end_drain(flight, flight->base, last->peer_sends);
+    if (!is_drained(flight, last) && flight->drained_at == 0) {
+        if (++flight->rounds >= DRAIN_SPACING) {
+            end_drain(flight, flight->base, last->peer_sends);
+        }
+        return;
+    }
+    if (flight->drained_at == 0) {
+        flight->drained_at = now;
+    }
+    tf_time own = smaller(last->flight, 2 * EXTRA) * TF_SECOND / tf_time_max(flight->best_rate, 1);
+    flight->new_base = tf_time_min(flight->new_base, tf_excess(flight->last_delay, own));
+    if (flight->new_base <= flight->base + SLACK / 3 || now - flight->drained_at >= DRAIN_TIME) {
+        end_drain(flight, tf_time_max(flight->new_base, flight->best_base), last->peer_sends);
     }
 }
 
@@ -247,38 +270,36 @@ static size_t window_for(const tf_route_flight *flight, uint64_t rate)
     return larger(window, smaller(bytes_in(rate, flight->base), window) + tf_route_flight_piece(flight));
 }
 
-/* There was no queue. The rate may be low because of our own window, of losses, or of a pause of TCP. */
-static size_t window_without_queue(const tf_route_flight *flight, size_t measured)
+static uint64_t max_rate(const tf_route_flight *flight)
 {
-    tf_time latest = flight->last_delay;
-    bool filling = latest > flight->base + allowance(flight) / 2 && latest < target(flight) + flight->base / 2;
-    size_t grown = flight->window + (flight->empty_rounds < EMPTY_ROUNDS || filling ? 0 : flight->window / 4);
-    if (latest < target(flight)) {
-        measured = larger(measured, smaller(2 * flight->window, bytes_in(flight->recent_rate, target(flight))));
+    return tf_time_max(flight->max_rate[0], flight->max_rate[1]);
+}
+
+static void measure_rate(tf_route_flight *flight, uint64_t rate)
+{
+    flight->period += flight->round.span;
+    if (flight->period >= RATE_PERIOD * target(flight)) {
+        flight->max_rate[1] = flight->max_rate[0];
+        flight->max_rate[0] = 0;
+        flight->period = 0;
     }
-    return larger(measured, smaller(grown, measured / 2 * 3));
+    flight->max_rate[0] = tf_time_max(flight->max_rate[0], rate);
+    flight->rate = (flight->rate + rate) / 2;
+    flight->best_rate = tf_time_max(flight->best_rate, flight->rate);
 }
 
 /* The least delay of the round shows the standing queue. Longer ones also come from jitter and from repairs. */
 static size_t next_window(const tf_route_flight *flight, uint64_t rate)
 {
-    tf_time delay = flight->round.least_delay;
-    uint64_t record = flight->peer_queue ? rate : tf_time_max(flight->top_rate, flight->rate);
-    /* A rate that has just set a record will rise further. A drain resets top_rate, so recent_rate counts too. */
-    uint64_t to_beat = tf_time_max(record, flight->recent_rate);
-    uint64_t rise = rate > to_beat + to_beat / 8 ? tf_time_min(rate - record, rate / 2) : 0;
-    size_t measured = window_for(flight, rate + rise);
-    if (flight->empty_rounds > 0) {
-        return window_without_queue(flight, measured);
+    tf_time longest = tf_time_max(flight->base + QUEUE_MAX, target(flight) + flight->base / 2);
+    uint64_t most = tf_route_flight_is_contested(flight) ? UINT64_MAX : rate * longest / target(flight);
+    if (flight->round.least_delay >= flight->base + allowance(flight) / 3) {
+        return window_for(flight, tf_time_min(max_rate(flight), most));
     }
-    if (delay < target(flight)) {
-        return larger(measured, smaller(flight->window, 2 * measured));
-    }
-    if (tf_route_flight_is_contested(flight)) {
-        return larger(measured, flight->window / 4 * 3);
-    }
-    bool may_be_repair = flight->high_rounds == 1 && delay < 3 * target(flight);
-    return may_be_repair ? larger(measured, flight->window / 8 * 7) : measured;
+    /* Without a queue, the rate was limited by our own window, by losses or by a pause of TCP. */
+    bool fills = flight->last_delay > flight->base + allowance(flight) / 2;
+    size_t window = window_for(flight, tf_time_min(fills ? max_rate(flight) : max_rate(flight) / 2 * 3, most));
+    return larger(window, smaller(flight->window, 2 * window));
 }
 
 /* The spread of the delays that neither delayed acks nor the size of a piece explain. */
@@ -288,7 +309,7 @@ static void measure_jitter(tf_route_flight *flight)
     tf_time before = flight->base + flight->queue;
     tf_time spread = round->most_delay - round->least_delay + tf_excess(before, round->least_delay) +
                      tf_excess(round->least_delay, before);
-    spread = tf_excess(spread, TF_LINK_ACK_DELAY / 2 + tf_route_flight_time(flight, tf_route_flight_piece(flight)));
+    spread = tf_excess(spread, TF_LINK_ACK_DELAY / 2 + tf_route_flight_time(flight, 2 * tf_route_flight_piece(flight)));
     flight->jitter = (7 * flight->jitter + (flight->repair_rounds > 0 ? 0 : tf_time_min(spread, 2 * JITTER_MAX))) / 8;
     flight->repair_rounds = (uint8_t)tf_excess(flight->repair_rounds, 1);
 }
@@ -296,20 +317,12 @@ static void measure_jitter(tf_route_flight *flight)
 static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distance)
 {
     const tf_flight_round *round = &flight->round;
-    uint64_t rate = tf_time_min(rate_of(round->delivered, now - round->since), round->peak_rate);
+    uint64_t rate = tf_time_min(rate_of(round->delivered, round->span), round->peak_rate);
     measure_jitter(flight);
     flight->high_rounds = count_if(round->least_delay > target(flight) + flight->base / 8, flight->high_rounds);
-    flight->empty_rounds = count_if(round->least_delay < flight->base + allowance(flight) / 3, flight->empty_rounds);
-    flight->rounds = count_if(true, flight->rounds);
+    measure_rate(flight, rate);
+    flight->rounds = count_if(round->least_delay > flight->best_base + SLACK / 3, flight->rounds);
     flight->window = next_window(flight, rate);
-    if (flight->empty_rounds >= 2 && flight->repair_rounds == 0 && rate > flight->best_rate + flight->best_rate / 8 &&
-        flight->last_delay < flight->base + SLACK) {
-        flight->phase = TF_FLIGHT_STARTING; /* the limit that ended the start was not the path's */
-    }
-    flight->rate = (flight->rate + rate) / 2;
-    flight->top_rate = tf_time_max(flight->top_rate, rate);
-    flight->best_rate = tf_time_max(flight->best_rate, flight->rate);
-    flight->recent_rate = tf_time_max(flight->recent_rate - flight->recent_rate / 16, flight->rate);
     if (needs_drain(flight, distance)) {
         begin_drain(flight, now);
     }
@@ -318,7 +331,7 @@ static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distanc
 static void end_round(tf_route_flight *flight, tf_time now, const tf_flight_sample *last)
 {
     if (flight->phase == TF_FLIGHT_DRAINING) {
-        end_draining_round(flight, last);
+        end_draining_round(flight, now, last);
     } else if (flight->phase == TF_FLIGHT_STARTING || flight->round.most_flight < flight->window / 2) {
         end_light_round(flight);
     } else {
@@ -328,10 +341,34 @@ static void end_round(tf_route_flight *flight, tf_time now, const tf_flight_samp
     begin_round(flight, now);
 }
 
-void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_flight_sample *sample)
+/* When the ack would have come if nothing had delayed it on its way back. */
+static tf_time prompt_arrival(tf_route_flight *flight, tf_time now, const tf_flight_sample *sample)
+{
+    if (!sample->has_time) {
+        return now;
+    }
+    tf_time waited = tf_excess(now - sample->sent_at, sample->distance);
+    return now - tf_link_lateness_add(&flight->lateness, now, sample->peer_time, waited);
+}
+
+static void add_to_round(tf_route_flight *flight, tf_time at, const tf_flight_sample *sample)
 {
     tf_flight_round *round = &flight->round;
-    tf_time delay = tf_time_max(now - sample->sent_at, 1);
+    size_t arrived = smaller(sample->flight, round->delivered_before + round->delivered + sample->delivered);
+    tf_time longest_gap = target(flight) + OUTAGE + tf_route_flight_time(flight, sample->delivered);
+    round->least_delay = tf_time_min(round->least_delay, flight->last_delay);
+    round->most_delay = tf_time_max(round->most_delay, flight->last_delay);
+    round->peak_rate = tf_time_max(round->peak_rate, rate_of(arrived, flight->last_delay));
+    round->most_flight = larger(round->most_flight, sample->flight);
+    round->span += tf_time_min(tf_excess(at, flight->reported_at), longest_gap);
+    round->delivered += round->span > 0 ? sample->delivered : 0; /* or it came with the ack that ended the last */
+    flight->reported_at = at;
+}
+
+void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_flight_sample *sample)
+{
+    tf_time at = prompt_arrival(flight, now, sample);
+    tf_time delay = tf_time_max(at - sample->sent_at, 1);
     /* The first sample may have waited in a queue already. */
     flight->base = tf_time_min(flight->base != 0 ? flight->base : 2 * sample->distance + SLACK, delay);
     flight->best_base = tf_time_min(flight->best_base, flight->base);
@@ -339,21 +376,39 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
         flight->repair_rounds = 2;
     }
     flight->last_delay = delay;
-    round->least_delay = tf_time_min(round->least_delay, delay);
-    round->most_delay = tf_time_max(round->most_delay, delay);
-    round->peak_rate = tf_time_max(round->peak_rate, rate_of(sample->flight, delay));
-    round->most_flight = larger(round->most_flight, sample->flight);
-    round->delivered += now > round->since ? sample->delivered : 0; /* or it came with the ack that ended the last */
+    add_to_round(flight, at, sample);
     if (flight->phase == TF_FLIGHT_STARTING ||
         (flight->phase == TF_FLIGHT_STEADY && tf_route_flight_is_contested(flight))) {
         double_window(flight, sample, delay);
     }
-    if (sample->sent_at >= round->since || is_drained(flight, sample)) {
+    if (sample->sent_at >= flight->round.since || is_drained(flight, sample)) {
         end_round(flight, now, sample);
     }
 }
 
 /* --- sending --- */
+
+/* The rate at which the path is assumed to deliver while no ack reports on it. */
+static uint64_t assumed_rate(const tf_route_flight *flight)
+{
+    return tf_time_min(flight->rate, rate_of(flight->window, target(flight)));
+}
+
+size_t tf_route_flight_window(const tf_route_flight *flight, tf_time now)
+{
+    tf_time unreported = tf_time_min(tf_excess(now, flight->reported_at),
+                                     tf_time_min(flight->lateness.most, flight->lateness.latest + UNREPORTED_MAX));
+    return unreported == 0 ? flight->window : flight->window + bytes_in(assumed_rate(flight), unreported);
+}
+
+tf_time tf_route_flight_deadline(const tf_route_flight *flight, size_t unconfirmed)
+{
+    if (unconfirmed < flight->window || unconfirmed >= tf_route_flight_window(flight, TF_NEVER)) {
+        return flight->wake_at;
+    }
+    tf_time wait = (unconfirmed - flight->window + 1) * TF_SECOND / assumed_rate(flight) + TF_GRANULARITY;
+    return tf_time_max(flight->wake_at, flight->reported_at + wait);
+}
 
 /* The window is spread over this time. A burst of it would overflow a shallow buffer. */
 static tf_time pace_span(const tf_route_flight *flight)
@@ -389,17 +444,17 @@ size_t tf_route_flight_paced(const tf_route_flight *flight, tf_time now)
     return (size_t)(tf_time_min(now - flight->pace_at, burst_time(flight)) * flight->window / pace_span(flight)) + 1;
 }
 
-size_t tf_route_flight_limit(const tf_route_flight *flight, size_t waiting)
+size_t tf_route_flight_limit(const tf_route_flight *flight, tf_time now, size_t waiting)
 {
     size_t piece = tf_route_flight_piece(flight);
-    size_t limit = flight->window + piece + TF_SEGMENT_DATA_MAX;
+    size_t limit = tf_route_flight_window(flight, now) + piece + TF_SEGMENT_DATA_MAX;
     switch (flight->phase) {
     case TF_FLIGHT_STARTING: /* the transport's own slow start applies */
         return flight->base == 0 ? SIZE_MAX : larger(limit, (size_t)TF_CWND_INITIAL);
     case TF_FLIGHT_STEADY:
         return limit;
     case TF_FLIGHT_DRAINING:
-        return waiting <= piece + TF_PIECE_MIN ? limit + flight->undrained : flight->window;
+        return waiting <= piece + TF_PIECE_MIN ? limit + flight->undrained : tf_route_flight_window(flight, now);
     }
     TF_UNREACHABLE();
 }

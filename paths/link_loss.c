@@ -9,6 +9,7 @@
 #define AGAIN_REPEATS 2u
 #define LOSS_PARTS 64u
 #define REORDER_LEVELS 3u
+#define REORDER_ROUNDS 8u /* short enough that one late packet hardly delays the answer to congestion */
 #define REORDER_SPAN (10 * TF_SECOND)
 
 static void update_outstanding(tf_link *link, tf_time now)
@@ -17,12 +18,16 @@ static void update_outstanding(tf_link *link, tf_time now)
 }
 
 /* What became of one packet goes into the smoothed loss with the weight 1/64. */
-static void count_fate(tf_link_datagram *d, const tf_link_sent_packet *packet, bool lost)
+static void count_fate(tf_link *link, const tf_link_sent_packet *packet, bool lost)
 {
+    tf_link_datagram *d = &link->datagram;
     if (packet->bytes == 0) {
         return; /* a challenge, or sent while the route was down */
     }
     d->loss = d->loss - d->loss / LOSS_PARTS + (lost ? TF_LINK_LOSS_ALL / LOSS_PARTS : 0);
+    if (tf_link_has_backlog(link->bond) && packet->size > TF_PACKET_BASE / 2) {
+        tf_link_policer_count(&d->cc.policer, link->bond->now, packet->at, packet->bytes, lost);
+    }
 }
 
 /* --- lost --- */
@@ -67,7 +72,7 @@ static void packet_lost(tf_link *link, tf_link_sent_packet *packet)
     packet->open = false;
     tf_link_congestion_missed(&link->datagram.cc, packet->bytes);
     link->stats[TF_ROUTE_DATAGRAM].lost += packet->probe ? 0 : 1;
-    count_fate(&link->datagram, packet, true);
+    count_fate(link, packet, true);
     segments_landed(link, packet, true);
 }
 
@@ -135,6 +140,9 @@ static void learn_order(tf_link *link, tf_time now, const tf_packet_ack *ack)
         late += take_missed(r, ack->ranges[i]);
     }
     tf_link_congestion_came(&link->datagram.cc, late);
+    if (late > 0) {
+        link->datagram.cc.reorders_until = now + REORDER_ROUNDS * link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
+    }
     if (late > 0 && now - r->raised_at >= link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed) {
         r->level = r->level < REORDER_LEVELS ? r->level + 1 : REORDER_LEVELS;
         r->raised_at = now;
@@ -212,20 +220,21 @@ tf_err tf_link_loss_judge(const tf_link *link, const tf_packet_ack *ack)
     return ack->ranges[0].last < link->datagram.generations[i].sent.next ? TF_OK : TF_ERR_PEER_ACK;
 }
 
-static void sample_flight(tf_link *link, tf_time now, const tf_link_sent_packet *packet)
+/* An ack gives one sample, which is timed by its newest packet. */
+static void add_to_sample(tf_flight_sample *sample, const tf_link_sent_packet *packet)
 {
-    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
-    tf_flight_sample sample = tf_link_new_sample(link, TF_ROUTE_DATAGRAM);
-    sample.sent_at = packet->at;
-    sample.flight = packet->flight;
-    sample.delivered = packet->bytes;
-    if (packet->bytes > 0 && !packet->reply && !link->datagram.move.testing) {
-        tf_route_flight_confirmed(&route->flight, now, &sample);
+    if (packet->bytes == 0 || packet->reply) {
+        return;
+    }
+    sample->delivered += packet->bytes;
+    if (packet->at >= sample->sent_at) {
+        sample->sent_at = packet->at;
+        sample->flight = packet->flight;
     }
 }
 
 /* The open packets of one range; true: one of them obliged the ack, and was as large as what it was to prove. */
-static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range range)
+static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range range, tf_flight_sample *sample)
 {
     bool any = false;
     uint64_t first = range.first < sent->oldest ? sent->oldest : range.first;
@@ -235,7 +244,7 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
             packet->open = false;
             link->datagram.acked_sent_at = tf_time_max(link->datagram.acked_sent_at, packet->at);
             tf_link_congestion_acked(&link->datagram.cc, packet->at, packet->bytes);
-            count_fate(&link->datagram, packet, false);
+            count_fate(link, packet, false);
             tf_link_mtu_acked(&link->datagram.mtu, now, packet->size, packet->at);
             segments_landed(link, packet, false);
             any = any || !packet->small;
@@ -244,7 +253,7 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
             }
             if (packet->data) {
                 tf_link_watch_arrived(link, TF_ROUTE_DATAGRAM);
-                sample_flight(link, now, packet);
+                add_to_sample(sample, packet);
             }
         }
     }
@@ -273,10 +282,14 @@ void tf_link_loss_apply(tf_link *link, tf_time now, const tf_packet_ack *ack)
     tf_link_sent *sent = &link->datagram.generations[index].sent;
     measure(link, now, sent, ack);
     learn_order(link, now, ack);
+    tf_flight_sample sample = tf_link_new_sample(link, TF_ROUTE_DATAGRAM);
     bool any = false;
     for (size_t i = 0; i < ack->range_count; i++) {
-        bool acked = range_acked(link, now, sent, ack->ranges[i]);
+        bool acked = range_acked(link, now, sent, ack->ranges[i], &sample);
         any = any || acked;
+    }
+    if (sample.delivered > 0 && !link->datagram.move.testing) {
+        tf_route_flight_confirmed(&link->routes[TF_ROUTE_DATAGRAM].flight, now, &sample);
     }
     if (!sent->any_acked || ack->ranges[0].last > sent->largest_acked) {
         sent->any_acked = true;

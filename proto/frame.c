@@ -2,6 +2,7 @@
 
 #include "proto/mp.h"
 
+#define ACK_TIME_LEN 5u
 #define TOKEN_LEN 8u
 #define LINK_ACK_MIN 10u  /* floor(8), no routes, no ranges */
 #define PACKET_ACK_MIN 5u /* generation, delay, largest, one range */
@@ -30,6 +31,7 @@ static const frame_bounds bounds[] = {
     [TF_FRAME_CLOSE] = {1, 8 + TF_CLOSE_REASON_MAX},
     [TF_FRAME_ADDRESSES] = {0, TF_ADDRESSES_MAX * TF_ADDRESS_LEN},
     [TF_FRAME_FLOW] = {2 + FLOW_FIXED, FLOW_MAX},
+    [TF_FRAME_ACK_TIME] = {ACK_TIME_LEN, ACK_TIME_LEN},
 };
 
 /* --- reading --- */
@@ -128,6 +130,15 @@ static void read_packet_ack(tf_reader *r, tf_packet_ack *out)
 }
 
 /* W9 */
+static void read_ack_time(tf_reader *r, tf_ack_time *out)
+{
+    out->route = tf_rd_u8(r);
+    out->time = tf_rd_u32(r);
+    if (out->route >= TF_ROUTE_COUNT) {
+        tf_rd_fail(r);
+    }
+}
+
 static void read_close(tf_reader *r, tf_close *out)
 {
     out->code = tf_rd_var(r);
@@ -179,6 +190,9 @@ static void read_payload(tf_reader *r, tf_frame *out)
     case TF_FRAME_CHALLENGE:
     case TF_FRAME_RESPONSE:
         out->u.token = tf_rd_u64(r);
+        return;
+    case TF_FRAME_ACK_TIME:
+        read_ack_time(r, &out->u.ack_time);
         return;
     case TF_FRAME_CLOSE:
         read_close(r, &out->u.close);
@@ -278,6 +292,8 @@ static size_t payload_size(const tf_frame *frame)
     case TF_FRAME_CHALLENGE:
     case TF_FRAME_RESPONSE:
         return TOKEN_LEN;
+    case TF_FRAME_ACK_TIME:
+        return ACK_TIME_LEN;
     case TF_FRAME_CLOSE:
         return tf_var_len(frame->u.close.code) + frame->u.close.reason.len;
     }
@@ -359,6 +375,10 @@ static void write_payload(tf_writer *w, const tf_frame *frame)
     case TF_FRAME_CHALLENGE:
     case TF_FRAME_RESPONSE:
         tf_wr_u64(w, frame->u.token);
+        return;
+    case TF_FRAME_ACK_TIME:
+        tf_wr_u8(w, frame->u.ack_time.route);
+        tf_wr_u32(w, frame->u.ack_time.time);
         return;
     case TF_FRAME_CLOSE:
         tf_wr_var(w, frame->u.close.code);

@@ -22,7 +22,8 @@ typedef enum tf_frame_type {
     TF_FRAME_RESPONSE = 9,   /* the token of the CHALLENGE; any route */
     TF_FRAME_CLOSE = 10,     /* code var, reason text: ends the session for good */
     TF_FRAME_ADDRESSES = 11, /* for direct routes; stream only */
-    TF_FRAME_FLOW = 12       /* a fragment of a forwarded datagram */
+    TF_FRAME_FLOW = 12,      /* a fragment of a forwarded datagram */
+    TF_FRAME_ACK_TIME = 13   /* route u8, time u32 */
 } tf_frame_type;
 
 #define TF_ADDRESS_LEN 18u /* in ADDRESSES: an IPv6 or IPv4-mapped address, and a port */
@@ -98,6 +99,12 @@ typedef struct tf_packet_ack {
     tf_range ranges[TF_ACK_RANGES_MAX];
 } tf_packet_ack;
 
+/* When the latest data came by a route. It precedes the ack of that data. */
+typedef struct tf_ack_time {
+    uint32_t time; /* microseconds, from any origin */
+    uint8_t route;
+} tf_ack_time;
+
 typedef struct tf_close {
     uint64_t code;
     tf_slice reason; /* UTF-8, for people */
@@ -111,6 +118,7 @@ typedef struct tf_frame {
         tf_fragment fragment;
         tf_link_ack link_ack;
         tf_packet_ack packet_ack;
+        tf_ack_time ack_time;
         uint64_t token; /* PING, PONG, CHALLENGE, RESPONSE */
         tf_close close;
     } u;

@@ -18,6 +18,9 @@ typedef struct path {
     tf_route_flight flight;
     uint64_t delivered; /* this and the next: during the last run */
     tf_time worst_queue;
+    tf_time pause;  /* in each second, acks are held up for this long */
+    uint64_t clock; /* the peer's microseconds in one of our seconds; 0: it reports no times */
+    uint32_t offset;
 } path;
 
 static path p;
@@ -30,14 +33,11 @@ static void start(uint64_t rate, tf_time rtt)
 
 static void confirm(void)
 {
-    uint64_t frames = 0;
-    for (; p.oldest < p.next && p.acked_at[p.oldest % PIECES] <= p.now; p.oldest++) {
-        frames++;
-    }
     size_t before = p.marks.bytes;
-    tf_flight_sample sample = {.distance = p.rtt};
-    while (frames > 0) {
-        if (tf_link_marks_confirm(&p.marks, p.now, &frames, &sample)) {
+    for (; p.oldest < p.next && p.acked_at[p.oldest % PIECES] <= p.now; p.oldest++) {
+        uint32_t peer_time = (uint32_t)(p.acked_at[p.oldest % PIECES] * p.clock / TF_SECOND) + p.offset;
+        tf_flight_sample sample = {.distance = p.rtt, .peer_time = peer_time, .has_time = p.clock != 0};
+        if (tf_link_marks_confirm(&p.marks, p.now, 1, &sample)) {
             tf_route_flight_confirmed(&p.flight, p.now, &sample);
         }
     }
@@ -49,8 +49,11 @@ static void run(unsigned seconds)
     p.delivered = 0;
     p.worst_queue = 0;
     for (tf_time end = p.now + seconds * TF_SECOND; p.now < end; p.now += TF_MS) {
-        confirm();
-        while (p.marks.bytes < p.flight.window && tf_route_flight_paced(&p.flight, p.now) > 0) {
+        if (p.now % TF_SECOND >= p.pause) {
+            confirm();
+        }
+        while (p.marks.bytes < tf_route_flight_window(&p.flight, p.now) &&
+               tf_route_flight_paced(&p.flight, p.now) > 0) {
             size_t bytes = tf_route_flight_piece(&p.flight);
             ck_assert_uint_lt(p.next - p.oldest, PIECES);
             p.busy_until = tf_time_max(p.busy_until, p.now) + bytes * TF_SECOND / p.rate;
@@ -120,12 +123,38 @@ START_TEST(window_starts_again_after_a_pause)
 }
 END_TEST
 
+START_TEST(late_acks_neither_idle_the_path_nor_lengthen_its_queue)
+{
+    start(250000, 50 * TF_MS);
+    p.clock = TF_SECOND;
+    p.pause = 300 * TF_MS;
+    assert_settles();
+}
+END_TEST
+
+START_TEST(peer_clock_may_drift_and_step)
+{
+    static const uint64_t clocks[] = {990000, 999000, 1000000, 1001000, 1080000};
+    static const uint32_t steps[] = {0, 3000000, UINT32_MAX - 3000000, INT32_MAX};
+    for (size_t i = 0; i < sizeof(clocks) / sizeof(clocks[0]); i++) {
+        start(250000, 50 * TF_MS);
+        p.clock = clocks[i];
+        for (size_t k = 0; k < sizeof(steps) / sizeof(steps[0]); k++) {
+            p.offset += steps[k];
+            assert_settles();
+        }
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
         window_fills_the_path_with_a_short_queue_after_any_change,
         window_follows_a_path_that_becomes_longer_and_shorter,
         window_starts_again_after_a_pause,
+        late_acks_neither_idle_the_path_nor_lengthen_its_queue,
+        peer_clock_may_drift_and_step,
         NULL,
     };
     return tf_test_run("paths/link_flight", tests);

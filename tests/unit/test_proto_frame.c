@@ -53,6 +53,8 @@ static tf_frame sample(tf_frame_type type)
         return (tf_frame){.type = type, .u.segment = {7, TF_SEGMENT_LAST, tf_slice_of("abc", 3)}};
     case TF_FRAME_FLOW:
         return (tf_frame){.type = type, .u.fragment = {VAR_MAX, 2, tf_slice_of("abc", 3), 9, TF_FRAGMENT_MAX + 3, 1}};
+    case TF_FRAME_ACK_TIME:
+        return (tf_frame){.type = type, .u.ack_time = {UINT32_MAX, TF_ROUTE_DATAGRAM}};
     case TF_FRAME_LINK_ACK:
         return (tf_frame){.type = type,
                           .u.link_ack = {.floor = 10,
@@ -79,7 +81,7 @@ static tf_frame sample(tf_frame_type type)
 
 START_TEST(frame_cut_anywhere_waits_for_more)
 {
-    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
+    for (int type = 0; type <= TF_FRAME_ACK_TIME; type++) {
         tf_frame frame = sample((tf_frame_type)type);
         size_t len = write_frame(&frame);
         for (size_t cut = 0; cut <= len; cut++) {
@@ -94,7 +96,7 @@ END_TEST
 
 START_TEST(frame_without_room_is_not_written)
 {
-    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
+    for (int type = 0; type <= TF_FRAME_ACK_TIME; type++) {
         tf_frame frame = sample((tf_frame_type)type);
         size_t len = tf_frame_size(&frame);
         for (size_t cap = 1; cap < len; cap++) {
@@ -115,13 +117,13 @@ START_TEST(frame_one_behind_the_other_are_read_in_order)
 {
     tf_writer w;
     tf_wr_init(&w, out, sizeof(out));
-    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
+    for (int type = 0; type <= TF_FRAME_ACK_TIME; type++) {
         tf_frame frame = sample((tf_frame_type)type);
         ck_assert(tf_frame_write(&w, &frame));
     }
     tf_reader r;
     tf_rd_init(&r, tf_slice_of(out, tf_wr_len(&w)));
-    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
+    for (int type = 0; type <= TF_FRAME_ACK_TIME; type++) {
         tf_frame got;
         ck_assert_int_eq(tf_frame_read(&r, &got), TF_OK);
         ck_assert_int_eq((int)got.type, type);
@@ -167,7 +169,7 @@ START_TEST(frame_length_is_judged_by_the_header_alone)
             ck_assert_int_eq(tf_frame_read(&r, &got), rows[i].min == 0 && len == 0 ? TF_OK : want);
         }
     }
-    for (int type = TF_FRAME_FLOW + 1; type <= UINT8_MAX; type++) {
+    for (int type = TF_FRAME_ACK_TIME + 1; type <= UINT8_MAX; type++) {
         uint8_t header[3] = {(uint8_t)type, 0, 8};
         tf_frame got;
         tf_reader r;

@@ -230,8 +230,11 @@ static void add_profiles(const backlog *b)
         for (unsigned way = 0; way < NET_ENDS; way++) {
             traces[i][way] = (tf_trace){.profile = p, .way = way};
         }
-        narrow_uplink u = {
-            .kbits = p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[i], .loss = p->loss[0] / 1000};
+        narrow_uplink u = {.kbits = p->kbit[0],
+                           .rtt = 2 * p->delay,
+                           .queue = p->queue,
+                           .traces = traces[i],
+                           .loss = p->loss[0] / 1000};
         narrow_case *c = add(names[i], b, u, CONGESTION_CUBIC);
         c->seconds *= 2;
         c->targets = (narrow_targets){.median = 250 * TF_MS, .goodput = 0.85, .link_share = u.loss != 0 ? 0.6 : 0};
@@ -247,6 +250,7 @@ static void add_short_queues(const backlog *b)
         narrow_uplink u = uplinks[i / 2];
         narrow_case *c = add(i % 2 == 0 ? "policer" : "policer-udp", b, u, CONGESTION_CUBIC);
         c->uplinks[0].polices = true;
+        c->seconds *= 2; /* the start overshoots by one window, as that of TCP does */
         c->targets = (narrow_targets){.link_share = 0.6, .policed = 0.05};
         if (i % 2 != 0) {
             c->changes[0] = cut;

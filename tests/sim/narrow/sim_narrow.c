@@ -137,8 +137,9 @@ static void choose_traces(const request *q, narrow_uplink *u, tf_trace traces[NE
         traces[way].seed = q->options.seed;
         if (q->recording_count > 0) {
             const tf_recording *r = &q->recordings[way % q->recording_count];
+            tf_time lead = NARROW_START - TF_SECOND; /* the clock of a net starts at 1 s */
             uint32_t period = r->times[r->count - 1];
-            traces[way] = (tf_trace){.recording = r, .offset_ms = period - (uint32_t)(NARROW_START / TF_MS % period)};
+            traces[way] = (tf_trace){.recording = r, .offset_ms = period - (uint32_t)(lead / TF_MS % period)};
         }
     }
     if (q->recording_count > 0) {

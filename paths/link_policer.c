@@ -1,0 +1,94 @@
+#include "paths/link_policer.h"
+
+#include "proto/limits.h"
+
+#define INTERVAL_ROUNDS 4u
+#define INTERVAL_BYTES (UINT64_C(64) * TF_PACKET_BASE) /* enough to estimate a loss rate, */
+#define INTERVAL_LOST (UINT64_C(12) * TF_PACKET_BASE)  /* and so is this */
+#define HEAVY_LOSS 60u /* of 1000; a random loss of 2% rarely reaches it in an interval */
+#define TRIALS 4u      /* lossy intervals, of which at least two had a limit */
+#define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
+#define GROWTH_PARTS 64u
+#define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
+#define MEMORY (30 * TF_SECOND) /* an interval at LIMIT_MIN takes half of this */
+
+uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now)
+{
+    return policer->confirmed && now < policer->since + MEMORY ? policer->limit : 0;
+}
+
+tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes)
+{
+    if (policer->since == 0 || now >= policer->since + MEMORY) {
+        *policer = (tf_link_policer){.since = now};
+    }
+    if (policer->pace_at + BURST_TIME < now) {
+        policer->pace_at = now - BURST_TIME;
+    }
+    if (policer->limit == 0) {
+        return 0;
+    }
+    /* urgent packets do not wait, so the debt needs a bound */
+    policer->pace_at = tf_time_min(policer->pace_at + bytes * TF_SECOND / policer->limit, now + TF_SECOND);
+    return policer->pace_at;
+}
+
+/* One lossy interval may be an outage or a handover, and so does not start a limit. */
+static void slow_down(tf_link_policer *policer, uint64_t delivered, uint16_t loss)
+{
+    if (policer->lossy++ == 0 || loss < policer->least_loss) {
+        policer->least_loss = loss;
+    }
+    policer->clean = 0;
+    policer->confirmed = policer->limit != 0;
+    if (policer->lossy >= TRIALS) {
+        *policer = (tf_link_policer){.noise = policer->least_loss};
+    } else if (policer->lossy > 1 || policer->confirmed) {
+        policer->limit = tf_time_max(delivered - delivered / 16, tf_time_max(policer->limit / 2, LIMIT_MIN));
+    }
+}
+
+/* The limit grows ever faster, and ends when it is far above the rate. */
+static void speed_up(tf_link_policer *policer, uint64_t delivered, uint16_t loss)
+{
+    policer->noise = (uint16_t)tf_time_min(policer->noise, (7u * policer->noise + loss) / 8);
+    policer->lossy = 0;
+    policer->clean++;
+    policer->limit += policer->confirmed ? policer->limit * policer->clean / GROWTH_PARTS : policer->limit / 4;
+    if (policer->limit > 2 * delivered) {
+        policer->limit = 0;
+    }
+}
+
+void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost)
+{
+    if (sent_at <= policer->since) {
+        return;
+    }
+    if (policer->bytes == 0) {
+        policer->since = sent_at - 1; /* the route may have been idle */
+    }
+    policer->bytes += bytes;
+    policer->lost += lost ? bytes : 0;
+    tf_time span = sent_at - policer->since;
+    bool is_searching = policer->limit != 0 && !policer->confirmed && policer->lost == 0;
+    bool has_samples =
+        policer->bytes >= (is_searching ? INTERVAL_LOST : INTERVAL_BYTES) || policer->lost >= INTERVAL_LOST;
+    if (span < INTERVAL_ROUNDS * (now - sent_at) || !has_samples) {
+        return;
+    }
+    uint64_t delivered = (policer->bytes - policer->lost) * TF_SECOND / span;
+    uint16_t loss = (uint16_t)(policer->lost * UINT64_C(1000) / policer->bytes);
+    if (loss > HEAVY_LOSS + 2u * policer->noise) {
+        slow_down(policer, delivered, loss);
+    } else {
+        speed_up(policer, delivered, loss);
+    }
+    policer->since = now;
+    policer->bytes = policer->lost = 0;
+}
+
+void tf_link_policer_came(tf_link_policer *policer, size_t count)
+{
+    policer->lost -= tf_time_min(policer->lost, count * TF_PACKET_PLAIN_MAX);
+}
