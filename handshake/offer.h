@@ -38,6 +38,7 @@
     X(PIPELINE, 14, "pipeline")       /* takes sends to the promise of `open` */                                       \
     X(BATCH, 7, "batch")              /* takes `sends` and `activities` */                                             \
     X(PARTS, 8, "parts")              /* takes messages in parts, up to max_unfinished */                              \
+    X(ACK_TIME, 17, "ack-time")       /* takes receive times in acks */                                                \
     X(NAMES, 9, "names")              /* resolves the names of peers, and takes circuits that name their callers */    \
     X(COMPACT, 10, "compact")         /* takes short frames and compact messages */                                    \
     X(ZSTD, 11, "zstd")               /* the dialler asks for compressed messages in both directions */                \

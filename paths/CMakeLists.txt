@@ -5,6 +5,7 @@ tf_library(tf_paths
         egress.c
         link.c
         link_ack.c
+        link_ack_time.c
         link_budget.c
         link_bulk.c
         link_carrier.c
@@ -18,12 +19,14 @@ tf_library(tf_paths
         link_in.c
         link_keys.c
         link_lag.c
+        link_lateness.c
         link_leg.c
         link_loss.c
         link_marks.c
         link_move.c
         link_mtu.c
         link_numbers.c
+        link_policer.c
         link_pool.c
         link_quality.c
         link_recv.c

@@ -47,6 +47,7 @@ typedef struct tf_link_config {
     tf_time peer_keepalive;    /* the peer's: a route silent for 3 of them is down */
     bool sparse;               /* both ends follow the rules for sparse traffic (L13) */
     bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
+    bool ack_times;            /* both ends take ACK_TIME frames */
     bool flows;                /* both ends take FLOW frames */
     bool compact;                  /* both ends take short frames, and replies in packets (L13) */
     bool bulk;                     /* both ends take the bulk sequence (L22) */

@@ -16,6 +16,8 @@ tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route)
 {
     const tf_link_route *r = &link->routes[route];
     return (tf_flight_sample){.distance = r->rtt.measured ? r->rtt.least : r->rtt.smoothed,
+                              .peer_time = link->ack_times.heard[route],
+                              .has_time = link->ack_times.heard_at[route] == link->bond->now,
                               .peer_sends = link->bulk_at != 0 && link->bond->now - link->bulk_at < PEER_SENDS_SPAN};
 }
 
@@ -48,7 +50,7 @@ tf_time tf_link_stalls_at(const tf_link *link, tf_route route)
 
 static size_t window_of(const tf_link *link, tf_route route)
 {
-    size_t window = link->routes[route].flight.window;
+    size_t window = tf_route_flight_window(&link->routes[route].flight, link->bond->now);
     return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
 }
 
@@ -83,7 +85,7 @@ bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_
     if (ring != NULL && ring->sequence == TF_SEQUENCE_BULK && !may_add_bulk(link, route, waiting)) {
         return false;
     }
-    return unconfirmed < tf_route_flight_limit(&link->routes[route].flight, waiting);
+    return unconfirmed < tf_route_flight_limit(&link->routes[route].flight, link->bond->now, waiting);
 }
 
 static bool is_sending(const tf_link *link, tf_route route)
@@ -199,7 +201,8 @@ tf_time tf_link_budget_deadline(const tf_link *link)
 {
     tf_time due = TF_NEVER;
     for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-        tf_time at = link->routes[route].flight.wake_at;
+        const tf_route_flight *flight = &link->routes[route].flight;
+        tf_time at = tf_route_flight_deadline(flight, tf_link_unconfirmed(link, route));
         due = at > link->bond->ticked_at ? tf_time_min(due, at) : due;
     }
     return due;

@@ -434,6 +434,9 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
             tf_route_flight_resume(&route->flight, now);
         }
         tf_link_congestion_sent(&d->cc, &route->rtt, now, packet->bytes);
+        if (tf_link_has_backlog(link->bond)) {
+            tf_link_congestion_sent_backlog(&d->cc, &route->rtt, now, packet->bytes);
+        }
         /* In a rival's long queue, linear growth would take minutes. The stream shows what one TCP flow gets there. */
         if (tf_route_flight_is_contested(&route->flight) && d->cc.window < 2 * link->stream.marks.bytes) {
             tf_link_congestion_catch_up(&d->cc);

@@ -41,7 +41,7 @@ static bool take_reply_flag(const tf_link *link, tf_route route, tf_frame *frame
 static bool obliges_ack(tf_frame_type type)
 {
     return type != TF_FRAME_LINK_ACK && type != TF_FRAME_PACKET_ACK && type != TF_FRAME_PADDING &&
-           type != TF_FRAME_CLOSE;
+           type != TF_FRAME_CLOSE && type != TF_FRAME_ACK_TIME;
 }
 
 /* W2: a frame on a route on which it does not travel is malformed; a handshake is over when the link begins. */
@@ -60,6 +60,7 @@ static tf_err judge_type(tf_route route, tf_frame_type type)
     case TF_FRAME_FLOW:
     case TF_FRAME_LINK_ACK:
     case TF_FRAME_PACKET_ACK:
+    case TF_FRAME_ACK_TIME:
     case TF_FRAME_PING:
     case TF_FRAME_PONG:
     case TF_FRAME_RESPONSE:
@@ -80,6 +81,9 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
     }
     if (frame->type == TF_FRAME_LINK_ACK) {
         return tf_link_ack_judge(link, &frame->u.link_ack);
+    }
+    if (frame->type == TF_FRAME_ACK_TIME) {
+        return link->bond->config.ack_times ? TF_OK : TF_ERR_PEER_SYNTAX;
     }
     if (frame->type == TF_FRAME_PACKET_ACK) {
         return tf_link_loss_judge(link, &frame->u.packet_ack);
@@ -155,6 +159,9 @@ static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_f
         return;
     case TF_FRAME_PACKET_ACK:
         tf_link_loss_apply(link, now, &frame->u.packet_ack);
+        return;
+    case TF_FRAME_ACK_TIME:
+        tf_link_ack_time_apply(link, &frame->u.ack_time);
         return;
     case TF_FRAME_PING:
         tf_link_route_pinged(&link->routes[route], frame->u.token);

@@ -26,7 +26,8 @@ void tf_link_marks_add(tf_link_marks *marks, tf_time now, size_t frames, size_t 
     mark->sent_at = (uint32_t)now;
 }
 
-bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, tf_flight_sample *sample)
+/* Takes up to *frames off the oldest mark. True: that mark is complete, and times *sample. */
+static bool confirm_oldest(tf_link_marks *marks, tf_time now, uint64_t *frames, tf_flight_sample *sample)
 {
     TF_ASSERT(marks->count > 0);
     tf_link_mark *mark = &marks->marks[marks->first];
@@ -36,17 +37,31 @@ bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, 
     mark->frames -= taken;
     mark->bytes -= bytes;
     marks->bytes -= bytes;
-    marks->unsampled += bytes;
+    marks->unsampled += mark->flight != 0 ? bytes : 0;
     if (mark->frames > 0) {
         return false;
     }
     sample->sent_at = tf_link_marks_oldest_at(marks, now);
     sample->flight = mark->flight;
-    sample->delivered = marks->unsampled;
-    marks->unsampled = 0;
     marks->first = (marks->first + 1) % TF_LINK_MARKS;
     marks->count--;
     return mark->flight != 0;
+}
+
+bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t frames, tf_flight_sample *sample)
+{
+    bool any = false;
+    for (tf_flight_sample next = *sample; frames > 0;) {
+        if (confirm_oldest(marks, now, &frames, &next)) {
+            *sample = next;
+            any = true;
+        }
+    }
+    if (any) {
+        sample->delivered = marks->unsampled;
+        marks->unsampled = 0;
+    }
+    return any;
 }
 
 size_t tf_link_marks_oldest(const tf_link_marks *marks)

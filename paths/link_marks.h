@@ -20,12 +20,12 @@ typedef struct tf_link_marks {
     uint32_t first;
     uint32_t count;
     size_t bytes;
-    size_t unsampled; /* confirmed bytes of the first mark */
+    size_t unsampled; /* confirmed since the last sample */
 } tf_link_marks;
 
 void tf_link_marks_add(tf_link_marks *marks, tf_time now, size_t frames, size_t bytes, bool deferred);
-/* Takes up to *frames counted frames off the oldest mark. True: that mark is complete, and *sample describes it. */
-bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, tf_flight_sample *sample);
+/* The peer has counted more frames. True: *sample has the newest complete mark, and all bytes since the last sample. */
+bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t frames, tf_flight_sample *sample);
 /* The bytes of the oldest mark. */
 size_t tf_link_marks_oldest(const tf_link_marks *marks);
 /* The time of its last write. TF_NEVER: there is none. */

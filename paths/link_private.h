@@ -32,6 +32,14 @@ typedef struct tf_link_owed {
     uint8_t packets; /* by index of a generation: a packet ack is owed */
 } tf_link_owed;
 
+typedef struct tf_link_ack_times {
+    tf_time load_until;
+    uint64_t counted;                 /* received bytes, as of the last ack */
+    tf_time acked_at[TF_ROUTE_COUNT]; /* when an ack last went by the route */
+    tf_time heard_at[TF_ROUTE_COUNT]; /* when the peer last reported a time for it, */
+    uint32_t heard[TF_ROUTE_COUNT];   /* and that time */
+} tf_link_ack_times;
+
 /* What became of our copies by a route, as the peer says: in the newest generation it told of, and in those before. */
 typedef struct tf_link_told {
     uint64_t generation;
@@ -275,6 +283,7 @@ struct tf_link {
     tf_link_counters stats[TF_ROUTE_COUNT];
     tf_link_received received[TF_ROUTE_COUNT];
     tf_link_owed owed[TF_ROUTE_COUNT];
+    tf_link_ack_times ack_times;
     tf_link_told told[TF_ROUTE_COUNT];
     uint64_t responses[TF_LINK_RESPONSES];
     size_t response_count;
@@ -495,6 +504,12 @@ TF_MUST_CHECK tf_err tf_link_ack_judge(const tf_link *link, const tf_link_ack *a
 void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack);
 tf_time tf_link_ack_deadline(const tf_link *link);
 void tf_link_ack_tick(tf_link *link, tf_time now);
+
+/* --- link_ack_time.c --- */
+
+/* An ack is about to be written for the route. */
+void tf_link_ack_time_write(tf_link *link, tf_time now, tf_route route, tf_writer *w);
+void tf_link_ack_time_apply(tf_link *link, const tf_ack_time *time);
 
 /* --- link_spacing.c --- */
 

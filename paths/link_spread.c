@@ -63,7 +63,8 @@ bool tf_link_spread_sees_queue(const tf_link *link)
 static bool stream_leaves_room(const tf_link *link)
 {
     const tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
-    if (tf_route_flight_is_contested(stream)) {
+    if (tf_route_flight_is_contested(stream) ||
+        (tf_link_congestion_is_noisy(&link->datagram.cc, link->bond->now) && !tf_route_flight_is_fast(stream))) {
         return stream->phase != TF_FLIGHT_DRAINING;
     }
     tf_time since = tf_time_max(link->datagram.queued_at, link->bond->spread.backlog_since);
@@ -121,6 +122,10 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
     }
     if (link->uplink != 0) {
         return circuit_yields(link, route);
+    }
+    uint64_t policed = tf_link_policer_rate(&link->datagram.cc.policer, bond->now);
+    if (policed != 0 && beside != 0) { /* each route would cause losses for the other, so the faster one sends */
+        return (route == TF_ROUTE_STREAM) == (policed >= link->routes[TF_ROUTE_STREAM].flight.rate / 2);
     }
     return route == TF_ROUTE_DATAGRAM && (beside & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0 &&
            !tf_link_lag_is_throttled(link) && !stream_leaves_room(link);
@@ -269,7 +274,7 @@ static void follow_stream(tf_link *link)
     tf_route_flight *own = &link->routes[TF_ROUTE_DATAGRAM].flight;
     if (link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) &&
         tf_link_is_delivering(link, TF_ROUTE_STREAM) && tf_route_flight_is_contested(stream) &&
-        own->base < stream->base / 2 && !tf_link_lag_is_throttled(link)) {
+        (own->base < stream->base / 2 || own->window < stream->window / 2) && !tf_link_lag_is_throttled(link)) {
         tf_route_flight_join(own, stream);
     }
 }
@@ -288,7 +293,9 @@ void tf_link_spread_update(tf_link *link)
             tf_link_stream_take_over(leg);
             tf_link_datagram_take_over(leg);
         }
-        if (tf_link_spread_sees_queue(leg) || tf_link_carrier_limit(leg) != SIZE_MAX) {
+        const tf_link_rtt *rtt = &leg->routes[TF_ROUTE_DATAGRAM].rtt;
+        bool stands = tf_link_spread_sees_queue(leg) && rtt->smoothed > rtt->least + QUEUE_LEAST; /* unlike jitter */
+        if (stands || tf_link_carrier_limit(leg) != SIZE_MAX) {
             leg->datagram.queued_at = bond->now; /* an uplink that we spare shows nothing about its stream */
         }
         follow_stream(leg);

@@ -108,12 +108,10 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
     size_t unconfirmed = stream->marks.bytes;
     counted = counted < stream->written ? counted : stream->written;
     tf_flight_sample sample = tf_link_new_sample(link, TF_ROUTE_STREAM);
-    for (uint64_t frames = counted - stream->counted; frames > 0;) {
-        if (tf_link_marks_confirm(&stream->marks, now, &frames, &sample)) {
-            tf_route_flight_confirmed(&route->flight, now, &sample);
-            stream->timed_at = now;
-            stream->timed_sent = sample.sent_at;
-        }
+    if (tf_link_marks_confirm(&stream->marks, now, counted - stream->counted, &sample)) {
+        tf_route_flight_confirmed(&route->flight, now, &sample);
+        stream->timed_at = now;
+        stream->timed_sent = sample.sent_at;
     }
     stream->counted = counted;
     stream->bulk_flight = (size_t)tf_excess(stream->bulk_flight, unconfirmed - stream->marks.bytes);

@@ -109,7 +109,7 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
     offer->features = TF_FEATURE_POSITIONS | TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS |
                       TF_FEATURE_BATCH | TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS | TF_FEATURE_NAMES |
-                      TF_FEATURE_COMPACT | TF_FEATURE_BULK | TF_FEATURE_PIPELINE;
+                      TF_FEATURE_COMPACT | TF_FEATURE_BULK | TF_FEATURE_PIPELINE | TF_FEATURE_ACK_TIME;
     offer->routes = routes;
     offer->data = (tf_data_routes){data, data};
     while (offer->datagram.connection_id == 0 || tf_sockets_find_leg(node, offer->datagram.connection_id) != NULL) {
@@ -255,6 +255,7 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
                  .dialler = agreed->dialler,
                  .bulk = (agreed->features & TF_FEATURE_BULK) != 0,
                  .bulk_copies = (agreed->features & TF_FEATURE_BULK_COPIES) != 0,
+                 .ack_times = (agreed->features & TF_FEATURE_ACK_TIME) != 0,
                  .flows = (agreed->features & TF_FEATURE_FLOWS) != 0,
                  .compact = (agreed->features & TF_FEATURE_COMPACT) != 0,
                  .recv_window_segments = own->window_segments,

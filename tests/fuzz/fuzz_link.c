@@ -166,11 +166,23 @@ static void give(world *w, tf_slice bytes)
     }
 }
 
+/* Peeks at the input, so that any ack may come with any time. */
+static void write_ack_time(const world *w, tf_writer *tw)
+{
+    tf_slice ahead = w->input;
+    uint8_t route = (tf_fuzz_u8(&ahead) >> 1) & 3u;
+    tf_frame frame = {.type = TF_FRAME_ACK_TIME, .u.ack_time = {tf_fuzz_u32(&ahead), route}};
+    TF_ASSERT(route >= TF_ROUTE_COUNT || tf_frame_write(tw, &frame));
+}
+
 static void give_frame(world *w, const tf_frame *frame)
 {
     uint8_t buf[TF_PACKET_PLAIN_MAX];
     tf_writer tw;
     tf_wr_init(&tw, buf, sizeof(buf));
+    if (frame->type == TF_FRAME_LINK_ACK || frame->type == TF_FRAME_PACKET_ACK) {
+        write_ack_time(w, &tw);
+    }
     bool bulk = w->in_bulk && (frame->type == TF_FRAME_SEGMENT || frame->type == TF_FRAME_LINK_ACK);
     TF_ASSERT(bulk ? tf_bulk_frame_write(&tw, frame) : tf_frame_write(&tw, frame));
     give(w, tf_slice_of(buf, tf_wr_len(&tw)));
@@ -377,6 +389,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .keepalive = TF_KEEPALIVE,
         .peer_keepalive = TF_KEEPALIVE,
         .sparse = true,
+        .ack_times = true,
         .flows = true,
         .bulk = w->has_bulk,
         .compact = w->compact,
