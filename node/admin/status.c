@@ -6,7 +6,6 @@
 
 #include "node/monitor/channels.h"
 #include "node/monitor/summary.h"
-#include "node/runtime/inspect.h"
 #include "proto/version.h"
 
 #define SKIPS_PER_STEP 32u
@@ -101,7 +100,7 @@ json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized)
 {
     tf_summary s;
     tf_monitor_summarize(view->node, &s);
-    if ((s.is_shared || tf_node_store_damage(view->node) != NULL) && !is_authorized) { /* it may name hosts or paths */
+    if ((s.is_shared || s.lacks_store) && !is_authorized) { /* it may name hosts or paths */
         s.store_problem = "the store cannot be written";
     }
     return json_pack("{si sb so}", "v", 1, "ready", s.ready, "checks", checks_json(&s));

@@ -4,10 +4,12 @@
 
 #include "node/fleet/presence_node.h"
 #include "node/fleet/registry_node.h"
+#include "node/rpc/peer_clock.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
 #include "node/sys/edge_mem.h"
 
+#define CLOCK_SHOWN_MS 60000   /* a smaller offset does no harm, and may be a slow report */
 #define BACKLOG_MAX UINT32_MAX /* so that no peer can make the sum overflow */
 
 bool tf_sightings_is_enrolled(const tf_sightings *s, const tf_node_id *id)
@@ -75,6 +77,10 @@ void tf_sightings_note(const tf_sightings *s, const tf_connection_view *c, const
                                        .conflict_ms = c->contested_at != 0 ? store_time_of(s, c->contested_at) : 0,
                                        .has_report = report != NULL,
                                        .has_left = c->closed_by_peer}};
+    int64_t ahead_ms = 0;
+    if (tf_conn_clock_ahead(c->conn, &ahead_ms) && (ahead_ms > CLOCK_SHOWN_MS || ahead_ms < -CLOCK_SHOWN_MS)) {
+        note.facts.clock_s = ahead_ms / 1000;
+    }
     if (report != NULL) {
         note.facts.report = *report;
         note.facts.report.backlog = tf_peer_report_of(c).backlog;

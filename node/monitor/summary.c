@@ -20,6 +20,7 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
                         .circuits = tf_circuits_get_stats(view.circuits),
                         .damaged_ranges = view.damaged_ranges,
                         .store_kind = view.directory != NULL ? "disk" : "memory",
+                        .lacks_store = tf_node_store_damage(node) != NULL,
                         .accept_paused = view.accept_paused,
                         .draining = view.draining,
                         .reachable = tf_node_is_reachable(node)};

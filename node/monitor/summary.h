@@ -17,6 +17,7 @@ typedef struct tf_summary {
     const char *store_kind;
     const char *store_problem; /* meaningful while the store is not writable */
     bool is_shared;            /* the store's free space is unknown */
+    bool lacks_store;          /* it runs on without its damaged store */
     bool accept_paused;
     bool draining;
     bool reachable; /* false: it has no listener, and none of the relays that it joins is connected */

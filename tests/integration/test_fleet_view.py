@@ -64,6 +64,21 @@ def check_lost_messages_show_at_the_depot(fleet):
     assert "\n  losing: offline, 90 lost" in fleet.last.text()
 
 
+def check_wrong_clock_shows_until_it_is_corrected(fleet):
+    car = fleet.vehicle("car1")
+    clock = machine.control(fleet.world)
+    clock.stepped_s = -machine.HOUR
+    car.start()
+    fleet.wait_metrics(wrong_clock_peers=1)
+    car.stop()
+    assert -2 * machine.HOUR < fleet.wait_row("car1", state="offline")["clock_offset_seconds"] < 60 - machine.HOUR
+    assert " behind" in fleet.last.text()
+    car.start()
+    fleet.wait_row("car1", state="up", store="ok")
+    clock.stepped_s = 0
+    fleet.wait_row("car1", clock_offset_seconds=None)
+
+
 def check_damaged_store_shows_at_the_depot(fleet):
     car = fleet.vehicle("car1", more=fleet_life.SMALL + "on_damage = continue\n").start()
     car.pub("up/gps", 1).succeeds()
