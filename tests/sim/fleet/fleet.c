@@ -37,8 +37,8 @@ static bool may_misjudge_age(const machine *relay, const message *m, tf_time set
 bool fleet_may_misjudge_age(const fleet *f, const message *m, tf_time set_after)
 {
     bool may = false;
-    for (EACH_DEPOT(d, f)) {
-        may |= may_misjudge_age(&d->machine, m, set_after);
+    for (unsigned i = 0; i < f->depot_count; i++) {
+        may |= may_misjudge_age(&f->depots[i].machine, m, set_after);
     }
     for (EACH_VEHICLE(v, f)) {
         may |= v->name == m->name && may_misjudge_age(&v->machine, m, set_after);
