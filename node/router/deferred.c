@@ -72,6 +72,11 @@ tf_slice tf_deferred_body(const tf_deferred *message)
     return message->call != NULL ? message->call->parcel.args : message->record->value->data;
 }
 
+bool tf_deferred_has_result(const tf_deferred *message)
+{
+    return message->call != NULL && message->call->parcel.result != NULL;
+}
+
 size_t tf_deferred_queue_bytes(const tf_deferred *message)
 {
     return message->queue->bytes;

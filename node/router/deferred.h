@@ -29,6 +29,7 @@ void tf_router_set_pacer(tf_session *session, const tf_pacer *pacer);
 
 /* The arguments or data. */
 tf_slice tf_deferred_body(const tf_deferred *message);
+bool tf_deferred_has_result(const tf_deferred *message);
 /* The sum of all bodies in its queue. */
 size_t tf_deferred_queue_bytes(const tf_deferred *message);
 /* The pacer's state for a neighbor in the queue, or NULL. */

@@ -101,7 +101,7 @@ bool tf_conn_has_rival(const tf_conn *conn)
 
 bool tf_conn_is_transferring(const tf_conn *conn)
 {
-    return conn->parts.reserved > 0 || conn->bodies.held > 0 || !tf_list_is_empty(&conn->pacing.all) ||
+    return conn->parts.reserved > 0 || conn->bodies.held > 0 || tf_conn_has_deferred(conn) ||
            tf_link_is_transferring(conn->link);
 }
 

@@ -52,8 +52,12 @@ bool tf_conn_has_rival(const tf_conn *conn);
 /* True while a message has arrived in part, or much of ours is unacked. */
 bool tf_conn_is_transferring(const tf_conn *conn);
 
-/* Hands all deferred calls and answers to the link, before it is closed in order. */
-void tf_conn_flush_deferred(tf_conn *conn, tf_time now);
+/* Messages wait outside the session, or their bodies are unacked. */
+bool tf_conn_has_deferred(const tf_conn *conn);
+/* An answer, or a call without a result, is still on its way although the peer has processed a later message. */
+bool tf_conn_has_overtaken(const tf_conn *conn);
+/* The connection is about to close: from the hub's next run on, no message waits for a turn or for its body. */
+void tf_conn_stop_deferring(tf_conn *conn);
 
 /* NULL: messages are not compressed. */
 const tf_compression *tf_conn_compression(const tf_conn *conn);

@@ -19,6 +19,7 @@ typedef struct paced {
     tf_list_node in_all;
     tf_list_node in_step;
     step step;
+    bool is_one_way; /* of a program, which hears nothing of its arrival */
 } paced;
 
 static paced *first_in(const tf_list *list)
@@ -123,6 +124,7 @@ static void *added(void *owner, tf_deferred *message)
     *p = (paced){.source.kind = &kind, .message = message, .sent = tf_session_sent(conn->session)};
     tf_list_append(&conn->pacing.all, &p->in_all);
     bool is_in_turn = conn->scheduler.turn.source != NULL;
+    p->is_one_way = !is_in_turn && !tf_deferred_has_result(message);
     if (may_prepare(p) && (is_in_turn || tf_deferred_body(message).len <= TF_BULK_MIN)) {
         prepare(conn, p);
     } else {
@@ -248,9 +250,35 @@ tf_deferred *tf_pacing_take_ready(tf_conn *conn, tf_prepared *out)
     if (p == NULL) {
         return NULL;
     }
+    conn->pacing.admits_overtaken = p->is_one_way && tf_session_sent(conn->session) > p->sent;
     *out = p->prepared;
     p->prepared.transfer = NULL;
     return p->message;
+}
+
+void tf_pacing_note_flushed(tf_conn *conn)
+{
+    if (conn->pacing.admits_overtaken) {
+        conn->pacing.overtaken_until = tf_link_send_next(conn->link);
+        conn->pacing.has_overtaken = true;
+    }
+}
+
+bool tf_conn_has_deferred(const tf_conn *conn)
+{
+    return !tf_list_is_empty(&conn->pacing.all);
+}
+
+bool tf_conn_has_overtaken(const tf_conn *conn)
+{
+    const tf_pacing *pacing = &conn->pacing;
+    for (tf_list_node *node = pacing->all.head.next; node != &pacing->all.head; node = node->next) {
+        const paced *p = TF_CONTAINER(node, paced, in_all);
+        if (p->is_one_way && tf_session_peer_processed(conn->session) > p->sent) {
+            return true;
+        }
+    }
+    return pacing->has_overtaken && (int64_t)(pacing->overtaken_until - tf_link_acked_below(conn->link)) > 0;
 }
 
 uint64_t tf_pacing_delivered(const tf_conn *conn)

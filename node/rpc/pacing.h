@@ -34,6 +34,9 @@ typedef struct tf_pacing {
     tf_list admitted;  /* before their bytes were acked */
     size_t main_bytes; /* that prepared messages will add to the main sequence */
     tf_time grouped_at; /* when acked messages were last made ready */
+    uint64_t overtaken_until; /* in the main sequence, after the last one-way message that others have passed */
+    bool has_overtaken;       /* overtaken_until is set */
+    bool admits_overtaken;    /* between tf_pacing_take_ready and tf_pacing_note_flushed */
 } tf_pacing;
 
 extern const tf_pacer tf_conn_pacer;
@@ -50,6 +53,8 @@ void tf_pacing_skip_acks(tf_conn *conn);
 void tf_pacing_skip_all(tf_conn *conn);
 /* Returns a message that must be passed to tf_router_admit, or NULL. The caller gets its transfer. */
 tf_deferred *tf_pacing_take_ready(tf_conn *conn, tf_prepared *out);
+/* That message has been handed to the link. */
+void tf_pacing_note_flushed(tf_conn *conn);
 /* Like tf_session_peer_processed, but below the count of sent messages at which any unfinished message was deferred. */
 uint64_t tf_pacing_delivered(const tf_conn *conn);
 

@@ -52,7 +52,8 @@ static bool has_room(const tf_conn *conn)
 static bool may_be_bulk(const tf_conn *conn, size_t len)
 {
     size_t most = min_size(conn->scheduler.transfers.pool_size, conn->config.session.remote.max_message);
-    return len > TF_BULK_MIN && len + TF_BODY_OVERHEAD <= most && tf_link_prefers_bulk(conn->link);
+    return len > TF_BULK_MIN && len + TF_BODY_OVERHEAD <= most && !conn->scheduler.is_closing &&
+           tf_link_prefers_bulk(conn->link);
 }
 
 static size_t main_load(const tf_conn *conn)
@@ -676,6 +677,7 @@ static tf_err admit_ready(tf_conn *conn)
             tf_compression_assign(conn->compression, number, prepared.stream);
         }
         err = flush(conn, false);
+        tf_pacing_note_flushed(conn);
     }
     return err;
 }
@@ -684,29 +686,23 @@ static tf_err admit_ready(tf_conn *conn)
  * they are behind it anyway, unless a backlog keeps the body queued. */
 static tf_err advance_deferred(tf_conn *conn)
 {
-    if (tf_list_is_empty(&conn->pacing.all)) {
+    if (!tf_conn_has_deferred(conn)) {
         return TF_OK;
     }
     tf_err err = tf_pacing_advance(conn, conn->scheduler.order.count > 0);
-    if (conn->scheduler.order.count == 0 && tf_link_has_one_uplink(conn->link) &&
-        (tf_pacing_has_one_unacked(&conn->pacing) || has_room(conn))) {
+    if (conn->scheduler.is_closing) {
+        tf_pacing_skip_all(conn);
+    } else if (conn->scheduler.order.count == 0 && tf_link_has_one_uplink(conn->link) &&
+               (tf_pacing_has_one_unacked(&conn->pacing) || has_room(conn))) {
         tf_pacing_skip_acks(conn);
     }
     return err == TF_OK ? admit_ready(conn) : err;
 }
 
-void tf_conn_flush_deferred(tf_conn *conn, tf_time now)
+void tf_conn_stop_deferring(tf_conn *conn)
 {
-    if (conn->rpc == NULL || conn->scheduler.is_stopped || tf_list_is_empty(&conn->pacing.all)) {
-        return;
-    }
-    tf_hub_clock(conn->rpc, now);
-    tf_err err = flush(conn, false);
-    for (bool any = true; err == TF_OK && any;) { /* calls to the result of an admitted call may be deferred next */
-        tf_pacing_skip_all(conn);
-        any = !tf_list_is_empty(&conn->pacing.ready);
-        err = admit_ready(conn);
-    }
+    conn->scheduler.is_closing = true;
+    tf_hub_wake(conn);
 }
 
 /* After a failover, bulk that is being resent can take the whole budget for seconds. The main sequence still moves. */

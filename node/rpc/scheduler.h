@@ -20,6 +20,7 @@ typedef struct tf_scheduler {
     tf_time drained_at;                     /* when a run last began without a backlog */
     bool has_backlog;                       /* the last run left sources ready */
     bool is_visited;                        /* set by the dispatcher: a run is about to follow */
+    bool is_closing;
     bool is_stopped;
     /* The turn in progress */
     tf_turn turn;

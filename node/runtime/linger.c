@@ -1,11 +1,12 @@
 #include "node/runtime/linger.h"
 
+#include "node/runtime/connection.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer_internal.h"
 
-#define LINGER_MAX (30 * TF_SECOND) /* a third of the time that systemd gives a service to stop */
 #define SILENCE_MAX (5 * TF_SECOND) /* between two answers: enough for a few retransmissions or a redial */
+#define REVIEW_INTERVAL (50 * TF_MS) /* a link ack is no event, so it may not end a wait */
 #define SLOW_BYTES_PER_SECOND 8000u /* a large message gets the additional time that it needs at 64 kbit/s */
 
 static tf_client_unanswered count_sendable(const tf_node *node)
@@ -19,9 +20,18 @@ static tf_client_unanswered count_sendable(const tf_node *node)
     return total;
 }
 
-static void send_overtaken(tf_node *node)
+static void discard_events(tf_node *node)
 {
-    const tf_time end = tf_edge_now() + LINGER_MAX;
+    for (tf_node_event event; tf_node_next_event(node, &event);) {
+        if (event.type == TF_EVENT_REFUSED && event.peer != NULL) {
+            TF_LOG_ABOUT(node, tf_peer_id(event.peer), TF_LOG_WARN, "sends_discarded", tf_log_uint("count", 1),
+                         tf_log_bytes("reason", event.code));
+        }
+    }
+}
+
+static void send_overtaken(tf_node *node, tf_time end)
+{
     tf_time deadline = end;
     size_t before = 0;
     for (tf_client_unanswered left; (left = count_sendable(node)).overtaken > 0; before = left.overtaken) {
@@ -33,12 +43,39 @@ static void send_overtaken(tf_node *node)
             return;
         }
         tf_node_run(node, deadline - now);
-        for (tf_node_event event; tf_node_next_event(node, &event);) {
-            if (event.type == TF_EVENT_REFUSED && event.peer != NULL) {
-                TF_LOG_ABOUT(node, tf_peer_id(event.peer), TF_LOG_WARN, "sends_discarded", tf_log_uint("count", 1),
-                             tf_log_bytes("reason", event.code));
-            }
+        discard_events(node);
+    }
+}
+
+static bool has_overtaken_calls(const tf_node *node)
+{
+    for (const tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
+        if (tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn)) {
+            return true;
         }
+    }
+    return false;
+}
+
+/* A program may take a later reply as proof that its call or answer has arrived. A drain has had its own time. */
+static void send_overtaken_calls(tf_node *node, tf_time end)
+{
+    for (tf_time now; !node->draining && has_overtaken_calls(node) && (now = tf_edge_now()) < end;) {
+        tf_node_run(node, tf_time_min(end - now, REVIEW_INTERVAL));
+        discard_events(node);
+    }
+}
+
+/* Deferred messages leave before the CLOSE as far as the sockets take them, like all others. */
+static void write_deferred(tf_node *node)
+{
+    bool any = false;
+    for (const tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
+        any = any || tf_conn_has_deferred(c->conn);
+        tf_conn_stop_deferring(c->conn);
+    }
+    if (any) {
+        tf_node_settle(node);
     }
 }
 
@@ -48,8 +85,11 @@ void tf_node_linger(tf_node *node)
         peer->options.waiting = NULL; /* the program may have freed the callback's data */
     }
     if (tf_os == &tf_real_system) { /* virtual time does not pass inside a call */
-        send_overtaken(node);
+        const tf_time end = tf_edge_now() + TF_OVERTAKEN_WAIT;
+        send_overtaken(node, end);
+        send_overtaken_calls(node, end);
     }
+    write_deferred(node);
     for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
         tf_client_unanswered left = {0};
         tf_client_count_unanswered(peer->client, &left);

@@ -4,6 +4,8 @@
 
 #include "node/twofold.h"
 
+#define TF_OVERTAKEN_WAIT (30 * TF_SECOND) /* a third of the time that systemd gives a service to stop */
+
 /* Channels take turns, so a program that has waited only for the ack of its last send may still have earlier ones
  * queued. Runs the node for a bounded time until those are answered, and logs the number of sends that remain. */
 void tf_node_linger(tf_node *node);

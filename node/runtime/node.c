@@ -354,7 +354,8 @@ bool tf_node_is_drained(const tf_node *node)
         return true;
     }
     for (const tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
-        if (tf_link_is_busy(c->link)) { /* who has gone does not come back to a node that drains */
+        /* who has gone does not come back to a node that drains */
+        if (tf_link_is_busy(c->link) || (tf_conn_has_deferred(c->conn) && tf_link_is_live(c->link))) {
             return false;
         }
     }

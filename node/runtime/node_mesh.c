@@ -463,7 +463,6 @@ void tf_mesh_close(tf_node *node)
     tf_pipes_flush(tf_services_pipes(node));
     tf_node_settle(node);
     for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
-        tf_conn_flush_deferred(c->conn, tf_edge_now());
         tf_link_close_in_order(c->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON));
     }
 }

@@ -6,6 +6,7 @@
 #include "node/runtime/acceptor.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/failover.h"
+#include "node/runtime/linger.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
@@ -872,7 +873,6 @@ void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left)
     tf_legs_forget_relay(peer, has_left);
     tf_diallers_retract(peer->diallers, reason);
     if (peer->connection != NULL && peer->closed) {
-        tf_conn_flush_deferred(peer->connection->conn, tf_edge_now());
         tf_link_close_in_order(peer->connection->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(reason));
     }
     close_session(peer, TF_CLOSE_NORMAL, reason);
@@ -886,6 +886,11 @@ void tf_peer_close(tf_peer *peer)
 {
     peer->closed = true;
     peer->options.waiting = NULL;
+    if (peer->connection != NULL && tf_conn_has_overtaken(peer->connection->conn)) {
+        peer->lingers_until = tf_edge_now() + TF_OVERTAKEN_WAIT;
+    } else if (peer->connection != NULL) {
+        tf_conn_stop_deferring(peer->connection->conn);
+    }
     retire_attempt(peer);
     peer->node->peers->needs_reaping = peer->node->awake = true;
 }
@@ -912,15 +917,29 @@ static void reap(tf_peer *peer)
     }
 }
 
+/* A new peer of the same key ends the wait, because its session would replace this one. */
+static bool lingers(const tf_peer *peer)
+{
+    const tf_connection *c = peer->connection;
+    return peer->closed && tf_edge_now() < peer->lingers_until && !peer->node->draining && c != NULL &&
+           tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn) &&
+           tf_peer_find(peer->node, &peer->uri.node) == NULL;
+}
+
 /* Members go first, so that their CLOSE leaves before the relays below them are closed. */
 bool tf_peers_reap(tf_node *node)
 {
     tf_peer *next = NULL;
+    bool any_lingers = false;
     for (tf_peer *peer = node->peers->needs_reaping ? node->peers->first : NULL; peer != NULL; peer = peer->next) {
         peer->closed = peer->closed || (peer->hidden && !is_used_as_relay(node, &peer->uri.node, false));
+        if (lingers(peer)) {
+            any_lingers = true;
+            continue;
+        }
         next = peer->closed && (next == NULL || peer->vias != NULL) ? peer : next;
     }
-    node->peers->needs_reaping = next != NULL;
+    node->peers->needs_reaping = next != NULL || any_lingers;
     if (next != NULL) {
         reap(next);
         (void)tf_mesh_pump(node);

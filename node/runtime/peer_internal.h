@@ -33,6 +33,7 @@ struct tf_peer {
     uint64_t attempt;
     uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
     tf_timer give_up;
+    tf_time lingers_until; /* closed, but its overtaken calls and answers may still finish */
     bool carries;   /* circuits to other peers go through it */
     bool hidden;    /* it was dialled only for those, and the program does not know it */
     bool had_grant; /* before some change of the grants */

@@ -8,6 +8,7 @@ import sys
 import field
 import lib
 import mesh
+import python_package
 from uplink_site import RELAY, on_site
 
 ECHO_PORT = 7500
@@ -18,6 +19,18 @@ print("listening", flush=True)
 while True:
     with listener.accept()[0] as connection:
         connection.sendall(connection.makefile("rb").read())
+"""
+CAMERA = """
+import os, sys, threading, twofold
+relay = twofold.connect(sys.argv[1], identity=sys.argv[2])
+called = threading.Event()
+relay.serve("cam", lambda method, body: called.set() or os.urandom(500000))
+print("serving", flush=True)
+called.wait()
+for _ in range(5):
+    relay.publish("alarm", b"fire")
+print("acked", flush=True)
+relay.close()
 """
 
 
@@ -68,6 +81,23 @@ def test_alarm_command_and_forward_overtake_a_mirrors_backlog(site):
     uplink.set("rate 0")
     log.wait_lines(1 + len(backlog))
     lib.same_lines(bytes(log.data), [b"before", *backlog], "the depot")
+
+
+@functools.partial(on_site, paths=1)
+def test_alarms_overtake_a_large_answer_which_outlasts_its_program(site):
+    uplink = site.paths[0]
+    uplink.set("rate 128")  # the answer takes over 30 s
+    settings = (f"{name}={value}" for name, value in python_package.environment().items())
+    camera = site.start("a", "env", *settings, sys.executable, "-c", CAMERA, site.relay.uri, site.world.key("camera"))
+    camera.out.wait_for("serving")
+    before = ip_bytes(site, "pa0")
+    call = client(site, "b", "call", site.relay.uri, "cam", "snap", "x", "--timeout", "1h")
+    lib.until(lambda: "acked" in camera.out.text() or camera.out.ended or ip_bytes(site, "pa0") - before > 250000)
+    assert "acked" in camera.out.text(), "the alarms waited for the answer"
+    uplink.set("rate 0")
+    call.succeeds()
+    assert len(call.out.data) >= 500000
+    camera.succeeds()
 
 
 def ip_bytes(site, device):

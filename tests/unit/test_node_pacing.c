@@ -302,7 +302,8 @@ START_TEST(waiting_calls_are_flushed_before_a_close)
     (void)call(VEHICLE, LARGE / 10, 0);
     (void)call(VEHICLE, 1, 0);
     pass(5);
-    tf_conn_flush_deferred(s.senders[UP], s.cw.w.now);
+    tf_conn_stop_deferring(s.senders[UP]);
+    step();
     ck_assert(!tf_router_has_deferred(s.programs[VEHICLE].rpc->router, s.programs[VEHICLE].other));
     AWAIT(s.programs[DEPOT].call_count == 2);
     ck_assert_uint_eq(s.programs[DEPOT].calls[1], 1);
