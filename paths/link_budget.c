@@ -54,24 +54,16 @@ static size_t window_of(const tf_link *link, tf_route route)
     return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
 }
 
-/* A stream that starts behind the bulk of its own datagram route would take that queue for the length of the path. */
-static bool awaits_handover(const tf_link *link)
-{
-    return link->stream.bulk_flight == 0 && link->datagram.bulk_flight > 0 &&
-           (tf_link_spread_mates(link, TF_ROUTE_STREAM) & tf_link_route_bit(link, TF_ROUTE_DATAGRAM)) != 0 &&
-           tf_link_spread_yields(link, TF_ROUTE_DATAGRAM);
-}
-
 /* Bulk that the budget of a faster route has admitted does not get the margin above the window. */
 static bool may_add_bulk(const tf_link *link, tf_route route, size_t waiting)
 {
     size_t flight = route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight;
     size_t repairs = route == TF_ROUTE_STREAM ? 0 : link->bond->bulk->queued[link->leg.id] * TF_SEGMENT_DATA_MAX;
     bool is_behind = waiting + repairs > 2 * tf_route_flight_piece(&link->routes[route].flight);
-    if (is_behind && (flight >= window_of(link, route) || (route == TF_ROUTE_STREAM && awaits_handover(link)))) {
+    if (route == TF_ROUTE_STREAM && link->bond->now < tf_link_standby_handover(link)) {
         return false;
     }
-    return flight < tf_link_carrier_limit(link);
+    return (!is_behind || flight < window_of(link, route)) && flight < tf_link_carrier_limit(link);
 }
 
 bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_ring *ring)

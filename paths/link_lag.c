@@ -63,7 +63,8 @@ static tf_time queue_of(const tf_link_route *route)
 static bool could_match_stream(const tf_link *leg)
 {
     tf_time rtt = leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
-    return leg->datagram.cc.window > leg->routes[TF_ROUTE_STREAM].flight.rate * rtt / TF_SECOND;
+    const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
+    return stream->verdict != TF_VERDICT_UP || leg->datagram.cc.window > stream->flight.rate * rtt / TF_SECOND;
 }
 
 static void score_stream(tf_link *leg)
@@ -90,9 +91,9 @@ static void score_stream(tf_link *leg)
 
 static void watch_stream(tf_link *leg, const tf_link_ring *ring, unsigned usable)
 {
-    unsigned both = tf_link_route_bits(leg, TF_ROUTES_BOTH);
-    if (leg->stream.shares_until == 0 || (usable & both) != both || !tf_link_has_backlog(leg->bond) ||
-        tf_link_carrier_rests(leg) || tf_route_flight_is_fast(&leg->routes[TF_ROUTE_STREAM].flight)) {
+    bool has_both = tf_link_has_slot(leg, TF_ROUTE_STREAM) && (usable & tf_link_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0;
+    if (leg->stream.shares_until == 0 || !has_both || !tf_link_has_backlog(leg->bond) || tf_link_carrier_rests(leg) ||
+        tf_route_flight_is_fast(&leg->routes[TF_ROUTE_STREAM].flight)) {
         return;
     }
     score_stream(leg);

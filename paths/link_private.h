@@ -78,6 +78,7 @@ typedef struct tf_link_stream {
     tf_time shares_until; /* see tf_link_stream_shares_path; 0: it does not */
     size_t bulk_flight;   /* unconfirmed bytes up to the last bulk segment */
     uint64_t bulk_told;   /* the floor in our last ack of the peer's bulk */
+    tf_time released_at;  /* when it last got a slot */
     tf_time timed_at;     /* when the peer last confirmed a record whose time is known, */
     tf_time timed_sent;   /* and when that was written */
     tf_link_marks marks;
@@ -582,6 +583,8 @@ bool tf_link_is_delivering(const tf_link *link, tf_route route);
 void tf_link_standby_update(tf_link *link, tf_time now);
 /* Segments go by another route: one that is held back stays measured. */
 void tf_link_standby_measure(tf_link *link, tf_time now);
+/* The leg's stream sends no bulk before this time. */
+tf_time tf_link_standby_handover(const tf_link *link);
 tf_time tf_link_standby_deadline(const tf_link *link);
 
 /* --- link_watch.c --- */

@@ -184,11 +184,12 @@ tf_time tf_link_spread_deadline(const tf_link_bond *bond)
     return tf_time_min(bond->lag.wake_at, tf_link_carrier_deadline(bond));
 }
 
-/* A route that stalls often is shown as stalled for a while. Bulk can wait for a repair, so it relies on one sooner. */
+/* A route that stalls often is shown as stalled for a while. A backlog does not wait for that, since its mate
+ * may be throttled. */
 static bool is_reliable(const tf_link *leg, tf_route route)
 {
     const tf_link_route *r = &leg->routes[route];
-    if (leg->bond->spread.sequence == TF_SEQUENCE_MAIN) {
+    if (!tf_link_has_backlog(leg->bond)) {
         return tf_link_is_delivering(leg, route);
     }
     return tf_link_has_slot(leg, route) && r->reachable && r->verdict == TF_VERDICT_UP;

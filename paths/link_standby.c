@@ -2,6 +2,8 @@
  * after it is no longer wanted. The peer need not know of it (link_watch.c). */
 #include "paths/link_private.h"
 
+#define HANDOVER_MAX (400 * TF_MS) /* the datagram route may be throttled */
+
 bool tf_link_standby_holds(const tf_link *link, tf_route route)
 {
     if (!tf_link_may_send_data(link, route)) { /* it has only acks to carry, for the other route of its leg */
@@ -37,6 +39,9 @@ static void release(tf_link *link, tf_time now, tf_route route)
 {
     tf_link_flow_take_over(link, route);
     link->standby[route].released = true;
+    if (route == TF_ROUTE_STREAM) {
+        link->stream.released_at = now;
+    }
     for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
         link->cursors[ring->sequence].next[route] = tf_link_cursor(link, route, ring);
     }
@@ -92,9 +97,20 @@ void tf_link_standby_measure(tf_link *link, tf_time now)
     }
 }
 
+/* A stream that starts behind the bulk of its own datagram route would take that queue for the length of the path. */
+tf_time tf_link_standby_handover(const tf_link *link)
+{
+    bool is_behind = link->datagram.bulk_flight > 0 && link->stream.shares_until != 0 &&
+                     tf_link_is_delivering(link, TF_ROUTE_DATAGRAM);
+    return is_behind ? link->stream.released_at + HANDOVER_MAX : 0;
+}
+
 tf_time tf_link_standby_deadline(const tf_link *link)
 {
     tf_time due = tf_link_quality_deadline(link);
+    if (tf_link_standby_handover(link) > link->bond->ticked_at) {
+        due = tf_time_min(due, tf_link_standby_handover(link));
+    }
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         due = tf_time_min(due, link->standby[i].back_at);
         due = tf_time_min(due, tf_link_slots_deadline(link, (tf_route)i));
