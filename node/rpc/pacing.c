@@ -199,7 +199,8 @@ tf_err tf_pacing_advance(tf_conn *conn, bool has_backlog)
     for (paced *p; (p = first_in(&pacing->admitted)) != NULL && p->position <= acked;) {
         free_paced(conn, p);
     }
-    bool is_due = !has_backlog || is_group_due(conn, acked);
+    /* Whole messages behind a group count against the budget, and could stop the backlog that it waits for. */
+    bool is_due = !has_backlog || pacing->main_bytes > 0 || is_group_due(conn, acked);
     for (paced *p; is_due && (p = first_in(&pacing->unacked)) != NULL && p->position <= acked;) {
         pacing->grouped_at = conn->rpc->now;
         set_ready(conn, p);
