@@ -11,6 +11,7 @@
 #define SHORT_QUEUE_MAX                                                                                                \
     (15 * TF_MS)                   /* above the jitter of a radio link, and below the queue that link_flight.c keeps */
 #define NOISE_STEP (2 * TF_SECOND) /* rarer losses than this hardly slow TCP */
+#define NOISE_LOSS_MAX 20u         /* of 1000, as in BBRv2; quick growth would only add to heavier loss */
 #define NOISE_STEPS_MAX 8u
 #define BURST_PACKETS 10u
 #define BURST_TIME (2 * TF_MS)
@@ -68,8 +69,8 @@ static tf_time queue_delay(const tf_link_rtt *rtt)
 
 static bool has_queue(const tf_link_congestion *cc, const tf_link_rtt *rtt)
 {
-    return queue_delay(rtt) > tf_time_min(cc->full_queue / 2, SHORT_QUEUE_MAX) &&
-           cc->window * queue_delay(rtt) / rtt->smoothed >= QUEUE_PACKETS * PACKET;
+    return queue_delay(rtt) > tf_time_min(cc->full_queue / 4 * 3, SHORT_QUEUE_MAX) &&
+           (cc->window + cc->beside) * queue_delay(rtt) / rtt->smoothed >= QUEUE_PACKETS * PACKET;
 }
 
 bool tf_link_congestion_is_noisy(const tf_link_congestion *cc, tf_time now)
@@ -84,14 +85,17 @@ void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *
         cc->limited = true; /* the budget holds a backlog back before the window is quite full */
     }
     cc->full_queue = tf_time_max(cc->full_queue, queue_delay(rtt));
-    if (tf_link_congestion_is_noisy(cc, now) && !has_queue(cc, rtt)) {
+    if (tf_link_congestion_is_noisy(cc, now) && queue_delay(rtt) < SHORT_QUEUE_MAX &&
+        cc->policer.loss < NOISE_LOSS_MAX) {
         cc->growth = (size_t)tf_time_max(cc->growth, cc->window / 8);
+    } else if (cc->beside > cc->window / 4 && rtt->smoothed < GROWTH_TIME) {
+        cc->growth /= 4; /* as in RFC 6356, two routes on one path should take little more than one TCP flow */
     }
 }
 
 static void note_loss(tf_link_congestion *cc, tf_time now, bool congested)
 {
-    cc->full_queue -= cc->full_queue / 64;
+    cc->full_queue -= cc->full_queue / 128;
     if (congested) {
         cc->noise_until -= tf_time_min(cc->noise_until, NOISE_STEP);
     } else {

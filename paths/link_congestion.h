@@ -22,6 +22,7 @@ typedef struct tf_link_congestion {
     size_t before_threshold; /* and this, too */
     bool limited;            /* the window, not the sender, was the bound since the last ack */
     tf_time pace_at;         /* the next packet may go then */
+    size_t beside;           /* our bytes that the stream has on the same path */
     tf_time reorders_until;  /* packets keep coming too late for loss detection, so a loss is doubtful */
     tf_time full_queue;      /* the longest queue delay of late */
     tf_time noise_until;     /* a leaky bucket: losses without a queue fill it, and the others empty it */

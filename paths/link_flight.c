@@ -25,6 +25,7 @@
 #define QUEUE_MAX (150 * TF_MS)      /* that the maximum rate may cause while the path is slower */
 #define OUTAGE (100 * TF_MS)         /* beyond the target: the rest of a longer gap says nothing about the rate */
 #define UNREPORTED_MAX (300 * TF_MS) /* if the path has failed instead, this much more waits in its queue */
+#define OVERSHOOT_MAX (100 * TF_MS)  /* that whole pieces add to the target; a longer time may be a rival's doing */
 #define DRAIN_TIME (200 * TF_MS)     /* as in BBR: a higher base must last this long */
 #define DRAIN_SPACING 3u             /* rounds between drains: usually at least, */
 #define DRAIN_ELEVATED 20u           /* at most while the base contains somebody else's queue, */
@@ -198,7 +199,9 @@ static void begin_drain(tf_route_flight *flight, tf_time now)
     flight->new_base = TF_NEVER;
     flight->undrained = flight->window;
     flight->old_base = flight->base;
-    flight->window = larger(flight->window / 4, EXTRA + 1) - EXTRA;
+    /* A quarter also drains if the base is far too high. What fits the shortest path cannot be in a queue. */
+    size_t harmless = smaller(flight->window / 2, bytes_in(flight->rate, flight->best_base / 4 * 3));
+    flight->window = larger(larger(flight->window / 4, EXTRA + 1) - EXTRA, harmless);
     flight->rounds = 0;
 }
 
@@ -318,8 +321,10 @@ static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distanc
 {
     const tf_flight_round *round = &flight->round;
     uint64_t rate = tf_time_min(rate_of(round->delivered, round->span), round->peak_rate);
+    tf_time overshoot = tf_time_min(tf_route_flight_time(flight, EXTRA + tf_route_flight_piece(flight)), OVERSHOOT_MAX);
     measure_jitter(flight);
-    flight->high_rounds = count_if(round->least_delay > target(flight) + flight->base / 8, flight->high_rounds);
+    flight->high_rounds =
+        count_if(round->least_delay > target(flight) + flight->base / 8 + overshoot, flight->high_rounds);
     measure_rate(flight, rate);
     flight->rounds = count_if(round->least_delay > flight->best_base + SLACK / 3, flight->rounds);
     flight->window = next_window(flight, rate);

@@ -18,7 +18,7 @@ static inline uint64_t tf_excess(uint64_t a, uint64_t b)
 typedef enum tf_flight_phase {
     TF_FLIGHT_STARTING, /* no queue was seen yet: the window doubles in each round trip */
     TF_FLIGHT_STEADY,
-    TF_FLIGHT_DRAINING /* the window is at most a quarter until the base has been measured again */
+    TF_FLIGHT_DRAINING /* the window is at most half until the base has been measured again */
 } tf_flight_phase;
 
 /* The samples of one round trip. A round is full if it used at least half of the window. */

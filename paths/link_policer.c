@@ -84,6 +84,8 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     } else {
         speed_up(policer, delivered, loss);
     }
+    policer->loss =
+        (uint16_t)((3u * policer->loss + tf_time_min(loss, HEAVY_LOSS)) / 4); /* an outage is soon forgotten */
     policer->since = now;
     policer->bytes = policer->lost = 0;
 }

@@ -13,6 +13,7 @@ typedef struct tf_link_policer {
     uint64_t bytes;
     uint64_t lost;
     uint16_t noise;      /* the random loss, of 1000 bytes */
+    uint16_t loss;       /* smoothed over the intervals */
     uint16_t least_loss; /* of the lossy intervals */
     uint8_t lossy;       /* intervals in a row with more loss than the noise, */
     uint8_t clean;       /* or without */

@@ -164,7 +164,7 @@ uint64_t net_downloaded(const net *n, unsigned end);
 
 /* Call before the first stream opens. Like net_use_bottleneck with CUBIC, but packets pass the queues of fault.h, as real
  * ones do in the lab: first a trace, then the rate or bloat of their path or pipe. The paths and pipes also give the
- * queue's size and the jitter, which does not reorder TCP. net_bottleneck_of has no effect. */
+ * queue's size and the jitter, which does not reorder TCP. Of net_bottleneck_of, only the jitter applies. */
 void net_use_replay(net *n);
 /* From now on the direction out of `end` follows this trace, unless it does already. */
 void net_replay(net *n, unsigned end, const tf_trace *trace);

@@ -24,6 +24,15 @@ static void begin_transmission(net *n, unsigned end)
              (net_queued){.kind = KIND_DEPARTURE, .end = end});
 }
 
+static tf_time draw_jitter(net *n, bottleneck_state *q)
+{
+    if (n->clock->now >= q->jitter_until) {
+        q->jitter = q->set.jitter == 0 ? 0 : tf_test_random_below(&n->random, q->set.jitter);
+        q->jitter_until = n->clock->now + JITTER_STEP;
+    }
+    return q->jitter;
+}
+
 static void enqueue_replayed(net *n, net_queued event, size_t size, tf_time delay)
 {
     unsigned end = 1 - event.end;
@@ -41,6 +50,9 @@ static void enqueue_replayed(net *n, net_queued event, size_t size, tf_time dela
         return;
     }
     tf_time at = leaves / TF_FAULT_NS_PER_US + delay;
+    if (q->set.jitter != 0) {
+        at = q->last_at[0] = tf_time_max(q->last_at[0], at + draw_jitter(n, q));
+    }
     if (is_segment) { /* the model of TCP needs its packets in order; a datagram's delay includes its jitter */
         tf_time jitter = pipe->jitter == 0 ? 0 : tf_test_random_below(&n->random, pipe->jitter);
         at = q->last_at[1] = tf_time_max(q->last_at[1], at + jitter);
@@ -111,17 +123,14 @@ void net_depart(net *n, unsigned end)
 {
     bottleneck_state *q = &n->bottlenecks[end];
     net_packet *packet = q->first;
-    if (n->clock->now >= q->jitter_until) {
-        q->jitter = q->set.jitter == 0 ? 0 : tf_test_random_below(&n->random, q->set.jitter);
-        q->jitter_until = n->clock->now + JITTER_STEP;
-    }
+    tf_time jitter = draw_jitter(n, q);
     tf_time leaves = pass_throttle(q, n->clock->now, packet);
     if (leaves == TF_NEVER) {
         q->stats.dropped++;
         free(packet->event.data);
     } else {
         tf_time *last_at = &q->last_at[packet->event.kind == KIND_SEGMENT];
-        *last_at = tf_time_max(*last_at, leaves + packet->delay + q->jitter);
+        *last_at = tf_time_max(*last_at, leaves + packet->delay + jitter);
         net_push(n, *last_at, packet->event);
     }
     q->stats.queued -= packet->size;

@@ -235,6 +235,7 @@ static void add_profiles(const backlog *b)
                            .queue = p->queue,
                            .traces = traces[i],
                            .loss = p->loss[0] / 1000};
+        u.jitter = u.loss != 0 ? 4 * TF_MS : 0; /* as recorded; it must not be mistaken for a queue */
         narrow_case *c = add(names[i], b, u, CONGESTION_CUBIC);
         c->seconds *= 2;
         c->targets = (narrow_targets){.median = 250 * TF_MS, .goodput = 0.85, .link_share = u.loss != 0 ? 0.6 : 0};
