@@ -18,7 +18,7 @@
 #define RETRIES_ARE_A_STALL (2 * TF_SECOND) /* temporary refusals without progress for this long */
 #define PULL_WINDOW_LARGE ((uint64_t)4 << 20)
 #define PULL_WINDOW_SMALL ((uint64_t)64 << 10)
-#define PULL_WINDOWS_LARGE 4u /* the bridge's first pulls get the large one */
+#define PULL_WINDOWS_LARGE 4u            /* the bridge's first pulls get the large one */
 #define EARLY_BYTES ((uint64_t)24 << 10) /* that a push queues before the target is open: a link's first window */
 #define SEND_BYTES 48u                   /* beside its body and meta, mostly for its client id */
 

@@ -10,6 +10,19 @@
 #include "node/store/store.h"
 #include "proto/ref.h"
 
+/* Who made a client id. A pushed message has a position, and a bridged one has not. */
+typedef enum tf_id_kind { TF_ID_PUSHED, TF_ID_BRIDGED, TF_ID_GENERATED, TF_ID_CHOSEN, TF_ID_KINDS } tf_id_kind;
+
+/* What hub_share.c found when it last looked at a channel's keys. */
+typedef struct tf_share {
+    uint64_t size;
+    uint64_t sends_left; /* before it looks again */
+    tf_time looked_at;
+    tf_id_kind refused; /* of the last send that it refused */
+    bool refuses[TF_ID_KINDS];
+    bool is_over; /* and no send of a bridge has come since */
+} tf_share;
+
 typedef struct tf_channel {
     tf_object object;
     tf_chain same_hash;
@@ -50,11 +63,7 @@ typedef struct tf_channel {
     struct tf_pending *trim;   /* the trim that has gathered: it may still grow */
     size_t uses;  /* connections that have it open, subscriptions, changes that wait, that somebody refers to it */
     size_t subscriptions;
-    struct { /* hub_share.c */
-        uint64_t size;
-        uint64_t keys_left; /* before it looks again */
-        tf_time full_until;
-    } share;
+    tf_share share;
     tf_list subscribers; /* all of them */
     tf_list live; /* subscriptions that get what is committed at once */
     tf_list durables; /* positions of durable subscriptions (S10) */

@@ -34,7 +34,7 @@ static void begin_generation(const tf_push_claim *claim, tf_position *position, 
 
 bool tf_claim_apply(const tf_push_claim *claim, tf_position *position, int64_t now_ms)
 {
-    if (position->generation == 0 && claim->generation != 0) {
+    if (position->generation == 0 && (claim->generation != 0 || claim->replaces != 0)) {
         return false;
     }
     if (position->generation == 0 || claim->replaces == position->generation) {

@@ -213,7 +213,7 @@ static int64_t keys_wanted(const tf_hub *hub, const tf_store_channel *stored, co
     return since > stored->keys_since_ms ? since : 0;
 }
 
-static bool forget_keys(tf_hub *hub, tf_channel *channel, int64_t since)
+bool tf_hub_forget_keys(tf_hub *hub, tf_channel *channel, int64_t since)
 {
     if (channel->forgetting) {
         return true;
@@ -257,7 +257,7 @@ static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first
         tf_hub_trim_as_allowed(hub, channel, first);
     }
     if (since != 0) {
-        (void)forget_keys(hub, channel, since);
+        (void)tf_hub_forget_keys(hub, channel, since);
     }
     tf_hub_channel_release(hub, channel);
 }

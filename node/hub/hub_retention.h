@@ -41,5 +41,7 @@ TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_sto
 uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before);
 /* Trims as far as the hold allows. Without memory it does nothing. */
 void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before);
+/* Queues the forgetting of the keys before this timestamp, unless one is under way. False: no memory. */
+bool tf_hub_forget_keys(tf_hub *hub, tf_channel *channel, int64_t since);
 
 #endif

@@ -251,8 +251,8 @@ static tf_err accept(const judged *send)
 /* The last check of a send that would get a key. */
 static tf_err accept_within_share(judged *send, bool *is_waiting)
 {
-    bool adds_key = send->intake == NULL && send->if_new == TF_REFUSAL_NONE;
-    tf_err err = adds_key ? tf_hub_share_admit_key(send->call->port, send->call->channel) : TF_OK;
+    bool adds_key = send->intake != NULL ? tf_hub_has_older_relays(send->call->hub) : send->if_new == TF_REFUSAL_NONE;
+    tf_err err = adds_key ? tf_hub_share_admit_key(send->call, send->args.client_id) : TF_OK;
     *is_waiting = err == TF_ERR_AGAIN;
     if (err == TF_ERR_FULL) {
         send->why = tf_slice_str(TF_SHARE_IS_FULL);

@@ -1,13 +1,17 @@
 #include "node/hub/hub_share.h"
 
 #include "node/base/pattern.h"
+#include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_push.h"
 #include "node/hub/hub_retention.h"
 
 #define SHARE_LEAST ((uint64_t)64 << 10) /* so that a channel that keeps only its latest messages stays usable */
 #define KEY_COST_MAX 256u                /* in any store */
-#define KEYS_BETWEEN_LOOKS 64u           /* at least; a look delays the sender by one query */
+#define SENDS_BETWEEN_LOOKS 64u          /* at least; a look delays the sender by one query */
+#define SENDS_WHILE_OVER 1024u
+#define BRIDGED_KEYS_LEAST 8192u      /* twice the sends that a bridge leaves unanswered */
+#define GENERATED_KEYS_LEAST 4000000u /* more than one a second for 30 days; each byte of the share allows another */
 #define FULL_FOR (2 * TF_SECOND)
 #define POSITIONS_PER_SENDER 8192u        /* the channels of one bridge */
 #define POSITIONS_MAX ((uint64_t)1 << 20) /* ten for each peer of a full registry */
@@ -48,44 +52,101 @@ static census count_positions(const tf_hub *hub, const tf_sender *sender, uint64
     return found;
 }
 
-static tf_err look(const tf_port *port, tf_channel *channel, uint64_t share)
+static tf_err look(const tf_port *port, tf_channel *channel, uint64_t size)
 {
     const tf_hub *hub = port->hub;
     tf_sender sender = tf_hub_sender(hub, &port->config.id);
     uint64_t used = count_positions(hub, &sender, tf_store_digest(tf_channel_name(channel))).count * TF_POSITION_COST;
-    tf_store_key_usage keys = {.bytes = channel->head * KEY_COST_MAX};
-    tf_err err =
-        used + keys.bytes < share ? TF_OK : hub->store.table->key_usage(hub->store.ctx, channel->number, &keys);
+    tf_store_key_usage keys = {channel->head, channel->head * KEY_COST_MAX};
+    tf_err err = used + keys.bytes < size ? TF_OK : hub->store.table->key_usage(hub->store.ctx, channel->number, &keys);
     if (err == TF_ERR_AGAIN) {
         return err;
     }
-    used += err == TF_OK ? keys.bytes : 0;
-    channel->share.size = share;
-    channel->share.keys_left = used < share ? (share - used) / KEY_COST_MAX + KEYS_BETWEEN_LOOKS : 0;
-    channel->share.full_until = used < share ? 0 : hub->rpc.now + FULL_FOR;
+    tf_share *share = &channel->share;
+    *share =
+        (tf_share){.size = size, .sends_left = SENDS_WHILE_OVER, .looked_at = hub->rpc.now, .refused = share->refused};
+    share->refuses[TF_ID_BRIDGED] = used >= size;
+    if (err == TF_OK && used + keys.bytes < size) {
+        share->sends_left = (size - used - keys.bytes) / KEY_COST_MAX + SENDS_BETWEEN_LOOKS;
+    } else if (err == TF_OK) {
+        share->is_over = share->refuses[TF_ID_CHOSEN] = true;
+        share->refuses[TF_ID_GENERATED] = keys.count > GENERATED_KEYS_LEAST + size;
+    }
     return TF_OK;
 }
 
-tf_err tf_hub_share_admit_key(const tf_port *port, tf_channel *channel)
+/* A bridge repeats only its latest messages. A hidden cursor notes the head and its timestamp, and once enough messages
+ * have followed, the keys before it are forgotten. */
+static void forget_early(tf_hub *hub, tf_channel *channel)
 {
-    uint64_t share = share_of(port, channel->keeps, tf_channel_name(channel));
-    if (share == 0) {
-        return TF_OK;
+    const tf_store_cursor head = {.name = tf_slice_str("keys"),
+                                  .epoch = channel->epoch,
+                                  .next = channel->head + 1,
+                                  .moved_ms = channel->timestamp_ms};
+    tf_store_cursor noted;
+    tf_store_channel stored;
+    if (hub->store.table->cursor_find(hub->store.ctx, channel->number, &head.owner, head.name, &noted) == TF_OK &&
+        (head.next < noted.next + BRIDGED_KEYS_LEAST + channel->share.size / KEY_COST_MAX / 2 ||
+         !tf_hub_forget_keys(hub, channel, noted.moved_ms))) {
+        return;
     }
-    bool is_known = channel->share.keys_left > 0 || port->hub->rpc.now < channel->share.full_until;
-    if ((!is_known || share != channel->share.size) && look(port, channel, share) != TF_OK) {
+    if (tf_hub_find_stored(hub, tf_channel_name(channel), &stored) == TF_OK) {
+        (void)tf_hub_cursor_put(hub, NULL, &stored, &head);
+    }
+}
+
+static tf_err check(const tf_port *port, tf_channel *channel, uint64_t size, tf_id_kind kind)
+{
+    const tf_share *share = &channel->share;
+    bool is_due = share->refuses[kind] ? port->hub->rpc.now >= share->looked_at + FULL_FOR : share->sends_left == 0;
+    if ((is_due || size != share->size) && look(port, channel, size) != TF_OK) {
         return TF_ERR_AGAIN;
     }
-    if (channel->share.keys_left == 0) {
-        return TF_ERR_FULL;
+    return share->refuses[kind] ? TF_ERR_FULL : TF_OK;
+}
+
+static tf_id_kind kind_of(const tf_port_call *call, tf_slice client_id)
+{
+    uint64_t instance = 0;
+    uint64_t counter = 0;
+    if (call->intake != TF_LOCAL_NONE) {
+        return TF_ID_PUSHED;
     }
-    channel->share.keys_left--;
+    if (tf_hub_is_bridged(call->port, client_id)) {
+        return TF_ID_BRIDGED;
+    }
+    return tf_client_id_split(client_id, &instance, &counter) ? TF_ID_GENERATED : TF_ID_CHOSEN;
+}
+
+tf_err tf_hub_share_admit_key(const tf_port_call *call, tf_slice client_id)
+{
+    tf_channel *channel = call->channel;
+    tf_share *share = &channel->share;
+    uint64_t size = share_of(call->port, channel->keeps, tf_channel_name(channel));
+    if (size == 0) {
+        return TF_OK;
+    }
+    tf_id_kind kind = kind_of(call, client_id);
+    tf_err err = check(call->port, channel, size, kind);
+    if (err == TF_ERR_FULL) {
+        share->refused = kind;
+    }
+    if (err != TF_OK) {
+        return err;
+    }
+    share->sends_left--;
+    if (share->is_over && (kind == TF_ID_BRIDGED || kind == TF_ID_PUSHED)) {
+        share->is_over = false;
+        forget_early(call->hub, channel);
+    }
     return TF_OK;
 }
 
 bool tf_hub_share_is_full(const tf_port *port, tf_channel *channel)
 {
-    return channel->share.full_until != 0 && !channel->deleted && tf_hub_share_admit_key(port, channel) != TF_OK;
+    uint64_t size = share_of(port, channel->keeps, tf_channel_name(channel));
+    return size != 0 && channel->share.refuses[channel->share.refused] &&
+           check(port, channel, size, channel->share.refused) != TF_OK;
 }
 
 bool tf_hub_share_admit_position(const tf_port *port, tf_slice channel, const tf_position *position,

@@ -32,8 +32,8 @@ typedef struct tf_position {
     uint64_t conflicts; /* how often a history that was left has come back */
     uint64_t conflict_ms;
     uint64_t moved_ms;
-    uint64_t target; /* a hash of the channel's name */
-    uint64_t origin; /* the first bytes of the key that began this generation */
+    uint64_t target;  /* a hash of the channel's name */
+    uint64_t origin;  /* the first bytes of the key that began this generation */
     uint64_t lost_ms; /* when `lost` last grew */
 } tf_position;
 

@@ -33,6 +33,7 @@ set(cli ${PROJECT_SOURCE_DIR}/node/cli)
 
 tf_fuzz(batch VARIATIONS 2000 LINK tf_node)
 tf_fuzz(calls VARIATIONS 2000 LINK tf_node)
+tf_fuzz(push VARIATIONS 2000 LINK tf_node)
 tf_fuzz(circuit LINK tf_node)
 tf_fuzz(config VARIATIONS 1000 LINK tf_app)
 tf_fuzz(frame LINK tf_proto)

@@ -77,7 +77,9 @@ class Relay:
         assert found == wanted, found[-2000:]
 
     def row(self, name="car1"):
-        return next(row for row in self.admin.status()["fleet"]["peers"] if row["name"] == name)
+        """Waits until the relay has loaded its registry."""
+        status = until(self.admin.status, lambda seen: "fleet" in seen)
+        return next(row for row in status["fleet"]["peers"] if row["name"] == name)
 
 
 class Site:

@@ -16,7 +16,7 @@ from releases import lines, run
 
 
 def has_conflict(depot):
-    return "key_conflict" in depot.program.err.text()
+    return depot.row()["key_conflict"]
 
 
 def take_image(car, image):
@@ -236,16 +236,26 @@ def test_only_the_vehicle_that_exceeds_its_share_is_refused(make_site):
 
     run(world, lib.TWOFOLD, "enroll", "-i", world.key("pub"), depot.tool("invite", "car3")).ends(OK)
     chooser = run(world, lib.TWOFOLD, "pub", "-i", world.key("pub"), depot.uri, "cars/car3/ids", "--id-from", "sha256",
-                  stdin=lines(1, 6000))
+                  stdin=lines(1, 9000))
     chooser.err.wait_for("keys and positions")
-    stored = depot.info("cars/car3/ids")["head"]
     car.push(1, 6000)
-    assert (depot.info()["head"], depot.info()["keys"], depot.info("cars/car3/ids")["head"]) == (6000, 0, stored)
+    assert (depot.info()["head"], depot.info()["keys"]) == (6000, 0) and depot.info("cars/car3/ids")["head"] < 9000
     world.write("depot.conf", depot.config.replace("64KiB", "64MiB"))
     depot.admin.command("reload").ends(OK)
     chooser.ends(OK)
     inventor.drain()
     assert depot.info("cars/car2/all")["head"] == 260
+
+
+@on_both_stores
+def test_vehicle_of_0_3_and_generated_ids_flow_beyond_the_share(make_site):
+    site = make_site(rules="max_bytes = 64KiB\n")
+    world, depot = site.world, site.depot
+    car = site.vehicle(binary=releases.binary(world, releases.RELEASE_0_3))
+    car.push(1, 40000)
+    assert until(depot.info, lambda info: info["keys"] < 30000)["head"] == 40000
+    run(world, lib.TWOFOLD, "enroll", "-i", world.key("pub"), depot.tool("invite", "car2")).ends(OK)
+    depot.put(1, 10000, "-i", world.key("pub"), channel="cars/car2/gps")
 
 
 def test_memory_store_is_refilled_after_a_restart(world):

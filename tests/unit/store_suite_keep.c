@@ -328,9 +328,49 @@ START_TEST(n9_replaced_channel_becomes_an_archive)
 }
 END_TEST
 
+static tf_position position_at(const tf_position_key *key)
+{
+    return tf_positions_get(suite_it.table->positions(suite_it.ctx), key);
+}
+
+START_TEST(store_position_moves_with_its_messages_and_outlives_the_channel)
+{
+    suite_begin();
+    const uint64_t channel = suite_make_channel("c");
+    const tf_position first = {.key = {tf_sender_of("car1", NULL), 7}, .generation = 1, .next = 3, .lost = 2};
+    suite_submit_all(&(tf_store_op){.kind = TF_STORE_POSITION, .position = first}, 1);
+    const char *const ids[] = {"b~1~4~00000000000000a4", "c-2", "b~1~7~f0000000000000a7"};
+    tf_store_op ops[3];
+    for (size_t i = 0; i < 3; i++) {
+        ops[i] = suite_append_op(channel, i + 1, 1, tf_slice_str(ids[i]), tf_slice_str("x"));
+    }
+    ops[0].position.key = ops[2].position.key = first.key;
+    ops[0].expected = ops[2].expected = tf_position_stamp(&first);
+    suite_submit_all(ops, 3);
+    if (suite_is_shared()) {
+        suite_submit(ops, 1);
+        ck_assert_int_eq(ops[0].outcome, TF_REFUSAL_CLIENT_ID_CONFLICT);
+    }
+    suite_again();
+    ck_assert(suite_find_channel("c").head == 3 && suite_has_key(channel, 2));
+    ck_assert_int_eq(suite_find_key(channel, 1, tf_slice_str(ids[2]), &(tf_store_key){0}), TF_ERR_CLOSED);
+    suite_change(TF_STORE_DELETE, channel, 0);
+    suite_again();
+    const tf_position moved = position_at(&first.key);
+    ck_assert(moved.last.seq == 7 && moved.last.hash == 0xf0000000000000a7u && moved.next == 8);
+    const tf_push_totals totals = tf_positions_totals(suite_it.table->positions(suite_it.ctx), &first.key.sender);
+    ck_assert(totals.positions == 1 && totals.lost == 2 && totals.expired == 3);
+    tf_store_op drop = {.kind = TF_STORE_POSITION, .position.key = first.key, .expected = tf_position_stamp(&moved)};
+    suite_submit_all(&drop, 1);
+    suite_again();
+    ck_assert_uint_eq(position_at(&first.key).generation, 0);
+    suite_end();
+}
+END_TEST
+
 const TTest *const *suite_tests_keep(void)
 {
-    static const TTest *tests[14];
+    static const TTest *tests[15];
     const TTest *const filled[] = {
         store_trimmed_messages_are_gone_and_keep_their_keys,
         store_trim_never_goes_back,
@@ -342,6 +382,7 @@ const TTest *const *suite_tests_keep(void)
         store_time_finds_the_first_kept_message_not_older,
         store_messages_of_one_time_are_found_from_the_first,
         store_bytes_find_the_newest_messages_that_fit,
+        store_position_moves_with_its_messages_and_outlives_the_channel,
         /* The last three do not apply to a shared store. */
         store_keeps_the_last_timeline,
         n8_gaps_of_any_length_keep_their_neighbours,

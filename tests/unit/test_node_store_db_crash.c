@@ -79,6 +79,10 @@ static tf_err apply_ops(uint64_t i, made *messages)
         err = apply_one(&lsn, err,
                         &(tf_store_op){.kind = TF_STORE_FORGET, .channel = 2, .time_ms = WORLD_TIME + (int64_t)i / 8});
     }
+    if (i % 2 == 1 && i >= 3) { /* the first one migrates the file */
+        const tf_position position = {.key = {tf_sender_of("car1", NULL), 1}, .generation = i};
+        err = apply_one(&lsn, err, &(tf_store_op){.kind = TF_STORE_POSITION, .position = position});
+    }
     lsn = i * OPS_A_BATCH - 1;
     const tf_store_cursor c = {.channel = 1, .name = tf_slice_str("c"), .next = i, .moved_ms = 1};
     return apply_one(&lsn, err, &(tf_store_op){.kind = TF_STORE_CURSOR, .channel = 1, .cursor = c});
@@ -123,6 +127,9 @@ static tf_err apply_rest(void)
 /* The state must be the one after so many batches, in every part. */
 static void expect_state(uint64_t batches)
 {
+    tf_position pushed = {0};
+    ck_assert_int_eq(tf_db_position_next(db, &(uint64_t){0}, &pushed), batches >= 3 ? TF_OK : TF_ERR_CLOSED);
+    ck_assert_uint_eq(pushed.generation, batches >= 3 ? (batches - 1) | 1u : 0);
     uint64_t position = 0;
     tf_store_channel c;
     tf_store_cursor cursor;

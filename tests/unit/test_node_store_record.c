@@ -83,6 +83,7 @@ static void check_op(const tf_store_op *a, const tf_store_op *b)
     ck_assert_uint_eq(a->cursor.next, b->cursor.next);
     ck_assert_int_eq(a->cursor.moved_ms, b->cursor.moved_ms);
     ck_assert_int_eq(a->outcome, b->outcome);
+    ck_assert_mem_eq(&a->position, &b->position, sizeof(a->position));
 }
 
 /* One of each kind, at both ends of what its fields can be. */
@@ -101,6 +102,11 @@ static size_t all_ops(tf_store_op *ops)
     ops[n++] = append_of(TF_CLIENT_ID_MAX, 63, 64);
     ops[n++] = append_of(TF_CLIENT_ID_MAX, 64, 16384);
     ops[n++] = extreme_append();
+    const tf_position_key key = {tf_sender_of("a-name-of-forty-characters-0123456789012", NULL), UINT64_MAX};
+    ops[n] = append_of(TF_CLIENT_ID_MAX, 1, 1);
+    ops[n++].position.key = key;
+    ops[n++] =
+        (tf_store_op){.kind = TF_STORE_POSITION, .position = {.key = key, .generation = 1, .lost_ms = UINT64_MAX}};
     ops[n++] = (tf_store_op){.kind = TF_STORE_CLOSE, .channel = 64};
     ops[n++] = (tf_store_op){.kind = TF_STORE_TRIM, .channel = 16384, .seq = 1};
     ops[n++] = (tf_store_op){.kind = TF_STORE_TRIM, .channel = 1, .seq = NUMBER_MAX};

@@ -6,9 +6,9 @@
 
 typedef struct tf_pg_health {
     tf_log *log;
-    uint64_t findings; /* of the last check, a bit each */
-    uint64_t backend;  /* the process that serves the writer */
-    uint64_t started;  /* the start time of its server */
+    uint64_t findings;     /* of the last check, a bit each */
+    uint64_t backend;      /* the process that serves the writer */
+    uint64_t started;      /* the start time of its server */
     unsigned older_relays; /* unless 0, so many further checks must find no older relay */
     bool is_pooled;
 } tf_pg_health;

@@ -173,7 +173,9 @@ static void account_for_push(fleet *f, message *m, newer after)
             (m->stored_in == 0 && f->vehicles[m->vehicle].role != MEMBER)) {
             return;
         }
-        if (m->stored_in == 0 && m->held_in != f->audits && HAS(setup, SHORT_QUEUES) && after.count > SHORT_QUEUE) {
+        const bool may_be_trimmed = (HAS(setup, SHORT_QUEUES) && after.count > SHORT_QUEUE) ||
+                                    (HAS(setup, SMALL_CARDS) && m->is_before_restore); /* by delete_sent */
+        if (m->stored_in == 0 && m->held_in != f->audits && may_be_trimmed) {
             f->losses[m->name]++;
         } else {
             report(f, NOT_STORED, BIT(AT_DEPOT), m);
