@@ -128,10 +128,19 @@ static bool put_mirrors(struct evbuffer *out, const tf_node *node)
     return PUT_ALL(out, rows);
 }
 
-/* Alerts compare these with their earlier values, so they have no sample while the relay cannot know them. */
-static bool put_fleet_faults(struct evbuffer *out, const tf_fleet *fleet)
+/* The same on every relay of a store. Alerts compare them with their earlier values, so they have
+ * no sample while the relay cannot know them. */
+static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
 {
     const series rows[] = {
+        {"twofold_fleet_all_peers{state=\"up\"}", "Enrolled peers, by their state on any relay.",
+         fleet->states[TF_FLEET_UP]},
+        {"twofold_fleet_all_peers{state=\"degraded\"}", NULL, fleet->states[TF_FLEET_DEGRADED]},
+        {"twofold_fleet_all_peers{state=\"stalled\"}", NULL, fleet->states[TF_FLEET_STALLED]},
+        {"twofold_fleet_all_peers{state=\"down\"}", NULL, fleet->states[TF_FLEET_DOWN]},
+        {"twofold_fleet_all_peers{state=\"offline\"}", NULL, fleet->states[TF_FLEET_OFFLINE]},
+        {"twofold_fleet_all_backlog_messages", "Messages that enrolled peers last reported as unsent, to any relay.",
+         fleet->backlog},
         {"twofold_fleet_connected_peers", "Enrolled peers with a working session on any relay.", fleet->connected},
         {"twofold_fleet_missing_peers", "Enrolled peers that left without closing their session.", fleet->missing},
         {"twofold_fleet_full_peers", "Enrolled peers that last reported a full store.",
@@ -148,7 +157,8 @@ static bool put_fleet_faults(struct evbuffer *out, const tf_fleet *fleet)
         fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;
     bool ok = true;
     for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
-        ok = is_known ? put_all(out, &rows[i], 1) : tf_metrics_head(out, rows[i].name, rows[i].help);
+        ok = is_known ? put_all(out, &rows[i], 1)
+                      : rows[i].help == NULL || tf_metrics_head(out, rows[i].name, rows[i].help);
     }
     return ok;
 }
@@ -158,17 +168,17 @@ static bool put_fleet(struct evbuffer *out, const tf_monitor *monitor, const tf_
     tf_fleet fleet;
     tf_err err = tf_monitor_fleet(monitor, survey, NULL, NULL, &fleet);
     const series rows[] = {
-        {"twofold_fleet_peers{state=\"up\"}", "Enrolled peers, by their state in the whole store.",
-         fleet.states[TF_FLEET_UP]},
-        {"twofold_fleet_peers{state=\"degraded\"}", NULL, fleet.states[TF_FLEET_DEGRADED]},
-        {"twofold_fleet_peers{state=\"stalled\"}", NULL, fleet.states[TF_FLEET_STALLED]},
-        {"twofold_fleet_peers{state=\"down\"}", NULL, fleet.states[TF_FLEET_DOWN]},
-        {"twofold_fleet_peers{state=\"offline\"}", NULL, fleet.states[TF_FLEET_OFFLINE]},
-        {"twofold_fleet_backlog_messages", "Messages that enrolled peers last reported as unsent.", fleet.backlog},
+        {"twofold_fleet_peers{state=\"up\"}", "Enrolled peers, by their state on this relay.",
+         fleet.states_here[TF_FLEET_UP]},
+        {"twofold_fleet_peers{state=\"degraded\"}", NULL, fleet.states_here[TF_FLEET_DEGRADED]},
+        {"twofold_fleet_peers{state=\"stalled\"}", NULL, fleet.states_here[TF_FLEET_STALLED]},
+        {"twofold_fleet_peers{state=\"down\"}", NULL, fleet.states_here[TF_FLEET_DOWN]},
+        {"twofold_fleet_peers{state=\"offline\"}", NULL, fleet.states_here[TF_FLEET_OFFLINE]},
+        {"twofold_fleet_backlog_messages", "Messages that enrolled peers last reported as unsent.", fleet.backlog_here},
         {"twofold_fleet_invitations", "Open invitations.", fleet.invitations},
         {"twofold_fleet_registry_ok", "Whether the list of enrolled peers is up to date.", fleet.problem == NULL},
     };
-    bool ok = err == TF_OK && PUT_ALL(out, rows) && put_fleet_faults(out, &fleet);
+    bool ok = err == TF_OK && PUT_ALL(out, rows) && put_whole_fleet(out, &fleet);
     tf_fleet_clear(&fleet);
     return ok;
 }

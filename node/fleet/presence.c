@@ -214,6 +214,7 @@ void tf_presence_find_peer(const tf_rows *rows, const tf_node_id *key, tf_presen
     for (size_t i = 0; i < out->session_count; i++) {
         read_session(&r, &out->sessions[i]);
     }
+    out->last_run = tf_rd_left(&r) > 0 ? tf_rd_u64(&r) : 0;
     if (!tf_rd_ok(&r)) {
         *out = (tf_presence_peer){0};
     }
@@ -281,6 +282,9 @@ void tf_presence_merge(tf_presence_peer *peer, const tf_presence_note *note, int
     }
     tf_presence_merge_facts(&peer->facts, &note->facts, now_ms);
     peer->noted_ms = now_ms;
+    if (peer->facts.heard_ms == note->facts.heard_ms) {
+        peer->last_run = note->session.run;
+    }
 }
 
 uint64_t tf_presence_digest(const tf_presence_note *note)
@@ -413,6 +417,7 @@ static bool apply_note(tf_rows *rows, tf_reader *r, const tf_presence_relay *wri
     for (size_t i = 0; i < peer.session_count; i++) {
         write_session(&w, &peer.sessions[i]);
     }
+    tf_wr_u64(&w, peer.last_run);
     TF_ASSERT(tf_wr_ok(&w));
     tf_rows_put(rows, row_key(TF_PRESENCE_PEER, &note.key, &room), tf_slice_of(value, tf_wr_len(&w)));
     if (note.session.state > TF_PRESENCE_DOWN) {

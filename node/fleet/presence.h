@@ -83,7 +83,8 @@ typedef struct tf_presence_note {
 /* What all relays know of a key. */
 typedef struct tf_presence_peer {
     tf_presence_facts facts;
-    int64_t noted_ms; /* 0: nothing is known */
+    int64_t noted_ms;  /* 0: nothing is known */
+    uint64_t last_run; /* that has heard from it last */
     size_t session_count;
     tf_presence_session sessions[TF_PRESENCE_SESSIONS_MAX];
 } tf_presence_peer;

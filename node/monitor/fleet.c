@@ -143,38 +143,48 @@ static void choose_session(const tf_fleet *fleet, const tf_presence_peer *peer, 
     }
 }
 
-static tf_fleet_row make_row(const tf_sightings *s, const tf_fleet *fleet, const tf_registry_peer *enrolled)
+static tf_fleet_state state_of(const tf_presence_session *session, const tf_presence_facts *facts)
 {
-    tf_presence_peer peer;
-    tf_presence_node_find_peer(s->presence, &enrolled->key, &peer);
+    if (session == NULL || session->state == TF_PRESENCE_ENDED) {
+        return TF_FLEET_OFFLINE;
+    }
+    if (session->state == TF_PRESENCE_DOWN) {
+        return TF_FLEET_DOWN;
+    }
+    if (session->has_bridges && facts->report.stalled > 0) {
+        return TF_FLEET_STALLED;
+    }
+    return session->state == TF_PRESENCE_UP ? TF_FLEET_UP : TF_FLEET_DEGRADED;
+}
+
+static tf_fleet_row make_row(const tf_sightings *s, const tf_fleet *fleet, const tf_registry_peer *enrolled,
+                             const tf_presence_peer *peer)
+{
     const tf_push_totals pushes = tf_hub_push_totals(tf_node_inspect(s->node).hub, &enrolled->key);
     tf_fleet_row row = {.id = enrolled->key,
-                        .facts = peer.facts,
+                        .facts = peer->facts,
                         .seen_ms = enrolled->seen_ms,
                         .lost = pushes.lost < LOST_MAX ? pushes.lost : LOST_MAX,
                         .has_lost_recently = is_recent(fleet, pushes.lost_ms, DAY_MS),
-                        .has_key_conflict = is_recent(fleet, peer.facts.conflict_ms, CONFLICT_SHOWN_MS) ||
+                        .has_key_conflict = is_recent(fleet, peer->facts.conflict_ms, CONFLICT_SHOWN_MS) ||
                                             is_recent(fleet, pushes.conflict_ms, DAY_MS)};
     memcpy(row.name, enrolled->name, sizeof(row.name));
-    choose_session(fleet, &peer, &row);
+    choose_session(fleet, peer, &row);
+    row.state = state_of(&row.session, &row.facts);
     if (row.session.state > TF_PRESENCE_DOWN) {
-        row.state = row.session.state == TF_PRESENCE_UP ? TF_FLEET_UP : TF_FLEET_DEGRADED;
         row.seen_ms = fleet->now_ms;
         if (!row.session.has_bridges) {
-            row.facts = (tf_presence_facts){.clock_s = peer.facts.clock_s};
-        } else if (row.facts.report.stalled > 0) {
-            row.state = TF_FLEET_STALLED;
+            row.facts = (tf_presence_facts){.clock_s = peer->facts.clock_s};
         }
         return row;
     }
-    row.state = row.relay != NULL ? TF_FLEET_DOWN : TF_FLEET_OFFLINE;
-    if (enrolled->seen_ms <= peer.noted_ms + SIGHTING_DELAY_MS) {
-        row.seen_ms = peer.facts.heard_ms;
-    } else if (peer.session_count == 0) { /* its last session was on a relay of release 0.3 */
+    if (enrolled->seen_ms <= peer->noted_ms + SIGHTING_DELAY_MS) {
+        row.seen_ms = peer->facts.heard_ms;
+    } else if (peer->session_count == 0) { /* its last session was on a relay of release 0.3 */
         row.facts = (tf_presence_facts){0};
         return row;
     }
-    row.is_missing = !peer.facts.has_left;
+    row.is_missing = !peer->facts.has_left;
     return row;
 }
 
@@ -238,16 +248,23 @@ static uint64_t count_invitations(const tf_rows *rows, int64_t now_ms)
 
 static tf_err list_peers(const tf_sightings *s, tf_fleet_select *select, const void *ctx, tf_fleet *out)
 {
+    const uint64_t run = tf_presence_node_self(s->presence)->run;
     tf_waiting waiting;
     tf_registry_peer peer;
     tf_err err = tf_waiting_count(&waiting, s->node);
     for (const tf_row *at = NULL;
          err == TF_OK && tf_registry_next_peer(tf_registry_node_rows(s->registry), &at, &peer);) {
         tf_registry_node_freshen(s->registry, &peer);
-        tf_fleet_row row = make_row(s, out, &peer);
+        tf_presence_peer shared;
+        tf_presence_node_find_peer(s->presence, &peer.key, &shared);
+        tf_fleet_row row = make_row(s, out, &peer, &shared);
         row.waiting = tf_waiting_for(&waiting, &peer.key);
         row.rank = rank(&row);
         count_row(out, &row);
+        out->states_here[state_of(tf_presence_session_of(&shared, run), &shared.facts)]++;
+        if ((row.relay != NULL ? row.session.run : shared.last_run) == run) {
+            out->backlog_here += row.facts.report.backlog;
+        }
         if (select != NULL && select(ctx, &peer, row.state)) {
             out->rows[out->row_count++] = row;
         }

@@ -46,6 +46,8 @@ typedef struct tf_fleet_row {
 typedef struct tf_fleet {
     uint64_t enrolled;
     uint64_t states[TF_FLEET_STATES];
+    uint64_t states_here[TF_FLEET_STATES]; /* by the sessions on this relay alone */
+    uint64_t backlog_here;                 /* of the peers whose last contact was with this relay */
     uint64_t stores[TF_REPORTED_STORES];
     uint64_t connected;
     uint64_t missing;

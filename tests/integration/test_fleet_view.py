@@ -21,6 +21,11 @@ def check_troubled_vehicles_show_on_every_relay(fleet):
         for words in "full: up, store full", "two nodes use this key", "parked: offline, backlog 0, 2 waiting":
             assert words in text, text
 
+    def sum_of_relays(*names):
+        return [sum(relay.metrics()["fleet_" + name] for relay in fleet.relays) for name in names]
+    fleet.wait_metrics(**{"all_peers{state=stalled}": 1, "all_backlog_messages": 3})
+    assert sum_of_relays("peers{state=stalled}", "backlog_messages") == [1, 3]
+
     machine.channel(fleet.world, cars["full"], "delete", "up/img").ends(lib.OK)
     fleet.wait_row("full", store="ok")
     cars["parked"].start()
@@ -28,6 +33,8 @@ def check_troubled_vehicles_show_on_every_relay(fleet):
     cars["stalled"].stop()
     cars["parked"].relay.kill()
     fleet.wait_metrics(missing_peers=1)
+    fleet.wait_row("stalled", state="offline")
+    assert sum_of_relays("peers{state=stalled}", "backlog_messages") == [0, 3]
     for relay in fleet.relays:
         relay.stop().start()
     assert "forbidden" in fleet.wait_row("stalled", state="offline", backlog=3, stalled=True)["stall_reason"]
@@ -145,6 +152,20 @@ def test_relay_and_vehicle_of_release_0_3_stay_in_service(world, start):
     car.expect("unlock")
     assert fleet.last.status()["ready"] and fleet.last.fleet()["states"]["up"] == 1
     assert f"relay {fleet.last.address}: runs an older release" in fleet.first.text()
+
+
+def test_full_disk_shows_until_there_is_room(world):
+    fleet = Fleet(world)
+    with machine.small_disk(world, "8m"):
+        car = Vehicle(world, "disk/car1", name="car1", ticket=fleet.first.ticket("car1")).start()
+        car.pub("up/img", 1).succeeds()
+        fleet.wait_row("car1", store="ok")
+        machine.fill_disk(world)
+        refused = car.pub("up/img", 1000, "--size", "20000")
+        fleet.wait_row("car1", store="full")
+        refused.kill()
+        pathlib.Path(world.path("disk/filler")).unlink()
+        fleet.wait_row("car1", store="ok")
 
 
 def test_status_of_a_large_fleet_is_a_summary_with_the_worst_rows(world):
