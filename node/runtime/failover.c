@@ -113,11 +113,18 @@ static tf_dial_view view_of(const alternative *relay)
         .now = now, .rand = relay->peer->node->rand, .in_use = !relay->refused && !relay->reported && !is_long_outage};
 }
 
+/* A node that every relay refuses, such as a clone, must not pay for the handshakes several times over. */
+static tf_time shared_cap(const tf_failover *f, tf_time cap)
+{
+    const bool current_refuses = f->peer->failure.cause == TF_WAIT_REFUSED;
+    return current_refuses ? TF_COSTLY_PAUSE_MAX : tf_time_min(cap * (f->count - 1), TF_COSTLY_PAUSE_MAX);
+}
+
 void tf_failover_back_off(tf_failover *f, const tf_candidate *candidate, tf_time cap)
 {
     alternative *relay = relay_of(f, candidate);
     tf_dial_view view = view_of(relay);
-    tf_dial_refused(&relay->policy, &view, cap);
+    tf_dial_refused(&relay->policy, &view, shared_cap(f, cap));
     relay->paused_until = relay->policy.dialling ? 0 : relay->policy.at;
 }
 
