@@ -15,6 +15,7 @@
 #include "node/rpc/peer_clock.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
+#include "node/runtime/own_keys.h"
 #include "node/sys/edge_mem.h"
 #include "proto/wire.h"
 
@@ -127,7 +128,7 @@ static lease *lease_of(tf_mqtt_leases *leases, const char *name)
 
 static tf_slice own_id(const tf_mqtt_leases *leases)
 {
-    return tf_slice_of(leases->view.id.bytes, TF_NODE_ID_LEN);
+    return tf_slice_of(tf_node_first_id(leases->node)->bytes, TF_NODE_ID_LEN);
 }
 
 static void ask(tf_mqtt_leases *leases, lease *l, tf_slice holder, tf_time now)
