@@ -288,7 +288,7 @@ tf_err tf_table_read(tf_table *table, const tf_table_message *message, uint32_t 
         load(table, &found);
     } else if (found.type == REQUEST) {
         tf_rows *rows = table->loading != NULL ? table->loading : table->rows;
-        *outcome = table->config.rules.apply(rows, found.rest, message->time_ms - message->held_ms);
+        *outcome = table->config.rules.apply(rows, found.rest, message->time_ms);
         table->request_bytes += message->body.len + MESSAGE_COST;
         if (table->config.rules.needs_snapshot != NULL && table->config.rules.needs_snapshot(found.rest, *outcome)) {
             table->owed_seq = message->seq;

@@ -49,10 +49,9 @@ typedef struct tf_table_log {
 
 typedef struct tf_table_message {
     uint64_t seq;
-    uint64_t epoch; /* of the log when the message was stored */
-    int64_t time_ms;
+    uint64_t epoch;  /* of the log when the message was stored */
+    int64_t time_ms; /* tf_stored_clock */
     tf_slice body;
-    int64_t held_ms; /* how far that timestamp was ahead of the clock */
 } tf_table_message;
 
 typedef struct tf_table_trim {

@@ -73,6 +73,7 @@ struct tf_table_node {
     size_t creating; /* queued requests that create the channel */
     tf_table_trim trim;
     tf_time trim_at;
+    int64_t held_ms;   /* how far the last timestamp was ahead of the clock */
     uint64_t owed_seq; /* the last that the table has named */
     tf_time force_at;  /* no snapshot is forced earlier */
 };
@@ -235,10 +236,10 @@ static tf_err activity(tf_port *port, tf_subscription *subscription, tf_port_del
     (void)subscription;
     tf_table_node *t = tf_port_owner(port);
     const tf_activity *a = &delivery->activity;
-    tf_table_message message = {.seq = a->seq, .time_ms = (int64_t)a->timestamp_ms, .body = a->body};
+    tf_table_message message = {.seq = a->seq, .time_ms = delivery->clock_ms, .body = a->body};
     uint64_t seq = 0;
     uint32_t outcome = 0;
-    message.held_ms = message.time_ms - delivery->clock_ms;
+    t->held_ms = (int64_t)a->timestamp_ms - delivery->clock_ms;
     *cost = 1;
     wake(port);
     if (!is_in_step(t) || a->seq != t->reads_at || !tf_client_id_split(a->id, &message.epoch, &seq)) {
@@ -399,6 +400,7 @@ static void write_log(tf_table_node *t, tf_time now)
         send_record(t, r->number, tf_table_wrap(tf_slice_of(r->bytes, r->len), room));
     }
     if (t->trim_at == TF_NEVER && tf_table_take_trim(t->table, &t->trim)) {
+        t->trim.time_ms += t->held_ms; /* keys go by timestamps */
         t->trim_at = now + (tf_hub_is_shared(t->view.hub) ? TRIM_DELAY : 0);
     }
     if (now >= t->trim_at) {
