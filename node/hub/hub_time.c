@@ -332,3 +332,37 @@ int64_t tf_hub_messages_floor(const tf_hub *hub, const tf_store_channel *stored,
     (void)tf_timeline_first(stored->timeline, &first);
     return later(tf_hub_keys_floor(hub, stored, steady_ms), earlier(steady_ms, first.timestamp_ms));
 }
+
+tf_age_search tf_hub_age_search(const tf_hub *hub, const tf_store_channel *stored, uint64_t age_ms)
+{
+    const bool is_needed = hub->sharing != NULL && age_ms != 0 &&
+                           stored->timestamp_ms > tf_hub_store_time(hub, hub->wall_ms) + TF_CLOCK_STEP_MS;
+    return (tf_age_search){tf_hub_ago(hub, age_ms), stored->first, is_needed ? stored->head + 1 : stored->first};
+}
+
+/* A message with the channel's timestamp and no reading may have any age, since release 0.3 records none. */
+static bool was_stored_by(const tf_hub *hub, const tf_store_channel *stored, const tf_stored *message,
+                          int64_t steady_ms)
+{
+    const int64_t reading_ms = tf_stored_clock(message);
+    const tf_clock_moment then = tf_clock_history_find(&hub->clock->history, reading_ms, hub->clock->time.steady_ms);
+    return reading_ms != stored->timestamp_ms && reading_ms - then.skew_ms + TF_CLOCK_STEP_MS < steady_ms;
+}
+
+uint64_t tf_hub_find_younger(const tf_hub *hub, const tf_store_channel *stored, tf_age_search *search)
+{
+    while (search->low < search->high && search->high <= stored->head + 1) {
+        const uint64_t seq = search->low + (search->high - search->low) / 2;
+        tf_stored message;
+        const tf_store_presence presence = hub->store.table->read(hub->store.ctx, stored->number, seq, &message);
+        if (presence == TF_STORE_LATER) {
+            return TF_STORE_SEQ_LATER;
+        }
+        if (presence == TF_STORE_HERE && was_stored_by(hub, stored, &message, search->steady_ms)) {
+            search->low = seq + 1;
+        } else {
+            search->high = seq;
+        }
+    }
+    return search->low;
+}

@@ -50,4 +50,16 @@ int64_t tf_hub_ago(const tf_hub *hub, uint64_t age_ms);
 int64_t tf_hub_keys_floor(const tf_hub *hub, const tf_store_channel *stored, int64_t steady_ms);
 int64_t tf_hub_messages_floor(const tf_hub *hub, const tf_store_channel *stored, int64_t steady_ms);
 
+typedef struct tf_age_search {
+    int64_t steady_ms;
+    uint64_t low;
+    uint64_t high;
+} tf_age_search;
+
+/* A shared store has no timelines, so only the messages tell their ages while a channel's timestamp is ahead of the
+ * clock. The search is empty in any other case, and for an age of 0. */
+tf_age_search tf_hub_age_search(const tf_hub *hub, const tf_store_channel *stored, uint64_t age_ms);
+/* The first seq that may be younger than that age. TF_STORE_SEQ_LATER: the store is reading; call it again. */
+uint64_t tf_hub_find_younger(const tf_hub *hub, const tf_store_channel *stored, tf_age_search *search);
+
 #endif

@@ -41,14 +41,20 @@ class Host(bridged.Relay):
 
     def set_clock(self, error):
         self.clock.stepped_s = error
+        self.update_database(0)
+
+    def update_database(self, ahead):
         if self.database:
-            set_database_clock(self.database, error + self.clock.passed_s)
+            set_database_clock(self.database, self.clock.stepped_s + self.clock.passed_s + ahead)
         if self.relay.is_running():
-            until(lambda: self.run("channel ls").wait() == lib.OK)  # it has read the database's clock
+            until(lambda: self.run("channel ls").wait() == lib.OK)  # it has read the clocks
 
     def elapse(self, seconds):
+        """The database goes first, or its clock would seem to have stood still."""
+        self.update_database(seconds)
         self.clock.passed_s += seconds
-        self.set_clock(self.clock.stepped_s)
+        self.update_database(0)
+        await_tables(self.database)
 
     def run(self, command, *arguments):
         return self.world.twofold(*command.split(), "-i", self.world.key("pub"), self.relay.uri, *arguments,
@@ -265,6 +271,18 @@ def test_step_of_the_database_clock_trims_nothing(world, start):
     relay.set_clock(3 * HOUR)
     relay.elapse(HOUR // 2)
     assert until(lambda: machine.info(world, relay.relay)["first"], lambda first: first > 1) == 2
+
+
+@on_both_stores
+def test_retention_continues_after_the_clock_was_ahead(world, database):
+    relay = Host(world, "relay", OPEN + '\n[channel "*"]\nmax_age = 1h\n', database)
+    for error in YEAR, 0:
+        relay.set_clock(error)
+        relay.pub("c", "old")
+    relay.elapse(HOUR * 3 // 4)
+    relay.pub("c", "young")
+    relay.elapse(HOUR // 2)
+    assert until(lambda: machine.info(world, relay.relay)["first"], lambda first: first > 1) == 3
 
 
 @postgres.with_servers
