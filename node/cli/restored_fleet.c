@@ -17,11 +17,8 @@ static tf_err read_block(tf_table *table, tf_db *db, const tf_store_channel *cha
         return tf_table_skip(table, (gap.last < channel->head ? gap.last : channel->head) + 1);
     }
     while (err == TF_OK && tf_db_block_message(block, tf_table_position(table), &stored)) {
-        const tf_table_message message = {.seq = stored.seq,
-                                          .epoch = stored.epoch,
-                                          .time_ms = stored.timestamp_ms,
-                                          .body = stored.body,
-                                          .held_ms = stored.timestamp_ms - tf_stored_clock(&stored)};
+        const tf_table_message message = {
+            .seq = stored.seq, .epoch = stored.epoch, .time_ms = tf_stored_clock(&stored), .body = stored.body};
         if (tf_table_read(table, &message, &outcome) == TF_ERR_NOMEM) {
             err = TF_ERR_NOMEM;
         }

@@ -36,6 +36,7 @@ typedef struct tf_hub_retention {
     uint64_t waits_for; /* the channel's number; 0: it does not wait */
     int64_t floor_ms;
     uint64_t by_bytes;
+    tf_age_search by_age;
     tf_hub_quota quota;
     tf_trim_hold *hold;
     void *hold_ctx;
@@ -188,6 +189,11 @@ static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const 
         bool ages = keeps->max_age_ms != 0 && count > 0;
         walk->floor_ms = ages ? tf_hub_messages_floor(hub, stored, tf_hub_ago(hub, keeps->max_age_ms)) : 0;
         walk->by_bytes = keeps->max_bytes != 0 && stored->bytes > keeps->max_bytes ? TF_STORE_SEQ_LATER : first;
+        walk->by_age = tf_hub_age_search(hub, stored, keeps->max_age_ms);
+    }
+    const uint64_t younger = tf_hub_find_younger(hub, stored, &walk->by_age);
+    if (younger == TF_STORE_SEQ_LATER) {
+        return TF_STORE_SEQ_LATER;
     }
     if (walk->by_bytes == TF_STORE_SEQ_LATER) {
         walk->by_bytes = store->table->find_bytes(store->ctx, stored->number, keeps->max_bytes);
@@ -197,6 +203,9 @@ static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const 
     }
     if (walk->by_bytes == TF_STORE_SEQ_LATER || first == TF_STORE_SEQ_LATER) {
         return TF_STORE_SEQ_LATER;
+    }
+    if (younger > first && younger <= stored->head + 1) {
+        first = younger;
     }
     if (keeps->max_count != 0 && stored->head + 1 - first > keeps->max_count) {
         first = stored->head + 1 - keeps->max_count;
