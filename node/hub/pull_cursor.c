@@ -14,7 +14,7 @@ bool tf_cursor_is_of_pull(tf_slice name)
     }
     const uint8_t *target = name.data + name.len - TARGET_LEN;
     for (size_t i = 1; i < TARGET_LEN; i++) {
-        if (memchr("0123456789abcdef", target[i], 16) == NULL) {
+        if ((target[i] < '0' || target[i] > '9') && (target[i] < 'a' || target[i] > 'f')) {
             return false;
         }
     }
