@@ -9,7 +9,7 @@ typedef struct tf_hub_room {
     tf_refusal refusal;    /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */
     uint64_t refused_from; /* smaller sizes are expected to fit */
     uint64_t last_refused;
-    bool is_wanted;        /* a refused size was asked for since the last test began: */
+    bool is_wanted; /* a refused size was asked for since the last test began: */
     uint64_t least_wanted;
     uint64_t most_wanted;
     bool is_testing;
