@@ -82,7 +82,7 @@ void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *
 {
     cc->pace_at = tf_time_max(cc->pace_at, tf_link_policer_sent(&cc->policer, now, bytes));
     if (cc->in_flight >= cc->window / 4 * 3) {
-        cc->limited = true; /* the budget holds a backlog back before the window is quite full */
+        cc->filled_at = now; /* the budget holds a backlog back before the window is quite full */
     }
     cc->full_queue = tf_time_max(cc->full_queue, queue_delay(rtt));
     if (tf_link_congestion_is_noisy(cc, now) && queue_delay(rtt) < SHORT_QUEUE_MAX &&
@@ -126,7 +126,7 @@ void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t by
 {
     tf_link_congestion_gone(cc, bytes);
     cc->round_acked += bytes;
-    if (!cc->limited || sent_at <= cc->recovery) {
+    if ((!cc->limited && sent_at > cc->filled_at) || sent_at <= cc->recovery) {
         return;
     }
     if (cc->window < cc->threshold) {
@@ -165,7 +165,7 @@ void tf_link_congestion_lost(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     cc->before_threshold = cc->threshold;
     bool congested = is_congested(cc, rtt);
     note_loss(cc, now, congested);
-    size_t window = congested ? cc->window * 7 / 10 : cc->window * 9 / 10;
+    size_t window = congested || cc->policer.loss >= NOISE_LOSS_MAX ? cc->window * 7 / 10 : cc->window * 9 / 10;
     size_t least = congested && now >= cc->reorders_until ? WINDOW_MIN : WINDOW_NOISY;
     if (window < least) {
         window = cc->window < least ? cc->window : least;

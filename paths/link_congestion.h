@@ -21,6 +21,7 @@ typedef struct tf_link_congestion {
     size_t before_window;    /* it was no loss, and the window is as it was before the answer, */
     size_t before_threshold; /* and this, too */
     bool limited;            /* the window, not the sender, was the bound since the last ack */
+    tf_time filled_at;       /* by a backlog; all earlier packets grow the window, however many one ack covers */
     tf_time pace_at;         /* the next packet may go then */
     size_t beside;           /* our bytes that the stream has on the same path */
     tf_time reorders_until;  /* packets keep coming too late for loss detection, so a loss is doubtful */

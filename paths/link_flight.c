@@ -22,7 +22,7 @@
 #define FAST_BASE (2 * TF_MS)
 #define FAST_WINDOW ((size_t)128 * 1024)
 #define RATE_PERIOD 5u               /* target delays; the maximum rate covers one or two periods */
-#define QUEUE_MAX (150 * TF_MS)      /* that the maximum rate may cause while the path is slower */
+#define QUEUE_MAX (120 * TF_MS)      /* that the maximum rate may cause while the path is slower */
 #define OUTAGE (100 * TF_MS)         /* beyond the target: the rest of a longer gap says nothing about the rate */
 #define UNREPORTED_MAX (300 * TF_MS) /* if the path has failed instead, this much more waits in its queue */
 #define OVERSHOOT_MAX (100 * TF_MS)  /* that whole pieces add to the target; a longer time may be a rival's doing */

@@ -5,8 +5,9 @@
 #define INTERVAL_ROUNDS 4u
 #define INTERVAL_BYTES (UINT64_C(64) * TF_PACKET_BASE) /* enough to estimate a loss rate, */
 #define INTERVAL_LOST (UINT64_C(12) * TF_PACKET_BASE)  /* and so is this */
-#define HEAVY_LOSS 60u /* of 1000; a random loss of 2% rarely reaches it in an interval */
-#define TRIALS 4u      /* lossy intervals, of which at least two had a limit */
+#define HEAVY_LOSS 60u    /* of 1000; a random loss of 2% rarely reaches it in an interval */
+#define LOSS_COUNTED 150u /* at most, so that an outage is soon forgotten */
+#define TRIALS 4u         /* lossy intervals, of which at least two had a limit */
 #define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
 #define GROWTH_PARTS 64u
 #define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
@@ -84,8 +85,7 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     } else {
         speed_up(policer, delivered, loss);
     }
-    policer->loss =
-        (uint16_t)((3u * policer->loss + tf_time_min(loss, HEAVY_LOSS)) / 4); /* an outage is soon forgotten */
+    policer->loss = (uint16_t)((3u * policer->loss + tf_time_min(loss, LOSS_COUNTED)) / 4);
     policer->since = now;
     policer->bytes = policer->lost = 0;
 }

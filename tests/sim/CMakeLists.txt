@@ -136,6 +136,7 @@ foreach(control cubic bbr)
     tf_long_sim_case(sim_narrow_${control}_fast ${figures} --delivery ${control} 50M)
 endforeach()
 tf_long_sim_case(sim_narrow_targets sim_narrow --misses matrix deep cubic ^256k ^forward)
+tf_long_sim_case(sim_narrow_rates sim_narrow --misses lte,3g,leo,policer,policer-udp,neighbor)
 tf_long_sim_case(sim_narrow_cost sim_narrow --misses cost,bond,bond-cut-first,bond-cut-second deep cubic)
 tf_long_sim_case(sim_narrow_changes sim_narrow --misses flow,fast-dies,outage,equal,slow-and-fast cubic)
 tf_program(sim_throttle

@@ -40,6 +40,7 @@ static const char *const sample[] = {"matrix sends up 4kB 256k 50ms deep cubic",
                                      "matrix pipe down 1M 600ms deep cubic",
                                      "cost sends up 200B 256k 50ms deep cubic",
                                      "flow udp up 3M 40ms cubic",
+                                     "policer-udp replay down 4kB 1M 50ms shallow cubic",
                                      "metered sends up 4kB 2M 20ms cubic",
                                      "bond-cut-first sends up 4kB 1M 50ms deep cubic",
                                      "download-after replay down 4kB 1M 50ms deep cubic"};
