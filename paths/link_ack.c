@@ -41,7 +41,8 @@ static bool is_usable(const tf_link *link, tf_route route)
 /* Our backlog goes by the stream alone, and little comes back. The next record can carry the acks of both routes. */
 static bool waits_for_record(const tf_link *link)
 {
-    return tf_link_spread_yields(link, TF_ROUTE_DATAGRAM) && tf_link_is_delivering(link, TF_ROUTE_STREAM) &&
+    return tf_link_spread_yields(link, TF_ROUTE_DATAGRAM) &&
+           (link->bond->spread.trusted & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0 &&
            link->bond->now - link->bulk_at >= RESTING_ACK_DELAY;
 }
 
