@@ -196,7 +196,8 @@ TF_MUST_CHECK tf_err tf_node_open(tf_node **out, tf_options_list options);
 /* Changes a limit. Established connections may keep the previous value. */
 TF_MUST_CHECK tf_err tf_node_set(tf_node *node, const char *name, const char *value);
 /* Closes all sessions and frees the node with its handles. It first waits up to 30 s for sends that were queued
- * before an acked one. Other sends that are not acked yet may or may not be stored. */
+ * before an acked one, and for large answers and calls without a result that were overtaken in the same way.
+ * Other sends that are not acked yet may or may not be stored. */
 void tf_node_free(tf_node *node);
 
 /* Starts to dial a URI or a remote's name; NULL stands for $TWOFOLD_URI. The node redials without limit.

@@ -12,8 +12,8 @@
 #define TF_HISTORY_SIZE 4096u
 #define TF_COMPRESSED_HEADER 5u
 
-#define TF_STREAM_NONE 0u           /* each message is compressed alone, if it is large */
-#define TF_STREAM_OPAQUE UINT64_MAX /* never compressed */
+#define TF_STREAM_NONE 0u                  /* each message is compressed alone, if it is large */
+#define TF_STREAM_OPAQUE UINT64_MAX        /* never compressed */
 #define TF_STREAM_BULK (UINT64_C(1) << 63) /* set in a stream to pack a message for the bulk sequence */
 
 /* Both directions of one session. */

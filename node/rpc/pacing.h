@@ -28,12 +28,12 @@ typedef struct tf_prepared {
 /* To be embedded. */
 typedef struct tf_pacing {
     tf_list all;
-    tf_list tails;     /* whose last bytes the bulk sequence has yet to take */
-    tf_list unacked;   /* in the order of the bulk sequence */
-    tf_list ready;     /* and first in their queues */
-    tf_list admitted;  /* before their bytes were acked */
-    size_t main_bytes; /* that prepared messages will add to the main sequence */
-    tf_time grouped_at; /* when acked messages were last made ready */
+    tf_list tails;            /* whose last bytes the bulk sequence has yet to take */
+    tf_list unacked;          /* in the order of the bulk sequence */
+    tf_list ready;            /* and first in their queues */
+    tf_list admitted;         /* before their bytes were acked */
+    size_t main_bytes;        /* that prepared messages will add to the main sequence */
+    tf_time grouped_at;       /* when acked messages were last made ready */
     uint64_t overtaken_until; /* in the main sequence, after the last one-way message that others have passed */
     bool has_overtaken;       /* overtaken_until is set */
     bool admits_overtaken;    /* between tf_pacing_take_ready and tf_pacing_note_flushed */

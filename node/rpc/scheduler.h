@@ -14,12 +14,12 @@ typedef struct tf_scheduler {
     tf_list paused;
     tf_list held;
     tf_transfers transfers;
-    tf_list pool_queues[TF_ALL_POOLS];      /* sources that wait for a reservation */
-    tf_transfer *finishing;                 /* its session message is being written, or waits for the link */
-    uint64_t flushed;                       /* session messages so far */
-    tf_time drained_at;                     /* when a run last began without a backlog */
-    bool has_backlog;                       /* the last run left sources ready */
-    bool is_visited;                        /* set by the dispatcher: a run is about to follow */
+    tf_list pool_queues[TF_ALL_POOLS]; /* sources that wait for a reservation */
+    tf_transfer *finishing;            /* its session message is being written, or waits for the link */
+    uint64_t flushed;                  /* session messages so far */
+    tf_time drained_at;                /* when a run last began without a backlog */
+    bool has_backlog;                  /* the last run left sources ready */
+    bool is_visited;                   /* set by the dispatcher: a run is about to follow */
     bool is_closing;
     bool is_stopped;
     /* The turn in progress */

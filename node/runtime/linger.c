@@ -5,9 +5,9 @@
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer_internal.h"
 
-#define SILENCE_MAX (5 * TF_SECOND) /* between two answers: enough for a few retransmissions or a redial */
+#define SILENCE_MAX (5 * TF_SECOND)  /* between two answers: enough for a few retransmissions or a redial */
 #define REVIEW_INTERVAL (50 * TF_MS) /* a link ack is no event, so it may not end a wait */
-#define SLOW_BYTES_PER_SECOND 8000u /* a large message gets the additional time that it needs at 64 kbit/s */
+#define SLOW_BYTES_PER_SECOND 8000u  /* a large message gets the additional time that it needs at 64 kbit/s */
 
 static tf_client_unanswered count_sendable(const tf_node *node)
 {

@@ -1,4 +1,5 @@
 /* Messages whose bodies go ahead in the bulk sequence. A vehicle has a slow link to a hub, and a depot a fast one. */
+#include "node/mesh/mirror.h"
 #include "proto/mp.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/client_world.h"
@@ -26,7 +27,9 @@ typedef struct program {
     size_t answers[HEARD_MAX];
     size_t answer_count;
     size_t rejections;
-    size_t overloads; /* calls that it has yet to refuse */
+    tf_local unanswered;    /* the result of a call that mentioned an object */
+    size_t calls_at_object; /* call_count when a promise became an object */
+    size_t overloads;       /* calls that it has yet to refuse */
     uint64_t alarms;
     uint64_t last_seq; /* of the bulk channel */
     size_t counts[TF_CLIENT_ROOM + 1];
@@ -55,6 +58,10 @@ static tf_slice body_of(size_t len)
 static void serve(program *p, const tf_app_event *call)
 {
     char size[16] = "";
+    if (call->ref_count > 0) {
+        p->unanswered = call->result;
+        return;
+    }
     if (p->overloads > 0) {
         p->overloads--;
         ck_assert(tf_hub_reject(p->rpc, s.cw.w.now, call->result, tf_slice_str("overloaded"), tf_slice_str("")) ==
@@ -79,6 +86,8 @@ static void hear(program *p, tf_client *client)
         } else if (event.type == TF_APP_SETTLED && event.kind == TF_RESOLUTION_DATA) {
             ck_assert(tf_slice_eq(event.data, body_of(event.data.len)) && p->answer_count < HEARD_MAX);
             p->answers[p->answer_count++] = event.data.len;
+        } else if (event.type == TF_APP_SETTLED && event.kind == TF_RESOLUTION_OBJECT) {
+            p->calls_at_object = p->call_count;
         } else if (event.type == TF_APP_SETTLED) {
             p->rejections++;
         }
@@ -145,6 +154,15 @@ static void ask_root(size_t who, const char *method, const char *name, const tf_
     ck_assert_int_eq(tf_hub_call(s.programs[who].rpc, s.cw.w.now, &send, NULL, &result), TF_OK);
 }
 
+static void make_slow(world_pair *pair)
+{
+    for (size_t direction = UP; direction <= DOWN; direction++) {
+        s.cw.pairs[VEHICLE]->end[direction].blocked = false;
+        pair->end[direction].blocked = true; /* step() moves the bytes */
+        s.senders[direction] = pair->end[direction].conn;
+    }
+}
+
 static void begin(const tf_hub_config *config)
 {
     memset(&s, 0, sizeof(s));
@@ -161,10 +179,7 @@ static void begin(const tf_hub_config *config)
         ck_assert_int_eq(tf_hub_object_new(p->rpc, NULL, &p->object), TF_OK);
         ask_root(who, "publish", who == DEPOT ? "depot" : "vehicle", &(tf_mention){p->object, TF_REF_OBJECT});
     }
-    for (size_t direction = UP; direction <= DOWN; direction++) {
-        s.cw.pairs[VEHICLE]->end[direction].blocked = true; /* step() moves the bytes */
-        s.senders[direction] = s.cw.pairs[VEHICLE]->end[direction].conn;
-    }
+    make_slow(s.cw.pairs[VEHICLE]);
     pass(SECOND);
     ask_root(DEPOT, "lookup", "vehicle", NULL);
     ask_root(VEHICLE, "lookup", "depot", NULL);
@@ -176,6 +191,7 @@ static void end(void)
     pass(SECOND);
     ck_assert_uint_eq(s.cw.server->failures + s.cw.nodes[VEHICLE]->failures, 0);
     ck_assert(!tf_conn_is_transferring(s.senders[UP]) && !tf_conn_is_transferring(s.senders[DOWN]));
+    tf_mirrors_free(s.cw.server->hub);
     cw_end(&s.cw);
 }
 
@@ -324,6 +340,55 @@ START_TEST(sends_whose_bodies_are_ahead_do_not_overtake_a_refused_one)
 }
 END_TEST
 
+static bool serves(const tf_conn *conn)
+{
+    (void)conn;
+    return true;
+}
+
+START_TEST(forwarded_sends_do_not_overtake_a_refused_one)
+{
+    world *w = &s.cw.w;
+    begin(NULL);
+    world_node *home =
+        world_add(w, true, &(tf_hub_config){.rate_bytes = 3 * MEDIUM, .commit_bytes_per_peer = 3 * MEDIUM});
+    tf_home_rule rule = {tf_slice_str("far"), &home->id};
+    ck_assert_int_eq(tf_mirrors_set(s.cw.server->hub, w->now, &rule, 1, serves), TF_OK);
+    w->relay = true;
+    make_slow(world_connect(w, s.cw.server, home, 77));
+    s.programs[DEPOT].bulk = cw_open(&s.cw, DEPOT, "far");
+    publish_backlog(DEPOT);
+    AWAIT(s.programs[DEPOT].counts[TF_CLIENT_ACK] == BACKLOG && store_head(s.cw.server, "far") == BACKLOG);
+    ck_assert_uint_gt(home->hub->rpc.refused[TF_REFUSAL_RATE_LIMITED], 0);
+    for (uint64_t seq = 1; seq <= BACKLOG; seq++) {
+        ck_assert(tf_slice_eq(store_read(home, "far", seq).body, body_of(MEDIUM + seq)));
+    }
+    end();
+}
+END_TEST
+
+START_TEST(call_that_returns_through_a_relay_precedes_the_resolution_of_its_target)
+{
+    program *vehicle = &s.programs[VEHICLE];
+    const program *depot = &s.programs[DEPOT];
+    begin(NULL);
+    tf_router_send send = {.target = vehicle->other,
+                           .method = tf_slice_str("0"),
+                           .refs = &(tf_mention){vehicle->object, TF_REF_OBJECT},
+                           .ref_count = 1,
+                           .want_result = true};
+    ck_assert_int_eq(tf_hub_call(vehicle->rpc, s.cw.w.now, &send, NULL, &vehicle->other), TF_OK);
+    (void)call(VEHICLE, LARGE / 10, 0);
+    pass((size_t)5 * SECOND);
+    tf_answer answer = {
+        .promise = depot->unanswered, .kind = TF_RESOLUTION_OBJECT, .object = {depot->other, TF_REF_OBJECT}};
+    ck_assert_int_eq(tf_hub_resolve(depot->rpc, s.cw.w.now, &answer, 1), TF_OK);
+    AWAIT(vehicle->answer_count == 1);
+    ck_assert_uint_eq(vehicle->calls_at_object, 1);
+    end();
+}
+END_TEST
+
 START_TEST(withdrawn_right_cancels_deliveries_whose_bodies_are_ahead)
 {
     const program *vehicle = &s.programs[VEHICLE];
@@ -399,6 +464,8 @@ int main(void)
         waiting_call_does_not_overtake_one_that_was_refused_as_overloaded,
         waiting_calls_are_flushed_before_a_close,
         sends_whose_bodies_are_ahead_do_not_overtake_a_refused_one,
+        forwarded_sends_do_not_overtake_a_refused_one,
+        call_that_returns_through_a_relay_precedes_the_resolution_of_its_target,
         withdrawn_right_cancels_deliveries_whose_bodies_are_ahead,
         own_ack_that_overtakes_deliveries_leaves_no_hole,
         body_or_join_that_breaks_a_rule_ends_the_connection,
