@@ -14,7 +14,8 @@
 #define FRESH_POOL TF_PRIORITY_COUNT             /* in the bulk sequence, also for bodies that take one turn */
 #define MAIN_LOAD_MIN 4096u                      /* a few small messages never crowd the main sequence */
 #define MAIN_LOAD_MAX 16384u                     /* after a failover, 500 kbit/s resend this in a quarter of a second */
-#define ACTIVITY_FIELDS_MAX 512u                 /* what an activity holds beside its body and meta */
+#define CROWD 8u                 /* waiting sources; each may be fresh, but together they are a backlog */
+#define ACTIVITY_FIELDS_MAX 512u /* what an activity holds beside its body and meta */
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
 
@@ -76,6 +77,14 @@ static bool needs_turn(const tf_conn *conn, size_t len)
            (len > TF_FRESH_MAX || !fits_piece(len, piece_size(conn)) || is_main_crowded(conn));
 }
 
+static bool is_backlog(const tf_source *source)
+{
+    const tf_scheduler *s = &source->conn->scheduler;
+    size_t rivals = s->order.classes[tf_turn_order_rank(source)].count + s->pool_waiters;
+    return !tf_list_has(&source->in_fresh) || (source->traffic.priority != TF_PRIORITY_HIGH && rivals >= CROWD &&
+                                               source->conn->rpc->now - s->drained_at >= STANDING_SPAN);
+}
+
 /* A fresh source keeps to the main sequence, except that a single uplink should not carry several pieces twice. */
 static bool goes_as_bulk(const tf_source *source, size_t len)
 {
@@ -83,7 +92,7 @@ static bool goes_as_bulk(const tf_source *source, size_t len)
     if (!may_be_bulk(conn, len)) {
         return false;
     }
-    return !tf_list_has(&source->in_fresh) || len > TF_FRESH_MAX ||
+    return is_backlog(source) || len > TF_FRESH_MAX ||
            (!fits_piece(len, conn->scheduler.piece) && tf_link_has_one_uplink(conn->link)) ||
            (source->traffic.priority != TF_PRIORITY_HIGH && is_main_crowded(conn));
 }
@@ -171,6 +180,7 @@ static void leave_pool_queue(tf_source *source)
 {
     if (tf_list_has(&source->in_pool)) {
         tf_list_remove(&source->in_pool);
+        source->conn->scheduler.pool_waiters--;
         wake_pool_queues(&source->conn->scheduler);
     }
 }
@@ -296,8 +306,10 @@ static bool start_transfer(tf_source *source, tf_slice bytes, bool is_bulk, bool
         leave_pool_queue(source);
     }
     if (!tf_list_has(&source->in_pool)) {
-        source->pool = pool_of(source, is_bulk, is_short || tf_list_has(&source->in_fresh));
+        source->pool =
+            pool_of(source, is_bulk, is_bulk ? is_short || !is_backlog(source) : tf_list_has(&source->in_fresh));
         tf_list_append(&s->pool_queues[source->pool], &source->in_pool);
+        s->pool_waiters++;
     }
     tf_err err = TF_ERR_AGAIN;
     if (tf_list_first(&s->pool_queues[source->pool]) == &source->in_pool) {
@@ -321,9 +333,11 @@ static void correct_estimate(tf_source *source, size_t len)
 
 static void finish(tf_source *source)
 {
-    tf_transfer_set_once(source->transfer, source->sends_once);
-    source->conn->scheduler.finishing = source->transfer;
+    tf_scheduler *s = &source->conn->scheduler;
+    tf_transfer_finish(&s->transfers, source->transfer, source->sends_once);
+    s->finishing = source->transfer;
     source->transfer = NULL;
+    wake_pool_queues(s);
 }
 
 /* True: the message is made in this turn. */
@@ -394,7 +408,7 @@ tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len)
 static tf_join_time join_time(const tf_source *source, size_t len)
 {
     const tf_link *link = source->conn->link;
-    if (source->is_prompt || tf_list_has(&source->in_fresh) ||
+    if (source->is_prompt || !is_backlog(source) ||
         (source->kind->allowance != NULL && source->kind->allowance(source) < tf_link_get_capacity(link).budget / 2)) {
         return tf_link_has_one_uplink(link) ? TF_JOIN_AT_ONCE : TF_JOIN_ON_ACK;
     }

@@ -15,6 +15,7 @@ typedef struct tf_scheduler {
     tf_list held;
     tf_transfers transfers;
     tf_list pool_queues[TF_ALL_POOLS]; /* sources that wait for a reservation */
+    size_t pool_waiters;               /* in all of those */
     tf_transfer *finishing;            /* its session message is being written, or waits for the link */
     uint64_t flushed;                  /* session messages so far */
     tf_time drained_at;                /* when a run last began without a backlog */

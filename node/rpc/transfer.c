@@ -18,6 +18,7 @@ struct tf_transfer {
     tf_slice ahead; /* the bytes of the copy that may go ahead */
     size_t sent;    /* of those, what the peer holds: 0 before the first part and after the last */
     unsigned pool;
+    bool is_finished;
     uint8_t bytes[]; /* HEADER_MAX spare bytes, then the copy */
 };
 
@@ -52,10 +53,11 @@ static size_t reservation(unsigned pool, size_t len)
     return is_bulk(pool) ? len + TF_BODY_OVERHEAD : len;
 }
 
+/* Bodies have ids enough, but hundreds that take turns would all arrive late. */
 bool tf_transfers_have_room(const tf_transfers *all, unsigned pool, size_t len)
 {
     return reservation(pool, len) <= all->pool_size - all->reserved[pool] &&
-           (is_bulk(pool) || free_id(all, pool) < TF_PARTS_IDS);
+           (is_bulk(pool) ? all->unfinished[pool] < IDS_PER_POOL : free_id(all, pool) < TF_PARTS_IDS);
 }
 
 /* Of a lone send or activity only the field `body` goes ahead, so that the others can take their compact form. */
@@ -96,6 +98,7 @@ tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, uint
         all->used_ids |= bit(transfer->id);
     }
     all->reserved[pool] += reservation(pool, bytes.len);
+    all->unfinished[pool]++;
     *out = transfer;
     return TF_OK;
 }
@@ -108,6 +111,9 @@ static void release(tf_transfers *all, tf_transfer *transfer)
 
 void tf_transfer_free(tf_transfers *all, tf_transfer *transfer)
 {
+    if (!transfer->is_finished) {
+        all->unfinished[transfer->pool]--;
+    }
     if (!transfer->how.is_bulk) {
         all->cancelled_ids |= transfer->sent > 0 ? bit(transfer->id) : 0;
         all->used_ids &= ~bit(transfer->id);
@@ -133,8 +139,10 @@ void tf_transfers_clear(tf_transfers *all)
     }
 }
 
-void tf_transfer_set_once(tf_transfer *transfer, bool once)
+void tf_transfer_finish(tf_transfers *all, tf_transfer *transfer, bool once)
 {
+    all->unfinished[transfer->pool]--;
+    transfer->is_finished = true;
     transfer->how.once = once;
 }
 

@@ -18,6 +18,7 @@ typedef struct tf_transfers {
     tf_conn *conn;
     size_t pool_size; /* the largest message that can go in parts */
     size_t reserved[TF_ALL_POOLS];
+    unsigned unfinished[TF_ALL_POOLS]; /* transfers before tf_transfer_finish */
     uint64_t used_ids;
     uint64_t cancelled_ids; /* of which the peer has yet to be told */
     uint64_t next_body;
@@ -31,8 +32,8 @@ TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsig
                                      tf_slice bytes);
 /* Gives the reservation back, and cancels the message unless its last part was sent. */
 void tf_transfer_free(tf_transfers *all, tf_transfer *transfer);
-/* Its body has a copy on another connection: see tf_link_send_once. */
-void tf_transfer_set_once(tf_transfer *transfer, bool once);
+/* Its message is being made, so only a tail is left. once: see tf_link_send_once. */
+void tf_transfer_finish(tf_transfers *all, tf_transfer *transfer, bool once);
 bool tf_transfer_is_bulk(const tf_transfer *transfer);
 size_t tf_transfer_left(const tf_transfer *transfer);
 tf_slice tf_transfer_bytes(const tf_transfer *transfer);
