@@ -17,7 +17,7 @@ static void read_log(tf_table *table, const tf_table_log *log)
         TF_ASSERT(seq >= log->first && seq <= log->head && reads < (size_t)3 * MESSAGES_MAX);
         tf_slice body = messages[seq - log->first];
         uint8_t *exact = tf_test_exact(body);
-        tf_table_message message = {seq, log->epoch, (int64_t)seq * 1000, tf_slice_of(exact, body.len), 0};
+        tf_table_message message = {seq, log->epoch, (int64_t)seq * 1000, tf_slice_of(exact, body.len)};
         tf_err err = body.len == 0 ? tf_table_skip(table, seq + 1) : tf_table_read(table, &message, &outcome);
         TF_ASSERT((err == TF_OK || err == TF_ERR_AGAIN) && outcome < TF_REGISTRY_OUTCOME_COUNT);
         free(exact);

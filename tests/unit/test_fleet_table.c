@@ -179,7 +179,7 @@ static bool read_one(replica *r)
         return false;
     }
     const message *m = &w.messages[r->reads_at];
-    tf_table_message read = {r->reads_at++, m->epoch, m->time_ms, tf_slice_of(m->body, m->len), 0};
+    tf_table_message read = {r->reads_at++, m->epoch, m->time_ms, tf_slice_of(m->body, m->len)};
     tf_err err = m->is_damaged ? tf_table_skip(r->table, r->reads_at) : tf_table_read(r->table, &read, &outcome);
     if (err == TF_OK && !w.has_damage && (!m->is_request || outcome != m->outcome)) {
         ck_abort_msg("seq %u has the outcome %u, not %u", (unsigned)read.seq, outcome, m->outcome);
