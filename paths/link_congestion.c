@@ -165,7 +165,7 @@ void tf_link_congestion_lost(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     cc->before_threshold = cc->threshold;
     bool congested = is_congested(cc, rtt);
     note_loss(cc, now, congested);
-    size_t window = congested || cc->policer.loss >= NOISE_LOSS_MAX ? cc->window * 7 / 10 : cc->window * 9 / 10;
+    size_t window = congested ? cc->window * 7 / 10 : cc->window * 9 / 10;
     size_t least = congested && now >= cc->reorders_until ? WINDOW_MIN : WINDOW_NOISY;
     if (window < least) {
         window = cc->window < least ? cc->window : least;

@@ -399,9 +399,16 @@ static uint64_t assumed_rate(const tf_route_flight *flight)
     return tf_time_min(flight->rate, rate_of(flight->window, target(flight)));
 }
 
+/* A queue far above the target keeps the path busy for a while without more data. */
+static tf_time assumed_from(const tf_route_flight *flight)
+{
+    tf_time surplus = tf_excess(flight->last_delay, target(flight) + QUEUE_MAX);
+    return flight->reported_at + (flight->phase == TF_FLIGHT_DRAINING ? 0 : surplus);
+}
+
 size_t tf_route_flight_window(const tf_route_flight *flight, tf_time now)
 {
-    tf_time unreported = tf_time_min(tf_excess(now, flight->reported_at),
+    tf_time unreported = tf_time_min(tf_excess(now, assumed_from(flight)),
                                      tf_time_min(flight->lateness.most, flight->lateness.latest + UNREPORTED_MAX));
     return unreported == 0 ? flight->window : flight->window + bytes_in(assumed_rate(flight), unreported);
 }
@@ -412,7 +419,7 @@ tf_time tf_route_flight_deadline(const tf_route_flight *flight, size_t unconfirm
         return flight->wake_at;
     }
     tf_time wait = (unconfirmed - flight->window + 1) * TF_SECOND / assumed_rate(flight) + TF_GRANULARITY;
-    return tf_time_max(flight->wake_at, flight->reported_at + wait);
+    return tf_time_max(flight->wake_at, assumed_from(flight) + wait);
 }
 
 /* The window is spread over this time. A burst of it would overflow a shallow buffer. */

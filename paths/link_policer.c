@@ -6,7 +6,7 @@
 #define INTERVAL_BYTES (UINT64_C(64) * TF_PACKET_BASE) /* enough to estimate a loss rate, */
 #define INTERVAL_LOST (UINT64_C(12) * TF_PACKET_BASE)  /* and so is this */
 #define HEAVY_LOSS 60u    /* of 1000; a random loss of 2% rarely reaches it in an interval */
-#define LOSS_COUNTED 150u /* at most, so that an outage is soon forgotten */
+#define LOSS_COUNTED 180u /* at most, so that one outage leaves the smoothed loss under 2% */
 #define TRIALS 4u         /* lossy intervals, of which at least two had a limit */
 #define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
 #define GROWTH_PARTS 64u
@@ -85,7 +85,7 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     } else {
         speed_up(policer, delivered, loss);
     }
-    policer->loss = (uint16_t)((3u * policer->loss + tf_time_min(loss, LOSS_COUNTED)) / 4);
+    policer->loss = (uint16_t)((UINT64_C(15) * policer->loss + tf_time_min(loss, LOSS_COUNTED) + 8) / 16);
     policer->since = now;
     policer->bytes = policer->lost = 0;
 }
