@@ -63,7 +63,7 @@ static bool may_add_bulk(const tf_link *link, tf_route route, size_t waiting)
     if (route == TF_ROUTE_STREAM && link->bond->now < tf_link_standby_handover(link)) {
         return false;
     }
-    return (!is_behind || flight < window_of(link, route)) && flight < tf_link_carrier_limit(link);
+    return (!is_behind || flight < window_of(link, route)) && flight < tf_link_carrier_limit(link, route);
 }
 
 bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_ring *ring)

@@ -7,6 +7,8 @@
 #define TRIAL_ROUNDS 3u       /* a window needs the first two to open */
 #define REST_ROUNDS 40u       /* so copies load a slower uplink for less than a tenth of the time */
 #define HELPER_QUEUE (80 * TF_MS) /* enough for delayed acks */
+#define COVERED_QUEUE (60 * TF_MS) /* costs under a tenth of the rate of a recorded LTE uplink */
+#define EXPOSED_QUEUE (30 * TF_MS) /* a little above the delay of an ack */
 #define OVERDUE (400 * TF_MS) /* plus two round trips; a cellular uplink often pauses for less */
 
 /* Circuits are left to the connections that carry them. */
@@ -36,14 +38,41 @@ bool tf_link_carrier_rests(const tf_link *leg)
     return c->is_alone && leg != c->leg && !leg->leg.metered && !leg->leg.relayed;
 }
 
-/* While the carrier is in trouble, the main sequence depends on this uplink, whose routes may still be in slow start. */
-size_t tf_link_carrier_limit(const tf_link *leg)
+bool tf_link_carrier_spares(const tf_link *leg)
 {
     const tf_link *carrier = leg->bond->carrier.leg;
-    if (carrier == NULL || carrier == leg || leg->carried.rate == 0) {
-        return SIZE_MAX;
+    return carrier != NULL && carrier != leg && leg->carried.rate != 0;
+}
+
+/* Small messages wait in this leg's queue whenever the other uplinks pause, so it is kept shorter than that of a single
+ * uplink, and more so while no other is clear. 0: there is no other. */
+static tf_time allowed_queue(const tf_link *leg)
+{
+    tf_time queue = 0;
+    for (const tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
+        bool is_clear = tf_link_carrier_rests(other) && other->routes[TF_ROUTE_STREAM].verdict != TF_VERDICT_STALLED &&
+                        other->routes[TF_ROUTE_DATAGRAM].verdict != TF_VERDICT_STALLED;
+        if (other != leg && !other->leg.metered && !other->leg.relayed && tf_link_live_routes(other) != 0) {
+            queue = tf_time_max(queue, is_clear ? COVERED_QUEUE : EXPOSED_QUEUE);
+        }
     }
-    return (size_t)(leg->carried.rate * (distance(leg) + HELPER_QUEUE) / TF_SECOND) + TF_SEGMENT_DATA_MAX;
+    return queue;
+}
+
+size_t tf_link_carrier_limit(const tf_link *leg, tf_route route)
+{
+    const tf_route_flight *flight = &leg->routes[route].flight;
+    size_t limit = SIZE_MAX;
+    tf_time queue = leg->bond->carrier.ends != 0 ? allowed_queue(leg) : 0;
+    if (queue != 0 && flight->phase == TF_FLIGHT_STEADY && !tf_route_flight_is_contested(flight)) {
+        tf_time delay = flight->base + tf_time_max(flight->base / 4, queue);
+        limit = (size_t)(flight->rate * delay / TF_SECOND) + tf_route_flight_piece(flight);
+    }
+    if (tf_link_carrier_spares(leg)) { /* its routes may still be in slow start */
+        uint64_t known = leg->carried.rate * (distance(leg) + HELPER_QUEUE) / TF_SECOND + TF_SEGMENT_DATA_MAX;
+        limit = (size_t)tf_time_min(limit, known);
+    }
+    return limit;
 }
 
 static void begin_round(tf_link_bond *bond)
@@ -113,8 +142,8 @@ static tf_time overdue_at(const tf_link *leg)
 void tf_link_carrier_update(tf_link_bond *bond)
 {
     tf_link_carrier *c = &bond->carrier;
-    if (bond->legs->next == NULL || bond->config.bond || bond->config.bulk_copies || bond->bulk == NULL ||
-        !tf_link_is_backlogged(bond, bond->bulk)) {
+    if (bond->legs->next == NULL || bond->config.bond || bond->config.bulk_copies || bond->config.copies == 1 ||
+        bond->bulk == NULL || !tf_link_is_backlogged(bond, bond->bulk)) {
         *c = (tf_link_carrier){0};
         return;
     }

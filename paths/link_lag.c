@@ -8,6 +8,7 @@
 #define LEAD_MIN (5 * TF_MS)    /* the peer may read its two sockets in either order */
 #define SLACK (50 * TF_MS)      /* for delayed acks and timers */
 #define JITTER_MAX (35 * TF_MS) /* the round trip of an idle cellular uplink varies by about this much */
+#define BOTH_SPAN (10 * TF_SECOND) /* only a backlog on the route can show that its throttle has ended */
 #define PROBE_SPACING (25 * TF_MS)
 #define SCORE_MAX (1 * TF_SECOND) /* above the threshold: so long a backlog must pass without a lead */
 
@@ -41,7 +42,7 @@ static void probe_at(tf_link *leg, tf_route route, tf_time at)
     }
 }
 
-/* --- a stream with a bottleneck of its own --- */
+/* --- a route with a bottleneck of its own --- */
 
 /* TCP is also behind while it repairs a loss, which takes about two round trips. */
 static tf_time score_threshold(const tf_link *leg)
@@ -51,7 +52,19 @@ static tf_time score_threshold(const tf_link *leg)
 
 bool tf_link_lag_is_throttled(const tf_link *leg)
 {
-    return leg->throttle.score > score_threshold(leg);
+    return leg->throttle.route == TF_ROUTE_STREAM && leg->throttle.score > score_threshold(leg);
+}
+
+/* The user has not asked for a single route. */
+static bool may_use_both(const tf_link *leg)
+{
+    const tf_link_config *config = &leg->bond->config;
+    return config->copies > 1 && config->standby == 0 && config->send_data == TF_ROUTES_BOTH && !leg->leg.metered;
+}
+
+bool tf_link_lag_needs_both(const tf_link *leg)
+{
+    return leg->bond->now < leg->throttle.both_until && may_use_both(leg);
 }
 
 static tf_time queue_of(const tf_link_route *route)
@@ -64,41 +77,73 @@ static bool could_match_stream(const tf_link *leg)
 {
     tf_time rtt = leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
     const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
-    return stream->verdict != TF_VERDICT_UP || leg->datagram.cc.window > stream->flight.rate * rtt / TF_SECOND;
+    tf_time wait = tf_excess(leg->bond->now, tf_link_marks_oldest_at(&leg->stream.marks, leg->bond->now));
+    bool is_outdated = stream->verdict != TF_VERDICT_UP || wait > 3 * rtt + SLACK; /* its rate falls only by rounds */
+    return is_outdated || leg->datagram.cc.window > stream->flight.rate * rtt / TF_SECOND;
 }
 
-static void score_stream(tf_link *leg)
+/* When the route's oldest unconfirmed data was sent. TF_NEVER: there is none. */
+static tf_time missing_since(tf_link *leg, tf_route route)
+{
+    if (route == TF_ROUTE_STREAM) {
+        return tf_link_marks_oldest_at(&leg->stream.marks, leg->bond->now);
+    }
+    const tf_link_generation *keys = tf_link_datagram_sending(leg);
+    return keys == NULL || keys->sent.oldest == keys->sent.next ? TF_NEVER
+                                                                : tf_link_sent_at(&keys->sent, keys->sent.oldest)->at;
+}
+
+static void score_route(tf_link *leg)
 {
     tf_link_throttle *t = &leg->throttle;
-    const tf_link_route *datagram = &leg->routes[TF_ROUTE_DATAGRAM];
-    tf_time arrived = arrived_until(leg, TF_ROUTE_DATAGRAM);
+    const tf_link_route *other = &leg->routes[t->route ^ 1u];
+    tf_time arrived = arrived_until(leg, t->route ^ 1u);
     if (arrived < t->compared_at + PROBE_SPACING) {
         return;
     }
-    tf_time span = tf_time_min(arrived - t->compared_at, datagram->rtt.least + PROBE_SPACING);
-    tf_time lead = tf_excess(arrived, tf_link_marks_oldest_at(&leg->stream.marks, leg->bond->now));
+    tf_time span = tf_time_min(arrived - t->compared_at, other->rtt.least + PROBE_SPACING);
+    bool could_help = t->route == TF_ROUTE_DATAGRAM || could_match_stream(leg);
     t->compared_at = arrived;
-    /* On a full uplink, losses explain a lead. */
-    t->leads = lead > LEAD_MIN && queue_of(datagram) <= JITTER_MAX && could_match_stream(leg);
+    /* If only its acks are throttled, the datagram route depends on the stream's probes to bring them. */
+    bool is_behind =
+        tf_excess(arrived, missing_since(leg, t->route)) > LEAD_MIN ||
+        (t->route == TF_ROUTE_DATAGRAM && leg->routes[t->route].rtt.smoothed > 2 * (round_trip(other) + SLACK));
+    t->leads = is_behind && could_help && queue_of(other) <= JITTER_MAX; /* on a full uplink, losses explain a lead */
     if (t->leads) {
         t->score = tf_time_min(t->score + span, score_threshold(leg) + SCORE_MAX);
-    } else if (tf_link_spread_sees_queue(leg) || !could_match_stream(leg)) {
+    } else if (tf_link_spread_shows_queue(&other->rtt) || !could_help) {
         t->score = tf_excess(t->score, span);
     } else {
-        t->score = tf_excess(t->score, span / 4); /* a slow stream with a small window is often empty for a moment */
+        t->score = tf_excess(t->score, span / 4); /* a slow route with a small window is often empty for a moment */
+    }
+    if (t->score > score_threshold(leg)) {
+        t->both_until = leg->bond->now + BOTH_SPAN;
     }
 }
 
-static void watch_stream(tf_link *leg, const tf_link_ring *ring, unsigned usable)
+/* Compares the route that has the backlog with the other one on its uplink. */
+static void watch_leg(tf_link *leg, const tf_link_ring *ring, unsigned usable)
 {
-    bool has_both = tf_link_has_slot(leg, TF_ROUTE_STREAM) && (usable & tf_link_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0;
-    if (leg->stream.shares_until == 0 || !has_both || !tf_link_has_backlog(leg->bond) || tf_link_carrier_rests(leg) ||
-        tf_route_flight_is_fast(&leg->routes[TF_ROUTE_STREAM].flight)) {
+    tf_link_throttle *t = &leg->throttle;
+    if (leg->stream.shares_until == 0 || !tf_link_has_backlog(leg->bond) || tf_link_carrier_rests(leg)) {
         return;
     }
-    score_stream(leg);
-    if (ring->floor != ring->next && (leg->throttle.leads || !tf_link_spread_sees_queue(leg))) {
-        probe_at(leg, TF_ROUTE_DATAGRAM, 0);
+    tf_route route = tf_link_has_slot(leg, TF_ROUTE_STREAM) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+    tf_route other = route ^ 1u;
+    bool has_other =
+        (usable & tf_link_route_bit(leg, other)) != 0 || (may_use_both(leg) && tf_link_is_flowing(leg, other));
+    if (!tf_link_has_slot(leg, route) || !has_other || tf_route_flight_is_fast(&leg->routes[route].flight)) {
+        return;
+    }
+    if (t->route != route) {
+        *t = (tf_link_throttle){.route = route, .both_until = t->both_until};
+    }
+    score_route(leg);
+    if (ring->floor != ring->next && (t->leads || !tf_link_spread_shows_queue(&leg->routes[other].rtt))) {
+        probe_at(leg, other, 0);
+    } else if (queue_of(&leg->routes[other]) <= JITTER_MAX || !tf_link_has_slot(leg, other)) {
+        /* the queue that the last probe met no longer explains the wait */
+        probe_at(leg, other, tf_time_add(missing_since(leg, route), leg->routes[other].rtt.latest + PROBE_SPACING));
     }
 }
 
@@ -164,7 +209,7 @@ unsigned tf_link_lag_update(tf_link_bond *bond, const tf_link_ring *ring, unsign
 {
     bond->lag.wake_at = TF_NEVER;
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        watch_stream(leg, ring, usable);
+        watch_leg(leg, ring, usable);
         watch_route(leg, TF_ROUTE_STREAM, ring, usable);
         watch_route(leg, TF_ROUTE_DATAGRAM, ring, usable);
     }

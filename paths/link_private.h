@@ -217,9 +217,11 @@ typedef struct tf_link_lag {
 } tf_link_lag;
 
 typedef struct tf_link_throttle {
-    tf_time score;       /* the time in which datagrams overtook the stream, less that in which they did not */
-    tf_time compared_at; /* when the last packet that was compared was sent */
-    bool leads;          /* it overtook the stream */
+    tf_time score;       /* the time in which the leg's other route overtook `route`, less that in which it did not */
+    tf_time compared_at; /* when the last data or probe that was compared was sent */
+    tf_time both_until;  /* a backlog needs both routes of the leg */
+    tf_route route;
+    bool leads; /* the result of the last comparison */
 } tf_link_throttle;
 
 typedef struct tf_link_carrier {
@@ -394,7 +396,9 @@ bool tf_link_is_backlogged(const tf_link_bond *bond, const tf_link_ring *ring);
 /* The route need not send this segment, because a mate has. */
 bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_ring *ring, const tf_link_entry *entry);
 void tf_link_spread_give(tf_link *link, tf_route route, tf_link_entry *entry);
-/* The latest round trip of the leg's datagram route was longer than that of an empty path. */
+/* The latest round trip was longer than that of an empty path. */
+bool tf_link_spread_shows_queue(const tf_link_rtt *rtt);
+/* The same for the leg's datagram route. */
 bool tf_link_spread_sees_queue(const tf_link *link);
 /* The trusted slot that sends the one copy on the uplink under this leg's circuit: a direct route, or else the preferred
  * circuit, unless another is much faster. If two shared a backlog, each would count the other's queue as part of its
@@ -407,14 +411,18 @@ const tf_link *tf_link_spread_leader(const tf_link *link, tf_route *route);
 unsigned tf_link_lag_update(tf_link_bond *bond, const tf_link_ring *ring, unsigned usable);
 /* Datagrams keep overtaking the leg's stream, so the uplink has room that the stream cannot use. */
 bool tf_link_lag_is_throttled(const tf_link *leg);
+/* One route of the leg is throttled, so the other needs a slot too. */
+bool tf_link_lag_needs_both(const tf_link *leg);
 
 /* --- link_carrier.c --- */
 
 void tf_link_carrier_update(tf_link_bond *bond);
 /* The leg takes no bulk now, because another uplink carries the backlog. */
 bool tf_link_carrier_rests(const tf_link *leg);
-/* The leg sends bulk only while fewer bytes of it are unconfirmed. */
-size_t tf_link_carrier_limit(const tf_link *leg);
+/* It rests, or only helps the carrier. */
+bool tf_link_carrier_spares(const tf_link *leg);
+/* The route sends bulk only while fewer bytes of it are unconfirmed. */
+size_t tf_link_carrier_limit(const tf_link *leg, tf_route route);
 tf_time tf_link_carrier_deadline(const tf_link_bond *bond);
 
 /* --- link_leg.c --- */

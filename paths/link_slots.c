@@ -173,6 +173,17 @@ static unsigned keep_loaded(const tf_link_bond *bond, const survey *s, unsigned 
     return wanted;
 }
 
+/* A throttled route gets a substitute on its own leg, as a dead one would. */
+static unsigned add_substitutes(const tf_link_bond *bond, const survey *s, unsigned wanted)
+{
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        if (kinds_of(leg, wanted) != 0 && tf_link_lag_needs_both(leg)) {
+            wanted |= s->live & tf_link_route_bits(leg, TF_ROUTES_BOTH);
+        }
+    }
+    return wanted;
+}
+
 /* Without a number of copies, only a standby route can be left out, and only while the other one flows. */
 static unsigned fixed_slots(const tf_link *leg)
 {
@@ -201,7 +212,7 @@ unsigned tf_link_slots_wanted(const tf_link_bond *bond)
     resting |= !needs_metered && bond->config.bond ? s.late : 0;
     wanted |= choose_among(bond, &s, ~(s.metered | resting), bond->config.copies);
     wanted |= needs_metered ? choose_among(bond, &s, s.metered, 1) : 0;
-    return keep_loaded(bond, &s, wanted);
+    return add_substitutes(bond, &s, keep_loaded(bond, &s, wanted));
 }
 
 void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival)

@@ -53,10 +53,14 @@ unsigned tf_link_spread_mates(const tf_link *link, tf_route route)
     return tf_link_spread_group(link, route) & link->bond->spread.trusted;
 }
 
+bool tf_link_spread_shows_queue(const tf_link_rtt *rtt)
+{
+    return rtt->latest > rtt->least + tf_time_max(rtt->least / 16, QUEUE_LEAST);
+}
+
 bool tf_link_spread_sees_queue(const tf_link *link)
 {
-    const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
-    return rtt->latest > rtt->least + tf_time_max(rtt->least / 16, QUEUE_LEAST);
+    return tf_link_spread_shows_queue(&link->routes[TF_ROUTE_DATAGRAM].rtt);
 }
 
 /* The stream is as fast as TCP allows, and yet the uplink has no queue. */
@@ -296,7 +300,7 @@ void tf_link_spread_update(tf_link *link)
         }
         const tf_link_rtt *rtt = &leg->routes[TF_ROUTE_DATAGRAM].rtt;
         bool stands = tf_link_spread_sees_queue(leg) && rtt->smoothed > rtt->least + QUEUE_LEAST; /* unlike jitter */
-        if (stands || tf_link_carrier_limit(leg) != SIZE_MAX) {
+        if (stands || tf_link_carrier_spares(leg)) {
             leg->datagram.queued_at = bond->now; /* an uplink that we spare shows nothing about its stream */
         }
         follow_stream(leg);

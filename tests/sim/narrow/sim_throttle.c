@@ -14,8 +14,9 @@
 #define DEFAULT_SEEDS 3u
 #define KBIT 125u /* bytes a second */
 
-static const char usage[] = "usage: sim_throttle [SETUP FIRST_SEED [LAST_SEED]]\n"
-                            "SETUP is one, released, two, bond, jitter or far. A single seed prints its timelines.\n";
+static const char usage[] =
+    "usage: sim_throttle [SETUP FIRST_SEED [LAST_SEED]]\n"
+    "SETUP is one, released, two, uneven, bond, jitter or far. A single seed prints its timelines.\n";
 
 typedef struct setup {
     const char *name;
@@ -23,12 +24,14 @@ typedef struct setup {
     tf_time jitter;
     unsigned uplinks;
     bool bond;
+    bool uneven;   /* the other uplink is too slow for the load */
     bool released; /* only the features of release 0.3 are agreed */
 } setup;
 
 static const setup setups[] = {{"one", 50 * TF_MS, .uplinks = 1},
                                {"released", 50 * TF_MS, .uplinks = 1, .released = true},
                                {"two", 50 * TF_MS, .uplinks = 2},
+                               {"uneven", 50 * TF_MS, .uplinks = 2, .uneven = true},
                                {"bond", 50 * TF_MS, .uplinks = 2, .bond = true},
                                {"jitter", 50 * TF_MS, .jitter = 20 * TF_MS, .uplinks = 1},
                                {"far", 200 * TF_MS, .uplinks = 1}};
@@ -79,6 +82,9 @@ static narrow_case draw_case(const setup *s, uint64_t seed)
     c.changes[0] = (narrow_change){.action = ACTION_THROTTLE, .second = DRAW(&random, starts)};
     if (s->uplinks > 1 && c.throttle.route == TF_ROUTE_DATAGRAM) {
         c.changes[0].uplink = 1; /* the datagram slot is there */
+    }
+    if (s->uneven) {
+        c.uplinks[1 - c.changes[0].uplink].kbits = 500;
     }
     (void)snprintf(c.name, sizeof(c.name), "%s %" PRIu64 ": %zukB %s, %s %s %" PRIu64 "k queue %zukB from %ds", s->name,
                    seed, c.size / 1000, way_names[c.ways], c.throttle.route == TF_ROUTE_STREAM ? "tcp" : "udp",

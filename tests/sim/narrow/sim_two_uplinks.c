@@ -87,7 +87,7 @@ static bool run_drive(const narrow_options *options)
                                 .offset_ms = (uint32_t)(options->seed * (17 + 20 * uplink) * 1000)};
         }
         c.uplinks[uplink] =
-            (narrow_uplink){.kbits = p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[uplink]};
+            (narrow_uplink){.kbits = 2 * p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[uplink]};
     }
     c.seconds = 60;
     return compare_with_idle(c, options, false);
