@@ -102,7 +102,7 @@ tf_time tf_link_standby_handover(const tf_link *link)
 {
     bool is_behind = link->datagram.bulk_flight > 0 && link->stream.shares_until != 0 &&
                      tf_link_is_delivering(link, TF_ROUTE_DATAGRAM);
-    return is_behind ? link->stream.released_at + HANDOVER_MAX : 0;
+    return is_behind && !tf_link_lag_needs_both(link) ? link->stream.released_at + HANDOVER_MAX : 0;
 }
 
 tf_time tf_link_standby_deadline(const tf_link *link)
