@@ -569,6 +569,8 @@ bool tf_link_steady_receives(const tf_link *link, tf_route route);
 void tf_link_steady_received(tf_link *link, tf_time now, tf_route route);
 /* The peer has failed over: a route on which its messages have stopped is probed at once. */
 void tf_link_steady_doubt(tf_link *link, tf_time now);
+/* Notes a PING. True: it is no reason to probe too. */
+bool tf_link_steady_excuses_ping(tf_link *link, tf_time now, tf_route route);
 /* Call these two after the route's progress and unconfirmed bytes are updated. */
 void tf_link_steady_sent(tf_link *link, tf_time now, tf_route route, bool is_deferred);
 void tf_link_steady_acked(tf_link *link, tf_time now, tf_route route);

@@ -23,6 +23,7 @@ typedef struct tf_link_cadence {
 typedef struct tf_link_steady {
     tf_link_cadence in;
     tf_link_cadence out;
+    tf_time pinged_at;     /* by the peer */
     tf_time unacked_since; /* the last ack, or the first data after all was acked; 0: all is acked */
     tf_time prompt_at;     /* the last data whose ack may not be deferred, */
     uint64_t prompt_count; /* and the stream's count of written frames after it */
@@ -75,6 +76,8 @@ typedef struct tf_link_route {
     tf_time progress_at; /* when it last told of more, or when there was first something outstanding; in the
                             future while the peer may defer its ack */
     tf_time request_due; /* a reply waits until then for the copy of its request; 0: none is expected */
+    tf_time request_at;  /* when another route brought that request; 0: its copy has come */
+    tf_time copy_lag;    /* how much later the last copy came, if that is worth waiting for */
     tf_link_steady steady;
     uint64_t downs;
 } tf_link_route;

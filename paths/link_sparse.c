@@ -7,7 +7,7 @@
 #define LONE_SPACING (200 * TF_MS) /* only a request after so much silence delays its reply on a slower route */
 #define SMALL_SPACING                                                                                                  \
     (11 * TF_MS / 10)        /* in place of TF_SPARSE_SPACING: 200 requests and replies a second on two routes */
-#define COPY_LAG (4 * TF_MS) /* a copy that shares the path arrives about this much later */
+#define COPY_LAG (4 * TF_MS) /* the lag of a copy varies by about this much */
 #define RTT_SAMPLES 12u  /* a deferred ack gives no RTT sample, so none is deferred before the estimate has settled, */
 #define RTT_REFRESH 128u /* and one in this many is prompt */
 #define RTT_SAMPLES_SLOW 4u /* on a very slow path, where each takes many seconds */
@@ -21,8 +21,9 @@ bool tf_link_is_sparse(const tf_link *link)
 bool tf_link_sparse_applies(const tf_link *link, tf_route route)
 {
     const tf_link_route *r = &link->routes[route];
+    tf_time settling = tf_link_steady_sends(link, route) ? TF_PROBE_MIN : SETTLING; /* data then tests it often */
     return tf_link_is_sparse(link) && r->shown == TF_VERDICT_UP && r->unanswered == 0 &&
-           link->bond->now - r->shown_since >= SETTLING;
+           link->bond->now - r->shown_since >= settling;
 }
 
 static void add_load(tf_link_bond *bond, tf_time load)
@@ -84,9 +85,7 @@ void tf_link_sparse_heard(tf_link *link, tf_time now, tf_route route)
 void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route)
 {
     tf_link_route *r = &link->routes[route];
-    /* with traffic in every round trip, each PING would cause another */
-    bool is_steady = tf_link_steady_sends(link, route) || tf_link_steady_receives(link, route);
-    if (r->unprobed && !is_steady && !r->probing && tf_link_route_is_live(r)) {
+    if (!tf_link_steady_excuses_ping(link, now, route) && r->unprobed && !r->probing && tf_link_route_is_live(r)) {
         tf_link_route_probe(r, now);
     }
 }
@@ -163,17 +162,20 @@ void tf_link_sparse_doubt_reply(tf_link *link, tf_time now)
 /* How long a reply waits on `other` for the copy of a request that has come by `route`. */
 static tf_time copy_lag(const tf_link *link, tf_route route, const tf_link_route *other)
 {
+    tf_time usual = other->copy_lag + COPY_LAG;
     if (link->bond->now - link->bond->data_at < LONE_SPACING) {
-        return COPY_LAG;
+        return usual;
     }
     tf_time slower = tf_time_min(tf_excess(other->rtt.smoothed, link->routes[route].rtt.smoothed), LONE_SPACING / 2);
     /* the spacing is at least the time of a base packet, which holds about eight small ones */
-    return tf_time_max(tf_time_max(slower, COPY_LAG), other->spacing / 8);
+    return tf_time_max(tf_time_max(slower, usual), other->spacing / 8);
 }
 
 void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route)
 {
-    link->routes[route].request_due = 0;
+    tf_link_route *own = &link->routes[route];
+    own->copy_lag = own->request_at != 0 && now - own->request_at <= TF_LINK_ACK_DELAY ? now - own->request_at : 0;
+    own->request_at = own->request_due = 0;
     tf_link_steady_received(link, now, route);
     if (!tf_link_is_delivering(link, route) || !tf_link_is_sparse(link)) {
         return;
@@ -183,6 +185,7 @@ void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route)
             tf_link_route *r = &leg->routes[i];
             if (r != &link->routes[route] && leg->received[i].lately + 1 == link->bond->recv.news &&
                 tf_link_sparse_applies(leg, (tf_route)i)) {
+                r->request_at = now;
                 r->request_due = tf_time_max(r->request_due, now + copy_lag(link, route, r));
                 leg->datagram.held_until = leg->routes[TF_ROUTE_DATAGRAM].request_due;
             }

@@ -56,6 +56,17 @@ void tf_link_steady_doubt(tf_link *link, tf_time now)
     }
 }
 
+/* With traffic in every round trip, each PING would cause another. Only a repeat shows that our answer was lost. */
+bool tf_link_steady_excuses_ping(tf_link *link, tf_time now, tf_route route)
+{
+    tf_link_route *r = &link->routes[route];
+    tf_time interval = tf_link_rtt_probe(&r->rtt);
+    tf_time gap = now - r->steady.pinged_at;
+    bool is_repeat = gap > interval / 4 * 3 && gap < 2 * interval;
+    r->steady.pinged_at = now;
+    return !is_repeat && (tf_link_steady_sends(link, route) || tf_link_steady_receives(link, route));
+}
+
 static bool awaits_prompt_ack(const tf_link *link, tf_route route)
 {
     const tf_link_steady *s = &link->routes[route].steady;

@@ -313,7 +313,7 @@ START_TEST(link_failover_of_steady_requests_is_no_slower)
     for (tf_time run = 0; run < 10; run++) { /* five phases of the regular probes */
         tf_time sparse = run % 2;
         compact = sparse == 1;
-        begin(_i < 12 ? 0 : (tf_routes)(1u << other_than(route)), TF_KEEPALIVE, sparse == 1);
+        begin((tf_routes)(_i < 12 ? 0 : 1u << other_than(route)), TF_KEEPALIVE, sparse == 1);
         (void)exchange(1, TF_SECOND);
         stream_requests(3 * TF_SECOND + run / 2 * (TF_PROBE_MIN / 5), interval, &(silence){0});
         for (unsigned end = 0; end < NET_ENDS; end++) {

@@ -18,6 +18,8 @@ typedef struct site {
     unsigned rtt_ms[2]; /* of each uplink; 0: absent */
     unsigned bits;      /* a second */
     unsigned metered;
+    unsigned jitter_ms;
+    unsigned loss; /* thousandths */
     tf_routes standby;
 } site;
 
@@ -27,7 +29,13 @@ static const site sites[] = {{"one uplink", {50}, .bits = 2000000},
                              {"two equal uplinks", {50, 50}, .bits = 2000000},
                              {"a metered standby", {50, 80}, .bits = 2000000, .metered = 2},
                              {"datagrams on standby", {50}, .bits = 2000000, .standby = TF_ROUTES_DATAGRAM},
-                             {"the stream on standby", {50}, .bits = 2000000, .standby = TF_ROUTES_STREAM}};
+                             {"the stream on standby", {50}, .bits = 2000000, .standby = TF_ROUTES_STREAM},
+                             {"jitter", {50}, .bits = 2000000, .jitter_ms = 20},
+                             {"two uplinks with jitter", {50, 50}, .bits = 2000000, .jitter_ms = 40},
+                             {"two similar uplinks", {50, 60}, .bits = 2000000},
+                             {"loss", {50}, .bits = 2000000, .loss = 10},
+                             {"a narrow path", {100}, .bits = 256000},
+                             {"a short path", {2}, .bits = 20000000}};
 
 static struct {
     cluster *c;
@@ -78,7 +86,9 @@ static void wire(const site *s)
         net_use_bottleneck(n, CONGESTION_CUBIC);
         for (unsigned end = 0; end < NET_ENDS; end++) {
             net_path_of(n, end)->delay = net_pipe_of(n, end)->delay = s->rtt_ms[i] * TF_MS / 2;
-            *net_bottleneck_of(n, end) = (net_bottleneck){.rate = s->bits / 8, .queue = 16000};
+            *net_bottleneck_of(n, end) =
+                (net_bottleneck){.rate = s->bits / 8, .queue = 16000, .jitter = s->jitter_ms * TF_MS};
+            net_path_of(n, end)->loss = net_pipe_of(n, end)->loss = s->loss;
         }
     }
 }
@@ -191,13 +201,14 @@ START_TEST(a_message_costs_no_more_at_a_higher_rate)
 {
     static const unsigned rates[] = {10, 14, 20, 33, 50, 100};
     uint64_t most = 0;
+    unsigned least = sites[_i / ROLES].loss > 0 ? 1000 : 60; /* messages, so that chance evens out */
     begin((role)(_i % ROLES), &sites[_i / ROLES], 0);
-    uint64_t lone = report(bytes_of_each(60, TF_SECOND));
+    uint64_t lone = report(bytes_of_each(least, TF_SECOND));
     for (size_t i = 0; i < COUNT(rates); i++) {
-        most = tf_time_max(most, report(bytes_of_each(100 + 2 * rates[i], TF_SECOND / rates[i])));
+        most = tf_time_max(most, report(bytes_of_each(least + 40 + 2 * rates[i], TF_SECOND / rates[i])));
     }
     finish("bytes at 1, 10, 14, 20, 33, 50 and 100 a second");
-    ck_assert_uint_le(most, lone);
+    ck_assert_uint_le(most, lone + (sites[_i / ROLES].loss > 0 ? lone / 20 : 0)); /* the number of losses varies */
 }
 END_TEST
 
