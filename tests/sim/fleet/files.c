@@ -109,7 +109,6 @@ void files_write_vehicle(const vehicle *v)
             HAS(setup, BOND) ? "&bond=yes" : "", HAS(setup, COMPRESS) ? "&compress=yes" : "");
     }
     add(&out, "bridge \"fleet\"", "push = parts/* cars/{self}/parts");
-    set(&out, "store", "when_full = delete_sent");
     set(&out, "mqtt", "anonymous = yes");
     set(&out, "topic \"alarm/#\"", "channel = up/alarm");
     set(&out, "topic \"data/#\"", "channel = up/data");

@@ -236,6 +236,8 @@ void incident_begin(fleet *f, circumstance kind)
         begin_clone(f);
     } else if (kind == FLOOD) {
         f->depot_history |= BIT(HAD_FLOOD);
+    } else if (kind == CAMERA) {
+        f->depot_history |= BIT(HAD_CAMERA);
     } else if (kind == WIPE) {
         incident_wipe(f->shift.focus);
     } else if (kind == REMOVE) {

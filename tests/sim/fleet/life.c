@@ -109,7 +109,11 @@ static bool enlarge_full_disks(fleet *f)
     }
     for (EACH_VEHICLE(v, f)) {
         if (v->was_full && v->machine.config.capacity < LARGE_DISK) {
-            found(STAYS_FULL, fleet_circumstances(f, v->name) | BIT(AT_VEHICLE), "%s", v->machine.label);
+            /* The keys of a flood can fill a small card, and must stay for their dedup_age. */
+            const circumstances given = fleet_circumstances(f, v->name) | BIT(AT_VEHICLE);
+            if (!HAS(given, HAD_FLOOD)) {
+                found(STAYS_FULL, given, "%s", v->machine.label);
+            }
             machine_enlarge_disk(&v->machine);
             has_enlarged = true;
         }

@@ -63,7 +63,8 @@
     X(SATELLITE, 8)
 /* What the checks add to describe a finding. */
 #define FACTS(X)                                                                                                       \
-    X(HAD_FLOOD, 0) /* at any time so far, as are the next four */                                                     \
+    X(HAD_FLOOD, 0) /* at any time so far, as are the next five */                                                     \
+    X(HAD_CAMERA, 0)                                                                                                   \
     X(CLOCK_WAS_AHEAD, 0)                                                                                              \
     X(CLOCK_WAS_BEHIND, 0)                                                                                             \
     X(DEPOT_CLOCK_WAS_AHEAD, 0)                                                                                        \
