@@ -245,6 +245,7 @@ tf_library(tf_node
         runtime/vias.c
         runtime/watch.c
         bridge/bridge.c
+        bridge/deleter.c
         bridge/end.c
         bridge/lane.c
         bridge/push.c

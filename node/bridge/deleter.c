@@ -1,5 +1,6 @@
-#include "node/relay/delete_sent.h"
+#include "node/bridge/deleter.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/hub/hub_mirror.h"
@@ -7,29 +8,27 @@
 #include "node/hub/hub_room.h"
 #include "node/hub/oldest.h"
 #include "node/hub/pattern_cursor.h"
-#include "node/mqtt/bridge/push.h"
-#include "node/mqtt/front.h"
-#include "node/relay/bridging.h"
+#include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/loop.h"
 #include "node/runtime/storage.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/log.h"
 
 /* A round trims an eighth of the pushed channels. The rest stays, because it refills a depot that is restored. */
 #define ROUND_SHARE 8u
-#define ROUND_BYTES_MAX ((uint64_t)32 << 20) /* what the commit log can hold ahead of the index */
-#define ROUND_PAUSE TF_SECOND                /* a disk store starts to free space within half of this */
-#define HURRY_WITHIN (4 * ROUND_PAUSE)       /* a round that follows so soon trims twice as much */
-#define LOOKUP_POLL (2 * TF_MS)              /* about one read from a card */
+#define ROUND_BYTES_MAX ((uint64_t)32 << 20)          /* what the commit log can hold ahead of the index */
+#define ROUND_PAUSE TF_SECOND                         /* a disk store starts to free space within half of this */
+#define HURRY_WITHIN (4 * ROUND_PAUSE)                /* a round that follows so soon trims twice as much */
+#define LOOKUP_POLL (2 * TF_MS)                       /* about one read from a card */
+#define KEYS_KEPT_MS ((uint64_t)7 * 24 * 3600 * 1000) /* the default dedup_age of a channel with other limits */
 
 /* The pushes of one channel. */
 typedef struct pushes {
-    uint64_t bridges; /* a bit for each index of tf_bridging_view */
+    uint64_t bridges; /* a bit for each */
     uint64_t backlog; /* the largest */
 } pushes;
-
-_Static_assert(TF_CONFIG_BRIDGES_MAX <= 64, "each bridge has a bit");
 
 /* The pushed channels, and how far each may be trimmed. */
 typedef struct survey {
@@ -44,10 +43,10 @@ typedef struct survey {
 
 typedef enum phase { IDLE, SEARCHING, PAUSED } phase;
 
-typedef struct deleter {
+struct tf_deleter {
     tf_local_task task;
     tf_timer timer;
-    const tf_front_host *host;
+    tf_deleter_config config;
     tf_node_view view;
     survey searched;
     tf_oldest search;
@@ -56,11 +55,11 @@ typedef struct deleter {
     tf_time hurries_until;
     phase phase;
     char obstacle[TF_WHY_MAX]; /* empty unless the last round could trim nothing */
-} deleter;
+};
 
 /* -- what may be trimmed ------------------------------------------------------------------------------------------- */
 
-static void add_pushes(const deleter *d, survey *s, const tf_bridge_view *bridge, size_t bit)
+static void add_pushes(const tf_deleter *d, survey *s, const tf_bridge_view *bridge, size_t bit)
 {
     tf_bridge_channel lane;
     tf_store_channel stored;
@@ -80,14 +79,14 @@ static void add_pushes(const deleter *d, survey *s, const tf_bridge_view *bridge
 }
 
 /* A running push knows its progress better than its cursor, which a full store may have refused to move. */
-static bool is_cursor_of_push(const deleter *d, const pushes *p, const tf_store_cursor *cursor)
+static bool is_cursor_of_push(const tf_deleter *d, const pushes *p, const tf_store_cursor *cursor)
 {
     char prefix[TF_CURSOR_NAME_MAX + 1];
     tf_bridge_view bridge;
-    if (!tf_node_id_eq(&cursor->owner, &d->view.id) && !tf_node_id_eq(&cursor->owner, &tf_mqtt_push_cursor_owner)) {
+    if (!tf_node_id_eq(&cursor->owner, &d->view.id) && !tf_node_id_eq(&cursor->owner, d->config.broker_owner)) {
         return false;
     }
-    for (size_t i = 0; tf_bridging_view(d->host, i, &bridge); i++) {
+    for (size_t i = 0; d->config.bridge_at(d->config.ctx, i, &bridge); i++) {
         size_t len = (size_t)snprintf(prefix, sizeof(prefix), "bridge:%s", bridge.name);
         if ((p->bridges >> i & 1) != 0 && cursor->name.len >= len && memcmp(cursor->name.data, prefix, len) == 0 &&
             (cursor->name.len == len || cursor->name.data[len] == ':')) {
@@ -111,7 +110,7 @@ static void hold(survey *s, tf_oldest_range *range, uint64_t head, uint64_t seq,
     }
 }
 
-static void limit_range(const deleter *d, survey *s, size_t at)
+static void limit_range(const tf_deleter *d, survey *s, size_t at)
 {
     const tf_store *store = d->view.store;
     tf_oldest_range *range = &s->ranges[at];
@@ -129,7 +128,7 @@ static void limit_range(const deleter *d, survey *s, size_t at)
     range->low = stored.first;
     range->high = tf_store_is_mirror(&stored) ? head : head + 1;
     hold(s, range, head, p->backlog <= head ? head + 1 - p->backlog : 1, "its bridge");
-    hold(s, range, head, tf_mqtt_front_first_owed(d->host, name), "an MQTT session");
+    hold(s, range, head, d->config.first_owed(d->config.ctx, name), "an MQTT session");
     for (size_t position = 0; store->table->cursor_next(store->ctx, range->number, &position, &cursor);) {
         if (!tf_hub_is_head_cursor(&cursor.owner) && !is_cursor_of_push(d, p, &cursor)) {
             (void)tf_why(reader, "the cursor %s", tf_quote(cursor.name).text);
@@ -150,7 +149,7 @@ static void survey_clear(survey *s)
 }
 
 /* Every channel gets a range, which is empty unless it is pushed. Those without memory are left out. */
-static void survey_take(const deleter *d, survey *s)
+static void survey_take(const tf_deleter *d, survey *s)
 {
     const tf_store *store = d->view.store;
     tf_store_stats stats;
@@ -159,7 +158,7 @@ static void survey_take(const deleter *d, survey *s)
     store->table->get_stats(store->ctx, &stats);
     *s = (survey){.ranges = calloc((size_t)stats.channels + 1, sizeof(*s->ranges)),
                   .pushes = calloc((size_t)stats.channels + 1, sizeof(*s->pushes)),
-                  .obstacle = "no pushed channel has messages"};
+                  .obstacle = "the space is taken by channels without a push, deduplication keys or other files"};
     tf_map_init(&s->index, d->view.mem, d->view.instance);
     if (s->ranges == NULL || s->pushes == NULL) {
         return;
@@ -169,7 +168,7 @@ static void survey_take(const deleter *d, survey *s)
             s->ranges[s->count++] = (tf_oldest_range){.number = stored.number, .bytes_each = 1, .low = 1, .high = 1};
         }
     }
-    for (size_t i = 0; tf_bridging_view(d->host, i, &bridge); i++) {
+    for (size_t i = 0; d->config.bridge_at(d->config.ctx, i, &bridge); i++) {
         add_pushes(d, s, &bridge, i);
     }
     for (size_t i = 0; i < s->count; i++) {
@@ -179,12 +178,20 @@ static void survey_take(const deleter *d, survey *s)
 
 /* -- rounds -------------------------------------------------------------------------------------------------------- */
 
-static bool is_on(const deleter *d)
+/* Without a dedup_age, keys would outlive their messages for ever, and fill the store in their place. */
+static void forget_keys(const tf_deleter *d, const survey *current)
 {
-    return d->host->config->store.deletes_sent && d->view.store->table->sharing == NULL;
+    for (size_t i = 0; i < current->count; i++) {
+        tf_slice name = tf_slice_str(current->ranges[i].name);
+        const tf_retention *keeps = tf_hub_retention_of(d->view.hub, name);
+        if (current->pushes[i].bridges != 0 && (keeps == NULL || keeps->dedup_age_ms == 0) &&
+            tf_hub_forget_older(d->view.hub, name, KEYS_KEPT_MS)) {
+            TF_LOG(d->view.log, TF_LOG_INFO, "keys_forgotten", NULL, tf_log_bytes("channel", name));
+        }
+    }
 }
 
-static void begin_round(deleter *d)
+static void begin_round(tf_deleter *d)
 {
     survey_take(d, &d->searched);
     uint64_t bytes = d->searched.bytes / ROUND_SHARE + 1;
@@ -194,12 +201,13 @@ static void begin_round(deleter *d)
     if (tf_edge_now() < d->hurries_until) {
         bytes *= 2;
     }
+    forget_keys(d, &d->searched);
     tf_oldest_begin(&d->search, d->view.hub, d->searched.ranges, d->searched.count, bytes);
     d->phase = SEARCHING;
 }
 
 /* `current` is a new survey, because a reader or a push may have gone back during the search. */
-static uint64_t trim(const deleter *d, const survey *current)
+static uint64_t trim(const tf_deleter *d, const survey *current)
 {
     uint64_t messages = 0;
     for (size_t i = 0; i < current->count; i++) {
@@ -217,18 +225,18 @@ static uint64_t trim(const deleter *d, const survey *current)
     return messages;
 }
 
-static void end_round(deleter *d)
+static void end_round(tf_deleter *d)
 {
     survey current;
     survey_take(d, &current);
-    uint64_t messages = is_on(d) ? trim(d, &current) : 0;
+    uint64_t messages = trim(d, &current);
     if (messages > 0) {
-        TF_LOG(d->host->log, TF_LOG_INFO, "sent_deleted", NULL, tf_log_uint("messages", messages));
+        TF_LOG(d->view.log, TF_LOG_INFO, "sent_deleted", NULL, tf_log_uint("messages", messages));
         d->deleted += messages;
         d->hurries_until = tf_edge_now() + HURRY_WITHIN;
         d->obstacle[0] = '\0';
     } else if (strcmp(d->obstacle, current.obstacle) != 0) {
-        TF_LOG(d->host->log, TF_LOG_WARN, "nothing_to_delete", NULL, tf_log_str("why", current.obstacle));
+        TF_LOG(d->view.log, TF_LOG_WARN, "nothing_to_delete", NULL, tf_log_str("why", current.obstacle));
         memcpy(d->obstacle, current.obstacle, sizeof(d->obstacle));
     }
     survey_clear(&current);
@@ -239,8 +247,8 @@ static void end_round(deleter *d)
 /* Refusals during a pause do not count, because the space was still being freed. */
 static void on_timer(void *ctx)
 {
-    deleter *d = ctx;
-    const tf_hub *hub = tf_local_hub_enter(d->host->node);
+    tf_deleter *d = ctx;
+    const tf_hub *hub = tf_local_hub_enter(d->config.node);
     if (d->phase == PAUSED) {
         d->phase = IDLE;
         d->shortages = tf_hub_shortages(hub);
@@ -254,65 +262,48 @@ static void on_timer(void *ctx)
 
 static bool run(tf_local_task *task)
 {
-    deleter *d = TF_CONTAINER(task, deleter, task);
-    if (!is_on(d)) {
-        d->shortages = tf_hub_shortages(d->view.hub);
-    } else if (d->phase == IDLE &&
-               (d->shortages != tf_hub_shortages(d->view.hub) || tf_storage_is_nearly_full(d->host->node))) {
+    tf_deleter *d = TF_CONTAINER(task, tf_deleter, task);
+    if (d->phase == IDLE &&
+        (d->shortages != tf_hub_shortages(d->view.hub) || tf_storage_is_nearly_full(d->config.node))) {
         begin_round(d);
         tf_timer_set(&d->timer, tf_edge_now());
     }
     return false;
 }
 
-/* -- the front end ------------------------------------------------------------------------------------------------- */
+/* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static void stop_task(tf_local_task *task)
 {
     tf_list_remove(&task->in_node);
 }
 
-static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
+tf_deleter *tf_deleter_new(const tf_deleter_config *config)
 {
-    deleter *d = *front = malloc(sizeof(*d));
-    if (d == NULL) {
-        return tf_why_failed(TF_ERR_NOMEM, "when_full", why);
+    tf_deleter *d = malloc(sizeof(*d));
+    if (d != NULL) {
+        *d = (tf_deleter){
+            .task = {.run = run, .free = stop_task}, .config = *config, .view = tf_node_inspect(config->node)};
+        d->shortages = tf_hub_shortages(d->view.hub);
+        tf_timer_init(&d->timer, config->node, on_timer, d);
+        tf_local_task_start(config->node, &d->task);
     }
-    *d = (deleter){.task = {.run = run, .free = stop_task}, .host = host, .view = tf_node_inspect(host->node)};
-    tf_timer_init(&d->timer, host->node, on_timer, d);
-    tf_local_task_start(host->node, &d->task);
-    return TF_OK;
+    return d;
 }
 
-static void free_front(void *front)
+void tf_deleter_free(tf_deleter *d)
 {
-    deleter *d = front;
-    stop_task(&d->task);
-    tf_timer_stop(&d->timer);
-    survey_clear(&d->searched);
-    free(d);
+    if (d != NULL) {
+        stop_task(&d->task);
+        tf_timer_stop(&d->timer);
+        survey_clear(&d->searched);
+        free(d);
+    }
 }
 
-static json_t *status(const void *front, tf_slice match, uint64_t limit)
+tf_deleter_status tf_deleter_get_status(const tf_deleter *d)
 {
-    (void)match, (void)limit;
-    const deleter *d = front;
     tf_store_stats stats;
-    tf_node_get_store_stats(d->host->node, &stats);
-    const char *reason = stats.state == TF_STORE_FULL ? d->obstacle : "";
-    return is_on(d) ? json_pack("{sI ss}", "deleted", (json_int_t)d->deleted, "reason", reason) : json_null();
+    tf_node_get_store_stats(d->config.node, &stats);
+    return (tf_deleter_status){d->deleted, stats.state == TF_STORE_FULL ? d->obstacle : ""};
 }
-
-static bool metrics(const void *front, struct evbuffer *out)
-{
-    const deleter *d = front;
-    return tf_metrics_put(out, "twofold_store_sent_deleted_total", "Pushed messages that were deleted to make room.",
-                          d != NULL && is_on(d), d != NULL ? (int64_t)d->deleted : 0);
-}
-
-const tf_front_kind tf_delete_sent_front = {.name = "delete_sent",
-                                            .needs = &tf_bridging_front,
-                                            .start = start,
-                                            .status = status,
-                                            .metrics = metrics,
-                                            .free = free_front};

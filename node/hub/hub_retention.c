@@ -325,6 +325,19 @@ void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before)
     }
 }
 
+bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms)
+{
+    tf_store_channel stored;
+    if (tf_hub_find_stored(hub, name, &stored) != TF_OK || stored.timestamp_ms < stored.keys_since_ms) {
+        return false;
+    }
+    int64_t since = keys_wanted(hub, &stored, &(tf_retention){.dedup_age_ms = age_ms});
+    if (since != 0) {
+        apply_to(hub, &stored, stored.first, since);
+    }
+    return since != 0;
+}
+
 /* -- when ---------------------------------------------------------------------------------------------------------- */
 
 void tf_hub_retention_tick(tf_hub *hub)

@@ -35,6 +35,8 @@ typedef uint64_t tf_trim_hold(void *ctx, tf_slice channel, uint64_t before);
 void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx);
 /* The hold now allows a trim that it had delayed. Run the hub afterwards. */
 void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
+/* Forgets the keys of a channel that are older than this, whatever its policy. False: there are none. */
+bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms);
 /* A query. TF_ERR_CLOSED: there is no such channel. TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out);
 /* Asks the hold. */

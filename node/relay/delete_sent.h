@@ -1,5 +1,4 @@
-/* The front end for `[store] when_full = delete_sent`. While the store lacks room, it trims the oldest messages that
- * every push has delivered and that no durable reader still needs. */
+/* The front end for `[store] when_full = delete_sent`. */
 #ifndef TF_NODE_RELAY_DELETE_SENT_H
 #define TF_NODE_RELAY_DELETE_SENT_H
 

@@ -110,6 +110,17 @@ def test_oldest_go_first_whatever_the_clock_says(world):
     assert fleet.first("up/new") == 2 and fleet.first("up/old") < 25
 
 
+def test_keys_of_deleted_messages_do_not_stay_for_ever(world):
+    clock = machine.control(world)
+    fleet = Fleet(world, ONE_MEGABYTE)
+    assert not machine.is_duplicate(world, fleet.car, "old", "up/img")
+    fleet.wait_sent(1)
+    clock.passed_s = 8 * machine.DAY
+    assert [machine.is_duplicate(world, fleet.car, name, "up/img") for name in ("old", "new")] == [True, False]
+    fleet.pub("up/img", 60).ends(lib.OK)
+    assert [machine.is_duplicate(world, fleet.car, name, "up/img") for name in ("old", "new")] == [False, True]
+
+
 def test_cursors_keep_their_messages(world):
     fleet = Fleet(world, ONE_MEGABYTE)
     fleet.pub("up/gps", 1).succeeds()
