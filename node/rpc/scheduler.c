@@ -14,7 +14,8 @@
 #define FRESH_POOL TF_PRIORITY_COUNT             /* in the bulk sequence, also for bodies that take one turn */
 #define MAIN_LOAD_MIN 4096u                      /* a few small messages never crowd the main sequence */
 #define MAIN_LOAD_MAX 16384u                     /* after a failover, 500 kbit/s resend this in a quarter of a second */
-#define CROWD 8u                 /* waiting sources; each may be fresh, but together they are a backlog */
+#define BURST_ROUNDS 4u /* round trips in which a cold window grows sixteenfold; a shorter backlog is only a burst */
+#define CROWD 8u        /* waiting sources; each may be fresh, but together they are a backlog */
 #define ACTIVITY_FIELDS_MAX 512u /* what an activity holds beside its body and meta */
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
@@ -408,7 +409,8 @@ tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len)
 static tf_join_time join_time(const tf_source *source, size_t len)
 {
     const tf_link *link = source->conn->link;
-    if (source->is_prompt || !is_backlog(source) ||
+    bool is_burst = source->conn->rpc->now - source->conn->scheduler.drained_at < BURST_ROUNDS * tf_link_distance(link);
+    if (is_burst || source->is_prompt || !is_backlog(source) ||
         (source->kind->allowance != NULL && source->kind->allowance(source) < tf_link_get_capacity(link).budget / 2)) {
         return tf_link_has_one_uplink(link) ? TF_JOIN_AT_ONCE : TF_JOIN_ON_ACK;
     }
