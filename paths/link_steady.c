@@ -90,6 +90,9 @@ void tf_link_steady_sent(tf_link *link, tf_time now, tf_route route, bool is_def
     note_gap(&s->out, now);
     if (s->unacked_since == 0) {
         s->unacked_since = now;
+        if (route == TF_ROUTE_STREAM && tf_link_sparse_applies(link, route)) {
+            tf_link_route_progress(&link->routes[route], now); /* a reply may have waited for the copy of its request */
+        }
     }
     if (is_deferred) {
         allow_for_deferral(link, route);
