@@ -1,4 +1,4 @@
-/* Keeps a pushing lane in step with the position at its target (PROTOCOL.md C44). It maintains the claim. If the target
+/* Keeps a pushing lane in step with the position at its target (PROTOCOL.md C45). It maintains the claim. If the target
  * answers with another position, it finds the newest message of the source that the target has, and has the lane start
  * again after it. */
 #ifndef TF_NODE_BRIDGE_PUSH_H

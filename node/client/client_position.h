@@ -1,4 +1,4 @@
-/* How a push asks its peer about the position: with the `open` of its lease, or else with a query (C40). Pure. */
+/* How a push asks its peer about the position: with the `open` of its lease, or else with a query (C41). Pure. */
 #ifndef TF_NODE_CLIENT_POSITION_H
 #define TF_NODE_CLIENT_POSITION_H
 

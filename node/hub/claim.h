@@ -1,4 +1,4 @@
-/* Judges what a push claims against its stored position (PROTOCOL.md C41). Pure. */
+/* Judges what a push claims against its stored position (PROTOCOL.md C42). Pure. */
 #ifndef TF_NODE_HUB_CLAIM_H
 #define TF_NODE_HUB_CLAIM_H
 

@@ -132,6 +132,7 @@ static void release(tf_intake *intake)
 static void intake_gone(tf_rpc *rpc, tf_object *object)
 {
     tf_intake *intake = (tf_intake *)object;
+    TF_ASSERT(intake->port != NULL);
     (void)tf_map_remove(&rpc->objects, object->local);
     tf_hub_access_forget(intake->port, intake->channel->object.local);
     tf_list_remove(&intake->in_port);

@@ -1,4 +1,4 @@
-/* The target's side of pushes (PROTOCOL.md C40 to C44). A peer that opens a channel with a claim gets an *intake*, an
+/* The target's side of pushes (PROTOCOL.md C41 to C45). A peer that opens a channel with a claim gets an *intake*, an
  * object whose sends move one position. Only the newest intake of a position is in step, and a claim is judged only
  * when no change of its position waits for a commit. A shared store also compares the position in the commit. */
 #ifndef TF_NODE_HUB_PUSH_H

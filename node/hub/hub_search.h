@@ -1,4 +1,4 @@
-/* Lists the marks of a sender's stored messages, so that it can find where two histories part (PROTOCOL.md C43). */
+/* Lists the marks of a sender's stored messages, so that it can find where two histories part (PROTOCOL.md C44). */
 #ifndef TF_NODE_HUB_SEARCH_H
 #define TF_NODE_HUB_SEARCH_H
 

@@ -1,4 +1,4 @@
-/* The encoding of what a push and its target tell each other about the position (PROTOCOL.md C40 to C44). Pure. */
+/* The encoding of what a push and its target tell each other about the position (PROTOCOL.md C41 to C45). Pure. */
 #ifndef TF_NODE_RPC_PUSH_H
 #define TF_NODE_RPC_PUSH_H
 

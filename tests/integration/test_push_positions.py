@@ -229,11 +229,6 @@ def test_new_peer_starts_at_the_cursor(make_site):
 def test_only_the_vehicle_that_exceeds_its_share_is_refused(make_site):
     site = make_site(rules="max_bytes = 64KiB\n")
     world, depot, car = site.world, site.depot, site.vehicle()
-    inventor = site.vehicle("car2", "push = up/* cars/{self}/all\n")
-    for number in range(260):
-        inventor.put(1, 1, channel=f"up/{number}")
-    assert "keys and positions" in until(inventor.bridge, lambda row: row["state"] == "stalled")["reason"]
-
     run(world, lib.TWOFOLD, "enroll", "-i", world.key("pub"), depot.tool("invite", "car3")).ends(OK)
     chooser = run(world, lib.TWOFOLD, "pub", "-i", world.key("pub"), depot.uri, "cars/car3/ids", "--id-from", "sha256",
                   stdin=lines(1, 9000))
@@ -243,6 +238,19 @@ def test_only_the_vehicle_that_exceeds_its_share_is_refused(make_site):
     world.write("depot.conf", depot.config.replace("64KiB", "64MiB"))
     depot.admin.command("reload").ends(OK)
     chooser.ends(OK)
+
+
+@on_both_stores
+def test_invented_sources_count_against_the_share(make_site):
+    site = make_site(rules="max_bytes = 64KiB\n")
+    depot, inventor = site.depot, site.vehicle("car2", "push = up/* cars/{self}/all\n")
+    for number in range(260):
+        inventor.put(1, 1, channel=f"up/{number}")
+    assert "keys and positions" in until(inventor.bridge, lambda row: row["state"] == "stalled")["reason"]
+    site.vehicle().put(1, 5)
+    depot.holds((1, 5))
+    site.world.write("depot.conf", depot.config.replace("64KiB", "64MiB"))
+    depot.admin.command("reload").ends(OK)
     inventor.drain()
     assert depot.info("cars/car2/all")["head"] == 260
 
@@ -311,6 +319,20 @@ def test_release_0_3_opens_a_vehicle_and_refuses_a_depot_with_positions(world):
         car.put(first, first + 4)
         depot.holds((1, first + 4))
     assert not has_conflict(depot)
+
+
+@postgres.with_servers
+def test_unused_position_makes_room_and_hands_on_its_count(world, start):
+    server = start("fsync = off")
+    site = Site(world, server, "max_bytes = 64KiB\n")
+    depot, car = site.depot, site.vehicle(rules="push = up/* cars/{self}/gps\n")
+    car.push(1, 5)
+    server.sql("INSERT INTO twofold.position SELECT sender, 2 * n, 1, 0, 0, 2, 1, 0, 0, 0, 0, n, target, 0, 0 "
+               "FROM twofold.position, generate_series(1, 255) n")  # each has lost a message, in 1970
+    car.push(6, 7, "up/new")
+    depot.holds((1, 7))
+    assert server.sql("SELECT lane FROM twofold.position WHERE generation = 0") == "2"
+    assert (depot.row()["lost"], depot.info()["keys"]) == (255, 0)
 
 
 @postgres.with_servers
@@ -405,5 +427,7 @@ def test_role_that_cannot_add_the_table_uses_keys(world, start):
     assert depot.info()["keys"] == 5
 
 
+for name in [name for name in globals() if name.startswith(("test_invented_sources", "test_vehicle_of_0_3"))]:
+    globals()[name] = lib.long(globals()[name])
 releases.allow_build_time(globals())
 lib.main(globals())

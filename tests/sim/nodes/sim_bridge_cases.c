@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/lab/sim/cluster.h"
+#include "node/lab/sim/slow_store.h"
 #include "node/rpc/bridge_report.h"
 #include "node/runtime/inspect.h"
 
@@ -101,6 +102,13 @@ static uint64_t arrived(const char *name)
     return store->table->channel_find(store->ctx, tf_slice_str(name), &channel) == TF_OK ? channel.head : 0;
 }
 
+/* Until the depot starts again, pushes use deduplication keys, as with an earlier release. */
+static void keep_no_positions(void)
+{
+    slow_store *store = tf_node_inspect(depot->node).store->ctx;
+    store->table.positions = NULL;
+}
+
 START_TEST(alarm_overtakes_a_backlog_that_stays_in_the_store)
 {
     start((tf_traffic){0});
@@ -175,10 +183,15 @@ START_TEST(held_channel_delays_no_other)
 }
 END_TEST
 
+/* Only with keys can messages repeat. */
 START_TEST(outage_beyond_dedup_age_loses_nothing_and_is_logged)
 {
     const tf_node_policy policy = {.rule.pattern = tf_slice_str("*"), .dedup_age_ms = 900000};
+    const bool has_keys = _i == 1;
     start((tf_traffic){0});
+    if (has_keys) {
+        keep_no_positions();
+    }
     sim_host_enter(depot->host);
     ck_assert_int_eq(tf_node_set_policies(depot->node, &(tf_node_policies){.list = &policy, .count = 1}), TF_OK);
     publish("up/bulk", 100, BODY);
@@ -188,8 +201,8 @@ START_TEST(outage_beyond_dedup_age_loses_nothing_and_is_logged)
     cluster_start(c, depot);
     pass(120 * TF_SECOND);
     ck_assert_uint_eq(tf_bridge_number(peer(), "b", "backlog"), 0);
-    ck_assert(arrived("up/bulk") >= 100 && arrived("up/bulk") <= 120);
-    ck_assert_uint_eq(repeat_warnings, 1);
+    ck_assert(arrived("up/bulk") >= 100 && arrived("up/bulk") <= (has_keys ? 120 : 100));
+    ck_assert_uint_eq(repeat_warnings, has_keys);
 }
 END_TEST
 
@@ -226,7 +239,7 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, alarm_overtakes_a_backlog_that_stays_in_the_store);
     tcase_add_test(tests, held_channel_delays_no_other);
-    tcase_add_test(tests, outage_beyond_dedup_age_loses_nothing_and_is_logged);
+    tcase_add_loop_test(tests, outage_beyond_dedup_age_loses_nothing_and_is_logged, 0, 2);
     tcase_add_test(tests, bridge_ends_with_its_peer_and_a_new_one_continues);
     tcase_add_loop_test(tests, repeated_topics_cost_a_few_bytes, 0, 3);
     suite_add_tcase(suite, tests);
