@@ -3,6 +3,7 @@
 #define IDLE_KEEPALIVES 3u
 /* A Linux NAT keeps a UDP flow for 120 s instead of 30 s once it has seen a packet more than 2 s after the first. */
 #define NAT_CONFIRM (5 * TF_SECOND)
+#define KEEPALIVE_GRACE (500 * TF_MS) /* on a slow path: messages at the same interval then need no keepalive */
 #define PROBES_DOWN_CONGESTED 12u
 #define WARY_DOUBLINGS 3u
 _Static_assert(TF_WARY_MIN << WARY_DOUBLINGS == TF_WARY_MAX, "it doubles up to the maximum");
@@ -223,6 +224,9 @@ static tf_time probe_due(const tf_link_route *route)
         return TF_NEVER;
     }
     tf_time due = tf_time_add(route->last_sent, route->keepalive);
+    if (route->spacing != 0 && route->unprobed) {
+        due = tf_time_add(due, KEEPALIVE_GRACE);
+    }
     if (route->keepalive > TF_KEEPALIVE && route->mapped_at != 0 &&
         tf_time_max(route->last_sent, route->probe_at) < route->mapped_at + NAT_CONFIRM) {
         due = route->mapped_at + NAT_CONFIRM;

@@ -192,6 +192,8 @@ size_t tf_session_out_bytes(const tf_session *s);
 /* Gives back memory that only traffic needs; for a connection that has become idle. Between turns. */
 void tf_session_trim(tf_session *s);
 
+/* On a very slow path, the ack of a plain result waits longer for the next request (D10). */
+void tf_session_set_slow_path(tf_session *s, bool is_slow);
 /* When tick has something to do (the `ack` message of D2, drops that found no room), TF_NEVER when nothing is pending. */
 tf_time tf_session_deadline(const tf_session *s);
 TF_MUST_CHECK tf_err tf_session_tick(tf_session *s, tf_time now);

@@ -87,6 +87,7 @@ struct tf_session {
     void *user;
     bool without_revoke;
     bool sparse;
+    bool is_path_slow;
     bool ended;
     tf_err failed; /* memory ran out in the middle of an announcement: the connection must end */
     tf_time now;

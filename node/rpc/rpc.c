@@ -311,6 +311,7 @@ static tf_err visit_parts(tf_rpc *rpc, tf_conn *conn, bool *more)
 static void visit(tf_rpc *rpc, tf_conn *conn)
 {
     conn->scheduler.is_visited = true;
+    tf_session_set_slow_path(conn->session, tf_link_spacing(conn->link, TF_ROUTE_STREAM) != 0);
     bool more = conn->error == TF_OK && take_messages(rpc, conn);
     if (conn->failed) {
         return;
