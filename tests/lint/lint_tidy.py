@@ -2,7 +2,8 @@
 tests/run provides.
 
 TF_TIDY=changed limits it to files that differ from the last release; a changed header is checked through one source
-that includes it. TF_TIDY=all adds the simulator and the older tests, except unit tests.
+that includes it, and the static analyzer follows fewer paths. TF_TIDY=all
+adds the simulator and the older tests, except unit tests.
 
 A clean result is remembered in ~/.cache/twofold/tidy, under a hash of everything that clang-tidy reads for that source."""
 import concurrent.futures
@@ -17,6 +18,9 @@ import subprocess
 import lint
 
 MODE = os.environ.get("TF_TIDY")
+# The analyzer's default of 225,000 steps for each function would take half of CI's time; tests/run extra uses it.
+FEWER_PATHS = [f"--extra-arg={word}" for word in "-Xclang -analyzer-config -Xclang max-nodes=15000".split()]
+OPTIONS = FEWER_PATHS if MODE == "changed" else []
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "twofold", "tidy")
 
 
@@ -63,12 +67,13 @@ def cache_entry(tree, build, entry, files):
     settings = [os.path.join(tree.root, path) for path in (".clang-tidy", *tree.ending("/.clang-tidy"))]
     text = "\n".join([entry["command"], *(f"{path} {digest(path)}" for path in
                                           (os.path.realpath(shutil.which("clang-tidy")), *settings, *files))])
+    text += " ".join(OPTIONS)
     return os.path.join(CACHE, hashlib.sha256(text.replace(build, "").replace(tree.root, "").encode()).hexdigest())
 
 
 def tidy(tree, build, path, remembered):
     """The findings. `remembered` is the file to create if there are none, or None."""
-    command = ["clang-tidy", "-p", build, "--quiet", path]
+    command = ["clang-tidy", "-p", build, "--quiet", *OPTIONS, path]
     run = subprocess.run(command, cwd=tree.root, check=False, capture_output=True, text=True)
     if run.returncode != 0:
         errors = [line for line in run.stdout.splitlines() if ": error: " in line]
