@@ -218,8 +218,12 @@ static void start(const scenario *s)
 
 static void teardown(void)
 {
+    if (w.c == NULL) {
+        return;
+    }
     disk *disks[] = {w.car->config.disk, w.depots[1]->config.disk, w.depots[0]->config.disk};
     cluster_free(w.c);
+    w.c = NULL;
     for (unsigned i = 0; i < 3; i++) {
         disk_free(disks[i]);
     }
@@ -325,6 +329,7 @@ START_TEST(long_fault_costs_little_traffic)
     expect_recovery(w.s.channels, w.s.resumes_within * TF_SECOND);
     pass(MINUTE);
     ck_assert_uint_le(bytes_per_hour(3, false), idle + idle / 4);
+    teardown(); /* Check reads the clock next, which is virtual while a real disk exists */
 }
 END_TEST
 
