@@ -85,11 +85,10 @@ static const char *first_offered(const tf_http_request *request, const char *con
     return *names;
 }
 
-static const char *select_own_protocol(const tf_gw_conn *conn, const tf_http_request *request)
+static bool is_own_endpoint(const tf_http_request *request)
 {
-    static const char *const native[] = {"converger.v1", "converger.v1+json", NULL};
-    static const char *const phoenix[] = {"phoenix", NULL};
-    return first_offered(request, conn->is_phoenix ? phoenix : native);
+    return tf_slice_eq(request->path, tf_slice_str(NATIVE_PATH)) ||
+           tf_slice_eq(request->path, tf_slice_str(PHOENIX_PATH));
 }
 
 /* The front end that takes this client instead of the gateway, or NULL. */
@@ -101,7 +100,7 @@ static const tf_front *find_adopter(const tf_gw_conn *conn, const tf_http_reques
     for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
         if (f->state != NULL && f->kind->adopt != NULL &&
             ((has_name && tf_slice_eq(name, tf_slice_str(f->kind->name))) ||
-             (first_offered(request, f->kind->subprotocols) != NULL && select_own_protocol(conn, request) == NULL))) {
+             (first_offered(request, f->kind->subprotocols) != NULL && !is_own_endpoint(request)))) {
             return f;
         }
     }
@@ -110,8 +109,10 @@ static const tf_front *find_adopter(const tf_gw_conn *conn, const tf_http_reques
 
 static const char *select_protocol(const tf_gw_conn *conn, const tf_http_request *request)
 {
+    static const char *const native[] = {"converger.v1", "converger.v1+json", NULL};
+    static const char *const phoenix[] = {"phoenix", NULL};
     const tf_front *adopter = find_adopter(conn, request);
-    return adopter != NULL ? first_offered(request, adopter->kind->subprotocols) : select_own_protocol(conn, request);
+    return first_offered(request, adopter != NULL ? adopter->kind->subprotocols : conn->is_phoenix ? phoenix : native);
 }
 
 static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
@@ -119,8 +120,7 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
     const tf_gateway *gateway = conn->gateway;
     uint8_t room[TF_HTTP_HEAD_MAX];
     conn->is_phoenix = tf_slice_eq(request->path, tf_slice_str(PHOENIX_PATH));
-    if (!conn->is_phoenix && !tf_slice_eq(request->path, tf_slice_str(NATIVE_PATH)) &&
-        find_adopter(conn, request) == NULL) {
+    if (!is_own_endpoint(request) && find_adopter(conn, request) == NULL) {
         return refuse(conn, 404, "the endpoints are /mqtt, " NATIVE_PATH " and " PHOENIX_PATH);
     }
     if (!request->is_websocket) {
