@@ -386,6 +386,9 @@ tf_time tf_link_deadline(const tf_link *link)
     }
     tf_time due = tf_time_min(link->bond->failure_at, link->bond->trim_at);
     due = tf_time_min(due, tf_link_recv_deadline(&link->bond->recv));
+    if (link->bond->bulk_recv != NULL) {
+        due = tf_time_min(due, tf_link_recv_deadline(link->bond->bulk_recv));
+    }
     due = tf_time_min(due, tf_link_spread_deadline(link->bond));
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         due = tf_time_min(due, tf_link_leg_deadline(leg));
@@ -428,6 +431,9 @@ void tf_link_tick(tf_link *link, tf_time now)
     tf_link_flow_out_expire(link->bond->flow_out, now);
     tf_link_flow_in_expire(link->bond->flow_in, now);
     tf_link_recv_tick(&link->bond->recv, now);
+    if (link->bond->bulk_recv != NULL) {
+        tf_link_recv_tick(link->bond->bulk_recv, now);
+    }
     trim(link, now);
     tf_link_settle(link, now);
 }

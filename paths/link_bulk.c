@@ -104,6 +104,7 @@ tf_err tf_link_bulk_open(tf_link_bond *bond)
         tf_free(bond->config.mem, recv, sizeof(*recv));
         return err;
     }
+    recv->counter = &bond->recv;
     bond->bulk_recv = recv;
     return TF_OK;
 }

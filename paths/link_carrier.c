@@ -3,13 +3,13 @@
  * doubt. The carrier never leaves a segment to another uplink. Sets of routes are bits by route id. */
 #include "paths/link_private.h"
 
-#define ROUND (500 * TF_MS)   /* plus four round trips */
-#define TRIAL_ROUNDS 3u       /* a window needs the first two to open */
-#define REST_ROUNDS 40u       /* so copies load a slower uplink for less than a tenth of the time */
+#define ROUND (500 * TF_MS)       /* plus four round trips */
+#define TRIAL_ROUNDS 3u           /* a window needs the first two to open */
+#define REST_ROUNDS 40u           /* so copies load a slower uplink for less than a tenth of the time */
 #define HELPER_QUEUE (80 * TF_MS) /* enough for delayed acks */
 #define COVERED_QUEUE (60 * TF_MS) /* costs under a tenth of the rate of a recorded LTE uplink */
 #define EXPOSED_QUEUE (30 * TF_MS) /* a little above the delay of an ack */
-#define OVERDUE (400 * TF_MS) /* plus two round trips; a cellular uplink often pauses for less */
+#define OVERDUE (400 * TF_MS)      /* plus two round trips; a cellular uplink often pauses for less */
 
 /* Circuits are left to the connections that carry them. */
 static bool is_candidate(const tf_link *leg)

@@ -212,7 +212,6 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
     return TF_OK;
 }
 
-/* Bulk is often sent once, so it does not count for the statistics of missing and late copies. */
 static tf_err apply_bulk(tf_link *link, const tf_link_arrival *arrival, const tf_frame *frame, contents *seen)
 {
     tf_link_bond *bond = link->bond;
@@ -222,11 +221,14 @@ static tf_err apply_bulk(tf_link *link, const tf_link_arrival *arrival, const tf
         }
         return TF_OK;
     }
-    const tf_link_judged *judged = seen->judged++;
     seen->obliging = seen->data = true;
     link->bulk_at = arrival->now;
-    tf_link_recv_count(&bond->recv, arrival, frame->u.segment.data.len, !judged->repeat);
-    return judged->repeat ? TF_OK : tf_link_recv_hold(bond->bulk_recv, arrival->route, &frame->u.segment, judged->tag);
+    tf_link_arrival own = *arrival;
+    if (own.across && own.other == TF_VERDICT_UP && !bond->config.bulk_copies) {
+        own.across = false; /* a working uplink owes no copy of bulk, so this one rescues nothing */
+        own.other = TF_VERDICT_ABSENT;
+    }
+    return tf_link_recv_accept(bond->bulk_recv, &own, &frame->u.segment, seen->judged++);
 }
 
 static tf_link_arrival arrival_by(const tf_link *link, tf_route route, uint64_t generation)

@@ -5,9 +5,9 @@
  * missing. RACK (RFC 8985) detects losses within one route in the same way. Sets of routes are bits by route id. */
 #include "paths/link_private.h"
 
-#define LEAD_MIN (5 * TF_MS)    /* the peer may read its two sockets in either order */
-#define SLACK (50 * TF_MS)      /* for delayed acks and timers */
-#define JITTER_MAX (35 * TF_MS) /* the round trip of an idle cellular uplink varies by about this much */
+#define LEAD_MIN (5 * TF_MS)       /* the peer may read its two sockets in either order */
+#define SLACK (50 * TF_MS)         /* for delayed acks and timers */
+#define JITTER_MAX (35 * TF_MS)    /* the round trip of an idle cellular uplink varies by about this much */
 #define BOTH_SPAN (10 * TF_SECOND) /* only a backlog on the route can show that its throttle has ended */
 #define PROBE_SPACING (25 * TF_MS)
 #define SCORE_MAX (1 * TF_SECOND) /* above the threshold: so long a backlog must pass without a lead */

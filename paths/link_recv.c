@@ -25,6 +25,7 @@ tf_err tf_link_recv_init(tf_link_recv *recv, const tf_link_recv_config *config, 
     *recv = (tf_link_recv){
         .mem = mem,
         .pool = pool,
+        .counter = recv,
         .max_segments = config->max_segments,
         .max_bytes = config->max_bytes,
         .max_message = config->max_message,
@@ -243,7 +244,7 @@ static bool is_overdue(const tf_link_recv *recv, size_t i, tf_time now)
 static void settle_recent(tf_link_recv *recv, size_t i)
 {
     if (is_alone(recv->recent[i])) {
-        recv->routes[recv->recent[i] & RECENT_ROUTE]->only++;
+        recv->counter->routes[recv->recent[i] & RECENT_ROUTE]->only++;
         recv->waiting--;
         recv->recent[i] |= RECENT_SECOND;
     }
@@ -251,7 +252,7 @@ static void settle_recent(tf_link_recv *recv, size_t i)
 
 void tf_link_recv_heard(tf_link_recv *recv, unsigned route)
 {
-    recv->routes[route]->resting = recv->news - recv->routes[route]->lately > LATELY;
+    recv->counter->routes[route]->resting = recv->counter->news - recv->counter->routes[route]->lately > LATELY;
 }
 
 static void sweep(tf_link_recv *recv, tf_time now, bool all)
@@ -280,7 +281,7 @@ void tf_link_recv_tick(tf_link_recv *recv, tf_time now)
  * later comes too late. */
 static void settle_due(tf_link_recv *recv, const tf_link_arrival *arrival, size_t newest)
 {
-    tf_link_received *received = recv->routes[id_of(arrival)];
+    tf_link_received *received = recv->counter->routes[id_of(arrival)];
     bool alone = arrival->other == TF_VERDICT_DOWN;
     if (arrival->now >= recv->sweep_at || (alone && !received->alone)) {
         sweep(recv, arrival->now, alone);
@@ -295,7 +296,7 @@ static void count_first(tf_link_recv *recv, const tf_link_arrival *arrival, uint
     size_t i = (size_t)(seq % TF_LINK_RECENT);
     settle_recent(recv, i);
     recv->first_at[i] = (uint32_t)(arrival->now / RECENT_UNIT);
-    const tf_link_received *other = recv->routes[id_of(arrival) ^ 1u];
+    const tf_link_received *other = recv->counter->routes[id_of(arrival) ^ 1u];
     bool copies = !other->resting && (other->total_segments > 0 || arrival->other == TF_VERDICT_DOWN);
     bool expected = arrival->across || (arrival->other != TF_VERDICT_ABSENT && copies);
     recv->recent[i] = (uint8_t)(id_of(arrival) | RECENT_KNOWN | (expected ? 0u : RECENT_SECOND) |
@@ -315,7 +316,7 @@ static void count_late(tf_link_received *received, tf_time late)
 
 static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uint64_t seq)
 {
-    tf_link_received *received = recv->routes[id_of(arrival)];
+    tf_link_received *received = recv->counter->routes[id_of(arrival)];
     uint64_t end = tf_window_end(tf_dedup_stream_window(recv->seen));
     if (seq < end && end - seq <= TF_LINK_RECENT) {
         size_t i = (size_t)(seq % TF_LINK_RECENT);
@@ -331,9 +332,9 @@ static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uin
     }
 }
 
-tf_err tf_link_recv_hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag)
+static tf_err hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag)
 {
-    tf_err err = reserve_held(recv, segment->seq);
+    tf_err err = reserve_recent(recv, segment->seq) ? reserve_held(recv, segment->seq) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         return err;
     }
@@ -363,8 +364,7 @@ tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, c
     if (judged->repeat) {
         count_repeat(recv, arrival, segment->seq);
     } else {
-        tf_err err = reserve_recent(recv, segment->seq) ? tf_link_recv_hold(recv, arrival->route, segment, judged->tag)
-                                                        : TF_ERR_NOMEM;
+        tf_err err = hold(recv, arrival->route, segment, judged->tag);
         if (err != TF_OK) {
             return err;
         }
@@ -376,12 +376,12 @@ tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, c
 
 void tf_link_recv_count(tf_link_recv *recv, const tf_link_arrival *arrival, size_t len, bool first)
 {
-    tf_link_received *received = recv->routes[id_of(arrival)];
-    recv->news += first ? 1 : 0;
+    tf_link_received *received = recv->counter->routes[id_of(arrival)];
+    recv->counter->news += first ? 1 : 0;
     *(first ? &received->total_first : &received->total_repeats) += 1;
     received->total_bytes += len;
     received->total_segments++;
-    received->lately = recv->news;
+    received->lately = recv->counter->news;
     received->last_at = arrival->now;
     received->resting = false;
     if (arrival->generation == received->generation) {
@@ -461,7 +461,7 @@ bool tf_link_recv_next(tf_link_recv *recv, tf_slice *message, tf_route *via)
 
 void tf_link_recv_generation(tf_link_recv *recv, unsigned route, uint64_t generation)
 {
-    tf_link_received *received = recv->routes[route];
+    tf_link_received *received = recv->counter->routes[route];
     if (generation > received->generation) {
         received->generation = generation;
         received->bytes = 0;

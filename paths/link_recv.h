@@ -68,6 +68,7 @@ typedef struct tf_link_recv {
     uint8_t *lent;     /* a buffer of the pool that was handed out */
     size_t lent_len;
     /* counts */
+    struct tf_link_recv *counter;            /* has `routes` and `news`: this one, or that of the main sequence */
     tf_link_received *routes[TF_ROUTES_MAX]; /* by route id; each leg lends its own */
     uint8_t *recent;                   /* by seq: RECENT_*; in the block of first_at */
     uint32_t *first_at;                /* when the first copy came, in units of 32 us, modulo 2^32 */
@@ -129,8 +130,6 @@ TF_MUST_CHECK tf_err tf_link_recv_judge(const tf_link_recv *recv, tf_link_judgem
 /* NOMEM: the connection must end. */
 TF_MUST_CHECK tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, const tf_segment *segment,
                                          const tf_link_judged *judged);
-/* The same for a segment that is not a repeat, without any statistics. */
-TF_MUST_CHECK tf_err tf_link_recv_hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag);
 /* NOMEM as above. */
 TF_MUST_CHECK tf_err tf_link_recv_judge_commit(tf_link_recv *recv, const tf_link_judgement *j);
 

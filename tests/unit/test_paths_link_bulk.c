@@ -173,6 +173,18 @@ START_TEST(bulk_is_acked_when_it_is_taken)
 }
 END_TEST
 
+START_TEST(bulk_without_a_second_copy_counts_as_rescued)
+{
+    start(true);
+    ck_assert_int_eq(link_peer_send_packet_raw(p, 1, BYTES("\xa3\0\1x")), TF_OK);
+    ck_assert_int_eq(link_peer_send_raw(p, BYTES("\xa3\0\1x\xa3\1\1y")), TF_OK);
+    link_peer_wait(p, 3 * TF_SECOND);
+    tf_route_stats stream = link_peer_stats(p, TF_ROUTE_STREAM);
+    ck_assert(stream.first == 1 && stream.repeats == 1 && stream.only == 1);
+    link_peer_free(p);
+}
+END_TEST
+
 START_TEST(invalid_bulk_frame_discards_its_packet)
 {
     const struct {
@@ -219,6 +231,7 @@ int main(void)
         new_stream_repeats_only_unacked_bulk,
         gap_in_bulk_holds_no_main_message,
         bulk_is_acked_when_it_is_taken,
+        bulk_without_a_second_copy_counts_as_rescued,
         invalid_bulk_frame_discards_its_packet,
         bulk_needs_agreement_and_takes_no_memory_until_used,
         NULL,

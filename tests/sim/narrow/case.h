@@ -70,11 +70,11 @@ typedef struct narrow_case {
     char name[96];
     narrow_load load;
     unsigned ways;
-    size_t size; /* of a message of the backlog */
+    size_t size;    /* of a message of the backlog */
     tf_time period; /* between those messages, whose delays then count too; 0: all are due at once */
     unsigned channels;
     unsigned copies; /* 0: the default */
-    bool alone; /* without small messages */
+    bool alone;      /* without small messages */
     bool bond;
     bool is_sample; /* it runs by default */
     narrow_uplink uplinks[NARROW_UPLINKS];
