@@ -9,6 +9,7 @@
 #define READ_POLL (2 * TF_MS) /* the store announces a finished read only to ports */
 #define FIRST_PAGE 8u         /* marks; usually the first one matches */
 #define PROMPT_RESTARTS 3u    /* without an agreement; more suggest a second machine with this key */
+#define NO_GENERATION (TF_PUSH_GENERATION_MAX - 1) /* as `replaces`, it only keeps the claim from creating a position */
 
 typedef enum push_state {
     PUSH_UNREAD, /* the claim lacks the hash of its message */
@@ -43,6 +44,14 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 static tf_push_claim *claim_of(tf_push *push)
 {
     return &push->exchange.args.claim;
+}
+
+/* The target may have been restored while the push used keys, so a search precedes the first position. */
+static void doubt_cursor(tf_push *push)
+{
+    if (tf_push_record_start(&push->record) == 0 && claim_of(push)->after.hash != 0) {
+        claim_of(push)->replaces = NO_GENERATION;
+    }
 }
 
 /* -- the source ---------------------------------------------------------------------------------------------------- */
@@ -209,6 +218,9 @@ void tf_push_advanced(tf_push *push, uint64_t done)
         push->told = push->is_keyed ? done : claim->after.seq + 1;
         claim->lost = 0;
     }
+    if (push->is_keyed) {
+        doubt_cursor(push);
+    }
     claim->next = done;
     tf_push_record_move(&push->record, push->told, push->is_keyed);
 }
@@ -289,7 +301,7 @@ static tf_push_step continue_after(tf_push *push, tf_bridge_mark mark)
     } else if (theirs->generation == 0) {
         claim->generation = claim->replaces = 0;
     } else {
-        claim->replaces = smaller(theirs->generation, TF_PUSH_GENERATION_MAX - 1);
+        claim->replaces = smaller(theirs->generation, NO_GENERATION);
     }
     if (next < push->told) {
         log_move(push, "bridge_rewound", next, "the target has lost messages, as after a restore; they are sent again");
@@ -403,6 +415,7 @@ tf_push_step tf_push_run(tf_push *push, uint64_t resends_end)
         if (!read_hash(push, &source, &claim_of(push)->after)) {
             return TF_PUSH_HOLD;
         }
+        doubt_cursor(push);
         push->state = PUSH_FOLLOWING;
         return TF_PUSH_GO;
     case PUSH_FOLLOWING:

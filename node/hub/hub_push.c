@@ -12,6 +12,7 @@
 
 #define INTAKES_PER_PORT 16384u /* twice the channels of a bridge, which may open one again before it drops the last */
 #define COMMITS_MAX 3u          /* for one claim; another relay may change the position meanwhile */
+#define CLOCK_SLACK_MS 3600000  /* the hub's reading of the clock can be stale */
 
 struct tf_hub_pushes {
     tf_map newest; /* hash of a position's key -> tf_intake, chained */
@@ -60,6 +61,18 @@ tf_sender tf_hub_sender(const tf_hub *hub, const tf_node_id *key)
     return tf_sender_of(known != NULL ? known->name : NULL, key);
 }
 
+static int64_t now_ms(const tf_hub *hub)
+{
+    return hub->sharing != NULL ? hub->sharing->now_ms(hub->store.ctx) : hub->wall_ms;
+}
+
+static void keep_latest(int64_t *latest_ms, uint64_t time_ms, int64_t limit_ms)
+{
+    if ((int64_t)time_ms > *latest_ms && (int64_t)time_ms <= limit_ms) {
+        *latest_ms = (int64_t)time_ms;
+    }
+}
+
 tf_push_totals tf_hub_push_totals(const tf_hub *hub, const tf_node_id *key)
 {
     const tf_positions *positions = tf_hub_positions(hub);
@@ -67,7 +80,16 @@ tf_push_totals tf_hub_push_totals(const tf_hub *hub, const tf_node_id *key)
         return positions != NULL ? positions->totals : (tf_push_totals){0};
     }
     tf_sender sender = tf_hub_sender(hub, key);
-    return tf_positions_totals(positions, &sender);
+    tf_push_totals totals = tf_positions_totals(positions, &sender);
+    int64_t limit_ms = now_ms(hub) + CLOCK_SLACK_MS;
+    if (totals.lost_ms > limit_ms || totals.conflict_ms > limit_ms) { /* a wrong clock must not hide later events */
+        totals.lost_ms = totals.conflict_ms = 0;
+        for (const tf_position *at = NULL; (at = tf_positions_next(positions, &sender, at)) != NULL;) {
+            keep_latest(&totals.lost_ms, at->lost_ms, limit_ms);
+            keep_latest(&totals.conflict_ms, at->conflict_ms, limit_ms);
+        }
+    }
+    return totals;
 }
 
 bool tf_hub_has_older_relays(const tf_hub *hub)
@@ -88,11 +110,6 @@ void tf_hub_pushes_follow(tf_hub *hub)
             tf_port_fail(port, TF_ERR_CLOSED);
         }
     }
-}
-
-static int64_t now_ms(const tf_hub *hub)
-{
-    return hub->sharing != NULL ? hub->sharing->now_ms(hub->store.ctx) : hub->wall_ms;
 }
 
 /* -- intakes ------------------------------------------------------------------------------------------------------- */

@@ -139,6 +139,8 @@ def test_alternating_histories_are_a_key_conflict(make_site):
     depot, car = site.depot, site.vehicle()
     car.push(1, 5)
     car.stop()
+    if site.server:  # a conflict that was recorded under a wrong clock
+        site.server.sql("UPDATE twofold.position SET conflict_ms = 4e12, changed = pg_current_xact_id()")
     car.save("clone")
     clone = Relay(site.world, "clone", car.config)
     clone.stop()
@@ -196,17 +198,31 @@ def test_first_position_is_checked_against_keys(make_site):
     depot.start(old)
     car.start(old)
     depot.holds((1, 10))
-    depot.run("channel trim", GPS, "--before", "9")
+    depot.run("channel trim", GPS, "--before", "11")
     car.stop()
     car.load("unacked")
     depot.program.kill()
     depot.start()
     car.start()
     car.push(11, 15)
-    depot.holds((9, 15))
+    depot.holds((11, 15))
     assert depot.info()["keys"] == 10
     site.restore("old")
     depot.holds((1, 15))
+
+
+@on_both_stores
+def test_vehicle_that_is_upgraded_after_a_restore_refills_the_depot(make_site):
+    site = make_site()
+    car = site.vehicle(binary=releases.binary(site.world, releases.RELEASE_0_3))
+    car.push(1, 5)
+    site.back_up("five")
+    car.push(6, 10)
+    car.stop()
+    site.restore("five")
+    car.start()
+    car.put(11, 12)
+    site.depot.holds((1, 12))
 
 
 @on_both_stores
