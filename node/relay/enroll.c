@@ -48,24 +48,34 @@ static tf_slice read_memo(const char *path, uint8_t bytes[MEMO_MAX])
     return tf_slice_of(bytes, len);
 }
 
-static bool save_memo(const tf_front_host *host, const tf_config_peer *peer, const tf_enroll_answer *learned)
+/* Release 0.3 may read the memo, and a relay shows it only the previous key while it has one. recall() drops them. */
+static void add_previous_keys(tf_relay_list *relays, const tf_key_changes *changes)
+{
+    const size_t count = relays->count;
+    for (size_t c = changes->count; c-- > 0;) {
+        for (size_t i = 0; i < count && relays->count < TF_TICKET_RELAYS_MAX; i++) {
+            if (tf_node_id_eq(&relays->items[i].node, &changes->items[c].key)) {
+                relays->items[relays->count++] = (tf_uri_via){changes->items[c].previous, relays->items[i].address};
+            }
+        }
+    }
+}
+
+static bool save_memo(const tf_front_host *host, const tf_config_peer *peer, const tf_enroll_answer *learned,
+                      char why[TF_WHY_MAX])
 {
     char path[TF_PATH_MAX];
-    char why[TF_WHY_MAX];
+    tf_enroll_answer saved = *learned;
     uint8_t answer[TF_ENROLL_ANSWER_MAX];
     uint8_t bytes[2][MEMO_MAX];
     tf_writer w;
     tf_wr_init(&w, bytes[0], MEMO_MAX);
     tf_wr_u64(&w, tf_relay_list_hash(&peer->ticket.relays));
-    tf_wr_bytes(&w, tf_enroll_answer_write(learned, answer));
+    add_previous_keys(&saved.relays, &saved.changes);
+    tf_wr_bytes(&w, tf_enroll_answer_write(&saved, answer));
     memo_path(path, host->data, tf_node_get_id(host->node), peer);
     const tf_slice memo = tf_slice_of(bytes[0], tf_wr_len(&w));
-    if (!tf_slice_eq(memo, read_memo(path, bytes[1])) && tf_secret_file_replace(path, memo, why) != TF_OK) {
-        TF_LOG(host->log, TF_LOG_WARN, "relays_not_saved", NULL, tf_log_str("section", peer->name),
-               tf_log_str("reason", why));
-        return false;
-    }
-    return true;
+    return tf_slice_eq(memo, read_memo(path, bytes[1])) || tf_secret_file_replace(path, memo, why) == TF_OK;
 }
 
 static bool has_own_section(const tf_config *config, const tf_config_peer *except, const tf_node_id *relay)
@@ -117,6 +127,7 @@ static bool recall(tf_enroll_answer *out, const char *path, const tf_relay_list 
     if (tf_enroll_answer_read(out, tf_rd_bytes(&r, tf_rd_left(&r))) != TF_OK) {
         return false;
     }
+    (void)tf_relay_list_follow(&out->relays, &out->changes);
     if (hash == tf_relay_list_hash(named)) {
         return true;
     }
@@ -158,7 +169,12 @@ static void on_answered(void *ctx, tf_enrollment *enrollment)
         at++;
     }
     memcpy(learned.name, view->name, sizeof(learned.name));
-    const bool is_saved = save_memo(all->host, &config->peers[at], &learned);
+    char why[TF_WHY_MAX];
+    const bool is_saved = save_memo(all->host, &config->peers[at], &learned, why);
+    if (!is_saved && tf_enrollment_retry_save(enrollment)) {
+        TF_LOG(all->host->log, TF_LOG_WARN, "relays_not_saved", NULL, tf_log_str("section", config->peers[at].name),
+               tf_log_str("reason", why));
+    }
     if (apply(config, at, tf_node_get_id(all->host->node), &learned)) {
         tf_relay_reapply_config(all->host->relay);
     }

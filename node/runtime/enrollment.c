@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "handshake/hello.h"
+#include "node/base/backoff.h"
 #include "node/base/wire_reasons.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/enrollment_dial.h"
@@ -28,6 +29,7 @@ struct tf_enrollment {
     tf_key_tags saved;
     tf_node_id former; /* this and the next: as in tf_saved_remote */
     bool has_former;
+    unsigned save_failures;
     tf_timer timer;
     void (*answered)(void *ctx, tf_enrollment *enrollment);
     void *ctx;
@@ -232,6 +234,7 @@ void tf_enrollment_set_saved(tf_enrollment *e, const tf_relay_list *relays)
     const tf_key_tags before = e->saved;
     const tf_peer *peer = tf_peer_at(e->node, &e->via);
     e->saved = tags_of(relays);
+    e->save_failures = 0;
     if (peer == NULL || peer->connection == NULL ||
         tf_slice_eq(tf_key_tags_slice(&before), tf_key_tags_slice(&e->saved))) {
         return;
@@ -239,6 +242,13 @@ void tf_enrollment_set_saved(tf_enrollment *e, const tf_relay_list *relays)
     for (const tf_leg *leg = peer->connection->legs; leg != NULL; leg = leg->next) {
         tf_dialler_new_generation(tf_dialler_of(leg), "relays_saved");
     }
+}
+
+bool tf_enrollment_retry_save(tf_enrollment *e)
+{
+    const tf_time now = tf_edge_now();
+    tf_timer_set(&e->timer, now + tf_backoff_restart(e->save_failures, now));
+    return e->save_failures++ == 0;
 }
 
 static void update_peer(const tf_enrollment *e)
@@ -266,15 +276,16 @@ static void on_answered(void *ctx)
         e->answered(e->ctx, e);
         return;
     }
-    if (!has_changed) {
-        return;
+    if (has_changed) {
+        update_peer(e);
     }
-    update_peer(e);
-    if (e->remote[0] == '\0') {
+    if (e->remote[0] == '\0' || (!has_changed && e->save_failures == 0)) {
         return;
     }
     if (tf_remotes_set_relays(e->remote, &e->view.relays, &e->via, why) != TF_OK) {
-        TF_LOG_ABOUT(e->node, &e->via, TF_LOG_WARN, "relays_not_saved", tf_log_str("reason", why));
+        if (tf_enrollment_retry_save(e)) {
+            TF_LOG_ABOUT(e->node, &e->via, TF_LOG_WARN, "relays_not_saved", tf_log_str("reason", why));
+        }
         return;
     }
     tf_enrollment_set_saved(e, &e->view.relays);

@@ -45,6 +45,8 @@ void tf_enrollment_free(tf_enrollment *enrollment); /* NULL is fine */
 const tf_enrollment_view *tf_enrollment_inspect(const tf_enrollment *enrollment);
 /* For `answered`: the node would dial these relays after a restart. The relay is told if that has changed. */
 void tf_enrollment_set_saved(tf_enrollment *enrollment, const tf_relay_list *relays);
+/* For `answered`, if it cannot save them: it is called again after a pause. True: this is the first failure in a row. */
+bool tf_enrollment_retry_save(tf_enrollment *enrollment);
 
 /* If the text of a URI names a remote that was saved by enrollment, keeps that remote's list of relays up to date. */
 TF_MUST_CHECK tf_err tf_node_follow_remote(tf_node *node, const char *text);

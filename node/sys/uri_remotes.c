@@ -179,6 +179,36 @@ static ssize_t read_file(const char *path, uint8_t text[FILE_MAX])
     return got < 0 ? -1 : (ssize_t)len;
 }
 
+static bool repeats_address(const tf_relay_list *relays, size_t at)
+{
+    size_t first = 0;
+    while (!tf_endpoint_eq(&relays->items[first].address, &relays->items[at].address)) {
+        first++;
+    }
+    return first < at;
+}
+
+/* Release 0.3 may read the file, and a relay shows it only the previous key while it has one. So the file's URI ends
+ * with the former key at each address, and this release drops those entries. */
+static tf_err list_former_key(tf_saved_remote *remote, bool is_listed, char why[TF_WHY_MAX])
+{
+    tf_target uri;
+    tf_relay_list relays;
+    if (!remote->has_former || tf_target_parse_literal(&uri, remote->uri, NULL) != TF_OK || uri.via_count > 0) {
+        return TF_OK;
+    }
+    tf_relay_list_of_uri(&relays, &uri);
+    while (repeats_address(&relays, relays.count - 1) &&
+           tf_node_id_eq(&relays.items[relays.count - 1].node, &remote->former)) {
+        relays.count--;
+    }
+    const size_t count = is_listed && !tf_relay_list_has(&relays, &remote->former) ? relays.count : 0;
+    for (size_t i = 0; i < count && relays.count < TF_TICKET_RELAYS_MAX; i++) {
+        relays.items[relays.count++] = (tf_uri_via){remote->former, relays.items[i].address};
+    }
+    return tf_saved_remote_set_relays(remote, &relays, why);
+}
+
 static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[TF_WHY_MAX])
 {
     char path[TF_PATH_MAX];
@@ -201,7 +231,7 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
         return tf_why(why, "the remote \"%.*s\" in %s is damaged: %s", (int)len, name,
                       tf_quote(tf_slice_str(path)).text, problem);
     }
-    return TF_OK;
+    return list_former_key(out, false, why);
 }
 
 /* Fills *out only on success. */
@@ -399,8 +429,10 @@ tf_err tf_remotes_save(const char *name, const tf_saved_remote *remote, char why
 {
     char path[TF_PATH_MAX];
     char text[FILE_MAX];
+    tf_saved_remote saved = *remote;
     tf_err err = checked_path_of(path, name, why);
-    return err != TF_OK ? err : tf_secret_file_replace(path, format_remote(remote, text), why);
+    err = err != TF_OK ? err : list_former_key(&saved, true, why);
+    return err != TF_OK ? err : tf_secret_file_replace(path, format_remote(&saved, text), why);
 }
 
 tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const char *path, char why[TF_WHY_MAX])

@@ -1,5 +1,6 @@
 """A depot gets a new key, and nobody visits a vehicle."""
 # only in: ci extra
+import pathlib
 import shutil
 import subprocess
 
@@ -73,6 +74,44 @@ def released_vehicles_keep_the_old_key_until_they_are_upgraded(world, store):
     before.program = lib.TWOFOLD
     before.start()
     wait_behind(depot, "after")
+
+
+def test_peers_that_have_learned_the_key_can_return_to_release_0_3(world):
+    old = releases.binary(world, releases.RELEASE_0_3)
+    depot = Depot(world, store=DISK)
+    old_id = depot.relay.uri.split("/")[2].partition("@")[0]
+    early, late = (Car(world, name, depot.invite()).connected() for name in ("early", "late"))
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    depot.replace_key()
+    for _ in range(2):  # the second connection reports the saved key
+        world.twofold("pub", "bob", "secret", "x").succeeds()
+    wait_behind(depot)
+    late.start()
+    assert late.admin.status()["enrollments"][0]["relays"] == 1
+    assert old_id not in world.twofold("remote", "ls").succeeds().decode()
+    world.programs.append(lib.Program([old, "pub", "bob", "secret", "x"], env=world.env))
+    world.programs[-1].ends(lib.OK)
+    early.program = late.program = old
+    early.start()
+    exchange(world, early, 1)
+    depot.start()
+    late.start()
+    exchange(world, late, 1)
+
+
+def test_vehicle_saves_the_key_once_it_can(world):
+    depot = Depot(world, store=DISK)
+    car = Car(world, "car1", depot.invite()).connected()
+    memo, = until(lambda: list(pathlib.Path(world.path("car1")).glob("enrolled-" + "?" * 16)))
+    memo.unlink()
+    memo.mkdir()
+    depot.replace_key()
+    car.relay.err.wait_for("event=relays_not_saved")
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    exchange(world, car, 1)
+    wait_behind(depot, "car1")
+    memo.rmdir()
+    wait_behind(depot)
 
 
 @with_servers
