@@ -94,7 +94,7 @@ static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_sum
          s->hub.lagging > 0 ? tf_monitor_highest_lag(node) : 0},
         {"twofold_refs", "Objects and promises that the relay tracks.", s->hub.refs.records},
         {"twofold_store_writable", "Whether the store accepts messages.", s->store.state == TF_STORE_WRITABLE},
-        {"twofold_store_bytes", "Size of the store.", s->store.bytes},
+        {"twofold_store_bytes", "Size of the store; on disk, of its commit log.", s->store.bytes},
         {"twofold_store_messages", "Retained messages.", s->store.messages},
         {"twofold_store_commits_total", "Committed batches.", s->store.groups},
         {"twofold_store_write_errors_total", "Failed writes and syncs.", s->store.commits_failed},

@@ -207,7 +207,7 @@ static json_t *read_result(FILE *stream, long *status, json_t *rows)
 static int report_no_result(const tf_admin_client *client, long status, bool is_late)
 {
     if (status == 404) {
-        tf_complain(client->command, "the relay at %s is too old for this command; upgrade it to 0.3 and restart it",
+        tf_complain(client->command, "the relay at %s is too old for this command; upgrade and restart it",
                     client->path);
     } else if (is_late) {
         tf_complain(client->command, "no response from %s within %d s", client->path, COMMIT_SECONDS);

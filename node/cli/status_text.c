@@ -428,7 +428,8 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     (void)fprintf(out, "  messages: %.0f accepted, %.0f duplicate, %.0f refused, %.0f delivered\n",
                   number(totals, "accepted"), number(totals, "duplicate"), number(totals, "refused"),
                   number(totals, "delivered"));
-    (void)fprintf(out, "  store: %s, %s used", text(store, "kind"), size(store, "bytes").text);
+    (void)fprintf(out, "  store: %s, %s %s", text(store, "kind"), size(store, "bytes").text,
+                  strcmp(text(store, "kind"), "disk") == 0 ? "in the commit log" : "used");
     if (json_object_get(store, "free_bytes") != NULL) {
         (void)fprintf(out, ", %s free", size(store, "free_bytes").text);
     }

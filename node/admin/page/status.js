@@ -494,7 +494,8 @@ function draw(status) {
   if (status.mqtt) drawMqtt(status.mqtt);
   else fill("mqtt");
   fill("store", card([{
-    Kind: store.kind, Size: bytes(store.bytes), Free: freeSpace, Channels: count(store.channels),
+    Kind: store.kind, [store.kind === "disk" ? "Commit log" : "Size"]: bytes(store.bytes),
+    Free: freeSpace, Channels: count(store.channels),
     Messages: count(store.messages), "Write errors": count(store.write_errors),
   }]));
   fill("events", ...status.events.map(eventRow), status.events.length ? "" : "Nothing has been logged.");
