@@ -249,7 +249,7 @@ static tf_reported_store store_state(const tf_bridge *bridge)
     if (refusal != TF_REFUSAL_NONE) {
         return refusal == TF_REFUSAL_STORE_FULL ? TF_REPORTED_FULL : TF_REPORTED_DAMAGED;
     }
-    return tf_node_inspect(node).damaged_ranges > 0 ? TF_REPORTED_DAMAGED : TF_REPORTED_OK;
+    return tf_node_has_new_damage(node) ? TF_REPORTED_DAMAGED : TF_REPORTED_OK;
 }
 
 /* Returns the state to report, which leaves out brief refusals. */

@@ -29,6 +29,8 @@ typedef struct tf_node_view {
 tf_node_view tf_node_inspect(const tf_node *node);
 /* NULL, or why the node runs without its store. */
 const char *tf_node_store_damage(const tf_node *node);
+/* True if this run has found unreadable messages. Losses that a repair or an earlier run has recorded do not count. */
+bool tf_node_has_new_damage(const tf_node *node);
 /* False if it depends on relays that it joins, and all of them are offline. */
 bool tf_node_is_reachable(const tf_node *node);
 

@@ -20,6 +20,7 @@ typedef struct tf_storage {
     tf_store_state state; /* that was logged last */
     uint64_t turns;
     size_t damage;         /* ranges that were logged */
+    uint64_t old_losses;   /* messages that the index already lacked when the store was opened */
     int64_t clock_save_ms; /* when the next save is due, on the steady clock */
     tf_unusable_store unusable;
     char failure[TF_WHY_MAX]; /* empty unless `unusable` replaces the disk store */
@@ -39,6 +40,17 @@ static const char *state_name(tf_store_state state)
         return "unavailable";
     }
     TF_UNREACHABLE();
+}
+
+/* Ranges merge, so their number does not show all new damage. */
+static uint64_t count_damaged_messages(const tf_node *node)
+{
+    uint64_t count = 0;
+    tf_store_damage damage;
+    for (size_t at = 0; node->store.table->damage_next(node->store.ctx, &at, &damage);) {
+        count += damage.last - damage.first + 1;
+    }
+    return count;
 }
 
 static void log_damage(tf_node *node)
@@ -266,6 +278,9 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
     }
     node->store = tf_disk_store_get(node->storage->disk);
     log_opened(node);
+    if (tf_disk_store_report(node->storage->disk)->damaged == 0) {
+        node->storage->old_losses = count_damaged_messages(node);
+    }
     return watch_store(node, tf_disk_store_fd(node->storage->disk), EV_ET, on_store);
 }
 
@@ -306,6 +321,11 @@ tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX])
 size_t tf_storage_damaged_ranges(const tf_node *node)
 {
     return node->storage->damage;
+}
+
+bool tf_node_has_new_damage(const tf_node *node)
+{
+    return count_damaged_messages(node) > node->storage->old_losses;
 }
 
 bool tf_storage_is_nearly_full(const tf_node *node)

@@ -97,6 +97,20 @@ def check_damaged_store_shows_at_the_depot(fleet):
     fleet.wait_metrics(damaged_peers=1)
 
 
+def test_repaired_store_is_no_longer_damaged(world):
+    fleet = Fleet(world)
+    car = fleet.vehicle("car1", rules="push = none\n").start()
+    car.pub("up/img", 100, "--size", "10000").succeeds()
+    sorted(pathlib.Path(car.stop().data, "store", "log").glob("*.seg"))[1].unlink()
+    car.configure(rules=fleet_life.RULES).start()
+    fleet.wait_row("car1", store="damaged")
+    car.stop().command("store", "repair").wait()
+    assert car.start().status()["store"]["damaged_ranges"] > 0
+    fleet.wait_row("car1", state="up", store="ok", backlog=0)
+    fleet.wait_metrics(damaged_peers=0)
+    assert " in the commit log, " in car.text()
+
+
 @postgres.with_servers
 def test_row_follows_a_vehicle_to_another_relay(world, start):
     fleet = Fleet(world, start())
