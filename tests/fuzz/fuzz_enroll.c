@@ -1,8 +1,10 @@
-/* The request of enrollment and its answer. The input is tried as each of them, and as a HELLO that carries them. */
+/* The request of enrollment and its answer. The input is tried as each of them, and as a HELLO that carries them.
+ * It is also tried as the HELLO that watches a store. */
 #include <stdlib.h>
 
 #include "handshake/hello.h"
 #include "node/lab/sim/support.h"
+#include "node/runtime/store_watch.h"
 #include "node/sys/ticket.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -69,6 +71,20 @@ static void check_carriage(tf_slice value)
     TF_ASSERT(tf_slice_eq(tf_slice_of(found, found_len), value));
 }
 
+/* No payload is both this request and the HELLO of a session. */
+static void check_store_watch(tf_slice payload)
+{
+    static const char prefix[] = "\x81\xabwatch_store\xcd";
+    tf_time interval = 0;
+    tf_hello hello;
+    const bool is_request = payload.len == strlen(prefix) + 2 && memcmp(payload.data, prefix, strlen(prefix)) == 0;
+    TF_ASSERT(tf_store_watch_read_request(payload, &interval) == is_request);
+    if (is_request) {
+        TF_ASSERT(interval >= TF_SECOND && interval <= 3600 * TF_SECOND);
+        TF_ASSERT(tf_hello_decode(&hello, payload) != TF_OK);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t value[TF_ENROLL_REQUEST_MAX];
@@ -77,6 +93,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const tf_slice input = tf_slice_of(exact, size);
     check_request(input);
     check_answer(input);
+    check_store_watch(input);
     if (tf_greeting_get_enrollment(input, value, sizeof(value), &len) == TF_OK) {
         check_request(tf_slice_of(value, len));
     }
