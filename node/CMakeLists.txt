@@ -248,6 +248,7 @@ tf_library(tf_node
         bridge/deleter.c
         bridge/end.c
         bridge/lane.c
+        bridge/pull_start.c
         bridge/push.c
         bridge/push_record.c
         bridge/rule.c

@@ -8,6 +8,7 @@
 #include "node/base/name.h"
 #include "node/base/pattern.h"
 #include "node/bridge/lane.h"
+#include "node/bridge/pull_start.h"
 #include "node/hub/archive.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
@@ -104,7 +105,7 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_ne
             tf_lane_free(lane);
         }
     } else if (bridge->config.starts_new && rule->direction == TF_BRIDGE_PULL && !is_new) {
-        tf_lane_skip_history(lane);
+        tf_lane_skip_history(lane, tf_first_contact_find(&bridge->lanes, rule));
     }
 }
 
@@ -134,6 +135,8 @@ static void take_listings(tf_bridge *bridge, finder *f)
     for (tf_client_event event; tf_lease_peek(&f->watch, &event); tf_lease_pop(&f->watch)) {
         if (event.type == TF_CLIENT_OPENED && tf_channel_name_is_valid(event.name)) {
             add_source(bridge, at, event.name, tf_slice_eq(event.code, tf_slice_str(TF_LEASE_CREATED)));
+        } else if (event.type == TF_CLIENT_SUBSCRIBED && tf_lease_watch_began(&f->watch) != 0) {
+            tf_first_contact_record(&bridge->lanes, &bridge->config.rules[at], tf_lease_watch_began(&f->watch));
         } else if (event.type == TF_CLIENT_CHANNEL_REFUSED) {
             set_problem(bridge, at, "bad_request: the peer cannot list its channels; upgrade it");
         }

@@ -7,6 +7,7 @@
 #include "node/base/follower.h"
 #include "node/base/send_queue.h"
 #include "node/bridge/end.h"
+#include "node/bridge/pull_start.h"
 #include "node/bridge/push.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_time.h"
@@ -50,6 +51,8 @@ struct tf_lane {
     tf_args_ready at_own; /* of a pull: the refusal by this node's channel, if the hub can tell when it ends */
     uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
+    tf_pull_start began;
+    int64_t history_end_ms;             /* see tf_lane_skip_history */
     bool is_awaited;                    /* a pull of one name, which stays while that channel is missing */
     bool skips_history;                 /* until it has subscribed, or found the source missing */
     bool is_unnamed;                    /* the target's name is too long */
@@ -194,6 +197,9 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
         tf_free(lanes->view.mem, lane, sizeof(*lane));
         return NULL;
     }
+    if (is_pull) {
+        tf_pull_start_init(&lane->began, lanes, lane->source, lane->target);
+    }
     tf_inbox_init(&lane->from.lease.inbox, &lanes->ready, lane);
     tf_inbox_init(&lane->to.lease.inbox, &lanes->ready, lane);
     tf_timer_init(&lane->restart, lanes->node, on_restart, lane);
@@ -217,8 +223,9 @@ uint64_t tf_lane_key(const tf_lane *lane)
     return lane->key;
 }
 
-void tf_lane_skip_history(tf_lane *lane)
+void tf_lane_skip_history(tf_lane *lane, int64_t before_ms)
 {
+    lane->history_end_ms = before_ms;
     lane->skips_history = true;
 }
 
@@ -412,7 +419,7 @@ static void open_source(tf_lane *lane)
     if (err != TF_OK) {
         fail_here(lane, err);
     } else if (lane->skips_history) {
-        tf_lease_skip_history(&lane->from.lease);
+        tf_lease_skip_history(&lane->from.lease, lane->history_end_ms);
     }
 }
 
@@ -473,6 +480,9 @@ static void take_subscribed(tf_lane *lane, const tf_node_event *event)
     lane->skips_history = false;
     if (lane->push != NULL && lane->start == 0 && !lane->progress.is_subscribed) {
         tf_push_begin(lane->push, event->seq);
+    }
+    if (lane->direction == TF_BRIDGE_PULL) {
+        tf_pull_start_subscribed(&lane->began, lane->lanes, event);
     }
     tf_follower_subscribed(&lane->progress, lane->start != 0 ? lane->start : event->seq, event->head);
 }
@@ -555,6 +565,10 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     tf_follower_offered(&lane->progress, message->seq);
     if (is_stalled(lane) && has_sends(lane)) { /* a retry risks only one message */
         return false;
+    }
+    if (tf_pull_start_excludes(&lane->began, message)) {
+        (void)tf_follower_skip(&lane->progress, message->seq, message->seq + 1);
+        return true;
     }
     bool expires = message->expires_ms != 0 && lane->direction == TF_BRIDGE_PUSH;
     int64_t wall_ms = expires || lane->is_resuming ? tf_edge_wall_ms() : 0;

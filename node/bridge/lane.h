@@ -35,8 +35,8 @@ uint64_t tf_lane_key(const tf_lane *lane);
 
 /* False: the source no longer exists, and the lane must be freed. */
 bool tf_lane_run(tf_lane *lane);
-/* Before a pull first runs: if it has no position, it starts after the last message of its source. */
-void tf_lane_skip_history(tf_lane *lane);
+/* Before a pull first runs: if it has no position, it starts at this time, or with 0 after the last message. */
+void tf_lane_skip_history(tf_lane *lane, int64_t before_ms);
 /* The source exists and is readable. */
 void tf_lane_listed(tf_lane *lane);
 /* Call it regularly while there is a backlog: a full inbox gets no news of the source's deletion. */

@@ -143,6 +143,11 @@ tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice 
     return err;
 }
 
+int64_t tf_lease_watch_began(const tf_lease *lease)
+{
+    return (int64_t)lease->watch->began_ms;
+}
+
 tf_err tf_lease_open(tf_lease *lease, tf_client *client, tf_time now, tf_slice name)
 {
     tf_hub_clock(client->rpc, now);
@@ -171,9 +176,9 @@ tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_sl
     return err;
 }
 
-void tf_lease_skip_history(const tf_lease *lease)
+void tf_lease_skip_history(const tf_lease *lease, int64_t before_ms)
 {
-    lease->channel->from.kind = TF_FROM_NEW;
+    lease->channel->from = (tf_from){before_ms > 0 ? TF_FROM_TIME : TF_FROM_NEW, (uint64_t)before_ms};
 }
 
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes)

@@ -38,12 +38,15 @@ bool tf_lease_peer_clock(const tf_lease *lease, int64_t *ahead_ms);
 TF_MUST_CHECK tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern,
                                     tf_slice durable);
 #define TF_LEASE_CREATED "created" /* the event's code if the channel is known to be newer than the watch */
+/* Of a durable watch, after TF_CLIENT_SUBSCRIBED: when it began, by the peer's clock. 0: unknown. */
+int64_t tf_lease_watch_began(const tf_lease *lease);
 
-/* Subscribes to an existing channel, from the cursor or else from its first message. TF_ERR_LIMIT_ITEMS, NOMEM. */
+/* Subscribes to an existing channel, from the cursor or else from its first message. TF_CLIENT_SUBSCRIBED has the
+ * timestamp of the last message. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_slice name,
                                         tf_slice cursor);
-/* Directly after that: without a cursor, it starts after the last message instead. */
-void tf_lease_skip_history(const tf_lease *lease);
+/* Directly after that: without a cursor, it starts at this time instead, or with 0 after the last message. */
+void tf_lease_skip_history(const tf_lease *lease, int64_t before_ms);
 /* Sets the bytes that the peer may deliver ahead. At first it is TF_LEASE_WINDOW_LEAST. */
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes);
 #define TF_LEASE_WINDOW_LEAST 1024u

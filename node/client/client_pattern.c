@@ -99,7 +99,8 @@ static bool skips_history(const tf_sub *p)
 static tf_err ask_clock(tf_client *client, tf_sub *p)
 {
     bool begins_listing = !p->args.place.wait && p->args.place.after == 0;
-    if (!skips_history(p) || !begins_listing || (p->is_listed && p->began_ms == 0) ||
+    bool needs_clock = skips_history(p) || (p->inbox != NULL && p->args.durable.len > 0 && !p->is_listed);
+    if (!needs_clock || !begins_listing || (p->is_listed && p->began_ms == 0) ||
         tf_list_has(&p->clock_request.in_requests)) {
         return TF_OK;
     }
@@ -252,6 +253,10 @@ static tf_err choose_start(const tf_sub *p, const tf_channel_state *state, listi
 static tf_err found(tf_sub *p, const tf_channel_state *state, listing kind)
 {
     if (p->inbox != NULL) {
+        if (!p->is_listed && p->began_ms != 0 && state->timestamp_ms >= p->began_ms &&
+            state->timestamp_ms < INT64_MAX) {
+            p->began_ms = state->timestamp_ms + 1; /* the peer's clock may be behind its messages */
+        }
         const tf_slice code = kind == LISTING_CREATED ? tf_slice_str(TF_LEASE_CREATED) : (tf_slice){NULL, 0};
         return report_name(p, TF_CLIENT_OPENED, state->name, code, (tf_slice){NULL, 0});
     }

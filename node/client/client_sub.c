@@ -230,6 +230,9 @@ static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start
     note->event.first = start->first;
     note->event.next = next;
     note->event.resumed = start->resumed;
+    if (channel->inbox != NULL && start->timestamp_ms <= INT64_MAX) {
+        note->event.timestamp_ms = (int64_t)start->timestamp_ms;
+    }
     tf_client_queue(client, note);
     channel->epoch_told = false;
     what.next = next;

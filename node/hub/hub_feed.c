@@ -888,7 +888,7 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
         start->next = start->resumed ? carried : start->first;
     }
     tf_durable_state cursor = tf_hub_durable_state(durable);
-    if (cursor.next == 0 && (renumbered || args->from.kind != TF_FROM_NEW)) {
+    if (cursor.next == 0 && (renumbered || (args->from.kind != TF_FROM_NEW && args->from.kind != TF_FROM_TIME))) {
         tf_pull_cursor_include_losses(call, args->durable, start);
     }
     resume(call, args, cursor.next, start);

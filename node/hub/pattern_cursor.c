@@ -13,6 +13,7 @@
 #define QUEUED_MAX 16384u     /* pending changes at which forget_pattern pauses: twice the channels of a subscriber */
 #define HASH_LEN ((size_t)12) /* hexadecimal digits; only the names of one key must differ */
 #define PATTERN_AT (2 * HASH_LEN)
+#define NOTE_NAME_LEN 16u /* its key in hexadecimal */
 #define UNSAVED_MAX 1024u /* some 200 kB, and few enough to search */
 #define UNSAVED_PAUSE                                                                                                  \
     TF_SECOND /* between two tries, since a nearly full store may take one change and refuse the next */
@@ -43,6 +44,11 @@ static tf_slice name_of(const tf_args_watch *watch, uint8_t out[TF_CURSOR_NAME_M
 static tf_slice pattern_of(const tf_store_cursor *cursor)
 {
     return tf_slice_of(cursor->name.data + PATTERN_AT, cursor->name.len - PATTERN_AT);
+}
+
+static bool is_note(const tf_store_cursor *cursor)
+{
+    return cursor->name.len == NOTE_NAME_LEN;
 }
 
 static bool covers(const tf_store_cursor *cursor, tf_slice durable, const tf_channel *channel)
@@ -267,7 +273,9 @@ static void add_step(const shard *s, tf_store_cursor cursor)
     if (!s->exists) {
         shard_create(s);
     } else if (!u.is_full) {
-        cursor.epoch = u.latest + 1;
+        if (!is_note(&cursor)) {
+            cursor.epoch = u.latest + 1;
+        }
         (void)shard_put(s, NULL, cursor);
     } else if (u.count > 0 && shard_delete(s, NULL, u.stalest.name)) {
         report_loss(s, pattern_of(&u.stalest), tf_slice_str("the key has too many durable patterns"));
@@ -343,10 +351,46 @@ void tf_pattern_cursors_tick(tf_hub *hub)
             drop_unsaved(hub, at);
             continue;
         }
-        if (!shard_is_changing(&s)) {
+        if (!shard_is_changing(&s) || (s.exists && is_note(&(*at)->cursor))) {
             add_step(&s, (*at)->cursor);
         }
         at = &(*at)->next;
+    }
+}
+
+/* -- notes --------------------------------------------------------------------------------------------------------- */
+
+static const tf_node_id note_owner;
+
+bool tf_hub_note_find(tf_hub *hub, uint64_t key, tf_store_cursor *out)
+{
+    uint8_t name[NOTE_NAME_LEN];
+    shard s;
+    tf_hex16(key, name);
+    shard_init(&s, hub, &note_owner);
+    const unsaved *waiting = *find_unsaved(&s, tf_slice_of(name, sizeof(name)));
+    if (waiting != NULL) {
+        *out = waiting->cursor;
+    }
+    return waiting != NULL || shard_find(&s, tf_slice_of(name, sizeof(name)), out);
+}
+
+void tf_hub_note_add(tf_hub *hub, uint64_t key, tf_store_cursor note)
+{
+    const tf_store *store = &hub->store;
+    uint8_t name[NOTE_NAME_LEN];
+    tf_store_cursor other;
+    shard s;
+    tf_hex16(key, name);
+    note.name = tf_slice_of(name, sizeof(name));
+    shard_init(&s, hub, &note_owner);
+    if (hub->patterns.count >= TF_CURSORS_PER_CHANNEL / 2 || tf_hub_note_find(hub, key, &other)) {
+        return;
+    }
+    size_t limit = TF_CURSORS_PER_CHANNEL / 2 - hub->patterns.count;
+    if (!(s.exists && store->table->cursor_next(store->ctx, s.stored.number, &limit, &other)) &&
+        add_unsaved(&s, note)) {
+        add_step(&s, note);
     }
 }
 

@@ -37,4 +37,10 @@ TF_MUST_CHECK tf_err tf_pattern_cursor_serve_forget(const tf_port_call *call, co
 bool tf_pattern_cursors_move(const tf_port_call *call, const tf_node_id *from, const tf_node_id *to,
                              unsigned *creations);
 
+/* A note is a record of this node itself, in the fields `epoch`, `next` (not 0) and `moved_ms` of a cursor in the first
+ * shard. Its owner is all zeros, and its name is too short for a pattern. */
+bool tf_hub_note_find(tf_hub *hub, uint64_t key, tf_store_cursor *out);
+/* No-op if the key has a note, or the shard is half full. The note waits in memory while the store refuses it. */
+void tf_hub_note_add(tf_hub *hub, uint64_t key, tf_store_cursor note);
+
 #endif

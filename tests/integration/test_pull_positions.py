@@ -77,15 +77,58 @@ def check_start_new_skips_only_what_precedes_the_first_contact(fleet):
         car.start().expect(*expected)
 
 
+def restore(depot):
+    shutil.rmtree(depot.stop().data + "/store")
+    depot.command("restore", depot.world.path("backup")).ends(lib.OK)
+    depot.start()
+
+
+def test_first_contact_survives_a_restore_from_before_it(world):
+    fleet = fleet_life.Fleet(world)
+    fleet.send("all", "old")
+    parked, running = (fleet.vehicle(name, rules=EVERYBODY + "start = new\n") for name in ("car1", "car2"))
+    fleet.first.command("backup", world.path("backup")).ends(lib.OK)
+    for car in parked, running:
+        car.start()
+    fleet.wait_confirmed("all", cursors=2)
+    fleet.send("all", "unlock")
+    fleet.wait_confirmed("all", cursors=2)
+    parked.stop()
+    restore(fleet.first)
+    fleet.send("all", "wash")
+    for car in parked.start(), running:
+        car.expect("unlock", "wash")
+    parked.stop()
+    restore(fleet.first)
+    fleet.send("cmd/car1", "dry")
+    parked.start().expect("unlock", "wash", "dry")
+
+
+def test_replacement_skips_old_commands_after_a_restore(world):
+    fleet = fleet_life.Fleet(world)
+    car = fleet.vehicle("car1")
+    fleet.send("cmd/car1", "unlock")
+    fleet.first.command("backup", world.path("backup")).ends(lib.OK)
+    fleet.send("cmd/car1", "reboot")
+    car.start()
+    fleet.wait_confirmed("cmd/car1")
+    car.stop().wipe().configure(ticket=fleet.first.ticket("car1", "--replace"))
+    fleet.send("cmd/car1", "wash")
+    car.start().expect("wash")
+    car.stop()
+    restore(fleet.first)
+    fleet.send("cmd/car1", "dry")  # it has the seq of "reboot"
+    car.configure(ticket=fleet.first.ticket("car1")).start().expect("wash", "dry")
+    fleet.wait_confirmed("cmd/car1")
+
+
 def test_vehicle_is_told_of_commands_that_were_trimmed(world):
     fleet = fleet_life.Fleet(world)
     car, depot = fetch_two(fleet), fleet.first
     fleet.send("cmd/car1", "a", "b", "c")
     fleet.send("cmd/car2", "a", "b")
     depot.command("backup", world.path("backup")).ends(lib.OK)
-    shutil.rmtree(depot.stop().data + "/store")
-    depot.command("restore", world.path("backup")).ends(lib.OK)
-    depot.start()
+    restore(depot)
     for car, before, lost, rest in (car, "5", 2, ("unlock", "reboot", "c")), (fleet.vehicle("car2"), "2", 1, ("b",)):
         fleet.operate("channel", "trim", depot.uri, "cmd/" + car.settings["name"], "--before", before)
         car.start().expect(*rest)
@@ -113,6 +156,9 @@ def test_start_new_with_a_depot_of_release_0_3(world):
     for count, channel in enumerate(channels, 1):
         fleet.send(channel, channel)
         car.expect(*channels[:count])
+    car.stop()
+    fleet.send("all/parked", "parked")
+    car.start().expect(*channels, "parked")
 
 
 fleet_life.on_both_stores(globals())

@@ -1,0 +1,27 @@
+/* Where the pulls of this store began. The peer keeps their positions, but a restore can take those away or back. The
+ * target recognizes the messages that it has; these records cover the earlier ones, which it never had. They are written
+ * once, as notes (pattern_cursor.h). All times are by the peer's clock. */
+#ifndef TF_NODE_BRIDGE_PULL_START_H
+#define TF_NODE_BRIDGE_PULL_START_H
+
+#include "node/bridge/lane.h"
+
+/* When a rule with start = new first reached the peer. 0: not yet. */
+int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule);
+void tf_first_contact_record(const tf_lanes *lanes, const tf_bridge_rule *rule, int64_t time_ms);
+
+/* Of one lane. A zeroed one excludes nothing. */
+typedef struct tf_pull_start {
+    uint64_t key;
+    bool is_wanted;  /* the next subscription may start after messages that the target never had */
+    uint64_t epoch;  /* of the current subscription */
+    uint64_t seq;    /* where the pull began; 0: unknown, or in the current epoch */
+    int64_t time_ms; /* of the source's last message then */
+} tf_pull_start;
+
+void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char *source, const char *target);
+void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed);
+/* True if a restore has brought back a message from before the pull began. */
+bool tf_pull_start_excludes(const tf_pull_start *start, const tf_node_event *message);
+
+#endif
