@@ -16,10 +16,11 @@
 #include "node/runtime/watch.h"
 #include "node/sys/target.h"
 
-#define REJOIN_SPAN (10 * TF_SECOND) /* after a relay returns, the member may need a moment to join it again */
-#define RENEW_SOON (6 * TF_SECOND)   /* Linux 6.5 and later repeat a SYN each second for this long */
-#define RETRY_SOON (750 * TF_MS)     /* a contact of 3 s then has room for 3.5 round trips of 600 ms */
-#define RETRY_UNMEASURED (950 * TF_MS) /* just before the kernel would repeat the SYN */
+#define REJOIN_SPAN (10 * TF_SECOND)        /* after a relay returns, the member may need a moment to join it again */
+#define RENEW_SOON (6 * TF_SECOND)          /* Linux 6.5 and later repeat a SYN each second for this long */
+#define RETRY_SOON (750 * TF_MS)            /* a contact of 3 s then has room for 3.5 round trips of 600 ms */
+#define RETRY_UNMEASURED (950 * TF_MS)      /* just before the kernel would repeat the SYN */
+#define OCCUPIED_PAUSE_MAX (55 * TF_SECOND) /* these handshakes then cost little more than one idle uplink */
 
 typedef enum dial_state {
     WAITING,   /* for the redial timer, or for a reason to dial */
@@ -39,11 +40,11 @@ struct tf_dialler {
     size_t via;                    /* the relay of the current or last dial */
     const tf_candidate *candidate; /* the current dial goes to this relay instead of the current one; or NULL */
     tf_stream *dial;
-    bool restarted; /* the current dial replaces one that a change of the network has ended */
+    bool restarted;    /* the current dial replaces one that a change of the network has ended */
     unsigned overruns; /* dials in a row that connected and then ran out of time */
     uint64_t hellos;
     tf_time tcp_rtt; /* of the last dial that connected; 0: unknown */
-    tf_hello hello; /* the one that was sent */
+    tf_hello hello;  /* the one that was sent */
     tf_time hello_at;
     tf_time hello_rtt;
     tf_negotiate_session hello_state;
@@ -437,11 +438,18 @@ static void dial_failed(tf_dialler *d, const char *text)
     end_dial(d, (tf_dial_failure){.cause = TF_WAIT_UNREACHABLE, .text = text});
 }
 
+static tf_time longest_pause_after(uint64_t code)
+{
+    if (code == TF_CLOSE_REFUSED || code == TF_CLOSE_UNSUPPORTED_VERSION) { /* these need an operator */
+        return TF_COSTLY_PAUSE_MAX;
+    }
+    return code == TF_CLOSE_KEY_IN_USE || code == TF_CLOSE_TOO_MANY ? OCCUPIED_PAUSE_MAX : TF_RESEND_PAUSE_MAX;
+}
+
 /* Only a peer that has proved its key can refuse. */
 static void dial_refused(tf_dialler *d, uint64_t code, const char *text)
 {
-    bool needs_operator = code == TF_CLOSE_REFUSED || code == TF_CLOSE_UNSUPPORTED_VERSION;
-    tf_time cap = needs_operator ? TF_COSTLY_PAUSE_MAX : TF_RESEND_PAUSE_MAX;
+    const tf_time cap = longest_pause_after(code);
     end_dial(d, (tf_dial_failure){.cause = TF_WAIT_REFUSED, .code = code, .text = text, .pause_cap = cap});
 }
 

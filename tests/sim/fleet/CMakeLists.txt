@@ -32,6 +32,7 @@ if(quick) # one relay and two, with most kinds of incident between them
 endif()
 tf_test(sim_fleet sim 1800 ${seeds})
 tf_sim_case(sim_fleet_replays sim_fleet --seeds 653 --with restore --twice)
+tf_long_sim_case(sim_fleet_refused_clone_waits_cheaply sim_fleet --seeds 33 --shift 3)
 
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS expected.c)
 file(STRINGS expected.c entries REGEX "\\.name = \"")
