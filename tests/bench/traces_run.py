@@ -124,7 +124,9 @@ def start_python(site: Site, end: str, program: str, uri: str, **options) -> Non
 def open_camera(site: Site, uris: dict[str, str]) -> tuple:
     near, far = site.keep(*socket.socketpair())
     start_python(site, VEHICLE, CAMERA, uris[VEHICLE], stdin=far)
-    return (None, near, [site.start_sub(uris)]) if site.source == VEHICLE else (None, site.start_pub(uris, SMALL), [near])
+    if site.source == VEHICLE:
+        return None, near, [site.start_sub(uris)]
+    return None, site.start_pub(uris, SMALL), [near]
 
 
 def throttle(site: Site, protocol: str, rate: int) -> None:

@@ -219,9 +219,9 @@ def test_rsync_recipe_continues_after_a_restart(world):
     field.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
     with socket.create_server(("127.0.0.1", 0)) as unused:
         port = unused.getsockname()[1]
-    config = f"ListenAddress 127.0.0.1:{port}\nHostKey {key}\nPidFile none\nAuthorizedKeysFile {key}.pub\nStrictModes no"
+    text = f"ListenAddress 127.0.0.1:{port}\nHostKey {key}\nPidFile none\nAuthorizedKeysFile {key}.pub\nStrictModes no"
     os.makedirs("/run/sshd", 0o755, exist_ok=True)  # sshd's empty chroot
-    world.programs.append(lib.Program([field.tool("sshd"), "-D", "-e", "-f", world.write("sshd.conf", config)]))
+    world.programs.append(lib.Program([field.tool("sshd"), "-D", "-e", "-f", world.write("sshd.conf", text)]))
     world.programs[-1].err.wait_for("listening")
     fleet = Fleet(world, "kind = memory", service(port))
     source.write_bytes(os.urandom(size))
