@@ -25,7 +25,6 @@
 #define QUEUE_MAX (120 * TF_MS)      /* that the maximum rate may cause while the path is slower */
 #define OUTAGE (100 * TF_MS)         /* beyond the target: the rest of a longer gap says nothing about the rate */
 #define UNREPORTED_MAX (300 * TF_MS) /* if the path has failed instead, this much more waits in its queue */
-#define OVERSHOOT_MAX (100 * TF_MS)  /* that whole pieces add to the target; a longer time may be a rival's doing */
 #define DRAIN_TIME (200 * TF_MS)     /* as in BBR: a higher base must last this long */
 #define DRAIN_SPACING 3u             /* rounds between drains: usually at least, */
 #define DRAIN_ELEVATED 20u           /* at most while the base contains somebody else's queue, */
@@ -321,10 +320,8 @@ static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distanc
 {
     const tf_flight_round *round = &flight->round;
     uint64_t rate = tf_time_min(rate_of(round->delivered, round->span), round->peak_rate);
-    tf_time overshoot = tf_time_min(tf_route_flight_time(flight, EXTRA + tf_route_flight_piece(flight)), OVERSHOOT_MAX);
     measure_jitter(flight);
-    flight->high_rounds =
-        count_if(round->least_delay > target(flight) + flight->base / 8 + overshoot, flight->high_rounds);
+    flight->high_rounds = count_if(round->least_delay > target(flight) + flight->base / 8, flight->high_rounds);
     measure_rate(flight, rate);
     flight->rounds = count_if(round->least_delay > flight->best_base + SLACK / 3, flight->rounds);
     flight->window = next_window(flight, rate);
@@ -402,14 +399,15 @@ static uint64_t assumed_rate(const tf_route_flight *flight)
 /* A queue far above the target keeps the path busy for a while without more data. */
 static tf_time assumed_from(const tf_route_flight *flight)
 {
-    tf_time surplus = tf_excess(flight->last_delay, target(flight) + QUEUE_MAX);
+    tf_time surplus = tf_excess(flight->last_delay, target(flight) + LONG_QUEUE);
     return flight->reported_at + (flight->phase == TF_FLIGHT_DRAINING ? 0 : surplus);
 }
 
 size_t tf_route_flight_window(const tf_route_flight *flight, tf_time now)
 {
-    tf_time unreported = tf_time_min(tf_excess(now, assumed_from(flight)),
-                                     tf_time_min(flight->lateness.most, flight->lateness.latest + UNREPORTED_MAX));
+    tf_time expected = tf_excess(flight->lateness.most, TF_LINK_ACK_DELAY); /* SLACK covers a delayed ack */
+    tf_time most = tf_time_min(expected, flight->lateness.latest + UNREPORTED_MAX);
+    tf_time unreported = tf_time_min(tf_excess(now, assumed_from(flight)), most);
     return unreported == 0 ? flight->window : flight->window + bytes_in(assumed_rate(flight), unreported);
 }
 
