@@ -89,7 +89,7 @@ void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *
         cc->policer.loss < NOISE_LOSS_MAX) {
         cc->growth = (size_t)tf_time_max(cc->growth, cc->window / 8);
     } else if (cc->beside > cc->window / 4 && rtt->smoothed < GROWTH_TIME) {
-        cc->growth /= 4; /* as in RFC 6356, two routes on one path should take little more than one TCP flow */
+        cc->growth /= 8; /* as in RFC 6356, two routes on one path should take little more than one TCP flow */
     }
 }
 
