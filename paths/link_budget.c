@@ -12,6 +12,20 @@ size_t tf_link_unconfirmed(const tf_link *link, tf_route route)
     return route == TF_ROUTE_STREAM ? link->stream.marks.bytes : link->datagram.cc.in_flight;
 }
 
+tf_time tf_link_unconfirmed_since(const tf_link *link, tf_route route)
+{
+    if (route == TF_ROUTE_STREAM) {
+        return tf_link_marks_oldest_at(&link->stream.marks, link->bond->now);
+    }
+    for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
+        const tf_link_generation *g = &link->datagram.generations[i];
+        if (g->keys == TF_LINK_KEYS_CURRENT && g->sent.oldest != g->sent.next) {
+            return tf_link_sent_at(&g->sent, g->sent.oldest)->at;
+        }
+    }
+    return TF_NEVER;
+}
+
 tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route)
 {
     const tf_link_route *r = &link->routes[route];

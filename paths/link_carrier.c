@@ -3,13 +3,15 @@
  * doubt. The carrier never leaves a segment to another uplink. Sets of routes are bits by route id. */
 #include "paths/link_private.h"
 
-#define ROUND (500 * TF_MS)       /* plus four round trips */
-#define TRIAL_ROUNDS 3u           /* a window needs the first two to open */
-#define REST_ROUNDS 40u           /* so copies load a slower uplink for less than a tenth of the time */
-#define HELPER_QUEUE (80 * TF_MS) /* enough for delayed acks */
-#define COVERED_QUEUE (60 * TF_MS) /* costs under a tenth of the rate of a recorded LTE uplink */
-#define EXPOSED_QUEUE (30 * TF_MS) /* a little above the delay of an ack */
-#define OVERDUE (400 * TF_MS)      /* plus two round trips; a cellular uplink often pauses for less */
+#define ROUND (500 * TF_MS)         /* plus four round trips */
+#define TRIAL_ROUNDS 3u             /* a window needs the first two to open */
+#define REST_ROUNDS 40u             /* so copies load a slower uplink for less than a tenth of the time */
+#define HELPER_QUEUE (80 * TF_MS)   /* enough for delayed acks */
+#define COVERED_QUEUE (60 * TF_MS)  /* costs under a tenth of the rate of a recorded LTE uplink */
+#define EXPOSED_QUEUE (30 * TF_MS)  /* a little above the delay of an ack */
+#define LONG_WAIT (100 * TF_MS)     /* plus two round trips, so that the repair of a loss does not count */
+#define OUTAGE_MAX (15 * TF_SECOND) /* an uplink that is down for longer is not just in a tunnel */
+#define OVERDUE (400 * TF_MS)       /* plus two round trips; a cellular uplink often pauses for less */
 
 /* Circuits are left to the connections that carry them. */
 static bool is_candidate(const tf_link *leg)
@@ -52,11 +54,26 @@ static tf_time allowed_queue(const tf_link *leg)
     for (const tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
         bool is_clear = tf_link_carrier_rests(other) && other->routes[TF_ROUTE_STREAM].verdict != TF_VERDICT_STALLED &&
                         other->routes[TF_ROUTE_DATAGRAM].verdict != TF_VERDICT_STALLED;
-        if (other != leg && !other->leg.metered && !other->leg.relayed && tf_link_live_routes(other) != 0) {
+        bool is_expected =
+            tf_link_live_routes(other) != 0 || leg->bond->now < other->routes[TF_ROUTE_STREAM].heard_at + OUTAGE_MAX;
+        if (other != leg && !other->leg.metered && !other->leg.relayed && is_expected) {
             queue = tf_time_max(queue, is_clear ? COVERED_QUEUE : EXPOSED_QUEUE);
         }
     }
     return queue;
+}
+
+/* A rate can fall a hundredfold in a second, and its estimate takes several of the then very long round trips to follow.
+ * So a route adds nothing to a long queue, and never has much more in flight than its uplink has just delivered. */
+static size_t proved_limit(const tf_link *leg, tf_route route)
+{
+    tf_time base = tf_time_max(leg->routes[route].flight.base, distance(leg));
+    bool has_bulk = leg->stream.bulk_flight + leg->datagram.bulk_flight > 0;
+    if (has_bulk && tf_excess(leg->bond->now, tf_link_unconfirmed_since(leg, route)) > 2 * base + LONG_WAIT) {
+        return 0;
+    }
+    /* A third of a round is more than a round trip with a full window. */
+    return (size_t)(leg->carried.recent / 3 + tf_excess(confirmed_bytes(leg), leg->carried.bytes)) + TF_PIECE_MIN;
 }
 
 size_t tf_link_carrier_limit(const tf_link *leg, tf_route route)
@@ -68,6 +85,9 @@ size_t tf_link_carrier_limit(const tf_link *leg, tf_route route)
         tf_time delay = flight->base + tf_time_max(flight->base / 4, queue);
         limit = (size_t)(flight->rate * delay / TF_SECOND) + tf_route_flight_piece(flight);
     }
+    if (queue != 0 && !tf_route_flight_is_contested(flight)) {
+        limit = (size_t)tf_time_min(limit, proved_limit(leg, route));
+    }
     if (tf_link_carrier_spares(leg)) { /* its routes may still be in slow start */
         uint64_t known = leg->carried.rate * (distance(leg) + HELPER_QUEUE) / TF_SECOND + TF_SEGMENT_DATA_MAX;
         limit = (size_t)tf_time_min(limit, known);
@@ -78,9 +98,11 @@ size_t tf_link_carrier_limit(const tf_link *leg, tf_route route)
 static void begin_round(tf_link_bond *bond)
 {
     tf_link_carrier *c = &bond->carrier;
+    bool is_first = c->ends == 0;
     c->began = bond->now;
     c->ends = bond->now + ROUND;
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        leg->carried.recent = is_first ? TF_WINDOW_BYTES_MAX : tf_excess(confirmed_bytes(leg), leg->carried.bytes);
         leg->carried.bytes = confirmed_bytes(leg);
         c->ends = tf_time_max(c->ends, is_candidate(leg) ? bond->now + ROUND + 4 * distance(leg) : 0);
     }

@@ -82,17 +82,6 @@ static bool could_match_stream(const tf_link *leg)
     return is_outdated || leg->datagram.cc.window > stream->flight.rate * rtt / TF_SECOND;
 }
 
-/* When the route's oldest unconfirmed data was sent. TF_NEVER: there is none. */
-static tf_time missing_since(tf_link *leg, tf_route route)
-{
-    if (route == TF_ROUTE_STREAM) {
-        return tf_link_marks_oldest_at(&leg->stream.marks, leg->bond->now);
-    }
-    const tf_link_generation *keys = tf_link_datagram_sending(leg);
-    return keys == NULL || keys->sent.oldest == keys->sent.next ? TF_NEVER
-                                                                : tf_link_sent_at(&keys->sent, keys->sent.oldest)->at;
-}
-
 static void score_route(tf_link *leg)
 {
     tf_link_throttle *t = &leg->throttle;
@@ -106,7 +95,7 @@ static void score_route(tf_link *leg)
     t->compared_at = arrived;
     /* If only its acks are throttled, the datagram route depends on the stream's probes to bring them. */
     bool is_behind =
-        tf_excess(arrived, missing_since(leg, t->route)) > LEAD_MIN ||
+        tf_excess(arrived, tf_link_unconfirmed_since(leg, t->route)) > LEAD_MIN ||
         (t->route == TF_ROUTE_DATAGRAM && leg->routes[t->route].rtt.smoothed > 2 * (round_trip(other) + SLACK));
     t->leads = is_behind && could_help && queue_of(other) <= JITTER_MAX; /* on a full uplink, losses explain a lead */
     if (t->leads) {
@@ -143,7 +132,8 @@ static void watch_leg(tf_link *leg, const tf_link_ring *ring, unsigned usable)
         probe_at(leg, other, 0);
     } else if (queue_of(&leg->routes[other]) <= JITTER_MAX || !tf_link_has_slot(leg, other)) {
         /* the queue that the last probe met no longer explains the wait */
-        probe_at(leg, other, tf_time_add(missing_since(leg, route), leg->routes[other].rtt.latest + PROBE_SPACING));
+        probe_at(leg, other,
+                 tf_time_add(tf_link_unconfirmed_since(leg, route), leg->routes[other].rtt.latest + PROBE_SPACING));
     }
 }
 

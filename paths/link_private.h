@@ -235,6 +235,7 @@ typedef struct tf_link_carrier {
 typedef struct tf_link_carried {
     uint64_t bytes; /* confirmed when the round began */
     uint64_t rate;  /* in the last rounds in which the leg had the backlog */
+    uint64_t recent; /* bytes in the round before */
 } tf_link_carried;
 
 /* What the legs of a connection share. */
@@ -363,6 +364,8 @@ bool tf_link_bulk_write_ack(tf_link *link, tf_route route, tf_writer *w);
 /* With the fields that do not depend on what was confirmed. */
 tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route);
 size_t tf_link_unconfirmed(const tf_link *link, tf_route route);
+/* When the oldest of those bytes was sent. TF_NEVER: there is none. */
+tf_time tf_link_unconfirmed_since(const tf_link *link, tf_route route);
 /* A backlog, in either direction, has made progress on this leg a moment ago. */
 bool tf_link_is_congested(const tf_link *link);
 /* When a route with outstanding data has stalled, unless it makes progress. */

@@ -238,6 +238,9 @@ static void write_segments(tf_link *link, const tf_link_ring *ring, bool reply, 
     const tf_route_flight *flight = &link->routes[TF_ROUTE_STREAM].flight;
     size_t most = flight->base == 0 && !tf_link_has_backlog(link->bond) ? SIZE_MAX : tf_route_flight_piece(flight);
     bool fits = true;
+    if (ring->sequence == TF_SEQUENCE_BULK) {
+        most = (size_t)tf_time_min(most, tf_time_max(tf_link_carrier_limit(link, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
+    }
     while (fits && tf_wr_len(w) < most && find_segment(link, ring)) {
         fits = write_segment(link, ring, reply, w);
     }

@@ -72,7 +72,7 @@ static bool run_copies(const narrow_options *options)
     return holds;
 }
 
-/* Two generated LTE uplinks, or the recordings from offsets that depend on the seed. */
+/* Two generated LTE uplinks, or the recordings. One of two minutes begins with the backlog, and later with each seed. */
 static bool run_drive(const narrow_options *options)
 {
     narrow_case c = new_case("drive", options->seed);
@@ -84,7 +84,7 @@ static bool run_drive(const narrow_options *options)
         *trace = (tf_trace){.profile = p, .way = i % NET_ENDS, .seed = options->seed * NARROW_UPLINKS + uplink};
         if (recordings[i].count > 0) {
             *trace = (tf_trace){.recording = &recordings[i],
-                                .offset_ms = (uint32_t)(options->seed * (17 + 20 * uplink) * 1000)};
+                                .offset_ms = (uint32_t)(NARROW_START / TF_MS + options->seed / 2 * 1300)};
         }
         c.uplinks[uplink] =
             (narrow_uplink){.kbits = 2 * p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[uplink]};
