@@ -6,7 +6,7 @@
 
 #define ENVELOPE 256u     /* room in a message for everything but the bytes */
 #define DATA_ENVELOPE 56u /* what a data message usually adds to its bytes */
-#define INNER_ACK_MAX 64u /* a LINK_ACK in its TLS record */
+#define INNER_ACK_MAX 80u /* a LINK_ACK, BULK_ACK and ARRIVAL in their TLS record */
 #define GROWTH_SHARE 16u  /* credit cannot be taken back, so one pipe gets only this fraction of what is left */
 
 static tf_time round_trip(const tf_conn *conn)

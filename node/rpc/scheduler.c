@@ -86,6 +86,14 @@ static bool is_backlog(const tf_source *source)
                                                source->conn->rpc->now - s->drained_at >= STANDING_SPAN);
 }
 
+/* The link inside a circuit paces its backlog, so the source is always fresh. Only the size of its records shows it. */
+static bool is_inner_backlog(const tf_source *source, size_t len)
+{
+    const tf_link *link = source->conn->link;
+    return source->is_prompt && len > TF_SEGMENT_DATA_MAX / 2 &&
+           (tf_link_has_one_uplink(link) || tf_link_backlog_delay(link, 0) != 0);
+}
+
 /* A fresh source keeps to the main sequence, except that a single uplink should not carry several pieces twice. */
 static bool goes_as_bulk(const tf_source *source, size_t len)
 {
@@ -93,7 +101,7 @@ static bool goes_as_bulk(const tf_source *source, size_t len)
     if (!may_be_bulk(conn, len)) {
         return false;
     }
-    return is_backlog(source) || len > TF_FRESH_MAX ||
+    return is_backlog(source) || is_inner_backlog(source, len) || len > TF_FRESH_MAX ||
            (!fits_piece(len, conn->scheduler.piece) && tf_link_has_one_uplink(conn->link)) ||
            (source->traffic.priority != TF_PRIORITY_HIGH && is_main_crowded(conn));
 }
