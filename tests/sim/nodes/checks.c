@@ -20,8 +20,10 @@ static void check_link(world *w, const bearer *b, unsigned end)
     tf_link_stats stats;
     const sim_node_config *config = &cluster_end(w->cluster, b, end)->config;
     tf_link_get_stats(tf_conn_link(bearer_conn(b, end)), &stats);
-    if (stats.ring_segments > config->window_segments || stats.reorder_segments > config->window_segments ||
-        stats.ring_bytes > config->window_bytes || stats.reorder_bytes > config->window_bytes) {
+    uint64_t windows = tf_link_has_bulk(tf_conn_link(bearer_conn(b, end))) ? 2 : 1; /* one for each sequence */
+    if (stats.ring_segments > windows * config->window_segments ||
+        stats.reorder_segments > windows * config->window_segments ||
+        stats.ring_bytes > windows * config->window_bytes || stats.reorder_bytes > windows * config->window_bytes) {
         world_fail(w, "a link holds more than its window (P7)",
                    "%s: ring %" PRIu64 " of %" PRIu64 " bytes, reorder %" PRIu64 " of %" PRIu64 " bytes", config->name,
                    stats.ring_segments, stats.ring_bytes, stats.reorder_segments, stats.reorder_bytes);
