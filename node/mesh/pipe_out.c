@@ -217,8 +217,11 @@ static void tune_window(tf_pipe *pipe, uint64_t consumed)
         return;
     }
     size_t larger = tf_pipe_min(2 * pipe->window, (TF_PIPE_GROWTH - group->growth) / GROWTH_SHARE);
-    tf_time rtt = round_trip(group->conn);
-    if (now - pipe->tuned_at < 4 * (rtt + TF_SESSION_ACK_DELAY) && larger > pipe->window) {
+    tf_time span = 4 * (round_trip(group->conn) + TF_SESSION_ACK_DELAY);
+    if (tf_link_has_bulk(group->conn->link)) { /* data also waits for the ack of its body, and then for its group */
+        span = 2 * span + TF_JOIN_GROUP_SPAN_MAX;
+    }
+    if (now - pipe->tuned_at < span && larger > pipe->window) {
         group->growth += larger - pipe->window;
         pipe->window = larger;
     }

@@ -4,7 +4,6 @@
 
 /* A join in packets of its own costs about 300 bytes with its acks. A group makes that a hundredth. */
 #define GROUP_SEGMENTS 24u
-#define GROUP_SPAN_MAX (500 * TF_MS)
 #define GROUP_SPAN_MIN (25 * TF_MS) /* the joins of a fast uplink must not fill a slow one, which gets their copies */
 
 typedef enum step { UNSENT, TAIL, UNACKED, READY } step;
@@ -189,7 +188,7 @@ static bool is_group_due(const tf_conn *conn, uint64_t acked)
             return true;
         }
     }
-    return span >= GROUP_SPAN_MAX;
+    return span >= TF_JOIN_GROUP_SPAN_MAX;
 }
 
 tf_err tf_pacing_advance(tf_conn *conn, bool has_backlog)

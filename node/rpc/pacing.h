@@ -11,6 +11,8 @@
 #include "node/router/deferred.h"
 #include "node/rpc/transfer.h"
 
+#define TF_JOIN_GROUP_SPAN_MAX (500 * TF_MS) /* a join waits this long for others, to share their packets */
+
 /* When a message follows its body. */
 typedef enum tf_join_time {
     TF_JOIN_AT_ONCE,
