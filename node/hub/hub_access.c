@@ -184,7 +184,7 @@ void tf_hub_access_free(tf_port *port)
 static tracked_output *output_for(tf_port *port, tf_slice name)
 {
     tracked_output *last = port->access->output_count > 0 ? output_at(port->access->outputs.head.prev) : NULL;
-    if (last != NULL && tf_slice_eq(tf_slice_of(last->channel, last->len), name)) {
+    if (port->access->output_count > 0 && tf_slice_eq(tf_slice_of(last->channel, last->len), name)) {
         return last;
     }
     forget_outputs(port, tf_pacing_delivered(port->conn));

@@ -347,7 +347,7 @@ static int show(const options *o, const tf_lab_report reports[RUNS_MAX])
     bool has_written = write_junit(o, &reports[0], NULL);
     if (o->json) {
         tf_lab_report_json(&reports[0], stdout);
-        if (second != NULL) {
+        if (o->compare != 0) {
             tf_lab_report_json(second, stdout);
         }
     } else {
