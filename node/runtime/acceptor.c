@@ -47,11 +47,11 @@ typedef struct tf_pending {
     const tf_peer *via;
     uint64_t circuit;
     tf_timer timer;
-    bool is_local; /* see tf_node_admits */
-    bool lingers;  /* nothing is read any more */
     tf_time accepted_at;
     uint64_t turn;     /* of the loop, at that time */
     tf_time opened_at; /* the end of the TLS handshake; 0: not yet */
+    bool is_local; /* see tf_node_admits */
+    bool lingers;  /* nothing is read any more */
     /* a HELLO that waits for the holder of its exclusive place to answer a probe */
     bool waits;
     tf_hello hello;
