@@ -22,7 +22,7 @@ def draw(results: dict[str, Result], seconds: int, has_backlog: bool) -> str:
     scale = (RIGHT - LEFT) / seconds
     title = "Delay of alarms" + " beside a backlog" * has_backlog + ", with two uplinks"
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" '
-             'font-family="sans-serif" font-size="13" fill="#222">',
+             f'height="{HEIGHT}" font-family="sans-serif" font-size="13" fill="#222">',
              f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#fff"/>', text(LEFT, 24, title, 'font-size="16"'),
              text((LEFT + RIGHT) / 2, HEIGHT - 8, "Seconds of the recording", 'text-anchor="middle"')]
     for delay in 0.03, 0.1, 0.3, 1, 3, 10:
