@@ -86,8 +86,8 @@ static bool run_drive(const narrow_options *options)
             *trace = (tf_trace){.recording = &recordings[i],
                                 .offset_ms = (uint32_t)(NARROW_START / TF_MS + options->seed / 2 * 1300)};
         }
-        c.uplinks[uplink] =
-            (narrow_uplink){.kbits = 2 * p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[uplink]};
+        c.uplinks[uplink] = (narrow_uplink){
+            .kbits = UINT64_C(2) * p->kbit[0], .rtt = 2 * p->delay, .queue = p->queue, .traces = traces[uplink]};
     }
     c.seconds = 60;
     return compare_with_idle(c, options, false);

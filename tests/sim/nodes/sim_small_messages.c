@@ -127,6 +127,7 @@ static void begin(role r, const site *s, tf_time session_timeout)
         sim_host_enter(source->host);
         ck_assert_int_eq(tf_local_open(source->node, name, NULL, &w.local), TF_OK);
     }
+    TF_ASSERT((size_t)r < sizeof(names) / sizeof(names[0]));
     (void)printf("%s, %s:", names[r], s->name);
 }
 
