@@ -239,6 +239,7 @@ int tf_lab_client_run(const tf_lab_role *role)
     }
     if (c->peer != NULL) {
         tf_lab_client_sample(c, atomic_load(&role->shared->start), tf_edge_now());
+        tf_peer_close(c->peer); /* or freeing the node would wait for a backlog that has outlasted the run */
     }
     tf_node_free(c->node);
     tf_log_free(log);

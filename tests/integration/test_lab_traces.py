@@ -144,4 +144,11 @@ def test_invalid_lines_are_refused(world):
         assert ".scenario:" + error in err, err
 
 
+def test_run_ends_although_its_backlog_has_not(world):
+    text = ("[scenario]\npatience 0\nsettle 1s\n[nodes]\nrelay R\nclient truck uplinks wwan0\nclient office direct\n"
+            "[traffic]\ntruck -> logs backlog 2000 size 4000\ntruck -> alarms rate 5/s for 2s\nalarms -> office\n"
+            "[expect]\nlost >= 0\nunsent >= 0\nunacked >= 0\n[uplink wwan0]\nprofile 3g\n")
+    assert report(start(world, text, "--json", mode="namespaces"))["held"]
+
+
 lib.main(globals())
