@@ -1,5 +1,6 @@
 #include "node/hub/oldest.h"
 
+#include "node/base/text_in.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
@@ -32,7 +33,7 @@ static bool probe(tf_oldest *search, const tf_hub *hub, tf_oldest_range *range, 
 {
     tf_store_channel stored;
     uint64_t seq = range->low;
-    if (range->low < range->high && tf_hub_find_stored(hub, tf_slice_str(range->name), &stored) == TF_OK &&
+    if (range->low < range->high && tf_hub_find_stored(hub, TF_TEXT_IN(range->name), &stored) == TF_OK &&
         stored.number == range->number) {
         if (search->asked_ms == 0) {
             search->asked_ms = tf_hub_messages_floor(hub, &stored, steady_ms);

@@ -1,5 +1,7 @@
 #include "node/store/position.h"
 
+#include "node/base/text_in.h"
+
 #define NUMBERS_AT offsetof(tf_position, generation)
 #define NUMBERS_SIZE (TF_POSITION_NUMBERS * sizeof(uint64_t))
 
@@ -9,7 +11,7 @@ _Static_assert(sizeof(tf_position) == NUMBERS_AT + NUMBERS_SIZE, "only numbers f
 tf_sender tf_sender_of(const char *name, const tf_node_id *key)
 {
     tf_sender sender = {{'='}};
-    if (name == NULL || !tf_sender_set(&sender, tf_slice_str(name))) {
+    if (name == NULL || !tf_sender_set(&sender, tf_text_in(name, TF_PEER_NAME_MAX + 1))) {
         memcpy(sender.bytes + 1, key->bytes, TF_NODE_ID_LEN);
     }
     return sender;
