@@ -24,6 +24,7 @@ typedef struct sender {
     uint64_t phase_first; /* the lowest packet number of this phase */
     uint64_t phase_sealed;
     tf_time phase_started;
+    uint64_t phase_opened; /* packets opened when the phase began */
     uint64_t phase_forged; /* forgeries when the phase began */
     uint64_t next;         /* the lowest packet number not yet used */
 } sender;
@@ -234,6 +235,7 @@ static void send_advance(tf_keys *keys, tf_time now)
     send->phase_first = send->next;
     send->phase_sealed = 0;
     send->phase_started = now;
+    send->phase_opened = keys->stats.opened;
     send->phase_forged = keys->stats.forged;
 }
 
@@ -264,6 +266,7 @@ static bool phase_is_over(const tf_keys *keys, tf_time now)
     const sender *send = &keys->send;
     uint64_t quarter = keys->limits.forgeries < 4 ? 1 : keys->limits.forgeries / 4;
     return send->phase_sealed >= keys->limits.phase_packets ||
+           keys->stats.opened - send->phase_opened > keys->limits.phase_packets ||
            now >= tf_time_add(send->phase_started, keys->limits.phase_age) ||
            keys->stats.forged - send->phase_forged >= quarter;
 }

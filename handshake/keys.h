@@ -30,7 +30,7 @@ typedef struct tf_keys tf_keys;
 
 /* When phases end. A field that is 0 takes the value of proto/limits.h (of the cipher). */
 typedef struct tf_keys_limits {
-    uint64_t phase_packets; /* sealed in one phase; a seal is refused at twice this */
+    uint64_t phase_packets; /* in one phase, each way; a seal is refused at twice this */
     tf_time phase_age;
     uint64_t forgeries; /* in the generation; a quarter of it in one phase ends that phase */
 } tf_keys_limits;

@@ -26,6 +26,22 @@ START_TEST(keys_phase_ends_after_its_packets_and_the_peer_follows)
 }
 END_TEST
 
+START_TEST(keys_limit_also_ends_a_phase_in_which_only_the_peer_sends)
+{
+    tf_keys *a = keys_of(true, (tf_keys_limits){0});
+    tf_keys *b = keys_of(false, (tf_keys_limits){.phase_packets = 3});
+    for (uint64_t pn = 0; pn < 4; pn++) {
+        packet p = seal(a, 0, pn);
+        ck_assert_int_eq(open_only(b, 0, &p), TF_OK);
+    }
+    packet ack = seal(b, 0, 0);
+    ck_assert_int_eq(open_only(a, 0, &ack), TF_OK);
+    ck_assert_uint_eq(stats_of(a).send_phase, 1);
+    tf_keys_free(a);
+    tf_keys_free(b);
+}
+END_TEST
+
 START_TEST(keys_both_begin_a_phase_at_once_and_stay_together)
 {
     tf_keys *a = keys_of(true, (tf_keys_limits){.phase_packets = 1});
@@ -301,6 +317,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         keys_phase_ends_after_its_packets_and_the_peer_follows,
+        keys_limit_also_ends_a_phase_in_which_only_the_peer_sends,
         keys_both_begin_a_phase_at_once_and_stay_together,
         keys_phase_ends_with_its_age,
         keys_peer_that_never_follows_uses_them_up,
