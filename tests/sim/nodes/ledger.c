@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/store/clock_note.h"
 #include "tests/sim/nodes/world.h"
 
 void ledger_init(ledger *l, struct world *w, struct relay *r, unsigned index)
@@ -157,6 +158,10 @@ static bool look_at(ledger *l, uint64_t seq)
         world_fail(l->w, "another seq (P1)", "%s %s seq %" PRIu64, l->relay->name, l->name, seq);
     }
     found.instance = stored.instance;
+    if (tf_clock_note_of(stored.instance) != 0) { /* the note has replaced the instance; keep the one seen first */
+        const uint64_t seen = l->entries[seq].instance;
+        found.instance = seen != 0 ? seen : found.by->pub.sends[found.number].instance;
+    }
     note(l, seq, found);
     return true;
 }

@@ -66,6 +66,7 @@ static bool hand_out(view *v, unsigned number)
     }
     s->handed_at = s->was_handed ? s->handed_at : now;
     s->was_handed = true;
+    s->instance = v->member->node->side.instance;
     return true;
 }
 

@@ -24,6 +24,7 @@ typedef struct sent {
     int64_t expires_ms;
     bool was_handed;   /* to a client, */
     tf_time handed_at; /* first */
+    uint64_t instance; /* of the process that handed it out last */
 } sent;
 
 typedef struct publisher {
