@@ -8,6 +8,7 @@
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_search.h"
 #include "node/hub/hub_share.h"
+#include "node/hub/hub_table.h"
 #include "node/hub/port_peer.h"
 
 #define INTAKES_PER_PORT 16384u /* twice the channels of a bridge, which may open one again before it drops the last */
@@ -61,11 +62,6 @@ tf_sender tf_hub_sender(const tf_hub *hub, const tf_node_id *key)
     return tf_sender_of(known != NULL ? known->name : NULL, key);
 }
 
-static int64_t now_ms(const tf_hub *hub)
-{
-    return hub->sharing != NULL ? hub->sharing->now_ms(hub->store.ctx) : hub->wall_ms;
-}
-
 static void keep_latest(int64_t *latest_ms, uint64_t time_ms, int64_t limit_ms)
 {
     if ((int64_t)time_ms > *latest_ms && (int64_t)time_ms <= limit_ms) {
@@ -81,7 +77,7 @@ tf_push_totals tf_hub_push_totals(const tf_hub *hub, const tf_node_id *key)
     }
     tf_sender sender = tf_hub_sender(hub, key);
     tf_push_totals totals = tf_positions_totals(positions, &sender);
-    int64_t limit_ms = now_ms(hub) + CLOCK_SLACK_MS;
+    int64_t limit_ms = tf_hub_store_time(hub, hub->wall_ms) + CLOCK_SLACK_MS;
     if (totals.lost_ms > limit_ms || totals.conflict_ms > limit_ms) { /* a wrong clock must not hide later events */
         totals.lost_ms = totals.conflict_ms = 0;
         for (const tf_position *at = NULL; (at = tf_positions_next(positions, &sender, at)) != NULL;) {
@@ -321,7 +317,7 @@ void tf_intake_pass(tf_intake *intake, tf_bridge_mark mark)
     if (intake->accepted != position.last.seq || intake->pending >= TF_MAX_IN_FLIGHT_MAX) {
         return;
     }
-    tf_position_advance(&position, mark, now_ms(intake->hub));
+    tf_position_advance(&position, mark, tf_hub_store_time(intake->hub, intake->hub->wall_ms));
     if (queue_change(intake, &position)) {
         intake->accepted = mark.seq;
     }
@@ -407,7 +403,8 @@ static ruling judge_claim(const tf_port_call *call, tf_hub_request *request)
     call->port->pushes.has_claimed = true;
     call->port->pushes.rewinds = tf_positions_totals(tf_hub_positions(hub), &key.sender).rewinds;
     tf_position wanted = r.position = tf_positions_get(tf_hub_positions(hub), &key);
-    bool is_agreed = request->search.limit == 0 && tf_claim_apply(&args->push, &wanted, now_ms(hub));
+    bool is_agreed =
+        request->search.limit == 0 && tf_claim_apply(&args->push, &wanted, tf_hub_store_time(hub, hub->wall_ms));
     if (wanted.generation != r.position.generation || wanted.next != r.position.next) {
         r.refusal = commit_claim(call, request, &r.position, &wanted);
     } else {
