@@ -32,6 +32,7 @@ tf_library(tf_app
         config/config_keys.c
         config/config_mosquitto.c
         config/config_mqtt.c
+        config/config_mqtt_listener.c
         config/config_parse.c
         config/config_relays.c
         config/config_report.c

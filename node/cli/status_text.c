@@ -369,6 +369,7 @@ static void print_mqtt_client(const json_t *client, bool color, FILE *out)
     print_text("  client ", client, "client_id", out);
     print_text(", user ", client, "user", out);
     print_text(", ", client, "address", out);
+    print_text(" at ", client, "listener", out);
     print_text(", MQTT ", client, "version", out);
     (void)fputs(when(client, "persistent", ", persistent"), out);
     if (text(client, "stalled")[0] != '\0') {
@@ -376,6 +377,25 @@ static void print_mqtt_client(const json_t *client, bool color, FILE *out)
         (void)fprintf(out, " with %s queued", size(client, "queued_bytes").text);
     }
     (void)fputc('\n', out);
+}
+
+static void print_address(const json_t *address, bool color, FILE *out)
+{
+    (void)color;
+    (void)fputs(", ", out);
+    tf_put_escaped(out, tf_slice_str(json_is_string(address) ? json_string_value(address) : ""), false);
+}
+
+static void print_mqtt_listener(const json_t *listener, bool color, FILE *out)
+{
+    if (text(listener, "name")[0] != '\0') {
+        print_text("  listener ", listener, "name", out);
+        (void)fprintf(out, ": clients %.0f", number(listener, "clients"));
+        print_each(json_object_get(listener, "addresses"), print_address, color, out);
+        (void)fputs(json_object_get(listener, "certificate_expires") != NULL ? ", TLS" : "", out);
+        print_text("; ", listener, "problem", out);
+        (void)fputc('\n', out);
+    }
 }
 
 static void print_mqtt(const json_t *mqtt, bool color, FILE *out)
@@ -400,6 +420,7 @@ static void print_mqtt(const json_t *mqtt, bool color, FILE *out)
         out, "  refused: %.0f connections, %.0f publishes, %.0f filters, %.0f retained; protocol errors %.0f\n",
         number(mqtt, "connects_refused"), number(mqtt, "publishes_refused"), number(mqtt, "subscribes_refused"),
         number(mqtt, "retained_refused"), number(mqtt, "protocol_errors"));
+    print_each(json_object_get(mqtt, "listeners"), print_mqtt_listener, color, out);
     print_each(json_object_get(mqtt, "connections"), print_mqtt_client, color, out);
 }
 

@@ -58,6 +58,10 @@ void tf_config_free(tf_config *config)
         tf_config_list_clear(&config->mqtt.topics[i].channels);
     }
     free(config->mqtt.topics);
+    for (size_t i = 0; i < config->mqtt.named_count; i++) {
+        tf_config_list_clear(&config->mqtt.named[i].addresses);
+    }
+    free(config->mqtt.named);
     for (size_t i = 0; i < config->peer_count; i++) {
         tf_config_list_clear(&config->peers[i].groups);
     }

@@ -39,6 +39,7 @@ typedef struct tf_config_gateway {
     uint32_t max_text;
     uint32_t joins;
     bool has_listener; /* by the file or a flag, after tf_config_override */
+    bool shared_users; /* a token that a token_key verifies may name a user of a password file */
     char realm[TF_REALM_MAX + 1];
     char audience[TF_REALM_MAX + 1];
     char tls_cert[TF_PATH_MAX];

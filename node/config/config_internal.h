@@ -38,8 +38,10 @@ typedef struct config_parser {
     config_lines *service_lines;
     config_lines *bridge_lines;
     config_lines *topic_lines;
-    bool has_broker;      /* the current section is a [bridge] with this key, on any of its lines */
-    size_t overlap_steps; /* spent on comparing [channel] patterns */
+    config_lines *mqtt_lines; /* of each named listener */
+    bool is_named_mqtt;       /* the current section is one of them */
+    bool has_broker;          /* the current section is a [bridge] with this key, on any of its lines */
+    size_t overlap_steps;     /* spent on comparing [channel] patterns */
 
     char name[CONFIG_WORD_MAX]; /* the pair that is being put together */
     size_t value_len;
@@ -77,6 +79,12 @@ TF_MUST_CHECK tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf
 TF_MUST_CHECK tf_err tf_config_add_topic(tf_config *config, tf_slice filter, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_config_check_filter(tf_slice filter, char why[TF_WHY_MAX]);
 void tf_config_check_mqtt(config_parser *p);
+TF_MUST_CHECK tf_err tf_config_add_mqtt_listener(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
+/* Like tf_config_set, for a key of [mqtt] in a section with a name. */
+TF_MUST_CHECK tf_err tf_config_set_mqtt_listener_key(const config_key *key, config_parser *p,
+                                                     tf_config_mqtt_listener *listener, tf_slice value,
+                                                     char why[TF_WHY_MAX]);
+void tf_config_check_mqtt_listeners(config_parser *p);
 /* Warns if a level of a filter or prefix ends in *, which is a wildcard only in channel names. */
 void tf_config_check_star(config_parser *p, unsigned line, const char *levels);
 /* NULL, or a channel with metered = no that holds topics of this filter. */

@@ -116,6 +116,7 @@ static const config_key keys[] = {
     {"token_secret", CONFIG_GATEWAY, CONFIG_TYPE_LIST, IN_CONFIG(gateway.token_secrets), .max = TF_LIST_PATHS},
     {"token_key", CONFIG_GATEWAY, CONFIG_TYPE_LIST, IN_CONFIG(gateway.token_keys), .max = TF_LIST_PATHS},
     {"audience", CONFIG_GATEWAY, CONFIG_TYPE_REALM, IN_CONFIG(gateway.audience)},
+    {"shared_users", CONFIG_GATEWAY, CONFIG_TYPE_BOOL, IN_CONFIG(gateway.shared_users)},
     {"realm", CONFIG_GATEWAY, CONFIG_TYPE_REALM, IN_CONFIG(gateway.realm), RESTART},
     {"deny", CONFIG_GATEWAY, CONFIG_TYPE_LIST, IN_CONFIG(gateway.deny), .max = TF_LIST_DENIED},
     {"deny_name", CONFIG_GATEWAY, CONFIG_TYPE_LIST, IN_CONFIG(gateway.deny_names), .max = TF_LIST_DENIED_NAMES},
@@ -136,16 +137,17 @@ static const config_key keys[] = {
     {"token_file", CONFIG_ADMIN, CONFIG_TYPE_PATH, IN_CONFIG(admin.token_file)},
     {"hosts", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.hosts), .max = TF_LIST_HOSTS},
     {"metrics_channels", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.channels), .max = TF_LIST_CHANNELS},
-    {"address", CONFIG_MQTT, CONFIG_TYPE_LIST, IN_CONFIG(mqtt.addresses), .max = TF_LIST_MQTT_ADDRESSES, RESTART,
-     .flag = {15, "mqtt", "HOST:PORT", "also serve MQTT clients on this address; may be repeated"}},
-    {"tls_cert", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_cert)},
-    {"tls_key", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_key)},
-    {"tls_ca", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_ca)},
-    {"tls_crl", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_crl)},
-    {"require_password", CONFIG_MQTT, CONFIG_TYPE_BOOL, IN_CONFIG(mqtt.require_password)},
-    {"password_file", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.password_file)},
-    {"acl_file", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.acl_file)},
-    {"anonymous", CONFIG_MQTT, CONFIG_TYPE_BOOL, IN_CONFIG(mqtt.anonymous)},
+    {"address", CONFIG_MQTT, CONFIG_TYPE_LIST, IN_CONFIG(mqtt.unnamed.addresses), .max = TF_LIST_MQTT_ADDRESSES,
+     RESTART, .flag = {15, "mqtt", "HOST:PORT", "also serve MQTT clients on this address; may be repeated"}},
+    {"tls_cert", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.unnamed.tls_cert)},
+    {"tls_key", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.unnamed.tls_key)},
+    {"tls_ca", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.unnamed.tls_ca)},
+    {"tls_crl", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.unnamed.tls_crl)},
+    {"require_password", CONFIG_MQTT, CONFIG_TYPE_BOOL, IN_CONFIG(mqtt.unnamed.require_password)},
+    {"password_file", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.unnamed.password_file)},
+    {"acl_file", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.unnamed.acl_file)},
+    {"max_inflight", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.unnamed.max_inflight), 1, 256, 256},
+    {"anonymous", CONFIG_MQTT, CONFIG_TYPE_BOOL, IN_CONFIG(mqtt.unnamed.anonymous)},
     {"sessions", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.sessions), 1, MILLION, 16384},
     {"session_expiry", CONFIG_MQTT, CONFIG_TYPE_DURATION, IN_CONFIG(mqtt.session_expiry), TF_SECOND, 36500 * DAY,
      7 * DAY},
@@ -196,7 +198,9 @@ void tf_config_override(tf_config *config, const tf_config_flags *flags)
             memcpy((uint8_t *)config + keys[i].offset, (const uint8_t *)flags->values + keys[i].offset, keys[i].size);
         }
     }
-    config->mqtt.has_listener = TF_CONFIG_CHOOSE(config, flags, mqtt.addresses)->mqtt.addresses.count > 0;
+    config->mqtt.has_listener =
+        config->mqtt.named_count > 0 ||
+        TF_CONFIG_CHOOSE(config, flags, mqtt.unnamed.addresses)->mqtt.unnamed.addresses.count > 0;
     config->gateway.has_listener = TF_CONFIG_CHOOSE(config, flags, gateway.addresses)->gateway.addresses.count > 0;
 }
 
@@ -242,6 +246,10 @@ bool tf_config_needs_restart(const tf_config *a, const tf_config *b, void (*repo
                            whole ? "" : key->name);
             report(ctx, name);
         }
+    }
+    if (a->mqtt.named_count > 0 && !b->mqtt.has_listener && !b->gateway.has_listener) { /* MQTT was off */
+        report(ctx, tf_config_mqtt_label_of(a->mqtt.named[0].name, "").text);
+        return true;
     }
     return name[0] != '\0';
 }

@@ -1,7 +1,6 @@
-/* The [mqtt] and [topic] sections. */
+/* The [topic] sections, and the channels that MQTT uses. */
 #include "node/config/config_mqtt.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/base/pattern.h"
@@ -143,96 +142,16 @@ static void check_topic(config_parser *p, size_t at)
     }
 }
 
-static void check_client_certificates(config_parser *p)
-{
-    const tf_config_mqtt *mqtt = &p->config->mqtt;
-    unsigned ca = tf_config_line_of(CONFIG_MQTT, "tls_ca", &p->lines);
-    unsigned crl = tf_config_line_of(CONFIG_MQTT, "tls_crl", &p->lines);
-    unsigned require = tf_config_line_of(CONFIG_MQTT, "require_password", &p->lines);
-    if (crl != 0 && ca == 0) {
-        tf_config_complain(p, crl, "tls_crl needs tls_ca");
-    }
-    if (mqtt->require_password && ca == 0) {
-        tf_config_complain(p, require, "require_password needs tls_ca; for passwords alone, set anonymous = no");
-    }
-    if (ca != 0 && require == 0 && mqtt->password_file[0] != '\0') {
-        tf_config_warn(p, ca,
-                       "tls_ca makes password_file optional: a certificate alone admits a client; set "
-                       "require_password = yes to demand both, or no to accept this");
-    }
-}
-
 void tf_config_check_mqtt(config_parser *p)
 {
-    tf_config_mqtt *mqtt = &p->config->mqtt;
-    mqtt->has_anonymous = tf_config_line_of(CONFIG_MQTT, "anonymous", &p->lines) != 0;
-    unsigned cert = tf_config_line_of(CONFIG_MQTT, "tls_cert", &p->lines);
-    unsigned key = tf_config_line_of(CONFIG_MQTT, "tls_key", &p->lines);
-    unsigned ca = tf_config_line_of(CONFIG_MQTT, "tls_ca", &p->lines);
-    if ((cert == 0) != (key == 0)) {
-        tf_config_complain(p, cert + key, "tls_cert and tls_key must be set together");
-    } else if (ca != 0 && cert == 0) {
-        tf_config_complain(p, ca, "tls_ca needs tls_cert and tls_key");
-    }
-    check_client_certificates(p);
+    const tf_config_mqtt *mqtt = &p->config->mqtt;
+    tf_config_check_mqtt_listeners(p);
     for (size_t i = 0; i < mqtt->topic_count; i++) {
         check_topic(p, i);
     }
     if (mqtt->topic_count > 0 && p->config->channel_count + mqtt->topic_count >= TF_CONFIG_CHANNELS_MAX) {
         tf_config_complain(p, p->topic_lines[0].head, "there are more than %u [channel] and [topic] sections together",
                            TF_CONFIG_CHANNELS_MAX - 1);
-    }
-}
-
-/* -- anonymous clients --------------------------------------------------------------------------------------------- */
-
-bool tf_config_mqtt_admits_anonymous(const tf_config *config)
-{
-    return config->mqtt.has_anonymous ? config->mqtt.anonymous : config->accept == TF_ACCEPT_ANY;
-}
-
-static bool are_loopback(const tf_config_list *addresses)
-{
-    for (size_t i = 0; i < addresses->count; i++) {
-        char why[TF_WHY_MAX];
-        tf_address address;
-        if (tf_config_address_parse(&address, tf_slice_str(addresses->items[i]), why) != TF_OK ||
-            !tf_address_is_loopback(&address)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* NULL, or how clients get in without credentials although the configuration suggests otherwise. */
-static const char *unexpected_access(const tf_config *config, const tf_config_flags *flags)
-{
-    const tf_config_mqtt *mqtt = &config->mqtt;
-    const tf_config_list *addresses = &TF_CONFIG_CHOOSE(config, flags, mqtt.addresses)->mqtt.addresses;
-    bool is_implied = !mqtt->has_anonymous && config->accept == TF_ACCEPT_ANY;
-    if (mqtt->tls_ca[0] != '\0') { /* MQTT clients need a certificate in any case */
-        return is_implied ? "accept = any admits anonymous peers, which reach the channels of MQTT without a "
-                            "certificate; remove it (or --accept any), or restrict those channels"
-                          : NULL;
-    }
-    if (is_implied && (mqtt->password_file[0] != '\0' || mqtt->acl_file[0] != '\0')) {
-        return "accept = any also admits anonymous MQTT clients; remove it (or --accept any), or set [mqtt] anonymous "
-               "to no or yes";
-    }
-    if (mqtt->anonymous && addresses->count > 0 && are_loopback(addresses) &&
-        !are_loopback(&TF_CONFIG_CHOOSE(config, flags, gateway.addresses)->gateway.addresses)) {
-        return "anonymous = yes also admits clients at /mqtt of the [websocket] address, which is not on loopback";
-    }
-    return NULL;
-}
-
-void tf_config_mqtt_warn_if_open(const tf_config *config, const tf_config_flags *flags, const char *path,
-                                 tf_config_errors *errors)
-{
-    const char *text = unexpected_access(config, flags);
-    if (text != NULL && errors->warning_count++ < TF_CONFIG_ERRORS_MAX) {
-        (void)snprintf(errors->warnings[errors->warning_count - 1], TF_CONFIG_TEXT_MAX, "%.200s: warning: [mqtt]: %s",
-                       path, text);
     }
 }
 

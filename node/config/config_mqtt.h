@@ -2,13 +2,18 @@
 #ifndef TF_NODE_CONFIG_CONFIG_MQTT_H
 #define TF_NODE_CONFIG_CONFIG_MQTT_H
 
+#include "node/base/name.h"
 #include "node/config/config_gateway.h"
 #include "node/config/config_topic.h"
 
 typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_mqtt_refused;
 
-typedef struct tf_config_mqtt {
-    tf_config_list addresses; /* read it with TF_CONFIG_CHOOSE */
+#define TF_CONFIG_MQTT_NAMED_MAX 16u /* each keeps its own copy of its files in memory */
+
+/* The keys that [mqtt "NAME"] can have. */
+typedef struct tf_config_mqtt_listener {
+    char name[TF_PEER_NAME_MAX + 1]; /* "" for [mqtt] */
+    tf_config_list addresses;        /* for [mqtt], read it with TF_CONFIG_CHOOSE */
     char tls_cert[TF_PATH_MAX];
     char tls_key[TF_PATH_MAX];
     char tls_ca[TF_PATH_MAX];
@@ -18,8 +23,15 @@ typedef struct tf_config_mqtt {
     bool require_password;
     bool anonymous;
     bool has_anonymous; /* the file has that key */
-    bool has_section;   /* the file has [mqtt] */
-    bool has_listener;  /* by the file or a flag, after tf_config_override */
+    uint32_t max_inflight;
+} tf_config_mqtt_listener;
+
+typedef struct tf_config_mqtt {
+    tf_config_mqtt_listener unnamed; /* its logins also apply to WebSocket clients */
+    tf_config_mqtt_listener *named;
+    size_t named_count;
+    bool has_section;  /* the file has [mqtt] */
+    bool has_listener; /* by the file or a flag, after tf_config_override */
     tf_mqtt_refused refused;
     uint32_t sessions;
     uint32_t filters; /* of one session */
@@ -74,8 +86,19 @@ struct tf_config;
 struct tf_config_errors;
 struct tf_config_flags;
 
-/* The key `anonymous` decides. Without it, accept = any admits anonymous clients. */
-bool tf_config_mqtt_admits_anonymous(const struct tf_config *config);
+/* [mqtt] has the index 0, and the named listeners follow. NULL after the last. */
+const tf_config_mqtt_listener *tf_config_mqtt_listener_at(const struct tf_config *config, size_t index);
+
+typedef struct tf_config_mqtt_label {
+    char text[TF_PEER_NAME_MAX + 40]; /* with room for the longest key */
+} tf_config_mqtt_label;
+
+/* For messages: [mqtt] KEY, or [mqtt "NAME"] KEY. Both arguments may be "". */
+tf_config_mqtt_label tf_config_mqtt_label_of(const char *name, const char *key);
+
+/* The key `anonymous` decides. Without it, accept = any admits anonymous clients, except at a named listener that has a
+ * password file, an ACL file or tls_ca. */
+bool tf_config_mqtt_admits_anonymous(const struct tf_config *config, const tf_config_mqtt_listener *listener);
 /* Adds a warning if clients need no credentials where other settings suggest that they do. Call it after
  * tf_config_override. */
 void tf_config_mqtt_warn_if_open(const struct tf_config *config, const struct tf_config_flags *flags, const char *path,

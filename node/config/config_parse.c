@@ -234,7 +234,8 @@ static void unknown_key(config_parser *p)
     }
     const char *nearest = tf_config_nearest(p->name, names, n);
     if (nearest != NULL) {
-        tf_config_complain(p, p->pair_line, "unknown key %s in [%s]: did you mean \"%s\"?", name.text, section, nearest);
+        tf_config_complain(p, p->pair_line, "unknown key %s in [%s]: did you mean \"%s\"?", name.text, section,
+                           nearest);
     } else {
         tf_config_complain(p, p->pair_line, "unknown key %s in [%s]", name.text, section);
     }
@@ -264,6 +265,10 @@ static config_lines *section_at_hand(config_parser *p, void **record)
         *record = &config->mqtt.topics[config->mqtt.topic_count - 1];
         return &p->topic_lines[config->mqtt.topic_count - 1];
     }
+    if (p->is_named_mqtt) {
+        *record = &config->mqtt.named[config->mqtt.named_count - 1];
+        return &p->mqtt_lines[config->mqtt.named_count - 1];
+    }
     *record = config;
     return &p->lines;
 }
@@ -280,7 +285,9 @@ static void set_key(config_parser *p, const config_key *key)
         return;
     }
     *seen = *seen != 0 ? *seen : p->pair_line;
-    tf_err err = tf_config_set(key, p, record, tf_slice_of(p->value, p->value_len), why);
+    tf_slice value = tf_slice_of(p->value, p->value_len);
+    tf_err err = p->is_named_mqtt ? tf_config_set_mqtt_listener_key(key, p, record, value, why)
+                                  : tf_config_set(key, p, record, value, why);
     if (err == TF_ERR_NOMEM) {
         p->no_memory = true;
     } else if (err != TF_OK) {
@@ -434,6 +441,7 @@ static tf_err parse(config_parser *p)
     free(p->service_lines);
     free(p->bridge_lines);
     free(p->topic_lines);
+    free(p->mqtt_lines);
     if (p->no_memory || result == -2) {
         return TF_ERR_NOMEM;
     }

@@ -185,6 +185,12 @@ static bool begin_named(config_parser *p, config_lines **lines, size_t count, se
 void tf_config_begin_section(config_parser *p)
 {
     p->in_section = false;
+    p->is_named_mqtt = is_named(p->head, "mqtt") && strcasecmp(p->head, "mqtt") != 0;
+    if (p->is_named_mqtt) {
+        p->section = CONFIG_MQTT;
+        p->in_section = begin_named(p, &p->mqtt_lines, p->config->mqtt.named_count, tf_config_add_mqtt_listener);
+        return;
+    }
     if (is_named(p->head, "peer")) {
         p->section = CONFIG_PEER;
         p->in_section = begin_peer(p);

@@ -11,6 +11,16 @@
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
 
+bool tf_fronts_have_password_user(const tf_front_host *host, tf_slice name)
+{
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->state != NULL && f->kind->has_password_user != NULL && f->kind->has_password_user(f->state, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out)
 {
     bool ok = true;

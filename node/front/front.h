@@ -64,6 +64,8 @@ typedef struct tf_front_kind {
     /* Takes the WebSocket clients whose path is "/" and the name, or that offer one of the subprotocols. */
     void (*adopt)(void *front, const tf_front_client *client);
     const char *const *subprotocols; /* ends with NULL */
+    /* Whether a password file of this front end has the user. */
+    bool (*has_password_user)(const void *front, tf_slice name);
     void (*free)(void *front);
 } tf_front_kind;
 
@@ -101,6 +103,7 @@ struct tf_front_host {
 
 /* The state of a front end, for the functions that it offers to others. NULL: it is off, not started yet, or freed. */
 void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind);
+bool tf_fronts_have_password_user(const tf_front_host *host, tf_slice name);
 /* Appends the metrics of all front ends. False: out of memory. */
 bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
 /* An object with one member for each front end that is on and has a status. NULL: out of memory. */

@@ -73,8 +73,10 @@ static tf_err listen_on(tf_listeners *listeners, const char *address, char why[T
         return TF_ERR_IO;
     }
     listeners->list[listeners->count++] = listener;
-    TF_LOG(listeners->host->log, TF_LOG_INFO, "listening", NULL, tf_log_str("gateway", listeners->kind->name),
-           tf_log_address("address", tf_listener_local(listener)));
+    const tf_log_field fields[] = {tf_log_str("gateway", listeners->kind->name),
+                                   tf_log_address("address", tf_listener_local(listener)),
+                                   tf_log_str("listener", listeners->name != NULL ? listeners->name : "")};
+    tf_log_write(listeners->host->log, TF_LOG_INFO, "listening", NULL, fields, listeners->name != NULL ? 3 : 2);
     warn_if_plain(listeners, listener);
     return TF_OK;
 }
@@ -96,17 +98,17 @@ static SSL_CTX *load_tls(const tf_tls_files *files, const char **key, char why[T
     return tls != NULL && files->ca[0] != '\0' ? tf_socket_tls_require_certificates(tls, files->ca, why) : tls;
 }
 
-void tf_listeners_check(const tf_listeners_kind *kind, const tf_tls_files *files, tf_findings *findings)
+void tf_listeners_check(const char *section, const tf_tls_files *files, tf_findings *findings)
 {
     char why[TF_WHY_MAX];
-    char setting[64];
+    char setting[128];
     const char *key = NULL;
     if (files->cert[0] == '\0') {
         return;
     }
     SSL_CTX *tls = load_tls(files, &key, why);
     const char *problem = tls == NULL ? NULL : tf_socket_tls_problem(tls, tf_edge_wall_ms());
-    (void)snprintf(setting, sizeof(setting), "[%s] %s", kind->name, tls == NULL ? key : "tls_cert");
+    (void)snprintf(setting, sizeof(setting), "%s %s", section, tls == NULL ? key : "tls_cert");
     if (tls == NULL) {
         tf_findings_error(findings, setting, why);
     } else if (problem != NULL) {

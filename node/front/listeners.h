@@ -15,7 +15,7 @@ typedef struct tf_tls_files {
 } tf_tls_files;
 
 typedef struct tf_listeners_kind {
-    const char *name;        /* in the log, and of the section */
+    const char *name;        /* in the log */
     const char *protocol;    /* in errors */
     const char *plain_event; /* the warning about an address without TLS that is not loopback */
     const char *plain_why;
@@ -29,6 +29,7 @@ typedef struct tf_listeners {
     const tf_listeners_kind *kind;
     const tf_front_host *host;
     void *ctx;
+    const char *name;       /* of a named section, or NULL; the front end sets it */
     struct ssl_ctx_st *tls; /* NULL: none */
     struct ssl_ctx_st *prepared_tls;
     tf_listener *list[TF_GATEWAY_LIST_MAX];
@@ -45,8 +46,8 @@ void tf_listeners_clear(tf_listeners *listeners);
 /* Call it after the first reload. TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_listeners_open(tf_listeners *listeners, const tf_config_list *addresses, char why[TF_WHY_MAX]);
 
-/* These three mean the same as in tf_front_kind. */
-void tf_listeners_check(const tf_listeners_kind *kind, const tf_tls_files *files, tf_findings *findings);
+/* These three mean the same as in tf_front_kind. `section` has its brackets. */
+void tf_listeners_check(const char *section, const tf_tls_files *files, tf_findings *findings);
 TF_MUST_CHECK tf_err tf_listeners_prepare(tf_listeners *listeners, const tf_tls_files *files, char why[TF_WHY_MAX]);
 void tf_listeners_reload(tf_listeners *listeners, bool is_accepted);
 

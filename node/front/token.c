@@ -174,6 +174,7 @@ json_t *tf_token_verify(tf_slice token, const tf_token_trust *trust, int64_t now
     tf_slice text = tf_slice_of(token.data, (size_t)(last - token.data));
     json_t *header = decode(tf_slice_of(token.data, (size_t)(first - token.data)), room, &source);
     verdict->problem = check_signature(trust, header, text, tf_slice_of(last + 1, token.len - text.len - 1));
+    verdict->is_from_provider = !tf_json_is(tf_json_get(header, "alg"), "HS256");
     json_decref(header);
     if (verdict->problem != NULL) {
         return NULL;

@@ -29,6 +29,7 @@ typedef struct tf_token_verdict {
     const char *problem;             /* static; NULL: the token is valid */
     tf_token_fault fault;            /* only with a problem */
     char user[TF_USER_NAME_MAX + 1]; /* "" unless the signature and `sub` are valid */
+    bool is_from_provider;           /* it is signed with a key, not with a secret */
 } tf_token_verdict;
 
 /* The path of the secret that signs. */

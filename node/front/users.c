@@ -282,6 +282,11 @@ static const char *check_token(tf_login *login, tf_users *users, tf_slice token,
                tf_log_str("why",
                           "the token has an aud claim and may be meant for another service; set [gateway] audience"));
     }
+    if (*claims != NULL && verdict.is_from_provider && !users->host->config->gateway.shared_users &&
+        tf_fronts_have_password_user(users->host, tf_slice_str(verdict.user))) {
+        return refuse(login, TF_LOGIN_DENIED,
+                      "the token's sub is a user of a password file; see [gateway] shared_users");
+    }
     return *claims == NULL ? refuse(login, faults[verdict.fault], verdict.problem) : NULL;
 }
 

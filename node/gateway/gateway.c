@@ -63,7 +63,7 @@ static void check(const tf_config *config, tf_findings *findings)
 {
     tf_tls_files files = {config->gateway.tls_cert, config->gateway.tls_key, ""};
     tf_users_check(config, findings);
-    tf_listeners_check(&listeners_kind, &files, findings);
+    tf_listeners_check("[websocket]", &files, findings);
 }
 
 static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX])

@@ -10,6 +10,9 @@
 #define TF_MQTT_CHAIN_MAX (102 * TF_MQTT_CHAIN_LINK) /* OpenSSL verifies up to 100 intermediate certificates */
 #define TF_MQTT_CERTIFICATE_MAX (TF_MQTT_USER_MAX + TF_MQTT_CHAIN_MAX)
 
+#define TF_MQTT_NAMESPACE_MARK 0x1fu /* a control character, which no user name has */
+#define TF_MQTT_NAMESPACE_LEN 17u    /* the mark and 16 digits; see namespaces.h */
+
 typedef struct tf_mqtt_logins tf_mqtt_logins;
 typedef struct tf_mqtt_login tf_mqtt_login;
 
@@ -34,18 +37,31 @@ typedef struct tf_mqtt_credentials {
     tf_slice password;
     bool has_certificate; /* verified against tls_ca */
     tf_mqtt_certificate certificate;
+    /* The listener's name, or "" for [mqtt]. NULL, only to restore a login: it has the rights of all that admit it. */
+    const char *listener;
     const char *bar; /* NULL, or the transport's own reason to refuse an anonymous client; static */
 } tf_mqtt_credentials;
 
 typedef struct tf_mqtt_identity {
     tf_mqtt_proof proof;
-    tf_slice user; /* for the session's key and the metadata; empty if anonymous */
+    tf_slice user; /* for the session's key; empty if anonymous. Show it with tf_mqtt_user_name. */
     tf_slice client_id;
     tf_mqtt_certificate certificate;
-    tf_node_id id;        /* the origin of its sends, the same after a restart. Give its ports all_rights. */
-    tf_port_rates *rates; /* for its ports, which must not outlive the login */
-    int64_t expires_ms;   /* since 1970: when the connection must end; INT64_MAX: never */
+    tf_node_id id;         /* the origin of its sends, the same after a restart. Give its ports all_rights. */
+    tf_port_rates *rates;  /* for its ports, which must not outlive the login */
+    int64_t expires_ms;    /* since 1970: when the connection must end; INT64_MAX: never */
+    const char *listener;  /* to restore the login with; NULL unless the relay has named listeners */
+    uint32_t max_inflight; /* of its listener; 0: no limit */
 } tf_mqtt_identity;
+
+/* The user of an identity, without the namespace that it may end with. */
+static inline tf_slice tf_mqtt_user_name(tf_slice user)
+{
+    if (user.len > TF_MQTT_NAMESPACE_LEN && user.data[user.len - TF_MQTT_NAMESPACE_LEN] == TF_MQTT_NAMESPACE_MARK) {
+        user.len -= TF_MQTT_NAMESPACE_LEN;
+    }
+    return user;
+}
 
 typedef struct tf_mqtt_access {
     /* Copies the credentials and queues their check. `owner` comes back from `next`. NULL: out of memory. */

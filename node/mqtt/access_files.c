@@ -84,7 +84,7 @@ static tf_err load(tf_mqtt_files *files, file_kind kind, const char *path, char 
     return err;
 }
 
-tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt *config, char why[TF_WHY_MAX])
+tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt_listener *config, char why[TF_WHY_MAX])
 {
     tf_err err = load(files, PASSWORDS, config->password_file, why);
     if (err == TF_OK) {
@@ -109,40 +109,42 @@ void tf_mqtt_files_clear(tf_mqtt_files *files)
     *files = (tf_mqtt_files){0};
 }
 
-static void check_crls(tf_mqtt_files *files, const tf_config_mqtt *mqtt, tf_findings *findings)
+static void check_crls(tf_mqtt_files *files, const tf_config_mqtt_listener *listener, tf_findings *findings)
 {
     char why[TF_WHY_MAX];
-    if (load(files, AUTHORITIES, mqtt->tls_ca, why) != TF_OK) {
+    if (load(files, AUTHORITIES, listener->tls_ca, why) != TF_OK) {
         return; /* the listener's check reports it */
     }
-    if (load(files, CRLS, mqtt->tls_crl, why) != TF_OK) {
-        tf_findings_error(findings, "[mqtt] tls_crl", why);
+    if (load(files, CRLS, listener->tls_crl, why) != TF_OK) {
+        tf_findings_error(findings, tf_config_mqtt_label_of(listener->name, "tls_crl").text, why);
         return;
     }
     const char *warning = tf_mqtt_authorities_warning(files->authorities, tf_edge_wall_ms());
     if (warning != NULL) {
-        tf_findings_warn(findings, mqtt->tls_crl[0] != '\0' ? "[mqtt] tls_crl" : "[mqtt] tls_ca", warning);
+        tf_findings_warn(
+            findings, tf_config_mqtt_label_of(listener->name, listener->tls_crl[0] != '\0' ? "tls_crl" : "tls_ca").text,
+            warning);
     }
 }
 
-void tf_mqtt_files_check(const tf_config *config, tf_findings *findings)
+void tf_mqtt_files_check(const tf_config *config, const tf_config_mqtt_listener *listener, tf_findings *findings)
 {
-    const tf_config_mqtt *mqtt = &config->mqtt;
     char why[TF_WHY_MAX];
     tf_mqtt_files files = {0};
-    bool needs_password = mqtt->tls_ca[0] != '\0' ? mqtt->require_password : !tf_config_mqtt_admits_anonymous(config);
+    bool needs_password =
+        listener->tls_ca[0] != '\0' ? listener->require_password : !tf_config_mqtt_admits_anonymous(config, listener);
     bool has_logins = !needs_password || config->gateway.token_secrets.count + config->gateway.token_keys.count > 0;
-    if (load(&files, PASSWORDS, mqtt->password_file, why) != TF_OK) {
-        tf_findings_error(findings, "[mqtt] password_file", why);
-    } else if (mqtt->addresses.count > 0 && !has_logins && tf_mqtt_passwords_decoy(files.passwords) == NULL) {
+    if (load(&files, PASSWORDS, listener->password_file, why) != TF_OK) {
+        tf_findings_error(findings, tf_config_mqtt_label_of(listener->name, "password_file").text, why);
+    } else if (listener->addresses.count > 0 && !has_logins && tf_mqtt_passwords_decoy(files.passwords) == NULL) {
         (void)tf_why(why,
                      "nobody can log in except with a token from `twofold token`; add users to a password_file, or %s",
-                     mqtt->require_password ? "remove require_password" : "set tls_ca or anonymous = yes");
-        tf_findings_warn(findings, "[mqtt]", why);
+                     listener->require_password ? "remove require_password" : "set tls_ca or anonymous = yes");
+        tf_findings_warn(findings, tf_config_mqtt_label_of(listener->name, "").text, why);
     }
-    if (load(&files, ACL, mqtt->acl_file, why) != TF_OK) {
-        tf_findings_error(findings, "[mqtt] acl_file", why);
+    if (load(&files, ACL, listener->acl_file, why) != TF_OK) {
+        tf_findings_error(findings, tf_config_mqtt_label_of(listener->name, "acl_file").text, why);
     }
-    check_crls(&files, mqtt, findings);
+    check_crls(&files, listener, findings);
     tf_mqtt_files_clear(&files);
 }

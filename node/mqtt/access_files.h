@@ -1,4 +1,4 @@
-/* The files of [mqtt] that decide on logins and rights: password_file, acl_file, tls_ca and tls_crl. */
+/* The files of a listener that decide on logins and rights: password_file, acl_file, tls_ca and tls_crl. */
 #ifndef TF_NODE_MQTT_ACCESS_FILES_H
 #define TF_NODE_MQTT_ACCESS_FILES_H
 
@@ -22,9 +22,10 @@ typedef struct tf_mqtt_files {
 } tf_mqtt_files;
 
 /* Clear the files after an error, too. TF_ERR_USAGE, TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt *config, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt_listener *config,
+                                        char why[TF_WHY_MAX]);
 void tf_mqtt_files_clear(tf_mqtt_files *files);
 /* For `twofold check`. It also warns if nobody, or more clients than intended, can log in. */
-void tf_mqtt_files_check(const tf_config *config, tf_findings *findings);
+void tf_mqtt_files_check(const tf_config *config, const tf_config_mqtt_listener *listener, tf_findings *findings);
 
 #endif

@@ -24,7 +24,8 @@ tf_mqtt_conn *tf_mqtt_conn_next(const tf_mqtt_server *server, const tf_mqtt_conn
 static void count_transient(tf_mqtt_server *server, size_t count)
 {
     server->transient_count = count;
-    tf_listeners_set_handshakes(&server->listeners, count, count > 0 ? conn_at(server->transient.head.next)->since : 0);
+    tf_mqtt_endpoints_set_handshakes(&server->endpoints, count,
+                                     count > 0 ? conn_at(server->transient.head.next)->since : 0);
 }
 
 static void enlist(tf_mqtt_conn *conn, bool is_admitted)
@@ -87,6 +88,7 @@ static void vouch(const void *owner, tf_mqtt_credentials *credentials, uint8_t r
     if (credentials->has_certificate) {
         credentials->certificate.chain = tf_mqtt_chain_of(conn->socket.tls, room + TF_MQTT_USER_MAX);
     }
+    credentials->listener = conn->listener;
     credentials->bar = conn->bar;
 }
 
@@ -210,21 +212,23 @@ static bool start(tf_mqtt_conn *conn, bool has_socket)
     return true;
 }
 
-void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address)
+void tf_mqtt_conn_accept(void *endpoint, int fd, const tf_address *address)
 {
-    tf_mqtt_conn *conn = conn_new(server, address);
+    const tf_mqtt_endpoint *at = endpoint;
+    tf_mqtt_conn *conn = conn_new(at->server, address);
     if (conn == NULL) {
         (void)tf_os->close(fd);
         return;
     }
     struct event_base *base = tf_node_loop(conn->server->host->node);
-    (void)start(conn, tf_socket_open(&conn->socket, base, fd, conn->server->listeners.tls, on_ready, conn));
+    memcpy(conn->listener, at->name, sizeof(conn->listener));
+    (void)start(conn, tf_socket_open(&conn->socket, base, fd, at->sockets.tls, on_ready, conn));
 }
 
 /* The WebSocket listener asks for no certificates, and must not be a way around them. */
 static const char *websocket_bar(const tf_mqtt_conn *conn)
 {
-    if (conn->server->host->config->mqtt.tls_ca[0] != '\0') {
+    if (conn->server->host->config->mqtt.unnamed.tls_ca[0] != '\0') {
         return "with [mqtt] tls_ca, a WebSocket client needs a password or a token";
     }
     return conn->gateway_bar(&conn->socket);
@@ -246,6 +250,7 @@ void tf_mqtt_conn_adopt(void *server, const tf_front_client *client)
 
 void tf_mqtt_conn_reload(tf_mqtt_conn *conn)
 {
+    const tf_mqtt_endpoint *at = tf_mqtt_endpoints_find(&conn->server->endpoints, conn->listener);
     tf_mqtt_client_view view;
     if (conn->gateway_bar != NULL) {
         bool was_barred = conn->bar != NULL;
@@ -255,7 +260,9 @@ void tf_mqtt_conn_reload(tf_mqtt_conn *conn)
         if (conn->bar != NULL && !was_barred && !has_credentials) {
             tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, conn->bar);
         }
-    } else if (!tf_socket_is_trusted(&conn->socket, conn->server->listeners.tls)) {
+    } else if (at == NULL) {
+        tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, "its listener was removed");
+    } else if (!tf_socket_is_trusted(&conn->socket, at->sockets.tls)) {
         tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, "[mqtt] tls_ca no longer admits this client");
     }
     tf_mqtt_client_wake(conn->client);

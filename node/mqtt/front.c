@@ -59,7 +59,8 @@ static void write_log(tf_mqtt_broker *broker, tf_mqtt_log_level level, const cha
     TF_ASSERT(count <= TF_MQTT_LOG_FIELDS_MAX);
     for (size_t i = 0; i < count; i++) {
         const tf_mqtt_log_field *field = &fields[i];
-        line[i] = field->is_number ? tf_log_uint(field->key, field->number) : tf_log_bytes(field->key, field->text);
+        tf_slice text = strcmp(field->key, "user") == 0 ? tf_mqtt_user_name(field->text) : field->text;
+        line[i] = field->is_number ? tf_log_uint(field->key, field->number) : tf_log_bytes(field->key, text);
         line[i] = field->address != NULL ? tf_log_address(field->key, field->address) : line[i];
         if (cause[0] == '\0' && field->text.len > 0 && is_cause(field->key)) {
             (void)snprintf(cause, sizeof(cause), "%.*s", (int)field->text.len, (const char *)field->text.data);
@@ -92,18 +93,18 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
 
 /* -- settings ------------------------------------------------------------------------------------------------------ */
 
-static void on_crowded(void *ctx)
+static void on_crowded(void *endpoint)
 {
-    tf_mqtt_server *server = ctx;
+    tf_mqtt_server *server = ((tf_mqtt_endpoint *)endpoint)->server;
     tf_mqtt_conn *oldest = tf_mqtt_conn_next(server, NULL);
     tf_mqtt_server_enter(server);
     tf_mqtt_client_cut(oldest->client, TF_MQTT_SERVER_UNAVAILABLE, "the limit [limits] handshakes is reached");
     tf_mqtt_conn_free(oldest);
 }
 
-static void on_turned_away(void *ctx)
+static void on_turned_away(void *endpoint)
 {
-    tf_mqtt_server *server = ctx;
+    tf_mqtt_server *server = ((tf_mqtt_endpoint *)endpoint)->server;
     server->broker.counters.connects_refused++;
 }
 
@@ -111,30 +112,27 @@ static const tf_listeners_kind listeners_kind = {
     .name = "mqtt",
     .protocol = "MQTT",
     .plain_event = "mqtt_without_tls",
-    .plain_why = "passwords and messages are not encrypted; set [mqtt] tls_cert and tls_key",
+    .plain_why = "passwords and messages are not encrypted; set tls_cert and tls_key in its [mqtt] section",
     .accepted = tf_mqtt_conn_accept,
     .crowded = on_crowded,
     .turned_away = on_turned_away};
 
-static tf_tls_files tls_files_of(const tf_config *config)
-{
-    return (tf_tls_files){config->mqtt.tls_cert, config->mqtt.tls_key, config->mqtt.tls_ca};
-}
-
 static void check(const tf_config *config, tf_findings *findings)
 {
-    tf_tls_files files = tls_files_of(config);
-    tf_mqtt_files_check(config, findings);
-    tf_listeners_check(&listeners_kind, &files, findings);
+    const tf_config_mqtt_listener *listener = NULL;
+    for (size_t i = 0; (listener = tf_config_mqtt_listener_at(config, i)) != NULL; i++) {
+        tf_mqtt_files_check(config, listener, findings);
+        tf_mqtt_endpoints_check(listener, findings);
+    }
 }
 
+/* Sockets come last, so that a configuration with a bad file opens no port. */
 static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX])
 {
     tf_mqtt_server *server = front;
-    tf_tls_files files = tls_files_of(config);
-    tf_err err = tf_listeners_prepare(&server->listeners, &files, why);
-    err = err == TF_OK ? tf_mqtt_routes_of(&server->prepared_routes, server->host, config) : err;
-    return err == TF_OK ? tf_mqtt_logins_prepare(server->broker.logins, config, why) : err;
+    tf_err err = tf_mqtt_routes_of(&server->prepared_routes, server->host, config);
+    err = err == TF_OK ? tf_mqtt_logins_prepare(server->broker.logins, config, why) : err;
+    return err == TF_OK ? tf_mqtt_endpoints_prepare(&server->endpoints, config, why) : err;
 }
 
 static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
@@ -142,7 +140,7 @@ static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
     tf_mqtt_broker *broker = &server->broker;
     const tf_config_mqtt *own = &server->host->config->mqtt;
     tf_mqtt_logins_reload(broker->logins, is_accepted);
-    tf_listeners_reload(&server->listeners, is_accepted);
+    tf_mqtt_endpoints_reload(&server->endpoints, is_accepted);
     tf_mqtt_routes_free(is_accepted ? broker->routes : server->prepared_routes);
     broker->routes = is_accepted ? server->prepared_routes : broker->routes;
     server->prepared_routes = NULL;
@@ -227,8 +225,7 @@ static tf_err reload(void *front, bool is_accepted)
 static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     const tf_config *config = host->config;
-    const tf_config_list *addresses = &TF_CONFIG_CHOOSE(config, host->flags, mqtt.addresses)->mqtt.addresses;
-    bool is_on = addresses->count > 0 || config->gateway.has_listener; /* which serves /mqtt */
+    bool is_on = config->mqtt.has_listener || config->gateway.has_listener; /* which serves /mqtt */
     tf_mqtt_server *server = *front = is_on ? calloc(1, sizeof(*server)) : NULL;
     if (server == NULL) {
         return is_on ? TF_ERR_NOMEM : TF_OK;
@@ -244,6 +241,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
         .owner = server,
         .wake = wake,
         .log = write_log};
+    tf_mqtt_endpoints_init(&server->endpoints, &listeners_kind, host, server);
     tf_list_init(&server->admitted);
     tf_list_init(&server->transient);
     tf_list_init(&server->changed);
@@ -251,15 +249,13 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     server->sys_broker.started_at = server->broker.now;
     server->turn = evtimer_new(tf_node_loop(host->node), on_turn, server);
     server->broker.logins = tf_mqtt_logins_new(host, server->broker.hub);
-    bool has_memory = tf_listeners_init(&server->listeners, &listeners_kind, host, server) && server->turn != NULL &&
-                      server->broker.logins != NULL;
+    bool has_memory = server->turn != NULL && server->broker.logins != NULL;
     tf_err err = has_memory ? prepare(server, config, why) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         return err;
     }
     adopt_settings(server, true);
-    err = start_parts_if_needed(server);
-    return err == TF_OK ? tf_listeners_open(&server->listeners, addresses, why) : err;
+    return start_parts_if_needed(server);
 }
 
 static void drain(void *front)
@@ -293,7 +289,7 @@ static void server_free(void *front)
     for (tf_mqtt_conn *conn; (conn = tf_mqtt_conn_next(server, NULL)) != NULL;) {
         tf_mqtt_conn_free(conn);
     }
-    tf_listeners_clear(&server->listeners);
+    tf_mqtt_endpoints_clear(&server->endpoints);
     tf_mqtt_sys_topics_free(server->sys_topics);
     tf_mqtt_sessions_free(broker->sessions);
     tf_mqtt_clients_free(broker->clients);
@@ -320,6 +316,12 @@ uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel)
     return is_running ? tf_mqtt_sessions_first_owed(server->broker.sessions, channel) : UINT64_MAX;
 }
 
+static bool has_password_user(const void *front, tf_slice name)
+{
+    const tf_mqtt_server *server = front;
+    return tf_mqtt_logins_have_password_user(server->broker.logins, name);
+}
+
 static const char *const subprotocols[] = {"mqtt", "mqttv3.1", NULL};
 
 const tf_front_kind tf_mqtt_front = {.name = "mqtt",
@@ -334,4 +336,5 @@ const tf_front_kind tf_mqtt_front = {.name = "mqtt",
                                      .metrics = tf_mqtt_metrics,
                                      .subprotocols = subprotocols,
                                      .adopt = tf_mqtt_conn_adopt,
+                                     .has_password_user = has_password_user,
                                      .free = server_free};

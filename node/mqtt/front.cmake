@@ -26,6 +26,7 @@ tf_library(tf_mqtt
         mqtt/client_connect.c
         mqtt/client_input.c
         mqtt/conn.c
+        mqtt/endpoints.c
         mqtt/eras.c
         mqtt/eras_front.c
         mqtt/feed.c
@@ -35,6 +36,7 @@ tf_library(tf_mqtt
         mqtt/lines.c
         mqtt/logins.c
         mqtt/message.c
+        mqtt/namespaces.c
         mqtt/outbox.c
         mqtt/passwords.c
         mqtt/peers.c

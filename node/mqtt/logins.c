@@ -8,6 +8,7 @@
 #include "node/hub/hub_access.h"
 #include "node/mqtt/access_files.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/mqtt/namespaces.h"
 #include "node/sys/edge_mem.h"
 
 /* Work is counted in iterations of PBKDF2, which take about a microsecond each. */
@@ -19,13 +20,33 @@
 _Static_assert(TF_MQTT_USER_MAX <= TF_ANY_USER_NAME_MAX, "every user has an id");
 
 static const char wrong_password[] = "unknown user or wrong password";
+static const char no_listener[] = "its listener was removed";
+
+/* Who may log in at one listener. */
+typedef struct policy {
+    char name[TF_PEER_NAME_MAX + 1];
+    tf_mqtt_files files;
+    tf_mqtt_namespace of_passwords;
+    tf_mqtt_namespace of_certificates;
+    uint32_t max_inflight;
+    bool has_password_file;
+    bool admits_anonymous;
+    bool requires_password;
+} policy;
+
+/* In the order of tf_config_mqtt_listener_at. */
+typedef struct policies {
+    policy list[1 + TF_CONFIG_MQTT_NAMED_MAX];
+    size_t count;
+} policies;
 
 struct tf_mqtt_logins {
     const tf_front_host *host;
     tf_hub *hub;
     tf_users *users;
-    tf_mqtt_files files;
-    tf_mqtt_files prepared;
+    policies policies;
+    policies prepared;
+    tf_mqtt_namespaces namespaces;
     uint64_t version; /* of the configuration, from 1 */
     tf_list waiting;
     tf_list checked;
@@ -41,6 +62,9 @@ struct tf_mqtt_login {
     const char *bar;
     tf_mqtt_identity identity;
     tf_login user;
+    char listener[TF_PEER_NAME_MAX + 1];
+    bool is_of_any_listener; /* it was restored without one, and `listener` is the last that was tried */
+    tf_slice name;           /* the identity's user without its namespace */
     tf_slice given_user;
     tf_slice password; /* wiped and emptied after the check */
     bool has_hash;     /* it stays valid only while the file has this hash for given_user */
@@ -48,7 +72,8 @@ struct tf_mqtt_login {
     bool has_certificate;
     tf_mqtt_hash hash;
 
-    uint64_t version; /* of the configuration that the next members come from */
+    uint64_t version;     /* of the configuration that the next members come from */
+    const policy *policy; /* NULL: its listener was removed */
     tf_mqtt_acl_view acl;
     unsigned rights; /* to `channel` */
     size_t channel_len;
@@ -73,15 +98,39 @@ tf_mqtt_logins *tf_mqtt_logins_new(const tf_front_host *host, tf_hub *hub)
     return logins;
 }
 
+static tf_err load_policy(policy *out, const tf_mqtt_logins *logins, const tf_config *config,
+                          const tf_config_mqtt_listener *listener, char why[TF_WHY_MAX])
+{
+    *out = (policy){.max_inflight = listener->max_inflight,
+                    .has_password_file = listener->password_file[0] != '\0',
+                    .admits_anonymous = tf_config_mqtt_admits_anonymous(config, listener),
+                    .requires_password = listener->require_password};
+    memcpy(out->name, listener->name, sizeof(out->name));
+    tf_err err = tf_mqtt_files_load(&out->files, listener, why);
+    const char *warning = err == TF_OK ? tf_mqtt_authorities_warning(out->files.authorities, tf_edge_wall_ms()) : NULL;
+    if (warning != NULL) {
+        TF_LOG(logins->host->log, TF_LOG_WARN, "mqtt_crl_warning", NULL, tf_log_str("why", warning),
+               tf_log_str("file", listener->tls_crl[0] != '\0' ? listener->tls_crl : listener->tls_ca));
+    }
+    return err;
+}
+
+static void clear_policies(policies *all)
+{
+    while (all->count > 0) {
+        tf_mqtt_files_clear(&all->list[--all->count].files);
+    }
+}
+
 tf_err tf_mqtt_logins_prepare(tf_mqtt_logins *logins, const tf_config *config, char why[TF_WHY_MAX])
 {
-    tf_err err = tf_mqtt_files_load(&logins->prepared, &config->mqtt, why);
-    if (err != TF_OK) {
-        return err;
-    }
-    const char *warning = tf_mqtt_authorities_warning(logins->prepared.authorities, tf_edge_wall_ms());
-    if (warning != NULL) {
-        TF_LOG(logins->host->log, TF_LOG_WARN, "mqtt_crl_warning", NULL, tf_log_str("why", warning));
+    policies *prepared = &logins->prepared;
+    const tf_config_mqtt_listener *listener = NULL;
+    while ((listener = tf_config_mqtt_listener_at(config, prepared->count)) != NULL) {
+        tf_err err = load_policy(&prepared->list[prepared->count++], logins, config, listener, why);
+        if (err != TF_OK) {
+            return err;
+        }
     }
     return tf_users_prepare(logins->users, config, why);
 }
@@ -89,33 +138,76 @@ tf_err tf_mqtt_logins_prepare(tf_mqtt_logins *logins, const tf_config *config, c
 void tf_mqtt_logins_reload(tf_mqtt_logins *logins, bool is_accepted)
 {
     tf_users_reload(logins->users, is_accepted);
-    tf_mqtt_files_clear(is_accepted ? &logins->files : &logins->prepared);
-    logins->files = is_accepted ? logins->prepared : logins->files;
-    logins->prepared = (tf_mqtt_files){0};
+    if (!is_accepted) {
+        clear_policies(&logins->prepared);
+        return;
+    }
+    clear_policies(&logins->policies);
+    logins->policies = logins->prepared;
+    logins->prepared.count = 0;
     logins->version++;
+    tf_mqtt_namespaces_update(&logins->namespaces, logins->host);
+    for (size_t i = 0; i < logins->policies.count; i++) {
+        policy *own = &logins->policies.list[i];
+        own->of_passwords = tf_mqtt_namespace_of(&logins->namespaces, logins->host->config, i, TF_MQTT_PASSWORD_NAMES);
+        own->of_certificates =
+            tf_mqtt_namespace_of(&logins->namespaces, logins->host->config, i, TF_MQTT_CERTIFICATE_NAMES);
+    }
+}
+
+bool tf_mqtt_logins_have_password_user(const tf_mqtt_logins *logins, tf_slice name)
+{
+    for (size_t i = 0; i < logins->policies.count; i++) {
+        if (tf_mqtt_passwords_find(logins->policies.list[i].files.passwords, name) != NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void tf_mqtt_logins_free(tf_mqtt_logins *logins)
 {
     if (logins != NULL) {
         tf_users_free(logins->users);
-        tf_mqtt_files_clear(&logins->files);
-        tf_mqtt_files_clear(&logins->prepared);
+        clear_policies(&logins->policies);
+        clear_policies(&logins->prepared);
         free(logins);
     }
 }
 
+/* NULL: there is no such listener, or no longer. */
+static const policy *find_policy(const tf_mqtt_logins *logins, const char *listener)
+{
+    for (size_t i = 0; i < logins->policies.count; i++) {
+        if (strcmp(logins->policies.list[i].name, listener) == 0) {
+            return &logins->policies.list[i];
+        }
+    }
+    return NULL;
+}
+
+static tf_slice namespace_of(const policy *own, tf_mqtt_proof proof)
+{
+    if (own == NULL || proof == TF_MQTT_ANONYMOUS || proof == TF_MQTT_BY_TOKEN) {
+        return tf_slice_str("");
+    }
+    return tf_slice_str(proof == TF_MQTT_BY_PASSWORD ? own->of_passwords.text : own->of_certificates.text);
+}
+
 /* -- admission ----------------------------------------------------------------------------------------------------- */
 
-static const char *admit_guest(tf_mqtt_login *login)
+static const char *admit_guest(tf_mqtt_login *login, const policy *own)
 {
     const tf_mqtt_logins *logins = login->logins;
     uint8_t digest[SHA256_DIGEST_LENGTH];
     uint8_t name[GUEST_NAME_LEN];
-    if (!tf_config_mqtt_admits_anonymous(logins->host->config)) {
-        return "no credentials; give a password, a token or a certificate, or set [mqtt] anonymous = yes";
+    if (!own->admits_anonymous) {
+        return own->name[0] == '\0'
+                   ? "no credentials; give a password, a token or a certificate, or set [mqtt] anonymous = yes"
+                   : "no credentials; give a password, a token or a certificate, or set anonymous = yes for this "
+                     "listener";
     }
-    if (login->given_user.len > 0 && logins->files.passwords != NULL) {
+    if (login->given_user.len > 0 && own->files.passwords != NULL) {
         return "a user name needs a password";
     }
     if (login->bar != NULL) {
@@ -131,11 +223,11 @@ static const char *admit_guest(tf_mqtt_login *login)
     return tf_login_admit(&login->user, logins->users, true, tf_slice_of(name, sizeof(name)));
 }
 
-static const char *check_certificate(const tf_mqtt_login *login)
+static const char *check_certificate(const tf_mqtt_login *login, const policy *own)
 {
     const tf_mqtt_logins *logins = login->logins;
     const tf_mqtt_certificate *certificate = &login->identity.certificate;
-    if (logins->files.authorities == NULL) {
+    if (own->files.authorities == NULL) {
         return login->identity.proof == TF_MQTT_BY_CERTIFICATE ? "client certificates are no longer accepted" : NULL;
     }
     if (certificate->chain.len == 0) {
@@ -145,7 +237,7 @@ static const char *check_certificate(const tf_mqtt_login *login)
         tf_users_is_denied(logins->users, certificate->common_name)) {
         return "the certificate's name is denied";
     }
-    return tf_mqtt_authorities_refusal(logins->files.authorities, certificate->chain);
+    return tf_mqtt_authorities_refusal(own->files.authorities, certificate->chain);
 }
 
 /* For require_password. Only a WebSocket client can lack a certificate. Its token opens that listener in any case. */
@@ -160,7 +252,7 @@ static const char *check_both_proofs(const tf_mqtt_login *login)
         return "with [mqtt] require_password, a WebSocket client needs a token";
     }
     if (identity->proof == TF_MQTT_BY_CERTIFICATE && login->has_hash) { /* it logged in before a reload */
-        return tf_slice_eq(identity->user, login->given_user)
+        return tf_slice_eq(login->name, login->given_user)
                    ? NULL
                    : "[mqtt] require_password changes this client's user, so it must log in again";
     }
@@ -168,36 +260,68 @@ static const char *check_both_proofs(const tf_mqtt_login *login)
 }
 
 /* Everything that depends on the configuration, except a password's hashing and a token's signature. */
-static const char *admit(tf_mqtt_login *login)
+static const char *admit_at(tf_mqtt_login *login, const policy *own)
 {
     const tf_mqtt_logins *logins = login->logins;
     tf_mqtt_identity *identity = &login->identity;
-    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(logins->files.passwords, login->given_user);
+    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(own->files.passwords, login->given_user);
     if ((login->has_hash || identity->proof == TF_MQTT_BY_PASSWORD) && hash == NULL) {
         return "the user is no longer in the password file";
     }
     if (login->has_hash && memcmp(hash->digest, login->hash.digest, sizeof(hash->digest)) != 0) {
         return "the password has changed";
     }
-    const char *problem = check_certificate(login);
-    if (problem == NULL && logins->host->config->mqtt.require_password) {
+    const char *problem = check_certificate(login, own);
+    if (problem == NULL && own->requires_password) {
         problem = check_both_proofs(login);
     }
     if (problem != NULL) {
         return problem;
     }
-    if (identity->proof != TF_MQTT_ANONYMOUS && (identity->user.len == 0 || identity->user.len > TF_MQTT_USER_MAX ||
-                                                 !tf_mqtt_string_is_valid(identity->user))) {
+    if (identity->proof != TF_MQTT_ANONYMOUS &&
+        (login->name.len == 0 || login->name.len > TF_MQTT_USER_MAX || !tf_mqtt_string_is_valid(login->name))) {
         return "the certificate has no usable common name";
     }
-    problem = identity->proof == TF_MQTT_ANONYMOUS ? admit_guest(login)
-                                                   : tf_login_admit(&login->user, logins->users, false, identity->user);
+    const tf_slice namespace = namespace_of(own, identity->proof);
+    if (identity->user.len != login->name.len + namespace.len ||
+        (namespace.len > 0 && memcmp(identity->user.data + login->name.len, namespace.data, namespace.len) != 0)) {
+        return "the listener has another password_file or tls_ca now, so the client must log in again";
+    }
+    problem = identity->proof == TF_MQTT_ANONYMOUS ? admit_guest(login, own)
+                                                   : tf_login_admit(&login->user, logins->users, false, login->name);
     if (problem == NULL) {
         identity->id = login->user.user->id;
         identity->rates = &login->user.user->rates;
         identity->expires_ms = tf_token_expires_ms(login->user.claims);
+        identity->max_inflight = own->max_inflight;
+        identity->listener = logins->policies.count > 1 ? login->listener : NULL;
     }
     return problem;
+}
+
+/* For a login of any listener. Makes it one of the next listener from *index that admits it. False: none is left. */
+static bool try_next_listener(tf_mqtt_login *login, size_t *index)
+{
+    const policies *all = &login->logins->policies;
+    while (*index < all->count) {
+        const policy *own = &all->list[(*index)++];
+        memcpy(login->listener, own->name, sizeof(login->listener));
+        login->version = 0;
+        if (admit_at(login, own) == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *admit(tf_mqtt_login *login)
+{
+    size_t index = 0;
+    if (login->is_of_any_listener) {
+        return try_next_listener(login, &index) ? NULL : "no listener admits the client any longer";
+    }
+    const policy *own = find_policy(login->logins, login->listener);
+    return own != NULL ? admit_at(login, own) : no_listener;
 }
 
 static const char *login_recheck(tf_mqtt_login *login)
@@ -206,9 +330,10 @@ static const char *login_recheck(tf_mqtt_login *login)
     return problem != NULL && login->user.fault != TF_LOGIN_EXPIRED ? problem : admit(login);
 }
 
-static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credentials *given, tf_mqtt_proof proof)
+static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credentials *given, tf_mqtt_proof proof,
+                                tf_slice namespace)
 {
-    size_t size = sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len +
+    size_t size = sizeof(tf_mqtt_login) + namespace.len + given->password.len + given->user.len + given->client_id.len +
                   given->certificate.common_name.len + given->certificate.chain.len;
     tf_mqtt_login *login = calloc(1, size);
     if (login == NULL) {
@@ -220,16 +345,23 @@ static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credential
     login->bar = given->bar;
     login->has_certificate = given->has_certificate;
     login->password = tf_keep(&at, given->password);
-    login->given_user = tf_keep(&at, given->user);
+    login->is_of_any_listener = given->listener == NULL;
+    (void)snprintf(login->listener, sizeof(login->listener), "%s", given->listener != NULL ? given->listener : "");
     login->identity.proof = proof;
     login->identity.client_id = tf_keep(&at, given->client_id);
-    login->identity.certificate.common_name = tf_keep(&at, given->certificate.common_name);
     login->identity.certificate.chain = tf_keep(&at, given->certificate.chain);
     if (proof == TF_MQTT_BY_CERTIFICATE && given->has_certificate) {
-        login->identity.user = login->identity.certificate.common_name;
-    } else if (proof != TF_MQTT_ANONYMOUS) {
-        login->identity.user = login->given_user;
+        login->given_user = tf_keep(&at, given->user);
+        login->name = login->identity.certificate.common_name = tf_keep(&at, given->certificate.common_name);
+    } else {
+        login->identity.certificate.common_name = tf_keep(&at, given->certificate.common_name);
+        login->name = login->given_user = tf_keep(&at, given->user);
     }
+    if (proof == TF_MQTT_ANONYMOUS) {
+        login->name.len = 0;
+    }
+    login->identity.user = tf_slice_of(at - login->name.len, login->name.len + namespace.len);
+    (void)tf_keep(&at, namespace); /* directly after the name */
     return login;
 }
 
@@ -252,7 +384,14 @@ static void login_release(tf_mqtt_login *login)
 static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof,
                             const tf_mqtt_credentials *stored)
 {
-    tf_mqtt_login *login = login_new(logins, stored, proof);
+    tf_mqtt_credentials given = *stored;
+    given.user = tf_mqtt_user_name(stored->user);
+    given.certificate.common_name = tf_mqtt_user_name(stored->certificate.common_name);
+    tf_slice namespace = tf_slice_str("");
+    if (given.user.len < stored->user.len) {
+        namespace = tf_slice_of(stored->user.data + given.user.len, TF_MQTT_NAMESPACE_LEN);
+    }
+    tf_mqtt_login *login = login_new(logins, &given, proof, namespace);
     if (login == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -291,22 +430,21 @@ static bool looks_like_token(tf_slice password)
 }
 
 /* Many devices always send a password. It is ignored if nothing could check it, and the client needs none. */
-static bool is_password_checked(const tf_mqtt_logins *logins, const tf_mqtt_credentials *given)
+static bool is_password_checked(const policy *own, const tf_mqtt_credentials *given)
 {
-    const tf_config *config = logins->host->config;
-    bool needs_none = !config->mqtt.require_password && tf_config_mqtt_admits_anonymous(config);
-    return given->password.len > 0 &&
-           (!needs_none || config->mqtt.password_file[0] != '\0' || looks_like_token(given->password));
+    bool needs_none = !own->requires_password && own->admits_anonymous;
+    return given->password.len > 0 && (!needs_none || own->has_password_file || looks_like_token(given->password));
 }
 
 static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credentials *credentials, void *owner)
 {
-    bool is_checked = is_password_checked(logins, credentials);
+    const policy *own = find_policy(logins, credentials->listener);
+    bool is_checked = own != NULL && is_password_checked(own, credentials);
     tf_mqtt_proof proof = is_checked ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
-    if (credentials->has_certificate && !logins->host->config->mqtt.require_password) {
+    if (own != NULL && credentials->has_certificate && !own->requires_password) {
         proof = TF_MQTT_BY_CERTIFICATE;
     }
-    tf_mqtt_login *login = login_new(logins, credentials, proof);
+    tf_mqtt_login *login = login_new(logins, credentials, proof, namespace_of(own, proof));
     if (login == NULL) {
         return NULL;
     }
@@ -331,24 +469,29 @@ static const char *check_token(tf_mqtt_login *login)
         return "the user name differs from the token's";
     }
     if (identity->proof == TF_MQTT_BY_CERTIFICATE) {
-        return tf_slice_eq(identity->user, subject) ? NULL : "the certificate's name differs from the token's";
+        return tf_slice_eq(login->name, subject) ? NULL : "the certificate's name differs from the token's";
     }
     identity->proof = TF_MQTT_BY_TOKEN;
-    identity->user = subject;
+    identity->user = login->name = subject;
     return NULL;
 }
 
 /* Finishes the check, or starts to hash its password. Returns the cost. */
 static uint32_t begin(tf_mqtt_logins *logins, tf_mqtt_login *login)
 {
-    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(logins->files.passwords, login->given_user);
+    const policy *own = find_policy(logins, login->listener);
+    if (own == NULL) {
+        finish(login, no_listener);
+        return LOGIN_COST;
+    }
+    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(own->files.passwords, login->given_user);
     bool is_token = looks_like_token(login->password);
     const char *problem = "the password is no token, and there is no password_file with users";
     if (is_token) {
         problem = check_token(login);
     }
     login->is_decoy = hash == NULL;
-    hash = hash != NULL ? hash : tf_mqtt_passwords_decoy(logins->files.passwords);
+    hash = hash != NULL ? hash : tf_mqtt_passwords_decoy(own->files.passwords);
     if (hash == NULL || login->user.token != NULL) {
         finish(login, problem);
     } else {
@@ -402,17 +545,21 @@ static bool refresh(tf_mqtt_login *login)
     if (login->version != logins->version) {
         login->version = logins->version;
         login->channel_len = 0;
-        if (logins->files.acl != NULL) {
-            login->acl = tf_mqtt_acl_view_of(logins->files.acl, login->identity.user, login->identity.client_id);
+        login->policy = find_policy(logins, login->listener);
+        if (login->policy != NULL && login->policy->files.acl != NULL) {
+            login->acl = tf_mqtt_acl_view_of(login->policy->files.acl, login->name, login->identity.client_id);
         }
     }
-    return logins->files.acl != NULL;
+    return login->policy != NULL && login->policy->files.acl != NULL;
 }
 
 /* What the token's claims, and without an ACL file the channel's rights, allow. */
 static bool channel_allows(tf_mqtt_login *login, tf_slice channel, unsigned right)
 {
     bool has_acl = refresh(login);
+    if (login->policy == NULL) {
+        return false;
+    }
     if (tf_slice_eq(channel, tf_slice_of(login->channel, login->channel_len))) {
         return (login->rights & right) != 0;
     }
@@ -429,9 +576,22 @@ static bool channel_allows(tf_mqtt_login *login, tf_slice channel, unsigned righ
     return (login->rights & right) != 0;
 }
 
-static bool may(tf_mqtt_login *login, tf_slice channel, tf_slice topic, unsigned right)
+static bool listener_allows(tf_mqtt_login *login, tf_slice channel, tf_slice topic, unsigned right)
 {
     return channel_allows(login, channel, right) && (!refresh(login) || tf_mqtt_acl_allows(&login->acl, topic, right));
+}
+
+static bool may(tf_mqtt_login *login, tf_slice channel, tf_slice topic, unsigned right)
+{
+    if (!login->is_of_any_listener) {
+        return listener_allows(login, channel, topic, right);
+    }
+    for (size_t index = 0; try_next_listener(login, &index);) {
+        if (listener_allows(login, channel, topic, right)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic)

@@ -259,10 +259,17 @@ void tf_mqtt_outbox_ack(tf_mqtt_outbox *outbox, const tf_mqtt_packet *packet)
 /* Messages that must be sent again keep their places in the window. */
 static bool fits(const tf_mqtt_outbox *outbox, uint8_t qos, bool is_repeat)
 {
+    if (!outbox->is_started) {
+        return false;
+    }
     uint32_t window = outbox->client.receive_maximum;
+    uint32_t max_inflight = outbox->broker->access->identity(outbox->client.login)->max_inflight;
+    if (max_inflight != 0 && max_inflight < window) {
+        window = max_inflight;
+    }
     window = window < TF_MQTT_FLIGHTS_MAX ? window : TF_MQTT_FLIGHTS_MAX;
-    return outbox->is_started && (qos == 0 || (is_repeat ? outbox->sent : outbox->count) < window) &&
-           !tf_mqtt_outbox_is_clogged(outbox) && outbox->client.outlet->has_room(outbox->client.owner);
+    return (qos == 0 || (is_repeat ? outbox->sent : outbox->count) < window) && !tf_mqtt_outbox_is_clogged(outbox) &&
+           outbox->client.outlet->has_room(outbox->client.owner);
 }
 
 bool tf_mqtt_outbox_has_room(const tf_mqtt_outbox *outbox, uint8_t qos)

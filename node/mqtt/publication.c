@@ -21,7 +21,7 @@ tf_mqtt_fault tf_mqtt_publication_place(const tf_mqtt_publication *publication, 
                          .qos = publication->qos,
                          .retain = publication->retain,
                          .properties = publication->properties,
-                         .user = identity->user,
+                         .user = tf_mqtt_user_name(identity->user),
                          .client = publication->names_client ? identity->client_id : tf_slice_of(NULL, 0)};
     out->meta_len = tf_mqtt_meta_write(&meta, out->meta);
     if (out->meta_len == 0) {

@@ -2,15 +2,15 @@
 #ifndef TF_NODE_MQTT_SERVER_H
 #define TF_NODE_MQTT_SERVER_H
 
-#include "node/front/listeners.h"
 #include "node/mqtt/client.h"
+#include "node/mqtt/endpoints.h"
 #include "node/mqtt/records_node.h"
 #include "node/mqtt/sys_broker.h"
 
 typedef struct tf_mqtt_server {
     tf_mqtt_broker broker;
     const tf_front_host *host;
-    tf_listeners listeners;
+    tf_mqtt_endpoints endpoints;
     tf_mqtt_records_node *session_records;
     tf_mqtt_records_node *retained_records;
     struct tf_mqtt_sys_topics *sys_topics;
@@ -37,6 +37,7 @@ typedef struct tf_mqtt_conn {
     const char *(*gateway_bar)(const tf_socket *socket); /* NULL unless the WebSocket gateway has accepted it */
     tf_time since;                                       /* when it entered its list */
     tf_address address;
+    char listener[TF_PEER_NAME_MAX + 1]; /* "" for [mqtt] and for WebSocket */
     bool is_admitted;
 } tf_mqtt_conn;
 
@@ -54,7 +55,7 @@ static inline bool tf_mqtt_server_is_running(const tf_mqtt_server *server)
 
 /* -- conn.c -------------------------------------------------------------------------------------------------------- */
 
-void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address);
+void tf_mqtt_conn_accept(void *endpoint, int fd, const tf_address *address);
 void tf_mqtt_conn_adopt(void *server, const tf_front_client *client);
 /* Ends the connection if the listener that accepted it would now refuse it. */
 void tf_mqtt_conn_reload(tf_mqtt_conn *conn);

@@ -1,10 +1,14 @@
 #include "node/mqtt/will.h"
 
 #include "node/base/keep.h"
+#include "node/base/name.h"
 #include "node/mqtt/codec/topic.h"
 
 /* The record is proof, QoS and retain in a byte each, a length of two bytes for each of these fields, and the fields.
- * For a client with a certificate, the length of its common name (2), that name and the summary of its chain follow. */
+ * For a client with a certificate, the length of its common name (2), that name and the summary of its chain follow.
+ * With HAS_LISTENER in the proof, the listener's name follows the lengths, padded with NULs to LISTENER_LEN. */
+#define HAS_LISTENER 0x80u
+#define LISTENER_LEN (TF_PEER_NAME_MAX + 1u)
 enum { USER, CLIENT_ID, TOPIC, PROPERTIES, BODY, FIELDS };
 
 static tf_mqtt_will *copy(tf_mqtt_id id, const tf_mqtt_publication *from)
@@ -31,10 +35,11 @@ tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publicati
         return TF_ERR_NOMEM;
     }
     uint8_t key[TF_MQTT_ID_KEY_LEN];
-    uint8_t head[3 + 2 * FIELDS] = {0};
+    uint8_t head[3 + 2 * FIELDS + LISTENER_LEN] = {0};
+    const bool has_listener = identity->listener != NULL;
     const tf_mqtt_certificate *certificate = &identity->certificate;
     uint8_t name_len[2] = {0};
-    const tf_slice parts[] = {tf_slice_of(head, sizeof(head)),
+    const tf_slice parts[] = {tf_slice_of(head, sizeof(head) - (has_listener ? 0 : LISTENER_LEN)),
                               identity->user,
                               identity->client_id,
                               publication->topic,
@@ -45,11 +50,14 @@ tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publicati
                               certificate->chain};
     tf_writer w;
     tf_wr_init(&w, head, sizeof(head));
-    tf_wr_u8(&w, (uint8_t)identity->proof);
+    tf_wr_u8(&w, (uint8_t)(identity->proof | (has_listener ? HAS_LISTENER : 0)));
     tf_wr_u8(&w, publication->qos);
     tf_wr_u8(&w, publication->retain);
     for (size_t i = 1; i <= FIELDS; i++) {
         tf_wr_u16(&w, (uint16_t)parts[i].len); /* all are from one CONNECT of at most 64 KiB */
+    }
+    for (const char *at = identity->listener; has_listener && *at != '\0'; at++) {
+        tf_wr_u8(&w, (uint8_t)*at);
     }
     tf_wr_init(&w, name_len, sizeof(name_len));
     tf_wr_u16(&w, (uint16_t)certificate->common_name.len);
@@ -74,17 +82,22 @@ tf_err tf_mqtt_will_load(tf_mqtt_will **out, tf_mqtt_broker *broker, tf_mqtt_id 
     for (size_t i = 0; i < FIELDS; i++) {
         fields[i].len = tf_rd_u16(&r);
     }
+    const tf_slice listener = tf_rd_bytes(&r, (proof & HAS_LISTENER) != 0 ? LISTENER_LEN : 0);
+    proof &= (uint8_t)~HAS_LISTENER;
     for (size_t i = 0; i < FIELDS; i++) {
         fields[i] = tf_rd_bytes(&r, fields[i].len);
     }
     tf_mqtt_credentials stored = {.client_id = fields[CLIENT_ID], .user = fields[USER]};
+    if (listener.len > 0 && listener.data[listener.len - 1] == '\0') {
+        stored.listener = (const char *)listener.data;
+    }
     if (tf_rd_left(&r) > 0) {
         stored.has_certificate = true;
         stored.certificate.common_name = tf_rd_bytes(&r, tf_rd_u16(&r));
         stored.certificate.chain = tf_rd_bytes(&r, tf_rd_left(&r));
     }
     if (tf_rd_end(&r) != TF_OK || proof > TF_MQTT_BY_TOKEN || publication.qos > 2 ||
-        !tf_mqtt_string_is_valid(fields[USER]) || !tf_mqtt_topic_is_valid(fields[TOPIC]) ||
+        !tf_mqtt_string_is_valid(tf_mqtt_user_name(fields[USER])) || !tf_mqtt_topic_is_valid(fields[TOPIC]) ||
         tf_mqtt_properties_check(fields[PROPERTIES], TF_MQTT_WILL, TF_MQTT_FROM_CLIENT).why != NULL) {
         return TF_ERR_DAMAGED;
     }

@@ -5,6 +5,7 @@ import pathlib
 import subprocess
 import time
 
+from mqtt import clients, wire
 from websocket import raw
 from websocket.clients import Gateway, jwt, text
 
@@ -47,6 +48,28 @@ def answer(gateway, token):
 
 def trusting(*paths, audience="relay"):
     return f"[gateway]\naudience = {audience}\n" + "".join(f"token_key = {path}\n" for path in paths)
+
+
+def test_provider_cannot_name_a_password_user_unless_the_file_says_so(world):
+    issuer = Issuer(world, "EdDSA")
+    users = world.write("users", "")
+    clients.run(world, "mosquitto_passwd", "-b", users, "backend", "secret").succeeds()
+    listeners = f'[mqtt]\naddress = 127.0.0.1:0\n[mqtt "own"]\naddress = 127.0.0.1:0\npassword_file = {users}\n'
+    gateway = Gateway(world, trusting(issuer.path) + listeners)
+    gateway.relay.err.wait_for("set shared_users = yes")
+    port = int(gateway.relay.err.wait_match(r"event=listening gateway=mqtt address=\S+:(\d+)\s")[1])
+    token = issuer.token(sub="backend")
+    assert "shared_users" in answer(gateway, token)
+    wire.Connection(port).connect(password=token, reason=0x87)
+    assert answer(gateway, issuer.token()) == "alice"
+    gateway.reload(trusting(issuer.path) + "shared_users = yes\n" + listeners)
+    assert answer(gateway, token) == "backend"
+    device = wire.Connection(port).connect(password=token)
+    gateway.reload(trusting(issuer.path) + "shared_users = no\n" + listeners)
+    device.is_closed(0x87)
+    assert answer(gateway, gateway.token("backend")) == "backend"
+    assert gateway.relay.err.text().count("set shared_users = yes") == 1
+    gateway.stop()
 
 
 def test_key_decides_the_algorithm(world):
