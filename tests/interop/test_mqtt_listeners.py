@@ -11,7 +11,6 @@ import admin
 import lib
 
 REFUSED, TAKEN_OVER = 0x87, 0x8E
-BAD_CONFIG = 8
 CLOSED = "[mqtt]\nanonymous = no\n"
 PERSISTENT = {"clean": False, "session_expiry": 600}
 
@@ -252,7 +251,7 @@ def test_check_names_the_listener_and_the_mistake(world):
             (section("a", max_inflight=0), "max_inflight"),
             ("[mqtt]\nmax_inflight_messages 1\n", "use [mqtt] max_inflight"),
             ("per_listener_settings true\n", '[mqtt "NAME"]')]:
-        assert text in check(world, config, BAD_CONFIG), (config, text)
+        assert text in check(world, config, lib.BAD_CONFIG), (config, text)
     assert '[mqtt "a"]: nobody can log in' in check(world, section("a"), lib.OK)
     unguarded = f"[mqtt]\nacl_file = {world.write('acl', 'topic a')}\n" + section("a", anonymous="yes")
     assert "the acl_file of [mqtt] does not apply" in check(world, unguarded, lib.OK)
