@@ -6,11 +6,17 @@
  * an answer to a probe must. First there is suspicion, which is answered by probes; if that goes on, it is told, once. */
 #include "paths/link_private.h"
 
-static void watch_begin(tf_link_watch *watch, tf_time now, uint64_t tries)
+/* With 20% loss each way, eight tries in a row fail by chance several times a day, and sixteen once in years. The
+ * threshold is low because the estimate of such a loss varies widely. */
+#define LOSSY (TF_LINK_LOSS_ALL / 100)
+#define LOSSY_FACTOR 2u
+
+static void watch_begin(const tf_link *link, tf_route route, tf_link_watch *watch, tf_time now, uint64_t tries)
 {
     if (watch->since == TF_NEVER) {
         watch->since = now;
         watch->tries = tries;
+        watch->was_lossy = route == TF_ROUTE_DATAGRAM && link->datagram.loss >= LOSSY;
         watch->fed_at = now;
         watch->check_at = now + TF_REDUNDANCY_SUSPECT;
     }
@@ -36,7 +42,7 @@ void tf_link_watch_init(tf_link *link)
 
 void tf_link_watch_sent(tf_link *link, tf_time now, tf_route route)
 {
-    watch_begin(&link->watch_out[route], now, link->datagram.with_data);
+    watch_begin(link, route, &link->watch_out[route], now, link->datagram.with_data);
     link->watch_out[route].fed_at = now;
 }
 
@@ -52,7 +58,7 @@ static void expect_copies(tf_link *link, tf_time now, unsigned came_by)
         bool brought_it = tf_link_is_sparse(link) && link->received[i].lately == link->bond->recv.news;
         if (tf_link_route_id(link, i) != came_by && expected && !brought_it &&
             !tf_link_standby_is_idle(link, (tf_route)i)) {
-            watch_begin(&link->watch_in[i], now, link->routes[i].probes);
+            watch_begin(link, (tf_route)i, &link->watch_in[i], now, link->routes[i].probes);
             link->watch_in[i].fed_at = now;
         }
     }
@@ -67,7 +73,7 @@ void tf_link_watch_received(tf_link *link, tf_time now, tf_route route)
 
 void tf_link_watch_probed(tf_link *link, tf_time now, tf_route route)
 {
-    watch_begin(&link->watch_in[route], now, link->routes[route].probes);
+    watch_begin(link, route, &link->watch_in[route], now, link->routes[route].probes);
 }
 
 void tf_link_watch_heard(tf_link *link, tf_route route)
@@ -77,18 +83,25 @@ void tf_link_watch_heard(tf_link *link, tf_route route)
 
 /* --- judging --- */
 
+static uint64_t tries_needed(const tf_link_watch *watch, uint64_t usual)
+{
+    return watch->was_lossy ? LOSSY_FACTOR * usual : usual;
+}
+
 /* So many packets are not lost by chance: of those with segments, or of any since the route last answered. A stream loses
  * nothing by itself. */
 static bool is_proved_out(const tf_link *link, tf_route route)
 {
     const tf_link_datagram *d = &link->datagram;
-    return route == TF_ROUTE_STREAM || d->with_data - link->watch_out[route].tries >= TF_REDUNDANCY_TRIES ||
-           d->eliciting - d->proved >= TF_REDUNDANCY_TRIES;
+    uint64_t needed = tries_needed(&link->watch_out[route], TF_REDUNDANCY_TRIES);
+    return route == TF_ROUTE_STREAM || d->with_data - link->watch_out[route].tries >= needed ||
+           d->eliciting - d->proved >= needed;
 }
 
 static bool is_proved_in(const tf_link *link, tf_route route)
 {
-    return link->routes[route].probes - link->watch_in[route].tries >= TF_REDUNDANCY_PROBES;
+    const tf_link_watch *watch = &link->watch_in[route];
+    return link->routes[route].probes - watch->tries >= tries_needed(watch, TF_REDUNDANCY_PROBES);
 }
 
 static bool others_heard(const tf_link *link, tf_route route, tf_time since)

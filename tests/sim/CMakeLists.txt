@@ -80,7 +80,8 @@ tf_program(sim_conn SOURCES sim_conn.c faults.c redial.c ends.c LINK tf_sim_net 
 tf_seeds(40)
 tf_test(sim_conn sim 600 ${seeds})
 tf_program(sim_link_redundancy SOURCES sim_link_redundancy.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
-tf_test(sim_link_redundancy sim 600 --seeds 1..1)
+# In this seed, eight packets in a row are lost by chance.
+tf_test(sim_link_redundancy sim 600 --seeds 127798474..127798474)
 tf_program(sim_latency SOURCES sim_latency.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths)
 if(TF_SANITIZE)
     tf_seeds(1 2)
