@@ -137,6 +137,7 @@ tf_library(tf_node
         hub/hub_commit.c
         hub/hub_copy.c
         hub/hub_cursor.c
+        hub/hub_defer.c
         hub/hub_expiry.c
         hub/hub_feed.c
         hub/hub_forward.c

@@ -391,11 +391,15 @@ static void print_mqtt(const json_t *mqtt, bool color, FILE *out)
         (void)fprintf(out, "; publishes of %.0f disconnected client%s still wait", gone, gone > 1 ? "s" : "");
     }
     print_text("; ", mqtt, "problem", out);
-    (void)fprintf(out, "%s%s\n  messages: %.0f received, %.0f delivered, %.0f missed, %.0f undeliverable\n",
+    (void)fprintf(out, "%s%s\n  messages: %.0f received, %.0f delivered, %.0f missed, %.0f undeliverable",
                   number(mqtt, "records_stalled") > 0 ? "; changes to sessions wait for the store" : "",
                   number(mqtt, "channels_unavailable") > 0 ? "; a channel cannot be read" : "",
                   number(mqtt, "received"), number(mqtt, "delivered"), number(mqtt, "missed"),
                   number(mqtt, "undeliverable"));
+    if (number(mqtt, "not_stored") > 0) {
+        (void)fprintf(out, ", %.0f not stored (QoS 0)", number(mqtt, "not_stored"));
+    }
+    (void)fputc('\n', out);
     (void)fprintf(
         out, "  refused: %.0f connections, %.0f publishes, %.0f filters, %.0f retained; protocol errors %.0f\n",
         number(mqtt, "connects_refused"), number(mqtt, "publishes_refused"), number(mqtt, "subscribes_refused"),

@@ -158,6 +158,7 @@ static const config_key keys[] = {
     {"topic_aliases", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.topic_aliases), 0, UINT16_MAX, 10},
     {"refused", CONFIG_MQTT, CONFIG_TYPE_REFUSED, IN_CONFIG(mqtt.refused), .initial = TF_MQTT_REFUSED_CLOSE},
     {"channel", CONFIG_TOPIC, CONFIG_TYPE_LIST, IN_TOPIC(channels), .max = TF_LIST_TOPIC_CHANNELS},
+    {"store_qos0", CONFIG_TOPIC, CONFIG_TYPE_BOOL, IN_TOPIC(store_qos0)},
     {"broker", CONFIG_BRIDGE, CONFIG_TYPE_BROKER, IN_BRIDGE(broker.address)},
     {"client_id", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.client_id)},
     {"username", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.username)},

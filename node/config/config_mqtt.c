@@ -53,7 +53,7 @@ static tf_err take_placeholder(tf_config_topic *topic, char why[TF_WHY_MAX])
 tf_err tf_config_add_topic(tf_config *config, tf_slice filter, char why[TF_WHY_MAX])
 {
     tf_config_mqtt *mqtt = &config->mqtt;
-    tf_config_topic topic = {.kind = TF_TOPIC_PLAIN};
+    tf_config_topic topic = {.kind = TF_TOPIC_PLAIN, .store_qos0 = true};
     if (filter.len == 0) {
         return tf_why(why, "expected a topic filter of at most 240 bytes in double quotes");
     }
@@ -111,6 +111,21 @@ static const char *channel_problem(const tf_config_mqtt *mqtt, const tf_config_t
                : NULL;
 }
 
+/* A section that sets store_qos0 needs no channel. */
+static void check_store_qos0(config_parser *p, size_t at)
+{
+    tf_config_topic *topic = &p->config->mqtt.topics[at];
+    unsigned line = tf_config_line_of(CONFIG_TOPIC, "store_qos0", &p->topic_lines[at]);
+    if (!topic->store_qos0 && topic->kind != TF_TOPIC_PLAIN) {
+        tf_config_complain(p, line, "store_qos0: topics with {sender} or {peer} travel only through the store");
+    }
+    if (line != 0 && topic->kind == TF_TOPIC_PLAIN && topic->channels.items == NULL &&
+        (topic->channels.items = (char **)malloc(sizeof(char *))) != NULL) {
+        topic->channels.items[0] = strdup(TF_MQTT_DEFAULT_CHANNEL);
+        topic->channels.count = topic->channels.items[0] != NULL;
+    }
+}
+
 static void check_topic(config_parser *p, size_t at)
 {
     const tf_config_mqtt *mqtt = &p->config->mqtt;
@@ -118,6 +133,7 @@ static void check_topic(config_parser *p, size_t at)
     unsigned head = p->topic_lines[at].head;
     unsigned line = tf_config_line_of(CONFIG_TOPIC, "channel", &p->topic_lines[at]);
     tf_config_check_star(p, head, topic->filter);
+    check_store_qos0(p, at);
     if (topic->channels.count == 0) {
         tf_config_complain(p, head, "this [topic] section has no channel: expected channel = NAME");
     } else if (topic->channels.count > 1 && topic->kind != TF_TOPIC_SENDER) {

@@ -20,6 +20,7 @@ typedef struct tf_config_topic {
     tf_config_topic_kind kind;
     size_t name_at; /* the offset of that +. No wildcard precedes it, and a level follows it. */
     tf_config_list channels;
+    bool store_qos0;
 } tf_config_topic;
 
 #endif

@@ -1,6 +1,7 @@
 #include "node/hub/hub.h"
 
 #include "node/hub/hub_commit.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_names.h"
 #include "node/hub/hub_push.h"
 #include "node/hub/hub_ready.h"
@@ -88,12 +89,13 @@ static void tick(tf_service *service)
     tf_hub_retention_tick(hub);
     tf_hub_ready_tick(hub);
     tf_pattern_cursors_tick(hub);
+    tf_hub_defer_tick(hub);
 }
 
 static tf_time deadline(const tf_service *service)
 {
     const tf_hub *hub = TF_CONST_CONTAINER(service, tf_hub, service);
-    return tf_time_min(tf_hub_retention_deadline(hub),
+    return tf_time_min(tf_time_min(tf_hub_retention_deadline(hub), tf_hub_defer_deadline(hub)),
                        tf_time_min(tf_hub_ready_deadline(hub), tf_pattern_cursors_deadline(hub)));
 }
 
@@ -113,7 +115,7 @@ static tf_err make_buffers(tf_hub *hub)
         return err;
     }
     if (!tf_hub_time_init(hub) || !tf_hub_notices_init(hub) || !tf_hub_names_init(hub) || !tf_hub_pending_init(hub) ||
-        !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub) || !tf_hub_pushes_init(hub)) {
+        !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub) || !tf_hub_pushes_init(hub) || !tf_hub_defer_init(hub)) {
         return TF_ERR_NOMEM;
     }
     hub->root = (tf_object){&tf_hub_root_kind, tf_router_new_object(hub->rpc.router)};
@@ -179,6 +181,7 @@ void tf_hub_free(tf_hub *hub)
     tf_hub_rights_free(hub->rights);
     tf_hub_commit_free(hub);
     tf_hub_pending_free_all(hub);
+    tf_hub_defer_free(hub);
     tf_hub_pushes_free(hub);
     tf_hub_retention_free(hub);
     tf_hub_ready_free(hub);

@@ -4,6 +4,7 @@
 #include "node/base/name.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_cursor.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
@@ -15,7 +16,6 @@
 #include "node/hub/lazy_cursor.h"
 #include "node/hub/pattern_cursor.h"
 
-#define TF_HUB_GROUP_OPS_MIRRORING 4096u       /* fewer syncs while a mirror catches up */
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
 #define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */
 
@@ -179,11 +179,12 @@ bool tf_hub_hand_over(tf_hub *hub)
     size_t bytes = 0;
     size_t timelines = 0;
     bool refused = false;
-    if (hub->commit->is_open) {
+    if (hub->commit->is_open || tf_hub_defer_holds(hub)) {
         return false;
     }
-    if (hub->mirrors != NULL && tf_hub_committing(hub) > TF_HUB_GROUP_OPS && hub->commit->capacity == TF_HUB_GROUP_OPS) {
-        (void)resize(hub, TF_HUB_GROUP_OPS_MIRRORING);
+    if (tf_hub_committing(hub) > TF_HUB_GROUP_OPS && hub->commit->capacity == TF_HUB_GROUP_OPS &&
+        (hub->mirrors != NULL || TF_CONTAINER(tf_hub_gathered(hub)->head.next, tf_pending, in_queue)->is_deferred)) {
+        (void)resize(hub, TF_HUB_GROUP_OPS_LARGE);
     }
     tf_lazy_cursors_gather(hub);
     hub->commit->group.count = 0;
@@ -214,6 +215,9 @@ bool tf_hub_hand_over(tf_hub *hub)
         fill_op(hub, pending, &hub->commit->group.ops[hub->commit->group.count]);
         hub->commit->group.ops[hub->commit->group.count].timeline = tf_slice_of(timeline, len);
         hub->commit->pending[hub->commit->group.count++] = pending;
+    }
+    if (tf_list_is_empty(tf_hub_gathered(hub))) {
+        tf_hub_defer_end(hub);
     }
     if (hub->commit->group.count == 0) {
         return refused;
@@ -674,7 +678,7 @@ bool tf_hub_poll_store(tf_hub *hub)
     bool any = false;
     while (hub->has_store && hub->store.table->poll(hub->store.ctx, &type)) {
         any = true;
-        bool wakes_ports = type != TF_STORE_GROUP_DONE || hub->commit->is_awaited;
+        bool wakes_ports = type != TF_STORE_GROUP_DONE || hub->commit->is_awaited || tf_hub_defer_is_awaited(hub);
         if (type == TF_STORE_GROUP_DONE) {
             hub->commit->is_awaited = false;
             complete(hub);

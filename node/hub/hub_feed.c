@@ -177,6 +177,15 @@ void tf_hub_set_all_lagging(tf_channel *channel)
     }
 }
 
+bool tf_hub_has_waiting_reader(const tf_channel *channel)
+{
+    const tf_list_node *at = channel->live.head.next;
+    while (at != &channel->live.head && TF_CONST_CONTAINER(at, tf_subscription, in_channel)->outlet.port->config.is_patient) {
+        at = at->next;
+    }
+    return at != &channel->live.head;
+}
+
 static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_reason reason)
 {
     tf_port *port = subscription->outlet.port;

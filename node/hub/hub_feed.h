@@ -37,6 +37,8 @@ void tf_hub_subscription_over(tf_subscription *subscription, tf_slice reason);
 void tf_hub_restart_subscriptions(tf_hub *hub, const tf_channel *channel, bool had_epoch);
 /* The head moves without a fan-out: all live subscriptions continue from the store. */
 void tf_hub_set_all_lagging(tf_channel *channel);
+/* A subscription of a port that is not patient has read all of the channel, and takes more. */
+bool tf_hub_has_waiting_reader(const tf_channel *channel);
 /* Delivers the messages among these committed changes to their live subscribers. Entries may be NULL. */
 void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count);
 /* Feeds the lagging subscriptions of the port while its queue has room; about `budget` messages. False: the budget ended

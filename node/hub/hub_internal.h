@@ -79,6 +79,7 @@ struct tf_hub {
     struct tf_hub_retention *retention;
     struct tf_hub_changes *changes;
     struct tf_hub_commit *commit;
+    struct tf_hub_deferral *deferral;
     struct tf_hub_ready *ready;
     struct tf_hub_pushes *pushes;
     struct { /* lazy_cursor.c */

@@ -208,6 +208,19 @@ bool tf_port_rates_are_full(const tf_port_rates *rates, const tf_hub *hub)
     return full;
 }
 
+tf_time tf_port_rates_charge(tf_port_rates *rates, const tf_hub *hub, uint64_t bytes)
+{
+    const uint64_t amounts[TF_RATES] = {[TF_RATE_SENDS] = 1, [TF_RATE_BYTES] = bytes};
+    tf_time wait = 0;
+    for (size_t i = 0; i < TF_RATES; i++) {
+        wait = tf_time_max(wait, tf_rate_wait(&rates->buckets[i], &hub->rates[i], hub->rpc.now, amounts[i]));
+    }
+    for (size_t i = 0; i < TF_RATES && wait == 0; i++) {
+        tf_rate_take(&rates->buckets[i], &hub->rates[i], hub->rpc.now, amounts[i]);
+    }
+    return wait;
+}
+
 /* -- guards -------------------------------------------------------------------------------------------------------- */
 
 static uint64_t hash_guard(const tf_port *port, const tf_origin *origin, uint64_t channel)

@@ -3,6 +3,7 @@
 
 #include "node/base/bridge_id.h"
 #include "node/hub/hub_cursor.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_push.h"
@@ -144,6 +145,7 @@ void tf_hub_gather(tf_hub *hub, tf_pending *pending)
     pending->counted = true;
     hub->changes->count++;
     hub->changes->bytes += weight(pending);
+    tf_hub_defer_gathered(hub, pending);
     if (pending->first.port != NULL) {
         pending->first.port->committing_bytes += weight(pending);
     }
@@ -252,6 +254,9 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
     if (pending->counted) {
         hub->changes->count--;
         hub->changes->bytes -= weight(pending);
+    }
+    if (pending->is_deferred) {
+        tf_hub_defer_left(hub);
     }
     tf_list_remove(&pending->in_queue);
     leave_channel(pending);

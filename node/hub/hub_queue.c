@@ -2,6 +2,7 @@
 #include "node/hub/hub_queue.h"
 
 #include "node/base/keep.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_internal.h"
 
 #define QUEUED_MAX (4u * (size_t)TF_MAX_IN_FLIGHT_MAX)
@@ -123,7 +124,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
     if (synced == TF_ERR_IO) {
         return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
     }
-    request->is_waiting = synced == TF_ERR_AGAIN;
+    request->is_waiting = synced == TF_ERR_AGAIN || tf_hub_defer_blocks(call->hub, request);
     tf_err err = request->is_waiting ? TF_OK : request->attempt(call, request);
     if (request->is_waiting) {
         tf_port_await_store(call->port);
@@ -144,12 +145,14 @@ tf_err tf_hub_request_synced(const tf_port_call *call, tf_hub_request *request)
 {
     const tf_hub *hub = call->hub;
     request->ticket = hub->sharing != NULL ? hub->sharing->sync(hub->store.ctx) : 0;
+    (void)tf_hub_defer_request(call, request);
     return tf_hub_request_run(call, request);
 }
 
 tf_err tf_hub_request_query(const tf_port_call *call, tf_hub_request *request)
 {
-    return call->hub->sharing != NULL ? tf_hub_request_synced(call, request) : request->attempt(call, request);
+    bool may_wait = call->hub->sharing != NULL || tf_hub_defer_request(call, request);
+    return may_wait ? tf_hub_request_synced(call, request) : request->attempt(call, request);
 }
 
 tf_err tf_hub_requests_resume(tf_port *port)

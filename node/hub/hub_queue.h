@@ -12,6 +12,8 @@ typedef struct tf_hub_request {
     bool is_shed;      /* a send whose content was not kept */
     uint64_t acked;    /* a send: what its sender had processed (S7) */
     uint64_t ticket;   /* unless 0, it first waits for this sync of a shared store */
+    uint64_t deferred; /* unless 0, it first waits for so many deferred sends, at most until the next field */
+    tf_time deferred_until;
     tf_args_send send; /* with its effective origin */
     tf_args_subscribe subscribe;
     tf_args_open open;
@@ -27,7 +29,8 @@ typedef struct tf_hub_request {
 TF_MUST_CHECK tf_err tf_hub_request_run(const tf_port_call *call, tf_hub_request *request);
 /* The same for a request whose answer must reflect all that other hubs have committed so far (S13). */
 TF_MUST_CHECK tf_err tf_hub_request_synced(const tf_port_call *call, tf_hub_request *request);
-/* Like tf_hub_request_synced with a shared store. Otherwise the request is served at once, ahead of the queue. */
+/* Like tf_hub_request_synced with a shared store. Otherwise the request is served at once, ahead of the queue, unless
+ * it must wait for deferred sends. */
 TF_MUST_CHECK tf_err tf_hub_request_query(const tf_port_call *call, tf_hub_request *request);
 TF_MUST_CHECK tf_err tf_hub_requests_resume(tf_port *port);
 bool tf_hub_requests_init(tf_port *port);

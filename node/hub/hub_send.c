@@ -196,7 +196,8 @@ static tf_refusal judge(const judged *send)
     if (guard != NULL && !tf_guard_allows(guard, send->key, send->acked)) {
         return guard->code;
     }
-    if (call->hub->draining && !call->channel->is_table) { /* front ends save their state while the node drains */
+    /* Front ends save their state while the node drains. */
+    if (call->hub->draining && !call->channel->is_table && !call->outlasts_drain) {
         return TF_REFUSAL_DRAINING;
     }
     return judge_room(send);
@@ -243,6 +244,7 @@ static tf_err accept(const judged *send)
     send->origin->in_flight++;
     call->port->in_flight++;
     if (is_home) {
+        pending->is_deferred = call->may_defer && call->hub->sharing == NULL;
         tf_hub_gather(call->hub, pending);
     }
     return TF_OK;
@@ -280,11 +282,16 @@ static tf_err decide_mirrored(judged *send)
     return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
 }
 
+bool tf_hub_is_cut_off(const tf_hub *hub)
+{
+    return hub->sharing != NULL && !hub->sharing->is_reachable(hub->store.ctx);
+}
+
 /* Only the store knows whether it is a resend, so a final refusal waits for a lookup (S3, S13). */
 static tf_err decide_shared(judged *send, bool *is_waiting)
 {
     const tf_hub *hub = send->call->hub;
-    if (!hub->sharing->is_reachable(hub->store.ctx)) {
+    if (tf_hub_is_cut_off(hub)) {
         return refuse(send, TF_REFUSAL_UNAVAILABLE);
     }
     tf_refusal refusal = judge(send);

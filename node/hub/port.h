@@ -94,6 +94,8 @@ typedef struct tf_port_rates {
 
 void tf_port_rates_init(tf_port_rates *rates, const tf_hub *hub);
 bool tf_port_rates_are_full(const tf_port_rates *rates, const tf_hub *hub);
+/* Charges a message that is not sent to the hub. Unless the result is 0, it must wait that long instead. */
+tf_time tf_port_rates_charge(tf_port_rates *rates, const tf_hub *hub, uint64_t bytes);
 
 typedef struct tf_port_config {
     tf_node_id id; /* origin of sends, owner of cursors, subject of access rules */
@@ -105,6 +107,7 @@ typedef struct tf_port_config {
     bool small_meta;      /* the caller gets no meta above TF_META_SMALL */
     bool counts_requests; /* the statistics count its refusals of all requests, not only of sends */
     bool tracks_output;   /* it queues much, so tf_hub_has_withdrawn_output must know the channels */
+    bool is_patient;      /* its requests and subscriptions do not hurry deferred sends: see hub_defer.h */
     uint32_t max_message; /* the largest answer that the caller accepts */
     tf_err *error;        /* set by the hub or the binding when the port must end; the binding then frees it */
     tf_port_rates *rates; /* borrowed; NULL: each origin has its own */
@@ -134,6 +137,9 @@ bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel
 /* The meta as this port's caller may receive it. */
 tf_slice tf_port_meta(const tf_port *port, tf_slice meta);
 
+/* The store is shared, and cannot be reached now. */
+bool tf_hub_is_cut_off(const tf_hub *hub);
+
 /* For a send that a binding refuses itself. */
 void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal);
 
@@ -144,6 +150,8 @@ typedef struct tf_port_call {
     tf_local promise;    /* the binding's cookie, returned with the answer; TF_LOCAL_NONE: no answer is wanted */
     tf_local sink;       /* tf_hub_subscribe only: an object of the router or TF_LOCAL_NONE, passed to `bind` */
     tf_local intake;     /* tf_hub_send only: the intake of a push (hub_push.h), or TF_LOCAL_NONE */
+    bool may_defer;      /* tf_hub_send only: see hub_defer.h */
+    bool outlasts_drain; /* tf_hub_send only: it is taken also while the hub drains */
 } tf_port_call;
 
 /* Requests. Each is answered or refused through the binding; an error ends the port. Run the hub afterwards. */

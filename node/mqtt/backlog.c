@@ -76,6 +76,12 @@ void tf_mqtt_backlog_update_lagging(tf_mqtt_backlog *backlog)
     backlog->is_lagging = at != NULL;
 }
 
+bool tf_mqtt_backlog_is_behind(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = find_cursor(backlog, feed);
+    return at != NULL && tf_mqtt_cursor_is_behind(at);
+}
+
 const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place)
 {
     const tf_mqtt_cursor *at = *place == NULL ? NULL : TF_CONST_CONTAINER(*place, tf_mqtt_cursor, in_backlog);
@@ -177,11 +183,16 @@ static void abandon(tf_mqtt_flight *flight)
 
 bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, uint8_t qos)
 {
+    tf_err early = tf_mqtt_early_take(backlog, message);
+    if (early != TF_ERR_AGAIN) {
+        return early == TF_OK;
+    }
     tf_mqtt_cursor *at = find_cursor(backlog, message->feed);
     if ((at != NULL && message->seq < at->next) || (qos == 0 && !backlog->is_online)) {
         return true;
     }
     if (backlog->is_online && (at == NULL || !tf_mqtt_cursor_is_behind(at)) &&
+        !tf_mqtt_early_precedes(backlog, message->feed) &&
         backlog->kind->offer(backlog, message, NULL) != TF_MQTT_NOT_NOW) {
         return true;
     }
@@ -240,7 +251,13 @@ bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
     tf_mqtt_message message;
     if (tf_mqtt_feed_decode(at->feed, activity, &message)) {
         message.was_offline = again == NULL && activity->seq < at->online_from;
-        offered = backlog->kind->offer(backlog, &message, again);
+        tf_err early = again == NULL ? tf_mqtt_early_admit(backlog, &message) : TF_OK;
+        if (early == TF_ERR_AGAIN) {
+            return false;
+        }
+        if (early == TF_OK) {
+            offered = backlog->kind->offer(backlog, &message, again);
+        }
     }
     if (offered == TF_MQTT_NOT_NOW) {
         return false;
@@ -429,6 +446,7 @@ void tf_mqtt_backlog_set_online(tf_mqtt_backlog *backlog, bool is_online)
     }
     backlog->is_online = is_online;
     tf_mqtt_readers_leave(backlog);
+    tf_mqtt_early_leave(backlog);
     for (tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL), *next = NULL; at != NULL; at = next) {
         next = tf_mqtt_cursor_next(backlog, at);
         at->online_from = at->feed->next;

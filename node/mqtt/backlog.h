@@ -48,9 +48,10 @@ struct tf_mqtt_backlog {
     tf_mqtt_backlogs *backlogs;
     tf_slice name; /* for the log; borrowed */
     tf_list cursors;
-    tf_list_node in_turn;  /* ready, or waiting for a reader */
-    tf_list_node in_saves; /* changed, or to be written now */
-    uint8_t passed_over;   /* turns in a row that a lower priority has lost */
+    struct tf_mqtt_place *places; /* for early_log.c */
+    tf_list_node in_turn;         /* ready, or waiting for a reader */
+    tf_list_node in_saves;        /* changed, or to be written now */
+    uint8_t passed_over;          /* turns in a row that a lower priority has lost */
     bool is_online;
     bool is_durable;
     bool is_lagging;
@@ -87,6 +88,8 @@ void tf_mqtt_backlog_wake(tf_mqtt_backlog *backlog);
 void tf_mqtt_backlog_schedule(tf_mqtt_backlog *backlog);
 /* Gives it a turn at once, unless too many have had one. It must be online. Not for hub handlers. */
 void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog);
+/* True if it has to read or repeat stored messages of this feed. */
+bool tf_mqtt_backlog_is_behind(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
 /* Iterates over the feeds that have messages which were not offered yet. *place starts as NULL. */
 const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place);
 

@@ -35,7 +35,7 @@ void tf_mqtt_backlog_schedule(tf_mqtt_backlog *backlog)
 
 void tf_mqtt_backlog_wake(tf_mqtt_backlog *backlog)
 {
-    if (backlog->is_lagging) {
+    if (backlog->is_lagging || backlog->places != NULL) {
         tf_mqtt_backlog_schedule(backlog);
     }
 }
@@ -242,7 +242,12 @@ void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog)
     }
     bool has_more = backlog->kind->prepare != NULL && backlog->kind->prepare(backlog);
     backlogs->readers.work += has_more ? WORK_PER_RUN / WORK_PER_TURN : 0;
+    has_more |= tf_mqtt_early_serve(backlog, true);
     outcome result = read_by_priority(backlog);
+    if (tf_mqtt_early_serve(backlog, false)) {
+        backlogs->readers.work = WORK_PER_RUN;
+        has_more = true;
+    }
     tf_mqtt_backlog_update_lagging(backlog);
     if (has_more || result == MORE || result == STARVED) {
         tf_list_remove(&backlog->in_turn);

@@ -42,6 +42,8 @@ typedef struct tf_mqtt_limits {
     X(timeouts, "timeouts_total", "MQTT connections closed for silence.")                                              \
     X(takeovers, "takeovers_total", "MQTT connections replaced by one with the same client identifier.")               \
     X(received, "received_total", "MQTT publishes stored.")                                                            \
+    X(not_stored, "not_stored_total", "QoS 0 publishes delivered, but not stored on a full or unreachable store.")     \
+    X(live_only, "live_only_total", "QoS 0 publishes delivered, but not stored because of store_qos0 = no.")           \
     X(publishes_refused, "publishes_refused_total", "MQTT publishes refused for good.")                                \
     X(publishes_delayed, "publishes_delayed_total", "Times that MQTT publishes had to wait for a retry.")              \
     X(wills_sent, "wills_sent_total", "MQTT wills stored.")                                                            \
@@ -90,6 +92,7 @@ struct tf_mqtt_broker {
     uint64_t reloads;   /* accepted so far */
     size_t publishes;   /* in all queues */
     size_t misrouted;   /* those of them that were given their channel before the last reload */
+    size_t storing;     /* those of QoS 0, which a shutdown waits for */
     bool is_draining;
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;
@@ -101,6 +104,7 @@ struct tf_mqtt_broker {
     struct tf_mqtt_records *records;
     struct tf_mqtt_retained *retained;
     struct tf_mqtt_sessions *sessions;
+    struct tf_mqtt_feeds *feeds; /* the sessions' own; NULL until they are loaded */
     struct tf_mqtt_clients *clients;
 
     void *owner; /* of the two callbacks */

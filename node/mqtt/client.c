@@ -155,7 +155,7 @@ static tf_time run_ending(tf_mqtt_client *client)
     }
     bool is_owed = client->is_accepted && !client->is_cut &&
                    (client->held.len > 0 || tf_mqtt_waiter_is_waiting(&client->waiter) ||
-                    tf_mqtt_publisher_queued(client->publisher) > 0 || !tf_mqtt_session_is_committed(client->session));
+                    !tf_mqtt_publisher_is_done(client->publisher) || !tf_mqtt_session_is_committed(client->session));
     if (is_owed && tf_mqtt_broker_of(client)->now < client->since + GRACE) {
         return client->since + GRACE;
     }
@@ -247,7 +247,8 @@ bool tf_mqtt_client_wants_input(const tf_mqtt_client *client)
 /* Silence is not the client's fault while the relay holds it up, or has yet to read what it sent. */
 static bool is_keepalive_suspended(const tf_mqtt_client *client)
 {
-    if (tf_mqtt_publisher_queued(client->publisher) > 0 || client->releases.len > 0) {
+    if (!tf_mqtt_publisher_is_done(client->publisher) || client->releases.len > 0 ||
+        (tf_mqtt_publisher_queued(client->publisher) > 0 && !tf_mqtt_client_can_queue(client, 0))) {
         return true;
     }
     return tf_mqtt_client_wants_input(client) && client->transport->has_input(client->owner);

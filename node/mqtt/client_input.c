@@ -175,7 +175,7 @@ static bool is_blocked(const tf_mqtt_client *client, const tf_mqtt_packet *packe
     if (packet->type == TF_MQTT_PUBLISH) {
         return !tf_mqtt_publisher_has_room(client->publisher, 0);
     }
-    return changes_filters(packet) && tf_mqtt_publisher_queued(client->publisher) > 0;
+    return changes_filters(packet) && !tf_mqtt_publisher_is_done(client->publisher);
 }
 
 void tf_mqtt_input_take_held(tf_mqtt_client *client, bool is_forced)

@@ -3,14 +3,17 @@
 #include <xxhash.h>
 
 #include "node/hub/hub_retention.h"
+#include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/records.h"
 
 #define RETRY TF_SECOND
 #define READ_POLL (5 * TF_MS)
-#define NO_EPOCH UINT64_MAX /* of a channel that does not exist */
-#define WORK_MAX 32768u     /* matches of one feed between two runs; beyond it the feed falls behind */
-#define SERVES_MAX 16u      /* of one feed in a run */
+#define NO_EPOCH UINT64_MAX              /* of a channel that does not exist */
+#define WORK_MAX 32768u                  /* matches of one feed between two runs; beyond it the feed falls behind */
+#define SERVES_MAX 16u                   /* of one feed in a run */
+#define UNSTORED_MAX ((size_t)16 << 20)  /* in the logs of all feeds: 15 of the largest messages */
+#define QOS0_CHECKPOINT (60 * TF_SECOND) /* no session is owed QoS 0 after a crash; this only bounds the replay */
 
 struct tf_mqtt_feeds {
     tf_mqtt_broker *broker;
@@ -49,10 +52,10 @@ tf_mqtt_feed *tf_mqtt_feeds_find(const tf_mqtt_feeds *feeds, uint64_t id)
     return id == 0 ? NULL : feed;
 }
 
-static tf_mqtt_feed *find_by_name(const tf_mqtt_feeds *feeds, tf_slice name)
+tf_mqtt_feed *tf_mqtt_feeds_find_named(const tf_mqtt_feeds *feeds, tf_slice channel)
 {
-    tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
-    while (feed != NULL && !tf_slice_eq(tf_mqtt_feed_name(feed), name)) {
+    tf_mqtt_feed *feed = feeds == NULL ? NULL : tf_mqtt_feeds_next(feeds, NULL);
+    while (feed != NULL && !tf_slice_eq(tf_mqtt_feed_name(feed), channel)) {
         feed = tf_mqtt_feeds_next(feeds, feed);
     }
     return feed;
@@ -110,36 +113,53 @@ bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_
     return true;
 }
 
-static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message)
+static tf_mqtt_retained_message to_retain(const tf_mqtt_feed *feed, const tf_activity *activity,
+                                          const tf_mqtt_message *message)
 {
     const int64_t expires_ms = tf_expiry_shift(message->expires_ms, -tf_hub_stepped(feed->feeds->broker->hub));
-    tf_mqtt_retained_message kept = {.topic = message->topic,
-                                     .meta = activity->meta,
-                                     .body = activity->body,
-                                     .sender = activity->sender,
-                                     .seq = activity->seq,
-                                     .timestamp_ms =
-                                         message->prefix_len > 0 ? message->time_ms : (uint64_t)feed->tap.clock_ms,
-                                     .expires_ms = (uint64_t)expires_ms,
-                                     .prefix_len = message->prefix_len,
-                                     .qos = message->qos};
+    return (tf_mqtt_retained_message){.topic = message->topic,
+                                      .meta = activity->meta,
+                                      .body = activity->body,
+                                      .sender = activity->sender,
+                                      .seq = activity->seq,
+                                      .timestamp_ms =
+                                          message->prefix_len > 0 ? message->time_ms : (uint64_t)feed->tap.clock_ms,
+                                      .expires_ms = (uint64_t)expires_ms,
+                                      .prefix_len = message->prefix_len,
+                                      .qos = message->qos};
+}
+
+static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message,
+                   const tf_mqtt_copy *copy)
+{
+    const tf_mqtt_retained_message kept = to_retain(feed, activity, message);
+    if (copy == NULL) {
+        tf_mqtt_copies_overwrite(&feed->copies, message->topic);
+    } else if (copy->standing == TF_MQTT_SUPERSEDED) {
+        return true;
+    } else if (copy->standing == TF_MQTT_CURRENT && copy->is_retained) {
+        return tf_mqtt_retained_confirm(feed->source, &kept) == TF_OK;
+    }
     return tf_mqtt_retained_take(feed->source, &kept) == TF_OK;
 }
 
 /* The first move after a cut needs a run, which plans the next checkpoint. */
-static void advance(tf_mqtt_feed *feed, uint64_t next)
+static void advance(tf_mqtt_feed *feed, uint64_t next, bool is_qos0)
 {
-    if (next > feed->next) {
-        if (feed->next == feed->cut) {
-            tf_mqtt_wake(feed->feeds->broker);
-        }
-        feed->next = next;
+    tf_mqtt_broker *broker = feed->feeds->broker;
+    if (next <= feed->next) {
+        return;
     }
+    if (feed->next == feed->cut || (!is_qos0 && feed->checkpoint_at != 0)) {
+        feed->checkpoint_at = is_qos0 ? broker->now + QOS0_CHECKPOINT : 0;
+        tf_mqtt_wake(broker);
+    }
+    feed->next = next;
 }
 
-static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
+/* `copy` is NULL unless it was delivered early. False: out of memory. */
+static bool take_message(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_copy *copy)
 {
-    tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
     tf_mqtt_broker *broker = feed->feeds->broker;
     const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
     bool is_new = activity->seq >= feed->next; /* after a start, one of the two may be ahead */
@@ -149,17 +169,37 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     if (problem != NULL && is_new) {
         report_undeliverable(feed, activity->seq, problem);
     }
-    if (problem == NULL && is_retainable && message.retain && !retain(feed, activity, &message)) {
+    if (problem == NULL && is_retainable && message.retain && !retain(feed, activity, &message, copy)) {
         return false;
     }
-    if (problem == NULL && is_new && !tf_hub_has_expired(broker->hub, message.expires_ms) &&
-        !handlers->message(handlers->ctx, &message, &feed->work)) {
+    if (problem != NULL || !is_new || tf_hub_has_expired(broker->hub, message.expires_ms)) {
+        return true;
+    }
+    if (copy != NULL) {
+        message.is_copy = true;
+        message.number = copy->number;
+    }
+    return handlers->message(handlers->ctx, &message, &feed->work);
+}
+
+static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
+{
+    tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
+    tf_mqtt_copy *copy = tf_mqtt_copies_recognize(&feed->copies, activity);
+    /* Most copies concern nobody, and need no decoding. */
+    bool is_needed = copy == NULL || copy->is_retained || copy->standing != TF_MQTT_CURRENT ||
+                     copy->number >= feed->log.first || feed->feeds->broker->counters.lagging_sessions > 0;
+    if (is_needed && !take_message(feed, activity, copy)) {
         return false;
     }
-    if (is_retainable) {
+    if (activity->seq >= feed->retained_from) {
         tf_mqtt_retained_pass(feed->source, activity->seq, activity->body.len + activity->meta.len);
     }
-    advance(feed, activity->seq + 1);
+    advance(feed, activity->seq + 1, copy != NULL);
+    if (copy != NULL) {
+        tf_mqtt_early_log_settle(&feed->log, copy->number, true, feed->next);
+        tf_mqtt_copies_remove(&feed->copies, copy);
+    }
     return true;
 }
 
@@ -177,7 +217,7 @@ static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason)
     if (next > feed->retained_from) {
         tf_mqtt_retained_skip(feed->source, next);
     }
-    advance(feed, next);
+    advance(feed, next, false);
 }
 
 static void on_wake(tf_mqtt_tap *tap)
@@ -193,6 +233,128 @@ static bool has_room(const tf_mqtt_tap *tap)
 }
 
 static const tf_mqtt_tap_kind tap_kind = {.wake = on_wake, .has_room = has_room, .message = on_message, .gap = on_gap};
+
+/* -- early delivery ------------------------------------------------------------------------------------------------ */
+
+uint64_t tf_mqtt_feed_end(const tf_mqtt_feed *feed)
+{
+    return feed->tap.channel == NULL ? UINT64_MAX : feed->tap.channel->head + 1;
+}
+
+/* A feed that cannot read keeps nobody waiting. */
+bool tf_mqtt_feed_is_ready(const tf_mqtt_feed *feed, uint64_t end)
+{
+    bool has_read =
+        feed->source == NULL ? feed->retry_at != 0 : feed->next >= end || feed->next >= tf_mqtt_feed_end(feed);
+    return feed->early_work < WORK_MAX && (has_read || tf_hub_is_cut_off(feed->feeds->broker->hub));
+}
+
+/* The largest log gives way. */
+static void limit_logs(const tf_mqtt_feeds *feeds)
+{
+    for (;;) {
+        tf_mqtt_early_log *largest = NULL;
+        size_t bytes = 0;
+        for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+            tf_mqtt_early_log *log =
+                feed->log.unstored_bytes > feed->unstored_log.unstored_bytes ? &feed->log : &feed->unstored_log;
+            bytes += feed->log.unstored_bytes + feed->unstored_log.unstored_bytes;
+            if (largest == NULL || log->unstored_bytes > largest->unstored_bytes) {
+                largest = log;
+            }
+        }
+        if (bytes <= UNSTORED_MAX) {
+            return;
+        }
+        tf_mqtt_early_log_evict(largest);
+    }
+}
+
+/* Without a source, its copy is retained once the feed reads again. */
+static bool retain_early(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message,
+                         tf_mqtt_copy *copy)
+{
+    const tf_hub *hub = feed->feeds->broker->hub;
+    if (feed->source == NULL) {
+        copy->standing = TF_MQTT_OVERWRITTEN;
+        return true;
+    }
+    tf_mqtt_retained_message kept = to_retain(feed, activity, message);
+    kept.seq = feed->next - 1;
+    kept.timestamp_ms = (uint64_t)tf_hub_store_time(hub, tf_hub_wall(hub));
+    if (tf_mqtt_retained_take_early(feed->source, &kept) != TF_OK) {
+        return false;
+    }
+    tf_mqtt_copies_retain(&feed->copies, copy, message->topic);
+    return true;
+}
+
+bool tf_mqtt_feed_deliver_early(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_id *id, bool stores_qos0)
+{
+    const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
+    tf_activity next = *activity;
+    next.seq = feed->next;
+    tf_mqtt_message message;
+    tf_mqtt_copy *copy = NULL;
+    if (decode(feed, &next, &message) != NULL ||
+        (id != NULL && (copy = tf_mqtt_copies_add(&feed->copies, &activity->sender, *id)) == NULL)) {
+        return false;
+    }
+    if (copy != NULL && message.retain && !retain_early(feed, activity, &message, copy)) {
+        tf_mqtt_copies_remove(&feed->copies, copy);
+        return false;
+    }
+    message.early = stores_qos0 ? &feed->log : &feed->unstored_log;
+    if (!tf_hub_has_expired(feed->feeds->broker->hub, message.expires_ms)) {
+        (void)handlers->message(handlers->ctx, &message, &feed->early_work); /* it cannot fail for an early one */
+    }
+    const uint64_t number = tf_mqtt_early_log_add(&message, stores_qos0);
+    if (copy != NULL && stores_qos0) {
+        copy->number = number;
+    } else if (number != 0) {
+        limit_logs(feed->feeds);
+    }
+    return true;
+}
+
+static void expect_no_copy(tf_mqtt_feed *feed, const tf_mqtt_copy *copy)
+{
+    if (copy->number != 0) {
+        tf_mqtt_early_log_settle(&feed->log, copy->number, false, feed->next);
+        limit_logs(feed->feeds);
+    }
+}
+
+void tf_mqtt_feed_settle(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_id id, tf_mqtt_outcome outcome)
+{
+    tf_mqtt_copy *copy = tf_mqtt_copies_find(&feed->copies, sender, id);
+    if (copy == NULL) {
+        return;
+    }
+    if (outcome == TF_MQTT_STORED) {
+        tf_mqtt_copies_set_stored(&feed->copies, copy);
+        return;
+    }
+    expect_no_copy(feed, copy);
+    if (outcome == TF_MQTT_MAYBE_STORED) {
+        tf_mqtt_copies_set_doubtful(&feed->copies, copy);
+    } else {
+        tf_mqtt_copies_remove(&feed->copies, copy);
+    }
+}
+
+/* A copy that a feed at the end of its channel has not met was trimmed or deleted. */
+static void forget_lost_copies(tf_mqtt_feed *feed)
+{
+    if (feed->source == NULL || feed->tap.channel->deleted || feed->next < tf_mqtt_feed_end(feed)) {
+        return;
+    }
+    for (tf_list_node *node; (node = tf_list_first(&feed->copies.stored)) != NULL;) {
+        tf_mqtt_copy *copy = TF_CONTAINER(node, tf_mqtt_copy, in_copies);
+        expect_no_copy(feed, copy);
+        tf_mqtt_copies_remove(&feed->copies, copy);
+    }
+}
 
 /* -- opening and closing ------------------------------------------------------------------------------------------- */
 
@@ -219,6 +381,9 @@ static void stop(tf_mqtt_feed *feed)
 static void drop(tf_mqtt_feed *feed)
 {
     stop(feed);
+    tf_mqtt_early_log_clear(&feed->log);
+    tf_mqtt_early_log_clear(&feed->unstored_log);
+    tf_mqtt_copies_clear(&feed->copies);
     tf_list_remove(&feed->in_feeds);
     tf_free(feed->feeds->broker->mem, feed, sizeof(*feed));
 }
@@ -247,6 +412,7 @@ static void move_back(tf_mqtt_feed *feed, uint64_t end)
     feed->cut = feed->cut < end ? feed->cut : end;
     feed->safe = feed->safe < end ? feed->safe : end;
     feed->saved = feed->saved == 0 ? 0 : UINT64_MAX;
+    tf_mqtt_early_log_rewind(&feed->log, end);
 }
 
 /* Positions hold in a new epoch as far as the history is the same. So sessions get all of a channel that was missing, or
@@ -328,6 +494,10 @@ static tf_time run_feed(tf_mqtt_feed *feed)
     tf_mqtt_broker *broker = feed->feeds->broker;
     tf_mqtt_tap *tap = &feed->tap;
     feed->work = 0;
+    feed->early_work = 0;
+    if (broker->now >= feed->checkpoint_at) {
+        feed->checkpoint_at = 0;
+    }
     if (tap->port == NULL) {
         if (broker->now < feed->retry_at) {
             return feed->retry_at;
@@ -348,7 +518,11 @@ static tf_time run_feed(tf_mqtt_feed *feed)
         fail(feed);
         return tf_time_max(feed->retry_at, broker->now);
     }
-    return feed->is_woken ? broker->now : TF_NEVER;
+    forget_lost_copies(feed);
+    if (feed->is_woken) {
+        return broker->now;
+    }
+    return feed->checkpoint_at != 0 && feed->next != feed->cut ? feed->checkpoint_at : TF_NEVER;
 }
 
 static bool add_missing(tf_mqtt_feeds *feeds)
@@ -356,7 +530,7 @@ static bool add_missing(tf_mqtt_feeds *feeds)
     const tf_mqtt_broker *broker = feeds->broker;
     for (size_t i = 0; !feeds->is_complete && i < tf_mqtt_routes_channel_count(broker->routes); i++) {
         tf_slice name = tf_mqtt_routes_channel(broker->routes, i);
-        if (find_by_name(feeds, name) != NULL) {
+        if (tf_mqtt_feeds_find_named(feeds, name) != NULL) {
             continue;
         }
         tf_mqtt_feed *feed = tf_alloc(broker->mem, sizeof(*feed));
@@ -368,6 +542,9 @@ static bool add_missing(tf_mqtt_feeds *feeds)
                                .fingerprint = tf_mqtt_routes_fingerprint(broker->routes, i),
                                .name_len = name.len};
         memcpy(feed->name, name.data, name.len);
+        tf_mqtt_early_log_init(&feed->log, feeds->broker);
+        tf_mqtt_early_log_init(&feed->unstored_log, feeds->broker);
+        tf_mqtt_copies_init(&feed->copies, broker);
         feed->rank = rank_of(feed);
         start_at_end(feed);
         tf_list_append(&feeds->all, &feed->in_feeds);
@@ -470,7 +647,7 @@ tf_time tf_mqtt_feeds_run(tf_mqtt_feeds *feeds)
 static tf_err load_position(void *ctx, tf_slice key, tf_slice value)
 {
     tf_mqtt_feeds *feeds = ctx;
-    tf_mqtt_feed *feed = find_by_name(feeds, key);
+    tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(feeds, key);
     tf_reader r;
     tf_rd_init(&r, value);
     uint64_t id = tf_rd_u64(&r);
@@ -502,7 +679,7 @@ tf_err tf_mqtt_feeds_load(tf_mqtt_feeds *feeds)
 bool tf_mqtt_feeds_have_moved(const tf_mqtt_feeds *feeds)
 {
     const tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
-    while (feed != NULL && feed->next == feed->cut) {
+    while (feed != NULL && (feed->next == feed->cut || (feed->checkpoint_at != 0 && !feeds->broker->is_draining))) {
         feed = tf_mqtt_feeds_next(feeds, feed);
     }
     return feed != NULL;
@@ -560,6 +737,7 @@ tf_mqtt_feeds *tf_mqtt_feeds_new(tf_mqtt_broker *broker, const tf_mqtt_feeds_han
         feeds->broker = broker;
         feeds->handlers = *handlers;
         tf_list_init(&feeds->all);
+        broker->feeds = feeds;
     }
     return feeds;
 }
@@ -573,5 +751,6 @@ void tf_mqtt_feeds_free(tf_mqtt_feeds *feeds)
         next = tf_mqtt_feeds_next(feeds, feed);
         drop(feed);
     }
+    feeds->broker->feeds = NULL;
     tf_free(feeds->broker->mem, feeds, sizeof(*feeds));
 }

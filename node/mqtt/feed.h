@@ -5,6 +5,8 @@
 #define TF_NODE_MQTT_FEED_H
 
 #include "node/hub/hub_history.h"
+#include "node/mqtt/early_copies.h"
+#include "node/mqtt/early_log.h"
 #include "node/mqtt/message.h"
 #include "node/mqtt/retained.h"
 #include "node/mqtt/tap.h"
@@ -36,10 +38,15 @@ typedef struct tf_mqtt_feed {
     uint64_t saved;                        /* the position in its own record; 0: none */
     uint64_t goal;                         /* see tf_mqtt_feeds_mark */
     size_t work;                           /* since the last run */
+    size_t early_work;                     /* the same for early deliveries */
+    tf_time checkpoint_at;                 /* not 0: only QoS 0 has passed since the cut, which can wait until then */
     tf_time retry_at;                      /* not 0: it has failed */
     uint64_t counted_from;                 /* it has itself counted the undeliverable messages from here on */
     tf_history_search history;             /* has the epoch of `id` */
     tf_mqtt_fork forks[TF_MQTT_FORKS_MAX]; /* newest first */
+    tf_mqtt_early_log log;
+    tf_mqtt_early_log unstored_log;
+    tf_mqtt_copies copies;
     bool is_woken;
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
@@ -73,6 +80,27 @@ tf_mqtt_feed *tf_mqtt_feeds_next(const tf_mqtt_feeds *feeds, const tf_mqtt_feed 
 uint64_t tf_mqtt_feed_end_of(const tf_mqtt_feed *feed, uint64_t id);
 /* NULL: that channel is not read any more, or was replaced. */
 tf_mqtt_feed *tf_mqtt_feeds_find(const tf_mqtt_feeds *feeds, uint64_t id);
+
+/* NULL: that channel is not read. `feeds` may be NULL. */
+tf_mqtt_feed *tf_mqtt_feeds_find_named(const tf_mqtt_feeds *feeds, tf_slice channel);
+
+/* -- QoS 0 is delivered early: see early_log.h --------------------------------------------------------------------- */
+
+/* The seq after the channel's last committed message, as far as it is known. */
+uint64_t tf_mqtt_feed_end(const tf_mqtt_feed *feed);
+/* True if it may deliver a message early now that follows those before `end`. Nothing announces the change, so poll. */
+bool tf_mqtt_feed_is_ready(const tf_mqtt_feed *feed, uint64_t end);
+/* Delivers and retains a message that has no seq. `id` is that of its send; NULL: it will not be stored.
+ * `stores_qos0` is the setting of its topic. Not for hub handlers. False: nothing was done, because memory is short or a reload has moved its topic. */
+bool tf_mqtt_feed_deliver_early(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_id *id,
+                                bool stores_qos0);
+
+typedef enum tf_mqtt_outcome { TF_MQTT_STORED, TF_MQTT_NOT_STORED, TF_MQTT_MAYBE_STORED } tf_mqtt_outcome;
+
+/* The send of such a message has ended. */
+void tf_mqtt_feed_settle(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_id id, tf_mqtt_outcome outcome);
+
+/* -- positions ----------------------------------------------------------------------------------------------------- */
 
 /* Returns a mark, which has passed once the feeds have read everything that is stored now. */
 uint64_t tf_mqtt_feeds_mark(tf_mqtt_feeds *feeds);

@@ -281,7 +281,8 @@ static bool is_drained(const void *front)
     }
     bool is_saved = tf_mqtt_records_are_stalled(broker->records) || !tf_mqtt_records_are_loaded(broker->records) ||
                     (tf_mqtt_sessions_are_saved(broker->sessions) && tf_mqtt_records_backlog(broker->records) == 0);
-    return tf_list_is_empty(&server->admitted) && is_saved && tf_mqtt_retained_is_drained(broker->retained);
+    return tf_list_is_empty(&server->admitted) && is_saved && broker->storing == 0 &&
+           tf_mqtt_retained_is_drained(broker->retained);
 }
 
 static void server_free(void *front)

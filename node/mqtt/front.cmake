@@ -26,6 +26,8 @@ tf_library(tf_mqtt
         mqtt/client_connect.c
         mqtt/client_input.c
         mqtt/conn.c
+        mqtt/early_copies.c
+        mqtt/early_log.c
         mqtt/eras.c
         mqtt/eras_front.c
         mqtt/feed.c
@@ -39,6 +41,7 @@ tf_library(tf_mqtt
         mqtt/passwords.c
         mqtt/peers.c
         mqtt/publication.c
+        mqtt/publish_early.c
         mqtt/publish_queue.c
         mqtt/publisher.c
         mqtt/receipt.c
@@ -56,6 +59,7 @@ tf_library(tf_mqtt
         mqtt/sys_topics.c
         mqtt/tap.c
         mqtt/tasks.c
+        mqtt/topic_order.c
         mqtt/will.c
     LINK
         tf_app

@@ -1,6 +1,7 @@
 #include "node/mqtt/lane.h"
 
 #include "node/base/name.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_time.h"
 
 static tf_mqtt_send *send_of(tf_queued *queued)
@@ -11,6 +12,7 @@ static tf_mqtt_send *send_of(tf_queued *queued)
 static void finish(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refusal)
 {
     tf_send_queue_remove(&lane->sends, &send->queued);
+    lane->qos0_count -= send->is_qos0;
     lane->is_probing = false;
     if (tf_mqtt_lane_is_empty(lane) || lane->delay != TF_REFUSAL_RATE_LIMITED) {
         lane->delay = TF_REFUSAL_NONE;
@@ -20,9 +22,10 @@ static void finish(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refusal)
 
 static void note_delay(tf_mqtt_lane *lane, tf_refusal cause)
 {
+    lane->must_retry = true;
     if (cause != lane->delay && cause != TF_REFUSAL_TOO_MANY_IN_FLIGHT) {
         lane->delay = cause;
-        lane->handlers->delayed(lane);
+        lane->has_new_delay = true;
     }
 }
 
@@ -73,6 +76,7 @@ static tf_err on_refused(tf_port *port, tf_local promise, const tf_result_refusa
     } else if (refusal->retryable || lane->channel->deleted) {
         (void)tf_send_queue_retry(&lane->sends, &send->queued, broker->now, cause,
                                   tf_time_max(refusal->retry_after_ms, 1));
+        send->is_doubtful |= cause == TF_REFUSAL_UNAVAILABLE && !lane->is_sending;
         lane->is_probing = cause == TF_REFUSAL_STORE_FULL || cause == TF_REFUSAL_UNAVAILABLE;
     } else {
         finish(lane, send, cause);
@@ -108,6 +112,20 @@ static tf_port_call call_of(const tf_mqtt_lane *lane, const void *cookie)
         .hub = lane->author->broker->hub, .port = lane->port, .channel = lane->channel, .promise = (uintptr_t)cookie};
 }
 
+static void charge(tf_mqtt_lane *lane, tf_mqtt_send *send)
+{
+    const tf_mqtt_broker *broker = lane->author->broker;
+    tf_port_rates *rates = tf_mqtt_author_identity(lane->author)->rates;
+    tf_time wait = rates == NULL ? 0 : tf_port_rates_charge(rates, broker->hub, send->body.len + send->meta.len);
+    if (wait == 0) {
+        finish(lane, send, TF_REFUSAL_NONE);
+        return;
+    }
+    tf_send_queue_sent(&lane->sends, &send->queued, 0);
+    (void)tf_send_queue_retry(&lane->sends, &send->queued, broker->now, TF_REFUSAL_RATE_LIMITED, wait / TF_MS + 1);
+    note_delay(lane, TF_REFUSAL_RATE_LIMITED);
+}
+
 static tf_err submit(tf_send_queue *queue, tf_queued *first)
 {
     tf_mqtt_lane *lane = TF_CONTAINER(queue, tf_mqtt_lane, sends);
@@ -117,16 +135,22 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
         return TF_ERR_AGAIN;
     }
     tf_err err = lane->handlers->admit(lane, send);
-    if (err == TF_OK) {
+    if (err == TF_OK && send->is_dry) {
+        charge(lane, send);
+    } else if (err == TF_OK) {
         uint8_t id[TF_CLIENT_ID_MAX];
         tf_port_call call = call_of(lane, send);
+        call.may_defer = send->may_defer;
+        call.outlasts_drain = lane->qos0_count > 0;
         tf_args_send args = {.client_id = tf_slice_of(id, tf_client_id_make(send->id.instance, send->id.counter, id)),
                              .body = send->body,
                              .meta = send->meta,
                              .expires_ms =
                                  (uint64_t)tf_expiry_shift((int64_t)send->expires_ms, tf_hub_stepped(call.hub))};
         tf_send_queue_sent(queue, first, 0); /* without transit, the time is not used */
+        lane->is_sending = true;
         note(lane, tf_hub_send(&call, &args));
+        lane->is_sending = false;
     } else if (err != TF_ERR_AGAIN) {
         finish(lane, send, TF_REFUSAL_FORBIDDEN);
     }
@@ -140,6 +164,7 @@ static void open_port(tf_mqtt_lane *lane)
     tf_port_config config = {.id = identity->id,
                              .instance = tf_rand_u64(broker->rand),
                              .all_rights = true,
+                             .is_patient = true,
                              .max_message = TF_MESSAGE_MAX,
                              .error = &lane->error,
                              .rates = identity->rates,
@@ -153,6 +178,9 @@ static void open_port(tf_mqtt_lane *lane)
 static void close_port(tf_mqtt_lane *lane, tf_refusal cause)
 {
     tf_port_free(lane->port);
+    for (tf_queued *at = NULL; lane->sends.in_flight > 0 && (at = tf_send_queue_next(&lane->sends, at)) != NULL;) {
+        send_of(at)->is_doubtful |= at->is_in_flight;
+    }
     tf_send_queue_reset(&lane->sends);
     lane->port = NULL;
     lane->channel = NULL;
@@ -182,6 +210,10 @@ tf_time tf_mqtt_lane_run(tf_mqtt_lane *lane)
 {
     tend_port(lane);
     while (tf_send_queue_step(&lane->sends, lane->author->broker->now) == TF_OK) {
+    }
+    bool is_held_up = tf_send_queue_allowance(&lane->sends) == 0 || tf_send_queue_waiting(&lane->sends) != NULL;
+    if (is_held_up && lane->sends.in_flight > 0) { /* the others wait for these answers */
+        tf_hub_hurry(lane->author->broker->hub);
     }
     bool must_open = lane->port == NULL && !tf_mqtt_lane_is_empty(lane);
     return must_open ? lane->open_at : tf_send_queue_deadline(&lane->sends);
@@ -213,4 +245,16 @@ void tf_mqtt_lane_free(tf_mqtt_lane *lane)
 void tf_mqtt_lane_add(tf_mqtt_lane *lane, tf_mqtt_send *send)
 {
     tf_send_queue_add(&lane->sends, &send->queued, 0);
+    lane->qos0_count += send->is_qos0;
+}
+
+/* A lane that is empty tries its next send at once. */
+void tf_mqtt_lane_withdraw(tf_mqtt_lane *lane, tf_mqtt_send *send)
+{
+    tf_send_queue_remove(&lane->sends, &send->queued);
+    lane->qos0_count -= send->is_qos0;
+    if (tf_mqtt_lane_is_empty(lane)) {
+        tf_send_queue_reset(&lane->sends);
+        lane->delay = TF_REFUSAL_NONE;
+    }
 }

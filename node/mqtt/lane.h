@@ -16,6 +16,10 @@ typedef struct tf_mqtt_send {
     tf_slice body;
     tf_slice meta;
     uint64_t expires_ms; /* by the unstepped clock (node/rpc/peer_clock.h) */
+    bool is_qos0;        /* nobody sends it again, so a shutdown stores it and all before it */
+    bool may_defer;      /* see node/hub/hub_defer.h */
+    bool is_dry;         /* it only passes the rate limits, and is not stored */
+    bool is_doubtful;    /* the lane sets it: an attempt that has failed may have stored it all the same */
 } tf_mqtt_send;
 
 /* All but `admit` may run inside the hub. */
@@ -26,8 +30,6 @@ typedef struct tf_mqtt_lane_handlers {
     tf_err (*admit)(tf_mqtt_lane *lane, tf_mqtt_send *send);
     /* The send has left the lane. TF_REFUSAL_NONE: it is stored. */
     void (*finished)(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refusal);
-    /* `delay` was just set. */
-    void (*delayed)(tf_mqtt_lane *lane);
 } tf_mqtt_lane_handlers;
 
 struct tf_mqtt_lane {
@@ -40,11 +42,15 @@ struct tf_mqtt_lane {
     tf_send_queue sends;
     uint64_t refusals;
     uint64_t max_in_flight;
+    size_t qos0_count;
     tf_time open_at;
     tf_err error;
     tf_refusal open_refusal;
-    tf_refusal delay; /* why its sends are held up, or TF_REFUSAL_NONE */
-    bool is_probing;  /* the store has failed, so only one send is tried */
+    tf_refusal delay;   /* why its sends are held up, or TF_REFUSAL_NONE */
+    bool is_probing;    /* the store has failed, so only one send is tried */
+    bool is_sending;    /* it is inside tf_hub_send */
+    bool has_new_delay; /* the owner resets this and the next */
+    bool must_retry;    /* there was a retryable refusal */
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
 };
@@ -56,6 +62,8 @@ tf_mqtt_lane *tf_mqtt_lane_new(tf_mqtt_author *author, tf_slice channel, const t
 void tf_mqtt_lane_free(tf_mqtt_lane *lane);
 /* The send is submitted in a later run. */
 void tf_mqtt_lane_add(tf_mqtt_lane *lane, tf_mqtt_send *send);
+/* Takes out a send that is not in flight, without `finished`. */
+void tf_mqtt_lane_withdraw(tf_mqtt_lane *lane, tf_mqtt_send *send);
 /* Submits what it can, and returns the next deadline. */
 tf_time tf_mqtt_lane_run(tf_mqtt_lane *lane);
 

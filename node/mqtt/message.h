@@ -17,7 +17,10 @@ typedef struct tf_mqtt_message {
     tf_slice properties; /* in the wire format, without Message Expiry and twofold-time */
     uint8_t qos;
     bool retain;
-    bool was_offline; /* its reader was offline when it was stored */
+    bool was_offline;                /* its reader was offline when it was stored */
+    bool is_copy;                    /* it was delivered early */
+    uint64_t number;                 /* of a copy, in its feed's log; 0: none */
+    struct tf_mqtt_early_log *early; /* not NULL: it is not stored yet, and `seq` is its feed's position */
     tf_node_id sender;
     tf_slice client;    /* for No Local; usually empty */
     uint64_t time_ms;   /* for twofold-time; 0: none */

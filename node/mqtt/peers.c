@@ -2,8 +2,11 @@
 
 #include "node/base/pattern.h"
 #include "node/fleet/registry_node.h"
+#include "node/hub/pull_cursor.h"
+#include "node/mqtt/codec/topic.h"
 #include "node/mqtt/eras_front.h"
 #include "node/runtime/grants.h"
+#include "node/runtime/inspect.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/own_keys.h"
 #include "node/sys/edge_mem.h"
@@ -72,9 +75,52 @@ static bool is_removed(const void *ctx, tf_slice name)
     return !has_name(ctx, name) && tf_registry_find_removed(tf_registry_node_rows(host->registry), name, &peer);
 }
 
+static bool is_pushed_by(const tf_config *config, const tf_config_bridge *bridge, tf_slice channel, tf_slice topic)
+{
+    char self[TF_PEER_NAME_MAX + 1];
+    char why[TF_WHY_MAX];
+    bool found = false;
+    for (size_t i = 0; !found && i < bridge->broker.push.count; i++) {
+        found = tf_mqtt_filter_matches(tf_slice_str(bridge->broker.push.list[i].filter), topic);
+    }
+    for (size_t i = 0; !found && i < bridge->push.count; i++) {
+        tf_bridge_rule rule = tf_config_bridge_rule_at(bridge, i);
+        bool has_name = tf_config_own_name(config, &config->peers[bridge->peer_at], self);
+        found = tf_bridge_rule_expand(&rule, has_name ? self : "", why) == TF_OK &&
+                tf_pattern_matches(tf_slice_str(rule.source), channel);
+    }
+    return found;
+}
+
+/* A peer's bridge is known by its cursor. */
+static bool is_pulled_by_peer(const tf_front_host *host, tf_slice channel)
+{
+    const tf_store *store = tf_node_inspect(host->node).store;
+    tf_store_channel stored;
+    tf_store_cursor cursor;
+    bool found = false;
+    if (store->table->channel_find(store->ctx, channel, &stored) != TF_OK) {
+        return false;
+    }
+    for (size_t at = 0; !found && store->table->cursor_next(store->ctx, stored.number, &at, &cursor);) {
+        found = tf_cursor_is_of_pull(cursor.name) && !tf_node_id_eq(&cursor.owner, tf_node_first_id(host->node));
+    }
+    return found;
+}
+
+static bool is_bridged(const void *ctx, tf_slice channel, tf_slice topic)
+{
+    const tf_front_host *host = ctx;
+    bool found = false;
+    for (size_t i = 0; !found && i < host->config->bridge_count; i++) {
+        found = is_pushed_by(host->config, &host->config->bridges[i], channel, topic);
+    }
+    return found || is_pulled_by_peer(host, channel);
+}
+
 tf_mqtt_peers tf_mqtt_peers_of(const tf_front_host *host)
 {
-    return (tf_mqtt_peers){name_of, has_name, are_loaded, host, former_name_of, is_removed};
+    return (tf_mqtt_peers){name_of, has_name, are_loaded, host, former_name_of, is_removed, is_bridged};
 }
 
 tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const tf_config *config)

@@ -13,6 +13,7 @@ typedef struct tf_mqtt_publication {
     uint8_t qos;
     bool retain;
     bool names_client; /* the session has a No Local filter */
+    bool is_will;
 } tf_mqtt_publication;
 
 /* Where and how it is stored. */
@@ -24,6 +25,11 @@ typedef struct tf_mqtt_placement {
 
 /* A fault is a final refusal. Only TF_MQTT_PACKET_TOO_LARGE cannot be reported in an ack. */
 tf_mqtt_fault tf_mqtt_publication_place(const tf_mqtt_publication *publication, tf_mqtt_placement *out);
+
+static inline bool tf_mqtt_is_stored(const tf_mqtt_publication *publication, const tf_mqtt_target *target)
+{
+    return publication->qos > 0 || publication->retain || target->stores_qos0;
+}
 
 /* A Mosquitto bridge reports its state under $SYS, also in its will, and cannot connect if that is refused. Such a
  * message is accepted and discarded. */

@@ -1,8 +1,11 @@
 #include "node/mqtt/publish_queue.h"
 
 #include "node/base/keep.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/codec/meta.h"
+#include "node/mqtt/feed.h"
+#include "node/mqtt/publish_early.h"
 
 #define PUBLISH_BYTES_MIN 64u /* that a publish counts as */
 #define LANE_BYTES 2048u      /* that each lane beyond LANES_KEPT counts as */
@@ -44,10 +47,11 @@ static size_t charge_of(const tf_mqtt_publish *publish)
     return bytes > PUBLISH_BYTES_MIN ? bytes : PUBLISH_BYTES_MIN;
 }
 
-static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_slice meta, tf_slice body)
+static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice channel, tf_slice topic, tf_slice meta,
+                               tf_slice body)
 {
     tf_mqtt_broker *broker = queue->tasks->broker;
-    size_t size = sizeof(tf_mqtt_publish) + topic.len + meta.len + body.len;
+    size_t size = sizeof(tf_mqtt_publish) + channel.len + topic.len + meta.len + body.len;
     tf_mqtt_publish *publish = tf_alloc(broker->mem, size);
     if (publish == NULL) {
         return NULL;
@@ -56,12 +60,13 @@ static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_
     publish->routed = broker->reloads;
     broker->publishes++;
     uint8_t *at = publish->bytes;
+    publish->channel = tf_keep(&at, channel);
     publish->topic = tf_keep(&at, topic);
     publish->send.meta = tf_keep(&at, meta);
     publish->send.body = tf_keep(&at, body);
     tf_list_append(&queue->publishes, &publish->in_queue);
     queue->bytes += charge_of(publish);
-    *queue->memory += size;
+    queue->shared->memory += size;
     wake(queue);
     return publish;
 }
@@ -71,11 +76,14 @@ void tf_mqtt_publish_free(tf_mqtt_publish *publish)
     tf_mqtt_publish_queue *queue = publish->queue;
     tf_mqtt_broker *broker = queue->tasks->broker;
     broker->publishes--;
+    broker->storing -= publish->send.is_qos0 && !publish->is_will;
     broker->misrouted -= publish->routed != broker->reloads;
     queue->bytes -= charge_of(publish);
-    *queue->memory -= publish->size;
+    queue->shared->memory -= publish->size;
     queue->idle_at = broker->now + IDLE;
     tf_list_remove(&publish->in_queue);
+    tf_list_remove(&publish->in_waiting);
+    tf_mqtt_early_end_turn(publish, 0);
     tf_mqtt_waiter_cancel(&publish->waiter);
     tf_mqtt_author_release(publish->author);
     tf_free(broker->mem, publish, publish->size);
@@ -90,7 +98,7 @@ tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, 
 tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue)
 {
     tf_mqtt_publish *oldest = tf_mqtt_publish_queue_next(queue, NULL);
-    return oldest != NULL && oldest->lane == NULL ? oldest : NULL;
+    return oldest != NULL && oldest->lane == NULL && !tf_list_has(&oldest->in_waiting) ? oldest : NULL;
 }
 
 /* -- receipts ------------------------------------------------------------------------------------------------------ */
@@ -155,7 +163,8 @@ static tf_err admit(tf_mqtt_lane *lane, tf_mqtt_send *send)
         queue->lacks_receipts = !put_receipts(lane) || queue->lacks_receipts;
         return TF_ERR_AGAIN;
     }
-    return publish->is_will && publish != tf_mqtt_publish_queue_next(queue, NULL) ? TF_ERR_AGAIN : TF_OK;
+    bool follows_others = publish->is_will && publish != tf_mqtt_publish_queue_next(queue, NULL);
+    return follows_others || tf_mqtt_early_holds(publish) ? TF_ERR_AGAIN : TF_OK;
 }
 
 static void on_finished(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refusal)
@@ -164,6 +173,10 @@ static void on_finished(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refus
     tf_mqtt_counters *counters = &publish->author->broker->counters;
     publish->lane = NULL;
     wake(lane->owner);
+    if (send->is_dry && refusal == TF_REFUSAL_NONE) {
+        return;
+    }
+    bool was_delivered = tf_mqtt_early_finish(publish, lane, refusal == TF_REFUSAL_NONE);
     if (refusal != TF_REFUSAL_NONE) {
         publish->reason = refusal == TF_REFUSAL_FORBIDDEN ? TF_MQTT_NOT_AUTHORIZED : TF_MQTT_IMPLEMENTATION_ERROR;
         tf_mqtt_report_refusal(publish->author, publish->topic, tf_refusal_text(refusal));
@@ -171,13 +184,13 @@ static void on_finished(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refus
         counters->wills_sent++;
     } else {
         counters->received++;
-        if (publish->packet_id == 0) {
-            tf_mqtt_publish_free(publish);
-        }
+    }
+    if (!publish->is_will && publish->packet_id == 0 && (was_delivered || refusal == TF_REFUSAL_NONE)) {
+        tf_mqtt_publish_free(publish);
     }
 }
 
-static void on_delayed(tf_mqtt_lane *lane)
+static void report_delay(tf_mqtt_lane *lane)
 {
     tf_mqtt_broker *broker = lane->author->broker;
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(lane->author);
@@ -190,7 +203,7 @@ static void on_delayed(tf_mqtt_lane *lane)
 
 static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *author, tf_slice channel)
 {
-    static const tf_mqtt_lane_handlers handlers = {on_wake, admit, on_finished, on_delayed};
+    static const tf_mqtt_lane_handlers handlers = {on_wake, admit, on_finished};
     for (tf_list_node *at = queue->lanes.head.next; at != &queue->lanes.head; at = at->next) {
         if (tf_slice_eq(tf_mqtt_lane_name(lane_at(at)), channel)) {
             return lane_at(at);
@@ -200,7 +213,7 @@ static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *auth
     if (lane != NULL) {
         tf_list_append(&queue->lanes, &lane->in_owner);
         queue->bytes += ++queue->lane_count > LANES_KEPT ? LANE_BYTES : 0;
-        *queue->memory += LANE_BYTES;
+        queue->shared->memory += LANE_BYTES;
     }
     return lane;
 }
@@ -208,7 +221,7 @@ static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *auth
 static void free_lane(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
 {
     queue->bytes -= queue->lane_count-- > LANES_KEPT ? LANE_BYTES : 0;
-    *queue->memory -= LANE_BYTES;
+    queue->shared->memory -= LANE_BYTES;
     tf_mqtt_lane_free(lane);
 }
 
@@ -217,15 +230,24 @@ static tf_time run_lane(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
 {
     size_t in_flight = lane->sends.in_flight;
     tf_time deadline = tf_mqtt_lane_run(lane);
-    bool is_idle = tf_list_is_empty(&queue->publishes) &&
-                   (queue->tasks->broker->now >= queue->idle_at || *queue->memory > CROWDED);
-    if (tf_mqtt_lane_is_empty(lane) && (is_idle || queue->lane_count > LANES_KEPT)) {
-        free_lane(queue, lane);
-        return TF_NEVER;
-    }
     if (lane->sends.in_flight > in_flight) {
         tf_list_remove(&lane->in_owner);
         tf_list_append(&queue->lanes, &lane->in_owner);
+    }
+    return deadline;
+}
+
+static tf_time tidy_lane(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
+{
+    tf_time deadline = tf_mqtt_early_give_up(queue, lane);
+    if (lane->has_new_delay && lane->delay != TF_REFUSAL_NONE) {
+        report_delay(lane);
+    }
+    lane->has_new_delay = false;
+    bool is_idle = tf_list_is_empty(&queue->publishes) &&
+                   (queue->tasks->broker->now >= queue->idle_at || queue->shared->memory > CROWDED);
+    if (tf_mqtt_lane_is_empty(lane) && (is_idle || queue->lane_count > LANES_KEPT)) {
+        free_lane(queue, lane);
     }
     return deadline;
 }
@@ -240,12 +262,18 @@ static void set_stall(tf_mqtt_publish_queue *queue, tf_refusal stall)
     queue->stall = stall;
 }
 
+static tf_time slow_at(const tf_list *publishes, tf_time patience)
+{
+    tf_list_node *oldest = tf_list_first(publishes);
+    return oldest == NULL ? TF_NEVER : TF_CONTAINER(oldest, tf_mqtt_publish, in_queue)->arrived + patience;
+}
+
 /* Returns the time at which to look again. */
 static tf_time update_stall(tf_mqtt_publish_queue *queue)
 {
     const tf_mqtt_broker *broker = queue->tasks->broker;
-    const tf_mqtt_publish *oldest = tf_mqtt_publish_queue_next(queue, NULL);
-    bool is_slow = oldest != NULL && broker->now >= oldest->arrived + SLOW;
+    tf_time due = tf_time_min(slow_at(&queue->publishes, SLOW), slow_at(&queue->delivered, TF_HUB_DEFER_MAX + SLOW));
+    bool is_slow = broker->now >= due;
     tf_refusal stall = TF_REFUSAL_NONE;
     if (is_slow) {
         stall = tf_mqtt_records_are_full(broker->records) ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
@@ -254,10 +282,10 @@ static tf_time update_stall(tf_mqtt_publish_queue *queue)
         stall = lane_at(at)->delay != TF_REFUSAL_NONE ? lane_at(at)->delay : stall;
     }
     set_stall(queue, stall);
-    if (oldest == NULL) {
+    if (due == TF_NEVER) {
         return queue->lane_count > 0 ? queue->idle_at : TF_NEVER;
     }
-    return is_slow ? TF_NEVER : oldest->arrived + SLOW;
+    return is_slow ? TF_NEVER : due;
 }
 
 tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue)
@@ -270,6 +298,15 @@ tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue)
         next = next->next;
         deadline = tf_time_min(deadline, run_lane(queue, lane));
     }
+    deadline = tf_time_min(deadline, tf_mqtt_early_deliver(queue));
+    for (next = queue->lanes.head.next; next != &queue->lanes.head;) {
+        tf_mqtt_lane *lane = lane_at(next);
+        next = next->next;
+        deadline = tf_time_min(deadline, tidy_lane(queue, lane));
+    }
+    if (tf_mqtt_publish_queue_finished(queue) != NULL) { /* it was behind one that is delivered now */
+        wake(queue);
+    }
     if (queue->lacks_receipts) {
         deadline = tf_time_min(deadline, queue->tasks->broker->now + RECEIPT_RETRY);
     }
@@ -279,15 +316,40 @@ tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue)
 tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const tf_mqtt_publication *publication,
                                            const tf_mqtt_placement *placement)
 {
-    tf_mqtt_lane *lane = lane_for(queue, publication->author, tf_mqtt_target_channel(&placement->target));
-    tf_slice meta = tf_slice_of(placement->meta, placement->meta_len);
-    tf_mqtt_publish *publish = lane == NULL ? NULL : append(queue, publication->topic, meta, publication->body);
-    if (publish != NULL) {
-        publish->lane = lane;
-        publish->author = tf_mqtt_author_hold(publication->author);
-        const tf_mqtt_broker *broker = queue->tasks->broker;
-        publish->send.expires_ms =
-            (uint64_t)tf_mqtt_expires_ms(publication->properties, broker->wall_ms - tf_hub_stepped(broker->hub));
+    tf_mqtt_broker *broker = queue->tasks->broker;
+    const tf_mqtt_target *target = &placement->target;
+    const tf_mqtt_feed *feed = publication->qos == 0 ? tf_mqtt_early_feed(broker, publication, target) : NULL;
+    bool is_dry = feed != NULL && !tf_mqtt_is_stored(publication, target);
+    bool needs_lane = !is_dry || (tf_mqtt_early_is_paced(broker) && !publication->is_will);
+    tf_mqtt_lane *lane = needs_lane ? lane_for(queue, publication->author, tf_mqtt_target_channel(target)) : NULL;
+    if (needs_lane && lane == NULL) {
+        return NULL;
+    }
+    tf_mqtt_publish *publish =
+        append(queue, feed == NULL ? tf_slice_of(NULL, 0) : tf_mqtt_feed_name(feed), publication->topic,
+               tf_slice_of(placement->meta, placement->meta_len), publication->body);
+    if (publish == NULL) {
+        return NULL;
+    }
+    if (!tf_mqtt_early_take_turn(publish)) {
+        tf_mqtt_publish_free(publish);
+        return NULL;
+    }
+    publish->lane = lane;
+    publish->author = tf_mqtt_author_hold(publication->author);
+    publish->is_will = publication->is_will;
+    publish->send.expires_ms =
+        (uint64_t)tf_mqtt_expires_ms(publication->properties, broker->wall_ms - tf_hub_stepped(broker->hub));
+    publish->send.is_qos0 = publication->qos == 0 && !is_dry;
+    publish->send.is_dry = is_dry;
+    publish->stores_qos0 = target->stores_qos0;
+    publish->send.may_defer = feed != NULL && !publish->is_will;
+    broker->storing += publish->send.is_qos0 && !publish->is_will;
+    if (feed != NULL) {
+        publish->follows = tf_mqtt_feed_end(feed);
+        tf_list_append(&queue->waiting, &publish->in_waiting);
+    }
+    if (lane != NULL) {
         tf_mqtt_lane_add(lane, &publish->send);
     }
     return publish;
@@ -296,17 +358,19 @@ tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const t
 tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, uint8_t reason)
 {
     const tf_slice none = {NULL, 0};
-    tf_mqtt_publish *publish = append(queue, none, none, none);
+    tf_mqtt_publish *publish = append(queue, none, none, none, none);
     if (publish != NULL) {
         publish->reason = reason;
     }
     return publish;
 }
 
-void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tasks, tf_mqtt_task *task, size_t *memory)
+void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tasks, tf_mqtt_task *task,
+                                tf_mqtt_publish_queues *shared)
 {
-    *queue = (tf_mqtt_publish_queue){.tasks = tasks, .task = task};
-    queue->memory = memory;
+    *queue = (tf_mqtt_publish_queue){.tasks = tasks, .task = task, .shared = shared};
+    tf_list_init(&queue->waiting);
+    tf_list_init(&queue->delivered);
     tf_list_init(&queue->publishes);
     tf_list_init(&queue->lanes);
 }
@@ -318,6 +382,9 @@ void tf_mqtt_publish_queue_clear(tf_mqtt_publish_queue *queue)
     }
     for (tf_mqtt_publish *publish; (publish = tf_mqtt_publish_queue_next(queue, NULL)) != NULL;) {
         tf_mqtt_publish_free(publish);
+    }
+    for (tf_list_node *node; (node = tf_list_first(&queue->delivered)) != NULL;) {
+        tf_mqtt_publish_free(TF_CONTAINER(node, tf_mqtt_publish, in_queue));
     }
     set_stall(queue, TF_REFUSAL_NONE);
 }

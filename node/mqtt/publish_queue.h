@@ -1,31 +1,43 @@
 /* The publishes of one publisher from arrival to answer. Each channel has a lane of its own, so a backlog in one does not
- * hold up another, but publishes leave the queue in order of arrival. Pure. */
+ * hold up another, but publishes leave the queue in order of arrival. QoS 0 leaves that order when it is
+ * delivered, which is usually before it is stored. Pure. */
 #ifndef TF_NODE_MQTT_PUBLISH_QUEUE_H
 #define TF_NODE_MQTT_PUBLISH_QUEUE_H
 
 #include "node/mqtt/lane.h"
 #include "node/mqtt/publication.h"
 #include "node/mqtt/tasks.h"
+#include "node/mqtt/topic_order.h"
+
+#define TF_MQTT_QUEUE_BYTES ((size_t)1 << 20) /* of one publisher */
 
 typedef struct tf_mqtt_publish_queue tf_mqtt_publish_queue;
 
 typedef struct tf_mqtt_publish {
     tf_mqtt_send send; /* the owner sets its id */
     tf_list_node in_queue;
+    tf_list_node in_waiting;
+    tf_mqtt_turn turn;
     tf_mqtt_publish_queue *queue;
-    tf_mqtt_lane *lane; /* NULL: it is finished */
+    tf_mqtt_lane *lane; /* NULL: it is finished, unless it is waiting */
     tf_mqtt_author *author;
     tf_mqtt_waiter waiter; /* for its receipt */
     tf_slice topic;
+    tf_slice channel;    /* only if it is delivered early */
+    uint64_t follows;    /* its feed must first read the messages before this seq */
+    uint64_t bridged_in; /* 1 more than the broker's reloads when its topic was found to be bridged */
     tf_time arrived;
     uint64_t reloads; /* the broker's, when it was last authorized */
     uint64_t routed;  /* and when it arrived */
     size_t size;
     uint8_t reason; /* of a finished one */
     bool has_receipt;
+    bool stores_qos0;  /* the setting of its topic */
+    bool follows_dry;  /* an earlier publish of its topic may be one that is not stored */
+    bool is_delivered; /* early */
+    bool is_will;      /* it waits for all earlier publishes, in any channel */
     /* The owner sets the rest. */
     bool needs_receipt;
-    bool is_will; /* it waits for all earlier publishes, in any channel */
     uint16_t packet_id;
     tf_mqtt_type answer;
     uint64_t digest;
@@ -33,12 +45,20 @@ typedef struct tf_mqtt_publish {
     uint8_t bytes[];
 } tf_mqtt_publish;
 
+/* What all queues have in common. */
+typedef struct tf_mqtt_publish_queues {
+    size_t memory;
+    tf_map order; /* see topic_order.h */
+} tf_mqtt_publish_queues;
+
 /* A plain struct to embed. The owner may read it. */
 struct tf_mqtt_publish_queue {
     tf_mqtt_tasks *tasks;
     tf_mqtt_task *task; /* the owner's, which calls tf_mqtt_publish_queue_run */
-    size_t *memory;     /* of all queues */
+    tf_mqtt_publish_queues *shared;
     tf_list publishes;
+    tf_list waiting;   /* those of them that are to be delivered early */
+    tf_list delivered; /* they have left `publishes`, and wait for the store */
     tf_list lanes;
     size_t lane_count;
     size_t bytes; /* about the size of the packets */
@@ -47,7 +67,8 @@ struct tf_mqtt_publish_queue {
     bool lacks_receipts;
 };
 
-void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tasks, tf_mqtt_task *task, size_t *memory);
+void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tasks, tf_mqtt_task *task,
+                                tf_mqtt_publish_queues *shared);
 void tf_mqtt_publish_queue_clear(tf_mqtt_publish_queue *queue);
 /* Copies the publication, which is submitted in the next run. NULL: out of memory. */
 tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const tf_mqtt_publication *publication,
@@ -61,7 +82,7 @@ tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue);
 tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue);
 /* Iterates in order of arrival; start with NULL. */
 tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after);
-/* Frees a finished publish. */
+/* Frees a publish that is in no lane. */
 void tf_mqtt_publish_free(tf_mqtt_publish *publish);
 
 /* Counts and logs a final refusal. */

@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "node/base/keep.h"
+#include "node/hub/hub_defer.h"
 #include "node/mqtt/publish_queue.h"
 #include "node/mqtt/search.h"
 #include "node/mqtt/session.h"
@@ -12,7 +13,8 @@
 #define MEMORY_HARD_MAX                                                                                                \
     ((size_t)256 << 20) /* beyond it, a publish that does not fit QUEUE_BYTES_MIN ends its connection */
 #define RECEIPT_NAMES_MAX                                                                                              \
-    ((size_t)4 << 20) /* of one publisher; each receipt repeats the user and the client identifier */
+    ((size_t)4 << 20)          /* of one publisher; each receipt repeats the user and the client identifier */
+#define SPARE_PUBLISHERS 1024u /* of clients that have left, also with few sessions */
 #define POLL (20 * TF_MS)
 #define RETRY TF_SECOND /* after running out of memory */
 
@@ -32,7 +34,7 @@ struct tf_mqtt_publishers {
     tf_map by_key;
     tf_list all;
     size_t count;
-    size_t memory; /* of all queues */
+    tf_mqtt_publish_queues queues;
     uint64_t connections;
     tf_mqtt_search *search;
     bool is_loaded;
@@ -163,12 +165,13 @@ static tf_err send_will(tf_mqtt_publisher *publisher, tf_mqtt_will *will)
         tf_mqtt_will_cancel(will);
         return TF_OK;
     }
+    will->publication.is_will = true;
     tf_mqtt_publish *publish = tf_mqtt_publish_queue_add(&publisher->queue, &will->publication, placement);
     if (publish == NULL) {
         return TF_ERR_NOMEM;
     }
     publish->send.id = will->id;
-    publish->is_will = publish->needs_receipt = true;
+    publish->needs_receipt = true;
     tf_mqtt_will_free(will);
     return TF_OK;
 }
@@ -242,6 +245,12 @@ static void run(tf_mqtt_task *task)
     tf_time deadline = send_will_if_due(publisher);
     deadline = tf_time_min(deadline, tf_mqtt_publish_queue_run(&publisher->queue));
     tf_mqtt_task_wake_at(publisher->set->tasks, task, deadline);
+    /* Deferred QoS 0 must not use up the room of its publisher, or the number of publishers. */
+    if (!tf_list_is_empty(&publisher->queue.delivered) &&
+        (!tf_mqtt_publisher_has_room(publisher, TF_MQTT_QUEUE_BYTES / 2) ||
+         publisher->set->count > publisher->set->broker->limits.sessions + SPARE_PUBLISHERS / 2)) {
+        tf_hub_hurry(publisher->set->broker->hub);
+    }
     bool is_idle = publisher->queue.bytes == 0 && publisher->exchanges.count == 0;
     if (is_idle && publisher->queue.lane_count == 0) {
         tf_map_clear(&publisher->exchanges);
@@ -286,7 +295,7 @@ static tf_mqtt_publisher *find_or_add(tf_mqtt_publishers *set, tf_slice user, tf
     publisher->set = set;
     publisher->task.run = run;
     publisher->last_id.instance = tf_rand_u64(broker->rand);
-    tf_mqtt_publish_queue_init(&publisher->queue, set->tasks, &publisher->task, &set->memory);
+    tf_mqtt_publish_queue_init(&publisher->queue, set->tasks, &publisher->task, &set->queues);
     tf_map_init(&publisher->exchanges, broker->mem, broker->hash_key);
     tf_list_append(&set->all, &publisher->in_all);
     set->count++;
@@ -297,7 +306,7 @@ static tf_mqtt_publisher *find_or_add(tf_mqtt_publishers *set, tf_slice user, tf
 tf_mqtt_publisher *tf_mqtt_publisher_attach(tf_mqtt_publishers *publishers, const tf_mqtt_identity *identity,
                                             const tf_mqtt_replies *replies, void *owner)
 {
-    bool is_full = publishers->count >= 2 * (size_t)publishers->broker->limits.sessions + 1024;
+    bool is_full = publishers->count >= 2 * (size_t)publishers->broker->limits.sessions + SPARE_PUBLISHERS;
     tf_mqtt_publisher *publisher = is_full ? find(publishers, identity->user, identity->client_id)
                                            : find_or_add(publishers, identity->user, identity->client_id);
     if (publisher == NULL) {
@@ -388,7 +397,8 @@ static tf_mqtt_fault check_memory(const tf_mqtt_publisher *publisher, const tf_m
 {
     const tf_mqtt_publishers *set = publisher->set;
     size_t bytes = publication->body.len + set->placement.meta_len;
-    if (set->memory >= MEMORY_HARD_MAX && (bytes > QUEUE_BYTES_MIN || publisher->queue.bytes >= QUEUE_BYTES_MIN)) {
+    if (set->queues.memory >= MEMORY_HARD_MAX &&
+        (bytes > QUEUE_BYTES_MIN || publisher->queue.bytes >= QUEUE_BYTES_MIN)) {
         return (tf_mqtt_fault){TF_MQTT_SERVER_BUSY, "256 MiB of publishes wait for the store or a rate limit"};
     }
     if (needs_receipt &&
@@ -471,12 +481,17 @@ bool tf_mqtt_publisher_knows(const tf_mqtt_publisher *publisher, uint16_t packet
 bool tf_mqtt_publisher_has_room(const tf_mqtt_publisher *publisher, size_t held)
 {
     return publisher->queue.bytes + held <
-           (publisher->set->memory < MEMORY_MAX ? TF_MQTT_QUEUE_BYTES : QUEUE_BYTES_MIN);
+           (publisher->set->queues.memory < MEMORY_MAX ? TF_MQTT_QUEUE_BYTES : QUEUE_BYTES_MIN);
 }
 
 size_t tf_mqtt_publisher_queued(const tf_mqtt_publisher *publisher)
 {
     return publisher->queue.bytes;
+}
+
+bool tf_mqtt_publisher_is_done(const tf_mqtt_publisher *publisher)
+{
+    return tf_list_is_empty(&publisher->queue.publishes);
 }
 
 tf_refusal tf_mqtt_publisher_stall(const tf_mqtt_publisher *publisher)
@@ -589,6 +604,7 @@ tf_mqtt_publishers *tf_mqtt_publishers_new(tf_mqtt_tasks *tasks)
         set->broker = tasks->broker;
         set->tasks = tasks;
         tf_map_init(&set->by_key, set->broker->mem, set->broker->hash_key);
+        tf_map_init(&set->queues.order, set->broker->mem, set->broker->hash_key);
         tf_list_init(&set->all);
     }
     return set;
@@ -604,5 +620,6 @@ void tf_mqtt_publishers_free(tf_mqtt_publishers *publishers)
     }
     tf_mqtt_search_free(publishers->search);
     tf_map_clear(&publishers->by_key);
+    tf_map_clear(&publishers->queues.order);
     tf_free(publishers->broker->mem, publishers, sizeof(*publishers));
 }

@@ -7,8 +7,6 @@
 #include "node/mqtt/tasks.h"
 #include "node/mqtt/will.h"
 
-#define TF_MQTT_QUEUE_BYTES ((size_t)1 << 20) /* of one publisher */
-
 typedef struct tf_mqtt_publishers tf_mqtt_publishers;
 typedef struct tf_mqtt_publisher tf_mqtt_publisher;
 
@@ -54,8 +52,10 @@ TF_MUST_CHECK tf_err tf_mqtt_publisher_release(tf_mqtt_publisher *publisher, uin
 bool tf_mqtt_publisher_knows(const tf_mqtt_publisher *publisher, uint16_t packet_id);
 /* Whether it may take more, while `held` bytes wait in front of it. */
 bool tf_mqtt_publisher_has_room(const tf_mqtt_publisher *publisher, size_t held);
-/* 0: every publish is answered. */
+/* About the size of the publishes that it holds. */
 size_t tf_mqtt_publisher_queued(const tf_mqtt_publisher *publisher);
+/* Every publish is answered, or at QoS 0 delivered. */
+bool tf_mqtt_publisher_is_done(const tf_mqtt_publisher *publisher);
 /* TF_REFUSAL_NONE, or why its publishes are held up. */
 tf_refusal tf_mqtt_publisher_stall(const tf_mqtt_publisher *publisher);
 

@@ -206,12 +206,12 @@ static bool is_of_removed_peer(const tf_mqtt_retained *r, const tf_mqtt_retained
     return tf_mqtt_routes_is_removed(r->broker->routes, tf_slice_of(m->topic.data, m->prefix_len));
 }
 
-tf_err tf_mqtt_retained_take(source *s, const tf_mqtt_retained_message *message)
+static tf_err take(source *s, const tf_mqtt_retained_message *message, bool is_early)
 {
     tf_mqtt_retained *r = s->retained;
     tf_mqtt_kept *kept = tf_mqtt_kept_hold(r->set, message->topic);
     tf_err err = kept == NULL ? TF_ERR_NOMEM : TF_OK;
-    if (err == TF_OK && !is_outdated(s, kept, message, s->epoch)) {
+    if (err == TF_OK && (is_early || !is_outdated(s, kept, message, s->epoch))) {
         bool keeps = message->body.len > 0 && !tf_mqtt_retained_has_expired(message, r->broker);
         keeps = keeps && !is_of_removed_peer(r, message) && tf_mqtt_kept_admit(r->set, kept, message);
         bool changes = keeps || kept->message != NULL || expects_older(s);
@@ -221,6 +221,31 @@ tf_err tf_mqtt_retained_take(source *s, const tf_mqtt_retained_message *message)
         }
     }
     tf_mqtt_kept_release(r->set, kept);
+    return err;
+}
+
+tf_err tf_mqtt_retained_take(source *s, const tf_mqtt_retained_message *message)
+{
+    return take(s, message, false);
+}
+
+tf_err tf_mqtt_retained_take_early(source *s, const tf_mqtt_retained_message *message)
+{
+    return take(s, message, true);
+}
+
+/* It keeps its serial, because walks that began after its delivery must still find it. */
+tf_err tf_mqtt_retained_confirm(source *s, const tf_mqtt_retained_message *message)
+{
+    tf_mqtt_kept *kept = tf_mqtt_kept_hold(s->retained->set, message->topic);
+    tf_err err = kept == NULL ? TF_ERR_NOMEM : TF_OK;
+    if (err == TF_OK && kept->source == s) {
+        const uint64_t serial = kept->serial;
+        err = apply(s, kept, *message, s->epoch, kept->message != NULL && message->body.len > 0);
+        kept->serial = serial;
+        note_change(s->retained, kept);
+    }
+    tf_mqtt_kept_release(s->retained->set, kept);
     return err;
 }
 

@@ -56,6 +56,11 @@ void tf_mqtt_retained_detach(tf_mqtt_retained_source *source, bool is_deleted);
 /* A valid message with the retain flag; an empty body clears its topic. `channel` is ignored. Call it before
  * tf_mqtt_retained_pass. Over a limit it is counted and logged. TF_ERR_NOMEM: offer it again. */
 TF_MUST_CHECK tf_err tf_mqtt_retained_take(tf_mqtt_retained_source *source, const tf_mqtt_retained_message *message);
+/* The same for a message that is not stored yet. It is newer than all others, and `seq` is the last one read. */
+TF_MUST_CHECK tf_err tf_mqtt_retained_take_early(tf_mqtt_retained_source *source,
+                                                 const tf_mqtt_retained_message *message);
+/* In place of tf_mqtt_retained_take, for the stored copy of such a message while its topic has had no other. */
+TF_MUST_CHECK tf_err tf_mqtt_retained_confirm(tf_mqtt_retained_source *source, const tf_mqtt_retained_message *message);
 /* After every message of the channel, whatever it was. `bytes` is its body and metadata. */
 void tf_mqtt_retained_pass(tf_mqtt_retained_source *source, uint64_t seq, size_t bytes);
 /* The feed continues at `next`: after a gap, and when its subscription starts. */

@@ -18,6 +18,7 @@ typedef struct channel_name {
 
 typedef struct section {
     tf_config_topic_kind kind;
+    bool stores_qos0;
     size_t name_at;
     size_t filter_len;
     uint8_t filter[TF_CONFIG_FILTER_MAX];
@@ -70,7 +71,8 @@ static void add_channel(tf_mqtt_routes *routes, section *s, const char *text)
 static void add_section(tf_mqtt_routes *routes, section *s, const tf_config_topic *topic)
 {
     tf_slice filter = tf_text_in(topic->filter, TF_CONFIG_FILTER_MAX);
-    *s = (section){.kind = topic->kind, .name_at = topic->name_at, .filter_len = filter.len};
+    *s = (section){
+        .kind = topic->kind, .stores_qos0 = topic->store_qos0, .name_at = topic->name_at, .filter_len = filter.len};
     memcpy(s->filter, filter.data, filter.len);
     for (size_t i = 0; i < topic->channels.count; i++) {
         add_channel(routes, s, topic->channels.items[i]);
@@ -102,7 +104,7 @@ tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem, const tf_conf
         return TF_ERR_NOMEM;
     }
     section *last = &routes->sections[count];
-    *last = (section){.kind = TF_TOPIC_PLAIN};
+    *last = (section){.kind = TF_TOPIC_PLAIN, .stores_qos0 = true};
     add_channel(routes, last, TF_MQTT_DEFAULT_CHANNEL);
     for (size_t i = 0; i < count; i++) {
         add_section(routes, &routes->sections[i], &topics[i]);
@@ -183,6 +185,7 @@ const char *tf_mqtt_routes_publish(const tf_mqtt_routes *routes, tf_slice topic,
     const section *s = section_for(routes, topic);
     const char *problem = NULL;
     out->topic = topic;
+    out->stores_qos0 = s->stores_qos0;
     out->channel_len = 0;
     if (s->kind == TF_TOPIC_SENDER) {
         problem = "only peers publish the topics of a section with {sender}";
@@ -193,6 +196,11 @@ const char *tf_mqtt_routes_publish(const tf_mqtt_routes *routes, tf_slice topic,
         memcpy(out->channel, s->target.bytes, s->target.len);
     }
     return is_system(out->topic) ? "only the relay publishes $SYS topics" : problem;
+}
+
+bool tf_mqtt_routes_is_bridged(const tf_mqtt_routes *routes, tf_slice channel, tf_slice topic)
+{
+    return routes->peers.is_bridged != NULL && routes->peers.is_bridged(routes->peers.ctx, channel, topic);
 }
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */

@@ -45,6 +45,8 @@ typedef struct tf_mqtt_peers {
     bool (*former_name_of)(const void *ctx, const tf_node_id *key, char out[TF_PEER_NAME_MAX + 1]);
     /* Optional. The enrolled peer of this name was removed, and has no successor. */
     bool (*is_removed)(const void *ctx, tf_slice name);
+    /* Optional. A bridge of this relay or of a peer carries this topic of the channel elsewhere. */
+    bool (*is_bridged)(const void *ctx, tf_slice channel, tf_slice topic);
 } tf_mqtt_peers;
 
 /* Copies the sections. With `peers` NULL, no peer is known. A relay uses tf_mqtt_routes_of (peers.h), and makes new
@@ -68,6 +70,7 @@ bool tf_mqtt_routes_are_ready(const tf_mqtt_routes *routes);
 /* Where a publish is stored. */
 typedef struct tf_mqtt_target {
     tf_slice topic; /* for the metadata: the published topic, or its end */
+    bool stores_qos0;
     size_t channel_len;
     uint8_t channel[TF_CHANNEL_NAME_MAX];
 } tf_mqtt_target;
@@ -79,6 +82,8 @@ static inline tf_slice tf_mqtt_target_channel(const tf_mqtt_target *target)
 
 /* Takes a valid topic. Returns NULL, or a static text that says why nobody may publish there (reason code 0x87). */
 const char *tf_mqtt_routes_publish(const tf_mqtt_routes *routes, tf_slice topic, tf_mqtt_target *out);
+
+bool tf_mqtt_routes_is_bridged(const tf_mqtt_routes *routes, tf_slice channel, tf_slice topic);
 
 /* The channels that are read, each once. Index 0 is the default channel. Indexes differ between routes. */
 size_t tf_mqtt_routes_channel_count(const tf_mqtt_routes *routes);

@@ -14,6 +14,7 @@ static void publish_all(const tf_mqtt_sys_broker *sys, tf_mqtt_broker *broker)
 {
     const tf_mqtt_counters *c = &broker->counters;
     const uint64_t offline = c->sessions > c->clients ? c->sessions - c->clients : 0;
+    const uint64_t received = c->received + c->not_stored + c->live_only;
     const struct {
         const char *topic;
         uint64_t value;
@@ -26,9 +27,9 @@ static void publish_all(const tf_mqtt_sys_broker *sys, tf_mqtt_broker *broker)
                 {PREFIX "clients/total", c->sessions, ""},
                 {PREFIX "subscriptions/count", c->subscriptions, ""},
                 {PREFIX "retained messages/count", c->retained, ""},
-                {PREFIX "messages/received", c->received, ""},
+                {PREFIX "messages/received", received, ""},
                 {PREFIX "messages/sent", c->delivered, ""},
-                {PREFIX "publish/messages/received", c->received, ""},
+                {PREFIX "publish/messages/received", received, ""},
                 {PREFIX "publish/messages/sent", c->delivered, ""},
                 {PREFIX "publish/messages/dropped", c->discarded + c->missed, ""}};
     char body[sizeof("18446744073709551615 seconds")];

@@ -101,8 +101,12 @@ static bool check(tf_mqtt_tap *tap, tf_err err)
 static bool make_port(tf_mqtt_tap *tap, const tf_mqtt_tap_kind *kind, tf_mqtt_broker *broker)
 {
     *tap = (tf_mqtt_tap){.kind = kind, .hub = broker->hub};
-    tf_port_config config = {
-        .id = broker->node_id, .all_rights = true, .max_message = TF_MESSAGE_MAX, .error = &tap->error, .owner = tap};
+    tf_port_config config = {.id = broker->node_id,
+                             .all_rights = true,
+                             .is_patient = true,
+                             .max_message = TF_MESSAGE_MAX,
+                             .error = &tap->error,
+                             .owner = tap};
     return check(tap, tf_port_new(&tap->port, broker->hub, broker->now, &binding, &config));
 }
 

@@ -1,0 +1,257 @@
+#include "node/mqtt/publish_early.h"
+
+#include "node/hub/hub_defer.h"
+#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_time.h"
+#include "node/mqtt/feed.h"
+
+#define FEED_POLL TF_MS        /* a feed catches up within a few turns */
+#define RECORDS_POLL TF_SECOND /* as often as a lane retries */
+
+static tf_mqtt_broker *broker_of(const tf_mqtt_publish *publish)
+{
+    return publish->queue->tasks->broker;
+}
+
+static void wake(const tf_mqtt_publish_queue *queue)
+{
+    tf_mqtt_task_wake(queue->tasks, queue->task);
+}
+
+/* A closed channel refuses the message, and the home of a mirror may. */
+tf_mqtt_feed *tf_mqtt_early_feed(const tf_mqtt_broker *broker, const tf_mqtt_publication *publication,
+                                 const tf_mqtt_target *target)
+{
+    tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, tf_mqtt_target_channel(target));
+    const tf_channel *channel = feed == NULL ? NULL : feed->tap.channel;
+    return channel != NULL && (channel->closed || (channel->upstream != NULL && tf_mqtt_is_stored(publication, target)))
+               ? NULL
+               : feed;
+}
+
+bool tf_mqtt_early_is_paced(const tf_mqtt_broker *broker)
+{
+    const tf_hub_config *config = tf_hub_get_config(broker->hub);
+    return config->rate != 0 || config->rate_bytes != 0;
+}
+
+static const tf_mqtt_publish *earlier_of(const tf_mqtt_publish *publish)
+{
+    return publish->turn.earlier == NULL ? NULL : TF_CONTAINER(publish->turn.earlier, tf_mqtt_publish, turn);
+}
+
+bool tf_mqtt_early_take_turn(tf_mqtt_publish *publish)
+{
+    if (!tf_mqtt_turn_take(&publish->queue->shared->order, &publish->turn, publish->topic)) {
+        return false;
+    }
+    const tf_mqtt_publish *earlier = earlier_of(publish);
+    publish->follows_dry = earlier != NULL && (earlier->send.is_dry || earlier->follows_dry);
+    return true;
+}
+
+bool tf_mqtt_early_holds(const tf_mqtt_publish *publish)
+{
+    const tf_mqtt_publish *earlier = publish->follows_dry && !publish->send.is_dry ? earlier_of(publish) : NULL;
+    return earlier != NULL && (earlier->send.is_dry || (earlier->follows_dry && !earlier->send.queued.is_in_flight));
+}
+
+void tf_mqtt_early_end_turn(tf_mqtt_publish *publish, uint64_t end)
+{
+    tf_mqtt_turn *turn = tf_mqtt_turn_leave(&publish->queue->shared->order, &publish->turn);
+    if (turn == NULL) {
+        return;
+    }
+    tf_mqtt_publish *later = TF_CONTAINER(turn, tf_mqtt_publish, turn);
+    if (end > later->follows) {
+        later->follows = end;
+    }
+    if (later->follows_dry || (turn->earlier == NULL && tf_list_has(&later->in_waiting))) {
+        wake(later->queue);
+    }
+}
+
+static void settle(const tf_mqtt_publish *publish, const tf_mqtt_lane *lane, tf_mqtt_outcome outcome)
+{
+    tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker_of(publish)->feeds, tf_mqtt_lane_name(lane));
+    if (feed != NULL) {
+        tf_mqtt_feed_settle(feed, &tf_mqtt_author_identity(publish->author)->id, publish->send.id, outcome);
+    }
+}
+
+bool tf_mqtt_early_finish(tf_mqtt_publish *publish, const tf_mqtt_lane *lane, bool is_stored)
+{
+    if (publish->is_delivered) {
+        settle(publish, lane, is_stored ? TF_MQTT_STORED : TF_MQTT_NOT_STORED);
+        return true;
+    }
+    tf_list_remove(&publish->in_waiting); /* the feed delivers it */
+    tf_mqtt_early_end_turn(publish, is_stored ? lane->channel->head + 1 : 0);
+    return false;
+}
+
+/* -- delivery ------------------------------------------------------------------------------------------------------ */
+
+static bool has_failed(const tf_mqtt_lane *lane)
+{
+    return lane->delay == TF_REFUSAL_STORE_FULL || lane->delay == TF_REFUSAL_UNAVAILABLE;
+}
+
+/* The lane waits for a receipt that the store does not take. */
+static bool is_stuck(const tf_mqtt_lane *lane)
+{
+    tf_queued *first = tf_send_queue_waiting(&lane->sends);
+    const tf_mqtt_publish *publish = first == NULL ? NULL : TF_CONTAINER(first, tf_mqtt_publish, send.queued);
+    return publish != NULL && (publish->needs_receipt || tf_mqtt_waiter_is_waiting(&publish->waiter)) &&
+           tf_mqtt_records_are_stalled(lane->author->broker->records);
+}
+
+static bool has_its_turn(const tf_mqtt_publish *publish)
+{
+    if (publish->turn.earlier != NULL) {
+        return false;
+    }
+    if (publish->is_will) {
+        return publish == tf_mqtt_publish_queue_next(publish->queue, NULL);
+    }
+    const tf_mqtt_lane *lane = publish->lane;
+    return lane == NULL || publish->send.queued.is_in_flight || !tf_mqtt_early_is_paced(broker_of(publish)) ||
+           has_failed(lane) || is_stuck(lane);
+}
+
+/* It has left its lane, or had none. A will stays for its owner. */
+static void end_unstored(tf_mqtt_publish *publish)
+{
+    publish->lane = NULL;
+    if (!publish->is_will) {
+        tf_mqtt_publish_free(publish);
+    }
+}
+
+static bool hand_to_feed(const tf_mqtt_publish *publish, tf_mqtt_feed *feed)
+{
+    const tf_mqtt_broker *broker = broker_of(publish);
+    const tf_mqtt_send *send = &publish->send;
+    if (feed == NULL || (publish->reloads != broker->reloads &&
+                         !tf_mqtt_author_may_publish(publish->author, tf_mqtt_feed_name(feed), publish->topic))) {
+        return false;
+    }
+    tf_activity activity = {.sender = tf_mqtt_author_identity(publish->author)->id,
+                            .body = send->body,
+                            .meta = send->meta,
+                            .expires_ms =
+                                (uint64_t)tf_expiry_shift((int64_t)send->expires_ms, tf_hub_stepped(broker->hub))};
+    return tf_mqtt_feed_deliver_early(feed, &activity, send->is_dry ? NULL : &send->id, publish->stores_qos0);
+}
+
+static void deliver_unstored(tf_mqtt_publish *publish, tf_mqtt_feed *feed)
+{
+    if (hand_to_feed(publish, feed)) {
+        broker_of(publish)->counters.live_only++;
+    } else {
+        tf_mqtt_report_refusal(publish->author, publish->topic, "a reload has changed its rights or its channel");
+    }
+    if (publish->lane != NULL) {
+        tf_mqtt_lane_withdraw(publish->lane, &publish->send);
+    }
+    tf_mqtt_early_end_turn(publish, 0);
+    end_unstored(publish);
+}
+
+/* If that fails, the message takes the way of all others, and keeps its turn until then. */
+static void deliver_stored(tf_mqtt_publish *publish, tf_mqtt_feed *feed)
+{
+    if (!hand_to_feed(publish, feed)) {
+        publish->send.may_defer = false;
+        tf_hub_hurry(broker_of(publish)->hub);
+        return;
+    }
+    publish->is_delivered = true;
+    tf_mqtt_early_end_turn(publish, 0);
+    if (!publish->is_will) {
+        tf_list_remove(&publish->in_queue);
+        tf_list_append(&publish->queue->delivered, &publish->in_queue);
+    }
+}
+
+tf_time tf_mqtt_early_deliver(tf_mqtt_publish_queue *queue)
+{
+    const tf_mqtt_broker *broker = queue->tasks->broker;
+    tf_time deadline = TF_NEVER;
+    for (tf_list_node *node = queue->waiting.head.next, *next = NULL; node != &queue->waiting.head; node = next) {
+        tf_mqtt_publish *publish = TF_CONTAINER(node, tf_mqtt_publish, in_waiting);
+        next = node->next;
+        if (!has_its_turn(publish)) {
+            continue;
+        }
+        tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, publish->channel);
+        if (feed != NULL && !tf_mqtt_feed_is_ready(feed, publish->follows)) {
+            deadline = broker->now + FEED_POLL;
+            continue;
+        }
+        tf_list_remove(node);
+        (publish->send.is_dry ? deliver_unstored : deliver_stored)(publish, feed);
+    }
+    return deadline;
+}
+
+/* -- a store that fails -------------------------------------------------------------------------------------------- */
+
+static bool is_bridged(tf_mqtt_publish *publish)
+{
+    const tf_mqtt_broker *broker = broker_of(publish);
+    if (publish->bridged_in != broker->reloads + 1 &&
+        tf_mqtt_routes_is_bridged(broker->routes, tf_mqtt_lane_name(publish->lane), publish->topic)) {
+        publish->bridged_in = broker->reloads + 1;
+    }
+    return publish->bridged_in == broker->reloads + 1;
+}
+
+static void drop(tf_mqtt_publish *publish, tf_refusal cause)
+{
+    tf_mqtt_broker *broker = broker_of(publish);
+    tf_mqtt_lane *lane = publish->lane;
+    broker->counters.not_stored++;
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_not_stored",
+                tf_mqtt_log_bytes("client", tf_mqtt_author_identity(publish->author)->client_id),
+                tf_mqtt_log_bytes("channel", tf_mqtt_lane_name(lane)),
+                tf_mqtt_log_bytes("code", tf_refusal_code(cause)));
+    settle(publish, lane, publish->send.is_doubtful ? TF_MQTT_MAYBE_STORED : TF_MQTT_NOT_STORED);
+    tf_mqtt_lane_withdraw(lane, &publish->send);
+    end_unstored(publish);
+}
+
+/* Between two attempts the messages wait, because the store may be back by the next one. */
+static tf_refusal failure_of(const tf_mqtt_publish_queue *queue, const tf_mqtt_lane *lane)
+{
+    const tf_mqtt_broker *broker = queue->tasks->broker;
+    const bool is_pressed = queue->bytes >= TF_MQTT_QUEUE_BYTES / 2;
+    if ((has_failed(lane) && (lane->must_retry || is_pressed || broker->is_draining)) ||
+        (lane->delay == TF_REFUSAL_RATE_LIMITED && broker->is_draining)) {
+        return lane->delay;
+    }
+    if (is_stuck(lane)) {
+        return tf_mqtt_records_are_full(broker->records) ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
+    }
+    return is_pressed && lane->port == NULL && tf_hub_is_cut_off(broker->hub) ? TF_REFUSAL_UNAVAILABLE
+                                                                              : TF_REFUSAL_NONE;
+}
+
+tf_time tf_mqtt_early_give_up(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
+{
+    const tf_mqtt_broker *broker = queue->tasks->broker;
+    const tf_refusal cause = failure_of(queue, lane);
+    lane->must_retry = false;
+    tf_queued *at = cause == TF_REFUSAL_NONE ? NULL : tf_send_queue_next(&lane->sends, NULL);
+    while (at != NULL) {
+        tf_mqtt_publish *publish = TF_CONTAINER(at, tf_mqtt_publish, send.queued);
+        at = tf_send_queue_next(&lane->sends, at);
+        if (!publish->send.queued.is_in_flight &&
+            (broker->is_draining ? publish->send.is_qos0 && !publish->is_will
+                                 : publish->is_delivered && !is_bridged(publish))) {
+            drop(publish, cause);
+        }
+    }
+    bool may_get_stuck = lane->qos0_count > 0 && tf_send_queue_waiting(&lane->sends) != NULL;
+    return may_get_stuck ? broker->now + RECORDS_POLL : TF_NEVER;
+}
