@@ -149,6 +149,11 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before bridge {{ $labels.bridge }} sent them"}
 
+      - alert: TwofoldBrokerRefusesMessages
+        expr: twofold_bridge_refused_messages > 0
+        labels: {severity: warning}
+        annotations: {summary: "Messages that the broker refuses wait in the channel mqtt-refused/{{ $labels.bridge }}"}
+
       - alert: TwofoldBrokerUnreachable
         expr: twofold_bridge_broker_up == 0
         for: 5m

@@ -157,6 +157,7 @@ tests:
     interval: 1m
     input_series:
       - {series: twofold_mqtt_stalled_clients, values: 0x9 3x30}
+      - {series: twofold_bridge_refused_messages, values: 0x9 1x30}
       - {series: twofold_bridge_broker_up, values: 1x9 0x30}
       - {series: twofold_mqtt_accepting, values: 1x9 0x30}
       - {series: twofold_mqtt_sessions, values: 89x9 100x30}
@@ -175,6 +176,7 @@ tests:
         eval_time: 35m
         exp_samples:
           - {labels: '{alertname="TwofoldMqttStalled"}', value: 1}
+          - {labels: '{alertname="TwofoldBrokerRefusesMessages"}', value: 1}
           - {labels: '{alertname="TwofoldBrokerUnreachable"}', value: 1}
           - {labels: '{alertname="TwofoldMqttNotAccepting"}', value: 1}
           - {labels: '{alertname="TwofoldMqttSessionsNearLimit"}', value: 1}

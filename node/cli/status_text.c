@@ -172,6 +172,11 @@ static void print_bridge(const json_t *bridge, bool color, FILE *out)
     print_text("\n    ", bridge, "reason", out);
     print_direction(bridge, "push", out);
     print_direction(bridge, "pull", out);
+    const json_t *broker = json_object_get(bridge, "broker");
+    if (number(broker, "refused_waiting") > 0) {
+        (void)fprintf(out, "\n    %.0f refused messages wait in the channel ", number(broker, "refused_waiting"));
+        print_text("mqtt-refused/", bridge, "name", out);
+    }
     (void)fputc('\n', out);
 }
 

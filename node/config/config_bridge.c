@@ -22,7 +22,8 @@ tf_err tf_config_add_bridge(tf_config *config, tf_slice name, char why[TF_WHY_MA
         return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
     }
     config->bridges = bridges;
-    bridges[config->bridge_count] = (tf_config_bridge){.broker = {.version = 4, .max_qos = 1}};
+    bridges[config->bridge_count] =
+        (tf_config_bridge){.broker = {.version = 4, .max_qos = 1, .keepalive = 60 * TF_SECOND, .retain = true}};
     memcpy(bridges[config->bridge_count++].name, name.data, name.len);
     return TF_OK;
 }

@@ -200,6 +200,17 @@ static void check_tls(config_parser *p, const tf_config_broker *broker, const co
     }
 }
 
+static void check_keys_of_push(config_parser *p, const tf_config_broker *broker, const config_lines *lines)
+{
+    static const char *const keys[] = {"rate", "retain", "refused"};
+    for (size_t i = 0; broker->push.count == 0 && i < sizeof(keys) / sizeof(keys[0]); i++) {
+        unsigned line = tf_config_line_of(CONFIG_BRIDGE, keys[i], lines);
+        if (line != 0) {
+            tf_config_warn(p, line, "%s has no effect here: it applies to a push", keys[i]);
+        }
+    }
+}
+
 static void check_stars(config_parser *p, const tf_config_broker_rules *rules)
 {
     char room[2 * TF_CONFIG_FILTER_MAX + 1];
@@ -225,8 +236,8 @@ static void check_push(config_parser *p, const tf_config_broker_rule *push)
 
 void tf_config_check_broker(config_parser *p, size_t at)
 {
-    const tf_config_bridge *bridge = &p->config->bridges[at];
-    const tf_config_broker *broker = &bridge->broker;
+    tf_config_bridge *bridge = &p->config->bridges[at];
+    tf_config_broker *broker = &bridge->broker;
     const config_lines *lines = &p->bridge_lines[at];
     if (bridge->peer[0] != '\0') {
         tf_config_complain(p, tf_config_line_of(CONFIG_BRIDGE, "peer", lines),
@@ -236,7 +247,11 @@ void tf_config_check_broker(config_parser *p, size_t at)
         tf_config_complain(p, tf_config_line_of(CONFIG_BRIDGE, "password_file", lines),
                            "password_file needs username with version 3.1.1");
     }
+    if (broker->push.count > 0) {
+        (void)snprintf(broker->refused_channel, sizeof(broker->refused_channel), "mqtt-refused/%s", bridge->name);
+    }
     check_tls(p, broker, lines);
+    check_keys_of_push(p, broker, lines);
     check_stars(p, &broker->push);
     check_stars(p, &broker->pull);
     for (size_t i = 0; i < broker->pull.count; i++) {

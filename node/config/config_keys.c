@@ -168,6 +168,10 @@ static const config_key keys[] = {
     {"alpn", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.alpn)},
     {"version", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_VERSION, IN_BRIDGE(broker.version)},
     {"max_qos", CONFIG_BRIDGE, CONFIG_TYPE_COUNT, IN_BRIDGE(broker.max_qos), 0, 2},
+    {"rate", CONFIG_BRIDGE, CONFIG_TYPE_COUNT, IN_BRIDGE(broker.rate), 0, MILLION},
+    {"keepalive", CONFIG_BRIDGE, CONFIG_TYPE_DURATION, IN_BRIDGE(broker.keepalive), TF_SECOND, TF_SECOND * 65535},
+    {"retain", CONFIG_BRIDGE, CONFIG_TYPE_BOOL, IN_BRIDGE(broker.retain)},
+    {"refused", CONFIG_BRIDGE, CONFIG_TYPE_STALL, IN_BRIDGE(broker.stalls)},
 };
 
 #define KEY_COUNT (sizeof(keys) / sizeof(keys[0]))

@@ -42,6 +42,7 @@ typedef enum config_type {
     CONFIG_TYPE_WHEN_FULL,
     CONFIG_TYPE_ON_DAMAGE,
     CONFIG_TYPE_START,
+    CONFIG_TYPE_STALL,
     CONFIG_TYPE_URL,
     CONFIG_TYPE_ACCESS,
     CONFIG_TYPE_LIST, /* tf_config_list; max: its kind */

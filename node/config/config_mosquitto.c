@@ -50,6 +50,8 @@ static const struct {
     {"bridge_keyfile", USE("[bridge] tls_key")},
     {"bridge_alpn", USE("[bridge] alpn")},
     {"bridge_protocol_version", USE("[bridge] version")},
+    {"keepalive_interval", USE("[bridge] keepalive")},
+    {"bridge_outgoing_retain", USE("[bridge] retain")},
     {"psk_file", NONE},
     {"psk_hint", NONE},
     {"plugin", NONE},

@@ -4,6 +4,7 @@
 
 #include "node/config/config_gateway.h"
 #include "node/config/config_topic.h"
+#include "proto/limits.h"
 
 typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_mqtt_refused;
 
@@ -66,6 +67,11 @@ typedef struct tf_config_broker {
     char tls_key[TF_PATH_MAX];
     uint32_t version; /* the protocol level: 4 for 3.1.1, or 5 */
     uint32_t max_qos; /* 0 to 2 */
+    uint32_t rate;    /* messages a second; 0: no limit */
+    tf_time keepalive;
+    bool retain;
+    bool stalls;                                   /* refused = stall */
+    char refused_channel[TF_CHANNEL_NAME_MAX + 1]; /* "": it has no push */
     tf_config_broker_rules push;
     tf_config_broker_rules pull;
 } tf_config_broker;

@@ -49,6 +49,7 @@ static const struct {
     [CONFIG_TYPE_WHEN_FULL] = {"refuse or delete_sent", {{"refuse"}, {"delete_sent"}}},
     [CONFIG_TYPE_ON_DAMAGE] = {"exit or continue", {{"exit"}, {"continue"}}},
     [CONFIG_TYPE_START] = {"first or new", {{"first"}, {"new"}}},
+    [CONFIG_TYPE_STALL] = {"set_aside or stall", {{"set_aside"}, {"stall"}}},
     [CONFIG_TYPE_LEVEL] = {"error, warn, info or debug",
                            {[TF_LOG_ERROR] = {"error"},
                             [TF_LOG_WARN] = {"warn", "warning"},
@@ -335,6 +336,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_WHEN_FULL:
     case CONFIG_TYPE_ON_DAMAGE:
     case CONFIG_TYPE_START:
+    case CONFIG_TYPE_STALL:
     case CONFIG_TYPE_LEVEL:
     case CONFIG_TYPE_FORMAT:
     case CONFIG_TYPE_MQTT_VERSION:

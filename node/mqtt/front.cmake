@@ -8,18 +8,25 @@ tf_library(tf_mqtt
         mqtt/backlog_read.c
         mqtt/backlog_save.c
         mqtt/bridge/anchors.c
+        mqtt/bridge/aside.c
         mqtt/bridge/bridge.c
+        mqtt/bridge/context.c
+        mqtt/bridge/echoes.c
         mqtt/bridge/front.c
         mqtt/bridge/intake.c
         mqtt/bridge/lease.c
         mqtt/bridge/ledger.c
         mqtt/bridge/outflow.c
+        mqtt/bridge/outflow_refusal.c
+        mqtt/bridge/pace.c
         mqtt/bridge/problem.c
         mqtt/bridge/protocol.c
         mqtt/bridge/pull.c
         mqtt/bridge/push.c
         mqtt/bridge/settings.c
         mqtt/bridge/socket.c
+        mqtt/bridge/suspects.c
+        mqtt/bridge/values.c
         mqtt/broker.c
         mqtt/buffer.c
         mqtt/client.c

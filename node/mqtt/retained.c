@@ -799,6 +799,12 @@ bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *r)
     return !has_changes || tf_mqtt_records_are_stalled(r->records);
 }
 
+uint64_t tf_mqtt_retained_position(const tf_mqtt_retained *r, tf_slice channel)
+{
+    const source *s = find_source(r, channel);
+    return s != NULL && s->is_attached ? position_of(s) : 0;
+}
+
 void tf_mqtt_retained_begin(tf_mqtt_retained *r, tf_mqtt_retained_walk *walk)
 {
     tf_mqtt_retained_set_begin(r->set, walk);

@@ -63,6 +63,9 @@ void tf_mqtt_retained_skip(tf_mqtt_retained_source *source, uint64_t next);
 
 /* -- for subscriptions --------------------------------------------------------------------------------------------- */
 
+/* The seq before which the channel's messages have been taken. 0: it has no feed. */
+uint64_t tf_mqtt_retained_position(const tf_mqtt_retained *retained, tf_slice channel);
+
 /* A place among the retained messages, in the order of their topics. Embed it, zeroed. */
 typedef struct tf_mqtt_retained_walk {
     struct tf_mqtt_kept *at;

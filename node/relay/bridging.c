@@ -258,6 +258,9 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
                                 (json_int_t)s.stalled, "channel_count", (json_int_t)s.channels, "push",
                                 counts_json(&s.counts[TF_BRIDGE_PUSH]), "pull", counts_json(&s.counts[TF_BRIDGE_PULL]),
                                 "channels", channels_json(&view, match, limit));
+        if (i >= b->count) {
+            tf_mqtt_bridges_add_status(b->host, i - b->count, row);
+        }
         if (json_array_append_new(list, row) != 0) {
             json_decref(list);
             return NULL;

@@ -11,6 +11,7 @@
 #define DEDUP_AGE (HOUR * 24 * 7)
 #define MQTT_MAX_AGE (HOUR * 24 * 7)
 #define MQTT_MAX_BYTES ((uint64_t)1024 * 1024 * 1024)
+#define REFUSED_MAX_BYTES ((uint64_t)8 << 20) /* several of the largest messages, and a quarter of the smallest card */
 
 static tf_node_grant grant_of(const tf_config_peer *peer, const tf_node_id *key)
 {
@@ -234,6 +235,28 @@ static size_t merge_targets(const tf_config *config, const char **targets, tf_no
     return count;
 }
 
+/* The channels in which bridges keep the messages that their brokers refuse. Returns the length of the list. */
+static size_t list_refused(const tf_config *config, tf_node_policy *list)
+{
+    size_t count = 0;
+    for (size_t b = 0; b < config->bridge_count; b++) {
+        const char *name = config->bridges[b].broker.refused_channel;
+        tf_config_channel section = {.pattern = "*"};
+        for (size_t i = config->channel_count; name[0] != '\0' && i-- > 0;) {
+            if (!config->channels[i].is_traffic_only && tf_config_covers(config->channels[i].pattern, name)) {
+                section = config->channels[i];
+            }
+        }
+        if (section.max_bytes == 0) {
+            section.max_bytes = REFUSED_MAX_BYTES;
+        }
+        if (name[0] != '\0') {
+            list[count++] = mqtt_retention_of(config, section, name);
+        }
+    }
+    return count;
+}
+
 static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
 {
     const char *targets[TF_CONFIG_TOPICS_MAX + 1];
@@ -242,6 +265,9 @@ static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
         targets[t] = tf_config_mqtt_target(config, t);
         used += targets[t] != NULL;
     }
+    for (size_t b = 0; b < config->bridge_count; b++) {
+        used += config->bridges[b].broker.refused_channel[0] != '\0';
+    }
     if (used == 0) {
         return TF_OK;
     }
@@ -249,7 +275,8 @@ static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
     uint32_t *max_channels = calloc(config->channel_count + used, sizeof(*max_channels));
     tf_err err = TF_ERR_NOMEM;
     if (list != NULL && max_channels != NULL) {
-        tf_node_policies policies = {.list = list, .count = merge_targets(config, targets, list, max_channels)};
+        tf_node_policies policies = {.list = list, .count = list_refused(config, list)};
+        policies.count += merge_targets(config, targets, list + policies.count, max_channels + policies.count);
         err = tf_node_set_retention(node, &policies, max_channels);
     }
     free(list);

@@ -331,6 +331,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                                                   .outflow = w->outflow,
                                                                   .version = w->version,
                                                                   .max_qos = 2,
+                                                                  .keepalive_s = 60,
                                                                   .client_id = tf_slice_str("bridge"),
                                                                   .filters = &filter,
                                                                   .filter_count = 1,

@@ -82,7 +82,8 @@ def test_refused_message_is_named_and_passed_by_trimming(world):
     world.cap_memory()
     broker = clients.Mosquitto(world, "allow_anonymous true\nmessage_size_limit 10")
     cloud = broker.raw("cloud").subscribe("#", qos=1)
-    relay = bridged.Relay(world, '[topic "alarm"]\nchannel = alarm\n' + section(broker, 'push = "#"'))
+    rules = 'push = "#"\nrefused = stall'
+    relay = bridged.Relay(world, '[topic "alarm"]\nchannel = alarm\n' + section(broker, rules))
     relay.put("data", "small", "much too large")
     cloud.receive("data", "small")
     relay.bridge(state="stalled", subject="mqtt", reason='seq 2, topic "data": the broker refuses it: packet too large')

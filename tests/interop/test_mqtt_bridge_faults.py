@@ -70,7 +70,7 @@ def test_refused_login_and_acl_show_their_cause(world):
     world.write("acl", "user car\ntopic open/#\n")
     broker = clients.Mosquitto(world, "password_file passwords\nacl_file acl")
     cloud = broker.raw("cloud", username="car", password="right one").subscribe("open/#", qos=1)
-    login = f"username = car\npassword_file = {world.path('secret')}\n"
+    login = f"username = car\npassword_file = {world.path('secret')}\nrefused = stall\n"
     world.write("secret", "wrong\n")
     relay = bridged.Relay(world, section(broker, login + 'push = "#"'))
     relay.bridge("the broker refused the connection: not authorized", state="stalled")
@@ -93,7 +93,8 @@ def test_message_that_ends_the_connection_is_found(world):
     world.cap_memory()
     broker = clients.Mosquitto(world, "allow_anonymous true\nmax_packet_size 200")
     cloud = broker.raw("cloud").subscribe("alarm", qos=1)
-    relay = bridged.Relay(world, ALARMS + section(broker, 'push = "#"', 4) + section(broker, "push = data", 5, "five"))
+    relay = bridged.Relay(world, ALARMS + section(broker, 'push = "#"\nrefused = stall', 4) +
+                          section(broker, "push = data\nrefused = stall", 5, "five"))
     relay.put("data", "1", "2", "x" * 300, "4")
     relay.bridge('seq 3, topic "data": it exceeds the broker\'s Maximum Packet Size', 1, state="stalled")
     relay.bridge('disconnects: seq 3, topic "data"', state="stalled")

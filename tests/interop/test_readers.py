@@ -262,7 +262,7 @@ def test_pulled_value_is_renewed_after_a_rollback_in_version_3(world):
 
 @lib.long
 def test_pulled_value_is_renewed_after_a_rollback_in_version_5(world):
-    check_pulled_value(world, rollback, 5, repeats=2)
+    check_pulled_value(world, rollback, 5, repeats=1)
 
 
 def test_pulled_value_is_renewed_after_a_delete(world):

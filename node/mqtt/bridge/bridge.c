@@ -4,16 +4,28 @@
 
 #include "node/base/backoff.h"
 #include "node/hub/hub_time.h"
+#include "node/mqtt/bridge/aside.h"
+#include "node/mqtt/bridge/echoes.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
 #include "node/mqtt/bridge/socket.h"
+#include "node/mqtt/codec/topic.h"
 #include "node/rpc/bridge_report.h"
 #include "node/sys/edge_mem.h"
 
 #define DRAIN_LIMIT (3 * TF_SECOND)
 #define SAVE_EVERY (5 * TF_SECOND)
 #define BACKOFF_MOST (15 * TF_SECOND)
+#define REPORT_EVERY (60 * TF_SECOND) /* conditions that can apply to every message */
+
+typedef enum tally_kind { THROTTLED, LOWERED, UNRETAINED, ECHOES, TALLIES } tally_kind;
+
+/* How much of a counter the log has reported. */
+typedef struct tally {
+    uint64_t count;
+    tf_time report_at;
+} tally;
 
 struct tf_mqtt_bridge {
     tf_mqtt_bridge_context context;
@@ -22,6 +34,7 @@ struct tf_mqtt_bridge {
     tf_mqtt_protocol *protocol;
     tf_mqtt_push *push;
     tf_mqtt_pull *pull;
+    tf_mqtt_aside *aside;
     tf_mqtt_socket *socket; /* NULL: it waits for `dial_at` */
     bool is_open;           /* the protocol runs on the socket */
     bool is_online;
@@ -35,6 +48,13 @@ struct tf_mqtt_bridge {
     tf_mqtt_problem refusal;
     tf_mqtt_problem filter_refusal;
     char offline_because[TF_WHY_MAX];
+    bool overlaps; /* a pull may match what a push sends */
+    uint64_t sessions_lost;
+    uint64_t lowered_filters;
+    uint64_t echo_count;
+    uint64_t unconfirmed;
+    tally tallies[TALLIES];
+    tf_mqtt_echoes echoes;
 };
 
 static void on_write(void *ctx, tf_slice bytes)
@@ -43,12 +63,115 @@ static void on_write(void *ctx, tf_slice bytes)
     tf_mqtt_socket_write(bridge->socket, bytes);
 }
 
+static bool is_echo(tf_mqtt_bridge *bridge, const tf_mqtt_packet *publish)
+{
+    return tf_mqtt_echoes_match(&bridge->echoes, tf_edge_now(), publish) &&
+           tf_mqtt_echoes_take(&bridge->echoes, publish, tf_mqtt_outflow_is_in_flight(bridge->outflow, publish));
+}
+
 static tf_mqtt_verdict on_message(void *ctx, const tf_mqtt_packet *publish, const char *fault, uint64_t ticket)
 {
     tf_mqtt_bridge *bridge = ctx;
+    if (fault == NULL && is_echo(bridge, publish)) {
+        bridge->echo_count++;
+        return TF_MQTT_VERDICT_DISCARDED;
+    }
     tf_mqtt_verdict verdict = tf_mqtt_pull_take(bridge->pull, publish, fault, ticket);
     bridge->has_stored = bridge->has_stored || verdict == TF_MQTT_VERDICT_STORING;
     return verdict;
+}
+
+static void on_connected(void *ctx, bool is_persistent, bool marks_live)
+{
+    tf_mqtt_bridge *bridge = ctx;
+    const tf_mqtt_bridge_context *context = &bridge->context;
+    const tf_mqtt_terms *terms = tf_mqtt_outflow_terms(bridge->outflow);
+    const tf_time now = tf_edge_now();
+    if (tf_mqtt_ledger_connect(bridge->ledger, now, terms->has_session, is_persistent, marks_live)) {
+        bridge->sessions_lost++;
+        TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_session_lost", tf_log_str("broker", context->settings->uri),
+                           tf_log_str("reason", context->settings->rule_counts[TF_BRIDGE_PULL] > 0
+                                                    ? "messages that the broker had queued for the pull are gone"
+                                                    : "the broker may have lost retained messages too"));
+    }
+    tf_mqtt_echoes_connect(&bridge->echoes, now, terms->is_complete);
+    uint64_t unsent = terms->has_retain ? tf_mqtt_ledger_unsent_rules(bridge->ledger) : 0;
+    if (unsent != 0 && (!terms->has_session || !tf_mqtt_push_owes_values(bridge->push))) {
+        tf_mqtt_push_send_values(bridge->push, unsent);
+    }
+}
+
+static void on_granted(void *ctx, const tf_mqtt_remote_filter *filter, uint8_t qos)
+{
+    tf_mqtt_bridge *bridge = ctx;
+    tf_mqtt_ledger_note_grant(bridge->ledger, tf_edge_now());
+    if (qos < bridge->context.settings->max_qos) {
+        bridge->lowered_filters++;
+        TF_MQTT_BRIDGE_LOG(&bridge->context, TF_LOG_WARN, "bridge_qos_lowered",
+                           tf_log_bytes("filter", tf_slice_of(filter->text, filter->len)), tf_log_uint("qos", qos),
+                           tf_log_str("reason", "the broker has granted the subscription a lower QoS"));
+    }
+}
+
+static bool comes_back(const tf_mqtt_bridge *bridge, tf_slice topic)
+{
+    return bridge->overlaps && tf_mqtt_bridge_pulled_topic(bridge->context.settings, topic).len > 0;
+}
+
+static void on_sent(void *ctx, const tf_mqtt_packet *publish)
+{
+    tf_mqtt_bridge *bridge = ctx;
+    if (comes_back(bridge, publish->topic)) {
+        tf_mqtt_echoes_expect(&bridge->echoes, tf_edge_now(), publish);
+    }
+}
+
+/* The broker replays a pushed retained message at the next connection, and its channel has it already. */
+static void on_accepted(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
+{
+    const tf_mqtt_bridge *bridge = ctx;
+    if (!message->retain || !comes_back(bridge, message->topic)) {
+        return;
+    }
+    const tf_store *store = bridge->context.view.store;
+    const tf_slice channel = tf_slice_str(tf_mqtt_push_source(queue));
+    tf_store_channel stored;
+    if (store->table->channel_find(store->ctx, channel, &stored) == TF_OK && stored.head > 0) {
+        const tf_mqtt_packet publish = {.topic = message->topic, .payload = message->payload};
+        tf_mqtt_ledger_note_retained(bridge->ledger, &publish, channel);
+        tf_mqtt_ledger_note_commit(bridge->ledger, channel, stored.head, stored.timestamp_ms);
+    }
+}
+
+static void on_set_aside(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message,
+                         tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
+{
+    const tf_mqtt_bridge_context *context = &((const tf_mqtt_bridge *)ctx)->context;
+    char reason[TF_WHY_MAX];
+    (void)tf_why(reason, "%s", tf_mqtt_stall_text(kind));
+    tf_mqtt_cause_append(cause, reason);
+    TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_refused", tf_log_str("source", tf_mqtt_push_source(queue)),
+                       tf_log_uint("seq", message->seq), tf_log_bytes("topic", message->topic),
+                       tf_log_str("reason", reason), tf_log_str("moved_to", context->settings->refused_channel));
+}
+
+static bool has_overlap(const tf_mqtt_bridge *bridge)
+{
+    const tf_mqtt_bridge_settings *settings = bridge->context.settings;
+    size_t count = 0;
+    const tf_mqtt_remote_filter *filters = tf_mqtt_ledger_filters(bridge->ledger, &count);
+    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
+        char pushed[TF_MQTT_BRIDGE_FILTER_MAX];
+        const tf_mqtt_bridge_rule *rule = &settings->rules[TF_BRIDGE_PUSH][i];
+        (void)snprintf(pushed, sizeof(pushed), "%s%s", rule->prefix, rule->filter);
+        for (const tf_mqtt_remote_filter *filter = filters; filter < filters + count; filter++) {
+            if (filter->state == TF_MQTT_FILTER_WANTED &&
+                tf_mqtt_filters_overlap(tf_slice_of(filter->text, filter->len), tf_slice_str(pushed))) {
+                return true;
+            }
+        }
+    }
+    return false;
 }
 
 tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
@@ -58,26 +181,40 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
     if (bridge == NULL) {
         return NULL;
     }
-    *bridge = (tf_mqtt_bridge){.context = *context, .drain_by = TF_NEVER};
+    bridge->context = *context;
+    bridge->drain_by = TF_NEVER;
     bridge->ledger = tf_mqtt_ledger_new(&bridge->context);
     bridge->outflow = tf_mqtt_outflow_new(context->view.mem);
     if (bridge->ledger != NULL && bridge->outflow != NULL) {
+        tf_mqtt_outflow_configure(bridge->outflow, &(tf_mqtt_outflow_config){.rate = settings->rate,
+                                                                             .sets_aside = !settings->stalls,
+                                                                             .sent = on_sent,
+                                                                             .accepted = on_accepted,
+                                                                             .set_aside = on_set_aside,
+                                                                             .ctx = bridge});
+        bridge->overlaps = has_overlap(bridge);
+        /* A session shows whether the broker still has the retained messages that were pushed. */
         tf_mqtt_protocol_config config = {.mem = context->view.mem,
                                           .outflow = bridge->outflow,
                                           .version = settings->version,
                                           .max_qos = settings->max_qos,
+                                          .keepalive_s = settings->keepalive_s,
+                                          .keeps_session = settings->retain,
                                           .client_id = tf_slice_str(settings->client_id),
                                           .user = tf_slice_str(settings->user),
                                           .password = tf_slice_str(settings->password),
                                           .write = on_write,
                                           .message = on_message,
+                                          .connected = on_connected,
+                                          .granted = on_granted,
                                           .ctx = bridge};
         config.filters = tf_mqtt_ledger_filters(bridge->ledger, &config.filter_count);
         bridge->protocol = tf_mqtt_protocol_new(&config);
         bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outflow);
         bridge->pull = tf_mqtt_pull_new(&bridge->context, bridge->ledger);
+        bridge->aside = tf_mqtt_aside_new(&bridge->context, bridge->outflow);
     }
-    if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL) {
+    if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL || bridge->aside == NULL) {
         tf_mqtt_bridge_free(bridge);
         return NULL;
     }
@@ -96,11 +233,12 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
     }
     if (bridge->protocol != NULL) {
         tf_mqtt_protocol_close(bridge->protocol, tf_edge_now());
-        if (needs_saving(bridge)) {
-            tf_mqtt_ledger_save(bridge->ledger);
+        if (tf_mqtt_protocol_unsettled(bridge->protocol) == 0) {
+            tf_mqtt_ledger_close(bridge->ledger);
         }
     }
     tf_mqtt_socket_free(bridge->socket);
+    tf_mqtt_aside_free(bridge->aside);
     tf_mqtt_pull_free(bridge->pull);
     tf_mqtt_push_free(bridge->push);
     tf_mqtt_protocol_free(bridge->protocol);
@@ -117,6 +255,15 @@ void tf_mqtt_bridge_set_routes(tf_mqtt_bridge *bridge, const tf_mqtt_routes *rou
 
 /* -- the connection ------------------------------------------------------------------------------------------------ */
 
+static void drop_socket(tf_mqtt_bridge *bridge, tf_time now)
+{
+    tf_mqtt_socket_free(bridge->socket);
+    bridge->socket = NULL;
+    bridge->is_open = bridge->is_online = false;
+    tf_backoff_down(&bridge->backoff, now);
+    bridge->dial_at = now + tf_backoff_until_allowed(&bridge->backoff, now);
+}
+
 static void go_offline(tf_mqtt_bridge *bridge, tf_time now, const char *why, bool is_refusal)
 {
     const tf_mqtt_bridge_context *context = &bridge->context;
@@ -130,11 +277,11 @@ static void go_offline(tf_mqtt_bridge *bridge, tf_time now, const char *why, boo
                            tf_log_str("reason", printable));
     }
     memcpy(bridge->offline_because, printable, sizeof(printable));
-    tf_mqtt_socket_free(bridge->socket);
-    bridge->socket = NULL;
-    bridge->is_open = bridge->is_online = false;
-    tf_backoff_down(&bridge->backoff, now);
-    bridge->dial_at = now + tf_backoff_next(&bridge->backoff, tf_edge_rand(), now, BACKOFF_MOST);
+    bool is_searching = bridge->is_online && tf_mqtt_outflow_is_searching(bridge->outflow);
+    drop_socket(bridge, now);
+    if (!is_searching) {
+        bridge->dial_at = now + tf_backoff_next(&bridge->backoff, tf_edge_rand(), now, BACKOFF_MOST);
+    }
     if (is_refusal) {
         tf_time pause = tf_backoff_refused(&bridge->backoff, now, TF_COSTLY_PAUSE_MAX, context->view.instance ^ now);
         bridge->dial_at = tf_time_max(bridge->dial_at, now + pause);
@@ -149,6 +296,12 @@ static void hang_up(tf_mqtt_bridge *bridge, tf_time now)
     const char *problem = tf_mqtt_socket_problem(bridge->socket, &is_refusal);
     bool has_ending = bridge->is_open && tf_mqtt_protocol_phase(bridge->protocol) == TF_MQTT_PHASE_OFFLINE;
     tf_mqtt_protocol_lost(bridge->protocol, now);
+    if (bridge->is_open && tf_mqtt_protocol_ending(bridge->protocol)->falls_back) {
+        TF_MQTT_BRIDGE_LOG(&bridge->context, TF_LOG_DEBUG, "bridge_falls_back",
+                           tf_log_str("reason", "the broker did not accept Mosquitto's bridge flag"));
+        drop_socket(bridge, now);
+        return;
+    }
     if (has_ending || problem == NULL) {
         const tf_mqtt_ending *ending = tf_mqtt_protocol_ending(bridge->protocol);
         (void)tf_why(why, "%s", ending->text);
@@ -253,6 +406,48 @@ static void disconnect(tf_mqtt_bridge *bridge, tf_time now)
     }
 }
 
+/* Logs what the counters have gained: the first message at once, and then sums. */
+static void report_counts(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
+{
+    static const char *const texts[TALLIES][2] = {
+        [THROTTLED] = {"bridge_throttled", "the broker reports an exceeded quota, so the bridge slows down; set rate"},
+        [LOWERED] = {"bridge_qos_lowered", "their QoS exceeds max_qos or the broker's Maximum QoS"},
+        [UNRETAINED] = {"bridge_unretained", "the broker has no retained messages; set retain = no"},
+        [ECHOES] = {"bridge_echoes", "the broker ignores No Local, so the bridge discards what it sends back"}};
+    const tf_mqtt_outflow_counts counts = tf_mqtt_outflow_get_counts(bridge->outflow);
+    const uint64_t totals[TALLIES] = {counts.throttled, counts.lowered, counts.unretained, bridge->echo_count};
+    for (size_t i = 0; i < TALLIES; i++) {
+        tally *t = &bridge->tallies[i];
+        if (totals[i] > t->count && now < t->report_at && bridge->drain_by == TF_NEVER) {
+            *deadline = tf_time_min(*deadline, t->report_at);
+        } else if (totals[i] > t->count) {
+            TF_MQTT_BRIDGE_LOG(&bridge->context, TF_LOG_WARN, texts[i][0],
+                               tf_log_uint("messages", totals[i] - t->count), tf_log_str("reason", texts[i][1]));
+            *t = (tally){totals[i], now + REPORT_EVERY};
+        }
+    }
+    if (counts.unconfirmed > bridge->unconfirmed) {
+        TF_MQTT_BRIDGE_LOG(&bridge->context, TF_LOG_WARN, "bridge_lost",
+                           tf_log_uint("messages", counts.unconfirmed - bridge->unconfirmed),
+                           tf_log_str("reason", "the connection broke while they were on their way at QoS 0"));
+        bridge->unconfirmed = counts.unconfirmed;
+    }
+}
+
+/* Where both sides may have a retained message, the broker's comes first, and is then not pushed back. */
+static bool run_push(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
+{
+    tf_time values_at = bridge->overlaps ? tf_mqtt_ledger_replays_until(bridge->ledger) : 0;
+    tf_mqtt_push_hold_values(bridge->push, bridge->is_online ? values_at : TF_NEVER);
+    bool has_worked = tf_mqtt_aside_run(bridge->aside, now, deadline);
+    has_worked = tf_mqtt_push_run(bridge->push, now, deadline) || has_worked;
+    if (bridge->is_online && tf_mqtt_ledger_unsent_rules(bridge->ledger) != 0 &&
+        !tf_mqtt_push_owes_values(bridge->push)) {
+        tf_mqtt_ledger_note_sent_rules(bridge->ledger);
+    }
+    return has_worked;
+}
+
 static tf_time next_deadline(const tf_mqtt_bridge *bridge, tf_time now)
 {
     tf_time deadline = needs_saving(bridge) ? bridge->save_at : TF_NEVER;
@@ -285,11 +480,12 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     if (bridge->drain_by != TF_NEVER && (now >= bridge->drain_by || tf_mqtt_protocol_is_idle(bridge->protocol))) {
         disconnect(bridge, now);
     }
-    bool has_worked = tf_mqtt_push_run(bridge->push, now, deadline);
+    bool has_worked = run_push(bridge, now, deadline);
     if (bridge->is_open) {
         has_worked = transmit(bridge, now) || has_worked;
-        has_worked = tf_mqtt_push_run(bridge->push, now, deadline) || has_worked;
+        has_worked = run_push(bridge, now, deadline) || has_worked;
     }
+    report_counts(bridge, now, deadline);
     *deadline = tf_time_min(*deadline, next_deadline(bridge, now));
     return has_worked || bridge->has_stored;
 }
@@ -303,7 +499,8 @@ void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes
 
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 {
-    return bridge->socket == NULL && (!tf_mqtt_push_is_busy(bridge->push) || tf_edge_now() >= bridge->drain_by);
+    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside);
+    return bridge->socket == NULL && (!is_busy || tf_edge_now() >= bridge->drain_by);
 }
 
 /* -- status -------------------------------------------------------------------------------------------------------- */
@@ -311,6 +508,18 @@ bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge)
 {
     return bridge->is_online;
+}
+
+tf_mqtt_bridge_counters tf_mqtt_bridge_get_counters(const tf_mqtt_bridge *bridge)
+{
+    const tf_mqtt_outflow_counts counts = tf_mqtt_outflow_get_counts(bridge->outflow);
+    return (tf_mqtt_bridge_counters){.refused_waiting = tf_mqtt_push_refused_backlog(bridge->push),
+                                     .refused = tf_mqtt_aside_count(bridge->aside),
+                                     .throttled = counts.throttled,
+                                     .sessions_lost = bridge->sessions_lost,
+                                     .qos_lowered = counts.lowered + bridge->lowered_filters,
+                                     .unretained = counts.unretained,
+                                     .echoes = bridge->echo_count};
 }
 
 void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out)
@@ -321,6 +530,8 @@ void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *o
                                       : bridge->offline_because);
     tf_mqtt_problem_report(&bridge->refusal, bridge->context.settings->uri, out);
     tf_mqtt_push_report(bridge->push, out);
+    out->counts[TF_BRIDGE_PUSH].lost += bridge->unconfirmed;
+    tf_mqtt_aside_report(bridge->aside, out);
     tf_mqtt_pull_report(bridge->pull, out);
     tf_mqtt_problem_report(&bridge->filter_refusal, bridge->context.settings->uri, out);
 }

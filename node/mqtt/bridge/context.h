@@ -7,7 +7,7 @@
 #include "node/bridge/bridge.h"
 #include "node/front/front.h"
 #include "node/mqtt/bridge/settings.h"
-#include "node/mqtt/routes.h"
+#include "node/mqtt/message.h"
 #include "node/runtime/inspect.h"
 
 typedef struct tf_mqtt_bridge_context {
@@ -26,5 +26,11 @@ static inline uint64_t tf_mqtt_bridge_mark(const tf_mqtt_bridge_context *context
 {
     return XXH3_64bits(context->settings->name, strlen(context->settings->name));
 }
+
+/* True if this bridge has stored the message. */
+bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message);
+/* Like tf_mqtt_message_read, for the event of a local channel. */
+const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t route, const tf_node_event *event,
+                                tf_mqtt_message_room *room, tf_mqtt_message *out);
 
 #endif

@@ -1,5 +1,6 @@
 #include "node/mqtt/bridge/front.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "node/bridge/view.h"
@@ -168,6 +169,41 @@ static bool next_channel(const void *bridge, const void **position, tf_bridge_ch
     return e->bridge != NULL && tf_mqtt_bridge_next_channel(e->bridge, position, out);
 }
 
+typedef struct counter {
+    const char *member;
+    const char *metric;
+    const char *help;
+    size_t offset;
+} counter;
+
+static const counter counters[] = {
+#define TF_X(member, metric, help) {#member, "twofold_bridge_" metric, help, offsetof(tf_mqtt_bridge_counters, member)},
+    TF_MQTT_BRIDGE_COUNTERS(TF_X)
+#undef TF_X
+};
+
+#define COUNTERS (sizeof(counters) / sizeof(counters[0]))
+
+static uint64_t value_of(const entry *e, const counter *which)
+{
+    uint64_t value = 0;
+    if (e->bridge != NULL) {
+        const tf_mqtt_bridge_counters all = tf_mqtt_bridge_get_counters(e->bridge);
+        memcpy(&value, (const uint8_t *)&all + which->offset, sizeof(value));
+    }
+    return value;
+}
+
+static bool put_counter(const bridges *b, const counter *which, struct evbuffer *out)
+{
+    bool ok = tf_metrics_head(out, which->metric, which->help);
+    for (const entry *e = NULL; ok && b != NULL && (e = next_entry(&b->current, e)) != NULL;) {
+        ok = evbuffer_add_printf(out, "%s{bridge=\"%s\"} %" PRIu64 "\n", which->metric, e->settings->name,
+                                 value_of(e, which)) > 0;
+    }
+    return ok;
+}
+
 static bool metrics(const void *front, struct evbuffer *out)
 {
     static const char name[] = "twofold_bridge_broker_up";
@@ -177,6 +213,9 @@ static bool metrics(const void *front, struct evbuffer *out)
         ok = e->idle_because == standing_by ||
              evbuffer_add_printf(out, "%s{bridge=\"%s\"} %d\n", name, e->settings->name,
                                  e->bridge != NULL && tf_mqtt_bridge_is_online(e->bridge)) > 0;
+    }
+    for (size_t i = 0; ok && i < COUNTERS; i++) {
+        ok = put_counter(b, &counters[i], out);
     }
     return ok;
 }
@@ -362,6 +401,17 @@ bool tf_mqtt_bridges_view(const tf_front_host *host, size_t at, tf_bridge_view *
     }
     *out = b->views[at];
     return true;
+}
+
+void tf_mqtt_bridges_add_status(const tf_front_host *host, size_t at, json_t *status)
+{
+    const bridges *b = tf_fronts_find(host, &tf_mqtt_bridges_front);
+    json_t *members = json_object();
+    for (size_t i = 0; i < COUNTERS; i++) {
+        (void)json_object_set_new(members, counters[i].member,
+                                  json_integer((json_int_t)value_of(b->views[at].bridge, &counters[i])));
+    }
+    (void)json_object_set_new(status, "broker", members);
 }
 
 const tf_front_kind tf_mqtt_bridges_front = {.name = "mqtt_bridges",

@@ -1,11 +1,12 @@
 /* The file holds the session's identity (8 bytes), the number of filters (2), each filter as an MQTT string, and then
  * the hashes of a topic and of its retained message (8 bytes each), the second XORed with the tag of its channel's anchor.
- * A file of release 0.3 ends there. Now a topic hash of 0 follows, then 1 if retained messages are still to be asked for
- * and otherwise 0 (8 bytes each), and the anchors. */
+ * A file of release 0.3 ends there. Now a topic hash of 0 follows (8), then 1 if the broker has had the session and
+ * otherwise 0 (4), the number of push rules whose retained messages it has (4), a hash of each (8), and the anchors. */
 #include "node/mqtt/bridge/ledger.h"
 
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "node/base/pattern.h"
 #include "node/mqtt/bridge/anchors.h"
@@ -18,9 +19,13 @@
 #define FILTERS_SIZE(count) (10 + (size_t)(count) * (2 + TF_MQTT_BRIDGE_FILTER_MAX))
 #define RETAINED_SIZE(count) ((size_t)(count)*16)
 #define FILE_SIZE(filters, retained, anchors)                                                                          \
-    (FILTERS_SIZE(filters) + RETAINED_SIZE((retained) + 1) + TF_MQTT_ANCHORS_SIZE(anchors))
+    (FILTERS_SIZE(filters) + RETAINED_SIZE((retained) + 1) + 8 * (size_t)TF_BRIDGE_RULES_MAX +                         \
+     TF_MQTT_ANCHORS_SIZE(anchors))
 #define FILE_MAX FILE_SIZE(TF_MQTT_BRIDGE_FILTERS_MAX, RETAINED_MAX, TF_MQTT_ANCHORS_MAX)
 #define END_OF_RETAINED 0u
+#define REPLAYS_WITHIN (5 * TF_SECOND) /* of each other; a later one is stored again, which does no harm */
+
+_Static_assert(TF_BRIDGE_RULES_MAX <= 64, "each push rule has a bit");
 
 struct tf_mqtt_ledger {
     const tf_mqtt_bridge_context *context;
@@ -29,9 +34,14 @@ struct tf_mqtt_ledger {
     size_t saved_count; /* of filters that are not gone */
     tf_map retained;
     tf_mqtt_anchors anchors;
-    bool saved_is_asking;
+    tf_map seen; /* the topics whose replay has come on this connection, or is not to be expected */
+    tf_time replays_until;
+    uint64_t sent_rules;
+    bool marks_live;
+    bool has_grant; /* on this connection */
+    bool has_had_session;
     bool has_changed;
-    bool saves_at_end; /* in version 5, live messages move the anchors too often to write the file each time */
+    bool is_volatile; /* a retained message has changed, so the file has none until the last save */
     char path[TF_PATH_MAX + 64];
 };
 
@@ -82,34 +92,22 @@ static void want(tf_mqtt_ledger *ledger, const tf_mqtt_bridge_rule *rule)
     add_filter(ledger, text, TF_MQTT_FILTER_WANTED);
 }
 
-/* In 3.1.1, the retain flag marks exactly the messages that every SUBSCRIBE sends again. In version 5 it also marks live
- * ones, so repeats cannot be recognized, and the bridge asks for them only when it may have lost some. */
-static bool gets_replays(const tf_mqtt_ledger *ledger)
+static uint64_t hash_of(tf_slice bytes)
 {
-    return ledger->context->settings->version == TF_MQTT_V311;
+    return XXH3_64bits(bytes.data, bytes.len);
 }
 
-/* Asking repeats the messages of all channels. Deleting the channel of one {peer} must not cause that. */
-static bool needs_anchor(const tf_mqtt_ledger *ledger, tf_slice channel)
+static uint64_t hash_of_rule(const tf_mqtt_bridge_rule *rule)
 {
-    size_t index = 0;
-    return gets_replays(ledger) || tf_mqtt_routes_find_channel(ledger->context->routes, channel, &index);
+    return XXH3_64bits_withSeed(rule->filter, strlen(rule->filter), hash_of(tf_slice_str(rule->prefix)));
 }
 
-static void ask_for_retained(tf_mqtt_ledger *ledger)
+/* The push rules that send retained messages. */
+static uint64_t all_rules(const tf_mqtt_ledger *ledger)
 {
-    for (size_t i = 0; i < ledger->count; i++) {
-        ledger->filters[i].needs_retained = !gets_replays(ledger);
-    }
-}
-
-static bool is_asking(const tf_mqtt_ledger *ledger)
-{
-    bool found = false;
-    for (size_t i = 0; !found && i < ledger->count; i++) {
-        found = ledger->filters[i].needs_retained && ledger->filters[i].state == TF_MQTT_FILTER_WANTED;
-    }
-    return found;
+    const tf_mqtt_bridge_settings *settings = ledger->context->settings;
+    size_t count = settings->rule_counts[TF_BRIDGE_PUSH];
+    return settings->retain && count > 0 ? UINT64_MAX >> (64 - count) : 0;
 }
 
 static bool is_target(const tf_config *config, tf_slice channel)
@@ -128,48 +126,63 @@ static void assume_anchors(tf_mqtt_ledger *ledger)
     const tf_store *store = ledger->context->view.store;
     tf_store_channel channel;
     for (uint64_t position = 0; store->table->channel_next(store->ctx, &position, &channel);) {
-        if (needs_anchor(ledger, channel.name) && is_target(ledger->context->host->config, channel.name)) {
+        if (is_target(ledger->context->host->config, channel.name)) {
             tf_mqtt_anchors_assume(&ledger->anchors, &channel);
         }
     }
     ledger->has_changed = true;
 }
 
-/* This and the next two return false if the store may lack retained messages, whatever the anchors say. */
-static bool parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
+static void parse_session(tf_mqtt_ledger *ledger, tf_reader *r)
+{
+    const tf_mqtt_bridge_settings *settings = ledger->context->settings;
+    ledger->has_had_session = tf_rd_u32(r) != 0;
+    for (uint32_t left = tf_rd_u32(r); left > 0 && tf_rd_ok(r); left--) {
+        uint64_t hash = tf_rd_u64(r);
+        uint64_t bits = 0;
+        for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
+            bits |= (uint64_t)(hash_of_rule(&settings->rules[TF_BRIDGE_PUSH][i]) == hash) << i;
+        }
+        bits &= all_rules(ledger);
+        ledger->sent_rules |= bits;
+        ledger->has_changed = ledger->has_changed || bits == 0;
+    }
+}
+
+static void parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
 {
     const tf_node_view *view = &ledger->context->view;
     while (tf_rd_left(r) >= RETAINED_SIZE(1)) {
         uint64_t topic = tf_rd_u64(r);
-        uint64_t value = tf_rd_u64(r);
         if (topic == END_OF_RETAINED) {
-            ledger->saved_is_asking = value != 0;
-            return tf_mqtt_anchors_read(&ledger->anchors, r) && value == 0;
+            parse_session(ledger, r);
+            (void)tf_mqtt_anchors_read(&ledger->anchors, r); /* messages without an anchor are stored again */
+            return;
         }
-        if (ledger->retained.count == RETAINED_MAX || tf_map_put(&ledger->retained, topic, value) != TF_OK) {
-            return false;
+        if (ledger->retained.count == RETAINED_MAX || tf_map_put(&ledger->retained, topic, tf_rd_u64(r)) != TF_OK) {
+            return;
         }
     }
     bool is_durable = view->directory != NULL || view->store->table->sharing != NULL;
-    if (!is_durable || tf_rd_end(r) != TF_OK) {
-        return false;
+    if (is_durable && tf_rd_end(r) == TF_OK) {
+        ledger->has_had_session = ledger->saved_count > 0;
+        ledger->sent_rules = all_rules(ledger);
+        assume_anchors(ledger);
     }
-    assume_anchors(ledger);
-    return true;
 }
 
-static bool parse(tf_mqtt_ledger *ledger, tf_slice file)
+static void parse(tf_mqtt_ledger *ledger, tf_slice file)
 {
     const tf_mqtt_bridge_context *context = ledger->context;
     tf_reader r;
     tf_rd_init(&r, file);
     if (tf_rd_u64(&r) != context->settings->session) {
-        return false;
+        return;
     }
     for (size_t left = tf_rd_u16(&r); left > 0; left--) {
         tf_slice text = tf_mqtt_rd_binary(&r);
         if (text.len > TF_MQTT_BRIDGE_FILTER_MAX || !tf_mqtt_filter_is_valid(text)) {
-            return false;
+            return;
         }
         size_t at = 0;
         while (at < ledger->count && !tf_slice_eq(text_of(&ledger->filters[at]), text)) {
@@ -180,22 +193,23 @@ static bool parse(tf_mqtt_ledger *ledger, tf_slice file)
         }
         ledger->saved_count++;
     }
-    return parse_retained(ledger, &r);
+    parse_retained(ledger, &r);
 }
 
-static bool load(tf_mqtt_ledger *ledger)
+static void load(tf_mqtt_ledger *ledger)
 {
     struct stat about;
     FILE *file = fopen(ledger->path, "rbe");
     if (file == NULL) {
-        return false;
+        return;
     }
     bool fits = fstat(fileno(file), &about) == 0 && about.st_size > 0 && about.st_size <= (off_t)FILE_MAX;
     uint8_t *bytes = fits ? malloc((size_t)about.st_size) : NULL;
-    bool is_complete = bytes != NULL && parse(ledger, tf_slice_of(bytes, fread(bytes, 1, (size_t)about.st_size, file)));
+    if (bytes != NULL) {
+        parse(ledger, tf_slice_of(bytes, fread(bytes, 1, (size_t)about.st_size, file)));
+    }
     free(bytes);
     (void)fclose(file);
-    return is_complete;
 }
 
 tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
@@ -211,23 +225,20 @@ tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
     ledger->context = context;
     ledger->filters = filters;
     tf_map_init(&ledger->retained, context->view.mem, context->view.instance);
+    tf_map_init(&ledger->seen, context->view.mem, context->view.instance);
     (void)snprintf(ledger->path, sizeof(ledger->path), "%s/mqtt-bridge-%s", context->host->data, settings->name);
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         want(ledger, &settings->rules[TF_BRIDGE_PULL][i]);
     }
     tf_mqtt_anchors_init(&ledger->anchors, context->view.mem, tf_edge_rand(), context->view.store);
-    if (!load(ledger)) {
-        ask_for_retained(ledger);
-    }
+    load(ledger);
     return ledger;
 }
 
 void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger)
 {
     if (ledger != NULL) {
-        if (ledger->saves_at_end) {
-            tf_mqtt_ledger_save(ledger);
-        }
+        tf_map_clear(&ledger->seen);
         tf_mqtt_anchors_clear(&ledger->anchors);
         tf_map_clear(&ledger->retained);
         free(ledger->filters);
@@ -241,49 +252,113 @@ tf_mqtt_remote_filter *tf_mqtt_ledger_filters(const tf_mqtt_ledger *ledger, size
     return ledger->filters;
 }
 
-static uint64_t hash_of(tf_slice bytes)
-{
-    return XXH3_64bits(bytes.data, bytes.len);
-}
-
 tf_time tf_mqtt_ledger_verify(tf_mqtt_ledger *ledger)
 {
     bool has_broken = false;
-    tf_time wait = tf_mqtt_anchors_verify(&ledger->anchors, &has_broken);
-    if (has_broken) {
-        ask_for_retained(ledger);
-    }
-    return wait;
+    return tf_mqtt_anchors_verify(&ledger->anchors, &has_broken);
 }
 
-bool tf_mqtt_ledger_has_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
+/* -- the session --------------------------------------------------------------------------------------------------- */
+
+bool tf_mqtt_ledger_connect(tf_mqtt_ledger *ledger, tf_time now, bool has_session, bool is_persistent, bool marks_live)
+{
+    const bool is_lost = ledger->has_had_session && is_persistent && !has_session;
+    if (ledger->has_had_session != is_persistent || (!has_session && ledger->sent_rules != 0)) {
+        ledger->has_changed = true;
+    }
+    if (!has_session) {
+        ledger->sent_rules = 0;
+    }
+    ledger->has_had_session = is_persistent;
+    ledger->marks_live = marks_live;
+    ledger->has_grant = false;
+    ledger->replays_until = now + REPLAYS_WITHIN;
+    tf_map_clear(&ledger->seen);
+    return is_lost;
+}
+
+void tf_mqtt_ledger_note_grant(tf_mqtt_ledger *ledger, tf_time now)
+{
+    ledger->has_grant = true;
+    ledger->replays_until = now + REPLAYS_WITHIN;
+}
+
+tf_time tf_mqtt_ledger_replays_until(const tf_mqtt_ledger *ledger)
+{
+    return ledger->replays_until;
+}
+
+uint64_t tf_mqtt_ledger_unsent_rules(const tf_mqtt_ledger *ledger)
+{
+    return all_rules(ledger) & ~ledger->sent_rules;
+}
+
+void tf_mqtt_ledger_note_sent_rules(tf_mqtt_ledger *ledger)
+{
+    ledger->has_changed = ledger->has_changed || ledger->sent_rules != all_rules(ledger);
+    ledger->sent_rules = all_rules(ledger);
+}
+
+/* -- retained messages --------------------------------------------------------------------------------------------- */
+
+static bool holds(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
 {
     uint64_t tag = 0;
     uint64_t noted = 0;
-    return gets_replays(ledger) && tf_mqtt_anchors_find(&ledger->anchors, channel, &tag) &&
+    return tf_mqtt_anchors_find(&ledger->anchors, channel, &tag) &&
            tf_map_get(&ledger->retained, hash_of(publish->topic), &noted) && noted == (hash_of(publish->payload) ^ tag);
+}
+
+/* In plain 3.1.1, the retain flag marks exactly the messages that every SUBSCRIBE sends again. If it also marks live ones,
+ * only a topic's first message can be a replay, not counting those that the session had queued before the SUBACK. */
+bool tf_mqtt_ledger_take_replay(tf_mqtt_ledger *ledger, tf_time now, const tf_mqtt_packet *publish, tf_slice channel)
+{
+    const uint64_t topic = hash_of(publish->topic);
+    const bool is_known = publish->payload.len > 0 && holds(ledger, publish, channel);
+    if (!ledger->marks_live) {
+        return is_known;
+    }
+    if (now >= ledger->replays_until || ledger->seen.count == RETAINED_MAX || tf_map_get(&ledger->seen, topic, NULL)) {
+        return false;
+    }
+    ledger->replays_until = now + REPLAYS_WITHIN;
+    return (is_known || ledger->has_grant) && tf_map_put(&ledger->seen, topic, 0) == TF_OK && is_known;
+}
+
+/* An outdated entry in the file would hide a change back to its value after a crash. Saving each change costs too much. */
+static void forget_topic(tf_mqtt_ledger *ledger, tf_slice topic)
+{
+    if (ledger->retained.count > 0 && tf_map_remove(&ledger->retained, hash_of(topic)) && !ledger->is_volatile) {
+        ledger->is_volatile = true;
+        tf_mqtt_ledger_save(ledger);
+    }
 }
 
 void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
 {
     uint64_t tag = 0;
-    bool has_anchor = needs_anchor(ledger, channel) && tf_mqtt_anchors_prepare(&ledger->anchors, channel, &tag);
-    if (tf_map_remove(&ledger->retained, hash_of(publish->topic))) {
-        ledger->has_changed = true;
+    if (holds(ledger, publish, channel)) {
+        return;
     }
-    if (gets_replays(ledger) && has_anchor && ledger->retained.count < RETAINED_MAX) {
+    forget_topic(ledger, publish->topic);
+    if (publish->payload.len > 0 && ledger->retained.count < RETAINED_MAX &&
+        tf_mqtt_anchors_prepare(&ledger->anchors, channel, &tag)) {
         tf_err err = tf_map_put(&ledger->retained, hash_of(publish->topic), hash_of(publish->payload) ^ tag);
         (void)err; /* the message is then stored again */
-        ledger->has_changed = true;
+        ledger->has_changed = ledger->has_changed || !ledger->is_volatile;
     }
+}
+
+void tf_mqtt_ledger_note_live(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish)
+{
+    forget_topic(ledger, publish->topic);
 }
 
 void tf_mqtt_ledger_note_commit(tf_mqtt_ledger *ledger, tf_slice channel, uint64_t seq, int64_t timestamp_ms)
 {
-    if (tf_mqtt_anchors_move(&ledger->anchors, channel, seq, timestamp_ms)) {
+    if (tf_mqtt_anchors_move(&ledger->anchors, channel, seq, timestamp_ms) && !ledger->is_volatile) {
         ledger->has_changed = true;
     }
-    ledger->saves_at_end = !gets_replays(ledger);
 }
 
 void tf_mqtt_ledger_forget_retained(tf_mqtt_ledger *ledger)
@@ -292,10 +367,23 @@ void tf_mqtt_ledger_forget_retained(tf_mqtt_ledger *ledger)
     tf_map_clear(&ledger->retained);
 }
 
+/* -- the file ------------------------------------------------------------------------------------------------------ */
+
 bool tf_mqtt_ledger_has_changed(const tf_mqtt_ledger *ledger)
 {
-    return ledger->has_changed || count_live(ledger) != ledger->saved_count ||
-           is_asking(ledger) != ledger->saved_is_asking;
+    return ledger->has_changed || count_live(ledger) != ledger->saved_count;
+}
+
+static void write_session(const tf_mqtt_ledger *ledger, tf_writer *w)
+{
+    const tf_mqtt_bridge_settings *settings = ledger->context->settings;
+    tf_wr_u32(w, ledger->has_had_session);
+    tf_wr_u32(w, (uint32_t)__builtin_popcountll(ledger->sent_rules));
+    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
+        if ((ledger->sent_rules >> i & 1) != 0) {
+            tf_wr_u64(w, hash_of_rule(&settings->rules[TF_BRIDGE_PUSH][i]));
+        }
+    }
 }
 
 void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
@@ -306,8 +394,7 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
     if (bytes == NULL) {
         return;
     }
-    ledger->has_changed = ledger->saves_at_end = false;
-    ledger->saved_is_asking = is_asking(ledger);
+    ledger->has_changed = false;
     ledger->saved_count = count_live(ledger);
     tf_writer w;
     tf_wr_init(&w, bytes, size);
@@ -319,15 +406,27 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
         }
     }
     size_t position = 0;
-    for (uint64_t topic, payload; tf_map_next(&ledger->retained, &position, &topic, &payload);) {
+    for (uint64_t topic, payload;
+         !ledger->is_volatile && tf_map_next(&ledger->retained, &position, &topic, &payload);) {
         tf_wr_u64(&w, topic);
         tf_wr_u64(&w, payload);
     }
     tf_wr_u64(&w, END_OF_RETAINED);
-    tf_wr_u64(&w, ledger->saved_is_asking);
+    write_session(ledger, &w);
     tf_mqtt_anchors_write(&ledger->anchors, &w);
     if (tf_secret_file_replace(ledger->path, tf_slice_of(bytes, tf_wr_len(&w)), why) != TF_OK) {
         TF_MQTT_BRIDGE_LOG(ledger->context, TF_LOG_WARN, "bridge_state_not_saved", tf_log_str("reason", why));
+        if (ledger->is_volatile) {
+            (void)unlink(ledger->path); /* its retained messages are outdated */
+        }
     }
     free(bytes);
+}
+
+void tf_mqtt_ledger_close(tf_mqtt_ledger *ledger)
+{
+    if (ledger->is_volatile || ledger->retained.count > 0 || tf_mqtt_ledger_has_changed(ledger)) {
+        ledger->is_volatile = false;
+        tf_mqtt_ledger_save(ledger);
+    }
 }

@@ -1,7 +1,5 @@
-#include "node/mqtt/bridge/outflow.h"
-
-#include "node/base/backoff.h"
 #include "node/base/keep.h"
+#include "node/mqtt/bridge/outflow_internal.h"
 #include "node/mqtt/codec/meta.h"
 
 #define QUEUE_BYTES ((size_t)32 << 10)
@@ -9,67 +7,50 @@
 #define WINDOW_MOST ((size_t)1 << 20)
 #define DELAY_TOLERATED (100 * TF_MS) /* on top of twice the shortest round trip */
 #define CLASS_WEIGHT 20u              /* a priority gets so many times the bytes of the next */
-#define CLOSES_TO_ISOLATE 2u
-#define EXCHANGE_BYTES 300u /* the packets of a PUBLISH and its answer, without the message */
+#define ASIDE_BYTES ((size_t)4 << 20) /* that wait for the store; beyond it, their queues read no further */
+#define QOS0_AGE (2 * TF_SECOND)      /* longer than a round trip on a mobile link */
 
-typedef struct flight {
-    tf_list_node in_queue;
-    tf_list_node in_wire;
-    tf_mqtt_queue *queue;
-    tf_mqtt_outgoing message;
-    size_t size;
-    size_t packet_size;
-    tf_time sent_at;
-    unsigned closes; /* connections that ended while it was in flight */
-    uint16_t id;     /* 0: none */
-    uint8_t qos;     /* as it was sent under that id */
-    bool is_released;
-    bool is_dropped; /* only its id remains to be released */
-    uint8_t bytes[];
-} flight;
-
-struct tf_mqtt_outflow {
-    const tf_mem *mem;
-    tf_mqtt_terms terms;
-    tf_list queues;
-    tf_list wire; /* flights, in the order of sending */
-    size_t wire_count;
-    size_t wire_bytes;
-    size_t unpinged_bytes; /* this and the next: of QoS 0 */
-    size_t pinged_bytes;
-    size_t largest;
-    size_t window;
-    uint64_t clock; /* `served` of the queue that sent last */
-    flight *spent;  /* the last QoS 0 message, which the caller may still read */
-    uint16_t last_id;
-    uint8_t expiry[TF_MQTT_NUMBER_PROPERTY_MAX];
-    flight *by_id[TF_MQTT_OUTFLOW_IDS + 1];
-};
-
-static flight *flight_at(const tf_list *list, const tf_list_node *node)
-{
-    return node == &list->head ? NULL : TF_CONTAINER((uintptr_t)node, flight, in_queue);
-}
+typedef tf_mqtt_flight flight;
 
 static flight *first_waiting(const tf_mqtt_queue *queue)
 {
-    return flight_at(&queue->waiting, queue->waiting.head.next);
+    return tf_mqtt_flight_next(&queue->waiting, NULL);
+}
+
+/* Iterates over `wire` or `aside`; start with NULL. */
+static flight *next_in(const tf_list *list, const flight *after)
+{
+    tf_list_node *at = after == NULL ? list->head.next : after->in_outflow.next;
+    return at == &list->head ? NULL : TF_CONTAINER(at, flight, in_outflow);
 }
 
 static flight *first_on_wire(const tf_mqtt_outflow *outflow)
 {
-    return tf_list_is_empty(&outflow->wire) ? NULL : TF_CONTAINER(outflow->wire.head.next, flight, in_wire);
+    return next_in(&outflow->wire, NULL);
 }
 
-static tf_mqtt_queue *next_queue(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
+/* A trial is a QoS 0 message that the broker may well refuse. It goes alone, and a PINGRESP is its ack. NULL: none. */
+static flight *trial_of(const tf_mqtt_outflow *outflow)
 {
-    tf_list_node *at = queue == NULL ? outflow->queues.head.next : queue->in_outflow.next;
-    return at == &outflow->queues.head ? NULL : TF_CONTAINER(at, tf_mqtt_queue, in_outflow);
+    flight *first = first_on_wire(outflow);
+    return first != NULL && first->qos == 0 ? first : NULL;
 }
 
 static size_t bytes_in_flight(const tf_mqtt_outflow *outflow)
 {
-    return outflow->wire_bytes + outflow->unpinged_bytes + outflow->pinged_bytes;
+    return outflow->wire_bytes + outflow->qos0.unpinged_bytes + outflow->qos0.pinged_bytes;
+}
+
+static bool is_about_a_quota(uint8_t reason)
+{
+    return reason == TF_MQTT_QUOTA_EXCEEDED || reason == TF_MQTT_RATE_TOO_HIGH;
+}
+
+static void raise_to(uint64_t *value, uint64_t least)
+{
+    if (*value < least) {
+        *value = least;
+    }
 }
 
 tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet)
@@ -125,24 +106,37 @@ static bool take_id(tf_mqtt_outflow *outflow, flight *f)
 
 static void detach(tf_mqtt_outflow *outflow, flight *f)
 {
-    if (tf_list_has(&f->in_wire)) {
-        tf_list_remove(&f->in_wire);
+    if (f->place == TF_MQTT_SENT) {
         outflow->wire_count--;
         outflow->wire_bytes -= f->packet_size;
-    } else {
+    } else if (f->place == TF_MQTT_WAITING) {
         f->queue->waiting_bytes -= f->size;
+        outflow->waiting_bytes -= f->size;
+    } else if (f->place == TF_MQTT_ASIDE) {
+        outflow->aside_bytes -= f->size;
     }
+    tf_list_remove(&f->in_outflow);
     tf_list_remove(&f->in_queue);
 }
 
-static void end_stall(const flight *f)
+static void wait_before(flight *f, tf_list_node *at)
+{
+    f->place = TF_MQTT_WAITING;
+    tf_list_insert(at, &f->in_queue);
+    f->queue->waiting_bytes += f->size;
+    f->queue->outflow->waiting_bytes += f->size;
+}
+
+static void end_stall(flight *f)
 {
     tf_mqtt_queue *queue = f->queue;
+    queue->failed -= f->has_failed;
+    f->has_failed = false;
     if (queue->stalled_on == &f->message) {
         queue->stall = TF_MQTT_STALL_NONE;
         queue->stalled_on = NULL;
         queue->retry_at = 0;
-        queue->failures = 0;
+        queue->failures = queue->probes = queue->refused_probes = 0;
     }
 }
 
@@ -152,6 +146,32 @@ static void finish(tf_mqtt_outflow *outflow, flight *f)
     detach(outflow, f);
     release_id(outflow, f);
     tf_free(outflow->mem, f, f->size);
+}
+
+static const flight *oldest_in(const tf_list *list, const flight *oldest)
+{
+    for (const flight *f = NULL; (f = tf_mqtt_flight_next(list, f)) != NULL;) {
+        if (oldest == NULL || f->order < oldest->order) {
+            oldest = f;
+        }
+    }
+    return oldest;
+}
+
+/* Finishes the accepted messages that are no longer ahead of any other. */
+static void settle_ahead(tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
+{
+    if (tf_list_is_empty(&queue->ahead)) {
+        return;
+    }
+    const flight *oldest = oldest_in(&queue->sent, first_waiting(queue));
+    uint64_t before = oldest == NULL ? UINT64_MAX : oldest->order;
+    for (flight *f = tf_mqtt_flight_next(&queue->ahead, NULL), *next = NULL; f != NULL; f = next) {
+        next = tf_mqtt_flight_next(&queue->ahead, f);
+        if (f->order < before) {
+            finish(outflow, f);
+        }
+    }
 }
 
 /* The broker may hold its QoS 2 id, and would take the next message with that id for a duplicate. */
@@ -168,44 +188,60 @@ static void drop(tf_mqtt_outflow *outflow, flight *f)
 
 static void put_back(tf_mqtt_outflow *outflow, flight *f)
 {
-    tf_mqtt_queue *queue = f->queue;
+    tf_list *waiting = &f->queue->waiting;
     detach(outflow, f);
-    tf_list_node *at = queue->waiting.head.next;
-    while (at != &queue->waiting.head && flight_at(&queue->waiting, at)->message.seq < f->message.seq) {
-        at = at->next;
+    flight *later = first_waiting(f->queue);
+    while (later != NULL && later->order < f->order) {
+        later = tf_mqtt_flight_next(waiting, later);
     }
-    tf_list_insert(at, &f->in_queue);
-    queue->waiting_bytes += f->size;
+    wait_before(f, later != NULL ? &later->in_queue : &waiting->head);
 }
 
-/* The bytes of one retry of each stalled queue. A new connection counts as a large message. */
-static uint64_t cost_of_retries(const tf_mqtt_outflow *outflow)
+bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, flight *f, tf_mqtt_stall_kind kind, const tf_mqtt_cause *cause)
 {
-    uint64_t bytes = 0;
-    for (const tf_mqtt_queue *queue = NULL; (queue = next_queue(outflow, queue)) != NULL;) {
-        if (queue->stall == TF_MQTT_STALL_REFUSED || queue->stall == TF_MQTT_STALL_CLOSES) {
-            bytes += TF_CONST_CONTAINER(queue->stalled_on, flight, message)->packet_size;
-            bytes += queue->stall == TF_MQTT_STALL_CLOSES ? TF_RESEND_SMALL : EXCHANGE_BYTES;
+    if (f->id != 0 && f->qos == 2) { /* a stand-in releases the id */
+        flight *stand_in = tf_alloc(outflow->mem, sizeof(*stand_in));
+        if (stand_in == NULL) {
+            return false;
         }
+        *stand_in = (flight){
+            .queue = f->queue, .message.seq = f->message.seq, .order = f->order, .size = sizeof(*stand_in), .qos = 2};
+        wait_before(stand_in, &f->in_queue);
+        stand_in->id = f->id;
+        outflow->by_id[f->id] = stand_in;
+        f->id = 0;
+        drop(outflow, stand_in);
     }
-    return bytes;
+    end_stall(f);
+    detach(outflow, f);
+    release_id(outflow, f);
+    f->place = TF_MQTT_ASIDE;
+    tf_list_append(&f->queue->aside, &f->in_queue);
+    tf_list_append(&outflow->aside, &f->in_outflow);
+    outflow->aside_bytes += f->size;
+    settle_ahead(outflow, f->queue);
+    if (outflow->config.set_aside != NULL) {
+        outflow->config.set_aside(outflow->config.ctx, f->queue, &f->message, kind, cause);
+    }
+    return true;
 }
 
-/* MQTT has no way to ask whether a message would be accepted, so the message itself is the probe. */
-static void stall(const tf_mqtt_outflow *outflow, const flight *f, tf_time now, tf_mqtt_stall_kind kind,
-                  const tf_mqtt_cause *cause)
+const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflow, const tf_mqtt_outgoing *after)
 {
-    tf_mqtt_queue *queue = f->queue;
-    if (queue->stalled_on == NULL || f->message.seq <= queue->stalled_on->seq) {
-        queue->stall = kind;
-        queue->cause = *cause;
-        queue->stalled_on = &f->message;
-        if (queue->failures == 0) {
-            queue->stalled_at = now;
-        }
-        uint64_t cost = kind == TF_MQTT_STALL_TOO_LARGE ? 0 : cost_of_retries(outflow);
-        queue->retry_at = now + tf_time_max(tf_backoff_restart(queue->failures++, now),
-                                            tf_backoff_resend(now - queue->stalled_at, cost, now));
+    const flight *f = next_in(&outflow->aside, after == NULL ? NULL : TF_CONST_CONTAINER(after, flight, message));
+    return f == NULL ? NULL : &f->message;
+}
+
+void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow)
+{
+    finish(outflow, next_in(&outflow->aside, NULL));
+}
+
+void tf_mqtt_outflow_forgive(tf_mqtt_outflow *outflow)
+{
+    outflow->suspects.count = 0;
+    for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        queue->retry_at = 0;
     }
 }
 
@@ -219,8 +255,25 @@ tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem)
         outflow->mem = mem;
         tf_list_init(&outflow->queues);
         tf_list_init(&outflow->wire);
+        tf_list_init(&outflow->aside);
     }
     return outflow;
+}
+
+void tf_mqtt_outflow_configure(tf_mqtt_outflow *outflow, const tf_mqtt_outflow_config *config)
+{
+    outflow->config = *config;
+    tf_mqtt_pace_set_rate(&outflow->pace, config->rate);
+}
+
+tf_mqtt_outflow_counts tf_mqtt_outflow_get_counts(const tf_mqtt_outflow *outflow)
+{
+    return outflow->counts;
+}
+
+const tf_mqtt_terms *tf_mqtt_outflow_terms(const tf_mqtt_outflow *outflow)
+{
+    return &outflow->terms;
 }
 
 static void free_spent(tf_mqtt_outflow *outflow)
@@ -241,18 +294,20 @@ void tf_mqtt_outflow_free(tf_mqtt_outflow *outflow)
 
 void tf_mqtt_queue_add(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue)
 {
-    *queue = (tf_mqtt_queue){.priority = TF_PRIORITY_NORMAL};
+    *queue = (tf_mqtt_queue){.priority = TF_PRIORITY_NORMAL, .outflow = outflow};
     tf_list_init(&queue->waiting);
     tf_list_init(&queue->sent);
+    tf_list_init(&queue->ahead);
+    tf_list_init(&queue->aside);
     tf_list_append(&outflow->queues, &queue->in_outflow);
 }
 
 void tf_mqtt_queue_remove(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue)
 {
-    const tf_list *lists[] = {&queue->waiting, &queue->sent};
-    for (size_t i = 0; i < 2; i++) {
-        for (flight *f = flight_at(lists[i], lists[i]->head.next), *next = NULL; f != NULL; f = next) {
-            next = flight_at(lists[i], f->in_queue.next);
+    const tf_list *lists[] = {&queue->waiting, &queue->sent, &queue->ahead, &queue->aside};
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
+        for (flight *f = tf_mqtt_flight_next(lists[i], NULL), *next = NULL; f != NULL; f = next) {
+            next = tf_mqtt_flight_next(lists[i], f);
             finish(outflow, f);
         }
     }
@@ -261,7 +316,11 @@ void tf_mqtt_queue_remove(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue)
 
 bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue)
 {
-    return queue->stall == TF_MQTT_STALL_NONE && queue->waiting_bytes < QUEUE_BYTES;
+    if (queue->outflow->aside_bytes >= ASIDE_BYTES && !tf_list_is_empty(&queue->aside)) {
+        return false;
+    }
+    return queue->stall == TF_MQTT_STALL_NONE ? queue->waiting_bytes < QUEUE_BYTES
+                                              : tf_mqtt_refusal_reads_ahead(queue->outflow, queue);
 }
 
 tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
@@ -271,7 +330,7 @@ tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const t
     if (f == NULL) {
         return TF_ERR_NOMEM;
     }
-    *f = (flight){.queue = queue, .message = *message, .size = size};
+    *f = (flight){.queue = queue, .message = *message, .order = ++outflow->last_order, .size = size};
     uint8_t *at = f->bytes;
     f->message.topic = tf_keep(&at, message->topic);
     f->message.properties = tf_keep(&at, message->properties);
@@ -279,18 +338,14 @@ tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const t
     if (tf_list_is_empty(&queue->waiting) && queue->served < outflow->clock) {
         queue->served = outflow->clock;
     }
-    tf_list_append(&queue->waiting, &f->in_queue);
-    queue->waiting_bytes += size;
+    wait_before(f, &queue->waiting.head);
+    tf_mqtt_refusal_note_put(outflow, f);
     return TF_OK;
 }
 
 bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq)
 {
-    const flight *oldest = first_waiting(queue);
-    for (const flight *f = flight_at(&queue->sent, queue->sent.head.next); f != NULL;
-         f = flight_at(&queue->sent, f->in_queue.next)) {
-        oldest = oldest == NULL || f->message.seq < oldest->message.seq ? f : oldest;
-    }
+    const flight *oldest = oldest_in(&queue->aside, oldest_in(&queue->sent, first_waiting(queue)));
     if (oldest != NULL) {
         *seq = oldest->message.seq;
     }
@@ -300,12 +355,13 @@ bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq)
 void tf_mqtt_queue_discard(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq)
 {
     for (flight *f = first_waiting(queue), *next = NULL; f != NULL && f->message.seq < seq; f = next) {
-        next = flight_at(&queue->waiting, f->in_queue.next);
+        next = tf_mqtt_flight_next(&queue->waiting, f);
         if (!f->is_released) {
-            queue->discarded++;
+            queue->discarded += !f->is_counted;
             drop(outflow, f);
         }
     }
+    settle_ahead(outflow, queue);
 }
 
 /* -- connections --------------------------------------------------------------------------------------------------- */
@@ -321,24 +377,64 @@ void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *term
             continue;
         }
         if (f->is_dropped) {
+            const tf_mqtt_queue *queue = f->queue;
             finish(outflow, f);
+            settle_ahead(outflow, queue);
         } else {
             release_id(outflow, f);
         }
     }
 }
 
-/* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause. */
+static void age_qos0(tf_mqtt_qos0 *qos0, tf_time now)
+{
+    if (now >= qos0->aging_since + QOS0_AGE) {
+        qos0->aged = now >= qos0->sent_at + QOS0_AGE ? qos0->sent : qos0->aging;
+        qos0->aging = qos0->sent;
+        qos0->aging_since = now;
+    }
+}
+
+void tf_mqtt_outflow_leave(tf_mqtt_outflow *outflow)
+{
+    outflow->qos0.confirmed = outflow->qos0.sent;
+}
+
 void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_cause *blame)
 {
+    tf_mqtt_qos0 *qos0 = &outflow->qos0;
+    bool is_throttled = blame != NULL && is_about_a_quota(blame->reason);
+    flight *trial = trial_of(outflow);
+    if (trial != NULL && (blame == NULL || is_throttled)) {
+        trial->queue->delivered++;
+        outflow->counts.unconfirmed++;
+        finish(outflow, trial);
+    }
+    if (is_throttled && tf_list_is_empty(&outflow->wire)) {
+        tf_mqtt_pace_throttled(&outflow->pace, now);
+        outflow->counts.throttled++;
+    }
+    outflow->is_searching = false;
     while (!tf_list_is_empty(&outflow->wire)) {
-        flight *f = TF_CONTAINER(outflow->wire.head.prev, flight, in_wire);
+        flight *f = TF_CONTAINER(outflow->wire.head.prev, flight, in_outflow);
         put_back(outflow, f);
-        if (blame != NULL && !f->is_released && f->closes++ >= CLOSES_TO_ISOLATE) {
-            stall(outflow, f, now, TF_MQTT_STALL_CLOSES, blame);
+        if (is_throttled && !f->is_released) {
+            tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_THROTTLED, blame);
+        } else if (blame != NULL && !f->is_released) {
+            tf_mqtt_refusal_take_close(outflow, f, now, blame);
         }
     }
-    outflow->unpinged_bytes = outflow->pinged_bytes = 0;
+    if (blame != NULL) {
+        age_qos0(qos0, now);
+        raise_to(&qos0->confirmed, qos0->aged);
+    }
+    outflow->counts.unconfirmed += qos0->sent - qos0->confirmed;
+    *qos0 = (tf_mqtt_qos0){.sent = qos0->sent, .confirmed = qos0->sent};
+}
+
+bool tf_mqtt_outflow_is_searching(const tf_mqtt_outflow *outflow)
+{
+    return outflow->is_searching;
 }
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
@@ -351,32 +447,92 @@ static uint64_t cost_of(const flight *f)
     return cost * (priority == TF_PRIORITY_LOW ? CLASS_WEIGHT : 1);
 }
 
-/* QoS 2 resends go first, because the broker counts them against its Receive Maximum already. */
+/* A queue that is stalled or slowed down has one message in flight, which nothing can then overtake. NULL: none is due. */
+static flight *candidate_of(const tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, tf_time now)
+{
+    bool is_stalled = queue->stall != TF_MQTT_STALL_NONE;
+    if ((is_stalled || tf_mqtt_pace_is_slowed(&outflow->pace, now)) && !tf_list_is_empty(&queue->sent)) {
+        return NULL;
+    }
+    flight *probe = tf_mqtt_refusal_probe(queue);
+    if (probe != NULL || (is_stalled && now < queue->retry_at)) {
+        return probe;
+    }
+    return first_waiting(queue);
+}
+
+/* QoS 2 resends go first, because the broker counts them against its Receive Maximum already. So does a message that was
+ * over the quota, or other queues could starve it. */
 static flight *choose(tf_mqtt_outflow *outflow, tf_time now)
 {
     flight *best = NULL;
     uint64_t lowest = UINT64_MAX;
-    for (tf_mqtt_queue *queue = NULL; (queue = next_queue(outflow, queue)) != NULL;) {
-        flight *f = first_waiting(queue);
-        if (queue->stall != TF_MQTT_STALL_NONE && (now < queue->retry_at || !tf_list_is_empty(&queue->sent))) {
-            queue->served = queue->served < outflow->clock ? outflow->clock : queue->served;
-        } else if (f != NULL) {
-            uint64_t rank = f->id != 0 && f->qos == 2 ? 0 : queue->served + cost_of(f);
-            best = rank < lowest ? f : best;
-            lowest = rank < lowest ? rank : lowest;
+    for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        flight *f = candidate_of(outflow, queue, now);
+        if (f == NULL) {
+            raise_to(&queue->served, outflow->clock);
+            continue;
+        }
+        bool is_urgent = (f->id != 0 && f->qos == 2) || queue->stall == TF_MQTT_STALL_THROTTLED;
+        uint64_t rank = is_urgent ? 0 : queue->served + cost_of(f);
+        if (rank < lowest) {
+            best = f;
+            lowest = rank;
         }
     }
     return best;
 }
 
-static bool may_send(const tf_mqtt_outflow *outflow, const flight *f)
+static bool is_probe(const flight *f)
+{
+    return f->queue->probes > 0 && f->queue->stalled_on != &f->message;
+}
+
+static void spend_probe(const flight *f)
+{
+    if (is_probe(f)) {
+        f->queue->probes--;
+        f->queue->refused_probes++; /* or else the stall is about to end */
+    }
+}
+
+static bool goes_alone(const tf_mqtt_outflow *outflow, const flight *f)
+{
+    if (f->closes >= TF_MQTT_CLOSES_TO_ISOLATE) {
+        return true;
+    }
+    if (is_probe(f)) {
+        return f->queue->stall == TF_MQTT_STALL_CLOSES;
+    }
+    return f->qos == 0 && outflow->config.sets_aside &&
+           tf_mqtt_suspects_is_unusual(&outflow->suspects, &f->message, outflow->terms.version);
+}
+
+/* Only version 5 can report a quota. */
+static tf_time ramp_of(const tf_mqtt_outflow *outflow)
 {
     const flight *first = first_on_wire(outflow);
-    if (first != NULL && (first->closes >= CLOSES_TO_ISOLATE || f->closes >= CLOSES_TO_ISOLATE)) {
+    bool has_ramp = first != NULL && outflow->terms.version == TF_MQTT_V5;
+    return has_ramp ? tf_mqtt_pace_ramp(&outflow->pace, outflow->wire_count, first->sent_at) : 0;
+}
+
+static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time now)
+{
+    const flight *first = first_on_wire(outflow);
+    if (now < ramp_of(outflow) || (first != NULL && (goes_alone(outflow, first) || goes_alone(outflow, f)))) {
         return false;
     }
     size_t window = f->queue->priority == TF_PRIORITY_HIGH ? 2 * outflow->window : outflow->window;
     return bytes_in_flight(outflow) < window && (f->qos == 0 || outflow->wire_count < outflow->terms.max_in_flight);
+}
+
+/* A probe needs an ack. */
+static void choose_qos(const tf_mqtt_outflow *outflow, flight *f)
+{
+    uint8_t wanted = f->message.qos == 0 && is_probe(f) ? 1 : f->message.qos;
+    if (f->id == 0) {
+        f->qos = wanted < outflow->terms.max_qos ? wanted : outflow->terms.max_qos;
+    }
 }
 
 static tf_mqtt_packet packet_of(tf_mqtt_outflow *outflow, const flight *f, int64_t wall_ms)
@@ -397,54 +553,132 @@ static tf_mqtt_packet packet_of(tf_mqtt_outflow *outflow, const flight *f, int64
                             .properties_after = tf_slice_of(outflow->expiry, tf_wr_len(&w))};
 }
 
+/* It is the last message of its topic again only if the later ones that were accepted before it follow once more. */
+static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
+{
+    tf_mqtt_queue *queue = f->queue;
+    queue->delivered += !f->is_counted;
+    f->is_counted = true;
+    end_stall(f);
+    tf_mqtt_refusal_note_accepted(outflow, f, now);
+    if (outflow->config.accepted != NULL) {
+        outflow->config.accepted(outflow->config.ctx, queue, &f->message);
+    }
+    for (flight *later = tf_mqtt_flight_next(&queue->ahead, NULL), *next = NULL; later != NULL; later = next) {
+        next = tf_mqtt_flight_next(&queue->ahead, later);
+        if (later->order > f->order && tf_slice_eq(later->message.topic, f->message.topic)) {
+            put_back(outflow, later);
+        }
+    }
+    if (f->qos == 1 && f->message.qos > 0 && (queue->failed > 0 || !tf_list_is_empty(&queue->ahead))) {
+        detach(outflow, f);
+        release_id(outflow, f);
+        f->place = TF_MQTT_AHEAD;
+        tf_list_append(&queue->ahead, &f->in_queue);
+    } else {
+        finish(outflow, f);
+    }
+    settle_ahead(outflow, queue);
+}
+
+static void count_publish(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_packet *packet)
+{
+    tf_mqtt_pace_sent(&outflow->pace, now);
+    if (!f->is_lowered) {
+        outflow->counts.lowered += f->qos < f->message.qos;
+        outflow->counts.unretained += f->message.retain && !packet->retain;
+        f->is_lowered = f->qos < f->message.qos || f->message.retain != packet->retain;
+    }
+    if (outflow->config.sent != NULL) {
+        outflow->config.sent(outflow->config.ctx, packet);
+    }
+}
+
+static void launch_unacked(tf_mqtt_outflow *outflow, flight *f, tf_time now)
+{
+    tf_mqtt_qos0 *qos0 = &outflow->qos0;
+    end_stall(f);
+    f->queue->delivered++;
+    age_qos0(qos0, now);
+    qos0->sent++;
+    qos0->sent_at = now;
+    qos0->unpinged_bytes += f->packet_size;
+    outflow->spent = f;
+    if (outflow->terms.max_qos == 0) { /* no better evidence will come */
+        tf_mqtt_refusal_note_accepted(outflow, f, now);
+    }
+    if (outflow->config.accepted != NULL) {
+        outflow->config.accepted(outflow->config.ctx, f->queue, &f->message);
+    }
+    settle_ahead(outflow, f->queue);
+}
+
 static void launch(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
     tf_mqtt_queue *queue = f->queue;
-    outflow->clock = queue->served > outflow->clock ? queue->served : outflow->clock;
+    bool is_alone = goes_alone(outflow, f);
+    spend_probe(f);
+    if (is_alone && f->closes < TF_MQTT_CLOSES_TO_ISOLATE) {
+        f->closes = TF_MQTT_CLOSES_TO_ISOLATE;
+    }
+    raise_to(&outflow->clock, queue->served);
     queue->served += cost_of(f);
     if (bytes_in_flight(outflow) == 0 || f->packet_size > outflow->largest) {
         outflow->largest = f->packet_size;
     }
     detach(outflow, f);
-    if (f->qos == 0) {
-        end_stall(f);
-        queue->delivered++;
-        outflow->unpinged_bytes += f->packet_size;
-        outflow->spent = f;
+    if (f->qos == 0 && !is_alone) {
+        launch_unacked(outflow, f, now);
         return;
     }
+    f->place = TF_MQTT_SENT;
     f->sent_at = now;
+    f->qos0_before = outflow->qos0.sent;
     tf_list_append(&queue->sent, &f->in_queue);
-    tf_list_append(&outflow->wire, &f->in_wire);
+    tf_list_append(&outflow->wire, &f->in_outflow);
     outflow->wire_count++;
     outflow->wire_bytes += f->packet_size;
+    outflow->is_trial_pinged = false;
+}
+
+static void expire(tf_mqtt_outflow *outflow, flight *f)
+{
+    tf_mqtt_queue *queue = f->queue;
+    queue->expired += !f->is_counted;
+    drop(outflow, f);
+    settle_ahead(outflow, queue);
 }
 
 bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms, tf_mqtt_packet *out)
 {
     free_spent(outflow);
-    for (flight *f; (f = choose(outflow, now)) != NULL;) {
+    for (flight *f; now >= outflow->pace.next_at && (f = choose(outflow, now)) != NULL;) {
         if (!f->is_released && f->message.expires_ms != 0 && f->message.expires_ms <= wall_ms) {
-            f->queue->expired++;
-            drop(outflow, f);
+            expire(outflow, f);
             continue;
         }
-        if (f->id == 0) {
-            f->qos = f->message.qos < outflow->terms.max_qos ? f->message.qos : outflow->terms.max_qos;
+        if (!tf_mqtt_refusal_screen(outflow, f, now)) {
+            continue;
         }
-        if (!may_send(outflow, f)) {
+        choose_qos(outflow, f);
+        if (!may_send(outflow, f, now)) {
             return false;
         }
         *out = packet_of(outflow, f, wall_ms);
         f->packet_size = tf_mqtt_packet_size(out, outflow->terms.version);
         if (f->packet_size > outflow->terms.max_packet) {
-            stall(outflow, f, now, TF_MQTT_STALL_TOO_LARGE, &(tf_mqtt_cause){.reason = TF_MQTT_PACKET_TOO_LARGE});
+            spend_probe(f);
+            tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_TOO_LARGE,
+                                 &(tf_mqtt_cause){.reason = TF_MQTT_PACKET_TOO_LARGE});
             continue;
         }
         if (f->qos > 0 && !take_id(outflow, f)) {
             return false;
         }
         out->id = f->id;
+        if (out->type == TF_MQTT_PUBLISH) {
+            count_publish(outflow, f, now, out);
+        }
         launch(outflow, f, now);
         return true;
     }
@@ -471,38 +705,47 @@ static void adapt_window(tf_mqtt_outflow *outflow, size_t bytes, tf_time round_t
 bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_packet *packet)
 {
     flight *f = packet->id <= TF_MQTT_OUTFLOW_IDS ? outflow->by_id[packet->id] : NULL;
-    if (f == NULL || !tf_list_has(&f->in_wire) ||
+    if (f == NULL || f->place != TF_MQTT_SENT ||
         packet->type != (f->qos == 1 ? TF_MQTT_PUBACK : (f->is_released ? TF_MQTT_PUBCOMP : TF_MQTT_PUBREC))) {
         return false;
     }
     if (packet->type == TF_MQTT_PUBCOMP) {
-        f->queue->delivered += !f->is_dropped;
-        finish(outflow, f);
+        const tf_mqtt_queue *queue = f->queue;
+        if (f->is_dropped) {
+            finish(outflow, f);
+            settle_ahead(outflow, queue);
+        } else {
+            take_acceptance(outflow, f, now);
+        }
         return false;
     }
+    raise_to(&outflow->qos0.confirmed, f->qos0_before);
     adapt_window(outflow, f->packet_size, now - f->sent_at);
     f->closes = 0;
     if (packet->reason >= TF_MQTT_UNSPECIFIED_ERROR) {
         tf_mqtt_cause cause = tf_mqtt_cause_of(packet);
         put_back(outflow, f);
         release_id(outflow, f);
-        stall(outflow, f, now, TF_MQTT_STALL_REFUSED, &cause);
+        tf_mqtt_refusal_take(outflow, f, now,
+                             is_about_a_quota(cause.reason) ? TF_MQTT_STALL_THROTTLED : TF_MQTT_STALL_REFUSED, &cause);
         return false;
     }
     if (packet->type == TF_MQTT_PUBREC) {
         f->is_released = true;
         return true;
     }
-    f->queue->delivered++;
-    finish(outflow, f);
+    take_acceptance(outflow, f, now);
     return false;
 }
 
 tf_time tf_mqtt_outflow_deadline(const tf_mqtt_outflow *outflow, tf_time now)
 {
-    tf_time deadline = TF_NEVER;
-    for (const tf_mqtt_queue *queue = NULL; (queue = next_queue(outflow, queue)) != NULL;) {
-        deadline = queue->retry_at > now ? tf_time_min(deadline, queue->retry_at) : deadline;
+    tf_time due = tf_time_max(outflow->pace.next_at, ramp_of(outflow));
+    tf_time deadline = outflow->waiting_bytes > 0 && due > now ? due : TF_NEVER;
+    for (const tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        if (queue->retry_at > now) {
+            deadline = tf_time_min(deadline, queue->retry_at);
+        }
     }
     return deadline;
 }
@@ -513,6 +756,15 @@ tf_time tf_mqtt_outflow_waiting_since(const tf_mqtt_outflow *outflow)
     return first != NULL ? first->sent_at : TF_NEVER;
 }
 
+bool tf_mqtt_outflow_is_in_flight(const tf_mqtt_outflow *outflow, const tf_mqtt_packet *publish)
+{
+    const flight *f = NULL;
+    while ((f = next_in(&outflow->wire, f)) != NULL &&
+           !(tf_slice_eq(f->message.topic, publish->topic) && tf_slice_eq(f->message.payload, publish->payload))) {
+    }
+    return f != NULL;
+}
+
 size_t tf_mqtt_outflow_largest(const tf_mqtt_outflow *outflow)
 {
     return bytes_in_flight(outflow) > 0 ? outflow->largest : 0;
@@ -520,19 +772,28 @@ size_t tf_mqtt_outflow_largest(const tf_mqtt_outflow *outflow)
 
 bool tf_mqtt_outflow_wants_ping(const tf_mqtt_outflow *outflow)
 {
-    return 2 * outflow->unpinged_bytes >= outflow->window;
+    return 2 * outflow->qos0.unpinged_bytes >= outflow->window || trial_of(outflow) != NULL;
 }
 
 void tf_mqtt_outflow_pinged(tf_mqtt_outflow *outflow)
 {
-    outflow->pinged_bytes += outflow->unpinged_bytes;
-    outflow->unpinged_bytes = 0;
+    tf_mqtt_qos0 *qos0 = &outflow->qos0;
+    qos0->pinged = qos0->sent;
+    qos0->pinged_bytes += qos0->unpinged_bytes;
+    qos0->unpinged_bytes = 0;
+    outflow->is_trial_pinged = true;
 }
 
-void tf_mqtt_outflow_ponged(tf_mqtt_outflow *outflow, tf_time round_trip)
+void tf_mqtt_outflow_ponged(tf_mqtt_outflow *outflow, tf_time now, tf_time round_trip)
 {
-    if (outflow->pinged_bytes > 0) {
-        adapt_window(outflow, outflow->pinged_bytes, round_trip);
+    tf_mqtt_qos0 *qos0 = &outflow->qos0;
+    if (qos0->pinged_bytes > 0) {
+        adapt_window(outflow, qos0->pinged_bytes, round_trip);
     }
-    outflow->pinged_bytes = 0;
+    qos0->pinged_bytes = 0;
+    raise_to(&qos0->confirmed, qos0->pinged);
+    flight *trial = trial_of(outflow);
+    if (trial != NULL && outflow->is_trial_pinged) {
+        take_acceptance(outflow, trial, now);
+    }
 }

@@ -16,6 +16,7 @@ typedef struct tf_mqtt_outflow tf_mqtt_outflow;
 
 typedef struct tf_mqtt_outgoing {
     uint64_t seq;
+    size_t prefix_len;  /* the part of the topic that the push rule has added */
     int64_t expires_ms; /* 0: never */
     uint8_t qos;
     bool retain;
@@ -28,7 +29,8 @@ typedef enum tf_mqtt_stall_kind {
     TF_MQTT_STALL_NONE,
     TF_MQTT_STALL_REFUSED,
     TF_MQTT_STALL_TOO_LARGE, /* for the broker's Maximum Packet Size; it was not sent */
-    TF_MQTT_STALL_CLOSES     /* the connection ends each time it is sent */
+    TF_MQTT_STALL_CLOSES,    /* the connection ends each time it is sent */
+    TF_MQTT_STALL_THROTTLED  /* the broker reports an exceeded quota or rate */
 } tf_mqtt_stall_kind;
 
 /* The broker's explanation. */
@@ -42,8 +44,13 @@ typedef struct tf_mqtt_cause {
 typedef struct tf_mqtt_queue {
     tf_priority priority;
     tf_list_node in_outflow;
-    tf_list waiting; /* by seq */
+    tf_mqtt_outflow *outflow;
+    tf_list waiting; /* in the order of putting */
     tf_list sent;
+    tf_list ahead; /* accepted before an earlier message, so they may have to be repeated after it */
+    tf_list aside;
+    size_t failed;           /* messages that were refused, and are waiting or sent */
+    uint64_t accepted_order; /* of the latest message that was accepted */
     size_t waiting_bytes;
     uint64_t served; /* weighted bytes; the queue that has had the fewest goes next */
     tf_mqtt_stall_kind stall;
@@ -51,7 +58,10 @@ typedef struct tf_mqtt_queue {
     const tf_mqtt_outgoing *stalled_on;
     tf_time retry_at;
     tf_time stalled_at; /* the first of the failures */
+    tf_time failed_at;  /* the last */
     unsigned failures;
+    unsigned probes; /* that may be sent before the next retry */
+    unsigned refused_probes;
     uint64_t delivered; /* this and the next two count messages; the owner may reset them */
     uint64_t expired;
     uint64_t discarded;
@@ -63,10 +73,30 @@ typedef struct tf_mqtt_terms {
     bool has_session;
     bool has_retain;
     uint8_t max_qos;
+    bool is_complete; /* the broker has topic aliases, and announces no missing feature */
     uint32_t max_in_flight;
     uint32_t max_packet;
     tf_time round_trip;
 } tf_mqtt_terms;
+
+/* Each callback may be NULL, and must not call the outflow. */
+typedef struct tf_mqtt_outflow_config {
+    uint32_t rate;   /* messages a second; 0: no limit */
+    bool sets_aside; /* otherwise a refused message stalls its queue for good */
+    void (*sent)(void *ctx, const tf_mqtt_packet *publish);
+    void (*accepted)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
+    void (*set_aside)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind,
+                      const tf_mqtt_cause *cause);
+    void *ctx;
+} tf_mqtt_outflow_config;
+
+/* Of messages, since the start. */
+typedef struct tf_mqtt_outflow_counts {
+    uint64_t throttled;   /* refusals for a quota */
+    uint64_t lowered;     /* sent at a lower QoS than their own */
+    uint64_t unretained;  /* sent without their retain flag, which the broker does not support */
+    uint64_t unconfirmed; /* of QoS 0, on their way when a connection broke */
+} tf_mqtt_outflow_counts;
 
 tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet);
 
@@ -74,30 +104,48 @@ tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet);
 tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem);
 /* Remove its queues first. NULL is fine. */
 void tf_mqtt_outflow_free(tf_mqtt_outflow *outflow);
+/* Before the first connection. Without it there is no rate, and nothing is set aside. */
+void tf_mqtt_outflow_configure(tf_mqtt_outflow *outflow, const tf_mqtt_outflow_config *config);
+tf_mqtt_outflow_counts tf_mqtt_outflow_get_counts(const tf_mqtt_outflow *outflow);
+/* Of the current or last connection. */
+const tf_mqtt_terms *tf_mqtt_outflow_terms(const tf_mqtt_outflow *outflow);
 
 void tf_mqtt_queue_add(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue);
 /* Unless the queue is empty, the outflow must not be used again. */
 void tf_mqtt_queue_remove(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue);
 bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue);
-/* Copies a message, whose seq is above those in the queue. TF_ERR_NOMEM. */
+/* Copies a message, whose seq is not below those in the queue. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
 /* The lowest seq that is not finished. False: the queue is empty. */
 bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq);
 /* Gives up the messages below `seq` that are not in flight. */
 void tf_mqtt_queue_discard(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq);
 
+/* Iterates over the messages that were set aside, oldest first; start with NULL. Each holds back its queue's oldest seq. */
+const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflow, const tf_mqtt_outgoing *after);
+/* The owner has stored the first of them. */
+void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow);
+/* The broker's rules may have changed, so every topic gets a new chance. */
+void tf_mqtt_outflow_forgive(tf_mqtt_outflow *outflow);
+
 void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *terms);
 /* `blame` is NULL, unless a message in flight may have made the broker end the connection. */
 void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_cause *blame);
+/* The bridge is about to write DISCONNECT, so the broker reads everything that was sent. */
+void tf_mqtt_outflow_leave(tf_mqtt_outflow *outflow);
+/* After a disconnect: a prompt new connection helps to find the message that was its cause. */
+bool tf_mqtt_outflow_is_searching(const tf_mqtt_outflow *outflow);
 /* The next PUBLISH or PUBREL to write, valid until the next call of this function. False: none may go now. */
 bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms, tf_mqtt_packet *out);
 /* Takes PUBACK, PUBREC and PUBCOMP. True: write PUBREL. */
 bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_packet *packet);
-/* The earliest retry after `now`. */
+/* The earliest time after `now` at which a waiting message may become due. */
 tf_time tf_mqtt_outflow_deadline(const tf_mqtt_outflow *outflow, tf_time now);
 
 /* When the oldest message in flight was sent. TF_NEVER: there is none. */
 tf_time tf_mqtt_outflow_waiting_since(const tf_mqtt_outflow *outflow);
+/* True if a message with this topic and payload waits for its ack. */
+bool tf_mqtt_outflow_is_in_flight(const tf_mqtt_outflow *outflow, const tf_mqtt_packet *publish);
 /* The size of the largest message that may still be on its way. */
 size_t tf_mqtt_outflow_largest(const tf_mqtt_outflow *outflow);
 
@@ -105,6 +153,6 @@ size_t tf_mqtt_outflow_largest(const tf_mqtt_outflow *outflow);
 bool tf_mqtt_outflow_wants_ping(const tf_mqtt_outflow *outflow);
 void tf_mqtt_outflow_pinged(tf_mqtt_outflow *outflow);
 /* Every PINGREQ is answered. */
-void tf_mqtt_outflow_ponged(tf_mqtt_outflow *outflow, tf_time round_trip);
+void tf_mqtt_outflow_ponged(tf_mqtt_outflow *outflow, tf_time now, tf_time round_trip);
 
 #endif

@@ -35,6 +35,22 @@ void tf_mqtt_problem_report(const tf_mqtt_problem *problem, const char *source, 
     }
 }
 
+static const char *const stalls[][2] = {
+    [TF_MQTT_STALL_REFUSED] = {"refused", "the broker refuses it"},
+    [TF_MQTT_STALL_TOO_LARGE] = {"message_too_large", "it exceeds the broker's Maximum Packet Size"},
+    [TF_MQTT_STALL_CLOSES] = {"disconnects", "the connection ends each time it is sent"},
+    [TF_MQTT_STALL_THROTTLED] = {"refused", "the broker refuses it"}};
+
+const char *tf_mqtt_stall_code(tf_mqtt_stall_kind kind)
+{
+    return stalls[kind][0];
+}
+
+const char *tf_mqtt_stall_text(tf_mqtt_stall_kind kind)
+{
+    return stalls[kind][1];
+}
+
 void tf_mqtt_cause_append(const tf_mqtt_cause *cause, char text[TF_WHY_MAX])
 {
     char start[TF_WHY_MAX];

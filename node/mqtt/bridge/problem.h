@@ -22,6 +22,9 @@ void tf_mqtt_problem_clear(tf_mqtt_problem *problem, const tf_mqtt_bridge_contex
 /* Counts it, if it is set. The first one gives the status its reason. */
 void tf_mqtt_problem_report(const tf_mqtt_problem *problem, const char *source, tf_bridge_status *status);
 
+/* How status and the log name a kind of refusal. */
+const char *tf_mqtt_stall_code(tf_mqtt_stall_kind kind);
+const char *tf_mqtt_stall_text(tf_mqtt_stall_kind kind);
 /* Appends the broker's explanation, if it gave one, to a text. */
 void tf_mqtt_cause_append(const tf_mqtt_cause *cause, char text[TF_WHY_MAX]);
 

@@ -4,14 +4,15 @@
 #include "node/mqtt/bridge/intake.h"
 #include "node/mqtt/codec/topic.h"
 
-#define KEEPALIVE_SECONDS 60u
 #define CONNACK_LIMIT (30 * TF_SECOND)
 #define PING_AFTER_SILENCE (10 * TF_SECOND) /* while an answer is due */
 #define SILENCE_LIMIT (20 * TF_SECOND)      /* after a PINGREQ, without any progress */
+#define SILENCE_LEAST (5 * TF_SECOND)       /* the same with a short keepalive; a mobile link can pause so long */
 #define SLOWEST_RATE 8192u                  /* bytes a second at which a proxy may pass on a large message */
 #define ANSWER_LIMIT (60 * TF_SECOND)       /* for a request that the broker is known to have received */
 #define RESUBSCRIBE_LEAST (15 * TF_SECOND)
 #define CLOSES_ARE_A_REFUSAL 3u
+#define FALLBACKS_TO_BELIEVE 2u /* one close before CONNACK may have had another cause than the bridge flag */
 #define RECEIVE_MAXIMUM 512u
 #define IN_FLIGHT_V5 256u
 #define IN_FLIGHT_V311 100u
@@ -32,6 +33,8 @@ typedef struct connection {
     size_t held;     /* input that was offered and not used */
     bool is_paused;
     bool is_sweeping;
+    bool is_persistent;
+    bool has_bridge_flag;
     tf_time ping_every;
     tf_time pinged_at;
     unsigned pings;     /* without an answer */
@@ -46,7 +49,8 @@ struct tf_mqtt_protocol {
     tf_mqtt_ending ending;
     connection c;
     unsigned subscribe_closes;
-    bool is_swept; /* the session has no QoS 2 ids of an earlier process */
+    unsigned fallbacks; /* connections in a row that were accepted only without the bridge flag */
+    bool is_swept;      /* the session has no QoS 2 ids of an earlier process */
     bool is_draining;
     tf_mqtt_intake intake;
     uint8_t head[HEAD_MAX];
@@ -114,6 +118,10 @@ static void end(tf_mqtt_protocol *p, tf_time now, tf_mqtt_ending ending, bool bl
         ending.text = "the connection ends each time the bridge subscribes";
         ending.is_refusal = true;
     }
+    if (p->phase == TF_MQTT_PHASE_CONNECTING && p->c.has_bridge_flag) {
+        ending.falls_back =
+            ending.cause.reason == TF_MQTT_SUCCESS || ending.cause.reason == TF_MQTT_UNSUPPORTED_VERSION;
+    }
     p->phase = TF_MQTT_PHASE_OFFLINE;
     p->ending = ending;
     tf_mqtt_outflow_disconnect(p->config.outflow, now, blames ? &ending.cause : NULL);
@@ -142,7 +150,9 @@ void tf_mqtt_protocol_close(tf_mqtt_protocol *p, tf_time now)
 {
     if (is_connected(p)) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_DISCONNECT});
+        tf_mqtt_outflow_leave(p->config.outflow);
     }
+    p->c.has_bridge_flag = false; /* it is not the cause */
     end(p, now, (tf_mqtt_ending){.text = "the bridge has disconnected"}, false);
 }
 
@@ -170,7 +180,8 @@ static bool is_shared(const tf_mqtt_remote_filter *filter)
     return tf_mqtt_filter_split(tf_slice_of(filter->text, filter->len), &group, &rest) && group.len > 0;
 }
 
-/* A session that is present may still lack a subscription, because an earlier CONNACK can have been lost. */
+/* A session that is present may still lack a subscription, because an earlier CONNACK can have been lost. And only a
+ * SUBSCRIBE brings the retained messages that have changed at QoS 0 meanwhile. */
 static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
 {
     bool is_v5 = p->config.version == TF_MQTT_V5;
@@ -187,8 +198,7 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
                                    &(tf_mqtt_subscription){.filter = tf_slice_of(filter->text, filter->len),
                                                            .qos = p->config.max_qos,
                                                            .no_local = is_v5 && !is_shared(filter),
-                                                           .retain_as_published = is_v5,
-                                                           .retain_handling = is_v5 && !filter->needs_retained});
+                                                           .retain_as_published = is_v5});
         put(p, &(tf_mqtt_packet){
                    .type = type, .id = (uint16_t)(FIRST_FILTER_ID + i), .payload = tf_slice_of(entry, tf_wr_len(&w))});
         filter->is_asked = true;
@@ -219,7 +229,9 @@ static void take_filter_answer(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_p
         ask(p, now, TF_MQTT_FILTER_OBSOLETE);
     } else if (packet->payload.len > 0 && packet->payload.data[0] < TF_MQTT_UNSPECIFIED_ERROR) {
         filter->state = TF_MQTT_FILTER_WANTED;
-        filter->needs_retained = false;
+        if (p->config.granted != NULL) {
+            p->config.granted(p->config.ctx, filter, packet->payload.data[0]);
+        }
     } else {
         filter->state = TF_MQTT_FILTER_REFUSED;
         filter->cause = tf_mqtt_cause_of(packet);
@@ -235,13 +247,20 @@ static void take_filter_answer(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_p
 void tf_mqtt_protocol_open(tf_mqtt_protocol *p, tf_time now)
 {
     const tf_mqtt_protocol_config *config = &p->config;
-    bool is_persistent = config->max_qos == 2;
+    bool pulls = false;
     for (size_t i = 0; i < config->filter_count; i++) {
         config->filters[i].is_asked = false;
-        is_persistent = is_persistent || is_wanted(&config->filters[i]);
+        pulls = pulls || is_wanted(&config->filters[i]);
     }
+    const bool is_persistent = pulls || config->keeps_session || config->max_qos == 2;
     p->phase = TF_MQTT_PHASE_CONNECTING;
-    p->c = (connection){.opened_at = now, .heard_at = now, .pinged_at = now, .resubscribe_at = TF_NEVER};
+    p->c = (connection){.opened_at = now,
+                        .heard_at = now,
+                        .pinged_at = now,
+                        .resubscribe_at = TF_NEVER,
+                        .is_persistent = is_persistent,
+                        .has_bridge_flag = pulls && config->version == TF_MQTT_V311 && !p->ending.falls_back &&
+                                           p->fallbacks < FALLBACKS_TO_BELIEVE};
     uint8_t properties[2 * TF_MQTT_NUMBER_PROPERTY_MAX];
     tf_writer w;
     tf_wr_init(&w, properties, sizeof(properties));
@@ -253,7 +272,8 @@ void tf_mqtt_protocol_open(tf_mqtt_protocol *p, tf_time now)
                              .properties = tf_slice_of(properties, tf_wr_len(&w)),
                              .connect = {.version = config->version,
                                          .clean_start = !is_persistent,
-                                         .keepalive = KEEPALIVE_SECONDS,
+                                         .is_bridge = p->c.has_bridge_flag,
+                                         .keepalive = config->keepalive_s,
                                          .client_id = config->client_id,
                                          .has_user = config->user.len > 0,
                                          .user = config->user,
@@ -271,10 +291,14 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
 {
     uint32_t in_flight = p->config.max_qos == 2 ? IN_FLIGHT_V311_QOS2 : IN_FLIGHT_V311;
     tf_slice properties = connack->properties;
+    bool is_complete = at_most(properties, TF_MQTT_PROP_MAXIMUM_QOS, 2) == 2 &&
+                       at_most(properties, TF_MQTT_PROP_SUBSCRIPTION_IDS_AVAILABLE, 1) == 1 &&
+                       tf_mqtt_properties_number(properties, TF_MQTT_PROP_TOPIC_ALIAS_MAXIMUM, 0) > 0;
     return (tf_mqtt_terms){.version = p->config.version,
                            .has_session = connack->session_present,
                            .has_retain = at_most(properties, TF_MQTT_PROP_RETAIN_AVAILABLE, 1) == 1,
                            .max_qos = (uint8_t)at_most(properties, TF_MQTT_PROP_MAXIMUM_QOS, p->config.max_qos),
+                           .is_complete = is_complete,
                            .max_in_flight = at_most(properties, TF_MQTT_PROP_RECEIVE_MAXIMUM,
                                                     p->config.version == TF_MQTT_V5 ? IN_FLIGHT_V5 : in_flight),
                            .max_packet = at_most(properties, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE, UINT32_MAX),
@@ -293,8 +317,16 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
     }
     tf_mqtt_terms terms = terms_of(p, now, connack);
     tf_mqtt_outflow_connect(p->config.outflow, &terms);
-    uint32_t keepalive = at_most(connack->properties, TF_MQTT_PROP_SERVER_KEEPALIVE, KEEPALIVE_SECONDS);
-    p->c.ping_every = (keepalive != 0 ? keepalive : KEEPALIVE_SECONDS) * TF_SECOND * 3 / 4;
+    uint32_t keepalive = at_most(connack->properties, TF_MQTT_PROP_SERVER_KEEPALIVE, p->config.keepalive_s);
+    p->c.ping_every = (keepalive != 0 ? keepalive : p->config.keepalive_s) * TF_SECOND * 3 / 4;
+    if (p->c.has_bridge_flag) {
+        p->fallbacks = 0;
+    } else if (p->ending.falls_back) {
+        p->fallbacks += p->ending.cause.reason == TF_MQTT_UNSUPPORTED_VERSION ? FALLBACKS_TO_BELIEVE : 1;
+    }
+    if (p->config.connected != NULL) {
+        p->config.connected(p->config.ctx, p->c.is_persistent, terms.version == TF_MQTT_V5 || p->c.has_bridge_flag);
+    }
     p->phase = TF_MQTT_PHASE_SUBSCRIBING;
     if (!terms.has_session) {
         tf_mqtt_intake_forget_ids(&p->intake);
@@ -336,7 +368,7 @@ static void take_pingresp(tf_mqtt_protocol *p, tf_time now)
     if (c->pings == 0 || --c->pings > 0) {
         return;
     }
-    tf_mqtt_outflow_ponged(p->config.outflow, now - c->pinged_at);
+    tf_mqtt_outflow_ponged(p->config.outflow, now, now - c->pinged_at);
     if (waiting_since(p) >= c->checked_at) {
         c->checked_at = c->pinged_at;
         c->proven_at = now;
@@ -358,7 +390,8 @@ static tf_time ping_deadline(const tf_mqtt_protocol *p)
 static tf_time silence_deadline(const tf_mqtt_protocol *p)
 {
     tf_time allowance = tf_mqtt_outflow_largest(p->config.outflow) / SLOWEST_RATE * TF_SECOND;
-    return p->c.pings == 0 || p->c.is_paused ? TF_NEVER : p->c.heard_at + SILENCE_LIMIT + allowance;
+    tf_time limit = tf_time_min(SILENCE_LIMIT, tf_time_max(SILENCE_LEAST, p->config.keepalive_s * TF_SECOND));
+    return p->c.pings == 0 || p->c.is_paused ? TF_NEVER : p->c.heard_at + limit + allowance;
 }
 
 tf_time tf_mqtt_protocol_deadline(const tf_mqtt_protocol *p)

@@ -23,7 +23,6 @@ typedef enum tf_mqtt_filter_state {
 typedef struct tf_mqtt_remote_filter {
     tf_mqtt_filter_state state;
     bool is_asked;
-    bool needs_retained; /* until it is granted, also if the session has it already */
     tf_mqtt_cause cause; /* of the refusal */
     size_t len;
     uint8_t text[TF_MQTT_BRIDGE_FILTER_MAX];
@@ -41,6 +40,8 @@ typedef struct tf_mqtt_protocol_config {
     tf_mqtt_outflow *outflow;
     tf_mqtt_version version;
     uint8_t max_qos;
+    uint16_t keepalive_s; /* not 0 */
+    bool keeps_session;   /* even without filters */
     tf_slice client_id;
     tf_slice user; /* this and the next: empty if there is none */
     tf_slice password;
@@ -49,6 +50,10 @@ typedef struct tf_mqtt_protocol_config {
     void (*write)(void *ctx, tf_slice bytes);
     /* `fault` is NULL, or why the message cannot be stored; it then has only a topic, which may be invalid. */
     tf_mqtt_verdict (*message)(void *ctx, const tf_mqtt_packet *publish, const char *fault, uint64_t ticket);
+    /* These two may be NULL. The broker has accepted the connection; `marks_live`: live messages may keep their retain
+     * flag. And it has granted a subscription. */
+    void (*connected)(void *ctx, bool is_persistent, bool marks_live);
+    void (*granted)(void *ctx, const tf_mqtt_remote_filter *filter, uint8_t qos);
     void *ctx;
 } tf_mqtt_protocol_config;
 
@@ -64,6 +69,7 @@ typedef struct tf_mqtt_ending {
     const char *text; /* static */
     tf_mqtt_cause cause;
     bool is_refusal; /* trying again is unlikely to help */
+    bool falls_back; /* the cause may be Mosquitto's bridge flag, which the next connection leaves out */
 } tf_mqtt_ending;
 
 /* NULL: out of memory. */

@@ -117,21 +117,6 @@ static tf_mqtt_verdict discard(tf_mqtt_pull *pull, const char *key, tf_slice nam
     return TF_MQTT_VERDICT_DISCARDED;
 }
 
-/* The topic without its prefix. Empty: no rule asks for it. */
-static tf_slice local_topic(const tf_mqtt_bridge_settings *settings, tf_slice topic)
-{
-    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
-        const tf_mqtt_bridge_rule *rule = &settings->rules[TF_BRIDGE_PULL][i];
-        const char *prefix = tf_config_topic_prefix(rule->prefix);
-        size_t len = strlen(prefix);
-        if (topic.len > len && memcmp(topic.data, prefix, len) == 0 &&
-            tf_mqtt_filter_matches(tf_slice_str(rule->filter), tf_slice_of(topic.data + len, topic.len - len))) {
-            return tf_slice_of(topic.data + len, topic.len - len);
-        }
-    }
-    return tf_slice_of(NULL, 0);
-}
-
 static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, const tf_mqtt_target *route,
                              uint64_t ticket)
 {
@@ -154,6 +139,8 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
         if (publish->retain) {
             t->retained_end = ticket + 1;
             tf_mqtt_ledger_note_retained(pull->ledger, publish, tf_mqtt_target_channel(route));
+        } else {
+            tf_mqtt_ledger_note_live(pull->ledger, publish);
         }
         return TF_MQTT_VERDICT_STORING;
     }
@@ -170,7 +157,7 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
     if (fault != NULL) {
         return discard(pull, "topic", publish->topic, tf_slice_str(fault));
     }
-    tf_slice topic = local_topic(context->settings, publish->topic);
+    tf_slice topic = tf_mqtt_bridge_pulled_topic(context->settings, publish->topic);
     if (topic.len == 0) {
         return discard(pull, "topic", publish->topic, tf_slice_str("no pull rule gives it a local topic"));
     }
@@ -180,7 +167,8 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
     if (why != NULL) {
         return discard(pull, "topic", publish->topic, tf_slice_str(why));
     }
-    if (publish->retain && tf_mqtt_ledger_has_retained(pull->ledger, publish, tf_mqtt_target_channel(&route))) {
+    if (publish->retain &&
+        tf_mqtt_ledger_take_replay(pull->ledger, tf_edge_now(), publish, tf_mqtt_target_channel(&route))) {
         return TF_MQTT_VERDICT_DISCARDED;
     }
     return store(pull, publish, &route, ticket);

@@ -5,14 +5,19 @@
 
 #include "node/base/follower.h"
 #include "node/mqtt/bridge/problem.h"
-#include "node/mqtt/codec/topic.h"
-#include "node/mqtt/message.h"
+#include "node/mqtt/bridge/values.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
+#include "proto/map.h"
 
 #define RELOAD_AFTER (2 * TF_SECOND)    /* when there was no memory for a lane */
 #define CONFIRM_SKIPPED_AFTER TF_SECOND /* messages that do not match are not worth a commit each */
 #define STALL_CHECK_EVERY TF_SECOND
+#define VALUES_POLL (100 * TF_MS)        /* nothing announces that the listener has caught up */
+#define QUOTA_IS_A_STALL (2 * TF_SECOND) /* a quota by the second has been renewed by then */
+#define VALUES_QUEUED ((size_t)16 << 10) /* half of a queue's room, so that new messages still get in */
+#define RESENT_MAX 100000u               /* topics; as many as the ledger holds */
+#define RESEND_REQUEST "resend"
 
 /* Nobody's key, so that the cursors survive a new key and a copy of the store. */
 const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
@@ -29,8 +34,13 @@ typedef struct lane {
     lane_state state;
     bool is_wanted;     /* by the routes; then `route` is its index */
     bool skips_history; /* until it has subscribed, or found the channel missing */
+    bool is_aside;      /* it is the channel of refused messages, and has no route */
+    bool needs_values;  /* a search for its retained messages has to start */
     size_t route;
-    uint64_t number; /* of the channel in the store */
+    uint64_t resend_before; /* with is_aside: later messages are only searched for a request */
+    uint64_t values_seq;    /* under which the last retained message was queued again; 0: none */
+    tf_mqtt_values *values; /* NULL: no search is running */
+    uint64_t number;        /* of the channel in the store */
     tf_local_channel *local;
     tf_inbox inbox;
     tf_mqtt_queue queue;
@@ -48,7 +58,10 @@ struct tf_mqtt_push {
     tf_list lanes;
     tf_list ready; /* unused, because each run looks at every lane */
     uint64_t scanned;
-    uint64_t mark;
+    uint64_t value_rules; /* whose retained messages are being sent again */
+    tf_time values_at;
+    tf_map resent; /* the hashes of the retained messages that were set aside and sent again, by topic */
+    bool has_resent;
     bool needs_lanes;
     bool is_draining;
     tf_bridge_counts counts;
@@ -81,8 +94,17 @@ static tf_err find_source(const tf_mqtt_push *push, const lane *l, tf_store_chan
 
 /* -- lanes --------------------------------------------------------------------------------------------------------- */
 
+static void restart_values(lane *l)
+{
+    l->needs_values = l->needs_values || l->values != NULL;
+    tf_mqtt_values_free(l->values);
+    l->values = NULL;
+    l->values_seq = 0;
+}
+
 static void close_lane(tf_mqtt_push *push, lane *l)
 {
+    restart_values(l);
     tf_local_free(l->local);
     tf_list_remove(&l->inbox.in_ready);
     tf_inbox_init(&l->inbox, &push->ready, l);
@@ -127,6 +149,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
         stored.number = 0;
         err = TF_OK;
     } else if (err == TF_ERR_CLOSED) {
+        l->needs_values = false;
         tf_mqtt_problem_clear(&l->at_store, context, l->name);
         return;
     }
@@ -136,6 +159,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     if (err == TF_OK) {
         if (l->number != stored.number) {
             l->progress = (tf_follower){0};
+            l->resend_before = 0;
         }
         l->number = stored.number;
         err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, !creates,
@@ -197,6 +221,13 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
             l->queue.priority = tf_hub_traffic_of(context->view.hub, name).priority;
         }
     }
+    const tf_slice refused = tf_slice_str(context->settings->refused_channel);
+    lane *aside = refused.len > 0 ? lane_for(push, refused) : NULL;
+    push->needs_lanes = push->needs_lanes || (refused.len > 0 && aside == NULL);
+    if (aside != NULL) {
+        aside->is_wanted = aside->is_aside = true;
+        aside->skips_history = false;
+    }
 }
 
 tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow)
@@ -205,7 +236,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     if (push != NULL) {
         push->context = context;
         push->outflow = outflow;
-        push->mark = tf_mqtt_bridge_mark(context);
+        tf_map_init(&push->resent, context->view.mem, context->view.instance);
         tf_list_init(&push->lanes);
         tf_list_init(&push->ready);
         tf_mqtt_push_reload(push);
@@ -222,6 +253,7 @@ void tf_mqtt_push_free(tf_mqtt_push *push)
         next = next_lane(push, l);
         free_lane(push, l);
     }
+    tf_map_clear(&push->resent);
     free(push);
 }
 
@@ -234,64 +266,104 @@ static void count_lost(tf_mqtt_push *push, const lane *l, uint64_t count, tf_sli
                        tf_log_uint("messages", count), tf_log_bytes("reason", cause));
 }
 
-static const tf_mqtt_bridge_rule *rule_for(const tf_mqtt_bridge_settings *settings, tf_slice topic)
+static uint64_t hash_of(tf_slice bytes)
 {
-    if (tf_mqtt_filter_matches(tf_slice_str("$SYS/#"), topic)) {
-        return NULL;
-    }
-    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
-        if (tf_mqtt_filter_matches(tf_slice_str(settings->rules[TF_BRIDGE_PUSH][i].filter), topic)) {
-            return &settings->rules[TF_BRIDGE_PUSH][i];
-        }
-    }
-    return NULL;
+    return XXH3_64bits(bytes.data, bytes.len);
 }
 
-static bool was_pulled(const tf_mqtt_push *push, const tf_node_event *message)
+static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *rule, const tf_mqtt_message *message)
 {
-    uint64_t instance = 0;
-    uint64_t counter = 0;
-    return tf_client_id_split(message->client_id, &instance, &counter) && instance == push->mark;
+    tf_writer w;
+    tf_wr_init(&w, push->parts, sizeof(push->parts));
+    tf_wr_bytes(&w, tf_slice_str(rule->prefix));
+    tf_wr_bytes(&w, message->topic);
+    size_t topic_len = tf_wr_len(&w);
+    tf_wr_bytes(&w, message->properties);
+    tf_mqtt_message_write_time(message, &w);
+    TF_ASSERT(tf_wr_ok(&w));
+    tf_mqtt_outgoing outgoing = {.seq = message->seq,
+                                 .prefix_len = topic_len - message->topic.len,
+                                 .expires_ms = message->expires_ms,
+                                 .qos = message->qos,
+                                 .retain = message->retain && push->context->settings->retain,
+                                 .topic = tf_slice_of(push->parts, topic_len),
+                                 .properties = tf_slice_of(push->parts + topic_len, tf_wr_len(&w) - topic_len),
+                                 .payload = message->body};
+    return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 
 static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
     const tf_mqtt_bridge_context *context = push->context;
-    const tf_activity activity = {.seq = event->seq,
-                                  .sender = event->sender,
-                                  .client_id = event->client_id,
-                                  .timestamp_ms = (uint64_t)event->timestamp_ms,
-                                  .body = event->body,
-                                  .meta = event->meta,
-                                  .expires_ms = (uint64_t)event->expires_ms};
     tf_mqtt_message message;
-    const char *problem = tf_mqtt_message_read(context->routes, l->route, &activity, &push->room, &message);
+    const char *problem = tf_mqtt_bridge_read(context, l->route, event, &push->room, &message);
     if (problem != NULL) {
-        push->counts.lost += !was_pulled(push, event);
+        push->counts.lost += !tf_mqtt_bridge_has_pulled(context, event);
         TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", l->name),
                            tf_log_uint("seq", event->seq), tf_log_str("reason", problem));
         return TF_OK;
     }
-    const tf_mqtt_bridge_rule *rule = rule_for(context->settings, message.topic);
-    if (rule == NULL || was_pulled(push, event)) {
+    const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, message.topic);
+    if (rule != NULL && message.retain && l->values != NULL) {
+        tf_mqtt_values_replace(l->values, message.topic);
+    }
+    return rule == NULL || tf_mqtt_bridge_has_pulled(context, event) ? TF_OK : enqueue(push, l, rule, &message);
+}
+
+/* Whoever may write to the channel of refused messages must not reach the broker through it. */
+static bool is_set_aside(const tf_node_event *event)
+{
+    return tf_node_id_eq(&event->sender, &tf_mqtt_push_cursor_owner);
+}
+
+static tf_err take_refused(tf_mqtt_push *push, lane *l, const tf_node_event *event)
+{
+    const tf_mqtt_bridge_settings *settings = push->context->settings;
+    tf_mqtt_meta meta;
+    if (!is_set_aside(event) || tf_mqtt_meta_read(event->meta, &push->room.meta, &meta) != NULL) {
         return TF_OK;
     }
-    tf_writer w;
-    tf_wr_init(&w, push->parts, sizeof(push->parts));
-    tf_wr_bytes(&w, tf_slice_str(rule->prefix));
-    tf_wr_bytes(&w, message.topic);
-    size_t topic_len = tf_wr_len(&w);
-    tf_wr_bytes(&w, message.properties);
-    tf_mqtt_message_write_time(&message, &w);
-    TF_ASSERT(tf_wr_ok(&w));
-    tf_mqtt_outgoing outgoing = {.seq = message.seq,
-                                 .expires_ms = message.expires_ms,
-                                 .qos = message.qos,
-                                 .retain = message.retain,
-                                 .topic = tf_slice_of(push->parts, topic_len),
-                                 .properties = tf_slice_of(push->parts + topic_len, tf_wr_len(&w) - topic_len),
-                                 .payload = message.body};
-    return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
+    const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(settings, TF_BRIDGE_PUSH, meta.topic);
+    if (rule == NULL) {
+        count_lost(push, l, 1, tf_slice_str("no push rule matches it any more"));
+        return TF_OK;
+    }
+    if (meta.retain && settings->retain && push->resent.count < RESENT_MAX) {
+        if (tf_map_put(&push->resent, hash_of(meta.topic), hash_of(event->body)) != TF_OK) {
+            return TF_ERR_NOMEM;
+        }
+        push->has_resent = true;
+    }
+    return enqueue(push, l, rule,
+                   &(tf_mqtt_message){.seq = event->seq,
+                                      .topic = meta.topic,
+                                      .body = event->body,
+                                      .properties = meta.properties,
+                                      .qos = meta.qos,
+                                      .retain = meta.retain,
+                                      .expires_ms = event->expires_ms});
+}
+
+/* A request applies to the messages before it, so the lane starts again at its cursor. */
+static void look_for_request(const tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
+{
+    if (!is_set_aside(event) && is_code(event->body, RESEND_REQUEST)) {
+        TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_INFO, "bridge_resending", tf_log_str("source", l->name),
+                           tf_log_uint("before", event->seq));
+        tf_mqtt_outflow_forgive(push->outflow);
+        l->resend_before = event->seq + 1;
+        l->state = LANE_CLOSING;
+        l->retry_at = now;
+    }
+}
+
+static void count_expired(tf_mqtt_push *push, const lane *l, uint64_t count)
+{
+    if (count > 0) {
+        push->counts.expired += count;
+        TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_INFO, "bridge_expired", tf_log_str("source", l->name),
+                           tf_log_uint("messages", count));
+    }
 }
 
 /* False: the event has to wait. */
@@ -303,11 +375,16 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
         }
         tf_follower_rewind(&l->progress, gap->seq);
         l->confirm_at = TF_NEVER;
+        l->resend_before = 0;
+        restart_values(l);
+        return true;
+    }
+    if (l->is_aside && l->progress.read >= l->resend_before) {
         return true;
     }
     uint64_t skipped = tf_follower_skip(&l->progress, gap->first, gap->seq);
     if (is_code(gap->code, "expired")) {
-        push->counts.expired += skipped;
+        count_expired(push, l, skipped);
     } else if (skipped > 0) {
         count_lost(push, l, skipped, gap->code);
     }
@@ -320,8 +397,15 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
     if (event->type == TF_EVENT_GAP) {
         return take_gap(push, l, event);
     }
+    if (event->type == TF_EVENT_ACTIVITY && l->is_aside && event->seq >= l->resend_before) {
+        look_for_request(push, l, now, event);
+        return true;
+    }
     if (event->type == TF_EVENT_ACTIVITY) {
-        tf_err err = tf_mqtt_queue_has_room(&l->queue) ? take_message(push, l, event) : TF_ERR_AGAIN;
+        if (!tf_mqtt_queue_has_room(&l->queue)) {
+            return false;
+        }
+        tf_err err = l->is_aside ? take_refused(push, l, event) : take_message(push, l, event);
         if (err == TF_ERR_NOMEM) {
             fail_here(push, l, now, err);
         } else if (err == TF_OK) {
@@ -347,24 +431,98 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
     return true;
 }
 
+/* -- retained messages that are sent again ------------------------------------------------------------------------- */
+
+void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules)
+{
+    push->value_rules |= rules;
+    for (lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
+        restart_values(l);
+        bool is_missing = l->state == LANE_CLOSED && l->retry_at == TF_NEVER;
+        l->needs_values = !l->is_aside && !is_missing;
+    }
+}
+
+void tf_mqtt_push_hold_values(tf_mqtt_push *push, tf_time until)
+{
+    push->values_at = until;
+}
+
+bool tf_mqtt_push_owes_values(const tf_mqtt_push *push)
+{
+    for (const lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
+        uint64_t oldest = 0;
+        if (l->needs_values || l->values != NULL ||
+            (l->values_seq != 0 && tf_mqtt_queue_oldest(&l->queue, &oldest) && oldest <= l->values_seq)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A refused message that was sent again may have replaced a newer value at the broker. */
+static tf_err take_value(tf_mqtt_push *push, lane *l, tf_mqtt_message *message)
+{
+    const tf_mqtt_bridge_settings *settings = push->context->settings;
+    const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(settings, TF_BRIDGE_PUSH, message->topic);
+    uint64_t resent = 0;
+    bool is_outdated = tf_map_get(&push->resent, hash_of(message->topic), &resent) && resent != hash_of(message->body);
+    if (!is_outdated && (push->value_rules >> (rule - settings->rules[TF_BRIDGE_PUSH]) & 1) == 0) {
+        return TF_OK;
+    }
+    l->values_seq = message->seq = l->progress.read; /* which keeps the queue in order, and the cursor where it is */
+    return enqueue(push, l, rule, message);
+}
+
+/* The search starts before anything is sent, so it leaves out what the lane sends anyway. New messages go first. */
+static bool send_values(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
+{
+    if (l->state != LANE_OPEN || !l->progress.is_subscribed) {
+        return false;
+    }
+    if (l->needs_values) {
+        l->values = tf_mqtt_values_new(push->context, l->name, l->progress.done, l->progress.read);
+        l->needs_values = l->values == NULL;
+    }
+    if (l->values != NULL && now < push->values_at) {
+        *deadline = tf_time_min(*deadline, push->values_at);
+        return false;
+    }
+    tf_mqtt_values_result result = TF_MQTT_VALUES_FOUND;
+    bool has_worked = false;
+    while (l->values != NULL && result == TF_MQTT_VALUES_FOUND && l->queue.waiting_bytes < VALUES_QUEUED) {
+        tf_mqtt_message message;
+        result = tf_mqtt_values_next(l->values, l->route, l->progress.read, &push->room, &message);
+        has_worked = has_worked || result != TF_MQTT_VALUES_WAITING;
+        if (result == TF_MQTT_VALUES_FOUND && take_value(push, l, &message) != TF_OK) {
+            fail_here(push, l, now, TF_ERR_NOMEM);
+            break;
+        }
+    }
+    if (result == TF_MQTT_VALUES_WAITING) {
+        *deadline = tf_time_min(*deadline, now + VALUES_POLL);
+    } else if (result == TF_MQTT_VALUES_END) {
+        tf_mqtt_values_free(l->values);
+        l->values = NULL;
+    }
+    return has_worked;
+}
+
 /* -- progress ------------------------------------------------------------------------------------------------------ */
 
 static void describe_stall(const tf_mqtt_push *push, lane *l)
 {
-    static const char *const texts[][2] = {
-        [TF_MQTT_STALL_REFUSED] = {"refused", "the broker refuses it"},
-        [TF_MQTT_STALL_TOO_LARGE] = {"message_too_large", "it exceeds the broker's Maximum Packet Size"},
-        [TF_MQTT_STALL_CLOSES] = {"disconnects", "the connection ends each time it is sent"}};
     const tf_mqtt_queue *queue = &l->queue;
-    if (queue->stall == TF_MQTT_STALL_NONE) {
+    if (queue->stall == TF_MQTT_STALL_NONE ||
+        (queue->stall == TF_MQTT_STALL_THROTTLED && queue->failed_at < queue->stalled_at + QUOTA_IS_A_STALL)) {
         tf_mqtt_problem_clear(&l->at_broker, push->context, l->name);
         return;
     }
     char reason[TF_WHY_MAX];
     (void)tf_why(reason, "seq %" PRIu64 ", topic %s: %s", queue->stalled_on->seq,
-                 tf_quote(queue->stalled_on->topic).text, texts[queue->stall][1]);
+                 tf_quote(queue->stalled_on->topic).text, tf_mqtt_stall_text(queue->stall));
     tf_mqtt_cause_append(&queue->cause, reason);
-    tf_mqtt_problem_set(&l->at_broker, push->context, l->name, tf_slice_str(texts[queue->stall][0]), reason);
+    tf_mqtt_problem_set(&l->at_broker, push->context, l->name, tf_slice_str(tf_mqtt_stall_code(queue->stall)), reason);
 }
 
 /* Trimming or deleting the channel is how an operator gets past a message. */
@@ -381,6 +539,25 @@ static void discard_removed(tf_mqtt_push *push, lane *l)
     }
 }
 
+/* Refused messages are not sent unless that is asked for, so no gap reports those that retention removes. */
+static void watch_refused(tf_mqtt_push *push, lane *l)
+{
+    tf_store_channel stored;
+    if (!l->progress.is_subscribed || l->progress.read < l->resend_before || !is_empty(l)) {
+        return;
+    }
+    if (push->has_resent) {
+        push->has_resent = false;
+        tf_mqtt_push_send_values(push, 0);
+    }
+    if (find_source(push, l, &stored) == TF_OK && stored.number == l->number && stored.first > l->progress.read) {
+        uint64_t count = tf_follower_skip(&l->progress, l->progress.read, stored.first);
+        if (count > 0) {
+            count_lost(push, l, count, tf_slice_str("removed"));
+        }
+    }
+}
+
 /* True: it has asked the hub. */
 static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
 {
@@ -390,7 +567,7 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
         count_lost(push, l, queue->discarded, tf_slice_str("removed"));
     }
     push->counts.sent += queue->delivered;
-    push->counts.expired += queue->expired;
+    count_expired(push, l, queue->expired);
     queue->delivered = queue->expired = queue->discarded = 0;
     uint64_t oldest = TF_FOLLOWER_NONE;
     (void)tf_mqtt_queue_oldest(queue, &oldest);
@@ -405,7 +582,7 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     return tf_local_confirm(l->local, l->progress.done - 1) == TF_OK; /* a failure only causes resends */
 }
 
-static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now)
+static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
 {
     bool has_worked = false;
     if (!l->is_wanted) {
@@ -422,6 +599,11 @@ static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now)
          l->state == LANE_OPEN && (event = tf_local_peek(l->local)) != NULL && take_event(push, l, now, event);) {
         tf_local_pop(l->local);
         has_worked = true;
+    }
+    if (l->is_aside) {
+        watch_refused(push, l);
+    } else {
+        has_worked = send_values(push, l, now, deadline) || has_worked;
     }
     has_worked = confirm(push, l, now) || has_worked;
     describe_stall(push, l);
@@ -453,12 +635,16 @@ bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, tf_time *deadline)
     for (lane *l = next_lane(push, NULL), *next = NULL; l != NULL; l = next) {
         next = next_lane(push, l);
         l->retry_at = has_news && l->retry_at == TF_NEVER ? now : l->retry_at;
-        has_worked = run_lane(push, l, now) || has_worked;
+        has_worked = run_lane(push, l, now, deadline) || has_worked;
         *deadline = tf_time_min(*deadline, l->state == LANE_CLOSED ? l->retry_at : l->confirm_at);
         *deadline = tf_time_min(*deadline, l->queue.stall != TF_MQTT_STALL_NONE ? now + STALL_CHECK_EVERY : TF_NEVER);
         if (!l->is_wanted && l->state == LANE_CLOSED) {
             free_lane(push, l);
         }
+    }
+    if (!push->has_resent && (push->value_rules != 0 || push->resent.count > 0) && !tf_mqtt_push_owes_values(push)) {
+        push->value_rules = 0;
+        tf_map_clear(&push->resent);
     }
     return has_worked;
 }
@@ -483,11 +669,33 @@ static const tf_mqtt_problem *problem_of(const lane *l)
     return tf_mqtt_problem_is_set(&l->at_broker) ? &l->at_broker : &l->at_store;
 }
 
+const char *tf_mqtt_push_source(const tf_mqtt_queue *queue)
+{
+    return TF_CONST_CONTAINER(queue, lane, queue)->name;
+}
+
+uint64_t tf_mqtt_push_refused_backlog(const tf_mqtt_push *push)
+{
+    tf_store_channel stored;
+    for (const lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
+        if (l->is_aside && l->progress.known > 0 && find_source(push, l, &stored) == TF_OK) {
+            return tf_follower_backlog(&l->progress, stored.first, stored.head + 1);
+        }
+    }
+    return 0;
+}
+
+/* Refused messages are a backlog only while they are being sent again. */
+static bool is_listed(const lane *l)
+{
+    return !l->is_aside || l->progress.done < l->resend_before || tf_mqtt_problem_is_set(problem_of(l));
+}
+
 bool tf_mqtt_push_next_channel(const tf_mqtt_push *push, const void **position, tf_bridge_channel *out)
 {
     tf_store_channel stored;
     const lane *l = *position;
-    while ((l = next_lane(push, l)) != NULL && find_source(push, l, &stored) != TF_OK) {
+    while ((l = next_lane(push, l)) != NULL && (!is_listed(l) || find_source(push, l, &stored) != TF_OK)) {
     }
     if (l == NULL) {
         return false;

@@ -1,5 +1,6 @@
 /* Reads the channels whose topics a bridge pushes, each with a durable cursor, and fills its outflow. A cursor passes a
- * message only when the outflow has finished with it. */
+ * message only when the outflow has finished with it. The channel of refused messages is one of them, but its cursor moves
+ * only when a message there asks for that. */
 #ifndef TF_NODE_MQTT_BRIDGE_PUSH_H
 #define TF_NODE_MQTT_BRIDGE_PUSH_H
 
@@ -15,6 +16,12 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
 void tf_mqtt_push_free(tf_mqtt_push *push);
 /* The context has new routes, or the traffic settings have changed. */
 void tf_mqtt_push_reload(tf_mqtt_push *push);
+/* Sends the current retained messages of these rules again, a bit for each. */
+void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules);
+/* They wait until then. */
+void tf_mqtt_push_hold_values(tf_mqtt_push *push, tf_time until);
+/* True until the broker has them. */
+bool tf_mqtt_push_owes_values(const tf_mqtt_push *push);
 
 /* Lowers *deadline to its next one. True: it has used the hub. */
 bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, tf_time *deadline);
@@ -23,6 +30,10 @@ void tf_mqtt_push_drain(tf_mqtt_push *push);
 /* A confirmation waits for its commit. */
 bool tf_mqtt_push_is_busy(const tf_mqtt_push *push);
 
+/* The channel of one of its queues. */
+const char *tf_mqtt_push_source(const tf_mqtt_queue *queue);
+/* The messages that wait in the channel of refused messages. */
+uint64_t tf_mqtt_push_refused_backlog(const tf_mqtt_push *push);
 void tf_mqtt_push_report(const tf_mqtt_push *push, tf_bridge_status *status);
 /* Like tf_bridge_next_channel. A channel that is not stalled is reported as running. */
 bool tf_mqtt_push_next_channel(const tf_mqtt_push *push, const void **position, tf_bridge_channel *out);

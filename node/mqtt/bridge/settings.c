@@ -178,6 +178,11 @@ static tf_err fill(tf_mqtt_bridge_settings *s, const tf_config_broker *broker, c
                    tf_endpoint_format(&s->endpoint, address));
     s->version = broker->version == TF_MQTT_V5 ? TF_MQTT_V5 : TF_MQTT_V311;
     s->max_qos = (uint8_t)broker->max_qos;
+    s->keepalive_s = (uint16_t)((broker->keepalive + TF_SECOND - 1) / TF_SECOND);
+    s->rate = broker->rate;
+    s->retain = broker->retain;
+    s->stalls = broker->stalls;
+    memcpy(s->refused_channel, broker->refused_channel, sizeof(s->refused_channel));
     tf_err err = expand(s->client_id, sizeof(s->client_id), broker->client_id, self, why);
     if (s->client_id[0] == '\0') { /* every broker must accept 23 letters and digits */
         (void)snprintf(s->client_id, sizeof(s->client_id), "twofold%016" PRIx64,
@@ -185,7 +190,8 @@ static tf_err fill(tf_mqtt_bridge_settings *s, const tf_config_broker *broker, c
     }
     s->session = mix(mix(0, s->uri), s->client_id);
     err = err != TF_OK ? err : expand(s->user, sizeof(s->user), broker->username, self, why);
-    s->fingerprint = mix(s->session + (uint64_t)s->starts_new * 64 + (uint64_t)s->version * 4 + s->max_qos, s->user);
+    const uint32_t numbers[] = {s->version, s->max_qos, s->keepalive_s, s->rate, s->starts_new, s->retain, s->stalls};
+    s->fingerprint = mix(XXH3_64bits_withSeed(numbers, sizeof(numbers), s->session), s->user);
     err = err != TF_OK ? err : take_rules(s, broker, self, why);
     if (err == TF_OK && broker->password_file[0] != '\0') {
         err = read_password(s, broker->password_file, why);
@@ -222,4 +228,32 @@ void tf_mqtt_bridge_settings_free(tf_mqtt_bridge_settings *settings)
         tf_wipe(settings->password, sizeof(settings->password));
         free(settings);
     }
+}
+
+const tf_mqtt_bridge_rule *tf_mqtt_bridge_rule_for(const tf_mqtt_bridge_settings *settings,
+                                                   tf_bridge_direction direction, tf_slice topic)
+{
+    if (tf_mqtt_filter_matches(tf_slice_str("$SYS/#"), topic)) {
+        return NULL;
+    }
+    for (size_t i = 0; i < settings->rule_counts[direction]; i++) {
+        if (tf_mqtt_filter_matches(tf_slice_str(settings->rules[direction][i].filter), topic)) {
+            return &settings->rules[direction][i];
+        }
+    }
+    return NULL;
+}
+
+tf_slice tf_mqtt_bridge_pulled_topic(const tf_mqtt_bridge_settings *settings, tf_slice topic)
+{
+    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
+        const tf_mqtt_bridge_rule *rule = &settings->rules[TF_BRIDGE_PULL][i];
+        const char *prefix = tf_config_topic_prefix(rule->prefix);
+        size_t len = strlen(prefix);
+        if (topic.len > len && memcmp(topic.data, prefix, len) == 0 &&
+            tf_mqtt_filter_matches(tf_slice_str(rule->filter), tf_slice_of(topic.data + len, topic.len - len))) {
+            return tf_slice_of(topic.data + len, topic.len - len);
+        }
+    }
+    return tf_slice_of(NULL, 0);
 }

@@ -19,7 +19,12 @@ typedef struct tf_mqtt_bridge_settings {
     struct ssl_ctx_st *tls; /* NULL: none */
     tf_mqtt_version version;
     uint8_t max_qos;
+    uint16_t keepalive_s;
+    uint32_t rate;
     bool starts_new;
+    bool retain;
+    bool stalls;
+    char refused_channel[TF_CHANNEL_NAME_MAX + 1];
     uint64_t session;     /* identifies the session at the broker */
     uint64_t fingerprint; /* of everything, including the contents of the files */
     char client_id[TF_MQTT_BRIDGE_FILTER_MAX];
@@ -35,5 +40,11 @@ TF_MUST_CHECK tf_err tf_mqtt_bridge_settings_new(tf_mqtt_bridge_settings **out, 
                                                  char why[TF_WHY_MAX]);
 /* NULL is fine. */
 void tf_mqtt_bridge_settings_free(tf_mqtt_bridge_settings *settings);
+
+/* The first rule whose filter matches a local topic. NULL: none. */
+const tf_mqtt_bridge_rule *tf_mqtt_bridge_rule_for(const tf_mqtt_bridge_settings *settings,
+                                                   tf_bridge_direction direction, tf_slice topic);
+/* The local topic of one at the broker. Empty: no pull rule asks for it. */
+tf_slice tf_mqtt_bridge_pulled_topic(const tf_mqtt_bridge_settings *settings, tf_slice topic);
 
 #endif

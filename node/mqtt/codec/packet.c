@@ -412,7 +412,7 @@ static void encode_connect(encoder *e, const tf_mqtt_packet *p)
     const tf_mqtt_connect *c = &p->connect;
     const unsigned will = CONNECT_WILL | (unsigned)c->will_qos << 3 | (c->will_retain ? CONNECT_WILL_RETAIN : 0u);
     put_binary(e, tf_slice_of("MQTT", 4));
-    put_u8(e, e->is_v5 ? TF_MQTT_V5 : TF_MQTT_V311);
+    put_u8(e, e->is_v5 ? TF_MQTT_V5 : TF_MQTT_V311 | (c->is_bridge ? 0x80u : 0u));
     put_u8(e, (c->clean_start ? CONNECT_CLEAN : 0u) | (c->has_will ? will : 0u) |
                   (c->has_password ? CONNECT_PASSWORD : 0u) | (c->has_user ? CONNECT_USER : 0u));
     put_u16(e, c->keepalive);

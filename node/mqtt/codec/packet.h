@@ -20,7 +20,7 @@ typedef struct tf_mqtt_header {
 typedef struct tf_mqtt_connect {
     tf_mqtt_version version;
     bool is_v31;    /* only decoded: MQTT 3.1, which is reported as 3.1.1 */
-    bool is_bridge; /* only decoded: the level 0x84 of a Mosquitto bridge, which is 3.1.1 otherwise */
+    bool is_bridge; /* the level 0x84 of a Mosquitto bridge, which is 3.1.1 otherwise */
     bool clean_start;
     bool has_user;
     bool has_password;

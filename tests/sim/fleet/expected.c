@@ -9,8 +9,5 @@ const expected_failure expected_failures[] = {
     {.name = "unread_topic_evicts_queued_messages",
      .shown_by = BIT(SMALL_MQTT) | BIT(CAMERA) | BIT(AGENT_SLEEPS),
      .signatures = {{NOT_DELIVERED, .all = BIT(AT_VEHICLE) | BIT(CAMERA) | BIT(BEYOND_RETENTION)}}},
-    {.name = "refused_topic_blocks_the_broker_bridge",
-     .shown_by = BIT(REFUSED_TOPIC),
-     .signatures = {{LATE, .all = BIT(AT_BROKER) | BIT(REFUSED_TOPIC)}}},
     {.name = NULL},
 };

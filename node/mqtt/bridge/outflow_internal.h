@@ -1,0 +1,115 @@
+/* The state that outflow.c, which sends, shares with outflow_refusal.c, which decides what follows a refusal. */
+#ifndef TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
+#define TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
+
+#include "node/mqtt/bridge/pace.h"
+#include "node/mqtt/bridge/suspects.h"
+
+#define TF_MQTT_CLOSES_TO_ISOLATE 2u
+
+/* The list of its queue that holds a flight. */
+typedef enum tf_mqtt_place { TF_MQTT_WAITING, TF_MQTT_SENT, TF_MQTT_AHEAD, TF_MQTT_ASIDE } tf_mqtt_place;
+
+typedef struct tf_mqtt_flight {
+    tf_list_node in_queue;
+    tf_list_node in_outflow; /* `wire` while it is sent, and `aside` */
+    tf_mqtt_queue *queue;
+    tf_mqtt_outgoing message;
+    tf_mqtt_place place;
+    uint64_t order; /* ascends within its queue */
+    size_t size;
+    size_t packet_size;
+    tf_time sent_at;
+    uint64_t qos0_before;     /* the outflow's count when it was sent */
+    uint64_t accepted_before; /* this and the next: the outflow's counts at an earlier refusal */
+    uint64_t throttles_before;
+    unsigned refusals;
+    unsigned own_refusals; /* without the closes that it has shared with others */
+    unsigned closes;       /* connections that ended while it was in flight */
+    uint16_t id;           /* 0: none */
+    uint8_t qos;           /* as it was sent under that id */
+    bool has_failed;       /* it counts in its queue's `failed` */
+    bool is_counted;       /* as delivered */
+    bool is_lowered;
+    bool is_released;
+    bool is_dropped; /* only its id remains to be released */
+    uint8_t bytes[];
+} tf_mqtt_flight;
+
+/* Counts of QoS 0 messages since the start. They have no acks, so the answers to later packets confirm them. */
+typedef struct tf_mqtt_qos0 {
+    uint64_t sent;
+    uint64_t pinged;
+    uint64_t confirmed;
+    uint64_t aged;  /* these were sent so long ago that a broker which closes has read them */
+    uint64_t aging; /* and these before `aging_since` */
+    tf_time aging_since;
+    tf_time sent_at; /* the last */
+    size_t unpinged_bytes;
+    size_t pinged_bytes;
+} tf_mqtt_qos0;
+
+struct tf_mqtt_outflow {
+    const tf_mem *mem;
+    tf_mqtt_outflow_config config;
+    tf_mqtt_terms terms;
+    tf_mqtt_outflow_counts counts;
+    tf_mqtt_pace pace;
+    tf_mqtt_suspects suspects;
+    tf_mqtt_qos0 qos0;
+    tf_list queues;
+    tf_list wire;  /* flights, in the order of sending */
+    tf_list aside; /* flights, in the order of their refusal */
+    size_t wire_count;
+    size_t wire_bytes;
+    size_t waiting_bytes;
+    size_t aside_bytes;
+    size_t largest;
+    size_t window;
+    uint64_t clock;        /* `served` of the queue that sent last */
+    uint64_t last_order;   /* of all queues */
+    tf_time hurries_until; /* a message was set aside a moment ago */
+    bool is_searching;
+    bool is_trial_pinged;
+    tf_mqtt_flight *spent; /* the last QoS 0 message, which the caller may still read */
+    uint16_t last_id;
+    uint8_t expiry[TF_MQTT_NUMBER_PROPERTY_MAX];
+    tf_mqtt_flight *by_id[TF_MQTT_OUTFLOW_IDS + 1];
+};
+
+/* Iterates over a list of a queue; start with NULL. */
+static inline tf_mqtt_flight *tf_mqtt_flight_next(const tf_list *list, const tf_mqtt_flight *after)
+{
+    tf_list_node *at = after == NULL ? list->head.next : after->in_queue.next;
+    return at == &list->head ? NULL : TF_CONTAINER(at, tf_mqtt_flight, in_queue);
+}
+
+static inline tf_mqtt_queue *tf_mqtt_queue_next(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *after)
+{
+    tf_list_node *at = after == NULL ? outflow->queues.head.next : after->in_outflow.next;
+    return at == &outflow->queues.head ? NULL : TF_CONTAINER(at, tf_mqtt_queue, in_outflow);
+}
+
+/* -- outflow.c ----------------------------------------------------------------------------------------------------- */
+
+/* Moves a waiting flight to the messages that the owner has to store. False: out of memory. */
+bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_mqtt_stall_kind kind,
+                              const tf_mqtt_cause *cause);
+
+/* -- outflow_refusal.c --------------------------------------------------------------------------------------------- */
+
+/* These four take a waiting flight, which they may set aside. The broker has refused it. */
+void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now, tf_mqtt_stall_kind kind,
+                          const tf_mqtt_cause *cause);
+/* The broker has ended the connection while it was in flight. */
+void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now, const tf_mqtt_cause *cause);
+/* It is next to be sent. False: it was set aside instead. */
+bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now);
+/* It is new in its queue. */
+void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const tf_mqtt_flight *f);
+void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const tf_mqtt_flight *f, tf_time now);
+/* The message that a stalled queue sends ahead, to learn whether the broker takes others. NULL: none is due. */
+tf_mqtt_flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue);
+bool tf_mqtt_refusal_reads_ahead(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue);
+
+#endif

@@ -1,0 +1,249 @@
+/* A refusal stalls its queue on that message. The message is set aside only if the fault is its own, which the broker
+ * shows by taking others. A broker that refuses everything therefore leaves the backlog where it is, in order. */
+#include "node/base/backoff.h"
+#include "node/mqtt/bridge/outflow_internal.h"
+
+#define REFUSALS_TO_SET_ASIDE 3u
+#define EXCHANGE_BYTES 300u           /* the packets of a PUBLISH and its answer, without the message */
+#define READ_AHEAD ((size_t)16 << 20) /* of all queues, in search of a message that the broker takes */
+#define PROBES_AT_ONCE 16u            /* after one retry, if each costs only a round trip */
+#define PROBES_TO_BELIEVE 3u          /* refused ones, after which the broker seems to refuse everything */
+#define RETRY_FOR_NEWS TF_SECOND      /* the longest that a new message waits for its turn as a probe */
+#define HURRY_FOR (60 * TF_SECOND)    /* a refused topic usually has more messages, which must not each take seconds */
+#define QUOTA_PATIENCE (10 * TF_SECOND) /* a refusal for a quota that lasts longer may be about the message */
+
+typedef tf_mqtt_flight flight;
+
+/* Of a stalled queue. */
+static flight *head_of(const tf_mqtt_queue *queue)
+{
+    return TF_CONTAINER((uintptr_t)queue->stalled_on, flight, message);
+}
+
+/* The bytes of one retry of each stalled queue. A new connection counts as a large message. */
+static uint64_t cost_of_retries(const tf_mqtt_outflow *outflow)
+{
+    uint64_t bytes = 0;
+    for (const tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        if (queue->stall != TF_MQTT_STALL_NONE && queue->stall != TF_MQTT_STALL_TOO_LARGE) {
+            bytes += head_of(queue)->packet_size;
+            bytes += queue->stall == TF_MQTT_STALL_CLOSES ? TF_RESEND_SMALL : EXCHANGE_BYTES;
+        }
+    }
+    return bytes;
+}
+
+/* MQTT has no way to ask whether a message would be accepted, so the message itself is sent again. */
+static tf_time pause_of(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue, tf_time now)
+{
+    uint64_t cost = queue->stall == TF_MQTT_STALL_TOO_LARGE ? 0 : cost_of_retries(outflow);
+    tf_time least =
+        queue->stall == TF_MQTT_STALL_THROTTLED ? TF_MQTT_THROTTLE_PAUSE : tf_backoff_restart(queue->failures, now);
+    return tf_time_max(least, tf_backoff_resend(now - queue->stalled_at, cost, now));
+}
+
+static bool is_patient(const tf_mqtt_queue *queue, tf_time now)
+{
+    return queue->stalled_on == NULL || now < queue->stalled_at + QUOTA_PATIENCE;
+}
+
+/* Probes follow a retry at once, so that they seldom overtake a message which the broker would take by now. */
+static unsigned probes_after(const tf_mqtt_queue *queue, tf_time now)
+{
+    if (queue->stall == TF_MQTT_STALL_THROTTLED) {
+        return !is_patient(queue, now);
+    }
+    if (queue->stall == TF_MQTT_STALL_CLOSES) {
+        return 1;
+    }
+    if (head_of(queue)->refusals < REFUSALS_TO_SET_ASIDE - 1) {
+        return 0;
+    }
+    return queue->refused_probes < 4 * PROBES_AT_ONCE ? PROBES_AT_ONCE : 1;
+}
+
+static void stall(const tf_mqtt_outflow *outflow, const flight *f, tf_time now, tf_mqtt_stall_kind kind,
+                  const tf_mqtt_cause *cause, bool is_at_fault)
+{
+    tf_mqtt_queue *queue = f->queue;
+    if (queue->stalled_on != NULL && f->order > head_of(queue)->order) {
+        return;
+    }
+    queue->stall = kind;
+    queue->cause = *cause;
+    queue->stalled_on = &f->message;
+    queue->failed_at = now;
+    if (queue->failures == 0) {
+        queue->stalled_at = now;
+    }
+    queue->retry_at = now + pause_of(outflow, queue, now);
+    queue->failures++;
+    queue->probes = outflow->config.sets_aside && !is_at_fault ? probes_after(queue, now) : 0;
+    if (is_at_fault && now < outflow->hurries_until && f->refusals < REFUSALS_TO_SET_ASIDE &&
+        kind != TF_MQTT_STALL_THROTTLED) {
+        queue->retry_at = now;
+    }
+}
+
+static bool set_aside(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_stall_kind kind,
+                      const tf_mqtt_cause *cause)
+{
+    if (!tf_mqtt_flight_set_aside(outflow, f, kind, cause)) {
+        return false;
+    }
+    tf_mqtt_suspects_refused(&outflow->suspects, &f->message, now, kind == TF_MQTT_STALL_CLOSES);
+    outflow->hurries_until = now + HURRY_FOR;
+    return true;
+}
+
+static void mark_failed(flight *f)
+{
+    f->queue->failed += !f->has_failed;
+    f->has_failed = true;
+}
+
+/* True if the broker has taken other messages, so the refusal is about this one. */
+static bool takes_others(const tf_mqtt_outflow *outflow, const flight *f)
+{
+    return (f->refusals > 0 && outflow->pace.accepted > f->accepted_before) || f->queue->accepted_order > f->order;
+}
+
+/* A quota is usually for the whole connection. So a refusal counts only if all messages since the last one were taken. */
+static bool take_throttle(tf_mqtt_outflow *outflow, flight *f, tf_time now)
+{
+    bool counts = !is_patient(f->queue, now) && f->has_failed && outflow->pace.accepted > f->accepted_before &&
+                  outflow->counts.throttled == f->throttles_before;
+    tf_mqtt_pace_throttled(&outflow->pace, now);
+    f->refusals += counts;
+    f->accepted_before = outflow->pace.accepted;
+    f->throttles_before = ++outflow->counts.throttled;
+    return counts && f->refusals >= REFUSALS_TO_SET_ASIDE;
+}
+
+void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_stall_kind kind,
+                          const tf_mqtt_cause *cause)
+{
+    bool is_at_fault = tf_mqtt_suspects_judge(&outflow->suspects, &f->message, now) != TF_MQTT_SUSPICION_NONE;
+    if (kind == TF_MQTT_STALL_THROTTLED && !is_at_fault) {
+        is_at_fault = take_throttle(outflow, f, now);
+    } else {
+        bool is_too_large = cause->reason == TF_MQTT_PACKET_TOO_LARGE;
+        is_at_fault = is_at_fault || takes_others(outflow, f) || (is_too_large && outflow->waiting_bytes >= READ_AHEAD);
+        if (f->refusals++ == 0) {
+            f->accepted_before = outflow->pace.accepted;
+        }
+    }
+    mark_failed(f);
+    f->own_refusals++;
+    is_at_fault = is_at_fault && outflow->config.sets_aside;
+    if (!is_at_fault || f->refusals < REFUSALS_TO_SET_ASIDE || !set_aside(outflow, f, now, kind, cause)) {
+        stall(outflow, f, now, kind, cause, is_at_fault);
+    }
+}
+
+/* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause. A message
+ * of QoS 0 must not be sent twice, and is in flight only if it went alone. */
+void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
+{
+    if (outflow->config.sets_aside && f->queue->failures < REFUSALS_TO_SET_ASIDE) {
+        outflow->is_searching = true;
+    }
+    if (f->qos == 0 && outflow->config.sets_aside && set_aside(outflow, f, now, TF_MQTT_STALL_CLOSES, cause)) {
+        return;
+    }
+    if (f->closes++ >= TF_MQTT_CLOSES_TO_ISOLATE) {
+        tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_CLOSES, cause);
+    } else {
+        f->refusals++;
+        f->accepted_before = outflow->pace.accepted;
+    }
+}
+
+/* Each close interrupts all topics, so a topic that keeps causing them has its three refusals behind it. */
+bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, flight *f, tf_time now)
+{
+    tf_mqtt_suspicion suspicion = tf_mqtt_suspects_judge(&outflow->suspects, &f->message, now);
+    if (f->is_released || suspicion < TF_MQTT_SUSPICION_CLOSES) {
+        return true;
+    }
+    if (f->closes < TF_MQTT_CLOSES_TO_ISOLATE) {
+        f->closes = TF_MQTT_CLOSES_TO_ISOLATE;
+        f->refusals = REFUSALS_TO_SET_ASIDE - 1;
+    }
+    return suspicion != TF_MQTT_SUSPICION_CERTAIN ||
+           !tf_mqtt_flight_set_aside(outflow, f, TF_MQTT_STALL_CLOSES, &(tf_mqtt_cause){0});
+}
+
+static bool awaits_evidence(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
+{
+    return outflow->config.sets_aside && queue->stall != TF_MQTT_STALL_NONE && queue->stall != TF_MQTT_STALL_THROTTLED;
+}
+
+void tf_mqtt_refusal_note_put(const tf_mqtt_outflow *outflow, const flight *f)
+{
+    tf_mqtt_queue *queue = f->queue;
+    if (awaits_evidence(outflow, queue) && queue->refused_probes < PROBES_TO_BELIEVE) {
+        queue->retry_at = tf_time_min(queue->retry_at, queue->failed_at + RETRY_FOR_NEWS);
+    }
+}
+
+/* The next retry of each stalled message is the last: it is either accepted or set aside. */
+void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const flight *f, tf_time now)
+{
+    tf_mqtt_pace_accepted(&outflow->pace);
+    tf_mqtt_suspects_accepted(&outflow->suspects, &f->message);
+    if (f->order > f->queue->accepted_order) {
+        f->queue->accepted_order = f->order;
+    }
+    f->queue->probes = 0;
+    for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
+        if (awaits_evidence(outflow, queue) && head_of(queue)->refusals >= REFUSALS_TO_SET_ASIDE - 1) {
+            queue->retry_at = tf_time_min(queue->retry_at, now);
+            queue->probes = 0;
+        }
+    }
+}
+
+/* Lower is better: a message that was refused less often, and whose topic differs earlier. Among equals the oldest goes,
+ * which keeps each topic in order, unless a run of large messages in the refused topic has to be passed. */
+static uint64_t rank_of(const flight *head, const flight *f)
+{
+    tf_slice a = head->message.topic;
+    tf_slice b = f->message.topic;
+    uint64_t common = 0;
+    while (common < a.len && common < b.len && a.data[common] == b.data[common]) {
+        common++;
+    }
+    bool is_alike =
+        f->queue->refused_probes > 0 && tf_slice_eq(a, b) && f->message.payload.len >= head->message.payload.len / 2;
+    return (uint64_t)f->own_refusals << 32 | common << 1 | is_alike;
+}
+
+flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue)
+{
+    if (queue->probes == 0) {
+        return NULL;
+    }
+    const flight *head = head_of(queue);
+    flight *best = NULL;
+    uint64_t lowest = UINT64_MAX;
+    for (flight *f = NULL; (f = tf_mqtt_flight_next(&queue->waiting, f)) != NULL;) {
+        uint64_t rank = f == head || f->is_released ? UINT64_MAX : rank_of(head, f);
+        if (rank < lowest) {
+            lowest = rank;
+            best = f;
+        }
+    }
+    if (best == NULL) {
+        queue->probes = 0;
+    } else if (best->own_refusals > 0) {
+        queue->probes = 1;
+    }
+    return best;
+}
+
+bool tf_mqtt_refusal_reads_ahead(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
+{
+    return outflow->config.sets_aside && outflow->waiting_bytes < READ_AHEAD &&
+           (queue->stall != TF_MQTT_STALL_THROTTLED || !is_patient(queue, queue->failed_at));
+}

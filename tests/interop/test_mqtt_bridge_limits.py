@@ -1,0 +1,268 @@
+"""Bridges to brokers that limit the rate, refuse some messages, or withhold features."""
+# only in: ci extra
+import re
+import ssl
+import subprocess
+import time
+
+from mqtt import ROOT, bridged, clients, wire
+from mqtt.bridged import grant, section
+from mqtt.limited import CLOSE, SILENCE, Limited, Quota
+
+import lib
+import machine
+
+REFUSED = "mqtt-refused/cloud"
+
+
+def numbers(count, start=0):
+    return [str(number) for number in range(start, start + count)]
+
+
+def resend(relay):
+    relay.world.pub(relay.relay.uri, REFUSED, "resend").succeeds()
+
+
+def stored_before(world, config, fill, **more):
+    """A relay whose bridge starts with the backlog that fill(relay) has stored."""
+    relay = bridged.Relay(world, "", **more)
+    fill(relay)
+    relay.reload(config)
+    return relay
+
+
+def test_rate_spaces_the_messages(world):
+    broker, began = Limited(), time.monotonic()
+    stored_before(world, section(broker, "push = a\nrate = 50", 4), lambda relay: relay.put("a", *numbers(51), qos=0))
+    broker.wait_for("50")
+    assert time.monotonic() - began >= 1 and broker.bodies() == numbers(51)
+
+
+def test_quota_slows_the_bridge_and_the_topic_ends_in_order(world):
+    quota = Quota(300, 40)
+    broker = Limited(lambda _publish: None if quota.take() else 0x97)
+    relay = stored_before(world, section(broker, "push = a"), lambda relay: relay.put("a", *numbers(300)))
+    relay.counts("push", sent=300, backlog=0, lost=0)
+    assert list(dict.fromkeys(reversed(broker.bodies())))[::-1] == numbers(300)
+    assert len(broker.attempts) < 450
+    relay.counts("broker", refused=0)
+    relay.relay.err.wait_for("event=bridge_throttled")
+
+
+def test_refused_message_moves_aside_and_is_sent_again_on_request(world):
+    world.write("acl", "topic ok/#\n")
+    broker = clients.Mosquitto(world, "allow_anonymous true\nacl_file acl")
+    cloud = broker.raw("cloud").subscribe("#", qos=1)
+    relay = bridged.Relay(world, section(broker, 'push = "#"'))
+    relay.put("debug/x", "refused", properties={"content_type": "text/plain"})
+    relay.bridge('topic "debug/x"', state="stalled")
+    relay.put("ok/a", *numbers(20), qos=0)
+    for body in numbers(20):
+        cloud.receive("ok/a", body)
+    relay.counts("push", sent=20, lost=0, backlog=0)
+    relay.relay.err.wait_match("event=bridge_refused .*topic=debug/x .*not authorized")
+    relay.stop()
+    relay.start()
+    relay.admin.wait_metric("bridge_refused_messages{bridge=cloud}", 1)
+    relay.admin.command("status").out.wait_for("1 refused messages wait in the channel " + REFUSED)
+    assert relay.stored(REFUSED) == ["refused"]
+
+    relay.put("ok/a", "forged", channel=REFUSED)
+    relay.reload(section(broker, 'push = "#" ok/'))
+    resend(relay)
+    assert cloud.receive("ok/debug/x", "refused").properties == {"content_type": "text/plain"}
+    relay.counts("broker", refused_waiting=0)
+    resend(relay)
+    relay.put("b", "last")
+    cloud.receive("ok/b", "last")
+    relay.bridge(state="running")
+    relay.stop()
+
+
+def test_broker_that_refuses_everything_leaves_the_backlog_in_place(world):
+    broker = Limited(lambda _publish: 0x87)
+    relay = stored_before(world, section(broker, "push = a"), lambda relay: relay.put("a", *numbers(30)))
+    lib.until(lambda: [got.payload for got in list(broker.attempts)].count(b"0") > 3)
+    broker.judge = lambda _publish: None
+    relay.counts("push", sent=30, backlog=0)
+    relay.counts("broker", refused=0)
+    assert list(dict.fromkeys(reversed(broker.bodies())))[::-1] == numbers(30)
+
+
+def test_long_run_of_refused_messages_is_passed_and_their_channel_is_bounded(world):
+    def fill(relay):
+        relay.put("camera", *["x" * 100000] * 100)
+        relay.put("position", "here")
+
+    broker = Limited(lambda publish: 0x87 if publish.topic == "camera" else None)
+    relay = stored_before(world, section(broker, 'push = "#"'), fill)
+    relay.counts("broker", refused=100)
+    status = lib.until(relay.bridge, lambda row: 0 < row["push"]["lost"] == 100 - row["broker"]["refused_waiting"])
+    assert broker.bodies() == ["here"] and status["push"]["backlog"] == 0
+
+
+def test_message_that_ends_the_connection_moves_aside(world):
+    def fill(relay):
+        relay.put("a/b/c/d/e/f/g/h/i", "deep")
+        relay.put("position", *numbers(100))
+
+    broker = Limited(lambda publish: CLOSE if publish.topic.count("/") > 7 else None)
+    relay = stored_before(world, section(broker, 'push = "#"', 4), fill)
+    relay.counts("push", sent=100, backlog=0, lost=0)
+    assert broker.bodies() == numbers(100), broker.bodies()
+    assert relay.stored(REFUSED) == ["deep"]
+    relay.put("a/b/c/d/e/f/g/h/i", *["deep"] * 50)
+    relay.put("position", "last")
+    broker.wait_for("last")
+    relay.counts("broker", refused=51)
+    assert len(broker.hellos) <= 6
+
+
+def test_qos_0_message_that_ends_the_connection_spares_its_neighbors(world):
+    def fill(relay):
+        relay.put("position", *numbers(50), qos=0)
+        relay.put("state", "retained", qos=0, retain=True)
+        relay.put("position", *numbers(50, 50), qos=0)
+
+    broker = Limited(lambda publish: CLOSE if publish.retain else None)
+    relay = stored_before(world, section(broker, 'push = "#"', 4), fill)
+    broker.wait_for("99")
+    assert broker.bodies() == numbers(100) and relay.stored(REFUSED) == ["retained"]
+    relay.reload(section(broker, 'push = "#"\nretain = no', 4))
+    resend(relay)
+    broker.wait_for("retained")
+
+
+def test_qos_0_messages_on_a_broken_connection_count_as_lost(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = a"))
+    connection = broker.accept()
+    relay.put("a", "1", "2", qos=0)
+    relay.put("a", "confirms them")
+    relay.put("a", "3", qos=0)
+    for _message in range(4):
+        connection.receive("a")
+    connection.send(wire.packet(wire.DISCONNECT, b"\x8b"))
+    relay.counts("push", lost=1)
+
+
+def test_message_that_is_sent_again_does_not_replace_a_newer_retained_value(world):
+    broker = Limited(lambda publish: 0x87 if publish.payload == b"old" else None)
+    relay = bridged.Relay(world, section(broker, "push = state"))
+    relay.put("state", "old", "new", retain=True)
+    relay.counts("broker", refused_waiting=1)
+    broker.judge = lambda _publish: None
+    resend(relay)
+    lib.until(broker.bodies, lambda bodies: bodies == ["new", "old", "new"])
+
+
+def test_refused_message_waits_for_room_in_a_full_store(world):
+    with machine.small_disk(world, "16m"):
+        world.write("disk/filler", bytes(10 << 20))
+        broker = bridged.Scripted()
+        relay = bridged.Relay(world, section(broker, "push = a"), data="disk/relay")
+        relay.put("a", "x" * 900000, "small")
+        flood = world.pub(relay.relay.uri, "flood", stdin=(b"x" * 100000 + b"\n") * 60)
+        relay.admin.wait_metric("store_writable", 0)
+        connection = broker.accept(maximum_packet_size=1000)
+        connection.receive("a", "small")
+        relay.bridge(REFUSED + ": store_full", state="stalled")
+        flood.kill()
+        world.write("disk/filler", b"")
+        relay.counts("broker", refused_waiting=1)
+        relay.counts("push", backlog=0, lost=0)
+
+
+def test_echoes_are_discarded_once_each(world):
+    broker = Limited(echoes=True)
+    relay = bridged.Relay(world, section(broker, "push = door\npull = door"))
+    relay.put("door", "open", "close")
+    relay.counts("broker", echoes=2)
+    broker.publish("door", "open")
+    relay.counts("pull", sent=1)
+    assert relay.stored() == ["open", "close", "open"]
+
+
+def test_equal_message_of_another_client_is_no_echo(world):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud").subscribe("door", qos=1, no_local=True)
+    relay = bridged.Relay(world, section(broker, "push = door\npull = door"))
+    relay.put("door", "open")
+    cloud.receive("door", "open")
+    cloud.publish("door", "open")
+    relay.counts("pull", sent=1)
+
+
+def test_lost_session_and_lowered_qos_are_counted_and_logged(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = up\npull = down\nkeepalive = 7s"))
+    first = broker.accept(maximum_qos=0)
+    assert first.hello.keepalive == 7
+    grant(first, code=0)
+    relay.put("up", "lowered")
+    relay.counts("broker", sessions_lost=0, qos_lowered=2)
+    relay.relay.err.wait_for("event=bridge_qos_lowered", 2)
+    relay.stop()
+    relay.start()
+    grant(broker.accept())
+    relay.admin.wait_metric("bridge_sessions_lost_total{bridge=cloud}", 1)
+    relay.relay.err.wait_for("event=bridge_session_lost")
+
+
+def test_bridge_flag_is_left_out_for_a_broker_that_refuses_it(world):
+    for answer, levels in (1, [0x84, 4, 4]), (CLOSE, [0x84, 4, 0x84, 4]):
+        broker = Limited(flag=answer)
+        relay = bridged.Relay(world, section(broker, "pull = a", 4), data=f"relay-{answer}")
+        relay.bridge(state="running")
+        assert not relay.relay.events("bridge_stalled")
+        broker.restart(keeps_state=True)
+        relay.relay.err.wait_for("event=bridge_online", 2)
+        assert [hello.version for hello in broker.hellos] == levels
+
+
+def check_cloud(world, index, max_size, refuses_retain, over_quota, **terms):
+    """Runs a section of the manual, with only its address and files replaced."""
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost", "-keyout", "depot.key",
+                    "-out", "depot.pem"], cwd=world.folder, check=True, capture_output=True)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=world.path("depot.pem"))
+    context.load_cert_chain(world.path("depot.pem"), world.path("depot.key"))
+    context.verify_mode = ssl.CERT_REQUIRED
+    world.env["SSL_CERT_FILE"] = world.path("depot.pem")
+    quota = Quota(100)
+
+    def judge(publish):
+        if publish.topic.count("/") > 7 or len(publish.topic) > 256 or publish.qos > 1:
+            return CLOSE
+        if len(publish.raw) > max_size or (publish.retain and refuses_retain):
+            return CLOSE
+        return None if quota.take() else over_quota
+
+    def fill(relay):
+        relay.put("cars/car1/state", "on", retain=True, qos=2)
+        relay.put("cars/car1/a/b/c/d/e/f", "deep")
+        relay.put("cars/car1/photo", "x" * max_size)
+        relay.put("cars/car2/position", *numbers(250))
+
+    broker = Limited(judge, tls=context, maximum_qos=1, maximum_packet_size=max_size, **terms)
+    config = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/brokers.md").read_text("utf-8"), re.S)[index]
+    config = re.sub("broker = .*", f"broker = mqtts://localhost:{broker.port}", config)
+    relay = stored_before(world, config.replace("/etc/twofold", world.folder), fill)
+    relay.counts("push", sent=251, backlog=0, lost=0)
+    assert list(dict.fromkeys(broker.bodies("fleet/cars/car2/position"))) == numbers(250)
+    assert sorted(body[:4] for body in relay.stored(REFUSED)) == ["deep", "xxxx"]
+    assert all(30 <= hello.keepalive <= 1160 for hello in broker.hellos)
+    broker.publish("orders/cars/car1/cmd/stop", "now")
+    relay.counts("pull", sent=1)
+    relay.stop()
+
+
+def test_section_for_aws_iot_core_keeps_its_limits(world):
+    check_cloud(world, 0, 128 << 10, False, SILENCE, receive_maximum=100, subscription_ids_available=0)
+
+
+def test_section_for_event_grid_keeps_its_limits(world):
+    check_cloud(world, 1, 512 << 10, True, 0x97, subscription_ids_available=0, topic_alias_maximum=10)
+
+
+lib.main(globals())

@@ -1,0 +1,126 @@
+"""Retained messages pass a bridge in both directions, also after outages, restarts and changes of its rules."""
+# only in: ci extra
+from mqtt import bridged, clients
+from mqtt.bridged import section
+from mqtt.limited import Limited
+from mqtt.retained import retained
+
+import lib
+
+
+def pull_all(relay, cloud, marker):
+    """Returns when everything that the broker has sent so far is stored."""
+    relay.bridge(state="running")
+    cloud.publish("cfg/marker", marker)
+    lib.until(relay.stored, lambda bodies: marker in bodies)
+
+
+def check_pulled_values(world, version):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud")
+    for topic in "door", "cleared", "missed", "same":
+        cloud.publish("cfg/" + topic, "closed", retain=True)
+    relay = bridged.Relay(world, clients.ANONYMOUS + section(broker, "pull = cfg/#", version), listeners=("mqtt",))
+    pull_all(relay, cloud, "started")
+    cloud.publish("cfg/door", "open", retain=True).publish("cfg/door", "open", retain=True)
+    cloud.publish("cfg/cleared", "", retain=True)
+    relay.counts("pull", sent=8)
+    assert retained(relay) == {"cfg/door": "open", "cfg/missed": "closed", "cfg/same": "closed"}
+    relay.stop()
+    cloud.publish("cfg/door", "closed", qos=0, retain=True).publish("cfg/missed", "", qos=0, retain=True).settle()
+    relay.start()
+    pull_all(relay, cloud, "restarted")
+    relay.counts("pull", sent=2)
+    assert retained(relay) == dict.fromkeys(("cfg/door", "cfg/missed", "cfg/same"), "closed"), "absence deletes nothing"
+    cloud.publish("cfg/door", "open", retain=True)
+    relay.counts("pull", sent=3)
+    relay.kill()
+    cloud.publish("cfg/door", "closed", qos=0, retain=True).settle()
+    relay.start()
+    pull_all(relay, cloud, "killed")
+    assert retained(relay)["cfg/door"] == "closed"
+    relay.stop()
+
+
+def test_pulled_values_are_current_in_version_3(world):
+    check_pulled_values(world, 4)
+
+
+def test_pulled_values_are_current_in_version_5(world):
+    check_pulled_values(world, 5)
+
+
+def test_pulled_value_is_current_after_a_connect_without_the_bridge_flag(world):
+    broker = Limited()
+    relay = bridged.Relay(world, section(broker, "pull = door", 4))
+    relay.bridge(state="running")
+    for body, is_replay in ("closed", True), ("closed", True), ("open", False), ("closed", True):
+        broker.publish("door", body, retain=is_replay)
+    relay.counts("pull", sent=3)
+    assert relay.stored() == ["closed", "open", "closed"]
+
+
+def check_pushed_values(world, version, listeners):
+    def sent_since(count, marker):
+        """The retained messages since `count`, once the bridge has no more to send."""
+        relay.put("st/marker", marker)
+        broker.wait_for(marker)
+        return sorted(got.payload.decode() for got in broker.taken[count:] if got.retain)
+
+    broker, base = Limited(), clients.ANONYMOUS if listeners else ""
+    relay = bridged.Relay(world, base + section(broker, "push = st/# e/", version), listeners=listeners)
+    relay.put("st/fw", "1.0", "1.1", retain=True)
+    relay.put("st/gone", "soon", retain=True)
+    world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"st/gone","retain":true}', "").succeeds()
+    relay.put("other/mode", "eco", retain=True)
+    relay.put("st/event", "not retained")
+    relay.counts("push", sent=5, backlog=0)
+    if listeners:
+        relay.channel("trim", "mqtt", "--before", "6")
+
+    broker.restart(keeps_state=False)
+    lib.until(lambda: broker.retained == {"e/st/fw": b"1.1"})
+    relay.counts("push", sent=6, backlog=0)
+    relay.reload(base + section(broker, "push = st/# e/\npush = other/#", version))
+    lib.until(lambda: "other/mode" in broker.retained)
+    relay.counts("push", sent=1)
+    relay.stop()
+    relay.start()
+    assert sent_since(5, "last") == ["1.1", "eco"]
+    relay.stop()
+
+
+def test_pushed_values_are_sent_again_from_the_listener(world):
+    check_pushed_values(world, 4, ("mqtt",))
+
+
+def test_pushed_values_are_sent_again_from_the_channel(world):
+    check_pushed_values(world, 5, ())
+
+
+def test_new_bridge_starts_at_the_present_with_the_retained_values(world):
+    broker = Limited()
+    relay = bridged.Relay(world, "")
+    relay.put("gate/state", "open", "closed", retain=True)
+    relay.put("gate/set", *["open"] * 5, qos=0)
+    relay.reload(section(broker, "push = gate/#\nstart = new"))
+    broker.wait_for("closed")
+    relay.put("gate/set", "now")
+    broker.wait_for("now")
+    assert broker.bodies() == ["closed", "now"]
+
+
+def test_value_that_passes_both_ways_is_not_stored_again(world):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud")
+    relay = bridged.Relay(world, section(broker, "push = cfg/#\npull = cfg/#"))
+    pull_all(relay, cloud, "started")
+    relay.put("cfg/door", "open", retain=True)
+    relay.counts("push", sent=1)
+    relay.stop()
+    relay.start()
+    pull_all(relay, cloud, "restarted")
+    assert relay.stored() == ["started", "open", "restarted"]
+
+
+lib.main(globals())
