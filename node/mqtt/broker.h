@@ -53,6 +53,7 @@ typedef struct tf_mqtt_limits {
     X(missed, "missed_total", "Messages removed by retention before an MQTT session could read them.")                 \
     X(subscribes_refused, "subscribes_refused_total", "MQTT topic filters refused.")                                   \
     X(sessions_expired, "sessions_expired_total", "MQTT sessions that expired.")                                       \
+    X(sessions_moved, "sessions_moved_total", "MQTT sessions taken over from another relay of the store.")             \
     X(retained_refused, "retained_refused_total", "MQTT messages not retained because of a limit.")
 
 typedef struct tf_mqtt_counters {
@@ -106,6 +107,7 @@ struct tf_mqtt_broker {
     struct tf_mqtt_sessions *sessions;
     struct tf_mqtt_feeds *feeds; /* the sessions' own; NULL until they are loaded */
     struct tf_mqtt_clients *clients;
+    struct tf_mqtt_roaming *roaming; /* NULL unless the store is shared */
 
     void *owner; /* of the two callbacks */
     void (*wake)(tf_mqtt_broker *broker);

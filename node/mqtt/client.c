@@ -1,5 +1,6 @@
 /* The life of a client: its output, its timeouts and its end. */
 #include "node/mqtt/client_internal.h"
+#include "node/mqtt/roaming.h"
 
 #define CLAIMED_NAME_MAX 64u
 #define GRACE TF_SECOND                /* for the answers that an ending connection is owed */
@@ -129,6 +130,7 @@ void tf_mqtt_client_close(tf_mqtt_client *client)
     if (client->session != NULL) {
         tf_mqtt_session_detach(client->session);
     }
+    tf_mqtt_roaming_dismiss(client);
     tf_mqtt_waiter_cancel(&client->waiter);
     tf_mqtt_author_release(client->author);
     tf_mqtt_input_clear(client);
@@ -418,4 +420,5 @@ bool tf_mqtt_clients_are_ready(const tf_mqtt_clients *clients)
 void tf_mqtt_clients_end_session(tf_mqtt_broker *broker, tf_slice user, tf_slice client_id)
 {
     tf_mqtt_publishers_end_session(broker->clients->publishers, user, client_id);
+    tf_mqtt_roaming_notice(broker->roaming, user, client_id);
 }

@@ -1,6 +1,7 @@
 /* From CONNECT to CONNACK: the login, the will, the takeover of a session, and the commit. */
 #include "node/mqtt/client_internal.h"
 #include "node/mqtt/publish_queue.h"
+#include "node/mqtt/roaming.h"
 
 #define TIMEOUT (10 * TF_SECOND) /* for each state before CONNACK */
 #define POLL (10 * TF_MS)
@@ -83,15 +84,18 @@ static uint32_t count_takeovers(const tf_mqtt_client *client, const tf_mqtt_clie
     return rival->state == TF_MQTT_OPEN && client->since < rival->since + SHORT_LIFE ? rival->takeovers + 1 : 0;
 }
 
-/* The rival may be a device that has published and closed, whose last packets are still unread. */
+bool tf_mqtt_client_has_unread(const tf_mqtt_client *client)
+{
+    return client->state != TF_MQTT_OPEN || client->held.len > 0 || client->transport->has_input(client->owner);
+}
+
 static bool must_wait_for(const tf_mqtt_client *client, const tf_mqtt_client *rival)
 {
     tf_time waited = tf_mqtt_broker_of(client)->now - client->since;
     if (count_takeovers(client, rival) > FREE_TAKEOVERS && waited < LOOP_DELAY) {
         return true;
     }
-    return waited < HANDOVER &&
-           (rival->state != TF_MQTT_OPEN || rival->held.len > 0 || rival->transport->has_input(rival->owner));
+    return waited < HANDOVER && tf_mqtt_client_has_unread(rival);
 }
 
 static void take_over(tf_mqtt_client *client, tf_mqtt_client *rival)
@@ -144,6 +148,13 @@ static uint32_t expiry_of(const tf_mqtt_packet *packet)
     return tf_mqtt_properties_number(packet->properties, TF_MQTT_PROP_SESSION_EXPIRY, is_unlimited ? UINT32_MAX : 0);
 }
 
+static tf_mqtt_fault session_fault(tf_err err)
+{
+    return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, err == TF_ERR_LIMIT_ITEMS
+                                                           ? "the limit [mqtt] sessions is reached"
+                                                           : "the session cannot be stored"};
+}
+
 static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet)
 {
     tf_slice properties = packet->properties;
@@ -162,9 +173,7 @@ static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet
     tf_err err =
         tf_mqtt_session_attach(tf_mqtt_broker_of(client)->sessions, &attachment, &session, &client->was_present);
     if (err != TF_OK) {
-        return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, err == TF_ERR_LIMIT_ITEMS
-                                                               ? "the limit [mqtt] sessions is reached"
-                                                               : "the session cannot be stored"};
+        return session_fault(err);
     }
     client->session = session;
     client->asked_for_expiry = attachment.expiry_s > 0;
@@ -176,20 +185,35 @@ static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet
     return (tf_mqtt_fault){0};
 }
 
+/* No other relay knows an identifier that was just assigned, so a plain client with one needs no claim. */
+static bool is_session_here(tf_mqtt_client *client, const tf_mqtt_packet *packet, bool has_will)
+{
+    const bool is_plain = packet->connect.clean_start && expiry_of(packet) == 0 && !has_will;
+    if (is_plain && packet->connect.client_id.len == 0) {
+        return true;
+    }
+    tf_err err = tf_mqtt_roaming_admit(tf_mqtt_broker_of(client)->roaming, client, is_plain);
+    if (err != TF_OK && err != TF_ERR_AGAIN) {
+        tf_mqtt_client_end(client, session_fault(err));
+    }
+    return err == TF_OK;
+}
+
 /* Leaves the state as it is if the client has to wait. */
 static void admit(tf_mqtt_client *client)
 {
     if (!tf_mqtt_clients_are_ready(client->clients)) {
         return;
     }
-    tf_mqtt_client *rival = rival_of(client);
-    if (rival != NULL && must_wait_for(client, rival)) {
-        return;
-    }
     tf_mqtt_packet packet;
     size_t size = 0;
     (void)decode(client, &packet, &size);
     bool has_will = packet.connect.has_will && !tf_mqtt_is_bridge_state(packet.connect.will_topic);
+    tf_mqtt_client *rival = rival_of(client);
+    if (!is_session_here(client, &packet, has_will) || (rival != NULL && must_wait_for(client, rival))) {
+        return;
+    }
+    tf_mqtt_roaming_dismiss(client);
     tf_mqtt_fault fault = has_will ? make_will(client, &packet.connect) : (tf_mqtt_fault){0};
     if (fault.why == NULL && rival != NULL) {
         take_over(client, rival);

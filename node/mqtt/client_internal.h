@@ -22,7 +22,7 @@ struct tf_mqtt_clients {
 typedef enum tf_mqtt_client_state {
     TF_MQTT_AWAITING,
     TF_MQTT_LOGGING_IN,
-    TF_MQTT_ADMITTING, /* it waits for the broker to be ready, or for its session's previous connection */
+    TF_MQTT_ADMITTING, /* it waits for the broker to be ready, for its session, or for that session's connection */
     TF_MQTT_COMMITTING,
     TF_MQTT_OPEN,
     TF_MQTT_ENDING, /* it takes no input, but earlier packets are still handled and answered */
@@ -39,6 +39,8 @@ struct tf_mqtt_client {
     tf_mqtt_session *session;
     tf_mqtt_publisher *publisher;
     tf_mqtt_will *will;
+    struct tf_mqtt_hold *hold; /* NULL unless it waits for its session in a shared store */
+    tf_list_node in_hold;
     tf_mqtt_waiter waiter;   /* for the will, and later for releases */
     tf_mqtt_buffer input;    /* the start of a packet */
     tf_mqtt_buffer held;     /* whole packets that wait for the publisher or the session */
@@ -93,6 +95,8 @@ void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, c
 void tf_mqtt_connect_start(tf_mqtt_client *client);
 /* In the states before TF_MQTT_OPEN. Returns the next deadline. */
 tf_time tf_mqtt_connect_run(tf_mqtt_client *client);
+/* True if a takeover should wait for it. It may be a device that has published and closed. */
+bool tf_mqtt_client_has_unread(const tf_mqtt_client *client);
 
 /* -- client_input.c ------------------------------------------------------------------------------------------------ */
 

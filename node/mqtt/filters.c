@@ -564,6 +564,13 @@ tf_err tf_mqtt_filters_save(tf_mqtt_filters *filters)
     return err;
 }
 
+void tf_mqtt_filters_touch(tf_mqtt_filters *filters)
+{
+    for (filter *self = NULL; (self = next_filter(filters, self)) != NULL;) {
+        self->has_changed = true;
+    }
+}
+
 /* A record that stays for lack of memory has no session, and the next start removes it. */
 void tf_mqtt_filters_remove_records(tf_mqtt_filters *filters)
 {

@@ -44,6 +44,8 @@ void tf_mqtt_filters_update(tf_mqtt_filters *filters);
 
 /* Writes the filters that have changed. An error is the records'. */
 TF_MUST_CHECK tf_err tf_mqtt_filters_save(tf_mqtt_filters *filters);
+/* The next save writes them all. */
+void tf_mqtt_filters_touch(tf_mqtt_filters *filters);
 void tf_mqtt_filters_remove_records(tf_mqtt_filters *filters);
 /* A record's key is the session's number, then `text`. TF_ERR_PEER_SYNTAX, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice value);

@@ -2,11 +2,13 @@
 #include "node/mqtt/front.h"
 
 #include "node/hub/hub_retention.h"
+#include "node/hub/hub_table.h"
 #include "node/mqtt/access_files.h"
 #include "node/mqtt/eras_front.h"
 #include "node/mqtt/logins.h"
 #include "node/mqtt/peers.h"
 #include "node/mqtt/retained.h"
+#include "node/mqtt/roaming.h"
 #include "node/mqtt/server.h"
 #include "node/mqtt/session.h"
 #include "node/mqtt/sys_broker.h"
@@ -78,7 +80,8 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     tf_mqtt_server_enter(server);
     server->is_in_turn = true;
     server->is_woken = false;
-    tf_time deadline = tf_mqtt_records_run(broker->records, broker->now);
+    tf_time deadline = tf_mqtt_roaming_run(broker->roaming);
+    deadline = tf_time_min(deadline, tf_mqtt_records_run(broker->records, broker->now));
     deadline = tf_time_min(deadline, tf_mqtt_retained_run(broker->retained));
     deadline = tf_time_min(deadline, tf_mqtt_sys_topics_run(server->sys_topics));
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
@@ -175,6 +178,10 @@ tf_err tf_mqtt_server_start_parts(tf_mqtt_server *server)
     }
     if (err == TF_OK && broker->sessions == NULL) {
         err = tf_mqtt_sessions_new(&broker->sessions, broker, tf_mqtt_clients_end_session);
+    }
+    if (err == TF_OK && broker->roaming == NULL && tf_hub_is_shared(broker->hub)) {
+        broker->roaming = tf_mqtt_roaming_new(broker);
+        err = broker->roaming == NULL ? TF_ERR_NOMEM : TF_OK;
     }
     if (err == TF_OK && server->sys_topics == NULL) {
         server->sys_topics = tf_mqtt_sys_topics_new(broker, server->host);
@@ -276,7 +283,8 @@ static bool is_drained(const void *front)
         return true;
     }
     bool is_saved = tf_mqtt_records_are_stalled(broker->records) || !tf_mqtt_records_are_loaded(broker->records) ||
-                    (tf_mqtt_sessions_are_saved(broker->sessions) && tf_mqtt_records_backlog(broker->records) == 0);
+                    (tf_mqtt_sessions_are_saved(broker->sessions) && tf_mqtt_roaming_is_drained(broker->roaming) &&
+                     tf_mqtt_records_backlog(broker->records) == 0);
     return tf_list_is_empty(&server->admitted) && is_saved && broker->storing == 0 &&
            tf_mqtt_retained_is_drained(broker->retained);
 }
@@ -292,6 +300,7 @@ static void server_free(void *front)
     }
     tf_mqtt_endpoints_clear(&server->endpoints);
     tf_mqtt_sys_topics_free(server->sys_topics);
+    tf_mqtt_roaming_free(broker->roaming);
     tf_mqtt_sessions_free(broker->sessions);
     tf_mqtt_clients_free(broker->clients);
     tf_mqtt_retained_free(broker->retained);

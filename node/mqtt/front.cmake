@@ -29,10 +29,12 @@ tf_library(tf_mqtt
         mqtt/bridge/values.c
         mqtt/broker.c
         mqtt/buffer.c
+        mqtt/claim.c
         mqtt/client.c
         mqtt/client_connect.c
         mqtt/client_input.c
         mqtt/conn.c
+        mqtt/directory.c
         mqtt/early_copies.c
         mqtt/early_log.c
         mqtt/endpoints.c
@@ -53,6 +55,7 @@ tf_library(tf_mqtt
         mqtt/publish_early.c
         mqtt/publish_queue.c
         mqtt/publisher.c
+        mqtt/pulse.c
         mqtt/receipt.c
         mqtt/records.c
         mqtt/records_node.c
@@ -60,9 +63,14 @@ tf_library(tf_mqtt
         mqtt/report.c
         mqtt/retained.c
         mqtt/retained_set.c
+        mqtt/roaming.c
+        mqtt/roaming_hold.c
+        mqtt/roaming_survey.c
+        mqtt/roaming_take.c
         mqtt/routes.c
         mqtt/search.c
         mqtt/session.c
+        mqtt/session_merge.c
         mqtt/shared.c
         mqtt/sys_broker.c
         mqtt/sys_topics.c

@@ -5,7 +5,7 @@
 #include "node/base/keep.h"
 #include "node/hub/hub_defer.h"
 #include "node/mqtt/publish_queue.h"
-#include "node/mqtt/search.h"
+#include "node/mqtt/roaming.h"
 #include "node/mqtt/session.h"
 
 #define MEMORY_MAX ((size_t)64 << 20) /* of all queues; beyond it, each takes only QUEUE_BYTES_MIN */
@@ -258,6 +258,7 @@ static void run(tf_mqtt_task *task)
     if (publisher->connection != 0) {
         publisher->replies->resume(publisher->owner);
     } else if (is_idle && publisher->will == NULL) {
+        tf_mqtt_roaming_notice(publisher->set->broker->roaming, publisher->user, publisher->client_id);
         publisher_free(publisher);
     }
 }
@@ -501,15 +502,15 @@ tf_refusal tf_mqtt_publisher_stall(const tf_mqtt_publisher *publisher)
 
 /* -- after a restart ----------------------------------------------------------------------------------------------- */
 
-static tf_err load_receipt(void *ctx, tf_slice key, tf_slice value)
+tf_err tf_mqtt_publishers_restore_receipt(tf_mqtt_publishers *set, const tf_mqtt_search *search, tf_slice key,
+                                          tf_slice value)
 {
-    tf_mqtt_publishers *set = ctx;
     tf_mqtt_broker *broker = set->broker;
     tf_mqtt_receipt receipt;
     if (!tf_mqtt_receipt_read(key, value, &receipt)) {
         return tf_mqtt_records_remove(broker->records, TF_MQTT_RECORD_INBOUND, key);
     }
-    bool is_found = tf_mqtt_search_has_found(set->search, receipt.id);
+    bool is_found = tf_mqtt_search_has_found(search, receipt.id);
     if (receipt.packet_id == 0 && is_found) {
         forget_will(broker, receipt.id, true);
         return TF_OK;
@@ -539,19 +540,24 @@ static tf_err load_receipt(void *ctx, tf_slice key, tf_slice value)
 }
 
 /* Without memory, the will waits for the next start. */
-static tf_err load_will(void *ctx, tf_slice key, tf_slice value)
+tf_err tf_mqtt_publishers_restore_will(tf_mqtt_publishers *set, const tf_mqtt_search *search, tf_slice key,
+                                       tf_slice value, bool may_wait)
 {
-    tf_mqtt_publishers *set = ctx;
     tf_mqtt_will *will = NULL;
     tf_mqtt_id id;
     bool has_id = tf_mqtt_id_read(key, &id);
-    if (has_id && tf_mqtt_search_has_found(set->search, id)) {
+    if (has_id && tf_mqtt_search_has_found(search, id)) {
         return TF_OK;
     }
     tf_err err = has_id ? tf_mqtt_will_load(&will, set->broker, id, value) : TF_ERR_DAMAGED;
     if (err == TF_OK) {
         const tf_mqtt_identity *identity = tf_mqtt_author_identity(will->publication.author);
         tf_mqtt_publisher *publisher = find_or_add(set, identity->user, identity->client_id);
+        if (may_wait && publisher != NULL && publisher->will == NULL && publisher->connection == 0 &&
+            tf_mqtt_session_find(set->broker->sessions, identity->user, identity->client_id) != NULL) {
+            tf_mqtt_publisher_detach(publisher, will, false);
+            return TF_OK;
+        }
         err = publisher == NULL ? TF_ERR_NOMEM : send_will(publisher, will);
     }
     if (err == TF_OK) {
@@ -563,13 +569,35 @@ static tf_err load_will(void *ctx, tf_slice key, tf_slice value)
     return err == TF_ERR_NOMEM ? TF_OK : tf_mqtt_records_remove(set->broker->records, TF_MQTT_RECORD_WILL, key);
 }
 
+static tf_err load_receipt(void *ctx, tf_slice key, tf_slice value)
+{
+    tf_mqtt_publishers *set = ctx;
+    return tf_mqtt_publishers_restore_receipt(set, set->search, key, value);
+}
+
+static tf_err load_will(void *ctx, tf_slice key, tf_slice value)
+{
+    tf_mqtt_publishers *set = ctx;
+    return tf_mqtt_publishers_restore_will(set, set->search, key, value, false);
+}
+
+static tf_err each_stored(const tf_mqtt_broker *broker, tf_mqtt_record_kind kind, tf_mqtt_record_visit *visit,
+                          void *ctx)
+{
+    return broker->roaming != NULL ? TF_OK : tf_mqtt_records_each(broker->records, kind, visit, ctx);
+}
+
 tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers)
 {
     tf_mqtt_broker *broker = publishers->broker;
     if (publishers->is_loaded || !tf_mqtt_records_are_loaded(broker->records)) {
         return TF_NEVER;
     }
-    publishers->search = publishers->search != NULL ? publishers->search : tf_mqtt_search_new(broker);
+    if (publishers->search == NULL && (publishers->search = tf_mqtt_search_new(broker)) != NULL &&
+        each_stored(broker, TF_MQTT_RECORD_INBOUND, tf_mqtt_search_add, publishers->search) != TF_OK) {
+        tf_mqtt_search_free(publishers->search);
+        publishers->search = NULL;
+    }
     if (publishers->search == NULL) {
         return broker->now + RETRY;
     }
@@ -580,10 +608,10 @@ tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers)
     if (!tf_mqtt_routes_are_ready(broker->routes)) {
         return broker->now + POLL;
     }
-    if (tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_INBOUND, load_receipt, publishers) != TF_OK) {
+    if (each_stored(broker, TF_MQTT_RECORD_INBOUND, load_receipt, publishers) != TF_OK) {
         return broker->now + RETRY;
     }
-    if (tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_WILL, load_will, publishers) != TF_OK) {
+    if (each_stored(broker, TF_MQTT_RECORD_WILL, load_will, publishers) != TF_OK) {
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_will_not_sent", tf_mqtt_log_text("why", "out of memory"));
     }
     tf_mqtt_search_free(publishers->search);
@@ -595,6 +623,33 @@ tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers)
 bool tf_mqtt_publishers_are_loaded(const tf_mqtt_publishers *publishers)
 {
     return publishers->is_loaded;
+}
+
+tf_mqtt_publisher *tf_mqtt_publishers_find(const tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id)
+{
+    return find(publishers, user, client_id);
+}
+
+void tf_mqtt_publishers_abandon(tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id)
+{
+    tf_mqtt_publisher *publisher = find(publishers, user, client_id);
+    if (publisher != NULL) {
+        publisher_free(publisher);
+    }
+}
+
+tf_err tf_mqtt_publishers_rewrite(tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id)
+{
+    tf_mqtt_publisher *publisher = find(publishers, user, client_id);
+    uint64_t packet_id = 0;
+    uint64_t value = 0;
+    for (size_t at = 0; publisher != NULL && tf_map_next(&publisher->exchanges, &at, &packet_id, &value);) {
+        const exchange *known = (const exchange *)(uintptr_t)value;
+        if (known->has_receipt && known->is_stored) {
+            note_outcome(publisher, (uint16_t)packet_id, known);
+        }
+    }
+    return publisher != NULL && publisher->will != NULL ? tf_mqtt_will_put(publisher->will) : TF_OK;
 }
 
 tf_mqtt_publishers *tf_mqtt_publishers_new(tf_mqtt_tasks *tasks)

@@ -4,6 +4,7 @@
 #ifndef TF_NODE_MQTT_PUBLISHER_H
 #define TF_NODE_MQTT_PUBLISHER_H
 
+#include "node/mqtt/search.h"
 #include "node/mqtt/tasks.h"
 #include "node/mqtt/will.h"
 
@@ -20,6 +21,20 @@ tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers);
 bool tf_mqtt_publishers_are_loaded(const tf_mqtt_publishers *publishers);
 /* Forgets the session's packet ids, and sends its will without further delay. */
 void tf_mqtt_publishers_end_session(tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id);
+
+/* In a shared store, roaming (roaming.h) restores one client at a time, from this relay's records. Its receipts go first.
+ * `search` may be NULL if none of them is unfinished. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_publishers_restore_receipt(tf_mqtt_publishers *publishers, const tf_mqtt_search *search,
+                                                        tf_slice key, tf_slice value);
+/* With `may_wait`, the will's delay starts now. */
+TF_MUST_CHECK tf_err tf_mqtt_publishers_restore_will(tf_mqtt_publishers *publishers, const tf_mqtt_search *search,
+                                                     tf_slice key, tf_slice value, bool may_wait);
+/* NULL: there is none. */
+tf_mqtt_publisher *tf_mqtt_publishers_find(const tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id);
+/* Drops the publishes of one that is not attached, and leaves its will and receipts to their records. */
+void tf_mqtt_publishers_abandon(tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id);
+/* Puts the records of its stored QoS 2 publishes and of a delayed will again. An error is the records'. */
+TF_MUST_CHECK tf_err tf_mqtt_publishers_rewrite(tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id);
 
 /* What a publisher tells its connection. These must not call the publisher, except for its queries. */
 typedef struct tf_mqtt_replies {

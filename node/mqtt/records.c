@@ -7,6 +7,9 @@
 #define WINDOW 256u /* unanswered requests */
 #define RETRY (250 * TF_MS)
 #define RESTART_GAP 65536u /* above any request of an earlier process that may still be applied */
+/* A purge has the next multiple of this but one as its number. So it is above all that its relay may have sent, and can be
+ * told from that relay's own requests. */
+#define PURGE_STEP ((uint64_t)1 << 32)
 
 typedef struct request {
     tf_list_node in_list;
@@ -44,6 +47,12 @@ struct tf_mqtt_records {
     bool is_full;
     tf_time retry_at;
     tf_list waiters[TF_MQTT_UNLESS_STALLED + 1];
+    tf_mqtt_records_watcher watcher;
+    tf_mqtt_records_upsets upsets;
+    tf_writer purge; /* empty: there is none */
+    uint64_t purged_relay;
+    bool is_purge_sent;
+    uint8_t purge_bytes[TF_TABLE_REQUEST_MAX];
 };
 
 static request *request_at(tf_list_node *node)
@@ -106,6 +115,7 @@ tf_err tf_mqtt_records_new(tf_mqtt_records **out, const tf_mqtt_records_config *
     }
     tf_rd_init(&key, tf_slice_of(config->node_id.bytes, sizeof(config->node_id.bytes)));
     *records = (tf_mqtt_records){.config = *config, .key = tf_rd_u64(&key)};
+    tf_wr_init(&records->purge, records->purge_bytes, sizeof(records->purge_bytes));
     tf_list_init(&records->sent);
     tf_list_init(&records->unsent);
     tf_list_init(&records->waiters[TF_MQTT_UNTIL_COMMITTED]);
@@ -214,17 +224,22 @@ tf_err tf_mqtt_records_put(tf_mqtt_records *records, tf_mqtt_record_kind kind, t
     return tf_mqtt_records_put_parts(records, kind, key, &value, 1);
 }
 
-tf_err tf_mqtt_records_remove(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key)
+static tf_err remove_record(tf_mqtt_records *records, const tf_mqtt_record_id *id)
 {
-    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
-    request *r = make_room(records, 1, id.len);
+    request *r = make_room(records, 1, id->len);
     if (r == NULL) {
         return TF_ERR_NOMEM;
     }
-    tf_mqtt_request_write_remove(&r->w, &id);
+    tf_mqtt_request_write_remove(&r->w, id);
     r->changes++;
     records->changes++;
     return TF_OK;
+}
+
+tf_err tf_mqtt_records_remove(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key)
+{
+    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
+    return remove_record(records, &id);
 }
 
 size_t tf_mqtt_records_backlog(const tf_mqtt_records *records)
@@ -266,14 +281,31 @@ static void commit_through(tf_mqtt_records *records, uint64_t ticket)
     records->is_stalled = records->is_full = false;
 }
 
+static void end_purge(tf_mqtt_records *records)
+{
+    tf_wr_init(&records->purge, records->purge_bytes, sizeof(records->purge_bytes));
+    records->is_purge_sent = false;
+    wake(records);
+}
+
+static bool was_overtaken(const tf_mqtt_records *records)
+{
+    return tf_mqtt_rows_last_request(rows_of(records), records->relay) > records->base + records->tickets;
+}
+
 void tf_mqtt_records_answer(tf_mqtt_records *records, uint64_t ticket, tf_table_result result, uint32_t outcome)
 {
+    if (ticket == 0) {
+        end_purge(records);
+        return;
+    }
     const request *first = request_at(tf_list_first(&records->sent));
     bool is_repeat = result == TF_TABLE_APPLIED && outcome == TF_MQTT_REQUEST_REPEATED;
-    bool is_foreign = is_repeat && first != NULL && first->ticket == ticket && first->sends == 1;
+    bool is_first_try = first != NULL && first->ticket == ticket && first->sends == 1;
+    bool is_foreign = is_repeat && (is_first_try || was_overtaken(records));
     records->unanswered--;
     if (is_foreign || (is_repeat && records->base == 0)) {
-        records->base = 0; /* another process with this key has used the number */
+        records->base = 0; /* a purge, or another process with this key, has used the number */
         records->must_resend = true;
     } else if (is_repeat || (result == TF_TABLE_APPLIED && outcome == TF_MQTT_REQUEST_APPLIED)) {
         commit_through(records, ticket);
@@ -352,11 +384,23 @@ static void call_waiters(tf_mqtt_records *records, tf_list *waiters, bool gives_
     }
 }
 
+static void send_purge(tf_mqtt_records *records)
+{
+    tf_slice bytes = tf_slice_of(records->purge_bytes, tf_wr_len(&records->purge));
+    if (bytes.len > 0 && !records->is_purge_sent) {
+        records->is_purge_sent = true;
+        if (records->config.table.request(records->config.table.ctx, bytes, 0) != TF_OK) {
+            end_purge(records);
+        }
+    }
+}
+
 tf_time tf_mqtt_records_run(tf_mqtt_records *records, tf_time now)
 {
     call_waiters(records, &records->waiters[TF_MQTT_UNTIL_COMMITTED], false);
     call_waiters(records, &records->waiters[TF_MQTT_UNLESS_STALLED], records->is_stalled);
     send_requests(records, now);
+    send_purge(records);
     return now < records->retry_at ? records->retry_at : TF_NEVER;
 }
 
@@ -391,4 +435,140 @@ tf_err tf_mqtt_records_find_others(const tf_mqtt_records *records, tf_mqtt_recor
         err = *relay != records->key ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
     }
     return err;
+}
+
+/* -- sharing a store ----------------------------------------------------------------------------------------------- */
+
+static tf_mqtt_record_id id_from(tf_slice bytes)
+{
+    tf_mqtt_record_id id = {.len = bytes.len};
+    TF_ASSERT(bytes.len >= 2 && bytes.len <= sizeof(id.bytes));
+    memcpy(id.bytes, bytes.data, bytes.len);
+    return id;
+}
+
+uint64_t tf_mqtt_records_relay(const tf_mqtt_records *records)
+{
+    return relay_of(records);
+}
+
+void tf_mqtt_records_digest(const tf_mqtt_records *records, tf_slice bytes, uint8_t out[TF_MQTT_DIGEST_LEN])
+{
+    records->config.table.digest(bytes, out);
+}
+
+void tf_mqtt_records_watch(tf_mqtt_records *records, tf_mqtt_records_watcher watcher)
+{
+    records->watcher = watcher;
+}
+
+static void report(const tf_mqtt_records *records, const tf_row *row, bool exists)
+{
+    const tf_mqtt_records_watcher *watcher = &records->watcher;
+    tf_mqtt_record_id id;
+    uint64_t relay = 0;
+    uint64_t last = 0;
+    if (tf_mqtt_row_read_record(row, &relay, &id)) {
+        watcher->changed(watcher->ctx, (tf_mqtt_record_ref){relay, tf_slice_of(id.bytes, id.len)}, exists);
+    } else if (tf_mqtt_row_read_relay(row, &relay, &last) && last % PURGE_STEP != 0) {
+        watcher->wrote(watcher->ctx, relay);
+    }
+}
+
+void tf_mqtt_records_report_all(const tf_mqtt_records *records)
+{
+    for (unsigned kind = 0; kind < TF_ROW_KINDS; kind++) {
+        for (const tf_row *row = NULL; (row = tf_rows_next(rows_of(records), kind, row)) != NULL;) {
+            report(records, row, true);
+        }
+    }
+}
+
+static void note_upset(tf_mqtt_records *records, const tf_row_change *change)
+{
+    uint64_t relay = 0;
+    uint64_t before = 0;
+    uint64_t after = 0;
+    if (change->before == NULL || !tf_mqtt_row_read_relay(change->before, &relay, &before) || relay != records->key) {
+        return;
+    }
+    if (change->after == NULL || (tf_mqtt_row_read_relay(change->after, &relay, &after) && after < before)) {
+        records->upsets.were_lost = true;
+    } else if (after % PURGE_STEP == 0) {
+        records->upsets.were_purged = true;
+    } else {
+        return;
+    }
+    wake(records);
+}
+
+void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *change)
+{
+    if (records->watcher.changed != NULL && tf_mqtt_records_are_loaded(records)) {
+        note_upset(records, change);
+        report(records, change->after != NULL ? change->after : change->before, change->after != NULL);
+    }
+}
+
+bool tf_mqtt_records_are_reported(const tf_mqtt_records *records)
+{
+    return tf_mqtt_records_are_loaded(records) && tf_rows_changes_queued(rows_of(records)) == 0;
+}
+
+tf_mqtt_records_upsets tf_mqtt_records_take_upsets(tf_mqtt_records *records)
+{
+    tf_mqtt_records_upsets upsets = records->upsets;
+    records->upsets = (tf_mqtt_records_upsets){0};
+    return upsets;
+}
+
+tf_err tf_mqtt_records_read(const tf_mqtt_records *records, tf_mqtt_record_ref ref, tf_mqtt_record_visit *visit,
+                            void *ctx)
+{
+    tf_mqtt_record_id id = id_from(ref.id);
+    tf_mqtt_rows_reader reader = {records->config.mem, rows_of(records), ref.relay, visit, ctx};
+    return reader.rows != NULL ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
+}
+
+tf_err tf_mqtt_records_find(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind, tf_slice key,
+                            tf_mqtt_record_visit *visit, void *ctx)
+{
+    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
+    return tf_mqtt_records_read(records, (tf_mqtt_record_ref){relay, tf_slice_of(id.bytes, id.len)}, visit, ctx);
+}
+
+bool tf_mqtt_records_has(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind, tf_slice key)
+{
+    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
+    return tf_mqtt_records_are_loaded(records) && tf_mqtt_rows_has(rows_of(records), relay, &id);
+}
+
+tf_err tf_mqtt_records_remove_id(tf_mqtt_records *records, tf_slice id)
+{
+    tf_mqtt_record_id copy = id_from(id);
+    return remove_record(records, &copy);
+}
+
+tf_err tf_mqtt_records_touch(tf_mqtt_records *records)
+{
+    return make_room(records, 1, 0) != NULL ? TF_OK : TF_ERR_NOMEM;
+}
+
+/* The rules apply a request that skips numbers only if the relay's last one is below `committed`. */
+bool tf_mqtt_records_purge(tf_mqtt_records *records, tf_mqtt_record_ref ref)
+{
+    tf_mqtt_record_id id = id_from(ref.id);
+    if (tf_wr_len(&records->purge) == 0) {
+        uint64_t last = tf_mqtt_rows_last_request(rows_of(records), ref.relay);
+        tf_mqtt_request_header header = {ref.relay, (last / PURGE_STEP + 2) * PURGE_STEP, last + 1};
+        tf_mqtt_request_write_header(&records->purge, &header);
+        records->purged_relay = ref.relay;
+        wake(records);
+    }
+    if (records->is_purge_sent || records->purged_relay != ref.relay ||
+        tf_wr_left(&records->purge) < TF_MQTT_CHANGE_OVERHEAD + id.len) {
+        return false;
+    }
+    tf_mqtt_request_write_remove(&records->purge, &id);
+    return true;
 }

@@ -14,7 +14,7 @@
 #define TF_MQTT_RECORDS_BACKLOG ((size_t)8 << 20) /* bytes of uncommitted changes above which puts fail */
 #define TF_MQTT_DIGEST_LEN 32u
 
-/* The numbers are stored. At most 14. */
+/* The numbers are stored. Release 0.3 keeps the records of all 14 in a shared store, and no more are possible. */
 typedef enum tf_mqtt_record_kind {
     TF_MQTT_RECORD_SESSION,
     TF_MQTT_RECORD_FILTER,
@@ -26,6 +26,7 @@ typedef enum tf_mqtt_record_kind {
     TF_MQTT_RECORD_RETAINED,
     TF_MQTT_RECORD_CHECKPOINT,
     TF_MQTT_RECORD_ERAS,
+    TF_MQTT_RECORD_CLAIM = 13,
     TF_MQTT_RECORD_KINDS
 } tf_mqtt_record_kind;
 
@@ -35,7 +36,7 @@ typedef struct tf_mqtt_records tf_mqtt_records;
 typedef struct tf_mqtt_records_table {
     /* The committed rows. NULL: they are not loaded yet. */
     const tf_rows *(*rows)(void *ctx);
-    /* Appends a request, whose result is passed to tf_mqtt_records_answer later. TF_ERR_NOMEM. */
+    /* Appends a request, whose result is passed to tf_mqtt_records_answer later. The ticket 0 is a purge. TF_ERR_NOMEM. */
     tf_err (*request)(void *ctx, tf_slice request, uint64_t ticket);
     /* A hash for long keys, which clients cannot make collide. */
     void (*digest)(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN]);
@@ -129,9 +130,62 @@ static inline void tf_mqtt_waiter_cancel(tf_mqtt_waiter *waiter)
     tf_list_remove(&waiter->in_records);
 }
 
+/* -- sharing a store ----------------------------------------------------------------------------------------------- */
+
+/* Names a committed record. `id` starts with its kind, and is short even if its key is long. */
+typedef struct tf_mqtt_record_ref {
+    uint64_t relay;
+    tf_slice id;
+} tf_mqtt_record_ref;
+
+/* These run outside a turn, before the answer to any later change of this relay. They may only read the records. */
+typedef struct tf_mqtt_records_watcher {
+    void (*changed)(void *ctx, tf_mqtt_record_ref ref, bool exists);
+    /* A relay has committed a request. */
+    void (*wrote)(void *ctx, uint64_t relay);
+    void *ctx;
+} tf_mqtt_records_watcher;
+
+/* What has happened to this relay's committed records behind its back. */
+typedef struct tf_mqtt_records_upsets {
+    bool were_lost;   /* a failover or a restore has undone some changes */
+    bool were_purged; /* another relay has removed some */
+} tf_mqtt_records_upsets;
+
+/* This relay's number. */
+uint64_t tf_mqtt_records_relay(const tf_mqtt_records *records);
+void tf_mqtt_records_digest(const tf_mqtt_records *records, tf_slice bytes, uint8_t out[TF_MQTT_DIGEST_LEN]);
+
+/* There is one watcher, which a zeroed one removes. */
+void tf_mqtt_records_watch(tf_mqtt_records *records, tf_mqtt_records_watcher watcher);
+/* Reports every relay and every record to the watcher. */
+void tf_mqtt_records_report_all(const tf_mqtt_records *records);
+/* True if the watcher was told of every change that can be read. Otherwise it is about to be. */
+bool tf_mqtt_records_are_reported(const tf_mqtt_records *records);
+/* Since the last call. */
+tf_mqtt_records_upsets tf_mqtt_records_take_upsets(tf_mqtt_records *records);
+
+/* These visit one committed record of any relay, if it exists. TF_ERR_NOMEM, or the visitor's error. */
+TF_MUST_CHECK tf_err tf_mqtt_records_read(const tf_mqtt_records *records, tf_mqtt_record_ref ref,
+                                          tf_mqtt_record_visit *visit, void *ctx);
+TF_MUST_CHECK tf_err tf_mqtt_records_find(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind,
+                                          tf_slice key, tf_mqtt_record_visit *visit, void *ctx);
+bool tf_mqtt_records_has(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind, tf_slice key);
+
+/* Like tf_mqtt_records_remove, for the id of one of this relay's records. */
+TF_MUST_CHECK tf_err tf_mqtt_records_remove_id(tf_mqtt_records *records, tf_slice id);
+/* Makes a change that changes nothing, for other relays to see. A full backlog does not stop it. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_records_touch(tf_mqtt_records *records);
+
+/* Removes a record of another relay, unless that relay writes first. A failure is not retried. False: an earlier purge
+ * is under way, and the wake callback follows. */
+bool tf_mqtt_records_purge(tf_mqtt_records *records, tf_mqtt_record_ref ref);
+
 /* -- for the table ------------------------------------------------------------------------------------------------- */
 
 /* The result of a request. It only queues work. */
 void tf_mqtt_records_answer(tf_mqtt_records *records, uint64_t ticket, tf_table_result result, uint32_t outcome);
+/* A change of the rows. A table that has a watcher must report those of all kinds. */
+void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *change);
 
 #endif

@@ -28,8 +28,11 @@ static const tf_rows *rows(void *ctx)
 static tf_err request(void *ctx, tf_slice bytes, uint64_t ticket)
 {
     tf_mqtt_records_node *n = ctx;
+    if (ticket == 0) {
+        return tf_table_node_request(n->table, bytes, true, NULL);
+    }
     n->ticket = ticket;
-    return tf_table_node_request(n->table, bytes, true, (void *)(uintptr_t)ticket);
+    return tf_table_node_request(n->table, bytes, true, (void *)(uintptr_t)(ticket << 1 | 1u));
 }
 
 static void digest(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN])
@@ -37,12 +40,18 @@ static void digest(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN])
     TF_ASSERT(SHA256(key.data, key.len, out) != NULL);
 }
 
-/* A cookie may have only 32 bits. */
+/* A cookie may have only 32 bits. The lowest is set for all tickets but 0. */
 static void answered(void *ctx, void *cookie, tf_table_result result, uint32_t outcome)
 {
     const tf_mqtt_records_node *n = ctx;
-    uintptr_t behind = (uintptr_t)n->ticket - (uintptr_t)cookie;
-    tf_mqtt_records_answer(n->records, n->ticket - behind, result, outcome);
+    uintptr_t behind = ((uintptr_t)(n->ticket << 1 | 1u) - (uintptr_t)cookie) >> 1;
+    tf_mqtt_records_answer(n->records, cookie == NULL ? 0 : n->ticket - behind, result, outcome);
+}
+
+static void changed(void *ctx, const tf_row_change *change)
+{
+    const tf_mqtt_records_node *n = ctx;
+    tf_mqtt_records_changed(n->records, change);
 }
 
 static void settled(void *ctx)
@@ -63,8 +72,15 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
         return TF_ERR_NOMEM;
     }
     *n = (tf_mqtt_records_node){.mem = view.mem, .wake = wake, .ctx = ctx};
-    tf_table_node_config table = {
-        .name = name, .rules = {.apply = tf_mqtt_request_apply}, .answered = answered, .settled = settled, .ctx = n};
+    tf_table_node_config table = {.name = name,
+                                  .rules = {.apply = tf_mqtt_request_apply},
+                                  .changed = changed,
+                                  .answered = answered,
+                                  .settled = settled,
+                                  .ctx = n};
+    if (tf_hub_is_shared(view.hub) && strcmp(name, TF_MQTT_SESSIONS_TABLE) == 0) {
+        table.rules.watched = (1u << TF_ROW_KINDS) - 1;
+    }
     tf_mqtt_records_config config = {
         view.mem, *tf_node_first_id(node),    wake,
         ctx,      {rows, request, digest, n}, .is_sole_relay = !tf_hub_is_shared(view.hub)};

@@ -285,6 +285,29 @@ bool tf_mqtt_rows_next_relay(const tf_rows *rows, const tf_row **at, uint64_t *r
     return *at != NULL;
 }
 
+bool tf_mqtt_row_read_record(const tf_row *row, uint64_t *relay, tf_mqtt_record_id *id)
+{
+    tf_reader r;
+    *relay = read_key(row, &r);
+    tf_slice rest = tf_rd_bytes(&r, tf_rd_left(&r));
+    if (!tf_rd_ok(&r) || tf_row_key(row).data[0] >= ROW_PART || rest.len == 0 || rest.len >= ID_MAX) {
+        return false;
+    }
+    id->len = 1 + rest.len;
+    id->bytes[0] = tf_row_key(row).data[0];
+    memcpy(id->bytes + 1, rest.data, rest.len);
+    return true;
+}
+
+bool tf_mqtt_row_read_relay(const tf_row *row, uint64_t *relay, uint64_t *last)
+{
+    tf_reader r;
+    *relay = read_key(row, &r);
+    tf_rd_init(&r, tf_row_value(row));
+    *last = tf_rd_u64(&r);
+    return tf_row_key(row).data[0] == ROW_RELAY;
+}
+
 static tf_err visit_content(const tf_mqtt_rows_reader *reader, tf_reader *key, tf_slice content)
 {
     tf_reader r;
@@ -340,4 +363,10 @@ tf_err tf_mqtt_rows_find(const tf_mqtt_rows_reader *reader, const tf_mqtt_record
     row_key key = record_key(reader->relay, tf_slice_of(id->bytes, id->len));
     const tf_row *row = tf_rows_find(reader->rows, slice_of(&key));
     return row != NULL ? visit_row(reader, row) : TF_OK;
+}
+
+bool tf_mqtt_rows_has(const tf_rows *rows, uint64_t relay, const tf_mqtt_record_id *id)
+{
+    row_key key = record_key(relay, tf_slice_of(id->bytes, id->len));
+    return tf_rows_find(rows, slice_of(&key)) != NULL;
 }

@@ -47,6 +47,11 @@ uint64_t tf_mqtt_rows_last_request(const tf_rows *rows, uint64_t relay);
 /* Iterates over the relays that have written, from *at = NULL. */
 bool tf_mqtt_rows_next_relay(const tf_rows *rows, const tf_row **at, uint64_t *relay);
 
+/* Returns false for a row that is no record. *id is valid otherwise. */
+bool tf_mqtt_row_read_record(const tf_row *row, uint64_t *relay, tf_mqtt_record_id *id);
+/* Returns false for a row that is not the one of a relay, with its last request. */
+bool tf_mqtt_row_read_relay(const tf_row *row, uint64_t *relay, uint64_t *last);
+
 typedef struct tf_mqtt_rows_reader {
     const tf_mem *mem;
     const tf_rows *rows;
@@ -58,5 +63,6 @@ typedef struct tf_mqtt_rows_reader {
 /* These leave out a record that has lost a piece. TF_ERR_NOMEM, or the visitor's error. */
 TF_MUST_CHECK tf_err tf_mqtt_rows_each(const tf_mqtt_rows_reader *reader, tf_mqtt_record_kind kind);
 TF_MUST_CHECK tf_err tf_mqtt_rows_find(const tf_mqtt_rows_reader *reader, const tf_mqtt_record_id *id);
+bool tf_mqtt_rows_has(const tf_rows *rows, uint64_t relay, const tf_mqtt_record_id *id);
 
 #endif

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/front/json.h"
+#include "node/mqtt/roaming.h"
 #include "node/mqtt/server.h"
 #include "node/sys/edge_mem.h"
 
@@ -34,6 +35,9 @@ static const char *problem_of(const tf_mqtt_server *server)
     if (!tf_mqtt_clients_are_ready(broker->clients)) {
         const char *problem = tf_mqtt_records_node_problem(server->session_records);
         return problem != NULL ? problem : "sessions and retained messages are being loaded";
+    }
+    if (tf_mqtt_roaming_problem(broker->roaming) != NULL) {
+        return tf_mqtt_roaming_problem(broker->roaming);
     }
     if (broker->counters.sessions >= broker->limits.sessions) {
         return "the limit [mqtt] sessions is reached";

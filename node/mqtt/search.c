@@ -53,7 +53,7 @@ static range *range_for(tf_mqtt_search *search, const tf_mqtt_receipt *receipt)
     return made;
 }
 
-static tf_err want(void *ctx, tf_slice key, tf_slice value)
+tf_err tf_mqtt_search_add(void *ctx, tf_slice key, tf_slice value)
 {
     tf_mqtt_search *search = ctx;
     tf_mqtt_receipt receipt;
@@ -154,10 +154,6 @@ tf_mqtt_search *tf_mqtt_search_new(tf_mqtt_broker *broker)
     search->broker = broker;
     tf_map_init(&search->wanted, broker->mem, broker->hash_key);
     tf_list_init(&search->ranges);
-    if (tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_INBOUND, want, search) != TF_OK) {
-        tf_mqtt_search_free(search);
-        return NULL;
-    }
     return search;
 }
 
@@ -182,5 +178,5 @@ bool tf_mqtt_search_is_done(const tf_mqtt_search *search)
 bool tf_mqtt_search_has_found(const tf_mqtt_search *search, tf_mqtt_id id)
 {
     uint64_t is_found = false;
-    return tf_map_get(&search->wanted, hash_of(search, id), &is_found) && is_found;
+    return search != NULL && tf_map_get(&search->wanted, hash_of(search, id), &is_found) && is_found;
 }

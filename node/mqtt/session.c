@@ -55,9 +55,10 @@ struct tf_mqtt_session {
     bool has_mark;
     bool has_record;
     bool has_state_record;
-    uint32_t expiry_s; /* as asked for */
-    int64_t left_ms;   /* on the broker's steady clock; before 0 if it left before the start */
-    int64_t saved_ms;  /* when its absence was last saved, on the same clock */
+    bool is_record_due; /* the store may have lost it */
+    uint32_t expiry_s;  /* as asked for */
+    int64_t left_ms;    /* on the broker's steady clock; before 0 if it left before the start */
+    int64_t saved_ms;   /* when its absence was last saved, on the same clock */
     tf_slice user;
     tf_slice client_id;
     uint8_t bytes[];
@@ -164,12 +165,16 @@ static tf_err save(tf_mqtt_backlog *backlog)
     tf_mqtt_session *session = TF_CONTAINER(backlog, tf_mqtt_session, backlog);
     uint8_t room[sizeof(uint64_t)];
     tf_slice key = key_of(session, room);
-    tf_err err = save_state(session, key);
-    if (err == TF_OK && !session->has_record) {
+    tf_err err = session->has_record ? TF_OK : tf_mqtt_filters_save(&session->filters); /* of one that was imported */
+    if (err == TF_OK) {
+        err = save_state(session, key);
+    }
+    if (err == TF_OK && (!session->has_record || session->is_record_due)) {
         const uint8_t user_len[] = {(uint8_t)(session->user.len >> 8), (uint8_t)session->user.len};
         tf_slice value[] = {tf_slice_of(user_len, sizeof(user_len)), session->user, session->client_id};
         err = tf_mqtt_records_put_parts(session->sessions->broker->records, TF_MQTT_RECORD_SESSION, key, value, 3);
-        session->has_record = err == TF_OK;
+        session->has_record |= err == TF_OK;
+        session->is_record_due = err != TF_OK;
     }
     if (err == TF_OK) {
         err = tf_mqtt_filters_save(&session->filters);
@@ -455,17 +460,35 @@ void tf_mqtt_sessions_announce(tf_mqtt_sessions *sessions, const tf_mqtt_retaine
 
 /* -- loading ------------------------------------------------------------------------------------------------------- */
 
+bool tf_mqtt_session_read_owner(tf_slice value, tf_slice *user, tf_slice *client_id)
+{
+    tf_reader r;
+    tf_rd_init(&r, value);
+    *user = tf_mqtt_rd_binary(&r);
+    *client_id = tf_rd_bytes(&r, tf_rd_left(&r));
+    return tf_rd_ok(&r);
+}
+
+static tf_mqtt_session *make_stored(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id, uint64_t number)
+{
+    tf_mqtt_session *session = make(sessions, user, client_id, number);
+    if (session != NULL) {
+        session->expiry_s = UINT32_MAX;
+        session->left_ms = session->saved_ms = now_ms(sessions);
+        tf_mqtt_backlog_set_durable(&session->backlog, true);
+    }
+    return session;
+}
+
 static tf_err load_session(void *ctx, tf_slice key, tf_slice value)
 {
     tf_mqtt_sessions *sessions = ctx;
     tf_reader r;
     tf_rd_init(&r, key);
     uint64_t number = tf_rd_u64(&r);
-    bool is_valid = tf_rd_end(&r) == TF_OK;
-    tf_rd_init(&r, value);
-    tf_slice user = tf_mqtt_rd_binary(&r);
-    tf_slice client_id = tf_rd_bytes(&r, tf_rd_left(&r));
-    if (!is_valid || !tf_rd_ok(&r)) {
+    tf_slice user;
+    tf_slice client_id;
+    if (tf_rd_end(&r) != TF_OK || !tf_mqtt_session_read_owner(value, &user, &client_id)) {
         return tf_mqtt_records_remove(sessions->broker->records, TF_MQTT_RECORD_SESSION, key);
     }
     tf_mqtt_session *older = tf_mqtt_session_find(sessions, user, client_id);
@@ -474,14 +497,11 @@ static tf_err load_session(void *ctx, tf_slice key, tf_slice value)
         remove_records(older);
         drop(older);
     }
-    tf_mqtt_session *session = make(sessions, user, client_id, number);
+    tf_mqtt_session *session = make_stored(sessions, user, client_id, number);
     if (session == NULL) {
         return TF_ERR_NOMEM;
     }
     session->has_record = true;
-    session->expiry_s = UINT32_MAX;
-    session->left_ms = session->saved_ms = now_ms(sessions);
-    tf_mqtt_backlog_set_durable(&session->backlog, true);
     return tf_map_put(&sessions->by_number, number, (uintptr_t)session);
 }
 
@@ -498,17 +518,11 @@ static tf_mqtt_session *session_of(const tf_mqtt_sessions *sessions, tf_slice ke
 }
 
 /* A session that was connected at a crash, or saved by release 0.3, expires as if it had left at this start. */
-static tf_err load_state(void *ctx, tf_slice key, tf_slice value)
+static tf_err read_state(tf_mqtt_session *session, tf_slice value)
 {
-    const tf_mqtt_sessions *sessions = ctx;
-    tf_slice rest;
-    tf_mqtt_session *session = session_of(sessions, key, &rest);
-    if (session == NULL || rest.len > 0 || value.len < STATE_HEAD_SIZE) {
-        return tf_mqtt_records_remove(sessions->broker->records, TF_MQTT_RECORD_OUTBOUND, key);
-    }
+    const tf_mqtt_sessions *sessions = session->sessions;
     tf_reader r;
     tf_rd_init(&r, value);
-    session->has_state_record = true;
     session->expiry_s = tf_rd_u32(&r);
     const uint64_t absence = tf_rd_u64(&r);
     const int64_t ms = (int64_t)(absence & (AWAY_FOR - 1));
@@ -521,6 +535,18 @@ static tf_err load_state(void *ctx, tf_slice key, tf_slice value)
         tf_mqtt_backlog_save_soon(&session->backlog);
     }
     return tf_mqtt_outbox_read_record(&session->outbox, &r);
+}
+
+static tf_err load_state(void *ctx, tf_slice key, tf_slice value)
+{
+    const tf_mqtt_sessions *sessions = ctx;
+    tf_slice rest;
+    tf_mqtt_session *session = session_of(sessions, key, &rest);
+    if (session == NULL || rest.len > 0 || value.len < STATE_HEAD_SIZE) {
+        return tf_mqtt_records_remove(sessions->broker->records, TF_MQTT_RECORD_OUTBOUND, key);
+    }
+    session->has_state_record = true;
+    return read_state(session, value);
 }
 
 static tf_err load_filter(void *ctx, tf_slice key, tf_slice value)
@@ -569,6 +595,73 @@ static bool load(tf_mqtt_sessions *sessions)
         unload(sessions);
     }
     return sessions->is_loaded;
+}
+
+/* -- between relays ------------------------------------------------------------------------------------------------ */
+
+bool tf_mqtt_session_has_key(const tf_mqtt_session *session, tf_slice key)
+{
+    uint8_t room[sizeof(uint64_t)];
+    return tf_slice_eq(key_of(session, room), key);
+}
+
+const tf_mqtt_feeds *tf_mqtt_sessions_feeds(const tf_mqtt_sessions *sessions)
+{
+    return sessions->parts.feeds;
+}
+
+void tf_mqtt_session_save_soon(tf_mqtt_session *session)
+{
+    tf_mqtt_backlog_save_soon(&session->backlog);
+}
+
+void tf_mqtt_session_rewrite(tf_mqtt_session *session)
+{
+    session->is_record_due = true;
+    tf_mqtt_filters_touch(&session->filters);
+    tf_mqtt_backlog_save_soon(&session->backlog);
+}
+
+bool tf_mqtt_session_is_saved(const tf_mqtt_session *session)
+{
+    return !session->backlog.is_urgent;
+}
+
+void tf_mqtt_session_forget(tf_mqtt_session *session)
+{
+    if (session != NULL) {
+        TF_ASSERT(!session->backlog.is_online);
+        tf_mqtt_filters_clear(&session->filters);
+        drop(session);
+    }
+}
+
+tf_mqtt_session *tf_mqtt_session_begin_import(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id)
+{
+    tf_mqtt_session_forget(tf_mqtt_session_find(sessions, user, client_id));
+    return make_stored(sessions, user, client_id, tf_rand_u64(sessions->broker->rand));
+}
+
+tf_err tf_mqtt_session_import(tf_mqtt_session *session, tf_mqtt_record_kind what, tf_slice text, tf_slice value)
+{
+    if (what == TF_MQTT_RECORD_OUTBOUND) {
+        return read_state(session, value);
+    }
+    if (what == TF_MQTT_RECORD_SHARED) {
+        return tf_mqtt_groups_import(session->sessions->parts.groups, text, value);
+    }
+    tf_err err = tf_mqtt_filters_load(&session->filters, text, value);
+    return err == TF_ERR_PEER_SYNTAX ? TF_OK : err;
+}
+
+void tf_mqtt_session_end_import(tf_mqtt_session *session, bool is_whole)
+{
+    if (is_whole) {
+        tf_mqtt_session_rewrite(session);
+        plan_sweep(session);
+    } else {
+        tf_mqtt_session_forget(session);
+    }
 }
 
 /* -- all sessions -------------------------------------------------------------------------------------------------- */

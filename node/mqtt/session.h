@@ -8,6 +8,7 @@
 #include "node/mqtt/access.h"
 #include "node/mqtt/broker.h"
 #include "node/mqtt/codec/packet.h"
+#include "node/mqtt/records.h"
 #include "node/mqtt/retained.h"
 
 typedef struct tf_mqtt_sessions tf_mqtt_sessions;
@@ -86,5 +87,29 @@ void tf_mqtt_session_has_room(tf_mqtt_session *session);
 uint32_t tf_mqtt_session_expiry(const tf_mqtt_session *session);
 /* True if its publishes need `client` in their metadata. */
 bool tf_mqtt_session_has_no_local(const tf_mqtt_session *session);
+
+/* -- between the relays of a shared store (roaming.h) -------------------------------------------------------------- */
+
+/* Reads whose session a record is. False: it is malformed. */
+bool tf_mqtt_session_read_owner(tf_slice value, tf_slice *user, tf_slice *client_id);
+/* True if this is the key of its record. */
+bool tf_mqtt_session_has_key(const tf_mqtt_session *session, tf_slice key);
+const struct tf_mqtt_feeds *tf_mqtt_sessions_feeds(const tf_mqtt_sessions *sessions);
+
+/* Asks for a write of its state, or of all its records. */
+void tf_mqtt_session_save_soon(tf_mqtt_session *session);
+void tf_mqtt_session_rewrite(tf_mqtt_session *session);
+/* False until such a write was handed to the records. */
+bool tf_mqtt_session_is_saved(const tf_mqtt_session *session);
+/* Frees one that is not attached. It has not ended, and its records stay. NULL is fine. */
+void tf_mqtt_session_forget(tf_mqtt_session *session);
+
+/* Forgets the session with this key, and makes an empty one. NULL: out of memory. */
+tf_mqtt_session *tf_mqtt_session_begin_import(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id);
+/* Takes the value of a record: first OUTBOUND, then each FILTER and each SHARED, with the filter's text. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_session_import(tf_mqtt_session *session, tf_mqtt_record_kind what, tf_slice text,
+                                            tf_slice value);
+/* One that is whole is saved soon. Any other is forgotten. */
+void tf_mqtt_session_end_import(tf_mqtt_session *session, bool is_whole);
 
 #endif

@@ -184,6 +184,14 @@ tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups)
     return tf_mqtt_records_each(groups->broker->records, TF_MQTT_RECORD_SHARED, load, groups);
 }
 
+tf_err tf_mqtt_groups_import(tf_mqtt_groups *groups, tf_slice text, tf_slice backlog)
+{
+    group *self = find(groups, text);
+    tf_reader r;
+    tf_rd_init(&r, backlog);
+    return self != NULL && self->count == 1 ? tf_mqtt_backlog_read(&self->backlog, &r, NULL) : TF_OK;
+}
+
 /* -- members ------------------------------------------------------------------------------------------------------- */
 
 static const tf_mqtt_backlog_kind kind = {.offer = offer, .abandon = abandon, .save = save};

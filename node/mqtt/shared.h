@@ -25,6 +25,8 @@ tf_mqtt_groups *tf_mqtt_groups_new(tf_mqtt_broker *broker, tf_mqtt_backlogs *bac
 void tf_mqtt_groups_free(tf_mqtt_groups *groups);
 /* Reads the records of the groups that the loaded sessions have joined. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups);
+/* Takes the backlog that a group had at another relay, if its only member here has just come from there. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_groups_import(tf_mqtt_groups *groups, tf_slice text, tf_slice backlog);
 /* Gives a feed's message to each group that it matches, and adds their number to *work. False: out of memory. */
 bool tf_mqtt_groups_take(tf_mqtt_groups *groups, const tf_mqtt_message *message, size_t *work);
 

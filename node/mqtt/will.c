@@ -26,14 +26,11 @@ static tf_mqtt_will *copy(tf_mqtt_id id, const tf_mqtt_publication *from)
     return will;
 }
 
-tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publication)
+tf_err tf_mqtt_will_put(const tf_mqtt_will *will)
 {
+    const tf_mqtt_publication *publication = &will->publication;
     tf_mqtt_broker *broker = publication->author->broker;
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(publication->author);
-    tf_mqtt_will *will = copy((tf_mqtt_id){tf_rand_u64(broker->rand), 1}, publication);
-    if (will == NULL) {
-        return TF_ERR_NOMEM;
-    }
     uint8_t key[TF_MQTT_ID_KEY_LEN];
     uint8_t head[3 + 2 * FIELDS + LISTENER_LEN] = {0};
     const bool has_listener = identity->listener != NULL;
@@ -61,8 +58,14 @@ tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publicati
     }
     tf_wr_init(&w, name_len, sizeof(name_len));
     tf_wr_u16(&w, (uint16_t)certificate->common_name.len);
-    tf_err err = tf_mqtt_records_put_parts(broker->records, TF_MQTT_RECORD_WILL, tf_mqtt_id_write(will->id, key), parts,
-                                           certificate->chain.len > 0 ? sizeof(parts) / sizeof(parts[0]) : 1 + FIELDS);
+    return tf_mqtt_records_put_parts(broker->records, TF_MQTT_RECORD_WILL, tf_mqtt_id_write(will->id, key), parts,
+                                     certificate->chain.len > 0 ? sizeof(parts) / sizeof(parts[0]) : 1 + FIELDS);
+}
+
+tf_err tf_mqtt_will_new(tf_mqtt_will **out, const tf_mqtt_publication *publication)
+{
+    tf_mqtt_will *will = copy((tf_mqtt_id){tf_rand_u64(publication->author->broker->rand), 1}, publication);
+    tf_err err = will == NULL ? TF_ERR_NOMEM : tf_mqtt_will_put(will);
     if (err != TF_OK) {
         tf_mqtt_will_free(will);
         return err;
@@ -113,6 +116,20 @@ tf_err tf_mqtt_will_load(tf_mqtt_will **out, tf_mqtt_broker *broker, tf_mqtt_id 
     *out = publication.author == NULL ? NULL : copy(id, &publication);
     tf_mqtt_author_release(publication.author);
     return *out == NULL ? TF_ERR_NOMEM : TF_OK;
+}
+
+bool tf_mqtt_will_read_owner(tf_slice value, tf_slice *user, tf_slice *client_id)
+{
+    tf_reader r;
+    tf_rd_init(&r, value);
+    const bool has_listener = (tf_rd_u8(&r) & HAS_LISTENER) != 0;
+    (void)tf_rd_bytes(&r, 2);
+    const size_t user_len = tf_rd_u16(&r);
+    const size_t id_len = tf_rd_u16(&r);
+    (void)tf_rd_bytes(&r, sizeof(uint16_t) * (FIELDS - TOPIC) + (has_listener ? LISTENER_LEN : 0));
+    *user = tf_rd_bytes(&r, user_len);
+    *client_id = tf_rd_bytes(&r, id_len);
+    return tf_rd_ok(&r);
 }
 
 void tf_mqtt_will_free(tf_mqtt_will *will)

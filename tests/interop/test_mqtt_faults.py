@@ -84,7 +84,6 @@ def test_publishes_outlast_a_database_outage(world, start):
     for number in range(1, 21):
         client.expect(PUBREC if number % 2 else PUBACK, id=number, reason=0)
     relay.kill()
-    other.raw("car").disconnect()  # sessions and wills belong to one relay
     relay.start()
     client = relay.raw("car", clean=False, session_expiry=600)
     for number in range(1, 21, 2):

@@ -70,7 +70,7 @@ def test_relays_of_one_database_get_retained_messages_that_were_trimmed_meanwhil
     a.raw("consumer", **KEPT).subscribe("data", qos=1).disconnect()
     client = a.raw().publish("kept", "1", retain=True).publish("cleared", "1", retain=True)
     assert retained(b) == {"kept": "1", "cleared": "1"}
-    assert not b.raw("consumer", **KEPT).connack.session_present
+    assert b.raw("consumer", **KEPT).connack.session_present
     b.stop()
     client.publish("cleared", "", retain=True).publish("missed", "2", retain=True)
     trim(world, a)

@@ -1,0 +1,29 @@
+/* Makes a session of this relay from the records of other relays. From several, it has all their filters, and is owed
+ * whatever any of them was. Pure. */
+#ifndef TF_NODE_MQTT_SESSION_MERGE_H
+#define TF_NODE_MQTT_SESSION_MERGE_H
+
+#include "node/hub/hub_history.h"
+#include "node/mqtt/directory.h"
+
+#define TF_MQTT_MERGE_FORKS 16u
+
+/* A search for the end of an epoch that another relay's position is in, and that this relay has not seen. */
+typedef struct tf_mqtt_merge_fork {
+    uint64_t feed_id;
+    tf_history_search search;
+} tf_mqtt_merge_fork;
+
+/* Embed it, zeroed except for the directory. */
+typedef struct tf_mqtt_merger {
+    const tf_mqtt_directory *directory;
+    tf_mqtt_merge_fork forks[TF_MQTT_MERGE_FORKS];
+    size_t forks_made;
+} tf_mqtt_merger;
+
+/* `sessions` are entries of the directory. The first keeps its packet ids. The result is saved soon, and replaces this
+ * relay's session, which must have no client, and whose records stay. TF_ERR_AGAIN: the store is reading. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_merge(tf_mqtt_merger *merger, tf_slice user, tf_slice client_id,
+                                   const tf_mqtt_entry *const *sessions, size_t count);
+
+#endif

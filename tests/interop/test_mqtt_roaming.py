@@ -1,0 +1,336 @@
+"""Sessions and wills on several relays of one PostgreSQL store."""
+# takes long
+# only in: ci extra
+import signal
+import subprocess
+
+from mqtt import clients, wire
+from mqtt.retained import retained
+
+import lib
+import machine
+import postgres
+import releases
+from admin import Admin
+from postgres import with_servers
+
+KEPT = {"clean": False, "session_expiry": 3600}
+NAMES = [f"dev{number}" for number in range(10)]
+
+
+def relays(world, url, names="ab", config=clients.ANONYMOUS):
+    return [clients.Relay(world, config, "--store", url, data=name) for name in names]
+
+
+def device(relay, name, **options):
+    will = wire.will(f"state/{name}", "offline", qos=1, retain=True)
+    return relay.raw(name, will=will, **options).publish(f"state/{name}", "online", retain=True)
+
+
+def states(value, names=NAMES):
+    return {f"state/{name}": value for name in names}
+
+
+def resume(relay, name="car", **options):
+    client = relay.raw(name, **KEPT, **options)
+    assert client.connack.session_present
+    return client
+
+
+def gets_only(client, relay, *payloads, topic="cmd"):
+    """The marker shows that nothing else was queued."""
+    relay.raw().publish(topic, "marker").disconnect()
+    for payload in *payloads, "marker":
+        client.receive(payload=payload)
+    return client
+
+
+def metric(world, relay, name):
+    return Admin(world, relay.data).metrics()["mqtt_" + name]
+
+
+def await_clean_up(world, relay, sessions=0):
+    """A relay that has started has judged its stored sessions and wills."""
+    relay.raw("probe").disconnect()
+    lib.until(lambda: [metric(world, relay, name) for name in ("sessions", "records_waiting")] == [sessions, 0])
+
+
+def stored(relay, payload):
+    return relay.stored().count(payload)
+
+
+@with_servers
+def test_rolling_restart_leaves_connected_devices_online(world, start):
+    a, b = relays(world, start("fsync = off").url)
+    watcher = b.raw("watcher").subscribe("state/#", qos=1)
+    for old, new in (None, a), (a, b):
+        if old:
+            old.stop()
+        devices = [device(new, name, **(KEPT if name < "dev5" else {})) for name in NAMES]
+    a.start()
+    await_clean_up(world, a)
+    assert retained(a, "state/#") == states("online")
+    gets_only(watcher, a, *["online"] * 20, topic="state/end")
+    b.stop()
+    devices = [device(a, name) for name in NAMES]
+    b.start()
+    await_clean_up(world, b)
+    assert retained(b, "state/#") == states("online") and stored(b, "offline") == 0
+    devices[0].close()
+    lib.until(lambda: retained(b, "state/dev0") == states("offline", ["dev0"]))
+    a.stop()
+    b.stop()
+
+
+@with_servers
+def test_new_connection_closes_the_half_open_one_and_supersedes_its_will(world, start):
+    a, b = relays(world, start("fsync = off").url)
+    watcher = a.raw("watcher").subscribe("state/#", qos=1)
+    for options in {}, KEPT:
+        old = device(a, "car", **options)
+        new = device(b, "car", **options)
+        old.is_closed(0x8E)
+        gets_only(watcher, a, "online", "online", topic="state/end")
+        new.close()
+        watcher.receive("state/car", "offline")
+    plain = a.raw("plain")
+    b.raw("plain").settle()
+    plain.is_closed(0x8E)
+    assert metric(world, a, "takeovers_total") == 3
+
+
+@with_servers
+def test_client_behind_a_load_balancer_gets_each_command_once(world, start):
+    everyone = relays(world, start("fsync = off").url, "abc")
+    everyone[0].raw("car", **KEPT).subscribe("cmd", qos=1).disconnect()
+    for visit in range(1, 8):
+        relay = everyone[visit % 3]
+        everyone[visit % 2].raw().publish("cmd", f"do {visit}").publish("other")
+        gets_only(resume(relay), relay, f"do {visit}").disconnect()
+    assert sum(metric(world, relay, "sessions_moved_total") for relay in everyone) == 7
+    lib.until(lambda: sum(metric(world, relay, "subscriptions") for relay in everyone) == 1)
+    everyone[0].raw("car").disconnect()
+    assert not everyone[1].raw("car", **KEPT).connack.session_present
+
+
+@with_servers
+def test_filters_and_shared_backlog_follow_the_client(world, start):
+    a, b = relays(world, start("fsync = off").url)
+    long = "x" * 3000
+    client = a.raw("car", **KEPT).subscribe("cmd", long, "gone", qos=1, subscription_id=7)
+    client.subscribe("$share/g/job", qos=1).unsubscribe("gone")
+    client.disconnect()
+    b.raw().publish("gone").publish(long, "1").publish("job", "2")
+    client = resume(b)
+    got = {(message.payload, *message.properties.get("subscription_id", ())) for message in
+           (client.receive(), client.receive())}
+    assert got == {(b"1", 7), (b"2",)}
+    gets_only(client, a)
+
+
+@with_servers
+def test_qos_2_is_once_in_both_directions_across_a_move(world, start):
+    a, b = relays(world, start("fsync = off").url)
+    for number, (old, new, end) in enumerate(((a, b, None), (b, a, b.kill))):
+        client = old.raw("car", **KEPT).subscribe("cmd", qos=2)
+        new.raw().publish("cmd", "released", qos=2).publish("cmd", "unacked", qos=2)
+        released, unacked = (client.receive("cmd", text, ack=False) for text in ("released", "unacked"))
+        client.send(wire.ack(wire.PUBREC, released.id)).expect(wire.PUBREL, id=released.id)
+        client.send(wire.publish(5, "up", f"once {number}", 2, 9)).expect(wire.PUBREC, id=9)
+        if end:
+            end()
+        client = resume(new)
+        client.expect(wire.PUBREL, id=released.id)
+        client.send(wire.ack(wire.PUBCOMP, released.id)).receive("cmd", "unacked", id=unacked.id, dup=True)
+        client.send(wire.publish(5, "up", f"once {number}", 2, 9, dup=True)).expect(wire.PUBREC, id=9, reason=0)
+        client.send(wire.ack(wire.PUBREL, 9)).expect(wire.PUBCOMP, id=9)
+        gets_only(client, new).disconnect()
+        assert stored(new, f"once {number}") == 1
+
+
+@with_servers
+def test_wills_of_a_dead_relay_are_sent_once_by_the_others(world, start):
+    a, b, c = relays(world, start("fsync = off").url, "abc")
+    devices = [device(a, name, **(KEPT if name < "dev5" else {})) for name in NAMES]
+    devices[0].subscribe("cmd", qos=1)
+    a.raw("patient", will=wire.will("state/patient", "offline", will_delay=3000), **KEPT).settle()
+    a.kill()
+    moved = device(b, "dev9")
+    c.raw().publish("cmd", "queued")
+    lib.until(lambda: retained(b, "state/#") == {**states("offline"), "state/dev9": "online"})
+    a.start()
+    await_clean_up(world, a)
+    assert stored(a, "offline") == 9
+    gets_only(resume(a, "dev0"), b, "queued")
+    moved.settle()
+    for relay in a, b, c:
+        relay.stop()
+
+
+@with_servers
+def test_relay_without_its_database_closes_its_clients_before_their_wills_are_sent(world, start):
+    server = start("fsync = off")
+    b, = relays(world, server.url, "b")
+    server.sql("CREATE ROLE cut LOGIN SUPERUSER")
+    a, = relays(world, postgres.url(server, user="cut"), "a")
+    watcher = b.raw("watcher").subscribe("state/#", qos=1)
+    client, plain = device(a, "car"), a.raw("plain")
+    watcher.receive("state/car", "online")
+    server.sql("ALTER ROLE cut NOLOGIN")
+    server.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'cut'")
+    client.send(wire.publish(5, "state/car", "stale", 1, 9, retain=True))
+    watcher.receive("state/car", "offline")
+    client.socket.setblocking(False)
+    client.is_closed(0x89)
+    plain.settle()
+    a.raw("newcomer").settle()
+    assert "database" in Admin(world, "a").status()["mqtt"]["problem"]
+    client = device(b, "car")
+    watcher.receive("state/car", "online")
+    server.sql("ALTER ROLE cut LOGIN")
+    other = device(a, "other")
+    gets_only(watcher, a, "online", topic="state/end")
+    client.settle()
+    other.settle()
+
+
+@with_servers
+def test_frozen_relay_sends_no_will_for_a_client_that_has_moved(world, start):
+    a, b = relays(world, start("fsync = off").url)
+    old = device(a, "car", **KEPT).subscribe("cmd", qos=1)
+    a.relay.signal(signal.SIGSTOP)
+    old.close()
+    b.raw().publish("cmd", "queued")
+    client = gets_only(device(b, "car", **KEPT), b, "queued")
+    a.relay.signal(signal.SIGCONT)
+    await_clean_up(world, a)
+    assert retained(a, "state/#") == states("online", ["car"])
+    client.settle()
+
+
+@with_servers
+def test_outage_of_the_database_sends_only_the_wills_of_clients_that_stay_away(world, start):
+    server = start("fsync = off")
+    a, b = relays(world, server.url)
+    before = [device(a, "back"), device(a, "moved"), device(b, "gone")]
+    server.stop(signal.SIGINT)
+    for client in before:
+        client.is_closed(0x89)
+    server.start()
+    after = [device(a, "back"), device(b, "moved")]
+    lib.until(lambda: retained(a, "state/gone") == states("offline", ["gone"]))
+    assert stored(a, "offline") == 1
+    for client in after:
+        client.settle()
+
+
+@with_servers
+def test_steps_of_the_clock_end_no_lease(world, start):
+    url = start("fsync = off").url
+    clock = machine.control(world)
+    a, b = relays(world, url)
+    client = device(a, "car")
+    for step in machine.DAY, -machine.DAY:
+        clock.stepped_s = step
+        for relay in a, b, a:
+            relay.raw("probe", **KEPT).disconnect()
+    client.settle()
+    assert stored(b, "offline") == 0
+
+
+@with_servers
+def test_session_is_written_again_after_a_failover_that_loses_its_move(world, start):
+    primary = start("fsync = off")
+    standby = start(primary=primary)
+    a, b = relays(world, postgres.url(primary, standby))
+    old = device(a, "car", **KEPT).subscribe("old", qos=1)
+    standby.wait_sql(f"SELECT pg_last_wal_replay_lsn() >= '{primary.sql('SELECT pg_current_wal_lsn()')}'", "t")
+    standby.stop(signal.SIGINT)
+    client = device(b, "car", **KEPT).subscribe("cmd", qos=1)
+    old.is_closed(0x8E)
+    primary.stop()
+    standby.start()
+    standby.promote()
+    for relay in a, b:
+        relay.relay.err.wait_for("event=store_writable")
+    b.raw("probe", **KEPT).disconnect()
+    a.raw().publish("old", "1")
+    client.receive("old", "1")
+    client.disconnect()
+    a.raw().publish("cmd", "2").publish("old", "3")
+    gets_only(resume(a), b, "2", "3")
+    assert stored(a, "offline") == 0
+
+
+@with_servers
+def test_new_relay_on_a_restored_dump_has_the_sessions(world, start):
+    server = start("fsync = off")
+    a, = relays(world, server.url, "a")
+    a.raw("car", **KEPT).subscribe("cmd", qos=1).disconnect()
+    a.raw().publish("cmd", "queued")
+    subprocess.run([postgres.program("pg_dump"), "-f", world.path("dump"), server.url], check=True)
+    gets_only(resume(a), a, "queued").disconnect()
+    a.stop()
+    server.sql("DROP SCHEMA twofold CASCADE")
+    subprocess.run([postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", world.path("dump"), server.url],
+                   check=True, stdout=subprocess.DEVNULL)
+    b, = relays(world, server.url, "b")
+    gets_only(resume(b), b, "queued").disconnect()
+    a.start()
+    gets_only(resume(a), a)
+
+
+def released(world, url, names):
+    current, lib.TWOFOLD = lib.TWOFOLD, releases.binary(world, releases.RELEASE_0_3)
+    try:
+        return relays(world, url, names)
+    finally:
+        lib.TWOFOLD = current
+
+
+@with_servers
+def test_upgrade_merges_the_sessions_of_each_relay(world, start):
+    a, b = released(world, start("fsync = off").url, "ab")
+    a.raw("car", **KEPT).subscribe("a", "cmd", qos=1).disconnect()
+    a.raw().publish("a", "1").publish("b", "before its filter").publish("cmd", "2")
+    b.raw("car", **KEPT).subscribe("b", "cmd", qos=1).disconnect()
+    b.raw().publish("b", "3").publish("cmd", "4").publish("a", "5")
+    a.stop()
+    b.kill()
+    a.start()
+    gets_only(resume(a), a, *"12345").disconnect()
+    b.start()
+    await_clean_up(world, b)
+    gets_only(resume(b), b)
+
+
+@with_servers
+def test_released_relay_stays_in_service_during_a_rolling_upgrade(world, start):
+    a, b = released(world, start("fsync = off").url, "ab")
+    b.raw("car", **KEPT).subscribe("cmd", qos=1).disconnect()
+    stayer = b.raw("stayer", **KEPT).subscribe("news", qos=2)
+    devices = [device(a, name) for name in NAMES]
+    a.stop()
+    devices = [device(b, name) for name in NAMES]
+    a.start()
+    await_clean_up(world, a)
+    assert retained(a, "state/#") == states("online")
+    a.raw().publish("cmd", "queued")
+    gets_only(resume(a), a, "queued").disconnect()
+    half_open = device(a, "wanderer")
+    devices.append(device(b, "wanderer"))
+    half_open.is_closed(0x8E)
+    for number in range(300):  # enough for both releases to write snapshots
+        (a, b)[number % 2].raw(f"busy{number % 2}", will=wire.will("w", "x" * 1000)).disconnect()
+    gets_only(stayer, a, topic="news")
+    b.stop()
+    devices = [device(a, name) for name in NAMES]
+    b.start()
+    lib.until(lambda: retained(b, "state/#") == {**states("online"), "state/wanderer": "offline"})
+    assert stored(a, "offline") == 1
+    gets_only(resume(b), a)
+    gets_only(resume(a, "stayer"), a, topic="news")
+
+
+releases.allow_build_time(globals())
+lib.main(globals())
