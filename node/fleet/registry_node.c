@@ -612,6 +612,12 @@ static void report_peer(const tf_registry_node *registry, const tf_row_change *c
     if (is && !(stays && have_same_groups(&before.groups, &after.groups)) && owner->peer_added != NULL) {
         owner->peer_added(owner->ctx, &after);
     }
+    for (tf_list_node *at = registry->listeners.head.next; at != &registry->listeners.head; at = at->next) {
+        const tf_registry_listener *listener = TF_CONTAINER(at, tf_registry_listener, in_list);
+        if (is && !stays && listener->peer_added != NULL) {
+            listener->peer_added(listener->ctx, &after);
+        }
+    }
 }
 
 static bool has_same_address(const tf_row_change *change)

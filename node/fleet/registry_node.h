@@ -61,11 +61,12 @@ TF_MUST_CHECK tf_err tf_registry_node_request(tf_registry_node *registry, const 
 /* Drops the answers to all requests with this ctx. They may still take effect. */
 void tf_registry_node_cancel(tf_registry_node *registry, const void *ctx);
 
-/* A plain struct to embed. Either handler may be NULL, and neither may remove a listener. */
+/* A plain struct to embed. Each handler may be NULL, and none may remove a listener. */
 typedef struct tf_registry_listener {
     tf_list_node in_list;
-    void (*noted)(void *ctx, const tf_registry_note *note); /* of any relay, including this one */
-    void (*settled)(void *ctx);                             /* the rows may have changed, and the owner knows how */
+    void (*noted)(void *ctx, const tf_registry_note *note);      /* of any relay, including this one */
+    void (*peer_added)(void *ctx, const tf_registry_peer *peer); /* a new key; `settled` follows */
+    void (*settled)(void *ctx); /* the rows may have changed, and the owner knows how */
     void *ctx;
 } tf_registry_listener;
 

@@ -72,6 +72,7 @@ tf_library(tf_mqtt
         mqtt/session.c
         mqtt/session_merge.c
         mqtt/shared.c
+        mqtt/successors.c
         mqtt/sys_broker.c
         mqtt/sys_topics.c
         mqtt/tap.c

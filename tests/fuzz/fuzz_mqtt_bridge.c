@@ -1,5 +1,5 @@
 /* The client of a bridge against a model of a broker. The input chooses messages in both directions, how far each stream
- * advances, cuts, refusals, commits and time. Then the link heals: every message must arrive, with QoS 2 only once, and
+ * advances, cuts, refusals, commits and time. Then the link heals: every message must arrive or be set aside, with QoS 2 only once, and
  * no ack may precede its commit. After bytes of the input itself have posed as the broker, only safety is checked. */
 #include "node/lab/sim/support.h"
 #include "node/mqtt/bridge/protocol.h"
@@ -20,6 +20,7 @@ typedef struct message {
     uint8_t qos;
     uint8_t queue;
     unsigned arrivals;
+    bool is_aside;
     bool is_received; /* this and the next: the broker has had PUBREC, and the last ack */
     bool is_done;
 } message;
@@ -35,6 +36,7 @@ typedef struct world {
     bool has_session;
     bool is_connected;
     bool has_refused;
+    bool sets_aside;
     size_t poison; /* the broker closes on this pushed message; MESSAGES: none */
     size_t pushed_count;
     size_t pulled_count;
@@ -139,7 +141,7 @@ static void arrive(world *w, size_t at)
 {
     message *m = &w->pushed[at];
     if (m->arrivals++ == 0 && m->qos == 1) {
-        TF_ASSERT(w->is_garbled || w->has_refused || w->last_arrival[m->queue] <= at);
+        TF_ASSERT(w->is_garbled || w->has_refused || w->sets_aside || w->last_arrival[m->queue] <= at);
         w->last_arrival[m->queue] = at;
     }
 }
@@ -155,7 +157,7 @@ static void take_publish(world *w, const tf_mqtt_packet *packet, bool refuses)
         return;
     }
     if (refuses && w->version == TF_MQTT_V5 && !is_resend) {
-        ack.reason = TF_MQTT_QUOTA_EXCEEDED;
+        ack.reason = at % 2 == 0 ? TF_MQTT_QUOTA_EXCEEDED : TF_MQTT_NOT_AUTHORIZED;
         w->has_refused = true;
     } else if (packet->qos < 2) {
         arrive(w, at);
@@ -231,6 +233,11 @@ static void run_bridge(world *w, size_t input)
     TF_ASSERT(tf_mqtt_protocol_deadline(w->protocol) > w->now);
     while (tf_mqtt_protocol_send(w->protocol, w->now, 1)) {
     }
+    for (const tf_mqtt_outgoing *aside; (aside = tf_mqtt_outflow_next_aside(w->outflow, NULL)) != NULL;) {
+        TF_ASSERT(w->sets_aside);
+        w->pushed[aside->seq - 1].is_aside = true;
+        tf_mqtt_outflow_finish_aside(w->outflow);
+    }
     size_t in_flight = 0;
     for (const tf_mqtt_queue *q = w->queues; q < w->queues + QUEUES; q++) {
         for (const tf_list_node *at = q->sent.head.next; at != &q->sent.head; at = at->next) {
@@ -298,11 +305,13 @@ static void heal(world *w, unsigned rounds)
 
 static void check_outcome(const world *w)
 {
-    size_t stalled = w->poison < w->pushed_count && w->pushed[w->poison].qos > 0 ? w->pushed[w->poison].queue : QUEUES;
+    const message *poison = w->poison < w->pushed_count ? &w->pushed[w->poison] : NULL;
+    size_t stalled = poison != NULL && poison->qos > 0 && !poison->is_aside ? poison->queue : QUEUES;
     for (size_t i = 0; i < w->pushed_count; i++) {
         const message *m = &w->pushed[i];
         TF_ASSERT(m->qos == 1 || m->arrivals <= 1);
-        TF_ASSERT(m->qos == 0 || m->arrivals >= 1 || (m->queue == stalled && i >= w->poison));
+        TF_ASSERT(m->qos == 0 || m->arrivals >= 1 || m->is_aside ||
+                  (m->queue == stalled && (w->sets_aside ? i == w->poison : i >= w->poison)));
     }
     for (size_t i = 0; i < w->pulled_count; i++) {
         TF_ASSERT(w->pulled[i].is_done && (w->pulled[i].qos == 1 || w->pulled[i].arrivals == 1));
@@ -323,9 +332,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tf_test_heap heap;
     tf_test_heap_init(&heap);
     memset(w, 0, offsetof(world, up));
-    w->version = tf_fuzz_u8(&input) % 2 == 0 ? TF_MQTT_V311 : TF_MQTT_V5;
+    const uint8_t settings = tf_fuzz_u8(&input);
+    w->version = settings % 2 == 0 ? TF_MQTT_V311 : TF_MQTT_V5;
+    w->sets_aside = (settings & 2) != 0;
     w->poison = tf_fuzz_u8(&input);
     w->outflow = tf_mqtt_outflow_new(&heap.mem);
+    tf_mqtt_outflow_configure(w->outflow, &(tf_mqtt_outflow_config){.sets_aside = w->sets_aside});
     tf_mqtt_remote_filter filter = {.len = 1, .text = "#"};
     w->protocol = tf_mqtt_protocol_new(&(tf_mqtt_protocol_config){.mem = &heap.mem,
                                                                   .outflow = w->outflow,

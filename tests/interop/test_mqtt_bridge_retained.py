@@ -1,6 +1,8 @@
 """Retained messages pass a bridge in both directions, also after outages, restarts and changes of its rules."""
 # only in: ci extra
-from mqtt import bridged, clients
+import re
+
+from mqtt import ROOT, bridged, clients
 from mqtt.bridged import section
 from mqtt.limited import Limited
 from mqtt.retained import retained
@@ -121,6 +123,52 @@ def test_value_that_passes_both_ways_is_not_stored_again(world):
     relay.start()
     pull_all(relay, cloud, "restarted")
     assert relay.stored() == ["started", "open", "restarted"]
+
+
+def test_values_that_have_crossed_agree_after_the_next_connect(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = door\npull = door"))
+    relay.put("door", "ours", retain=True)
+    first = broker.accept(topic_alias_maximum=10)
+    bridged.grant(first)
+    first.publish("door", "theirs", retain=True).receive("door", "ours")
+    relay.counts("push", sent=1)
+    first.close()
+    second = broker.accept(present=True, topic_alias_maximum=10)
+    bridged.grant(second)
+    second.publish("door", "ours", retain=True)
+    assert relay.stored() == ["ours", "theirs", "ours"]
+
+
+def test_replacing_vehicle_gets_the_retained_commands_and_no_others(world):
+    def enroll(data, *options):
+        ticket = world.twofold("invite", "--data", "depot", "car7", *options).succeeds().decode().strip()
+        config = re.sub("options = .*", "", vehicle).replace("TICKET", ticket)
+        car = bridged.Relay(world, config, data=data, listeners=("mqtt",))
+        car.bridge(state="running")
+        return car
+
+    def command(topic, body, **options):
+        depot.raw(username="backend", password="pw").publish("cars/car7/cmd/" + topic, body, **options).disconnect()
+
+    vehicle, config = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"), re.S)[:2]
+    clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
+    depot = bridged.Relay(world, config.replace("/etc/twofold", world.folder), data="depot", listeners=("mqtt",))
+    old = enroll("old", "--group", "cars")
+    for topic, body in ("config", "1"), ("config", "2"), ("cleared", "1"), ("cleared", ""), ("limit", "80"):
+        command(topic, body, retain=True)
+    command("stop", "now")
+    old.counts("pull", sent=6, backlog=0)
+    old.stop()
+    command("limit", "50", retain=True)
+    new = enroll("new", "--replace")
+    lib.until(lambda: retained(new), lambda values: values == {"cmd/config": "2", "cmd/limit": "50"})
+    depot.stop()
+    depot.start()
+    command("last", "marker", retain=True)
+    lib.until(lambda: "cmd/last" in retained(new))
+    new.counts("pull", sent=3)
+    depot.stop()
 
 
 lib.main(globals())

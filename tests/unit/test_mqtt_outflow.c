@@ -1,4 +1,4 @@
-/* How often a bridge repeats a message that its broker keeps refusing. */
+/* How a bridge sends to a broker that has a quota or refuses messages, in virtual time. */
 #include "node/lab/sim/support.h"
 #include "node/mqtt/bridge/outflow.h"
 #include "tests/support/check_main.h"
@@ -39,8 +39,238 @@ START_TEST(outflow_repeats_a_large_message_less_often_than_a_small_one)
 }
 END_TEST
 
+/* -- a model of a broker behind a link with a delay ---------------------------------------------------------------- */
+
+#define MESSAGES 2000u
+#define TOPICS 3u
+#define ON_LINK 4096u
+#define SILENCE 0xffu /* in place of a reason code */
+
+typedef struct model {
+    tf_mqtt_version version;
+    uint32_t rate;
+    tf_time round_trip;
+    unsigned quota;        /* in each second of the clock; 0: none */
+    uint8_t over_quota;    /* the answer beyond it */
+    unsigned refuse_every; /* so many messages, with `refusal`; 0: none */
+    uint8_t refusal;
+    tf_time outage_end; /* it refuses everything from the 100th message until then */
+} model;
+
+typedef struct outcome {
+    tf_time took;
+    unsigned attempts;
+    unsigned aside;
+    unsigned busiest; /* messages in any second */
+    unsigned overtaken;
+} outcome;
+
+typedef struct run {
+    model model;
+    tf_mqtt_outflow *outflow;
+    tf_mqtt_queue queue;
+    tf_time now;
+    unsigned put;
+    tf_time second;
+    unsigned used;
+    unsigned taken;
+    unsigned arrivals[MESSAGES + 1];
+    uint32_t last[TOPICS];
+    tf_time sent_at[20 * MESSAGES];
+    size_t first_ack;
+    size_t next_ack;
+    struct {
+        tf_time at;
+        tf_mqtt_packet packet;
+    } acks[ON_LINK];
+    outcome outcome;
+} run;
+
+static bool is_bad(const model *m, uint32_t number)
+{
+    return m->refuse_every != 0 && number % m->refuse_every == m->refuse_every / 2;
+}
+
+static uint8_t judge(run *r, uint32_t number)
+{
+    if (is_bad(&r->model, number)) {
+        return r->model.refusal;
+    }
+    if (r->taken >= 100 && r->now < r->model.outage_end) {
+        return TF_MQTT_NOT_AUTHORIZED;
+    }
+    if (r->now / TF_SECOND != r->second) {
+        r->second = r->now / TF_SECOND;
+        r->used = 0;
+    }
+    return r->model.quota != 0 && ++r->used > r->model.quota ? r->model.over_quota : TF_MQTT_SUCCESS;
+}
+
+static void receive(run *r, const tf_mqtt_packet *publish)
+{
+    uint32_t number = 0;
+    memcpy(&number, publish->payload.data, sizeof(number));
+    ck_assert_uint_lt(r->outcome.attempts, sizeof(r->sent_at) / sizeof(r->sent_at[0]));
+    r->sent_at[r->outcome.attempts++] = r->now;
+    while (r->outcome.busiest < r->outcome.attempts &&
+           r->sent_at[r->outcome.attempts - r->outcome.busiest - 1] + TF_SECOND > r->now) {
+        r->outcome.busiest++;
+    }
+    const uint8_t reason = judge(r, number);
+    if (reason == TF_MQTT_SUCCESS) {
+        r->taken++;
+        r->outcome.overtaken += r->arrivals[number]++ == 0 && number < r->last[number % TOPICS];
+        r->last[number % TOPICS] = number;
+    }
+    if (reason != SILENCE) {
+        r->acks[r->next_ack % ON_LINK].at = r->now + r->model.round_trip;
+        r->acks[r->next_ack++ % ON_LINK].packet =
+            (tf_mqtt_packet){.type = TF_MQTT_PUBACK, .id = publish->id, .reason = reason};
+    }
+}
+
+static void fill(run *r)
+{
+    static const char *const topics[TOPICS] = {"a", "b", "c"};
+    while (r->put < MESSAGES && tf_mqtt_queue_has_room(&r->queue)) {
+        const uint32_t number = ++r->put;
+        const char *topic = is_bad(&r->model, number) ? "denied" : topics[number % TOPICS];
+        const tf_mqtt_outgoing message = {.seq = number,
+                                          .qos = 1,
+                                          .topic = tf_slice_str(topic),
+                                          .payload = {(const uint8_t *)&number, sizeof(number)}};
+        ck_assert_int_eq(tf_mqtt_queue_put(r->outflow, &r->queue, &message), TF_OK);
+    }
+}
+
+static void step(run *r, const tf_mqtt_terms *terms)
+{
+    tf_mqtt_packet packet;
+    for (fill(r); tf_mqtt_outflow_next(r->outflow, r->now, 0, &packet); fill(r)) {
+        receive(r, &packet);
+    }
+    tf_time next = tf_mqtt_outflow_deadline(r->outflow, r->now);
+    if (r->first_ack < r->next_ack && r->acks[r->first_ack % ON_LINK].at <= next) {
+        r->now = r->acks[r->first_ack % ON_LINK].at;
+        (void)tf_mqtt_outflow_answer(r->outflow, r->now, &r->acks[r->first_ack++ % ON_LINK].packet);
+    } else if (next != TF_NEVER) {
+        r->now = next;
+    } else { /* as the protocol does when acks stay away */
+        ck_assert_uint_eq(r->model.over_quota, SILENCE);
+        r->now += 70 * TF_SECOND;
+        tf_mqtt_outflow_disconnect(r->outflow, r->now, &(tf_mqtt_cause){0});
+        tf_mqtt_outflow_connect(r->outflow, terms);
+    }
+    for (const tf_mqtt_outgoing *aside; (aside = tf_mqtt_outflow_next_aside(r->outflow, NULL)) != NULL;) {
+        ck_assert(is_bad(&r->model, (uint32_t)aside->seq));
+        r->outcome.aside++;
+        tf_mqtt_outflow_finish_aside(r->outflow);
+    }
+}
+
+/* Every message that the broker would take arrives, and each topic ends on its newest. */
+static outcome send_backlog(model m)
+{
+    static run the_run;
+    run *r = &the_run;
+    const tf_mqtt_terms terms = {.version = m.version,
+                                 .has_session = true,
+                                 .max_qos = 1,
+                                 .max_in_flight = 100,
+                                 .max_packet = UINT32_MAX,
+                                 .round_trip = m.round_trip};
+    memset(r, 0, sizeof(*r));
+    r->model = m;
+    r->outflow = tf_mqtt_outflow_new(tf_test_mem());
+    tf_mqtt_outflow_configure(r->outflow, &(tf_mqtt_outflow_config){.rate = m.rate, .sets_aside = true});
+    tf_mqtt_queue_add(r->outflow, &r->queue);
+    tf_mqtt_outflow_connect(r->outflow, &terms);
+    for (uint64_t seq = 0; r->put < MESSAGES || tf_mqtt_queue_oldest(&r->queue, &seq);) {
+        ck_assert_uint_lt(r->now, 3600 * TF_SECOND);
+        step(r, &terms);
+    }
+    uint32_t newest[TOPICS] = {0};
+    for (uint32_t number = 1; number <= MESSAGES; number++) {
+        ck_assert(is_bad(&m, number) == (r->arrivals[number] == 0));
+        if (!is_bad(&m, number)) {
+            newest[number % TOPICS] = number;
+        }
+    }
+    ck_assert_mem_eq(newest, r->last, sizeof(newest));
+    ck_assert_uint_eq(r->queue.delivered + r->outcome.aside, MESSAGES);
+    tf_mqtt_queue_remove(r->outflow, &r->queue);
+    tf_mqtt_outflow_free(r->outflow);
+    r->outcome.took = r->now;
+    return r->outcome;
+}
+
+START_TEST(outflow_keeps_its_rate_in_every_second)
+{
+    for (uint32_t rate = 1; rate <= 1000; rate *= 10) {
+        outcome o = send_backlog((model){.version = TF_MQTT_V311, .rate = rate, .round_trip = 50 * TF_MS});
+        ck_assert_uint_le(o.busiest, rate);
+        ck_assert_uint_le(o.took, (tf_time)MESSAGES * 1100 * TF_MS / rate);
+    }
+}
+END_TEST
+
+START_TEST(outflow_follows_a_reported_quota_in_order)
+{
+    for (tf_time round_trip = 100; round_trip <= 10 * TF_MS; round_trip *= 10) {
+        outcome o = send_backlog((model){
+            .version = TF_MQTT_V5, .round_trip = round_trip, .quota = 100, .over_quota = TF_MQTT_QUOTA_EXCEEDED});
+        ck_assert_uint_eq(o.overtaken, 0);
+        ck_assert_uint_le(o.attempts, MESSAGES + MESSAGES / 10);
+        ck_assert_uint_le(o.took, 30 * TF_SECOND);
+    }
+}
+END_TEST
+
+START_TEST(outflow_ends_each_topic_on_its_newest_message_after_silent_discards)
+{
+    outcome o = send_backlog(
+        (model){.version = TF_MQTT_V311, .rate = 104, .round_trip = TF_MS, .quota = 97, .over_quota = SILENCE});
+    ck_assert_uint_gt(o.overtaken, 0);
+}
+END_TEST
+
+START_TEST(outflow_passes_refused_messages_without_repeating_others)
+{
+    for (unsigned every = 3; every <= 300; every *= 10) {
+        outcome o = send_backlog((model){
+            .version = TF_MQTT_V5, .round_trip = 20 * TF_MS, .refuse_every = every, .refusal = TF_MQTT_NOT_AUTHORIZED});
+        ck_assert_uint_eq(o.overtaken, 0);
+        ck_assert_uint_eq(o.attempts, MESSAGES + 2 * o.aside);
+        ck_assert_uint_le(o.took, 30 * TF_SECOND);
+    }
+}
+END_TEST
+
+START_TEST(outflow_passes_a_topic_that_is_always_over_its_own_quota)
+{
+    outcome o = send_backlog(
+        (model){.version = TF_MQTT_V5, .round_trip = TF_MS, .refuse_every = 100, .refusal = TF_MQTT_QUOTA_EXCEEDED});
+    ck_assert_uint_le(o.took, 60 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(outflow_sets_nothing_aside_while_everything_is_refused)
+{
+    outcome o = send_backlog((model){.version = TF_MQTT_V5, .round_trip = TF_MS, .outage_end = TEN_MINUTES});
+    ck_assert_uint_eq(o.overtaken, 0);
+    ck_assert_uint_le(o.attempts, MESSAGES + 300);
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {outflow_repeats_a_large_message_less_often_than_a_small_one, NULL};
+    const TTest *const tests[] = {outflow_repeats_a_large_message_less_often_than_a_small_one,
+                                  outflow_keeps_its_rate_in_every_second,
+                                  outflow_follows_a_reported_quota_in_order,
+                                  outflow_ends_each_topic_on_its_newest_message_after_silent_discards,
+                                  outflow_passes_refused_messages_without_repeating_others,
+                                  outflow_passes_a_topic_that_is_always_over_its_own_quota,
+                                  outflow_sets_nothing_aside_while_everything_is_refused,
+                                  NULL};
     return tf_test_run("mqtt/outflow", tests);
 }

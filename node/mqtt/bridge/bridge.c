@@ -126,20 +126,12 @@ static void on_sent(void *ctx, const tf_mqtt_packet *publish)
     }
 }
 
-/* The broker replays a pushed retained message at the next connection, and its channel has it already. */
 static void on_accepted(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
 {
     const tf_mqtt_bridge *bridge = ctx;
-    if (!message->retain || !comes_back(bridge, message->topic)) {
-        return;
-    }
-    const tf_store *store = bridge->context.view.store;
-    const tf_slice channel = tf_slice_str(tf_mqtt_push_source(queue));
-    tf_store_channel stored;
-    if (store->table->channel_find(store->ctx, channel, &stored) == TF_OK && stored.head > 0) {
+    if (message->retain && comes_back(bridge, message->topic)) {
         const tf_mqtt_packet publish = {.topic = message->topic, .payload = message->payload};
-        tf_mqtt_ledger_note_retained(bridge->ledger, &publish, channel);
-        tf_mqtt_ledger_note_commit(bridge->ledger, channel, stored.head, stored.timestamp_ms);
+        tf_mqtt_ledger_note_pushed(bridge->ledger, &publish, tf_slice_str(tf_mqtt_push_source(queue)), message->seq);
     }
 }
 

@@ -34,7 +34,8 @@ struct tf_mqtt_ledger {
     size_t saved_count; /* of filters that are not gone */
     tf_map retained;
     tf_mqtt_anchors anchors;
-    tf_map seen; /* the topics whose replay has come on this connection, or is not to be expected */
+    tf_map seen;         /* the topics whose replay has come on this connection, or is not to be expected */
+    tf_map pulled_after; /* by topic: the channel's head when a retained message was last pulled */
     tf_time replays_until;
     uint64_t sent_rules;
     bool marks_live;
@@ -226,6 +227,7 @@ tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
     ledger->filters = filters;
     tf_map_init(&ledger->retained, context->view.mem, context->view.instance);
     tf_map_init(&ledger->seen, context->view.mem, context->view.instance);
+    tf_map_init(&ledger->pulled_after, context->view.mem, context->view.instance);
     (void)snprintf(ledger->path, sizeof(ledger->path), "%s/mqtt-bridge-%s", context->host->data, settings->name);
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         want(ledger, &settings->rules[TF_BRIDGE_PULL][i]);
@@ -239,6 +241,7 @@ void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger)
 {
     if (ledger != NULL) {
         tf_map_clear(&ledger->seen);
+        tf_map_clear(&ledger->pulled_after);
         tf_mqtt_anchors_clear(&ledger->anchors);
         tf_map_clear(&ledger->retained);
         free(ledger->filters);
@@ -334,7 +337,7 @@ static void forget_topic(tf_mqtt_ledger *ledger, tf_slice topic)
     }
 }
 
-void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
+static void note_value(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
 {
     uint64_t tag = 0;
     if (holds(ledger, publish, channel)) {
@@ -347,6 +350,37 @@ void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *
         (void)err; /* the message is then stored again */
         ledger->has_changed = ledger->has_changed || !ledger->is_volatile;
     }
+}
+
+static bool find_channel(const tf_mqtt_ledger *ledger, tf_slice name, tf_store_channel *out)
+{
+    const tf_store *store = ledger->context->view.store;
+    return store->table->channel_find(store->ctx, name, out) == TF_OK && out->head > 0;
+}
+
+void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)
+{
+    tf_store_channel stored;
+    note_value(ledger, publish, channel);
+    if (ledger->context->settings->rule_counts[TF_BRIDGE_PUSH] > 0 && ledger->pulled_after.count < RETAINED_MAX &&
+        find_channel(ledger, channel, &stored)) {
+        tf_err err = tf_map_put(&ledger->pulled_after, hash_of(publish->topic), stored.head);
+        (void)err; /* it matters only if both sides change the topic at once */
+    }
+}
+
+/* If the two sides' messages have crossed, the channel ends on the pulled one, so the replay has to be stored. */
+void tf_mqtt_ledger_note_pushed(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel, uint64_t seq)
+{
+    tf_store_channel stored;
+    uint64_t head = 0;
+    bool has_crossed = tf_map_get(&ledger->pulled_after, hash_of(publish->topic), &head) && seq <= head;
+    if (has_crossed || !find_channel(ledger, channel, &stored)) {
+        forget_topic(ledger, publish->topic);
+        return;
+    }
+    note_value(ledger, publish, channel);
+    tf_mqtt_ledger_note_commit(ledger, channel, stored.head, stored.timestamp_ms);
 }
 
 void tf_mqtt_ledger_note_live(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish)

@@ -33,6 +33,8 @@ void tf_mqtt_ledger_note_sent_rules(tf_mqtt_ledger *ledger);
 /* These take a PUBLISH with the retain flag, and its channel. True: the broker repeats a message that is stored there. */
 bool tf_mqtt_ledger_take_replay(tf_mqtt_ledger *ledger, tf_time now, const tf_mqtt_packet *publish, tf_slice channel);
 void tf_mqtt_ledger_note_retained(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel);
+/* The broker has taken the channel's message with this seq, and will replay it. */
+void tf_mqtt_ledger_note_pushed(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel, uint64_t seq);
 /* A message without the flag is being stored. The topic's retained message may have changed, and is no longer its last. */
 void tf_mqtt_ledger_note_live(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish);
 /* The noted messages of a channel are committed up to this one. */

@@ -8,6 +8,7 @@
 #define DELAY_TOLERATED (100 * TF_MS) /* on top of twice the shortest round trip */
 #define CLASS_WEIGHT 20u              /* a priority gets so many times the bytes of the next */
 #define ASIDE_BYTES ((size_t)4 << 20) /* that wait for the store; beyond it, their queues read no further */
+#define AHEAD_BYTES ((size_t)1 << 20) /* of one queue; beyond it, each further message replaces one of its topic */
 #define QOS0_AGE (2 * TF_SECOND)      /* longer than a round trip on a mobile link */
 
 typedef tf_mqtt_flight flight;
@@ -112,7 +113,9 @@ static void detach(tf_mqtt_outflow *outflow, flight *f)
     } else if (f->place == TF_MQTT_WAITING) {
         f->queue->waiting_bytes -= f->size;
         outflow->waiting_bytes -= f->size;
-    } else if (f->place == TF_MQTT_ASIDE) {
+    } else if (f->place == TF_MQTT_AHEAD) {
+        f->queue->ahead_bytes -= f->size;
+    } else {
         outflow->aside_bytes -= f->size;
     }
     tf_list_remove(&f->in_outflow);
@@ -127,11 +130,9 @@ static void wait_before(flight *f, tf_list_node *at)
     f->queue->outflow->waiting_bytes += f->size;
 }
 
-static void end_stall(flight *f)
+static void end_stall(const flight *f)
 {
     tf_mqtt_queue *queue = f->queue;
-    queue->failed -= f->has_failed;
-    f->has_failed = false;
     if (queue->stalled_on == &f->message) {
         queue->stall = TF_MQTT_STALL_NONE;
         queue->stalled_on = NULL;
@@ -553,7 +554,41 @@ static tf_mqtt_packet packet_of(tf_mqtt_outflow *outflow, const flight *f, int64
                             .properties_after = tf_slice_of(outflow->expiry, tf_wr_len(&w))};
 }
 
-/* It is the last message of its topic again only if the later ones that were accepted before it follow once more. */
+/* The first message of the list that is older than `f` and has its topic. `is_sorted`: the list ascends. NULL: none. */
+static flight *older_of_topic(const tf_list *list, const flight *f, bool is_sorted)
+{
+    for (flight *other = NULL; (other = tf_mqtt_flight_next(list, other)) != NULL;) {
+        if (other->order < f->order && tf_slice_eq(other->message.topic, f->message.topic)) {
+            return other;
+        }
+        if (is_sorted && other->order >= f->order) {
+            break;
+        }
+    }
+    return NULL;
+}
+
+static bool is_ahead(const tf_mqtt_queue *queue, const flight *f)
+{
+    return older_of_topic(&queue->waiting, f, true) != NULL || older_of_topic(&queue->sent, f, false) != NULL;
+}
+
+static void keep_ahead(tf_mqtt_outflow *outflow, flight *f)
+{
+    tf_mqtt_queue *queue = f->queue;
+    flight *replaced = queue->ahead_bytes >= AHEAD_BYTES ? older_of_topic(&queue->ahead, f, false) : NULL;
+    if (replaced != NULL) {
+        finish(outflow, replaced);
+    }
+    detach(outflow, f);
+    release_id(outflow, f);
+    f->place = TF_MQTT_AHEAD;
+    tf_list_append(&queue->ahead, &f->in_queue);
+    queue->ahead_bytes += f->size;
+}
+
+/* If it comes late, the newer messages of its topic follow once more, so that the topic ends on its newest. QoS 1 allows
+ * that. */
 static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
     tf_mqtt_queue *queue = f->queue;
@@ -566,15 +601,13 @@ static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     }
     for (flight *later = tf_mqtt_flight_next(&queue->ahead, NULL), *next = NULL; later != NULL; later = next) {
         next = tf_mqtt_flight_next(&queue->ahead, later);
-        if (later->order > f->order && tf_slice_eq(later->message.topic, f->message.topic)) {
+        if (later->order > f->order && later->sent_as < f->sent_as &&
+            tf_slice_eq(later->message.topic, f->message.topic)) {
             put_back(outflow, later);
         }
     }
-    if (f->qos == 1 && f->message.qos > 0 && (queue->failed > 0 || !tf_list_is_empty(&queue->ahead))) {
-        detach(outflow, f);
-        release_id(outflow, f);
-        f->place = TF_MQTT_AHEAD;
-        tf_list_append(&queue->ahead, &f->in_queue);
+    if (f->qos == 1 && f->message.qos > 0 && is_ahead(queue, f)) {
+        keep_ahead(outflow, f);
     } else {
         finish(outflow, f);
     }
@@ -633,6 +666,7 @@ static void launch(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     }
     f->place = TF_MQTT_SENT;
     f->sent_at = now;
+    f->sent_as = ++outflow->launches;
     f->qos0_before = outflow->qos0.sent;
     tf_list_append(&queue->sent, &f->in_queue);
     tf_list_append(&outflow->wire, &f->in_outflow);

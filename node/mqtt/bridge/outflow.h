@@ -49,7 +49,7 @@ typedef struct tf_mqtt_queue {
     tf_list sent;
     tf_list ahead; /* accepted before an earlier message, so they may have to be repeated after it */
     tf_list aside;
-    size_t failed;           /* messages that were refused, and are waiting or sent */
+    size_t ahead_bytes;
     uint64_t accepted_order; /* of the latest message that was accepted */
     size_t waiting_bytes;
     uint64_t served; /* weighted bytes; the queue that has had the fewest goes next */

@@ -20,6 +20,7 @@ typedef struct tf_mqtt_flight {
     size_t size;
     size_t packet_size;
     tf_time sent_at;
+    uint64_t sent_as;         /* its place among the launches */
     uint64_t qos0_before;     /* the outflow's count when it was sent */
     uint64_t accepted_before; /* this and the next: the outflow's counts at an earlier refusal */
     uint64_t throttles_before;
@@ -28,7 +29,6 @@ typedef struct tf_mqtt_flight {
     unsigned closes;       /* connections that ended while it was in flight */
     uint16_t id;           /* 0: none */
     uint8_t qos;           /* as it was sent under that id */
-    bool has_failed;       /* it counts in its queue's `failed` */
     bool is_counted;       /* as delivered */
     bool is_lowered;
     bool is_released;
@@ -66,8 +66,9 @@ struct tf_mqtt_outflow {
     size_t aside_bytes;
     size_t largest;
     size_t window;
-    uint64_t clock;        /* `served` of the queue that sent last */
-    uint64_t last_order;   /* of all queues */
+    uint64_t clock;      /* `served` of the queue that sent last */
+    uint64_t last_order; /* of all queues */
+    uint64_t launches;
     tf_time hurries_until; /* a message was set aside a moment ago */
     bool is_searching;
     bool is_trial_pinged;

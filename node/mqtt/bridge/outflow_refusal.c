@@ -96,12 +96,6 @@ static bool set_aside(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_
     return true;
 }
 
-static void mark_failed(flight *f)
-{
-    f->queue->failed += !f->has_failed;
-    f->has_failed = true;
-}
-
 /* True if the broker has taken other messages, so the refusal is about this one. */
 static bool takes_others(const tf_mqtt_outflow *outflow, const flight *f)
 {
@@ -111,7 +105,7 @@ static bool takes_others(const tf_mqtt_outflow *outflow, const flight *f)
 /* A quota is usually for the whole connection. So a refusal counts only if all messages since the last one were taken. */
 static bool take_throttle(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
-    bool counts = !is_patient(f->queue, now) && f->has_failed && outflow->pace.accepted > f->accepted_before &&
+    bool counts = !is_patient(f->queue, now) && f->own_refusals > 0 && outflow->pace.accepted > f->accepted_before &&
                   outflow->counts.throttled == f->throttles_before;
     tf_mqtt_pace_throttled(&outflow->pace, now);
     f->refusals += counts;
@@ -133,7 +127,6 @@ void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_m
             f->accepted_before = outflow->pace.accepted;
         }
     }
-    mark_failed(f);
     f->own_refusals++;
     is_at_fault = is_at_fault && outflow->config.sets_aside;
     if (!is_at_fault || f->refusals < REFUSALS_TO_SET_ASIDE || !set_aside(outflow, f, now, kind, cause)) {
