@@ -40,7 +40,7 @@ def test_rate_spaces_the_messages(world):
 
 def test_quota_slows_the_bridge_and_the_topic_ends_in_order(world):
     quota = Quota(300, 40)
-    broker = Limited(lambda _publish: None if quota.take() else 0x97)
+    broker = Limited(lambda _publish: None if quota.take() and len(broker.attempts) != 20 else 0x97)
     relay = stored_before(world, section(broker, "push = a"), lambda relay: relay.put("a", *numbers(300)))
     relay.counts("push", sent=300, backlog=0, lost=0)
     assert list(dict.fromkeys(reversed(broker.bodies())))[::-1] == numbers(300)
