@@ -242,7 +242,10 @@ class Fleet:
         vehicle.start()
         vehicle.send("gps", "5")
         receive(session(depot, "backend"), "cars/car1/gps", "3", "4", "5")
-        receive(self.cloud, "fleet/cars/car1/gps", "3", "4", "5")
+        pushed = [*iter(lambda: self.cloud.receive("fleet/cars/car1/gps").payload, b"5")]
+        if b"2" in pushed:  # the broker has lost its state, so a depot of 0.4 sends the retained message again
+            pushed.remove(b"2")
+        assert pushed == [b"3", b"4"], pushed
         depot.send("cars/car1/cmd/go", "5")
         receive(session(vehicle, "device", 4), "cmd/go", "3", "4", "5")
         self.wait_for_cursors(6)

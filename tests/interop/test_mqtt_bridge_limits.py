@@ -128,6 +128,7 @@ def test_qos_0_message_that_ends_the_connection_spares_its_neighbors(world):
     relay = stored_before(world, section(broker, 'push = "#"', 4), fill)
     broker.wait_for("99")
     assert broker.bodies() == numbers(100) and relay.stored(REFUSED) == ["retained"]
+    relay.counts("push", sent=100, lost=0)
     relay.reload(section(broker, 'push = "#"\nretain = no', 4))
     resend(relay)
     broker.wait_for("retained")

@@ -401,16 +401,22 @@ void tf_mqtt_outflow_leave(tf_mqtt_outflow *outflow)
     outflow->qos0.confirmed = outflow->qos0.sent;
 }
 
+/* A trial or a probe. */
+static void give_up(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *blame)
+{
+    tf_mqtt_queue *queue = f->queue;
+    if (blame == NULL || !tf_mqtt_refusal_take_last_close(outflow, f, now, blame)) {
+        queue->delivered++;
+        outflow->counts.unconfirmed++;
+        finish(outflow, f);
+        settle_ahead(outflow, queue);
+    }
+}
+
 void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_cause *blame)
 {
     tf_mqtt_qos0 *qos0 = &outflow->qos0;
     bool is_throttled = blame != NULL && is_about_a_quota(blame->reason);
-    flight *trial = trial_of(outflow);
-    if (trial != NULL && (blame == NULL || is_throttled)) {
-        trial->queue->delivered++;
-        outflow->counts.unconfirmed++;
-        finish(outflow, trial);
-    }
     if (is_throttled && tf_list_is_empty(&outflow->wire)) {
         tf_mqtt_pace_throttled(&outflow->pace, now);
         outflow->counts.throttled++;
@@ -419,7 +425,9 @@ void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_
     while (!tf_list_is_empty(&outflow->wire)) {
         flight *f = TF_CONTAINER(outflow->wire.head.prev, flight, in_outflow);
         put_back(outflow, f);
-        if (is_throttled && !f->is_released) {
+        if (f->qos == 0 || (f->qos == 1 && f->message.qos == 0)) { /* it must not be sent twice */
+            give_up(outflow, f, now, is_throttled ? NULL : blame);
+        } else if (is_throttled && !f->is_released) {
             tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_THROTTLED, blame);
         } else if (blame != NULL && !f->is_released) {
             tf_mqtt_refusal_take_close(outflow, f, now, blame);
@@ -521,6 +529,9 @@ static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time no
 {
     const flight *first = first_on_wire(outflow);
     if (now < ramp_of(outflow) || (first != NULL && (goes_alone(outflow, first) || goes_alone(outflow, f)))) {
+        return false;
+    }
+    if (first != NULL && first->closes > 0 && f->qos == 0) { /* another close would lose it */
         return false;
     }
     size_t window = f->queue->priority == TF_PRIORITY_HIGH ? 2 * outflow->window : outflow->window;
@@ -695,7 +706,8 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
             continue;
         }
         choose_qos(outflow, f);
-        if (!may_send(outflow, f, now)) {
+        outflow->awaits_qos0 = outflow->qos0.confirmed < outflow->qos0.sent && goes_alone(outflow, f);
+        if (outflow->awaits_qos0 || !may_send(outflow, f, now)) {
             return false;
         }
         *out = packet_of(outflow, f, wall_ms);
@@ -806,7 +818,8 @@ size_t tf_mqtt_outflow_largest(const tf_mqtt_outflow *outflow)
 
 bool tf_mqtt_outflow_wants_ping(const tf_mqtt_outflow *outflow)
 {
-    return 2 * outflow->qos0.unpinged_bytes >= outflow->window || trial_of(outflow) != NULL;
+    const size_t bytes = outflow->qos0.unpinged_bytes;
+    return 2 * bytes >= outflow->window || (outflow->awaits_qos0 && bytes > 0) || trial_of(outflow) != NULL;
 }
 
 void tf_mqtt_outflow_pinged(tf_mqtt_outflow *outflow)

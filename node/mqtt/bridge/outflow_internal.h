@@ -72,6 +72,7 @@ struct tf_mqtt_outflow {
     tf_time hurries_until; /* a message was set aside a moment ago */
     bool is_searching;
     bool is_trial_pinged;
+    bool awaits_qos0;      /* a message that goes alone waits until the QoS 0 messages before it are confirmed */
     tf_mqtt_flight *spent; /* the last QoS 0 message, which the caller may still read */
     uint16_t last_id;
     uint8_t expiry[TF_MQTT_NUMBER_PROPERTY_MAX];
@@ -99,11 +100,14 @@ bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_mq
 
 /* -- outflow_refusal.c --------------------------------------------------------------------------------------------- */
 
-/* These four take a waiting flight, which they may set aside. The broker has refused it. */
+/* These five take a waiting flight, which they may set aside. The broker has refused it. */
 void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now, tf_mqtt_stall_kind kind,
                           const tf_mqtt_cause *cause);
 /* The broker has ended the connection while it was in flight. */
 void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now, const tf_mqtt_cause *cause);
+/* The same for one that cannot be sent again. False: it was not set aside. */
+bool tf_mqtt_refusal_take_last_close(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now,
+                                     const tf_mqtt_cause *cause);
 /* It is next to be sent. False: it was set aside instead. */
 bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_time now);
 /* It is new in its queue. */

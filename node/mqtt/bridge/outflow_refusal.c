@@ -134,16 +134,28 @@ void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_m
     }
 }
 
-/* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause. A message
- * of QoS 0 must not be sent twice, and is in flight only if it went alone. */
-void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
+static void search_on(tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
 {
-    if (outflow->config.sets_aside && f->queue->failures < REFUSALS_TO_SET_ASIDE) {
+    if (outflow->config.sets_aside && queue->failures < REFUSALS_TO_SET_ASIDE) {
         outflow->is_searching = true;
     }
-    if (f->qos == 0 && outflow->config.sets_aside && set_aside(outflow, f, now, TF_MQTT_STALL_CLOSES, cause)) {
-        return;
+}
+
+/* A probe may have met a broker that refuses everything, so its topic does not become a suspect. */
+bool tf_mqtt_refusal_take_last_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
+{
+    if (!outflow->config.sets_aside || f->closes < TF_MQTT_CLOSES_TO_ISOLATE) {
+        return false;
     }
+    search_on(outflow, f->queue);
+    return f->qos == 0 ? set_aside(outflow, f, now, TF_MQTT_STALL_CLOSES, cause)
+                       : tf_mqtt_flight_set_aside(outflow, f, TF_MQTT_STALL_CLOSES, cause);
+}
+
+/* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause. */
+void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
+{
+    search_on(outflow, f->queue);
     if (f->closes++ >= TF_MQTT_CLOSES_TO_ISOLATE) {
         tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_CLOSES, cause);
     } else {

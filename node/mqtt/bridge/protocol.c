@@ -432,20 +432,25 @@ void tf_mqtt_protocol_tick(tf_mqtt_protocol *p, tf_time now, size_t undelivered)
 
 /* -- messages ------------------------------------------------------------------------------------------------------ */
 
+static bool wants_ping(const tf_mqtt_protocol *p)
+{
+    return p->c.pings == 0 && tf_mqtt_outflow_wants_ping(p->config.outflow);
+}
+
 bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
 {
     tf_mqtt_packet packet;
     if (p->phase != TF_MQTT_PHASE_ONLINE || p->is_draining) {
         return false;
     }
-    if (p->c.pings == 0 && tf_mqtt_outflow_wants_ping(p->config.outflow)) {
-        ping(p, now);
+    if (!wants_ping(p) && tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
+        put(p, &packet);
         return true;
     }
-    if (!tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
+    if (!wants_ping(p)) { /* a message that has to wait may ask for one */
         return false;
     }
-    put(p, &packet);
+    ping(p, now);
     return true;
 }
 
