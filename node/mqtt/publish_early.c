@@ -18,10 +18,14 @@ static void wake(const tf_mqtt_publish_queue *queue)
     tf_mqtt_task_wake(queue->tasks, queue->task);
 }
 
-/* A closed channel refuses the message, and the home of a mirror may. */
+/* A closed channel refuses the message, and the home of a mirror may. In a shared store, only the commit of a will's receipt
+ * shows that no other relay has a newer connection. */
 tf_mqtt_feed *tf_mqtt_early_feed(const tf_mqtt_broker *broker, const tf_mqtt_publication *publication,
                                  const tf_mqtt_target *target)
 {
+    if (publication->is_will && broker->roaming != NULL && tf_mqtt_is_stored(publication, target)) {
+        return NULL;
+    }
     tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, tf_mqtt_target_channel(target));
     const tf_channel *channel = feed == NULL ? NULL : feed->tap.channel;
     return channel != NULL && (channel->closed || (channel->upstream != NULL && tf_mqtt_is_stored(publication, target)))
@@ -76,6 +80,16 @@ static void settle(const tf_mqtt_publish *publish, const tf_mqtt_lane *lane, tf_
     tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker_of(publish)->feeds, tf_mqtt_lane_name(lane));
     if (feed != NULL) {
         tf_mqtt_feed_settle(feed, &tf_mqtt_author_identity(publish->author)->id, publish->send.id, outcome);
+    }
+}
+
+void tf_mqtt_early_abandon(const tf_mqtt_publish_queue *queue)
+{
+    for (const tf_list_node *at = queue->delivered.head.next; at != &queue->delivered.head; at = at->next) {
+        const tf_mqtt_publish *publish = TF_CONST_CONTAINER(at, tf_mqtt_publish, in_queue);
+        if (publish->lane != NULL) {
+            settle(publish, publish->lane, TF_MQTT_MAYBE_STORED);
+        }
     }
 }
 

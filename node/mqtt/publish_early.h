@@ -19,6 +19,8 @@ bool tf_mqtt_early_holds(const tf_mqtt_publish *publish);
 void tf_mqtt_early_end_turn(tf_mqtt_publish *publish, uint64_t end);
 /* The lane has finished a publish. False: it was not delivered early. */
 bool tf_mqtt_early_finish(tf_mqtt_publish *publish, const tf_mqtt_lane *lane, bool is_stored);
+/* The queue is about to be cleared, with publishes that were delivered but are not stored yet. */
+void tf_mqtt_early_abandon(const tf_mqtt_publish_queue *queue);
 /* Delivers the waiting publishes whose turn has come. Returns the next deadline. */
 tf_time tf_mqtt_early_deliver(tf_mqtt_publish_queue *queue);
 /* Takes the delivered publishes out of a lane whose store has failed. Returns the next deadline. */

@@ -377,6 +377,7 @@ void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tas
 
 void tf_mqtt_publish_queue_clear(tf_mqtt_publish_queue *queue)
 {
+    tf_mqtt_early_abandon(queue);
     while (queue->lane_count > 0) {
         free_lane(queue, lane_at(queue->lanes.head.next));
     }

@@ -354,12 +354,11 @@ void tf_mqtt_hold_upset(tf_mqtt_hold *hold, tf_mqtt_records_upsets upsets)
 {
     const tf_mqtt_survey survey = survey_of(hold);
     const bool is_purged = upsets.were_purged && survey.own == NULL && hold->claim.held != 0;
-    if (is_purged && !tf_mqtt_hold_is_wanted(hold)) {
+    if (is_purged && tf_mqtt_hold_client(hold) == NULL) {
         tf_list_remove(&hold->in_search);
         tf_mqtt_publishers_abandon(tf_mqtt_publishers_of(hold), hold->user, hold->client_id);
-        (void)clean_up(hold, &survey);
-    } else if (is_purged && tf_mqtt_hold_client(hold) == NULL) {
-        tf_mqtt_session_forget(tf_mqtt_hold_session(hold));
+        tf_mqtt_session_discard(tf_mqtt_hold_session(hold));
+        (void)enter(hold, TF_MQTT_CLAIM_NONE, 0);
     }
     hold->must_rewrite |= upsets.were_lost || is_purged;
     tf_mqtt_hold_wake(hold);

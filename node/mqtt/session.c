@@ -636,6 +636,14 @@ void tf_mqtt_session_forget(tf_mqtt_session *session)
     }
 }
 
+void tf_mqtt_session_discard(tf_mqtt_session *session)
+{
+    if (session != NULL) {
+        remove_records(session);
+    }
+    tf_mqtt_session_forget(session);
+}
+
 tf_mqtt_session *tf_mqtt_session_begin_import(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id)
 {
     tf_mqtt_session_forget(tf_mqtt_session_find(sessions, user, client_id));

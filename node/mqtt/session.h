@@ -103,6 +103,8 @@ void tf_mqtt_session_rewrite(tf_mqtt_session *session);
 bool tf_mqtt_session_is_saved(const tf_mqtt_session *session);
 /* Frees one that is not attached. It has not ended, and its records stay. NULL is fine. */
 void tf_mqtt_session_forget(tf_mqtt_session *session);
+/* The same, but its records are removed, also those that are not committed yet. */
+void tf_mqtt_session_discard(tf_mqtt_session *session);
 
 /* Forgets the session with this key, and makes an empty one. NULL: out of memory. */
 tf_mqtt_session *tf_mqtt_session_begin_import(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id);

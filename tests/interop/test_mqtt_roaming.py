@@ -1,6 +1,7 @@
 """Sessions and wills on several relays of one PostgreSQL store."""
 # takes long
 # only in: ci extra
+import resource
 import signal
 import subprocess
 
@@ -22,9 +23,9 @@ def relays(world, url, names="ab", config=clients.ANONYMOUS):
     return [clients.Relay(world, config, "--store", url, data=name) for name in names]
 
 
-def device(relay, name, **options):
-    will = wire.will(f"state/{name}", "offline", qos=1, retain=True)
-    return relay.raw(name, will=will, **options).publish(f"state/{name}", "online", retain=True)
+def device(relay, name, qos=1, **options):
+    will = wire.will(f"state/{name}", "offline", qos=qos, retain=True)
+    return relay.raw(name, will=will, **options).publish(f"state/{name}", "online", qos, retain=True)
 
 
 def states(value, names=NAMES):
@@ -197,15 +198,24 @@ def test_relay_without_its_database_closes_its_clients_before_their_wills_are_se
 @with_servers
 def test_frozen_relay_sends_no_will_for_a_client_that_has_moved(world, start):
     a, b = relays(world, start("fsync = off").url)
-    old = device(a, "car", **KEPT).subscribe("cmd", qos=1)
+    old = [device(a, "car", **KEPT).subscribe("cmd", qos=1), device(a, "lamp", qos=0)]
+    watcher = a.raw("watcher").subscribe("state/#")
+    for _ in old:
+        watcher.receive(payload="online")
     a.relay.signal(signal.SIGSTOP)
-    old.close()
+    for client in old:
+        client.close()
+    lamp = device(b, "lamp", qos=0)
     b.raw().publish("cmd", "queued")
     client = gets_only(device(b, "car", **KEPT), b, "queued")
     a.relay.signal(signal.SIGCONT)
-    await_clean_up(world, a)
-    assert retained(a, "state/#") == states("online", ["car"])
+    await_clean_up(world, a, sessions=1)
+    for _ in old:
+        watcher.receive(payload="online")
+    gets_only(watcher, a, topic="state/end")
+    assert retained(a, "state/#") == states("online", ["car", "lamp"])
     client.settle()
+    lamp.settle()
 
 
 @with_servers
@@ -278,6 +288,44 @@ def test_new_relay_on_a_restored_dump_has_the_sessions(world, start):
     gets_only(resume(b), b, "queued").disconnect()
     a.start()
     gets_only(resume(a), a)
+
+
+@lib.long
+@with_servers
+def test_thousands_of_devices_move_and_lose_their_relay(world, start):
+    names = [f"dev{number}" for number in range(1000 if lib.QUICK else 10000)]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    a, b = relays(world, start("fsync = off").url, config=clients.ANONYMOUS + "sessions = 20000\n")
+
+    def connect_all(relay, are_known):
+        found = []
+        for first in range(0, len(names), 500):
+            batch = {name: relay.socket() for name in names[first:first + 500]}
+            for name, client in batch.items():
+                will = wire.will(f"state/{name}", "offline", qos=1, retain=True)
+                client.send(wire.connect(name, will=will, **KEPT),
+                            wire.publish(5, f"state/{name}", "online", 1, retain=True))
+                if not are_known:
+                    client.send(wire.packet(wire.SUBSCRIBE, wire.u16(2) + b"\0" + wire.string("cmd") + b"\1"))
+            for client in batch.values():
+                client.expect(wire.CONNACK, reason=0, session_present=are_known)
+                kinds = {client.read().type for _ in range(2)}
+                assert kinds == {wire.PUBACK, wire.PUBLISH if are_known else wire.SUBACK}
+            found += batch.values()
+        return found
+
+    devices = connect_all(a, False)
+    a.stop()
+    for client in devices:
+        client.close()
+    b.raw().publish("cmd", "queued")
+    devices = connect_all(b, True)
+    a.start()
+    await_clean_up(world, a)
+    assert retained(a, "state/#") == states("online", names)
+    b.kill()
+    lib.until(lambda: metric(world, a, "wills_sent_total") == len(devices))
+    assert retained(a, "state/#") == states("offline", names) and stored(a, "offline") == len(names)
 
 
 def released(world, url, names):
