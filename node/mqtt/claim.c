@@ -46,7 +46,7 @@ void tf_mqtt_claim_cover(tf_mqtt_claim *claim, uint32_t mark)
 
 tf_err tf_mqtt_claim_put(tf_mqtt_records *records, const tf_mqtt_name *name, const tf_mqtt_claim *claim)
 {
-    uint8_t value[2 + 2 * sizeof(uint64_t) + sizeof(claim->marks)];
+    uint8_t value[3 + 2 * sizeof(uint64_t) + sizeof(claim->marks)];
     tf_writer w;
     if (claim->state == TF_MQTT_CLAIM_NONE) {
         return tf_mqtt_records_remove(records, TF_MQTT_RECORD_CLAIM, tf_mqtt_name_bytes(name));
@@ -55,6 +55,7 @@ tf_err tf_mqtt_claim_put(tf_mqtt_records *records, const tf_mqtt_name *name, con
     tf_wr_u8(&w, (uint8_t)claim->state);
     tf_wr_u64(&w, claim->rank);
     tf_wr_u64(&w, claim->held);
+    tf_wr_u8(&w, claim->takeovers);
     tf_wr_u8(&w, (uint8_t)claim->mark_count);
     for (size_t i = 0; i < claim->mark_count; i++) {
         tf_wr_u32(&w, claim->marks[i]);
@@ -71,6 +72,7 @@ tf_mqtt_claim tf_mqtt_claim_read(tf_slice value)
     uint8_t state = tf_rd_u8(&r);
     claim.rank = tf_rd_u64(&r);
     claim.held = tf_rd_u64(&r);
+    claim.takeovers = tf_rd_u8(&r);
     claim.mark_count = tf_rd_u8(&r);
     for (size_t i = 0; i < claim.mark_count && i < TF_MQTT_CLAIM_MARKS; i++) {
         claim.marks[i] = tf_rd_u32(&r);

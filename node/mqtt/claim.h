@@ -28,6 +28,7 @@ typedef struct tf_mqtt_claim {
     /* The sessions and wills without a claim, those of release 0.3, that its records include or supersede. */
     uint32_t marks[TF_MQTT_CLAIM_MARKS];
     size_t mark_count;
+    uint8_t takeovers; /* of one that is released: quick ones in a row, including this */
 } tf_mqtt_claim;
 
 tf_mqtt_name tf_mqtt_name_of(const tf_mqtt_records *records, tf_slice user, tf_slice client_id);

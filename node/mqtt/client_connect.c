@@ -78,38 +78,35 @@ static tf_mqtt_client *rival_of(const tf_mqtt_client *client)
     return session == NULL ? NULL : tf_mqtt_session_owner(session);
 }
 
-/* The number of quick takeovers in a row, if this client takes over. */
-static uint32_t count_takeovers(const tf_mqtt_client *client, const tf_mqtt_client *rival)
+/* The number of quick takeovers in a row, if a client that has waited since then takes over. */
+static uint32_t count_takeovers(const tf_mqtt_client *rival, tf_time since)
 {
-    return rival->state == TF_MQTT_OPEN && client->since < rival->since + SHORT_LIFE ? rival->takeovers + 1 : 0;
+    return rival->state == TF_MQTT_OPEN && since < rival->since + SHORT_LIFE ? rival->takeovers + 1 : 0;
 }
 
-bool tf_mqtt_client_has_unread(const tf_mqtt_client *client)
+/* The rival may be a device that has published and closed, whose last packets are still unread. */
+bool tf_mqtt_takeover_must_wait(const tf_mqtt_client *rival, tf_time since)
 {
-    return client->state != TF_MQTT_OPEN || client->held.len > 0 || client->transport->has_input(client->owner);
-}
-
-static bool must_wait_for(const tf_mqtt_client *client, const tf_mqtt_client *rival)
-{
-    tf_time waited = tf_mqtt_broker_of(client)->now - client->since;
-    if (count_takeovers(client, rival) > FREE_TAKEOVERS && waited < LOOP_DELAY) {
+    tf_time waited = tf_mqtt_broker_of(rival)->now - since;
+    if (count_takeovers(rival, since) > FREE_TAKEOVERS && waited < LOOP_DELAY) {
         return true;
     }
-    return waited < HANDOVER && tf_mqtt_client_has_unread(rival);
+    return waited < HANDOVER &&
+           (rival->state != TF_MQTT_OPEN || rival->held.len > 0 || rival->transport->has_input(rival->owner));
 }
 
-static void take_over(tf_mqtt_client *client, tf_mqtt_client *rival)
+uint32_t tf_mqtt_takeover_cut(tf_mqtt_client *rival, const tf_mqtt_client *named, tf_time since)
 {
-    client->takeovers = count_takeovers(client, rival);
-    if (client->takeovers >= FREE_TAKEOVERS) {
-        tf_mqtt_client_log(client, TF_MQTT_LOG_WARN, "mqtt_takeover_loop",
+    const uint32_t takeovers = count_takeovers(rival, since);
+    if (takeovers >= FREE_TAKEOVERS) {
+        tf_mqtt_client_log(named, TF_MQTT_LOG_WARN, "mqtt_takeover_loop",
                            "clients with the same identifier keep evicting each other; give each its own");
     }
     if (rival->state != TF_MQTT_ENDING) {
-        tf_mqtt_broker_of(client)->counters.takeovers++;
+        tf_mqtt_broker_of(rival)->counters.takeovers++;
         tf_mqtt_client_cut(rival, TF_MQTT_SESSION_TAKEN_OVER, "a new connection has taken over the session");
     }
-    tf_mqtt_client_close(rival);
+    return takeovers;
 }
 
 static void on_will_committed(tf_mqtt_waiter *waiter, bool is_committed)
@@ -210,13 +207,15 @@ static void admit(tf_mqtt_client *client)
     (void)decode(client, &packet, &size);
     bool has_will = packet.connect.has_will && !tf_mqtt_is_bridge_state(packet.connect.will_topic);
     tf_mqtt_client *rival = rival_of(client);
-    if (!is_session_here(client, &packet, has_will) || (rival != NULL && must_wait_for(client, rival))) {
+    if (!is_session_here(client, &packet, has_will) ||
+        (rival != NULL && tf_mqtt_takeover_must_wait(rival, client->since))) {
         return;
     }
     tf_mqtt_roaming_dismiss(client);
     tf_mqtt_fault fault = has_will ? make_will(client, &packet.connect) : (tf_mqtt_fault){0};
     if (fault.why == NULL && rival != NULL) {
-        take_over(client, rival);
+        client->takeovers = tf_mqtt_takeover_cut(rival, client, client->since);
+        tf_mqtt_client_close(rival);
     }
     fault = fault.why != NULL ? fault : attach(client, &packet);
     if (fault.why != NULL) {

@@ -95,8 +95,10 @@ void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, c
 void tf_mqtt_connect_start(tf_mqtt_client *client);
 /* In the states before TF_MQTT_OPEN. Returns the next deadline. */
 tf_time tf_mqtt_connect_run(tf_mqtt_client *client);
-/* True if a takeover should wait for it. It may be a device that has published and closed. */
-bool tf_mqtt_client_has_unread(const tf_mqtt_client *client);
+/* For a newer connection, here or at another relay, that has waited since then. */
+bool tf_mqtt_takeover_must_wait(const tf_mqtt_client *rival, tf_time since);
+/* Returns the number of quick takeovers in a row. A loop is logged with the address of `named`. */
+uint32_t tf_mqtt_takeover_cut(tf_mqtt_client *rival, const tf_mqtt_client *named, tf_time since);
 
 /* -- client_input.c ------------------------------------------------------------------------------------------------ */
 

@@ -1,16 +1,20 @@
-/* A relay's own record is a claim with an empty key. Its value is one byte: whether the relay has stopped. */
+/* A relay's own record is a claim with an empty key: whether the relay has stopped (1), and the number of a recent request
+ * (8). A far higher request shows that the relay was started again with release 0.3. */
 #include "node/mqtt/pulse.h"
 
 #include <xxhash.h>
 
 #include "node/hub/hub_push.h"
+#include "proto/wire.h"
 
 #define BEAT TF_SECOND
-#define SILENCE (2500 * TF_MS) /* two beats, and time for a commit */
+#define SILENCE (2500 * TF_MS)                   /* two beats, and time for a commit */
+#define ANNOUNCE_EVERY (TF_MQTT_RESTART_GAP / 4) /* requests */
 
 typedef struct other {
     tf_list_node in_unstamped;
     uint64_t number;
+    uint64_t request; /* its last */
     tf_time heard_at;
     bool knows_claims;
     bool is_stopped;
@@ -38,13 +42,16 @@ static tf_err read_record(void *ctx, tf_slice key, tf_slice value)
 {
     other *relay = ctx;
     (void)key;
-    relay->knows_claims = true;
-    relay->is_stopped = value.len > 0 && value.data[0] != 0;
+    tf_reader r;
+    tf_rd_init(&r, value);
+    const bool is_stopped = tf_rd_u8(&r) != 0;
+    relay->knows_claims = relay->request < tf_rd_u64(&r) + TF_MQTT_RESTART_GAP;
+    relay->is_stopped = is_stopped && relay->knows_claims;
     return TF_OK;
 }
 
 /* The broker's clock is that of the last turn, so the time is taken in the next one. */
-tf_err tf_mqtt_pulse_hear(tf_mqtt_pulse *pulse, uint64_t number)
+tf_err tf_mqtt_pulse_hear(tf_mqtt_pulse *pulse, uint64_t number, uint64_t request)
 {
     const tf_mem *mem = pulse->broker->mem;
     other *relay = find(pulse, number);
@@ -56,6 +63,7 @@ tf_err tf_mqtt_pulse_hear(tf_mqtt_pulse *pulse, uint64_t number)
         }
         relay->number = number;
     }
+    relay->request = request;
     if (!tf_list_has(&relay->in_unstamped)) {
         tf_list_append(&pulse->unstamped, &relay->in_unstamped);
         tf_mqtt_wake(pulse->broker);
@@ -128,10 +136,18 @@ static void on_beat_committed(tf_mqtt_waiter *waiter, bool is_committed)
     tf_mqtt_wake(pulse->broker);
 }
 
-static bool put_record(tf_mqtt_pulse *pulse, bool is_stopped)
+static void announce(tf_mqtt_pulse *pulse, bool is_stopped)
 {
-    const uint8_t value = is_stopped;
-    return tf_mqtt_records_put(pulse->broker->records, TF_MQTT_RECORD_CLAIM, own_key, tf_slice_of(&value, 1)) == TF_OK;
+    tf_mqtt_records *records = pulse->broker->records;
+    const uint64_t request = tf_mqtt_records_number(records);
+    uint8_t value[1 + sizeof(request)];
+    tf_writer w;
+    tf_wr_init(&w, value, sizeof(value));
+    tf_wr_u8(&w, is_stopped);
+    tf_wr_u64(&w, request);
+    if (tf_mqtt_records_put(records, TF_MQTT_RECORD_CLAIM, own_key, tf_slice_of(value, sizeof(value))) == TF_OK) {
+        pulse->announced = request;
+    }
 }
 
 static tf_time beat(tf_mqtt_pulse *pulse)
@@ -143,8 +159,10 @@ static tf_time beat(tf_mqtt_pulse *pulse)
     if (pulse->has_lease && broker->now < pulse->sent_at + BEAT) {
         return pulse->sent_at + BEAT;
     }
-    pulse->is_announced = pulse->is_announced || put_record(pulse, false);
-    if (!pulse->is_announced || tf_mqtt_records_touch(broker->records) != TF_OK) {
+    if (tf_mqtt_records_number(broker->records) >= pulse->announced + ANNOUNCE_EVERY) {
+        announce(pulse, false);
+    }
+    if (pulse->announced == 0 || tf_mqtt_records_touch(broker->records) != TF_OK) {
         return broker->now + BEAT;
     }
     pulse->sent_at = broker->now;
@@ -174,14 +192,14 @@ tf_time tf_mqtt_pulse_run(tf_mqtt_pulse *pulse, bool is_needed, tf_mqtt_pulse_ne
 
 void tf_mqtt_pulse_rewrite(tf_mqtt_pulse *pulse)
 {
-    pulse->is_announced = false;
+    pulse->announced = 0;
 }
 
 /* If the put fails, the others notice the silence instead. */
 void tf_mqtt_pulse_stop(tf_mqtt_pulse *pulse)
 {
-    if (pulse->is_announced && !pulse->is_stopped) {
-        (void)put_record(pulse, true);
+    if (pulse->announced != 0 && !pulse->is_stopped) {
+        announce(pulse, true);
     }
     pulse->is_stopped = true;
 }

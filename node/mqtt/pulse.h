@@ -23,8 +23,8 @@ typedef struct tf_mqtt_pulse {
     tf_time leased_since;  /* without a break */
     tf_time older_seen_at; /* when a relay of release 0.3 was last connected */
     tf_list unstamped;     /* relays that have written since the last run */
+    uint64_t announced;    /* the request number in its record; 0: it has none */
     bool has_lease;
-    bool is_announced;
     bool is_stopped;
     bool must_judge;
 } tf_mqtt_pulse;
@@ -37,7 +37,7 @@ typedef struct tf_mqtt_pulse_news {
 void tf_mqtt_pulse_init(tf_mqtt_pulse *pulse, tf_mqtt_broker *broker);
 void tf_mqtt_pulse_clear(tf_mqtt_pulse *pulse);
 /* Another relay has committed a request. TF_ERR_NOMEM: until it is reported again, that relay counts as alive. */
-TF_MUST_CHECK tf_err tf_mqtt_pulse_hear(tf_mqtt_pulse *pulse, uint64_t relay);
+TF_MUST_CHECK tf_err tf_mqtt_pulse_hear(tf_mqtt_pulse *pulse, uint64_t relay, uint64_t request);
 /* Call it first in a turn. Without `is_needed` it sends no beats. Returns the next deadline. */
 tf_time tf_mqtt_pulse_run(tf_mqtt_pulse *pulse, bool is_needed, tf_mqtt_pulse_news *news);
 /* Writes this relay's record again with the next beat. */
@@ -45,7 +45,7 @@ void tf_mqtt_pulse_rewrite(tf_mqtt_pulse *pulse);
 /* Tells the others that this relay's records are final. It beats no more. */
 void tf_mqtt_pulse_stop(tf_mqtt_pulse *pulse);
 
-/* False for a relay that has only run release 0.3. */
+/* False for a relay that last ran release 0.3. */
 bool tf_mqtt_pulse_knows_claims(const tf_mqtt_pulse *pulse, uint64_t relay);
 /* True if it has stopped, or missed beats. It may still have its lease. */
 bool tf_mqtt_pulse_is_silent(const tf_mqtt_pulse *pulse, uint64_t relay);

@@ -6,7 +6,6 @@
 
 #define WINDOW 256u /* unanswered requests */
 #define RETRY (250 * TF_MS)
-#define RESTART_GAP 65536u /* above any request of an earlier process that may still be applied */
 /* A purge has the next multiple of this but one as its number. So it is above all that its relay may have sent, and can be
  * told from that relay's own requests. */
 #define PURGE_STEP ((uint64_t)1 << 32)
@@ -346,7 +345,7 @@ static void send_requests(tf_mqtt_records *records, tf_time now)
     }
     if (records->base == 0 && !records->must_resend) {
         records->relay = relay_of(records);
-        records->base = tf_mqtt_rows_last_request(rows_of(records), records->relay) + RESTART_GAP;
+        records->base = tf_mqtt_rows_last_request(rows_of(records), records->relay) + TF_MQTT_RESTART_GAP;
     }
     for (request *r; !records->must_resend && records->unanswered < (records->is_proven ? WINDOW : 1) &&
                      (r = request_at(tf_list_first(&records->unsent))) != NULL;) {
@@ -452,6 +451,12 @@ uint64_t tf_mqtt_records_relay(const tf_mqtt_records *records)
     return relay_of(records);
 }
 
+uint64_t tf_mqtt_records_number(const tf_mqtt_records *records)
+{
+    const uint64_t last = tf_mqtt_rows_last_request(rows_of(records), relay_of(records));
+    return (records->base != 0 ? records->base : last + TF_MQTT_RESTART_GAP) + records->tickets;
+}
+
 void tf_mqtt_records_digest(const tf_mqtt_records *records, tf_slice bytes, uint8_t out[TF_MQTT_DIGEST_LEN])
 {
     records->config.table.digest(bytes, out);
@@ -462,7 +467,7 @@ void tf_mqtt_records_watch(tf_mqtt_records *records, tf_mqtt_records_watcher wat
     records->watcher = watcher;
 }
 
-static void report(const tf_mqtt_records *records, const tf_row *row, bool exists)
+static void report(const tf_mqtt_records *records, const tf_row *row, bool exists, bool is_change)
 {
     const tf_mqtt_records_watcher *watcher = &records->watcher;
     tf_mqtt_record_id id;
@@ -470,8 +475,8 @@ static void report(const tf_mqtt_records *records, const tf_row *row, bool exist
     uint64_t last = 0;
     if (tf_mqtt_row_read_record(row, &relay, &id)) {
         watcher->changed(watcher->ctx, (tf_mqtt_record_ref){relay, tf_slice_of(id.bytes, id.len)}, exists);
-    } else if (tf_mqtt_row_read_relay(row, &relay, &last) && last % PURGE_STEP != 0) {
-        watcher->wrote(watcher->ctx, relay);
+    } else if (tf_mqtt_row_read_relay(row, &relay, &last) && !(is_change && last % PURGE_STEP == 0)) {
+        watcher->wrote(watcher->ctx, relay, last);
     }
 }
 
@@ -479,7 +484,7 @@ void tf_mqtt_records_report_all(const tf_mqtt_records *records)
 {
     for (unsigned kind = 0; kind < TF_ROW_KINDS; kind++) {
         for (const tf_row *row = NULL; (row = tf_rows_next(rows_of(records), kind, row)) != NULL;) {
-            report(records, row, true);
+            report(records, row, true, false);
         }
     }
 }
@@ -506,7 +511,7 @@ void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *chan
 {
     if (records->watcher.changed != NULL && tf_mqtt_records_are_loaded(records)) {
         note_upset(records, change);
-        report(records, change->after != NULL ? change->after : change->before, change->after != NULL);
+        report(records, change->after != NULL ? change->after : change->before, change->after != NULL, true);
     }
 }
 

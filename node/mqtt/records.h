@@ -12,6 +12,8 @@
 #define TF_MQTT_RECORD_KEY_MAX ((size_t)256 << 10)
 #define TF_MQTT_RECORD_VALUE_MAX ((size_t)4 << 20)
 #define TF_MQTT_RECORDS_BACKLOG ((size_t)8 << 20) /* bytes of uncommitted changes above which puts fail */
+/* Request numbers that a start skips: more than an earlier process may still have applied. */
+#define TF_MQTT_RESTART_GAP 65536u
 #define TF_MQTT_DIGEST_LEN 32u
 
 /* The numbers are stored. Release 0.3 keeps the records of all 14 in a shared store, and no more are possible. */
@@ -141,8 +143,8 @@ typedef struct tf_mqtt_record_ref {
 /* These run outside a turn, before the answer to any later change of this relay. They may only read the records. */
 typedef struct tf_mqtt_records_watcher {
     void (*changed)(void *ctx, tf_mqtt_record_ref ref, bool exists);
-    /* A relay has committed a request. */
-    void (*wrote)(void *ctx, uint64_t relay);
+    /* A relay has committed the request with this number. */
+    void (*wrote)(void *ctx, uint64_t relay, uint64_t number);
     void *ctx;
 } tf_mqtt_records_watcher;
 
@@ -154,6 +156,8 @@ typedef struct tf_mqtt_records_upsets {
 
 /* This relay's number. */
 uint64_t tf_mqtt_records_relay(const tf_mqtt_records *records);
+/* About the number of its next request. */
+uint64_t tf_mqtt_records_number(const tf_mqtt_records *records);
 void tf_mqtt_records_digest(const tf_mqtt_records *records, tf_slice bytes, uint8_t out[TF_MQTT_DIGEST_LEN]);
 
 /* There is one watcher, which a zeroed one removes. */

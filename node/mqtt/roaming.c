@@ -47,10 +47,10 @@ static void on_changed(void *ctx, tf_mqtt_record_ref ref, bool exists)
     }
 }
 
-static void on_wrote(void *ctx, uint64_t relay)
+static void on_wrote(void *ctx, uint64_t relay, uint64_t number)
 {
     tf_mqtt_roaming *roaming = ctx;
-    if (relay != roaming->relay && tf_mqtt_pulse_hear(&roaming->pulse, relay) != TF_OK) {
+    if (relay != roaming->relay && tf_mqtt_pulse_hear(&roaming->pulse, relay, number) != TF_OK) {
         roaming->is_indexed = false;
         tf_mqtt_wake(roaming->broker);
     }

@@ -94,13 +94,14 @@ static void begin_leaving(tf_mqtt_hold *hold)
 {
     if (hold->leaving == TF_MQTT_STAYING) {
         hold->leaving = TF_MQTT_FINISHING;
+        hold->claim.takeovers = 0;
         hold->since = broker_of(hold)->now;
     }
     tf_list_remove(&hold->in_search);
 }
 
 /* The will keeps its record, for the next holder to send or drop. */
-static void close_client(const tf_mqtt_hold *hold)
+static void close_client(tf_mqtt_hold *hold)
 {
     tf_mqtt_client *client = tf_mqtt_hold_client(hold);
     if (client == NULL) {
@@ -108,10 +109,9 @@ static void close_client(const tf_mqtt_hold *hold)
     }
     if (client->state != TF_MQTT_ENDING && hold->has_lapsed) {
         tf_mqtt_client_cut(client, TF_MQTT_SERVER_BUSY, "the relay has lost the database");
-    } else if (client->state != TF_MQTT_ENDING) {
-        broker_of(hold)->counters.takeovers++;
-        tf_mqtt_client_cut(client, TF_MQTT_SESSION_TAKEN_OVER, "a new connection has taken over the session");
     }
+    const uint32_t takeovers = tf_mqtt_takeover_cut(client, client, hold->since);
+    hold->claim.takeovers = takeovers < UINT8_MAX ? (uint8_t)takeovers : UINT8_MAX;
     if (client->is_accepted && !client->has_left) {
         tf_mqtt_will_free(client->will);
         client->will = NULL;
@@ -123,7 +123,7 @@ static void close_client(const tf_mqtt_hold *hold)
 static bool has_business(const tf_mqtt_hold *hold)
 {
     const tf_mqtt_client *client = tf_mqtt_hold_client(hold);
-    return (client != NULL && tf_mqtt_client_has_unread(client)) ||
+    return (client != NULL && tf_mqtt_takeover_must_wait(client, hold->since)) ||
            (!tf_list_is_empty(&hold->guests) && tf_mqtt_hold_is_open(hold));
 }
 
@@ -260,6 +260,9 @@ static tf_time take(tf_mqtt_hold *hold, const tf_mqtt_survey *survey)
     }
     if (tf_mqtt_take_remove(hold, survey, TF_MQTT_RECORD_SESSION) != TF_OK) {
         return after(hold, RETRY);
+    }
+    if (!tf_list_is_empty(&hold->guests)) {
+        TF_CONTAINER(hold->guests.head.next, tf_mqtt_client, in_hold)->takeovers = survey->basis->takeovers;
     }
     wake_guests(hold);
     return enter(hold, TF_MQTT_CLAIM_HELD, hold->claim.rank);

@@ -101,6 +101,15 @@ def test_new_connection_closes_the_half_open_one_and_supersedes_its_will(world, 
 
 
 @with_servers
+def test_takeover_loop_between_relays_is_reported(world, start):
+    both = relays(world, start("fsync = off").url)
+    twins = [both[0].raw("twin")]
+    while not any(relay.relay.events("mqtt_takeover_loop") for relay in both):
+        twins.append(both[len(twins) % 2].raw("twin"))
+        twins[-2].is_closed(0x8E)
+
+
+@with_servers
 def test_client_behind_a_load_balancer_gets_each_command_once(world, start):
     everyone = relays(world, start("fsync = off").url, "abc")
     everyone[0].raw("car", **KEPT).subscribe("cmd", qos=1).disconnect()
@@ -292,8 +301,8 @@ def test_new_relay_on_a_restored_dump_has_the_sessions(world, start):
 
 @lib.long
 @with_servers
-def test_thousands_of_devices_move_and_lose_their_relay(world, start):
-    names = [f"dev{number}" for number in range(1000 if lib.QUICK else 10000)]
+def test_ten_thousand_devices_move_and_lose_their_relay(world, start):
+    names = [f"dev{number}" for number in range(10000)]
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     a, b = relays(world, start("fsync = off").url, config=clients.ANONYMOUS + "sessions = 20000\n")
 
@@ -378,6 +387,20 @@ def test_released_relay_stays_in_service_during_a_rolling_upgrade(world, start):
     assert stored(a, "offline") == 1
     gets_only(resume(b), a)
     gets_only(resume(a, "stayer"), a, topic="news")
+
+
+@with_servers
+def test_relay_that_has_returned_to_the_release_is_not_taken_for_dead(world, start):
+    url = start("fsync = off").url
+    a, b, c = relays(world, url, "abc")
+    device(a, "car", **KEPT).disconnect()
+    a.stop()
+    a, = released(world, url, "a")
+    devices = [device(a, "car", **KEPT), device(a, "lamp"), device(c, "later")]
+    c.kill()
+    lib.until(lambda: retained(b, "state/later") == states("offline", ["later"]))
+    assert stored(b, "offline") == 1
+    devices[0].settle()
 
 
 releases.allow_build_time(globals())
