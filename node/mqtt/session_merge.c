@@ -182,6 +182,9 @@ static flight read_flight(tf_reader *r, const cursor *of)
     uint64_t distance = tf_rd_var(r);
     flight read = {.seq = distance > 0 && distance < of->next ? of->next - distance : 0, .id = tf_rd_u16(r)};
     read.qos = tf_rd_u8(r);
+    if (read.id == 0) { /* by damage; no client would take the packet */
+        read.id = UINT16_MAX;
+    }
     return read;
 }
 

@@ -332,9 +332,10 @@ def test_ten_thousand_devices_move_and_lose_their_relay(world, start):
     a.start()
     await_clean_up(world, a)
     assert retained(a, "state/#") == states("online", names)
+    late = stored(a, "offline")  # of devices that took longer than a term to move
     b.kill()
     lib.until(lambda: metric(world, a, "wills_sent_total") == len(devices))
-    assert retained(a, "state/#") == states("offline", names) and stored(a, "offline") == len(names)
+    assert retained(a, "state/#") == states("offline", names) and stored(a, "offline") == late + len(names)
 
 
 def released(world, url, names):

@@ -87,6 +87,7 @@ static struct {
     tf_err port_error;
     tf_channel *channel;
     uint64_t audited;
+    bool is_damaged; /* so sessions and commands may be lost or repeated */
 } w;
 
 #define EXPECT(condition) ((condition) ? (void)0 : ck_abort_msg("seed %d: %s", (int)w.seed, #condition))
@@ -355,7 +356,7 @@ static void dial(device *d, relay *r)
 static void take_connack(device *d, const tf_mqtt_packet *packet)
 {
     const uint8_t filter[] = {0, 1, d->name, 2};
-    EXPECT(packet->session_present || !d->has_session);
+    EXPECT(packet->session_present || !d->has_session || w.is_damaged);
     d->has_session = d->conn->is_accepted = true;
     send_message(d->conn, 2, 1, (body){'o', d->name, (uint32_t)(d->conn - w.conns)});
     if (!d->is_subscribed) {
@@ -380,9 +381,11 @@ static void take_packet(device *d, const tf_mqtt_packet *packet)
         d->completed++;
     } else if (packet->type == TF_MQTT_PUBLISH) {
         memcpy(&b, packet->payload.data, sizeof(b));
-        EXPECT(d->holds_id[packet->id % IDS] || b.number == d->commands_got++);
+        EXPECT(w.is_damaged || d->holds_id[packet->id % IDS] || b.number == d->commands_got++);
         d->holds_id[packet->id % IDS] = true;
-        send_packet(d->conn, &(tf_mqtt_packet){.type = TF_MQTT_PUBREC, .id = packet->id});
+        if (!w.is_damaged) {
+            send_packet(d->conn, &(tf_mqtt_packet){.type = TF_MQTT_PUBREC, .id = packet->id});
+        }
     } else if (packet->type == TF_MQTT_PUBREL) {
         d->holds_id[packet->id % IDS] = false;
         send_packet(d->conn, &(tf_mqtt_packet){.type = TF_MQTT_PUBCOMP, .id = packet->id});
@@ -551,7 +554,6 @@ static void freeze(relay *r, bool is_frozen)
 
 /* -- runs ----------------------------------------------------------------------------------------------------------- */
 
-/* A timer fires at most this late, and the margin between a lease and a term must cover that. */
 static void pass(tf_time span)
 {
     w.now += span;
@@ -699,10 +701,15 @@ static void expect_all_delivered_at(relay *r)
     }
 }
 
+static uint64_t seed_count(uint64_t usual)
+{
+    const char *given = getenv("SEEDS");
+    return given != NULL ? strtoull(given, NULL, 10) : usual;
+}
+
 START_TEST(sessions_follow_their_devices_and_no_will_follows_a_newer_connection)
 {
-    const char *seeds = getenv("SEEDS");
-    for (uint64_t seed = 0; seed < (seeds != NULL ? strtoull(seeds, NULL, 10) : 12); seed++) {
+    for (uint64_t seed = 0; seed < seed_count(12); seed++) {
         const conn *last[DEVICES];
         begin(seed);
         for (size_t i = 0; i < 8000; i++) {
@@ -747,9 +754,52 @@ START_TEST(records_of_a_relay_that_stays_away_are_removed_and_it_can_return)
     end();
 }
 
+static tf_err copy_damaged(void *ctx, tf_slice key, tf_slice value)
+{
+    uint8_t *bytes = tf_test_exact(value);
+    size_t len = below(4) == 0 ? below(value.len + 1) : value.len;
+    for (size_t flips = below(3); flips > 0 && len > 0; flips--) {
+        bytes[below(len)] ^= (uint8_t)(1u << below(8));
+    }
+    tf_err err =
+        tf_mqtt_records_put(w.relays->broker.records, *(const tf_mqtt_record_kind *)ctx, key, tf_slice_of(bytes, len));
+    free(bytes);
+    return err;
+}
+
+START_TEST(damaged_records_of_another_relay_lock_no_device_out)
+{
+    static tf_mqtt_record_kind kinds[] = {TF_MQTT_RECORD_OUTBOUND, TF_MQTT_RECORD_POSITION, TF_MQTT_RECORD_FILTER,
+                                          TF_MQTT_RECORD_CLAIM};
+    for (uint64_t seed = 0; seed < seed_count(20); seed++) {
+        begin(seed);
+        expect_all_delivered_at(w.relays);
+        w.is_damaged = true;
+        for (size_t i = 0; i < 2 * (size_t)DEVICES; i++) {
+            command(&w.devices[i % DEVICES]);
+        }
+        run_all(20 * TF_MS, 10 * TF_MS);
+        for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+            ck_assert(tf_mqtt_records_each(w.relays->broker.records, kinds[i], copy_damaged, &kinds[i]) == TF_OK);
+        }
+        (void)tf_mqtt_records_run(w.relays->broker.records, w.now);
+        commit(w.relays);
+        crash(w.relays);
+        for (device *d = w.devices; d < w.devices + DEVICES; d++) {
+            dial(d, w.relays + 1);
+        }
+        run_all(6 * TF_SECOND, 100 * TF_MS);
+        for (const device *d = w.devices; d < w.devices + DEVICES; d++) {
+            EXPECT(d->conn != NULL && d->conn->is_accepted);
+        }
+        end();
+    }
+}
+
 int main(void)
 {
     const TTest *const tests[] = {sessions_follow_their_devices_and_no_will_follows_a_newer_connection,
-                                  records_of_a_relay_that_stays_away_are_removed_and_it_can_return, NULL};
+                                  records_of_a_relay_that_stays_away_are_removed_and_it_can_return,
+                                  damaged_records_of_another_relay_lock_no_device_out, NULL};
     return tf_test_run_waiting("mqtt/roaming", tests);
 }
