@@ -126,6 +126,11 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before an MQTT session read them"}
 
+      - alert: TwofoldMqttNotStored
+        expr: increase(twofold_mqtt_not_stored_total[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "QoS 0 messages were delivered, but not stored"}
+
       - alert: TwofoldMqttCertificateExpiring
         expr: twofold_mqtt_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 5m

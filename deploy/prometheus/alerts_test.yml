@@ -167,6 +167,7 @@ tests:
       - {series: twofold_mqtt_protocol_errors_total, values: 0x40}
       - {series: twofold_mqtt_takeovers_total, values: 0x9 0+60x30}
       - {series: twofold_mqtt_missed_total, values: 0x29 5x10}
+      - {series: twofold_mqtt_not_stored_total, values: 0x29 5x10}
       - {series: twofold_mqtt_certificate_expiry_timestamp_seconds, values: 605400x40}
     promql_expr_test:
       - expr: *firing
@@ -183,6 +184,7 @@ tests:
           - {labels: '{alertname="TwofoldMqttRefusals"}', value: 1}
           - {labels: '{alertname="TwofoldMqttClientsFailing"}', value: 1}
           - {labels: '{alertname="TwofoldMqttMessagesMissed"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttNotStored"}', value: 1}
           - {labels: '{alertname="TwofoldMqttCertificateExpiring"}', value: 1}
   - name: a long drive without Wi-Fi
     interval: 1m

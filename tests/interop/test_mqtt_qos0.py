@@ -1,25 +1,13 @@
 """QoS 0 reaches subscribers before the disk, once and in the order of its topic, and is stored later."""
-import json
-import random
-import socket
-import threading
+import time
 
 from mqtt import clients, wire
+from mqtt.mixed import MIXED, UNSTORED, mix, narrow
 from mqtt.retained import retained
 
 import lib
 import machine
 from admin import Admin
-
-UNSTORED = clients.ANONYMOUS + '[topic "cam/#"]\nstore_qos0 = no\n'
-
-
-def narrow(relay, name, **options):
-    """A subscriber whose socket fills after a few kilobytes."""
-    connection = socket.socket()
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)
-    connection.connect(("127.0.0.1", relay.port))
-    return wire.Connection(connection).connect(name, **options)
 
 
 def test_qos_0_is_delivered_once_while_the_disk_hangs(world):
@@ -105,6 +93,17 @@ def test_unread_qos_0_is_stored_after_five_seconds_for_a_reader_and_at_shutdown(
     relay.stop()
 
 
+def test_unread_qos_0_shares_its_syncs(world):
+    disk = machine.control(world)
+    relay = clients.Relay(world)
+    car = relay.raw("car").subscribe("a").publish("b")
+    before, began = disk.syncs, time.monotonic()
+    for _ in range(300):
+        car.publish("a", qos=0).receive("a")
+    assert disk.syncs - before < 20 + time.monotonic() - began
+    relay.stop()
+
+
 def test_retained_value_does_not_fall_back_when_older_ones_are_committed(world):
     disk = machine.control(world)
     relay = clients.Relay(world, clients.ANONYMOUS + "[limits]\nmax_in_flight = 1")
@@ -168,61 +167,6 @@ def test_rate_limit_applies_to_early_and_unstored_messages(world):
     for topic in "a", "cam/1":
         assert [int(message.payload) for message in got if message.topic == topic] == list(range(500))
     relay.stop()
-
-
-def mix(relay, seed, toggle):
-    """Three publishers mix all kinds of messages, while the store and the subscribers stall at random."""
-    def read(client, count, got):
-        pauses = random.Random(seed + count)
-        for _ in range(count):
-            if pauses.random() < 0.01:
-                with progress:
-                    progress.wait_for(lambda goal=len(sent) + pauses.randrange(300): len(sent) >= min(goal, total))
-            message = client.receive()
-            got.append((message.topic, int(message.payload)))
-
-    chance, total, sent, progress = random.Random(seed), 1500 if lib.QUICK else 6000, [], threading.Condition()
-    topics = ["a", "b", "cam/1", "cam/2", "side"]
-    readers = [narrow(relay, f"{seed}-{number}", receive_maximum=2 + 20 * number).subscribe("#", qos=qos)
-               for number, qos in enumerate([0, 1, 1])]
-    readers.append(narrow(relay, f"{seed}-member").subscribe(f"$share/g{seed}/#", qos=1))
-    results = [[] for _ in readers]
-    threads = [threading.Thread(target=read, args=(client, total, got), daemon=True)
-               for client, got in zip(readers, results)]
-    for thread in threads:
-        thread.start()
-    publishers, unacked = [relay.raw(f"{seed}-car{number}") for number in range(3)], [0] * 3
-    for number in range(total):
-        at, topic, qos = chance.randrange(3), chance.choice(topics), int(chance.random() < 0.05)
-        retain, body = chance.random() < 0.2, str(number).ljust(chance.choice([8, 8, 3000]))
-        if number % 50 == 0:
-            toggle(number % 400 != 0 and chance.random() < 0.5)
-        publishers[at].send(wire.publish(5, topic, body, qos, number + 1, retain))
-        unacked[at] += qos
-        with progress:
-            sent.append((topic, number, at, qos or retain or not topic.startswith("cam/")))
-            progress.notify_all()
-    toggle(False)
-    for client, count in zip(publishers, unacked):
-        for _ in range(count):
-            client.expect(wire.PUBACK)
-    for thread in threads:
-        thread.join()
-    publishers[0].publish("end")
-    for client, got in zip(readers, results):
-        assert sorted(got) == sorted(entry[:2] for entry in sent), f"seed {seed}"
-        newest = {}
-        for topic, number in got:
-            assert newest.get((topic, sent[number][2]), -1) < number, f"seed {seed}: {sent[number]} is late"
-            newest[topic, sent[number][2]] = number
-        client.receive("end")
-        client.close()
-    rows = [json.loads(line) for name in ("mqtt", "side") for line in relay.stored(name, "--json")]
-    assert len(rows) == 1 + sum(entry[3] for entry in sent), f"seed {seed}"
-    relay.stop()
-
-
-MIXED = UNSTORED + '[topic "side"]\nchannel = side\n[channel "side"]\npriority = high\n'
 
 
 def test_subscribers_get_each_message_once_and_in_order(world):

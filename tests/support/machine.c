@@ -23,6 +23,7 @@ static struct {
     _Atomic int64_t holds_syncs;
     _Atomic int64_t bad_inode; /* unless 0: reads of this file fail at bad_offset */
     _Atomic int64_t bad_offset;
+    _Atomic int64_t syncs; /* calls of fdatasync and fsync so far */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -75,12 +76,20 @@ static ssize_t held_read(int fd, void *out, size_t len, off64_t offset)
 
 static int held_sync(int fd)
 {
+    control->syncs++;
     while (control->holds_syncs != 0) {
         (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
     }
     return (int)syscall(SYS_fdatasync, fd);
 }
 
+static int counted_sync(int fd)
+{
+    control->syncs++;
+    return (int)syscall(SYS_fsync, fd);
+}
+
+__attribute__((alias("counted_sync"), visibility("default"))) __typeof__(fsync) fsync;
 __attribute__((alias("held_sync"), visibility("default"))) __typeof__(fdatasync) fdatasync;
 __attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
 __attribute__((alias("held_read"), visibility("default"))) __typeof__(pread64) pread64;
