@@ -173,6 +173,13 @@ static tf_refusal judge_late(tf_hub *hub, tf_pending *pending)
     return TF_REFUSAL_NONE;
 }
 
+/* Some changes have gathered. */
+static bool wants_large_groups(const tf_hub *hub)
+{
+    const tf_pending *first = TF_CONTAINER(tf_hub_gathered(hub)->head.next, tf_pending, in_queue);
+    return hub->mirrors != NULL || (first->is_deferred && hub->sharing == NULL);
+}
+
 bool tf_hub_hand_over(tf_hub *hub)
 {
     tf_list_node *node = NULL;
@@ -183,7 +190,7 @@ bool tf_hub_hand_over(tf_hub *hub)
         return false;
     }
     if (tf_hub_committing(hub) > TF_HUB_GROUP_OPS && hub->commit->capacity == TF_HUB_GROUP_OPS &&
-        (hub->mirrors != NULL || TF_CONTAINER(tf_hub_gathered(hub)->head.next, tf_pending, in_queue)->is_deferred)) {
+        wants_large_groups(hub)) {
         (void)resize(hub, TF_HUB_GROUP_OPS_LARGE);
     }
     tf_lazy_cursors_gather(hub);

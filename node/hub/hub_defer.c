@@ -81,12 +81,17 @@ void tf_hub_defer_left(tf_hub *hub)
     hub->deferral->left++;
 }
 
+static bool is_alone(const tf_hub *hub)
+{
+    return hub->sharing == NULL || (hub->sharing->is_alone != NULL && hub->sharing->is_alone(hub->store.ctx));
+}
+
 bool tf_hub_defer_holds(tf_hub *hub)
 {
     struct tf_hub_deferral *d = hub->deferral;
     bool holds = d->channel_count > 0 && !d->is_urgent && !hub->lazy.is_urgent && !hub->draining &&
                  hub->rpc.now < d->commit_at && tf_hub_committing(hub) < TF_HUB_GROUP_OPS_LARGE / 2 &&
-                 tf_hub_committing_bytes(hub) < BYTES_MAX;
+                 tf_hub_committing_bytes(hub) < BYTES_MAX && is_alone(hub);
     for (size_t i = 0; holds && i < d->channel_count; i++) {
         holds = !tf_hub_has_waiting_reader(d->channels[i]);
     }

@@ -1,6 +1,6 @@
 /* Deferred sends share one commit every few seconds, unless somebody needs them sooner: any other change takes them
- * along, and a reader of their channel causes the commit. A shared store defers nothing, because the readers of other
- * hubs are unknown. Pure. */
+ * along, and a reader of their channel causes the commit. Nothing waits while other hubs share the store, because
+ * their readers are unknown. Pure. */
 #ifndef TF_NODE_HUB_DEFER_H
 #define TF_NODE_HUB_DEFER_H
 

@@ -244,7 +244,7 @@ static tf_err accept(const judged *send)
     send->origin->in_flight++;
     call->port->in_flight++;
     if (is_home) {
-        pending->is_deferred = call->may_defer && call->hub->sharing == NULL;
+        pending->is_deferred = call->may_defer;
         tf_hub_gather(call->hub, pending);
     }
     return TF_OK;

@@ -182,6 +182,8 @@ typedef struct tf_store_sharing {
     const char *(*problem)(void *ctx);
     /* A relay that does not use positions, such as one of release 0.3, is connected or was a few seconds ago. */
     bool (*has_older_relays)(void *ctx);
+    /* Optional. No other relay was connected a second ago. */
+    bool (*is_alone)(void *ctx);
 } tf_store_sharing;
 
 typedef struct tf_store_table {

@@ -39,6 +39,9 @@
 /* Each connection of a relay that uses positions holds a shared advisory lock. Any other connection that looks like a
  * relay's belongs to an older one. Only the name shows that of another role. */
 #define TF_PG_ANNOUNCE_SQL "SELECT pg_advisory_lock_shared(1953984358, 4)"
+#define TF_PG_ANNOUNCED_SQL                                                                                            \
+    "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = 1953984358 AND objid = 4 "                \
+    "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 #define TF_PG_OLDER_RELAYS_SQL                                                                                         \
     "SELECT FROM pg_stat_get_activity(NULL) WHERE datid = (SELECT oid FROM pg_database WHERE datname = "               \
     "current_database()) AND (query ~ '^(SELECT|WITH).* twofold[.](changes|commit_group|resume)[(]' OR "               \

@@ -12,6 +12,7 @@ enum {
     READ_ONLY,
     SEVERAL_STORES,
     OLDER,
+    ALONE, /* only this relay's reader and writer have announced themselves */
     FINDINGS
 };
 
@@ -25,7 +26,7 @@ enum {
     "current_setting('synchronous_standby_names') = '', "                                                              \
     "EXISTS (" TF_PG_OUTDATED_SQL "), EXISTS (" TF_PG_UPGRADABLE_SQL "), "                                             \
     "current_setting('transaction_read_only') = 'on', (SELECT count(*) > 1 FROM twofold.store), "                      \
-    "EXISTS (" TF_PG_OLDER_RELAYS_SQL "), pg_backend_pid()::bigint"
+    "EXISTS (" TF_PG_OLDER_RELAYS_SQL "), (" TF_PG_ANNOUNCED_SQL ") <= 2, pg_backend_pid()::bigint"
 
 static const struct {
     const char *event;
@@ -111,6 +112,11 @@ bool tf_pg_health_take(tf_pg_health *health, const PGresult *check, char why[TF_
 bool tf_pg_health_wants_upgrade(const tf_pg_health *health)
 {
     return has(health->findings, UPGRADABLE);
+}
+
+bool tf_pg_health_is_alone(const tf_pg_health *health)
+{
+    return has(health->findings, ALONE) && health->older_relays == 0;
 }
 
 bool tf_pg_health_same_server(tf_pg_health *health, const PGresult *changes, bool is_first)

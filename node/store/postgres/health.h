@@ -20,6 +20,7 @@ void tf_pg_health_ask(tf_pg_link *link);
 TF_MUST_CHECK bool tf_pg_health_take(tf_pg_health *health, const PGresult *check, char why[TF_WHY_MAX]);
 /* True: the schema needs TF_PG_UPGRADE_SQL, and the role may run it. */
 bool tf_pg_health_wants_upgrade(const tf_pg_health *health);
+bool tf_pg_health_is_alone(const tf_pg_health *health);
 /* Takes a result of TF_PG_CHANGES_SQL. False: a pooler has moved the connection to a restarted or different server,
  * so the session must resume. */
 TF_MUST_CHECK bool tf_pg_health_same_server(tf_pg_health *health, const PGresult *changes, bool is_first);

@@ -208,6 +208,12 @@ static bool has_older_relays(void *ctx)
     return s->health.older_relays > 0;
 }
 
+static bool is_alone(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return tf_pg_health_is_alone(&s->health);
+}
+
 static void get_stats(void *ctx, tf_store_stats *out)
 {
     const tf_pg_session *s = ctx;
@@ -233,7 +239,8 @@ static tf_store store_of(tf_pg_session *s)
                                              .fd = descriptor,
                                              .id = identity,
                                              .problem = problem,
-                                             .has_older_relays = has_older_relays};
+                                             .has_older_relays = has_older_relays,
+                                             .is_alone = is_alone};
     static const tf_store_table table = {.submit = submit,
                                          .poll = poll_events,
                                          .channel_find = channel_find,
