@@ -241,12 +241,16 @@ uint64_t tf_mqtt_feed_end(const tf_mqtt_feed *feed)
     return feed->tap.channel == NULL ? UINT64_MAX : feed->tap.channel->head + 1;
 }
 
-/* A feed that cannot read keeps nobody waiting. */
+bool tf_mqtt_feed_is_current(const tf_mqtt_feed *feed)
+{
+    bool is_at_end = feed->source == NULL ? feed->retry_at != 0 : feed->next >= tf_mqtt_feed_end(feed);
+    return is_at_end || tf_hub_is_cut_off(feed->feeds->broker->hub);
+}
+
 bool tf_mqtt_feed_is_ready(const tf_mqtt_feed *feed, uint64_t end)
 {
-    bool has_read =
-        feed->source == NULL ? feed->retry_at != 0 : feed->next >= end || feed->next >= tf_mqtt_feed_end(feed);
-    return feed->early_work < WORK_MAX && (has_read || tf_hub_is_cut_off(feed->feeds->broker->hub));
+    return feed->early_work < WORK_MAX &&
+           ((feed->source != NULL && feed->next >= end) || tf_mqtt_feed_is_current(feed));
 }
 
 /* The largest log gives way. */

@@ -90,6 +90,8 @@ tf_mqtt_feed *tf_mqtt_feeds_find_named(const tf_mqtt_feeds *feeds, tf_slice chan
 uint64_t tf_mqtt_feed_end(const tf_mqtt_feed *feed);
 /* True if it may deliver a message early now that follows those before `end`. Nothing announces the change, so poll. */
 bool tf_mqtt_feed_is_ready(const tf_mqtt_feed *feed, uint64_t end);
+/* It has read all that is committed, or cannot read. */
+bool tf_mqtt_feed_is_current(const tf_mqtt_feed *feed);
 /* Delivers and retains a message that has no seq. `id` is that of its send; NULL: it will not be stored.
  * `stores_qos0` is the setting of its topic. Not for hub handlers. False: nothing was done, because memory is short or a reload has moved its topic. */
 bool tf_mqtt_feed_deliver_early(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_id *id,

@@ -5,6 +5,7 @@
 #include "node/hub/hub_table.h"
 #include "node/mqtt/access_files.h"
 #include "node/mqtt/eras_front.h"
+#include "node/mqtt/feed.h"
 #include "node/mqtt/logins.h"
 #include "node/mqtt/peers.h"
 #include "node/mqtt/retained.h"
@@ -330,6 +331,20 @@ static bool has_password_user(const void *front, tf_slice name)
 {
     const tf_mqtt_server *server = front;
     return tf_mqtt_logins_have_password_user(server->broker.logins, name);
+}
+
+bool tf_mqtt_front_deliver(const tf_front_host *host, tf_slice channel, const tf_activity *activity)
+{
+    tf_mqtt_server *server = tf_fronts_find(host, &tf_mqtt_front);
+    tf_mqtt_feed *feed = server == NULL ? NULL : tf_mqtt_feeds_find_named(server->broker.feeds, channel);
+    if (feed == NULL) {
+        return true;
+    }
+    tf_mqtt_server_enter(server);
+    wake(&server->broker);
+    bool is_delivered = tf_mqtt_feed_is_current(feed) && tf_mqtt_feed_deliver_early(feed, activity, NULL, false);
+    server->broker.counters.live_only += is_delivered;
+    return is_delivered;
 }
 
 static const char *const subprotocols[] = {"mqtt", "mqttv3.1", NULL};

@@ -1,7 +1,7 @@
 """QoS 0 reaches subscribers before the disk, once and in the order of its topic, and is stored later."""
 import time
 
-from mqtt import clients, wire
+from mqtt import bridged, clients, wire
 from mqtt.mixed import MIXED, UNSTORED, mix, narrow
 from mqtt.retained import retained
 
@@ -141,6 +141,18 @@ def test_store_qos0_no_keeps_only_unretained_qos_0_out(world):
     relay.reload(clients.ANONYMOUS + '[topic "a/{peer}/#"]\nchannel = c/{peer}\nstore_qos0 = no', "reload_failed")
     relay.relay.err.wait_for("store_qos0: topics with {sender} or {peer}")
     relay.stop()
+
+
+def test_store_qos0_no_applies_to_pulled_messages(world):
+    broker = bridged.Scripted()
+    relay = clients.Relay(world, UNSTORED + bridged.section(broker, "pull = cam/#"))
+    watcher, link = relay.raw().subscribe("#"), broker.accept()
+    bridged.grant(link)
+    link.send(*(wire.publish(5, "cam/1", str(number), number % 2, number + 1) for number in range(6)))
+    for number in range(6):
+        watcher.receive("cam/1", str(number))
+    assert relay.stored() == ["1", "3", "5"]
+    relay.kill()
 
 
 def test_stalled_subscriber_loses_only_the_oldest_unstored_messages(world):

@@ -6,6 +6,7 @@
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/codec/meta.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/mqtt/front.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
 
@@ -117,6 +118,27 @@ static tf_mqtt_verdict discard(tf_mqtt_pull *pull, const char *key, tf_slice nam
     return TF_MQTT_VERDICT_DISCARDED;
 }
 
+/* For store_qos0 = no. STORING: it must be stored all the same. */
+static tf_mqtt_verdict pass_on(tf_mqtt_pull *pull, tf_slice channel, const tf_remote_send_args *send)
+{
+    const tf_mqtt_bridge_context *context = pull->context;
+    for (const target *t = NULL; (t = next_target(pull, t)) != NULL;) {
+        if (t->unanswered > 0 && tf_slice_eq(channel, tf_slice_str(t->name))) { /* one may have the same topic */
+            return TF_MQTT_VERDICT_LATER;
+        }
+    }
+    tf_activity activity = {.sender = context->owner,
+                            .body = send->body,
+                            .meta = send->meta,
+                            .expires_ms =
+                                (uint64_t)tf_expiry_shift(send->expires_ms, tf_hub_stepped(context->view.hub))};
+    if (!tf_mqtt_front_deliver(context->host, channel, &activity)) {
+        return TF_MQTT_VERDICT_STORING;
+    }
+    pull->counts.sent++;
+    return TF_MQTT_VERDICT_DISCARDED;
+}
+
 static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, const tf_mqtt_target *route,
                              uint64_t ticket)
 {
@@ -131,6 +153,12 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
                                 .cookie = ticket};
     if (send.meta.len == 0 || !TF_SEND_FITS(send.body.len, send.meta.len, TF_BODY_MAX)) {
         return discard(pull, "topic", publish->topic, tf_slice_str("the message or its properties are too large"));
+    }
+    if (publish->qos == 0 && !publish->retain && !route->stores_qos0) {
+        tf_mqtt_verdict verdict = pass_on(pull, tf_mqtt_target_channel(route), &send);
+        if (verdict != TF_MQTT_VERDICT_STORING) {
+            return verdict;
+        }
     }
     target *t = target_for(pull, tf_mqtt_target_channel(route));
     tf_err err = t != NULL ? tf_local_send(t->local, &send) : TF_ERR_NOMEM;
