@@ -94,9 +94,14 @@ static tf_connection *session_of(const tf_holders *h, const tf_node_id *key, uin
     return c != NULL && tf_connection_inspect(c).agreed->peer_instance == instance ? c : NULL;
 }
 
+static int64_t store_time_of(const tf_holders *h, tf_time at)
+{
+    return tf_registry_node_now_ms(h->registry) - (int64_t)((tf_edge_now() - at) / TF_MS);
+}
+
 static int64_t held_since_ms(const tf_holders *h, const tf_connection *c)
 {
-    return tf_registry_node_now_ms(h->registry) - (int64_t)((tf_edge_now() - tf_place_held_since(c)) / TF_MS);
+    return store_time_of(h, tf_place_held_since(c));
 }
 
 /* -- claiming ------------------------------------------------------------------------------------------------------ */
@@ -109,21 +114,21 @@ static dispute *new_claim(tf_holders *h, const tf_node_id *key, uint64_t instanc
         tf_registry_node_problem(h->registry) != NULL) {
         return NULL;
     }
-    const tf_registry_note claim = {.key = *key,
+    const tf_registry_note claim = {.type = TF_NOTE_CLAIM,
+                                    .key = *key,
                                     .relay = other.relay,
                                     .number = tf_rand_u64(tf_edge_rand()),
-                                    .instance = other.instance,
-                                    .time_ms = INT64_MAX};
+                                    .instance = other.instance};
     return new_dispute(h, &claim, instance);
 }
 
 static void send_claim(dispute *d)
 {
-    post(d->holders, d->claim, TF_NOTE_CLAIM);
+    tf_registry_node_post(d->holders->registry, &d->claim);
     enter(d, PHASE_CLAIMING, RELAY_WAIT);
 }
 
-static tf_place_state claim_for_newcomer(void *ctx, const tf_node_id *key, uint64_t instance)
+static tf_place_state claim_for_newcomer(void *ctx, const tf_node_id *key, uint64_t instance, tf_time accepted_at)
 {
     dispute *d = find_claim(ctx, key, instance);
     if (d != NULL) {
@@ -133,6 +138,8 @@ static tf_place_state claim_for_newcomer(void *ctx, const tf_node_id *key, uint6
     if (d == NULL) {
         return TF_PLACE_FREE;
     }
+    d->claim.type = TF_NOTE_NEWCOMER;
+    d->claim.time_ms = store_time_of(ctx, accepted_at);
     send_claim(d);
     return TF_PLACE_UNDECIDED;
 }
@@ -192,7 +199,11 @@ static void defend(tf_holders *h, const tf_registry_note *claim)
 static tf_registry_note_type judge_live_holder(const dispute *d)
 {
     tf_connection *c = tf_connection_by_session(d->holders->node, d->probe.session);
-    if (d->claim.time_ms < held_since_ms(d->holders, c)) {
+    const bool is_earlier = d->claim.time_ms < held_since_ms(d->holders, c);
+    if (is_earlier && d->claim.type == TF_NOTE_NEWCOMER) { /* no conflict yet: see tf_place_has_overlapped */
+        return TF_NOTE_KEPT;
+    }
+    if (is_earlier) {
         tf_place_evict(c);
         return TF_NOTE_YIELDED;
     }
@@ -249,7 +260,7 @@ static void on_sweep(void *ctx)
 static void on_note(void *ctx, const tf_registry_note *note)
 {
     tf_holders *h = ctx;
-    if (note->type == TF_NOTE_CLAIM) {
+    if (note->type == TF_NOTE_CLAIM || note->type == TF_NOTE_NEWCOMER) {
         if (tf_node_id_eq(&note->relay, &h->view.id)) {
             defend(h, note);
         }

@@ -97,7 +97,8 @@ typedef enum tf_registry_note_type {
     TF_NOTE_PROBING,       /* this and the rest: answers of the holder's relay */
     TF_NOTE_KEPT,
     TF_NOTE_GONE,
-    TF_NOTE_YIELDED /* the holder was alive, but has come later */
+    TF_NOTE_YIELDED, /* the holder was alive, but has come later */
+    TF_NOTE_NEWCOMER /* a claim for a process without a session; time_ms: when its connection was accepted */
 } tf_registry_note_type;
 
 /* A message to the running relays of the store. It changes no right, so release 0.3 may skip it. */

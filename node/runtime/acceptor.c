@@ -300,7 +300,7 @@ static bool take_place(tf_pending *p, const tf_node_id *id, const tf_hello *hell
         p->probe = tf_place_ask(holder);
         state = TF_PLACE_UNDECIDED;
     } else if (hello->offer.exclusive && others->claim != NULL && tf_place_holder(p->node, id) == NULL) {
-        state = others->claim(others->ctx, id, hello->offer.instance);
+        state = others->claim(others->ctx, id, hello->offer.instance, p->accepted_at);
     }
     if (state == TF_PLACE_HELD) {
         refuse_second_instance(p);
@@ -481,7 +481,10 @@ static void place_decided(tf_pending *p)
     }
     p->waits = false;
     if (state == TF_PLACE_HELD) {
-        tf_place_contest(tf_connection_by_session(p->node, p->probe.session));
+        tf_connection *holder = tf_connection_by_session(p->node, p->probe.session);
+        if (tf_place_has_overlapped(holder, p->accepted_at)) {
+            tf_place_contest(holder);
+        }
         refuse_second_instance(p);
         return;
     }

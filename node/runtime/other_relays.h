@@ -8,7 +8,7 @@ typedef struct tf_other_relays {
     /* True for the key of one. It may watch this relay's store, and gains no other right. */
     bool (*has_key)(void *ctx, const tf_node_id *key);
     /* Whether a process other than `instance` holds the key at one. After TF_PLACE_UNDECIDED, call tf_node_review_place. */
-    tf_place_state (*claim)(void *ctx, const tf_node_id *key, uint64_t instance);
+    tf_place_state (*claim)(void *ctx, const tf_node_id *key, uint64_t instance, tf_time accepted_at);
     void *ctx;
 } tf_other_relays;
 

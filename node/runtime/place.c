@@ -47,6 +47,11 @@ tf_place_state tf_place_decide(const tf_node *node, const tf_place_probe *probe)
     return TF_PLACE_FREE;
 }
 
+bool tf_place_has_overlapped(const tf_connection *holder, tf_time accepted_at)
+{
+    return accepted_at >= holder->started_at;
+}
+
 void tf_place_contest(tf_connection *holder)
 {
     TF_LOG_SESSION(holder, TF_LOG_WARN, "key_conflict",

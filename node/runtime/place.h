@@ -20,6 +20,9 @@ tf_time tf_place_held_since(const tf_connection *holder);
 tf_place_probe tf_place_ask(tf_connection *holder);
 /* Call it every TF_PLACE_PROBE after that, while it is undecided. It closes the session of a silent holder. */
 tf_place_state tf_place_decide(const tf_node *node, const tf_place_probe *probe);
+/* A newcomer ran at some time after its connection was accepted. If that was before the holder came, the newcomer may be
+ * the holder's dead predecessor, whose HELLO was delayed. A real second process dials again. */
+bool tf_place_has_overlapped(const tf_connection *holder, tf_time accepted_at);
 /* Reports that a second process has the holder's key. */
 void tf_place_contest(tf_connection *holder);
 /* Closes its session in favor of another process. */
