@@ -151,6 +151,15 @@ static bool has_other_rtt(const tf_presence_session *a, const tf_presence_sessio
     return false;
 }
 
+/* A relay that the peer has visited briefly can write an old report with the time of that visit. */
+static bool corrects_report(const tf_presence_facts *own, const tf_presence_facts *stored)
+{
+    const tf_bridge_report *a = &own->report;
+    const tf_bridge_report *b = &stored->report;
+    return own->has_report && tf_presence_is_earlier(stored->heard_ms, own->heard_ms) &&
+           (a->backlog != b->backlog || a->stalled != b->stalled || a->store != b->store);
+}
+
 static bool is_news(const tf_presence_node *p, const tf_presence_note *note)
 {
     tf_presence_peer peer;
@@ -162,7 +171,7 @@ static bool is_news(const tf_presence_node *p, const tf_presence_note *note)
     if (stored == NULL) {
         return peer.session_count < TF_PRESENCE_SESSIONS_MAX;
     }
-    return stored->digest != note->session.digest ||
+    return stored->digest != note->session.digest || corrects_report(&note->facts, &peer.facts) ||
            (llabs(note->session.heard_ms - stored->heard_ms) > REFRESH_MS && has_other_rtt(stored, &note->session));
 }
 

@@ -7,6 +7,7 @@
 #include "node/rpc/peer_clock.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
+#include "node/runtime/place.h"
 #include "node/sys/edge_mem.h"
 
 #define CLOCK_SHOWN_MS 60000   /* a smaller offset does no harm, and may be a slow report */
@@ -72,11 +73,12 @@ void tf_sightings_note(const tf_sightings *s, const tf_connection_view *c, const
                                                                [TF_HEALTH_UP] = TF_PRESENCE_UP};
     const tf_bridge_report *report = tf_conn_bridge_report(c->conn);
     const tf_time heard = tf_link_heard(tf_conn_link(c->conn));
-    tf_presence_note note = {.key = c->peer_id,
-                             .facts = {.heard_ms = store_time_of(s, heard != 0 ? heard : tf_edge_now()),
-                                       .conflict_ms = c->contested_at != 0 ? store_time_of(s, c->contested_at) : 0,
-                                       .has_report = report != NULL,
-                                       .has_left = c->closed_by_peer}};
+    tf_presence_note note = {
+        .key = c->peer_id,
+        .facts = {.heard_ms = store_time_of(s, heard != 0 ? heard : tf_place_held_since(c->connection)),
+                  .conflict_ms = c->contested_at != 0 ? store_time_of(s, c->contested_at) : 0,
+                  .has_report = report != NULL,
+                  .has_left = c->closed_by_peer}};
     int64_t ahead_ms = 0;
     if (tf_conn_clock_ahead(c->conn, &ahead_ms) && (ahead_ms > CLOCK_SHOWN_MS || ahead_ms < -CLOCK_SHOWN_MS)) {
         note.facts.clock_s = ahead_ms / 1000;

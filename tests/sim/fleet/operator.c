@@ -147,17 +147,17 @@ static bool is_bridge_idle(const json_t *status)
            number_of(json_object_get(bridge, "pull"), "backlog") == 0;
 }
 
-/* Of the vehicles that are connected to this relay. A stall counts as one message. */
-static uint64_t reported_backlog(const json_t *status)
+/* The row of a connected vehicle that has a backlog or a stall, or NULL. */
+static const json_t *find_busy_row(const json_t *status)
 {
-    uint64_t backlog = 0;
     for (unsigned name = 0; name < NAMES_MAX; name++) {
         const json_t *row = fleet_row(status, name);
-        if (is_text(row, "state", "up") || is_text(row, "state", "stalled")) {
-            backlog += number_of(row, "backlog") + json_is_true(json_object_get(row, "stalled"));
+        if ((is_text(row, "state", "up") || is_text(row, "state", "stalled")) &&
+            (number_of(row, "backlog") > 0 || json_is_true(json_object_get(row, "stalled")))) {
+            return row;
         }
     }
-    return backlog;
+    return NULL;
 }
 
 /* The depot's list tells which candidates have got a use of the ticket. */
@@ -197,9 +197,10 @@ static const char *find_problem(vehicle *v)
 
 const char *operator_find_backlog(fleet *f)
 {
+    static char false_row[2048];
     const char *problem = NULL;
     unsigned bridges = 0;
-    uint64_t backlog = 0;
+    false_row[0] = '\0';
     if (f->shift.orders != 0) {
         return "the operator's command keeps failing";
     }
@@ -207,7 +208,10 @@ const char *operator_find_backlog(fleet *f)
         json_t *status = machine_ask(&d->machine, STATUS);
         sort_candidates(f, status);
         bridges += is_bridge_idle(status);
-        backlog += reported_backlog(status);
+        if (find_busy_row(status) != NULL) {
+            FORMAT(false_row, "a backlog or a stall that no vehicle has shows at %s",
+                   describe(&d->machine, find_busy_row(status)));
+        }
         problem = describe(&d->machine, json_object_get(status, "bridges"));
         json_decref(status);
     }
@@ -220,7 +224,7 @@ const char *operator_find_backlog(fleet *f)
             return problem;
         }
     }
-    return backlog > 0 ? "the depot shows a backlog or a stall that no vehicle has" : NULL;
+    return false_row[0] != '\0' ? false_row : NULL;
 }
 
 /* -- checks -------------------------------------------------------------------------------------------------------- */
