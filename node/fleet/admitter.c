@@ -246,9 +246,13 @@ static tf_enroller_state enroller_state(void *ctx)
     }
     bool is_behind = tf_hub_is_shared(admitter->view.hub) && tf_registry_node_problem(admitter->registry) != NULL &&
                      tf_admitter_is_in_use(admitter);
-    return is_behind                                                  ? TF_ENROLLER_UNSURE
-           : tf_registry_node_has_open_invitation(admitter->registry) ? TF_ENROLLER_OPEN
-                                                                      : TF_ENROLLER_CLOSED;
+    if (is_behind) {
+        return TF_ENROLLER_UNSURE;
+    }
+    /* A key that waits for its cursors has used up its ticket, but must not be told that it needs a new one. */
+    const bool has_handover = tf_rows_count(tf_registry_node_rows(admitter->registry), TF_KIND_HANDOVER) > 0;
+    return has_handover || tf_registry_node_has_open_invitation(admitter->registry) ? TF_ENROLLER_OPEN
+                                                                                    : TF_ENROLLER_CLOSED;
 }
 
 static void answer(tf_admitter *admitter, uint64_t number, tf_registry_outcome outcome)

@@ -43,10 +43,13 @@ static tf_slice name_of(const void *ctx, const tf_node_id *key, tf_slice channel
     return is_pulled ? source_of(host->config, channel) : tf_slice_str("");
 }
 
+/* While a new key waits for the cursors of the one that it replaces, only the registry has the name. */
 static bool has_name(const void *ctx, tf_slice name)
 {
     const tf_front_host *host = ctx;
-    return tf_roster_find_name(tf_node_roster(host->node), name) != NULL;
+    tf_registry_peer peer;
+    return tf_roster_find_name(tf_node_roster(host->node), name) != NULL ||
+           tf_registry_find_name(tf_registry_node_rows(host->registry), name, &peer);
 }
 
 static bool are_loaded(const void *ctx)
