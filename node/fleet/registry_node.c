@@ -698,6 +698,8 @@ static void on_settled(void *ctx)
     }
     registry->was_absent = !exists;
     registry->is_settled = true;
+    tf_hub_senders_are_known(registry->view.hub, tf_slice_str(TF_REGISTRY_TABLE),
+                             tf_table_node_position(registry->table));
     if (registry->relays_changed && owner->relays_changed != NULL) {
         owner->relays_changed(owner->ctx);
     }
@@ -764,6 +766,7 @@ void tf_registry_node_close(tf_registry_node *registry)
     if (registry == NULL) {
         return;
     }
+    tf_hub_senders_are_known(registry->view.hub, tf_slice_str(TF_REGISTRY_TABLE), 0);
     tf_table_node_close(registry->table);
     tf_handover_free(registry->handover);
     end_sightings(registry, false);

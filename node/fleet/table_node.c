@@ -562,6 +562,11 @@ bool tf_table_node_is_current(const tf_table_node *t)
     return t->state == STATE_READING && tf_table_is_current(t->table);
 }
 
+uint64_t tf_table_node_position(const tf_table_node *t)
+{
+    return tf_table_position(t->table) > 0 ? tf_table_position(t->table) : 1;
+}
+
 bool tf_table_node_suits_older_readers(const tf_table_node *t)
 {
     const tf_store *store = t->view.store;

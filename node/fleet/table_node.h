@@ -35,6 +35,8 @@ void tf_table_node_close(tf_table_node *table);
 const tf_rows *tf_table_node_rows(const tf_table_node *table);
 /* True if the channel exists and has been read. */
 bool tf_table_node_is_current(const tf_table_node *table);
+/* The first seq that the rows do not include; at least 1. */
+uint64_t tf_table_node_position(const tf_table_node *table);
 /* False while a shared log still has a request that needs a snapshot (see tf_table_rules). */
 bool tf_table_node_suits_older_readers(const tf_table_node *table);
 /* Why the rows may be out of date; NULL if they are not. Static. */

@@ -78,6 +78,7 @@ static void init_tables(tf_hub *hub)
     tf_channels_init(&hub->channels, mem, hub->hash_key, (size_t)larger(hub->config.max_channels, TF_CHANNELS_MAX));
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
+    tf_list_init(&hub->deletion_listeners);
     tf_list_init(&hub->lazy.cursors);
     tf_hub_watchers_init(hub);
 }

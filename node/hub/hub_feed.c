@@ -7,6 +7,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_cursor.h"
@@ -475,7 +476,7 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
     while (goes_on && run_add(&r, subscription, stored)) {
         goes_on = stored->seq < channel->head && tf_batch_cost(&r.batch) < subscription->limit - subscription->sent &&
                   hub->store.table->read(hub->store.ctx, channel->number, stored->seq + 1, stored) == TF_STORE_HERE &&
-                  !(in_parts && stored->expires_ms != 0);
+                  !(in_parts && stored->expires_ms != 0) && !tf_hub_awaits_sender(hub, &stored->origin);
     }
     tf_port_delivery room;
     tf_err err = r.batch.count > 0 ? deliver_run(subscription, &r)
@@ -512,6 +513,9 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
         }
         if (has_skipped) {
             return feed_expired(subscription);
+        }
+        if (!channel->is_table && tf_hub_awaits_sender(hub, &stored.origin)) {
+            return FED_LATER;
         }
         return fed_of(subscription, feed_messages(hub, subscription, &stored, size));
     }

@@ -82,6 +82,12 @@ struct tf_hub {
     struct tf_hub_deferral *deferral;
     struct tf_hub_ready *ready;
     struct tf_hub_pushes *pushes;
+    struct { /* hub_table.c */
+        tf_slice table;
+        uint64_t next; /* 0: no table names the senders */
+        bool is_awaited;
+    } senders;
+    tf_list deletion_listeners; /* hub_access.c */
     struct { /* lazy_cursor.c */
         tf_list cursors;
         bool is_urgent;

@@ -1,5 +1,6 @@
 #include "node/hub/hub_table.h"
 
+#include "node/hub/hub_commit.h"
 #include "node/hub/hub_internal.h"
 
 bool tf_hub_has_table(const tf_hub *hub, tf_slice name)
@@ -40,6 +41,33 @@ void tf_hub_table_trim(const tf_port_call *call, uint64_t epoch, uint64_t before
         forget->timestamp_ms = keys_ms;
         tf_hub_gather(call->hub, forget);
     }
+}
+
+void tf_hub_senders_are_known(tf_hub *hub, tf_slice table, uint64_t next)
+{
+    const bool has_moved = hub->senders.next != next;
+    hub->senders.table = table;
+    hub->senders.next = next;
+    if (has_moved && hub->senders.is_awaited) {
+        hub->senders.is_awaited = false;
+        tf_hub_wake_waiting(hub);
+    }
+}
+
+bool tf_hub_awaits_sender(tf_hub *hub, const tf_node_id *key)
+{
+    tf_store_channel table;
+    if (hub->sharing == NULL || hub->senders.next == 0) {
+        return false;
+    }
+    const tf_roster *roster = tf_hub_rights_roster(hub->rights);
+    if ((roster != NULL && tf_roster_next(roster, key, NULL) != NULL) ||
+        hub->store.table->channel_find(hub->store.ctx, hub->senders.table, &table) != TF_OK ||
+        table.head < hub->senders.next) {
+        return false;
+    }
+    hub->senders.is_awaited = true;
+    return true;
 }
 
 void tf_hub_tables_wake(tf_hub *hub)

@@ -16,8 +16,13 @@ TF_MUST_CHECK tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_s
 /* Deletes the messages before `before`, unless the channel has left that epoch, and the deduplication keys that are
  * older than keys_ms. Nothing is answered. */
 void tf_hub_table_trim(const tf_port_call *call, uint64_t epoch, uint64_t before, int64_t keys_ms);
+/* The roster has the keys from the records of this table before `next`. The name is static. */
+void tf_hub_senders_are_known(tf_hub *hub, tf_slice table, uint64_t next);
 
 /* For the rest of the hub. */
+/* True if a message of this key must wait, because another hub may have enrolled it in a record that is still unread.
+ * Ports that await the store are woken when that changes. */
+bool tf_hub_awaits_sender(tf_hub *hub, const tf_node_id *key);
 void tf_hub_tables_wake(tf_hub *hub);
 
 #endif
