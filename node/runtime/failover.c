@@ -46,6 +46,7 @@ struct tf_failover {
     tf_time outage_since; /* every relay in use has been unavailable since then; 0: there is no such outage */
     tf_time stays_until;  /* in that outage, the next relay is not tried earlier */
     tf_time closed_at;    /* when the current relay's port was found closed; 0: never */
+    tf_time resumes_by;   /* the session is expected back by then, so no other relay is needed earlier */
     tf_time patience;     /* how long an unanswered HELLO holds back the other relays */
     char summary[2048];
 };
@@ -65,6 +66,9 @@ void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, cons
     alternative *relay = relay_of(f, candidate);
     (void)snprintf(relay->failure, sizeof(relay->failure), "%s", text);
     relay->refused = refused;
+    if (candidate == NULL) {
+        f->resumes_by = 0;
+    }
     for (size_t i = 0; i < f->count; i++) {
         refused = refused && f->relays[i].refused;
     }
@@ -77,6 +81,11 @@ void tf_failover_session_over(tf_failover *f, const char *text, bool refused)
 {
     f->draining = false;
     tf_failover_dial_failed(f, NULL, text, refused);
+}
+
+void tf_failover_stream_closed(tf_failover *f)
+{
+    f->resumes_by = tf_edge_now() + RESUME_WAIT;
 }
 
 static bool is_silent_since_closed(const tf_failover *f)
@@ -174,6 +183,9 @@ static tf_time needed_at(const tf_peer *peer)
         return TF_NEVER;
     }
     bool refuses = peer->failover->draining || peer->failover->unavailable;
+    if (c != NULL && !refuses) {
+        at = peer->failover->resumes_by;
+    }
     for (const tf_leg *leg = c != NULL && !refuses ? c->legs : NULL; leg != NULL; leg = leg->next) {
         if (tf_link_live_routes(leg->link) != 0) {
             return is_silent_since_closed(peer->failover)

@@ -28,6 +28,8 @@ void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, cons
 void tf_failover_back_off(tf_failover *f, const tf_candidate *candidate, tf_time cap);
 /* The current relay's host has refused a TCP connection, so the relay may have died. */
 void tf_failover_port_closed(tf_failover *f);
+/* The current relay has closed a stream in order but kept the session, as it does to send a new list of relays. */
+void tf_failover_stream_closed(tf_failover *f);
 void tf_failover_session_over(tf_failover *f, const char *text, bool refused);
 /* Lists why each relay is not in use. The text is valid until the next call. */
 const char *tf_failover_summarize(tf_failover *f);

@@ -402,7 +402,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     tf_leg_close_stream(leg);
     tf_link_probe_leg(leg->link, tf_edge_now()); /* the peer's process may be gone */
     if (leg->connection->peer != NULL && !leg->connection->failed) {
-        tf_peer_stream_ended(leg, end->text);
+        tf_peer_stream_ended(leg, end->text, end->reason == TF_STREAM_CLOSED);
     }
 }
 

@@ -445,11 +445,16 @@ void tf_peer_accepted(tf_connection *c)
 
 /* -- events of the connection -------------------------------------------------------------------------------------- */
 
-void tf_peer_stream_ended(tf_leg *leg, const char *why)
+void tf_peer_stream_ended(tf_leg *leg, const char *why, bool is_orderly)
 {
     tf_peer *peer = leg->connection->peer;
+    tf_dialler *dialler = tf_diallers_get(peer->diallers, leg->connection->agreed.dialler ? leg->offer.id : 0);
     set_failure(peer, TF_WAIT_UNREACHABLE, NULL, why);
-    tf_dialler_stream_lost(tf_diallers_get(peer->diallers, leg->connection->agreed.dialler ? leg->offer.id : 0));
+    tf_dialler_stream_lost(dialler);
+    if (is_orderly && peer->failover != NULL && tf_link_live_routes(leg->link) == 0) {
+        tf_failover_stream_closed(peer->failover);
+        tf_dialler_hurry(dialler, NULL);
+    }
 }
 
 void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict)

@@ -143,7 +143,7 @@ bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connec
                             bool by_circuit);
 /* If the node dials the key of this accepted connection, it becomes the session of that peer. */
 void tf_peer_accepted(tf_connection *c);
-void tf_peer_stream_ended(tf_leg *leg, const char *why);
+void tf_peer_stream_ended(tf_leg *leg, const char *why, bool is_orderly);
 void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict);
 void tf_peer_carrying(tf_peer *peer);
 /* The connection is freed right after. code: of the peer's CLOSE or ours. */
