@@ -9,6 +9,7 @@
 #include "proto/limits.h"
 
 #define RELAY_READY "READY=1\nSTATUS=Running"
+#define RESTART (-1) /* in place of an exit code */
 
 typedef struct process {
     tf_log *log;
@@ -160,10 +161,10 @@ static int print_uri(const process *p, const tf_config *config)
     return tf_usage("relay", "--print-uri: without a listener or --join there is no URI");
 }
 
-/* Serves until this many TERM and INT signals have come, or the relay has drained. */
+/* Serves until this many TERM and INT signals have come, or the relay has drained or needs a restart. */
 static void run_until(const process *p, tf_daemon *relay, unsigned stops)
 {
-    while (p->stops < stops && !tf_daemon_is_drained(relay)) {
+    while (p->stops < stops && !tf_daemon_is_drained(relay) && !tf_daemon_needs_restart(relay)) {
         if (p->reload) {
             (void)tf_daemon_reload(relay);
         }
@@ -183,6 +184,9 @@ static int serve(const process *p, tf_daemon *relay)
     }
     if (watchdog != NULL) {
         event_free(watchdog);
+    }
+    if (p->stops == 0 && tf_daemon_needs_restart(relay)) {
+        return RESTART;
     }
     TF_LOG(p->log, TF_LOG_INFO, "stopped", NULL, tf_log_bool("drained", tf_node_is_drained(p->node)));
     return p->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_OK;
@@ -218,6 +222,9 @@ int tf_cmd_relay(int argc, char **argv)
     int code = tf_relay_parse_flags(&flags, &prints_uri, argc, argv);
     if (code == TF_EXIT_OK) {
         code = tf_log_new(&log, &to_stderr) == TF_OK ? open_and_serve(&flags, prints_uri, log) : TF_EXIT_INTERNAL;
+    }
+    while (code == RESTART) {
+        code = open_and_serve(&flags, false, log);
     }
     tf_log_free(log);
     tf_config_free(flags.settings.values);

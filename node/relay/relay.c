@@ -16,6 +16,7 @@
 #include "node/relay/store.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/node_dials.h"
+#include "node/runtime/storage.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/keyfile.h"
 
@@ -402,6 +403,11 @@ void tf_daemon_run(tf_daemon *relay, tf_time timeout)
     while (tf_node_next_event(relay->node, &event)) {
         continue;
     }
+}
+
+bool tf_daemon_needs_restart(const tf_daemon *relay)
+{
+    return tf_node_needs_restart(relay->node);
 }
 
 void tf_daemon_drain(tf_daemon *relay)

@@ -74,6 +74,8 @@ TF_MUST_CHECK tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *op
 void tf_daemon_run(tf_daemon *relay, tf_time timeout);
 /* Reads the configuration again. False: the previous one stays in force, and the log says why. */
 bool tf_daemon_reload(tf_daemon *relay);
+/* True if the relay runs without its store, and would have it if it were opened again. */
+bool tf_daemon_needs_restart(const tf_daemon *relay);
 /* Takes no new work. Keep running the relay until it is drained. A second call does nothing. */
 void tf_daemon_drain(tf_daemon *relay);
 /* True once the accepted work is done, or TF_RELAY_DRAIN_LIMIT after tf_daemon_drain. */

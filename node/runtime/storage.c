@@ -13,6 +13,8 @@
 #include "node/sys/secret_file.h"
 #include "proto/wire.h"
 
+#define ROOM_RETRY (10 * TF_SECOND) /* an attempt blocks the loop, but fails early on a full disk */
+
 typedef struct tf_storage {
     tf_memory_store *memory; /* one of the two, unless the caller supplies the store */
     tf_disk_store *disk;
@@ -25,6 +27,8 @@ typedef struct tf_storage {
     tf_unusable_store unusable;
     char failure[TF_WHY_MAX]; /* empty unless `unusable` replaces the disk store */
     uint64_t clock_version;   /* that was saved */
+    tf_timer retry;           /* set while the store cannot be opened for lack of space */
+    tf_disk_store *reopened;  /* unused, because the hub cannot change its store */
 } tf_storage;
 
 /* -- the log ------------------------------------------------------------------------------------------------------- */
@@ -249,16 +253,7 @@ static tf_err watch_store(tf_node *node, int fd, short flags, event_callback_fn 
     return node->storage->news != NULL && tf_os->event_add(node->storage->news, TF_NEVER) == 0 ? TF_OK : TF_ERR_NOMEM;
 }
 
-static tf_err continue_without_disk(tf_node *node, const char *why)
-{
-    (void)tf_why(node->storage->failure, "%s", why[0] != '\0' ? why : "the store cannot be opened");
-    node->store = tf_unusable_store_init(&node->storage->unusable);
-    TF_LOG(node->config.log, TF_LOG_WARN, "running_without_store", NULL,
-           tf_log_str("why", "on_damage = continue: channels are refused until you repair the store and restart"));
-    return TF_OK;
-}
-
-static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
+static tf_err open_disk_store(const tf_node *node, tf_disk_store **out, char why[TF_WHY_MAX])
 {
     const tf_node_store *store = &node->config.store;
     tf_disk_store_config config = {.directory = store->directory,
@@ -269,12 +264,48 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
                                        store->segment_size == 0 ? 0 : store->log_bytes / store->segment_size,
                                    .channels_max = node->limits.channels,
                                    .no_async_commit = node->env.no_async_commit};
-    tf_err err = tf_disk_store_open(&node->storage->disk, &config, why);
+    return tf_disk_store_open(out, &config, why);
+}
+
+static void retry_disk(void *ctx)
+{
+    tf_node *node = ctx;
+    char why[TF_WHY_MAX];
+    tf_err err = open_disk_store(node, &node->storage->reopened, why);
+    if (err == TF_OK) {
+        tf_log_event(node->config.log, TF_LOG_INFO, "store_has_room", NULL);
+        tf_node_wake(node);
+    } else if (err == TF_ERR_FULL) {
+        tf_timer_set(&node->storage->retry, tf_edge_now() + ROOM_RETRY);
+    }
+}
+
+bool tf_node_needs_restart(const tf_node *node)
+{
+    return node->storage->reopened != NULL;
+}
+
+static tf_err continue_without_disk(tf_node *node, tf_err cause, const char *why)
+{
+    const char *advice = "on_damage = continue: channels are refused until you repair the store and restart";
+    if (cause == TF_ERR_FULL) {
+        advice = "on_damage = continue: channels are refused until the disk has room for the store";
+        tf_timer_set(&node->storage->retry, tf_edge_now() + ROOM_RETRY);
+    }
+    (void)tf_why(node->storage->failure, "%s", why[0] != '\0' ? why : "the store cannot be opened");
+    node->store = tf_unusable_store_init(&node->storage->unusable);
+    TF_LOG(node->config.log, TF_LOG_WARN, "running_without_store", NULL, tf_log_str("why", advice));
+    return TF_OK;
+}
+
+static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
+{
+    tf_err err = open_disk_store(node, &node->storage->disk, why);
     if (err != TF_OK) {
         TF_LOG(node->config.log, TF_LOG_ERROR, "store_failed", NULL, tf_log_str("reason", why));
         /* A second relay on the same directory must not join with the same key. */
         bool is_damage = err != TF_ERR_USAGE && err != TF_ERR_NOMEM;
-        return is_damage && node->env.continues_on_damage ? continue_without_disk(node, why) : err;
+        return is_damage && node->env.continues_on_damage ? continue_without_disk(node, err, why) : err;
     }
     node->store = tf_disk_store_get(node->storage->disk);
     log_opened(node);
@@ -312,6 +343,7 @@ tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX])
     if (node->storage == NULL) {
         return TF_ERR_NOMEM;
     }
+    tf_timer_init(&node->storage->retry, node, retry_disk, node);
     if (node->env.store != NULL) {
         return take_shared(node, node->env.store);
     }
@@ -378,6 +410,8 @@ void tf_storage_free(tf_node *node)
         node->env.close_store(node->env.ctx);
     }
     save_clock(node, tf_edge_now(), true);
+    tf_timer_stop(&node->storage->retry);
+    tf_disk_store_close(node->storage->reopened);
     tf_disk_store_close(node->storage->disk);
     tf_memory_store_free(node->storage->memory);
     tf_free(node->mem, node->storage, sizeof(*node->storage));

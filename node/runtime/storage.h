@@ -18,5 +18,7 @@ bool tf_storage_sleep(tf_node *node);
 void tf_storage_wake(tf_node *node);
 /* Call it after each run of the hub. */
 void tf_storage_run(tf_node *node, tf_time now);
+/* The store that the node runs without could not be opened for lack of space, and now can. */
+bool tf_node_needs_restart(const tf_node *node);
 
 #endif

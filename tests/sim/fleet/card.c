@@ -144,7 +144,9 @@ void card_mount(card *c)
 
 bool card_has_news(card *c)
 {
-    REQUIRE(c->store != NULL); /* no fault of a life may leave a relay running without its store */
+    if (c->store == NULL) { /* the relay has started on a full card */
+        return false;
+    }
     const uint64_t before = c->turns;
     c->turns = tf_disk_store_turns(c->store);
     return c->turns != before || tf_disk_store_has_news(c->store) || atomic_load(&c->store->reads_done);

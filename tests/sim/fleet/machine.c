@@ -149,13 +149,15 @@ static void run(void *ctx)
     if (m->card == NULL) {
         apply_weather(m);
         disk_advance(m->config.database, world_now());
+    } else {
+        card_mount(m->card); /* a relay without its store tries to open it */
     }
     tf_daemon_run(m->relay, 0);
     if (m->admin >= 0) {
         read_reply(m);
     }
     tf_node *node = tf_daemon_node(m->relay);
-    if (m->is_draining && tf_daemon_is_drained(m->relay)) {
+    if ((m->is_draining && tf_daemon_is_drained(m->relay)) || tf_daemon_needs_restart(m->relay)) {
         end(m, DISK_STOP);
     } else if (tf_node_inspect(node).awake || tf_hub_has_work(tf_hub_rpc(tf_node_inspect(node).hub))) {
         sim_host_wake_at(m->process.host, world_now());
