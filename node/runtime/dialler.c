@@ -20,7 +20,7 @@
 #define RENEW_SOON (6 * TF_SECOND)          /* Linux 6.5 and later repeat a SYN each second for this long */
 #define RETRY_SOON (750 * TF_MS)            /* a contact of 3 s then has room for 3.5 round trips of 600 ms */
 #define RETRY_UNMEASURED (950 * TF_MS)      /* just before the kernel would repeat the SYN */
-#define OCCUPIED_PAUSE_MAX (55 * TF_SECOND) /* these handshakes then cost little more than one idle uplink */
+#define OCCUPIED_PAUSE_MAX (85 * TF_SECOND) /* at 5 kB each, these handshakes then cost 1.4 times an idle uplink */
 
 typedef enum dial_state {
     WAITING,   /* for the redial timer, or for a reason to dial */
