@@ -129,6 +129,9 @@ typedef struct net_throttle {
     size_t queue;  /* bytes */
 } net_throttle;
 
+/* When the last packet leaves a throttle. Those that are in one keep its pace after the limit is lifted. */
+tf_time net_throttled_until(const net *n);
+
 /* One direction: a drop-tail queue of IP packets, which the datagrams and all TCP connections share. */
 typedef struct net_bottleneck {
     uint64_t rate;  /* bytes a second; 0: no limit */

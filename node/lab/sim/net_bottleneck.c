@@ -119,6 +119,15 @@ static tf_time pass_throttle(bottleneck_state *q, tf_time now, const net_packet 
     return q->free_at[is_segment];
 }
 
+tf_time net_throttled_until(const net *n)
+{
+    tf_time until = 0;
+    for (const bottleneck_state *q = n->bottlenecks; q < n->bottlenecks + NET_ENDS; q++) {
+        until = tf_time_max(until, tf_time_max(q->free_at[0], q->free_at[1]));
+    }
+    return until;
+}
+
 void net_depart(net *n, unsigned end)
 {
     bottleneck_state *q = &n->bottlenecks[end];

@@ -1,7 +1,6 @@
 /* After a shift has settled: reads the channels of the depot and the vehicles, and accounts for every acked message. */
 #include "tests/sim/fleet/fleet.h"
 
-#define OVERHEAD 200u            /* more than the metadata and client id, which max_bytes counts too */
 #define DEPOT_AGE (30 * DAY)     /* max_age in the manual's file */
 #define COMMAND_AGE (7 * DAY)    /* the default for channels that MQTT publishes to */
 #define CLONE_ALTERNATIONS 3u    /* fewer could be a rollback */
@@ -89,7 +88,7 @@ static void on_stored(void *ctx, const tf_event *event)
     const circumstances place = r->vehicle != NULL ? BIT(AT_VEHICLE) : BIT(AT_DEPOT);
     if (m->seen_in == f->readings) {
         report(f, REPEATED, place, m);
-    } else if (number < r->newest[m->vehicle][m->stream]) {
+    } else if (number < r->newest[m->vehicle][m->stream] && (r->vehicle != NULL || !traffic_may_come_from_copy(f, m))) {
         report(f, REORDERED, place, m);
     }
     m->seen_in = f->readings;

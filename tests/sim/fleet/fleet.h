@@ -141,6 +141,8 @@ void uplinks_add(vehicle *v);
 void uplinks_update(const vehicle *v);
 void uplinks_cut(const vehicle *v, unsigned uplink);
 uint64_t uplinks_bytes(const vehicle *v);
+/* A SLOW_ROUTE lasts until its queue is empty, because later packets cannot overtake. */
+tf_time uplinks_slow_until(const vehicle *v);
 
 /* traffic.c: the devices, and the checks of what they receive */
 void device_init(device *d, fleet *f, const vehicle *v, mqtt_config config);
@@ -153,6 +155,9 @@ void traffic_tick(fleet *f);
 bool traffic_round(fleet *f, bool is_final);
 /* Whether the device's subscription matches the message. */
 bool traffic_is_for(const device *d, const message *m);
+/* True if a copy of a card has the message, and retention may have deleted it from the original or the depot. The copy
+ * then rightly sends it, after newer messages of the original. */
+bool traffic_may_come_from_copy(const fleet *f, const message *m);
 circumstances traffic_circumstances(const fleet *f, const message *m);
 
 /* incidents.c */

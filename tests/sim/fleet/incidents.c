@@ -54,6 +54,15 @@ static void reset_session(device *d)
     d->reset_at = world_now();
 }
 
+static void copy_card(vehicle *v)
+{
+    const ledger *l = &v->fleet->ledger;
+    machine_save(&v->machine, image());
+    for (message *m = &l->messages[v->fleet->shift.first_message]; m <= &l->messages[l->last]; m++) {
+        m->is_in_copy |= m->vehicle == v->index && streams[m->stream].direction == UP;
+    }
+}
+
 static void roll_back(fleet *f)
 {
     vehicle *v = f->shift.focus;
@@ -81,7 +90,7 @@ static void restore(fleet *f)
 static void begin_clone(fleet *f)
 {
     vehicle *v = f->shift.focus;
-    machine_save(&v->machine, image());
+    copy_card(v);
     f->shift.clone = fleet_add_vehicle(f, v->name, IMPOSTOR, v->ticket);
     machine_load(&f->shift.clone->machine, image());
 }
@@ -230,7 +239,9 @@ void incident_begin(fleet *f, circumstance kind)
         }
     } else if (HAS(WRONG_CLOCK, kind)) {
         set_clock(f, kind, true);
-    } else if (kind == ROLLBACK || kind == RESTORE) {
+    } else if (kind == ROLLBACK) {
+        copy_card(f->shift.focus);
+    } else if (kind == RESTORE) {
         machine_save(subject_of(f, kind), image());
     } else if (kind == CLONE) {
         begin_clone(f);

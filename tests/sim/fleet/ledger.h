@@ -5,6 +5,7 @@
 #include "tests/sim/fleet/plan.h"
 
 #define MESSAGES_MAX 400000u
+#define OVERHEAD 200u /* more than a message's metadata and client id, which max_bytes counts too */
 #define LIFETIME HOUR /* of the messages that expire */
 
 typedef enum direction { UP, DOWN, LOCAL } direction;
@@ -51,6 +52,7 @@ typedef struct message {
     bool had_wrong_clock;
     bool is_written_off; /* it need not arrive any more */
     bool is_before_restore;
+    bool is_in_copy; /* of its vehicle's card, for a ROLLBACK or a CLONE */
     /* The rest is the audit's. */
     unsigned seen_in;   /* the number of the last reading that had it */
     unsigned held_in;   /* the last audit that saw it on a vehicle */

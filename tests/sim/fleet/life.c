@@ -205,6 +205,15 @@ static void check_sessions(const fleet *f)
     }
 }
 
+static void await_slow_routes(const fleet *f)
+{
+    for (EACH_VEHICLE(v, f)) {
+        if (uplinks_slow_until(v) > world_now()) {
+            world_run(uplinks_slow_until(v) - world_now());
+        }
+    }
+}
+
 static void run_shift(fleet *f, const shift *s)
 {
     begin_shift(f, s);
@@ -242,6 +251,7 @@ uint64_t life_run(const plan *p)
     learn_idle_cost(f);
     for (const shift *s = p->shifts + 1; s < p->shifts + p->shift_count; s++) {
         run_shift(f, s);
+        await_slow_routes(f);
         check_cost(f, IDLE_SAMPLE, COSTLY_AFTERWARDS);
     }
     return fleet_free(f);

@@ -13,6 +13,20 @@ circumstances traffic_circumstances(const fleet *f, const message *m)
            (m->is_before_restore ? BIT(BEFORE_RESTORE) : 0);
 }
 
+bool traffic_may_come_from_copy(const fleet *f, const message *m)
+{
+    uint64_t count = 0;
+    uint64_t bytes = 0;
+    for (const message *n = m; m->is_in_copy && n <= &f->ledger.messages[f->ledger.last]; n++) {
+        if (n->name == m->name && streams[n->stream].channel == streams[m->stream].channel) {
+            count++;
+            bytes += n->size + OVERHEAD;
+        }
+    }
+    return (HAS(f->plan->setup, SHORT_QUEUES) && count > SHORT_QUEUE) ||
+           (HAS(f->plan->setup, SMALL_DEPOT) && bytes >= (uint64_t)DEPOT_SHARE);
+}
+
 /* -- receiving ----------------------------------------------------------------------------------------------------- */
 
 static bool is_guest(const device *d)
@@ -89,7 +103,8 @@ static bool on_message(void *ctx, const tf_mqtt_packet *publish)
         !fleet_may_misjudge_age(d->fleet, m, set_after)) {
         found(EXPIRED_DELIVERED, given, "%s gets %s", name, text);
     }
-    if (number < d->newest[m->vehicle][m->stream] && m->sent_at > d->reset_at) {
+    if (number < d->newest[m->vehicle][m->stream] && m->sent_at > d->reset_at &&
+        (d->vehicle != NULL || !traffic_may_come_from_copy(f, m))) {
         found(REORDERED, given, "%s gets %s", name, text);
     }
     d->newest[m->vehicle][m->stream] = number;

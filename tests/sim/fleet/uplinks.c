@@ -100,3 +100,12 @@ uint64_t uplinks_bytes(const vehicle *v)
     }
     return bytes;
 }
+
+tf_time uplinks_slow_until(const vehicle *v)
+{
+    tf_time until = 0;
+    for (unsigned i = 0; i < UPLINKS * v->fleet->depot_count; i++) {
+        until = tf_time_max(until, net_throttled_until(sim_wire_net(v->wires[i % UPLINKS][i / UPLINKS])));
+    }
+    return until;
+}
