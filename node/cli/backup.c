@@ -5,6 +5,7 @@
 #include "node/cli/report.h"
 #include "node/cli/restored_fleet.h"
 #include "node/cli/store_copy.h"
+#include "node/relay/key_history.h"
 #include "node/sys/edge_mem.h"
 
 typedef struct backup {
@@ -64,6 +65,17 @@ static tf_backup_config config_of(const backup *b)
                               .rand = tf_edge_rand()};
 }
 
+/* The store has been copied, and is usable without this file. */
+static int copy_key_history(const backup *b, const char *from, const char *to)
+{
+    char why[TF_WHY_MAX];
+    if (tf_key_history_copy(from, to, why) != TF_OK) {
+        tf_complain(b->store.command, "the store was copied, but not " TF_KEY_HISTORY_FILE ": %s", why);
+        return TF_EXIT_NEGATIVE;
+    }
+    return TF_EXIT_OK;
+}
+
 int tf_cmd_backup(int argc, char **argv)
 {
     backup b = {.store = {.command = "backup"}};
@@ -88,7 +100,8 @@ int tf_cmd_backup(int argc, char **argv)
         tf_complain("backup", "%s", why);
         return tf_cli_store_exit(err);
     }
-    return print(&b, &manifest, "copied");
+    code = copy_key_history(&b, b.store.directory, b.directory);
+    return code == TF_EXIT_OK ? print(&b, &manifest, "copied") : code;
 }
 
 int tf_cmd_restore(int argc, char **argv)
@@ -108,11 +121,14 @@ int tf_cmd_restore(int argc, char **argv)
     tf_progress_begin("restoring");
     err = err != TF_OK ? err : tf_backup_restore(&config, &manifest, why);
     tf_progress_end();
+    code = err == TF_OK ? copy_key_history(&b, b.directory, b.store.directory) : tf_cli_store_exit(err);
     tf_cli_restore_owner(&b.store, err == TF_OK);
     if (err != TF_OK) {
         tf_complain("restore", "%s", why);
     }
-    code = err == TF_OK ? print(&b, &manifest, "restored") : tf_cli_store_exit(err);
+    if (code == TF_EXIT_OK) {
+        code = print(&b, &manifest, "restored");
+    }
     json_decref(b.fleet);
     return code;
 }

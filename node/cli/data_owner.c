@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "node/cli/cli.h"
+#include "node/relay/key_history.h"
 
 static void give(const tf_cli_store *s, int fd, const char *name)
 {
@@ -15,6 +16,15 @@ static void give(const tf_cli_store *s, int fd, const char *name)
                 (S_ISDIR(status.st_mode) || (S_ISREG(status.st_mode) && status.st_nlink == 1));
     if (ours && fchownat(fd, "", s->uid, s->gid, AT_EMPTY_PATH) != 0) {
         tf_complain(s->command, "cannot give %s to user %u: %s", name, (unsigned)s->uid, strerror(errno));
+    }
+}
+
+static void give_file(const tf_cli_store *s, int directory, const char *name)
+{
+    int file = openat(directory, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (file >= 0) {
+        give(s, file, name);
+        (void)close(file);
     }
 }
 
@@ -27,10 +37,8 @@ static void give_entries(const tf_cli_store *s, int parent, const char *name)
         return;
     }
     for (const struct dirent *entry; (entry = readdir(list)) != NULL;) {
-        int file = entry->d_name[0] == '.' ? -1 : openat(fd, entry->d_name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-        if (file >= 0) {
-            give(s, file, entry->d_name);
-            (void)close(file);
+        if (entry->d_name[0] != '.') {
+            give_file(s, fd, entry->d_name);
         }
     }
     (void)closedir(list);
@@ -82,6 +90,7 @@ void tf_cli_restore_owner(const tf_cli_store *s, bool with_store)
     if (with_store) {
         give_entries(s, fd, ".");
         give_entries(s, fd, "log");
+        give_file(s, fd, "../" TF_KEY_HISTORY_FILE);
     }
     (void)close(fd);
 }

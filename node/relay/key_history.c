@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "handshake/identity.h"
 #include "node/sys/secret_file.h"
@@ -39,17 +40,28 @@ static tf_err read_ids(const char *path, tf_node_id ids[IDS], char why[TF_WHY_MA
                         path);
 }
 
-static void write_ids(const char *path, const tf_node_id ids[IDS], tf_log *log)
+static tf_err write_ids(const char *path, const tf_node_id ids[IDS], char why[TF_WHY_MAX])
 {
     line lines[IDS];
-    char why[TF_WHY_MAX];
     for (size_t i = 0; i < IDS; i++) {
         tf_node_id_format(&ids[i], lines[i]);
         lines[i][TF_NODE_ID_TEXT_LEN] = '\n';
     }
-    if (tf_secret_file_replace(path, tf_slice_of(lines, sizeof(lines)), why) != TF_OK) {
-        TF_LOG(log, TF_LOG_WARN, "key_history_not_saved", NULL, tf_log_str("reason", why));
+    return tf_secret_file_replace(path, tf_slice_of(lines, sizeof(lines)), why);
+}
+
+tf_err tf_key_history_copy(const char *from, const char *to, char why[TF_WHY_MAX])
+{
+    char source[TF_PATH_MAX + 16];
+    char target[TF_PATH_MAX + 16];
+    tf_node_id ids[IDS] = {{{0}}};
+    (void)snprintf(source, sizeof(source), "%s/" TF_KEY_HISTORY_FILE, from);
+    (void)snprintf(target, sizeof(target), "%s/" TF_KEY_HISTORY_FILE, to);
+    if ((access(source, F_OK) != 0 && errno == ENOENT) || access(target, F_OK) == 0) {
+        return TF_OK;
     }
+    tf_err err = read_ids(source, ids, why);
+    return err == TF_OK ? write_ids(target, ids, why) : err;
 }
 
 tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, const char *data, tf_log *log,
@@ -59,7 +71,7 @@ tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, con
     char cause[TF_WHY_MAX];
     tf_node_id saved[IDS] = {{{0}}};
     tf_identity *previous = NULL;
-    (void)snprintf(path, sizeof(path), "%s/key-history", data);
+    (void)snprintf(path, sizeof(path), "%s/" TF_KEY_HISTORY_FILE, data);
     tf_err err = read_ids(path, saved, why);
     if (err != TF_OK) {
         return err;
@@ -75,8 +87,8 @@ tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, con
             ids[FIRST] = saved[FIRST];
         }
     }
-    if (previous != NULL && memcmp(ids, saved, sizeof(ids)) != 0) {
-        write_ids(path, ids, log);
+    if (previous != NULL && memcmp(ids, saved, sizeof(ids)) != 0 && write_ids(path, ids, cause) != TF_OK) {
+        TF_LOG(log, TF_LOG_WARN, "key_history_not_saved", NULL, tf_log_str("reason", cause));
     }
     tf_identity_set_history(identity, &previous, &ids[FIRST]);
     return TF_OK;

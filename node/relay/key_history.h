@@ -6,6 +6,8 @@
 #include "node/sys/keyfile.h"
 #include "node/sys/log.h"
 
+#define TF_KEY_HISTORY_FILE "key-history"
+
 /* Reads the previous key, which must differ from `current` unless that is NULL. The caller frees *out, also after an
  * error. */
 TF_MUST_CHECK tf_err tf_previous_key_load(tf_identity **out, const char *path, const tf_identity *current,
@@ -13,5 +15,7 @@ TF_MUST_CHECK tf_err tf_previous_key_load(tf_identity **out, const char *path, c
 /* Gives the identity its history, and updates the file. `previous_path` may be "". */
 TF_MUST_CHECK tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, const char *data,
                                          tf_log *log, char why[TF_WHY_MAX]);
+/* Copies the file between two directories, if `from` has one and `to` has none. */
+TF_MUST_CHECK tf_err tf_key_history_copy(const char *from, const char *to, char why[TF_WHY_MAX]);
 
 #endif

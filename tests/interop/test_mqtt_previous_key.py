@@ -39,6 +39,26 @@ def test_sessions_realm_and_client_id_survive_embedded(world):
     check_new_keys(world)
 
 
+def test_backup_keeps_the_first_key(world):
+    relay = clients.Relay(world, clients.ANONYMOUS)
+    relay.raw("away", clean=False, session_expiry=3600).subscribe("t", qos=1).disconnect()
+    relay.stop()
+    os.rename(world.path("relay/key"), world.path("key.old"))
+    relay.configure(clients.ANONYMOUS + f"[node]\nprevious_key = {world.path('key.old')}")
+    relay.start()
+    relay.raw("pub").publish("t", "kept", qos=1)
+    world.twofold("backup", "--data", world.path("relay"), world.path("saved")).succeeds()
+    relay.stop()
+    os.rename(world.path("relay"), world.path("lost"))
+    world.twofold("restore", "--data", world.path("relay"), world.path("saved")).succeeds()
+    os.rename(world.path("lost/key"), world.path("relay/key"))
+    relay.configure(clients.ANONYMOUS)
+    relay.start()
+    away = relay.raw("away", clean=False, session_expiry=3600)
+    assert away.connack.session_present
+    away.receive("t", "kept")
+
+
 @with_servers
 def test_sessions_realm_and_client_id_survive_postgres(world, start):
     check_new_keys(world, "--store", start().url)
