@@ -1,6 +1,7 @@
 /* invite: asks a running relay for a ticket. */
 #include <inttypes.h>
 
+#include "handshake/node_id.h"
 #include "node/base/roster.h"
 #include "node/cli/admin_get.h"
 #include "node/relay/enrollment/enrollment.h"
@@ -10,12 +11,15 @@ typedef struct groups {
     char names[TF_PEER_GROUPS_MAX][TF_PEER_NAME_MAX + 1];
 } groups;
 
+typedef char key_text[TF_NODE_ID_TEXT_LEN + 1];
+
 typedef struct command {
     tf_admin_client client;
     groups groups;
     uint64_t uses;
     tf_time lifetime;
     tf_endpoint address; /* port 0: not given */
+    key_text key;        /* "": not given */
     bool replaces;
 } command;
 
@@ -46,6 +50,16 @@ static bool address_value(const tf_options *o, void *field)
     return tf_endpoint_parse(field, tf_slice_str(o->value), false, why) == TF_OK || tf_option_error(o, "%s", why);
 }
 
+static bool key_value(const tf_options *o, void *field)
+{
+    tf_node_id id;
+    if (tf_node_id_parse(&id, tf_slice_str(o->value)) != TF_OK) {
+        return tf_option_error(o, "'%s' is not a node id; `twofold status` lists those of refused peers", o->value);
+    }
+    tf_node_id_format(&id, field);
+    return true;
+}
+
 const tf_option tf_invite_flags[] = {
     TF_CLI_STORE_OPTIONS,
     {0, "group", "GROUP", "put the peer into this group; may be repeated",
@@ -58,6 +72,8 @@ const tf_option tf_invite_flags[] = {
      TF_FIELD(command, address, tf_endpoint, address_value)},
     {0, "replace", NULL, "the new key takes over the name, groups and cursors of the peer NAME",
      TF_FLAG(command, replaces)},
+    {0, "key", "NODE_ID", "enroll this key as NAME at once, and print no ticket",
+     TF_FIELD(command, key, key_text, key_value)},
     {0},
 };
 
@@ -65,6 +81,10 @@ static int check_operands(const command *c, const tf_options *o)
 {
     if (o->operand_count > 1) {
         return tf_usage("invite", "unexpected argument '%s'; a ticket has at most one NAME", o->operands[1]);
+    }
+    if (c->key[0] != '\0' && (o->operand_count == 0 || c->lifetime != TF_INVITE_LIFETIME || c->address.port != 0)) {
+        return tf_usage("invite",
+                        "--key needs a NAME, and makes no ticket to which --expires or --address could apply");
     }
     if (o->operand_count == 0) {
         return c->replaces ? tf_usage("invite", "--replace needs the NAME of the peer to replace") : TF_EXIT_OK;
@@ -89,9 +109,9 @@ static const char *resource_of(const command *c, const char *name, char out[TF_A
         (void)snprintf(expires, sizeof(expires), "%" PRIu64 "ms", c->lifetime / TF_MS);
     }
     int len = snprintf(out, TF_ADMIN_LINE_MAX / 2,
-                       TF_ROUTE_INVITE "?name=%s&groups=%s&uses=%" PRIu64 "&expires=%s%s&address=", name,
+                       TF_ROUTE_INVITE "?name=%s&groups=%s&uses=%" PRIu64 "&expires=%s%s&key=%s&address=", name,
                        tf_groups_join(c->groups.names, c->groups.count, group_list), c->uses, expires,
-                       c->replaces ? "&replace=yes" : "");
+                       c->replaces ? "&replace=yes" : "", c->key);
     for (const char *at = c->address.port != 0 ? tf_endpoint_format(&c->address, address) : ""; *at != '\0'; at++) {
         len += snprintf(out + len, 4, "%%%02X", (unsigned char)*at);
     }

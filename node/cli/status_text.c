@@ -273,7 +273,9 @@ static void print_refused(const json_t *peer, const json_t *fleet, bool color, F
 {
     print_text("  ", peer, text(peer, "name")[0] != '\0' ? "name" : "id", out);
     print_state(peer, color, out);
-    (void)fprintf(out, ", key %.8s", text(peer, "id"));
+    if (text(peer, "name")[0] != '\0') {
+        print_text(", key ", peer, "id", out);
+    }
     print_text(", from ", peer, "address", out);
     print_last_seen(peer, fleet, out);
     print_text("\n    ", peer, "reason", out);

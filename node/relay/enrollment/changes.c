@@ -12,6 +12,7 @@
 #include "node/sys/edge_mem.h"
 
 #define BAD_REQUEST(...) tf_registrar_error("400 Bad Request", "bad_request", __VA_ARGS__)
+#define OWN_INVITATION_MS 60000u /* for two commits; one that the relay could not use then frees its name */
 
 typedef struct change {
     const tf_registrar *registrar;
@@ -20,6 +21,7 @@ typedef struct change {
     char name[TF_PEER_NAME_MAX + 1];
     tf_endpoint address; /* this and the next: of an invitation */
     tf_ticket ticket;
+    bool has_key;            /* in the request: the relay uses the invitation for it, and gives out no ticket */
     tf_roll_call *roll_call; /* NULL, or it delays this answer: */
     tf_registry_answer answer;
 } change;
@@ -70,13 +72,17 @@ static void warn_of_inherited_groups(const change *c, json_t *warnings)
     }
 }
 
-static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warnings)
+static void warn_of_missing_rules(const change *c, json_t *warnings)
 {
-    const tf_config *config = c->registrar->host->config;
-    char text[TF_TICKET_TEXT_MAX];
-    warn(warnings, !tf_config_has_rights(config),
+    warn(warnings, !tf_config_has_rights(c->registrar->host->config),
          json_string("the relay has no access rules, so every enrolled peer can read, write and delete every channel; "
                      "add [channel] sections with read and write"));
+}
+
+static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warnings)
+{
+    char text[TF_TICKET_TEXT_MAX];
+    warn_of_missing_rules(c, warnings);
     warn(warnings, c->registrar->store == TF_CONFIG_STORE_MEMORY,
          json_string("the store is in memory, so the relay forgets this ticket and all enrolled peers when it stops"));
     warn_of_inherited_groups(c, warnings);
@@ -86,6 +92,13 @@ static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warn
                                tf_ticket_format(&c->ticket, text));
     tf_wipe(text, sizeof(text));
     return result;
+}
+
+static json_t *enrolled(const change *c, const tf_registry_answer *answer, json_t *warnings)
+{
+    warn_of_missing_rules(c, warnings);
+    warn_of_inherited_groups(c, warnings);
+    return json_pack("{so}", "peer", tf_registrar_peer_json(c->registrar, answer->peer));
 }
 
 static json_t *revoked(const tf_registry_answer *answer, json_t *warnings)
@@ -153,7 +166,9 @@ static tf_http_reply success(change *c, const tf_registry_answer *answer)
     json_t *details = NULL;
     char id[TF_INVITATION_ID_TEXT_MAX];
     (void)tf_invitation_id_text(answer->invitation.id, id);
-    if (c->request.verb == TF_REGISTRY_INVITE) {
+    if (c->has_key) {
+        details = enrolled(c, answer, warnings);
+    } else if (c->request.verb == TF_REGISTRY_INVITE) {
         TF_LOG(log, TF_LOG_INFO, "invited", NULL, tf_log_str("invitation", id), tf_log_str("name", c->name),
                tf_log_uint("uses", answer->invitation.uses));
         details = invited(c, answer, warnings);
@@ -198,7 +213,8 @@ static tf_http_reply failure(const change *c, tf_registry_outcome outcome)
                                   "--replace to give it to a new key",
                                   c->name);
     }
-    if (outcome == TF_REGISTRY_NAME_RESERVED || outcome == TF_REGISTRY_OLDER_RELAYS) {
+    if (outcome == TF_REGISTRY_NAME_RESERVED || outcome == TF_REGISTRY_OLDER_RELAYS ||
+        outcome == TF_REGISTRY_KEY_ENROLLED || outcome == TF_REGISTRY_KEY_REMOVED) {
         return tf_registrar_error("409 Conflict", code, "'%s': %s", c->name, text);
     }
     if (outcome == TF_REGISTRY_BAD_REQUEST) { /* everything else was checked before */
@@ -224,9 +240,25 @@ static void on_confirmed(void *ctx)
     tf_http_answer(c->call, success(c, &c->answer));
 }
 
+static void on_answer(void *ctx, const tf_registry_answer *answer);
+
+static void use_invitation(change *c)
+{
+    tf_registry_request enroll = {.verb = TF_REGISTRY_ENROLL, .key = c->request.key, .name = c->request.name};
+    memcpy(enroll.hash, c->request.hash, sizeof(enroll.hash));
+    c->request.verb = TF_REGISTRY_ENROLL;
+    if (tf_registry_node_request(c->registrar->registry, &enroll, on_answer, c) != TF_OK) {
+        tf_http_answer(c->call, failure(c, TF_REGISTRY_UNAVAILABLE));
+    }
+}
+
 static void on_answer(void *ctx, const tf_registry_answer *answer)
 {
     change *c = ctx;
+    if (answer->outcome == TF_REGISTRY_OK && c->has_key && c->request.verb == TF_REGISTRY_INVITE) {
+        use_invitation(c);
+        return;
+    }
     const bool withdraws = c->request.verb == TF_REGISTRY_REMOVE || c->request.verb == TF_REGISTRY_SET_GROUPS;
     if (answer->outcome == TF_REGISTRY_OK && withdraws && c->registrar->is_shared) {
         c->answer = *answer;
@@ -339,7 +371,25 @@ static const char *read_invitation(change *c, const tf_http_request *request)
     if (c->request.replaces && c->name[0] == '\0') {
         return "a replacement needs the name of a peer";
     }
+    text = tf_http_parameter(request, "key", room);
+    c->has_key = text.len > 0;
+    if (c->has_key && (c->name[0] == '\0' || tf_node_id_parse(&c->request.key, text) != TF_OK)) {
+        return "key: expected a node id, together with a name";
+    }
     return c->name[0] != '\0' && uses > 1 ? "a ticket with a name has one use" : NULL;
+}
+
+/* The two requests are ordinary ones, so relays of release 0.3 apply them too. Nobody knows a secret with this hash. */
+static tf_http_reply enroll_key(change *c, const tf_http_request *request)
+{
+    tf_registry_peer peer;
+    if (tf_registry_find_peer(tf_registry_node_rows(c->registrar->registry), &c->request.key, &peer)) {
+        return tf_registrar_error("409 Conflict", tf_registry_outcome_code(TF_REGISTRY_KEY_ENROLLED),
+                                  "this key is already enrolled as '%s'", peer.name);
+    }
+    c->request.lifetime_ms = OWN_INVITATION_MS;
+    tf_edge_rand()->fill(tf_edge_rand()->ctx, c->request.hash, sizeof(c->request.hash));
+    return submit(c, request);
 }
 
 tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request)
@@ -352,6 +402,9 @@ tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request)
     }
     if (c.request.replaces && c.request.groups.count > 0 && !tf_registry_node_is_loaded(r->registry)) {
         return tf_registrar_unavailable(r);
+    }
+    if (c.has_key) {
+        return enroll_key(&c, request);
     }
     if (!r->listens) {
         return BAD_REQUEST("the relay has no listener, so no peer can enroll at it; invite at a relay that listens");

@@ -9,7 +9,7 @@
 #include "node/fleet/admitter.h"
 #include "node/front/front.h"
 
-#define TF_ROUTE_INVITE "/api/v1/invite" /* POST; name, groups, uses, expires, address, replace */
+#define TF_ROUTE_INVITE "/api/v1/invite" /* POST; name, groups, uses, expires, address, replace, key */
 #define TF_ROUTE_INVITATIONS "/api/v1/invitations"
 #define TF_ROUTE_REVOKE "/api/v1/invitations/revoke" /* POST; invitation */
 #define TF_ROUTE_ENROLLED "/api/v1/enrolled"
@@ -21,7 +21,7 @@
 #define TF_INVITATION_ID_TEXT_MAX 17u
 #define TF_RESTORE_WARNING                                                                                             \
     "later removals, changes of groups, revocations and uses of tickets are undone; repeat `peer rm` and `peer set`, " \
-    "and invite later peers again"
+    "and admit later peers again with `invite NAME --key NODE_ID`"
 
 extern const tf_front_kind tf_enrollment_front;
 /* For the host's admitter. It reserves the names of the [peer] sections. */
