@@ -57,6 +57,7 @@ tf_library(tf_app
         http/socket.c
         monitor/channels.c
         monitor/events.c
+        monitor/expiries.c
         monitor/fleet.c
         monitor/health.c
         monitor/peers.c

@@ -251,7 +251,7 @@ static tf_err list_peers(const tf_sightings *s, tf_fleet_select *select, const v
     const uint64_t run = tf_presence_node_self(s->presence)->run;
     tf_waiting waiting;
     tf_registry_peer peer;
-    tf_err err = tf_waiting_count(&waiting, s->node);
+    tf_err err = tf_waiting_count(&waiting, s->node, s->expiries);
     for (const tf_row *at = NULL;
          err == TF_OK && tf_registry_next_peer(tf_registry_node_rows(s->registry), &at, &peer);) {
         tf_registry_node_freshen(s->registry, &peer);

@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/fleet/registry_node.h"
 #include "node/monitor/channels.h"
+#include "node/monitor/waiting.h"
 #include "node/rpc/bridge_report.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/inspect.h"
@@ -291,14 +293,18 @@ static void observe(void *observer, const tf_connection *connection, tf_change c
 tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry, struct tf_presence_node *presence)
 {
     tf_monitor *m = malloc(sizeof(*m));
-    if (m != NULL) {
-        *m = (tf_monitor){.sightings = {node, registry, presence}, .node = node, .other = {.label = TF_MONITOR_OTHER}};
-        tf_map_init(&m->sessions, tf_node_inspect(node).mem, tf_rand_u64(tf_edge_rand()));
-        tf_list_init(&m->new_sessions);
-        tf_timer_init(&m->grace, node, end_graces, m);
-        tf_node_observe_refusals(node, observe_refusal, m);
-        tf_node_observe(node, observe, m);
+    tf_expiries *expiries = m != NULL ? tf_expiries_new(node) : NULL;
+    if (expiries == NULL) {
+        free(m);
+        return NULL;
     }
+    *m = (tf_monitor){
+        .sightings = {node, registry, presence, expiries}, .node = node, .other = {.label = TF_MONITOR_OTHER}};
+    tf_map_init(&m->sessions, tf_node_inspect(node).mem, tf_rand_u64(tf_edge_rand()));
+    tf_list_init(&m->new_sessions);
+    tf_timer_init(&m->grace, node, end_graces, m);
+    tf_node_observe_refusals(node, observe_refusal, m);
+    tf_node_observe(node, observe, m);
     return m;
 }
 
@@ -316,6 +322,7 @@ void tf_monitor_free(tf_monitor *m)
     }
     tf_map_clear(&m->sessions);
     tf_timer_stop(&m->grace);
+    tf_expiries_free(m->sightings.expiries);
     free(m->accounts);
     free(m);
 }
@@ -361,6 +368,12 @@ void tf_monitor_note_connected(tf_monitor *m)
         }
     }
     tf_sightings_prune(&m->sightings);
+    if (tf_registry_peer_count(tf_registry_node_rows(m->sightings.registry)) > 0) {
+        tf_waiting waiting; /* counted so that the expiries have been read when a status needs them */
+        const tf_err ignored = tf_waiting_count(&waiting, m->node, m->sightings.expiries);
+        (void)ignored;
+        tf_waiting_clear(&waiting);
+    }
 }
 
 const tf_sightings *tf_monitor_sightings(const tf_monitor *m)

@@ -20,6 +20,7 @@ typedef struct tf_sightings {
     const tf_node *node;
     struct tf_registry_node *registry;
     struct tf_presence_node *presence;
+    struct tf_expiries *expiries;
 } tf_sightings;
 
 bool tf_sightings_is_enrolled(const tf_sightings *sightings, const tf_node_id *id);

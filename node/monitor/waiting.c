@@ -47,7 +47,23 @@ static tf_err find_positions(const tf_waiting *waiting, const tf_node_view *view
     return err;
 }
 
-static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_store_channel channel)
+static void follow_expiries(tf_expiries *expiries, const tf_store_channel *channel, const tf_map *positions)
+{
+    uint64_t earliest = channel->head + 1;
+    uint64_t key = 0;
+    uint64_t next = 0;
+    for (size_t at = 0; tf_map_next(positions, &at, &key, &next);) {
+        if (next < earliest) {
+            earliest = next;
+        }
+    }
+    if (earliest <= channel->head) {
+        tf_expiries_follow(expiries, channel, earliest);
+    }
+}
+
+static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_expiries *expiries,
+                            tf_store_channel channel)
 {
     uint8_t name[TF_CHANNEL_NAME_MAX];
     tf_map positions;
@@ -59,16 +75,18 @@ static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_st
     channel.name.data = memcpy(name, channel.name.data, channel.name.len);
     tf_map_init(&positions, view->mem, waiting->hash_key);
     tf_err err = find_positions(waiting, view, &channel, &positions);
+    follow_expiries(expiries, &channel, &positions);
     for (size_t at = 0; err == TF_OK && tf_map_next(&positions, &at, &key, &next);) {
         if (next <= channel.head) {
-            err = tf_map_put(&waiting->by_key, key, value_of(&waiting->by_key, key) + channel.head + 1 - next);
+            const uint64_t count = channel.head + 1 - next - tf_expiries_count(expiries, &channel, next);
+            err = tf_map_put(&waiting->by_key, key, value_of(&waiting->by_key, key) + count);
         }
     }
     tf_map_clear(&positions);
     return err;
 }
 
-tf_err tf_waiting_count(tf_waiting *out, const tf_node *node)
+tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expiries)
 {
     const tf_node_view view = tf_node_inspect(node);
     tf_store_channel channel;
@@ -76,8 +94,9 @@ tf_err tf_waiting_count(tf_waiting *out, const tf_node *node)
     out->hash_key = tf_rand_u64(tf_edge_rand());
     tf_map_init(&out->by_key, view.mem, ~out->hash_key);
     for (uint64_t at = 0; err == TF_OK && view.store->table->channel_next(view.store->ctx, &at, &channel);) {
-        err = count_channel(out, &view, channel);
+        err = count_channel(out, &view, expiries, channel);
     }
+    tf_expiries_sweep(expiries);
     return err;
 }
 

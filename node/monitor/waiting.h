@@ -1,9 +1,9 @@
-/* Counts the stored messages that each peer has yet to pull. It uses only the store and the access rules, so it covers
+/* Counts the unexpired messages that each peer has yet to pull. It uses only the store and the access rules, so it covers
  * peers that are offline or on another relay. */
 #ifndef TF_NODE_MONITOR_WAITING_H
 #define TF_NODE_MONITOR_WAITING_H
 
-#include "node/twofold.h"
+#include "node/monitor/expiries.h"
 #include "proto/map.h"
 
 typedef struct tf_waiting {
@@ -11,8 +11,8 @@ typedef struct tf_waiting {
     uint64_t hash_key;
 } tf_waiting;
 
-/* Reads no message. Takes time in proportion to the channels and cursors. TF_ERR_NOMEM. Clear it in either case. */
-TF_MUST_CHECK tf_err tf_waiting_count(tf_waiting *out, const tf_node *node);
+/* Waits for no read. Takes time in proportion to the channels and cursors. TF_ERR_NOMEM. Clear it in either case. */
+TF_MUST_CHECK tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expiries);
 uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key);
 void tf_waiting_clear(tf_waiting *waiting);
 
