@@ -253,6 +253,7 @@ tf_library(tf_node
         bridge/push.c
         bridge/push_record.c
         bridge/rule.c
+        bridge/unsent.c
         fleet/admitter.c
         fleet/holders.c
         fleet/presence.c

@@ -10,6 +10,7 @@
 #include "node/bridge/lane.h"
 #include "node/bridge/pull_start.h"
 #include "node/hub/archive.h"
+#include "node/hub/hub_access.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/pull_cursor.h"
@@ -49,6 +50,7 @@ struct tf_bridge {
     bool knows_peer_clock; /* in this session */
     tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
+    tf_deletion_listener deletions;
     tf_lease reporter;
     tf_bridge_report report;
     tf_timer sample;
@@ -173,6 +175,7 @@ static void start_finder(tf_bridge *bridge, size_t at)
 
 static void start_over(tf_bridge *bridge)
 {
+    tf_unsent_report(&bridge->lanes.unsent);
     for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
         tf_lane_restart(lane);
     }
@@ -273,7 +276,7 @@ static void on_sample(void *ctx)
 {
     tf_bridge *bridge = ctx;
     for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
-        tf_lane_check_source(lane);
+        tf_lane_check_source(lane, is_online(bridge));
     }
     tf_bridge_status status;
     tf_bridge_get_status(bridge, &status);
@@ -308,6 +311,16 @@ static void on_sample(void *ctx)
     }
     bridge->sampled_backlog = backlog;
     tf_timer_set(&bridge->sample, backlog > 0 || bridge->refused_since != TF_NEVER ? now + SAMPLE_EVERY : TF_NEVER);
+}
+
+static void on_deletion(tf_deletion_listener *listener, const tf_channel *channel)
+{
+    tf_bridge *bridge = TF_CONTAINER(listener, tf_bridge, deletions);
+    for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
+        if (tf_lane_channel_deleted(lane, channel->number, channel->head)) {
+            tf_timer_set(&bridge->sample, tf_edge_now());
+        }
+    }
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -351,6 +364,10 @@ static bool run(tf_local_task *task)
             tf_lane_free(lane);
         }
     }
+    if (bridge->lanes.unsent.is_due) {
+        tf_unsent_report(&bridge->lanes.unsent);
+        has_worked = true;
+    }
     if (!tf_timer_is_set(&bridge->sample) && (has_worked || store_state(bridge) != bridge->report.store)) {
         tf_timer_set(&bridge->sample, tf_edge_now() + SAMPLE_EVERY);
     }
@@ -372,6 +389,7 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     }
     *bridge = (tf_bridge){.task = {.run = run, .free = free_task},
                           .size = size,
+                          .deletions.deleted = on_deletion,
                           .refused_since = TF_NEVER,
                           .config = *config,
                           .lanes = {.node = node, .view = view, .config = &bridge->config}};
@@ -389,6 +407,8 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     for (size_t i = 0; i < config->rule_count; i++) {
         tf_inbox_init(&bridge->finders[i].watch.inbox, &bridge->ready, &bridge->finders[i]);
     }
+    tf_unsent_init(&bridge->lanes.unsent, &bridge->lanes);
+    tf_hub_listen_for_deletions(view.hub, &bridge->deletions);
     bridge->report.store = store_state(bridge);
     tf_local_task_start(node, &bridge->task);
     (void)follow_peer(bridge);
@@ -408,6 +428,8 @@ void tf_bridge_free(tf_bridge *bridge)
     for (size_t i = 0; i < bridge->config.rule_count; i++) {
         tf_lease_end(&bridge->finders[i].watch, tf_edge_now());
     }
+    tf_unsent_end(&bridge->lanes.unsent);
+    tf_list_remove(&bridge->deletions.in_hub);
     tf_lease_end(&bridge->reporter, tf_edge_now());
     tf_timer_stop(&bridge->search);
     tf_timer_stop(&bridge->sample);

@@ -95,8 +95,17 @@ uint64_t tf_lanes_seed(const tf_lanes *lanes)
     return lanes->view.instance ^ tf_edge_now();
 }
 
+static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause);
+
 static void close_ends(tf_lane *lane, lane_state state)
 {
+    const uint64_t deleted_end = lane->push != NULL ? tf_push_abandon(lane->push) : 0;
+    if (deleted_end > lane->progress.done) {
+        count_skipped(lane, lane->progress.done, deleted_end, tf_slice_str("deleted"));
+    }
+    if (deleted_end != 0) { /* a new channel may have the name by now */
+        lane->progress = (tf_follower){0};
+    }
     tf_end_close(&lane->from);
     tf_end_close(&lane->to);
     tf_timer_stop(&lane->restart);
@@ -662,8 +671,18 @@ static bool skip_to_deletion(tf_lane *lane)
     return false;
 }
 
-void tf_lane_check_source(tf_lane *lane)
+bool tf_lane_channel_deleted(tf_lane *lane, uint64_t number, uint64_t head)
 {
+    return lane->push != NULL && tf_push_source_deleted(lane->push, number, head + 1);
+}
+
+/* A push that is online still sends what it has read. Otherwise the loss is stored now, before a restart can hide it. */
+void tf_lane_check_source(tf_lane *lane, bool is_online)
+{
+    if (lane->push != NULL && tf_push_is_deleted(lane->push) && (!is_online || is_stalled(lane))) {
+        (void)tf_local_hub_enter(lane->lanes->node);
+        tf_lane_restart(lane);
+    }
     if (is_push_orphaned(lane)) {
         (void)tf_local_hub_enter(lane->lanes->node);
         tf_inbox_alert(&lane->from.lease.inbox);

@@ -5,12 +5,13 @@
 #define TF_NODE_BRIDGE_LANE_H
 
 #include "node/bridge/bridge.h"
+#include "node/bridge/unsent.h"
 #include "node/client/client_lease.h"
 #include "node/runtime/inspect.h"
 
 typedef struct tf_lane tf_lane;
 
-/* What the lanes of a bridge share. They change only `ready`, `all` and the counts. */
+/* What the lanes of a bridge share. They change only `ready`, `all`, `unsent` and the counts. */
 typedef struct tf_lanes {
     tf_node *node;
     tf_node_view view; /* only its constant fields are used */
@@ -20,6 +21,7 @@ typedef struct tf_lanes {
     tf_list all;
     tf_list ready; /* tf_inbox, whose owner is a lane that must run */
     tf_bridge_counts counts[TF_BRIDGE_DIRECTIONS];
+    tf_unsent unsent;
     uint64_t cursor_saves; /* commits only for the cursor of a push */
 } tf_lanes;
 
@@ -40,7 +42,9 @@ void tf_lane_skip_history(tf_lane *lane, int64_t before_ms);
 /* The source exists and is readable. */
 void tf_lane_listed(tf_lane *lane);
 /* Call it regularly while there is a backlog: a full inbox gets no news of the source's deletion. */
-void tf_lane_check_source(tf_lane *lane);
+void tf_lane_check_source(tf_lane *lane, bool is_online);
+/* A local channel has been deleted. True: it is the lane's source. */
+bool tf_lane_channel_deleted(tf_lane *lane, uint64_t number, uint64_t head);
 /* The client has changed. */
 void tf_lane_restart(tf_lane *lane);
 /* The peer has confirmed the clock, or tf_hub_clock_version has changed. */

@@ -29,6 +29,7 @@ struct tf_push {
     unsigned restarts;
     uint64_t told;        /* the target accounts for the messages before it */
     tf_bridge_mark acked; /* the highest */
+    uint64_t deleted_end; /* see tf_push_source_deleted; 0: it was not, or that is settled */
     tf_exchange exchange;
     tf_push_answer theirs;
     tf_lease query;
@@ -186,6 +187,36 @@ void tf_push_closed(tf_push *push)
 void tf_push_drain(tf_push *push)
 {
     tf_push_record_flush(&push->record);
+}
+
+bool tf_push_source_deleted(tf_push *push, uint64_t number, uint64_t end)
+{
+    if (push->record.cursor.value.channel != number) {
+        return false;
+    }
+    push->deleted_end = end;
+    return true;
+}
+
+bool tf_push_is_deleted(const tf_push *push)
+{
+    return push->deleted_end != 0;
+}
+
+/* Messages that were trimmed, and that the target has not counted yet, go with it. */
+uint64_t tf_push_abandon(tf_push *push)
+{
+    tf_push_claim *claim = claim_of(push);
+    const uint64_t end = push->deleted_end;
+    if (end == 0) {
+        return 0;
+    }
+    const uint64_t lost = claim->lost + end - smaller(end, claim->next);
+    if (lost > 0) {
+        tf_unsent_add(&push->lanes->unsent, lost);
+    }
+    claim->lost = push->deleted_end = push->record.cursor.value.channel = 0;
+    return end;
 }
 
 /* -- in step ------------------------------------------------------------------------------------------------------- */

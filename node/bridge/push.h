@@ -42,6 +42,12 @@ bool tf_push_has_news(const tf_push *push);
 void tf_push_rest(tf_push *push);
 void tf_push_drain(tf_push *push);
 
+/* The source, which was this channel, has been deleted. `end` is the seq after its last message. False: it was not. */
+bool tf_push_source_deleted(tf_push *push, uint64_t number, uint64_t end);
+/* After that, once no further ack can come: gives up the rest of the source. Returns the seq where it ends, or 0. */
+uint64_t tf_push_abandon(tf_push *push);
+bool tf_push_is_deleted(const tf_push *push);
+
 /* The lane may read its source. */
 bool tf_push_is_ready(const tf_push *push);
 /* The target kept a position when it was last heard from. */

@@ -232,11 +232,27 @@ bool tf_hub_has_withdrawn_output(const tf_conn *conn)
     return found;
 }
 
+void tf_hub_listen_for_deletions(tf_hub *hub, tf_deletion_listener *listener)
+{
+    tf_list_append(&hub->deletion_listeners, &listener->in_hub);
+}
+
+static void announce_deletion(const tf_hub *hub, const tf_channel *channel)
+{
+    for (tf_list_node *at = hub->deletion_listeners.head.next; at != &hub->deletion_listeners.head; at = at->next) {
+        tf_deletion_listener *listener = TF_CONTAINER(at, tf_deletion_listener, in_hub);
+        listener->deleted(listener, channel);
+    }
+}
+
 /* Subscriptions and reads of what may no longer be read. */
 static tf_err end_reading(tf_port *port)
 {
     for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
         const tf_channel *channel = tf_subscription_outlet(at)->channel;
+        if (channel->deleted) {
+            announce_deletion(port->hub, channel);
+        }
         if (channel->deleted || !tf_hub_may(port, channel, TF_RIGHT_READ)) {
             tf_hub_subscription_over(at, tf_slice_str(channel->deleted ? "deleted" : "forbidden"));
         }

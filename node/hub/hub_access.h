@@ -20,4 +20,13 @@ void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t unti
 /* Ends the subscriptions and reads of channels that were deleted or may no longer be read. */
 void tf_hub_end_reading(tf_hub *hub);
 
+/* To be embedded. It hears of a deleted channel that had subscribers, possibly more than once, and does not call the hub.
+ * A subscriber itself learns of it only after the messages that it has yet to take. */
+typedef struct tf_deletion_listener {
+    tf_list_node in_hub; /* remove it from this list to stop */
+    void (*deleted)(struct tf_deletion_listener *listener, const tf_channel *channel);
+} tf_deletion_listener;
+
+void tf_hub_listen_for_deletions(tf_hub *hub, tf_deletion_listener *listener);
+
 #endif

@@ -53,12 +53,18 @@ const tf_positions *tf_hub_positions(const tf_hub *hub)
     return hub->has_store && hub->store.table->positions != NULL ? hub->store.table->positions(hub->store.ctx) : NULL;
 }
 
-tf_sender tf_hub_sender(const tf_hub *hub, const tf_node_id *key)
+static const tf_known_key *find_enrolled(const tf_hub *hub, const tf_node_id *key)
 {
     const tf_roster *roster = tf_hub_rights_roster(hub->rights);
     const tf_known_key *known = NULL;
     while (roster != NULL && (known = tf_roster_next(roster, key, known)) != NULL && known->kind != TF_KNOWN_ENROLLED) {
     }
+    return known;
+}
+
+tf_sender tf_hub_sender(const tf_hub *hub, const tf_node_id *key)
+{
+    const tf_known_key *known = find_enrolled(hub, key);
     return tf_sender_of(known != NULL ? known->name : NULL, key);
 }
 
@@ -467,10 +473,14 @@ tf_err tf_hub_push_open(const tf_port_call *call, tf_hub_request *request, tf_ch
 
 static tf_err attempt_position(const tf_port_call *call, tf_hub_request *request)
 {
-    if (!tf_hub_may_by_name(call->port, request->open.channel, TF_RIGHT_WRITE)) {
+    /* A source is often deleted because its target refuses it, so that loss needs no right. Only enrolled peers have a
+     * row that shows it. */
+    const bool is_unsent = tf_slice_eq(request->open.channel, tf_slice_str(TF_PUSH_UNSENT));
+    if (!is_unsent && !tf_hub_may_by_name(call->port, request->open.channel, TF_RIGHT_WRITE)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
     }
-    ruling r = judge_claim(call, request);
+    const bool is_ignored = is_unsent && find_enrolled(call->hub, &call->port->config.id) == NULL;
+    ruling r = is_ignored ? (ruling){0} : judge_claim(call, request);
     if (request->is_waiting || r.refusal != TF_REFUSAL_NONE) {
         return request->is_waiting ? TF_OK : tf_hub_refuse_call(call, r.refusal);
     }

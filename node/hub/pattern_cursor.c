@@ -347,7 +347,8 @@ void tf_pattern_cursors_tick(tf_hub *hub)
         tf_store_cursor stored;
         shard s;
         shard_init(&s, hub, &(*at)->cursor.owner);
-        if (shard_find(&s, (*at)->cursor.name, &stored)) {
+        if (shard_find(&s, (*at)->cursor.name, &stored) &&
+            (!is_note(&(*at)->cursor) || stored.next >= (*at)->cursor.next)) {
             drop_unsaved(hub, at);
             continue;
         }
@@ -390,6 +391,25 @@ void tf_hub_note_add(tf_hub *hub, uint64_t key, tf_store_cursor note)
     size_t limit = TF_CURSORS_PER_CHANNEL / 2 - hub->patterns.count;
     if (!(s.exists && store->table->cursor_next(store->ctx, s.stored.number, &limit, &other)) &&
         add_unsaved(&s, note)) {
+        add_step(&s, note);
+    }
+}
+
+void tf_hub_note_raise(tf_hub *hub, uint64_t key, tf_store_cursor note)
+{
+    uint8_t name[NOTE_NAME_LEN];
+    tf_store_cursor before;
+    shard s;
+    if (!tf_hub_note_find(hub, key, &before)) {
+        tf_hub_note_add(hub, key, note);
+        return;
+    }
+    tf_hex16(key, name);
+    note.name = tf_slice_of(name, sizeof(name));
+    shard_init(&s, hub, &note_owner);
+    if (note.next > before.next) {
+        drop_unsaved(hub, find_unsaved(&s, note.name));
+        (void)add_unsaved(&s, note);
         add_step(&s, note);
     }
 }
