@@ -4,6 +4,7 @@ import pathlib
 import re
 import shutil
 import signal
+import subprocess
 
 import fleet_status
 import lib
@@ -85,7 +86,7 @@ class Fleet:
     """With a PostgreSQL server it has two relays, and otherwise one."""
 
     def __init__(self, world, server=None, binaries=(lib.TWOFOLD, lib.TWOFOLD), options=()):
-        self.world = world
+        self.world, self.server = world, server
         store = f"[store]\nkind = postgres\nurl = {server.url}\n" if server else SMALL
         self.relays = [Relay(world, f"depot{number}", store, binary, options)
                        for number, binary in enumerate(binaries if server else binaries[:1])]
@@ -102,6 +103,25 @@ class Fleet:
     def send(self, channel, *commands):
         for command in commands:
             self.operate("pub", self.first.uri, channel, command)
+
+    def back_up(self):
+        if self.server:
+            subprocess.run([postgres.program("pg_dump"), "-f", self.world.path("backup"), self.server.url], check=True)
+        else:
+            self.first.command("backup", self.world.path("backup")).ends(lib.OK)
+
+    def restore(self):
+        for relay in self.relays:
+            relay.stop()
+        if self.server:
+            self.server.sql("DROP SCHEMA twofold CASCADE")
+            subprocess.run([postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", self.world.path("backup"),
+                            self.server.url], check=True, stdout=subprocess.DEVNULL)
+        else:
+            shutil.rmtree(self.first.data + "/store")
+            self.first.command("restore", self.world.path("backup")).ends(lib.OK)
+        for relay in self.relays:
+            relay.start()
 
     def wait_confirmed(self, channel, cursors=1):
         lib.until(lambda: json.loads(self.operate("channel", "info", self.first.uri, channel, "--json")),

@@ -2,6 +2,7 @@
 # takes long
 # only in: ci extra
 import pathlib
+import shutil
 
 import fleet_life
 import lib
@@ -69,6 +70,28 @@ def check_lost_messages_show_at_the_depot(fleet):
     fleet.wait_row("losing", state="offline", lost=90, lost_recently=True)
     fleet.wait_metrics(lost_messages=90)
     assert "\n  losing: offline, 90 lost" in fleet.last.text()
+
+
+def check_expired_commands_do_not_wait(fleet):
+    car = fleet.vehicle("car1").start()
+    fleet.wait_row("car1", state="up")
+    car.stop()
+    for command, lifetime in ("first", "1h"), ("second", "2s"), ("third", "1h"), ("fourth", "2s"):
+        fleet.operate("pub", fleet.first.uri, "cmd/car1", "--expires", lifetime, command)
+    fleet.send("cmd/car1", "fifth")
+    fleet.wait_row("car1", waiting=3)
+    fleet.first.stop().start()
+    fleet.wait_metrics(waiting_messages=3)
+    car.start().expect("first", "third", "fifth")
+    fleet.wait_row("car1", waiting=0)
+
+
+def check_full_vehicle_deletes_sent_messages_and_loses_none(fleet):
+    car = fleet.vehicle("car1", more="[store]\nkind = memory\nwhen_full = delete_sent\n[limits]\nstore_bytes = 1MiB\n")
+    car.start().pub("up/img", 120, "--size", "20000").ends(lib.OK)
+    fleet.operate("sub", fleet.last.uri, "cars/car1/img", "--from", "first", "--wait-for-channel", "-n", "120")
+    assert machine.info(fleet.world, car, "up/img")["first"] > 1
+    fleet.wait_row("car1", store="ok", backlog=0, lost=0)
 
 
 def check_wrong_clock_shows_until_it_is_corrected(fleet):
@@ -180,6 +203,24 @@ def test_full_disk_shows_until_there_is_room(world):
         refused.kill()
         pathlib.Path(world.path("disk/filler")).unlink()
         fleet.wait_row("car1", store="ok")
+
+
+@lib.long
+def test_vehicle_that_starts_on_a_full_disk_gets_its_store_once_there_is_room(world):
+    fleet = Fleet(world)
+    with machine.small_disk(world, "8m"):
+        car = Vehicle(world, "disk/car1", name="car1", ticket=fleet.first.ticket("car1"),
+                      more=fleet_life.SMALL + "on_damage = continue\n").start()
+        fleet.wait_row("car1", store="ok")
+        shutil.rmtree(pathlib.Path(car.stop().data, "store"))
+        machine.fill_disk(world)
+        car.start().relay.err.wait_for("event=running_without_store")
+        fleet.wait_row("car1", state="up", store="damaged")
+        pathlib.Path(world.path("disk/filler")).unlink()
+        fleet.wait_row("car1", state="up", store="ok")
+        fleet.send("cmd/car1", "unlock")
+        car.expect("unlock")
+        car.stop()
 
 
 def test_status_of_a_large_fleet_is_a_summary_with_the_worst_rows(world):

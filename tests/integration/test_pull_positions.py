@@ -77,38 +77,30 @@ def check_start_new_skips_only_what_precedes_the_first_contact(fleet):
         car.start().expect(*expected)
 
 
-def restore(depot):
-    shutil.rmtree(depot.stop().data + "/store")
-    depot.command("restore", depot.world.path("backup")).ends(lib.OK)
-    depot.start()
-
-
-def test_first_contact_survives_a_restore_from_before_it(world):
-    fleet = fleet_life.Fleet(world)
+def check_first_contact_survives_a_restore_from_before_it(fleet):
     fleet.send("all", "old")
     parked, running = (fleet.vehicle(name, rules=EVERYBODY + "start = new\n") for name in ("car1", "car2"))
-    fleet.first.command("backup", world.path("backup")).ends(lib.OK)
+    fleet.back_up()
     for car in parked, running:
         car.start()
     fleet.wait_confirmed("all", cursors=2)
     fleet.send("all", "unlock")
     fleet.wait_confirmed("all", cursors=2)
     parked.stop()
-    restore(fleet.first)
+    fleet.restore()
     fleet.send("all", "wash")
     for car in parked.start(), running:
         car.expect("unlock", "wash")
     parked.stop()
-    restore(fleet.first)
+    fleet.restore()
     fleet.send("cmd/car1", "dry")
     parked.start().expect("unlock", "wash", "dry")
 
 
-def test_replacement_skips_old_commands_after_a_restore(world):
-    fleet = fleet_life.Fleet(world)
+def check_replacement_skips_old_commands_after_a_restore(fleet):
     car = fleet.vehicle("car1")
     fleet.send("cmd/car1", "unlock")
-    fleet.first.command("backup", world.path("backup")).ends(lib.OK)
+    fleet.back_up()
     fleet.send("cmd/car1", "reboot")
     car.start()
     fleet.wait_confirmed("cmd/car1")
@@ -116,7 +108,7 @@ def test_replacement_skips_old_commands_after_a_restore(world):
     fleet.send("cmd/car1", "wash")
     car.start().expect("wash")
     car.stop()
-    restore(fleet.first)
+    fleet.restore()
     fleet.send("cmd/car1", "dry")  # it has the seq of "reboot"
     car.configure(ticket=fleet.first.ticket("car1")).start().expect("wash", "dry")
     fleet.wait_confirmed("cmd/car1")

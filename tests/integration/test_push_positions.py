@@ -12,7 +12,7 @@ import postgres
 import releases
 from lib import OK, until
 from push_site import EMBEDDED, GPS, PUSH, RULES, Relay, Site, on_both_stores, shared
-from releases import lines, run
+from releases import lines, objects, run
 
 
 def has_conflict(depot):
@@ -181,6 +181,68 @@ def test_depot_counts_lost_messages_once_and_durably(make_site):
     depot.program.kill()
     depot.start()
     assert depot.row()["lost"] == 105
+
+
+@on_both_stores
+def test_depot_counts_unsent_messages_of_a_deleted_source(make_site):
+    site = make_site()
+    depot, car = site.depot, site.vehicle(rules=PUSH + "push = refused elsewhere\n")
+    car.push(1, 5)
+    car.push(1, 5, "up/sent")
+    car.run("channel delete", "up/sent")
+    site.back_up("before")
+    depot.stop()
+    car.put(6, 25)
+    car.run("channel trim", "up/gps", "--before", "11")
+    car.run("channel delete", "up/gps")
+    car.program.err.wait_for("reason=deleted")
+    car.put(26, 27)
+    car.stop()
+    car.start()
+    depot.start()
+    depot.holds((1, 5), (26, 27))
+    until(depot.row, lambda row: row["lost"] == 20 and row["lost_recently"])
+
+    car.put(1, 7, channel="refused")
+    until(car.bridge, lambda row: row["state"] == "stalled")
+    car.run("channel delete", "refused")
+    until(depot.row, lambda row: row["lost"] == 27)
+    car.stop()
+    site.restore("before")
+    car.start()
+    car.push(28, 28)
+    until(depot.row, lambda row: row["lost"] == 27)
+    assert b"unsent" not in depot.run("channel ls") and not has_conflict(depot)
+
+
+@on_both_stores
+def test_vehicle_with_a_ticket_newer_than_the_backup_is_admitted_by_its_key(make_site):
+    site = make_site()
+    depot = site.depot
+    site.back_up("before")
+    car = site.vehicle()
+    car.push(1, 5)
+    site.restore("before")
+    refused = until(lambda: depot.admin.status().get("fleet", {}).get("refused"))
+    assert refused[0]["id"] in depot.tool("status")
+    assert depot.tool("invite", "car1", "--group", "cars", "--key", refused[0]["id"]) == ""
+    depot.holds((1, 5))
+    assert depot.row()["groups"] == ["cars"] and depot.admin.status()["fleet"]["refused"] == []
+    assert objects(depot.admin.get("/api/v1/invitations"))[:-1] == []
+    for arguments, code, words in ((("car2", "--key", refused[0]["id"]), lib.REFUSED, "already enrolled as 'car1'"),
+                                   (("--key", refused[0]["id"]), lib.USAGE, "needs a NAME"),
+                                   (("car2", "--key", "car2"), lib.USAGE, "not a node id")):
+        assert words in depot.admin.command("invite", *arguments).ends(code)[1], words
+
+    site.back_up("old key")
+    car.stop()
+    new = Relay(site.world, "new", site.vehicle_config("car1", "--replace"))
+    new.push(6, 7)
+    key = depot.row()["id"]
+    site.restore("old key")
+    until(lambda: depot.admin.command("invite", "car1", "--replace", "--key", key).wait() == OK)
+    depot.holds((1, 7))
+    assert depot.row()["groups"] == ["cars"]
 
 
 @on_both_stores
