@@ -173,7 +173,9 @@ void tf_expiries_follow(tf_expiries *e, const tf_store_channel *channel, uint64_
     }
     if (w->known < w->size && !tf_timer_is_set(&e->poll)) {
         e->gives_up_at = tf_edge_now() + PATIENCE;
-        if (!read_window(e, w)) {
+        if (read_window(e, w)) {
+            tf_list_remove(&w->in_unread);
+        } else {
             tf_timer_set(&e->poll, tf_edge_now() + READ_POLL);
         }
     }
