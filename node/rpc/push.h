@@ -8,7 +8,7 @@
 #define TF_PUSH_MOVED "position_moved" /* the refusal code of a send that does not follow the position */
 /* The target of claims for messages that were deleted with their source. No push can have it, as it names an archive. */
 #define TF_PUSH_UNSENT "~unsent~archive.0"
-#define TF_PUSH_PAGE_MAX 512u          /* the highest `limit` of a search */
+#define TF_PUSH_PAGE_MAX 512u /* the highest `limit` of a search */
 #define TF_PUSH_MARKS_MAX (2 * (size_t)TF_PUSH_PAGE_MAX)
 #define TF_PUSH_MARK_BYTES 16u /* encoded, at most */
 #define TF_PUSH_GENERATION_MAX UINT32_MAX

@@ -119,8 +119,8 @@ def test_vehicle_is_told_of_commands_that_were_trimmed(world):
     car, depot = fetch_two(fleet), fleet.first
     fleet.send("cmd/car1", "a", "b", "c")
     fleet.send("cmd/car2", "a", "b")
-    depot.command("backup", world.path("backup")).ends(lib.OK)
-    restore(depot)
+    fleet.back_up()
+    fleet.restore()
     for car, before, lost, rest in (car, "5", 2, ("unlock", "reboot", "c")), (fleet.vehicle("car2"), "2", 1, ("b",)):
         fleet.operate("channel", "trim", depot.uri, "cmd/" + car.settings["name"], "--before", before)
         car.start().expect(*rest)
