@@ -152,6 +152,8 @@ static const config_key keys[] = {
     {"session_expiry", CONFIG_MQTT, CONFIG_TYPE_DURATION, IN_CONFIG(mqtt.session_expiry), TF_SECOND, 36500 * DAY,
      7 * DAY},
     {"filters", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.filters), 1, MILLION, 4096},
+    {"max_queued", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.max_queued), 1, MILLION, 1000},
+    {"queued_bytes", CONFIG_MQTT, CONFIG_TYPE_SIZE, IN_CONFIG(mqtt.queued_bytes), 1, TIB, 64 * KIB *KIB},
     {"retained", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.retained), 1, 100 * MILLION, 100000},
     {"retained_bytes", CONFIG_MQTT, CONFIG_TYPE_SIZE, IN_CONFIG(mqtt.retained_bytes), 1, TIB, 64 * KIB *KIB},
     {"max_keepalive", CONFIG_MQTT, CONFIG_TYPE_DURATION, IN_CONFIG(mqtt.max_keepalive), TF_SECOND,

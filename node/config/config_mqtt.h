@@ -40,6 +40,8 @@ typedef struct tf_config_mqtt {
     uint32_t receive_maximum;
     uint32_t topic_aliases;
     uint64_t retained_bytes;
+    uint64_t queued_bytes;
+    uint32_t max_queued;
     tf_time session_expiry; /* the longest that a session outlasts its connection */
     tf_time max_keepalive;  /* 0: none */
     tf_config_topic *topics;

@@ -289,7 +289,13 @@ static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
 {
     tf_channel *channel = call->channel;
     uint64_t before = request->range.from;
+    uint64_t existing = before <= channel->head ? before : channel->head + 1;
     tf_seen head;
+    if (!tf_hub_guard_allows(call->hub, channel, existing)) {
+        request->range.from = existing;
+        request->is_waiting = true;
+        return TF_OK;
+    }
     if (before <= channel->first) {
         return tf_hub_answer_trim(call->port, call->promise, channel);
     }
@@ -297,7 +303,6 @@ static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
         request->is_waiting = true;
         return TF_OK;
     }
-    uint64_t existing = before <= channel->head ? before : channel->head + 1;
     uint64_t limit = tf_hub_trim_limit(call->hub, channel, existing);
     if (limit < existing) {
         request->range.from = existing; /* or it could wait for ever, as long as messages arrive */

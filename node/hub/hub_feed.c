@@ -1046,6 +1046,17 @@ tf_subscription *tf_hub_next_subscription(const tf_port *port, const tf_subscrip
     return next == &port->feeds->all.head ? NULL : TF_CONTAINER(next, tf_subscription, in_port);
 }
 
+bool tf_hub_subscription_seek(tf_subscription *subscription, uint64_t next)
+{
+    if (subscription->begins != NULL || subscription->over.len > 0) {
+        return false;
+    }
+    subscription->next = next;
+    subscription->ahead = 0;
+    set_lagging(subscription);
+    return true;
+}
+
 tf_slice tf_subscription_durable(const tf_subscription *subscription)
 {
     return subscription->durable == NULL ? (tf_slice){NULL, 0} : tf_hub_durable_state(subscription->durable).name;

@@ -25,6 +25,8 @@ void tf_hub_feeds_free(tf_port *port);
 void tf_hub_feeds_update_traffic(tf_port *port);
 /* Iterates over a port's subscriptions; start with NULL. */
 tf_subscription *tf_hub_next_subscription(const tf_port *port, const tf_subscription *after);
+/* It continues at this seq, which is not above the head. False: it has not begun, or is over. Not for its handlers. */
+bool tf_hub_subscription_seek(tf_subscription *subscription, uint64_t next);
 /* The name of its cursor; empty if it has none. */
 tf_slice tf_subscription_durable(const tf_subscription *subscription);
 /* Its cursor is durable: it is answered, and begins. Errors are of its connection. */

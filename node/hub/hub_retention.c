@@ -6,6 +6,8 @@
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub_commit.h"
+#include "node/hub/hub_expiry.h"
+#include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_quota.h"
 #include "node/hub/hub_time.h"
@@ -40,6 +42,7 @@ typedef struct tf_hub_retention {
     tf_hub_quota quota;
     tf_trim_hold *hold;
     void *hold_ctx;
+    tf_trim_guard guard;
 } tf_hub_retention;
 
 static void free_policies(const tf_hub *hub)
@@ -146,7 +149,8 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
                                          .count = count,
                                          .next = count == 0 ? TF_NEVER : 0,
                                          .hold = hub->retention->hold,
-                                         .hold_ctx = hub->retention->hold_ctx};
+                                         .hold_ctx = hub->retention->hold_ctx,
+                                         .guard = hub->retention->guard};
     tf_hub_quota_init(&hub->retention->quota, hub);
     update_channels(hub);
     return TF_OK;
@@ -245,7 +249,12 @@ uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_
 
 void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before)
 {
+    const tf_trim_guard *guard = &hub->retention->guard;
     uint64_t limit = tf_hub_trim_limit(hub, channel, before);
+    uint64_t guarded = guard->limit != NULL ? guard->limit(guard->ctx, tf_channel_name(channel), before) : UINT64_MAX;
+    if (guarded < limit) {
+        limit = guarded;
+    }
     if (limit >= before || (limit > channel->first && limit > channel->trim_to)) {
         (void)tf_hub_trim(hub, channel, limit < before ? limit : before);
     }
@@ -308,6 +317,35 @@ void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx)
     hub->retention->hold_ctx = ctx;
 }
 
+void tf_hub_guard_trims(tf_hub *hub, tf_trim_guard guard)
+{
+    hub->retention->guard = guard;
+}
+
+bool tf_hub_guard_allows(const tf_hub *hub, const tf_channel *channel, uint64_t before)
+{
+    const tf_trim_guard *guard = &hub->retention->guard;
+    return guard->allows == NULL || guard->allows(guard->ctx, tf_channel_name(channel), before);
+}
+
+tf_store_presence tf_hub_read_stored(tf_port *port, const tf_channel *channel, uint64_t epoch, uint64_t seq,
+                                     tf_stored *out)
+{
+    const tf_store *store = &port->hub->store;
+    const bool exists = !channel->deleted && channel->epoch == epoch && seq <= channel->head;
+    const tf_store_presence presence = exists ? store->table->read(store->ctx, channel->number, seq, out) : TF_STORE_LATER;
+    if (presence == TF_STORE_LATER) {
+        tf_port_await_store(port);
+    }
+    return presence;
+}
+
+void tf_hub_stored_activity(const tf_hub *hub, const tf_channel *channel, const tf_stored *stored, tf_activity *out)
+{
+    tf_hub_activity(channel, stored, NULL, out);
+    out->expires_ms = stored->expires_ms == 0 ? 0 : (uint64_t)tf_hub_expiry(hub, tf_channel_name(channel), stored);
+}
+
 tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out)
 {
     return hub->has_store ? hub->store.table->channel_find(hub->store.ctx, name, out) : TF_ERR_CLOSED;
@@ -319,6 +357,11 @@ void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before)
     if (tf_hub_find_stored(hub, name, &stored) == TF_OK && !(tf_store_is_mirror(&stored) && before > stored.head)) {
         apply_to(hub, &stored, before, 0); /* the head of a mirror needs a lookup, so it is left to the walk */
     }
+    tf_hub_retry_trims(hub);
+}
+
+void tf_hub_retry_trims(tf_hub *hub)
+{
     for (tf_list_node *node; (node = tf_list_first(&hub->later)) != NULL;) {
         tf_list_remove(node);
         tf_port_wake(TF_CONTAINER(node, tf_port, in_later));

@@ -35,13 +35,34 @@ typedef uint64_t tf_trim_hold(void *ctx, tf_slice channel, uint64_t before);
 void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx);
 /* The hold now allows a trim that it had delayed. Run the hub afterwards. */
 void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
+
+/* A guard keeps what readers are still owed. Its functions do not call the hub, except for queries. */
+typedef struct tf_trim_guard {
+    tf_trim_hold *limit; /* as a hold, for every trim that is not a request */
+    /* For each request, also if its messages are gone. False: it waits for tf_hub_retry_trims. */
+    bool (*allows)(void *ctx, tf_slice channel, uint64_t before);
+    void *ctx;
+} tf_trim_guard;
+
+/* A hub has one guard. A zeroed one removes it. */
+void tf_hub_guard_trims(tf_hub *hub, tf_trim_guard guard);
+bool tf_hub_guard_allows(const tf_hub *hub, const tf_channel *channel, uint64_t before);
+/* Waiting requests try again. tf_hub_resume_trim includes this. */
+void tf_hub_retry_trims(tf_hub *hub);
+/* Reads a message of this epoch without a subscription. After TF_STORE_LATER the port is woken, if need be by the end of
+ * its own subscription to the channel. *out is valid until the next call of the hub. */
+tf_store_presence tf_hub_read_stored(tf_port *port, const tf_channel *channel, uint64_t epoch, uint64_t seq,
+                                     tf_stored *out);
+/* Such a message, or a copy of it, as a subscription would deliver it now. It has no id. */
+void tf_hub_stored_activity(const tf_hub *hub, const tf_channel *channel, const tf_stored *stored, tf_activity *out);
+
 /* Forgets the keys of a channel that are older than this, whatever its policy. False: there are none. */
 bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms);
 /* A query. TF_ERR_CLOSED: there is no such channel. TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out);
 /* Asks the hold. */
 uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before);
-/* Trims as far as the hold allows. Without memory it does nothing. */
+/* Trims as far as the hold and the guard allow. Without memory it does nothing. */
 void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before);
 /* Queues the forgetting of the keys before this timestamp, unless one is under way. False: no memory. */
 bool tf_hub_forget_keys(tf_hub *hub, tf_channel *channel, int64_t since);

@@ -1,5 +1,6 @@
 /* A cursor's unread messages lie from `next` to `last`. The feed raises `last` at each match, and a reader never passes
- * it. So a backlog that has read up to `last` has rejoined the feed, without a miss or a repeat. */
+ * it. So a backlog that has read up to `last` has rejoined the feed, without a miss or a repeat. Its queue
+ * lists the matches from `next` on, as far as they are known and fit. */
 #include "node/mqtt/backlog_internal.h"
 
 #define CURSOR_RECORD_MAX 32u
@@ -7,17 +8,11 @@
 
 /* -- cursors ------------------------------------------------------------------------------------------------------- */
 
-static tf_mqtt_flight *next_flight(const tf_mqtt_cursor *at, const tf_mqtt_flight *after)
-{
-    tf_list_node *node = after == NULL ? at->flights.head.next : after->in_cursor.next;
-    return node == &at->flights.head ? NULL : TF_CONTAINER(node, tf_mqtt_flight, in_cursor);
-}
-
 static tf_mqtt_flight *first_due(const tf_mqtt_cursor *at)
 {
-    tf_mqtt_flight *flight = at->due == 0 ? NULL : next_flight(at, NULL);
+    tf_mqtt_flight *flight = at->due == 0 ? NULL : tf_mqtt_flight_next(at, NULL);
     while (flight != NULL && !flight->is_due) {
-        flight = next_flight(at, flight);
+        flight = tf_mqtt_flight_next(at, flight);
     }
     return flight;
 }
@@ -28,7 +23,7 @@ uint64_t tf_mqtt_cursor_wanted(const tf_mqtt_cursor *at)
     return flight != NULL ? flight->seq : at->next;
 }
 
-static tf_mqtt_cursor *find_cursor(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+tf_mqtt_cursor *tf_mqtt_cursor_find(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
 {
     tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL);
     while (at != NULL && at->feed != feed) {
@@ -40,7 +35,7 @@ static tf_mqtt_cursor *find_cursor(const tf_mqtt_backlog *backlog, const tf_mqtt
 /* A new one has nothing unread. NULL: out of memory. */
 static tf_mqtt_cursor *get_cursor(tf_mqtt_backlog *backlog, tf_mqtt_feed *feed, uint64_t next)
 {
-    tf_mqtt_cursor *at = find_cursor(backlog, feed);
+    tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
     if (at == NULL && (at = tf_alloc(backlog->backlogs->broker->mem, sizeof(*at))) != NULL) {
         *at = (tf_mqtt_cursor){.backlog = backlog, .feed = feed, .next = next};
         tf_list_init(&at->flights);
@@ -50,8 +45,89 @@ static tf_mqtt_cursor *get_cursor(tf_mqtt_backlog *backlog, tf_mqtt_feed *feed, 
     return at;
 }
 
+bool tf_mqtt_cursor_make_queue(tf_mqtt_cursor *at)
+{
+    if (at->queue == NULL && (at->queue = tf_mqtt_owed_new(&at->backlog->backlogs->queues, at)) != NULL &&
+        tf_mqtt_cursor_has_unread(at)) {
+        at->queue->unlisted = at->next;
+    }
+    return at->queue != NULL;
+}
+
+static size_t listed_count(const tf_mqtt_cursor *at)
+{
+    return at->queue == NULL ? 0 : at->queue->count;
+}
+
+static uint64_t lost_count(const tf_mqtt_cursor *at)
+{
+    return at == NULL || at->queue == NULL ? 0 : at->queue->lost;
+}
+
+static void drop_entries(tf_mqtt_cursor *at, size_t first, size_t end)
+{
+    tf_mqtt_owed *queue = at->queue;
+    const size_t copied_end = end < queue->copied ? end : queue->copied;
+    for (size_t i = first; i < copied_end; i++) {
+        tf_mqtt_cursor_release(at, tf_mqtt_owed_seq(queue, i));
+        queue->copied--;
+    }
+    tf_mqtt_owed_cut(queue, first, end);
+}
+
+void tf_mqtt_cursor_align(tf_mqtt_cursor *at)
+{
+    tf_mqtt_owed *queue = at->queue;
+    if (queue == NULL) {
+        return;
+    }
+    if (queue->unlisted != 0 && queue->unlisted < at->next) {
+        queue->unlisted = at->next;
+    }
+    if (queue->unlisted > at->last) {
+        queue->unlisted = 0;
+        if (!queue->is_loaded) {
+            tf_mqtt_pass_leave(queue);
+        }
+    }
+    const uint64_t after_list = queue->unlisted != 0 ? queue->unlisted : at->last + 1;
+    const uint64_t next = queue->count > 0 ? tf_mqtt_owed_seq(queue, 0) : after_list;
+    if (next > at->next) {
+        at->next = next;
+        tf_mqtt_backlog_touch(at->backlog);
+    }
+}
+
+void tf_mqtt_cursor_refresh(tf_mqtt_cursor *at)
+{
+    tf_mqtt_backlog *backlog = at->backlog;
+    tf_mqtt_cursor_align(at);
+    tf_mqtt_backlog_wake(backlog); /* while it still counts as lagging, so that its turn closes its reader */
+    tf_mqtt_cursor_tidy(at);
+    tf_mqtt_backlog_update_lagging(backlog);
+}
+
+/* An absent session may lose messages at every trim, so its record follows the count only when that has doubled. */
+void tf_mqtt_cursor_lose(tf_mqtt_cursor *at, uint64_t count)
+{
+    tf_mqtt_owed *queue = at->queue;
+    const uint64_t before = queue->lost;
+    queue->lost += count;
+    if ((queue->lost ^ before) > before) {
+        tf_mqtt_backlog_touch(at->backlog);
+    }
+    if (count > 0 && before == 0) {
+        tf_mqtt_backlog_update_lagging(at->backlog);
+        tf_mqtt_backlog_wake(at->backlog);
+    }
+}
+
 static void free_cursor(tf_mqtt_cursor *at)
 {
+    if (at->queue != NULL) {
+        drop_entries(at, 0, at->queue->count);
+    }
+    tf_mqtt_owed_free(&at->backlog->backlogs->queues, at->queue);
     tf_mqtt_reader_close(at);
     tf_list_remove(&at->in_backlog);
     tf_list_remove(&at->in_all);
@@ -61,7 +137,7 @@ static void free_cursor(tf_mqtt_cursor *at)
 void tf_mqtt_cursor_tidy(tf_mqtt_cursor *at)
 {
     if (!tf_mqtt_cursor_has_unread(at) && tf_list_is_empty(&at->flights) && at->reader == NULL &&
-        at->next <= at->feed->next) {
+        at->next <= at->feed->next && lost_count(at) == 0 && at != at->backlog->backlogs->readers.serving) {
         free_cursor(at);
     }
 }
@@ -69,7 +145,7 @@ void tf_mqtt_cursor_tidy(tf_mqtt_cursor *at)
 void tf_mqtt_backlog_update_lagging(tf_mqtt_backlog *backlog)
 {
     const tf_mqtt_cursor *at = backlog->is_online ? tf_mqtt_cursor_next(backlog, NULL) : NULL;
-    while (at != NULL && !tf_mqtt_cursor_is_behind(at)) {
+    while (at != NULL && !tf_mqtt_cursor_is_behind(at) && lost_count(at) == 0) {
         at = tf_mqtt_cursor_next(backlog, at);
     }
     backlog->backlogs->broker->counters.lagging_sessions += (uint64_t)(at != NULL) - (uint64_t)backlog->is_lagging;
@@ -78,7 +154,7 @@ void tf_mqtt_backlog_update_lagging(tf_mqtt_backlog *backlog)
 
 bool tf_mqtt_backlog_is_behind(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
 {
-    const tf_mqtt_cursor *at = find_cursor(backlog, feed);
+    const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
     return at != NULL && tf_mqtt_cursor_is_behind(at);
 }
 
@@ -92,15 +168,57 @@ const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, 
     return at == NULL ? NULL : at->feed;
 }
 
+uint64_t tf_mqtt_backlog_first_unsent(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+    return at != NULL && tf_mqtt_cursor_is_behind(at) ? tf_mqtt_cursor_wanted(at) : UINT64_MAX;
+}
+
+uint64_t tf_mqtt_backlog_first_owed(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+    const tf_mqtt_flight *flight = at == NULL ? NULL : tf_mqtt_flight_next(at, NULL);
+    return flight != NULL ? flight->seq : tf_mqtt_backlog_first_unsent(backlog, feed);
+}
+
+/* Where the list ends too early to tell, all of the rest counts. */
+uint64_t tf_mqtt_backlog_queue_end(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+    size_t left = backlog->backlogs->broker->limits.max_queued;
+    TF_ASSERT(at != NULL);
+    for (size_t i = 0; i < listed_count(at); i++) {
+        if (tf_mqtt_owed_is_acked(at->queue, i) && left-- == 0) {
+            return tf_mqtt_owed_seq(at->queue, i);
+        }
+    }
+    return at->queue == NULL ? at->next : feed->next;
+}
+
+/* The first seq that it is owed and has no copy of; UINT64_MAX: there is none. */
+static uint64_t first_uncopied(const tf_mqtt_cursor *at)
+{
+    const tf_mqtt_owed *queue = at->queue;
+    for (const tf_mqtt_flight *flight = NULL; (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
+        if (!flight->has_copy) {
+            return flight->seq;
+        }
+    }
+    if (queue == NULL) {
+        return tf_mqtt_cursor_has_unread(at) ? at->next : UINT64_MAX;
+    }
+    if (queue->copied < queue->count) {
+        return tf_mqtt_owed_seq(queue, queue->copied);
+    }
+    return queue->unlisted != 0 ? queue->unlisted : UINT64_MAX;
+}
+
 uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed)
 {
     uint64_t first = feed->next;
-    for (const tf_list_node *node = backlogs->cursors.head.next; node != &backlogs->cursors.head; node = node->next) {
-        const tf_mqtt_cursor *at = TF_CONST_CONTAINER(node, tf_mqtt_cursor, in_all);
-        const tf_mqtt_flight *flight = next_flight(at, NULL);
-        uint64_t seq = flight != NULL ? flight->seq : at->next;
-        if (at->feed == feed && (flight != NULL || tf_mqtt_cursor_has_unread(at)) && seq < first) {
-            first = seq;
+    for (const tf_mqtt_cursor *at = NULL; (at = tf_mqtt_cursors_next(backlogs, at)) != NULL;) {
+        if (at->feed == feed && first_uncopied(at) < first) {
+            first = first_uncopied(at);
         }
     }
     return first;
@@ -127,6 +245,10 @@ static void link_flight(tf_mqtt_flight *flight, tf_mqtt_cursor *at, uint64_t seq
 
 static void unlink_flight(tf_mqtt_flight *flight)
 {
+    if (flight->has_copy) {
+        flight->has_copy = false;
+        tf_mqtt_cursor_release(flight->cursor, flight->seq);
+    }
     flight->cursor->due -= flight->is_due;
     flight->is_due = false;
     flight->cursor = NULL;
@@ -141,6 +263,7 @@ bool tf_mqtt_flight_owe(tf_mqtt_flight *flight, tf_mqtt_backlog *backlog, const 
     }
     at->next = message->seq + 1;
     link_flight(flight, at, message->seq);
+    flight->has_copy = at->queue != NULL && at->queue->copied > 0 && tf_mqtt_cursor_hold(at, message->seq);
     tf_mqtt_backlog_touch(backlog);
     return true;
 }
@@ -187,7 +310,7 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
     if (early != TF_ERR_AGAIN) {
         return early == TF_OK;
     }
-    tf_mqtt_cursor *at = find_cursor(backlog, message->feed);
+    tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, message->feed);
     if ((at != NULL && message->seq < at->next) || (qos == 0 && !backlog->is_online)) {
         return true;
     }
@@ -201,6 +324,13 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
         return false;
     }
     bool was_unread = tf_mqtt_cursor_has_unread(at);
+    if (was_unread && message->seq <= at->last) {
+        return true; /* the feed offers it again, because memory was short for another backlog */
+    }
+    if (tf_mqtt_cursor_make_queue(at) && at->queue->unlisted == 0 &&
+        !tf_mqtt_owed_push(&backlog->backlogs->queues, at->queue, message->seq, qos > 0)) {
+        at->queue->unlisted = message->seq;
+    }
     at->last = message->seq;
     if (!was_unread) {
         at->next = message->seq;
@@ -223,21 +353,71 @@ static void report_gap(const tf_mqtt_cursor *at, uint64_t count, tf_slice reason
     }
 }
 
+static bool is_unreadable(const tf_mqtt_cursor *at, uint64_t seq, uint64_t next)
+{
+    return seq < next && tf_mqtt_cursor_copy(at, seq) == NULL;
+}
+
+/* Returns their number. Unlisted ones count with everybody else's. */
+static uint64_t skip_unread(tf_mqtt_cursor *at, uint64_t next)
+{
+    size_t count = 0;
+    while (count < listed_count(at) && is_unreadable(at, tf_mqtt_owed_seq(at->queue, count), next)) {
+        count++;
+    }
+    if (count > 0) {
+        drop_entries(at, 0, count);
+        tf_mqtt_cursor_align(at);
+    }
+    if (listed_count(at) > 0 || tf_mqtt_cursor_awaits_pass(at) || !tf_mqtt_cursor_has_unread(at) ||
+        !is_unreadable(at, at->next, next)) {
+        return count;
+    }
+    const uint64_t first = at->next;
+    const uint64_t end = next <= at->last ? next : at->last + 1;
+    at->next = end;
+    tf_mqtt_cursor_align(at);
+    tf_mqtt_backlog_touch(at->backlog);
+    return count + (end - first);
+}
+
 void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_gap_reason reason)
 {
     uint64_t count = 0;
-    for (tf_mqtt_flight *flight; (flight = first_due(at)) != NULL && flight->seq < next; count++) {
+    for (tf_mqtt_flight *flight; (flight = first_due(at)) != NULL && is_unreadable(at, flight->seq, next); count++) {
         abandon(flight);
     }
-    if (at->due == 0 && tf_mqtt_cursor_has_unread(at) && at->next < next) {
-        uint64_t end = next <= at->last ? next : at->last + 1;
-        count += end - at->next;
-        at->next = end;
+    count += at->due == 0 ? skip_unread(at, next) : 0;
+    if (lost_count(at) > 0 && reason == at->queue->lost_reason) {
+        count += at->queue->lost;
+        at->queue->lost = 0;
+        at->queue->lost_reason = TF_GAP_TRIMMED;
         tf_mqtt_backlog_touch(at->backlog);
     }
     if (reason != TF_GAP_EXPIRED) {
         report_gap(at, count, tf_gap_reason_name(reason));
     }
+}
+
+static void move_past(tf_mqtt_cursor *at, uint64_t seq)
+{
+    if (listed_count(at) > 0) {
+        drop_entries(at, 0, 1);
+    }
+    at->next = seq + 1;
+    tf_mqtt_cursor_align(at);
+    tf_mqtt_backlog_touch(at->backlog);
+}
+
+void tf_mqtt_cursor_pass_over(tf_mqtt_cursor *at)
+{
+    tf_mqtt_flight *flight = first_due(at);
+    if (flight != NULL) {
+        abandon(flight);
+    } else {
+        move_past(at, at->next);
+    }
+    report_gap(at, 1, tf_gap_reason_name(TF_GAP_TRIMMED));
 }
 
 bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
@@ -263,22 +443,40 @@ bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
         return false;
     }
     if (again == NULL) {
-        at->next = activity->seq + 1;
-        tf_mqtt_backlog_touch(backlog);
+        move_past(at, activity->seq);
     } else if (offered == TF_MQTT_SKIPPED) {
         abandon(again);
     }
     return true;
 }
 
+/* Forgets the unread messages from `end` on, and returns their number. Unlisted ones count with everybody else's. */
+static uint64_t drop_from(tf_mqtt_cursor *at, uint64_t end)
+{
+    const uint64_t unlisted = at->queue == NULL ? at->next : at->queue->unlisted;
+    const uint64_t first = unlisted > end ? unlisted : end;
+    uint64_t count = unlisted != 0 && first <= at->last ? at->last + 1 - first : 0;
+    if (at->queue != NULL) {
+        size_t kept = at->queue->count;
+        while (kept > 0 && tf_mqtt_owed_seq(at->queue, kept - 1) >= end) {
+            kept--;
+        }
+        count += at->queue->count - kept + (end == 0 ? at->queue->lost : 0);
+        drop_entries(at, kept, at->queue->count);
+        if (at->queue->examined > end) {
+            at->queue->examined = end;
+        }
+    }
+    return count;
+}
+
 static void restart_cursor(tf_mqtt_cursor *at, uint64_t end)
 {
     tf_mqtt_backlog *backlog = at->backlog;
-    uint64_t count =
-        tf_mqtt_cursor_has_unread(at) && at->last >= end ? at->last + 1 - (at->next > end ? at->next : end) : 0;
+    uint64_t count = drop_from(at, end);
     tf_mqtt_reader_close(at);
-    for (tf_mqtt_flight *flight = next_flight(at, NULL), *next = NULL; flight != NULL; flight = next) {
-        next = next_flight(at, flight);
+    for (tf_mqtt_flight *flight = tf_mqtt_flight_next(at, NULL), *next = NULL; flight != NULL; flight = next) {
+        next = tf_mqtt_flight_next(at, flight);
         if (flight->seq >= end) {
             count += flight->is_due;
             abandon(flight);
@@ -292,6 +490,7 @@ static void restart_cursor(tf_mqtt_cursor *at, uint64_t end)
         at->next = at->next < end ? at->next : end;
         at->last = at->last < end ? at->last : end - 1;
         at->online_from = at->online_from < end ? at->online_from : end;
+        tf_mqtt_cursor_align(at);
     }
     tf_mqtt_backlog_update_lagging(backlog);
     tf_mqtt_backlog_schedule(backlog);
@@ -306,6 +505,7 @@ void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, ui
             restart_cursor(at, end);
         }
     }
+    tf_mqtt_channel_restart(backlogs, feed, end);
     tf_mqtt_saves_touch_feeds(backlogs, false);
 }
 
@@ -318,12 +518,13 @@ void tf_mqtt_backlogs_reload(tf_mqtt_backlogs *backlogs)
 
 /* -- records ---------------------------------------------------------------------------------------------------------
  * A backlog is a list of channels that ends with the id 0. Each has the feed's id, the seq to go on from, whether that
- * is unread, and its flights. Where nothing is unread, a feed's stored position counts if it is higher. */
+ * is unread, and its flights. Where nothing is unread, a feed's stored position counts if it is higher. A loss
+ * that is not reported yet precedes its channel, in the form of one with TF_MQTT_LOSS_ID, which release 0.3 skips. */
 
 static size_t flight_count(const tf_mqtt_cursor *at)
 {
     size_t count = 0;
-    for (const tf_mqtt_flight *flight = NULL; at != NULL && (flight = next_flight(at, flight)) != NULL;) {
+    for (const tf_mqtt_flight *flight = NULL; at != NULL && (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
         count++;
     }
     return count;
@@ -333,7 +534,8 @@ size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog)
 {
     size_t size = sizeof(uint64_t);
     for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(backlog->backlogs->feeds, feed)) != NULL;) {
-        size += CURSOR_RECORD_MAX + FLIGHT_RECORD_MAX * flight_count(find_cursor(backlog, feed));
+        const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+        size += CURSOR_RECORD_MAX + FLIGHT_RECORD_MAX * flight_count(at) + (lost_count(at) > 0 ? CURSOR_RECORD_MAX : 0);
     }
     return size;
 }
@@ -341,17 +543,23 @@ size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog)
 void tf_mqtt_backlog_write(const tf_mqtt_backlog *backlog, tf_writer *w)
 {
     for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(backlog->backlogs->feeds, feed)) != NULL;) {
-        const tf_mqtt_cursor *at = find_cursor(backlog, feed);
+        const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
         if (feed->id == 0 || (at == NULL && feed->next == feed->saved)) {
             continue;
         }
         bool is_unread = at != NULL && tf_mqtt_cursor_has_unread(at);
         uint64_t next = at != NULL && (is_unread || at->next > feed->next) ? at->next : feed->next;
+        if (lost_count(at) > 0) {
+            tf_wr_u64(w, TF_MQTT_LOSS_ID);
+            tf_wr_var(w, lost_count(at));
+            tf_wr_u8(w, 0);
+            tf_wr_var(w, 0);
+        }
         tf_wr_u64(w, feed->id);
         tf_wr_var(w, next);
         tf_wr_u8(w, is_unread);
         tf_wr_var(w, flight_count(at));
-        for (const tf_mqtt_flight *flight = NULL; at != NULL && (flight = next_flight(at, flight)) != NULL;) {
+        for (const tf_mqtt_flight *flight = NULL; at != NULL && (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
             tf_wr_var(w, next - flight->seq);
             tf_wr_u16(w, flight->id);
             tf_wr_u8(w, flight->qos);
@@ -363,7 +571,7 @@ void tf_mqtt_backlog_write(const tf_mqtt_backlog *backlog, tf_writer *w)
 bool tf_mqtt_backlog_has_debt(const tf_mqtt_backlog *backlog)
 {
     const tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL);
-    while (at != NULL && !tf_mqtt_cursor_has_unread(at) && tf_list_is_empty(&at->flights)) {
+    while (at != NULL && !tf_mqtt_cursor_has_unread(at) && tf_list_is_empty(&at->flights) && lost_count(at) == 0) {
         at = tf_mqtt_cursor_next(backlog, at);
     }
     return at != NULL;
@@ -402,14 +610,26 @@ static tf_err read_flights(tf_mqtt_backlog *backlog, tf_mqtt_cursor *at, uint64_
     return TF_OK;
 }
 
+/* A record has only the first of its unread messages, so a pass finds the others. */
+static void resume_cursor(tf_mqtt_cursor *at, uint64_t lost)
+{
+    if ((tf_mqtt_cursor_is_behind(at) || lost > 0) && tf_mqtt_cursor_make_queue(at)) {
+        at->queue->lost = lost;
+        at->queue->is_loaded = true;
+        tf_mqtt_pass_join(at);
+    }
+    tf_mqtt_cursor_tidy(at);
+}
+
 tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *flights)
 {
     tf_err err = TF_OK;
+    uint64_t lost = 0;
     for (uint64_t id; err == TF_OK && (id = tf_rd_u64(r)) != 0;) {
         tf_mqtt_feed *feed = tf_mqtt_feeds_find(backlog->backlogs->feeds, id);
         uint64_t next = tf_rd_var(r);
         bool is_unread = tf_rd_u8(r) != 0;
-        if (!tf_rd_ok(r) || next == 0 || find_cursor(backlog, feed) != NULL) {
+        if (!tf_rd_ok(r) || next == 0 || tf_mqtt_cursor_find(backlog, feed) != NULL) {
             tf_rd_fail(r);
             break;
         }
@@ -422,8 +642,9 @@ tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *fli
         if (at != NULL) {
             at->next = next < end ? next : end;
             at->last = is_unread ? feed->next - 1 : 0;
-            tf_mqtt_cursor_tidy(at);
+            resume_cursor(at, lost);
         }
+        lost = id == TF_MQTT_LOSS_ID ? next : 0;
         backlog->has_debt_saved |= is_unread;
     }
     backlog->has_debt_saved |= tf_mqtt_backlog_has_debt(backlog);
@@ -439,6 +660,20 @@ void tf_mqtt_backlog_init(tf_mqtt_backlog *backlog, tf_mqtt_backlogs *backlogs, 
     tf_list_init(&backlog->cursors);
 }
 
+/* QoS 0 is not kept across an absence. */
+static void drop_unacked_entries(tf_mqtt_cursor *at)
+{
+    tf_mqtt_owed *queue = at->queue;
+    size_t kept = queue->copied;
+    for (size_t i = kept; i < queue->count; i++) {
+        if (tf_mqtt_owed_is_acked(queue, i)) {
+            tf_mqtt_owed_move(queue, i, kept++);
+        }
+    }
+    tf_mqtt_owed_cut(queue, kept, queue->count);
+    tf_mqtt_cursor_align(at);
+}
+
 void tf_mqtt_backlog_set_online(tf_mqtt_backlog *backlog, bool is_online)
 {
     if (backlog->is_online == is_online) {
@@ -450,6 +685,9 @@ void tf_mqtt_backlog_set_online(tf_mqtt_backlog *backlog, bool is_online)
     for (tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL), *next = NULL; at != NULL; at = next) {
         next = tf_mqtt_cursor_next(backlog, at);
         at->online_from = at->feed->next;
+        if (!is_online && at->queue != NULL) {
+            drop_unacked_entries(at);
+        }
         tf_mqtt_reader_close(at);
         tf_mqtt_cursor_tidy(at);
     }
@@ -462,8 +700,8 @@ void tf_mqtt_backlog_clear(tf_mqtt_backlog *backlog)
     tf_mqtt_backlog_set_online(backlog, false);
     for (tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL), *next = NULL; at != NULL; at = next) {
         next = tf_mqtt_cursor_next(backlog, at);
-        for (tf_mqtt_flight *flight = next_flight(at, NULL), *after = NULL; flight != NULL; flight = after) {
-            after = next_flight(at, flight);
+        for (tf_mqtt_flight *flight = tf_mqtt_flight_next(at, NULL), *after = NULL; flight != NULL; flight = after) {
+            after = tf_mqtt_flight_next(at, flight);
             unlink_flight(flight);
             if (!tf_list_has(&flight->in_outbox)) {
                 tf_mqtt_flight_free(backlog->backlogs->broker->mem, flight);
@@ -473,13 +711,16 @@ void tf_mqtt_backlog_clear(tf_mqtt_backlog *backlog)
     }
 }
 
-tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds)
+tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds, tf_mqtt_lister *list, void *ctx)
 {
     tf_mqtt_backlogs *backlogs = tf_alloc(broker->mem, sizeof(*backlogs));
     if (backlogs == NULL) {
         return NULL;
     }
-    *backlogs = (tf_mqtt_backlogs){.broker = broker, .feeds = feeds};
+    *backlogs = (tf_mqtt_backlogs){.broker = broker, .feeds = feeds, .list = list, .ctx = ctx, .queues.broker = broker};
+    broker->backlogs = backlogs;
+    tf_mqtt_shelves_init(&backlogs->shelves, broker);
+    tf_list_init(&backlogs->channels);
     tf_list_init(&backlogs->cursors);
     tf_mqtt_readers_init(&backlogs->readers);
     tf_mqtt_saves_init(&backlogs->saves);
@@ -489,12 +730,15 @@ tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *fe
 void tf_mqtt_backlogs_free(tf_mqtt_backlogs *backlogs)
 {
     if (backlogs != NULL) {
+        backlogs->broker->backlogs = NULL;
+        tf_mqtt_channels_free(backlogs);
         tf_free(backlogs->broker->mem, backlogs, sizeof(*backlogs));
     }
 }
 
 tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs)
 {
-    tf_time deadline = tf_mqtt_readers_run(backlogs);
+    tf_time deadline = tf_mqtt_channels_run(backlogs);
+    deadline = tf_time_min(deadline, tf_mqtt_readers_run(backlogs));
     return tf_time_min(deadline, tf_mqtt_saves_run(backlogs));
 }

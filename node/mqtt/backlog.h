@@ -1,12 +1,14 @@
 /* A backlog is what a session or a shared subscription is still owed: for each channel, the messages that it has not
- * been offered, and those that it has not acknowledged. It holds positions, never messages, so a slow or absent
- * subscriber costs a bounded amount of memory. One that is owed nothing has no state, and follows the feeds.
+ * been offered, and those that it has not acknowledged. It holds a bounded list of their seqs, and copies of the first
+ * ones only when retention deletes them. One that is owed nothing has no state, and follows the feeds.
  *
  * This module also reads backlogs from the store, and decides when their records are written. Pure. Not thread-safe. */
 #ifndef TF_NODE_MQTT_BACKLOG_H
 #define TF_NODE_MQTT_BACKLOG_H
 
 #include "node/mqtt/feed.h"
+
+#define TF_MQTT_LOSS_ID 2u /* in records, in place of the id of a feed, which is odd */
 
 typedef struct tf_mqtt_backlogs tf_mqtt_backlogs;
 typedef struct tf_mqtt_backlog tf_mqtt_backlog;
@@ -17,7 +19,8 @@ typedef struct tf_mqtt_flight {
     tf_list_node in_cursor;
     struct tf_mqtt_cursor *cursor; /* NULL: no backlog owes it */
     uint64_t seq;
-    bool is_due; /* it must be sent again */
+    bool is_due;   /* it must be sent again */
+    bool has_copy; /* it holds a copy of its message */
     /* The outbox's part */
     tf_list_node in_outbox;
     uint16_t id;
@@ -34,6 +37,8 @@ typedef enum tf_mqtt_offered { TF_MQTT_SENT, TF_MQTT_SKIPPED, TF_MQTT_NOT_NOW } 
 typedef struct tf_mqtt_backlog_kind {
     /* `again` is the flight of a message that is sent again, or NULL. It may run inside hub calls. */
     tf_mqtt_offered (*offer)(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, tf_mqtt_flight *again);
+    /* Whether its filters and rights cover a stored message now, also while it is offline. */
+    bool (*wants)(tf_mqtt_backlog *backlog, const tf_mqtt_message *message);
     /* The flight has left the backlog, because its message cannot be sent again. */
     void (*abandon)(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight);
     /* Optional. Output that precedes the backlog. True: there is more of it. */
@@ -59,14 +64,19 @@ struct tf_mqtt_backlog {
     bool has_debt_saved; /* its last record has messages that it is owed */
 };
 
+/* Calls tf_mqtt_backlog_list for each backlog that a stored message matches, and adds their number to *work. */
+typedef void tf_mqtt_lister(void *ctx, const tf_mqtt_message *message, size_t *work);
+
+/* Makes the hub's trims wait for the backlogs, also before they exist. Turn it on before the hub first runs. */
+void tf_mqtt_backlogs_guard(tf_mqtt_broker *broker, bool is_on);
 /* NULL: out of memory. */
-tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds);
+tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds, tf_mqtt_lister *list, void *ctx);
 /* Clear every backlog first. NULL is fine. */
 void tf_mqtt_backlogs_free(tf_mqtt_backlogs *backlogs);
 /* Feeds lagging backlogs, writes records, and returns the next deadline. */
 tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs);
 bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
-/* The first seq that a backlog is owed, or else the position of the feed. */
+/* The first seq that a backlog needs from the channel, or else the position of the feed. */
 uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed);
 /* See `restart` in tf_mqtt_feeds_handlers. */
 void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, uint64_t end);
@@ -82,6 +92,8 @@ void tf_mqtt_backlog_set_durable(tf_mqtt_backlog *backlog, bool is_durable);
 
 /* A feed has a message that matches at this QoS. It is offered now, or read again later. False: out of memory. */
 bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, uint8_t qos);
+/* For a tf_mqtt_lister. */
+void tf_mqtt_backlog_list(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, uint8_t qos);
 /* The owner may have room again. Cheap if nothing waits. */
 void tf_mqtt_backlog_wake(tf_mqtt_backlog *backlog);
 /* Asks for a turn, even if it is owed nothing. */
@@ -92,6 +104,12 @@ void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog);
 bool tf_mqtt_backlog_is_behind(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
 /* Iterates over the feeds that have messages which were not offered yet. *place starts as NULL. */
 const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place);
+/* The first seq that it has yet to send or to send again; UINT64_MAX: there is none. */
+uint64_t tf_mqtt_backlog_first_unsent(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+/* The same, including the messages that wait for an acknowledgement. */
+uint64_t tf_mqtt_backlog_first_owed(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+/* The seq after its first `max_queued` unread messages of a feed that has some. */
+uint64_t tf_mqtt_backlog_queue_end(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
 
 /* These ask for a call of `save`, if it is durable: at the next checkpoint, or in this turn. */
 void tf_mqtt_backlog_touch(tf_mqtt_backlog *backlog);

@@ -1,8 +1,9 @@
 /* Reads lagging backlogs from the store, in turns and by priority, with a bounded number of readers. */
+#include "node/hub/hub_retention.h"
 #include "node/mqtt/backlog_internal.h"
 
 #define READERS_MAX 64u     /* hub subscriptions for all backlogs together */
-#define SKIP_MAX 64u        /* messages that a reader passes over instead of starting again */
+#define STEPS_PER_TURN 64u  /* jumps of a reader, or copies */
 #define WORK_PER_RUN 4096u  /* messages read */
 #define WORK_PER_TURN 16u   /* what a backlog's turn counts for */
 #define PASSED_OVER_MAX 19u /* a lower priority keeps a twentieth of the turns */
@@ -80,10 +81,19 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     return !self->is_blocked;
 }
 
+static bool can_read(const tf_mqtt_cursor *at)
+{
+    return tf_mqtt_cursor_is_behind(at) && !tf_mqtt_cursor_awaits_pass(at);
+}
+
+static bool needs_store(const tf_mqtt_cursor *at)
+{
+    return can_read(at) && tf_mqtt_cursor_copy(at, tf_mqtt_cursor_wanted(at)) == NULL;
+}
+
 static bool is_in_place(const reader *self)
 {
-    uint64_t seq = tf_mqtt_cursor_wanted(self->cursor);
-    return tf_mqtt_cursor_is_behind(self->cursor) && self->tap.next <= seq && seq - self->tap.next <= SKIP_MAX;
+    return needs_store(self->cursor) && self->tap.next == tf_mqtt_cursor_wanted(self->cursor);
 }
 
 static bool has_room(const tf_mqtt_tap *tap)
@@ -141,14 +151,61 @@ static outcome retry_later(tf_mqtt_cursor *at)
     return IDLE;
 }
 
+/* Moves it to its cursor's next message. False: it cannot, or that message is not in the store. */
+static bool place(reader *self)
+{
+    return is_in_place(self) ||
+           (needs_store(self->cursor) && tf_mqtt_tap_seek(&self->tap, tf_mqtt_cursor_wanted(self->cursor)));
+}
+
+/* The cursor's next message has a copy. */
+static outcome read_copies(tf_mqtt_cursor *at)
+{
+    tf_mqtt_backlogs *backlogs = at->backlog->backlogs;
+    const tf_mqtt_tap *tap = &at->feed->tap;
+    tf_mqtt_channel *channel = tf_mqtt_channel_find(backlogs, at->feed);
+    const int64_t oldest_ms = tf_mqtt_channel_oldest(channel);
+    tf_mqtt_relays_hear(channel);
+    bool has_room = tap->error == TF_OK && !tap->channel->deleted; /* else the feed is about to restart */
+    backlogs->readers.serving = at;
+    for (size_t i = 0; i < STEPS_PER_TURN && has_room && can_read(at) && !needs_store(at); i++) {
+        const tf_stored *stored = &tf_mqtt_cursor_copy(at, tf_mqtt_cursor_wanted(at))->stored;
+        tf_activity activity;
+        tf_hub_stored_activity(tap->hub, tap->channel, stored, &activity);
+        if (stored->timestamp_ms < oldest_ms || stored->seq < channel->round.asked) {
+            tf_mqtt_cursor_pass_over(at);
+        } else {
+            has_room = tf_mqtt_cursor_offer(at, &activity);
+        }
+        backlogs->readers.work++;
+    }
+    backlogs->readers.serving = NULL;
+    return has_room && tf_mqtt_cursor_is_behind(at) ? MORE : IDLE;
+}
+
+static void report_loss(tf_mqtt_cursor *at)
+{
+    const tf_mqtt_owed *queue = at->queue;
+    if (queue != NULL && queue->lost > 0 && !queue->is_loaded) { /* in one line with the flights of the same trim */
+        tf_mqtt_cursor_skip(at, queue->lost_reason == TF_GAP_TRIMMED ? at->feed->tap.channel->first : 0,
+                            queue->lost_reason);
+    }
+}
+
 static outcome read_cursor(tf_mqtt_cursor *at)
 {
     tf_mqtt_backlogs *backlogs = at->backlog->backlogs;
-    if (at->reader != NULL && !is_in_place(at->reader)) {
+    if (at->feed->source != NULL) {
+        report_loss(at);
+    }
+    if (at->reader != NULL && !place(at->reader)) {
         tf_mqtt_reader_close(at);
     }
     if (!tf_mqtt_cursor_is_behind(at) || at->feed->source == NULL) {
         return IDLE;
+    }
+    if (!needs_store(at)) {
+        return can_read(at) ? read_copies(at) : WAITING;
     }
     if (at->reader == NULL && !find_room_for_reader(backlogs)) {
         return STARVED;
@@ -163,6 +220,9 @@ static outcome read_cursor(tf_mqtt_cursor *at)
     self->is_serving = true;
     self->is_blocked = false;
     bool has_more = tf_mqtt_tap_serve(&self->tap);
+    for (size_t i = 0; i < STEPS_PER_TURN && !has_more && !self->is_blocked && !is_in_place(self) && place(self); i++) {
+        has_more = tf_mqtt_tap_serve(&self->tap);
+    }
     self->is_serving = false;
     if (self->tap.error != TF_OK) {
         return retry_later(at);
@@ -244,6 +304,9 @@ void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog)
     backlogs->readers.work += has_more ? WORK_PER_RUN / WORK_PER_TURN : 0;
     has_more |= tf_mqtt_early_serve(backlog, true);
     outcome result = read_by_priority(backlog);
+    if (!has_more && backlog->kind->prepare != NULL) {
+        has_more = backlog->kind->prepare(backlog); /* some of that output may have waited for these messages */
+    }
     if (tf_mqtt_early_serve(backlog, false)) {
         backlogs->readers.work = WORK_PER_RUN;
         has_more = true;

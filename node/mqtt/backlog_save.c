@@ -1,6 +1,5 @@
 /* Decides when the records of backlogs and the positions of feeds are written: on request, and in checkpoints. */
 #include "node/mqtt/backlog_internal.h"
-#include "node/mqtt/records.h"
 
 #define SAVES_PER_RUN 1024u
 #define CHECKPOINT (5 * TF_SECOND)
@@ -83,6 +82,19 @@ static void begin_checkpoint(tf_mqtt_backlogs *backlogs)
     }
 }
 
+/* One that has begun may have passed the changes in question. */
+uint64_t tf_mqtt_saves_hurry(tf_mqtt_backlogs *backlogs)
+{
+    backlogs->saves.checkpoint_at = backlogs->broker->now;
+    tf_mqtt_wake(backlogs->broker);
+    return backlogs->saves.checkpoints + 1 + backlogs->saves.is_cut;
+}
+
+bool tf_mqtt_saves_have_reached(const tf_mqtt_backlogs *backlogs, uint64_t checkpoint)
+{
+    return backlogs->saves.checkpoints >= checkpoint && !backlogs->saves.feeds_are_due;
+}
+
 static bool has_changes(const tf_mqtt_backlogs *backlogs)
 {
     return !tf_list_is_empty(&backlogs->saves.changed) || tf_mqtt_feeds_have_moved(backlogs->feeds);
@@ -113,6 +125,7 @@ tf_time tf_mqtt_saves_run(tf_mqtt_backlogs *backlogs)
     if (err == TF_OK && backlogs->saves.is_cut) {
         tf_mqtt_feeds_end_cut(backlogs->feeds);
         backlogs->saves.is_cut = false;
+        backlogs->saves.checkpoints++;
         backlogs->saves.feeds_are_due = true;
         err = save_feeds(backlogs);
     }

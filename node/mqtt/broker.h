@@ -13,6 +13,8 @@
 typedef struct tf_mqtt_limits {
     uint64_t retained; /* topics */
     uint64_t retained_bytes;
+    uint64_t queued_bytes; /* of all copies of queued messages */
+    uint32_t max_queued;   /* of one session in one channel */
     uint32_t sessions;
     uint32_t session_expiry_s; /* the longest */
     uint32_t filters;          /* of one session */
@@ -33,6 +35,7 @@ typedef struct tf_mqtt_limits {
     X(subscriptions, "subscriptions", "Topic filters of all MQTT sessions.")                                           \
     X(retained, "retained", "Retained MQTT messages.")                                                                 \
     X(retained_bytes, "retained_bytes", "Size of the retained MQTT messages.")                                         \
+    X(queued_bytes, "queued_bytes", "Size of the messages kept for MQTT sessions beyond retention.")                   \
     X(records_waiting, "records_waiting", "Changes to MQTT sessions and wills that are not committed yet.")            \
     X(records_stalled, "records_stalled", "1 while the store refuses changes to MQTT sessions and wills.")             \
     X(channels_unavailable, "channels_unavailable", "Channels of [topic] sections that MQTT cannot open or read.")     \
@@ -105,11 +108,13 @@ struct tf_mqtt_broker {
     struct tf_mqtt_records *records;
     struct tf_mqtt_retained *retained;
     struct tf_mqtt_sessions *sessions;
-    struct tf_mqtt_feeds *feeds; /* the sessions' own; NULL until they are loaded */
+    struct tf_mqtt_feeds *feeds;       /* the sessions' own; NULL until they are loaded */
+    struct tf_mqtt_backlogs *backlogs; /* NULL until the sessions are loaded */
     struct tf_mqtt_clients *clients;
     struct tf_mqtt_roaming *roaming; /* NULL unless the store is shared */
 
-    void *owner; /* of the two callbacks */
+    void *owner;                                                         /* of the callbacks */
+    bool (*has_max_age)(const tf_mqtt_broker *broker, tf_slice channel); /* it is configured, and not the default */
     void (*wake)(tf_mqtt_broker *broker);
     void (*log)(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event, const tf_mqtt_log_field *fields,
                 size_t count);

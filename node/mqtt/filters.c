@@ -10,7 +10,9 @@
 #define IDS_MAX 4096u          /* Subscription Identifiers in one packet */
 #define SCAN_MAX 256u          /* a lagging session with more filters is matched by the trie */
 #define RETAINED_PER_TURN 256u /* topics looked at */
-#define START_SIZE 16u
+#define BOUND_SIZE 16u
+#define RETIRED_MARK '#' /* before a tag and the text in a key; no filter starts like that, so release 0.3 removes it */
+#define RETIRED_HEAD 9u
 
 struct tf_mqtt_index {
     tf_mqtt_broker *broker;
@@ -19,7 +21,7 @@ struct tf_mqtt_index {
     tf_mqtt_trie *trie;
     tf_map by_text; /* hash of the session's number and the text -> filter */
     uint8_t ids[IDS_MAX * TF_MQTT_NUMBER_PROPERTY_MAX];
-    uint8_t key[sizeof(uint64_t) + TEXT_MAX];
+    uint8_t key[sizeof(uint64_t) + RETIRED_HEAD + TEXT_MAX];
 };
 
 typedef struct options {
@@ -29,16 +31,32 @@ typedef struct options {
     bool keeps_retain;
 } options;
 
+/* A feed's id and a position in it, for some channels. */
+typedef struct bounds {
+    uint8_t *bytes;
+    size_t len;
+} bounds;
+
+/* The retained messages of one channel that are newer than the start of the backlog. Sent at once, they would be followed
+ * by older messages of their topics. */
+typedef struct deferral {
+    struct deferral *next;
+    uint64_t feed_id;
+    uint64_t first; /* this and the next: their seqs */
+    uint64_t last;
+} deferral;
+
 typedef struct tf_mqtt_filter {
     tf_mqtt_filters *owner;
     tf_chain same_hash;
     tf_list_node in_all;
-    tf_list_node in_special; /* the owner's `members` if it is shared, else its `greeting` */
+    tf_list_node in_special; /* one of the owner's `members`, `greeting`, `deferred` and `retired` */
     union {
         tf_mqtt_member member;
         struct {
             tf_mqtt_trie_entry entry;
             tf_mqtt_retained_walk walk;
+            deferral *deferrals;
             struct tf_mqtt_filter *next_matched;
         };
     };
@@ -48,10 +66,11 @@ typedef struct tf_mqtt_filter {
     bool has_changed;
     bool is_greeting_saved; /* its record says that retained messages are outstanding */
     bool must_begin_walk;   /* not at the load, when the retained messages are incomplete */
+    bool sends_deferred;    /* its walk is for its first deferral */
+    bounds starts;          /* it does not apply to the messages that were unread when it was added or changed */
+    bounds ends;            /* a retired one applies only before these */
+    uint64_t tag;           /* of a retired one; 0: it is in force */
     size_t text_len;
-    /* The text is followed by a feed's id and position for each channel in which the session had unread messages when
-     * the filter was added. The filter does not apply to those. */
-    size_t starts_len;
     uint8_t bytes[];
 } filter;
 
@@ -60,9 +79,9 @@ static tf_slice text_of(const filter *self)
     return tf_slice_of(self->bytes, self->text_len);
 }
 
-static tf_slice starts_of(const filter *self)
+static tf_slice slice_of(bounds some)
 {
-    return tf_slice_of(self->bytes + self->text_len, self->starts_len);
+    return tf_slice_of(some.bytes, some.len);
 }
 
 static filter *next_filter(const tf_mqtt_filters *filters, const filter *after)
@@ -89,19 +108,27 @@ static filter *find(const tf_mqtt_filters *filters, tf_slice text)
 
 /* -- matching ------------------------------------------------------------------------------------------------------ */
 
-static bool has_started(const filter *self, const tf_mqtt_message *message)
+/* 0: they have none for this feed. */
+static uint64_t bound_in(bounds some, const tf_mqtt_feed *feed)
 {
     tf_reader r;
-    tf_rd_init(&r, starts_of(self));
-    while (message->feed != NULL && tf_rd_left(&r) > 0) {
+    tf_rd_init(&r, slice_of(some));
+    while (feed != NULL && tf_rd_left(&r) > 0 && tf_rd_ok(&r)) {
         uint64_t id = tf_rd_u64(&r);
-        uint64_t start = tf_rd_u64(&r);
-        uint64_t end = tf_mqtt_feed_end_of(message->feed, id);
+        uint64_t position = tf_rd_u64(&r);
+        uint64_t end = tf_mqtt_feed_end_of(feed, id);
         if (end != 0) {
-            return message->seq >= start || message->seq >= end;
+            return position < end ? position : end;
         }
     }
-    return true;
+    return 0;
+}
+
+/* A message is judged by the filters as they were when it was stored. */
+static bool applies(const filter *self, const tf_mqtt_message *message)
+{
+    return (self->starts.len == 0 || message->seq >= bound_in(self->starts, message->feed)) &&
+           (self->tag == 0 || message->seq < bound_in(self->ends, message->feed));
 }
 
 static bool is_own(const tf_mqtt_filters *filters, const tf_mqtt_message *message)
@@ -120,7 +147,7 @@ static filter *match_stored(const tf_mqtt_filters *filters, const tf_mqtt_messag
     filter *matched = NULL;
     tf_mqtt_match match = tf_mqtt_match_start(filters->index->trie, message->topic);
     for (filter *self = NULL;;) {
-        if (filters->count > SCAN_MAX) {
+        if (filters->count + filters->retired_count > SCAN_MAX) {
             tf_mqtt_trie_entry *entry = tf_mqtt_match_next(&match);
             self = entry == NULL ? NULL : TF_CONTAINER(entry, filter, entry);
         } else {
@@ -130,7 +157,7 @@ static filter *match_stored(const tf_mqtt_filters *filters, const tf_mqtt_messag
             return matched;
         }
         if (self->owner == filters && !self->is_shared && tf_mqtt_filter_matches(text_of(self), message->topic) &&
-            has_started(self, message)) {
+            applies(self, message)) {
             self->next_matched = matched;
             matched = self;
         }
@@ -161,8 +188,51 @@ static bool combine(const tf_mqtt_filters *filters, const filter *matched, const
     return is_wanted;
 }
 
+bool tf_mqtt_filters_want(const tf_mqtt_filters *filters, const tf_mqtt_message *message)
+{
+    tf_mqtt_grant grant;
+    return combine(filters, match_stored(filters, message), message, &grant) &&
+           tf_mqtt_outbox_may_read(filters->outbox, message);
+}
+
+/* Moves a deferral that the backlog has passed to the front. False: there is none. */
+static bool find_due_deferral(filter *self)
+{
+    const tf_mqtt_filters *filters = self->owner;
+    for (deferral **link = &self->deferrals; *link != NULL; link = &(*link)->next) {
+        deferral *one = *link;
+        const tf_mqtt_feed *feed = tf_mqtt_feeds_find(filters->index->feeds, one->feed_id);
+        if (feed == NULL || tf_mqtt_backlog_first_unsent(filters->outbox->backlog, feed) > one->last) {
+            *link = one->next;
+            one->next = self->deferrals;
+            self->deferrals = one;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* True if a filter has begun to send retained messages that waited. */
+static bool end_deferrals(tf_mqtt_filters *filters)
+{
+    bool has_begun = false;
+    for (tf_list_node *node = filters->deferred.head.next; node != &filters->deferred.head;) {
+        filter *self = TF_CONTAINER(node, filter, in_special);
+        node = node->next;
+        if (find_due_deferral(self)) {
+            self->sends_deferred = has_begun = true;
+            tf_list_remove(&self->in_special);
+            tf_list_append(&filters->greeting, &self->in_special);
+        }
+    }
+    return has_begun;
+}
+
 tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_message *message, tf_mqtt_flight *again)
 {
+    if (again == NULL && end_deferrals(filters)) {
+        tf_mqtt_backlog_schedule(filters->outbox->backlog);
+    }
     if (again == NULL && !tf_list_is_empty(&filters->greeting)) {
         return TF_MQTT_NOT_NOW; /* retained messages come first */
     }
@@ -184,8 +254,20 @@ static void note_change(filter *self)
     tf_list_append(&self->owner->all, &self->in_all);
 }
 
+static void drop_deferral(filter *self)
+{
+    deferral *first = self->deferrals;
+    self->deferrals = first->next;
+    self->sends_deferred = false;
+    tf_free(self->owner->index->broker->mem, first, sizeof(*first));
+}
+
 static void greet(filter *self)
 {
+    while (self->deferrals != NULL) {
+        drop_deferral(self);
+        tf_list_remove(&self->in_special);
+    }
     self->must_begin_walk = false;
     tf_mqtt_retained_begin(self->owner->index->broker->retained, &self->walk);
     if (!tf_list_has(&self->in_special)) {
@@ -202,12 +284,16 @@ static void announce(tf_mqtt_filters *filters, const tf_mqtt_message *message)
     }
 }
 
-bool tf_mqtt_index_take(tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work)
+/* Returns the sessions that a message matches. The caller resets their `matched`. */
+static tf_mqtt_filters *match_all(const tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work)
 {
     tf_mqtt_filters *all = NULL;
     tf_mqtt_match match = tf_mqtt_match_start(index->trie, message->topic);
     for (tf_mqtt_trie_entry *entry; (entry = tf_mqtt_match_next(&match)) != NULL; ++*work) {
         filter *self = TF_CONTAINER(entry, filter, entry);
+        if (!applies(self, message)) {
+            continue;
+        }
         if (self->owner->matched == NULL) {
             self->owner->next_matched = all;
             all = self->owner;
@@ -215,16 +301,34 @@ bool tf_mqtt_index_take(tf_mqtt_index *index, const tf_mqtt_message *message, si
         self->next_matched = self->owner->matched;
         self->owner->matched = self;
     }
+    return all;
+}
+
+static uint8_t matched_qos(const tf_mqtt_filters *filters, const tf_mqtt_message *message)
+{
+    uint8_t qos = 0;
+    for (const filter *self = filters->matched; self != NULL; self = self->next_matched) {
+        qos |= message->qos > 0 && self->options.qos > 0;
+    }
+    return qos;
+}
+
+void tf_mqtt_index_list(tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work)
+{
+    for (tf_mqtt_filters *filters = match_all(index, message, work); filters != NULL; filters = filters->next_matched) {
+        tf_mqtt_backlog_list(filters->outbox->backlog, message, matched_qos(filters, message));
+        filters->matched = NULL;
+    }
+}
+
+bool tf_mqtt_index_take(tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work)
+{
     bool is_taken = true;
-    for (tf_mqtt_filters *filters = all; filters != NULL; filters = filters->next_matched) {
-        uint8_t qos = 0;
-        for (const filter *self = filters->matched; self != NULL; self = self->next_matched) {
-            qos |= message->qos > 0 && self->options.qos > 0;
-        }
+    for (tf_mqtt_filters *filters = match_all(index, message, work); filters != NULL; filters = filters->next_matched) {
         if (message->feed == NULL) {
             announce(filters, message);
         } else {
-            is_taken &= tf_mqtt_backlog_take(filters->outbox->backlog, message, qos);
+            is_taken &= tf_mqtt_backlog_take(filters->outbox->backlog, message, matched_qos(filters, message));
         }
         filters->matched = NULL;
     }
@@ -265,8 +369,69 @@ static void send_retained(filter *self, const tf_mqtt_retained_message *kept)
     }
 }
 
+/* The feed in which the session has yet to send this message or an earlier one, or NULL. */
+static const tf_mqtt_feed *find_older_backlog(const tf_mqtt_filters *filters, const tf_mqtt_retained_message *kept)
+{
+    const tf_mqtt_backlog *backlog = filters->outbox->backlog;
+    const tf_mqtt_feed *feed = NULL;
+    while (!tf_list_is_empty(&backlog->cursors) && (feed = tf_mqtt_feeds_next(filters->index->feeds, feed)) != NULL &&
+           !tf_slice_eq(tf_mqtt_feed_name(feed), kept->channel)) {
+    }
+    return feed != NULL && tf_mqtt_backlog_first_unsent(backlog, feed) <= kept->seq ? feed : NULL;
+}
+
+static bool covers(const filter *self, const deferral *one, const tf_mqtt_retained_message *kept)
+{
+    const tf_mqtt_feed *feed = tf_mqtt_feeds_find(self->owner->index->feeds, one->feed_id);
+    return feed != NULL && kept->seq >= one->first && tf_slice_eq(tf_mqtt_feed_name(feed), kept->channel);
+}
+
+/* False: it need not wait, or memory is short. */
+static bool defer(filter *self, const tf_mqtt_retained_message *kept)
+{
+    const tf_mqtt_filters *filters = self->owner;
+    deferral *one = self->deferrals;
+    while (one != NULL && !covers(self, one, kept)) {
+        one = one->next;
+    }
+    if (one == NULL) {
+        const tf_mqtt_feed *feed = find_older_backlog(filters, kept);
+        one = feed == NULL ? NULL : tf_alloc(filters->index->broker->mem, sizeof(*one));
+        if (one == NULL) {
+            return false;
+        }
+        *one = (deferral){self->deferrals, feed->id, tf_mqtt_backlog_first_unsent(filters->outbox->backlog, feed), 0};
+        self->deferrals = one;
+    }
+    if (kept->seq > one->last) {
+        one->last = kept->seq;
+    }
+    return true;
+}
+
+static void end_walk(filter *self)
+{
+    tf_mqtt_filters *filters = self->owner;
+    if (self->sends_deferred) {
+        drop_deferral(self);
+    }
+    if (find_due_deferral(self)) {
+        self->sends_deferred = true;
+        return;
+    }
+    tf_list_remove(&self->in_special);
+    tf_mqtt_backlog_wake(filters->outbox->backlog); /* its messages may have waited for this walk */
+    if (self->deferrals != NULL) {
+        tf_list_append(&filters->deferred, &self->in_special);
+    } else if (self->is_greeting_saved) {
+        note_change(self);
+        tf_mqtt_backlog_save_soon(filters->outbox->backlog);
+    }
+}
+
 bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters)
 {
+    (void)end_deferrals(filters);
     for (tf_mqtt_flight *flight; (flight = tf_mqtt_outbox_due_retained(filters->outbox)) != NULL;) {
         tf_mqtt_offered offered = resend_retained(filters, flight);
         if (offered == TF_MQTT_NOT_NOW) {
@@ -291,28 +456,13 @@ bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters)
         if (err == TF_ERR_AGAIN) {
             return true;
         }
-        if (err == TF_OK) {
+        if (err != TF_OK) {
+            end_walk(self);
+        } else if (self->sends_deferred ? covers(self, self->deferrals, &kept) : !defer(self, &kept)) {
             send_retained(self, &kept);
-            continue;
-        }
-        tf_list_remove(node);
-        if (self->is_greeting_saved) {
-            note_change(self);
-            tf_mqtt_backlog_save_soon(filters->outbox->backlog);
         }
     }
     return false;
-}
-
-void tf_mqtt_filters_update(tf_mqtt_filters *filters)
-{
-    if (!tf_list_is_empty(&filters->greeting) || filters->outbox->due_retained > 0) {
-        tf_mqtt_backlog_schedule(filters->outbox->backlog);
-    }
-    tf_mqtt_backlog_wake(filters->outbox->backlog);
-    for (tf_list_node *node = filters->members.head.next; node != &filters->members.head; node = node->next) {
-        tf_mqtt_member_update(&TF_CONTAINER(node, filter, in_special)->member);
-    }
 }
 
 /* -- adding and removing ------------------------------------------------------------------------------------------- */
@@ -323,6 +473,10 @@ static tf_slice key_of(const filter *self)
     tf_writer w;
     tf_wr_init(&w, index->key, sizeof(index->key));
     tf_wr_u64(&w, self->owner->number);
+    if (self->tag != 0) {
+        tf_wr_u8(&w, RETIRED_MARK);
+        tf_wr_u64(&w, self->tag);
+    }
     tf_wr_bytes(&w, text_of(self));
     return tf_slice_of(index->key, tf_wr_len(&w));
 }
@@ -335,11 +489,11 @@ static tf_err remove_record(filter *self)
     return err;
 }
 
-/* `text` is valid. The caller fills in the starts, and sets the options. NULL: out of memory. */
-static filter *add(tf_mqtt_filters *filters, tf_slice text, bool is_shared, size_t starts_len)
+/* `text` is valid. The caller sets the bounds and the options. NULL: out of memory. */
+static filter *add(tf_mqtt_filters *filters, tf_slice text, bool is_shared, uint64_t tag)
 {
     tf_mqtt_index *index = filters->index;
-    size_t size = sizeof(filter) + text.len + starts_len;
+    size_t size = sizeof(filter) + text.len;
     filter *self = tf_map_reserve(&index->by_text, 1) == TF_OK ? tf_alloc(index->broker->mem, size) : NULL;
     if (self == NULL || (is_shared ? tf_mqtt_member_join(&self->member, index->groups, text, filters->outbox)
                                    : tf_mqtt_trie_add(index->trie, text, &self->entry)) != TF_OK) {
@@ -348,12 +502,17 @@ static filter *add(tf_mqtt_filters *filters, tf_slice text, bool is_shared, size
     }
     self->owner = filters;
     self->is_shared = is_shared;
+    self->tag = tag;
     self->text_len = text.len;
-    self->starts_len = starts_len;
     memcpy(self->bytes, text.data, text.len);
+    tf_list_append(&filters->all, &self->in_all);
+    if (tag != 0) {
+        tf_list_append(&filters->retired, &self->in_special);
+        filters->retired_count++;
+        return self;
+    }
     tf_err err = tf_chain_add(&index->by_text, hash_of(filters, text), &self->same_hash);
     TF_ASSERT(err == TF_OK);
-    tf_list_append(&filters->all, &self->in_all);
     if (is_shared) {
         tf_list_append(&filters->members, &self->in_special);
     }
@@ -364,7 +523,9 @@ static filter *add(tf_mqtt_filters *filters, tf_slice text, bool is_shared, size
 
 static void set_options(filter *self, options wanted)
 {
-    self->owner->no_local_count += (uint32_t)wanted.no_local - (uint32_t)self->options.no_local;
+    if (self->tag == 0) {
+        self->owner->no_local_count += (uint32_t)wanted.no_local - (uint32_t)self->options.no_local;
+    }
     self->options = wanted;
     if (self->is_shared) {
         tf_mqtt_member_set(&self->member, wanted.qos, wanted.keeps_retain, wanted.id);
@@ -376,39 +537,158 @@ static void drop(filter *self, bool leaves_group)
     tf_mqtt_filters *filters = self->owner;
     tf_mqtt_index *index = filters->index;
     if (!self->is_shared) {
+        while (self->deferrals != NULL) {
+            drop_deferral(self);
+        }
         tf_mqtt_retained_end(index->broker->retained, &self->walk);
         tf_mqtt_trie_remove(index->trie, &self->entry);
     } else if (leaves_group) {
         tf_mqtt_member_leave(&self->member);
     }
-    tf_chain_remove(&index->by_text, hash_of(filters, text_of(self)), &self->same_hash);
+    if (self->tag != 0) {
+        filters->retired_count--;
+    } else {
+        tf_chain_remove(&index->by_text, hash_of(filters, text_of(self)), &self->same_hash);
+        filters->count--;
+        filters->no_local_count -= self->options.no_local;
+        index->broker->counters.subscriptions--;
+    }
     tf_list_remove(&self->in_all);
     tf_list_remove(&self->in_special);
-    filters->count--;
-    filters->no_local_count -= self->options.no_local;
-    index->broker->counters.subscriptions--;
-    tf_free(index->broker->mem, self, sizeof(*self) + self->text_len + self->starts_len);
+    tf_free(index->broker->mem, self->starts.bytes, self->starts.len);
+    tf_free(index->broker->mem, self->ends.bytes, self->ends.len);
+    tf_free(index->broker->mem, self, sizeof(*self) + self->text_len);
+}
+
+/* This and the next two leave *out unchanged if they return false: out of memory. */
+static bool make_bounds(const tf_mqtt_filters *filters, size_t len, bounds *out)
+{
+    uint8_t *bytes = len == 0 ? NULL : tf_alloc(filters->index->broker->mem, len);
+    if (len > 0 && bytes == NULL) {
+        return false;
+    }
+    *out = (bounds){bytes, len};
+    return true;
+}
+
+static bool copy_bounds(const tf_mqtt_filters *filters, tf_slice from, bounds *out)
+{
+    const bool is_made = make_bounds(filters, from.len, out);
+    if (is_made && from.len > 0) {
+        memcpy(out->bytes, from.data, from.len);
+    }
+    return is_made;
+}
+
+typedef uint64_t position_of(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+
+static uint64_t present(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    (void)backlog;
+    return feed->next;
+}
+
+/* For each channel in which the session has unread messages. */
+static bool bound_unread(const tf_mqtt_filters *filters, position_of *position, bounds *out)
+{
+    const tf_mqtt_backlog *backlog = filters->outbox->backlog;
+    const tf_list_node *place = NULL;
+    size_t len = 0;
+    while (tf_mqtt_backlog_next_unread(backlog, &place) != NULL) {
+        len += BOUND_SIZE;
+    }
+    const bool is_made = make_bounds(filters, len, out);
+    if (is_made && len > 0) {
+        tf_writer w;
+        tf_wr_init(&w, out->bytes, len);
+        for (const tf_mqtt_feed *feed; (feed = tf_mqtt_backlog_next_unread(backlog, &place)) != NULL;) {
+            tf_wr_u64(&w, feed->id);
+            tf_wr_u64(&w, position(backlog, feed));
+        }
+    }
+    return is_made;
 }
 
 static filter *add_from_now(tf_mqtt_filters *filters, tf_slice text, bool is_shared)
 {
-    const tf_mqtt_backlog *backlog = filters->outbox->backlog;
-    const tf_list_node *place = NULL;
-    size_t starts_len = 0;
-    while (!is_shared && tf_mqtt_backlog_next_unread(backlog, &place) != NULL) {
-        starts_len += START_SIZE;
-    }
-    filter *self = add(filters, text, is_shared, starts_len);
-    if (self != NULL && starts_len > 0) {
-        tf_writer w;
-        tf_wr_init(&w, self->bytes + text.len, starts_len);
-        for (const tf_mqtt_feed *feed; (feed = tf_mqtt_backlog_next_unread(backlog, &place)) != NULL;) {
-            tf_wr_u64(&w, feed->id);
-            tf_wr_u64(&w, feed->next);
-        }
+    filter *self = add(filters, text, is_shared, 0);
+    if (self != NULL && !is_shared && !bound_unread(filters, present, &self->starts)) {
+        drop(self, true);
+        return NULL;
     }
     return self;
 }
+
+/* -- retired filters ----------------------------------------------------------------------------------------------- */
+
+static bool covers_backlog(const filter *retired)
+{
+    const tf_mqtt_filters *filters = retired->owner;
+    for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(filters->index->feeds, feed)) != NULL;) {
+        const uint64_t end = bound_in(retired->ends, feed);
+        if (bound_in(retired->starts, feed) < end && tf_mqtt_backlog_first_owed(filters->outbox->backlog, feed) < end) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Keeps a copy of a filter that is about to change, for the unread messages before `end`. False: there are none, or the
+ * session has as many such copies as it may have filters. */
+static bool retire(const filter *self, position_of *end)
+{
+    tf_mqtt_filters *filters = self->owner;
+    const tf_mqtt_broker *broker = filters->index->broker;
+    if (self->is_shared || !filters->outbox->backlog->is_lagging || filters->retired_count >= broker->limits.filters) {
+        return false;
+    }
+    filter *old = add(filters, text_of(self), false, tf_rand_u64(broker->rand) | 1u);
+    if (old == NULL) {
+        return false;
+    }
+    if (!copy_bounds(filters, slice_of(self->starts), &old->starts) || !bound_unread(filters, end, &old->ends) ||
+        !covers_backlog(old)) {
+        drop(old, true);
+        return false;
+    }
+    set_options(old, self->options);
+    note_change(old);
+    return true;
+}
+
+/* Its new options apply to new messages only. */
+static void start_anew(filter *self)
+{
+    const bounds old = self->starts;
+    if (retire(self, present) && bound_unread(self->owner, present, &self->starts)) {
+        tf_free(self->owner->index->broker->mem, old.bytes, old.len);
+    }
+}
+
+static void drop_retired(tf_mqtt_filters *filters)
+{
+    for (tf_list_node *node; (node = tf_list_first(&filters->retired)) != NULL;) {
+        filter *self = TF_CONTAINER(node, filter, in_special);
+        if (covers_backlog(self) || remove_record(self) != TF_OK) {
+            return;
+        }
+        drop(self, true);
+    }
+}
+
+void tf_mqtt_filters_update(tf_mqtt_filters *filters)
+{
+    drop_retired(filters);
+    if (!tf_list_is_empty(&filters->greeting) || end_deferrals(filters) || filters->outbox->due_retained > 0) {
+        tf_mqtt_backlog_schedule(filters->outbox->backlog);
+    }
+    tf_mqtt_backlog_wake(filters->outbox->backlog);
+    for (tf_list_node *node = filters->members.head.next; node != &filters->members.head; node = node->next) {
+        tf_mqtt_member_update(&TF_CONTAINER(node, filter, in_special)->member);
+    }
+}
+
+/* -- SUBSCRIBE and UNSUBSCRIBE ------------------------------------------------------------------------------------- */
 
 static uint8_t refuse(const tf_mqtt_filters *filters, tf_slice text, uint8_t code, tf_slice reason)
 {
@@ -446,8 +726,12 @@ static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *a
         wanted.no_local = !self->is_shared;
         wanted.keeps_retain = true;
     }
-    if (is_new || self->has_changed || old.id != id || old.qos != wanted.qos || old.no_local != wanted.no_local ||
-        old.keeps_retain != wanted.keeps_retain) {
+    const bool differs = old.id != id || old.qos != wanted.qos || old.no_local != wanted.no_local ||
+                         old.keeps_retain != wanted.keeps_retain;
+    if (!is_new && differs) {
+        start_anew(self);
+    }
+    if (is_new || self->has_changed || differs) {
         set_options(self, wanted);
         note_change(self);
         tf_mqtt_outbox_await_commit(filters->outbox, true);
@@ -464,6 +748,9 @@ static tf_err unsubscribe(tf_mqtt_filters *filters, tf_slice text, uint8_t *code
     *code = self == NULL ? TF_MQTT_NO_SUBSCRIPTION_EXISTED : TF_MQTT_SUCCESS;
     tf_err err = self == NULL ? TF_OK : remove_record(self);
     if (self != NULL && err == TF_OK) {
+        if (self->options.qos > 0) {
+            (void)retire(self, tf_mqtt_backlog_queue_end);
+        }
         drop(self, true);
         tf_mqtt_outbox_await_commit(filters->outbox, true);
     }
@@ -506,6 +793,8 @@ void tf_mqtt_filters_init(tf_mqtt_filters *filters, tf_mqtt_index *index, tf_mqt
     tf_list_init(&filters->all);
     tf_list_init(&filters->members);
     tf_list_init(&filters->greeting);
+    tf_list_init(&filters->deferred);
+    tf_list_init(&filters->retired);
 }
 
 static void drop_all(tf_mqtt_filters *filters, bool leaves_groups)
@@ -527,23 +816,27 @@ void tf_mqtt_filters_drop(tf_mqtt_filters *filters)
 }
 
 /* -- records: the value is the identifier, the QoS, No Local, Retain As Published, a greeting flag and the starts --- */
+/* A retired filter has the length of its ends (4) and its ends before the starts. */
 
 static tf_err save(filter *self)
 {
-    uint8_t head[sizeof(uint32_t) + 4];
+    uint8_t head[2 * sizeof(uint32_t) + 4];
     tf_writer w;
     tf_wr_init(&w, head, sizeof(head));
     tf_wr_u32(&w, self->options.id);
     tf_wr_u8(&w, self->options.qos);
     tf_wr_u8(&w, self->options.no_local);
     tf_wr_u8(&w, self->options.keeps_retain);
-    self->is_greeting_saved = !self->is_shared && tf_list_has(&self->in_special);
+    self->is_greeting_saved = !self->is_shared && self->tag == 0 && tf_list_has(&self->in_special);
     tf_wr_u8(&w, self->is_greeting_saved);
-    tf_slice parts[] = {tf_slice_of(head, sizeof(head)), starts_of(self)};
+    if (self->tag != 0) {
+        tf_wr_u32(&w, (uint32_t)self->ends.len);
+    }
+    tf_slice parts[] = {tf_slice_of(head, tf_wr_len(&w)), slice_of(self->ends), slice_of(self->starts)};
     tf_err err = self->is_shared ? tf_mqtt_member_save_group(&self->member) : TF_OK;
     if (err == TF_OK) {
         tf_mqtt_records *records = self->owner->index->broker->records;
-        err = tf_mqtt_records_put_parts(records, TF_MQTT_RECORD_FILTER, key_of(self), parts, 2);
+        err = tf_mqtt_records_put_parts(records, TF_MQTT_RECORD_FILTER, key_of(self), parts, 3);
     }
     self->has_record |= err == TF_OK;
     self->has_changed = err != TF_OK;
@@ -579,28 +872,46 @@ void tf_mqtt_filters_remove_records(tf_mqtt_filters *filters)
     }
 }
 
+/* Takes the head of a retired filter's key off its text. 0: it has none. */
+static uint64_t read_tag(tf_slice *text)
+{
+    tf_reader r;
+    tf_rd_init(&r, *text);
+    if (text->len <= RETIRED_HEAD || tf_rd_u8(&r) != RETIRED_MARK) {
+        return 0;
+    }
+    const uint64_t tag = tf_rd_u64(&r);
+    *text = tf_rd_bytes(&r, tf_rd_left(&r));
+    return tag | 1u;
+}
+
 tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice value)
 {
     tf_slice group;
     tf_slice plain;
     tf_reader r;
     options stored = {0};
+    const uint64_t tag = read_tag(&text);
     tf_rd_init(&r, value);
     stored.id = tf_rd_u32(&r);
     stored.qos = tf_rd_u8(&r);
     stored.no_local = tf_rd_u8(&r) != 0;
     stored.keeps_retain = tf_rd_u8(&r) != 0;
     bool is_greeting = tf_rd_u8(&r) != 0;
+    tf_slice ends = tf_rd_bytes(&r, tag == 0 ? 0 : tf_rd_u32(&r));
     tf_slice starts = tf_rd_bytes(&r, tf_rd_left(&r));
     if (!tf_rd_ok(&r) || stored.id > TF_MQTT_VARINT_MAX || stored.qos > 2 || text.len > TEXT_MAX ||
-        !tf_mqtt_filter_split(text, &group, &plain)) {
+        !tf_mqtt_filter_split(text, &group, &plain) || (tag != 0 && (group.len > 0 || is_greeting))) {
         return TF_ERR_PEER_SYNTAX;
     }
-    filter *self = add(filters, text, group.len > 0, starts.len);
+    filter *self = add(filters, text, group.len > 0, tag);
     if (self == NULL) {
         return TF_ERR_NOMEM;
     }
-    memcpy(self->bytes + text.len, starts.data, starts.len);
+    if (!copy_bounds(filters, starts, &self->starts) || !copy_bounds(filters, ends, &self->ends)) {
+        drop(self, true);
+        return TF_ERR_NOMEM;
+    }
     self->has_record = true;
     set_options(self, stored);
     if (is_greeting && !self->is_shared) { /* they start again from the first topic */

@@ -16,7 +16,10 @@ typedef struct tf_mqtt_filters {
     tf_list all;      /* those that have changed since their record are last */
     tf_list members;  /* of shared subscriptions */
     tf_list greeting; /* those that are owed retained messages, in order */
-    uint32_t count;
+    tf_list deferred; /* those whose remaining retained messages wait for the backlog */
+    tf_list retired;  /* replaced or removed ones that still apply to the backlog, the oldest first */
+    uint32_t count;   /* without those */
+    uint32_t retired_count;
     uint32_t no_local_count;
     struct tf_mqtt_filter *matched; /* while a feed's message is delivered */
     struct tf_mqtt_filters *next_matched;
@@ -27,6 +30,8 @@ tf_mqtt_index *tf_mqtt_index_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds, t
 void tf_mqtt_index_free(tf_mqtt_index *index);
 /* Gives a live message to each session that it matches, and adds their number to *work. False: out of memory. */
 bool tf_mqtt_index_take(tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work);
+/* A tf_mqtt_lister. */
+void tf_mqtt_index_list(tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work);
 
 void tf_mqtt_filters_init(tf_mqtt_filters *filters, tf_mqtt_index *index, tf_mqtt_outbox *outbox, uint64_t number);
 /* Unsubscribes from everything. */
@@ -36,8 +41,9 @@ void tf_mqtt_filters_drop(tf_mqtt_filters *filters);
 
 /* Handles and answers a SUBSCRIBE or UNSUBSCRIBE. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_filters_change(tf_mqtt_filters *filters, const tf_mqtt_packet *packet);
-/* For `offer` and `prepare` of the session's backlog. */
+/* For `offer`, `wants` and `prepare` of the session's backlog. */
 tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_message *message, tf_mqtt_flight *again);
+bool tf_mqtt_filters_want(const tf_mqtt_filters *filters, const tf_mqtt_message *message);
 bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters);
 /* The session has come or gone, has become durable or ceased to be, or may have room again. */
 void tf_mqtt_filters_update(tf_mqtt_filters *filters);

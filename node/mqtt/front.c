@@ -1,6 +1,7 @@
 /* Assembles the broker's parts and runs them from one event. Also reload and shutdown. */
 #include "node/mqtt/front.h"
 
+#include "node/base/pattern.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_table.h"
 #include "node/mqtt/access_files.h"
@@ -96,6 +97,18 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
 
 /* -- settings ------------------------------------------------------------------------------------------------------ */
 
+static bool has_max_age(const tf_mqtt_broker *broker, tf_slice channel)
+{
+    const tf_config *config = ((const tf_mqtt_server *)broker->owner)->host->config;
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (!section->is_traffic_only && tf_rule_pattern_matches(tf_slice_str(section->pattern), channel, NULL)) {
+            return section->max_age != 0;
+        }
+    }
+    return false;
+}
+
 static void on_crowded(void *endpoint)
 {
     tf_mqtt_server *server = ((tf_mqtt_endpoint *)endpoint)->server;
@@ -150,6 +163,8 @@ static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
     broker->limits = (tf_mqtt_limits){
         .retained = own->retained,
         .retained_bytes = own->retained_bytes,
+        .queued_bytes = own->queued_bytes,
+        .max_queued = own->max_queued,
         .sessions = own->sessions,
         .session_expiry_s = (uint32_t)tf_time_min(own->session_expiry / TF_SECOND, UINT32_MAX),
         .filters = own->filters,
@@ -246,6 +261,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
         .limits.max_body = (uint32_t)tf_time_min(config->limits.max_message - MESSAGE_ENVELOPE, TF_BODY_MAX),
         .access = &tf_mqtt_logins_access,
         .owner = server,
+        .has_max_age = has_max_age,
         .wake = wake,
         .log = write_log};
     tf_mqtt_endpoints_init(&server->endpoints, &listeners_kind, host, server);

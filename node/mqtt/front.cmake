@@ -5,8 +5,14 @@ tf_library(tf_mqtt
         mqtt/author.c
         mqtt/authorities.c
         mqtt/backlog.c
+        mqtt/backlog_channel.c
+        mqtt/backlog_owed.c
+        mqtt/backlog_pass.c
         mqtt/backlog_read.c
+        mqtt/backlog_relays.c
         mqtt/backlog_save.c
+        mqtt/backlog_shelf.c
+        mqtt/backlog_trims.c
         mqtt/bridge/anchors.c
         mqtt/bridge/aside.c
         mqtt/bridge/bridge.c

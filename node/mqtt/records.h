@@ -26,6 +26,7 @@ typedef enum tf_mqtt_record_kind {
     TF_MQTT_RECORD_RETAINED,
     TF_MQTT_RECORD_CHECKPOINT,
     TF_MQTT_RECORD_ERAS,
+    TF_MQTT_RECORD_QUEUED,
     TF_MQTT_RECORD_CLAIM = 13,
     TF_MQTT_RECORD_KINDS
 } tf_mqtt_record_kind;

@@ -165,6 +165,26 @@ static bool visit(tf_mqtt_roaming *roaming, const tf_mqtt_bundle *bundle)
     return !may_purge(roaming, bundle->relay) || !tf_mqtt_survey_is_obsolete(&survey, bundle) || purge(roaming, bundle);
 }
 
+bool tf_mqtt_roaming_awaits(const tf_mqtt_roaming *roaming, uint64_t relay)
+{
+    if (roaming == NULL || !tf_mqtt_pulse_knows_claims(&roaming->pulse, relay)) {
+        return false;
+    }
+    const tf_list *all = &roaming->directory.all;
+    bool is_awaited = !tf_mqtt_pulse_is_dead(&roaming->pulse, relay, 0);
+    for (const tf_list_node *node = all->head.next; !is_awaited && node != &all->head; node = node->next) {
+        const tf_mqtt_bundle *bundle = TF_CONST_CONTAINER(node, tf_mqtt_bundle, in_all);
+        if (bundle->relay == relay && !bundle->is_numbered && tf_mqtt_bundle_session(bundle) != NULL) {
+            tf_mqtt_survey survey = tf_mqtt_survey_of(roaming, &bundle->name, NULL);
+            if (survey.own != NULL) {
+                survey = tf_mqtt_survey_of(roaming, &bundle->name, &survey.own->claim);
+            }
+            is_awaited = !tf_mqtt_survey_is_obsolete(&survey, bundle);
+        }
+    }
+    return is_awaited;
+}
+
 static tf_time sweep(tf_mqtt_roaming *roaming)
 {
     const tf_mqtt_broker *broker = roaming->broker;

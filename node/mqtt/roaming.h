@@ -17,6 +17,8 @@ void tf_mqtt_roaming_free(tf_mqtt_roaming *roaming);
 tf_time tf_mqtt_roaming_run(tf_mqtt_roaming *roaming);
 /* While the broker drains. True: the other relays are told that it has stopped, once the records are committed. */
 bool tf_mqtt_roaming_is_drained(const tf_mqtt_roaming *roaming);
+/* True if another relay follows these rules, and is alive or has left sessions that are not adopted yet. */
+bool tf_mqtt_roaming_awaits(const tf_mqtt_roaming *roaming, uint64_t relay);
 /* NULL, or why clients with a will or a persistent session cannot connect. Static. */
 const char *tf_mqtt_roaming_problem(const tf_mqtt_roaming *roaming);
 

@@ -210,6 +210,11 @@ static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *me
     return tf_mqtt_filters_offer(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->filters, message, again);
 }
 
+static bool wants(tf_mqtt_backlog *backlog, const tf_mqtt_message *message)
+{
+    return tf_mqtt_filters_want(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->filters, message);
+}
+
 static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)
 {
     tf_mqtt_outbox_abandon(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->outbox, flight);
@@ -220,7 +225,8 @@ static bool prepare(tf_mqtt_backlog *backlog)
     return tf_mqtt_filters_send_retained(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->filters);
 }
 
-static const tf_mqtt_backlog_kind kind = {.offer = offer, .abandon = abandon, .prepare = prepare, .save = save};
+static const tf_mqtt_backlog_kind kind = {
+    .offer = offer, .wants = wants, .abandon = abandon, .prepare = prepare, .save = save};
 
 static void committed(tf_mqtt_outbox *outbox)
 {
@@ -443,6 +449,13 @@ static bool on_message(void *ctx, const tf_mqtt_message *message, size_t *work)
            tf_mqtt_groups_take(sessions->parts.groups, message, work);
 }
 
+static void list_message(void *ctx, const tf_mqtt_message *message, size_t *work)
+{
+    const tf_mqtt_sessions *sessions = ctx;
+    tf_mqtt_index_list(sessions->parts.index, message, work);
+    tf_mqtt_groups_list(sessions->parts.groups, message, work);
+}
+
 static void on_restart(void *ctx, tf_mqtt_feed *feed, uint64_t end)
 {
     const tf_mqtt_sessions *sessions = ctx;
@@ -578,7 +591,7 @@ static bool load(tf_mqtt_sessions *sessions)
     tf_mqtt_broker *broker = sessions->broker;
     parts *p = &sessions->parts;
     p->feeds = tf_mqtt_feeds_new(broker, &(tf_mqtt_feeds_handlers){on_message, on_restart, sessions});
-    p->backlogs = tf_mqtt_backlogs_new(broker, p->feeds);
+    p->backlogs = tf_mqtt_backlogs_new(broker, p->feeds, list_message, sessions);
     p->groups = tf_mqtt_groups_new(broker, p->backlogs);
     p->index = tf_mqtt_index_new(broker, p->feeds, p->groups);
     sessions->is_loaded =
@@ -677,6 +690,7 @@ tf_err tf_mqtt_sessions_new(tf_mqtt_sessions **out, tf_mqtt_broker *broker, tf_m
     tf_map_init(&sessions->by_number, broker->mem, broker->hash_key);
     tf_list_init(&sessions->all);
     tf_list_init(&sessions->waiting);
+    tf_mqtt_backlogs_guard(broker, true);
     *out = sessions;
     return TF_OK;
 }
@@ -684,6 +698,7 @@ tf_err tf_mqtt_sessions_new(tf_mqtt_sessions **out, tf_mqtt_broker *broker, tf_m
 void tf_mqtt_sessions_free(tf_mqtt_sessions *sessions)
 {
     if (sessions != NULL) {
+        tf_mqtt_backlogs_guard(sessions->broker, false);
         unload(sessions);
         tf_map_clear(&sessions->by_key);
         tf_free(sessions->broker->mem, sessions, sizeof(*sessions));

@@ -2,6 +2,7 @@
  * to stand alone: in each channel, all is unread from the first message that its relay had not offered. */
 #include "node/mqtt/session_merge.h"
 
+#include "node/mqtt/backlog.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/feed.h"
 #include "node/mqtt/session.h"
@@ -49,6 +50,7 @@ typedef struct debt {
     uint64_t end;    /* its flights before this are still in the channel */
     uint64_t unread; /* the first seq that it was not offered */
     uint64_t oldest; /* the same, or its first flight */
+    uint64_t lost;   /* not reported yet */
 } debt;
 
 typedef struct source {
@@ -213,6 +215,8 @@ static tf_err find_debt(const merge *m, const source *from, const tf_mqtt_feed *
         out->end = end_of(feed, &p, c.id);
         if (out->end != 0) {
             out->stored = c;
+        } else {
+            out->lost = c.id == TF_MQTT_LOSS_ID ? c.next : 0;
         }
     }
     uint64_t next = lower(out->stored.next, out->end);
@@ -277,7 +281,7 @@ static void write_cursor(tf_writer *w, const cursor *head, const cursor *from, u
 
 static size_t backlog_size(const merge *m)
 {
-    return (m->feed_count + 1) * CURSOR_SIZE + FLIGHT_SIZE * m->sources[0].backlog.len;
+    return (2 * m->feed_count + 1) * CURSOR_SIZE + FLIGHT_SIZE * m->sources[0].backlog.len;
 }
 
 /* A flight that cannot be sent again is listed without a feed, since its packet id may still need a PUBREL. */
@@ -289,6 +293,9 @@ static void write_backlog(const merge *m, tf_writer *w)
     for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(m->feeds, feed)) != NULL; index++) {
         cursor head = {.id = feed->id, .next = merged_unread(m, index)};
         if (head.id != 0 && head.next != 0) {
+            if (debts[index].lost > 0 && debts[index].end != 0) {
+                write_cursor(w, &(cursor){.id = TF_MQTT_LOSS_ID, .next = debts[index].lost}, &(cursor){0}, 0);
+            }
             write_cursor(w, &head, &debts[index].stored, lower(head.next, debts[index].end));
         }
     }

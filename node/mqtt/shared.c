@@ -86,7 +86,9 @@ static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *me
 {
     group *self = TF_CONTAINER(backlog, group, backlog);
     uint8_t qos = qos_of(self, message);
-    if ((qos == 0 && message->was_offline) || !tf_mqtt_filter_matches(tf_mqtt_trie_key(&self->entry), message->topic)) {
+    /* What was queued at QoS 1 is also sent to members that have since asked for QoS 0. */
+    if ((message->qos == 0 && message->was_offline) ||
+        !tf_mqtt_filter_matches(tf_mqtt_trie_key(&self->entry), message->topic)) {
         return TF_MQTT_SKIPPED;
     }
     tf_mqtt_offered result = TF_MQTT_SKIPPED;
@@ -98,6 +100,16 @@ static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *me
         result = one == TF_MQTT_SKIPPED ? result : one;
     }
     return result == TF_MQTT_SKIPPED && qos > 0 && is_for_absent_member(self, message) ? TF_MQTT_NOT_NOW : result;
+}
+
+static bool wants(tf_mqtt_backlog *backlog, const tf_mqtt_message *message)
+{
+    const group *self = TF_CONTAINER(backlog, group, backlog);
+    const tf_mqtt_member *at = next_member(self, NULL);
+    while (at != NULL && !tf_mqtt_outbox_may_read(at->outbox, message)) {
+        at = next_member(self, at);
+    }
+    return at != NULL;
 }
 
 static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)
@@ -123,6 +135,14 @@ bool tf_mqtt_groups_take(tf_mqtt_groups *groups, const tf_mqtt_message *message,
         }
     }
     return is_taken;
+}
+
+void tf_mqtt_groups_list(tf_mqtt_groups *groups, const tf_mqtt_message *message, size_t *work)
+{
+    tf_mqtt_match match = tf_mqtt_match_start(groups->trie, message->topic);
+    for (tf_mqtt_trie_entry *entry; (entry = tf_mqtt_match_next(&match)) != NULL; ++*work) {
+        tf_mqtt_backlog_list(&TF_CONTAINER(entry, group, entry)->backlog, message, message->qos > 0);
+    }
 }
 
 /* -- records: the value is the backlog ----------------------------------------------------------------------------- */
@@ -194,7 +214,7 @@ tf_err tf_mqtt_groups_import(tf_mqtt_groups *groups, tf_slice text, tf_slice bac
 
 /* -- members ------------------------------------------------------------------------------------------------------- */
 
-static const tf_mqtt_backlog_kind kind = {.offer = offer, .abandon = abandon, .save = save};
+static const tf_mqtt_backlog_kind kind = {.offer = offer, .wants = wants, .abandon = abandon, .save = save};
 
 static group *make(tf_mqtt_groups *groups, tf_slice text)
 {

@@ -29,6 +29,8 @@ TF_MUST_CHECK tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups);
 TF_MUST_CHECK tf_err tf_mqtt_groups_import(tf_mqtt_groups *groups, tf_slice text, tf_slice backlog);
 /* Gives a feed's message to each group that it matches, and adds their number to *work. False: out of memory. */
 bool tf_mqtt_groups_take(tf_mqtt_groups *groups, const tf_mqtt_message *message, size_t *work);
+/* A tf_mqtt_lister. */
+void tf_mqtt_groups_list(tf_mqtt_groups *groups, const tf_mqtt_message *message, size_t *work);
 
 /* `text` is a valid "$share/GROUP/FILTER". Call tf_mqtt_member_set next. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_member_join(tf_mqtt_member *member, tf_mqtt_groups *groups, tf_slice text,

@@ -1,5 +1,7 @@
 #include "node/mqtt/tap.h"
 
+#include "node/hub/hub_feed.h"
+
 #define PROMISE ((tf_local)1) /* a tap makes one request at a time */
 
 static void wake(tf_port *port)
@@ -141,6 +143,16 @@ void tf_mqtt_tap_read(tf_mqtt_tap *tap, uint64_t next)
     if (tap->error == TF_OK) {
         (void)check(tap, tf_hub_subscribe(&call, &args));
     }
+}
+
+bool tf_mqtt_tap_seek(tf_mqtt_tap *tap, uint64_t next)
+{
+    tf_subscription *subscription = tap->error == TF_OK ? tf_hub_next_subscription(tap->port, NULL) : NULL;
+    if (subscription == NULL || !tf_hub_subscription_seek(subscription, next)) {
+        return false;
+    }
+    tap->next = next;
+    return true;
 }
 
 bool tf_mqtt_tap_serve(tf_mqtt_tap *tap)

@@ -36,6 +36,8 @@ void tf_mqtt_tap_open_beside(tf_mqtt_tap *tap, const tf_mqtt_tap_kind *kind, tf_
                              const tf_mqtt_tap *other);
 /* Starts to read. The tap ends when its channel is deleted or gets another epoch. */
 void tf_mqtt_tap_read(tf_mqtt_tap *tap, uint64_t next);
+/* Continues at a stored message. False: it is not reading yet, or has ended. Not for its handlers. */
+bool tf_mqtt_tap_seek(tf_mqtt_tap *tap, uint64_t next);
 /* Delivers a bounded number of messages. True: call it again. */
 bool tf_mqtt_tap_serve(tf_mqtt_tap *tap);
 /* Zeroes it. One that is closed is fine. */

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/config/config.h"
+#include "node/hub/hub_retention.h"
 #include "node/lab/sim/support.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/records.h"
@@ -75,7 +76,7 @@ static struct {
     tf_mqtt_records *retained_records;
     tf_mqtt_broker broker;
     tf_time deadline;
-    bool is_woken, holds_records, has_crashed, has_lost_member, checks;
+    bool is_woken, holds_records, has_crashed, has_lost_member, has_retention, checks;
     message messages[MESSAGES_MAX];
     size_t published, retained[COUNT(topics)];
     size_t client_count;
@@ -214,8 +215,8 @@ static void wake(tf_mqtt_broker *broker)
 static void log_event(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event,
                       const tf_mqtt_log_field *fields, size_t count)
 {
-    (void)broker, (void)fields, (void)count, (void)event;
-    EXPECT(level > TF_MQTT_LOG_WARN);
+    (void)broker, (void)fields, (void)count;
+    EXPECT(level > TF_MQTT_LOG_WARN || (w.has_retention && strcmp(event, "mqtt_gap") == 0)); /* of QoS 0 */
 }
 
 static void ended(tf_mqtt_broker *broker, tf_slice user, tf_slice client_id)
@@ -383,7 +384,7 @@ static void take_answer(client *c, const tf_mqtt_packet *packet)
         return;
     }
     c->possible &= (uint8_t)~bit;
-    for (size_t i = 1; i <= w.published; i++) {
+    for (size_t i = 1; i <= w.published && w.broker.limits.max_queued == 0; i++) { /* a queue outlasts its filter */
         c->fates[i].allowed_by &= (uint8_t)~bit;
     }
 }
@@ -658,6 +659,49 @@ START_TEST(subscribers_get_what_the_model_owes_them)
     }
 }
 
+static uint64_t first_kept(size_t channel)
+{
+    tf_store_channel stored;
+    ck_assert(tf_hub_find_stored(w.hub, tf_slice_str(channel_names[channel]), &stored) == TF_OK);
+    return stored.first;
+}
+
+/* Appends cause a trim only some 64 messages beyond the limit, so this stands in for the periodic walk. */
+static void trim_by_retention(size_t channel)
+{
+    tf_hub_resume_trim(w.hub, tf_slice_str(channel_names[channel]), w.channels[channel]->head + 1);
+    run_hub();
+}
+
+START_TEST(queues_outlive_retention_and_crashes)
+{
+    for (uint64_t seed = 0; seed < seed_count(8); seed++) {
+        begin(seed, 6);
+        w.broker.limits.max_queued = MESSAGES_MAX;
+        w.broker.limits.queued_bytes = 1u << 20;
+        w.has_retention = true;
+        subscribe_all(0, 2, SHARED, 1);
+        bool has_copied = false;
+        for (size_t i = 1; i <= 2000; i++) {
+            random_step(seed % 4 != 0);
+            if (i % 50 == 0) {
+                trim_by_retention(below(CHANNELS));
+            }
+            has_copied |= w.broker.counters.queued_bytes > 0;
+            if (i % 1000 == 0) {
+                expect_all_delivered();
+            }
+        }
+        ck_assert(has_copied && first_kept(0) > 1);
+        for (size_t i = 0; i < 2; i++) {
+            pass(20 * TF_SECOND);
+            settle();
+        }
+        ck_assert_uint_eq(w.broker.counters.queued_bytes, 0);
+        end();
+    }
+}
+
 START_TEST(sessions_that_return_together_share_a_few_readers)
 {
     begin(0, CLIENTS_MAX);
@@ -723,7 +767,12 @@ START_TEST(failed_allocations_leak_nothing)
         begin(seed, 6);
         subscribe_all(0, 2, SHARED, 1);
         w.checks = false;
+        w.broker.limits.max_queued = (uint32_t)(seed % 3 * 4);
+        w.broker.limits.queued_bytes = 3000;
         for (size_t i = 0; i < 2000; i++) {
+            if (w.broker.limits.max_queued > 0 && i % 50 == 0) {
+                trim_by_retention(below(CHANNELS));
+            }
             tf_test_heap_fail_at(&w.heap, below(20), false);
             random_step(true);
         }
@@ -735,6 +784,7 @@ START_TEST(failed_allocations_leak_nothing)
 int main(void)
 {
     const TTest *const tests[] = {subscribers_get_what_the_model_owes_them,
+                                  queues_outlive_retention_and_crashes,
                                   sessions_that_return_together_share_a_few_readers,
                                   high_priority_overtakes_a_backlog_and_does_not_starve_it,
                                   sessions_without_messages_cause_no_writes,
