@@ -168,7 +168,7 @@ int tf_admin_client_ask(const tf_admin_client *client, const char *method, const
                     client->path);
         code = TF_EXIT_NEGATIVE;
     } else if (client->json) {
-        (void)fputs(text, tf_out());
+        tf_put_json_document(tf_out(), tf_slice_str(text));
     }
     free(text);
     (void)fclose(stream);

@@ -332,6 +332,8 @@ void tf_out_body(tf_slice body, bool raw);
 void tf_out_record(tf_slice body, bool raw, char end);
 /* Writes control bytes and invalid UTF-8 as \xNN, except tabs and, if `multiline`, newlines. */
 void tf_put_escaped(FILE *out, tf_slice body, bool multiline);
+/* Writes valid JSON, with escapes for the characters of unsafe_text.h. */
+void tf_put_json_document(FILE *out, tf_slice json);
 bool tf_out_is_terminal(void);
 
 /* -- stalled readers (streams.c) ----------------------------------------------------------------------------------- */

@@ -8,6 +8,7 @@
 #include "node/base/bridge_id.h"
 #include "node/cli/cli.h"
 #include "node/sys/compat.h"
+#include "node/sys/unsafe_text.h"
 #include "proto/mp.h"
 
 static FILE *redirected;
@@ -22,17 +23,12 @@ void tf_out_redirect(FILE *queue)
     redirected = queue;
 }
 
-/* The bytes at i are the UTF-8 of a C1 control character. */
-static bool is_c1(tf_slice body, size_t i)
-{
-    return body.data[i] == 0xc2 && i + 1 < body.len && body.data[i + 1] >= 0x80 && body.data[i + 1] < 0xa0;
-}
-
 static void put_json_string(FILE *out, tf_slice text)
 {
     (void)putc_unlocked('"', out);
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
+        tf_unsafe_char unsafe = tf_unsafe_char_at(text, i);
         if (c == '"' || c == '\\') {
             (void)putc_unlocked('\\', out);
             (void)putc_unlocked(c, out);
@@ -42,8 +38,9 @@ static void put_json_string(FILE *out, tf_slice text)
             (void)fputs("\\t", out);
         } else if (c < 0x20 || c == 0x7f) {
             (void)fprintf(out, "\\u%04x", c);
-        } else if (is_c1(text, i)) {
-            (void)fprintf(out, "\\u%04x", text.data[++i]);
+        } else if (unsafe.len > 0) {
+            (void)fprintf(out, "\\u%04x", unsafe.code);
+            i += unsafe.len - 1;
         } else {
             (void)putc_unlocked(c, out);
         }
@@ -91,8 +88,8 @@ void tf_out_ack(const tf_node_event *event)
     (void)fputs("{\"v\":1", tf_out());
     put_field("client_id", event->client_id);
     put_field("id", event->id);
-    (void)fprintf(tf_out(), ",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"}\n", event->seq,
-                 event->timestamp_ms, event->duplicate ? "true" : "false", tf_route_name(event->via));
+    (void)fprintf(tf_out(), ",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"}\n",
+                  event->seq, event->timestamp_ms, event->duplicate ? "true" : "false", tf_route_name(event->via));
 }
 
 void tf_out_refusal(const tf_node_event *event)
@@ -133,13 +130,32 @@ void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
     (void)fputs("}\n", tf_out());
 }
 
-void tf_put_escaped(FILE *out, tf_slice body, bool multiline)
+void tf_put_json_document(FILE *out, tf_slice json)
+{
+    for (size_t i = 0; i < json.len; i++) {
+        tf_unsafe_char unsafe = tf_unsafe_char_at(json, i);
+        if (unsafe.len > 0) {
+            (void)fprintf(out, "\\u%04x", unsafe.code);
+            i += unsafe.len - 1;
+        } else {
+            (void)putc_unlocked(json.data[i], out);
+        }
+    }
+}
+
+/* Prose keeps its separators and marks of direction, and loses only the C1 controls. */
+static void put_escaped(FILE *out, tf_slice body, bool multiline, bool is_prose)
 {
     bool utf8 = tf_utf8_is_valid(body);
+    size_t unsafe_end = 0;
     for (size_t i = 0; i < body.len; i++) {
         uint8_t c = body.data[i];
         bool control = (c < 0x20 && c != '\t' && !(multiline && c == '\n')) || c == 0x7f;
-        if (control || (!utf8 && c >= 0x80) || is_c1(body, i) || (i > 0 && is_c1(body, i - 1))) {
+        tf_unsafe_char unsafe = tf_unsafe_char_at(body, i);
+        if (unsafe.len > 0 && (!is_prose || unsafe.code <= UINT8_MAX)) {
+            unsafe_end = i + unsafe.len;
+        }
+        if (control || (!utf8 && c >= 0x80) || i < unsafe_end) {
             (void)fprintf(out, "\\x%02x", c);
         } else {
             (void)putc_unlocked(c, out);
@@ -147,12 +163,17 @@ void tf_put_escaped(FILE *out, tf_slice body, bool multiline)
     }
 }
 
+void tf_put_escaped(FILE *out, tf_slice body, bool multiline)
+{
+    put_escaped(out, body, multiline, multiline);
+}
+
 void tf_out_record(tf_slice body, bool raw, char end)
 {
     if (raw) {
         (void)fwrite(body.data, 1, body.len, tf_out());
     } else {
-        tf_put_escaped(tf_out(), body, false);
+        put_escaped(tf_out(), body, false, true);
     }
     (void)putc_unlocked(end, tf_out());
 }

@@ -4,6 +4,9 @@
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
 #include "node/cli/report.h"
+#include "node/fleet/registry.h"
+#include "node/mqtt/eras_front.h"
+#include "node/mqtt/records_node.h"
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 
@@ -28,6 +31,52 @@ static void print_finding(const tf_check_finding *f, bool json, FILE *out)
     tf_report_print(out, report, json, "{kind}[channel? {channel}][first? {first}-{last}]: {text}\n");
 }
 
+/* The channels in which the relay keeps its own state, and what their loss means for its user. */
+static const struct {
+    const char *channel;
+    const char *name; /* in JSON */
+    const char *meaning;
+} own_channels[] = {
+    {TF_MQTT_SESSIONS_TABLE, "mqtt_sessions",
+     "MQTT sessions may be lost or out of date, with their subscriptions, queued messages and wills; such clients must "
+     "subscribe again"},
+    {TF_MQTT_RETAINED_TABLE, "mqtt_retained",
+     "retained MQTT messages may be lost or out of date; their publishers must send them again"},
+    {TF_MQTT_TOPICS_TABLE, "mqtt_topics",
+     "earlier [topic] sections may be forgotten, so MQTT sessions and bridges can miss the messages stored under them"},
+    {TF_REGISTRY_TABLE, "enrollments",
+     "enrolled peers and tickets may be lost, and removed peers admitted again; check `twofold peer ls`"},
+};
+
+#define OWN_CHANNELS (sizeof(own_channels) / sizeof(own_channels[0]))
+
+static bool has_loss(const tf_check_report *report, const char *channel)
+{
+    for (size_t i = 0; i < report->count; i++) {
+        const tf_check_finding *f = &report->findings[i];
+        if ((f->kind == TF_CHECK_DAMAGED || f->kind == TF_CHECK_LOST || f->kind == TF_CHECK_EPOCH) &&
+            strcmp(f->channel, channel) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Prints a line for each of those channels that has lost something, unless the output is JSON. Returns their names. */
+static json_t *explain_losses(const tf_check_report *report, bool json)
+{
+    json_t *names = json_array();
+    for (size_t i = 0; i < OWN_CHANNELS; i++) {
+        if (has_loss(report, own_channels[i].channel)) {
+            tf_report_append(names, json_string(own_channels[i].name));
+            if (!json) {
+                (void)puts(own_channels[i].meaning);
+            }
+        }
+    }
+    return names;
+}
+
 void tf_cli_tell_findings(const char *command, const tf_check_report *report)
 {
     for (size_t i = 0; i < report->count; i++) {
@@ -36,6 +85,11 @@ void tf_cli_tell_findings(const char *command, const tf_check_report *report)
     }
     if (report->found > report->count) {
         tf_complain(command, "and %" PRIu64 " more", report->found - report->count);
+    }
+    for (size_t i = 0; i < OWN_CHANNELS; i++) {
+        if (has_loss(report, own_channels[i].channel)) {
+            tf_complain(command, "%s", own_channels[i].meaning);
+        }
     }
     if (report->lost > 0) {
         tf_complain(command, "%" PRIu64 " messages are lost or unreadable", report->lost);
@@ -52,7 +106,7 @@ static int finish(const tf_check_report *r, bool json)
     json_t *report = TF_REPORT(tf_field_bool("sound", r->found == 0), tf_field_uint("channels", r->channels),
                                tf_field_uint("messages", r->messages), tf_field_uint("applied_lsn", r->applied_lsn),
                                tf_field_uint("log_records", r->log_records), tf_field_uint("findings", r->found),
-                               tf_field_uint("lost", r->lost));
+                               tf_field_uint("lost", r->lost), tf_field_json("affects", explain_losses(r, json)));
     tf_report_print(stdout, report, json, LOST "[sound?sound|damaged]" READABLE);
     return tf_out_finish("store", r->found == 0 ? TF_EXIT_OK : TF_EXIT_DAMAGED);
 }
@@ -84,12 +138,13 @@ static void print_repair(const tf_repair_report *r, bool json)
         tf_field_uint("replayed", r->replayed), tf_field_uint("channels", r->after.channels),
         tf_field_uint("messages", r->after.messages), tf_field_uint("lost", r->after.lost),
         tf_field_uint("missing_records", r->before.log_missing), tf_field_uint("left_out", r->before.left_out),
+        tf_field_json("affects", explain_losses(&r->before, json)),
         tf_field_if(r->before.found > r->before.count, tf_field_uint("_more", r->before.found - r->before.count)));
     tf_report_print(stdout, report, json,
                     "[_more?and {_more} more\n]"
                     "[aside?the old index is kept as {aside}\n]"
                     "[missing_records?{missing_records} records of the commit log no longer exist; they may include "
-                    "further messages, channels and cursors\n]"
+                    "further messages, channels and cursors, MQTT sessions, retained messages, and enrolled peers\n]"
                     "[left_out?{left_out} readable messages fit no channel and were not copied; the segments keep "
                     "their names\n]" LOST "[repaired?repaired|nothing to repair]" READABLE);
 }

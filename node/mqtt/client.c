@@ -260,7 +260,10 @@ static tf_time check_keepalive(tf_mqtt_client *client)
     tf_time span = client->keepalive_s * TF_SECOND * 3 / 2;
     if (span != 0 && now >= client->heard_at + span) {
         bool is_suspended = is_keepalive_suspended(client);
-        if (!is_suspended && !client->was_suspended) {
+        /* A check this late follows a sleep of the machine, in which a local client could not send either. The margin is
+         * a quarter of the keepalive, which a busy relay does not use up. */
+        bool has_slept = now > client->heard_at + span + span / 6;
+        if (!is_suspended && !client->was_suspended && !has_slept) {
             tf_mqtt_client_cut(client, TF_MQTT_KEEPALIVE_TIMEOUT, "silent for 1.5 keepalives");
         }
         client->was_suspended = is_suspended;

@@ -12,7 +12,6 @@
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
 
-#define TABLE "$topics"
 #define POLL (20 * TF_MS)
 #define PULL_GRACE TF_SECOND /* for messages that a bridge has pulled, and that are not committed yet */
 
@@ -33,7 +32,8 @@ static void wake(void *ctx)
 
 static tf_err open_records(keeper *k)
 {
-    return k->records != NULL ? TF_OK : tf_mqtt_records_node_open(&k->records, k->host->node, TABLE, wake, k);
+    return k->records != NULL ? TF_OK
+                              : tf_mqtt_records_node_open(&k->records, k->host->node, TF_MQTT_TOPICS_TABLE, wake, k);
 }
 
 static tf_err load(const keeper *k)
@@ -86,7 +86,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
                   .turn = evtimer_new(tf_node_loop(host->node), on_turn, k),
                   .close_at = TF_NEVER};
     if (k->eras == NULL || k->turn == NULL ||
-        (tf_hub_has_table(hub, tf_slice_str(TABLE)) && open_records(k) != TF_OK) || load(k) != TF_OK) {
+        (tf_hub_has_table(hub, tf_slice_str(TF_MQTT_TOPICS_TABLE)) && open_records(k) != TF_OK) || load(k) != TF_OK) {
         return tf_why_failed(TF_ERR_NOMEM, "mqtt", why);
     }
     wake(k);

@@ -4,6 +4,8 @@
 
 #include "node/front/front.h"
 
+#define TF_MQTT_TOPICS_TABLE "$topics"
+
 extern const tf_front_kind tf_mqtt_eras_front;
 
 /* For a front end that `needs` this one. The result lasts as long as the caller. */

@@ -233,23 +233,16 @@ bool tf_mqtt_index_take(tf_mqtt_index *index, const tf_mqtt_message *message, si
 
 /* -- retained messages --------------------------------------------------------------------------------------------- */
 
-/* The topic may have a newer message by now, which is then sent in its place. */
 static tf_mqtt_offered resend_retained(tf_mqtt_filters *filters, tf_mqtt_flight *flight)
 {
-    tf_mqtt_retained *retained = filters->index->broker->retained;
-    tf_mqtt_retained_walk walk = {0};
     tf_mqtt_retained_message kept;
     tf_mqtt_message message;
-    tf_mqtt_offered offered = TF_MQTT_SKIPPED;
     tf_slice topic = tf_slice_of(flight->topic, flight->topic_len);
-    size_t budget = SIZE_MAX;
-    tf_mqtt_retained_begin(retained, &walk);
-    if (tf_mqtt_topic_is_valid(topic) && tf_mqtt_retained_next(retained, &walk, topic, &budget, &kept) == TF_OK &&
-        tf_mqtt_feeds_decode_retained(filters->index->feeds, &kept, &message)) {
-        offered = tf_mqtt_filters_offer(filters, &message, flight);
+    if (!tf_mqtt_retained_find_sent(filters->index->broker->retained, topic, flight->seq, &kept) ||
+        !tf_mqtt_feeds_decode_retained(filters->index->feeds, &kept, &message)) {
+        return TF_MQTT_SKIPPED;
     }
-    tf_mqtt_retained_end(retained, &walk);
-    return offered;
+    return tf_mqtt_filters_offer(filters, &message, flight);
 }
 
 static void send_retained(filter *self, const tf_mqtt_retained_message *kept)
@@ -261,6 +254,10 @@ static void send_retained(filter *self, const tf_mqtt_retained_message *kept)
     if (tf_mqtt_feeds_decode_retained(filters->index->feeds, kept, &message) &&
         combine(filters, self, &message, &grant)) {
         grant.keeps_retain = true;
+        message.seq = kept->seq;
+        if (filters->outbox->backlog->is_durable && grant.qos > 0 && message.qos > 0) {
+            tf_mqtt_retained_note_sent(&self->walk);
+        }
         (void)tf_mqtt_outbox_send(filters->outbox, filters->outbox->backlog, &message, &grant, NULL);
     }
 }

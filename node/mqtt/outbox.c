@@ -8,7 +8,8 @@
 #define ALIASES_MAX 32u
 #define ALIAS_SIZE 3u /* of the property */
 #define ALIASED_TOPIC_MAX 256u
-#define FLIGHT_RECORD_MAX 8u
+#define FLIGHT_RECORD_MAX 16u
+#define HAS_SEQ 0x80u /* in a listed flight's QoS: the seq of its retained message follows the topic */
 
 typedef struct tf_mqtt_alias {
     struct tf_mqtt_alias *older;
@@ -340,6 +341,7 @@ static tf_mqtt_flight *add_flight(tf_mqtt_outbox *outbox, tf_mqtt_backlog *debto
         if (flight == NULL) {
             return NULL;
         }
+        flight->seq = message->seq;
         if (message->feed != NULL && !tf_mqtt_flight_owe(flight, debtor, message)) {
             tf_mqtt_flight_free(mem, flight);
             return NULL;
@@ -503,9 +505,13 @@ void tf_mqtt_outbox_write_record(const tf_mqtt_outbox *outbox, tf_writer *w)
     for (const tf_mqtt_flight *flight = NULL; (flight = next_flight(outbox, flight)) != NULL;) {
         if (is_listed(flight)) {
             tf_wr_u16(w, flight->id);
-            tf_wr_u8(w, flight->qos);
+            const bool has_seq = flight->topic_len > 0 && !flight->is_released;
+            tf_wr_u8(w, (uint8_t)(flight->qos | (has_seq ? HAS_SEQ : 0)));
             tf_wr_u8(w, flight->is_released);
             tf_mqtt_wr_binary(w, tf_slice_of(flight->topic, flight->is_released ? 0 : flight->topic_len));
+            if (has_seq) {
+                tf_wr_u64(w, flight->seq);
+            }
         }
     }
     tf_wr_u16(w, 0);
@@ -518,6 +524,7 @@ static tf_err read_listed(tf_mqtt_outbox *outbox, tf_reader *r)
         uint8_t qos = tf_rd_u8(r);
         bool is_released = tf_rd_u8(r) != 0;
         tf_slice topic = tf_mqtt_rd_binary(r);
+        uint64_t seq = (qos & HAS_SEQ) != 0 ? tf_rd_u64(r) : 0;
         if (!tf_rd_ok(r)) {
             break;
         }
@@ -526,7 +533,8 @@ static tf_err read_listed(tf_mqtt_outbox *outbox, tf_reader *r)
             return TF_ERR_NOMEM;
         }
         flight->id = id;
-        flight->qos = qos == 2 ? 2 : 1;
+        flight->seq = seq;
+        flight->qos = (qos & ~HAS_SEQ) == 2 ? 2 : 1;
         flight->is_released = is_released;
         tf_list_append(&outbox->flights, &flight->in_outbox);
     }

@@ -173,7 +173,7 @@ static tf_err apply(source *s, tf_mqtt_kept *kept, tf_mqtt_retained_message mess
     tf_mqtt_retained *r = s->retained;
     message.channel = s->channel;
     if (!keeps) {
-        tf_mqtt_kept_clear(r->set, kept);
+        tf_mqtt_kept_replace(r->set, kept);
     } else if (tf_mqtt_kept_put(r->set, kept, &message) != TF_OK) {
         return TF_ERR_NOMEM;
     }
@@ -502,6 +502,7 @@ static void forget(source *s)
     tf_mqtt_retained *r = s->retained;
     bool has_records = s->saved > 1 || s->saving != 0;
     restart(s, 0);
+    tf_mqtt_retained_set_forget_replaced(r->set);
     for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
         if (kept->source == s && kept->message != NULL) {
             drop(r, kept);
@@ -839,6 +840,22 @@ tf_err tf_mqtt_retained_next(tf_mqtt_retained *r, tf_mqtt_retained_walk *walk, t
                              tf_mqtt_retained_message *out)
 {
     return tf_mqtt_retained_set_next(r->set, walk, filter, budget, out);
+}
+
+void tf_mqtt_retained_note_sent(const tf_mqtt_retained_walk *walk)
+{
+    walk->at->was_sent = walk->at->message != NULL;
+}
+
+bool tf_mqtt_retained_find_sent(tf_mqtt_retained *r, tf_slice topic, uint64_t seq, tf_mqtt_retained_message *out)
+{
+    const tf_mqtt_retained_message *m = tf_mqtt_retained_set_find_sent(r->set, topic, seq);
+    if (m == NULL || (m->seq != seq && seq != 0 && m->qos > 0) || tf_mqtt_retained_has_expired(m, r->broker) ||
+        is_of_removed_peer(r, m)) {
+        return false;
+    }
+    *out = *m;
+    return true;
 }
 
 void tf_mqtt_retained_end(tf_mqtt_retained *r, tf_mqtt_retained_walk *walk)

@@ -84,6 +84,13 @@ void tf_mqtt_retained_begin(tf_mqtt_retained *retained, tf_mqtt_retained_walk *w
  * TF_ERR_CLOSED: there are no more, and the walk has ended. */
 TF_MUST_CHECK tf_err tf_mqtt_retained_next(tf_mqtt_retained *retained, tf_mqtt_retained_walk *walk, tf_slice filter,
                                            size_t *budget, tf_mqtt_retained_message *out);
+/* The walk's last message was sent to a session that may have to send it again. */
+void tf_mqtt_retained_note_sent(const tf_mqtt_retained_walk *walk);
+/* The message to send again for such a one. False: there is none. If it was replaced, and is no longer in memory as
+ * after a restart, the newer message reaches the session from its channel; only one at QoS 0 is returned in its place.
+ * So is any if seq is 0, as in a session of release 0.3. *out is valid until the next call of this header. */
+bool tf_mqtt_retained_find_sent(tf_mqtt_retained *retained, tf_slice topic, uint64_t seq,
+                                tf_mqtt_retained_message *out);
 /* One that is not in use is fine. */
 void tf_mqtt_retained_end(tf_mqtt_retained *retained, tf_mqtt_retained_walk *walk);
 

@@ -6,6 +6,9 @@
 #include "node/mqtt/codec/topic.h"
 
 #define HEIGHT_MAX 12u /* each level has a quarter of the topics of the one below */
+/* Of replaced messages. The count bounds a search for one; the bytes hold a few of the largest. */
+#define REPLACED_MAX 4096u
+#define REPLACED_BYTES_MAX ((size_t)4 << 20)
 
 struct tf_mqtt_retained_set {
     tf_mqtt_broker *broker;
@@ -13,7 +16,17 @@ struct tf_mqtt_retained_set {
     tf_map sender_topics; /* hash of a prefix -> its number of messages */
     tf_map sender_bytes;
     tf_mqtt_kept *first[HEIGHT_MAX];
+    tf_list replaced; /* oldest first */
+    size_t replaced_count;
+    uint64_t replaced_bytes;
 };
+
+/* A message that a session may have to send again, although its topic has a newer one. */
+typedef struct replaced {
+    tf_list_node in_set;
+    tf_mqtt_kept *kept; /* held */
+    tf_mqtt_retained_message *message;
+} replaced;
 
 /* At each level, the link to the first topic that is not below a given one. */
 typedef struct place {
@@ -106,6 +119,7 @@ tf_mqtt_retained_set *tf_mqtt_retained_set_new(tf_mqtt_broker *broker)
     tf_mqtt_retained_set *set = tf_alloc(broker->mem, sizeof(*set));
     if (set != NULL) {
         set->broker = broker;
+        tf_list_init(&set->replaced);
         tf_map_init(&set->sender_topics, broker->mem, broker->hash_key);
         tf_map_init(&set->sender_bytes, broker->mem, broker->hash_key);
     }
@@ -117,6 +131,7 @@ void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set)
     if (set == NULL) {
         return;
     }
+    tf_mqtt_retained_set_forget_replaced(set);
     for (tf_mqtt_kept *kept = set->first[0], *next = NULL; kept != NULL; kept = next) {
         next = kept->next[0];
         tf_mqtt_kept_clear(set, kept);
@@ -206,14 +221,76 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
                   tf_mqtt_log_text("why", "this sender has more retained messages than there is room left"));
 }
 
+static void free_message(const tf_mqtt_retained_set *set, tf_mqtt_retained_message *m)
+{
+    tf_free(set->broker->mem, m, sizeof(*m) + m->meta.len + m->body.len);
+}
+
 void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
 {
     tf_mqtt_retained_message *m = kept->message;
     if (m != NULL) {
         count_room(set, m, -1);
-        tf_free(set->broker->mem, m, sizeof(*m) + m->meta.len + m->body.len);
+        free_message(set, m);
         kept->message = NULL;
+        kept->was_sent = false;
     }
+}
+
+static void forget_oldest_replaced(tf_mqtt_retained_set *set)
+{
+    replaced *old = TF_CONTAINER(set->replaced.head.next, replaced, in_set);
+    tf_list_remove(&old->in_set);
+    set->replaced_count--;
+    set->replaced_bytes -= room_of(old->message);
+    free_message(set, old->message);
+    tf_mqtt_kept_release(set, old->kept);
+    tf_free(set->broker->mem, old, sizeof(*old));
+}
+
+void tf_mqtt_retained_set_forget_replaced(tf_mqtt_retained_set *set)
+{
+    while (set->replaced_count > 0) {
+        forget_oldest_replaced(set);
+    }
+}
+
+void tf_mqtt_kept_replace(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
+{
+    replaced *old = kept->was_sent ? tf_alloc(set->broker->mem, sizeof(*old)) : NULL;
+    if (old == NULL) {
+        tf_mqtt_kept_clear(set, kept);
+        return;
+    }
+    *old = (replaced){.kept = kept, .message = kept->message};
+    count_room(set, kept->message, -1);
+    kept->message = NULL;
+    kept->was_sent = false;
+    kept->holds++;
+    tf_list_append(&set->replaced, &old->in_set);
+    set->replaced_count++;
+    set->replaced_bytes += room_of(old->message);
+    while (set->replaced_count > REPLACED_MAX || set->replaced_bytes > REPLACED_BYTES_MAX) {
+        forget_oldest_replaced(set);
+    }
+}
+
+const tf_mqtt_retained_message *tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, uint64_t seq)
+{
+    tf_mqtt_kept *kept = *seek(set, topic).links[0];
+    if (kept == NULL || !tf_slice_eq(kept->topic, topic)) {
+        return NULL;
+    }
+    if (kept->message == NULL || kept->message->seq != seq) {
+        for (tf_list_node *node = set->replaced.head.next; node != &set->replaced.head; node = node->next) {
+            const replaced *old = TF_CONTAINER(node, replaced, in_set);
+            if (old->kept == kept && old->message->seq == seq) {
+                return old->message;
+            }
+        }
+    }
+    kept->was_sent = kept->message != NULL;
+    return kept->message;
 }
 
 tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept, const tf_mqtt_retained_message *message)
@@ -230,7 +307,7 @@ tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept, const tf_
     m->topic = kept->topic;
     m->meta = tf_keep(&bytes, message->meta);
     m->body = tf_keep(&bytes, message->body);
-    tf_mqtt_kept_clear(set, kept);
+    tf_mqtt_kept_replace(set, kept);
     count_room(set, m, 1);
     kept->message = m;
     kept->serial = ++set->serial;
@@ -245,37 +322,100 @@ void tf_mqtt_retained_set_begin(tf_mqtt_retained_set *set, tf_mqtt_retained_walk
     *walk = (tf_mqtt_retained_walk){.began = set->serial};
 }
 
-static tf_mqtt_kept *find(tf_mqtt_retained_set *set, tf_slice topic)
+/* The lowest topic that is still worth a look: `head` followed by `tail`. */
+typedef struct bound {
+    tf_slice head;
+    tf_slice tail;
+} bound;
+
+static tf_slice from(tf_slice text, size_t at)
 {
-    tf_mqtt_kept *kept = *seek(set, topic).links[0];
-    return kept != NULL && tf_slice_eq(kept->topic, topic) ? kept : NULL;
+    return tf_slice_of(text.data + at, text.len - at);
 }
 
-/* The next topic that starts with the filter's text before its first wildcard. For "a/#", "a" comes before those. */
-static tf_mqtt_kept *next_candidate(tf_mqtt_retained_set *set, const tf_mqtt_kept *at, tf_slice filter, size_t fixed)
+static size_t level_end(tf_slice text, size_t at)
 {
-    tf_slice prefix = tf_slice_of(filter.data, fixed);
-    if (fixed == filter.len) {
-        return at == NULL ? find(set, filter) : NULL;
+    while (at < text.len && text.data[at] != '/') {
+        at++;
     }
-    tf_mqtt_kept *kept = at == NULL && fixed > 0 ? find(set, tf_slice_of(filter.data, fixed - 1)) : NULL;
-    if (kept != NULL) {
-        return kept;
+    return at;
+}
+
+static bool is_below_bound(tf_slice topic, const bound *b)
+{
+    if (topic.len < b->head.len || memcmp(topic.data, b->head.data, b->head.len) != 0) {
+        return is_below(topic, b->head);
     }
-    kept = at == NULL || at->topic.len < fixed ? *seek(set, prefix).links[0] : at->next[0];
-    return kept != NULL && kept->topic.len >= fixed && memcmp(kept->topic.data, prefix.data, fixed) == 0 ? kept : NULL;
+    return is_below(from(topic, b->head.len), b->tail);
+}
+
+/* Compares the topic with the filter level by level, to skip the following topics that fail at the same level. *out is
+ * never above the next match, but may be below the topic. False: no later topic matches. */
+static bool bound_after(tf_slice topic, tf_slice filter, bound *out)
+{
+    size_t t = 0;
+    bool has_plus = false;
+    bound next_sibling = {{NULL, 0}, {(const uint8_t *)"0", 1}}; /* of the last +; "0" is the character after "/" */
+    *out = (bound){.head = topic};
+    for (size_t f = 0; f <= filter.len;) {
+        const size_t end = level_end(filter, f);
+        const tf_slice level = tf_slice_of(filter.data + f, end - f);
+        const tf_slice with_slash = tf_slice_of(level.data, level.len + (end < filter.len));
+        if (level.len == 1 && level.data[0] == '#') {
+            return true;
+        }
+        if (level.len == 1 && level.data[0] == '+') {
+            t = level_end(topic, t);
+            if (t == topic.len) {
+                return true;
+            }
+            has_plus = true;
+            next_sibling.head = tf_slice_of(topic.data, t++);
+        } else if (is_below(from(topic, t), with_slash)) { /* "a" matches "a/#", and comes before "a/" */
+            *out = (bound){tf_slice_of(topic.data, t), is_below(from(topic, t), level) ? level : with_slash};
+            return true;
+        } else if (topic.len - t >= with_slash.len && memcmp(topic.data + t, level.data, with_slash.len) == 0) {
+            t += with_slash.len;
+        } else {
+            break;
+        }
+        f = end + 1;
+    }
+    *out = next_sibling;
+    return has_plus;
+}
+
+/* The next topic after `at` that may match. The search starts there, so a near one is found in a few steps. */
+static tf_mqtt_kept *next_candidate(tf_mqtt_retained_set *set, const tf_mqtt_kept *at, tf_slice filter)
+{
+    bound lowest;
+    if (at == NULL) {
+        size_t fixed = 0;
+        while (fixed < filter.len && filter.data[fixed] != '+' && filter.data[fixed] != '#') {
+            fixed++;
+        }
+        return *seek(set, tf_slice_of(filter.data, fixed > 0 && fixed < filter.len ? fixed - 1 : fixed)).links[0];
+    }
+    if (!bound_after(at->topic, filter, &lowest)) {
+        return NULL;
+    }
+    while (at->next[at->height - 1] != NULL && is_below_bound(at->next[at->height - 1]->topic, &lowest)) {
+        at = at->next[at->height - 1];
+    }
+    for (size_t level = at->height - 1u; level-- > 0;) {
+        while (at->next[level] != NULL && is_below_bound(at->next[level]->topic, &lowest)) {
+            at = at->next[level];
+        }
+    }
+    return at->next[0];
 }
 
 tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk, tf_slice filter,
                                  size_t *budget, tf_mqtt_retained_message *out)
 {
-    size_t fixed = 0;
-    while (fixed < filter.len && filter.data[fixed] != '+' && filter.data[fixed] != '#') {
-        fixed++;
-    }
     while (*budget > 0) {
         --*budget;
-        walk->at = move_hold(set, walk->at, next_candidate(set, walk->at, filter, fixed));
+        walk->at = move_hold(set, walk->at, next_candidate(set, walk->at, filter));
         if (walk->at == NULL) {
             return TF_ERR_CLOSED;
         }

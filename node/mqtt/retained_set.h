@@ -12,6 +12,7 @@ typedef struct tf_mqtt_kept {
     uint64_t serial;                   /* of the message */
     uint32_t holds;
     uint8_t height;
+    bool was_sent; /* the message is worth keeping for a while after it is replaced */
     /* For retained.c. These describe the last change, also if it cleared the topic. */
     bool has_record;
     bool is_marked;
@@ -46,6 +47,12 @@ TF_MUST_CHECK tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *k
                                       const tf_mqtt_retained_message *message);
 /* The topic must be held. */
 void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
+/* The same, for a topic that a newer message clears. As after a put, one that was sent joins the replaced messages, a
+ * bounded list from which the oldest leave. */
+void tf_mqtt_kept_replace(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
+void tf_mqtt_retained_set_forget_replaced(tf_mqtt_retained_set *set);
+/* The topic's replaced message with this seq, or else its current one, or NULL. */
+const tf_mqtt_retained_message *tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, uint64_t seq);
 
 /* As in retained.h. */
 void tf_mqtt_retained_set_begin(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk);

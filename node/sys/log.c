@@ -10,6 +10,7 @@
 #include "node/sys/edge_mem.h"
 #include "node/sys/log_copy.h"
 #include "node/sys/log_queue.h"
+#include "node/sys/unsafe_text.h"
 
 #define RETRY (100 * TF_MS) /* of lines that wait for the descriptor */
 #define FINGERPRINT_LEN 8u
@@ -202,6 +203,12 @@ static size_t put_escaped(line *l, tf_slice rest)
         escape[1] = (char)c;
         put(l, escape, 2);
         return 1;
+    }
+    const tf_unsafe_char unsafe = tf_unsafe_char_at(rest, 0);
+    if (len > 0 && unsafe.len > 0) {
+        (void)snprintf(escape, sizeof(escape), "\\u%04x", (unsigned)(uint16_t)unsafe.code);
+        put_str(l, escape);
+        return len;
     }
     if (len > 0) {
         put(l, (const char *)rest.data, len);

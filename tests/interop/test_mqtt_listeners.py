@@ -9,6 +9,7 @@ from mqtt import clients, wire
 
 import admin
 import lib
+import machine
 
 REFUSED, TAKEN_OVER = 0x87, 0x8E
 CLOSED = "[mqtt]\nanonymous = no\n"
@@ -234,6 +235,37 @@ def test_max_inflight_limits_deliveries_in_both_versions(world):
     client = windows[0][0]
     client.receive("t", "2", ack=False)
     client.receive("t", "3", ack=False)
+    client.settle()
+
+
+def test_client_gets_its_keepalive_again_after_the_machine_has_slept(world):
+    def sleep(seconds):
+        clock.passed_s += seconds
+        relay.raw().disconnect()  # the relay notices the time
+
+    clock = machine.control(world)
+    relay = clients.Relay(world)
+    watch = relay.raw().subscribe("will")
+    alive, dead = (relay.raw(name, keepalive=600, will=wire.will("will", name)) for name in ("alive", "dead"))
+    sleep(8 * machine.HOUR)
+    watch.settle()
+    sleep(600)
+    alive.settle()
+    sleep(301)
+    dead.is_closed(0x8D)
+    watch.receive("will", "dead")
+    alive.settle()
+
+
+def test_names_cannot_break_lines_or_reorder_text_in_status_and_log(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + "[log]\nlevel = debug\n")
+    unsafe = "\u009b\u2028\u2029\u202e\u2066"
+    client = relay.raw("Zähler" + unsafe)
+    text, document = (admin.Admin(world).command("status", *flags).succeeds().decode() for flags in ((), ("--json",)))
+    relay.relay.err.wait_match(r"mqtt_connected.*\n")
+    for shown in text, document, relay.relay.err.text():
+        assert "Zähler" in shown and not set(unsafe) & set(shown), ascii(shown)
+    assert json.loads(document)["mqtt"]["connections"][0]["client_id"] == "Zähler" + unsafe
     client.settle()
 
 

@@ -35,6 +35,34 @@ def test_retained_messages_survive_trims_and_kills(world):
     assert retained(relay) == {}
 
 
+def test_unacknowledged_retained_message_is_sent_again_before_newer_ones(world):
+    def connect(name):
+        return relay.raw(name, clean=False, session_expiry=600)
+
+    relay = clients.Relay(world)
+    sender = relay.raw().subscribe("end", qos=1)
+    for topic in "changed", "cleared", "same":
+        sender.publish(topic, "old", retain=True)
+    for name in "early", "late":
+        client = connect(name).subscribe("changed", "cleared", "same", qos=2)
+        ids = [client.receive(payload="old", ack=False).id for _ in range(3)]
+        client.disconnect()
+    sender.publish("changed", "mid", retain=True).publish("changed", "new", retain=True).publish("cleared", retain=True)
+    sender.publish("end").receive("end")
+    newer = ("changed", "mid"), ("changed", "new"), ("cleared", "")
+    client = connect("early")
+    for topic, number in zip(("changed", "cleared", "same"), ids):
+        client.receive(topic, "old", dup=True, retain=True, id=number)
+    for topic, payload in newer:
+        client.receive(topic, payload, dup=False)
+    relay.stop()
+    relay.start()
+    client = connect("late")
+    for topic, payload in ("same", "old"), *newer:
+        client.receive(topic, payload)
+    client.settle()
+
+
 def test_message_over_the_limit_is_delivered_but_not_retained(world):
     relay = clients.Relay(world, clients.ANONYMOUS + "retained = 1\n")
     client = relay.raw().subscribe("b").publish("a", "1", retain=True).publish("b", "2", retain=True)

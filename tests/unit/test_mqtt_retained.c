@@ -1,4 +1,5 @@
 /* node/mqtt/retained: on a real hub, whose channel the test reads in place of a feed. */
+#include "node/mqtt/codec/topic.h"
 #include "node/mqtt/records.h"
 #include "node/mqtt/retained.h"
 #include "node/mqtt/routes.h"
@@ -288,6 +289,102 @@ START_TEST(walk_finds_the_matching_topics_and_survives_their_removal)
 }
 END_TEST
 
+/* Returns the number of matches, and sets *steps to the number of topics looked at. */
+static size_t count_matches(const char *filter, size_t *steps)
+{
+    tf_mqtt_retained_walk walk = {0};
+    tf_mqtt_retained_message m;
+    size_t budget = SIZE_MAX;
+    size_t count = 0;
+    tf_mqtt_retained_begin(t.retained, &walk);
+    while (tf_mqtt_retained_next(t.retained, &walk, tf_slice_str(filter), &budget, &m) == TF_OK) {
+        count++;
+    }
+    *steps = SIZE_MAX - budget;
+    return count;
+}
+
+/* The levels are the digits of `number` in bijective base `count`. */
+static void spell(char out[24], size_t number, const char *const *levels, size_t count)
+{
+    for (size_t len = 0; number > 0; number = (number - 1) / count) {
+        len += (size_t)snprintf(out + len, 24 - len, "%s%s", levels[(number - 1) % count], number > count ? "/" : "");
+    }
+}
+
+/* Every filter of up to three levels, on sets with levels that sort just before and after a slash. */
+START_TEST(walk_skips_no_matching_topic)
+{
+    enum { PLAIN = 6, ALL = 8, TOPIC_COUNT = 6 + 36 + 216, FILTER_COUNT = 8 + 64 + 512 };
+    static const char *const levels[ALL] = {"a", "a.", "a0", "b", "", "$", "+", "#"};
+    static char topics[TOPIC_COUNT][24];
+    char filter[24];
+    size_t steps = 0;
+    for (unsigned seed = 1; seed <= 8; seed++) {
+        const tf_rand *rand = tf_test_rand(seed);
+        begin_broker(0);
+        for (size_t i = 0; i < TOPIC_COUNT; i++) {
+            spell(topics[i], i + 1, levels, PLAIN);
+            if (tf_rand_u64(rand) % seed != 0) {
+                topics[i][0] = '\0';
+            }
+            take(topics[i], tf_slice_str("1"), 0);
+        }
+        for (size_t number = 1; number <= FILTER_COUNT; number++) {
+            size_t expected = 0;
+            spell(filter, number, levels, ALL);
+            if (!tf_mqtt_filter_is_valid(tf_slice_str(filter))) {
+                continue;
+            }
+            for (size_t i = 0; i < TOPIC_COUNT; i++) {
+                expected +=
+                    topics[i][0] != '\0' && tf_mqtt_filter_matches(tf_slice_str(filter), tf_slice_str(topics[i]));
+            }
+            ck_assert_msg(count_matches(filter, &steps) == expected, "seed %u, filter %s", seed, filter);
+        }
+        end_broker();
+    }
+}
+END_TEST
+
+START_TEST(walk_looks_at_few_topics_for_each_value_of_a_plus)
+{
+    char topic[24];
+    size_t steps = 0;
+    begin_broker(0);
+    for (unsigned i = 0; i < 1000; i++) {
+        (void)snprintf(topic, sizeof(topic), "state/k%u/d%u", i % 10, i / 10);
+        take(topic, tf_slice_str("1"), 0);
+    }
+    ck_assert(count_matches("state/+/d5", &steps) == 10 && steps <= 25);
+    ck_assert(count_matches("+/+/d5/#", &steps) == 10 && steps <= 35);
+    ck_assert(count_matches("+/k3/d7", &steps) == 1 && steps <= 5);
+    ck_assert(count_matches("state/+", &steps) == 0 && steps <= 12);
+    end_broker();
+}
+END_TEST
+
+START_TEST(only_the_last_replaced_messages_stay_for_a_resend)
+{
+    enum { ROUNDS = 5000 };
+    tf_mqtt_retained_message m;
+    begin_broker(0);
+    for (unsigned i = 0; i < ROUNDS; i++) {
+        tf_mqtt_retained_walk walk = {0};
+        take("a", tf_slice_str("1"), 0);
+        tf_mqtt_retained_begin(t.retained, &walk);
+        ck_assert(tf_mqtt_retained_next(t.retained, &walk, tf_slice_str("a"), &(size_t){1}, &m) == TF_OK);
+        tf_mqtt_retained_note_sent(&walk);
+        tf_mqtt_retained_end(t.retained, &walk);
+    }
+    take("a", tf_slice_str(""), 0);
+    ck_assert(tf_mqtt_retained_find_sent(t.retained, tf_slice_str("a"), ROUNDS, &m) && m.seq == ROUNDS);
+    ck_assert(!tf_mqtt_retained_find_sent(t.retained, tf_slice_str("a"), 1, &m));
+    ck_assert(t.broker.counters.retained == 0 && matches("#")[0] == '\0');
+    end_broker();
+}
+END_TEST
+
 START_TEST(one_sender_leaves_room_for_the_others)
 {
     char topic[24];
@@ -328,6 +425,9 @@ int main(void)
                                   requested_trim_is_answered_after_the_checkpoint,
                                   position_is_written_only_when_a_replay_would_be_long,
                                   walk_finds_the_matching_topics_and_survives_their_removal,
+                                  walk_skips_no_matching_topic,
+                                  walk_looks_at_few_topics_for_each_value_of_a_plus,
+                                  only_the_last_replaced_messages_stay_for_a_resend,
                                   one_sender_leaves_room_for_the_others,
                                   message_that_is_too_large_or_has_expired_clears_the_older_one,
                                   NULL};
