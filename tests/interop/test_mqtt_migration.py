@@ -5,55 +5,52 @@ import os
 import pathlib
 import random
 import re
-import signal
-import textwrap
 
 from mqtt import ROOT, clients, wire
 
 import lib
 from admin import Admin
 
-PAGE = (ROOT / "deploy/docs/mqtt.md").read_text("utf-8")
-RECIPE = PAGE.split("### Copying retained messages")[1].split("\n## ")[0]
-LIMITS, BRIDGE, COMPARE, END_SESSION = map(textwrap.dedent, re.findall(r"(?m)(?:^ {7}.*\n)+", RECIPE))
+COMMAND = re.search(r"(?m)^    python3 (\S+copy_retained.py) (\S+) (\S+)$", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"))
+OPEN = "allow_anonymous true\nsys_interval 1\n"
 
 
-def shell(world, command, server):
-    program = clients.run(world, "sh", "-c", command.replace("1883", str(server.port)))
-    program.ends(0)
-    return program
+def copy(world, mosquitto, relay, *filters, login=""):
+    source = COMMAND[2].replace("1883", str(mosquitto.port)).replace("//", "//" + login)
+    return clients.run(world, "python3", ROOT / COMMAND[1], source, COMMAND[3].replace("1884", str(relay.port)), *filters)
 
 
 def test_recipe_copies_every_retained_message_from_a_running_mosquitto(world):
-    mosquitto, rand = clients.Mosquitto(world), random.Random(1)
-    wanted = {f"dev/{number}/Zähler 1": (b"\0\xff\n" + rand.randbytes(number % 300), number % 3, f"type/{number}")
+    mosquitto, relay, rand = clients.Mosquitto(world, OPEN), clients.Relay(world), random.Random(1)
+    wanted = {f"dev/{number}/Zähler 1": (b"\0\xff\n" + rand.randbytes(number % 100), (0, 1, 1, 2)[number % 4], f"type/{number}")
               for number in range(3500)}
     wanted["/large"] = rand.randbytes(900000), 1, "large"
     sender = mosquitto.raw()
     for topic, (body, qos, kind) in wanted.items():
         sender.publish(topic, body, qos, retain=True, content_type=kind)
     sender.settle()
-
-    config = pathlib.Path(mosquitto.config)
-    config.write_text(config.read_text("utf-8") + LIMITS, "utf-8")
-    mosquitto.program.signal(signal.SIGHUP)
-    mosquitto.program.err.wait_for("Reloading config")
-    relay = clients.Relay(world)
-    relay.reload(clients.ANONYMOUS + BRIDGE.replace("1883", str(mosquitto.port)))
-    Admin(world).wait_metric("mqtt_retained", len(wanted))
-    empty = shell(world, "sha256sum < /dev/null", relay).out.text()
-    lib.until(lambda: {shell(world, COMPARE, server).out.text() for server in (mosquitto, relay)},
-              lambda sums: len(sums) == 1 and empty not in sums)
-    relay.reload(clients.ANONYMOUS)
-    shell(world, END_SESSION, mosquitto)
-    assert not mosquitto.raw("twofold-import", clean=False).connack.session_present
-    mosquitto.stop()
-
-    relay.kill()
+    assert copy(world, mosquitto, relay).succeeds() == b"copied 3501 retained messages\n"
+    relay.stop()
     relay.start()
     reader = relay.raw().subscribe("#", qos=2)
     got = [reader.receive(retain=True) for _ in wanted]
     assert {m.topic: (m.payload, m.qos, m.properties["content_type"]) for m in got} == wanted
+    assert Admin(world).metrics()["mqtt_retained"] == len(wanted)
+
+
+def test_recipe_reports_an_incomplete_copy(world):
+    users = world.write("users", "")
+    clients.run(world, "mosquitto_passwd", "-b", users, "me", "a@b").succeeds()
+    limits = "max_inflight_bytes 3000000\nmax_queued_bytes 1\n"
+    mosquitto = clients.Mosquitto(world, f"{OPEN}password_file {users}\n{limits}")
+    relay = clients.Relay(world, clients.ANONYMOUS + f"acl_file = {world.write('acl', 'topic a/#')}")
+    sender = mosquitto.raw().publish("a/small", "1", retain=True).publish("denied", "1", retain=True)
+    for number in range(4):
+        sender.publish(f"a/huge/{number}", bytes(1500000), retain=True)
+    assert "refuses the login" in copy(world, mosquitto, relay, login="me:wrong@").ends(1)[1]
+    out, said = copy(world, mosquitto, relay, "a/small", "denied", "a/huge/#", login="me:a%40b@").ends(1)
+    assert "refused 'denied'" in said and "refused 'a/huge/0'" in said and "has dropped messages" in said, said
+    relay.raw().subscribe("#").receive("a/small", "1", retain=True)
 
 
 class SmallSegments(clients.Relay):
