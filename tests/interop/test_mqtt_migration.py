@@ -1,0 +1,85 @@
+"""The manual's recipe that copies retained messages from Mosquitto, and what a repair says about MQTT's state."""
+# only in: ci extra
+import json
+import os
+import pathlib
+import random
+import re
+
+from mqtt import ROOT, clients, wire
+
+import lib
+from admin import Admin
+
+COMMAND = re.search(r"(?m)^    python3 (\S+copy_retained.py) (\S+) (\S+)$", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"))
+OPEN = "allow_anonymous true\nsys_interval 1\n"
+
+
+def copy(world, mosquitto, relay, *filters, login=""):
+    source = COMMAND[2].replace("1883", str(mosquitto.port)).replace("//", "//" + login)
+    return clients.run(world, "python3", ROOT / COMMAND[1], source, COMMAND[3].replace("1884", str(relay.port)), *filters)
+
+
+def test_recipe_copies_every_retained_message_from_a_running_mosquitto(world):
+    mosquitto, relay, rand = clients.Mosquitto(world, OPEN), clients.Relay(world), random.Random(1)
+    wanted = {f"dev/{number}/Zähler 1": (b"\0\xff\n" + rand.randbytes(number % 100), (0, 1, 1, 2)[number % 4], f"type/{number}")
+              for number in range(3500)}
+    wanted["/large"] = rand.randbytes(900000), 1, "large"
+    sender = mosquitto.raw()
+    for topic, (body, qos, kind) in wanted.items():
+        sender.publish(topic, body, qos, retain=True, content_type=kind)
+    sender.settle()
+    assert copy(world, mosquitto, relay).succeeds() == b"copied 3501 retained messages\n"
+    relay.stop()
+    relay.start()
+    reader = relay.raw().subscribe("#", qos=2)
+    got = [reader.receive(retain=True) for _ in wanted]
+    assert {m.topic: (m.payload, m.qos, m.properties["content_type"]) for m in got} == wanted
+    assert Admin(world).metrics()["mqtt_retained"] == len(wanted)
+
+
+def test_recipe_reports_an_incomplete_copy(world):
+    users = world.write("users", "")
+    clients.run(world, "mosquitto_passwd", "-b", users, "me", "a@b").succeeds()
+    limits = "max_inflight_bytes 3000000\nmax_queued_bytes 1\n"
+    mosquitto = clients.Mosquitto(world, f"{OPEN}password_file {users}\n{limits}")
+    relay = clients.Relay(world, clients.ANONYMOUS + f"acl_file = {world.write('acl', 'topic a/#')}")
+    sender = mosquitto.raw().publish("a/small", "1", retain=True).publish("denied", "1", retain=True)
+    for number in range(4):
+        sender.publish(f"a/huge/{number}", bytes(1500000), retain=True)
+    assert "refuses the login" in copy(world, mosquitto, relay, login="me:wrong@").ends(1)[1]
+    out, said = copy(world, mosquitto, relay, "a/small", "denied", "a/huge/#", login="me:a%40b@").ends(1)
+    assert "refused 'denied'" in said and "refused 'a/huge/0'" in said and "has dropped messages" in said, said
+    relay.raw().subscribe("#").receive("a/small", "1", retain=True)
+
+
+class SmallSegments(clients.Relay):
+    def configure(self, config):
+        self.config = self.world.write("relay.conf", "[store]\nsegment_size = 256KiB\n" + config)
+
+
+def test_repair_without_the_index_says_that_sessions_and_retained_messages_are_lost(world):
+    def send_and_trim(count):
+        sender = relay.raw().send(*[wire.publish(5, "camera", bytes(50000))] * count).publish("camera")
+        world.twofold("channel", "trim", "-i", world.key("pub"), relay.relay.uri, "mqtt", "--before", str(2**62)).ends(0)
+        sender.close()
+
+    relay = SmallSegments(world)
+    relay.raw("car", clean=False, session_expiry=600).subscribe("cmd", qos=1).publish("a", "1", retain=True).disconnect()
+    send_and_trim(1)
+    first_segment = min(pathlib.Path(world.path("relay/store/log")).glob("*.log"))
+    lib.until(lambda: send_and_trim(40) or not list(first_segment.parent.glob(first_segment.stem + ".*")))
+    relay.raw("van", clean=False, session_expiry=600).publish("b", "2", retain=True).disconnect()
+    relay.stop()
+    os.truncate(world.path("relay/store/index.db"), 0)
+
+    said = world.twofold("store", "repair", "--data", "relay").succeeds().decode()
+    assert "MQTT sessions may be lost" in said and "retained MQTT messages may be lost" in said, said
+    report = world.twofold("store", "check", "--json", "--data", "relay").out.wait_end()
+    assert json.loads(report.splitlines()[-1])["affects"] == ["mqtt_sessions", "mqtt_retained"]
+    relay.start()
+    assert not relay.raw("car", clean=False).connack.session_present
+    relay.raw().subscribe("#").receive("b", "2", retain=True)
+
+
+lib.main(globals())
