@@ -40,15 +40,16 @@ def run(world, name, *arguments, stdin=None):
 
 
 @functools.cache
-def node_modules():
-    folder = pathlib.Path(os.environ["TF_BUILD"], "tests", "interop", "mqtt")
+def node_modules(subfolder=""):
+    """Installs the package.json of this folder, or of a subfolder."""
+    folder = pathlib.Path(os.environ["TF_BUILD"], "tests", "interop", "mqtt", subfolder)
     folder.mkdir(parents=True, exist_ok=True)
     remaining = signal.alarm(0)  # npm has its own time limit
     with open(folder / "lock", "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
-            if original.contents(folder) != original.contents(HERE):
-                original.npm_ci(folder, [], HERE)
+            if original.contents(folder) != original.contents(HERE / subfolder):
+                original.npm_ci(folder, [], HERE / subfolder)
         except original.Missing as reason:
             raise lib.Skip(str(reason)) from None
     signal.alarm(remaining)
