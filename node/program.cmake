@@ -92,6 +92,7 @@ tf_library(tf_daemon
     SOURCES
         relay/bridging.c
         relay/delete_sent.c
+        relay/disk_fit.c
         relay/enroll.c
         relay/enrollment/changes.c
         relay/enrollment/enrollment.c

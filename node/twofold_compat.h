@@ -43,7 +43,7 @@ typedef struct tf_node_limits {
 
 typedef struct tf_node_store {
     const char *directory; /* an existing directory for this node alone; NULL: keep channels in memory */
-    uint64_t segment_size; /* of the commit log, a multiple of 4 KiB from 256 KiB to 64 MiB; 0: 16 MiB */
+    uint64_t segment_size; /* of the commit log, a multiple of 4 KiB from 256 KiB to 64 MiB; 0: up to 16 MiB */
     uint64_t log_bytes;    /* size of the commit log, used only with segment_size; 0: 64 segments */
 } tf_node_store;
 

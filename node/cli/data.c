@@ -49,7 +49,7 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     bool in_memory = config->store.kind == TF_CONFIG_STORE_MEMORY;
     (void)snprintf(data, TF_PATH_MAX, "%s", config->data);
     bool in_database = config->store.kind == TF_CONFIG_STORE_POSTGRES;
-    s->segment_size = config->store.segment_size;
+    s->segment_size = config->has_log_sizes ? config->store.segment_size : 0;
     if (s->url != NULL) {
         memcpy(s->url, config->store.url, TF_CONFIG_URL_MAX);
     }

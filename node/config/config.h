@@ -136,6 +136,7 @@ typedef struct tf_config {
     tf_config_bridge *bridges;
     size_t bridge_count;
     tf_config_store store;
+    bool has_log_sizes; /* segment_size or log_size is set; otherwise the store chooses them */
     tf_limits limits;
     uint32_t rate;       /* sends a second of one origin; 0: no limit */
     uint32_t rate_bytes; /* their bytes; 0: no limit */

@@ -338,6 +338,14 @@ bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms)
     return since != 0;
 }
 
+void tf_hub_forget_before(tf_hub *hub, tf_slice name, int64_t timestamp_ms)
+{
+    tf_store_channel stored;
+    if (tf_hub_find_stored(hub, name, &stored) == TF_OK) {
+        apply_to(hub, &stored, stored.first, timestamp_ms);
+    }
+}
+
 /* -- when ---------------------------------------------------------------------------------------------------------- */
 
 void tf_hub_retention_tick(tf_hub *hub)

@@ -37,6 +37,8 @@ void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx);
 void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
 /* Forgets the keys of a channel that are older than this, whatever its policy. False: there are none. */
 bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms);
+/* Likewise for the keys with a timestamp below this one. */
+void tf_hub_forget_before(tf_hub *hub, tf_slice name, int64_t timestamp_ms);
 /* A query. TF_ERR_CLOSED: there is no such channel. TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out);
 /* Asks the hold. */

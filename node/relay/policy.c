@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/base/pattern.h"
 #include "node/config/config_relays.h"
 #include "node/front/users.h"
 #include "node/runtime/known_keys.h"
@@ -255,6 +256,30 @@ static size_t list_refused(const tf_config *config, tf_node_policy *list)
         }
     }
     return count;
+}
+
+tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel)
+{
+    const tf_slice name = tf_slice_str(channel);
+    bool is_target = false;
+    for (size_t t = 0; !is_target && t <= config->mqtt.topic_count; t++) {
+        const char *target = tf_config_mqtt_target(config, t);
+        is_target = target != NULL && tf_rule_pattern_matches(tf_slice_str(target), name, NULL);
+    }
+    for (size_t b = 0; !is_target && b < config->bridge_count; b++) {
+        is_target = strcmp(config->bridges[b].broker.refused_channel, channel) == 0;
+    }
+    if (!is_target) {
+        return (tf_mqtt_defaults){0};
+    }
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (!section->is_traffic_only && tf_rule_pattern_matches(tf_slice_str(section->pattern), name, NULL)) {
+            return (tf_mqtt_defaults){section->max_bytes == 0,
+                                      section->dedup_age == 0 && !is_pulled_into(config, channel)};
+        }
+    }
+    return (tf_mqtt_defaults){true, !is_pulled_into(config, channel)};
 }
 
 static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)

@@ -240,7 +240,7 @@ static tf_err make_node(tf_daemon *r, char why[TF_WHY_MAX])
     tf_node_config config = {.identity = r->identity,
                              .exclusive = true,
                              .store = {.directory = r->config->store.kind == TF_CONFIG_STORE_DISK ? r->store : NULL,
-                                       .segment_size = r->config->store.segment_size,
+                                       .segment_size = r->config->has_log_sizes ? r->config->store.segment_size : 0,
                                        .log_bytes = r->config->store.log_size},
                              .log = r->log};
     tf_relay_recall_enrollments(r->config, r->data, tf_identity_node_id(r->identity));

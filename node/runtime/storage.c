@@ -333,6 +333,14 @@ bool tf_storage_is_nearly_full(const tf_node *node)
     return node->storage->disk != NULL && tf_disk_store_is_index_full(node->storage->disk);
 }
 
+tf_disk_space tf_storage_space(const tf_node *node, bool measures)
+{
+    if (measures && node->storage->disk != NULL) {
+        tf_disk_store_measure(node->storage->disk);
+    }
+    return node->storage->disk != NULL ? tf_disk_store_space(node->storage->disk) : (tf_disk_space){0};
+}
+
 const char *tf_node_store_damage(const tf_node *node)
 {
     return node->storage->failure[0] != '\0' ? node->storage->failure : NULL;

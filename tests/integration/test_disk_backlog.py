@@ -7,6 +7,7 @@ import lib
 from machine import channel, info, small_disk, stop, until
 
 SMALL = "[store]\nsegment_size = 1MiB\n"
+LARGE = "[store]\nsegment_size = 16MiB\n"
 
 
 def start(world: lib.World, config: str) -> lib.Relay:
@@ -24,7 +25,7 @@ def read(world: lib.World, relay: lib.Relay, name: str) -> bytes:
 
 @contextlib.contextmanager
 def full_relay(world: lib.World, config: str, size: int) -> Iterator[lib.Relay]:
-    with small_disk(world, "100m" if config == "" else "10m"):
+    with small_disk(world, "10m" if config == SMALL else "100m"):
         relay = start(world, config)
         world.pub(relay.uri, "one", "before").succeeds()
         until(lambda: len(os.listdir(world.path("disk/relay/store/log"))) == 3)
@@ -44,7 +45,7 @@ def restart_and_check(world: lib.World, relay: lib.Relay, config: str) -> lib.Re
 
 
 def test_sends_resume_after_a_delete(world: lib.World) -> None:
-    config, size = (SMALL, 30000) if lib.QUICK else ("", 500000)
+    config, size = (SMALL, 30000) if lib.QUICK else (LARGE, 500000)
     with full_relay(world, config, size) as relay:
         channel(world, relay, "delete", "fill").succeeds()
         world.pub(relay.uri, "one", "after").succeeds()
@@ -53,6 +54,14 @@ def test_sends_resume_after_a_delete(world: lib.World) -> None:
         channel(world, relay, "delete", "fill").succeeds()
         world.pub(relay.uri, "fill", "--count", "20", "--size", str(size)).succeeds()
         restart_and_check(world, relay, config)
+
+
+@lib.long
+def test_default_segments_of_a_small_disk_are_freed_of_large_messages(world: lib.World) -> None:
+    with full_relay(world, "", 700000) as relay:
+        channel(world, relay, "delete", "fill").succeeds()
+        world.pub(relay.uri, "one", "after").succeeds()
+        restart_and_check(world, relay, "")
 
 
 def test_sends_resume_after_a_trim_and_a_crash(world: lib.World) -> None:

@@ -120,6 +120,21 @@ bool tf_disk_store_is_index_full(tf_disk_store *store)
     return is_full;
 }
 
+void tf_disk_store_measure(tf_disk_store *store)
+{
+    uint64_t size = 0;
+    uint64_t free_bytes = 0;
+    if (store->files.table->measure != NULL && store->files.table->measure(store->files.ctx, &size, &free_bytes)) {
+        atomic_store(&store->disk_size, size);
+        atomic_store(&store->disk_free, free_bytes);
+    }
+}
+
+tf_disk_space tf_disk_store_space(const tf_disk_store *store)
+{
+    return (tf_disk_space){atomic_load(&store->disk_size), atomic_load(&store->disk_free), store->config.segment_size};
+}
+
 bool tf_disk_store_has_news(const tf_disk_store *store)
 {
     return atomic_load(&store->group_done);
@@ -227,6 +242,44 @@ static tf_err start_threads(tf_disk_store *store)
     return store->thread_count == TF_DISK_THREADS ? TF_OK : TF_ERR_NOMEM;
 }
 
+/* A store needs about 20 segments of free space to work at full speed, so these are a sixth of the disk. */
+#define SEGMENTS_PER_DISK 128u
+/* Writers wait for the index before a log of smaller segments takes that space. */
+#define SMALL_LOG_SEGMENTS 12u
+/* To apply the largest message on a full disk takes three times its size. The spare has that if the disk can afford it. */
+#define LARGEST_APPLY_BYTES ((uint64_t)3584 << 10)
+
+static uint64_t default_segment_size(uint64_t disk_size)
+{
+    uint64_t size = disk_size / SEGMENTS_PER_DISK / TF_LOG_SEGMENT_SIZE_MIN * TF_LOG_SEGMENT_SIZE_MIN;
+    if (disk_size == 0 || size > TF_LOG_SEGMENT_SIZE) {
+        return TF_LOG_SEGMENT_SIZE;
+    }
+    return size < TF_LOG_SEGMENT_SIZE_MIN ? TF_LOG_SEGMENT_SIZE_MIN : size;
+}
+
+static void fit_to_disk(tf_disk_store *store)
+{
+    tf_disk_store_measure(store);
+    atomic_store(&store->disk_free, atomic_load(&store->disk_size));
+    const bool is_chosen = store->config.segment_size == 0;
+    if (is_chosen) {
+        store->config.segment_size = default_segment_size(store->disk_size);
+    }
+    store->apply_unit =
+        store->config.segment_size < TF_DISK_APPLY_UNIT ? (size_t)store->config.segment_size : TF_DISK_APPLY_UNIT;
+    store->spare_min = 2 * (uint64_t)store->apply_unit;
+    if (!is_chosen || store->config.segment_size == TF_LOG_SEGMENT_SIZE) {
+        return;
+    }
+    if (store->config.segments_max == 0) {
+        store->config.segments_max = SMALL_LOG_SEGMENTS;
+    }
+    if (store->apply_unit < LARGEST_APPLY_BYTES && store->disk_size >= 4 * LARGEST_APPLY_BYTES) {
+        store->spare_min = store->apply_unit + LARGEST_APPLY_BYTES;
+    }
+}
+
 static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     if (tf_disk_filter_init(store) != TF_OK || tf_disk_lookups_init(store) != TF_OK) {
@@ -235,6 +288,7 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
     }
     tf_err err = open_files(store, why);
     if (err == TF_OK) {
+        fit_to_disk(store);
         read_clock(store);
         err = tf_disk_recover(store, why);
     }
@@ -243,7 +297,6 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
 
 static void set_defaults(tf_disk_store_config *config)
 {
-    config->segment_size = config->segment_size == 0 ? TF_LOG_SEGMENT_SIZE : config->segment_size;
     config->tail_bytes = config->tail_bytes == 0 ? TAIL_BYTES : config->tail_bytes;
     config->cache_bytes = config->cache_bytes == 0 ? CACHE_BYTES : config->cache_bytes;
     config->channels_max = config->channels_max == 0 ? TF_CHANNELS_MAX : config->channels_max;
@@ -259,8 +312,6 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     *store = (tf_disk_store){.config = *config};
     atomic_store(&store->caller_sleeps, true);
     set_defaults(&store->config);
-    store->apply_unit = store->config.segment_size < TF_DISK_APPLY_UNIT ? (size_t)store->config.segment_size
-                                                                        : TF_DISK_APPLY_UNIT;
     tf_tail_init(&store->tail, &store->catalog, config->mem, tf_rand_u64(config->rand));
     tf_err err = open_sync(store);
     if (err != TF_OK) {

@@ -25,7 +25,7 @@ typedef struct tf_disk_store_config {
     const char *vfs;       /* SQLite's; NULL: its default */
     const tf_mem *mem;     /* used by the caller's thread only */
     const tf_rand *rand;   /* at open only */
-    uint64_t segment_size; /* of the log: TF_LOG_SEGMENT_SIZE */
+    uint64_t segment_size; /* of the log: TF_LOG_SEGMENT_SIZE, or less on a small file system */
     uint64_t segments_max; /* TF_LOG_SEGMENTS */
     uint64_t tail_bytes;   /* of messages that are in memory although the index has them: 16 MiB */
     uint64_t cache_bytes;  /* of blocks of the index that are being read: 16 MiB */
@@ -50,6 +50,13 @@ typedef struct tf_disk_report {
     tf_disk_clock clock; /* zeros if there is none */
 } tf_disk_report;
 
+/* The store's file system, as it was after the store last wrote or deleted something. */
+typedef struct tf_disk_space {
+    uint64_t size; /* 0: unknown */
+    uint64_t free; /* equal to `size` until the start has removed the files that it no longer needs */
+    uint64_t segment_size;
+} tf_disk_space;
+
 /* Opens or makes the store. TF_ERR_USAGE: another process has it, it was written by a later version, a limit is out of
  * its bounds; TF_ERR_DAMAGED: the index is unusable, or would hide messages of the log (L34); TF_ERR_FULL, TF_ERR_IO,
  * TF_ERR_NOMEM. why says what was wrong, and what would be right. */
@@ -66,6 +73,9 @@ int tf_disk_store_fd(const tf_disk_store *store);
 uint64_t tf_disk_store_turns(const tf_disk_store *store);
 /* The index has no room for what is committed. Appends succeed until the log is used up too. */
 bool tf_disk_store_is_index_full(tf_disk_store *store);
+tf_disk_space tf_disk_store_space(const tf_disk_store *store);
+/* Updates that now. It may wait for a network file system. Any thread. */
+void tf_disk_store_measure(tf_disk_store *store);
 /* poll would have a group to give. */
 bool tf_disk_store_has_news(const tf_disk_store *store);
 /* Call with true before waiting for the descriptor, and look at has_news once more then; with false when awake: it is not

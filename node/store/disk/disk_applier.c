@@ -36,6 +36,7 @@ typedef struct applier {
     bool at_bound;        /* of the log: no segment can be made before something is released */
     bool may_free;        /* batches since the last rescue may have brought in data that is already trimmed */
     bool cramped;         /* a segment cannot be freed without the room of the spare */
+    bool is_tidy;         /* the segments that the start found in excess are removed, so the free space is real */
     unsigned owed;
     uint64_t floors_seen;
     uint64_t floors_drained;
@@ -129,7 +130,7 @@ static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_
 static bool make_room_to_keep(const tf_disk_store *store, uint64_t segment_size)
 {
     const tf_files *files = &store->files;
-    uint64_t wanted = 2 * (uint64_t)store->apply_unit + segment_size;
+    uint64_t wanted = store->spare_min + segment_size;
     uint64_t size = 0;
     tf_file *spare = NULL;
     bool ok = files->table->free_bytes(files->ctx, &size) == TF_OK &&
@@ -273,7 +274,7 @@ static uint64_t spare_size(const tf_disk_store *store)
 
 static uint64_t spare_needed(const tf_disk_store *store)
 {
-    return 2 * (uint64_t)store->apply_unit + tf_db_segment_live_max(store->apply_db);
+    return store->spare_min + tf_db_segment_live_max(store->apply_db);
 }
 
 /* TF_ERR_FULL: there is no room for all of it. With `partly` it then takes what there is, before another program does.
@@ -304,6 +305,28 @@ static tf_err make_spare(tf_disk_store *store, bool partly)
         (void)ignored;
     }
     return err == TF_OK && room < size ? TF_ERR_FULL : err;
+}
+
+/* A start with larger segments may have left a spare that is too large for these. */
+static void shrink_spare(const tf_disk_store *store)
+{
+    tf_file *file = NULL;
+    uint64_t most = spare_needed(store) + store->config.segment_size;
+    if (spare_size(store) > 2 * most && tf_files_open(&store->files, TF_DISK_SPARE, TF_FILE_WRITE, &file) == TF_OK) {
+        tf_err ignored = store->files.table->set_size(store->files.ctx, file, most);
+        (void)ignored;
+        tf_files_close(&store->files, file);
+    }
+}
+
+/* The mutex is held, and again at the end. */
+static void measure_disk(tf_disk_store *store)
+{
+    if (store->files.table->measure != NULL) {
+        (void)pthread_mutex_unlock(&store->mutex);
+        tf_disk_store_measure(store);
+        (void)pthread_mutex_lock(&store->mutex);
+    }
 }
 
 /* In small steps, each of which needs little room to begin with. */
@@ -601,6 +624,7 @@ void *tf_disk_applier_main(void *ctx)
 {
     tf_disk_store *store = ctx;
     applier a = {.store = store, .collecting = true, .retry_ms = INT64_MAX, .prepare_ms = INT64_MAX};
+    shrink_spare(store);
     a.spare = spare_size(store) >= spare_needed(store);
     a.collect_ms = INT64_MAX;
     (void)pthread_mutex_lock(&store->mutex);
@@ -609,8 +633,14 @@ void *tf_disk_applier_main(void *ctx)
         if (store->stop && (!did || a.retry_ms != INT64_MAX)) {
             break; /* what the index did not take, the log keeps */
         }
-        if (!did) {
+        if (!a.is_tidy && (!did || (a.spare && !tf_commit_log_wants_prepare(store->log)))) {
+            a.is_tidy = true;
+            measure_disk(store);
+            tf_disk_notify(store);
+        } else if (!did) {
             tf_disk_wait(store, &store->to_applier, next_time(&a));
+        } else if (a.is_tidy) {
+            measure_disk(store);
         }
     }
     (void)pthread_mutex_unlock(&store->mutex);

@@ -125,6 +125,7 @@ struct tf_disk_store {
     bool is_writing; /* the group is in an asynchronous write */
 
     size_t apply_unit;
+    uint64_t spare_min; /* the size of the spare while no segment is kept */
     tf_commit_log *log;
     tf_disk_labels labels;
     bool is_open; /* the recovery has succeeded */
@@ -166,6 +167,8 @@ struct tf_disk_store {
     _Atomic uint64_t turns;       /* how often log_state or read_problem changed */
     _Atomic uint64_t applied_lsn;
     _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
+    _Atomic uint64_t disk_size;   /* see tf_disk_space */
+    _Atomic uint64_t disk_free;
     _Atomic int last_errno;
     _Atomic bool group_done;      /* poll may take the group */
     _Atomic bool is_unrecorded;   /* tf_disk_record_durable is due */

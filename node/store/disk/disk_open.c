@@ -270,6 +270,16 @@ static tf_err audit_segments(tf_disk_store *store, char why[TF_WHY_MAX])
     return err;
 }
 
+/* Released segments take at most a thirty-second of the disk. 0: the log's default. */
+static uint64_t segments_to_recycle(const tf_disk_store *store)
+{
+    uint64_t count = store->disk_size / 32 / store->config.segment_size;
+    if (store->disk_size == 0 || count >= TF_LOG_SPARE) {
+        return 0;
+    }
+    return count > 0 ? count : 1;
+}
+
 static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     uint64_t applied = 0;
@@ -278,6 +288,7 @@ static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
                                    .rand = store->config.rand,
                                    .segment_size = store->config.segment_size,
                                    .segments_max = store->config.segments_max,
+                                   .spare = segments_to_recycle(store),
                                    .find_held = find_held,
                                    .labels = tf_disk_labels_write,
                                    .ctx = store,

@@ -419,6 +419,19 @@ static tf_err disk_free_bytes(void *ctx, uint64_t *out)
     return TF_OK;
 }
 
+/* The blocks that are reserved for root do not count. */
+static bool disk_measure(void *ctx, uint64_t *size, uint64_t *free_bytes)
+{
+    const tf_disk_files *disk = ctx;
+    struct statvfs st;
+    if (fstatvfs(disk->dir, &st) < 0 || st.f_blocks == 0) {
+        return false;
+    }
+    *size = ((uint64_t)st.f_blocks - st.f_bfree + st.f_bavail) * st.f_frsize;
+    *free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
+    return true;
+}
+
 static tf_err disk_lock(void *ctx, const char *name, tf_file **out)
 {
     tf_file *file = NULL;
@@ -506,6 +519,7 @@ tf_files tf_disk_files_get(tf_disk_files *disk)
         .lock = disk_lock,
         .start_write = disk_start_write,
         .finish_write = disk_finish_write,
+        .measure = disk_measure,
     };
     return (tf_files){&table, disk};
 }

@@ -70,6 +70,8 @@ typedef struct tf_files_table {
     /* Must give an outcome before the next start. TF_OK: the bytes are durable. TF_ERR_AGAIN: none yet, unless it `waits`.
      * TF_ERR_USAGE: it was declined after all, possibly after a part was written. Otherwise as after a failed sync. */
     tf_err (*finish_write)(void *ctx, bool waits);
+    /* Optional. The size of the file system, and its free_bytes. False: they are unknown. */
+    bool (*measure)(void *ctx, uint64_t *size, uint64_t *free_bytes);
 } tf_files_table;
 
 #define TF_FILE_PARTS_MAX 8u

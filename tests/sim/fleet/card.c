@@ -15,9 +15,11 @@
 struct card {
     disk disk; /* only its name, weather and randomness are used */
     disk_files files;
+    tf_files_table functions;
     tf_files table;
     tf_files_vfs *vfs;
     tf_disk_store *store; /* the relay's; NULL: not open */
+    uint64_t capacity;
     uint64_t turns;       /* of the store's state, at the last look */
 };
 
@@ -86,13 +88,22 @@ void card_save(card *c, const char *image)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
+static bool measure(void *ctx, uint64_t *size, uint64_t *free_bytes)
+{
+    const card *c = TF_CONTAINER((disk_files *)ctx, card, files);
+    *size = c->capacity;
+    return c->functions.free_bytes(ctx, free_bytes) == TF_OK;
+}
+
 card *card_new(const char *name, const char *image)
 {
     card *c = world_alloc(sizeof(*c));
     c->disk.name = name;
     tf_test_random_init(&c->disk.random, world_draw(UINT32_MAX));
     disk_files_init(&c->files, &c->disk);
-    c->table = disk_files_get(&c->files);
+    c->functions = *disk_files_get(&c->files).table;
+    c->functions.measure = measure;
+    c->table = (tf_files){&c->functions, &c->files};
     c->vfs = tf_files_vfs_new(name, c->table);
     if (image != NULL) {
         copy_image(c, image, false);
@@ -116,6 +127,7 @@ void card_set_weather(card *c, const disk_weather *weather, uint64_t capacity)
     tf_lossy_files_get_counts(c->files.lossy, &counts);
     tf_lossy_files_set_capacity(c->files.lossy, weather->full ? counts.bytes : capacity);
     c->disk.weather = *weather;
+    c->capacity = capacity;
 }
 
 /* The linker sends the relay's call of tf_disk_store_open to open_on_card. */
