@@ -171,6 +171,9 @@ void fleet_scrap(vehicle *v)
 static void add_depot(fleet *f, sim_interface *broker)
 {
     static const char *const labels[RELAYS_MAX] = {"depot.a", "depot.b"};
+    /* The relays of a store share their sessions, so each one's clients need identifiers of their own. */
+    static const char *const ids[RELAYS_MAX][3] = {{"backend", "dispatcher", "guest"},
+                                                   {"backend.b", "dispatcher.b", "guest.b"}};
     const unsigned index = f->depot_count++;
     depot *d = &f->depots[index];
     machine_config config = {labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d};
@@ -192,9 +195,10 @@ static void add_depot(fleet *f, sim_interface *broker)
     world_connect(sim_interface_new(d->shell.process.host, "eth0"), d->internet); /* tickets name that address */
     sim_host *host = world_add_event_host(&d->programs);
     machine_attach(&d->machine, host);
-    device_init(&d->backend, f, NULL, (mqtt_config){host, .name = "backend", .logs_in = true, .filter = "cars/#"});
-    device_init(&d->dispatcher, f, NULL, (mqtt_config){host, .name = "dispatcher", .logs_in = true});
-    device_init(&d->guest, f, NULL, (mqtt_config){host, .name = "guest", .logs_in = true, .filter = "cars/#"});
+    device_init(&d->backend, f, NULL,
+                (mqtt_config){host, .name = ids[index][0], .user = "backend", .filter = "cars/#"});
+    device_init(&d->dispatcher, f, NULL, (mqtt_config){host, .name = ids[index][1], .user = "dispatcher"});
+    device_init(&d->guest, f, NULL, (mqtt_config){host, .name = ids[index][2], .user = "guest", .filter = "cars/#"});
     files_write_depot(d);
 }
 

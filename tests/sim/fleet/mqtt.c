@@ -225,9 +225,9 @@ static void dial(evutil_socket_t fd, short what, void *ctx)
                              .connect = {.version = c->version,
                                          .clean_start = is_clean,
                                          .client_id = tf_slice_str(c->name),
-                                         .has_user = c->logs_in,
-                                         .user = tf_slice_str(c->name),
-                                         .has_password = c->logs_in,
+                                         .has_user = c->user != NULL,
+                                         .user = tf_slice_str(c->user != NULL ? c->user : ""),
+                                         .has_password = c->user != NULL,
                                          .password = tf_slice_str(MQTT_PASSWORD)}});
 }
 

@@ -16,7 +16,7 @@ typedef struct mqtt_config {
     sim_host *host; /* of world_add_event_host */
     tf_mqtt_version version;
     const char *name;   /* the client identifier; NULL for the broker */
-    bool logs_in;       /* with that name and MQTT_PASSWORD */
+    const char *user;   /* logs in with MQTT_PASSWORD; NULL for an anonymous client */
     const char *filter; /* of a client with a persistent session; otherwise NULL */
     /* False: the broker refuses the message. */
     bool (*on_message)(void *ctx, const tf_mqtt_packet *publish);
