@@ -3,7 +3,7 @@
 #define TF_NODE_MQTT_FRONT_H
 
 #include "node/front/front.h"
-#include "node/rpc/calls.h"
+#include "node/runtime/local_hub.h"
 
 extern const tf_front_kind tf_mqtt_front;
 

@@ -68,7 +68,8 @@ def test_plain_and_tls_listeners_share_topics_but_not_logins_or_rights(world):
     tls = section("tls", password_file=passwords(world, "users", alice="secret"), **certificate(world, "server"),
                   acl_file=world.write("acl", "user alice\ntopic cars/#\n"))
     relay = clients.Relay(world, section("local", anonymous="yes") + tls, listeners=())
-    local = dial(world, "local").connect("local").publish("cars/1", "old", retain=True).publish("other", "x", retain=True)
+    local = dial(world, "local").connect("local")
+    local.publish("cars/1", "old", retain=True).publish("other", "x", retain=True)
     dial_tls(world, "tls").connect(reason=REFUSED)
     dial_tls(world, "tls").connect(username="alice", password="wrong", reason=REFUSED)
     remote = dial_tls(world, "tls").connect("remote", username="alice", password="secret").subscribe("#", qos=1)
@@ -171,7 +172,8 @@ def test_will_keeps_the_rights_of_its_listener_across_a_crash(world):
 def test_shared_subscription_waits_for_an_offline_member_of_a_named_listener(world):
     config = (section("main", password_file=passwords(world, "first", bob="1"))
               + section("other", password_file=passwords(world, "second", alice="2")))
-    relay = clients.Relay(world, f"[mqtt]\nanonymous = yes\nacl_file = {world.write('acl', 'topic write jobs')}\n" + config)
+    acl = world.write("acl", "topic write jobs")
+    relay = clients.Relay(world, f"[mqtt]\nanonymous = yes\nacl_file = {acl}\n" + config)
     alice(world, "other", "2").subscribe("$share/g/jobs", qos=1).disconnect()
     relay.raw("blind").subscribe("$share/g/jobs", qos=1).publish("jobs", "1").settle()
     alice(world, "other", "2").receive("jobs", "1")
