@@ -4,6 +4,7 @@
 A server is mqtt://[USER:PASSWORD@]HOST[:PORT], or mqtts:// for TLS; SSL_CERT_FILE can name its authority.
 The exit code is 1 if the copy may be incomplete. It is safe to run again."""
 import argparse
+import contextlib
 import socket
 import ssl
 import sys
@@ -19,22 +20,37 @@ RECEIVE_MAXIMUM = 65535
 QUIET_SECONDS = 2  # without a retained message, after which all have arrived
 TIMEOUT_SECONDS = 30  # three of Mosquitto's default intervals for $SYS
 WINDOW = 100  # publishes that share a sync of the relay's disk
-DROPPED, UPTIME = "$SYS/broker/publish/messages/dropped", "$SYS/broker/uptime"
+COUNT, UPTIME = "$SYS/broker/retained messages/count", "$SYS/broker/uptime"
 
 
 class Message(NamedTuple):
     topic: str
     qos: int
-    rest: bytes  # the properties and the body
+    properties: bytes  # as in a packet, with their length
+    body: bytes
 
 
 def string(text: str) -> bytes:
     return len(text.encode()).to_bytes(2, "big") + text.encode()
 
 
-def message_of(first: int, body: bytes) -> Message:
-    qos, end = first >> 1 & 3, 2 + int.from_bytes(body[:2], "big")
-    return Message(body[2:end].decode(), qos, body[end + (2 if qos else 0):])
+def length_at(data: bytes | bytearray, start: int) -> tuple[int, int] | None:
+    """The start and the end of the bytes that follow their variable-length count. None: they are incomplete."""
+    length = 0
+    for index, byte in enumerate(data[start:start + 4]):
+        length |= (byte & 127) << 7 * index
+        if byte < 128:
+            start += index + 1
+            return (start, start + length) if start + length <= len(data) else None
+    return None
+
+
+def message_of(first: int, packet: bytes) -> Message:
+    qos, topic_end = first >> 1 & 3, 2 + int.from_bytes(packet[:2], "big")
+    start = topic_end + (2 if qos else 0)
+    if (properties := length_at(packet, start)) is None:
+        raise ValueError("a server has sent a malformed message")
+    return Message(packet[2:topic_end].decode(), qos, packet[start:properties[1]], packet[properties[1]:])
 
 
 class Connection:
@@ -46,12 +62,16 @@ class Connection:
             raise ValueError("a server is mqtt://HOST[:PORT] or mqtts://HOST[:PORT]")
         port = url.port or (8883 if url.scheme == "mqtts" else 1883)
         self.name, self.input = f"{url.hostname}:{port}", bytearray()
-        self.socket = socket.create_connection((url.hostname, port), TIMEOUT_SECONDS)
+        try:
+            self.socket = socket.create_connection((url.hostname, port), TIMEOUT_SECONDS)
+        except OSError as error:
+            raise OSError(f"cannot connect to {self.name}: {error}") from error
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if url.scheme == "mqtts":
             self.socket = ssl.create_default_context().wrap_socket(self.socket, server_hostname=url.hostname)
         flags = 2 | (url.username is not None) << 7 | (url.password is not None) << 6
-        login = b"".join(string(urllib.parse.unquote(part)) for part in (url.username, url.password) if part is not None)
+        parts = [part for part in (url.username, url.password) if part is not None]
+        login = b"".join(string(urllib.parse.unquote(part)) for part in parts)
         self.send(CONNECT << 4, string("MQTT") + bytes([5, flags, 0, 0, 3, 33]) + RECEIVE_MAXIMUM.to_bytes(2, "big")
                   + string("") + login)
         first, body = self.receive()
@@ -66,8 +86,8 @@ class Connection:
         self.socket.settimeout(TIMEOUT_SECONDS)
         self.socket.sendall(head + bytes([length]) + body)
 
-    def subscribe(self, topic_filter: str) -> None:
-        self.send(SUBSCRIBE << 4 | 2, b"\0\1\0" + string(topic_filter) + b"\2")
+    def subscribe(self, topic_filter: str, qos: int) -> None:
+        self.send(SUBSCRIBE << 4 | 2, b"\0\1\0" + string(topic_filter) + bytes([qos]))
 
     def read(self, seconds: float) -> None:
         self.socket.settimeout(seconds)
@@ -78,16 +98,11 @@ class Connection:
 
     def take(self) -> tuple[int, bytes] | None:
         """The first byte and the body of the next packet, if it has been read."""
-        length = 0
-        for at, byte in enumerate(self.input[1:5]):
-            length |= (byte & 127) << 7 * at
-            if byte < 128:
-                if len(self.input) < at + 2 + length:
-                    break
-                packet = self.input[0], bytes(self.input[at + 2:at + 2 + length])
-                del self.input[:at + 2 + length]
-                return packet
-        return None
+        if (body := length_at(self.input, 1)) is None:
+            return None
+        packet = self.input[0], bytes(self.input[body[0]:body[1]])
+        del self.input[:body[1]]
+        return packet
 
     def receive(self) -> tuple[int, bytes]:
         while (packet := self.take()) is None:
@@ -99,103 +114,91 @@ def is_retained(first: int) -> bool:
     return first >> 4 == PUBLISH and first & 1 != 0
 
 
-def fetch(address: str, topic_filter: str) -> tuple[list[Message], bool]:
-    """Returns the retained messages, and whether the Receive Maximum had room for them. None is acknowledged."""
-    source, messages, unacknowledged = Connection(address), [], 0
-    source.subscribe(topic_filter)
-    is_subscribed, is_quiet = False, False
+def fetch(address: str, topic_filter: str, qos: int) -> list[Message]:
+    """Returns the retained messages, and acknowledges none."""
+    server, messages = Connection(address), []
+    server.subscribe(topic_filter, qos)
+    server.read(TIMEOUT_SECONDS)
+    is_quiet = False
     while not is_quiet:
         end = time.monotonic() + QUIET_SECONDS
-        while (left := end - time.monotonic()) > 0:  # Mosquitto also drops what a slow reader leaves waiting
-            try:
-                source.read(left)
-            except TimeoutError:
-                break
-        is_quiet = is_subscribed
-        while (packet := source.take()) is not None:
-            first, body = packet
-            if first >> 4 == SUBACK and body[-1] >= FAILURE:
-                raise PermissionError(f"{source.name} refuses the filter {topic_filter}")
-            is_subscribed = is_subscribed or first >> 4 == SUBACK
-            unacknowledged += first >> 4 == PUBLISH and first & 6 != 0
-            if is_retained(first):
-                messages.append(message_of(first, body))
+        with contextlib.suppress(TimeoutError):
+            while (left := end - time.monotonic()) > 0:  # Mosquitto also drops what a slow reader leaves waiting
+                server.read(left)
+        is_quiet = True
+        while (packet := server.take()) is not None:
+            if packet[0] >> 4 == SUBACK and packet[1][-1] >= FAILURE:
+                raise PermissionError(f"{server.name} refuses the filter {topic_filter}")
+            if is_retained(packet[0]):
+                messages.append(message_of(*packet))
                 is_quiet = False
-        is_quiet = is_quiet and not (source.input and is_retained(source.input[0]))
-    source.socket.close()
-    return messages, unacknowledged < RECEIVE_MAXIMUM
+        if server.input and is_retained(server.input[0]):
+            server.read(TIMEOUT_SECONDS)
+            is_quiet = False
+    server.socket.close()
+    return messages
 
 
-def count_dropped(address: str) -> int | None:
-    """Waits for Mosquitto's next statistics. None: it has none, or this user may not read them."""
-    source, dropped = Connection(address), None
-    source.subscribe(DROPPED)
-    source.subscribe(UPTIME)
-    try:
-        while (packet := source.receive())[0] >> 4 != PINGRESP:
-            message = message_of(*packet) if packet[0] >> 4 == PUBLISH else None
-            if message and message.topic == DROPPED:
-                dropped = int(message.rest[1:])
-            elif message and not is_retained(packet[0]):
-                source.send(PINGREQ << 4)  # the rest of this update comes before the answer
-    except TimeoutError:
-        dropped = None
-    source.socket.close()
-    return dropped
+def count_retained(address: str) -> int | None:
+    """By Mosquitto's next statistics, less its own topics. None: it has none, or this user may not read them."""
+    server = Connection(address)
+    server.subscribe(UPTIME, 0)
+    with server.socket, contextlib.suppress(TimeoutError, PermissionError):
+        while server.receive()[0] != PUBLISH << 4:  # one without the retain flag is new
+            pass
+        own = {message.topic: message.body for message in fetch(address, "$SYS/#", 0)}
+        if COUNT in own:
+            return int(own[COUNT]) - len(own)
+    return None
 
 
-def publish(target: Connection, messages: list[Message]) -> list[Message]:
-    """Returns those that were refused. ConnectionError: one was so bad that the relay has closed the connection."""
+def publish(relay: Connection, messages: list[Message]) -> None:
+    """Waits for all answers. ConnectionError: the relay has closed the connection, as for an oversized message."""
     for number, message in enumerate(messages, 1):
-        packet_id = number.to_bytes(2, "big") if message.qos else b""
-        target.send(PUBLISH << 4 | message.qos << 1 | 1, string(message.topic) + packet_id + message.rest)
-    target.send(PINGREQ << 4)
-    refused, unanswered = [], 1 + sum(message.qos > 0 for message in messages)
+        head = string(message.topic) + (number.to_bytes(2, "big") if message.qos else b"")
+        relay.send(PUBLISH << 4 | message.qos << 1 | 1, head + message.properties + message.body)
+    relay.send(PINGREQ << 4)
+    unanswered = 1 + sum(message.qos > 0 for message in messages)
     while unanswered > 0:
-        first, body = target.receive()
+        first, body = relay.receive()
         if first >> 4 == DISCONNECT:
             raise ConnectionError
-        if len(body) > 2 and body[2] >= FAILURE:
-            refused.append(messages[int.from_bytes(body[:2], "big") - 1])
-        elif first >> 4 == PUBREC:
-            target.send(PUBREL << 4 | 2, body[:2])
-            continue
-        unanswered -= 1
-    return refused
+        if first >> 4 == PUBREC and (len(body) == 2 or body[2] < FAILURE):
+            relay.send(PUBREL << 4 | 2, body[:2])
+        else:
+            unanswered -= 1
 
 
-def store(address: str, messages: list[Message]) -> list[Message]:
-    """Returns those that were refused. A window that ends the connection is sent again one by one."""
-    target, refused = Connection(address), []
+def store(address: str, messages: list[Message]) -> None:
+    """A window that ends the connection is sent again one by one."""
+    relay = Connection(address)
     windows = [messages[at:at + WINDOW] for at in range(0, len(messages), WINDOW)]
     while windows:
         window = windows.pop()
         try:
-            refused += publish(target, window)
+            publish(relay, window)
         except ConnectionError:
-            target.socket.close()
-            target = Connection(address)
-            if len(window) == 1:
-                refused += window
-            else:
+            relay.socket.close()
+            relay = Connection(address)
+            if len(window) > 1:
                 windows += [[message] for message in window]
-    target.send(DISCONNECT << 4)
-    return refused
+    relay.send(DISCONNECT << 4)
 
 
-def copy(source: str, target: str, filters: list[str]) -> list[str]:
-    """Returns the problems."""
-    Connection(target).socket.close()  # fails early
-    dropped_before = count_dropped(source)
-    fetched = [fetch(source, topic_filter) for topic_filter in filters]
-    messages = list({message.topic: message for part, _ in fetched for message in part}.values())
-    refused = store(target, messages)
-    print(f"copied {len(messages) - len(refused)} retained messages")
-    problems = [f"the relay refused {message.topic!r}; see its log" for message in refused]
-    if dropped_before is None:
-        problems.append("the copy cannot be checked, because $SYS/broker/ cannot be read")
-    elif count_dropped(source) != dropped_before or not all(had_room for _, had_room in fetched):
-        problems.append("Mosquitto has dropped messages meanwhile; run this again with narrower filters")
+def copy(mosquitto: str, relay: str, filters: list[str]) -> list[str]:
+    """Returns the problems. Both servers can drop messages silently, so both are checked."""
+    Connection(relay).socket.close()  # fails early
+    messages = {message.topic: message for text in filters for message in fetch(mosquitto, text, 2)}
+    count = count_retained(mosquitto)
+    store(relay, list(messages.values()))
+    stored = {message.topic: message.body for text in filters for message in fetch(relay, text, 0)}
+    problems = [f"the relay has not retained {topic!r}" for topic, message in messages.items()
+                if stored.get(topic) != message.body]
+    print(f"copied {len(messages) - len(problems)} retained messages")
+    if count is None:
+        problems.append("the copy may be incomplete, because Mosquitto's $SYS topics cannot be read")
+    elif count > len(messages):
+        problems.append(f"Mosquitto has {count} retained messages, but sent only {len(messages)}")
     return problems
 
 

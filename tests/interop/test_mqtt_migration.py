@@ -38,19 +38,28 @@ def test_recipe_copies_every_retained_message_from_a_running_mosquitto(world):
     assert Admin(world).metrics()["mqtt_retained"] == len(wanted)
 
 
-def test_recipe_reports_an_incomplete_copy(world):
+def test_recipe_reports_messages_that_the_relay_does_not_retain(world):
+    mosquitto = clients.Mosquitto(world, OPEN)
+    relay = clients.Relay(world, clients.ANONYMOUS + f"retained = 2\nacl_file = {world.write('acl', 'topic a/#')}")
+    sender = mosquitto.raw().publish("denied/0", "1", 0, retain=True).publish("denied/2", "1", 2, retain=True)
+    for topic, body in ("a/huge", bytes(1500000)), ("a/1", "1"), ("a/2", "1"), ("a/3", "1"):
+        sender.publish(topic, body, retain=True)
+    out, said = copy(world, mosquitto, relay).ends(1)
+    missing = set(re.findall("the relay has not retained '(.*)'", said))
+    assert out == b"copied 2 retained messages\n" and len(missing) == 4 and missing > {"denied/0", "denied/2", "a/huge"}, said
+
+
+def test_recipe_reports_messages_that_mosquitto_drops_and_copies_them_with_narrower_filters(world):
     users = world.write("users", "")
     clients.run(world, "mosquitto_passwd", "-b", users, "me", "a@b").succeeds()
-    limits = "max_inflight_bytes 3000000\nmax_queued_bytes 1\n"
-    mosquitto = clients.Mosquitto(world, f"{OPEN}password_file {users}\n{limits}")
-    relay = clients.Relay(world, clients.ANONYMOUS + f"acl_file = {world.write('acl', 'topic a/#')}")
-    sender = mosquitto.raw().publish("a/small", "1", retain=True).publish("denied", "1", retain=True)
-    for number in range(4):
-        sender.publish(f"a/huge/{number}", bytes(1500000), retain=True)
+    limits = "max_inflight_bytes 30000\nmax_queued_bytes 1\n"
+    mosquitto, relay = clients.Mosquitto(world, f"{OPEN}password_file {users}\n{limits}"), clients.Relay(world)
+    sender = mosquitto.raw()
+    for topic in "a/1", "a/2", "b/1", "b/2":
+        sender.publish(topic, bytes(12000), retain=True)
     assert "refuses the login" in copy(world, mosquitto, relay, login="me:wrong@").ends(1)[1]
-    out, said = copy(world, mosquitto, relay, "a/small", "denied", "a/huge/#", login="me:a%40b@").ends(1)
-    assert "refused 'denied'" in said and "refused 'a/huge/0'" in said and "has dropped messages" in said, said
-    relay.raw().subscribe("#").receive("a/small", "1", retain=True)
+    assert "Mosquitto has 4 retained messages, but sent only" in copy(world, mosquitto, relay).ends(1)[1]
+    assert copy(world, mosquitto, relay, "a/#", "b/#", login="me:a%40b@").succeeds() == b"copied 4 retained messages\n"
 
 
 class SmallSegments(clients.Relay):
