@@ -432,7 +432,7 @@ static bool looks_like_token(tf_slice password)
 /* Many devices always send a password. It is ignored if nothing could check it, and the client needs none. */
 static bool is_password_checked(const policy *own, const tf_mqtt_credentials *given)
 {
-    bool needs_none = !own->requires_password && own->admits_anonymous;
+    bool needs_none = !own->requires_password && (own->admits_anonymous || given->has_certificate);
     return given->password.len > 0 && (!needs_none || own->has_password_file || looks_like_token(given->password));
 }
 

@@ -204,6 +204,21 @@ def websocket_connack(relay, **options):
     return wire.decode(5, raw.Raw(relay.ports["websocket"], hello).upgraded().frame()[1]).reason
 
 
+def test_password_beside_a_certificate_is_ignored_where_nothing_could_check_it(world):
+    site = Site(world)
+    site.issue("pump")
+    site.issue("stolen", serial=101)
+    rights = f"anonymous = no\nacl_file = {world.write('acl', 'pattern %u')}\n"
+    relay = clients.Relay(world, site.with_crl(site.crl(101)) + rights, listeners=("mqtt", "websocket"))
+    site.login(relay, "pump", "admin").publish("pump").publish("admin", reason=REFUSED)
+    site.login(relay, "stolen", "admin", reason=REFUSED)
+    site.login(relay, "pump", password="eyJh.b.c", reason=REFUSED)
+    assert websocket_connack(relay, username="pump", password="secret") == REFUSED
+    for stricter in site.config + "require_password = yes\n", site.with_passwords("alice"):
+        relay.reload(stricter + rights)
+        site.login(relay, "pump", "admin", reason=REFUSED)
+
+
 def test_require_password_demands_both_and_takes_the_passwords_user(world):
     site = Site(world)
     site.issue("fleet")
