@@ -2,7 +2,6 @@ tf_program(sim_fleet
     SOURCES
         audit.c
         card.c
-        expected.c
         files.c
         findings.c
         fleet.c
@@ -39,11 +38,5 @@ tf_sim_case(sim_fleet_left_relay_restores_no_old_report sim_fleet --seeds 1707 -
 tf_sim_case(sim_fleet_card_that_was_full_at_the_start_recovers sim_fleet --seeds 1777 --shift 0)
 tf_long_sim_case(sim_fleet_replacement_on_a_full_store_loses_no_command sim_fleet --seeds 328)
 tf_long_sim_case(sim_fleet_new_relay_list_ends_no_session sim_fleet --seeds 320)
-
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS expected.c)
-file(STRINGS expected.c entries REGEX "\\.name = \"")
-foreach(entry ${entries})
-    string(REGEX REPLACE ".*\"(.*)\".*" "\\1" name "${entry}")
-    tf_sim_case(sim_fleet_expected_${name} sim_fleet --expect ${name})
-    set_tests_properties(sim_fleet_expected_${name} PROPERTIES SKIP_RETURN_CODE 77)
-endforeach()
+tf_sim_case(sim_fleet_unread_topic_leaves_room_on_a_small_card sim_fleet --seeds 18 --shift 2)
+tf_sim_case(sim_fleet_unread_topic_evicts_no_queued_message sim_fleet --seeds 36 --shift 4)

@@ -26,20 +26,6 @@ static const char *const texts[] = {
     [NOT_CONVERGED] = "the fleet does not recover by itself",
 };
 
-static uint64_t matches;
-static const expected_failure *forbidden;
-
-static bool is_expected_by(const expected_failure *entry, symptom what, circumstances given)
-{
-    for (const signature *s = entry->signatures; s < entry->signatures + COUNT(entry->signatures); s++) {
-        const bool is_used = (s->all | s->any) != 0;
-        if (is_used && s->symptom == what && (given & s->all) == s->all && (s->any == 0 || (given & s->any) != 0)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void found(symptom what, circumstances given, const char *format, ...)
 {
     char details[2048];
@@ -47,24 +33,5 @@ void found(symptom what, circumstances given, const char *format, ...)
     va_start(arguments, format);
     (void)vsnprintf(details, sizeof(details), format, arguments);
     va_end(arguments);
-    for (const expected_failure *entry = expected_failures; entry->name != NULL; entry++) {
-        if (entry != forbidden && is_expected_by(entry, what, given)) {
-            world_log("expected failure %s: %s: %s", entry->name, texts[what], details);
-            matches |= BIT(entry - expected_failures);
-            return;
-        }
-    }
     world_fail("%s: %s\ncircumstances: %s", texts[what], details, plan_describe(given));
-}
-
-void findings_forbid(const expected_failure *entry)
-{
-    forbidden = entry;
-}
-
-uint64_t findings_take_matches(void)
-{
-    const uint64_t taken = matches;
-    matches = 0;
-    return taken;
 }

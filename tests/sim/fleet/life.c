@@ -96,20 +96,18 @@ static const char *converge(fleet *f)
     return problem;
 }
 
-/* Reports the small disks that have filled up, and replaces them so that the life can go on. */
+/* The keys of a flood can fill a small card, and must stay for their dedup_age. Such a card is replaced, so that the
+ * life can go on. Any other small disk that has filled up fails the run. */
 static bool enlarge_full_disks(fleet *f)
 {
     bool has_enlarged = false;
     for (EACH_DEPOT(d, f)) {
         if (HAS(f->shift.so_far, DEPOT_WAS_FULL) && d->machine.config.capacity < LARGE_DISK) {
             found(STAYS_FULL, fleet_circumstances(f, NAMES_MAX) | BIT(AT_DEPOT), "%s", d->machine.label);
-            machine_enlarge_disk(&d->machine);
-            has_enlarged = true;
         }
     }
     for (EACH_VEHICLE(v, f)) {
         if (v->was_full && v->machine.config.capacity < LARGE_DISK) {
-            /* The keys of a flood can fill a small card, and must stay for their dedup_age. */
             const circumstances given = fleet_circumstances(f, v->name) | BIT(AT_VEHICLE);
             if (!HAS(given, HAD_FLOOD)) {
                 found(STAYS_FULL, given, "%s", v->machine.label);
@@ -127,7 +125,6 @@ static void settle(fleet *f)
     for (const char *problem; (problem = converge(f)) != NULL;) {
         if (!enlarge_full_disks(f)) {
             found(NOT_CONVERGED, fleet_circumstances(f, f->shift.focus->name), "%s", problem);
-            return;
         }
     }
 }

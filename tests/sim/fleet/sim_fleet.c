@@ -7,13 +7,9 @@
 #include "tests/sim/fleet/fleet.h"
 
 #define USAGE                                                                                                          \
-    "usage: sim_fleet [--seeds A[..[B]]] [--seconds N] [--shift N | --with NAME,...] [--month] [--twice]\n"            \
-    "                 [--forbid NAME] [--verbose]\n"                                                                   \
-    "       sim_fleet --expect NAME [--verbose]\n"
-#define EXIT_SKIPPED 77
-#define HANDICAPS (POOR_LINKS | BIT(SMALL_DEPOT) | BIT(SMALL_CARDS) | BIT(SHORT_QUEUES))
+    "usage: sim_fleet [--seeds A[..[B]]] [--seconds N] [--shift N | --with NAME,...] [--month] [--twice] "             \
+    "[--verbose]\n"
 #define ALL_SHIFTS SHIFTS_MAX
-#define ATTEMPTS 30u /* shifts that must pass before an expected failure counts as gone */
 
 typedef struct options {
     uint64_t first;
@@ -24,11 +20,9 @@ typedef struct options {
     bool is_month;
     bool runs_twice;
     bool verbose;
-    const expected_failure *expected;
 } options;
 
-/* Returns the expected failures that it has met. */
-static uint64_t run(const options *o, uint64_t seed, unsigned only)
+static void run(const options *o, uint64_t seed, unsigned only)
 {
     static plan p;
     char replay[96];
@@ -47,68 +41,28 @@ static uint64_t run(const options *o, uint64_t seed, unsigned only)
     (void)fflush(stdout);
     world_begin(seed, replay, o->verbose);
     const uint64_t trace = life_run(&p);
-    const uint64_t matches = findings_take_matches();
-    for (const expected_failure *entry = expected_failures; entry->name != NULL; entry++) {
-        if (HAS(matches, entry - expected_failures)) {
-            (void)printf("    expected failure: %s\n", entry->name);
-        }
-    }
     if (o->runs_twice) {
         world_begin(seed, replay, o->verbose);
-        if (life_run(&p) != trace || findings_take_matches() != matches) {
+        if (life_run(&p) != trace) {
             (void)printf("FAILED: two runs of %s differ\n", replay);
             exit(1);
         }
     }
-    return matches;
 }
 
 static void run_seed(const options *o, uint64_t seed)
 {
     static plan p;
     if (o->with == 0) {
-        (void)run(o, seed, o->shift);
+        run(o, seed, o->shift);
         return;
     }
     plan_make(&p, seed, o->is_month);
     for (unsigned i = 0; i < p.shift_count; i++) {
         if (((p.setup | p.shifts[i].incidents) & o->with) == o->with) {
-            (void)run(o, seed, i);
+            run(o, seed, i);
         }
     }
-}
-
-/* Searches the plans of the smallest fleets for shifts that have just the incidents which show the failure. */
-static int expect(const options *o)
-{
-    static plan p;
-    const circumstances wanted = o->expected->shown_by;
-    unsigned attempts = 0;
-    for (uint64_t seed = 1; attempts < ATTEMPTS; seed++) {
-        plan_make(&p, seed, false);
-        for (unsigned i = 1; p.vehicles == 2 && i < p.shift_count; i++) {
-            if (((p.setup & (wanted | HANDICAPS)) | p.shifts[i].incidents) != wanted) {
-                continue;
-            }
-            attempts++;
-            if (HAS(run(o, seed, i), o->expected - expected_failures)) {
-                (void)printf("a known fault; see tests/sim/fleet/expected.c\n");
-                return EXIT_SKIPPED;
-            }
-        }
-    }
-    (void)printf("FAILED: %s no longer happens; delete it from tests/sim/fleet/expected.c\n", o->expected->name);
-    return 1;
-}
-
-static const expected_failure *find_entry(const char *name)
-{
-    for (const expected_failure *entry = expected_failures; entry->name != NULL; entry++) {
-        if (strcmp(entry->name, name) == 0) {
-            return entry;
-        }
-    }
-    return NULL;
 }
 
 static bool take_option(options *o, int letter, const char *value)
@@ -134,12 +88,6 @@ static bool take_option(options *o, int letter, const char *value)
     case 'w':
         o->with = plan_parse(value);
         return o->with != 0;
-    case 'e':
-        o->expected = find_entry(value);
-        return o->expected != NULL;
-    case 'f':
-        findings_forbid(find_entry(value));
-        return find_entry(value) != NULL;
     default:
         o->is_month |= letter == 'm';
         o->runs_twice |= letter == '2';
@@ -151,11 +99,10 @@ static bool take_option(options *o, int letter, const char *value)
 int main(int argc, char **argv)
 {
     static const struct option known[] = {
-        {"seeds", required_argument, NULL, 's'},  {"seconds", required_argument, NULL, 't'},
-        {"shift", required_argument, NULL, 'n'},  {"with", required_argument, NULL, 'w'},
-        {"expect", required_argument, NULL, 'e'}, {"forbid", required_argument, NULL, 'f'},
-        {"month", no_argument, NULL, 'm'},        {"twice", no_argument, NULL, '2'},
-        {"verbose", no_argument, NULL, 'v'},      {0}};
+        {"seeds", required_argument, NULL, 's'}, {"seconds", required_argument, NULL, 't'},
+        {"shift", required_argument, NULL, 'n'}, {"with", required_argument, NULL, 'w'},
+        {"month", no_argument, NULL, 'm'},       {"twice", no_argument, NULL, '2'},
+        {"verbose", no_argument, NULL, 'v'},     {0}};
     options o = {.first = 1, .last = 1, .shift = ALL_SHIFTS};
     bool is_valid = true;
     for (int letter; is_valid && (letter = getopt_long(argc, argv, "", known, NULL)) != -1;) {
@@ -164,9 +111,6 @@ int main(int argc, char **argv)
     if (!is_valid || optind < argc) {
         (void)fputs(USAGE, stderr);
         return 2;
-    }
-    if (o.expected != NULL) {
-        return expect(&o);
     }
     const time_t began = time(NULL);
     uint64_t seed = o.first;
