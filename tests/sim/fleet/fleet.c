@@ -5,7 +5,8 @@
 #define DEPOT_ADDRESS 0xc0000201u         /* 192.0.2.1, as in the manual */
 #define BROKER_ADDRESS 0xc0000264u        /* 192.0.2.100 */
 #define SMALL_DISK (UINT64_C(4096) * KIB) /* the least that the manual allows */
-#define SMALL_DATABASE (UINT64_C(1536) * KIB)
+/* A third is for the relays' MQTT records, whose beats keep their keys for ten minutes and until the next snapshot. */
+#define SMALL_DATABASE (UINT64_C(2304) * KIB)
 #define REMOVAL_TIME (2 * TF_SECOND) /* the manual's promise */
 
 vehicle *fleet_next(const fleet *f, const vehicle *after)

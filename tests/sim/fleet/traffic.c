@@ -17,7 +17,11 @@ bool traffic_may_come_from_copy(const fleet *f, const message *m)
 {
     uint64_t count = 0;
     uint64_t bytes = 0;
-    for (const message *n = m; m->is_in_copy && n <= &f->ledger.messages[f->ledger.last]; n++) {
+    const message *from = m;
+    if (streams[m->stream].channel == MERGED && m > &f->ledger.messages[f->shift.first_message]) {
+        from = &f->ledger.messages[f->shift.first_message]; /* earlier ones of another source can be stored after it */
+    }
+    for (const message *n = from; m->is_in_copy && n <= &f->ledger.messages[f->ledger.last]; n++) {
         if (n->name == m->name && streams[n->stream].channel == streams[m->stream].channel) {
             count++;
             bytes += n->size + OVERHEAD;
