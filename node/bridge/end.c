@@ -55,6 +55,7 @@ bool tf_end_peek(tf_end *end, tf_node_event *out)
     }
     for (tf_client_event event; tf_lease_peek(&end->lease, &event); tf_lease_pop(&end->lease)) {
         if (tf_remote_translate(&event, out)) {
+            out->resumed = event.resumed;
             return true;
         }
     }

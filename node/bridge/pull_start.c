@@ -5,7 +5,7 @@
 #include "node/hub/pattern_cursor.h"
 #include "node/runtime/local_hub.h"
 
-typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION } note_kind; /* part of the stored keys */
+typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH } note_kind; /* part of the stored keys */
 
 static uint64_t key_of(const tf_lanes *lanes, note_kind kind, const char *source, const char *target)
 {
@@ -34,27 +34,47 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
     const bool is_empty =
         store->table->channel_find(store->ctx, tf_slice_str(target), &local) != TF_OK || local.head == 0;
     *start = (tf_pull_start){.key = key_of(lanes, FIRST_POSITION, source, target),
+                             .refetch_key = key_of(lanes, REFETCH, source, target),
+                             .is_target_empty = is_empty,
                              .is_wanted = is_empty || lanes->config->starts_new};
 }
 
-/* Within one epoch, the position goes back because an operator has removed the cursor, and wants the messages again. */
+/* Whether an operator has removed the peer's cursor to fetch the messages again. A restore of PostgreSQL or of a
+ * snapshot also keeps the epoch, but usually leaves an older cursor or an older last message. A start before the first
+ * stored message counts as resumed even without a cursor. */
+static bool is_refetch(const tf_pull_start *start, const tf_store_cursor *began, const tf_node_event *subscribed)
+{
+    const bool has_cursor = subscribed->resumed && (subscribed->seq > 1 || subscribed->first == 1);
+    return start->is_target_empty && subscribed->epoch == began->epoch && subscribed->seq < began->next &&
+           !has_cursor && subscribed->head + 1 >= began->next && subscribed->timestamp_ms >= began->moved_ms;
+}
+
 void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed)
 {
-    tf_store_cursor note = {.epoch = subscribed->epoch, .next = subscribed->seq, .moved_ms = subscribed->timestamp_ms};
-    if (start->is_wanted && note.next > 1 && note.next < TF_STORE_SEQ_END) {
-        tf_hub_note_add(tf_local_hub_enter(lanes->node), start->key, note);
+    tf_hub *hub = tf_local_hub_enter(lanes->node);
+    tf_store_cursor began = {.epoch = subscribed->epoch, .next = subscribed->seq, .moved_ms = subscribed->timestamp_ms};
+    tf_store_cursor refetch;
+    if (start->is_wanted && began.next > 1 && began.next < TF_STORE_SEQ_END) {
+        tf_hub_note_add(hub, start->key, began);
     }
-    *start = (tf_pull_start){.key = start->key, .epoch = subscribed->epoch};
-    if (tf_hub_note_find(lanes->view.hub, start->key, &note) && note.epoch != start->epoch) {
-        start->seq = note.next;
-        start->time_ms = note.moved_ms;
+    const bool has_begun = tf_hub_note_find(hub, start->key, &began);
+    if (has_begun && is_refetch(start, &began, subscribed)) {
+        tf_hub_note_add(hub, start->refetch_key, began);
+    }
+    *start = (tf_pull_start){.key = start->key, .refetch_key = start->refetch_key};
+    if (has_begun && !tf_hub_note_find(hub, start->refetch_key, &refetch)) {
+        start->seq = began.next;
+        start->time_ms = began.moved_ms;
+        if (subscribed->epoch != began.epoch) {
+            start->later_epoch = subscribed->epoch;
+        }
     }
 }
 
-/* A restored source uses its seqs again. The id shows such a message even if the clock is wrong. */
+/* A restored source uses its seqs again. In a later epoch, the id shows such a message even if the clock is wrong. */
 bool tf_pull_start_excludes(const tf_pull_start *start, const tf_node_event *message)
 {
     uint8_t id[TF_ACTIVITY_ID_MAX];
     return message->seq < start->seq && message->timestamp_ms <= start->time_ms &&
-           !tf_slice_eq(message->id, tf_slice_of(id, tf_stored_id(start->epoch, message->seq, id)));
+           !tf_slice_eq(message->id, tf_slice_of(id, tf_stored_id(start->later_epoch, message->seq, id)));
 }

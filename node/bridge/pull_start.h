@@ -13,10 +13,12 @@ void tf_first_contact_record(const tf_lanes *lanes, const tf_bridge_rule *rule, 
 /* Of one lane. A zeroed one excludes nothing. */
 typedef struct tf_pull_start {
     uint64_t key;
-    bool is_wanted;  /* the next subscription may start after messages that the target never had */
-    uint64_t epoch;  /* of the current subscription */
-    uint64_t seq;    /* where the pull began; 0: unknown, or in the current epoch */
-    int64_t time_ms; /* of the source's last message then */
+    uint64_t refetch_key; /* of the note that an operator has asked for the earlier messages too */
+    bool is_target_empty; /* and the lane has not subscribed yet */
+    bool is_wanted;       /* the next subscription may start after messages that the target never had */
+    uint64_t later_epoch; /* of the current subscription; 0: the pull began in that epoch */
+    uint64_t seq;         /* where the pull began; 0: unknown, or nothing is excluded */
+    int64_t time_ms;      /* of the source's last message then */
 } tf_pull_start;
 
 void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char *source, const char *target);

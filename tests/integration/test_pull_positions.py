@@ -1,9 +1,11 @@
 """A vehicle fetches each command once, whatever happens to the vehicle, and is told of those that it has missed."""
 # only in: ci extra
+import json
 import shutil
 
 import fleet_life
 import lib
+import machine
 import releases
 
 EVERYBODY = "pull = all* cmd\npull = cmd/{self} cmd\n"
@@ -112,6 +114,36 @@ def check_replacement_skips_old_commands_after_a_restore(fleet):
     fleet.send("cmd/car1", "dry")  # it has the seq of "reboot"
     car.configure(ticket=fleet.first.ticket("car1")).start().expect("wash", "dry")
     fleet.wait_confirmed("cmd/car1")
+
+
+def wipe_and_leave_an_empty_target(fleet, car):
+    """Leaves it stopped, with a new store that has begun its pull at the command "park"."""
+    fleet.send("cmd/car1", "park")
+    shutil.rmtree(car.data + "/store")
+    car.start().expect("park")
+    fleet.wait_confirmed("cmd/car1")
+    machine.channel(fleet.world, car, "delete", "cmd").ends(lib.OK)
+    return car.stop()
+
+
+def check_empty_target_skips_old_commands_after_a_restore(fleet):
+    car = fetch_two(fleet)
+    fleet.send("cmd/car1", "wash")
+    fleet.back_up()
+    car.start()
+    fleet.wait_confirmed("cmd/car1")
+    wipe_and_leave_an_empty_target(fleet, car.stop())
+    fleet.restore()
+    fleet.send("cmd/car1", "dry")
+    car.start().expect("dry")
+
+
+def test_removed_cursor_gives_an_empty_target_the_old_commands(world):
+    fleet = fleet_life.Fleet(world)
+    car = wipe_and_leave_an_empty_target(fleet, fetch_two(fleet))
+    cursor, = json.loads(fleet.operate("channel", "info", fleet.first.uri, "cmd/car1", "--json"))["cursors"]
+    fleet.operate("channel", "forget-cursor", fleet.first.uri, "cmd/car1", cursor["name"], "--owner", cursor["owner"])
+    car.start().expect("unlock", "reboot", "park")
 
 
 def test_vehicle_is_told_of_commands_that_were_trimmed(world):
