@@ -49,6 +49,8 @@ struct tf_table {
     uint32_t parts_read;
     tf_rows_image image;
     size_t image_at;
+    bool awaits_rewrite;   /* before the first message of `writing` */
+    uint64_t absent_bytes; /* of a partial table */
 };
 
 tf_err tf_table_new(tf_table **out, const tf_table_config *config)
@@ -72,6 +74,7 @@ static void stop_writing(tf_table *table)
 {
     tf_rows_image_clear(&table->image, table->config.mem);
     table->writing.type = UNKNOWN;
+    table->awaits_rewrite = false;
 }
 
 static void unplace(tf_table *table)
@@ -249,7 +252,7 @@ static void load(tf_table *table, const record *found)
 
 static uint64_t compact_bytes(const tf_table *table)
 {
-    uint64_t bytes = tf_rows_bytes(table->loading != NULL ? table->loading : table->rows);
+    uint64_t bytes = tf_rows_bytes(table->loading != NULL ? table->loading : table->rows) + table->absent_bytes;
     return bytes > table->config.compact_bytes ? bytes : table->config.compact_bytes;
 }
 
@@ -306,6 +309,7 @@ tf_err tf_table_skip(tf_table *table, uint64_t next)
     TF_ASSERT(table->phase != PHASE_UNPLACED && next > table->next);
     table->next = next;
     table->has_loss = true;
+    table->awaits_rewrite = false; /* a part of it may be among them */
     tf_table_abort_compaction(table);
     return advance(table);
 }
@@ -340,6 +344,21 @@ static bool start_writing(tf_table *table)
     return true;
 }
 
+bool tf_table_begin_rewrite(tf_table *table, uint64_t absent_bytes)
+{
+    table->absent_bytes = absent_bytes;
+    if (table->writing.type != UNKNOWN || !start_writing(table)) {
+        return false;
+    }
+    table->awaits_rewrite = true;
+    return true;
+}
+
+void tf_table_end_rewrite(tf_table *table)
+{
+    table->awaits_rewrite = false;
+}
+
 static void write_rows(tf_table *table, tf_writer *w)
 {
     for (; table->image_at < table->image.count; table->image_at++) {
@@ -358,7 +377,8 @@ static void write_rows(tf_table *table, tf_writer *w)
 tf_slice tf_table_compact(tf_table *table, size_t window, uint8_t room[TF_TABLE_RECORD_MAX])
 {
     record *next = &table->writing;
-    if (next->type == END || (next->type == UNKNOWN && !start_writing(table))) {
+    if (next->type == END || table->awaits_rewrite ||
+        (next->type == UNKNOWN && (table->config.rules.is_partial || !start_writing(table)))) {
         return tf_slice_of(NULL, 0);
     }
     bool has_rows = table->image_at < table->image.count;
@@ -379,7 +399,7 @@ tf_slice tf_table_compact(tf_table *table, size_t window, uint8_t room[TF_TABLE_
 
 void tf_table_abort_compaction(tf_table *table)
 {
-    if (table->writing.type != UNKNOWN) {
+    if (table->writing.type != UNKNOWN && !table->awaits_rewrite) {
         stop_writing(table);
         hold_compaction(table);
     }

@@ -31,6 +31,9 @@ typedef struct tf_table_rules {
     unsigned watched; /* see tf_rows_new */
     /* Optional. True for a request that an older release skips, and so can learn of only from a snapshot. */
     bool (*needs_snapshot)(tf_slice request, uint32_t outcome);
+    /* Only for the sole replica of a log. Its owner may remove rows whose content it keeps elsewhere, and puts them again
+     * for each snapshot: see tf_table_begin_rewrite. */
+    bool is_partial;
 } tf_table_rules;
 
 typedef struct tf_table_config {
@@ -65,7 +68,8 @@ TF_MUST_CHECK tf_err tf_table_new(tf_table **out, const tf_table_config *config)
 /* NULL is fine. */
 void tf_table_free(tf_table *table);
 
-/* Valid until the table reads on. During a reload these are the rows from before it. Only take their changes. */
+/* Valid until the table reads on. During a reload these are the rows from before it. Only take their changes,
+ * unless the table is partial. */
 tf_rows *tf_table_rows(const tf_table *table);
 /* True if the rows include all that the log held at the start of the last load. */
 bool tf_table_is_current(const tf_table *table);
@@ -92,6 +96,11 @@ uint64_t tf_table_owed_seq(const tf_table *table);
 void tf_table_force_snapshot(tf_table *table);
 /* A message of the snapshot may not have been appended. A new one is written later. */
 void tf_table_abort_compaction(tf_table *table);
+/* For a partial table, whose removed rows would have about `absent_bytes`. True: a snapshot is due, and its rows are taken.
+ * The owner must request all the absent rows again, and call tf_table_end_rewrite when that is committed. Only then is
+ * the snapshot written, so the log keeps their earlier requests. */
+bool tf_table_begin_rewrite(tf_table *table, uint64_t absent_bytes);
+void tf_table_end_rewrite(tf_table *table);
 /* True once after the table has read a complete snapshot. */
 bool tf_table_take_trim(tf_table *table, tf_table_trim *out);
 

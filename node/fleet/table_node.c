@@ -557,6 +557,11 @@ const tf_rows *tf_table_node_rows(const tf_table_node *t)
     return tf_table_rows(t->table);
 }
 
+tf_table *tf_table_node_replica(const tf_table_node *t)
+{
+    return t->table;
+}
+
 bool tf_table_node_is_current(const tf_table_node *t)
 {
     return t->state == STATE_READING && tf_table_is_current(t->table);

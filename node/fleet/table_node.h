@@ -33,6 +33,8 @@ void tf_table_node_close(tf_table_node *table);
 
 /* Valid until the current callback of the event loop returns. They stay while the store is unreachable. */
 const tf_rows *tf_table_node_rows(const tf_table_node *table);
+/* For the owner of a partial table. After tf_table_end_rewrite, the snapshot is written with the next request. */
+tf_table *tf_table_node_replica(const tf_table_node *table);
 /* True if the channel exists and has been read. */
 bool tf_table_node_is_current(const tf_table_node *table);
 /* The first seq that the rows do not include; at least 1. */

@@ -29,8 +29,9 @@ typedef struct content {
 
 struct tf_mqtt_records {
     tf_mqtt_records_config config;
-    uint64_t key;   /* its first bytes */
-    uint64_t relay; /* of requests; chosen with `base` */
+    tf_table *partial; /* NULL: the table keeps all rows */
+    uint64_t key;      /* its first bytes */
+    uint64_t relay;    /* of requests; chosen with `base` */
     uint64_t retries;
     uint64_t base; /* a request's number is this plus its ticket; 0: not chosen yet */
     uint64_t tickets;
@@ -434,6 +435,36 @@ tf_err tf_mqtt_records_find_others(const tf_mqtt_records *records, tf_mqtt_recor
         err = *relay != records->key ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
     }
     return err;
+}
+
+/* -- records that their owner has in memory ------------------------------------------------------------------------ */
+
+void tf_mqtt_records_set_partial(tf_mqtt_records *records, tf_table *replica)
+{
+    records->partial = replica;
+}
+
+tf_err tf_mqtt_records_take(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_mqtt_record_visit *visit, void *ctx)
+{
+    if (records->partial == NULL) {
+        return visit != NULL ? tf_mqtt_records_each(records, kind, visit, ctx) : TF_OK;
+    }
+    tf_rows *rows = tf_table_rows(records->partial);
+    tf_mqtt_rows_reader reader = {records->config.mem, rows, relay_of(records), visit, ctx};
+    return tf_mqtt_rows_take(rows, &reader, kind);
+}
+
+bool tf_mqtt_records_begin_rewrite(tf_mqtt_records *records, uint64_t taken_bytes)
+{
+    return records->partial != NULL && tf_table_begin_rewrite(records->partial, taken_bytes);
+}
+
+/* If the touch fails, the snapshot goes with the next change. */
+void tf_mqtt_records_end_rewrite(tf_mqtt_records *records)
+{
+    tf_table_end_rewrite(records->partial);
+    tf_err err = tf_mqtt_records_touch(records);
+    (void)err;
 }
 
 /* -- sharing a store ----------------------------------------------------------------------------------------------- */

@@ -133,6 +133,18 @@ static inline void tf_mqtt_waiter_cancel(tf_mqtt_waiter *waiter)
     tf_list_remove(&waiter->in_records);
 }
 
+/* -- records that their owner has in memory ------------------------------------------------------------------------ */
+
+/* Names the replica that has the rows, if it is partial (table.h). */
+void tf_mqtt_records_set_partial(tf_mqtt_records *records, tf_table *replica);
+/* Like tf_mqtt_records_each, but a partial table then drops each record from its memory. `visit` may be NULL. */
+TF_MUST_CHECK tf_err tf_mqtt_records_take(tf_mqtt_records *records, tf_mqtt_record_kind kind,
+                                          tf_mqtt_record_visit *visit, void *ctx);
+/* True if the table's log needs compaction. Then put every taken record again, and call tf_mqtt_records_end_rewrite when
+ * that is committed. `taken_bytes` is about their size. */
+bool tf_mqtt_records_begin_rewrite(tf_mqtt_records *records, uint64_t taken_bytes);
+void tf_mqtt_records_end_rewrite(tf_mqtt_records *records);
+
 /* -- sharing a store ----------------------------------------------------------------------------------------------- */
 
 /* Names a committed record. `id` starts with its kind, and is short even if its key is long. */

@@ -81,6 +81,7 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
     if (tf_hub_is_shared(view.hub) && strcmp(name, TF_MQTT_SESSIONS_TABLE) == 0) {
         table.rules.watched = (1u << TF_ROW_KINDS) - 1;
     }
+    table.rules.is_partial = !tf_hub_is_shared(view.hub) && strcmp(name, TF_MQTT_RETAINED_TABLE) == 0;
     tf_mqtt_records_config config = {
         view.mem, *tf_node_first_id(node),    wake,
         ctx,      {rows, request, digest, n}, .is_sole_relay = !tf_hub_is_shared(view.hub)};
@@ -89,6 +90,9 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
     if (err != TF_OK) {
         tf_mqtt_records_node_close(n);
         return err;
+    }
+    if (table.rules.is_partial) {
+        tf_mqtt_records_set_partial(n->records, tf_table_node_replica(n->table));
     }
     *out = n;
     return TF_OK;

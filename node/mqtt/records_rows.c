@@ -358,6 +358,25 @@ tf_err tf_mqtt_rows_each(const tf_mqtt_rows_reader *reader, tf_mqtt_record_kind 
     return err;
 }
 
+tf_err tf_mqtt_rows_take(tf_rows *rows, const tf_mqtt_rows_reader *reader, tf_mqtt_record_kind kind)
+{
+    for (const tf_row *row = tf_rows_next(rows, kind, NULL), *next = NULL; row != NULL; row = next) {
+        tf_reader r;
+        next = tf_rows_next(rows, kind, row);
+        if (read_key(row, &r) != reader->relay) {
+            continue;
+        }
+        tf_err err = reader->visit != NULL ? visit_row(reader, row) : TF_OK;
+        if (err != TF_OK) {
+            return err;
+        }
+        tf_rd_init(&r, tf_row_value(row));
+        remove_parts(rows, reader->relay, read_parts(&r));
+        tf_rows_remove(rows, tf_row_key(row));
+    }
+    return TF_OK;
+}
+
 tf_err tf_mqtt_rows_find(const tf_mqtt_rows_reader *reader, const tf_mqtt_record_id *id)
 {
     row_key key = record_key(reader->relay, tf_slice_of(id->bytes, id->len));

@@ -63,6 +63,8 @@ typedef struct tf_mqtt_rows_reader {
 /* These leave out a record that has lost a piece. TF_ERR_NOMEM, or the visitor's error. */
 TF_MUST_CHECK tf_err tf_mqtt_rows_each(const tf_mqtt_rows_reader *reader, tf_mqtt_record_kind kind);
 TF_MUST_CHECK tf_err tf_mqtt_rows_find(const tf_mqtt_rows_reader *reader, const tf_mqtt_record_id *id);
+/* Like tf_mqtt_rows_each on these rows, and removes each record after its visit. The visitor may be NULL. */
+TF_MUST_CHECK tf_err tf_mqtt_rows_take(tf_rows *rows, const tf_mqtt_rows_reader *reader, tf_mqtt_record_kind kind);
 bool tf_mqtt_rows_has(const tf_rows *rows, uint64_t relay, const tf_mqtt_record_id *id);
 
 #endif

@@ -1,6 +1,7 @@
 /* A checkpoint writes the topics that have changed, and then the positions that the channels had when it began. A stored
  * topic may therefore be newer than its channel's position, and a replay from there still ends at the right messages.
  *
+ * In an embedded store the table drops the topics' records from its memory. To compact it, a checkpoint writes all topics.
  * In a shared store each relay writes its own checkpoints, and takes over those of another relay that is further. */
 #include "node/mqtt/retained.h"
 
@@ -15,9 +16,10 @@
 #define PERIOD (60 * TF_SECOND)
 #define RETRY (200 * TF_MS)
 #define SWEEP_PAUSE TF_SECOND
-#define ADOPTION_WAIT (30 * TF_SECOND) /* for the checkpoint of the relay that has trimmed; it may have no listener */
-#define FULL_RETRIES 4u                /* of a checkpoint, before a full store is trimmed without it */
-#define BACKLOG ((size_t)1 << 20)
+#define ADOPTION_WAIT (30 * TF_SECOND)   /* for the checkpoint of the relay that has trimmed; it may have no listener */
+#define FULL_RETRIES 4u                  /* of a checkpoint, before a full store is trimmed without it */
+#define BACKLOG ((size_t)1 << 19)        /* what the records send at once */
+#define RECORD_OVERHEAD 84u              /* the bytes of a topic's row beside the message */
 #define MESSAGE_COST 256u                /* of replaying one, in bytes */
 #define REPLAY_USUAL ((uint64_t)4 << 20) /* a position alone is written after this much, within PERIOD */
 #define REPLAY_MAX ((uint64_t)64 << 20)  /* and after this much at once */
@@ -63,6 +65,8 @@ struct tf_mqtt_retained {
     uint64_t clock_version; /* of the hub, at the last sweep */
     tf_time sweep_at;       /* not before */
     bool has_checked_senders;
+    bool is_rewriting; /* the checkpoint has all topics */
+    size_t backlog;    /* of the records, after the last run */
 };
 
 /* Reads records: all of this relay, or those of another relay for one channel. */
@@ -201,9 +205,9 @@ static bool is_outdated(const source *s, const tf_mqtt_kept *kept, const tf_mqtt
     return kept->source == NULL ? kept->message != NULL : kept->timestamp_ms > m->timestamp_ms && !was_ahead;
 }
 
-static bool is_of_removed_peer(const tf_mqtt_retained *r, const tf_mqtt_retained_message *m)
+static bool is_of_removed_peer(const tf_mqtt_retained *r, tf_slice topic, size_t prefix_len)
 {
-    return tf_mqtt_routes_is_removed(r->broker->routes, tf_slice_of(m->topic.data, m->prefix_len));
+    return tf_mqtt_routes_is_removed(r->broker->routes, tf_slice_of(topic.data, prefix_len));
 }
 
 static tf_err take(source *s, const tf_mqtt_retained_message *message, bool is_early)
@@ -213,7 +217,8 @@ static tf_err take(source *s, const tf_mqtt_retained_message *message, bool is_e
     tf_err err = kept == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err == TF_OK && (is_early || !is_outdated(s, kept, message, s->epoch))) {
         bool keeps = message->body.len > 0 && !tf_mqtt_retained_has_expired(message, r->broker);
-        keeps = keeps && !is_of_removed_peer(r, message) && tf_mqtt_kept_admit(r->set, kept, message);
+        keeps = keeps && !is_of_removed_peer(r, message->topic, message->prefix_len) &&
+                tf_mqtt_kept_admit(r->set, kept, message);
         bool changes = keeps || kept->message != NULL || expects_older(s);
         err = changes ? apply(s, kept, *message, s->epoch, keeps) : TF_OK;
         if (changes && err == TF_OK) {
@@ -276,7 +281,7 @@ static void check_senders(tf_mqtt_retained *r)
     }
     r->has_checked_senders = true;
     for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
-        if (kept->message != NULL && is_of_removed_peer(r, kept->message)) {
+        if (kept->message != NULL && is_of_removed_peer(r, kept->topic, kept->message->prefix_len)) {
             drop(r, kept);
             checkpoint_by(r, 0);
         }
@@ -286,7 +291,8 @@ static void check_senders(tf_mqtt_retained *r)
 /* Records have the expiry by the wall clock, so a step changes them. */
 static void check_expiry(tf_mqtt_retained *r, tf_mqtt_kept *kept, bool has_stepped)
 {
-    const uint64_t expires_ms = (uint64_t)tf_mqtt_retained_expiry(kept->message, r->broker);
+    const tf_mqtt_retained_message message = tf_mqtt_kept_read(kept);
+    const uint64_t expires_ms = (uint64_t)tf_mqtt_retained_expiry(&message, r->broker);
     if (expires_ms <= (uint64_t)r->broker->wall_ms) {
         drop(r, kept);
         return;
@@ -325,12 +331,13 @@ static tf_time sweep(tf_mqtt_retained *r)
 
 static tf_err write_topic(const tf_mqtt_retained *r, const tf_mqtt_kept *kept)
 {
-    const tf_mqtt_retained_message *m = kept->message;
     uint8_t head[TF_CHANNEL_NAME_MAX + TF_NODE_ID_LEN + 64];
     tf_writer w;
-    if (m == NULL) {
+    if (kept->message == NULL) {
         return kept->has_record ? tf_mqtt_records_remove(r->records, TF_MQTT_RECORD_RETAINED, kept->topic) : TF_OK;
     }
+    const tf_mqtt_retained_message message = tf_mqtt_kept_read(kept);
+    const tf_mqtt_retained_message *m = &message;
     tf_wr_init(&w, head, sizeof(head));
     tf_wr_var(&w, m->channel.len);
     tf_wr_bytes(&w, m->channel);
@@ -358,7 +365,7 @@ static bool parse_topic(tf_slice topic, tf_slice value, tf_mqtt_retained_message
     m->timestamp_ms = tf_rd_u64(&r);
     m->expires_ms = tf_rd_u64(&r);
     m->qos = (uint8_t)tf_rd_len(&r, 2);
-    m->prefix_len = tf_rd_len(&r, topic.len);
+    m->prefix_len = tf_rd_len(&r, topic.len < UINT16_MAX ? topic.len : UINT16_MAX);
     m->meta = tf_rd_bytes(&r, tf_rd_len(&r, TF_MQTT_RECORD_VALUE_MAX));
     m->body = tf_rd_bytes(&r, tf_rd_left(&r));
     if (!tf_rd_ok(&r) || !tf_channel_name_is_valid(m->channel) || !tf_mqtt_topic_is_valid(topic)) {
@@ -684,6 +691,23 @@ static void begin_checkpoint(tf_mqtt_retained *r)
     }
 }
 
+static void rewrite_if_due(tf_mqtt_retained *r)
+{
+    const tf_mqtt_broker *broker = r->broker;
+    const uint64_t bytes = broker->counters.retained_bytes + broker->counters.retained * RECORD_OVERHEAD;
+    if (broker->is_draining || !tf_mqtt_records_begin_rewrite(r->records, bytes)) {
+        return;
+    }
+    for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
+        if (kept->message != NULL && kept->message->channel_len > 0) {
+            note_change(r, kept);
+        }
+    }
+    begin_checkpoint(r);
+    r->phase = PHASE_WRITING; /* also if there are no topics */
+    r->is_rewriting = true;
+}
+
 static void committed(tf_mqtt_waiter *waiter, bool is_committed)
 {
     (void)is_committed;
@@ -694,6 +718,10 @@ static void committed(tf_mqtt_waiter *waiter, bool is_committed)
         s->saves_changes = false;
     }
     r->phase = PHASE_IDLE;
+    if (r->is_rewriting) {
+        r->is_rewriting = false;
+        tf_mqtt_records_end_rewrite(r->records);
+    }
 }
 
 /* It continues when the records have committed some of their backlog. */
@@ -728,7 +756,7 @@ static tf_err load(tf_mqtt_retained *r)
 {
     reading from = {.retained = r};
     tf_err err = tf_mqtt_records_each(r->records, TF_MQTT_RECORD_CHECKPOINT, read_position, r);
-    err = err == TF_OK ? tf_mqtt_records_each(r->records, TF_MQTT_RECORD_RETAINED, read_topic, &from) : err;
+    err = err == TF_OK ? tf_mqtt_records_take(r->records, TF_MQTT_RECORD_RETAINED, read_topic, &from) : err;
     if (err == TF_OK) {
         r->phase = PHASE_IDLE;
         r->loaded_at = r->broker->now;
@@ -757,6 +785,9 @@ tf_time tf_mqtt_retained_run(tf_mqtt_retained *r)
     if (r->phase == PHASE_LOADING && load(r) != TF_OK) {
         return broker->now + RETRY;
     }
+    if (tf_mqtt_records_backlog(r->records) < r->backlog) { /* some were committed */
+        TF_ASSERT(tf_mqtt_records_take(r->records, TF_MQTT_RECORD_RETAINED, NULL, NULL) == TF_OK);
+    }
     check_senders(r);
     deadline = tf_time_min(deadline, sweep(r));
     for (source *s = NULL; (s = next_source(r, s)) != NULL;) {
@@ -769,10 +800,15 @@ tf_time tf_mqtt_retained_run(tf_mqtt_retained *r)
             r->checkpoint_at = broker->now;
         }
     }
+    if (r->phase == PHASE_IDLE) {
+        rewrite_if_due(r);
+    }
     if (r->phase == PHASE_IDLE && broker->now >= r->checkpoint_at) {
         begin_checkpoint(r);
     }
-    if (r->phase == PHASE_WRITING && write_checkpoint(r) != TF_OK) {
+    const bool has_failed = r->phase == PHASE_WRITING && write_checkpoint(r) != TF_OK;
+    r->backlog = tf_mqtt_records_backlog(r->records);
+    if (has_failed) {
         return broker->now + RETRY;
     }
     return r->phase == PHASE_IDLE ? tf_time_min(deadline, r->checkpoint_at) : deadline;
@@ -849,12 +885,12 @@ void tf_mqtt_retained_note_sent(const tf_mqtt_retained_walk *walk)
 
 bool tf_mqtt_retained_find_sent(tf_mqtt_retained *r, tf_slice topic, uint64_t seq, tf_mqtt_retained_message *out)
 {
-    const tf_mqtt_retained_message *m = tf_mqtt_retained_set_find_sent(r->set, topic, seq);
-    if (m == NULL || (m->seq != seq && seq != 0 && m->qos > 0) || tf_mqtt_retained_has_expired(m, r->broker) ||
-        is_of_removed_peer(r, m)) {
+    tf_mqtt_retained_message m;
+    if (!tf_mqtt_retained_set_find_sent(r->set, topic, seq, &m) || (m.seq != seq && seq != 0 && m.qos > 0) ||
+        tf_mqtt_retained_has_expired(&m, r->broker) || is_of_removed_peer(r, m.topic, m.prefix_len)) {
         return false;
     }
-    *out = *m;
+    *out = m;
     return true;
 }
 

@@ -25,7 +25,7 @@ struct tf_mqtt_retained_set {
 typedef struct replaced {
     tf_list_node in_set;
     tf_mqtt_kept *kept; /* held */
-    tf_mqtt_retained_message *message;
+    tf_mqtt_packed *message;
 } replaced;
 
 /* At each level, the link to the first topic that is not below a given one. */
@@ -144,9 +144,41 @@ void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set)
 
 /* -- messages and their room --------------------------------------------------------------------------------------- */
 
+_Static_assert(TF_CHANNEL_NAME_MAX <= UINT8_MAX, "a packed message holds the length of a channel's name");
+
+static tf_mqtt_retained_message unpack(const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
+{
+    return (tf_mqtt_retained_message){.channel = tf_slice_of(m->channel, m->channel_len),
+                                      .topic = kept->topic,
+                                      .meta = tf_slice_of(m->bytes, m->meta_len),
+                                      .body = tf_slice_of(m->bytes + m->meta_len, m->body_len),
+                                      .sender = m->sender,
+                                      .seq = m->seq,
+                                      .timestamp_ms = m->timestamp_ms,
+                                      .expires_ms = m->expires_ms,
+                                      .prefix_len = m->prefix_len,
+                                      .qos = m->qos,
+                                      .is_resumed = m->is_resumed};
+}
+
+tf_mqtt_retained_message tf_mqtt_kept_read(const tf_mqtt_kept *kept)
+{
+    return unpack(kept, kept->message);
+}
+
+static size_t size_of_packed(size_t meta_len, size_t body_len)
+{
+    return sizeof(tf_mqtt_packed) + meta_len + body_len;
+}
+
 static uint64_t room_of(const tf_mqtt_retained_message *m)
 {
-    return m == NULL ? 0 : (uint64_t)m->topic.len + m->meta.len + m->body.len;
+    return (uint64_t)m->topic.len + m->meta.len + m->body.len;
+}
+
+static uint64_t room_of_packed(const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
+{
+    return m == NULL ? 0 : (uint64_t)kept->topic.len + m->meta_len + m->body_len;
 }
 
 static uint64_t sender_of(const tf_mqtt_retained_set *set, const tf_mqtt_retained_message *m)
@@ -172,16 +204,17 @@ static void add_to_total(tf_map *totals, uint64_t sender, uint64_t amount)
 }
 
 /* `sign` is 1 or -1. */
-static void count_room(tf_mqtt_retained_set *set, const tf_mqtt_retained_message *m, int64_t sign)
+static void count_room(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, int64_t sign)
 {
-    if (m->channel.len == 0) {
+    const tf_mqtt_retained_message m = tf_mqtt_kept_read(kept);
+    if (m.channel.len == 0) {
         return;
     }
     set->broker->counters.retained += (uint64_t)sign;
-    set->broker->counters.retained_bytes += (uint64_t)sign * room_of(m);
-    if (m->prefix_len > 0) {
-        add_to_total(&set->sender_topics, sender_of(set, m), (uint64_t)sign);
-        add_to_total(&set->sender_bytes, sender_of(set, m), (uint64_t)sign * room_of(m));
+    set->broker->counters.retained_bytes += (uint64_t)sign * room_of(&m);
+    if (m.prefix_len > 0) {
+        add_to_total(&set->sender_topics, sender_of(set, &m), (uint64_t)sign);
+        add_to_total(&set->sender_bytes, sender_of(set, &m), (uint64_t)sign * room_of(&m));
     }
 }
 
@@ -198,7 +231,7 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
 {
     tf_mqtt_broker *broker = set->broker;
     uint64_t topics = broker->counters.retained;
-    uint64_t old = room_of(kept->message);
+    uint64_t old = room_of_packed(kept, kept->message);
     bool is_new = kept->message == NULL;
     if (room_of(message) <= old) {
         return true;
@@ -221,17 +254,16 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
                   tf_mqtt_log_text("why", "this sender has more retained messages than there is room left"));
 }
 
-static void free_message(const tf_mqtt_retained_set *set, tf_mqtt_retained_message *m)
+static void free_message(const tf_mqtt_retained_set *set, tf_mqtt_packed *m)
 {
-    tf_free(set->broker->mem, m, sizeof(*m) + m->meta.len + m->body.len);
+    tf_free(set->broker->mem, m, size_of_packed(m->meta_len, m->body_len));
 }
 
 void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
 {
-    tf_mqtt_retained_message *m = kept->message;
-    if (m != NULL) {
-        count_room(set, m, -1);
-        free_message(set, m);
+    if (kept->message != NULL) {
+        count_room(set, kept, -1);
+        free_message(set, kept->message);
         kept->message = NULL;
         kept->was_sent = false;
     }
@@ -242,7 +274,7 @@ static void forget_oldest_replaced(tf_mqtt_retained_set *set)
     replaced *old = TF_CONTAINER(set->replaced.head.next, replaced, in_set);
     tf_list_remove(&old->in_set);
     set->replaced_count--;
-    set->replaced_bytes -= room_of(old->message);
+    set->replaced_bytes -= room_of_packed(old->kept, old->message);
     free_message(set, old->message);
     tf_mqtt_kept_release(set, old->kept);
     tf_free(set->broker->mem, old, sizeof(*old));
@@ -263,34 +295,40 @@ void tf_mqtt_kept_replace(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
         return;
     }
     *old = (replaced){.kept = kept, .message = kept->message};
-    count_room(set, kept->message, -1);
+    count_room(set, kept, -1);
     kept->message = NULL;
     kept->was_sent = false;
     kept->holds++;
     tf_list_append(&set->replaced, &old->in_set);
     set->replaced_count++;
-    set->replaced_bytes += room_of(old->message);
+    set->replaced_bytes += room_of_packed(kept, old->message);
     while (set->replaced_count > REPLACED_MAX || set->replaced_bytes > REPLACED_BYTES_MAX) {
         forget_oldest_replaced(set);
     }
 }
 
-const tf_mqtt_retained_message *tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, uint64_t seq)
+bool tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, uint64_t seq,
+                                    tf_mqtt_retained_message *out)
 {
     tf_mqtt_kept *kept = *seek(set, topic).links[0];
     if (kept == NULL || !tf_slice_eq(kept->topic, topic)) {
-        return NULL;
+        return false;
     }
     if (kept->message == NULL || kept->message->seq != seq) {
         for (tf_list_node *node = set->replaced.head.next; node != &set->replaced.head; node = node->next) {
             const replaced *old = TF_CONTAINER(node, replaced, in_set);
             if (old->kept == kept && old->message->seq == seq) {
-                return old->message;
+                *out = unpack(kept, old->message);
+                return true;
             }
         }
     }
-    kept->was_sent = kept->message != NULL;
-    return kept->message;
+    if (kept->message == NULL) {
+        return false;
+    }
+    kept->was_sent = true;
+    *out = tf_mqtt_kept_read(kept);
+    return true;
 }
 
 tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept, const tf_mqtt_retained_message *message)
@@ -298,18 +336,27 @@ tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept, const tf_
     if (tf_map_reserve(&set->sender_topics, 1) != TF_OK || tf_map_reserve(&set->sender_bytes, 1) != TF_OK) {
         return TF_ERR_NOMEM;
     }
-    tf_mqtt_retained_message *m = tf_alloc(set->broker->mem, sizeof(*m) + message->meta.len + message->body.len);
+    tf_mqtt_packed *m = tf_alloc(set->broker->mem, size_of_packed(message->meta.len, message->body.len));
     if (m == NULL) {
         return TF_ERR_NOMEM;
     }
-    uint8_t *bytes = (uint8_t *)(m + 1);
-    *m = *message;
-    m->topic = kept->topic;
-    m->meta = tf_keep(&bytes, message->meta);
-    m->body = tf_keep(&bytes, message->body);
+    *m = (tf_mqtt_packed){.channel = message->channel.data,
+                          .seq = message->seq,
+                          .timestamp_ms = message->timestamp_ms,
+                          .expires_ms = message->expires_ms,
+                          .meta_len = (uint32_t)message->meta.len,
+                          .body_len = (uint32_t)message->body.len,
+                          .sender = message->sender,
+                          .prefix_len = (uint16_t)message->prefix_len,
+                          .channel_len = (uint8_t)message->channel.len,
+                          .qos = message->qos,
+                          .is_resumed = message->is_resumed};
+    uint8_t *bytes = m->bytes;
+    (void)tf_keep(&bytes, message->meta);
+    (void)tf_keep(&bytes, message->body);
     tf_mqtt_kept_replace(set, kept);
-    count_room(set, m, 1);
     kept->message = m;
+    count_room(set, kept, 1);
     kept->serial = ++set->serial;
     return TF_OK;
 }
@@ -419,11 +466,12 @@ tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_wal
         if (walk->at == NULL) {
             return TF_ERR_CLOSED;
         }
-        const tf_mqtt_retained_message *m = walk->at->message;
-        if (m != NULL && walk->at->serial <= walk->began && !tf_mqtt_retained_has_expired(m, set->broker) &&
-            tf_mqtt_filter_matches(filter, m->topic)) {
-            *out = *m;
-            return TF_OK;
+        if (walk->at->message != NULL && walk->at->serial <= walk->began &&
+            tf_mqtt_filter_matches(filter, walk->at->topic)) {
+            *out = tf_mqtt_kept_read(walk->at);
+            if (!tf_mqtt_retained_has_expired(out, set->broker)) {
+                return TF_OK;
+            }
         }
     }
     return TF_ERR_AGAIN;

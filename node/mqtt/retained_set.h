@@ -5,11 +5,27 @@
 #include "node/hub/hub_time.h"
 #include "node/mqtt/retained.h"
 
+/* A message in as little memory as possible. tf_mqtt_kept_read unpacks it. */
+typedef struct tf_mqtt_packed {
+    const uint8_t *channel;
+    uint64_t seq;
+    uint64_t timestamp_ms;
+    uint64_t expires_ms;
+    uint32_t meta_len;
+    uint32_t body_len;
+    tf_node_id sender;
+    uint16_t prefix_len;
+    uint8_t channel_len;
+    uint8_t qos;
+    bool is_resumed;
+    uint8_t bytes[]; /* the metadata and the body */
+} tf_mqtt_packed;
+
 /* A topic. It stays in the set while it has a message or is held. */
 typedef struct tf_mqtt_kept {
     tf_slice topic;
-    tf_mqtt_retained_message *message; /* NULL: none */
-    uint64_t serial;                   /* of the message */
+    tf_mqtt_packed *message; /* NULL: none */
+    uint64_t serial;         /* of the message */
     uint32_t holds;
     uint8_t height;
     bool was_sent; /* the message is worth keeping for a while after it is replaced */
@@ -38,6 +54,8 @@ tf_mqtt_kept *tf_mqtt_kept_step(tf_mqtt_retained_set *set, tf_mqtt_kept *after);
 /* NULL is fine. */
 void tf_mqtt_kept_release(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
 
+/* The topic must have a message. The slices are valid until that changes. */
+tf_mqtt_retained_message tf_mqtt_kept_read(const tf_mqtt_kept *kept);
 /* Whether the limits admit this message in place of the topic's current one. A refusal is counted and logged. */
 bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept,
                         const tf_mqtt_retained_message *message);
@@ -51,8 +69,9 @@ void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
  * bounded list from which the oldest leave. */
 void tf_mqtt_kept_replace(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
 void tf_mqtt_retained_set_forget_replaced(tf_mqtt_retained_set *set);
-/* The topic's replaced message with this seq, or else its current one, or NULL. */
-const tf_mqtt_retained_message *tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, uint64_t seq);
+/* The topic's replaced message with this seq, or else its current one. False: it has neither. */
+bool tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, uint64_t seq,
+                                    tf_mqtt_retained_message *out);
 
 /* As in retained.h. */
 void tf_mqtt_retained_set_begin(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk);

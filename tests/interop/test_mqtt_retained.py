@@ -1,5 +1,7 @@
 """Retained messages through trims and crashes, their limits, and the states of peers under $SYS."""
+import contextlib
 import signal
+import sqlite3
 
 from mqtt import clients
 from mqtt.retained import retained, trim
@@ -33,6 +35,28 @@ def test_retained_messages_survive_trims_and_kills(world):
     relay.stop()
     relay.start()
     assert retained(relay) == {}
+
+
+def test_quiet_retained_messages_survive_the_compaction_of_their_table(world):
+    relay = clients.Relay(world)
+    wanted = {"quiet": "1", "large": "x" * 5000, "cleared": "1"}
+    changes = dict(wanted)
+    for number in range(8):
+        client = relay.raw()
+        for topic, payload in changes.items():
+            client.publish(topic, payload, retain=True)
+        wanted.update(changes)
+        trim(world, relay)
+        changes = {"cleared": "", "busy": str(number) * 50000}
+        if number % 3 == 1:
+            relay.kill()
+            relay.start()
+    relay.stop()
+    with contextlib.closing(sqlite3.connect(world.path("relay/store/index.db"))) as index:
+        assert index.execute("SELECT first FROM channels WHERE CAST(name AS TEXT) = '$retained'").fetchone()[0] > 1
+    relay.start()
+    del wanted["cleared"]
+    assert retained(relay) == wanted
 
 
 def test_unacknowledged_retained_message_is_sent_again_before_newer_ones(world):

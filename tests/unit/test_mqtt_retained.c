@@ -9,6 +9,7 @@
 
 #define TOPICS 8
 #define MESSAGES_MAX 1024
+#define LOG_MAX 1024
 
 static struct {
     setup s;
@@ -20,7 +21,75 @@ static struct {
     uint64_t next;
     char topics[MESSAGES_MAX][24]; /* by seq; "": not retained */
     size_t warnings;
+    /* For a partial table in place of `rows`. */
+    tf_table *table;
+    tf_table_log log;
+    struct {
+        uint64_t ticket; /* 0: nobody waits for it */
+        size_t len;
+        uint8_t body[TF_TABLE_RECORD_MAX];
+    } entries[LOG_MAX];
 } t;
+
+static void append(tf_slice body, uint64_t ticket)
+{
+    TF_ASSERT(++t.log.head < LOG_MAX);
+    t.entries[t.log.head].ticket = ticket;
+    t.entries[t.log.head].len = body.len;
+    memcpy(t.entries[t.log.head].body, body.data, body.len);
+}
+
+static const tf_rows *partial_rows(void *ctx)
+{
+    (void)ctx;
+    return tf_table_rows(t.table);
+}
+
+static tf_err partial_request(void *ctx, tf_slice request, uint64_t ticket)
+{
+    uint8_t room[TF_TABLE_RECORD_MAX];
+    (void)ctx;
+    append(tf_table_wrap(request, room), ticket);
+    return TF_OK;
+}
+
+/* A turn of the table's driver, which reads up to `most` messages. */
+static void drive_table(size_t most)
+{
+    uint8_t room[TF_TABLE_RECORD_MAX];
+    tf_table_trim trim;
+    for (uint64_t seq; most > 0 && (seq = tf_table_position(t.table)) <= t.log.head; most--) {
+        const tf_table_message message = {seq, 1, 0, tf_slice_of(t.entries[seq].body, t.entries[seq].len)};
+        uint32_t outcome = 0;
+        if (tf_table_read(t.table, &message, &outcome) == TF_OK && t.entries[seq].ticket != 0) {
+            tf_mqtt_records_answer(t.records, t.entries[seq].ticket, TF_TABLE_APPLIED, outcome);
+        }
+    }
+    const tf_slice part = tf_table_compact(t.table, 1, room);
+    if (part.len > 0) {
+        append(part, 0);
+    }
+    if (tf_table_take_trim(t.table, &trim)) {
+        t.log.first = trim.before;
+    }
+}
+
+/* As after a crash, which loses the messages that were not read yet. */
+static void load_table(void)
+{
+    const tf_table_config config = {
+        tf_test_mem(), tf_test_rand(t.log.head + 1), {.apply = tf_mqtt_request_apply, .is_partial = true}, 1};
+    if (t.table != NULL) {
+        t.log.head = tf_table_position(t.table) - 1;
+    }
+    for (size_t seq = 0; seq <= t.log.head; seq++) {
+        t.entries[seq].ticket = 0;
+    }
+    tf_table_free(t.table);
+    ck_assert(tf_table_new(&t.table, &config) == TF_OK && tf_table_begin(t.table, &t.log) == TF_OK);
+    drive_table(SIZE_MAX);
+    ck_assert(tf_table_is_current(t.table) && !tf_table_take_loss(t.table));
+}
 
 static void wake_broker(tf_mqtt_broker *broker)
 {
@@ -52,6 +121,9 @@ static void turn(void)
     t.broker.now = t.s.w.now;
     t.broker.wall_ms = t.s.w.wall_ms;
     (void)tf_mqtt_retained_run(t.retained);
+    if (t.table != NULL) {
+        drive_table(2);
+    }
     world_tick(&t.s.w);
     raw_settle(t.s.raw);
 }
@@ -73,7 +145,14 @@ static void start_parts(void)
 {
     tf_mqtt_records_config config = {.mem = tf_test_mem(), .wake = wake};
     static tf_test_table table;
-    t.records = tf_test_records(&table, config, t.rows);
+    if (t.log.epoch == 0) {
+        t.records = tf_test_records(&table, config, t.rows);
+    } else {
+        load_table();
+        config.table = (tf_mqtt_records_table){partial_rows, partial_request, tf_test_table_digest, NULL};
+        ck_assert(tf_mqtt_records_new(&t.records, &config) == TF_OK);
+        tf_mqtt_records_set_partial(t.records, t.table);
+    }
     ck_assert(tf_mqtt_retained_new(&t.retained, &t.broker, t.records) == TF_OK);
 }
 
@@ -115,6 +194,7 @@ static void end_broker(void)
     tf_mqtt_retained_free(t.retained);
     tf_mqtt_records_free(t.records);
     tf_rows_free(t.rows);
+    tf_table_free(t.table);
     tf_mqtt_routes_free(t.broker.routes);
     end(&t.s);
 }
@@ -221,6 +301,42 @@ START_TEST(trims_and_crashes_lose_no_retained_message)
         pass_time(15000);
         turns();
         ck_assert_uint_le(stored().head + 1 - stored().first, 3);
+        end_broker();
+    }
+}
+END_TEST
+
+START_TEST(compaction_loses_no_message_that_the_table_has_dropped_from_memory)
+{
+    static uint8_t large[3 * TF_MQTT_PIECE_MAX] = {1};
+    tf_mqtt_retained_message m = {.topic = tf_slice_str("$large"), .body = tf_slice_of(large, sizeof(large))};
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        char bodies[TOPICS][8] = {""};
+        tf_test_random random;
+        tf_test_random_init(&random, seed);
+        begin_broker(3);
+        t.log = (tf_table_log){.epoch = 1, .first = 1};
+        crash();
+        attach();
+        ck_assert(tf_mqtt_retained_take_early(t.source, &m) == TF_OK);
+        pass_time(60000);
+        turns();
+        for (size_t i = 0; i < 2000; i++) {
+            step(&random, bodies);
+            if (i % 7 == 0) {
+                tf_table_abort_compaction(t.table);
+            }
+        }
+        for (size_t i = 0; i < 5; i++) {
+            turns();
+        }
+        ck_assert_uint_lt(tf_rows_bytes(tf_table_rows(t.table)), 100);
+        ck_assert_uint_gt(t.log.first, t.log.head / 2);
+        crash();
+        attach();
+        check_against(bodies);
+        tf_mqtt_retained_message kept;
+        ck_assert(tf_mqtt_retained_find_sent(t.retained, m.topic, 0, &kept) && tf_slice_eq(kept.body, m.body));
         end_broker();
     }
 }
@@ -422,6 +538,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {trims_and_crashes_lose_no_retained_message,
+                                  compaction_loses_no_message_that_the_table_has_dropped_from_memory,
                                   requested_trim_is_answered_after_the_checkpoint,
                                   position_is_written_only_when_a_replay_would_be_long,
                                   walk_finds_the_matching_topics_and_survives_their_removal,

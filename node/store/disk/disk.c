@@ -13,7 +13,7 @@
 #include "node/sys/edge_mem.h"
 
 #define LOCK_NAME "lock"
-#define TAIL_BYTES ((uint64_t)16 << 20)
+#define TAIL_BYTES ((uint64_t)8 << 20) /* two apply units, about what a busy store holds anyway */
 #define CACHE_BYTES ((uint64_t)16 << 20)
 
 /* -- for the threads ----------------------------------------------------------------------------------------------- */

@@ -27,7 +27,7 @@ typedef struct tf_disk_store_config {
     const tf_rand *rand;   /* at open only */
     uint64_t segment_size; /* of the log: TF_LOG_SEGMENT_SIZE, or less on a small file system */
     uint64_t segments_max; /* TF_LOG_SEGMENTS */
-    uint64_t tail_bytes;   /* of messages that are in memory although the index has them: 16 MiB */
+    uint64_t tail_bytes;   /* of messages that are in memory although the index has them: 8 MiB */
     uint64_t cache_bytes;  /* of blocks of the index that are being read: 16 MiB */
     uint64_t channels_max; /* TF_CHANNELS_MAX */
     bool no_async_commit;  /* the writer thread makes every commit */

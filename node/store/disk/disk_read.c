@@ -71,14 +71,15 @@ static tf_disk_cached *cache_place(tf_disk_store *store, size_t bytes)
 }
 
 /* A lone reader of a long backlog would only cycle through the cache. The memory of the blocks that it has passed is
- * still warm, and better used for its next ones. */
+ * still warm, and better used for its next ones. A table has only one reader. */
 static void drop_passed(tf_disk_store *store)
 {
     const tf_disk_scan *scan = &store->scan;
-    for (size_t i = 0; i < TF_DISK_CACHE_BLOCKS && scan->last - scan->first > SCAN_MESSAGES; i++) {
+    const tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, scan->channel);
+    const uint64_t kept = channel != NULL && channel->is_table ? 0 : SCAN_MESSAGES;
+    for (size_t i = 0; i < TF_DISK_CACHE_BLOCKS && scan->last - scan->first > kept; i++) {
         tf_disk_cached *at = &store->cached[i];
-        if (at->block != NULL && at->channel == scan->channel && at->first > scan->first + SCAN_MESSAGES &&
-            at->last < scan->last) {
+        if (at->block != NULL && at->channel == scan->channel && at->first > scan->first + kept && at->last < scan->last) {
             drop_cached(store, at);
         }
     }
