@@ -665,6 +665,12 @@ static bool holds_trim(const source *s)
            (position_of(s) >= s->trim_wish || (!s->is_attached && s->has_changes && s->gap_end == 0));
 }
 
+/* A position alone spares the next start a long replay. */
+static bool is_due_at_stop(const source *s)
+{
+    return (s->has_changes || s->replay >= REPLAY_USUAL) && s->gap_end == 0;
+}
+
 static void begin_checkpoint(tf_mqtt_retained *r)
 {
     r->checkpoint_at = TF_NEVER;
@@ -796,7 +802,7 @@ tf_time tf_mqtt_retained_run(tf_mqtt_retained *r)
         fill_gap(s);
         release_trim(s);
         deadline = s->gap_end != 0 ? tf_time_min(deadline, broker->now + RETRY) : deadline;
-        if (r->phase == PHASE_IDLE && (holds_trim(s) || (broker->is_draining && s->has_changes && s->gap_end == 0))) {
+        if (r->phase == PHASE_IDLE && (holds_trim(s) || (broker->is_draining && is_due_at_stop(s)))) {
             r->checkpoint_at = broker->now;
         }
     }
@@ -856,7 +862,7 @@ bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *r)
 {
     bool has_changes = r->phase == PHASE_WRITING || r->phase == PHASE_COMMITTING;
     for (const source *s = NULL; (s = next_source(r, s)) != NULL;) {
-        has_changes = has_changes || (s->has_changes && s->gap_end == 0);
+        has_changes = has_changes || is_due_at_stop(s);
     }
     return !has_changes || tf_mqtt_records_are_stalled(r->records);
 }

@@ -373,6 +373,14 @@ START_TEST(position_is_written_only_when_a_replay_would_be_long)
     crash();
     attach();
     ck_assert_uint_eq(t.next, 1001);
+    tf_mqtt_retained_pass(t.source, 2000, (size_t)10 << 20);
+    t.broker.is_draining = true;
+    ck_assert(!tf_mqtt_retained_is_drained(t.retained));
+    turns();
+    ck_assert(tf_mqtt_retained_is_drained(t.retained));
+    crash();
+    attach();
+    ck_assert_uint_eq(t.next, 2001);
     end_broker();
 }
 END_TEST
