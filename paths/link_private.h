@@ -187,7 +187,7 @@ typedef struct tf_link_watch {
     tf_time fed_at;   /* when something was last tried */
     tf_time check_at; /* TF_NEVER: nothing to judge, or it was told */
     uint64_t tries;   /* a counter at `since`: of packets with segments (out) or probes (in) */
-    bool was_lossy;   /* the route lost packets before `since`, so that more tries are needed */
+    bool was_lossy;   /* the route worked but lost packets before `since`, so that more tries are needed */
 } tf_link_watch;
 
 typedef struct tf_link_standby {

@@ -16,7 +16,8 @@ static void watch_begin(const tf_link *link, tf_route route, tf_link_watch *watc
     if (watch->since == TF_NEVER) {
         watch->since = now;
         watch->tries = tries;
-        watch->was_lossy = route == TF_ROUTE_DATAGRAM && link->datagram.loss >= LOSSY;
+        watch->was_lossy =
+            route == TF_ROUTE_DATAGRAM && link->datagram.loss >= LOSSY && link->routes[route].shown != TF_VERDICT_DOWN;
         watch->fed_at = now;
         watch->check_at = now + TF_REDUNDANCY_SUSPECT;
     }
