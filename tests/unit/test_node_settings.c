@@ -96,7 +96,7 @@ START_TEST(settings_example_file_has_each_key_and_its_default)
     char *rest = document("relay.conf.example");
     for (char *line = NULL; (line = strsep(&rest, "\n")) != NULL;) {
         const char *name = line + strspn(line, ";# ");
-        size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz_");
+        size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_");
         if (name[0] == '[' && line[0] != '#') {
             note_section(line, &section);
         } else if (strncmp(name + len, " = ", 3) == 0) {
