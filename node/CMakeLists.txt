@@ -188,6 +188,7 @@ tf_library(tf_node
         client/client_turn.c
         client/client_wait.c
         client/flight.c
+        client/unfinished.c
         client/retry.c
         mesh/mirror.c
         mesh/mirror_follow.c

@@ -161,6 +161,7 @@ tf_program(twofold
         cli/store_copy.c
         cli/streams.c
         cli/sub.c
+        cli/sub_exec.c
         cli/sub_wait.c
         cli/token.c
     LINK

@@ -148,6 +148,9 @@ TF_MUST_CHECK tf_err tf_relay_next(tf_relay *relay, const tf_event **message, in
  * stored the positions. With a timeout of 0 it does not wait; tf_relay_close does. */
 TF_MUST_CHECK tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms);
 
+/* Marks one of those messages as finished, like tf_sub_done, and then waits like tf_relay_confirm. */
+TF_MUST_CHECK tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_t seq, int timeout_ms);
+
 /* Waits for the subscription's confirmations, then ends it and discards its unread messages, even after a timeout. */
 tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms);
 
@@ -286,6 +289,9 @@ void tf_sub_pause(tf_sub *sub, bool paused);
 /* Moves the stored position past a message that was pulled. TF_EVENT_CONFIRMED reports when that is durable.
  * TF_ERR_CLOSED: the subscription to that channel has ended. */
 TF_MUST_CHECK tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq);
+/* Marks one message as finished, for programs that finish them in any order. The stored position moves only past
+ * finished or confirmed messages. TF_ERR_LIMIT_ITEMS: over 65536 are unfinished between finished ones. */
+TF_MUST_CHECK tf_err tf_sub_done(tf_sub *sub, const char *channel, uint64_t seq);
 /* True while a confirmed position is not known to be durable. */
 bool tf_sub_is_confirming(const tf_sub *sub);
 

@@ -268,11 +268,23 @@ tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, 
     return tf_fail_if(tf_sub_new(peer, tf_slice_str(name), &sub, out));
 }
 
-tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq)
+static tf_err explain_confirmation(tf_err err, const char *channel)
 {
-    tf_err err = tf_sub_confirm(sub, tf_slice_str(channel), seq);
+    if (err == TF_ERR_LIMIT_ITEMS) {
+        return tf_fail(err, "too many messages of %s are unfinished between finished ones", channel);
+    }
     if (err == TF_ERR_USAGE) {
         return tf_fail(err, "only a message that a durable subscription has received can be confirmed");
     }
     return err == TF_ERR_CLOSED ? tf_fail(err, "the subscription to %s has ended", channel) : tf_fail_if(err);
+}
+
+tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq)
+{
+    return explain_confirmation(tf_sub_confirm(sub, tf_slice_str(channel), seq), channel);
+}
+
+tf_err tf_sub_done(tf_sub *sub, const char *channel, uint64_t seq)
+{
+    return explain_confirmation(tf_sub_finish(sub, tf_slice_str(channel), seq), channel);
 }

@@ -444,6 +444,15 @@ tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms)
     return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
 }
 
+tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_t seq, int timeout_ms)
+{
+    tf_err err = channel == NULL ? tf_fail_name("channel name", channel) : begin(relay, timeout_ms, false);
+    if (err == TF_OK) {
+        err = tf_inbox_done(&relay->inbox, channel, seq);
+    }
+    return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
+}
+
 tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
 {
     tf_err err = name == NULL ? tf_fail_if(TF_ERR_USAGE) : begin(relay, timeout_ms, false);

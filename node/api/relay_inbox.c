@@ -216,6 +216,22 @@ tf_err tf_inbox_confirm(tf_inbox *inbox)
     return has_durable ? err : tf_fail(TF_ERR_USAGE, "there is no durable subscription to confirm");
 }
 
+tf_err tf_inbox_done(tf_inbox *inbox, const char *channel, uint64_t seq)
+{
+    bool is_found = false;
+    for (const subscription *sub = inbox->subs; sub != NULL; sub = sub->next) {
+        const tf_err err = tf_sub_finish(sub->handle, tf_slice_str(channel), seq);
+        if (err == TF_OK) {
+            is_found = true;
+        } else if (err != TF_ERR_USAGE && err != TF_ERR_CLOSED) {
+            return tf_sub_done(sub->handle, channel, seq); /* records the failure */
+        }
+    }
+    return is_found ? TF_OK
+                    : tf_fail(TF_ERR_USAGE, "no durable subscription has received message %llu of %s",
+                              (unsigned long long)seq, tf_quote(tf_slice_str(channel)).text);
+}
+
 bool tf_inbox_is_confirming(const tf_inbox *inbox, const char *name)
 {
     for (const subscription *sub = inbox->subs; sub != NULL; sub = sub->next) {

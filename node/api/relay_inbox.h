@@ -30,6 +30,8 @@ TF_MUST_CHECK tf_err tf_inbox_deliver(tf_inbox *inbox, const tf_event *event);
 
 /* Confirms everything that was delivered. */
 TF_MUST_CHECK tf_err tf_inbox_confirm(tf_inbox *inbox);
+/* Finishes a message in each durable subscription that has delivered it. */
+TF_MUST_CHECK tf_err tf_inbox_done(tf_inbox *inbox, const char *channel, uint64_t seq);
 /* Of one subscription, or with NULL of any. */
 bool tf_inbox_is_confirming(const tf_inbox *inbox, const char *name);
 

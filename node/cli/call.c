@@ -1,6 +1,8 @@
 /* call: sends a message to an object that was published under a name, and prints the answer. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "node/cli/cli.h"
@@ -15,14 +17,16 @@ typedef struct call {
     tf_cli cli;
     const char *name;
     const char *method;
+    const char *file; /* NULL: none */
     tf_slice body;
-    uint8_t *read; /* what stdin had; NULL: not read */
+    uint8_t *read; /* what stdin or the file had; NULL: not read */
     tf_time notice_at; /* when to report that the reply is late */
     tf_local promise;
     int code; /* -1: goes on */
 } call;
 
 const tf_option tf_call_flags[] = {
+    {'f', "file", "FILE", "read the body from FILE, or from stdin if FILE is -", TF_TEXT(call, file)},
     TF_CLI_TIMEOUT_OPTIONS,
     {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(call, cli.raw)},
     TF_CLI_COMMON_OPTIONS,
@@ -184,7 +188,7 @@ static int too_long(void)
     return tf_usage("call", "the body is longer than %u bytes", TF_BODY_MAX);
 }
 
-static int read_stdin(call *c)
+static int read_body(call *c, int fd, const char *name)
 {
     size_t room = (size_t)TF_BODY_MAX + 1;
     c->read = malloc(room);
@@ -193,15 +197,39 @@ static int read_stdin(call *c)
     }
     ssize_t got = 1;
     while (got != 0 && c->body.len < room) {
-        got = read(STDIN_FILENO, c->read + c->body.len, room - c->body.len);
+        got = read(fd, c->read + c->body.len, room - c->body.len);
         if (got < 0 && errno != EINTR) {
-            tf_complain("call", "cannot read stdin: %s", strerror(errno));
+            tf_complain("call", "cannot read %s: %s", name, strerror(errno));
             return TF_EXIT_NEGATIVE;
         }
         c->body.len += got > 0 ? (size_t)got : 0;
     }
     c->body.data = c->read;
     return c->body.len > TF_BODY_MAX ? too_long() : TF_EXIT_OK;
+}
+
+static int read_file(call *c, const char *path)
+{
+    if (strcmp(path, "-") == 0) {
+        return read_body(c, STDIN_FILENO, "stdin");
+    }
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return tf_usage("call", "cannot open %s: %s", path, strerror(errno));
+    }
+    const int code = read_body(c, fd, path);
+    (void)close(fd);
+    return code;
+}
+
+/* Reading it instead would take the input of a script that makes calls in a loop. */
+static void warn_of_unread_input(void)
+{
+    int waiting = 0;
+    if (!isatty(STDIN_FILENO) && ioctl(STDIN_FILENO, FIONREAD, &waiting) == 0 && waiting > 0) {
+        tf_complain("call", "warning: stdin was not read, and the body was empty; use -f - to send stdin, "
+                            "or '' for an empty body");
+    }
 }
 
 static int check(call *c, tf_options *o)
@@ -216,8 +244,11 @@ static int check(call *c, tf_options *o)
     if (method.len == 0 || method.len > TF_METHOD_MAX || !tf_utf8_is_valid(method)) {
         return tf_usage("call", "invalid method name '%s': expected 1 to %u bytes of UTF-8", c->method, TF_METHOD_MAX);
     }
+    if (c->file != NULL) {
+        return o->operand_count == 4 ? tf_usage("call", "use either a body or --file") : read_file(c, c->file);
+    }
     if (o->operand_count == 4 && strcmp(o->operands[3], "-") == 0) {
-        return read_stdin(c);
+        return read_file(c, "-");
     }
     c->body = o->operand_count == 4 ? tf_slice_str(o->operands[3]) : (tf_slice){NULL, 0};
     return c->body.len > TF_BODY_MAX ? too_long() : TF_EXIT_OK;
@@ -246,7 +277,11 @@ int tf_cmd_call(int argc, char **argv)
     }
     if (code == TF_EXIT_OK) {
         tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
-        code = tf_streams_close(run(&c));
+        code = run(&c);
+        if (c.file == NULL && o.operand_count == 3) {
+            warn_of_unread_input();
+        }
+        code = tf_streams_close(code);
     }
     tf_cli_end(&c.cli);
     free(c.read);

@@ -263,6 +263,8 @@ int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), 
 void tf_cli_end(tf_cli *cli);
 /* Waits until cli->channel exists or nobody reads stdout (TF_EXIT_OK), or returns the code to exit with. */
 int tf_sub_wait_for_channel(tf_cli *cli, tf_time deadline);
+/* Runs the command for a message, which invalidates the event. TF_EXIT_OK, or the code to exit with (the user was told). */
+int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *message);
 
 /* -- a store without its relay (data.c) ---------------------------------------------------------------------------- */
 

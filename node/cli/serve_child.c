@@ -36,10 +36,10 @@ struct tf_child {
 
 /* -- what it writes ------------------------------------------------------------------------------------------------ */
 
-static void kill_group(const tf_child *child)
+void tf_child_signal(const tf_child *child, int number)
 {
     if (child->pid > 0) {
-        (void)kill(-child->pid, SIGKILL);
+        (void)kill(-child->pid, number);
     }
 }
 
@@ -64,7 +64,7 @@ static void keep(channel *c)
     } else if (c == &child->out && len > child->out_max) {
         child->too_large = true;
         close_channel(c);
-        kill_group(child);
+        tf_child_signal(child, SIGKILL);
     }
 }
 
@@ -165,7 +165,7 @@ static int prepare(posix_spawn_file_actions_t *actions, posix_spawnattr_t *attri
     (void)sigemptyset(&none);
     (void)sigfillset(&all);
     for (int i = 0; error == 0 && i < 3; i++) {
-        error = posix_spawn_file_actions_adddup2(actions, fds[i], i);
+        error = fds[i] < 0 ? 0 : posix_spawn_file_actions_adddup2(actions, fds[i], i);
     }
     if (error == 0) {
         error = close_others(actions);
@@ -211,10 +211,10 @@ static tf_err start(tf_child *child, const tf_child_config *config, char why[TF_
     int fds[3] = {-1, -1, -1};
     fds[0] = body_file(config->body);
     tf_err err = fds[0] < 0 ? TF_ERR_IO : TF_OK;
-    if (err == TF_OK) {
+    if (err == TF_OK && !config->shares_output) {
         err = open_channel(&child->out, child, config->base, &fds[1]);
     }
-    if (err == TF_OK) {
+    if (err == TF_OK && !config->shares_output) {
         err = open_channel(&child->err, child, config->base, &fds[2]);
     }
     if (err != TF_OK) {
@@ -255,7 +255,7 @@ tf_err tf_child_start(tf_child **out, const tf_child_config *config, char why[TF
 
 static tf_slice text_of(const channel *c)
 {
-    size_t len = evbuffer_get_length(c->text);
+    size_t len = c->text == NULL ? 0 : evbuffer_get_length(c->text);
     return tf_slice_of(len == 0 ? NULL : evbuffer_pullup(c->text, -1), len);
 }
 
@@ -281,7 +281,7 @@ bool tf_child_look(tf_child *child, tf_child_result *result)
     if (child->ended || waitid(P_PID, (id_t)child->pid, &how, WEXITED | WNOHANG | WNOWAIT) != 0 || how.si_pid == 0) {
         return false;
     }
-    kill_group(child);
+    tf_child_signal(child, SIGKILL);
     read_rest(&child->out);
     read_rest(&child->err);
     reap(child);
@@ -299,7 +299,7 @@ void tf_child_free(tf_child *child)
         return;
     }
     if (child->pid > 0 && !child->ended) { /* its number stays its own, and its group's, until it is waited for */
-        kill_group(child);
+        tf_child_signal(child, SIGKILL);
         reap(child);
     }
     channel *channels[2] = {&child->out, &child->err};

@@ -26,6 +26,7 @@ typedef struct sub {
     tf_cli_from from;
     uint64_t count; /* 0: without end */
     const char *durable; /* NULL: not durable */
+    const char *command; /* of --exec; NULL: messages are printed */
     bool forget;
     bool wait_for_channel;
     bool missing; /* the channel does not exist, and sub is to wait for it */
@@ -61,6 +62,8 @@ const tf_option tf_sub_flags[] = {
     {0, "durable", "NAME", "save the position on the relay as NAME; a saved position overrides --from",
      TF_FIELD(sub, durable, const char *, durable_value)},
     {0, "forget", NULL, "with --durable: delete the saved position and exit", TF_FLAG(sub, forget)},
+    {0, "exec", "COMMAND", "run COMMAND with sh -c for each message, with the body on stdin; exit 1 if it fails",
+     TF_TEXT(sub, command)},
     {'n', "count", "COUNT", "exit after COUNT messages", TF_COUNT(sub, count, 1, UINT64_MAX)},
     {0, "wait-for-channel", NULL, "if the channel is missing and this key cannot create it, wait for it",
      TF_FLAG(sub, wait_for_channel)},
@@ -104,11 +107,8 @@ static void verify(sub *s, position *p, uint64_t seq)
     p->next = seq + 1;
 }
 
-static void activity(sub *s, position *p, const tf_node_event *event)
+static void print(sub *s, const tf_node_event *event)
 {
-    if (s->verify) {
-        verify(s, p, event->seq);
-    }
     tf_activity shown = {.seq = event->seq,
                          .id = event->id,
                          .sender = event->sender,
@@ -118,7 +118,25 @@ static void activity(sub *s, position *p, const tf_node_event *event)
                          .meta = event->meta,
                          .expires_ms = (uint64_t)event->expires_ms};
     tf_cli_print_message(&s->cli, &shown, tf_remote_name(event->channel));
-    p->dealt = event->seq;
+}
+
+static void activity(sub *s, position *p, const tf_node_event *event)
+{
+    const uint64_t seq = event->seq;
+    if (s->verify) {
+        verify(s, p, seq);
+    }
+    if (s->command == NULL) {
+        print(s, event);
+    } else {
+        const int code = s->code >= 0 ? s->code : tf_sub_exec(&s->cli, s->command, event);
+        if (code != TF_EXIT_OK) {
+            s->code = code;
+            return;
+        }
+        s->confirm_at = 0; /* the next command may take long */
+    }
+    p->dealt = seq;
     s->seen++;
     if (s->code < 0 && s->count != 0 && s->seen == s->count) {
         s->code = TF_EXIT_OK;
@@ -293,7 +311,7 @@ static int run(sub *s, tf_time end)
         more = false;
         while (s->code < 0 && !more && tf_node_next_event(s->cli.node, &event)) {
             handle(s, &event);
-            more = tf_out_queued() >= BATCH_BYTES;
+            more = s->command != NULL || tf_out_queued() >= BATCH_BYTES;
         }
         tf_cli_warn_of_joined_lines(&s->cli);
         if (!tf_out_flush("sub", &broken_pipe)) {
@@ -356,6 +374,12 @@ static int check(sub *s, tf_options *o)
     }
     if (s->forget && s->durable == NULL) {
         return tf_usage("sub", "--forget requires --durable");
+    }
+    if (s->command != NULL && (s->forget || s->cli.json || s->cli.raw || s->cli.null || s->cli.with_channel)) {
+        return tf_usage("sub", "--exec cannot be combined with --forget, --json, --raw, --null or --with-channel");
+    }
+    if (s->command != NULL && s->command[strspn(s->command, " \t\n")] == '\0') {
+        return tf_usage("sub", "--exec: the command is empty, and would confirm every message");
     }
     if (s->forget && patterns > 0) {
         return tf_usage("sub", "--forget needs one channel, not a pattern; "

@@ -196,6 +196,7 @@ static void free_channel(tf_client_channel *channel)
     client->channels[channel->index] = NULL;
     client->channel_count--;
     client->first_free = channel->index < client->first_free ? channel->index : client->first_free;
+    tf_unfinished_clear(&channel->unfinished, client->rpc->mem);
     tf_free(client->rpc->mem, channel, sizeof(*channel));
 }
 

@@ -11,6 +11,13 @@ void tf_client_cursor_reset(tf_client_channel *channel)
 
 void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *event)
 {
+    const tf_mem *mem = channel->client->rpc->mem;
+    if (event->type == TF_CLIENT_GAP && event->epoch_changed) {
+        tf_unfinished_clear(&channel->unfinished, mem);
+    }
+    if (event->type == TF_CLIENT_ACTIVITY && channel->durable_len > 0) {
+        tf_unfinished_add(&channel->unfinished, mem, event->seq);
+    }
     channel->handed_epoch = event->epoch;
     if (event->type == TF_CLIENT_ACTIVITY) {
         channel->handed = event->seq + 1;
@@ -19,17 +26,43 @@ void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *
     }
 }
 
+static bool was_handed(const tf_client_channel *channel, uint64_t seq)
+{
+    return channel->durable_len > 0 && channel->sub != TF_SUB_NONE && seq < channel->handed;
+}
+
+static void confirm_finished(tf_client_channel *channel)
+{
+    const uint64_t next = tf_unfinished_position(&channel->unfinished) + 1;
+    if (channel->handed_epoch == channel->epoch && channel->rewinds == 0 && next > channel->confirmed) {
+        channel->confirmed = next;
+        tf_client_activate(channel);
+    }
+}
+
+tf_err tf_client_cursor_done(tf_client_channel *channel, tf_time now, uint64_t seq)
+{
+    tf_hub_clock(channel->client->rpc, now);
+    if (!was_handed(channel, seq)) {
+        return TF_ERR_USAGE;
+    }
+    const uint64_t before = tf_unfinished_position(&channel->unfinished);
+    tf_err err = tf_unfinished_finish(&channel->unfinished, channel->client->rpc->mem, seq);
+    if (tf_unfinished_position(&channel->unfinished) > before) {
+        confirm_finished(channel);
+    }
+    return err;
+}
+
 tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_t seq)
 {
     tf_hub_clock(client->rpc, now);
     tf_client_channel *ch = tf_client_channel_at(client, channel);
-    if (ch->durable_len == 0 || ch->sub == TF_SUB_NONE || seq >= ch->handed) {
+    if (!was_handed(ch, seq)) {
         return TF_ERR_USAGE;
     }
-    if (ch->handed_epoch == ch->epoch && ch->rewinds == 0 && seq + 1 > ch->confirmed) {
-        ch->confirmed = seq + 1;
-        tf_client_activate(ch);
-    }
+    tf_unfinished_finish_through(&ch->unfinished, seq);
+    confirm_finished(ch);
     return TF_OK;
 }
 

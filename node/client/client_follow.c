@@ -124,16 +124,27 @@ tf_client_channel *tf_client_follow_channel(const tf_sub *sub, tf_slice name)
     return channel;
 }
 
-tf_err tf_client_follow_confirm(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq)
+static tf_err find_durable(const tf_sub *sub, tf_slice name, tf_client_channel **out)
 {
     if (sub->subscribe.durable.len == 0 || !tf_pattern_matches(sub->args.pattern, name)) {
         return TF_ERR_USAGE;
     }
-    const tf_client_channel *channel = tf_client_follow_channel(sub, name);
-    if (channel == NULL || channel->sub == TF_SUB_NONE) {
-        return TF_ERR_CLOSED;
-    }
-    return tf_client_confirm(sub->client, now, channel->index, seq);
+    *out = tf_client_follow_channel(sub, name);
+    return *out == NULL || (*out)->sub == TF_SUB_NONE ? TF_ERR_CLOSED : TF_OK;
+}
+
+tf_err tf_client_follow_confirm(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq)
+{
+    tf_client_channel *channel = NULL;
+    tf_err err = find_durable(sub, name, &channel);
+    return err != TF_OK ? err : tf_client_confirm(sub->client, now, channel->index, seq);
+}
+
+tf_err tf_client_follow_done(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq)
+{
+    tf_client_channel *channel = NULL;
+    tf_err err = find_durable(sub, name, &channel);
+    return err != TF_OK ? err : tf_client_cursor_done(channel, now, seq);
 }
 
 bool tf_client_follow_is_confirming(const tf_sub *sub)

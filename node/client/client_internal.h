@@ -28,6 +28,7 @@
 #include "node/client/client.h"
 #include "node/client/flight.h"
 #include "node/client/retry.h"
+#include "node/client/unfinished.h"
 #include "node/rpc/service.h"
 #include "node/rpc/source.h"
 
@@ -230,6 +231,7 @@ typedef struct tf_client_channel {
     /* What the application has of it, and what it confirmed; seqs below: */
     uint64_t handed_epoch;
     uint64_t handed;
+    tf_unfinished unfinished; /* of a durable one */
     uint64_t confirmed;       /* by the application, in this epoch; 0: nothing */
     bool confirm_waits;       /* confirm_request is on its way, */
     uint64_t confirm_sent;    /* and asks for this; 0: for something of an earlier numbering or subscription */
@@ -495,6 +497,8 @@ TF_MUST_CHECK tf_err tf_client_cursor_request(tf_client_channel *channel);
 void tf_client_cursor_flush(const tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_cursor_answered(tf_client_channel *channel);
 /* The numbering is another one: what was confirmed means nothing any more. */
+/* Finishes one activity that was handed out, and confirms as far as all are finished. */
+TF_MUST_CHECK tf_err tf_client_cursor_done(tf_client_channel *channel, tf_time now, uint64_t seq);
 void tf_client_cursor_reset(tf_client_channel *channel);
 
 /* -- client_pattern.c -- */

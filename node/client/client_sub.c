@@ -25,6 +25,7 @@ tf_err tf_client_sub_start(tf_client_channel *channel, const tf_subscribe *subsc
     channel->serial = channel->client->serial;
     channel->next = 0;
     channel->handed = 0;
+    tf_unfinished_clear(&channel->unfinished, rpc->mem);
     tf_client_cursor_reset(channel);
     uint8_t *durable = channel->durable;
     channel->durable_len = tf_keep(&durable, subscribe->durable).len;

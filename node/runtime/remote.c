@@ -200,6 +200,14 @@ tf_err tf_sub_confirm(tf_sub *sub, tf_slice channel, uint64_t seq)
     return tf_client_follow_confirm(sub, tf_edge_now(), channel, seq);
 }
 
+tf_err tf_sub_finish(tf_sub *sub, tf_slice channel, uint64_t seq)
+{
+    if (sub == NULL || !tf_slice_is_valid(channel)) {
+        return TF_ERR_USAGE;
+    }
+    return tf_client_follow_done(sub, tf_edge_now(), channel, seq);
+}
+
 bool tf_sub_is_confirming(const tf_sub *sub)
 {
     return sub != NULL && tf_client_follow_is_confirming(sub);

@@ -4,7 +4,7 @@
  *     publish TIMEOUT CHANNEL BODY [NAME VALUE]...   confirm TIMEOUT
  *     subscribe TIMEOUT NAME [NAME VALUE]...         unsubscribe TIMEOUT NAME
  *     call TIMEOUT OBJECT METHOD BODY                close TIMEOUT
- *     state 0
+ *     done TIMEOUT CHANNEL SEQ                       state 0
  *
  * The BODY "@N" is N bytes, and "@" is the body of the last message. SIGINT does nothing; SIGUSR1 interrupts. */
 #include <signal.h>
@@ -60,6 +60,9 @@ static tf_err execute(const char *const *words)
     }
     if (strcmp(words[0], "next") == 0) {
         return tf_relay_next(relay, &message, timeout);
+    }
+    if (strcmp(words[0], "done") == 0) {
+        return tf_relay_done(relay, words[2], strtoull(words[3], NULL, 10), timeout);
     }
     if (strcmp(words[0], "close") == 0) {
         tf_relay *closing = relay;

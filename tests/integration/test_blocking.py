@@ -189,6 +189,22 @@ def test_durable_pattern_continues_after_its_confirmed_messages(world):
     client.finish()
 
 
+def test_position_moves_only_past_finished_messages(world):
+    relay = world.relay()
+    world.pub(relay.uri, "jobs", "--count", "5").succeeds()
+    client = connect(world, relay.uri)
+    client.do("subscribe", "jobs", "durable", "w", "start", "first")
+    client.take(4)
+    for seq in (4, 1, 2, 1):
+        client.do("done", "jobs", seq)
+    assert "message 9 of" in client.do("done", "jobs", 9, error="usage")["text"]
+    client.finish()
+    client = connect(world, relay.uri)
+    client.do("subscribe", "jobs", "durable", "w")
+    assert [seq for _, seq, _ in client.take(3)] == [3, 4, 5]
+    client.finish()
+
+
 def test_gap_and_end_are_reported(world):
     relay = world.relay()
     client = connect(world, relay.uri)

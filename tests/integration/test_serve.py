@@ -58,6 +58,18 @@ def call(world, relay, method, *arguments, name="thing", key="pub", **more):
     return world.twofold("call", "-i", world.key(key), relay.uri, name, method, *arguments, **more)
 
 
+def test_body_comes_from_a_file_and_unread_input_is_reported(world):
+    relay = world.relay()
+    serve(world, relay, command=("sh", "-c", "cat", "sh"))
+    assert call(world, relay, "m", "-f", world.write("body", b"a\0b")).succeeds() == b"a\0b"
+    assert call(world, relay, "m", "-f", "-", stdin=b"piped").succeeds() == b"piped"
+    assert "cannot open missing" in call(world, relay, "m", "-f", "missing").ends(USAGE)[1]
+    assert "either" in call(world, relay, "m", "body", "-f", "body").ends(USAGE)[1]
+    out, err = call(world, relay, "m", stdin=b"unread").ends(lib.OK)
+    assert out == b"" and "stdin was not read" in err
+    assert call(world, relay, "m", "", stdin=b"unread").succeeds() == b""
+
+
 def rejected(program, *words):
     out, err = program.ends(REFUSED)
     assert out == b"" and all(word in err for word in words), (out, err)

@@ -53,10 +53,17 @@ class Message(Content):
         """Moves a durable subscription's position past this message, and so past the channel's earlier ones.
 
         With `wait`, returns when the relay has stored the position. Does nothing if the subscription is not durable."""
+        self._confirm(True, wait, timeout)
+
+    def done(self, *, wait: bool = False, timeout: float | None = None) -> None:
+        """Like `confirm`, but finishes only this message. The position moves once all earlier ones are finished."""
+        self._confirm(False, wait, timeout)
+
+    def _confirm(self, with_earlier: bool, wait: bool, timeout: float | None) -> None:
         deadline = arguments.deadline(timeout)
         if self._subscription:
             feed = self._subscription._feed
-            feed.confirm(self.channel, self.seq, self._history)
+            feed.confirm(self.channel, self.seq, self._history, with_earlier)
             if wait:
                 _wait(feed.engine, feed.until_confirmed(deadline))
 

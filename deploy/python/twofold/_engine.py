@@ -327,7 +327,7 @@ class Waits(dict[int, Wait]):
 def warn(message: str, *arguments: object) -> None:
     """Logs from another thread, because a log handler may block or use the connection."""
     try:
-        threading.Thread(target=log.warning, args=(message, *arguments), daemon=False).start()
+        threading.Thread(target=log.warning, args=(message, *arguments), daemon=True).start()
     except RuntimeError:  # the interpreter is exiting
         os.write(2, f"twofold: {message % arguments}\n".encode())
 

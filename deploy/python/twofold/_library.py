@@ -78,6 +78,7 @@ remote_publish = _function("remote_publish", c_int, c_void_p, c_char_p, c_size_t
 remote_free = _function("remote_free", None, c_void_p)
 sub_pause = _function("sub_pause", None, c_void_p, c_bool)
 sub_confirm = _function("sub_confirm_name", c_int, c_void_p, c_char_p, c_uint64)
+sub_done = _function("sub_done", c_int, c_void_p, c_char_p, c_uint64)
 sub_is_confirming = _function("sub_is_confirming", c_bool, c_void_p)
 sub_free = _function("sub_free", None, c_void_p)
 

@@ -11,7 +11,7 @@ from ._values import Closed, Ended, Error, Gap, Refused
 BUFFER_BYTES = 512 * 1024
 ITEM_BYTES = 512  # charged for an item, besides its body and meta
 
-Fields: TypeAlias = tuple[str, int, bytes, bytes, str, str, int]  # of a Content
+Fields: TypeAlias = tuple[str, int, bytes, bytes, str, str, int, str]  # of a Content
 History: TypeAlias = object  # identifies the numbering of a channel, which a deletion or a restore replaces
 
 
@@ -77,10 +77,10 @@ class Feed:
     def until_closed(self, deadline: float) -> Wait:
         return Wait(self.engine, self.waits, lambda: not self.handle or not self.engine.connected, deadline, True)
 
-    def confirm(self, channel: str, seq: int, history: History) -> None:
+    def confirm(self, channel: str, seq: int, history: History, with_earlier: bool) -> None:
         self.check_open()
         if self.durable:
-            self.engine.post(lambda: self._confirm(channel, seq, history))
+            self.engine.post(lambda: self._confirm(channel, seq, history, with_earlier))
 
     def close(self) -> None:
         error = self._closed = Closed("closed", "the subscription is closed")
@@ -109,7 +109,7 @@ class Feed:
         channel = tf.event_text(event, b"channel")
         body, meta = tf.event_bytes(event, b"body"), tf.event_bytes(event, b"meta")
         fields = (channel, tf.event_number(event, b"seq"), body, meta, tf.event_text(event, b"client_id"),
-                  tf.event_text(event, b"sender"), tf.event_number(event, b"timestamp_ms"))
+                  tf.event_text(event, b"sender"), tf.event_number(event, b"timestamp_ms"), tf.event_text(event, b"id"))
         self._add((fields, self.durable and self._histories.setdefault(channel, object())), len(body) + len(meta))
 
     def gap(self, event: int) -> None:
@@ -152,9 +152,10 @@ class Feed:
             self._paused = paused
             tf.sub_pause(self.handle, paused)
 
-    def _confirm(self, channel: str, seq: int, history: History) -> None:
+    def _confirm(self, channel: str, seq: int, history: History, with_earlier: bool) -> None:
         if self.handle and self._histories.get(channel) is history:
-            if tf.sub_confirm(self.handle, channel.encode(), seq) and (error := tf.last_error()).code != "closed":
+            confirm = tf.sub_confirm if with_earlier else tf.sub_done
+            if confirm(self.handle, channel.encode(), seq) and (error := tf.last_error()).code != "closed":
                 self.end(error)
 
 

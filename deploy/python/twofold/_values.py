@@ -93,6 +93,13 @@ class Content:
     id: str
     sender: str
     timestamp_ms: int
+    uid: str = ""
+    """Unique among all messages of a relay. Use it to recognize a message that is delivered again."""
+
+    @property
+    def client_id(self) -> str:
+        """The id that its sender gave it, which other senders and channels may use too. The same as `id`."""
+        return self.id
 
     @property
     def text(self) -> str:

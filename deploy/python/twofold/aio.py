@@ -4,6 +4,7 @@ import contextlib
 import inspect
 import itertools
 import os
+import time
 import weakref
 from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Self, TypeAlias, TypeVar
@@ -20,6 +21,8 @@ __all__ = ["Connection", "Handler", "Message", "Server", "Subscription", "connec
 
 T = TypeVar("T")
 Handler: TypeAlias = Callable[[str, bytes], Awaitable[Body | None] | Body | None]
+
+_YIELD_AFTER = 0.005  # seconds that buffered messages may keep other tasks waiting: Python's interval for threads
 
 
 def _resolve(futures: list[asyncio.Future[None]]) -> None:
@@ -90,10 +93,17 @@ class Message(Content):
 
         With `wait`, the result completes when the relay has stored the position; otherwise it need not be awaited.
         Does nothing if the subscription is not durable."""
+        return self._confirm(True, wait, timeout)
+
+    def done(self, *, wait: bool = False, timeout: float | None = None) -> Awaitable[None]:
+        """Like `confirm`, but finishes only this message. The position moves once all earlier ones are finished."""
+        return self._confirm(False, wait, timeout)
+
+    def _confirm(self, with_earlier: bool, wait: bool, timeout: float | None) -> Awaitable[None]:
         deadline = arguments.deadline(timeout)
         if self._subscription:
             feed = self._subscription._feed
-            feed.confirm(self.channel, self.seq, self._history)
+            feed.confirm(self.channel, self.seq, self._history, with_earlier)
             if wait:
                 return _wait(feed.engine, feed.until_confirmed(deadline))
         return _Done()
@@ -107,6 +117,7 @@ class Subscription(_Opening):
         self._feed = feed
         self._on_gap = on_gap
         self._timeout = timeout
+        self._yield_at = 0.0
         self._ready = lambda: _wait(feed.engine, feed.until_subscribed(arguments.deadline(timeout)))
         self._abandon = feed.close
         weakref.finalize(self, feed.close).atexit = False
@@ -114,6 +125,9 @@ class Subscription(_Opening):
     async def next(self, timeout: float | None = None) -> Message:
         """Returns the next message. The default timeout is that of `subscribe`. Cancelling this loses no message."""
         deadline = arguments.deadline(self._timeout if timeout is None else timeout)
+        if time.monotonic() >= self._yield_at:
+            await asyncio.sleep(0)
+            self._yield_at = time.monotonic() + _YIELD_AFTER
         while not (item := self._feed.take(self._on_gap)):
             await _wait(self._feed.engine, self._feed.until_readable(deadline))
         message = Message(*item[0])

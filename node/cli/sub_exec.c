@@ -1,0 +1,81 @@
+/* sub --exec: runs the command for one message. The node keeps running meanwhile, and its events wait. */
+#include <event2/event.h>
+#include <signal.h>
+
+#include "node/cli/cli.h"
+#include "node/cli/serve_child.h"
+#include "node/sys/edge_mem.h"
+
+#define STOP_WAIT (10 * TF_SECOND) /* for a command that was asked to stop, as long as `serve` waits for its own */
+
+static void on_child(evutil_socket_t number, short what, void *node)
+{
+    (void)number;
+    (void)what;
+    tf_node_wake(node);
+}
+
+/* False: it is still running when the wait ends. */
+static bool await_end(const tf_cli *cli, tf_child *child, tf_time deadline, unsigned stops, tf_child_result *result)
+{
+    while (!tf_child_look(child, result)) {
+        const tf_time now = tf_edge_now();
+        if (cli->stops > stops || now >= deadline) {
+            return false;
+        }
+        tf_node_run(cli->node, deadline == TF_NEVER ? TF_NEVER : deadline - now);
+    }
+    return true;
+}
+
+static int supervise(const tf_cli *cli, tf_child *child, const char *what)
+{
+    tf_child_result result;
+    if (!await_end(cli, child, tf_cli_deadline(cli), 0, &result)) {
+        tf_child_signal(child, cli->interrupted && !cli->terminated ? SIGINT : SIGTERM);
+        const bool has_ended = await_end(cli, child, tf_edge_now() + STOP_WAIT, cli->stops, &result);
+        if (has_ended && !result.signalled && result.code == 0) {
+            return TF_EXIT_OK;
+        }
+        tf_complain("sub", "%s: stopped the command; the message is not confirmed", what);
+        return cli->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_TIMEOUT;
+    }
+    if (!result.signalled && result.code == 0) {
+        return TF_EXIT_OK;
+    }
+    tf_complain("sub", "%s: the command %s %u; the message is not confirmed", what,
+                result.signalled ? "was ended by signal" : "exited with", result.code);
+    return TF_EXIT_NEGATIVE;
+}
+
+int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *message)
+{
+    char shell[] = "/bin/sh";
+    char option[] = "-c";
+    char channel[TF_CHANNEL_NAME_MAX + 1];
+    char seq[24];
+    char id[TF_ACTIVITY_ID_MAX + 1];
+    char what[sizeof(channel) + sizeof(seq) + 8];
+    char why[TF_WHY_MAX] = "out of memory";
+    const tf_slice name = tf_remote_name(message->channel);
+    (void)snprintf(channel, sizeof(channel), "%.*s", (int)name.len, (const char *)name.data);
+    (void)snprintf(seq, sizeof(seq), "%llu", (unsigned long long)message->seq);
+    (void)snprintf(id, sizeof(id), "%.*s", (int)message->id.len, (const char *)message->id.data);
+    (void)snprintf(what, sizeof(what), "%s: seq %s", channel, seq);
+    char *const argv[] = {shell, option, (char *)(uintptr_t)command, shell, channel, seq, id, NULL};
+    const tf_child_config config = {.argv = argv, .body = message->body, .shares_output = true};
+    struct event *ended = evsignal_new(tf_node_loop(cli->node), SIGCHLD, on_child, cli->node);
+    tf_child *child = NULL;
+    int code = TF_EXIT_NEGATIVE;
+    if (ended != NULL && event_add(ended, NULL) == 0 && tf_child_start(&child, &config, why) == TF_OK) {
+        code = supervise(cli, child, what);
+    } else {
+        tf_complain("sub", "%s: cannot run the command: %s", what, why);
+    }
+    tf_child_free(child);
+    if (ended != NULL) {
+        event_free(ended);
+    }
+    tf_node_wake(cli->node); /* the caller has not seen the events or signals that came meanwhile */
+    return code;
+}
