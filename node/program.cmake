@@ -93,6 +93,7 @@ tf_library(tf_daemon
     SOURCES
         relay/bridging.c
         relay/delete_sent.c
+        mqtt/disk_fit.c
         relay/disk_fit.c
         relay/enroll.c
         relay/enrollment/changes.c

@@ -126,7 +126,7 @@ int tf_cmd_restore(int argc, char **argv)
     if (err != TF_OK) {
         tf_complain("restore", "%s", why);
     }
-    if (code == TF_EXIT_OK) {
+    if (err == TF_OK && code == TF_EXIT_OK) {
         code = print(&b, &manifest, "restored");
     }
     json_decref(b.fleet);

@@ -14,6 +14,7 @@ const tf_config_mqtt_listener *tf_config_mqtt_listener_at(const tf_config *confi
 
 tf_config_mqtt_label tf_config_mqtt_label_of(const char *name, const char *key)
 {
+    TF_ASSERT(name != NULL);
     tf_config_mqtt_label label;
     const char *quote = name[0] != '\0' ? "\"" : "";
     (void)snprintf(label.text, sizeof(label.text), "[mqtt%s%s%s%s]%s%s", name[0] != '\0' ? " " : "", quote, name, quote,

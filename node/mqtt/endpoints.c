@@ -83,15 +83,16 @@ static tf_mqtt_endpoint *add_endpoint(tf_mqtt_endpoints *endpoints, const char *
     if (at == NULL) {
         return NULL;
     }
-    tf_list_append(&endpoints->all, &at->in_all);
     at->server = endpoints->server;
     at->is_new = true;
     (void)snprintf(at->name, sizeof(at->name), "%s", name);
     memcpy(at->address, address, address_size);
     if (!tf_listeners_init(&at->sockets, endpoints->kind, endpoints->host, at)) {
-        close_endpoint(at);
+        tf_listeners_clear(&at->sockets);
+        free(at);
         return NULL;
     }
+    tf_list_append(&endpoints->all, &at->in_all);
     at->sockets.name = name[0] != '\0' ? at->name : NULL;
     return at;
 }

@@ -350,7 +350,8 @@ void tf_mqtt_feed_settle(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_i
 /* A copy that a feed at the end of its channel has not met was trimmed or deleted. */
 static void forget_lost_copies(tf_mqtt_feed *feed)
 {
-    if (feed->source == NULL || feed->tap.channel->deleted || feed->next < tf_mqtt_feed_end(feed)) {
+    const tf_channel *channel = feed->tap.channel;
+    if (feed->source == NULL || channel == NULL || channel->deleted || feed->next < tf_mqtt_feed_end(feed)) {
         return;
     }
     for (tf_list_node *node; (node = tf_list_first(&feed->copies.stored)) != NULL;) {

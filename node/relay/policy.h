@@ -3,18 +3,13 @@
 #define TF_NODE_RELAY_POLICY_H
 
 #include "node/config/config.h"
+#include "node/mqtt/disk_fit.h"
 #include "node/twofold.h"
 
 /* The [peer] sections, and `accept`. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_grants(tf_node *node, const tf_config *config);
 /* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
-
-/* Which of MQTT's default limits a channel has. */
-typedef struct tf_mqtt_defaults {
-    bool max_bytes;
-    bool dedup_age; /* the short one */
-} tf_mqtt_defaults;
 
 tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel);
 

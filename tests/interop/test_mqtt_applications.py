@@ -45,7 +45,8 @@ def flow(port, version):
              "birthTopic": "status", "birthPayload": "online", "birthQos": "1", "birthRetain": "true",
              "willTopic": "status", "willPayload": "offline", "willQos": "1", "willRetain": "true"},
             {"id": "rename", "z": "tab", "type": "change", "wires": [["out"]],
-             "rules": [{"t": "change", "p": "topic", "pt": "msg", "from": "in/", "fromt": "str", "to": "out/", "tot": "str"}]},
+             "rules": [{"t": "change", "p": "topic", "pt": "msg", "from": "in/", "fromt": "str",
+                        "to": "out/", "tot": "str"}]},
             {"id": "out", "type": "mqtt out", "topic": "", "qos": "", "retain": "false", **common},
             *({"id": f"in{number}", "type": "mqtt in", "topic": f"in/{number}", "qos": "2", "datatype": "auto-detect",
                "nl": False, "rap": True, "rh": 0, "wires": [["rename"]], **common} for number in range(TOPICS))]
@@ -80,7 +81,8 @@ def test_web_page_connects_at_any_path(world):
     shutil.copy(clients.node_modules() / "mqtt" / "dist" / "mqtt.min.js", world.path("site"))
     pages = [("", 4), ("/ws", 5), ("/mqtt", 4)]
     for number, (path, version) in enumerate(pages):
-        world.write(f"site/{number}.html", PAGE % (json.dumps(f"ws://127.0.0.1:{relay.ports['websocket']}{path}"), version))
+        url = f"ws://127.0.0.1:{relay.ports['websocket']}{path}"
+        world.write(f"site/{number}.html", PAGE % (json.dumps(url), version))
     handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=world.path("site"))
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as site:
         threading.Thread(target=site.serve_forever, daemon=True).start()

@@ -23,7 +23,7 @@ def test_brief_clients_cannot_fill_the_memory_while_the_disk_is_full(world):
         relay = Relay(world, data="disk/relay")
         relay.raw().publish("data", "first")
         machine.fill_disk(world)
-        snapshot = publish(5, "camera", bytes(1000000))
+        snapshot = publish(5, "camera", bytes(1000000), 1)
         for _ in range(300):
             client = relay.raw()
             with contextlib.suppress(OSError):

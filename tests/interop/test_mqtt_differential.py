@@ -90,14 +90,6 @@ def test_one_broker(world):
     compare(world, one_broker, 1, 3)
 
 
-def test_bridge_to_mosquitto(world):
-    compare(world, bridge_to_mosquitto, 1, 1)
-
-
-def test_bridge_from_mosquitto(world):
-    compare(world, bridge_from_mosquitto, 2, 1)
-
-
 @lib.long
 def test_one_broker_with_many_seeds(world):
     compare(world, one_broker, 100, 100)

@@ -11,18 +11,21 @@ from mqtt import ROOT, clients, wire
 import lib
 from admin import Admin
 
-COMMAND = re.search(r"(?m)^    python3 (\S+copy_retained.py) (\S+) (\S+)$", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"))
+COMMAND = re.search(r"(?m)^    python3 (\S+copy_retained.py) (\S+) (\S+)$",
+                    (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"))
 OPEN = "allow_anonymous true\nsys_interval 1\n"
 
 
 def copy(world, mosquitto, relay, *filters, login=""):
     source = COMMAND[2].replace("1883", str(mosquitto.port)).replace("//", "//" + login)
-    return clients.run(world, "python3", ROOT / COMMAND[1], source, COMMAND[3].replace("1884", str(relay.port)), *filters)
+    return clients.run(world, "python3", ROOT / COMMAND[1], source,
+                       COMMAND[3].replace("1884", str(relay.port)), *filters)
 
 
 def test_recipe_copies_every_retained_message_from_a_running_mosquitto(world):
     mosquitto, relay, rand = clients.Mosquitto(world, OPEN), clients.Relay(world), random.Random(1)
-    wanted = {f"dev/{number}/Zähler 1": (b"\0\xff\n" + rand.randbytes(number % 100), (0, 1, 1, 2)[number % 4], f"type/{number}")
+    wanted = {f"dev/{number}/Zähler 1":
+              (b"\0\xff\n" + rand.randbytes(number % 100), (0, 1, 1, 2)[number % 4], f"type/{number}")
               for number in range(3500)}
     wanted["/large"] = rand.randbytes(900000), 1, "large"
     sender = mosquitto.raw()
@@ -46,7 +49,8 @@ def test_recipe_reports_messages_that_the_relay_does_not_retain(world):
         sender.publish(topic, body, retain=True)
     out, said = copy(world, mosquitto, relay).ends(1)
     missing = set(re.findall("the relay has not retained '(.*)'", said))
-    assert out == b"copied 2 retained messages\n" and len(missing) == 4 and missing > {"denied/0", "denied/2", "a/huge"}, said
+    assert out == b"copied 2 retained messages\n" and len(missing) == 4, said
+    assert missing > {"denied/0", "denied/2", "a/huge"}, said
 
 
 def test_recipe_reports_messages_that_mosquitto_drops_and_copies_them_with_narrower_filters(world):
@@ -70,11 +74,13 @@ class SmallSegments(clients.Relay):
 def test_repair_without_the_index_says_that_sessions_and_retained_messages_are_lost(world):
     def send_and_trim(count):
         sender = relay.raw().send(*[wire.publish(5, "camera", bytes(50000))] * count).publish("camera")
-        world.twofold("channel", "trim", "-i", world.key("pub"), relay.relay.uri, "mqtt", "--before", str(2**62)).ends(0)
+        world.twofold("channel", "trim", "-i", world.key("pub"), relay.relay.uri, "mqtt",
+                      "--before", str(2**62)).ends(0)
         sender.close()
 
     relay = SmallSegments(world)
-    relay.raw("car", clean=False, session_expiry=600).subscribe("cmd", qos=1).publish("a", "1", retain=True).disconnect()
+    car = relay.raw("car", clean=False, session_expiry=600).subscribe("cmd", qos=1)
+    car.publish("a", "1", retain=True).disconnect()
     send_and_trim(1)
     first_segment = min(pathlib.Path(world.path("relay/store/log")).glob("*.log"))
     lib.until(lambda: send_and_trim(40) or not list(first_segment.parent.glob(first_segment.stem + ".*")))

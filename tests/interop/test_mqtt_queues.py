@@ -41,7 +41,11 @@ def evict(relay):
     def is_gone():
         send(pub, [("cam", "frame")] * 300, qos=0)
         pub.publish("cam", "frame")
-        return "oldest frame" not in relay.stored()
+        try:
+            return "oldest frame" not in relay.stored()
+        except AssertionError as error:
+            assert "gap: trimmed" in str(error), error  # retention has overtaken the reader
+            return False
 
     lib.until(is_gone)
     pub.disconnect()

@@ -22,7 +22,8 @@ DIFFERENCES = {
 NEAR, FAR = "up", "down"  # the brokers of a site, by the first level of the topics that their clients publish to
 LEVELS = ["a", "b", "a/a", "a/b", "a/", "b/a/é", "/a"]
 PATTERNS = LEVELS + ["#", "+", "a/#", "a/+", "+/a", "+/+/#", "/#"]
-PROPERTIES = {"content_type": "text/plain", "response_topic": "reply", "correlation_data": b"\0\xff", "payload_format": 1,
+PROPERTIES = {"content_type": "text/plain", "response_topic": "reply", "correlation_data": b"\0\xff",
+              "payload_format": 1,
               "user": [("k", "1"), ("k", "2"), ("a", "")]}
 
 Message = collections.namedtuple("Message", "payload qos retain properties ids")
@@ -208,7 +209,8 @@ class Comparison:
         self.allowed[difference] += 1
 
     def without_own_retained(self, client, topic, ours, theirs):
-        withheld = [options for pattern, options in client.newest.items() if options.no_local and matches(pattern, topic)]
+        withheld = [options for pattern, options in client.newest.items()
+                    if options.no_local and matches(pattern, topic)]
         if withheld and self.authors.get(topic) is client and len(theirs) - len(withheld) <= len(ours):
             self.allow("no_local")
             client.changed.add(topic)
@@ -389,7 +391,8 @@ class Comparison:
             if retain and topic not in self.cleared and self.chance(0.25):
                 payload = b""
                 self.cleared.add(topic)
-            properties = {name: value for name, value in PROPERTIES.items() if client.version == 5 and self.chance(0.15)}
+            properties = {name: value for name, value in PROPERTIES.items()
+                          if client.version == 5 and self.chance(0.15)}
             self.note(client, f"publishes {payload} to {topic}: {qos=}, {retain=}, {list(properties)}")
             self.expect(client, topic, payload, qos, retain)
             for link in client.links:

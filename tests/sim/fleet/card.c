@@ -20,7 +20,7 @@ struct card {
     tf_files_vfs *vfs;
     tf_disk_store *store; /* the relay's; NULL: not open */
     uint64_t capacity;
-    uint64_t turns;       /* of the store's state, at the last look */
+    uint64_t turns; /* of the store's state, at the last look */
 };
 
 static const char *const folders[] = {"", "log"};

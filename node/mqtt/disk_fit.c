@@ -1,0 +1,359 @@
+/* A round frees half the headroom. It takes first what no bridge or cursor waits for, then the keys of trimmed
+ * messages, and last the backlogs. Each time the largest channels give way, so a quiet one keeps its messages. */
+#include "node/mqtt/disk_fit.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_retention.h"
+#include "node/hub/pattern_cursor.h"
+#include "node/runtime/inspect.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/local_inbox.h"
+#include "node/runtime/loop.h"
+#include "node/runtime/storage.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/log.h"
+
+/* The free space to keep. With less than 18 default segments, the store writes each message three times. */
+#define HEADROOM_SHARE 6u
+#define HEADROOM_MAX ((uint64_t)160 << 20)
+#define SEGMENTS_KEPT 6u              /* so much may still be in the commit log, where a trim frees nothing, */
+#define KEPT_MAX ((uint64_t)32 << 20) /* but no more than the log holds ahead of the index */
+#define BACKLOG_SHARE 4u              /* backlogs may take a quarter of the disk, whatever else is on it */
+#define MESSAGE_OVERHEAD 80u          /* on disk, beyond what tf_store_channel.bytes counts */
+#define ROUND_PAUSE (2 * TF_SECOND)   /* a disk store starts to free space within a quarter of this */
+#define LOOKUP_POLL (2 * TF_MS)       /* about one read from a card */
+
+/* A channel in a round. Sizes are estimates of disk space. */
+typedef struct candidate {
+    char name[TF_CHANNEL_NAME_MAX + 1];
+    uint64_t number;
+    uint64_t first;
+    uint64_t count;
+    uint64_t bytes; /* as max_bytes counts */
+    uint64_t size;
+    uint64_t awaited; /* the first seq that a bridge or cursor waits for; first + count: none does */
+    bool has_reader;
+    bool may_forget;
+    uint64_t offered; /* the size that the present step may take */
+    uint64_t taken;
+    bool loses_backlog;
+} candidate;
+
+typedef struct disk_fit {
+    tf_local_task task;
+    tf_timer timer;
+    const tf_front_host *host;
+    tf_disk_fit_relay relay;
+    tf_node_view view;
+    candidate *round; /* NULL: none is running */
+    size_t count;
+    size_t done;
+    bool forgets;
+    uint64_t most_free; /* since the last round began */
+    tf_time pause_end;
+} disk_fit;
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t headroom(const tf_disk_space *space)
+{
+    return least(space->size / HEADROOM_SHARE, HEADROOM_MAX);
+}
+
+/* -- the survey ---------------------------------------------------------------------------------------------------- */
+
+static void await(candidate *c, uint64_t seq)
+{
+    c->has_reader = true;
+    c->awaited = least(c->awaited, seq > c->first ? seq : c->first);
+}
+
+static void add_cursors(const disk_fit *d, candidate *c, uint64_t epoch)
+{
+    const tf_store *store = d->view.store;
+    tf_store_cursor cursor;
+    for (size_t at = 0; store->table->cursor_next(store->ctx, c->number, &at, &cursor);) {
+        if (!tf_hub_is_head_cursor(&cursor.owner)) {
+            await(c, cursor.epoch == epoch ? cursor.next : 1);
+        }
+    }
+    if (!c->has_reader && tf_pattern_cursors_await(d->view.hub, c->number, tf_slice_str(c->name))) {
+        await(c, 1);
+    }
+}
+
+static int compare_number(const void *number, const void *item)
+{
+    uint64_t a = *(const uint64_t *)number;
+    uint64_t b = ((const candidate *)item)->number;
+    return (a > b) - (a < b);
+}
+
+/* A push that has never reached its target has no cursor. */
+static void add_pushes(const disk_fit *d, const tf_bridge_view *bridge)
+{
+    tf_bridge_channel lane;
+    tf_store_channel stored;
+    for (const void *position = NULL; bridge->next_channel(bridge->bridge, &position, &lane);) {
+        if (lane.direction != TF_BRIDGE_PUSH ||
+            tf_hub_find_stored(d->view.hub, tf_slice_str(lane.source), &stored) != TF_OK) {
+            continue;
+        }
+        candidate *c = bsearch(&stored.number, d->round, d->count, sizeof(*c), compare_number);
+        if (c != NULL) {
+            await(c, stored.head + 1 - least(lane.backlog, stored.head));
+        }
+    }
+}
+
+/* Lists the channels in the order of their numbers. */
+static void survey(disk_fit *d, size_t capacity)
+{
+    const tf_store *store = d->view.store;
+    tf_store_channel stored;
+    tf_bridge_view bridge;
+    for (uint64_t at = 0; d->count < capacity && store->table->channel_next(store->ctx, &at, &stored);) {
+        candidate *c = &d->round[d->count];
+        const tf_retention *keeps = tf_hub_retention_of(d->view.hub, stored.name);
+        if (keeps == NULL || keeps->max_bytes == 0 || tf_store_is_mirror(&stored)) {
+            continue;
+        }
+        *c = (candidate){.number = stored.number,
+                         .first = stored.first,
+                         .count = stored.head + 1 - stored.first,
+                         .bytes = stored.bytes,
+                         .awaited = stored.head + 1};
+        memcpy(c->name, stored.name.data, stored.name.len);
+        const tf_mqtt_defaults defaults = d->relay.defaults_of(d->host->config, c->name);
+        if (defaults.max_bytes && c->count > 0) {
+            c->size = c->bytes + c->count * MESSAGE_OVERHEAD;
+            c->may_forget = defaults.dedup_age;
+            add_cursors(d, c, stored.epoch);
+            d->count++;
+        }
+    }
+    for (size_t i = 0; d->relay.bridge_at(d->host, i, &bridge); i++) {
+        add_pushes(d, &bridge);
+    }
+}
+
+/* -- the plan ------------------------------------------------------------------------------------------------------ */
+
+static uint64_t offered_above(const disk_fit *d, uint64_t level)
+{
+    uint64_t sum = 0;
+    for (const candidate *c = d->round; c < d->round + d->count; c++) {
+        sum += c->offered - least(c->offered, level);
+    }
+    return sum;
+}
+
+/* Cuts the largest offers down to one level, which frees about `wanted` and leaves `kept`. Returns what is missing. */
+static uint64_t take(disk_fit *d, uint64_t wanted, uint64_t kept, bool is_backlog)
+{
+    const uint64_t total = offered_above(d, 0);
+    const uint64_t amount = least(wanted, total - least(total, kept));
+    uint64_t level = 0;
+    for (uint64_t high = total; level < high;) {
+        uint64_t middle = level + (high - level) / 2;
+        if (offered_above(d, middle) > amount) {
+            level = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    for (candidate *c = d->round; c < d->round + d->count; c++) {
+        if (c->offered > level) {
+            c->taken += c->offered - level;
+            c->loses_backlog = is_backlog;
+        }
+    }
+    return wanted - amount;
+}
+
+/* With when_full = delete_sent, a channel that has a reader is left to that setting, which deletes no backlog. */
+static void plan(disk_fit *d, const tf_disk_space *space)
+{
+    const bool deletes_sent = d->host->config->store.deletes_sent;
+    const uint64_t wanted = headroom(space) / 2;
+    const uint64_t kept = least(least(SEGMENTS_KEPT * space->segment_size, KEPT_MAX), space->size / 8 * 3);
+    for (candidate *c = d->round; c < d->round + d->count; c++) {
+        TF_ASSERT(c->count > 0);
+        c->offered = deletes_sent && c->has_reader ? 0 : c->size / c->count * (c->awaited - c->first);
+    }
+    const uint64_t missing = take(d, wanted, kept, false);
+    d->forgets = missing > wanted / 2;
+    if (d->forgets && !deletes_sent && space->free < wanted) {
+        for (candidate *c = d->round; c < d->round + d->count; c++) {
+            c->offered = c->awaited < c->first + c->count ? c->size - c->taken : 0;
+        }
+        (void)take(d, missing, space->size / BACKLOG_SHARE, true);
+    }
+}
+
+/* -- the trims ----------------------------------------------------------------------------------------------------- */
+
+/* False: the store has to look something up first. */
+static bool forget_trimmed(const disk_fit *d, const candidate *c, const tf_store_channel *stored)
+{
+    const tf_store *store = d->view.store;
+    tf_stored oldest;
+    if (stored->first == 1 || stored->first > stored->head) {
+        return true;
+    }
+    tf_store_presence presence = store->table->read(store->ctx, c->number, stored->first, &oldest);
+    if (presence == TF_STORE_HERE && oldest.timestamp_ms > stored->keys_since_ms) {
+        tf_hub_forget_before(d->view.hub, tf_slice_str(c->name), oldest.timestamp_ms);
+        TF_LOG(d->view.log, TF_LOG_INFO, "keys_forgotten", NULL, tf_log_str("channel", c->name));
+    }
+    return presence != TF_STORE_LATER;
+}
+
+/* False: likewise. */
+static bool trim(disk_fit *d, const candidate *c, const tf_store_channel *stored)
+{
+    const tf_store *store = d->view.store;
+    const double share = (double)c->taken / (double)c->size;
+    uint64_t before = store->table->find_bytes(store->ctx, c->number, (uint64_t)((double)c->bytes * (1 - share)));
+    if (before == TF_STORE_SEQ_LATER) {
+        return false;
+    }
+    /* `bytes` includes trimmed messages until the index has the trim, so that answer can be too low. */
+    const uint64_t by_count = c->first + (uint64_t)((double)c->count * share);
+    if (by_count > before) {
+        before = by_count;
+    }
+    if (c->has_reader && !c->loses_backlog) {
+        before = least(before, c->awaited);
+    }
+    if (before > stored->first) {
+        tf_hub_resume_trim(d->view.hub, tf_slice_str(c->name), before);
+        TF_LOG(d->view.log, c->loses_backlog ? TF_LOG_WARN : TF_LOG_INFO,
+               c->loses_backlog ? "backlog_trimmed_for_space" : "trimmed_for_space", NULL,
+               tf_log_str("channel", c->name), tf_log_uint("before", before));
+    }
+    return true;
+}
+
+static bool finish(disk_fit *d, candidate *c)
+{
+    tf_store_channel stored;
+    if (tf_hub_find_stored(d->view.hub, tf_slice_str(c->name), &stored) != TF_OK || stored.number != c->number) {
+        return true;
+    }
+    if (d->forgets && c->may_forget && !forget_trimmed(d, c, &stored)) {
+        return false;
+    }
+    c->may_forget = false;
+    return c->taken == 0 || trim(d, c, &stored);
+}
+
+static void end_round(disk_fit *d)
+{
+    free(d->round);
+    d->round = NULL;
+    d->count = 0;
+    d->done = 0;
+}
+
+/* The timer also ends a pause, since the turn that follows runs the task. */
+static void on_timer(void *ctx)
+{
+    disk_fit *d = ctx;
+    (void)tf_local_hub_enter(d->host->node);
+    if (d->round == NULL) {
+        return;
+    }
+    bool has_changed = false;
+    for (const candidate *c = d->round; c < d->round + d->count; c++) {
+        has_changed = has_changed || c->taken > 0;
+    }
+    while (d->done < d->count) {
+        if (!finish(d, &d->round[d->done])) {
+            tf_timer_set(&d->timer, tf_edge_now() + LOOKUP_POLL);
+            return;
+        }
+        d->done++;
+    }
+    end_round(d);
+    if (has_changed) {
+        tf_timer_set(&d->timer, d->pause_end);
+    }
+}
+
+/* Freed space appears late. So a round follows after a pause, or as soon as half its gain has been used again. */
+static bool run(tf_local_task *task)
+{
+    disk_fit *d = TF_CONTAINER(task, disk_fit, task);
+    tf_disk_space space = tf_storage_space(d->host->node, false);
+    if (space.free > d->most_free) {
+        d->most_free = space.free;
+    }
+    if (space.free >= headroom(&space) || d->round != NULL ||
+        (space.free + headroom(&space) / 4 > d->most_free && tf_edge_now() < d->pause_end)) {
+        return false;
+    }
+    space = tf_storage_space(d->host->node, true); /* another program may have made room */
+    if (space.free >= headroom(&space)) {
+        return false;
+    }
+    tf_store_stats stats;
+    d->view.store->table->get_stats(d->view.store->ctx, &stats);
+    d->most_free = space.free;
+    d->pause_end = tf_edge_now() + ROUND_PAUSE;
+    d->round = calloc((size_t)stats.channels + 1, sizeof(*d->round));
+    if (d->round != NULL) {
+        survey(d, (size_t)stats.channels);
+        plan(d, &space);
+        tf_timer_set(&d->timer, tf_edge_now());
+    }
+    return false;
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void stop_task(tf_local_task *task)
+{
+    tf_list_remove(&task->in_node);
+}
+
+tf_err tf_disk_fit_start(void **front, const tf_front_host *host, tf_disk_fit_relay relay, char why[TF_WHY_MAX])
+{
+    if (tf_storage_space(host->node, false).size == 0) {
+        *front = NULL;
+        return TF_OK;
+    }
+    disk_fit *d = *front = malloc(sizeof(*d));
+    if (d == NULL) {
+        return tf_why_failed(TF_ERR_NOMEM, "retention", why);
+    }
+    *d = (disk_fit){
+        .task = {.run = run, .free = stop_task}, .host = host, .relay = relay, .view = tf_node_inspect(host->node)};
+    tf_timer_init(&d->timer, host->node, on_timer, d);
+    tf_local_task_start(host->node, &d->task);
+    return TF_OK;
+}
+
+/* The new configuration may give a channel a limit of its own. */
+tf_err tf_disk_fit_reload(void *front, bool is_accepted)
+{
+    if (is_accepted) {
+        end_round(front);
+    }
+    return TF_OK;
+}
+
+void tf_disk_fit_free(void *front)
+{
+    disk_fit *d = front;
+    stop_task(&d->task);
+    tf_timer_stop(&d->timer);
+    end_round(d);
+    free(d);
+}
