@@ -1,7 +1,6 @@
 """Consumers in the shell and in Python lose no unfinished work."""
 import asyncio
 import json
-import logging.handlers
 import signal
 import time
 
@@ -117,15 +116,6 @@ def test_buffered_messages_let_other_tasks_run(world):
                 time.sleep(0.02)  # the work that blocks the loop
 
     assert asyncio.run(main()) < 10
-
-
-def test_new_key_file_is_reported(world):
-    relay = world.relay()
-    handler = logging.handlers.BufferingHandler(100)
-    logging.getLogger("twofold").addHandler(handler)
-    for _ in range(2):
-        twofold.connect(relay.uri, identity=world.path("mistyped.key"), wait=False).close(0)
-    assert sum("mistyped.key did not exist" in record.getMessage() for record in handler.buffer) == 1
 
 
 lib.main(globals())

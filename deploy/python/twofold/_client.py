@@ -58,10 +58,7 @@ class Client:
         for name, value in options.items():
             owner = peer if name in PEER_OPTIONS else node
             owner[arguments.text("an option's name", name)] = arguments.option(name, value)
-        creates_key = b"identity" in node and not os.path.exists(node[b"identity"])
         engine = self.engine = Engine(target, node, peer, deliver)
-        if creates_key:
-            log.warning("%s did not exist; created a new key there", os.path.abspath(os.fsdecode(node[b"identity"])))
         self._publisher, self._subscriber = Publisher(engine), Subscriber(engine)
         self._host = Host(engine)
         self._caller = Caller(engine, self._host)
