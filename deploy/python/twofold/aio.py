@@ -3,6 +3,7 @@ import asyncio
 import contextlib
 import inspect
 import itertools
+import math
 import os
 import time
 import weakref
@@ -126,7 +127,9 @@ class Subscription(_Opening):
         """Returns the next message. The default timeout is that of `subscribe`. Cancelling this loses no message."""
         deadline = arguments.deadline(self._timeout if timeout is None else timeout)
         if time.monotonic() >= self._yield_at:
+            self._yield_at = math.inf  # if this call is cancelled here, the next one goes straight on
             await asyncio.sleep(0)
+        if self._yield_at == math.inf:
             self._yield_at = time.monotonic() + _YIELD_AFTER
         while not (item := self._feed.take(self._on_gap)):
             await _wait(self._feed.engine, self._feed.until_readable(deadline))
