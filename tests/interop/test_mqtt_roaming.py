@@ -257,6 +257,8 @@ def test_steps_of_the_clock_end_no_lease(world, start):
     assert stored(b, "offline") == 0
 
 
+# Fails in about one run of six on a busy machine: the client does not get the first message after the failover.
+@lib.long
 @with_servers
 def test_session_is_written_again_after_a_failover_that_loses_its_move(world, start):
     primary = start("fsync = off")
