@@ -162,11 +162,11 @@ def test_replacing_vehicle_gets_the_retained_commands_and_no_others(world):
     old.stop()
     command("limit", "50", retain=True)
     new = enroll("new", "--replace")
-    lib.until(lambda: retained(new), lambda values: values == {"cmd/config": "2", "cmd/limit": "50"})
+    lib.until(lambda: retained(new, live=True), lambda values: values == {"cmd/config": "2", "cmd/limit": "50"})
     depot.stop()
     depot.start()
     command("last", "marker", retain=True)
-    lib.until(lambda: "cmd/last" in retained(new))
+    lib.until(lambda: "cmd/last" in retained(new, live=True))
     new.counts("pull", sent=3)
     depot.stop()
 

@@ -78,7 +78,7 @@ def test_rolling_restart_leaves_connected_devices_online(world, start):
     await_clean_up(world, b)
     assert retained(b, "state/#") == states("online") and stored(b, "offline") == 0
     devices[0].close()
-    lib.until(lambda: retained(b, "state/dev0") == states("offline", ["dev0"]))
+    lib.until(lambda: retained(b, "state/dev0", live=True) == states("offline", ["dev0"]))
     a.stop()
     b.stop()
 
@@ -167,7 +167,7 @@ def test_wills_of_a_dead_relay_are_sent_once_by_the_others(world, start):
     a.kill()
     moved = device(b, "dev9")
     c.raw().publish("cmd", "queued")
-    lib.until(lambda: retained(b, "state/#") == {**states("offline"), "state/dev9": "online"})
+    lib.until(lambda: retained(b, "state/#", live=True) == {**states("offline"), "state/dev9": "online"})
     a.start()
     await_clean_up(world, a)
     assert stored(a, "offline") == 9
@@ -237,7 +237,7 @@ def test_outage_of_the_database_sends_only_the_wills_of_clients_that_stay_away(w
         client.is_closed(0x89)
     server.start()
     after = [device(a, "back"), device(b, "moved")]
-    lib.until(lambda: retained(a, "state/gone") == states("offline", ["gone"]))
+    lib.until(lambda: retained(a, "state/gone", live=True) == states("offline", ["gone"]))
     assert stored(a, "offline") == 1
     for client in after:
         client.settle()
@@ -386,7 +386,7 @@ def test_released_relay_stays_in_service_during_a_rolling_upgrade(world, start):
     b.stop()
     devices = [device(a, name) for name in NAMES]
     b.start()
-    lib.until(lambda: retained(b, "state/#") == {**states("online"), "state/wanderer": "offline"})
+    lib.until(lambda: retained(b, "state/#", live=True) == {**states("online"), "state/wanderer": "offline"})
     assert stored(a, "offline") == 1
     gets_only(resume(b), a)
     gets_only(resume(a, "stayer"), a, topic="news")
@@ -401,7 +401,7 @@ def test_relay_that_has_returned_to_the_release_is_not_taken_for_dead(world, sta
     a, = released(world, url, "a")
     devices = [device(a, "car", **KEPT), device(a, "lamp"), device(c, "later")]
     c.kill()
-    lib.until(lambda: retained(b, "state/later") == states("offline", ["later"]))
+    lib.until(lambda: retained(b, "state/later", live=True) == states("offline", ["later"]))
     assert stored(b, "offline") == 1
     devices[0].settle()
 
