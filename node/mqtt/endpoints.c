@@ -12,6 +12,7 @@ void tf_mqtt_endpoints_init(tf_mqtt_endpoints *endpoints, const tf_listeners_kin
 tf_mqtt_endpoint *tf_mqtt_endpoints_next(const tf_mqtt_endpoints *endpoints, const tf_mqtt_endpoint *after)
 {
     tf_list_node *next = after == NULL ? endpoints->all.head.next : after->in_all.next;
+    /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not see that close_endpoint unlinks what it frees */
     return next == &endpoints->all.head ? NULL : TF_CONTAINER(next, tf_mqtt_endpoint, in_all);
 }
 
