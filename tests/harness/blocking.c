@@ -61,7 +61,7 @@ static tf_err execute(const char *const *words)
     if (strcmp(words[0], "next") == 0) {
         return tf_relay_next(relay, &message, timeout);
     }
-    if (strcmp(words[0], "done") == 0) {
+    if (strcmp(words[0], "done") == 0 && words[3] != NULL) {
         return tf_relay_done(relay, words[2], strtoull(words[3], NULL, 10), timeout);
     }
     if (strcmp(words[0], "close") == 0) {
