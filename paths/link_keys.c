@@ -131,14 +131,26 @@ void tf_link_datagram_response(tf_link *link, tf_time now, uint64_t token)
     }
 }
 
+/* Where UDP is blocked, the dialler tries a new port twice a minute. A series of challenges for each would double the
+ * idle traffic. */
+static bool is_blocked(const tf_link *link, tf_time now, const tf_link_generation *generation)
+{
+    const tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+    return route->verdict == TF_VERDICT_DOWN && !route->urgent && link->datagram.padded > TF_PADDED_PROBES &&
+           now - generation->challenge_since >= TF_PROBE_SOON_SPAN;
+}
+
 void tf_link_datagram_challenge(tf_link *link, tf_time now)
 {
     tf_link_generation *generation = with_keys(link, TF_LINK_KEYS_UNCONFIRMED);
-    if (generation != NULL) {
-        generation->challenge_wanted = true;
-        generation->challenge_delay = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
-        schedule_challenge(link, now, generation);
+    if (generation == NULL) {
+        return;
     }
+    generation->challenge_wanted = true;
+    if (!is_blocked(link, now, generation)) {
+        generation->challenge_delay = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
+    }
+    schedule_challenge(link, now, generation);
 }
 
 /* --- the route as a whole --- */
@@ -146,7 +158,9 @@ void tf_link_datagram_challenge(tf_link *link, tf_time now)
 void tf_link_datagram_stirred(tf_link *link, tf_time now)
 {
     tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
-    if (link->datagram.padded > TF_PADDED_PROBES && route->verdict == TF_VERDICT_DOWN) {
+    const bool was_silent = link->datagram.padded > TF_PADDED_PROBES && route->verdict == TF_VERDICT_DOWN;
+    link->datagram.padded = 0;
+    if (was_silent) {
         if (!tf_link_spacing_defers_padding(link, tf_link_datagram_sending(link))) {
             tf_link_route_probe(route, now);
         }
@@ -154,7 +168,6 @@ void tf_link_datagram_stirred(tf_link *link, tf_time now)
             tf_link_datagram_challenge(link, now);
         }
     }
-    link->datagram.padded = 0;
 }
 
 void tf_link_datagram_proved(tf_link *link, tf_time now)
