@@ -28,8 +28,8 @@
  *
  * Threads
  *   Use a client, or a node with its handles, from one thread at a time. Only tf_relay_interrupt and tf_node_wake may
- *   be called concurrently. The library installs no signal handler, and its threads never call the program. A child
- *   process must not use a client or node that it inherited through fork. */
+ *   be called concurrently. The library installs no signal handler, and its threads never call the program. After a
+ *   fork, only one of the two processes may go on using a client or node, and only the parent if it has a store. */
 #ifndef TWOFOLD_H
 #define TWOFOLD_H
 
@@ -118,8 +118,8 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 
 /* == 2 Blocking client ============================================================================================= */
 
-/* The client reconnects without limit, and works only during its calls. The program may pause for any time between
- * them: subscriptions continue where they were. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
+/* The client has a thread that reconnects without limit and sends what is queued. The program may pause for any time
+ * between calls: subscriptions continue. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
  * signal handler has run or after tf_relay_interrupt. The client stays usable after every failure. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
@@ -127,12 +127,18 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 TF_MUST_CHECK tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms);
 
 /* Publishes a message and waits until the relay has stored it. Takes the options of tf_remote_publish and
- * tf_peer_channel. The result has "seq" and "duplicate". With a timeout of 0 it only queues the message.
+ * tf_peer_channel. The result has "seq" and "duplicate".
  *
- * After a timeout or an interruption, a queued message is still sent during later calls. To wait for it again without
- * storing it twice, repeat the call with the same id. A generated id is in the result's "client_id". */
+ * With a timeout of 0 it only queues the message. If earlier queued messages were refused, it queues this one too,
+ * and returns TF_ERR_PEER_REFUSED once, with the "channel" and "client_id" of the last refused one in the result.
+ *
+ * After a timeout or an interruption, a queued message is still sent. To wait for it again without storing it twice,
+ * repeat the call with the same id. A generated id is in the result's "client_id". */
 TF_MUST_CHECK tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len,
                                       tf_options_list options, int timeout_ms);
+
+/* Waits for the queued messages and confirmations, and reports refusals in the same way. */
+TF_MUST_CHECK tf_err tf_relay_flush(tf_relay *relay, int timeout_ms);
 
 /* Subscribes to a channel or pattern, with the options of tf_peer_follow, and waits for the relay to accept. With a
  * timeout of 0 it does not wait, and tf_relay_next reports a refusal. After a failure there is no subscription. */

@@ -268,7 +268,7 @@ tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, 
     return tf_fail_if(tf_sub_new(peer, tf_slice_str(name), &sub, out));
 }
 
-static tf_err explain_confirmation(tf_err err, const char *channel)
+tf_err tf_fail_confirmation(tf_err err, const char *channel)
 {
     if (err == TF_ERR_LIMIT_ITEMS) {
         return tf_fail(err, "too many messages of %s are unfinished between finished ones", channel);
@@ -281,10 +281,10 @@ static tf_err explain_confirmation(tf_err err, const char *channel)
 
 tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq)
 {
-    return explain_confirmation(tf_sub_confirm(sub, tf_slice_str(channel), seq), channel);
+    return tf_fail_confirmation(tf_sub_confirm(sub, tf_slice_str(channel), seq), channel);
 }
 
 tf_err tf_sub_done(tf_sub *sub, const char *channel, uint64_t seq)
 {
-    return explain_confirmation(tf_sub_finish(sub, tf_slice_str(channel), seq), channel);
+    return tf_fail_confirmation(tf_sub_finish(sub, tf_slice_str(channel), seq), channel);
 }

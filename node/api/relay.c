@@ -1,4 +1,5 @@
-/* The blocking client. It has no thread: each call runs the node until its own result arrives. */
+/* The blocking client. Each call runs the node until its own result arrives, and a thread runs it in between.
+ * So every public function does its work between `enter` and `leave`. */
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <xxhash.h>
@@ -7,6 +8,7 @@
 #include "node/api/event.h"
 #include "node/api/relay_inbox.h"
 #include "node/api/relay_outbox.h"
+#include "node/api/relay_thread.h"
 #include "node/api/text_calls.h"
 #include "node/runtime/remote.h"
 
@@ -19,9 +21,12 @@
 struct tf_relay {
     tf_node *node;
     tf_peer *peer;
+    tf_relay_thread *thread;
     tf_target uri;
     tf_connect_options options;
     bool is_stopped; /* the relay refused the key; the next call dials again */
+    tf_event *failure; /* why the thread last found it stopped */
+    bool has_failure;
     atomic_bool is_interrupted;
     tf_time deadline; /* of the current call */
     bool has_run;     /* in the current call */
@@ -32,6 +37,8 @@ struct tf_relay {
     tf_event *message;
     tf_event *result;
     tf_event *spare;
+    tf_event *refusal;  /* the last one of a send whose publish had returned */
+    size_t unreported; /* such refusals since the program was last told of one */
     tf_remote *channels[CHANNELS_KEPT];
     size_t channel_turn;
     uint64_t objects[OBJECTS_KEPT]; /* hashes */
@@ -52,33 +59,77 @@ static tf_err fail_timeout(const tf_relay *relay)
     return tf_fail(TF_ERR_TIMEOUT, "timed out%s%s", text[0] != '\0' ? ": " : "", text);
 }
 
-static tf_err fail_connection(const tf_relay *relay, const tf_node_event *event)
+static tf_err fail_connection(const tf_relay *relay)
 {
-    const char *code = tf_connect_failure_code(event);
-    const int len = (int)event->text.len;
-    const char *text = len > 0 ? (const char *)event->text.data : "";
+    const tf_err err = (tf_err)tf_event_number(relay->failure, "err");
+    const char *code = tf_event_text(relay->failure, "code");
+    const char *text = tf_event_text(relay->failure, "text");
     if (strcmp(code, "unauthorized") == 0) {
-        return tf_fail_code(event->err, code, "refused by the relay: %.*s. Check that it allows the key %s", len, text,
+        return tf_fail_code(err, code, "refused by the relay: %s. Check that it allows the key %s", text,
                             tf_node_text(relay->node, "id"));
     }
     const char *lead = strcmp(code, "wrong_host") == 0 ? "this client refused the relay" : "cannot reach the relay";
-    return tf_fail_code(event->err, code, "%s: %.*s", lead, len, text);
+    return tf_fail_code(err, code, "%s: %s", lead, text);
 }
 
 /* Does what an event requires, whichever call is waiting. */
 static tf_err note(tf_relay *relay, const tf_node_event *event)
 {
     if (event->type == TF_EVENT_ACK || event->type == TF_EVENT_REFUSED) {
-        tf_outbox_settle(&relay->outbox, event);
+        if (tf_outbox_settle(&relay->outbox, event) && event->type == TF_EVENT_REFUSED) {
+            relay->unreported++;
+            tf_fields_set(relay->refusal, event);
+            return tf_fail_if(tf_fields_keep(relay->refusal));
+        }
     } else if (event->type == TF_EVENT_CHANNEL_REFUSED) {
         tf_inbox_refuse(&relay->inbox, event);
     } else if (event->type == TF_EVENT_FOUND && event->cookie != relay->cookies && event->local != TF_LOCAL_NONE) {
         tf_node_drop(relay->node, event->local); /* its call has returned */
+    } else if (event->type == TF_EVENT_CONNECTED) {
+        relay->has_failure = false;
     } else if (event->type == TF_EVENT_CONNECT_FAILED) {
         relay->is_stopped = true;
-        return fail_connection(relay, event);
+        relay->has_failure = false;
+        tf_fields_set(relay->failure, event);
+        return tf_fields_keep(relay->failure) == TF_OK ? fail_connection(relay) : tf_fail_if(TF_ERR_NOMEM);
     }
     return TF_OK;
+}
+
+/* The thread's turn. It rests while the program leaves messages unread and waits for nothing: the next call has its
+ * result already, and the relay keeps the rest. */
+static bool run_between_calls(void *context)
+{
+    tf_relay *relay = context;
+    tf_node_event event;
+    tf_wait wait;
+    tf_inbox_set_open(&relay->inbox, false);
+    tf_node_run(relay->node, 0);
+    while (tf_node_next_event(relay->node, &event)) {
+        if (note(relay, &event) != TF_OK) {
+            relay->has_failure = relay->is_stopped;
+        }
+    }
+    return !tf_inbox_has_unread(&relay->inbox) || tf_peer_unacked(relay->peer) > 0 ||
+           tf_inbox_is_confirming(&relay->inbox, NULL) || tf_peer_get_wait(relay->peer, &wait);
+}
+
+/* False, with the failure recorded: the client is NULL. */
+static bool enter(tf_relay *relay)
+{
+    if (relay == NULL) {
+        (void)tf_fail_if(TF_ERR_USAGE);
+        return false;
+    }
+    tf_relay_thread_enter(relay->thread);
+    return true;
+}
+
+static tf_err leave(tf_relay *relay, tf_err err)
+{
+    relay->cookies++; /* late answers belong to no call */
+    tf_relay_thread_leave(relay->thread);
+    return err;
 }
 
 static tf_err run(tf_relay *relay, tf_time until)
@@ -123,9 +174,6 @@ static tf_err pull(tf_relay *relay, tf_node_event *event)
 static tf_err begin(tf_relay *relay, int timeout_ms, bool takes_messages)
 {
     tf_node_event event;
-    if (relay == NULL) {
-        return tf_fail_if(TF_ERR_USAGE);
-    }
     relay->deadline = timeout_ms < 0 ? TF_NEVER : tf_edge_now() + (tf_time)timeout_ms * TF_MS;
     relay->has_run = false;
     relay->cookies++;
@@ -157,10 +205,42 @@ static tf_err keep_result(tf_relay *relay, const tf_node_event *event)
     return tf_fail_if(tf_fields_keep(relay->result));
 }
 
+/* Fails if sends were refused after their publish had returned, and the program has neither heard of it nor retried
+ * them. The last of them becomes the result. */
+static tf_err report_refusals(tf_relay *relay, const char *remark)
+{
+    const size_t count = relay->unreported;
+    relay->unreported = 0;
+    if (count == 0 || relay->outbox.refused + relay->outbox.forgotten == 0) {
+        return TF_OK;
+    }
+    const tf_event *last = relay->refusal;
+    const char *code = tf_event_text(last, "code");
+    (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED,
+                                              .name = tf_slice_str(tf_event_text(last, "channel")),
+                                              .client_id = tf_slice_str(tf_event_text(last, "client_id")),
+                                              .code = tf_slice_str(code),
+                                              .text = tf_slice_str(tf_event_text(last, "text")),
+                                              .retryable = tf_event_number(last, "retryable") != 0});
+    return tf_fail_code(TF_ERR_PEER_REFUSED, code, "earlier messages were refused: %zu, the last in %s: %s (%s)%s",
+                        count, tf_event_text(last, "channel"), tf_event_text(last, "text"), code, remark);
+}
+
+static tf_err await_sent(tf_relay *relay)
+{
+    tf_node_event event;
+    tf_err err = TF_OK;
+    while (err == TF_OK && (tf_peer_unacked(relay->peer) > 0 || tf_inbox_is_confirming(&relay->inbox, NULL))) {
+        err = pull(relay, &event);
+    }
+    return err;
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static void free_relay(tf_relay *relay)
 {
+    tf_relay_thread_free(relay->thread);
     tf_inbox_clear(&relay->inbox);
     tf_outbox_clear(&relay->outbox);
     tf_peer_free(relay->peer); /* so that freeing the node does not wait beyond the caller's timeout */
@@ -168,6 +248,8 @@ static void free_relay(tf_relay *relay)
     tf_fields_free(relay->message);
     tf_fields_free(relay->result);
     tf_fields_free(relay->spare);
+    tf_fields_free(relay->failure);
+    tf_fields_free(relay->refusal);
     tf_wipe(&relay->uri, sizeof(relay->uri)); /* a proxy's password */
     free(relay);
 }
@@ -182,12 +264,16 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     relay->message = tf_fields_new();
     relay->result = tf_fields_new();
     relay->spare = tf_fields_new();
+    relay->failure = tf_fields_new();
+    relay->refusal = tf_fields_new();
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
-    tf_err err = tf_fail_if(relay->message && relay->result && relay->spare ? TF_OK : TF_ERR_NOMEM);
+    const bool has_events = relay->message && relay->result && relay->spare && relay->failure && relay->refusal;
+    tf_err err = tf_fail_if(has_events ? TF_OK : TF_ERR_NOMEM);
     err = err != TF_OK ? err : tf_named_check(options, tables);
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
     err = err != TF_OK ? err : tf_target_read(&relay->uri, uri, key);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
+    err = err != TF_OK ? err : tf_fail_if(tf_relay_thread_new(&relay->thread, relay->node, run_between_calls, relay));
     return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
 }
 
@@ -212,20 +298,18 @@ tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options
         return err;
     }
     *out = relay;
-    return TF_OK;
+    return leave(relay, TF_OK);
 }
 
 tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
 {
-    tf_node_event event;
     if (relay == NULL) {
         return TF_OK;
     }
+    tf_relay_thread_enter(relay->thread);
     atomic_store(&relay->is_interrupted, false);
     tf_err err = begin(relay, timeout_ms, false);
-    while (err == TF_OK && (tf_peer_unacked(relay->peer) > 0 || tf_inbox_is_confirming(&relay->inbox, NULL))) {
-        err = pull(relay, &event);
-    }
+    err = err != TF_OK ? err : await_sent(relay);
     if (err != TF_OK && tf_peer_unacked(relay->peer) > 0) {
         (void)tf_fail_code(err, tf_error_code(), "%s; messages that may not be stored: %zu", tf_error_text(),
                            tf_peer_unacked(relay->peer));
@@ -330,8 +414,8 @@ static tf_err attempt(tf_relay *relay, const char *channel, tf_options_list opti
     return await_answer(relay, channel, &send->args, event);
 }
 
-tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
-                        int timeout_ms)
+static tf_err publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
+                      int timeout_ms)
 {
     static const tf_named *const tables[] = {tf_send_option_table, tf_channel_option_table, NULL};
     uint8_t id[TF_CLIENT_ID_MAX];
@@ -353,15 +437,34 @@ tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, 
     }
     if (err != TF_OK) {
         (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = send.args.client_id});
-        return send.args.cookie != 0 ? unless_started(err, timeout_ms) : err;
+        const bool is_only_queued = send.args.cookie != 0 && unless_started(err, timeout_ms) == TF_OK;
+        return is_only_queued ? report_refusals(relay, "; this message is queued") : err;
     }
     err = keep_result(relay, &event);
     return err != TF_OK || event.type == TF_EVENT_ACK ? err : fail_event(TF_ERR_PEER_REFUSED, channel, relay->result);
 }
 
+tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
+                        int timeout_ms)
+{
+    return enter(relay) ? leave(relay, publish(relay, channel, body, len, options, timeout_ms)) : TF_ERR_USAGE;
+}
+
+static tf_err flush(tf_relay *relay, int timeout_ms)
+{
+    tf_err err = begin(relay, timeout_ms, false);
+    err = err != TF_OK ? err : await_sent(relay);
+    return report_refusals(relay, "") != TF_OK ? TF_ERR_PEER_REFUSED : err;
+}
+
+tf_err tf_relay_flush(tf_relay *relay, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, flush(relay, timeout_ms)) : TF_ERR_USAGE;
+}
+
 /* -- subscribing --------------------------------------------------------------------------------------------------- */
 
-tf_err tf_relay_subscribe(tf_relay *relay, const char *name, tf_options_list options, int timeout_ms)
+static tf_err subscribe(tf_relay *relay, const char *name, tf_options_list options, int timeout_ms)
 {
     tf_node_event event = {.type = TF_EVENT_ROOM};
     tf_err err = begin(relay, timeout_ms, false);
@@ -381,6 +484,11 @@ tf_err tf_relay_subscribe(tf_relay *relay, const char *name, tf_options_list opt
         (void)tf_inbox_remove(&relay->inbox, name);
     }
     return err;
+}
+
+tf_err tf_relay_subscribe(tf_relay *relay, const char *name, tf_options_list options, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, subscribe(relay, name, options, timeout_ms)) : TF_ERR_USAGE;
 }
 
 /* A refusal is reported after the messages that arrived before it. */
@@ -405,15 +513,19 @@ static tf_err await_message(tf_relay *relay)
     }
 }
 
-tf_err tf_relay_next(tf_relay *relay, const tf_event **message, int timeout_ms)
+static tf_err next(tf_relay *relay, const tf_event **message, int timeout_ms)
 {
-    if (relay == NULL || message == NULL) {
+    if (message == NULL) {
         return tf_fail_if(TF_ERR_USAGE);
     }
     *message = NULL;
     tf_err err = relay->inbox.subs == NULL ? tf_fail(TF_ERR_USAGE, "there is no subscription") : TF_OK;
     err = err != TF_OK ? err : begin(relay, timeout_ms, true);
     err = err != TF_OK ? err : await_message(relay);
+    if (err == TF_ERR_TIMEOUT && relay->has_failure) { /* a program that only polls would never learn of it */
+        relay->has_failure = false;
+        return fail_connection(relay);
+    }
     err = err != TF_OK ? err : tf_fail_if(tf_fields_keep(relay->message));
     err = err != TF_OK ? err : tf_inbox_deliver(&relay->inbox, relay->message);
     if (err != TF_OK) {
@@ -427,6 +539,11 @@ tf_err tf_relay_next(tf_relay *relay, const tf_event **message, int timeout_ms)
     return fail_event(type == TF_EVENT_GAP ? TF_ERR_GAP : TF_ERR_CLOSED, tf_event_text(*message, "channel"), *message);
 }
 
+tf_err tf_relay_next(tf_relay *relay, const tf_event **message, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, next(relay, message, timeout_ms)) : TF_ERR_USAGE;
+}
+
 static tf_err await_confirmed(tf_relay *relay, const char *name)
 {
     tf_node_event event;
@@ -437,14 +554,19 @@ static tf_err await_confirmed(tf_relay *relay, const char *name)
     return err;
 }
 
-tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms)
+static tf_err confirm(tf_relay *relay, int timeout_ms)
 {
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : tf_inbox_confirm(&relay->inbox);
     return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
 }
 
-tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_t seq, int timeout_ms)
+tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, confirm(relay, timeout_ms)) : TF_ERR_USAGE;
+}
+
+static tf_err finish(tf_relay *relay, const char *channel, uint64_t seq, int timeout_ms)
 {
     tf_err err = channel == NULL ? tf_fail_name("channel name", channel) : begin(relay, timeout_ms, false);
     if (err == TF_OK) {
@@ -453,7 +575,12 @@ tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_t seq, int tim
     return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
 }
 
-tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
+tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_t seq, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, finish(relay, channel, seq, timeout_ms)) : TF_ERR_USAGE;
+}
+
+static tf_err unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
 {
     tf_err err = name == NULL ? tf_fail_if(TF_ERR_USAGE) : begin(relay, timeout_ms, false);
     if (err != TF_OK) {
@@ -465,6 +592,11 @@ tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
     }
     tf_node_run(relay->node, 0);
     return err;
+}
+
+tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, unsubscribe(relay, name, timeout_ms)) : TF_ERR_USAGE;
 }
 
 /* -- calling ------------------------------------------------------------------------------------------------------- */
@@ -528,8 +660,7 @@ static tf_err find_object(tf_relay *relay, const char *name, tf_local *object)
     return err;
 }
 
-tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,
-                     int timeout_ms)
+static tf_err call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len, int timeout_ms)
 {
     tf_node_event event = {.type = TF_EVENT_ROOM};
     tf_local target = TF_LOCAL_NONE;
@@ -551,4 +682,10 @@ tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, co
     tf_node_drop(relay->node, target);
     const bool is_rejected = err == TF_OK && event.resolution == TF_RESOLUTION_REJECTION;
     return is_rejected ? fail_event(TF_ERR_PEER_REFUSED, object, relay->result) : err;
+}
+
+tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,
+                     int timeout_ms)
+{
+    return enter(relay) ? leave(relay, call(relay, object, method, args, len, timeout_ms)) : TF_ERR_USAGE;
 }

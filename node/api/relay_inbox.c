@@ -224,12 +224,21 @@ tf_err tf_inbox_done(tf_inbox *inbox, const char *channel, uint64_t seq)
         if (err == TF_OK) {
             is_found = true;
         } else if (err != TF_ERR_USAGE && err != TF_ERR_CLOSED) {
-            return tf_sub_done(sub->handle, channel, seq); /* records the failure */
+            return tf_fail_confirmation(err, channel);
         }
     }
     return is_found ? TF_OK
                     : tf_fail(TF_ERR_USAGE, "no durable subscription has received message %llu of %s",
                               (unsigned long long)seq, tf_quote(tf_slice_str(channel)).text);
+}
+
+bool tf_inbox_has_unread(const tf_inbox *inbox)
+{
+    const subscription *sub = inbox->subs;
+    while (sub != NULL && !tf_client_follow_has_parked(sub->handle)) {
+        sub = sub->next;
+    }
+    return sub != NULL;
 }
 
 bool tf_inbox_is_confirming(const tf_inbox *inbox, const char *name)

@@ -32,6 +32,8 @@ TF_MUST_CHECK tf_err tf_inbox_deliver(tf_inbox *inbox, const tf_event *event);
 TF_MUST_CHECK tf_err tf_inbox_confirm(tf_inbox *inbox);
 /* Finishes a message in each durable subscription that has delivered it. */
 TF_MUST_CHECK tf_err tf_inbox_done(tf_inbox *inbox, const char *channel, uint64_t seq);
+/* True if the closed inbox holds back messages that have arrived. */
+bool tf_inbox_has_unread(const tf_inbox *inbox);
 /* Of one subscription, or with NULL of any. */
 bool tf_inbox_is_confirming(const tf_inbox *inbox, const char *name);
 

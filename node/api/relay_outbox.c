@@ -65,7 +65,7 @@ void tf_outbox_add(tf_outbox *outbox, const char *channel, const tf_remote_send_
     }
 }
 
-void tf_outbox_settle(tf_outbox *outbox, const tf_node_event *event)
+bool tf_outbox_settle(tf_outbox *outbox, const tf_node_event *event)
 {
     EACH_ENTRY(e, outbox)
     {
@@ -80,8 +80,9 @@ void tf_outbox_settle(tf_outbox *outbox, const tf_node_event *event)
             outbox->forgotten += event->type == TF_EVENT_REFUSED ? 1 : 0;
             forget(outbox, e);
         }
-        return;
+        return true;
     }
+    return false;
 }
 
 tf_err tf_outbox_take(tf_outbox *outbox, const char *channel, const tf_remote_send_args *send, uint64_t *cookie)

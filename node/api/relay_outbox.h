@@ -17,8 +17,8 @@ void tf_outbox_init(tf_outbox *outbox);
 void tf_outbox_clear(tf_outbox *outbox);
 /* Remembers a queued send, which has a client id and a cookie. */
 void tf_outbox_add(tf_outbox *outbox, const char *channel, const tf_remote_send_args *send);
-/* Takes the ack or refusal of any send. */
-void tf_outbox_settle(tf_outbox *outbox, const tf_node_event *event);
+/* Takes the ack or refusal of any send. True: it was one of these. */
+bool tf_outbox_settle(tf_outbox *outbox, const tf_node_event *event);
 /* Forgets an earlier attempt of this send. Sets *cookie to its cookie if it is still queued, and otherwise to 0.
  * TF_ERR_PEER_REFUSED, recorded: sending it again could store it twice. */
 TF_MUST_CHECK tf_err tf_outbox_take(tf_outbox *outbox, const char *channel, const tf_remote_send_args *send,

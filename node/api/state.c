@@ -1,6 +1,7 @@
 /* The state of nodes, peers and routes, read by name. */
 #include <stdio.h>
 
+#include "node/runtime/guard.h"
 #include "node/runtime/node_api.h"
 
 typedef struct field {
@@ -56,6 +57,7 @@ static field peer_field(const tf_peer *peer, const char *name)
     if (peer == NULL) {
         return (field){.name = NULL};
     }
+    tf_peer_lock(peer);
     const bool is_waiting = tf_peer_get_wait(peer, &wait);
     tf_peer_get_stats(peer, &stats);
     tf_peer_get_traffic_stats(peer, &traffic);
@@ -72,7 +74,9 @@ static field peer_field(const tf_peer *peer, const char *name)
                             {"waiting", .text = tf_slice_str(causes[wait.cause])},
                             {"waiting_code", .text = or_empty(wait.code)},
                             {"waiting_text", .text = or_empty(wait.text)}};
-    return find(fields, sizeof(fields) / sizeof(fields[0]), name);
+    const field found = find(fields, sizeof(fields) / sizeof(fields[0]), name);
+    tf_peer_unlock(peer);
+    return found;
 }
 
 uint64_t tf_peer_number(const tf_peer *peer, const char *name)

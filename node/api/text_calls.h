@@ -34,5 +34,7 @@ typedef struct tf_named_send {
 TF_MUST_CHECK tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list options);
 /* tf_remote_send, with the failure recorded. */
 TF_MUST_CHECK tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send);
+/* Records the result of confirming or finishing a message. */
+tf_err tf_fail_confirmation(tf_err err, const char *channel);
 
 #endif

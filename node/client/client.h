@@ -152,6 +152,8 @@ void tf_client_follow_pause(tf_sub *sub, bool paused);
 TF_MUST_CHECK tf_err tf_client_follow_confirm(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq);
 TF_MUST_CHECK tf_err tf_client_follow_done(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq);
 bool tf_client_follow_is_confirming(const tf_sub *sub);
+/* True if pausing holds events back. */
+bool tf_client_follow_has_parked(const tf_sub *sub);
 
 /* What can be asked of a channel, or of the peer (CHANNELS, LOOKUP, REFS). Each may be repeated, and is, over
  * sessions. */

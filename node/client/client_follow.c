@@ -115,6 +115,11 @@ void tf_client_follow_pause(tf_sub *sub, bool paused)
     }
 }
 
+bool tf_client_follow_has_parked(const tf_sub *sub)
+{
+    return !tf_list_is_empty(&sub->parked);
+}
+
 tf_client_channel *tf_client_follow_channel(const tf_sub *sub, tf_slice name)
 {
     tf_client_channel *channel = tf_client_first_named(sub->client, name);

@@ -8,6 +8,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "node/runtime/guard.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/storage.h"
 
@@ -21,6 +22,7 @@ typedef struct tf_loop {
     struct event *woken;
     int poll_fd;    /* of tf_node_fd; -1 until it is asked for */
     bool is_shared; /* the program has asked for the event base */
+    pthread_mutex_t *guard;
 } tf_loop;
 
 /* -- timers -------------------------------------------------------------------------------------------------------- */
@@ -139,6 +141,27 @@ void tf_node_wake(tf_node *node)
         (void)eventfd_write(node->loop->wake_fd, 1);
     }
     errno = saved;
+}
+
+void tf_node_set_guard(tf_node *node, pthread_mutex_t *guard)
+{
+    node->loop->guard = guard;
+}
+
+void tf_peer_lock(const tf_peer *peer)
+{
+    pthread_mutex_t *guard = tf_peer_node(peer)->loop->guard;
+    if (guard != NULL) {
+        (void)pthread_mutex_lock(guard);
+    }
+}
+
+void tf_peer_unlock(const tf_peer *peer)
+{
+    pthread_mutex_t *guard = tf_peer_node(peer)->loop->guard;
+    if (guard != NULL) {
+        (void)pthread_mutex_unlock(guard);
+    }
 }
 
 /* libevent has no accessor for its epoll descriptor. It is the only one that contains our private wake_fd, so modifying

@@ -3,6 +3,7 @@
 
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
+#include "node/runtime/guard.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/peer_expiry.h"
@@ -338,7 +339,9 @@ size_t tf_peer_unacked(const tf_peer *peer)
         return 0;
     }
     tf_client_stats stats;
+    tf_peer_lock(peer);
     tf_client_get_stats(tf_peer_client(peer), &stats);
+    tf_peer_unlock(peer);
     return stats.queued_items;
 }
 

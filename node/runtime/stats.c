@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "node/runtime/connection.h"
+#include "node/runtime/guard.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 #include "paths/link_quality.h"
@@ -241,6 +242,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
         return;
     }
     tf_client_stats client;
+    tf_peer_lock(peer);
     *out = peer->past;
     if (peer->connection != NULL) {
         tf_connection_add_stats(peer->connection, true, out);
@@ -258,6 +260,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     out->repeats = client.repeats;
     out->gaps = client.gaps;
     out->binds_coincide = tf_binding_coincides(tf_peer_dialler(peer, 0).binding);
+    tf_peer_unlock(peer);
 }
 
 void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out)
@@ -265,9 +268,11 @@ void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out)
     if (peer == NULL || out == NULL) {
         return;
     }
+    tf_peer_lock(peer);
     *out = peer->connection != NULL ? tf_connection_traffic(peer->connection) : (tf_traffic_stats){0};
     out->metered_sent += peer->past_metered_sent;
     out->metered_received += peer->past_metered_received;
+    tf_peer_unlock(peer);
 }
 
 bool tf_peer_ping(tf_peer *peer, tf_ping *out)

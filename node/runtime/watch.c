@@ -5,6 +5,7 @@
 
 #include "node/runtime/connection.h"
 #include "node/runtime/failover.h"
+#include "node/runtime/guard.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 
@@ -34,7 +35,13 @@ static bool is_transferring(const tf_connection *c)
 
 uint32_t tf_peer_window(const tf_peer *peer)
 {
-    return peer != NULL && peer->watch->offline_since == TF_NEVER ? tf_client_window(peer->client) : 0;
+    if (peer == NULL) {
+        return 0;
+    }
+    tf_peer_lock(peer);
+    const uint32_t window = peer->watch->offline_since == TF_NEVER ? tf_client_window(peer->client) : 0;
+    tf_peer_unlock(peer);
+    return window;
 }
 
 static tf_wait offline_wait(const tf_peer *peer)
@@ -62,11 +69,12 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
     if (peer == NULL || out == NULL) {
         return false;
     }
+    tf_peer_lock(peer);
     *out = (tf_wait){.cause = TF_WAIT_NONE};
     if (peer->stopped || !tf_peer_is_online(peer)) {
         *out = offline_wait(peer);
     } else if (!tf_client_get_wait(peer->client, &wait)) {
-        return false;
+        out->cause = TF_WAIT_NONE;
     } else if (wait.code.len > 0) {
         *out = (tf_wait){TF_WAIT_REFUSED, wait.since, wait.code, wait.message};
     } else if (!is_transferring(peer->connection)) {
@@ -74,6 +82,7 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
         out->since = tf_time_max(wait.since, peer->watch->online_since);
         out->text = tf_slice_str("connected, but a request has not been answered");
     }
+    tf_peer_unlock(peer);
     return out->cause != TF_WAIT_NONE;
 }
 

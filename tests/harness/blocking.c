@@ -5,12 +5,15 @@
  *     subscribe TIMEOUT NAME [NAME VALUE]...         unsubscribe TIMEOUT NAME
  *     call TIMEOUT OBJECT METHOD BODY                close TIMEOUT
  *     done TIMEOUT CHANNEL SEQ                       state 0
+ *     flush TIMEOUT                                  fork 0 exec|child|daemon
  *
  * The BODY "@N" is N bytes, and "@" is the body of the last message. SIGINT does nothing; SIGUSR1 interrupts. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "proto/twofold.h"
 
@@ -35,6 +38,25 @@ static const void *body_of(const char *word, size_t *len)
     }
     *len = strtoul(word + 1, NULL, 10) % sizeof(zeros);
     return word[1] != '\0' ? zeros : tf_event_bytes(message, "body", len);
+}
+
+/* With "exec" the parent goes on. Otherwise the child does, while the parent waits for it or, for "daemon", exits. */
+static tf_err fork_program(const char *kind)
+{
+    int status = 0;
+    const bool execs = strcmp(kind, "exec") == 0;
+    const pid_t child = fork();
+    if (child == 0 && execs) {
+        (void)execl("/bin/true", "true", (char *)NULL);
+        _exit(1);
+    }
+    if (child > 0 && strcmp(kind, "daemon") != 0) {
+        (void)waitpid(child, &status, 0);
+    }
+    if (child > 0 && !execs) {
+        _exit(status != 0);
+    }
+    return child < 0 || status != 0 ? TF_ERR_IO : TF_OK;
 }
 
 static tf_err execute(const char *const *words)
@@ -68,6 +90,12 @@ static tf_err execute(const char *const *words)
         tf_relay *closing = relay;
         relay = NULL;
         return tf_relay_close(closing, timeout);
+    }
+    if (strcmp(words[0], "flush") == 0) {
+        return tf_relay_flush(relay, timeout);
+    }
+    if (strcmp(words[0], "fork") == 0 && words[2] != NULL) {
+        return fork_program(words[2]);
     }
     return strcmp(words[0], "confirm") == 0 ? tf_relay_confirm(relay, timeout) : TF_OK;
 }

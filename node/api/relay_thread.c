@@ -1,0 +1,280 @@
+#include "node/api/relay_thread.h"
+
+#include <errno.h>
+#include <openssl/crypto.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "node/base/list.h"
+#include "node/runtime/guard.h"
+
+#define TAKE_OVER_MS 20 /* without a call; well below the time after which a peer resends or probes */
+
+struct tf_relay_thread {
+    tf_list_node in_all;
+    tf_node *node;
+    bool (*turn)(void *context);
+    void *context;
+    atomic_uint calls; /* counted before the lock is taken, so that a busy thread gives way */
+    pthread_t id;
+    int wake_fd; /* -1: this process has no thread */
+
+    pthread_mutex_t lock; /* for the rest, and for the node outside calls; recursive, since a turn reads state */
+    bool is_in_call;
+    bool wants_wake; /* the thread may wait for long, so the end of a call must wake it */
+    bool is_stopping;
+    bool is_lent;  /* a child may be using the node */
+    int child_fd;  /* gives EOF when that child has no copy any more, or a byte when it uses its copy; or -1 */
+    int parent_fd; /* the child's end of that socket; or -1 */
+    int pair[2];   /* the socket, during a fork */
+};
+
+static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
+static tf_list all;
+
+#define EACH_THREAD(t)                                                                                                 \
+    for (tf_relay_thread * (t) = thread_at(all.head.next); (t) != NULL; (t) = thread_at((t)->in_all.next))
+
+static tf_relay_thread *thread_at(tf_list_node *node)
+{
+    return node == &all.head ? NULL : TF_CONTAINER(node, tf_relay_thread, in_all);
+}
+
+static void close_fd(int *fd)
+{
+    if (*fd >= 0) {
+        (void)close(*fd);
+        *fd = -1;
+    }
+}
+
+static void init_lock(tf_relay_thread *thread)
+{
+    pthread_mutexattr_t kind;
+    (void)pthread_mutexattr_init(&kind);
+    (void)pthread_mutexattr_settype(&kind, PTHREAD_MUTEX_RECURSIVE);
+    (void)pthread_mutex_init(&thread->lock, &kind);
+    (void)pthread_mutexattr_destroy(&kind);
+}
+
+/* -- the thread ---------------------------------------------------------------------------------------------------- */
+
+static void check_child(tf_relay_thread *thread)
+{
+    char byte = 0;
+    const ssize_t got = thread->child_fd >= 0 ? recv(thread->child_fd, &byte, 1, MSG_DONTWAIT) : -1;
+    if (got >= 0) {
+        thread->is_lent = got > 0;
+        close_fd(&thread->child_fd);
+    }
+}
+
+/* Does what is due, with the lock held. Returns how long to wait, and sets *fd to a descriptor that ends the wait. */
+static int step(tf_relay_thread *thread, unsigned *seen, int *fd)
+{
+    const unsigned calls = atomic_load(&thread->calls);
+    thread->wants_wake = calls == *seen;
+    if (calls != *seen) {
+        *seen = calls;
+        return TAKE_OVER_MS;
+    }
+    check_child(thread);
+    *fd = thread->child_fd;
+    if (thread->is_in_call || thread->is_lent || !thread->turn(thread->context)) {
+        return -1;
+    }
+    *fd = tf_node_fd(thread->node);
+    return *fd >= 0 ? tf_node_timeout(thread->node) : TAKE_OVER_MS;
+}
+
+static void *serve(void *context)
+{
+    tf_relay_thread *thread = context;
+    unsigned seen = 0;
+    (void)pthread_mutex_lock(&thread->lock);
+    while (!thread->is_stopping) {
+        struct pollfd fds[] = {{thread->wake_fd, POLLIN, 0}, {-1, POLLIN, 0}};
+        eventfd_t count = 0;
+        const int wait_ms = step(thread, &seen, &fds[1].fd);
+        (void)pthread_mutex_unlock(&thread->lock);
+        if (poll(fds, 2, wait_ms) > 0 && fds[0].revents != 0) {
+            (void)eventfd_read(fds[0].fd, &count);
+        }
+        (void)pthread_mutex_lock(&thread->lock);
+    }
+    (void)pthread_mutex_unlock(&thread->lock);
+    return NULL;
+}
+
+/* After a failure the client works only during its calls, each of which tries again. */
+static void start(tf_relay_thread *thread)
+{
+    sigset_t every;
+    sigset_t before;
+    thread->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    (void)sigfillset(&every);
+    (void)pthread_sigmask(SIG_SETMASK, &every, &before);
+    if (thread->wake_fd >= 0 && pthread_create(&thread->id, NULL, serve, thread) != 0) {
+        close_fd(&thread->wake_fd);
+    }
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+}
+
+static void wake(tf_relay_thread *thread)
+{
+    thread->wants_wake = false;
+    if (thread->wake_fd >= 0) {
+        (void)eventfd_write(thread->wake_fd, 1);
+    }
+}
+
+static void stop(tf_relay_thread *thread)
+{
+    atomic_fetch_add(&thread->calls, 1);
+    (void)pthread_mutex_lock(&thread->lock);
+    thread->is_stopping = true;
+    wake(thread);
+    (void)pthread_mutex_unlock(&thread->lock);
+    if (thread->wake_fd >= 0) {
+        (void)pthread_join(thread->id, NULL);
+        close_fd(&thread->wake_fd);
+    }
+}
+
+/* -- the process --------------------------------------------------------------------------------------------------- */
+
+static void before_fork(void)
+{
+    const int error = errno;
+    (void)pthread_mutex_lock(&all_lock);
+    EACH_THREAD(t)
+    {
+        (void)pthread_mutex_lock(&t->lock);
+        check_child(t);
+        const bool is_ours = t->wake_fd >= 0 && !t->is_in_call && (!t->is_lent || t->child_fd >= 0);
+        if (!is_ours || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, t->pair) != 0) {
+            t->pair[0] = t->pair[1] = -1;
+        }
+    }
+    errno = error;
+}
+
+/* Only the newest child is watched. */
+static void after_fork_in_parent(void)
+{
+    const int error = errno;
+    EACH_THREAD(t)
+    {
+        close_fd(&t->child_fd);
+        close_fd(&t->pair[1]);
+        t->child_fd = t->pair[0];
+        t->is_lent = !t->is_in_call;
+        wake(t);
+        (void)pthread_mutex_unlock(&t->lock);
+    }
+    (void)pthread_mutex_unlock(&all_lock);
+    errno = error;
+}
+
+/* A child that forks again before its first call passes its end of the socket on. */
+static void after_fork_in_child(void)
+{
+    EACH_THREAD(t)
+    {
+        close_fd(&t->wake_fd);
+        close_fd(&t->child_fd);
+        close_fd(&t->pair[0]);
+        if (t->pair[1] >= 0) {
+            t->parent_fd = t->pair[1];
+        }
+        init_lock(t); /* its owner has another thread id here */
+    }
+    (void)pthread_mutex_unlock(&all_lock);
+}
+
+/* A program may shut OpenSSL down while it has a client. */
+static void stop_all(void)
+{
+    (void)pthread_mutex_lock(&all_lock);
+    EACH_THREAD(t)
+    {
+        stop(t);
+    }
+    (void)pthread_mutex_unlock(&all_lock);
+}
+
+static void watch_process(void)
+{
+    tf_list_init(&all);
+    (void)pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
+    (void)OPENSSL_atexit(stop_all);
+}
+
+/* -- the program's calls ------------------------------------------------------------------------------------------- */
+
+tf_err tf_relay_thread_new(tf_relay_thread **out, tf_node *node, bool (*turn)(void *context), void *context)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    tf_relay_thread *thread = malloc(sizeof(*thread));
+    if (thread == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *thread = (tf_relay_thread){
+        .node = node, .turn = turn, .context = context, .wake_fd = -1, .child_fd = -1, .parent_fd = -1};
+    init_lock(thread);
+    tf_node_set_guard(node, &thread->lock);
+    (void)pthread_once(&once, watch_process);
+    (void)pthread_mutex_lock(&all_lock);
+    tf_list_append(&all, &thread->in_all);
+    (void)pthread_mutex_unlock(&all_lock);
+    *out = thread;
+    return TF_OK;
+}
+
+void tf_relay_thread_free(tf_relay_thread *thread)
+{
+    if (thread == NULL) {
+        return;
+    }
+    (void)pthread_mutex_lock(&all_lock);
+    tf_list_remove(&thread->in_all);
+    (void)pthread_mutex_unlock(&all_lock);
+    stop(thread);
+    close_fd(&thread->child_fd);
+    close_fd(&thread->parent_fd);
+    tf_node_set_guard(thread->node, NULL);
+    (void)pthread_mutex_destroy(&thread->lock);
+    free(thread);
+}
+
+void tf_relay_thread_enter(tf_relay_thread *thread)
+{
+    atomic_fetch_add(&thread->calls, 1);
+    (void)pthread_mutex_lock(&thread->lock);
+    thread->is_in_call = true;
+    thread->is_lent = false;
+    close_fd(&thread->child_fd);
+    if (thread->parent_fd >= 0) {
+        (void)send(thread->parent_fd, "", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+        close_fd(&thread->parent_fd);
+    }
+    (void)pthread_mutex_unlock(&thread->lock);
+}
+
+void tf_relay_thread_leave(tf_relay_thread *thread)
+{
+    (void)pthread_mutex_lock(&thread->lock);
+    thread->is_in_call = false;
+    if (thread->wake_fd < 0 && !thread->is_stopping) {
+        start(thread);
+    } else if (thread->wants_wake) {
+        wake(thread);
+    }
+    (void)pthread_mutex_unlock(&thread->lock);
+}
