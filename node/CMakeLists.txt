@@ -28,7 +28,9 @@ tf_library(tf_node
         sys/compat.c
         sys/edge_mem.c
         sys/endpoint.c
+        sys/json_text.c
         sys/keyfile.c
+        sys/local_relay.c
         sys/log.c
         sys/log_queue.c
         sys/mem_cache.c
@@ -125,6 +127,8 @@ tf_library(tf_node
         store/tools/manifest.c
         store/tools/repair.c
         store/tools/restore.c
+        spool/spool.c
+        spool/spool_state.c
         hub/archive.c
         hub/channel.c
         hub/claim.c
@@ -241,6 +245,8 @@ tf_library(tf_node
         runtime/remote.c
         runtime/remote_event.c
         runtime/sockets.c
+        runtime/spooler.c
+        runtime/spools.c
         runtime/stats.c
         runtime/storage.c
         runtime/store_watch.c

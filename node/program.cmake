@@ -69,8 +69,6 @@ tf_library(tf_app
         mqtt/codec/properties.c
         mqtt/codec/topic.c
         mqtt/codec/trie.c
-        spool/spool.c
-        spool/spool_state.c
         tunnel/bridge.c
         tunnel/tcp_service.c
         tunnel/udp_bridge.c
@@ -151,6 +149,7 @@ tf_program(twofold
         cli/ref.c
         cli/relay.c
         cli/relay_flags.c
+        cli/relay_local.c
         cli/relay_notify.c
         cli/reload.c
         cli/remote.c

@@ -179,8 +179,6 @@ TF_MUST_CHECK tf_err tf_sub_confirm(tf_sub *sub, tf_slice channel, uint64_t seq)
 
 /* Each query below yields one TF_EVENT_ANSWER with its cookie. TF_ERR_AGAIN: 64 queries are pending. */
 
-/* A page of the peer's channels. `after` is 0, or `next` of the previous page. */
-TF_MUST_CHECK tf_err tf_peer_ask_channels(tf_peer *peer, uint64_t after, uint64_t cookie);
 TF_MUST_CHECK tf_err tf_remote_ask_info(tf_remote *channel, uint64_t cookie);
 /* Lists the trimmed and damaged ranges. */
 TF_MUST_CHECK tf_err tf_remote_ask_gaps(tf_remote *channel, uint64_t from, uint64_t cookie);

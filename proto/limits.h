@@ -76,7 +76,7 @@
 #define TF_PEERS_MAX 4096u /* that a configuration names */
 #define TF_CONNECTIONS 16384u
 #define TF_CONNECTIONS_MAX 65536u
-#define TF_INSTANCES_PER_PEER 16u
+#define TF_INSTANCES_PER_PEER 64u /* a web server has a worker or two for each core, all with one key */
 #define TF_MESH_CIRCUITS 64u /* that one peer may open through a relay */
 #define TF_HANDSHAKES 512u /* connections at a time that have no session yet; others wait to be accepted */
 #define TF_HANDSHAKES_MAX 4096u

@@ -123,14 +123,15 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
  * signal handler has run or after tf_relay_interrupt. The client stays usable after every failure. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
- * tf_node_add_peer. With a timeout of 0 it returns at once, and later calls wait for the relay. */
+ * tf_node_add_peer. With a timeout of 0, or with a spool, it returns at once, and later calls wait for the relay. */
 TF_MUST_CHECK tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms);
 
 /* Publishes a message and waits until the relay has stored it. Takes the options of tf_remote_publish and
  * tf_peer_channel. The result has "seq" and "duplicate".
  *
- * With a timeout of 0 it only queues the message. If earlier queued messages were refused, it queues this one too,
- * and returns TF_ERR_PEER_REFUSED once, with the "channel" and "client_id" of the last refused one in the result.
+ * With a timeout of 0 it only queues the message, and with a spool it waits only for the local disk. If earlier queued
+ * messages were refused, it queues this one too and returns TF_ERR_PEER_REFUSED once, with the "channel" and
+ * "client_id" of the last refused one in the result.
  *
  * After a timeout or an interruption, a queued message is still sent. To wait for it again without storing it twice,
  * repeat the call with the same id. A generated id is in the result's "client_id". */
@@ -166,14 +167,20 @@ tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms);
 TF_MUST_CHECK tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args,
                                    size_t len, int timeout_ms);
 
-/* The outcome of the last publish, subscribe or call, valid until the next of those returns. */
+/* Steps through the readable channels. Start with *channel = NULL; it is NULL again after the last one. It has the
+ * fields of tf_event_next_channel, and is valid until the next call of this function. */
+TF_MUST_CHECK tf_err tf_relay_channels(tf_relay *relay, const tf_event **channel, int timeout_ms);
+/* Deletes a channel's messages before a seq. The result's "first" is the oldest seq that remains. */
+TF_MUST_CHECK tf_err tf_relay_trim(tf_relay *relay, const char *channel, uint64_t before, int timeout_ms);
+
+/* The outcome of the last publish, flush, subscribe, trim or call, valid until the next of those returns. */
 const tf_event *tf_relay_result(const tf_relay *relay);
 /* For tf_peer_text and the other functions that read state. */
 const tf_peer *tf_relay_peer(const tf_relay *relay);
 /* Interrupts the current or next wait. Safe from any thread and from a signal handler, until tf_relay_close returns. */
 void tf_relay_interrupt(tf_relay *relay);
 /* Waits for queued messages and confirmations, then frees the client in any case. A failure means that some of them may
- * not be stored. */
+ * not be stored. Messages that stay in a spool are no failure. */
 tf_err tf_relay_close(tf_relay *relay, int timeout_ms);
 
 /* Presents a ticket of `twofold invite`, and saves the relay as a named remote. Repeating it with the same key is safe.
@@ -194,6 +201,7 @@ TF_MUST_CHECK tf_err tf_enroll(const char *ticket, tf_options_list options, int 
 
 /* Creates a node.
  *   identity   the key file, which is created if missing. Default: the key of `remote`, else that of the commands
+ *   create_key no: a missing key file is an error. Unless it is yes, creating `identity` prints a warning to stderr
  *   remote     a URI or a remote's name, used only to select the key
  *   store      a directory for the node's own channels. Default: memory
  *   exclusive  yes: peers accept only one running instance of this identity
@@ -212,12 +220,15 @@ void tf_node_free(tf_node *node);
 /* Starts to dial a URI or a remote's name; NULL stands for $TWOFOLD_URI. The node redials without limit.
  *   routes             both (default), stream or datagram
  *   connect_timeout    stop if the first connection takes longer. Default: never
- *   stop_when_refused  yes (default): stop when the peer refuses this node's key
+ *   stop_when_refused  yes (default without a spool): stop when the peer refuses this node's key
  *   max_in_flight      unacked sends. Default: the peer's limit
  *   retry_limit        stop retrying a send this long after its first temporary refusal. Default: never
  *   join               yes: become a member of this relay, to be reached through it. The node must be exclusive
  *   relay              yes: the peer may send to this node's channels on behalf of other nodes
  *   name               with a ticket that has no name: this node's name. Default: the host name
+ *   spool              a directory that keeps each send from its call to its ack, also for the next process. After a
+ *                      TF_EVENT_REFUSED with "retryable", the channel's sends stay there and are retried
+ *   spool_size         its limit for each channel, from 4MiB to 4GiB. Default: 64MiB
  *
  * TICKET[?OPTIONS] may stand for the URI. The node then enrolls on first contact, and saves nothing.
  *
@@ -276,6 +287,9 @@ void tf_remote_free(tf_remote *channel);
  *   ttl         do not deliver after this duration; expires_ms takes the time, in milliseconds since 1970 */
 TF_MUST_CHECK tf_err tf_remote_publish(tf_remote *channel, const void *body, size_t len, tf_options_list options,
                                        uint64_t cookie);
+/* Both in one call, with the options of both. The peer keeps the channels that were used last open. */
+TF_MUST_CHECK tf_err tf_peer_send(tf_peer *peer, const char *channel, const void *body, size_t len,
+                                  tf_options_list options, uint64_t cookie);
 /* The number of sends whose ack or refusal has not been pulled. */
 size_t tf_peer_unacked(const tf_peer *peer);
 
@@ -284,7 +298,8 @@ size_t tf_peer_unacked(const tf_peer *peer);
  *   start    new (default), first, last, a sequence number, a duration ago such as "1h", or a date
  *   durable  a name under which the peer stores the position; `start` applies only if there is none yet
  *   echo     yes (default), or no to skip the messages that were sent with this node's key
- *   create   no: a missing channel is refused with "channel_not_found" */
+ *   create   no: a missing channel is refused with "channel_not_found"
+ *   wait_for_channel  yes: accept a channel that is missing and is not created, and deliver it once it exists */
 TF_MUST_CHECK tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, uint64_t cookie,
                                     tf_sub **out);
 /* Ends the subscription and discards its events. Confirmations are still sent if the peer is connected. */
@@ -305,6 +320,8 @@ bool tf_sub_is_confirming(const tf_sub *sub);
 TF_MUST_CHECK tf_err tf_remote_seal(tf_remote *channel);
 /* Deletes the messages before a seq. TF_EVENT_ANSWER follows. TF_ERR_AGAIN: 64 queries are pending. */
 TF_MUST_CHECK tf_err tf_remote_ask_trim(tf_remote *channel, uint64_t before, uint64_t cookie);
+/* Likewise asks for a page of the peer's channels. `after` is 0, or "next" of the previous page, until that is 0. */
+TF_MUST_CHECK tf_err tf_peer_ask_channels(tf_peer *peer, uint64_t after, uint64_t cookie);
 /* Likewise deletes the channel, with its messages, ids and positions. */
 TF_MUST_CHECK tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie);
 
@@ -397,6 +414,9 @@ const void *tf_event_bytes(const tf_event *event, const char *field, size_t *len
 const char *tf_event_text(const tf_event *event, const char *field);
 /* One of the "references" that accompany a call or an answer. */
 tf_local tf_event_reference(const tf_event *event, size_t index);
+/* Steps through an answer to tf_peer_ask_channels; NULL after the last. Each has "channel" and the numbers first, head,
+ * epoch, bytes, timestamp_ms (of its newest message) and closed. */
+const tf_event *tf_event_next_channel(const tf_event *answer);
 /* The handles concerned, or NULL. Events of a tf_sub are identified by their cookie. */
 tf_peer *tf_event_peer(const tf_event *event);
 tf_remote *tf_event_remote(const tf_event *event);
@@ -404,9 +424,10 @@ tf_local_channel *tf_event_local_channel(const tf_event *event);
 
 /* State is read by name too. An unknown name gives 0 or NULL. A text is valid until the thread reads another one. */
 
-/* id; uri, with the first listener and the joined relays, or empty */
+/* id; uri, with the first listener and the joined relays, or empty; new_key, the key file if the node has created it */
 const char *tf_node_text(const tf_node *node, const char *name);
-/* connected, routes (their number), unacked, sessions, resends, metered, rate (bytes per second), waiting_ms */
+/* connected, routes (their number), unacked, sessions, resends, metered, rate (bytes per second), waiting_ms;
+ * spooled (messages), spool_refused (those of them that wait because of a refusal) */
 uint64_t tf_peer_number(const tf_peer *peer, const char *name);
 /* id; waiting, the reason for a lack of progress: "unreachable", "wrong_host", "refused", "no_answer" or empty;
  * waiting_code; waiting_text */

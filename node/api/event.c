@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "node/base/bridge_id.h"
+#include "node/rpc/calls.h"
 
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
@@ -19,6 +20,9 @@ enum {
 typedef struct texts {
     char *copies[FIELD_COUNT]; /* with a NUL; NULL: not made yet */
     char sender[TF_NODE_ID_TEXT_LEN + 1];
+    bool is_listing;
+    tf_items channels; /* of a listing: those that tf_event_next_channel has not returned */
+    tf_event *item;    /* the one that it has */
 } texts;
 
 struct tf_event {
@@ -26,6 +30,8 @@ struct tf_event {
     tf_slice bytes[FIELD_COUNT];
     bool is_rejection;
     uint64_t status;
+    uint64_t next;          /* of a page of channels */
+    tf_channel_state state; /* of one of them */
     texts *texts;
     texts own_texts;
 };
@@ -80,6 +86,10 @@ static void free_copies(tf_event *event)
 void tf_fields_free(tf_event *event)
 {
     if (event != NULL) {
+        if (event->texts->item != NULL) {
+            free_copies(event->texts->item);
+        }
+        free(event->texts->item);
         free_copies(event);
         free(event);
     }
@@ -104,6 +114,17 @@ static void decode_rejection(tf_event *event)
     event->bytes[FIELD_text] = rejection.message;
 }
 
+static void decode_answer(tf_event *event)
+{
+    tf_result_channels page;
+    tf_result_trim trim;
+    if (event->of.asked == TF_ASKED_CHANNELS && tf_result_channels_read(event->of.data, &page) == TF_OK) {
+        event->next = page.next;
+    } else if (event->of.asked == TF_ASKED_TRIM && tf_result_trim_read(event->of.data, &trim) == TF_OK) {
+        event->of.first = trim.first;
+    }
+}
+
 /* An event of a subscription or of a freed handle has only the channel's name. */
 static tf_slice channel_of(const tf_node_event *event)
 {
@@ -121,6 +142,8 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
     event->of = *from;
     event->is_rejection = false;
     event->status = 0;
+    event->next = 0;
+    event->texts->is_listing = false;
     bytes[FIELD_type] = tf_slice_str(type_name(type));
     bytes[FIELD_channel] = channel_of(from);
     bytes[FIELD_body] = from->body;
@@ -136,6 +159,8 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
         bytes[FIELD_state] = tf_slice_str(tf_verdict_name(from->verdict));
     } else if (type == TF_EVENT_ACK) {
         bytes[FIELD_route] = tf_slice_str(tf_route_name(from->via));
+    } else if (type == TF_EVENT_ANSWER && from->data.len > 0) {
+        decode_answer(event);
     } else if (type == TF_EVENT_CONNECT_FAILED) {
         bytes[FIELD_code] = tf_slice_str(tf_connect_failure_code(from));
     } else if (type == TF_EVENT_REVOKED || (type == TF_EVENT_SETTLED && from->resolution == TF_RESOLUTION_REJECTION)) {
@@ -239,6 +264,9 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
                    {"rejected", event->is_rejection},
                    {"status", event->status},
                    {"hard", of->hard},
+                   {"next", event->next},
+                   {"bytes", event->state.bytes},
+                   {"closed", event->state.closed},
                    {"references", of->ref_count}};
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
         if (strcmp(numbers[i].name, field) == 0) {
@@ -252,6 +280,34 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
 tf_local tf_event_reference(const tf_event *event, size_t index)
 {
     return event != NULL && index < event->of.ref_count ? event->of.refs[index].local : TF_LOCAL_NONE;
+}
+
+const tf_event *tf_event_next_channel(const tf_event *answer)
+{
+    tf_result_channels page;
+    tf_channel_state state;
+    tf_slice bytes;
+    if (answer == NULL || answer->of.type != TF_EVENT_ANSWER || answer->of.asked != TF_ASKED_CHANNELS) {
+        return NULL;
+    }
+    texts *own = answer->texts;
+    if (!own->is_listing && tf_result_channels_read(answer->bytes[FIELD_data], &page) == TF_OK) {
+        own->channels = page.items;
+        own->is_listing = true;
+    }
+    if (!own->is_listing || (own->item == NULL && (own->item = tf_fields_new()) == NULL) ||
+        !tf_items_next(&own->channels, &bytes) || tf_channel_state_read(bytes, &state) != TF_OK) {
+        return NULL;
+    }
+    tf_fields_set(own->item, &(tf_node_event){.type = TF_EVENT_ANSWER,
+                                              .asked = TF_ASKED_INFO,
+                                              .name = state.name,
+                                              .epoch = state.epoch,
+                                              .first = state.first,
+                                              .head = state.head,
+                                              .timestamp_ms = (int64_t)state.timestamp_ms});
+    own->item->state = state;
+    return own->item;
 }
 
 int tf_event_type(const tf_event *event)

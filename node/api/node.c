@@ -1,12 +1,14 @@
 /* Nodes that are created and run without structs. */
 #include <errno.h>
 #include <poll.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "handshake/offer.h"
 #include "node/api/error.h"
 #include "node/api/event.h"
+#include "node/api/new_key.h"
 #include "node/api/notifier.h"
 #include "node/api/text_calls.h"
 #include "node/runtime/node_api.h"
@@ -19,12 +21,14 @@ typedef struct attachment {
     tf_log *log;
     tf_event *event;
     tf_notifier *notifier;
+    char new_key[TF_PATH_MAX];
 } attachment;
 
-enum { NODE_IDENTITY, NODE_REMOTE, NODE_STORE, NODE_EXCLUSIVE, NODE_LOG, NODE_OPTIONS };
+enum { NODE_IDENTITY, NODE_CREATE_KEY, NODE_REMOTE, NODE_STORE, NODE_EXCLUSIVE, NODE_LOG, NODE_OPTIONS };
 
 const tf_named tf_node_option_table[NODE_OPTIONS + 1] = {
     [NODE_IDENTITY] = {.name = "identity"},
+    [NODE_CREATE_KEY] = {.name = "create_key", .kind = TF_NAMED_FLAG, .fallback = 1},
     [NODE_REMOTE] = {.name = "remote"},
     [NODE_STORE] = {.name = "store"},
     [NODE_EXCLUSIVE] = {.name = "exclusive", .kind = TF_NAMED_FLAG},
@@ -79,9 +83,16 @@ static attachment *attachment_of(tf_node *node)
     return slot != NULL ? (attachment *)*slot : NULL;
 }
 
-/* A remote's key is not created if it is missing, because the relay would refuse a new one. */
-static tf_err load_identity(tf_identity **out, const char *path, const char *uri)
+const char *tf_node_new_key(const tf_node *node)
 {
+    const attachment *state = (const attachment *)*tf_node_attachment_slot((tf_node *)(uintptr_t)node);
+    return state != NULL ? state->new_key : "";
+}
+
+/* A remote's key is not created if it is missing, because the relay would refuse a new one. */
+static tf_err load_identity(attachment *state, const char *path, const tf_named_value *creates, const char *uri)
+{
+    tf_identity **out = &state->identity;
     char found[TF_PATH_MAX] = "";
     char why[TF_WHY_MAX] = "";
     bool made = false;
@@ -94,7 +105,17 @@ static tf_err load_identity(tf_identity **out, const char *path, const char *uri
         err = tf_keyfile_load(out, found, why);
     } else {
         err = path == NULL ? tf_keyfile_default_path(found, why) : TF_OK;
-        err = err != TF_OK ? err : tf_keyfile_load_or_create(out, path ? path : found, tf_edge_rand(), &made, why);
+        if (err == TF_OK && creates->number == 0) {
+            err = tf_keyfile_load(out, path ? path : found, why);
+        } else if (err == TF_OK) {
+            err = tf_keyfile_load_or_create(out, path ? path : found, tf_edge_rand(), &made, why);
+        }
+    }
+    if (made) {
+        (void)snprintf(state->new_key, sizeof(state->new_key), "%s", path ? path : found);
+    }
+    if (made && path != NULL && creates->text == NULL) { /* a wrong path would lose durable positions unnoticed */
+        (void)fprintf(stderr, "twofold: %s did not exist; created a new key there\n", path);
     }
     return err == TF_OK ? err : tf_fail(err, "%s", why[0] != '\0' ? why : tf_err_text(err));
 }
@@ -142,7 +163,7 @@ tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list opti
         return tf_fail_if(TF_ERR_NOMEM);
     }
     uri = values[NODE_REMOTE].text != NULL ? values[NODE_REMOTE].text : uri;
-    tf_err err = load_identity(&state->identity, values[NODE_IDENTITY].text, uri);
+    tf_err err = load_identity(state, values[NODE_IDENTITY].text, &values[NODE_CREATE_KEY], uri);
     if (err == TF_OK && values[NODE_LOG].text != NULL) {
         const tf_log_config log = {.level = (tf_log_level)values[NODE_LOG].number, .fd = STDERR_FILENO};
         err = tf_fail_if(tf_log_new(&state->log, &log));

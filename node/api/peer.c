@@ -8,6 +8,8 @@
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/remote.h"
+#include "node/runtime/spools.h"
+#include "node/spool/spool.h"
 #include "node/sys/moment.h"
 #include "node/sys/quantity.h"
 #include "node/sys/target.h"
@@ -25,6 +27,8 @@ enum {
     PEER_JOIN,
     PEER_RELAY,
     PEER_NAME,
+    PEER_SPOOL,
+    PEER_SPOOL_SIZE,
     PEER_OPTIONS
 };
 
@@ -36,7 +40,9 @@ const tf_named tf_peer_option_table[PEER_OPTIONS + 1] = {
     [PEER_RETRY_LIMIT] = {"retry_limit", TF_NAMED_DURATION, 1, TF_NEVER, TF_NEVER, NULL},
     [PEER_JOIN] = {.name = "join", .kind = TF_NAMED_FLAG},
     [PEER_RELAY] = {.name = "relay", .kind = TF_NAMED_FLAG},
-    [PEER_NAME] = {.name = "name"}};
+    [PEER_NAME] = {.name = "name"},
+    [PEER_SPOOL] = {.name = "spool"},
+    [PEER_SPOOL_SIZE] = {"spool_size", TF_NAMED_SIZE, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX, 0, NULL}};
 
 enum { CHANNEL_CREATE, CHANNEL_PRIORITY, CHANNEL_METERED, CHANNEL_OPTIONS };
 
@@ -54,13 +60,14 @@ const tf_named tf_send_option_table[SEND_OPTIONS + 1] = {
     [SEND_TTL] = {"ttl", TF_NAMED_DURATION, TF_MS, EXPIRES_MAX, 0, NULL},
     [SEND_EXPIRES] = {"expires_ms", TF_NAMED_COUNT, 0, INT64_MAX, 0, NULL}};
 
-enum { FOLLOW_START, FOLLOW_DURABLE, FOLLOW_ECHO, FOLLOW_CREATE, FOLLOW_OPTIONS };
+enum { FOLLOW_START, FOLLOW_DURABLE, FOLLOW_ECHO, FOLLOW_CREATE, FOLLOW_WAIT, FOLLOW_OPTIONS };
 
 static const tf_named follow_table[FOLLOW_OPTIONS + 1] = {
     [FOLLOW_START] = {.name = "start"},
     [FOLLOW_DURABLE] = {.name = "durable"},
     [FOLLOW_ECHO] = {.name = "echo", .kind = TF_NAMED_FLAG, .fallback = 1},
-    [FOLLOW_CREATE] = {.name = "create", .kind = TF_NAMED_FLAG, .fallback = 1}};
+    [FOLLOW_CREATE] = {.name = "create", .kind = TF_NAMED_FLAG, .fallback = 1},
+    [FOLLOW_WAIT] = {.name = "wait_for_channel", .kind = TF_NAMED_FLAG}};
 
 /* -- peers --------------------------------------------------------------------------------------------------------- */
 
@@ -77,6 +84,9 @@ tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX])
         return tf_target_read_ticket(&ticket, out, uri);
     }
     tf_err err = tf_target_resolve(out, uri, key, why);
+    if (err == TF_ERR_AGAIN) {
+        return tf_fail_code(TF_ERR_IO, "unreachable", "%s", why);
+    }
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
@@ -85,6 +95,12 @@ tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, co
     tf_named_value values[PEER_OPTIONS];
     if (tf_named_read(options, tf_peer_option_table, values) != TF_OK) {
         return TF_ERR_USAGE;
+    }
+    if (values[PEER_SPOOL].text == NULL && values[PEER_SPOOL_SIZE].text != NULL) {
+        return tf_fail(TF_ERR_USAGE, "spool_size needs spool");
+    }
+    if (values[PEER_SPOOL].text != NULL && values[PEER_STOP].text == NULL) {
+        values[PEER_STOP].number = 0; /* the program goes on publishing, and the key may be allowed again */
     }
     *name = values[PEER_NAME].text;
     const tf_time retry_limit = values[PEER_RETRY_LIMIT].number;
@@ -118,6 +134,19 @@ tf_err tf_peer_dial(tf_node *node, const tf_target *uri, const tf_connect_option
     return err == TF_ERR_USAGE ? tf_fail(err, "%s", explain_dial(node, uri, options)) : tf_fail_if(err);
 }
 
+tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_options_list options)
+{
+    tf_named_value values[PEER_OPTIONS];
+    char why[TF_WHY_MAX] = "";
+    tf_err err = tf_named_read(options, tf_peer_option_table, values);
+    const char *dir = values[PEER_SPOOL].text;
+    if (err != TF_OK || dir == NULL || tf_peer_spools(peer) != NULL) {
+        return err;
+    }
+    err = tf_spools_open(peer, uri, dir, values[PEER_SPOOL_SIZE].number, why);
+    return err == TF_OK ? err : tf_fail(err, "spool %s: %s", dir, why);
+}
+
 tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out)
 {
     char key[TF_PATH_MAX];
@@ -132,7 +161,13 @@ tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options,
     err = err != TF_OK ? err : tf_peer_options_read(options, &connect, &name);
     err = err != TF_OK ? err : tf_target_read(&parsed, uri, key);
     err = err != TF_OK ? err : tf_target_follow(node, uri, name);
-    return err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);
+    const bool is_new = err == TF_OK && tf_peer_find(node, &parsed.node) == NULL;
+    err = err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);
+    if (err == TF_OK && (err = tf_peer_open_spool(*out, &parsed, options)) != TF_OK && is_new) {
+        tf_peer_free(*out);
+        *out = NULL;
+    }
+    return err;
 }
 
 /* -- sends --------------------------------------------------------------------------------------------------------- */
@@ -206,7 +241,13 @@ tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list opt
 
 tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send)
 {
-    tf_err err = tf_remote_send(channel, &send->args);
+    char why[TF_WHY_MAX] = "";
+    tf_spools *spools = tf_remote_spools(channel);
+    tf_err err =
+        spools != NULL ? tf_spools_put(spools, channel, &send->args, why) : tf_remote_send(channel, &send->args);
+    if (err != TF_OK && why[0] != '\0') {
+        return tf_fail(err, "spool: %s", why);
+    }
     if (err == TF_ERR_LIMIT_BYTES) {
         return tf_fail(err, "the message is too large: the limits are %u bytes in all and %u bytes of meta",
                        TF_BODY_MAX, TF_META_MAX);
@@ -221,6 +262,33 @@ tf_err tf_remote_publish(tf_remote *channel, const void *body, size_t len, tf_op
     err = err != TF_OK ? err : tf_named_send_read(&send, tf_slice_of(body, len), options);
     send.args.cookie = cookie;
     return err != TF_OK ? err : tf_named_send_queue(channel, &send);
+}
+
+tf_err tf_peer_send_checked(tf_peer *peer, const char *name, tf_options_list options, const tf_named_send *send)
+{
+    tf_remote *channel = NULL;
+    tf_named_value values[CHANNEL_OPTIONS];
+    if (peer != NULL && tf_peer_spools(peer) != NULL &&
+        tf_named_read(options, tf_channel_option_table, values) == TF_OK && values[CHANNEL_CREATE].number == 0) {
+        return tf_fail(TF_ERR_USAGE, "create: cannot be turned off with a spool");
+    }
+    tf_err err = tf_peer_channel_checked(peer, name, options, &channel);
+    if (err != TF_OK || channel == NULL) {
+        return err;
+    }
+    tf_client_keep(channel->client, tf_edge_now(), channel->index);
+    return tf_named_send_queue(channel, send);
+}
+
+tf_err tf_peer_send(tf_peer *peer, const char *channel, const void *body, size_t len, tf_options_list options,
+                    uint64_t cookie)
+{
+    tf_named_send send;
+    tf_err err =
+        tf_named_check(options, (const tf_named *const[]){tf_send_option_table, tf_channel_option_table, NULL});
+    err = err != TF_OK ? err : tf_named_send_read(&send, tf_slice_of(body, len), options);
+    send.args.cookie = cookie;
+    return err != TF_OK ? err : tf_peer_send_checked(peer, channel, options, &send);
 }
 
 /* -- subscriptions ------------------------------------------------------------------------------------------------- */
@@ -254,6 +322,7 @@ tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, 
     tf_sub_options sub = {.durable = tf_slice_str(values[FOLLOW_DURABLE].text),
                           .no_echo = values[FOLLOW_ECHO].number == 0,
                           .existing_only = values[FOLLOW_CREATE].number == 0,
+                          .awaits = values[FOLLOW_WAIT].number != 0,
                           .cookie = cookie};
     const char *start = values[FOLLOW_START].text;
     if (start != NULL && !parse_start(start, &sub)) {

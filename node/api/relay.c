@@ -1,5 +1,6 @@
 /* The blocking client. Each call runs the node until its own result arrives, and a thread runs it in between.
  * So every public function does its work between `enter` and `leave`. */
+#include <poll.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <xxhash.h>
@@ -10,9 +11,11 @@
 #include "node/api/relay_outbox.h"
 #include "node/api/relay_thread.h"
 #include "node/api/text_calls.h"
+#include "node/base/name.h"
 #include "node/runtime/remote.h"
+#include "node/runtime/spools.h"
 
-#define CHANNELS_KEPT 64u      /* open between publishes */
+#define LOCAL_PAUSE_MS 100     /* between two searches for a local relay that has not started yet */
 #define OBJECTS_KEPT 64u       /* names that were found before */
 #define RUN_EVERY (10 * TF_MS) /* even while events are waiting, so that acks and keepalives leave */
 #define LOOKUP_PAUSE (100 * TF_MS)
@@ -24,7 +27,7 @@ struct tf_relay {
     tf_relay_thread *thread;
     tf_target uri;
     tf_connect_options options;
-    bool is_stopped; /* the relay refused the key; the next call dials again */
+    bool is_stopped;   /* the relay refused the key; the next call dials again */
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
     atomic_bool is_interrupted;
@@ -37,10 +40,9 @@ struct tf_relay {
     tf_event *message;
     tf_event *result;
     tf_event *spare;
-    tf_event *refusal;  /* the last one of a send whose publish had returned */
-    size_t unreported; /* such refusals since the program was last told of one */
-    tf_remote *channels[CHANNELS_KEPT];
-    size_t channel_turn;
+    tf_event *refusal;              /* the last one of a send whose publish had returned */
+    size_t unreported;              /* such refusals since the program was last told of one */
+    tf_event *page;                 /* of tf_relay_channels */
     uint64_t objects[OBJECTS_KEPT]; /* hashes */
     size_t object_turn;
 };
@@ -72,11 +74,17 @@ static tf_err fail_connection(const tf_relay *relay)
     return tf_fail_code(err, code, "%s: %s", lead, text);
 }
 
+static bool has_spool(const tf_relay *relay)
+{
+    return tf_peer_spools(relay->peer) != NULL;
+}
+
 /* Does what an event requires, whichever call is waiting. */
 static tf_err note(tf_relay *relay, const tf_node_event *event)
 {
     if (event->type == TF_EVENT_ACK || event->type == TF_EVENT_REFUSED) {
-        if (tf_outbox_settle(&relay->outbox, event) && event->type == TF_EVENT_REFUSED) {
+        const bool is_late = tf_outbox_settle(&relay->outbox, event) || has_spool(relay);
+        if (is_late && event->type == TF_EVENT_REFUSED) {
             relay->unreported++;
             tf_fields_set(relay->refusal, event);
             return tf_fail_if(tf_fields_keep(relay->refusal));
@@ -211,7 +219,7 @@ static tf_err report_refusals(tf_relay *relay, const char *remark)
 {
     const size_t count = relay->unreported;
     relay->unreported = 0;
-    if (count == 0 || relay->outbox.refused + relay->outbox.forgotten == 0) {
+    if (count == 0 || (!has_spool(relay) && relay->outbox.refused + relay->outbox.forgotten == 0)) {
         return TF_OK;
     }
     const tf_event *last = relay->refusal;
@@ -222,15 +230,20 @@ static tf_err report_refusals(tf_relay *relay, const char *remark)
                                               .code = tf_slice_str(code),
                                               .text = tf_slice_str(tf_event_text(last, "text")),
                                               .retryable = tf_event_number(last, "retryable") != 0});
-    return tf_fail_code(TF_ERR_PEER_REFUSED, code, "earlier messages were refused: %zu, the last in %s: %s (%s)%s",
-                        count, tf_event_text(last, "channel"), tf_event_text(last, "text"), code, remark);
+    const char *channel = tf_event_text(last, "channel");
+    const bool is_kept = has_spool(relay) && tf_event_number(last, "retryable") != 0;
+    return tf_fail_code(TF_ERR_PEER_REFUSED, code, "earlier messages were refused%s: %s%s%s (%s)%s",
+                        is_kept ? " and stay in the spool" : "", channel, channel[0] != '\0' ? ": " : "",
+                        tf_event_text(last, "text"), code, remark);
 }
 
+/* It does not wait for spooled messages that a refusal holds up. */
 static tf_err await_sent(tf_relay *relay)
 {
     tf_node_event event;
     tf_err err = TF_OK;
-    while (err == TF_OK && (tf_peer_unacked(relay->peer) > 0 || tf_inbox_is_confirming(&relay->inbox, NULL))) {
+    while (err == TF_OK && (tf_peer_unacked(relay->peer) > tf_spools_get_stats(tf_peer_spools(relay->peer)).refused ||
+                            tf_inbox_is_confirming(&relay->inbox, NULL))) {
         err = pull(relay, &event);
     }
     return err;
@@ -250,14 +263,30 @@ static void free_relay(tf_relay *relay)
     tf_fields_free(relay->spare);
     tf_fields_free(relay->failure);
     tf_fields_free(relay->refusal);
+    tf_fields_free(relay->page);
     tf_wipe(&relay->uri, sizeof(relay->uri)); /* a proxy's password */
     free(relay);
 }
 
-static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
+/* Only `local` can be unreachable already here, since its key is not known before that relay runs. */
+static tf_err find_relay(tf_relay *relay, const char *uri, int *timeout_ms)
+{
+    char key[TF_PATH_MAX];
+    tf_err err = tf_target_read(&relay->uri, uri, key);
+    while (err != TF_OK && strcmp(tf_error_code(), "unreachable") == 0 &&
+           (*timeout_ms < 0 || *timeout_ms > LOCAL_PAUSE_MS)) {
+        if (poll(NULL, 0, LOCAL_PAUSE_MS) < 0) {
+            return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted by a signal");
+        }
+        *timeout_ms -= *timeout_ms > 0 ? LOCAL_PAUSE_MS : 0;
+        err = tf_target_read(&relay->uri, uri, key);
+    }
+    return err;
+}
+
+static tf_err start(tf_relay *relay, const char *uri, tf_options_list options, int *timeout_ms)
 {
     static const tf_named *const tables[] = {tf_node_option_table, tf_peer_option_table, tf_limit_option_table, NULL};
-    char key[TF_PATH_MAX];
     const char *name = NULL;
     tf_outbox_init(&relay->outbox);
     relay->is_stopped = true;
@@ -267,11 +296,13 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     relay->failure = tf_fields_new();
     relay->refusal = tf_fields_new();
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
-    const bool has_events = relay->message && relay->result && relay->spare && relay->failure && relay->refusal;
+    relay->page = tf_fields_new();
+    const bool has_events =
+        relay->message && relay->result && relay->spare && relay->failure && relay->refusal && relay->page;
     tf_err err = tf_fail_if(has_events ? TF_OK : TF_ERR_NOMEM);
     err = err != TF_OK ? err : tf_named_check(options, tables);
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
-    err = err != TF_OK ? err : tf_target_read(&relay->uri, uri, key);
+    err = err != TF_OK ? err : find_relay(relay, uri, timeout_ms);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
     err = err != TF_OK ? err : tf_fail_if(tf_relay_thread_new(&relay->thread, relay->node, run_between_calls, relay));
     return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
@@ -288,9 +319,10 @@ tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options
     if (relay == NULL) {
         return tf_fail_if(TF_ERR_NOMEM);
     }
-    tf_err err = start(relay, uri, options);
+    tf_err err = start(relay, uri, options, &timeout_ms);
     err = err != TF_OK ? err : begin(relay, timeout_ms, false);
-    while (err == TF_OK && timeout_ms != 0 && event.type != TF_EVENT_CONNECTED) {
+    err = err != TF_OK ? err : tf_peer_open_spool(relay->peer, &relay->uri, options);
+    while (err == TF_OK && timeout_ms != 0 && !has_spool(relay) && event.type != TF_EVENT_CONNECTED) {
         err = pull(relay, &event);
     }
     if (err != TF_OK) {
@@ -310,7 +342,9 @@ tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
     atomic_store(&relay->is_interrupted, false);
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
-    if (err != TF_OK && tf_peer_unacked(relay->peer) > 0) {
+    if (relay->peer != NULL && has_spool(relay)) {
+        err = tf_inbox_is_confirming(&relay->inbox, NULL) ? err : report_refusals(relay, "");
+    } else if (err != TF_OK && tf_peer_unacked(relay->peer) > 0) {
         (void)tf_fail_code(err, tf_error_code(), "%s; messages that may not be stored: %zu", tf_error_text(),
                            tf_peer_unacked(relay->peer));
     }
@@ -339,39 +373,11 @@ const tf_peer *tf_relay_peer(const tf_relay *relay)
 
 /* -- publishing ---------------------------------------------------------------------------------------------------- */
 
-/* Takes over one reference to the handle. */
-static void keep_channel(tf_relay *relay, tf_remote *channel)
-{
-    size_t i = 0;
-    while (i < CHANNELS_KEPT && relay->channels[i] != channel) {
-        i++;
-    }
-    i = i < CHANNELS_KEPT ? i : relay->channel_turn++ % CHANNELS_KEPT;
-    tf_remote_free(relay->channels[i]);
-    relay->channels[i] = channel;
-}
-
-static void close_channel(tf_relay *relay, const char *name)
-{
-    for (size_t i = 0; i < CHANNELS_KEPT; i++) {
-        if (tf_slice_eq(tf_remote_name(relay->channels[i]), tf_slice_str(name))) {
-            tf_remote_free(relay->channels[i]);
-            relay->channels[i] = NULL;
-        }
-    }
-}
-
 static tf_err queue(tf_relay *relay, const char *name, tf_options_list options, const tf_named_send *send)
 {
     for (;;) {
-        tf_remote *channel = NULL;
         tf_node_event event;
-        tf_err err = tf_peer_channel_checked(relay->peer, name, options, &channel);
-        if (err != TF_OK) {
-            return err;
-        }
-        keep_channel(relay, channel);
-        err = tf_named_send_queue(channel, send);
+        tf_err err = tf_peer_send_checked(relay->peer, name, options, send);
         if (err != TF_ERR_AGAIN && err != TF_ERR_CLOSED) {
             return err;
         }
@@ -414,6 +420,21 @@ static tf_err attempt(tf_relay *relay, const char *channel, tf_options_list opti
     return await_answer(relay, channel, &send->args, event);
 }
 
+static tf_err spool(tf_relay *relay, const char *channel, tf_options_list options, const tf_named_send *send)
+{
+    tf_node_event event;
+    tf_err err = queue(relay, channel, options, send);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_node_run(relay->node, 0);
+    while (tf_node_next_event(relay->node, &event)) {
+        (void)note(relay, &event); /* the message is safe whatever else has failed */
+    }
+    (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_ACK, .client_id = send->args.client_id});
+    return report_refusals(relay, "; this message is spooled");
+}
+
 static tf_err publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
                       int timeout_ms)
 {
@@ -430,10 +451,12 @@ static tf_err publish(tf_relay *relay, const char *channel, const void *body, si
     if (send.args.client_id.len == 0) {
         send.args.client_id = tf_slice_of(id, tf_peer_make_client_id(relay->peer, id));
     }
+    if (has_spool(relay)) {
+        return spool(relay, channel, options, &send);
+    }
     err = attempt(relay, channel, options, &send, &event);
     if (err == TF_OK && tf_slice_eq(event.code, tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND))) {
-        close_channel(relay, channel); /* it may have been deleted since an earlier publish opened it */
-        err = attempt(relay, channel, options, &send, &event);
+        err = attempt(relay, channel, options, &send, &event); /* it may have been deleted since it was opened */
     }
     if (err != TF_OK) {
         (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = send.args.client_id});
@@ -454,6 +477,9 @@ static tf_err flush(tf_relay *relay, int timeout_ms)
 {
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
+    if (err == TF_OK && tf_peer_unacked(relay->peer) > 0) {
+        relay->unreported++; /* the spool is still held up */
+    }
     return report_refusals(relay, "") != TF_OK ? TF_ERR_PEER_REFUSED : err;
 }
 
@@ -599,6 +625,71 @@ tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
     return enter(relay) ? leave(relay, unsubscribe(relay, name, timeout_ms)) : TF_ERR_USAGE;
 }
 
+/* -- listing and trimming ------------------------------------------------------------------------------------------ */
+
+/* `err` is the result of asking. */
+static tf_err await_query(tf_relay *relay, tf_err err, const char *what, tf_node_event *event)
+{
+    event->type = TF_EVENT_ROOM;
+    err = tf_fail_if(err);
+    while (err == TF_OK && (event->type != TF_EVENT_ANSWER || event->cookie != relay->cookies)) {
+        err = pull(relay, event);
+    }
+    if (err != TF_OK || event->code.len == 0) {
+        return err;
+    }
+    err = keep_result(relay, event);
+    return err != TF_OK ? err : fail_event(TF_ERR_PEER_REFUSED, what, relay->result);
+}
+
+static tf_err list(tf_relay *relay, const tf_event **channel, int timeout_ms)
+{
+    tf_node_event event;
+    if (channel == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
+    bool is_first = *channel == NULL;
+    const tf_event *found = is_first ? NULL : tf_event_next_channel(relay->page);
+    tf_err err = begin(relay, timeout_ms, false);
+    while (err == TF_OK && found == NULL && (is_first || tf_event_number(relay->page, "next") != 0)) {
+        const uint64_t after = is_first ? 0 : tf_event_number(relay->page, "next");
+        err = await_query(relay, tf_peer_ask_channels(relay->peer, after, relay->cookies), "list", &event);
+        if (err == TF_OK) {
+            tf_fields_set(relay->page, &event);
+            err = tf_fail_if(tf_fields_keep(relay->page));
+            found = tf_event_next_channel(relay->page);
+            is_first = false;
+        }
+    }
+    if (err == TF_OK) {
+        *channel = found;
+    }
+    return err;
+}
+
+tf_err tf_relay_channels(tf_relay *relay, const tf_event **channel, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, list(relay, channel, timeout_ms)) : TF_ERR_USAGE;
+}
+
+static tf_err trim(tf_relay *relay, const char *name, uint64_t before, int timeout_ms)
+{
+    tf_remote *channel = NULL;
+    tf_node_event event;
+    tf_err err = tf_channel_name_is_valid(tf_slice_str(name)) ? begin(relay, timeout_ms, false)
+                                                              : tf_fail_name("channel name", name);
+    err = err != TF_OK ? err : tf_fail_if(tf_remote_find(relay->peer, tf_slice_str(name), &channel));
+    err = err != TF_OK ? err : await_query(relay, tf_remote_ask_trim(channel, before, relay->cookies), name, &event);
+    err = err != TF_OK ? err : keep_result(relay, &event);
+    tf_remote_free(channel);
+    return err;
+}
+
+tf_err tf_relay_trim(tf_relay *relay, const char *channel, uint64_t before, int timeout_ms)
+{
+    return enter(relay) ? leave(relay, trim(relay, channel, before, timeout_ms)) : TF_ERR_USAGE;
+}
+
 /* -- calling ------------------------------------------------------------------------------------------------------- */
 
 /* Returns whether the name was found before. */
@@ -660,7 +751,8 @@ static tf_err find_object(tf_relay *relay, const char *name, tf_local *object)
     return err;
 }
 
-static tf_err call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len, int timeout_ms)
+static tf_err call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,
+                   int timeout_ms)
 {
     tf_node_event event = {.type = TF_EVENT_ROOM};
     tf_local target = TF_LOCAL_NONE;

@@ -1,8 +1,10 @@
 /* The state of nodes, peers and routes, read by name. */
 #include <stdio.h>
 
+#include "node/api/new_key.h"
 #include "node/runtime/guard.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/spools.h"
 
 typedef struct field {
     const char *name;
@@ -39,6 +41,7 @@ const char *tf_node_text(const tf_node *node, const char *name)
     }
     tf_node_id_format(tf_node_get_id(node), id);
     const field fields[] = {{"id", .text = tf_slice_str(id)},
+                            {"new_key", .text = tf_slice_str(tf_node_new_key(node))},
                             {"uri", .text = tf_slice_str(tf_node_uri(node, uri, sizeof(uri)) ? uri : "")}};
     return (const char *)find(fields, sizeof(fields) / sizeof(fields[0]), name).text.data;
 }
@@ -61,10 +64,13 @@ static field peer_field(const tf_peer *peer, const char *name)
     const bool is_waiting = tf_peer_get_wait(peer, &wait);
     tf_peer_get_stats(peer, &stats);
     tf_peer_get_traffic_stats(peer, &traffic);
+    const tf_spools_stats spools = tf_spools_get_stats(tf_peer_spools(peer));
     tf_node_id_format(tf_peer_id(peer), id);
     const field fields[] = {{"connected", .number = stats.connected},
                             {"routes", .number = stats.route_count},
                             {"unacked", .number = tf_peer_unacked(peer)},
+                            {"spooled", .number = spools.waiting},
+                            {"spool_refused", .number = spools.refused},
                             {"sessions", .number = stats.sessions},
                             {"resends", .number = stats.resends},
                             {"rate", .number = traffic.rate},

@@ -25,6 +25,8 @@ TF_MUST_CHECK tf_err tf_target_follow(tf_node *node, const char *text, const cha
 TF_MUST_CHECK tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, const char **name);
 TF_MUST_CHECK tf_err tf_peer_dial(tf_node *node, const tf_target *uri, const tf_connect_options *options,
                                   tf_peer **out);
+/* Gives a dialled peer the spool that the options name, if any. */
+TF_MUST_CHECK tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_options_list options);
 
 typedef struct tf_named_send {
     tf_remote_send_args args;
@@ -32,6 +34,8 @@ typedef struct tf_named_send {
 } tf_named_send;
 
 TF_MUST_CHECK tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list options);
+TF_MUST_CHECK tf_err tf_peer_send_checked(tf_peer *peer, const char *name, tf_options_list options,
+                                          const tf_named_send *send);
 /* tf_remote_send, with the failure recorded. */
 TF_MUST_CHECK tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send);
 /* Records the result of confirming or finishing a message. */

@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include "node/config/config.h"
+#include "node/sys/json_text.h"
 #include "node/sys/keyfile.h"
 #include "node/sys/target.h"
 #include "node/twofold.h"
@@ -324,10 +325,6 @@ void tf_cli_choose_format(tf_cli *cli, bool are_mixed);
 void tf_cli_print_message(tf_cli *cli, const tf_activity *activity, tf_slice channel);
 /* Call it after a batch of messages. It warns once if --raw has joined lines, which a reader of lines would not see. */
 void tf_cli_warn_of_joined_lines(tf_cli *cli);
-/* A JSON string, in base64 if the text is not UTF-8. */
-void tf_put_json_text(FILE *out, tf_slice text);
-/* ,"name":"text", or ,"name_base64": where it is no UTF-8. */
-void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes);
 /* Body and newline; control bytes escaped unless raw. */
 void tf_out_body(tf_slice body, bool raw);
 /* The same, followed by `end` instead of a newline. */

@@ -231,7 +231,12 @@ static int take_uri(tf_cli *cli, const char *uri)
 {
     char why[TF_WHY_MAX];
     char *key = cli->remote_key[0] == '\0' ? cli->remote_key : NULL; /* doctor has resolved its remote already */
-    if (tf_target_resolve(&cli->uri, uri, key, why) != TF_OK) {
+    const tf_err err = tf_target_resolve(&cli->uri, uri, key, why);
+    if (err == TF_ERR_AGAIN) {
+        tf_complain(cli->command, "%s", why);
+        return TF_EXIT_UNREACHABLE;
+    }
+    if (err != TF_OK) {
         return tf_usage(cli->command, "%s", why);
     }
     if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||

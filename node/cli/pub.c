@@ -1,5 +1,6 @@
 /* pub: sends messages and waits until each is acked. */
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <openssl/sha.h>
@@ -32,7 +33,6 @@ typedef struct pub {
     double rate;    /* messages per second, 0: as fast as they are taken */
     bool full;      /* the window and the queue behind it */
     bool online;
-    uint64_t spool_extra; /* see spool_window */
     bool clock_warned;
     bool is_short;  /* the last message of the input fits one packet */
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
@@ -99,9 +99,10 @@ const tf_option tf_pub_flags[] = {
     {0, "drop-expired", NULL, "do not send messages that expired in the queue or spool",
      TF_FLAG(pub, cli.drops_expired)},
     {0, "meta", "TEXT", "attach TEXT to each message as metadata", TF_FIELD(pub, meta, const char *, meta_value)},
-    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first", TF_TEXT(pub, spool.dir)},
+    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first",
+     TF_TEXT(pub, spool.sender.dir)},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)",
-     TF_SIZE(pub, spool.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
+     TF_SIZE(pub, spool.sender.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
     {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel",
      TF_FLAG(pub, spool.move)},
     TF_CLI_TIMEOUT_OPTIONS,
@@ -109,6 +110,17 @@ const tf_option tf_pub_flags[] = {
     TF_CLI_STATS_OPTION,
     {0},
 };
+
+/* A mistyped remote is taken for the channel, and the channel for the message. */
+static void warn_of_unread_input(const tf_options *o)
+{
+    int waiting = 0;
+    if (o->operand_count == 3 && o->operands[0] == getenv("TWOFOLD_URI") && !isatty(STDIN_FILENO) &&
+        ioctl(STDIN_FILENO, FIONREAD, &waiting) == 0 && waiting > 0) {
+        tf_complain("pub", "warning: stdin was not read: '%s' is not a remote, so it was the channel at $TWOFOLD_URI, "
+                           "and the next argument was the message", o->operands[1]);
+    }
+}
 
 static int check(pub *p, tf_options *o)
 {
@@ -134,10 +146,10 @@ static int check(pub *p, tf_options *o)
     if (p->input.size != 0 && p->input.source != TF_PUB_MADE) {
         return tf_usage("pub", "--size requires --count");
     }
-    if ((p->spool.bytes_max != 0 || p->spool.move) && p->spool.dir == NULL) {
+    if ((p->spool.sender.bytes_max != 0 || p->spool.move) && p->spool.sender.dir == NULL) {
         return tf_usage("pub", "%s requires --spool", p->spool.move ? "--spool-move" : "--spool-size");
     }
-    if (p->cli.drops_expired && p->expires == 0 && p->spool.dir == NULL) {
+    if (p->cli.drops_expired && p->expires == 0 && p->spool.sender.dir == NULL) {
         return tf_usage("pub", "--drop-expired requires --expires or --spool");
     }
     if (p->ids == PUB_IDS_GIVEN && p->input.source == TF_PUB_MADE && p->input.count != 1) {
@@ -190,13 +202,13 @@ static tf_time drop_spooled(pub *p)
     tf_spool_message message;
     tf_time now = tf_edge_now();
     tf_time again = TF_NEVER;
-    while (p->cli.drops_expired && tf_spool_peek(p->spool.spool, &message)) {
+    while (p->cli.drops_expired && tf_spool_peek(p->spool.sender.spool, &message)) {
         tf_time drop_at = spooled_drop_at(p, &message);
         if (drop_at == 0 || drop_at > now) {
             return drop_at == 0 ? again : tf_time_min(again, drop_at);
         }
         count_expired(p, message.client_id, message.sent_ms != 0);
-        tf_spool_done(p->spool.spool, message.number);
+        tf_spool_done(p->spool.sender.spool, message.number);
         again = 0; /* a full spool may have room now */
     }
     return again;
@@ -296,7 +308,7 @@ static bool take(pub *p, tf_slice body)
         return false;
     }
     tf_time drop_at = p->cli.drops_expired && p->expires != 0 ? tf_time_add(tf_edge_now(), p->expires) : 0;
-    if (!(p->spool.dir != NULL ? spool_one(p, &send, drop_at) : send_one(p, &send, drop_at))) {
+    if (!(p->spool.sender.dir != NULL ? spool_one(p, &send, drop_at) : send_one(p, &send, drop_at))) {
         return false;
     }
     tf_pub_input_take(&p->input);
@@ -308,18 +320,11 @@ static void send_spooled(pub *p)
 {
     tf_spool_message message;
     while (p->code < 0 && p->online && !p->full && tf_pub_spool_next(&p->spool, &message)) {
-        int64_t ago_ms = message.sent_ms == 0 ? 0 : tf_edge_wall_ms() - message.sent_ms;
-        tf_remote_send_args send = {.client_id = message.client_id,
-                                    .meta = message.meta,
-                                    .body = message.body,
-                                    .expires_ms = message.expires_ms,
-                                    .was_sent = message.sent_ms != 0,
-                                    .sent_ago = ago_ms < 0 ? TF_NEVER : (tf_time)ago_ms * TF_MS, /* the clock went back */
-                                    .cookie = message.number};
+        tf_remote_send_args send = tf_spooler_args(&message, message.number);
         if (!send_one(p, &send, spooled_drop_at(p, &message))) {
             return;
         }
-        tf_spool_take(p->spool.spool);
+        tf_spool_take(p->spool.sender.spool);
     }
 }
 
@@ -335,7 +340,7 @@ static tf_time due(const pub *p)
 /* No more input is to be taken now. */
 static bool is_held(const pub *p)
 {
-    return p->spool.dir != NULL ? p->spool.blocked : p->full;
+    return p->spool.sender.dir != NULL ? p->spool.blocked : p->full;
 }
 
 /* Takes what one read brings. Returns when there is more to do, if nothing happens before; TF_NEVER: nothing. */
@@ -356,22 +361,13 @@ static tf_time take_input(pub *p)
     return p->input.code < 0 && !is_held(p) && tf_pub_input_is_ready(&p->input) ? 0 : TF_NEVER;
 }
 
-/* What is in flight when a link dies can end as `unknown`. So a spool's window starts small, and grows with each ack
- * only while there is a backlog. */
-static uint64_t spool_window(const pub *p)
-{
-    uint64_t most = tf_peer_window(p->cli.peer);
-    return TF_MAX_IN_FLIGHT + p->spool_extra < most ? TF_MAX_IN_FLIGHT + p->spool_extra : most;
-}
-
 static tf_time feed(pub *p)
 {
-    if (p->spool.dir != NULL) {
-        p->online = tf_peer_window(p->cli.peer) > 0;
-        tf_spool_set_window(p->spool.spool, spool_window(p));
+    if (p->spool.sender.dir != NULL) {
+        p->online = tf_spooler_set_window(&p->spool.sender, p->cli.peer);
     }
     tf_time when = take_input(p);
-    if (p->spool.dir != NULL) {
+    if (p->spool.sender.dir != NULL) {
         when = p->spool.blocked ? 0 : when; /* if the sync makes room, input continues at once */
         tf_pub_spool_sync(&p->spool);
         when = tf_time_min(p->spool.blocked ? p->spool.retry_at : when, drop_spooled(p));
@@ -390,23 +386,18 @@ static tf_time feed(pub *p)
 static uint64_t pending(const pub *p)
 {
     tf_spool_stats stats;
-    if (p->spool.dir == NULL) {
+    if (p->spool.sender.dir == NULL) {
         return p->input.taken - p->answered;
     }
-    tf_spool_get_stats(p->spool.spool, &stats);
+    tf_spool_get_stats(p->spool.sender.spool, &stats);
     return stats.waiting + stats.unsynced;
 }
 
 static void answered(pub *p, const tf_node_event *event)
 {
     p->answered++;
-    if (p->spool.dir != NULL) {
-        tf_spool_done(p->spool.spool, event->cookie);
-        uint64_t backlog = pending(p);
-        p->spool_extra = p->spool_extra < backlog ? p->spool_extra + 1 : backlog;
-    }
-    if (p->spool.dir != NULL && event->type == TF_EVENT_ACK && !event->duplicate) {
-        tf_spool_set_last_ack(p->spool.spool, event->seq, event->timestamp_ms);
+    if (p->spool.sender.dir != NULL) {
+        tf_spooler_answered(&p->spool.sender, event->cookie, event);
     }
 }
 
@@ -426,7 +417,7 @@ static void refused(pub *p, const tf_node_event *event)
     }
     if (event->retryable) {
         p->code = TF_EXIT_NEGATIVE;
-    } else if (p->spool.dir == NULL || tf_pub_spool_set_aside(&p->spool, event)) {
+    } else if (p->spool.sender.dir == NULL || tf_pub_spool_set_aside(&p->spool, event)) {
         answered(p, event);
     } else {
         p->code = TF_EXIT_REFUSED;
@@ -498,13 +489,13 @@ static int verdict(const pub *p)
 static void stop(pub *p, const char *cause, int code)
 {
     tf_spool_stats stats = {0};
-    if (p->spool.dir != NULL) {
-        tf_spool_get_stats(p->spool.spool, &stats);
+    if (p->spool.sender.dir != NULL) {
+        tf_spool_get_stats(p->spool.sender.spool, &stats);
     }
     bool kept = stats.waiting > 0;
     tf_complain("pub", "%s: %llu sends were not acked%s%s", cause,
                 (unsigned long long)(kept ? stats.waiting : pending(p)),
-                kept ? "; they are kept in " : "", kept ? p->spool.dir : "");
+                kept ? "; they are kept in " : "", kept ? p->spool.sender.dir : "");
     p->code = code;
 }
 
@@ -543,7 +534,7 @@ static int run(pub *p)
         if (!flush(p)) {
             break;
         }
-        if (p->spool.dir != NULL && p->code < 0) {
+        if (p->spool.sender.dir != NULL && p->code < 0) {
             tf_pub_spool_note(&p->spool, false);
         }
     }
@@ -551,7 +542,7 @@ static int run(pub *p)
         tf_complain("pub", "stopped at message %llu of the input: %llu acked before it, the rest not sent",
                     (unsigned long long)p->input.taken + 1, (unsigned long long)p->acked);
     }
-    if (p->spool.dir != NULL) {
+    if (p->spool.sender.dir != NULL) {
         tf_pub_spool_save_rest(&p->spool, &p->input);
     }
     if (p->report_at != TF_NEVER) {
@@ -569,13 +560,13 @@ static int start(pub *p, tf_options *o)
     if (code == TF_EXIT_OK) {
         code = tf_pub_input_open(&p->input);
     }
-    if (p->spool.dir != NULL && p->cli.connect_timeout == 0) {
+    if (p->spool.sender.dir != NULL && p->cli.connect_timeout == 0) {
         p->cli.connect_timeout = TF_NEVER;
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_start(&p->cli, o->operands[0], o->operands[1]);
     }
-    if (code == TF_EXIT_OK && p->spool.dir != NULL) {
+    if (code == TF_EXIT_OK && p->spool.sender.dir != NULL) {
         code = tf_pub_spool_open(&p->spool, &p->cli);
         p->shows_progress = isatty(STDERR_FILENO) && !p->cli.verbose && !p->cli.json;
     }
@@ -601,6 +592,7 @@ int tf_cmd_pub(int argc, char **argv)
     if (code == TF_EXIT_OK) {
         tf_streams_open(p.cli.node, &p.cli, tf_cli_deadline(&p.cli));
         code = tf_streams_close(run(&p));
+        warn_of_unread_input(&o);
     }
     tf_pub_spool_close(&p.spool);
     tf_pub_input_close(&p.input);

@@ -2,9 +2,7 @@
 
 #include <errno.h>
 
-#include "node/runtime/enrollment.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/named_uri.h"
 
 #define RETRY (200 * TF_MS) /* how soon a full disk is tried again */
 
@@ -16,36 +14,21 @@ static int exit_of(tf_err err)
     return err == TF_ERR_NOMEM ? TF_EXIT_INTERNAL : TF_EXIT_NEGATIVE; /* something that the system did not give */
 }
 
-static tf_err open_directory(tf_pub_spool *s, char why[TF_WHY_MAX])
-{
-    tf_err err = tf_directory_make(s->dir, why);
-    if (err != TF_OK) {
-        return err;
-    }
-    err = tf_disk_files_new(&s->disk, s->dir, tf_edge_mem());
-    if (err != TF_OK) {
-        (void)tf_why(why, "cannot open: %s", strerror(errno));
-        return err;
-    }
-    s->files = tf_disk_files_get(s->disk);
-    return TF_OK;
-}
-
 static void warn_if_rebuilt(const tf_pub_spool *s, const tf_spool_stats *stats, tf_slice channel)
 {
     if (stats->lost_owner || stats->lost_progress) {
-        tf_complain("pub", "warning: spool %s: file %s was damaged or missing and has been rebuilt%s", s->dir,
+        tf_complain("pub", "warning: spool %s: file %s was damaged or missing and has been rebuilt%s", s->sender.dir,
                     TF_SPOOL_STATE_FILE, stats->lost_progress ? "; acknowledged messages may be sent again" : "");
     }
     if (stats->lost_owner && stats->waiting > 0) {
         tf_complain("pub",
                     "warning: spool %s: its original destination is unknown; the %zu waiting messages will now go to "
                     "channel '%.*s' of the relay in this command",
-                    s->dir, stats->waiting, (int)channel.len, (const char *)channel.data);
+                    s->sender.dir, stats->waiting, (int)channel.len, (const char *)channel.data);
     }
     if (stats->missing > 0) {
         tf_complain("pub", "warning: spool %s: assuming that the %llu messages no longer in it were acknowledged",
-                    s->dir, (unsigned long long)stats->missing);
+                    s->sender.dir, (unsigned long long)stats->missing);
     }
 }
 
@@ -53,43 +36,18 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
 {
     char why[TF_WHY_MAX] = "";
     tf_spool_stats stats;
-    tf_node_id alternatives[TF_URI_OR_MAX + 1];
-    const char *member = tf_target_member_name(&cli->uri); /* the spool belongs to the name, whichever key has it */
-    size_t count = member != NULL ? cli->uri.via_count - 1 : cli->uri.alternative_count;
-    for (size_t i = 0; i < count; i++) {
-        alternatives[i] = member != NULL ? tf_named_member_id(tf_slice_str(member), &cli->uri.via[i + 1].node)
-                                         : cli->uri.alternatives[i].node;
-    }
-    const tf_node_id *former = tf_node_former_relay(cli->node, member != NULL ? &cli->uri.via[0].node : &cli->uri.node);
-    if (former != NULL) {
-        alternatives[count++] = member != NULL ? tf_named_member_id(tf_slice_str(member), former) : *former;
-    }
-    tf_err err = open_directory(s, why);
-    if (err == TF_OK) {
-        tf_spool_config config = {.files = s->files,
-                                  .mem = tf_edge_mem(),
-                                  .rand = tf_edge_rand(),
-                                  .bytes_max = s->bytes_max,
-                                  .owner = {.identity = *tf_identity_node_id(cli->identity),
-                                            .relay = cli->uri.node,
-                                            .channel = tf_remote_name(cli->channel),
-                                            .alternatives = alternatives,
-                                            .alternative_count = count,
-                                            .takes_over = s->move}};
-        err = tf_spool_open(&s->spool, &config, why);
-    }
+    tf_err err = tf_spooler_open(&s->sender, cli->node, &cli->uri, tf_remote_name(cli->channel), s->move, why);
     if (err != TF_OK) {
         bool foreign = err == TF_ERR_PEER_REFUSED;
-        tf_complain("pub", "spool %s: %s%s", s->dir, why, foreign ? "; add --spool-move to use it anyway" : "");
+        tf_complain("pub", "spool %s: %s%s", s->sender.dir, why, foreign ? "; add --spool-move to use it anyway" : "");
         return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
-    const tf_spool_progress *progress = tf_spool_get_progress(s->spool);
-    tf_remote_set_last_ack(cli->channel, progress->ack_seq, progress->ack_ms);
-    tf_spool_get_stats(s->spool, &stats);
+    tf_spooler_attach(&s->sender, cli->channel);
+    tf_spool_get_stats(s->sender.spool, &stats);
     warn_if_rebuilt(s, &stats, tf_remote_name(cli->channel));
     s->damaged = stats.damaged > 0;
     if (s->damaged) {
-        tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->dir,
+        tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->sender.dir,
                     (unsigned long long)stats.damaged);
     }
     return TF_EXIT_OK;
@@ -98,40 +56,37 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
 /* The disk fails: nothing that is not durable was sent. */
 static void fail(tf_pub_spool *s, tf_err err)
 {
-    tf_complain("pub", "cannot write to spool %s: %s", s->dir,
-                err == TF_ERR_IO ? strerror(tf_spool_errno(s->spool)) : tf_err_text(err));
+    tf_complain("pub", "cannot write to spool %s: %s", s->sender.dir,
+                err == TF_ERR_IO ? strerror(tf_spool_errno(s->sender.spool)) : tf_err_text(err));
     s->code = exit_of(err);
 }
 
 void tf_pub_spool_note(tf_pub_spool *s, bool durably)
 {
-    tf_err err = tf_spool_note(s->spool, durably);
+    tf_err err = tf_spool_note(s->sender.spool, durably);
     if (err != TF_OK && !s->told_note) {
-        tf_complain("pub", "spool %s: cannot record acknowledgements: %s", s->dir, strerror(errno));
+        tf_complain("pub", "spool %s: cannot record acknowledgements: %s", s->sender.dir, strerror(errno));
         s->told_note = true;
     }
 }
 
 void tf_pub_spool_close(tf_pub_spool *s)
 {
-    if (s->spool != NULL && s->code < 0) {
+    if (s->sender.spool != NULL && s->code < 0) {
         tf_pub_spool_note(s, true);
     }
-    tf_spool_close(s->spool);
-    tf_disk_files_free(s->disk);
-    s->spool = NULL;
-    s->disk = NULL;
+    tf_spooler_close(&s->sender);
 }
 
 bool tf_pub_spool_put(tf_pub_spool *s, const tf_spool_message *message, bool at_once)
 {
-    tf_err err = tf_spool_put(s->spool, message, tf_edge_wall_ms(), at_once);
+    tf_err err = tf_spool_put(s->sender.spool, message, tf_edge_wall_ms(), at_once);
     if (err == TF_ERR_AGAIN) {
         tf_pub_spool_sync(s);
         if (s->blocked || s->code >= 0) {
             return false;
         }
-        err = tf_spool_put(s->spool, message, tf_edge_wall_ms(), at_once);
+        err = tf_spool_put(s->sender.spool, message, tf_edge_wall_ms(), at_once);
     }
     if (err != TF_OK) {
         fail(s, err);
@@ -144,7 +99,7 @@ static void full(tf_pub_spool *s)
     s->blocked = true;
     s->retry_at = tf_edge_now() + RETRY;
     if (!s->told_full) {
-        tf_complain("pub", "spool %s: the disk is full; input is paused until space is available", s->dir);
+        tf_complain("pub", "spool %s: the disk is full; input is paused until space is available", s->sender.dir);
         s->told_full = true;
     }
 }
@@ -154,7 +109,7 @@ void tf_pub_spool_sync(tf_pub_spool *s)
     if (s->blocked && s->retry_at != TF_NEVER && tf_edge_now() < s->retry_at) {
         return;
     }
-    tf_err err = tf_spool_sync(s->spool);
+    tf_err err = tf_spool_sync(s->sender.spool);
     s->blocked = err != TF_OK;
     s->retry_at = TF_NEVER;
     if (err == TF_ERR_FULL) {
@@ -162,16 +117,16 @@ void tf_pub_spool_sync(tf_pub_spool *s)
     } else if (err != TF_OK && err != TF_ERR_AGAIN) {
         fail(s, err);
     } else if (s->told_full && err == TF_OK) {
-        tf_complain("pub", "spool %s: disk space is available again", s->dir);
+        tf_complain("pub", "spool %s: disk space is available again", s->sender.dir);
         s->told_full = false;
     }
 }
 
 bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out)
 {
-    tf_err err = tf_spool_next(s->spool, tf_edge_wall_ms(), out);
+    tf_err err = tf_spool_next(s->sender.spool, tf_edge_wall_ms(), out);
     if (err != TF_OK && err != TF_ERR_CLOSED) {
-        tf_complain("pub", "cannot write to spool %s: %s", s->dir, strerror(errno));
+        tf_complain("pub", "cannot write to spool %s: %s", s->sender.dir, strerror(errno));
         s->code = exit_of(err);
     }
     return err == TF_OK;

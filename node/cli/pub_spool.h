@@ -4,15 +4,11 @@
 #define TF_NODE_CLI_PUB_SPOOL_H
 
 #include "node/cli/pub_input.h"
-#include "node/spool/spool.h"
+#include "node/runtime/spooler.h"
 
 typedef struct tf_pub_spool {
-    const char *dir; /* NULL: there is none */
-    uint64_t bytes_max;
-    bool move; /* --spool-move */
-    tf_disk_files *disk;
-    tf_files files;
-    tf_spool *spool;
+    tf_spooler sender; /* its dir is NULL if there is no spool */
+    bool move;         /* --spool-move */
     bool damaged;     /* messages in it are lost */
     bool blocked;     /* what was put is not durable yet: no more is read */
     bool told_full;   /* the disk is full, and the user knows */

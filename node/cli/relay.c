@@ -6,6 +6,7 @@
 #include <event2/event.h>
 
 #include "node/cli/relay.h"
+#include "node/cli/relay_local.h"
 #include "proto/limits.h"
 
 #define RELAY_READY "READY=1\nSTATUS=Running"
@@ -202,6 +203,7 @@ static int open_and_serve(const tf_relay_flags *flags, bool prints_uri, tf_log *
     if (err != TF_OK) {
         return report_failure(err, &failure);
     }
+    tf_relay_local *local = tf_relay_local_new(p.node, log);
     int code = p.watches_signals ? TF_EXIT_OK : TF_EXIT_INTERNAL;
     if (code == TF_EXIT_OK && prints_uri) {
         code = print_uri(&p, tf_daemon_config(relay));
@@ -209,6 +211,7 @@ static int open_and_serve(const tf_relay_flags *flags, bool prints_uri, tf_log *
     if (code == TF_EXIT_OK) {
         code = serve(&p, relay);
     }
+    tf_relay_local_free(local);
     tf_daemon_free(relay);
     return code;
 }

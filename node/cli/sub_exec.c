@@ -31,17 +31,17 @@ static bool await_end(const tf_cli *cli, tf_child *child, tf_time deadline, unsi
 static int supervise(const tf_cli *cli, tf_child *child, const char *what)
 {
     tf_child_result result;
-    if (!await_end(cli, child, tf_cli_deadline(cli), 0, &result)) {
+    const bool is_stopped = !await_end(cli, child, tf_cli_deadline(cli), 0, &result);
+    if (is_stopped) {
         tf_child_signal(child, cli->interrupted && !cli->terminated ? SIGINT : SIGTERM);
-        const bool has_ended = await_end(cli, child, tf_edge_now() + STOP_WAIT, cli->stops, &result);
-        if (has_ended && !result.signalled && result.code == 0) {
-            return TF_EXIT_OK;
-        }
+    }
+    const bool has_ended = !is_stopped || await_end(cli, child, tf_edge_now() + STOP_WAIT, cli->stops, &result);
+    if (has_ended && !result.signalled && result.code == 0) {
+        return TF_EXIT_OK;
+    }
+    if (is_stopped) {
         tf_complain("sub", "%s: stopped the command; the message is not confirmed", what);
         return cli->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_TIMEOUT;
-    }
-    if (!result.signalled && result.code == 0) {
-        return TF_EXIT_OK;
     }
     tf_complain("sub", "%s: the command %s %u; the message is not confirmed", what,
                 result.signalled ? "was ended by signal" : "exited with", result.code);

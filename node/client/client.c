@@ -29,6 +29,7 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
     tf_map_init(&client->by_name, rpc->mem, rpc->hash_key);
     tf_list_init(&client->all);
     tf_list_init(&client->unused);
+    tf_list_init(&client->kept);
     tf_list_init(&client->patterns);
     tf_list_init(&client->follows);
     tf_list_init(&client->resumed);
@@ -318,4 +319,14 @@ void tf_client_get_stats(const tf_client *client, tf_client_stats *out)
     *out = client->stats;
     out->queued_items = client->queued_items;
     out->queued_bytes = client->loads[0].bytes + client->loads[1].bytes;
+}
+
+void tf_client_set_user(tf_client *client, void *user)
+{
+    client->user = user;
+}
+
+void *tf_client_user(const tf_client *client)
+{
+    return client->user;
 }

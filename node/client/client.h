@@ -18,6 +18,7 @@ typedef struct tf_sub tf_sub;
 
 #define TF_CLIENT_EVENT_BYTES ((uint64_t)4 * 1024 * 1024) /* and one activity */
 #define TF_CLIENT_CHANNELS_MAX 1024u /* open names, and subscriptions; with patterns, TF_WATCH_LIMIT_FACTOR times that */
+#define TF_CLIENT_KEPT_MAX 256u /* a quarter of those */
 #define TF_CLIENT_PATTERNS_MAX 64u
 #define TF_CLIENT_NO_CHANNEL SIZE_MAX /* in an event of a pattern, which is in `name` */
 
@@ -37,6 +38,10 @@ typedef struct tf_client_config {
 /* The hub must outlive it. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *config);
 void tf_client_free(tf_client *client); /* unbinds; NULL is fine */
+
+/* A pointer for the client's owner; NULL at first. */
+void tf_client_set_user(tf_client *client, void *user);
+void *tf_client_user(const tf_client *client);
 
 /* The application's sends that have no answer. */
 typedef struct tf_client_unanswered {
@@ -78,6 +83,8 @@ TF_MUST_CHECK tf_err tf_client_open(tf_client *client, tf_time now, tf_slice nam
 TF_MUST_CHECK tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *channel);
 /* See tf_remote_free. */
 void tf_client_release(tf_client *client, tf_time now, size_t channel);
+/* Takes over one open, and releases it when TF_CLIENT_KEPT_MAX other channels were kept more recently. */
+void tf_client_keep(tf_client *client, tf_time now, size_t channel);
 /* The channels in memory. They are numbered from 0, and the numbers of released ones are used again. */
 size_t tf_client_channel_count(const tf_client *client);
 tf_slice tf_client_channel_name(const tf_client *client, size_t channel);
@@ -107,6 +114,8 @@ typedef struct tf_send {
 
 /* Sets how the channel's sends are scheduled, including those that are queued. */
 void tf_client_set_traffic(tf_client *client, tf_time now, size_t channel, tf_traffic traffic);
+
+tf_traffic tf_client_traffic(const tf_client *client, size_t channel);
 
 /* See tf_remote_set_last_ack. */
 void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int64_t timestamp_ms);
@@ -145,6 +154,8 @@ TF_MUST_CHECK tf_err tf_client_close_channel(tf_client *client, tf_time now, siz
 TF_MUST_CHECK tf_err tf_client_follow(tf_client *client, tf_time now, tf_slice text, const tf_subscribe *subscribe,
                                       bool creates, tf_sub **out);
 void tf_client_follow_end(tf_sub *sub, tf_time now);
+/* If its channel is missing, the subscription continues as a pattern of that name. */
+void tf_client_follow_await(tf_sub *sub);
 void tf_client_follow_set_cookie(tf_sub *sub, uint64_t cookie);
 /* The flag, which is borrowed, is set whenever resuming makes events available. */
 void tf_client_follow_set_alert(tf_sub *sub, bool *alert);

@@ -191,6 +191,8 @@ static void free_channel(tf_client_channel *channel)
     tf_list_remove(&channel->in_all);
     tf_list_remove(&channel->in_active);
     tf_list_remove(&channel->in_unused);
+    client->kept_count -= tf_list_has(&channel->in_kept) ? 1u : 0u;
+    tf_list_remove(&channel->in_kept);
     tf_chain_remove(&client->by_name, channel->name_hash, &channel->same_hash);
     (void)tf_map_remove(&client->rpc->objects, channel->sink.local);
     client->channels[channel->index] = NULL;
@@ -428,6 +430,23 @@ void tf_client_release(tf_client *client, tf_time now, size_t channel)
         tf_client_disown(ch);
     }
     tf_client_sweep(client);
+}
+
+void tf_client_keep(tf_client *client, tf_time now, size_t channel)
+{
+    tf_client_channel *ch = tf_client_channel_at(client, channel);
+    const bool was_kept = tf_list_has(&ch->in_kept);
+    tf_list_remove(&ch->in_kept);
+    tf_list_append(&client->kept, &ch->in_kept);
+    if (was_kept) {
+        ch->opens--;
+    } else if (client->kept_count < TF_CLIENT_KEPT_MAX) {
+        client->kept_count++;
+    } else {
+        tf_client_channel *oldest = TF_CONTAINER(client->kept.head.next, tf_client_channel, in_kept);
+        tf_list_remove(&oldest->in_kept);
+        tf_client_release(client, now, oldest->index);
+    }
 }
 
 void tf_client_channels_release(tf_client *client)

@@ -92,6 +92,32 @@ tf_err tf_client_follow(tf_client *client, tf_time now, tf_slice text, const tf_
     return TF_OK;
 }
 
+void tf_client_follow_await(tf_sub *sub)
+{
+    sub->awaits = true;
+}
+
+/* All messages of a channel that appears later are newer than the subscription. */
+bool tf_client_follow_missing(tf_client_channel *channel)
+{
+    tf_sub *sub = channel->owner;
+    tf_client *client = channel->client;
+    if (sub == NULL || !sub->awaits || sub->is_pattern || channel->next != 0 ||
+        tf_client_pattern_count(client) >= TF_CLIENT_PATTERNS_MAX) {
+        return false;
+    }
+    tf_client_disown(channel);
+    if (sub->subscribe.from.kind == TF_FROM_NEW) {
+        sub->subscribe.from = (tf_from){TF_FROM_FIRST, 0};
+        sub->subscribe.is_last = false;
+    }
+    sub->is_pattern = true;
+    tf_list_remove(&sub->in_client);
+    tf_list_append(&client->patterns, &sub->in_client);
+    tf_client_wake(client);
+    return true;
+}
+
 void tf_client_follow_set_cookie(tf_sub *sub, uint64_t cookie)
 {
     sub->cookie = cookie;

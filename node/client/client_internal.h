@@ -125,6 +125,7 @@ struct tf_sub {
     uint64_t cookie;
     bool has_handles; /* made by tf_client_subscribe_pattern: its events name handles */
     bool is_paused;
+    bool awaits; /* see tf_client_follow_await */
     bool *alert;    /* may be NULL */
     tf_list parked; /* tf_note: that came up while it was paused */
     tf_list_node in_resumed;
@@ -153,6 +154,7 @@ typedef struct tf_client_channel {
     tf_list_node in_all;
     tf_list_node in_active;
     tf_list_node in_unused;
+    tf_list_node in_kept;
     tf_chain same_hash; /* in client->by_name */
     uint64_t name_hash;
     /* It stays in memory while it has any of these, or sends */
@@ -256,6 +258,9 @@ struct tf_client {
     size_t first_free; /* no index below it is free */
     tf_list all;       /* the channels, oldest first */
     tf_list unused;    /* channels that tf_client_sweep may be able to free */
+    tf_list kept;      /* by tf_client_keep, least recent first */
+    size_t kept_count;
+    void *user;
     tf_map by_name;
     size_t open_names;    /* of counted channels */
     size_t subscriptions; /* counted channels that have an owner */
@@ -307,6 +312,9 @@ struct tf_client {
 extern const tf_service tf_client_service;
 extern const tf_object_kind tf_client_sink_kind;
 TF_MUST_CHECK tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal);
+
+/* The channel does not exist. True: its subscription has let go of it, and waits for it as a pattern. */
+bool tf_client_follow_missing(tf_client_channel *channel);
 
 /* -- client_pipeline.c -- */
 /* `open` has been called. */

@@ -131,6 +131,11 @@ void tf_client_set_traffic(tf_client *client, tf_time now, size_t channel, tf_tr
     tf_send_load_add(total_of(ch), ch->load);
 }
 
+tf_traffic tf_client_traffic(const tf_client *client, size_t channel)
+{
+    return tf_client_channel_at(client, channel)->source.traffic;
+}
+
 /* -- out of the queue ---------------------------------------------------------------------------------------------- */
 
 /* Its answer came, or will not come in this session. Call this before the queue hears of it. */

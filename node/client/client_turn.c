@@ -281,6 +281,9 @@ static tf_err open_refused(tf_client_channel *channel, const tf_result_refusal *
         tf_client_activate(channel);
         return TF_OK;
     }
+    if (is_missing && tf_client_follow_missing(channel)) {
+        return TF_OK;
+    }
     channel->deleted = is_missing;
     tf_note_scope scope = channel->close_wanted ? TF_NOTE_ALWAYS : TF_NOTE_HANDLE;
     tf_err err = is_unreported(channel) ? TF_OK : tf_client_report(channel, scope, refusal);

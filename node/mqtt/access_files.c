@@ -144,6 +144,10 @@ void tf_mqtt_files_check(const tf_config *config, const tf_config_mqtt_listener 
     }
     if (load(&files, ACL, listener->acl_file, why) != TF_OK) {
         tf_findings_error(findings, tf_config_mqtt_label_of(listener->name, "acl_file").text, why);
+    } else if (tf_mqtt_acl_doubtful_line(files.acl) != 0) {
+        (void)tf_why(why, "line %u: a no-break space or a trailing comment is part of the topic or name",
+                     tf_mqtt_acl_doubtful_line(files.acl));
+        tf_findings_warn(findings, tf_config_mqtt_label_of(listener->name, "acl_file").text, why);
     }
     check_crls(&files, listener, findings);
     tf_mqtt_files_clear(&files);

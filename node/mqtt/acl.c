@@ -20,6 +20,7 @@ typedef struct rule {
 struct tf_mqtt_acl {
     size_t patterns; /* the index of the first */
     size_t count;
+    unsigned doubtful_line;
     rule rules[]; /* topics by user, then patterns; in each group the deny lines come first */
 };
 
@@ -62,6 +63,18 @@ static tf_err parse_rule(rule *out, tf_slice text, char why[TF_WHY_MAX])
                       tf_quote(out->filter).text);
     }
     return TF_OK;
+}
+
+/* Such a line is valid, but hardly what its author meant. */
+static bool is_doubtful(tf_slice line)
+{
+    static const char *const marks[] = {"\u00a0", " ;", "\t;", " //", "\t//"};
+    for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
+        if (memmem(line.data, line.len, marks[i], strlen(marks[i])) != NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static tf_err parse_line(tf_mqtt_acl *acl, tf_slice *user, tf_slice line, char why[TF_WHY_MAX])
@@ -109,10 +122,18 @@ tf_err tf_mqtt_acl_parse(tf_mqtt_acl **out, tf_slice text, char why[TF_WHY_MAX])
             bool has_no_break = memmem(line.data, line.len, "\u00a0", 2) != NULL;
             return tf_why(why, "%u: %s", lines.number, has_no_break ? "a no-break space is not a space" : problem);
         }
+        if (acl->doubtful_line == 0 && is_doubtful(line)) {
+            acl->doubtful_line = lines.number;
+        }
     }
     qsort(acl->rules, acl->count, sizeof(rule), compare_rules);
     *out = acl;
     return TF_OK;
+}
+
+unsigned tf_mqtt_acl_doubtful_line(const tf_mqtt_acl *acl)
+{
+    return acl != NULL ? acl->doubtful_line : 0;
 }
 
 void tf_mqtt_acl_free(tf_mqtt_acl *acl)

@@ -9,6 +9,7 @@
 #include "node/runtime/linger.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/spools.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
 #include "node/sys/named_uri.h"
@@ -141,7 +142,9 @@ static bool next_own_event(tf_peer *peer, tf_node_event *out)
 bool tf_peers_next_event(tf_node *node, tf_node_event *out)
 {
     for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
-        if (!peer->closed && (next_own_event(peer, out) || tf_remote_next_event(peer, out))) {
+        tf_spools *spools = tf_peer_spools(peer);
+        if (!peer->closed && (next_own_event(peer, out) ||
+                              (spools != NULL ? tf_spools_next_event(spools, out) : tf_remote_next_event(peer, out)))) {
             return true;
         }
     }
@@ -171,6 +174,7 @@ tf_time tf_peers_run(tf_node *node)
             deadline = tf_time_min(deadline, tf_failover_run(peer->failover, now));
         }
         deadline = tf_time_min(deadline, tf_watch_run(peer->watch, now));
+        deadline = tf_time_min(deadline, tf_spools_run(tf_peer_spools(peer), now));
     }
     return deadline;
 }
@@ -601,6 +605,7 @@ static void start_dialling(tf_peer *peer)
 
 static void destroy(tf_peer *peer)
 {
+    tf_spools_close(tf_peer_spools(peer));
     free_parts(peer);
     tf_timer_stop(&peer->give_up);
     tf_client_free(peer->client);

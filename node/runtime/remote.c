@@ -7,12 +7,14 @@
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/peer_expiry.h"
+#include "node/runtime/spools.h"
 
 /* -- handles ------------------------------------------------------------------------------------------------------- */
 
 void tf_peer_free(tf_peer *peer)
 {
     if (peer != NULL) {
+        tf_spools_close(tf_peer_spools(peer));
         tf_client_abandon(tf_peer_client(peer), tf_edge_now());
         tf_peer_close(peer);
     }
@@ -85,7 +87,9 @@ tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send,
 
 tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 {
-    return tf_remote_send_until(channel, send, 0);
+    tf_spools *spools = tf_remote_spools(channel);
+    return spools != NULL && tf_send_is_valid(send) ? tf_spools_put(spools, channel, send, NULL)
+                                                    : tf_remote_send_until(channel, send, 0);
 }
 
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX])
@@ -167,6 +171,9 @@ tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *option
     tf_err err = tf_client_follow(tf_peer_client(peer), tf_edge_now(), channels, &subscribe, !o->existing_only, out);
     if (err == TF_OK) {
         tf_client_follow_set_cookie(*out, o->cookie);
+        if (o->awaits) {
+            tf_client_follow_await(*out);
+        }
         tf_client_follow_set_alert(*out, &tf_peer_node(peer)->awake);
     }
     return err;
@@ -341,8 +348,9 @@ size_t tf_peer_unacked(const tf_peer *peer)
     tf_client_stats stats;
     tf_peer_lock(peer);
     tf_client_get_stats(tf_peer_client(peer), &stats);
+    const size_t unsent = tf_spools_get_stats(tf_peer_spools(peer)).unsent;
     tf_peer_unlock(peer);
-    return stats.queued_items;
+    return stats.queued_items + unsent;
 }
 
 tf_slice tf_remote_name(const tf_remote *channel)

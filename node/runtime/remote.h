@@ -11,6 +11,7 @@ typedef struct tf_sub_options {
     tf_slice durable;   /* the name under which the peer stores the position; empty: none */
     bool no_echo;       /* skip every message that was sent with this node's key */
     bool existing_only; /* do not create a missing channel; the subscription is refused */
+    bool awaits;        /* a missing channel is not refused, but delivered once it exists */
     uint64_t cookie;    /* returned in its events */
 } tf_sub_options;
 

@@ -16,6 +16,7 @@ typedef struct entry {
     int64_t sent_ms;
     int64_t expires_ms;
     tf_time drop_at;
+    uint64_t cookie;
     uint64_t done_behind; /* bytes of later messages that are done, and stay on disk until this one is */
     size_t client_id_len;
     size_t meta_len;
@@ -64,6 +65,7 @@ static entry *entry_new(tf_spool *spool, const tf_spool_message *message)
                  .sent_ms = message->sent_ms,
                  .expires_ms = message->expires_ms,
                  .drop_at = message->drop_at,
+                 .cookie = message->cookie,
                  .client_id_len = message->client_id.len,
                  .meta_len = message->meta.len,
                  .body_len = message->body.len,
@@ -379,6 +381,14 @@ tf_err tf_spool_sync(tf_spool *spool)
     return TF_OK;
 }
 
+void tf_spool_drop_unsynced(tf_spool *spool)
+{
+    for (; spool->batch_count > 0; spool->batch_count--) {
+        entry_free(spool, entry_at(spool->entries.head.prev));
+    }
+    spool->batch_len = 0;
+}
+
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
 void tf_spool_set_window(tf_spool *spool, uint64_t window)
@@ -423,6 +433,7 @@ static tf_spool_message message_of(const entry *e)
         .expires_ms = e->expires_ms,
         .sent_ms = e->sent_ms,
         .drop_at = e->drop_at,
+        .cookie = e->cookie,
     };
 }
 
@@ -476,6 +487,27 @@ tf_spool_message tf_spool_get(tf_spool *spool, uint64_t number)
     const entry *e = find(spool, number);
     TF_ASSERT(e != NULL);
     return message_of(e);
+}
+
+bool tf_spool_find_taken(const tf_spool *spool, tf_slice client_id, tf_spool_message *out)
+{
+    for (tf_list_node *node = spool->entries.head.next; node != spool->next; node = node->next) {
+        *out = message_of(entry_at(node));
+        if (tf_slice_eq(out->client_id, client_id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void tf_spool_rewind(tf_spool *spool, int64_t sent_ms)
+{
+    for (tf_list_node *node = spool->entries.head.next; node != spool->next; node = node->next) {
+        if (entry_at(node)->sent_ms == 0) {
+            entry_at(node)->sent_ms = sent_ms;
+        }
+    }
+    spool->next = spool->entries.head.next;
 }
 
 void tf_spool_each_unsynced(tf_spool *spool, void (*visit)(void *ctx, const tf_spool_message *message), void *ctx)

@@ -38,6 +38,7 @@ typedef struct tf_spool_message {
     int64_t expires_ms; /* 0: never */
     int64_t sent_ms;    /* out: it may have been sent, but not before this time; 0: it was not sent yet */
     tf_time drop_at;    /* the caller's; kept only in memory, so 0 for a message of an earlier process */
+    uint64_t cookie;    /* likewise */
 } tf_spool_message;
 
 /* TF_ERR_AGAIN: another process has it open; TF_ERR_PEER_REFUSED: it has another owner; TF_ERR_USAGE: it has a later
@@ -56,6 +57,9 @@ TF_MUST_CHECK tf_err tf_spool_put(tf_spool *spool, const tf_spool_message *messa
  * more (what was put may or may not be found by the next process; it has not been handed out). */
 TF_MUST_CHECK tf_err tf_spool_sync(tf_spool *spool);
 
+/* Forgets what was put and not synced. */
+void tf_spool_drop_unsynced(tf_spool *spool);
+
 /* Hands out at most so many messages beyond those that are done (0: no limit). Only those count as possibly sent. */
 void tf_spool_set_window(tf_spool *spool, uint64_t window);
 /* Keeps the relay's last ack with the progress; see tf_remote_set_last_ack. */
@@ -70,6 +74,10 @@ bool tf_spool_peek(const tf_spool *spool, tf_spool_message *out);
 void tf_spool_take(tf_spool *spool);
 /* A message that was taken and is not done. Its slices are valid until it is done. */
 tf_spool_message tf_spool_get(tf_spool *spool, uint64_t number);
+/* The oldest such message with this client id. False: there is none. */
+bool tf_spool_find_taken(const tf_spool *spool, tf_slice client_id, tf_spool_message *out);
+/* Hands those messages out again. Unless sent_ms is 0, they may have arrived, and were not sent before that time. */
+void tf_spool_rewind(tf_spool *spool, int64_t sent_ms);
 /* Passes each message that was put and not synced to `visit`, oldest first. */
 void tf_spool_each_unsynced(tf_spool *spool, void (*visit)(void *ctx, const tf_spool_message *message), void *ctx);
 /* The message of that number was answered for good. One that is done or unknown: no-op. */

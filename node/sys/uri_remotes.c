@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "node/base/name.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/secret_file.h"
 #include "node/sys/target.h"
@@ -238,11 +239,12 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
 static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char *text, char why[TF_WHY_MAX])
 {
     size_t len = strcspn(text, "?");
-    if (!is_name(text, len)) {
+    const bool is_local = tf_local_relay_is_meant(text) && !tf_remotes_has(text);
+    if (!is_local && !is_name(text, len)) {
         (void)snprintf(remote->uri, sizeof(remote->uri), "%s", text);
         return tf_target_parse_literal(out, text, why);
     }
-    tf_err err = load(remote, text, len, why);
+    tf_err err = is_local ? tf_local_relay_find(text, remote->uri, why) : load(remote, text, len, why);
     err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
     return err != TF_OK ? err : tf_target_parse_literal(out, remote->uri, why);
 }

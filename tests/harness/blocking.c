@@ -6,6 +6,7 @@
  *     call TIMEOUT OBJECT METHOD BODY                close TIMEOUT
  *     done TIMEOUT CHANNEL SEQ                       state 0
  *     flush TIMEOUT                                  fork 0 exec|child|daemon
+ *     list TIMEOUT                                   trim TIMEOUT CHANNEL SEQ
  *
  * The BODY "@N" is N bytes, and "@" is the body of the last message. SIGINT does nothing; SIGUSR1 interrupts. */
 #include <signal.h>
@@ -21,6 +22,7 @@
 
 static tf_relay *relay;
 static const tf_event *message;
+static const tf_event *listed;
 
 static void on_signal(int number)
 {
@@ -91,6 +93,12 @@ static tf_err execute(const char *const *words)
         relay = NULL;
         return tf_relay_close(closing, timeout);
     }
+    if (strcmp(words[0], "list") == 0) {
+        return tf_relay_channels(relay, &listed, timeout);
+    }
+    if (strcmp(words[0], "trim") == 0 && words[3] != NULL) {
+        return tf_relay_trim(relay, words[2], strtoull(words[3], NULL, 10), timeout);
+    }
     if (strcmp(words[0], "flush") == 0) {
         return tf_relay_flush(relay, timeout);
     }
@@ -103,7 +111,7 @@ static tf_err execute(const char *const *words)
 static void report(tf_err err, const tf_event *event)
 {
     static const char *const texts[] = {"channel", "body", "meta", "client_id", "sender", "data"};
-    static const char *const numbers[] = {"seq", "first", "duplicate", "status"};
+    static const char *const numbers[] = {"seq", "first", "head", "duplicate", "status"};
     printf("error=%s\ttext=%s", err == TF_OK ? "" : tf_error_code(), err == TF_OK ? "" : tf_error_text());
     for (size_t i = 0; event != NULL && i < sizeof(texts) / sizeof(texts[0]); i++) {
         printf("\t%s=%s", texts[i], tf_event_text(event, texts[i]));
@@ -131,7 +139,8 @@ int main(void)
             return 2;
         }
         tf_err err = execute(words);
-        report(err, strcmp(words[0], "next") == 0 ? message : tf_relay_result(relay));
+        const tf_event *result = strcmp(words[0], "list") == 0 ? listed : tf_relay_result(relay);
+        report(err, strcmp(words[0], "next") == 0 ? message : result);
     }
     return tf_relay_close(relay, 0) == TF_OK ? 0 : 1;
 }

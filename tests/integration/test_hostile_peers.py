@@ -15,7 +15,7 @@ HANDSHAKES = 16         # [limits] handshakes in these tests
 REFS_MAX = 131072       # TF_REFS_MAX
 PROMISES_MAX = 65536    # TF_PROMISES_MAX, of which
 RESULTS_MAX = 8192      # TF_RESULTS_MAX may be owed at a time
-INSTANCES_PER_PEER = 16  # TF_INSTANCES_PER_PEER
+INSTANCES_PER_PEER = 64  # TF_INSTANCES_PER_PEER
 LINGERS_MAX = 512       # TF_LINGERS_MAX
 WINDOW = 256 * 1024     # that a peer announces which acks nothing
 

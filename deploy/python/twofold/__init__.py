@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from ._blocking import Connection, Handler, Message, Server, Subscription, connect
 from ._enroll import enroll
 from ._library import VERSION
-from ._values import Ack, Closed, Ended, Error, Gap, Invalid, Refused, Route, Timeout
+from ._values import Ack, Channel, Closed, Ended, Error, Gap, Invalid, Refused, Route, Timeout
 
 __version__ = VERSION
-__all__ = ["Ack", "Closed", "Connection", "Ended", "Error", "Gap", "Handler", "Invalid", "Message", "Refused", "Route",
-           "Server", "Subscription", "Timeout", "aio", "connect", "enroll"]
+__all__ = ["Ack", "Channel", "Closed", "Connection", "Ended", "Error", "Gap", "Handler", "Invalid", "Message",
+           "Refused", "Route", "Server", "Subscription", "Timeout", "aio", "connect", "enroll"]
 
 for _class in (Closed, Ended, Error, Invalid, Refused, Timeout):
     _class.__module__ = __name__  # for tracebacks

@@ -8,7 +8,7 @@ from typing import TypeAlias
 Body: TypeAlias = bytes | bytearray | memoryview | str
 Start: TypeAlias = str | int | datetime | timedelta
 Expiry: TypeAlias = float | timedelta | datetime
-Option: TypeAlias = str | float | timedelta
+Option: TypeAlias = str | float | timedelta | os.PathLike[str]
 
 
 def wrong_type(name: str, expected: str, value: object) -> TypeError:

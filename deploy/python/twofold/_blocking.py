@@ -14,7 +14,7 @@ from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
 from ._engine import Engine, Request
 from ._objects import Job, Service, in_handler
 from ._subscriber import Feed, History, log_gap
-from ._values import Ack, Closed, Content, Gap, Route
+from ._values import Ack, Channel, Closed, Content, Gap, Route
 
 T = TypeVar("T")
 Handler: TypeAlias = Callable[[str, bytes], Body | None]
@@ -61,6 +61,8 @@ class Message(Content):
 
     def _confirm(self, with_earlier: bool, wait: bool, timeout: float | None) -> None:
         deadline = arguments.deadline(timeout)
+        if not hasattr(self, "_subscription"):
+            raise Closed("closed", "this message is a pickled copy; confirm the one that was received")
         if self._subscription:
             feed = self._subscription._feed
             feed.confirm(self.channel, self.seq, self._history, with_earlier)
@@ -153,16 +155,31 @@ class Connection:
         return self._client.engine.connected
 
     def publish(self, channel: str, body: Body, *, id: str | None = None, meta: Body | None = None,
-                expires: Expiry | None = None, timeout: float | None = None) -> Ack:
-        """Returns when the relay has stored the message. It stores one message per `id`, channel and key."""
-        return _wait(self._client.engine, self._client.publish(channel, body, id, meta, expires, timeout))
+                expires: Expiry | None = None, priority: str | None = None, metered: bool | None = None,
+                timeout: float | None = None) -> Ack:
+        """Returns when the relay, or the spool, has the message. The relay stores one per `id`, channel and key."""
+        return _wait(self._client.engine,
+                     self._client.publish(channel, body, id, meta, expires, priority, metered, timeout))
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits until the relay has all spooled and pending messages. Raises Refused if it has refused any."""
+        _wait(self._client.engine, self._client.flush(timeout))
+
+    def channels(self, *, timeout: float | None = None) -> list[Channel]:
+        """Returns the channels that this key may read, sorted by name."""
+        return _wait(self._client.engine, self._client.channels(timeout))
+
+    def trim(self, channel: str, before: int, *, timeout: float | None = None) -> int:
+        """Deletes the messages before a seq, and returns the oldest seq that remains."""
+        return _wait(self._client.engine, self._client.trim(channel, before, timeout))
 
     def subscribe(self, channel: str, *, start: Start = "new", durable: str | None = None, echo: bool = True,
-                  on_gap: Callable[[Gap], object] = log_gap, timeout: float | None = None) -> Subscription:
+                  on_gap: Callable[[Gap], object] = log_gap, wait_for_channel: bool = False,
+                  timeout: float | None = None) -> Subscription:
         """Subscribes to a channel or pattern. `timeout` limits this call, and then each wait for a message."""
         deadline = arguments.deadline(timeout)
         arguments.function("on_gap", on_gap)
-        feed = self._client.subscribe(channel, start, durable, echo)
+        feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel)
         try:
             _wait(feed.engine, feed.until_subscribed(deadline))
             return Subscription(self._client, feed, on_gap, timeout)
@@ -203,7 +220,8 @@ class Connection:
 
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
         """Waits for publishes, confirmations and running handlers while a route works, and disconnects."""
-        _wait(self._client.engine, self._client.close(timeout))
+        request = self._client.close(timeout)
+        _wait(request.engine, request)
 
     def __enter__(self) -> Self:
         return self
@@ -216,11 +234,11 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
             timeout: float | None = None, **options: Option) -> Connection:
     """Connects to a URI or a named remote, with the key file `identity`. Without `wait`, returns at once.
 
-    The connection dials until it is closed or the relay refuses its key."""
+    So it does with a `spool`. It dials until it is closed or, without a spool, the relay refuses its key."""
     deadline = arguments.deadline(timeout)
     connection = Connection(client := Client(uri, identity, options, _deliver))
     try:
-        if wait:
+        if wait and not client.has_spool:
             _wait(client.engine, client.until_connected(deadline))
         return connection
     except BaseException:

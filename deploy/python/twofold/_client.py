@@ -1,12 +1,14 @@
 """The part of a connection that both interfaces share. It turns arguments into requests, and never waits."""
 import math
 import os
+import threading
 import time
 import weakref
 from collections.abc import Callable
 from typing import Any
 
 from . import _arguments as arguments, _library as tf
+from ._channels import Listing, Queries, Trim
 from ._engine import HURRIED_CLOSE, Engine, Request, Wait, Waits, log
 from ._objects import Call, Caller, Host, Job, Service
 from ._publisher import Publish, Publisher
@@ -14,7 +16,9 @@ from ._subscriber import Feed, Subscriber
 from ._values import Invalid, Route
 
 CLOSE_TIMEOUT = 5.0
-PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit")  # the others configure the node
+PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size")  # not of the node
+
+_reopening: dict[int, threading.RLock] = {}  # by process, because a fork may copy a lock that is held
 
 
 def close_timeout(error: BaseException | None) -> float:
@@ -51,31 +55,57 @@ class Client:
         if uri is None and not (uri := os.environ.get("TWOFOLD_URI")):
             raise ValueError("no uri was given, and TWOFOLD_URI is not set")
         target = arguments.text("uri", uri)
-        node = {b"remote": target}
+        node = {b"remote": target, b"create_key": b"yes"}  # so that the library leaves the warning to us
         peer: dict[bytes, bytes] = {}
         if identity is not None:
-            node[b"identity"] = arguments.path("identity", identity)
+            node[b"identity"] = os.path.abspath(arguments.path("identity", identity))
         for name, value in options.items():
             owner = peer if name in PEER_OPTIONS else node
-            owner[arguments.text("an option's name", name)] = arguments.option(name, value)
-        engine = self.engine = Engine(target, node, peer, deliver)
-        self._publisher, self._subscriber = Publisher(engine), Subscriber(engine)
+            convert = arguments.path if name == "spool" else arguments.option
+            owner[arguments.text("an option's name", name)] = convert(name, value)
+        self.has_spool = b"spool" in peer
+        self._new_engine = lambda: Engine(target, node, peer, deliver)
+        self._open()
+        self._new_key = "" if identity is None or "create_key" in options else self._engine.new_key
+        if log.hasHandlers() or os.isatty(2):  # otherwise stderr stays empty, as programs of release 0.3 expect
+            self._warn_of_new_key()
+
+    @property
+    def engine(self) -> Engine:
+        """The child of a fork makes its own connection when it first uses one that only publishes and calls."""
+        if self._engine.was_open:
+            with _reopening.setdefault(os.getpid(), threading.RLock()):
+                if self._engine.was_open and not self._subscriber.is_busy() and not self._host.named:
+                    self._open()
+        return self._engine
+
+    def _warn_of_new_key(self) -> None:
+        if self._new_key:
+            log.warning("%s did not exist; created a new key there", self._new_key)
+            self._new_key = ""
+
+    def _open(self) -> None:
+        engine = self._new_engine()
+        self._publisher, self._subscriber = Publisher(engine, self.has_spool), Subscriber(engine)
         self._host = Host(engine)
         self._caller = Caller(engine, self._host)
         engine.parts += [self._publisher, self._subscriber, self._caller, self._host]
+        self._queries = Queries(engine)
+        engine.parts.append(self._queries)
         weakref.finalize(self, lambda: engine.close(time.monotonic() + CLOSE_TIMEOUT)).atexit = False
         engine.start()
+        self._engine = engine
 
     def until_connected(self, deadline: float) -> Wait:
         engine = self.engine
         return Wait(engine, engine.waits, lambda: engine.connected, deadline)
 
     def close(self, timeout: object) -> Wait:
-        self.engine.close(arguments.deadline(timeout))
-        return Wait(self.engine, Waits(), lambda: False, math.inf, closing=True)
+        self._engine.close(arguments.deadline(timeout))
+        return Wait(self._engine, Waits(), lambda: False, math.inf, closing=True)
 
-    def publish(self, channel: object, body: object, id: object, meta: object, expires: object,
-                timeout: object) -> Publish:
+    def publish(self, channel: object, body: object, id: object, meta: object, expires: object, priority: object,
+                metered: object, timeout: object) -> Publish:
         options = {}
         if id is not None:
             options[b"id"] = arguments.text("id", id)
@@ -85,18 +115,35 @@ class Client:
             options[b"meta_hex"] = encoded.hex().encode()
         if expires is not None:
             options[b"expires_ms"] = arguments.expiry(expires)
+        if priority is not None:
+            options[b"priority"] = arguments.text("priority", priority)
+        if metered is not None:
+            options[b"metered"] = arguments.flag("metered", metered)
         return Publish(self._publisher, arguments.text("channel", channel), arguments.data("body", body),
                        tf.options(options) if options else None, arguments.deadline(timeout))
 
-    def subscribe(self, channel: object, start: object, durable: object, echo: object) -> Feed:
-        options = {b"start": arguments.start(start), b"echo": arguments.flag("echo", echo)}
+    def flush(self, timeout: object) -> Wait:
+        return self._publisher.until_flushed(arguments.deadline(timeout))
+
+    def channels(self, timeout: object) -> Listing:
+        return Listing(self._queries, arguments.deadline(timeout))
+
+    def trim(self, channel: object, before: object, timeout: object) -> Trim:
+        return Trim(self._queries, arguments.text("channel", channel), arguments.count("before", before, 2**63 - 1),
+                    arguments.deadline(timeout))
+
+    def subscribe(self, channel: object, start: object, durable: object, echo: object, waits: object) -> Feed:
+        engine = self.engine
+        options = {b"start": arguments.start(start), b"echo": arguments.flag("echo", echo),
+                   b"wait_for_channel": arguments.flag("wait_for_channel", waits)}
         if durable is not None:
             options[b"durable"] = arguments.text("durable", durable)
+            self._warn_of_new_key()  # the position of the intended key is not found
         if arguments.is_future(start):
             log.warning("start=%s is in the future; messages that arrive before then are delivered too", start)
         subscriber = self._subscriber
         feed = Feed(subscriber, arguments.text("channel", channel), options.get(b"durable"), tf.options(options))
-        self.engine.post(lambda: subscriber.open(feed))
+        engine.post(lambda: subscriber.open(feed))
         return feed
 
     def call(self, name: object, method: object, body: object, timeout: object) -> Call:
@@ -104,7 +151,7 @@ class Client:
                     arguments.data("body", body), arguments.deadline(timeout))
 
     def serve(self, name: object, run: Callable[[Job], object], concurrency: object) -> Service:
-        host = self._host
+        engine, host = self.engine, self._host
         service = Service(host, arguments.text("name", name), run, arguments.count("concurrency", concurrency, 1024))
-        self.engine.post(lambda: host.open(service))
+        engine.post(lambda: host.open(service))
         return service

@@ -91,14 +91,17 @@ class Engine:
             tf.node_free(self.node)
             raise
         self.id = tf.decode(tf.node_text(self.node, b"id"))
+        self.new_key = os.fsdecode(tf.node_text(self.node, b"new_key"))
         self.parts: list[Part] = []
         self.handlers: dict[str, Callable[[int], None]] = {"connect_failed": self._connect_failed}
         self.requests: dict[int, Request[Any]] = {}
         self.cookies = itertools.count(1)
         self.connected = False  # a route works
+        self.connecting_until = 0.0  # until then, closing also waits for the first connection
         self.waits = Waits()  # for changes of `connected`
         self.error: Error | None = None  # why it accepts no more requests
         self.inherited = False
+        self.was_open = False  # when it was inherited
         self.thread = threading.Thread(target=self._run, name="twofold", daemon=True)
         self._deliver = deliver
         self._commands: deque[Request[Any] | Callable[[], None]] = deque()
@@ -178,12 +181,12 @@ class Engine:
         _running.discard(self)
 
     def _loop(self) -> None:
-        poll = select.poll()
-        poll.register(tf.node_fd(self.node), select.POLLIN)
+        sleep = _sleeper(tf.node_fd(self.node))
         while True:
             tf.node_run(self.node, 0)
             if self.connected != (tf.peer_window(self.peer) > 0):
                 self.connected = not self.connected
+                self.connecting_until = 0.0
                 self.waits.notify()
             self._run_commands()
             more = self._dispatch()
@@ -194,7 +197,7 @@ class Engine:
             if len(self._finished) > finished:  # requests that timed out have made room
                 more = True
             wait = tf.node_timeout(self.node)  # this also sends
-            if self.error and (now >= self._close_by or not self.connected or not any(p.is_busy() for p in self.parts)):
+            if self.error and self._may_end(now):
                 return
             if self._finished:
                 self._deliver(self._finished)
@@ -202,8 +205,12 @@ class Engine:
             self._asleep = True
             if more or self._commands:
                 wait = 0
-            poll.poll(max(0, min(wait if wait >= 0 else 2**30, (due - now) * 1000)))
+            sleep(max(0, min(wait if wait >= 0 else 2**30, (due - now) * 1000)))
             self._asleep = False
+
+    def _may_end(self, now: float) -> bool:
+        can_send = self.connected or now < self.connecting_until
+        return now >= self._close_by or not can_send or not any(part.is_busy() for part in self.parts)
 
     def _run_commands(self) -> None:
         for _ in range(len(self._commands)):
@@ -324,6 +331,15 @@ class Waits(dict[int, Wait]):
             wait.start()
 
 
+def _sleeper(fd: int) -> Callable[[float], object]:
+    """Returns a function that waits for input, for at most a number of milliseconds. eventlet removes select.poll."""
+    if not hasattr(select, "poll"):
+        return lambda wait: select.select([fd], [], [], wait / 1000)
+    poll = select.poll()
+    poll.register(fd, select.POLLIN)
+    return poll.poll
+
+
 def warn(message: str, *arguments: object) -> None:
     """Logs from another thread, because a log handler may block or use the connection."""
     try:
@@ -348,7 +364,9 @@ def _close_all() -> None:
 def _disown_all() -> None:
     """The child of a fork must not touch the nodes, even to free them: they share their sockets with the parent."""
     for engine in _running:
-        engine.error = Closed("closed", "a connection cannot be used after fork; connect again")
+        engine.was_open = engine.error is None
+        engine.error = Closed("closed", "subscriptions and servers cannot be used after fork, nor can a connection "
+                              "that has any; connect again")
         engine.inherited = engine._ended = True
         engine.connected = False
         engine._commands.clear()

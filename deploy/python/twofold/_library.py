@@ -1,7 +1,7 @@
 """Loads libtwofold and declares its functions.
 
-Calls keep the interpreter lock. None of them waits, except enroll, so this saves thread switches, and fork() never
-copies the library in the middle of a call."""
+Calls keep the interpreter lock. None of them waits, except enroll and a send to a spool, so this saves thread
+switches, and fork() rarely copies the library in the middle of a call."""
 import ctypes
 import os
 import re
@@ -46,6 +46,7 @@ if _release(_found) < _release(VERSION):
 
 _OPTIONS, _HANDLE_OUT, _NUMBER_OUT = POINTER(c_char_p), POINTER(c_void_p), POINTER(c_uint64)
 
+err_text = _function("err_text", c_char_p, c_int)
 error_code = _function("error_code", c_char_p)
 error_text = _function("error_text", c_char_p)
 
@@ -74,7 +75,11 @@ peer_follow = _function("peer_follow", c_int, c_void_p, c_char_p, _OPTIONS, c_ui
 route_number = _function("route_number", c_uint64, c_void_p, c_uint, c_char_p)
 route_text = _function("route_text", c_char_p, c_void_p, c_uint, c_char_p)
 
-remote_publish = _function("remote_publish", c_int, c_void_p, c_char_p, c_size_t, _OPTIONS, c_uint64)
+_SEND = (c_int, c_void_p, c_char_p, c_char_p, c_size_t, _OPTIONS, c_uint64)
+peer_send = _function("peer_send", *_SEND)
+peer_send_to_spool = ctypes.CFUNCTYPE(*_SEND)(ctypes.cast(peer_send, c_void_p).value or 0)  # it waits for the disk
+peer_ask_channels = _function("peer_ask_channels", c_int, c_void_p, c_uint64, c_uint64)
+remote_ask_trim = _function("remote_ask_trim", c_int, c_void_p, c_uint64, c_uint64)
 remote_free = _function("remote_free", None, c_void_p)
 sub_pause = _function("sub_pause", None, c_void_p, c_bool)
 sub_confirm = _function("sub_confirm_name", c_int, c_void_p, c_char_p, c_uint64)
@@ -92,6 +97,7 @@ promise_reject = _function("promise_reject", c_int, c_void_p, c_uint64, c_char_p
 
 event_type = _function("event_type", c_int, c_void_p)
 event_number = _function("event_number", c_uint64, c_void_p, c_char_p)
+event_next_channel = _function("event_next_channel", c_void_p, c_void_p)
 _event_bytes = _function("event_bytes", c_void_p, c_void_p, c_char_p, POINTER(c_size_t))
 _event_text = _function("event_text", c_char_p, c_void_p, c_char_p)
 

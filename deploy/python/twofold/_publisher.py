@@ -1,17 +1,17 @@
 """Publishes in order per channel, and holds messages back while there is no room or no route."""
+import time
 from collections import OrderedDict
-from ctypes import Array, c_char_p, c_void_p
+from ctypes import Array, c_char_p
 
 from . import _library as tf
-from ._engine import Engine, Request
+from ._engine import NOTICE_AFTER, Engine, Request, Wait, Waits, warn
 from ._values import Ack, Error, Refused
 
-HANDLES = 256  # channels that stay open
+SPOOLED = Ack(0, False)
 
 
 class Publish(Request[Ack]):
     timeout_text = "the message was not acknowledged in time"
-    reopened = False
 
     def __init__(self, publisher: "Publisher", name: bytes, body: bytes, options: "Array[c_char_p] | None",
                  deadline: float) -> None:
@@ -29,74 +29,96 @@ class Publish(Request[Ack]):
 
 
 class Publisher:
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Engine, has_spool: bool) -> None:
         self._engine = engine
-        self._handles: OrderedDict[bytes, c_void_p] = OrderedDict()  # least recently used first
+        self._has_spool = has_spool
+        self._send_call = tf.peer_send_to_spool if has_spool else tf.peer_send
         self._queues: dict[bytes, OrderedDict[int, Publish]] = {}
+        self._flushes = Waits()
+        self._refusal: Refused | None = None  # the last one that no caller was waiting for
+        self._is_reported = True
+        self._warn_at = 0.0
+        if has_spool:  # a short program may end before its first connection
+            engine.connecting_until = time.monotonic() + NOTICE_AFTER
         engine.handlers.update(ack=self._ack, refused=self._refused)
 
+    def until_flushed(self, deadline: float) -> Wait:
+        wait = Wait(self._engine, self._flushes, self._is_flushed, deadline)
+        wait.timeout_text = "the messages were not acknowledged in time"
+        return wait
+
     def add(self, request: Publish) -> None:
-        if request.name not in self._queues:
-            self._queues[request.name] = OrderedDict()
-        self._queues[request.name][request.cookie] = request
+        if request.name in self._queues:
+            self._queues[request.name][request.cookie] = request
+        elif not self._send(request):
+            self._queues[request.name] = OrderedDict({request.cookie: request})
 
     def remove(self, request: Publish) -> None:
-        if not request.sent:
-            del self._queues[request.name][request.cookie]
+        self._queues.get(request.name, OrderedDict()).pop(request.cookie, None)
 
     def step(self) -> None:
         for name, queue in list(self._queues.items()):
-            while queue and self._engine.connected and self._send(next(iter(queue.values()))):
+            while queue and self._send(next(iter(queue.values()))):
                 queue.popitem(last=False)
             if not queue:
                 del self._queues[name]
+        if self._flushes:
+            self._flushes.notify()
 
     def close(self, error: Error) -> None:
         pass
 
     def is_busy(self) -> bool:
+        if self._has_spool:
+            return bool(self._queues) or self._is_sending()
         return any(isinstance(request, Publish) for request in self._engine.requests.values())
 
     def end(self) -> None:
         self._queues.clear()
 
-    def _send(self, request: Publish) -> bool:
-        """Returns False if there is no room."""
-        try:
-            err = tf.remote_publish(self._open(request.name), request.body, len(request.body), request.options,
-                                    request.cookie)
-            if err == tf.AGAIN:
-                return False
-            tf.check(err)
-            request.sent = True
-        except Error as error:
-            if error.code == "closed" and not request.reopened:  # the channel was deleted while its handle was idle
-                self._forget(request.name)
-                request.reopened = True
-                return self._send(request)
-            self._engine.fail(request, error)
+    def _is_sending(self) -> bool:
+        peer = self._engine.peer
+        return bool(tf.peer_number(peer, b"unacked") > tf.peer_number(peer, b"spool_refused"))
+
+    def _is_flushed(self) -> bool:
+        if self._is_sending() or (self._queues and not tf.peer_number(self._engine.peer, b"spool_refused")):
+            return False
+        if self._refusal and (not self._is_reported or tf.peer_number(self._engine.peer, b"unacked")):
+            self._is_reported = True
+            raise self._refusal
         return True
 
-    def _open(self, name: bytes) -> c_void_p:
-        if name in self._handles:
-            self._handles.move_to_end(name)
-            return self._handles[name]
-        if len(self._handles) == HANDLES:
-            self._forget(next(iter(self._handles)))
-        handle = c_void_p()
-        tf.check(tf.peer_channel(self._engine.peer, name, None, handle))
-        self._handles[name] = handle
-        return handle
-
-    def _forget(self, name: bytes) -> None:
-        """Frees a handle. Its sends still complete, and the next send asks the relay for the channel again."""
-        tf.remote_free(self._handles.pop(name, None))
+    def _send(self, request: Publish) -> bool:
+        """Returns False if it has to wait."""
+        if not self._engine.connected and not self._has_spool:
+            return False
+        err = self._send_call(self._engine.peer, request.name, request.body, len(request.body), request.options,
+                              request.cookie)
+        if err == tf.AGAIN:
+            request.timeout_text = "the spool is full" if self._has_spool else request.timeout_text
+            return False
+        if err:
+            self._engine.fail(request, tf.last_error())
+        elif self._has_spool:
+            self._engine.finish(request, SPOOLED)
+        else:
+            request.sent = True
+        return True
 
     def _ack(self, event: int) -> None:
-        if request := self._engine.requests.get(tf.event_number(event, b"cookie")):
+        if not self._has_spool and (request := self._engine.requests.get(tf.event_number(event, b"cookie"))):
             self._engine.finish(request, Ack(tf.event_number(event, b"seq"), tf.event_number(event, b"duplicate") != 0))
 
     def _refused(self, event: int) -> None:
-        if request := self._engine.requests.get(tf.event_number(event, b"cookie")):
-            self._engine.fail(request, Refused(*tf.event_reason(event)))
-        self._forget(tf.event_bytes(event, b"channel"))
+        code, text = tf.event_reason(event)
+        if not self._has_spool and (request := self._engine.requests.get(tf.event_number(event, b"cookie"))):
+            self._engine.fail(request, Refused(code, text))
+            return
+        if channel := tf.event_text(event, b"channel"):
+            text = f"{channel}: {text}"
+        if self._has_spool and tf.event_number(event, b"retryable"):
+            text += "; the messages stay in the spool"
+        self._refusal, self._is_reported = Refused(code, text), False
+        if time.monotonic() >= self._warn_at:  # each warning takes a thread
+            self._warn_at = time.monotonic() + NOTICE_AFTER
+            warn("a message was refused after its publish had returned: %s", self._refusal)

@@ -1,8 +1,8 @@
 """Exceptions and results."""
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import datetime, timedelta, timezone
-from typing import NamedTuple
+from typing import Any, NamedTuple, Self
 
 BRIDGE_ID = re.compile(r"b~([0-9]{1,19})~(?!0+~)([0-9]{1,19})~[0-9a-f]{16}")
 EPOCH = datetime.fromtimestamp(0, timezone.utc)
@@ -45,10 +45,23 @@ class Invalid(Error, ValueError):
 
 
 class Ack(NamedTuple):
-    """The relay has stored a message. With `duplicate`, it had done so before, under this `seq`."""
+    """The relay has stored a message. With `duplicate`, it had done so before, under this `seq`.
+
+    With a spool, the message is on the local disk, and `seq` is 0."""
 
     seq: int
     duplicate: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Channel:
+    """A channel of the relay. It holds the messages from `first` to `head`, which take `bytes`."""
+
+    name: str
+    first: int
+    head: int
+    bytes: int
+    closed: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +108,18 @@ class Content:
     timestamp_ms: int
     uid: str = ""
     """Unique among all messages of a relay. Use it to recognize a message that is delivered again."""
+
+    def __reduce__(self) -> tuple[type[Self], tuple[Any, ...]]:
+        """A pickled message leaves its subscription behind."""
+        return type(self), tuple(getattr(self, field.name) for field in fields(self))
+
+    def __copy__(self) -> Self:
+        kind, values = self.__reduce__()
+        result = kind(*values)
+        for name in kind.__slots__:
+            if hasattr(self, name):
+                setattr(result, name, getattr(self, name))
+        return result
 
     @property
     def client_id(self) -> str:

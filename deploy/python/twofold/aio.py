@@ -16,7 +16,7 @@ from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
 from ._engine import Engine, Request
 from ._objects import Job, Service, in_handler
 from ._subscriber import Feed, History, log_gap
-from ._values import Ack, Closed, Content, Gap, Route
+from ._values import Ack, Channel, Closed, Content, Gap, Route
 
 __all__ = ["Connection", "Handler", "Message", "Server", "Subscription", "connect"]
 
@@ -102,6 +102,8 @@ class Message(Content):
 
     def _confirm(self, with_earlier: bool, wait: bool, timeout: float | None) -> Awaitable[None]:
         deadline = arguments.deadline(timeout)
+        if not hasattr(self, "_subscription"):
+            raise Closed("closed", "this message is a pickled copy; confirm the one that was received")
         if self._subscription:
             feed = self._subscription._feed
             feed.confirm(self.channel, self.seq, self._history, with_earlier)
@@ -182,7 +184,8 @@ class Connection(_Opening):
     def __init__(self, client: Client, wait: bool, deadline: float) -> None:
         self._client = client
         self._handlers: set[asyncio.Task[None]] = set()
-        self._ready = (lambda: _wait(client.engine, client.until_connected(deadline))) if wait else None
+        waits = wait and not client.has_spool
+        self._ready = (lambda: _wait(client.engine, client.until_connected(deadline))) if waits else None
         self._abandon = lambda: client.engine.close(0)
 
     @property
@@ -196,14 +199,29 @@ class Connection(_Opening):
         return self._client.engine.connected
 
     async def publish(self, channel: str, body: Body, *, id: str | None = None, meta: Body | None = None,
-                      expires: Expiry | None = None, timeout: float | None = None) -> Ack:
-        """Returns when the relay has stored the message. It stores one message per `id`, channel and key.
+                      expires: Expiry | None = None, priority: str | None = None, metered: bool | None = None,
+                      timeout: float | None = None) -> Ack:
+        """Returns when the relay, or the spool, has the message. The relay stores one per `id`, channel and key.
 
         Concurrent publishes to a channel are stored in the order in which their tasks started them."""
-        return await _wait(self._client.engine, self._client.publish(channel, body, id, meta, expires, timeout))
+        return await _wait(self._client.engine,
+                           self._client.publish(channel, body, id, meta, expires, priority, metered, timeout))
+
+    async def flush(self, timeout: float | None = None) -> None:
+        """Waits until the relay has all spooled and pending messages. Raises Refused if it has refused any."""
+        await _wait(self._client.engine, self._client.flush(timeout))
+
+    async def channels(self, *, timeout: float | None = None) -> list[Channel]:
+        """Returns the channels that this key may read, sorted by name."""
+        return await _wait(self._client.engine, self._client.channels(timeout))
+
+    async def trim(self, channel: str, before: int, *, timeout: float | None = None) -> int:
+        """Deletes the messages before a seq, and returns the oldest seq that remains."""
+        return await _wait(self._client.engine, self._client.trim(channel, before, timeout))
 
     def subscribe(self, channel: str, *, start: Start = "new", durable: str | None = None, echo: bool = True,
-                  on_gap: Callable[[Gap], object] = log_gap, timeout: float | None = None) -> Subscription:
+                  on_gap: Callable[[Gap], object] = log_gap, wait_for_channel: bool = False,
+                  timeout: float | None = None) -> Subscription:
         """Subscribes to a channel or pattern. Use the result with `async for`, `async with` or `await`.
 
         `timeout` limits the wait for the relay, and each wait for a message."""
@@ -211,7 +229,8 @@ class Connection(_Opening):
         arguments.function("on_gap", on_gap)
         if inspect.iscoroutinefunction(on_gap):
             raise TypeError("on_gap must be a plain function, not a coroutine function")
-        return Subscription(self._client, self._client.subscribe(channel, start, durable, echo), on_gap, timeout)
+        feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel)
+        return Subscription(self._client, feed, on_gap, timeout)
 
     async def call(self, name: str, method: str, body: Body = b"", *, timeout: float | None = None) -> bytes:
         """Calls the object that is served under `name`, and returns its answer. A call is never repeated."""
@@ -250,7 +269,8 @@ class Connection(_Opening):
         """Waits for publishes, confirmations and running handlers while a route works, and disconnects.
 
         Handlers that are still running then are cancelled."""
-        await _wait(self._client.engine, self._client.close(timeout))
+        request = self._client.close(timeout)
+        await _wait(request.engine, request)
         for task in self._handlers - {asyncio.current_task()}:
             task.cancel()
 
@@ -259,6 +279,7 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
             timeout: float | None = None, **options: Option) -> Connection:
     """Connects to a URI or a named remote, with the key file `identity`. Use the result with `async with` or `await`.
 
-    The connection dials until it is closed or the relay refuses its key. Without `wait`, it is usable at once."""
+    The connection dials until it is closed or, without a `spool`, the relay refuses its key. With a spool, or without
+    `wait`, it is usable at once."""
     deadline = arguments.deadline(timeout)
     return Connection(Client(uri, identity, options, _deliver), wait, deadline)

@@ -1,0 +1,41 @@
+/* The spools of a peer that has the option `spool`. All its sends go through them.
+ *
+ * Each channel has the directory NAME.spool, with "+" for "/" in the name. That is a spool like that of `pub`. It may
+ * also hold the file `traffic`, so that the next process sends with the same settings: the priority's number, a space,
+ * 1 if the sends avoid metered routes or else 0, and a newline. */
+#ifndef TF_NODE_RUNTIME_SPOOLS_H
+#define TF_NODE_RUNTIME_SPOOLS_H
+
+#include "node/sys/target.h"
+#include "node/twofold.h"
+
+#define TF_SPOOLS_MAX 64u /* channels with waiting messages; each takes a few descriptors */
+
+typedef struct tf_spools tf_spools;
+
+/* Gives the peer its spools, and opens those that an earlier process has left. `why` explains a failure. */
+TF_MUST_CHECK tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint64_t bytes_max,
+                                    char why[TF_WHY_MAX]);
+/* NULL: the peer has none. The functions below accept that, except tf_spools_put and tf_spools_next_event. */
+tf_spools *tf_peer_spools(const tf_peer *peer);
+tf_spools *tf_remote_spools(const tf_remote *channel);
+void tf_spools_close(tf_spools *spools);
+
+/* Takes a valid send, and returns when it is on the disk. After a failure it is not queued. TF_ERR_AGAIN: its spool is
+ * full; TF_EVENT_ROOM follows. */
+TF_MUST_CHECK tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send_args *send,
+                                   char why[TF_WHY_MAX]);
+/* Sends what is due, after the hub has run. Returns the time of the next call. */
+tf_time tf_spools_run(tf_spools *spools, tf_time now);
+/* Replaces tf_remote_next_event for their peer. */
+bool tf_spools_next_event(tf_spools *spools, tf_node_event *out);
+
+typedef struct tf_spools_stats {
+    size_t waiting;
+    size_t unsent;  /* of those, the ones that are not in the peer's send queues */
+    size_t refused; /* of those that wait, the ones that a refusal holds up */
+} tf_spools_stats;
+
+tf_spools_stats tf_spools_get_stats(const tf_spools *spools);
+
+#endif

@@ -1,0 +1,14 @@
+/* Writes bytes as JSON strings that are safe on a terminal. */
+#ifndef TF_NODE_SYS_JSON_TEXT_H
+#define TF_NODE_SYS_JSON_TEXT_H
+
+#include <stdio.h>
+
+#include "proto/types.h"
+
+/* A JSON string, in base64 if the text is not UTF-8. */
+void tf_put_json_text(FILE *out, tf_slice text);
+/* ,"name":"text", or ,"name_base64": where it is no UTF-8. */
+void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes);
+
+#endif

@@ -1,0 +1,90 @@
+#include "node/sys/local_relay.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "node/sys/quantity.h"
+
+#define NAME "local"
+#define DEFAULT_PORT 7420u
+#define ANSWER_SECONDS 5 /* a running relay answers within one turn of its loop */
+
+static socklen_t address_of(uint16_t port, struct sockaddr_un *out)
+{
+    *out = (struct sockaddr_un){.sun_family = AF_UNIX};
+    const int len = snprintf(out->sun_path + 1, sizeof(out->sun_path) - 1, "twofold:%u", port);
+    return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
+}
+
+bool tf_local_relay_is_meant(const char *text)
+{
+    return tf_slice_eq(tf_slice_of(text, strcspn(text, ":?")), tf_slice_str(NAME));
+}
+
+static ssize_t ask(uint16_t port, char uri[TF_URI_TEXT_MAX])
+{
+    struct sockaddr_un address;
+    const socklen_t len = address_of(port, &address);
+    const struct timeval limit = {.tv_sec = ANSWER_SECONDS};
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    ssize_t got = -1;
+    if (fd < 0) {
+        return -1;
+    }
+    if (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit)) == 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)) == 0 &&
+        connect(fd, (const struct sockaddr *)&address, len) == 0) {
+        got = recv(fd, uri, TF_URI_TEXT_MAX - 1, 0);
+    }
+    (void)close(fd);
+    return got;
+}
+
+tf_err tf_local_relay_find(const char *text, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX])
+{
+    const char *rest = text + strlen(NAME);
+    uint64_t port = DEFAULT_PORT;
+    if (*rest == ':' && (tf_count_parse(&port, tf_slice_of(rest + 1, strcspn(rest + 1, "?"))) != TF_OK || port == 0 ||
+                         port > UINT16_MAX)) {
+        return tf_why(why, "invalid port: expected local or local:PORT");
+    }
+    const ssize_t len = ask((uint16_t)port, uri);
+    if (len <= 0) {
+        (void)tf_why(why, "no relay on this machine answers for port %u; use local:PORT for another port",
+                     (unsigned)port);
+        return TF_ERR_AGAIN;
+    }
+    uri[len] = '\0';
+    uri[strcspn(uri, "?")] = '\0'; /* options are the program's choice */
+    return TF_OK;
+}
+
+int tf_local_relay_listen(uint16_t port)
+{
+    struct sockaddr_un address;
+    const socklen_t len = address_of(port, &address);
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd >= 0 && (bind(fd, (const struct sockaddr *)&address, len) != 0 || listen(fd, SOMAXCONN) != 0)) {
+        const int error = errno;
+        (void)close(fd);
+        errno = error;
+        return -1;
+    }
+    return fd;
+}
+
+bool tf_local_relay_answer(int listener, const char *uri)
+{
+    const int fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    if (fd < 0) {
+        return errno == EAGAIN || errno == ECONNABORTED || errno == EINTR;
+    }
+    (void)send(fd, uri, strlen(uri), MSG_NOSIGNAL);
+    (void)close(fd);
+    return true;
+}

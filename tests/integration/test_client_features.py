@@ -1,0 +1,263 @@
+"""The features that C, Python and the commands share, and Python in its usual hosts."""
+# only in: ci extra
+import asyncio
+import copy
+import json
+import os
+import pickle
+import signal
+import socket
+import subprocess
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import lib
+import python_package
+import reloading
+from blocking import Client, connect, stored
+
+twofold = python_package.load()
+
+
+def python(world, uri, interface=twofold, key="pub", **options):
+    return interface.connect(uri, identity=world.key(key), **options)
+
+
+def refusal(action):
+    try:
+        action()
+    except twofold.Error as error:
+        return error
+    raise AssertionError("it succeeded")
+
+
+def rights(world, writer):
+    return reloading.keys(world, "pub", "sub") + f'[channel "*"]\nread = any\nwrite = {writer}\n'
+
+
+def test_spool_of_c_is_sent_by_python_and_by_pub(world):
+    relay = world.relay()
+    relay.kill()
+    client = connect(world, relay.uri, "spool", "out")
+    for channel, body in ("car/1", "a"), ("..", "b"), ("car/1", "c"), ("shell", "d"):
+        assert client.do("publish", channel, body, "metered", "no")["seq"] == "0"
+    assert client.do("flush", timeout=0, error="timeout")["unacked"] == "4"
+    assert "in use" in str(refusal(lambda: python(world, relay.uri, spool=world.path("out"))))
+    client.kill()
+    assert refusal(lambda: python(world, relay.uri, key="sub", spool=world.path("out"))).code == "usage"
+    with open(world.path("out/car+1.spool/traffic"), encoding="ascii") as file:
+        assert file.read() == "0 1\n"
+    relay = world.relay(listen=relay.address)
+    world.pub(relay.uri, "shell", "--spool", "out/shell.spool", "e").succeeds()
+    with python(world, relay.uri, spool=world.path("out")) as connection:
+        assert connection.publish("car/1", "f", priority="high") == (0, False)
+        connection.flush()
+    assert [stored(world, relay, name) for name in ("car/1", "..", "shell")] == [["a", "c", "f"], ["b"], ["d", "e"]]
+    assert "single channel" in str(refusal(lambda: python(world, relay.uri, spool=world.path("out/car+1.spool"))))
+
+
+def test_spool_keeps_refused_messages_until_the_right_returns(world):
+    relay = reloading.Relay(world, "relay", reloading.keys(world, "sub"))
+    client = connect(world, relay.uri + "?redial-max=1s", "spool", "out")
+    client.do("publish", "c", "a", error=None)
+    client.do("flush", error="unauthorized")
+    client.finish()
+    relay.reload(rights(world, "sub"))
+    with python(world, relay.uri, spool=world.path("out")) as connection:
+        connection.publish("c", "b", id="same")
+        for _ in range(2):
+            assert "no write right" in str(refusal(connection.flush))
+        connection.publish("c", "conflict", id="same")
+        connection.publish("c", "c")
+        relay.reload(rights(world, "pub"))
+        subscription = connection.subscribe("c", start="first", wait_for_channel=True)
+        assert [subscription.next().text for _ in range(3)] == ["a", "b", "c"]
+        assert refusal(connection.flush).code == "client_id_conflict"
+        connection.flush()
+    with open(world.path("out/c.spool/refused.jsonl"), encoding="ascii") as file:
+        assert json.load(file)["body"] == "conflict"
+
+
+def test_full_spool_holds_up_only_its_channel(world):
+    relay = world.relay()
+    relay.kill()
+    with python(world, relay.uri + "?redial-max=1s", spool=world.path("out"), spool_size="4MiB") as connection:
+        kept = []
+        error = refusal(lambda: [kept.append(connection.publish("big", bytes(200000), timeout=0)) for _ in range(99)])
+        assert (error.code, error.sent) == ("timeout", False) and len(kept) > 5
+        connection.publish("small", "x")
+        with ThreadPoolExecutor() as threads:
+            waiting = threads.submit(connection.publish, "big", bytes(200000))
+            world.relay(listen=relay.address)
+            waiting.result()
+        connection.flush()
+        assert [(c.name, c.head) for c in connection.channels()] == [("big", len(kept) + 1), ("small", 1)]
+
+
+@lib.long
+def test_spool_reuses_the_room_of_finished_channels(world):
+    relay = world.relay()
+    relay.kill()
+    with python(world, relay.uri + "?redial-max=1s", spool=world.path("out")) as connection:
+        for number in range(64):
+            connection.publish(f"trip/{number}", "x")
+        assert refusal(lambda: connection.publish("trip/64", "x")).code == "too_many"
+        world.relay(listen=relay.address)
+        connection.flush()
+        for number in range(64, 100):
+            connection.publish(f"trip/{number}", "x")
+        connection.flush()
+        assert len(connection.channels()) == 100 and len(os.listdir(world.path("out"))) == 64 + 1
+
+
+def test_subscriptions_wait_for_a_channel(world):
+    relay = reloading.Relay(world, "relay", rights(world, "pub"))
+    client = connect(world, relay.uri, key="sub")
+    client.do("subscribe", "cmd", error="channel_not_found")
+    client.do("subscribe", "cmd", "wait_for_channel", "yes", "durable", "c")
+    with python(world, relay.uri, key="sub") as connection:
+        subscription = connection.subscribe("cmd", wait_for_channel=True)
+        world.pub(relay.uri, "cmd", stdin=b"a\nb\n").succeeds()
+        assert [subscription.next().text for _ in range(2)] == ["a", "b"]
+        assert client.take(1) == [("cmd", 1, "a")]
+        client.do("confirm")
+        client.do("unsubscribe", "cmd")
+        client.do("subscribe", "cmd", "wait_for_channel", "yes", "durable", "c")
+        assert client.take(1) == [("cmd", 2, "b")]
+        world.twofold("channel", "delete", "-i", world.key("pub"), relay.uri, "cmd").ends(lib.OK)
+        assert refusal(subscription.next).code == "deleted"
+    client.finish()
+
+
+def test_channels_are_listed_and_trimmed(world):
+    async def main():
+        async with python(world, relay.uri, twofold.aio) as connection:
+            await asyncio.gather(*(connection.publish(name, "x") for name in names + ["a", "a"]))
+            assert await connection.trim("a", 2) == 2
+            return await connection.channels()
+
+    relay = reloading.Relay(world, "relay", rights(world, "pub"))
+    names = ["a"] + [f"{number:0128}" for number in range(3 if lib.QUICK else 3000)]
+    channels = asyncio.run(main())
+    assert [c.name for c in channels] == sorted(names) and (channels[-1].first, channels[-1].head) == (2, 3)
+    client = connect(world, relay.uri)
+    assert client.do("trim", "a", 3)["first"] == "3"
+    client.do("trim", "missing", 1, error="channel_not_found")
+    listed = {row["channel"]: (row["first"], row["head"]) for row in (client.do("list") for _ in names)}
+    assert listed.keys() == set(names) and listed["a"] == ("3", "3") and "channel" not in client.do("list")
+    client.finish()
+    with python(world, relay.uri, key="sub") as connection:
+        assert refusal(lambda: connection.trim("a", 4)).code == "forbidden"
+        assert refusal(lambda: connection.publish("a", "x", priority="urgent")).code == "usage"
+
+
+def test_programs_find_the_local_relay(world):
+    relay = world.relay("--accept", "local", allow=())
+    local = f"local:{relay.port}"
+    world.twofold("pub", local, "c", "shell").succeeds()
+    with twofold.connect(local + "?keepalive=5s") as connection:
+        connection.publish("c", "python")
+    world.twofold("remote", "add", "local", local).ends(lib.OK)
+    relay.kill()
+    assert "no relay on this machine" in world.twofold("pub", local, "c", "x").ends(lib.UNREACHABLE)[1]
+    assert "invalid port" in world.twofold("pub", "local:0", "c", "x").ends(lib.USAGE)[1]
+    client = Client(world)
+    client.start("connect", local)
+    relay = world.relay("--accept", "local", allow=(), listen=relay.address)
+    client.outcome()
+    client.do("publish", "c", "c")
+    client.finish()
+    assert world.twofold("cat", "local", "c").succeeds() == b"shell\npython\nc\n"
+
+
+def test_new_key_at_a_named_path_is_reported(world):
+    relay = world.relay("--accept", "any")
+    client = Client(world)
+    client.do("connect", relay.uri, "identity", "c.key", "create_key", "no", error="io")
+    client.do("connect", relay.uri, "identity", "c.key")
+    client.finish()
+    assert client.err.text() == "twofold: c.key did not exist; created a new key there\n"
+    _, err = python_package.start(world, "-c", f"""import logging, twofold
+twofold.connect({relay.uri!r}, identity="durable.key").subscribe("c", durable="d")
+logging.basicConfig()
+for name in ("durable.key", "logged.key"):
+    twofold.connect({relay.uri!r}, identity=name)""").ends(lib.OK)
+    assert [line.split("/")[-1].split()[0] for line in err.splitlines()] == ["durable.key", "logged.key"], err
+
+
+def test_input_that_is_probably_misread_is_reported(world):
+    relay = world.relay()
+    err = world.twofold("pub", "-i", world.key("pub"), "dpot", "temp", stdin=b"21.5\n",
+                        env={"TWOFOLD_URI": relay.uri}).ends(lib.OK)[1]
+    assert "stdin was not read: 'dpot' is not a remote" in err
+    config = world.write("mqtt.conf", f"[mqtt]\naddress = 127.0.0.1:0\nacl_file = {world.path('acl')}\n")
+    for rest, warns in ("\u00a0", True), (" ; note", True), (" room", False):
+        world.write("acl", f"topic car/#\ntopic deny car/secret{rest}\n")
+        program = world.twofold("check", "-c", config)
+        program.wait()
+        assert ("line 2" in program.out.text() + program.err.text()) == warns, program.err.text()
+
+
+def test_durable_message_can_be_pickled(world):
+    with python(world, world.relay().uri) as connection:
+        connection.publish("c", "x")
+        m = connection.subscribe("c", start="first", durable="d").next()
+        twin = pickle.loads(pickle.dumps(m))
+        assert (twin.text, twin.uid, twin.time) == ("x", m.uid, m.time) and "copy" in str(refusal(twin.done))
+        copy.copy(m).done(wait=True)
+
+
+def test_log_handler_that_publishes_does_not_delay_the_exit(world):
+    relay = world.relay()
+    relay.kill()
+    python_package.start(world, "-c", f"""import logging, threading, twofold
+relay, warned = twofold.connect({relay.uri!r}, wait=False), threading.Event()
+handler = logging.Handler()
+handler.emit = lambda record: warned.set() or relay.publish("log", record.getMessage())
+logging.getLogger().addHandler(handler)
+warned.wait()""").ends(lib.OK)
+
+
+def check_gunicorn(world, workers, *options):
+    if subprocess.run(["/usr/bin/python3", "-c", "import gunicorn, eventlet"], capture_output=True).returncode != 0:
+        raise lib.Skip("gunicorn or python3-eventlet is not installed")
+    relay = world.relay()
+    world.write("app.py", f"""import os, twofold
+relay = twofold.connect({relay.uri!r}, identity={world.key("pub")!r})
+os.write(1, b"loaded\\n")
+def app(environ, respond):
+    seq = relay.publish("c", "x").seq
+    respond("200 OK", [])
+    return [b"%d" % seq]
+""")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+    server = python_package.start(world, "-m", "gunicorn", "-b", f"127.0.0.1:{port}", "-w", workers, "-t", 0, *options,
+                                  "app:app", python="/usr/bin/python3")
+    try:
+        server.out.wait_lines(1 if "--preload" in options else workers)
+        server.err.wait_for("Listening at")
+        get = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+        with ThreadPoolExecutor(8) as threads:
+            seqs = threads.map(lambda _: int(get(f"http://127.0.0.1:{port}/").read()), range(40))
+            assert sorted(seqs) == list(range(1, 41))
+    finally:
+        server.signal(signal.SIGTERM)
+        server.wait()
+
+
+def test_gunicorn_with_preload(world):
+    check_gunicorn(world, 2, "--preload")
+
+
+@lib.long
+def test_gunicorn_with_32_workers(world):
+    check_gunicorn(world, 32)
+
+
+@lib.long
+def test_gunicorn_with_eventlet(world):
+    check_gunicorn(world, 2, "-k", "eventlet")
+
+
+lib.main(globals())
