@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <xxhash.h>
 
+#include "handshake/openssl_exit.h"
 #include "node/api/error.h"
 #include "node/api/event.h"
 #include "node/api/relay_inbox.h"
@@ -122,11 +123,24 @@ static bool run_between_calls(void *context)
            tf_inbox_is_confirming(&relay->inbox, NULL) || tf_peer_get_wait(relay->peer, &wait);
 }
 
-/* False, with the failure recorded: the client is NULL. */
+/* The thread may have begun a handshake, which can be neither finished nor freed after OPENSSL_cleanup. */
+static bool is_usable(void)
+{
+    if (tf_openssl_has_exited()) {
+        (void)tf_fail(TF_ERR_USAGE, "the program has shut OpenSSL down");
+        return false;
+    }
+    return true;
+}
+
+/* False, with the failure recorded: the client is NULL or cannot be used any more. */
 static bool enter(tf_relay *relay)
 {
     if (relay == NULL) {
         (void)tf_fail_if(TF_ERR_USAGE);
+        return false;
+    }
+    if (!is_usable()) {
         return false;
     }
     tf_relay_thread_enter(relay->thread);
@@ -338,7 +352,9 @@ tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
     if (relay == NULL) {
         return TF_OK;
     }
-    tf_relay_thread_enter(relay->thread);
+    if (!enter(relay)) {
+        return TF_ERR_USAGE;
+    }
     atomic_store(&relay->is_interrupted, false);
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
