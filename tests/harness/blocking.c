@@ -5,12 +5,16 @@
  *     subscribe TIMEOUT NAME [NAME VALUE]...         unsubscribe TIMEOUT NAME
  *     call TIMEOUT OBJECT METHOD BODY                close TIMEOUT
  *     done TIMEOUT CHANNEL SEQ                       state 0
+ *     flush TIMEOUT                                  fork 0 exec|child|daemon
+ *     list TIMEOUT                                   trim TIMEOUT CHANNEL SEQ
  *
  * The BODY "@N" is N bytes, and "@" is the body of the last message. SIGINT does nothing; SIGUSR1 interrupts. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "proto/twofold.h"
 
@@ -18,6 +22,7 @@
 
 static tf_relay *relay;
 static const tf_event *message;
+static const tf_event *listed;
 
 static void on_signal(int number)
 {
@@ -35,6 +40,25 @@ static const void *body_of(const char *word, size_t *len)
     }
     *len = strtoul(word + 1, NULL, 10) % sizeof(zeros);
     return word[1] != '\0' ? zeros : tf_event_bytes(message, "body", len);
+}
+
+/* With "exec" the parent goes on. Otherwise the child does, while the parent waits for it or, for "daemon", exits. */
+static tf_err fork_program(const char *kind)
+{
+    int status = 0;
+    const bool execs = strcmp(kind, "exec") == 0;
+    const pid_t child = fork();
+    if (child == 0 && execs) {
+        (void)execl("/bin/true", "true", (char *)NULL);
+        _exit(1);
+    }
+    if (child > 0 && strcmp(kind, "daemon") != 0) {
+        (void)waitpid(child, &status, 0);
+    }
+    if (child > 0 && !execs) {
+        _exit(status != 0);
+    }
+    return child < 0 || status != 0 ? TF_ERR_IO : TF_OK;
 }
 
 static tf_err execute(const char *const *words)
@@ -69,13 +93,25 @@ static tf_err execute(const char *const *words)
         relay = NULL;
         return tf_relay_close(closing, timeout);
     }
+    if (strcmp(words[0], "list") == 0) {
+        return tf_relay_channels(relay, &listed, timeout);
+    }
+    if (strcmp(words[0], "trim") == 0 && words[3] != NULL) {
+        return tf_relay_trim(relay, words[2], strtoull(words[3], NULL, 10), timeout);
+    }
+    if (strcmp(words[0], "flush") == 0) {
+        return tf_relay_flush(relay, timeout);
+    }
+    if (strcmp(words[0], "fork") == 0 && words[2] != NULL) {
+        return fork_program(words[2]);
+    }
     return strcmp(words[0], "confirm") == 0 ? tf_relay_confirm(relay, timeout) : TF_OK;
 }
 
 static void report(tf_err err, const tf_event *event)
 {
     static const char *const texts[] = {"channel", "body", "meta", "client_id", "sender", "data"};
-    static const char *const numbers[] = {"seq", "first", "duplicate", "status"};
+    static const char *const numbers[] = {"seq", "first", "head", "duplicate", "status"};
     printf("error=%s\ttext=%s", err == TF_OK ? "" : tf_error_code(), err == TF_OK ? "" : tf_error_text());
     for (size_t i = 0; event != NULL && i < sizeof(texts) / sizeof(texts[0]); i++) {
         printf("\t%s=%s", texts[i], tf_event_text(event, texts[i]));
@@ -103,7 +139,8 @@ int main(void)
             return 2;
         }
         tf_err err = execute(words);
-        report(err, strcmp(words[0], "next") == 0 ? message : tf_relay_result(relay));
+        const tf_event *result = strcmp(words[0], "list") == 0 ? listed : tf_relay_result(relay);
+        report(err, strcmp(words[0], "next") == 0 ? message : result);
     }
     return tf_relay_close(relay, 0) == TF_OK ? 0 : 1;
 }
