@@ -178,6 +178,7 @@ tf_library(tf_node
         client/client.c
         client/client_ask.c
         client/client_batch.c
+        client/client_calls.c
         client/client_channel.c
         client/client_cursor.c
         client/client_event.c

@@ -1,5 +1,5 @@
 /* The struct-based API of releases 0.1 and 0.2. It stays supported, and its layouts never change. Prefer twofold.h,
- * and look here for detailed statistics, queries, log callbacks and references in calls.
+ * and look here for detailed statistics, queries and log callbacks.
  *
  * An identity and a log must outlive the nodes that use them. The slices and references in a tf_node_event are valid
  * until the next tf_node_next_event, tf_node_run, tf_node_timeout or tf_node_free. Zero-initialize option structs: 0
@@ -243,6 +243,10 @@ typedef struct tf_node_message {
  * resolution, so there is no need to wait for it. *result is the promise for the answer, and yields one
  * TF_EVENT_SETTLED. Pass NULL if no answer is wanted. TF_ERR_AGAIN, TF_ERR_LIMIT_BYTES. */
 TF_MUST_CHECK tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *result);
+/* The same with a timeout (TF_NEVER: none); see TF_CALL_EXPIRED. Handlers are not called for a call that is late, and can
+ * use tf_call_time_left. */
+TF_MUST_CHECK tf_err tf_node_send_within(tf_node *node, const tf_node_message *message, tf_time timeout,
+                                         tf_local *result);
 /* Resolves this program's promises; the answers may refer to each other. TF_ERR_USAGE: a promise is another node's,
  * or already resolved. TF_ERR_LIMIT_BYTES: an answer is too large for its receiver. */
 TF_MUST_CHECK tf_err tf_node_resolve(tf_node *node, const tf_answer *answers, size_t count);

@@ -1,6 +1,7 @@
 tf_library(tf_proto
     SOURCES
         bulk_frame.c
+        call_clock.c
         clist.c
         err.c
         frame.c

@@ -7,6 +7,8 @@
 #define COUNT_MAX_LEN 5u
 #define HEAD_MAX_LEN (1u + 1u + 2u * INT_MAX_LEN) /* array, kind, number, ack-delta */
 
+#define TIMED_DELIVER_FIELDS 10u
+
 /* What tf_message_read keeps while it reads: refs counted over all lists of the message. */
 typedef struct message_reader {
     tf_reader r;
@@ -48,6 +50,26 @@ static tf_ref_list read_ref_list(message_reader *m)
     return (tf_ref_list){tf_slice_of(start, (size_t)(m->r.at - start)), count};
 }
 
+static uint64_t read_time(message_reader *m)
+{
+    uint64_t time_ms = tf_mp_rd_uint(&m->r);
+    if (time_ms > TF_MESSAGE_TIME_MAX) {
+        tf_rd_fail(&m->r);
+    }
+    return time_ms;
+}
+
+/* M14 */
+static void read_clock(message_reader *m, tf_message *out)
+{
+    out->timing.is_present = tf_mp_peek(&m->r) != TF_MP_NIL;
+    if (out->timing.is_present) {
+        out->timing.time_ms = read_time(m);
+    } else {
+        tf_mp_rd_nil(&m->r);
+    }
+}
+
 /* M2 */
 static void read_deliver(message_reader *m, tf_message *out)
 {
@@ -65,6 +87,10 @@ static void read_deliver(message_reader *m, tf_message *out)
         out->result = read_ref(m, TF_REF_PROMISE);
     } else {
         tf_mp_rd_nil(&m->r);
+    }
+    if (out->timing.is_present) {
+        out->timing.time_ms = read_time(m);
+        out->timing.timeout_ms = read_time(m);
     }
 }
 
@@ -181,10 +207,12 @@ static void read_message(message_reader *m, tf_message *out)
                                         [TF_MESSAGE_RESOLVE] = 4,
                                         [TF_MESSAGE_DROP] = 4,
                                         [TF_MESSAGE_REVOKE] = 4,
-                                        [TF_MESSAGE_ACK] = 3};
-    size_t fields = tf_mp_rd_array(&m->r, 8);
+                                        [TF_MESSAGE_ACK] = 3,
+                                        [TF_MESSAGE_CLOCK] = 4};
+    size_t fields = tf_mp_rd_array(&m->r, TIMED_DELIVER_FIELDS);
     uint64_t kind = tf_mp_rd_uint(&m->r);
-    if (fields == 0 || kind >= sizeof(fields_of) || fields_of[kind] != fields) {
+    out->timing.is_present = kind == TF_MESSAGE_DELIVER && fields == TIMED_DELIVER_FIELDS;
+    if (fields == 0 || kind >= sizeof(fields_of) || (fields_of[kind] != fields && !out->timing.is_present)) {
         tf_rd_fail(&m->r);
         return;
     }
@@ -210,6 +238,9 @@ static void read_message(message_reader *m, tf_message *out)
         read_revoke(m, out);
         return;
     case TF_MESSAGE_ACK:
+        return;
+    case TF_MESSAGE_CLOCK:
+        read_clock(m, out);
         return;
     }
     TF_UNREACHABLE();
@@ -298,7 +329,7 @@ static void write_refs(tf_writer *w, const tf_ref *refs, size_t count)
 void tf_message_write_deliver(tf_writer *w, uint64_t number, uint64_t ack_delta, const tf_deliver *deliver)
 {
     TF_ASSERT(deliver->method.len > 0 && deliver->method.len <= TF_METHOD_MAX);
-    write_head(w, 8, TF_MESSAGE_DELIVER, number, ack_delta);
+    write_head(w, deliver->timing.is_present ? TIMED_DELIVER_FIELDS : 8, TF_MESSAGE_DELIVER, number, ack_delta);
     tf_mp_wr_uint(w, deliver->target);
     tf_mp_wr_str(w, deliver->method);
     tf_mp_wr_bin(w, deliver->args);
@@ -308,6 +339,10 @@ void tf_message_write_deliver(tf_writer *w, uint64_t number, uint64_t ack_delta,
         tf_mp_wr_uint(w, deliver->result);
     } else {
         tf_mp_wr_nil(w);
+    }
+    if (deliver->timing.is_present) {
+        tf_mp_wr_uint(w, deliver->timing.time_ms);
+        tf_mp_wr_uint(w, deliver->timing.timeout_ms);
     }
 }
 
@@ -362,10 +397,20 @@ void tf_message_write_ack(tf_writer *w, uint64_t number, uint64_t ack_delta)
     write_head(w, 3, TF_MESSAGE_ACK, number, ack_delta);
 }
 
+void tf_message_write_clock(tf_writer *w, uint64_t number, uint64_t ack_delta, const tf_timing *timing)
+{
+    write_head(w, 4, TF_MESSAGE_CLOCK, number, ack_delta);
+    if (timing->is_present) {
+        tf_mp_wr_uint(w, timing->time_ms);
+    } else {
+        tf_mp_wr_nil(w);
+    }
+}
+
 size_t tf_message_deliver_bound(size_t method_len, size_t args_len, size_t ref_count)
 {
     return HEAD_MAX_LEN + INT_MAX_LEN + COUNT_MAX_LEN + method_len + COUNT_MAX_LEN + args_len + COUNT_MAX_LEN +
-           ref_count * INT_MAX_LEN + INT_MAX_LEN;
+           (ref_count + 3) * INT_MAX_LEN; /* with result, time and timeout */
 }
 
 size_t tf_message_resolution_bound(size_t data_len, size_t ref_count)

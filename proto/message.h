@@ -3,7 +3,7 @@
  * deliver [1, number|nil, ack_delta, target, method, arguments, [ref, ...], result|nil] resolve [2, number|nil,
  * ack_delta, [[promise, 0, ref] | [promise, 1, data, [ref, ...]] | [promise, 2, data, [ref, ...]], ...]] drop [3,
  * number|nil, ack_delta, [ref, ...]] revoke [4, number|nil, ack_delta, [[object, 0 soft | 1 hard, data, [ref, ...]],
- * ...]] ack [5, number|nil, ack_delta]
+ * ...]] ack [5, number|nil, ack_delta] clock [6, number|nil, ack_delta, time|nil]. A deliver may end in time, timeout.
  *
  * arguments and data are `bin`: opaque here. Bytes only: whether a ref exists is the session's business. Pure. Any
  * thread. */
@@ -20,8 +20,18 @@ typedef enum tf_message_kind {
     TF_MESSAGE_RESOLVE = 2,
     TF_MESSAGE_DROP = 3,
     TF_MESSAGE_REVOKE = 4,
-    TF_MESSAGE_ACK = 5
+    TF_MESSAGE_ACK = 5,
+    TF_MESSAGE_CLOCK = 6
 } tf_message_kind;
+
+#define TF_MESSAGE_TIME_MAX (((uint64_t)1 << 48) - 1) /* milliseconds: sums of a few still fit in microseconds */
+
+/* The end of a deliver with a timeout, or of a clock message that answers (M14). */
+typedef struct tf_timing {
+    bool is_present;
+    uint64_t time_ms;    /* the sender's clock */
+    uint64_t timeout_ms; /* only in a deliver */
+} tf_timing;
 
 /* A list of refs still in its wire form: validated by tf_message_read, iterated with tf_refs_next. */
 typedef struct tf_ref_list {
@@ -75,6 +85,7 @@ typedef struct tf_message {
     bool has_result;
     tf_ref result;
     tf_ref_list refs; /* DELIVER: mentioned; DROP: dropped */
+    tf_timing timing; /* DELIVER, CLOCK */
     /* RESOLVE */
     tf_resolution_list resolutions;
     /* REVOKE */
@@ -98,6 +109,7 @@ typedef struct tf_deliver {
     size_t ref_count;
     bool has_result;
     tf_ref result; /* a promise */
+    tf_timing timing;
 } tf_deliver;
 
 /* Writers. Each appends to w; ask tf_wr_ok(w) once at the end. number is always written. What tf_message_read would
@@ -122,6 +134,7 @@ typedef struct tf_told {
 void tf_message_write_told(tf_writer *w, const tf_told *told);
 void tf_message_write_drop(tf_writer *w, uint64_t number, uint64_t ack_delta, const tf_ref *refs, size_t ref_count);
 void tf_message_write_ack(tf_writer *w, uint64_t number, uint64_t ack_delta);
+void tf_message_write_clock(tf_writer *w, uint64_t number, uint64_t ack_delta, const tf_timing *timing);
 
 /* Upper bound of the encoded size of a deliver / of a resolve with one data resolution, for room checks. The lengths
  * are within their limits, so that nothing overflows. */

@@ -16,6 +16,7 @@ tf_slice tf_code_rejection(tf_code code)
     static const char too_large[] = REJECTION("\xb1", "message_too_large", "\xb9", "the message was too large");
     static const char too_far[] = REJECTION("\xa7", "too_far", "\xb7", "hop count exceeds limit");
     static const char revoked[] = REJECTION("\xa7", "revoked", "\xb6", "the object was revoked");
+    static const char expired[] = REJECTION("\xac", TF_CALL_EXPIRED, "\xbe", "the call did not start in time");
     switch (code) {
     case TF_CODE_CANNOT_SEND_TO_DATA:
         return tf_slice_of(no_target, sizeof(no_target) - 1);
@@ -29,6 +30,8 @@ tf_slice tf_code_rejection(tf_code code)
         return tf_slice_of(revoked, sizeof(revoked) - 1);
     case TF_CODE_TOO_FAR:
         return tf_slice_of(too_far, sizeof(too_far) - 1);
+    case TF_CODE_CALL_EXPIRED:
+        return tf_slice_of(expired, sizeof(expired) - 1);
     case TF_CODE_COUNT:
         break;
     }
@@ -294,9 +297,9 @@ void tf_refs_settle(tf_refs *refs, tf_record *record, tf_value *value)
     tf_value *before = record->value;
     record->value = tf_value_use(value);
     if (record->kind == TF_REF_PROMISE) {
-        TF_ASSERT(record->state == TF_RECORD_LIVE);
+        TF_ASSERT(record->state == TF_RECORD_LIVE || before == refs->standard[TF_CODE_DISCONNECTED]); /* a stand-in */
+        refs->resolved_count += record->state == TF_RECORD_LIVE ? 1 : 0;
         record->state = TF_RECORD_RESOLVED;
-        refs->resolved_count++;
     } else {
         record->state = TF_RECORD_REVOKED;
     }

@@ -82,6 +82,7 @@ typedef enum tf_code {
     TF_CODE_MESSAGE_TOO_LARGE,
     TF_CODE_REVOKED, /* an object was revoked with an error that could not be passed on */
     TF_CODE_TOO_FAR, /* a resolution went over too many nodes: round a ring (D13) */
+    TF_CODE_CALL_EXPIRED, /* its timeout passed before it started (D17) */
     TF_CODE_COUNT
 } tf_code;
 

@@ -27,6 +27,7 @@ static void init(tf_session *s, const tf_session_config *config)
         .remote = clamp(&config->remote),
         .without_revoke = config->without_revoke,
         .sparse = config->sparse,
+        .timeouts = config->timeouts,
         .next_out = {[TF_REF_OBJECT] = 1},
         .next_in = {[TF_REF_OBJECT] = 1},
         .refs.size = sizeof(tf_ref),
@@ -273,7 +274,21 @@ tf_err tf_session_flush(tf_session *s, tf_time now)
         return TF_OK;
     }
     tf_err err = tf_session_flush_announcements(s);
-    return err == TF_OK && !s->turn.open ? tf_session_flush_drops(s) : err;
+    if (err != TF_OK || s->turn.open) {
+        return err;
+    }
+    err = tf_session_flush_clock(s);
+    return err == TF_OK ? tf_session_flush_drops(s) : err;
+}
+
+tf_err tf_session_expect_calls(tf_session *s, tf_time now)
+{
+    tf_session_clock(s, now);
+    if (s->ended || !s->timeouts) {
+        return TF_OK;
+    }
+    tf_call_clock_start(&s->call_clock, s->now);
+    return tf_session_flush_clock(s);
 }
 
 void tf_session_end(tf_session *s)
@@ -308,7 +323,7 @@ tf_time tf_session_deadline(const tf_session *s)
     if (tf_clist_touched(&s->clist) != NULL) {
         return s->now;
     }
-    return is_ack_pending(s) ? s->ack_due : TF_NEVER;
+    return tf_time_min(is_ack_pending(s) ? s->ack_due : TF_NEVER, tf_call_clock_due(&s->call_clock));
 }
 
 tf_err tf_session_tick(tf_session *s, tf_time now)
@@ -317,7 +332,8 @@ tf_err tf_session_tick(tf_session *s, tf_time now)
     if (s->ended || s->turn.open || !tf_session_has_room(s)) {
         return TF_OK;
     }
-    tf_err err = tf_session_flush_drops(s);
+    tf_err err = tf_session_flush_clock(s);
+    err = err == TF_OK ? tf_session_flush_drops(s) : err;
     if (err == TF_OK && is_ack_pending(s) && now >= s->ack_due) {
         err = tf_session_send_ack(s);
     }

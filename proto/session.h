@@ -19,6 +19,7 @@
 #ifndef TF_PROTO_SESSION_H
 #define TF_PROTO_SESSION_H
 
+#include "proto/call_clock.h"
 #include "proto/message.h"
 #include "proto/public.h"
 #include "proto/ref.h"
@@ -43,6 +44,7 @@ typedef struct tf_session_config {
     tf_local root;       /* our root object: exported as number 0 from the start, lastMentioned none (D5) */
     bool without_revoke; /* not both have the feature `revoke` (H6): none is sent, one that comes is malformed (D11) */
     bool sparse;         /* the ack of a plain result may be deferred (D10) */
+    bool timeouts;       /* both have the feature `timeouts` (D17) */
     uint64_t hash_key;   /* random */
     const tf_mem *mem;
 } tf_session_config;
@@ -90,6 +92,7 @@ typedef struct tf_session_event {
     tf_slice method;
     tf_slice args;
     tf_record *result; /* NULL: none wanted. Unresolved, decided by this node, exported to the peer */
+    tf_time deadline;  /* it must not start at or after this time; 0: none */
     /* DELIVER, RESOLVED as data or rejection, REVOKED: what the message mentions, in order */
     tf_record *const *refs; /* NULL when ref_count is 0 */
     size_t ref_count;
@@ -130,6 +133,7 @@ typedef struct tf_delivery {
     tf_record *result; /* NULL: none. An unresolved promise that has no owner and is not exported to this peer: the peer
                           decides it then, this session is its owner */
     uint32_t share;    /* who pays for the room in the out queue: 0 this node, else another session's number (D15) */
+    tf_time deadline;  /* 0: none. A peer without `timeouts` is not told */
     bool was_booked;   /* its booking has just ended, so it is not refused for lack of room */
 } tf_delivery;
 
@@ -138,6 +142,10 @@ typedef struct tf_delivery {
  * result not as above, a method that is none), AGAIN (the out queue is beyond TF_OUT_QUEUE_*, or the share beyond
  * TF_SHARE_*: later), CLOSED, or NOMEM: nothing was sent or changed. */
 TF_MUST_CHECK tf_err tf_session_deliver(tf_session *s, tf_time now, const tf_delivery *delivery);
+
+/* Call it before a message that lets either side call objects. From then on both measure each other's clock (D17). NOMEM:
+ * the connection must end. */
+TF_MUST_CHECK tf_err tf_session_expect_calls(tf_session *s, tf_time now);
 
 /* Room in the queue and within the peer's limits, for a delivery that will be made later (D16). */
 typedef struct tf_booking {

@@ -123,6 +123,10 @@ static void apply_deliver(tf_session *s, const tf_judgement *j, tf_record *resul
         .refs = mentions_at(s, 0),
         .ref_count = s->turn.mentions.count,
     };
+    const tf_timing *timing = &j->m->timing;
+    if (timing->is_present) {
+        event.deadline = tf_call_clock_take_call(&s->call_clock, s->now, timing->time_ms, timing->timeout_ms);
+    }
     tf_session_push_event(s, &event, NULL);
 }
 
@@ -265,6 +269,13 @@ static void apply(tf_session *s, const tf_judgement *j)
         tf_session_oblige_ack(s, TF_SESSION_ACK_DELAY);
         return;
     case TF_MESSAGE_ACK:
+        return;
+    case TF_MESSAGE_CLOCK: /* D17; the flush that ends the turn sends what this makes due */
+        if (j->m->timing.is_present) {
+            tf_call_clock_take_answer(&s->call_clock, s->now, j->m->timing.time_ms);
+        } else {
+            tf_call_clock_take_request(&s->call_clock, s->now);
+        }
         return;
     }
     TF_UNREACHABLE();

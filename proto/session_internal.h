@@ -87,12 +87,14 @@ struct tf_session {
     void *user;
     bool without_revoke;
     bool sparse;
+    bool timeouts;
     bool is_path_slow;
     bool ended;
     tf_err failed; /* memory ran out in the middle of an announcement: the connection must end */
     tf_time now;
     tf_clist clist;
     tf_retire retire;
+    tf_call_clock call_clock;
     uint64_t next_out[2]; /* by tf_ref_kind: the next number that we allocate */
     uint64_t next_in[2];  /* the next one that the peer may introduce */
     uint64_t judgements;  /* marks for tf_clist_entry.judged */
@@ -173,6 +175,8 @@ bool tf_session_has_room(const tf_session *s);
 /* Drops every touched import that nothing needs. NOMEM: the rest stays touched. */
 TF_MUST_CHECK tf_err tf_session_flush_drops(tf_session *s);
 TF_MUST_CHECK tf_err tf_session_send_ack(tf_session *s);
+/* Sends the clock messages that are due, even if the queue is full: calls must not overtake them. */
+TF_MUST_CHECK tf_err tf_session_flush_clock(tf_session *s);
 
 /* A message of at most `bound` bytes is written at *w, with number s->sent and this ack-delta, then finished, for the
  * same share. Number and ack are those of this moment (D5). LIMIT_BYTES: too long for the peer; nothing changed. */

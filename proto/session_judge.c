@@ -193,7 +193,7 @@ tf_err tf_session_judge(tf_session *s, tf_judgement *j)
     }
     switch (j->m->kind) {
     case TF_MESSAGE_DELIVER:
-        return judge_deliver(s, j);
+        return j->m->timing.is_present && !s->timeouts ? TF_ERR_PEER_SYNTAX : judge_deliver(s, j);
     case TF_MESSAGE_RESOLVE:
         return judge_resolve(s, j);
     case TF_MESSAGE_DROP:
@@ -202,6 +202,11 @@ tf_err tf_session_judge(tf_session *s, tf_judgement *j)
         return s->without_revoke ? TF_ERR_PEER_SYNTAX : judge_revoke(s, j);
     case TF_MESSAGE_ACK:
         return TF_OK;
+    case TF_MESSAGE_CLOCK:
+        if (!s->timeouts) {
+            return TF_ERR_PEER_SYNTAX;
+        }
+        return j->m->timing.is_present && !s->call_clock.is_asking ? fault(s, TF_ERR_PEER_STATE, 0, 0) : TF_OK;
     }
     TF_UNREACHABLE();
 }

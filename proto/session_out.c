@@ -247,6 +247,16 @@ static void note_delivery(tf_session *s, tf_clist_entry *target)
     }
 }
 
+/* D17 */
+static tf_timing timing_of(const tf_session *s, tf_time deadline)
+{
+    if (deadline == 0 || !s->timeouts) {
+        return (tf_timing){.is_present = false};
+    }
+    const uint64_t left_ms = tf_time_max(deadline, s->now) / TF_MS - s->now / TF_MS;
+    return (tf_timing){true, s->now / TF_MS, left_ms < TF_MESSAGE_TIME_MAX ? left_ms : TF_MESSAGE_TIME_MAX};
+}
+
 tf_err tf_session_deliver(tf_session *s, tf_time now, const tf_delivery *delivery)
 {
     tf_session_clock(s, now);
@@ -265,6 +275,7 @@ tf_err tf_session_deliver(tf_session *s, tf_time now, const tf_delivery *deliver
     const uint64_t before[2] = {s->next_out[0], s->next_out[1]};
     tf_clist_entry *target = delivery->target->import;
     tf_deliver wire = {.target = target->ref, .method = delivery->method, .args = delivery->args};
+    wire.timing = timing_of(s, delivery->deadline);
     err = name_delivery(s, delivery, &wire);
     if (err == TF_OK) {
         err = write_delivery(s, &wire, delivery->share);
@@ -359,4 +370,29 @@ tf_err tf_session_send_ack(tf_session *s)
     }
     tf_message_write_ack(&w, s->sent, tf_session_ack_delta(s));
     return tf_session_finish(s, &w, 0);
+}
+
+/* -- clock --------------------------------------------------------------------------------------------------------- */
+
+static tf_err send_clock(tf_session *s, bool is_answer)
+{
+    tf_writer w;
+    tf_err err = tf_session_begin(s, SMALL_MESSAGE, 0, &w);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_message_write_clock(&w, s->sent, tf_session_ack_delta(s), &(tf_timing){is_answer, s->now / TF_MS, 0});
+    return tf_session_finish(s, &w, 0);
+}
+
+tf_err tf_session_flush_clock(tf_session *s)
+{
+    tf_err err = TF_OK;
+    if (s->call_clock.owes_answer && (err = send_clock(s, true)) == TF_OK) {
+        tf_call_clock_answered(&s->call_clock);
+    }
+    if (err == TF_OK && tf_call_clock_due(&s->call_clock) <= s->now && (err = send_clock(s, false)) == TF_OK) {
+        tf_call_clock_asked(&s->call_clock, s->now);
+    }
+    return err;
 }

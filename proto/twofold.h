@@ -18,7 +18,7 @@
  *   6  Events and state
  *   7  Serving           access rules, local channels, pipes and flows
  *
- * Parts 1 to 6 use only numbers, strings and opaque pointers. For a foreign function interface such as cffi,
+ * Parts 1 to 6 pass only numbers, strings and pointers. For a foreign function interface such as cffi,
  * `cc -E -P -DTF_FFI twofold.h` prints plain declarations. The rest of the API of releases 0.1 and 0.2 is in
  * twofold_compat.h, which is included unless TF_NO_COMPAT is defined. Both work on the same nodes and handles.
  *
@@ -366,6 +366,36 @@ TF_MUST_CHECK tf_err tf_object_call(tf_node *node, tf_local object, const char *
  * held already, and so is the promise of a call until it settles. */
 TF_MUST_CHECK tf_err tf_node_hold(tf_node *node, tf_local local);
 void tf_node_drop(tf_node *node, tf_local local);
+/* Rejects all further calls to one of this node's objects with this code and text (at most 256 bytes). Holders get
+ * TF_EVENT_REVOKED. Their references keep their identity unless it is hard; only a hard one may follow a soft one. */
+TF_MUST_CHECK tf_err tf_object_revoke(tf_node *node, tf_local object, bool hard, const char *code, const char *text);
+
+/* Arguments or an answer, with up to 1024 references: this node's objects, or objects and promises that it holds. The
+ * receiver reads them with tf_event_reference. NULL stands for an empty payload. */
+typedef struct tf_payload {
+    const void *data;
+    size_t len;
+    const tf_local *references;
+    size_t reference_count;
+} tf_payload;
+
+/* A call that has not started when its timeout passes never starts, and is rejected with this code. Nodes before release
+ * 0.4 ignore timeouts. A call that has started can take longer; drop its promise to stop waiting. */
+#define TF_CALL_EXPIRED "call_expired"
+
+/* Like tf_object_call and tf_promise_answer. TF_ERR_AGAIN: too many calls wait; run the node and retry. */
+TF_MUST_CHECK tf_err tf_object_call_with(tf_node *node, tf_local object, const char *method, const tf_payload *args,
+                                         int timeout_ms, tf_local *promise);
+TF_MUST_CHECK tf_err tf_promise_answer_with(tf_node *node, tf_local promise, const tf_payload *payload);
+/* Likewise calls the object that has this name, once the peer is connected and has answered a lookup. A name that was
+ * found in an earlier session is waited for. With a NULL method, the promise resolves to the object itself. */
+TF_MUST_CHECK tf_err tf_peer_call(tf_peer *peer, const char *name, const char *method, const tf_payload *args,
+                                  int timeout_ms, tf_local *promise);
+/* Rejects such a call with "cancelled" if it has not been sent yet. False: it has. */
+bool tf_peer_cancel_call(tf_peer *peer, tf_local promise);
+/* The milliseconds that remain of the timeout of the call that was pulled last, or TF_FOREVER. A program that queues
+ * calls should reject those that it cannot start in that time with TF_CALL_EXPIRED. */
+int tf_call_time_left(const tf_node *node);
 
 /* == 6 Events and state ============================================================================================ */
 

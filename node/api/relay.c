@@ -3,7 +3,6 @@
 #include <poll.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <xxhash.h>
 
 #include "node/api/error.h"
 #include "node/api/event.h"
@@ -16,10 +15,7 @@
 #include "node/runtime/spools.h"
 
 #define LOCAL_PAUSE_MS 100     /* between two searches for a local relay that has not started yet */
-#define OBJECTS_KEPT 64u       /* names that were found before */
 #define RUN_EVERY (10 * TF_MS) /* even while events are waiting, so that acks and keepalives leave */
-#define LOOKUP_PAUSE (100 * TF_MS)
-#define LOOKUP_PAUSE_MAX (2 * TF_SECOND)
 
 struct tf_relay {
     tf_node *node;
@@ -43,8 +39,6 @@ struct tf_relay {
     tf_event *refusal;              /* the last one of a send whose publish had returned */
     size_t unreported;              /* such refusals since the program was last told of one */
     tf_event *page;                 /* of tf_relay_channels */
-    uint64_t objects[OBJECTS_KEPT]; /* hashes */
-    size_t object_turn;
 };
 
 /* -- waiting ------------------------------------------------------------------------------------------------------- */
@@ -91,8 +85,6 @@ static tf_err note(tf_relay *relay, const tf_node_event *event)
         }
     } else if (event->type == TF_EVENT_CHANNEL_REFUSED) {
         tf_inbox_refuse(&relay->inbox, event);
-    } else if (event->type == TF_EVENT_FOUND && event->cookie != relay->cookies && event->local != TF_LOCAL_NONE) {
-        tf_node_drop(relay->node, event->local); /* its call has returned */
     } else if (event->type == TF_EVENT_CONNECTED) {
         relay->has_failure = false;
     } else if (event->type == TF_EVENT_CONNECT_FAILED) {
@@ -692,88 +684,50 @@ tf_err tf_relay_trim(tf_relay *relay, const char *channel, uint64_t before, int 
 
 /* -- calling ------------------------------------------------------------------------------------------------------- */
 
-/* Returns whether the name was found before. */
-static bool recall_object(tf_relay *relay, const char *name, bool is_found)
+static tf_err queue_call(tf_relay *relay, const char *object, tf_node_message call, tf_local *promise)
 {
-    const uint64_t hash = XXH3_64bits(name, strlen(name));
-    for (size_t i = 0; i < OBJECTS_KEPT; i++) {
-        if (relay->objects[i] == hash) {
-            return true;
-        }
-    }
-    if (is_found) {
-        relay->objects[relay->object_turn++ % OBJECTS_KEPT] = hash;
-    }
-    return false;
-}
-
-static tf_err look_up(tf_relay *relay, const char *name, tf_node_event *event)
-{
-    tf_err err = tf_object_lookup(relay->peer, name, relay->cookies);
-    while (err == TF_ERR_AGAIN || err == TF_ERR_CLOSED) {
-        if ((err = pull(relay, event)) != TF_OK) {
+    for (;;) {
+        tf_node_event event;
+        const tf_time now = tf_edge_now();
+        const tf_time left = relay->deadline == TF_NEVER ? TF_NEVER : tf_time_max(relay->deadline, now) - now;
+        const tf_peer_message message = {tf_slice_str(object), call, left, .outlasts_server = true};
+        tf_err err = tf_peer_call_message(relay->peer, object, &message, promise);
+        if (err != TF_ERR_CLOSED || (err = pull(relay, &event)) != TF_OK) { /* the reason why the peer has stopped */
             return err;
         }
-        err = tf_object_lookup(relay->peer, name, relay->cookies);
     }
-    event->type = TF_EVENT_ROOM;
-    while (err == TF_OK && (event->type != TF_EVENT_FOUND || event->cookie != relay->cookies)) {
-        err = pull(relay, event);
-    }
-    return err;
 }
 
-/* Every call looks its object up. Unlike a call, a lookup is retried, so it also replaces a session that has ended
- * unnoticed. A name that was found before is waited for, since its server or the relay is probably restarting. */
-static tf_err find_object(tf_relay *relay, const char *name, tf_local *object)
+static tf_err fail_call(const tf_relay *relay, const char *object)
 {
-    tf_node_event event;
-    tf_err err = look_up(relay, name, &event);
-    for (tf_time pause = LOOKUP_PAUSE; err == TF_OK; pause = tf_time_min(2 * pause, LOOKUP_PAUSE_MAX)) {
-        *object = event.local;
-        const bool is_known = recall_object(relay, name, event.local != TF_LOCAL_NONE);
-        if (event.local != TF_LOCAL_NONE) {
-            return TF_OK;
-        }
-        if (!is_known || !tf_slice_eq(event.code, tf_refusal_code(TF_REFUSAL_NOT_FOUND))) {
-            err = keep_result(relay, &event);
-            return err != TF_OK ? err : fail_event(TF_ERR_PEER_REFUSED, name, relay->result);
-        }
-        const tf_time until = tf_edge_now() + pause;
-        while (err == TF_OK && relay->ran_at < until) {
-            err = pull_until(relay, &event, until);
-        }
-        if (err == TF_ERR_TIMEOUT) {
-            return tf_fail(err, "timed out: the object %s is no longer published", name);
-        }
-        err = err != TF_OK ? err : look_up(relay, name, &event);
+    if (relay->deadline == TF_NEVER || strcmp(tf_event_text(relay->result, "code"), TF_CALL_EXPIRED) != 0) {
+        return fail_event(TF_ERR_PEER_REFUSED, object, relay->result);
     }
-    return err;
+    if (tf_peer_text(relay->peer, "waiting_text")[0] != '\0') {
+        return fail_timeout(relay);
+    }
+    return tf_fail(TF_ERR_TIMEOUT, "timed out: %s: %s", object, tf_event_text(relay->result, "text"));
 }
 
 static tf_err call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,
                    int timeout_ms)
 {
     tf_node_event event = {.type = TF_EVENT_ROOM};
-    tf_local target = TF_LOCAL_NONE;
     tf_local promise = TF_LOCAL_NONE;
+    const tf_node_message message = {.method = tf_slice_str(method != NULL ? method : ""),
+                                     .args = tf_slice_of(args, len)};
     tf_err err = begin(relay, timeout_ms, false);
-    err = err != TF_OK ? err : find_object(relay, object, &target);
-    if (err != TF_OK) {
-        return err;
-    }
-    err = tf_object_call(relay->node, target, method, args, len, &promise);
+    err = err != TF_OK ? err : queue_call(relay, object, message, &promise);
     while (err == TF_OK && (event.type != TF_EVENT_SETTLED || event.local != promise)) {
         err = pull(relay, &event);
     }
     if (err == TF_OK) {
         err = keep_result(relay, &event);
     } else if (promise != TF_LOCAL_NONE) {
+        (void)tf_peer_cancel_call(relay->peer, promise);
         tf_node_drop(relay->node, promise);
     }
-    tf_node_drop(relay->node, target);
-    const bool is_rejected = err == TF_OK && event.resolution == TF_RESOLUTION_REJECTION;
-    return is_rejected ? fail_event(TF_ERR_PEER_REFUSED, object, relay->result) : err;
+    return err == TF_OK && event.resolution == TF_RESOLUTION_REJECTION ? fail_call(relay, object) : err;
 }
 
 tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,

@@ -3,6 +3,7 @@
 #define TF_NODE_API_TEXT_CALLS_H
 
 #include "node/api/named.h"
+#include "node/runtime/node_objects.h"
 #include "node/sys/ticket.h"
 
 extern const tf_named tf_node_option_table[];
@@ -14,6 +15,10 @@ extern const tf_named tf_send_option_table[];
 /* Like the public calls, but the options have passed tf_named_check. `uri` selects the default key and may be NULL. */
 TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
+
+/* tf_peer_send, with the failure recorded. `name` is that of the message. */
+TF_MUST_CHECK tf_err tf_peer_call_message(tf_peer *peer, const char *name, const tf_peer_message *message,
+                                          tf_local *promise);
 
 /* NULL stands for $TWOFOLD_URI. `key` receives the path of a remote's key, or "". */
 TF_MUST_CHECK tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX]);

@@ -7,6 +7,7 @@
 
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
+#include "node/runtime/node_objects.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 #include "proto/mp.h"
@@ -73,6 +74,10 @@ static int rejected(const call *c, tf_slice data)
 {
     tf_rejection rejection;
     bool known = tf_rejection_read(data, &rejection) == TF_OK;
+    if (known && c->cli.timeout != 0 && tf_slice_eq(rejection.code, tf_slice_str(TF_CALL_EXPIRED))) {
+        tf_complain("call", "timed out waiting for the reply: the call did not start, and never will");
+        return TF_EXIT_TIMEOUT;
+    }
     complain_rejected(data, known ? &rejection : NULL);
     if (known) {
         return print_failure(c, &rejection);
@@ -107,37 +112,14 @@ static int settled(const call *c, const tf_node_event *event)
     TF_UNREACHABLE();
 }
 
-static int refused(const call *c, const tf_node_event *event)
-{
-    tf_complain("call", "%.*s: %.*s", (int)event->code.len, (const char *)event->code.data, (int)event->text.len,
-                (const char *)event->text.data);
-    return print_failure(c, &(tf_rejection){.code = event->code, .message = event->text});
-}
-
 /* -- life ---------------------------------------------------------------------------------------------------------- */
-
-static int send_to(call *c, tf_local object)
-{
-    tf_node_message message = {.target = object, .method = tf_slice_str(c->method), .args = c->body};
-    tf_err err = tf_node_send(c->cli.node, &message, &c->promise);
-    tf_node_drop(c->cli.node, object);
-    c->notice_at = tf_edge_now() + NOTICE_AFTER;
-    if (err == TF_ERR_LIMIT_BYTES) {
-        tf_complain("call", "the body exceeds the relay's size limit");
-        return TF_EXIT_REFUSED;
-    }
-    return err == TF_OK ? -1 : tf_cli_error(&c->cli, err);
-}
 
 static void handle(call *c, const tf_node_event *event)
 {
     c->code = tf_cli_event(&c->cli, event);
-    if (c->code >= 0) {
-        return;
-    }
-    if (event->type == TF_EVENT_FOUND) {
-        c->code = event->code.len > 0 ? refused(c, event) : send_to(c, event->local);
-    } else if (event->type == TF_EVENT_SETTLED && event->local == c->promise) {
+    if (c->code < 0 && event->type == TF_EVENT_CONNECTED && !event->resumed) {
+        c->notice_at = tf_edge_now() + NOTICE_AFTER;
+    } else if (c->code < 0 && event->type == TF_EVENT_SETTLED && event->local == c->promise) {
         c->code = settled(c, event);
     }
 }
@@ -260,7 +242,11 @@ static int start(call *c, const char *uri)
     if (code != TF_EXIT_OK) {
         return code;
     }
-    tf_err err = tf_peer_lookup(c->cli.peer, tf_slice_str(c->name), 0);
+    const tf_time end = tf_cli_deadline(&c->cli);
+    const tf_peer_message message = {.name = tf_slice_str(c->name),
+                                     .call = {.method = tf_slice_str(c->method), .args = c->body},
+                                     .timeout = end == TF_NEVER ? TF_NEVER : end - tf_time_min(end, tf_edge_now())};
+    tf_err err = tf_peer_send(c->cli.peer, &message, &c->promise);
     return err == TF_ERR_USAGE ? tf_cli_bad_object_name("call", c->name) : tf_cli_error(&c->cli, err);
 }
 

@@ -25,6 +25,7 @@ typedef struct job {
     tf_list_node in_jobs; /* waiting or running */
     tf_child *child;
     tf_local result;
+    tf_time start_by; /* the end of its caller's timeout, or TF_NEVER */
     tf_time started;
     size_t size; /* of this block */
     size_t body_len;
@@ -199,8 +200,14 @@ static void start_job(serve *s, job *j)
                               .body = tf_slice_of(j->body, j->body_len),
                               .out_max = TF_BODY_MAX,
                               .err_max = ERROR_MAX};
-    s->command[s->command_len] = j->method;
     j->started = tf_edge_now();
+    if (j->started >= j->start_by) {
+        reject_as(s, j->result, TF_CALL_EXPIRED, "the call waited too long for earlier calls");
+        tell_answered(s, j, TF_CALL_EXPIRED, 0);
+        job_free(j);
+        return;
+    }
+    s->command[s->command_len] = j->method;
     tf_err err = tf_child_start(&j->child, &config, why);
     s->command[s->command_len] = NULL;
     if (err != TF_OK) {
@@ -265,6 +272,9 @@ static void called(void *user, const tf_call_info *call)
         reject_as(s, call->result, "overloaded", "too many calls are queued");
         return;
     }
+    const tf_time now = tf_edge_now(); /* first, so that a pause in between cannot extend the timeout */
+    const int left_ms = tf_call_time_left(call->node);
+    j->start_by = left_ms == TF_FOREVER ? TF_NEVER : now + (tf_time)left_ms * TF_MS;
     j->result = call->result;
     j->size = size;
     j->body_len = call->args.len;

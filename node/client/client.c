@@ -1,5 +1,6 @@
 #include "node/client/client.h"
 
+#include "node/client/client_calls.h"
 #include "node/client/client_internal.h"
 
 #define QUEUE_ITEMS 4096u
@@ -52,6 +53,7 @@ static void destroy(tf_client *client)
     tf_client_unbind(client, client->rpc->now);
     tf_retries_clear(&client->retries);
     tf_client_asks_clear(client);
+    tf_client_calls_clear(client);
     tf_client_names_clear(client);
     tf_client_follows_clear(client);
     tf_client_events_clear(client);
@@ -95,6 +97,7 @@ void tf_client_stop(tf_client *client, tf_time now, tf_client_stop_cause cause)
         }
     }
     tf_client_asks_stop(client, &refusal);
+    tf_client_calls_stop(client, &refusal);
     tf_client_wait_reset(client);
 }
 
@@ -247,6 +250,7 @@ void tf_client_unbind(tf_client *client, tf_time now)
         unbind_channel(channel);
     }
     tf_client_asks_reset(client);
+    tf_client_calls_reset(client);
     tf_client_names_reset(client);
     TF_ASSERT(client->in_flight == 0);
 }
@@ -281,7 +285,8 @@ void tf_client_wake_at(tf_client *client, tf_time when)
 
 bool tf_client_is_in_use(const tf_client *client)
 {
-    return client->channel_count + client->name_count + client->ask_count > 0 || !tf_list_is_empty(&client->patterns);
+    return client->channel_count + client->name_count + client->ask_count > 0 || !tf_list_is_empty(&client->patterns) ||
+           tf_client_has_calls(client);
 }
 
 bool tf_client_has_room(const tf_client *client)

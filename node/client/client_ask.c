@@ -170,7 +170,8 @@ static tf_err send_one(asking *ask)
                            .method = method_of(ask->kind),
                            .args = tf_slice_of(ask->args, ask->args_len),
                            .want_result = true};
-    tf_err err = tf_client_request(client, &ask->request, &send);
+    tf_err err = ask->kind == TF_ASK_LOOKUP ? tf_session_expect_calls(client->conn->session, client->rpc->now) : TF_OK;
+    err = err != TF_OK ? err : tf_client_request(client, &ask->request, &send);
     ask->in_flight = err == TF_OK;
     return err;
 }

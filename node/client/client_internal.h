@@ -56,6 +56,7 @@ typedef enum tf_request_kind {
     TF_REQUEST_CLOSE,
     TF_REQUEST_CONFIRM,
     TF_REQUEST_ASK,
+    TF_REQUEST_LOOKUP, /* for a call by name */
     TF_REQUEST_PUBLISH,
     TF_REQUEST_WATCH,
     TF_REQUEST_CLOCK,
@@ -278,6 +279,7 @@ struct tf_client {
     size_t ask_count; /* those with an answer that was not pulled included */
     tf_list names;  /* that are published, or are to be or not to be */
     size_t name_count;
+    struct tf_client_calls *calls; /* client_calls.c; NULL before the first */
     tf_list leases;
     struct { /* client_position.c */
         tf_list due;

@@ -137,7 +137,8 @@ static tf_err say(named *name)
                            .refs = &object,
                            .ref_count = name->withdrawn ? 0 : 1,
                            .want_result = true};
-    tf_err err = tf_client_request(client, &name->request, &send);
+    tf_err err = tf_session_expect_calls(client->conn->session, client->rpc->now);
+    err = err != TF_OK ? err : tf_client_request(client, &name->request, &send);
     if (err == TF_OK) {
         name->state = NAME_REQUESTED;
         name->again = false;

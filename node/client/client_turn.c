@@ -1,5 +1,6 @@
 /* What comes from the peer, and what is due to go out. */
 #include "node/base/backoff.h"
+#include "node/client/client_calls.h"
 #include "node/client/client_internal.h"
 
 static void on_resolved(tf_awaited *awaited, const tf_router_event *event);
@@ -175,6 +176,9 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     tf_err asked = tf_client_asks_push(client);
     if (asked == TF_OK) {
         asked = tf_client_names_push(client);
+    }
+    if (asked == TF_OK) {
+        asked = tf_client_calls_push(client);
     }
     if (asked == TF_OK) {
         asked = tf_client_patterns_push(client);
@@ -365,6 +369,8 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
         return tf_client_cursor_answered(request->channel);
     case TF_REQUEST_ASK:
         return tf_client_ask_answered(request, event);
+    case TF_REQUEST_LOOKUP:
+        return tf_client_lookup_answered(request, event);
     case TF_REQUEST_PUBLISH:
         return tf_client_name_answered(request);
     case TF_REQUEST_WATCH:
@@ -402,7 +408,7 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
     if (request->channel == NULL) {
         TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||
                   request->kind == TF_REQUEST_WATCH || request->kind == TF_REQUEST_CLOCK ||
-                  request->kind == TF_REQUEST_REPORT);
+                  request->kind == TF_REQUEST_REPORT || request->kind == TF_REQUEST_LOOKUP);
     } else if (!refusal->retryable) {
         note_final_refusal(request, refusal);
     } else if (request->channel->inbox != NULL) {
@@ -421,6 +427,9 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
         return confirm_refused(request->channel, refusal);
     case TF_REQUEST_ASK:
         return tf_client_ask_refused(request, refusal);
+    case TF_REQUEST_LOOKUP:
+        tf_client_lookup_refused(request, refusal);
+        return TF_OK;
     case TF_REQUEST_PUBLISH:
         return tf_client_name_refused(request, refusal);
     case TF_REQUEST_WATCH:
@@ -510,6 +519,7 @@ static void tick(tf_service *service)
     }
     client->wake_at = TF_NEVER;
     tf_client_asks_tick(client);
+    tf_client_calls_tick(client);
     tf_client_names_tick(client);
     if (!tf_list_is_empty(&client->patterns) || !tf_list_is_empty(&client->queries.due)) {
         tf_client_wake(client);

@@ -208,6 +208,7 @@ static tf_router_event delivery(const tf_router *r, const tf_parcel *parcel, tf_
         .method = parcel->method,
         .args = parcel->args,
         .result = parcel->result == NULL ? TF_LOCAL_NONE : parcel->result->local,
+        .deadline = parcel->deadline,
         .refs = parcel->ref_count == 0 ? NULL : r->mentions,
         .ref_count = parcel->ref_count,
     };
@@ -300,7 +301,8 @@ static bool on_deliver(tf_router *r, tf_router_peer *peer, const tf_session_even
                         .args = event->args,
                         .result = event->result,
                         .refs = event->refs,
-                        .ref_count = event->ref_count};
+                        .ref_count = event->ref_count,
+                        .deadline = event->deadline};
     tf_record *target = NULL;
     tf_err err = TF_OK;
     if (tf_router_route(r, &parcel, &target, &err) != TF_ROUTED_TO_APP) {

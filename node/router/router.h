@@ -63,6 +63,7 @@ typedef struct tf_router_event {
     tf_slice method;
     tf_slice args;
     tf_local result; /* TF_LOCAL_NONE: none wanted. To be resolved with tf_router_resolve */
+    tf_time deadline; /* it must not start at or after this time; 0: none */
     /* DELIVER, RESOLVED as data or rejection, REVOKED: what it mentions, in order. To be held by whoever keeps them */
     const tf_mention *refs;
     size_t ref_count;
@@ -99,6 +100,7 @@ typedef struct tf_router_send {
     tf_slice args;
     const tf_mention *refs;
     size_t ref_count;
+    tf_time deadline; /* it is rejected instead of started at or after this time (D17); 0: none */
     bool want_result;
     bool overtakes; /* it need not wait behind deferred calls to its target (deferred.h) */
 } tf_router_send;
@@ -107,6 +109,15 @@ typedef struct tf_router_send {
  * answer, held once; a RESOLVED event comes for it, always later than this call. LIMIT_*, USAGE (unknown target or promise, a
  * method that is none), AGAIN (a queue is full: later) or NOMEM: nothing was sent or changed. */
 TF_MUST_CHECK tf_err tf_router_deliver(tf_router *router, tf_time now, const tf_router_send *send, tf_local *result);
+
+/* Copies a message whose target is not known yet; send->target is ignored. The copy keeps its references and *result, a new
+ * promise, until tf_router_discard. The caller bounds these copies. Errors are those of tf_router_deliver. */
+TF_MUST_CHECK tf_err tf_router_park(tf_router *router, tf_time now, const tf_router_send *send, struct tf_held **out,
+                                    tf_local *result);
+/* Sends it to an object that the application holds, unless its promise was resolved meanwhile. Likewise for errors. */
+TF_MUST_CHECK tf_err tf_router_unpark(tf_router *router, tf_time now, const struct tf_held *message, tf_local target);
+/* Frees the copy, whether or not it was sent. NULL is fine. */
+void tf_router_discard(tf_router *router, struct tf_held *message);
 
 /* Resolves promises; several at once may mention each other, cycles included, and are told to each peer in one message if
  * they fit. A promise that nobody refers to (any more) is skipped. USAGE: decided by a peer, resolved already, to a promise, or
@@ -126,6 +137,10 @@ typedef struct tf_revocation {
 
 /* D11, D12. An object that nobody refers to is skipped. Again: only from soft to hard, else USAGE; so is a root. */
 TF_MUST_CHECK tf_err tf_router_revoke(tf_router *router, tf_time now, const tf_revocation *revocation);
+
+/* While a RESOLVED event is current: keeps its promise usable as a target and a mention, until tf_refs_release. NULL: no
+ * memory. */
+tf_record *tf_router_keep(tf_router *router, const tf_router_event *event);
 
 /* Whether anybody refers to it, the application included. */
 bool tf_router_is_known(const tf_router *router, tf_local local);

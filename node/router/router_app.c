@@ -153,6 +153,7 @@ static tf_err send_named(tf_router *r, const tf_router_send *send, tf_record **p
                         .result = *promise,
                         .refs = r->named,
                         .ref_count = send->ref_count,
+                        .deadline = send->deadline,
                         .overtakes = send->overtakes};
     tf_err err = send_parcel(r, &parcel);
     if (err != TF_OK && *promise != NULL) {
@@ -182,6 +183,61 @@ tf_err tf_router_deliver(tf_router *r, tf_time now, const tf_router_send *send, 
         *result = promise == NULL ? TF_LOCAL_NONE : promise->local;
     }
     return err;
+}
+
+/* What it mentions is named. The promise also stands in for the target. NULL: no memory. */
+static tf_held *park_named(tf_router *r, const tf_router_send *send)
+{
+    if (tf_refs_reserve(&r->refs, 1) != TF_OK) {
+        return NULL;
+    }
+    tf_record *promise = tf_refs_add(&r->refs, TF_REF_PROMISE);
+    tf_refs_hold(promise);
+    tf_held *message = tf_router_copy(r, &(tf_parcel){.target = promise,
+                                                      .method = send->method,
+                                                      .args = send->args,
+                                                      .result = promise,
+                                                      .refs = r->named,
+                                                      .ref_count = send->ref_count,
+                                                      .deadline = send->deadline});
+    tf_refs_release(&r->refs, promise);
+    return message;
+}
+
+tf_err tf_router_park(tf_router *r, tf_time now, const tf_router_send *send, tf_held **out, tf_local *result)
+{
+    tf_router_clock(r, now);
+    tf_err err = check_send(send);
+    if (err == TF_OK) {
+        err = tf_router_name(r, send->refs, send->ref_count);
+    }
+    if (err != TF_OK) {
+        return err;
+    }
+    *out = park_named(r, send);
+    end_names(r, send->ref_count, *out == NULL ? TF_ERR_NOMEM : TF_OK);
+    if (*out == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *result = (*out)->parcel.result->local;
+    return TF_OK;
+}
+
+tf_err tf_router_unpark(tf_router *r, tf_time now, const tf_held *message, tf_local target)
+{
+    tf_router_clock(r, now);
+    tf_parcel parcel = message->parcel;
+    parcel.target = tf_refs_find(&r->refs, target);
+    TF_ASSERT(parcel.target != NULL);
+    tf_err err = parcel.result->state == TF_RECORD_LIVE ? send_parcel(r, &parcel) : TF_OK;
+    (void)tf_router_settle_all(r);
+    tf_router_flush(r);
+    return err;
+}
+
+void tf_router_discard(tf_router *r, tf_held *message)
+{
+    tf_router_held_free(r, message);
 }
 
 /* -- resolve, revoke ----------------------------------------------------------------------------------------------- */
@@ -403,6 +459,22 @@ void tf_router_note(tf_router *r, tf_record *record)
     record->note_next = NULL;
     *(r->noted == NULL ? &r->noted : &r->noted_last->note_next) = record;
     r->noted_last = record;
+}
+
+/* A promise that only the application knew has a stand-in for its value, which saves a copy of every ack. */
+tf_record *tf_router_keep(tf_router *r, const tf_router_event *event)
+{
+    const tf_answer answer = {event->local, event->kind, event->object, event->data, event->refs, event->ref_count};
+    settlement s = {.promise = tf_refs_find(&r->refs, event->local)};
+    if (s.promise->value == tf_refs_standard(&r->refs, TF_CODE_DISCONNECTED)) {
+        if (settle_answer(r, &answer, &s) != TF_OK) {
+            return NULL;
+        }
+        tf_refs_settle(&r->refs, s.promise, s.value);
+        tf_value_release(&r->refs, s.value);
+    }
+    tf_refs_hold(s.promise);
+    return s.promise;
 }
 
 bool tf_router_is_known(const tf_router *r, tf_local local)

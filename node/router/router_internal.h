@@ -58,6 +58,7 @@ typedef struct tf_parcel {
     tf_record *result; /* NULL: none; decided by this node */
     tf_record *const *refs;
     size_t ref_count;
+    tf_time deadline; /* 0: none */
     bool overtakes;
 } tf_parcel;
 

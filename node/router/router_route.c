@@ -226,6 +226,7 @@ tf_delivery tf_router_delivery_of(const tf_parcel *parcel, tf_record *target)
                          .refs = parcel->refs,
                          .ref_count = parcel->ref_count,
                          .result = parcel->result,
+                         .deadline = parcel->deadline,
                          .share = parcel->from == NULL ? 0 : parcel->from->share};
 }
 
@@ -320,6 +321,10 @@ tf_routed tf_router_route(tf_router *r, const tf_parcel *parcel, tf_record **out
     }
     if (target == NULL) {
         tf_router_reject(r, parcel->result, answer);
+        return TF_ROUTED;
+    }
+    if (tf_call_is_late(parcel->deadline, r->now)) {
+        tf_router_reject(r, parcel->result, tf_refs_standard(&r->refs, TF_CODE_CALL_EXPIRED));
         return TF_ROUTED;
     }
     if (target->owner != NULL) {

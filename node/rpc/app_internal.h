@@ -22,7 +22,7 @@ typedef struct tf_app_held {
     bool decided;    /* a promise of the application's own */
     bool settled;    /* a promise: the router holds it no more, SETTLED waits, */
     bool told;       /* or was pulled */
-    tf_local object; /* that it was resolved to; TF_LOCAL_NONE: to none */
+    tf_record *kept; /* its record, so that it can be called and passed until then; NULL: not kept */
     bool lost;       /* what happened is told without what it mentions (in app->lost) */
     tf_list_node in_lost;
 } tf_app_held;

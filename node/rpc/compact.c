@@ -205,7 +205,8 @@ static tf_slice match_envelope(const tf_message *m, envelope *out)
         *out = (envelope){.form = ACK, .ack_delta = m->ack_delta, .promise = one.promise};
         return one.kind == TF_RESOLUTION_DATA && one.refs.count == 0 && one.hops == 0 ? one.data : none;
     }
-    for (form_id id = SEND; m->kind == TF_MESSAGE_DELIVER && m->refs.count == 0 && id < FORM_COUNT; id++) {
+    const bool is_plain_deliver = m->kind == TF_MESSAGE_DELIVER && m->refs.count == 0 && !m->timing.is_present;
+    for (form_id id = SEND; is_plain_deliver && id < FORM_COUNT; id++) {
         if (id != ACK && forms[id].has_result == m->has_result && tf_slice_eq(m->method, forms[id].method)) {
             *out = (envelope){id, 0, m->ack_delta, m->target, m->has_result ? m->result : 0};
             return m->args;

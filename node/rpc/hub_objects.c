@@ -56,17 +56,24 @@ tf_app_held *tf_hub_app_get(tf_rpc *rpc, tf_local local)
     return held;
 }
 
+static void free_held(tf_rpc *rpc, tf_app_held *held)
+{
+    tf_list_remove(&held->in_lost);
+    if (!held->settled) {
+        tf_router_release(rpc->router, rpc->now, held->local);
+    } else if (held->kept != NULL) {
+        tf_refs_release(tf_router_refs(rpc->router), held->kept);
+    }
+    tf_free(rpc->mem, held, sizeof(*held));
+}
+
 void tf_hub_app_put(tf_rpc *rpc, tf_app_held *held)
 {
     if (held->holds > 0 || held->events > 0) {
         return;
     }
     (void)tf_map_remove(&rpc->app->held, held->local);
-    tf_list_remove(&held->in_lost);
-    if (!held->settled) {
-        tf_router_release(rpc->router, rpc->now, held->local);
-    }
-    tf_free(rpc->mem, held, sizeof(*held));
+    free_held(rpc, held);
 }
 
 /* Revoked already, and the router has told those who held it then. */
@@ -186,12 +193,7 @@ void tf_hub_app_free(tf_rpc *rpc)
     uint64_t value = 0;
     tf_hub_app_queue_clear(rpc);
     while (tf_map_next(&rpc->app->held, &position, &local, &value)) {
-        tf_app_held *held = (tf_app_held *)(uintptr_t)value;
-        tf_list_remove(&held->in_lost);
-        if (!held->settled) {
-            tf_router_release(rpc->router, rpc->now, held->local);
-        }
-        tf_free(rpc->mem, held, sizeof(*held));
+        free_held(rpc, (tf_app_held *)(uintptr_t)value);
     }
     tf_map_clear(&rpc->app->held);
     position = 0;
@@ -226,19 +228,10 @@ tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out)
 
 /* -- what it does -------------------------------------------------------------------------------------------------- */
 
-/* A promise that was resolved to an object, which the application has not heard yet, is that object. */
-static tf_local target_of(const tf_rpc *rpc, tf_local target)
-{
-    const tf_app_held *held = tf_hub_app_find(rpc, target);
-    return held != NULL && held->settled && !held->told && held->object != TF_LOCAL_NONE ? held->object : target;
-}
-
 tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result)
 {
     tf_app_held *held = NULL;
     tf_local promise = TF_LOCAL_NONE;
-    tf_router_send sent = *send;
-    sent.target = target_of(rpc, send->target);
     TF_ASSERT(!send->want_result || result != NULL);
     tf_hub_clock(rpc, now);
     if (send->want_result) {
@@ -247,7 +240,7 @@ tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *u
             return err;
         }
     }
-    tf_err err = tf_router_deliver(rpc->router, now, &sent, &promise);
+    tf_err err = tf_router_deliver(rpc->router, now, send, &promise);
     if (err != TF_OK) {
         tf_free(rpc->mem, held, sizeof(*held));
         return err;

@@ -36,8 +36,7 @@ TF_MUST_CHECK tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out);
 
 /* Sends a message to anything it holds, hosts or decides. *result (with want_result): the promise for the answer, held
  * with `user`; SETTLED comes for it. AGAIN: a queue is full, later; LIMIT_*; USAGE: unknown target or promise, a method
- * that is none; NOMEM: nothing was sent. A promise that is settled is not known any more, but as a target until its
- * event was pulled, if it was resolved to an object. */
+ * that is none; NOMEM: nothing was sent. A promise that is settled stays known until its event was pulled. */
 TF_MUST_CHECK tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result);
 
 /* As tf_router_resolve: `result` of a CALL, or promises of tf_hub_promise_new. */
@@ -74,6 +73,7 @@ typedef struct tf_app_event {
     tf_slice method;
     tf_slice args;
     tf_local result; /* TF_LOCAL_NONE: none wanted */
+    tf_time deadline; /* whoever pulls it must not start it at or after this time; 0: none */
     /* CALL; SETTLED as data or rejection; REVOKED: what it mentions, in order */
     const tf_mention *refs;
     size_t ref_count;

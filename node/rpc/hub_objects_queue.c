@@ -116,6 +116,7 @@ static tf_app_note *new_note(tf_rpc *rpc, const tf_router_event *event)
     uint8_t *at = (uint8_t *)&note->refs[note->ref_count];
     note->event = (tf_app_event){.local = event->local,
                                  .result = event->result,
+                                 .deadline = event->deadline,
                                  .refs = event->ref_count == 0 ? NULL : note->refs,
                                  .ref_count = event->ref_count,
                                  .kind = event->kind,
@@ -191,8 +192,8 @@ void tf_hub_app_settled(tf_rpc *rpc, const tf_router_event *event)
     }
     held->settled = true;
     tell(rpc, held, TF_APP_SETTLED, event);
-    if (!held->lost && event->kind == TF_RESOLUTION_OBJECT) {
-        held->object = event->object.local;
+    if (!held->lost) {
+        held->kept = tf_router_keep(rpc->router, event);
     }
 }
 

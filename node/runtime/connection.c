@@ -109,7 +109,8 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
     offer->features = TF_FEATURE_POSITIONS | TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS |
                       TF_FEATURE_BATCH | TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS | TF_FEATURE_NAMES |
-                      TF_FEATURE_COMPACT | TF_FEATURE_BULK | TF_FEATURE_PIPELINE | TF_FEATURE_ACK_TIME;
+                      TF_FEATURE_COMPACT | TF_FEATURE_BULK | TF_FEATURE_PIPELINE | TF_FEATURE_ACK_TIME |
+                      TF_FEATURE_TIMEOUTS;
     offer->routes = routes;
     offer->data = (tf_data_routes){data, data};
     while (offer->datagram.connection_id == 0 || tf_sockets_find_leg(node, offer->datagram.connection_id) != NULL) {
@@ -280,6 +281,7 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
                     .root = tf_hub_root(node->hub),
                     .without_revoke = (agreed->features & TF_FEATURE_REVOKE) == 0,
                     .sparse = agreed->sparse,
+                    .timeouts = (agreed->features & TF_FEATURE_TIMEOUTS) != 0,
                     .hash_key = tf_rand_u64(node->rand),
                     .mem = node->mem},
         .relay = tf_node_trusts_as_relay(node, &c->peer_id),

@@ -65,6 +65,7 @@ struct tf_node {
     struct tf_enrollment *enrollments;
     tf_traffic_rules traffic; /* node_policy.c; the hub borrows them */
     tf_list objects;          /* node_objects.c */
+    tf_time call_deadline;    /* likewise: of the call that was pulled last; 0: none */
 
     /* Written by all. */
     tf_node_stats stats;

@@ -1,15 +1,28 @@
 /* References of the program that embeds the node: its objects with their handlers, what it sends, resolves and
  * holds. */
+#include "node/runtime/node_objects.h"
+
+#include "node/client/client_calls.h"
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/node_pipes.h"
 #include "node/sys/edge_mem.h"
 
+/* Copies of the texts of a tf_node_revoke_for_good. */
+typedef struct revocation {
+    bool is_hard;
+    size_t code_len;
+    size_t message_len;
+    uint8_t code[TF_REFUSAL_CODE_MAX];
+    uint8_t message[TF_REFUSAL_MESSAGE_MAX];
+} revocation;
+
 typedef struct tf_node_object {
     tf_list_node in_node;
     tf_object_handler handler;
     tf_local local;
+    revocation *revoked; /* NULL: it takes calls */
 } tf_node_object;
 
 /* What was done is written in the next turn, which is not to be waited for. */
@@ -54,6 +67,7 @@ tf_err tf_node_export_events(tf_node *node, tf_local *object)
 static void object_free(tf_node *node, tf_node_object *object)
 {
     tf_list_remove(&object->in_node);
+    tf_free(node->mem, object->revoked, sizeof(*object->revoked));
     tf_free(node->mem, object, sizeof(*object));
 }
 
@@ -87,18 +101,55 @@ tf_err tf_node_new_promise(tf_node *node, tf_local *promise)
     return tf_hub_promise_new(node->rpc, NULL, promise);
 }
 
-tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *result)
+static tf_router_send send_of(const tf_node_message *message, tf_time now, tf_time timeout)
+{
+    return (tf_router_send){.target = message->target,
+                            .method = message->method,
+                            .args = message->args,
+                            .refs = message->refs,
+                            .ref_count = message->ref_count,
+                            .deadline = timeout == TF_NEVER ? 0 : tf_time_max(tf_time_add(now, timeout), 1)};
+}
+
+tf_err tf_node_send_within(tf_node *node, const tf_node_message *message, tf_time timeout, tf_local *result)
 {
     if (node == NULL || !tf_node_message_is_valid(message)) {
         return TF_ERR_USAGE;
     }
-    tf_router_send send = {.target = message->target,
-                           .method = message->method,
-                           .args = message->args,
-                           .refs = message->refs,
-                           .ref_count = message->ref_count,
-                           .want_result = result != NULL};
-    return done(node, tf_hub_call(node->rpc, tf_edge_now(), &send, NULL, result));
+    const tf_time now = tf_edge_now();
+    tf_router_send send = send_of(message, now, timeout);
+    send.want_result = result != NULL;
+    return done(node, tf_hub_call(node->rpc, now, &send, NULL, result));
+}
+
+tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *result)
+{
+    return tf_node_send_within(node, message, TF_NEVER, result);
+}
+
+tf_err tf_peer_send(tf_peer *peer, const tf_peer_message *message, tf_local *result)
+{
+    if (peer == NULL || !tf_node_message_is_valid(&message->call)) {
+        return TF_ERR_USAGE;
+    }
+    const tf_time now = tf_edge_now();
+    const tf_named_call call = {message->name, send_of(&message->call, now, message->timeout), message->outlasts_server};
+    return done(tf_peer_node(peer), tf_client_call(tf_peer_client(peer), now, &call, result));
+}
+
+bool tf_peer_cancel_call(tf_peer *peer, tf_local promise)
+{
+    if (peer == NULL || !tf_client_cancel_call(tf_peer_client(peer), tf_edge_now(), promise)) {
+        return false;
+    }
+    (void)done(tf_peer_node(peer), TF_OK);
+    return true;
+}
+
+bool tf_node_can_pass(const tf_node *node, tf_local local)
+{
+    tf_hub_ref_state state;
+    return tf_hub_object_user(node->rpc, local, NULL) || tf_hub_describe(node->rpc, local, &state);
 }
 
 static bool has_no_kind(const tf_answer *answer)
@@ -149,6 +200,32 @@ tf_err tf_node_revoke(tf_node *node, tf_local object, bool hard, tf_slice code, 
     return done(node, tf_hub_revoke(node->rpc, tf_edge_now(), object, hard, &why));
 }
 
+tf_err tf_node_revoke_for_good(tf_node *node, tf_local object, bool hard, tf_slice code, tf_slice message)
+{
+    void *user = NULL;
+    if (node == NULL || !tf_hub_object_user(node->rpc, object, &user)) {
+        return TF_ERR_USAGE;
+    }
+    tf_node_object *own = user;
+    if (own->revoked != NULL && (own->revoked->is_hard || !hard)) {
+        return TF_ERR_USAGE;
+    }
+    revocation *copy = tf_alloc(node->mem, sizeof(*copy));
+    tf_err err = copy == NULL ? TF_ERR_NOMEM : tf_node_revoke(node, object, hard, code, message);
+    if (err != TF_OK) {
+        tf_free(node->mem, copy, sizeof(*copy));
+        return err;
+    }
+    *copy = (revocation){.is_hard = hard, .code_len = code.len, .message_len = message.len};
+    memcpy(copy->code, code.data, code.len);
+    if (message.len > 0) {
+        memcpy(copy->message, message.data, message.len);
+    }
+    tf_free(node->mem, own->revoked, sizeof(*own->revoked));
+    own->revoked = copy;
+    return TF_OK;
+}
+
 tf_err tf_node_hold(tf_node *node, tf_local local)
 {
     if (node == NULL) {
@@ -168,10 +245,38 @@ void tf_node_drop(tf_node *node, tf_local local)
 
 /* -- what happens -------------------------------------------------------------------------------------------------- */
 
+int tf_call_time_left(const tf_node *node)
+{
+    if (node == NULL || node->call_deadline == 0) {
+        return TF_FOREVER;
+    }
+    const tf_time now = tf_edge_now();
+    return (int)tf_time_min((tf_time_max(node->call_deadline, now) - now) / TF_MS, INT32_MAX);
+}
+
+/* A call can wait long for the program to pull it. True: it was rejected, or has no promise to reject. */
+static bool refuse_call(tf_node *node, const tf_app_event *event)
+{
+    const revocation *revoked = ((const tf_node_object *)event->user)->revoked;
+    tf_err err = TF_OK;
+    if (revoked != NULL) {
+        err = tf_node_reject(node, event->result, tf_slice_of(revoked->code, revoked->code_len),
+                             tf_slice_of(revoked->message, revoked->message_len));
+    } else if (tf_call_is_late(event->deadline, tf_edge_now())) {
+        const tf_slice late = tf_code_rejection(TF_CODE_CALL_EXPIRED);
+        err = tf_node_resolve(node, &(tf_answer){event->result, TF_RESOLUTION_REJECTION, .data = late}, 1);
+    } else {
+        return false;
+    }
+    (void)err; /* without memory, the caller gets no answer */
+    return true;
+}
+
 /* True: the object has no handler, so *out is an event for the program. */
 static bool deliver_call(tf_node *node, const tf_app_event *event, tf_node_event *out)
 {
     const tf_object_handler *handler = &((const tf_node_object *)event->user)->handler;
+    node->call_deadline = event->deadline;
     if (handler->called == NULL) {
         *out = (tf_node_event){.type = (tf_node_event_type)TF_EVENT_CALLED,
                                .object = {event->local, TF_REF_OBJECT},
@@ -217,7 +322,7 @@ bool tf_node_next_object_event(tf_node *node, tf_node_event *out)
     while (!found && tf_hub_next_app_event(node->rpc, &event)) {
         switch (event.type) {
         case TF_APP_CALL:
-            found = deliver_call(node, &event, out);
+            found = !refuse_call(node, &event) && deliver_call(node, &event, out);
             break;
         case TF_APP_GONE:
             found = deliver_drop(&event, out);

@@ -42,7 +42,7 @@ static uint64_t now_ns(void)
 
 static void write_ours(uint64_t i)
 {
-    const tf_deliver deliver = {1, {(const uint8_t *)"send", 4}, {args, sizeof(args)}, refs, 2, true, 4 * i + 2};
+    const tf_deliver deliver = {1, {(const uint8_t *)"send", 4}, {args, sizeof(args)}, refs, 2, true, 4 * i + 2, {0}};
     tf_writer w;
     tf_wr_init(&w, out, sizeof(out));
     tf_message_write_deliver(&w, i, 1, &deliver);

@@ -33,7 +33,8 @@ static void write_deliver(tf_writer *w, const tf_message *m)
                                 .refs = taken.at,
                                 .ref_count = taken.count,
                                 .has_result = m->has_result,
-                                .result = m->result};
+                                .result = m->result,
+                                .timing = m->timing};
     tf_message_write_deliver(w, m->number, m->ack_delta, &deliver);
     TF_ASSERT(tf_wr_len(w) <= tf_message_deliver_bound(m->method.len, m->args.len, taken.count));
 }
@@ -98,6 +99,9 @@ static void write_message(tf_writer *w, const tf_message *m)
     }
     case TF_MESSAGE_REVOKE:
         write_revoke(w, m);
+        return;
+    case TF_MESSAGE_CLOCK:
+        tf_message_write_clock(w, m->number, m->ack_delta, &m->timing);
         return;
     case TF_MESSAGE_ACK:
         tf_message_write_ack(w, m->number, m->ack_delta);

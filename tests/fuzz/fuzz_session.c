@@ -101,6 +101,7 @@ static void act_deliver(world *w)
     send.ref_count = pick_mentions(w, mentions);
     send.args = tf_fuzz_bytes(&w->input, tf_fuzz_u8(&w->input));
     send.want_result = (tf_fuzz_u8(&w->input) & 1u) != 0;
+    send.deadline = send.args.len % 4 == 3 ? w->now + send.args.data[0] * TF_MS : 0;
     if (tf_router_deliver(w->router, w->now, &send, &result) == TF_OK) {
         remember(w, result);
     }
@@ -260,6 +261,12 @@ static size_t take_refs(world *w, tf_ref refs[REFS_MAX])
     return count;
 }
 
+/* Near either end of the range. */
+static uint64_t time_of(uint8_t byte)
+{
+    return byte < 0xf0 ? byte : TF_MESSAGE_TIME_MAX - (0xffu - byte);
+}
+
 static void write_deliver(world *w, tf_writer *out, uint64_t number, uint64_t ack)
 {
     tf_ref refs[REFS_MAX];
@@ -268,6 +275,9 @@ static void write_deliver(world *w, tf_writer *out, uint64_t number, uint64_t ac
     deliver.result = deliver.has_result ? take_ref(w, TF_REF_PROMISE) : 0;
     deliver.ref_count = take_refs(w, refs);
     deliver.args = tf_fuzz_bytes(&w->input, tf_fuzz_u8(&w->input) % 16u);
+    if (deliver.args.len % 4 == 3) {
+        deliver.timing = (tf_timing){true, time_of(deliver.args.data[0]), time_of(deliver.args.data[1])};
+    }
     tf_message_write_deliver(out, number, ack, &deliver);
 }
 
@@ -328,7 +338,12 @@ static void write_message(world *w, tf_writer *out, uint8_t head)
         write_revoke(w, out, stats.received, ack);
         return;
     default:
-        tf_message_write_ack(out, stats.received, ack);
+        if ((head & 0x20u) != 0) {
+            const tf_timing timing = {(head & 0x10u) != 0, time_of(tf_fuzz_u8(&w->input)), 0};
+            tf_message_write_clock(out, stats.received, ack, &timing);
+        } else {
+            tf_message_write_ack(out, stats.received, ack);
+        }
         return;
     }
 }
@@ -416,6 +431,7 @@ static void begin(world *w)
                                     .remote = limits,
                                     .refs = tf_router_refs(w->router),
                                     .root = root,
+                                    .timeouts = i == 0,
                                     .hash_key = 3,
                                     .mem = &w->heap.mem};
         w->peers[i].next[TF_REF_OBJECT] = 1;

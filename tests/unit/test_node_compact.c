@@ -80,7 +80,7 @@ static tf_slice make_message(kind k, const tf_activity *a, bool unusual)
     } else {
         bool has_result = k == SEND || k == SENDS || (k == CONFIRM && unusual);
         tf_message_write_deliver(&w, a->seq, 1,
-                                 &(tf_deliver){5, tf_slice_str(methods[k]), args, NULL, 0, has_result, promise});
+                                 &(tf_deliver){5, tf_slice_str(methods[k]), args, NULL, 0, has_result, promise, {0}});
     }
     ck_assert(tf_wr_ok(&w));
     return tf_slice_of(message, tf_wr_len(&w));

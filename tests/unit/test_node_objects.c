@@ -439,12 +439,100 @@ START_TEST(objects_own_object_can_be_sent_to)
 }
 END_TEST
 
+static void is_rejected_with(tf_local promise, const char *code)
+{
+    tf_rejection rejection;
+    await_settled(promise);
+    ck_assert_int_eq(tf_rejection_read(event.data, &rejection), TF_OK);
+    ck_assert(tf_slice_eq(rejection.code, tf_slice_str(code)));
+}
+
+/* The server's node receives the calls, but its program pulls nothing until the time has passed. */
+START_TEST(objects_late_or_revoked_call_that_waits_to_be_pulled_does_not_start)
+{
+    tf_local own = TF_LOCAL_NONE;
+    tf_local late = TF_LOCAL_NONE;
+    set_up();
+    const tf_node_message message = {.target = publish_and_find("door", &own), .method = tf_slice_str("echo")};
+    ck_assert_int_eq(tf_node_send_within(members[CLIENT].node, &message, 100 * TF_MS, &late), TF_OK);
+    for (const tf_time end = tf_edge_now() + 100 * TF_MS; tf_edge_now() < end;) {
+        turn();
+    }
+    is_rejected_with(late, TF_CALL_EXPIRED);
+    const tf_local waiting = ask(message.target, "echo", "");
+    for (int i = 0; i < 20; i++) {
+        turn();
+    }
+    ck_assert_int_eq(tf_object_revoke(members[SERVER].node, own, false, "taken_back", NULL), TF_OK);
+    ck_assert_int_eq(tf_object_revoke(members[SERVER].node, own, false, "again", NULL), TF_ERR_USAGE);
+    is_rejected_with(waiting, "taken_back");
+    ck_assert_str_eq(log_text, "");
+    tear_down();
+}
+END_TEST
+
+START_TEST(objects_call_by_name_carries_references_and_can_be_pipelined_or_cancelled)
+{
+    tf_local own = TF_LOCAL_NONE;
+    tf_local promises[4];
+    set_up();
+    (void)publish_and_find("door", &own);
+    tf_peer *peer = members[CLIENT].peer;
+    const tf_local passed[] = {export(members[CLIENT].node, "passed"), 4711};
+    ck_assert_int_eq(tf_peer_call(peer, "door", "count", &(tf_payload){"", 0, passed, 2}, 0, NULL), TF_ERR_USAGE);
+    ck_assert_int_eq(tf_peer_call(peer, "door", "never", NULL, TF_FOREVER, &promises[0]), TF_OK);
+    ck_assert_int_eq(tf_peer_call(peer, "door", "count", &(tf_payload){"", 0, passed, 1}, 60000, &promises[1]), TF_OK);
+    ck_assert_int_eq(tf_peer_call(peer, "door", "make", NULL, TF_FOREVER, &promises[2]), TF_OK);
+    promises[3] = ask(promises[2], "echo", "pipelined");
+    tf_node_drop(members[CLIENT].node, promises[2]);
+    ck_assert(tf_peer_cancel_call(peer, promises[0]));
+    is_rejected_with(promises[0], "cancelled");
+    settles_as_data(promises[1], "1");
+    ck_assert(!tf_peer_cancel_call(peer, promises[3]));
+    settles_as_data(promises[3], "pipelined");
+    ck_assert_str_eq(log_text, "door count door make made echo ");
+    ck_assert_int_eq(tf_peer_call(peer, "door", "never", NULL, TF_FOREVER, &promises[0]), TF_OK);
+    tf_peer_free(peer);
+    is_rejected_with(promises[0], "closed");
+    tear_down();
+}
+END_TEST
+
+/* The client's node has the answers, but its program has not pulled them. */
+START_TEST(objects_promise_can_be_called_until_its_event_is_pulled)
+{
+    tf_local own = TF_LOCAL_NONE;
+    tf_node_event other;
+    set_up();
+    const tf_local object = publish_and_find("door", &own);
+    const tf_local refused = ask(object, "refuse", "");
+    const tf_local data = ask(object, "echo", "");
+    (void)ask(object, "make", "");
+    while (made == TF_LOCAL_NONE) {
+        turn();
+        (void)tf_node_next_event(members[SERVER].node, &other);
+    }
+    for (int i = 0; i < 20; i++) {
+        turn();
+    }
+    const tf_local on_refused = ask(refused, "echo", "");
+    const tf_local on_data = ask(data, "echo", "");
+    is_rejected_with(on_refused, "no");
+    is_rejected_with(on_data, "cannot_send_to_data");
+    tear_down();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {objects_published_object_answers_calls,  objects_messages_to_a_promise_go_on,
                                   objects_mentioned_object_can_be_used,    objects_revoked_object_rejects,
                                   objects_host_that_ends_is_told,          objects_name_is_withdrawn,
                                   objects_name_of_another_node_is_refused, objects_tables_are_back_after_many_calls,
-                                  objects_own_object_can_be_sent_to,       NULL};
+                                  objects_own_object_can_be_sent_to,
+                                  objects_late_or_revoked_call_that_waits_to_be_pulled_does_not_start,
+                                  objects_call_by_name_carries_references_and_can_be_pipelined_or_cancelled,
+                                  objects_promise_can_be_called_until_its_event_is_pulled,
+                                  NULL};
     return tf_test_run_waiting("node/objects", tests);
 }

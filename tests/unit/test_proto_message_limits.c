@@ -169,7 +169,8 @@ START_TEST(message_bounds_hold)
     for (size_t i = 0; i < 8; i++) {
         large[i] = UINT64_MAX;
     }
-    const tf_deliver deliver = {UINT64_MAX, {bytes, TF_METHOD_MAX}, {bytes, 70000}, large, 8, true, UINT64_MAX};
+    const tf_deliver deliver = {UINT64_MAX, {bytes, TF_METHOD_MAX}, {bytes, 70000}, large, 8, true, UINT64_MAX,
+                                {true, TF_MESSAGE_TIME_MAX, TF_MESSAGE_TIME_MAX}};
     tf_writer w = writer();
     tf_message_write_deliver(&w, UINT64_MAX, UINT64_MAX, &deliver);
     size_t bound = tf_message_deliver_bound(TF_METHOD_MAX, 70000, 8);
@@ -186,7 +187,7 @@ END_TEST
 
 START_TEST(message_without_room_marks_the_writer_full)
 {
-    const tf_deliver deliver = {1, {bytes, 3}, {bytes, 9}, many, 2, true, 2};
+    const tf_deliver deliver = {1, {bytes, 3}, {bytes, 9}, many, 2, true, 2, {0}};
     tf_writer w = writer();
     tf_message_write_deliver(&w, 0, 0, &deliver);
     size_t len = tf_wr_len(&w);

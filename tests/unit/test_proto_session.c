@@ -63,6 +63,26 @@ START_TEST(session_call_and_answer_leaves_nothing)
 }
 END_TEST
 
+START_TEST(session_without_the_feature_refuses_timeouts_and_sends_none)
+{
+    static const char *const messages[] = {"\x94\x06\xc0\x00\xc0", "\x9a\x01\xc0\x00\x01\xa1m\xc4\x00\x90\xc0\x01\x01"};
+    static const size_t lengths[] = {5, 13};
+    begin();
+    for (size_t i = 0; i < 2; i++) {
+        tf_message m;
+        const tf_slice bytes = tf_slice_of(messages[i], lengths[i]);
+        ck_assert_int_eq(tf_message_read(bytes, &m), TF_OK);
+        ck_assert_int_eq(tf_session_recv(pair.side[B].session, pair.now, bytes), TF_ERR_PEER_SYNTAX);
+    }
+    const tf_router_send send = {.target = TF_PAIR_PEER_ROOT, .method = tf_slice_str("m"), .deadline = TF_SECOND};
+    ck_assert_int_eq(tf_session_expect_calls(pair.side[A].session, pair.now), TF_OK);
+    ck_assert_int_eq(tf_router_deliver(pair.side[A].router, pair.now, &send, NULL), TF_OK);
+    ck_assert_uint_eq(tf_pair_flush(&pair, A), 1);
+    ck_assert(!next_message(B).timing.is_present);
+    end_empty();
+}
+END_TEST
+
 /* D1 */
 START_TEST(session_messages_are_numbered_from_0)
 {
@@ -542,6 +562,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         session_call_and_answer_leaves_nothing,
+        session_without_the_feature_refuses_timeouts_and_sends_none,
         session_messages_are_numbered_from_0,
         session_number_may_be_left_out,
         session_wrong_number_names_both,

@@ -113,6 +113,8 @@ static tf_slice encode(const row *r)
     case TF_MESSAGE_DROP:
         tf_message_write_drop(&w, stats.received, ack, r->refs, r->ref_count);
         break;
+    case TF_MESSAGE_CLOCK:
+        TF_UNREACHABLE();
     case TF_MESSAGE_ACK:
         tf_message_write_ack(&w, stats.received, ack);
         break;

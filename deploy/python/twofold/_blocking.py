@@ -5,19 +5,22 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Self, TypeAlias, TypeVar
 
 from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
+from ._calls import Call
 from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
 from ._engine import Engine, Request
-from ._objects import Job, Service, in_handler
+from ._handles import Handle
+from ._objects import Job, Service
+from ._references import BaseReference, Object
 from ._subscriber import Feed, History, log_gap
 from ._values import Ack, Channel, Closed, Content, Gap, Route
 
 T = TypeVar("T")
-Handler: TypeAlias = Callable[[str, bytes], Body | None]
+Handler: TypeAlias = Callable[[str, bytes], Body | Handle | None]
 
 
 def _deliver(requests: list[Request[Any]]) -> None:
@@ -138,6 +141,55 @@ class Server:
         self.close(close_timeout(error))
 
 
+class Reference(BaseReference):
+    """The right to call an object, usually of another program."""
+
+    def call(self, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+             timeout: float | None = None) -> Any:
+        """Like Connection.call."""
+        return _wait(self._slot.engine, self._client.call(self, method, body, references, timeout))
+
+    def start_call(self, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+                   timeout: float | None = None) -> "Promise":
+        """Like Connection.start_call."""
+        return _start_call(self._client, self._client.call(self, method, body, references, timeout))
+
+
+class Promise(Reference):
+    """The answer to a call that was started. It can be called or passed before it arrives."""
+
+    def result(self, timeout: float | None = None) -> Any:
+        """Waits for the answer, and returns or raises what `call` would. A timeout here does not end the call."""
+        if request := self._until_settled(timeout):
+            _wait(self._slot.engine, request)
+        return self._outcome()
+
+
+def _start_call(client: Client, call: Call) -> Promise:
+    waiter = threading.Lock()
+    waiter.acquire()
+    return Promise(client, client.start_call(call, waiter))
+
+
+def _on_thread(name: str, function: Callable[..., object], run: Callable[..., object]) -> Callable[..., None]:
+    arguments.function(name, function)
+    if inspect.iscoroutinefunction(function):
+        raise TypeError(f"{name} is a coroutine function, which needs twofold.aio")
+    return lambda *args: threading.Thread(target=run, args=args, daemon=True).start()
+
+
+def _runner(handler: Handler) -> Callable[[Job], object]:
+    def run(job: Job) -> None:
+        try:
+            job.begin()
+            result = handler(job.method, job.body)
+            job.answer(result.result() if isinstance(result, Promise) else result)
+        except BaseException as error:
+            job.fail(error)
+
+    return _on_thread("handler", handler, run)
+
+
 class Connection:
     """A connection to a relay, made by `connect`. Any number of threads may use it. Timeouts are in seconds."""
 
@@ -187,26 +239,32 @@ class Connection:
             feed.close()
             raise
 
-    def call(self, name: str, method: str, body: Body = b"", *, timeout: float | None = None) -> bytes:
-        """Calls the object that is served under `name`, and returns its answer. A call is never repeated."""
-        return _wait(self._client.engine, self._client.call(name, method, body, timeout))
+    def call(self, name: str, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+             timeout: float | None = None) -> Any:
+        """Calls the object that is served under `name`. Returns its answer: bytes, or a Reference.
+
+        A call is never repeated, and never starts after its timeout."""
+        return _wait(self._client.engine, self._client.call(name, method, body, references, timeout))
+
+    def start_call(self, name: str, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+                   timeout: float | None = None) -> Promise:
+        """Like `call`, but returns a promise at once. Dropping the promise does not cancel the call."""
+        return _start_call(self._client, self._client.call(name, method, body, references, timeout))
+
+    def lookup(self, name: str, *, timeout: float | None = None) -> Reference:
+        """Returns a reference to the object that is served under `name`. It ends with that server's session or ours."""
+        reference: Reference = _wait(self._client.engine, self._client.lookup(name, timeout))
+        return reference
+
+    def export(self, handler: Handler, *, concurrency: int = 16, on_drop: Callable[[], object] | None = None) -> Object:
+        """Like `serve`, for an object without a name. on_drop() runs each time the last reference to it is dropped."""
+        notify = None if on_drop is None else _on_thread("on_drop", on_drop, on_drop)
+        return self._client.export(_runner(handler), concurrency, notify)
 
     def serve(self, name: str, handler: Handler, *, concurrency: int = 16, timeout: float | None = None) -> Server:
         """Answers calls to `name` with handler(method, body), on up to `concurrency` threads."""
         deadline = arguments.deadline(timeout)
-        arguments.function("handler", handler)
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError("handler is a coroutine function, which needs twofold.aio")
-
-        def run(job: Job) -> None:
-            in_handler.set(True)
-            try:
-                job.answer(handler(job.method, job.body))
-            except BaseException as error:
-                job.fail(error)
-
-        service = self._client.serve(name, lambda job: threading.Thread(target=run, args=(job,), daemon=True).start(),
-                                     concurrency)
+        service = self._client.serve(name, _runner(handler), concurrency)
         try:
             _wait(service.engine, service.until_published(deadline))
             return Server(self._client, service)
@@ -236,7 +294,7 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
 
     So it does with a `spool`. It dials until it is closed or, without a spool, the relay refuses its key."""
     deadline = arguments.deadline(timeout)
-    connection = Connection(client := Client(uri, identity, options, _deliver))
+    connection = Connection(client := Client(uri, identity, options, _deliver, Reference))
     try:
         if wait and not client.has_spool:
             _wait(client.engine, client.until_connected(deadline))

@@ -8,10 +8,13 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _arguments as arguments, _library as tf
+from ._calls import Call, Caller
 from ._channels import Listing, Queries, Trim
 from ._engine import HURRIED_CLOSE, Engine, Request, Wait, Waits, log
-from ._objects import Call, Caller, Host, Job, Service
+from ._handles import Handle, Imports, Slot, references, take_all
+from ._objects import Host, Job, Service
 from ._publisher import Publish, Publisher
+from ._references import Object
 from ._subscriber import Feed, Subscriber
 from ._values import Invalid, Route
 
@@ -51,7 +54,7 @@ class Client:
     """The engine has no reference to this object, so a connection that the program drops is closed."""
 
     def __init__(self, uri: object, identity: object, options: dict[str, arguments.Option],
-                 deliver: Callable[[list[Request[Any]]], None]) -> None:
+                 deliver: Callable[[list[Request[Any]]], None], reference: Callable[["Client", Slot], Handle]) -> None:
         if uri is None and not (uri := os.environ.get("TWOFOLD_URI")):
             raise ValueError("no uri was given, and TWOFOLD_URI is not set")
         target = arguments.text("uri", uri)
@@ -64,6 +67,7 @@ class Client:
             convert = arguments.path if name == "spool" else arguments.option
             owner[arguments.text("an option's name", name)] = convert(name, value)
         self.has_spool = b"spool" in peer
+        self._reference = reference
         self._new_engine = lambda: Engine(target, node, peer, deliver)
         self._open()
         self._new_key = "" if identity is None or "create_key" in options else self._engine.new_key
@@ -87,8 +91,10 @@ class Client:
     def _open(self) -> None:
         engine = self._new_engine()
         self._publisher, self._subscriber = Publisher(engine, self.has_spool), Subscriber(engine)
-        self._host = Host(engine)
-        self._caller = Caller(engine, self._host)
+        client, reference = weakref.ref(self), self._reference
+        imports = Imports(engine, lambda slot: reference(alive, slot) if (alive := client()) else Handle(slot))
+        self._host = Host(engine, imports)
+        self._caller = Caller(engine, self._host, imports)
         engine.parts += [self._publisher, self._subscriber, self._caller, self._host]
         self._queries = Queries(engine)
         engine.parts.append(self._queries)
@@ -146,9 +152,32 @@ class Client:
         engine.post(lambda: subscriber.open(feed))
         return feed
 
-    def call(self, name: object, method: object, body: object, timeout: object) -> Call:
-        return Call(self._caller, arguments.text("name", name), arguments.text("method", method),
-                    arguments.data("body", body), arguments.deadline(timeout))
+    def call(self, target: object, method: object, body: object, passed: object, timeout: object) -> Call:
+        data, engine = arguments.data("body", body), self.engine
+        return Call(self._caller,
+                    target._take(engine) if isinstance(target, Handle) else arguments.text("name", target),
+                    arguments.text("method", method), data,
+                    take_all(engine, references(data)) + take_all(engine, passed), arguments.deadline(timeout))
+
+    def start_call(self, call: Call, waiter: object) -> Slot:
+        """Returns the slot of its promise. Nothing waits for `waiter`."""
+        call.waiter = waiter
+        slot = call.slot = Slot(self.engine)
+        if self.engine.error:
+            slot.error, slot.is_settled = self.engine.error, True
+        else:
+            self.engine.post(call)
+        return slot
+
+    def lookup(self, name: object, timeout: object) -> Call:
+        _ = self.engine  # after a fork, this replaces the caller
+        return Call(self._caller, arguments.text("name", name), None, b"", [], arguments.deadline(timeout))
+
+    def export(self, run: Callable[[Job], object], concurrency: object, on_drop: Callable[[], object] | None) -> Object:
+        engine, host = self.engine, self._host
+        service = Service(host, b"", run, arguments.count("concurrency", concurrency, 1024), on_drop)
+        engine.post(lambda: host.open(service))
+        return Object(self, service)
 
     def serve(self, name: object, run: Callable[[Job], object], concurrency: object) -> Service:
         engine, host = self.engine, self._host

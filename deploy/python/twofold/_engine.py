@@ -260,11 +260,11 @@ class Engine:
             if request := self.requests.get(cookie):
                 if deadline > now:
                     return deadline
-                self._withdraw(request, Timeout("timeout", self._describe_wait() or request.timeout_text))
+                self._withdraw(request, Timeout("timeout", self.describe_wait() or request.timeout_text))
             heapq.heappop(self._deadlines)
         return math.inf
 
-    def _describe_wait(self) -> str:
+    def describe_wait(self) -> str:
         cause, code, text = (tf.peer_text(self.peer, name) for name in (b"waiting", b"waiting_code", b"waiting_text"))
         return tf.decode(b": ".join(filter(None, (code or cause, text))))
 
@@ -280,7 +280,7 @@ class Engine:
             self._notice = (cause, now + NOTICE_AFTER if cause else math.inf)
         if now >= self._notice[1]:
             self._notice = (cause, math.inf)
-            warn("waiting for the relay: %s", Error(self._describe_wait()))
+            warn("waiting for the relay: %s", Error(self.describe_wait()))
         return self._notice[1]
 
     def _connect_failed(self, event: int) -> None:

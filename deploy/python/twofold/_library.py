@@ -63,6 +63,7 @@ node_timeout = _function("node_timeout", c_int, c_void_p)
 node_run = _function("node_run", None, c_void_p, c_uint64)
 node_wake = _function("node_wake", None, c_void_p)
 node_pull = _function("node_pull", c_void_p, c_void_p)
+node_hold = _function("node_hold", c_int, c_void_p, c_uint64)
 node_drop = _function("node_drop", None, c_void_p, c_uint64)
 node_unexport = _function("node_unexport", None, c_void_p, c_uint64)
 
@@ -87,17 +88,32 @@ sub_done = _function("sub_done", c_int, c_void_p, c_char_p, c_uint64)
 sub_is_confirming = _function("sub_is_confirming", c_bool, c_void_p)
 sub_free = _function("sub_free", None, c_void_p)
 
+
+class Payload(ctypes.Structure):
+    _fields_ = [("data", c_char_p), ("len", c_size_t), ("references", _NUMBER_OUT), ("reference_count", c_size_t)]
+
+
+def payload(data: bytes, references: list[int]) -> Payload:
+    return Payload(data, len(data), (c_uint64 * len(references))(*references) if references else None, len(references))
+
+
+_PAYLOAD = POINTER(Payload)
 object_new = _function("object_new", c_int, c_void_p, _NUMBER_OUT)
 object_publish = _function("object_publish", c_int, c_void_p, c_char_p, c_uint64)
 object_withdraw = _function("object_withdraw", None, c_void_p, c_char_p)
-object_lookup = _function("object_lookup", c_int, c_void_p, c_char_p, c_uint64)
-object_call = _function("object_call", c_int, c_void_p, c_uint64, c_char_p, c_char_p, c_size_t, _NUMBER_OUT)
-promise_answer = _function("promise_answer", c_int, c_void_p, c_uint64, c_char_p, c_size_t)
+object_revoke = _function("object_revoke", c_int, c_void_p, c_uint64, c_bool, c_char_p, c_char_p)
+object_call_with = _function("object_call_with", c_int, c_void_p, c_uint64, c_char_p, _PAYLOAD, c_int, _NUMBER_OUT)
+peer_call = _function("peer_call", c_int, c_void_p, c_char_p, c_char_p, _PAYLOAD, c_int, _NUMBER_OUT)
+peer_cancel_call = _function("peer_cancel_call", c_bool, c_void_p, c_uint64)
+call_time_left = _function("call_time_left", c_int, c_void_p)
+promise_answer_with = _function("promise_answer_with", c_int, c_void_p, c_uint64, _PAYLOAD)
+promise_answer_object = _function("promise_answer_object", c_int, c_void_p, c_uint64, c_uint64)
 promise_reject = _function("promise_reject", c_int, c_void_p, c_uint64, c_char_p, c_char_p)
 
 event_type = _function("event_type", c_int, c_void_p)
 event_number = _function("event_number", c_uint64, c_void_p, c_char_p)
 event_next_channel = _function("event_next_channel", c_void_p, c_void_p)
+event_reference = _function("event_reference", c_uint64, c_void_p, c_size_t)
 _event_bytes = _function("event_bytes", c_void_p, c_void_p, c_char_p, POINTER(c_size_t))
 _event_text = _function("event_text", c_char_p, c_void_p, c_char_p)
 

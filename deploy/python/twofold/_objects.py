@@ -1,190 +1,92 @@
-"""Calls to named objects, and objects that this connection serves."""
-from collections import OrderedDict, deque
+"""Objects that this connection serves, under a name or through references."""
+import contextlib
+import time
+from collections import deque
 from collections.abc import Callable
 from contextvars import ContextVar
 from ctypes import c_uint64
 from typing import NamedTuple
 
 from . import _arguments as arguments, _library as tf
-from ._engine import Engine, Request, Wait, Waits, fresh, log
+from ._engine import Engine, Wait, fresh, log
+from ._handles import CALL_EXPIRED, Handle, Hold, Imports, Slot, references, take_all
 from ._values import Closed, Error, Invalid, Refused
 
 WAITING_CALLS = 1024  # per served object; more are rejected
 WAITING_BYTES = 16 * 1024 * 1024
-NESTED_CALLS = 256
-WINDOW_BYTES = 2 * 1024 * 1024  # of unanswered calls to one name; more wait, or the receiver would reject them
-CALL_BYTES = 8192  # charged for a call, besides its body
 
-in_handler = ContextVar("twofold.in_handler", default=False)
+current_job: ContextVar["Deadline | None"] = ContextVar("twofold.current_job", default=None)
 
 
-class Call(Request[bytes]):
-    """The name is looked up for each call, so a call always reaches the name's current server."""
-
-    timeout_text = "the call was not answered in time"
-    target = 0
-    promise = 0
-    charge = 0
-
-    def __init__(self, caller: "Caller", name: bytes, method: bytes, body: bytes, deadline: float) -> None:
-        self.caller = caller
-        self.name = name
-        self.method = method
-        self.body = body
-        self.nested = in_handler.get()
-        self.deadline = deadline
-
-    def start(self) -> None:
-        self.caller.add(self)
-
-    def withdraw(self) -> None:
-        self.caller.remove(self)
+def _now() -> float:
+    """Unlike time.monotonic, this also counts the time that the machine was suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-class Caller:
-    def __init__(self, engine: Engine, host: "Host") -> None:
-        self._engine = engine
-        self._host = host
-        self._waiting: dict[bytes, OrderedDict[int, Call]] = {}  # for room in their name's window
-        self._windows: dict[bytes, int] = {}
-        self._nested: dict[int, Service] = {}
-        self._to_look_up: OrderedDict[int, Call] = OrderedDict()
-        self._to_send: OrderedDict[int, Call] = OrderedDict()
-        self._sent: dict[int, Call] = {}  # by promise
-        engine.handlers.update(found=self._found, settled=self._settled)
+class Deadline(NamedTuple):
+    at: float | None
 
-    def add(self, call: Call) -> None:
-        if call.nested and (service := self._host.named.get(call.name)):
-            # A handler that calls this connection brings its own room, or all handlers could wait for each other.
-            if len(self._nested) == NESTED_CALLS:
-                raise Refused("overloaded", "too many nested calls")
-            self._nested[call.cookie] = service
-            service.add_room(1)
-            self._to_look_up[call.cookie] = call
-        else:
-            self._waiting.setdefault(call.name, OrderedDict())[call.cookie] = call
 
-    def remove(self, call: Call) -> None:
-        self._waiting.get(call.name, OrderedDict()).pop(call.cookie, None)
-        self._to_look_up.pop(call.cookie, None)
-        if self._to_send.pop(call.cookie, None):
-            tf.node_drop(self._engine.node, call.target)
-        if self._sent.pop(call.promise, None):
-            tf.node_drop(self._engine.node, call.promise)
-        if service := self._nested.pop(call.cookie, None):
-            service.add_room(-1)
-        if call.charge and (rest := self._windows.pop(call.name) - call.charge):
-            self._windows[call.name] = rest
+def time_left() -> float | None:
+    """In a handler, returns the seconds that remain of the caller's timeout, or None if there is none."""
+    deadline = current_job.get()
+    return None if deadline is None or deadline.at is None else max(0.0, deadline.at - _now())
 
-    def step(self) -> None:
-        self._admit()
-        while self._advance(self._to_look_up, self._look_up) or self._advance(self._to_send, self._send):
-            pass
 
-    def close(self, error: Error) -> None:
-        pass
-
-    def is_busy(self) -> bool:
-        return False
-
-    def end(self) -> None:
-        pass
-
-    def _admit(self) -> None:
-        for name, queue in list(self._waiting.items()):
-            while queue and self._windows.get(name, 0) < WINDOW_BYTES:
-                cookie, call = queue.popitem(last=False)
-                call.charge = len(call.body) + CALL_BYTES
-                self._windows[name] = self._windows.get(name, 0) + call.charge
-                self._to_look_up[cookie] = call
-            if not queue:
-                del self._waiting[name]
-
-    def _advance(self, queue: OrderedDict[int, Call], action: Callable[[Call], int]) -> bool:
-        if not queue or not self._engine.connected:
-            return False
-        call = next(iter(queue.values()))
-        err = action(call)
-        if not err:
-            del queue[call.cookie]
-        elif err != tf.AGAIN:
-            self._fail(call, tf.last_error())
-            self._admit()
-        return err != tf.AGAIN
-
-    def _fail(self, call: Call, error: Error) -> None:
-        self._engine.fail(call, error)
-        self.remove(call)
-
-    def _look_up(self, call: Call) -> int:
-        return int(tf.object_lookup(self._engine.peer, call.name, call.cookie))
-
-    def _send(self, call: Call) -> int:
-        promise = c_uint64()
-        err: int = tf.object_call(self._engine.node, call.target, call.method, call.body, len(call.body), promise)
-        if not err:
-            call.sent, call.promise = True, promise.value
-            self._sent[call.promise] = call
-            tf.node_drop(self._engine.node, call.target)
-        return err
-
-    def _found(self, event: int) -> None:
-        call, target = self._engine.requests.get(tf.event_number(event, b"cookie")), tf.event_number(event, b"object")
-        if not isinstance(call, Call):
-            tf.node_drop(self._engine.node, target)
-        elif target:
-            call.target = target
-            self._to_send[call.cookie] = call
-        else:
-            self._fail(call, Refused(*tf.event_reason(event)))
-
-    def _settled(self, event: int) -> None:
-        call = self._sent.pop(tf.event_number(event, b"promise"), None)
-        if call is None:
-            return
-        if tf.event_number(event, b"rejected"):
-            self._fail(call, Refused(*tf.event_reason(event)))
-        elif tf.event_number(event, b"object"):
-            self._fail(call, Error("unsupported", "the answer is an object; only the C library can call it"))
-        else:
-            self._engine.finish(call, tf.event_bytes(event, b"data"))
-            self.remove(call)
+class Answer(NamedTuple):
+    data: bytes | None  # None: the answer is the only reference
+    holds: list[Hold]
 
 
 class Job(NamedTuple):
-    """An incoming call. The interface runs the handler, and then calls `answer` or `fail` from any thread."""
+    """An incoming call. The interface calls `begin`, the handler, and then `answer` or `fail`, from any thread."""
 
     service: "Service"
     promise: int
     method: str
     body: bytes
+    deadline: Deadline
+
+    def begin(self) -> None:
+        """Raises Refused if the handler must not run any more."""
+        current_job.set(self.deadline)
+        if self.service.revoked:
+            raise fresh(self.service.revoked)
+        if time_left() == 0:
+            raise Refused(CALL_EXPIRED, "the call waited too long for its handler")
 
     def answer(self, result: object) -> None:
-        data = b"" if result is None else arguments.data("the handler's result", result)
-        self.service.engine.post(lambda: self.service.done(self, data))
+        service, promise = self.service, self.promise
+        if isinstance(result, Handle):
+            answer = Answer(None, take_all(service.engine, [result]))
+        else:
+            data = b"" if result is None else arguments.data("the handler's result", result)
+            answer = Answer(data, take_all(service.engine, references(data)))
+        service.engine.post(lambda: service.done(promise, answer))
 
     def fail(self, error: BaseException) -> None:
+        service, promise = self.service, self.promise
         if not isinstance(error, Refused):
             if isinstance(error, Exception):
-                log.error("the handler of %s failed on method %r", self.service.name.decode(), self.method,
-                          exc_info=error)
+                log.error("the handler of %s failed on method %r", service.name.decode() or "an exported object",
+                          self.method, exc_info=error)
             error = Refused("failed", f"the handler raised {type(error).__name__}")
         refusal = Refused(str(error.code), str(error.message))
-        self.service.engine.post(lambda: self.service.done(self, refusal))
+        service.engine.post(lambda: service.done(promise, refusal))
 
 
-class Service:
-    """One served object."""
+class Service(Slot):
+    """One served object. Without a name, it lives while the program or any other node refers to it."""
 
-    def __init__(self, host: "Host", name: bytes, run: Callable[[Job], object], concurrency: int) -> None:
-        self.engine: Engine = host.engine
+    def __init__(self, host: "Host", name: bytes, run: Callable[[Job], object], concurrency: int,
+                 on_drop: Callable[[], object] | None = None) -> None:
+        super().__init__(host.engine)
         self.name: bytes = name
-        self.object = c_uint64()
-        self.error: Error | None = None
         self.published = False
-        self.waits = Waits()
         self._host = host
         self._run = run
+        self._on_drop = on_drop
+        self._is_lent = False
         self._free = concurrency
         self._waiting: deque[Job] = deque()
         self._waiting_bytes = 0
@@ -203,30 +105,53 @@ class Service:
     def close(self) -> None:
         self.engine.post(lambda: self.end(Closed("closed", "the server is closed")))
 
+    def revoke(self, code: bytes, message: bytes, hard: bool) -> None:
+        """No handler starts after this has returned."""
+        if hard or not self.revoked:
+            self.revoked = Refused(code.decode(), message.decode())
+            self.engine.post(lambda: self._revoke(code, message, hard))
+
     # The engine's thread
 
     def end(self, error: Error) -> None:
         if not self.error:
             self.error = error
-            while self._waiting:
-                self._reject(self._waiting.popleft(), "closed", "the server is closed")
+            self._reject_waiting(self.revoked or Refused("closed", "the server is closed"))
             self._host.release(self)
             self.waits.notify()
 
+    def passed(self) -> None:
+        self._is_lent = True
+
+    def release(self) -> None:
+        super().release()
+        if not self._is_lent:
+            self._host.release(self)
+
+    def dropped(self) -> None:
+        self._is_lent = False
+        if self._on_drop:
+            with contextlib.suppress(RuntimeError):  # no thread can start, or the event loop is closed
+                self._on_drop()
+        if self.is_released:
+            self._host.release(self)
+
     def add(self, job: Job) -> None:
         if len(self._waiting) == WAITING_CALLS or self._waiting_bytes > WAITING_BYTES:
-            self._reject(job, "overloaded", "too many calls are waiting")
+            self._reject(job.promise, "overloaded", "too many calls are waiting")
             return
         self._waiting.append(job)
         self._waiting_bytes += len(job.body)
         self._start_jobs()
 
-    def done(self, job: Job, result: bytes | Error) -> None:
+    def done(self, promise: int, result: Answer | Error) -> None:
         if isinstance(result, Error):
-            self._reject(job, result.code, result.message)
-        elif job.promise and tf.promise_answer(self.engine.node, job.promise, result, len(result)):
-            error = tf.last_error()
-            self._reject(job, error.code, f"cannot send the answer: {error.message}")
+            self._reject(promise, result.code, result.message)
+        elif promise:
+            try:
+                self._answer(promise, result)
+            except Error as error:
+                self._reject(promise, error.code, f"cannot send the answer: {error.message}")
         self._host.running -= 1
         self.add_room(1)
 
@@ -239,6 +164,20 @@ class Service:
             raise fresh(self.error)
         return False
 
+    def _revoke(self, code: bytes, message: bytes, hard: bool) -> None:
+        tf.object_revoke(self.engine.node, self.local, hard, code, message)  # without memory, `begin` still refuses
+        self._reject_waiting(Refused(code.decode(), message.decode()))
+
+    def _answer(self, promise: int, answer: Answer) -> None:
+        passed = [hold.slot.final() for hold in answer.holds]
+        if answer.data is None:
+            tf.check(tf.promise_answer_object(self.engine.node, promise, passed[0].local))
+        else:
+            tf.check(tf.promise_answer_with(self.engine.node, promise,
+                                            tf.payload(answer.data, [slot.local for slot in passed])))
+        for slot in passed:
+            slot.passed()
+
     def _start_jobs(self) -> None:
         while self._waiting and self._free > 0:
             job = self._waiting.popleft()
@@ -246,26 +185,33 @@ class Service:
             try:
                 self._run(job)
             except RuntimeError as error:  # no thread can start, or the event loop is closed
-                self._reject(job, "unavailable", str(error))
+                self._reject(job.promise, "unavailable", str(error))
                 continue
             self._free -= 1
             self._host.running += 1
 
-    def _reject(self, job: Job, code: str, message: str) -> None:
+    def _reject_waiting(self, error: Error) -> None:
+        while self._waiting:
+            self._reject(self._waiting.popleft().promise, error.code, error.message)
+        self._waiting_bytes = 0
+
+    def _reject(self, promise: int, code: str, message: str) -> None:
         node, text = self.engine.node, message.encode(errors="replace")
-        if job.promise and tf.promise_reject(node, job.promise, code.encode(errors="replace"), text):
-            tf.promise_reject(node, job.promise, b"failed", text)  # the handler's code was invalid
+        if promise and tf.promise_reject(node, promise, code.encode(errors="replace"), text):
+            tf.promise_reject(node, promise, b"failed", text)  # the handler's code was invalid
 
 
 class Host:
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Engine, imports: Imports) -> None:
         self.engine = engine
         self.running = 0  # handlers
         self.named: dict[bytes, Service] = {}
-        self._objects: dict[int, Service] = {}
+        self.objects: dict[int, Service] = {}
+        self._imports = imports
+        imports.own = self.objects.get
         self._withdrawing: dict[bytes, Service] = {}
-        engine.handlers.update(called=self._called, published=self._published, publish_refused=self._refused,
-                               withdrawn=self._withdrawn)
+        engine.handlers.update(called=self._called, dropped=self._dropped, published=self._published,
+                               publish_refused=self._refused, withdrawn=self._withdrawn)
 
     def open(self, service: Service) -> None:
         try:
@@ -273,26 +219,29 @@ class Host:
                 raise fresh(self.engine.error)
             if service.name in self.named:
                 raise Invalid("name_taken", f"this connection already serves {service.name.decode()}")
-            tf.check(tf.object_new(self.engine.node, service.object))
-            tf.check(tf.object_publish(self.engine.peer, service.name, service.object))
+            tf.check(tf.object_new(self.engine.node, local := c_uint64()))
+            service.local = local.value
+            if service.name:
+                tf.check(tf.object_publish(self.engine.peer, service.name, service.local))
+                self.named[service.name] = service
         except Error as error:
             service.end(error)
             return
-        self.named[service.name] = self._objects[service.object.value] = service
+        self.objects[service.local] = service
 
     def release(self, service: Service) -> None:
-        if self._objects.pop(service.object.value, None):
+        if self.objects.pop(service.local, None) and service.name:
             del self.named[service.name]
             tf.object_withdraw(self.engine.peer, service.name)
             if service.published:
                 self._withdrawing[service.name] = service
-        tf.node_unexport(self.engine.node, service.object)
+        tf.node_unexport(self.engine.node, service.local)
 
     def step(self) -> None:
         pass
 
     def close(self, error: Error) -> None:
-        for service in list(self.named.values()):
+        for service in list(self.named.values()):  # the others may be needed by the calls that closing waits for
             service.end(error)
 
     def is_busy(self) -> bool:
@@ -300,15 +249,20 @@ class Host:
 
     def end(self) -> None:
         self.named.clear()
-        self._objects.clear()
+        self.objects.clear()
 
     def _called(self, event: int) -> None:
         promise = tf.event_number(event, b"promise")
-        if service := self._objects.get(tf.event_number(event, b"object")):
-            service.add(Job(service, promise, tf.decode(tf.event_bytes(event, b"method")),
-                            tf.event_bytes(event, b"data")))
+        if service := self.objects.get(tf.event_number(event, b"object")):
+            now, left_ms = _now(), tf.call_time_left(self.engine.node)
+            service.add(Job(service, promise, tf.decode(tf.event_bytes(event, b"method")), self._imports.body(event),
+                            Deadline(None if left_ms < 0 else now + left_ms / 1000)))
         elif promise:
             tf.promise_reject(self.engine.node, promise, b"closed", b"the server is closed")
+
+    def _dropped(self, event: int) -> None:
+        if service := self.objects.get(tf.event_number(event, b"object")):
+            service.dropped()
 
     def _published(self, event: int) -> None:
         if service := self.named.get(tf.event_bytes(event, b"name")):

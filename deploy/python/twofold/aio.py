@@ -7,21 +7,24 @@ import math
 import os
 import time
 import weakref
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable, Generator, Iterable
 from typing import Any, Self, TypeAlias, TypeVar
 
 from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
+from ._calls import Call
 from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
 from ._engine import Engine, Request
-from ._objects import Job, Service, in_handler
+from ._handles import Handle
+from ._objects import Job, Service
+from ._references import BaseReference, Object
 from ._subscriber import Feed, History, log_gap
 from ._values import Ack, Channel, Closed, Content, Gap, Route
 
-__all__ = ["Connection", "Handler", "Message", "Server", "Subscription", "connect"]
+__all__ = ["Connection", "Handler", "Message", "Object", "Promise", "Reference", "Server", "Subscription", "connect"]
 
 T = TypeVar("T")
-Handler: TypeAlias = Callable[[str, bytes], Awaitable[Body | None] | Body | None]
+Handler: TypeAlias = Callable[[str, bytes], Awaitable[Body | Handle | None] | Body | Handle | None]
 
 _YIELD_AFTER = 0.005  # seconds that buffered messages may keep other tasks waiting: Python's interval for threads
 
@@ -178,6 +181,72 @@ class Server(_Opening):
         await _wait(self._service.engine, request)
 
 
+class Reference(BaseReference):
+    """The right to call an object, usually of another program."""
+
+    async def call(self, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+                   timeout: float | None = None) -> Any:
+        """Like Connection.call."""
+        return await _wait(self._slot.engine, self._client.call(self, method, body, references, timeout))
+
+    def start_call(self, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+                   timeout: float | None = None) -> "Promise":
+        """Like Connection.start_call."""
+        return _start_call(self._client, self._client.call(self, method, body, references, timeout))
+
+
+class Promise(Reference):
+    """The answer to a call that was started. It can be called or passed before it arrives."""
+
+    async def result(self, timeout: float | None = None) -> Any:
+        """Waits for the answer, and returns or raises what `call` would. A timeout here does not end the call."""
+        if request := self._until_settled(timeout):
+            await _wait(self._slot.engine, request)
+        return self._outcome()
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        return self.result().__await__()
+
+
+def _start_call(client: Client, call: Call) -> Promise:
+    return Promise(client, client.start_call(call, asyncio.get_running_loop().create_future()))
+
+
+def _runner(handler: Handler, tasks: set[asyncio.Task[None]]) -> Callable[[Job], object]:
+    arguments.function("handler", handler)
+    loop = asyncio.get_running_loop()
+
+    async def run(job: Job) -> None:
+        try:
+            job.begin()
+            result: object = handler(job.method, job.body)
+            while inspect.isawaitable(result):
+                result = await result
+            job.answer(result)
+        except BaseException as error:
+            job.fail(error)
+            if not isinstance(error, Exception):
+                raise
+
+    return lambda job: loop.call_soon_threadsafe(lambda: _keep(tasks, loop.create_task(run(job))))
+
+
+def _notifier(on_drop: Callable[[], object], tasks: set[asyncio.Task[None]]) -> Callable[[], object]:
+    arguments.function("on_drop", on_drop)
+    loop = asyncio.get_running_loop()
+
+    async def run() -> None:
+        if inspect.isawaitable(result := on_drop()):
+            await result
+
+    return lambda: loop.call_soon_threadsafe(lambda: _keep(tasks, loop.create_task(run())))
+
+
+def _keep(tasks: set[asyncio.Task[None]], task: asyncio.Task[None]) -> None:
+    tasks.add(task)
+    task.add_done_callback(tasks.discard)
+
+
 class Connection(_Opening):
     """A connection to a relay, made by `connect`. Timeouts are in seconds."""
 
@@ -232,33 +301,34 @@ class Connection(_Opening):
         feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel)
         return Subscription(self._client, feed, on_gap, timeout)
 
-    async def call(self, name: str, method: str, body: Body = b"", *, timeout: float | None = None) -> bytes:
-        """Calls the object that is served under `name`, and returns its answer. A call is never repeated."""
-        return await _wait(self._client.engine, self._client.call(name, method, body, timeout))
+    async def call(self, name: str, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+                   timeout: float | None = None) -> Any:
+        """Calls the object that is served under `name`. Returns its answer: bytes, or a Reference.
+
+        A call is never repeated, and never starts after its timeout."""
+        return await _wait(self._client.engine, self._client.call(name, method, body, references, timeout))
+
+    def start_call(self, name: str, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
+                   timeout: float | None = None) -> Promise:
+        """Like `call`, but returns a promise at once. Dropping the promise does not cancel the call."""
+        return _start_call(self._client, self._client.call(name, method, body, references, timeout))
+
+    async def lookup(self, name: str, *, timeout: float | None = None) -> Reference:
+        """Returns a reference to the object that is served under `name`. It ends with that server's session or ours."""
+        reference: Reference = await _wait(self._client.engine, self._client.lookup(name, timeout))
+        return reference
+
+    def export(self, handler: Handler, *, concurrency: int = 16, on_drop: Callable[[], object] | None = None) -> Object:
+        """Like `serve`, for an object without a name. on_drop() runs each time the last reference to it is dropped."""
+        notify = None if on_drop is None else _notifier(on_drop, self._handlers)
+        return self._client.export(_runner(handler, self._handlers), concurrency, notify)
 
     def serve(self, name: str, handler: Handler, *, concurrency: int = 16, timeout: float | None = None) -> Server:
         """Answers calls to `name` with handler(method, body), in up to `concurrency` tasks of the running loop.
 
         Use the result with `async with` or `await`."""
         deadline = arguments.deadline(timeout)
-        arguments.function("handler", handler)
-        loop, tasks = asyncio.get_running_loop(), self._handlers
-
-        async def run(job: Job) -> None:
-            in_handler.set(True)
-            try:
-                result = handler(job.method, job.body)
-                job.answer(await result if inspect.isawaitable(result) else result)
-            except BaseException as error:
-                job.fail(error)
-                if not isinstance(error, Exception):
-                    raise
-
-        def start(job: Job) -> None:
-            tasks.add(task := loop.create_task(run(job)))
-            task.add_done_callback(tasks.discard)
-
-        service = self._client.serve(name, lambda job: loop.call_soon_threadsafe(start, job), concurrency)
+        service = self._client.serve(name, _runner(handler, self._handlers), concurrency)
         return Server(self._client, service, deadline)
 
     async def routes(self) -> list[Route]:
@@ -282,4 +352,4 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
     The connection dials until it is closed or, without a `spool`, the relay refuses its key. With a spool, or without
     `wait`, it is usable at once."""
     deadline = arguments.deadline(timeout)
-    return Connection(Client(uri, identity, options, _deliver), wait, deadline)
+    return Connection(Client(uri, identity, options, _deliver, Reference), wait, deadline)

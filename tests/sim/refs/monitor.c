@@ -290,6 +290,7 @@ bool monitor_sent(monitor *m, tf_side side, tf_slice bytes)
     case TF_MESSAGE_REVOKE:
         return says_revocations(m, side, message.revocations, at);
     case TF_MESSAGE_ACK:
+    case TF_MESSAGE_CLOCK:
         return true;
     }
     TF_UNREACHABLE();
@@ -408,6 +409,7 @@ bool monitor_received(monitor *m, tf_side side, tf_slice bytes)
         hears_revocations(m, side, &message, at);
         return true;
     case TF_MESSAGE_ACK:
+    case TF_MESSAGE_CLOCK:
         return true;
     }
     TF_UNREACHABLE();

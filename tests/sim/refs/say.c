@@ -15,6 +15,8 @@ static const char *kind_of(tf_message_kind kind)
         return "revoke";
     case TF_MESSAGE_ACK:
         return "ack";
+    case TF_MESSAGE_CLOCK:
+        return "clock";
     }
     TF_UNREACHABLE();
 }
