@@ -233,7 +233,8 @@ tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_me
     if (again == NULL && end_deferrals(filters)) {
         tf_mqtt_backlog_schedule(filters->outbox->backlog);
     }
-    if (again == NULL && !tf_list_is_empty(&filters->greeting)) {
+    if ((again == NULL && !tf_list_is_empty(&filters->greeting)) ||
+        tf_mqtt_outbox_retained_precedes(filters->outbox, again)) {
         return TF_MQTT_NOT_NOW; /* retained messages come first */
     }
     tf_mqtt_grant grant;
@@ -437,6 +438,10 @@ bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters)
         if (offered == TF_MQTT_SKIPPED) {
             tf_mqtt_outbox_abandon(filters->outbox, flight);
         }
+        tf_mqtt_backlog_wake(filters->outbox->backlog); /* its messages may have waited for this one */
+    }
+    if (filters->outbox->due_retained > 0) {
+        return false; /* the backlog has older messages to send again */
     }
     size_t budget = RETAINED_PER_TURN;
     for (tf_list_node *node; (node = tf_list_first(&filters->greeting)) != NULL;) {

@@ -226,10 +226,19 @@ void tf_mqtt_outbox_abandon(tf_mqtt_outbox *outbox, tf_mqtt_flight *flight)
 tf_mqtt_flight *tf_mqtt_outbox_due_retained(const tf_mqtt_outbox *outbox)
 {
     tf_mqtt_flight *flight = outbox->due_retained == 0 ? NULL : next_flight(outbox, NULL);
-    while (flight != NULL && !is_due_retained(flight)) {
+    while (flight != NULL && !is_due_retained(flight) && !flight->is_due) {
         flight = next_flight(outbox, flight);
     }
-    return flight;
+    return flight != NULL && is_due_retained(flight) ? flight : NULL;
+}
+
+bool tf_mqtt_outbox_retained_precedes(const tf_mqtt_outbox *outbox, const tf_mqtt_flight *again)
+{
+    const tf_mqtt_flight *flight = outbox->due_retained == 0 ? NULL : next_flight(outbox, NULL);
+    while (flight != NULL && flight != again && !is_due_retained(flight)) {
+        flight = next_flight(outbox, flight);
+    }
+    return flight != NULL && flight != again;
 }
 
 void tf_mqtt_outbox_ack(tf_mqtt_outbox *outbox, const tf_mqtt_packet *packet)
@@ -541,6 +550,31 @@ static tf_err read_listed(tf_mqtt_outbox *outbox, tf_reader *r)
     return TF_OK;
 }
 
+/* How many ids were given out since this flight's. */
+static uint16_t age_of(const tf_mqtt_outbox *outbox, const tf_mqtt_flight *flight)
+{
+    return (uint16_t)(outbox->last_id - flight->id);
+}
+
+/* A record groups the flights by channel, and their ids tell the order in which they were sent. The flights of one channel
+ * keep their order even if the ids have wrapped, because they can only be sent again in that order. */
+static void restore_order(tf_mqtt_outbox *outbox)
+{
+    for (tf_mqtt_flight *flight = next_flight(outbox, NULL), *next = NULL; flight != NULL; flight = next) {
+        next = next_flight(outbox, flight);
+        tf_list_node *place = flight->in_outbox.next;
+        tf_list_remove(&flight->in_outbox);
+        for (; place->prev != &outbox->flights.head; place = place->prev) {
+            const tf_mqtt_flight *other = TF_CONTAINER(place->prev, tf_mqtt_flight, in_outbox);
+            if (age_of(outbox, other) >= age_of(outbox, flight) ||
+                (flight->cursor != NULL && other->cursor == flight->cursor)) {
+                break;
+            }
+        }
+        tf_list_insert(place, &flight->in_outbox);
+    }
+}
+
 tf_err tf_mqtt_outbox_read_record(tf_mqtt_outbox *outbox, tf_reader *r)
 {
     uint8_t proof = tf_rd_u8(r);
@@ -550,6 +584,7 @@ tf_err tf_mqtt_outbox_read_record(tf_mqtt_outbox *outbox, tf_reader *r)
     if (err == TF_OK) {
         err = tf_mqtt_backlog_read(outbox->backlog, r, &outbox->flights);
     }
+    restore_order(outbox);
     outbox->count = 0;
     for (const tf_mqtt_flight *flight = NULL; (flight = next_flight(outbox, flight)) != NULL;) {
         outbox->count++;

@@ -72,8 +72,10 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
                                     const tf_mqtt_grant *grant, tf_mqtt_flight *again);
 /* Also while the client is away. The claims of its token are then unknown, and taken to allow it. */
 bool tf_mqtt_outbox_may_read(const tf_mqtt_outbox *outbox, const tf_mqtt_message *message);
-/* The oldest flight of a retained message that must be sent again, or NULL. */
+/* The oldest flight that must be sent again, if it is that of a retained message; otherwise NULL. */
 tf_mqtt_flight *tf_mqtt_outbox_due_retained(const tf_mqtt_outbox *outbox);
+/* True if a retained message must be sent again before this flight, or with NULL before a new message. */
+bool tf_mqtt_outbox_retained_precedes(const tf_mqtt_outbox *outbox, const tf_mqtt_flight *again);
 /* The message of this flight, which no backlog owes, cannot be sent again. */
 void tf_mqtt_outbox_abandon(tf_mqtt_outbox *outbox, tf_mqtt_flight *flight);
 /* PUBACK, PUBREC or PUBCOMP. */

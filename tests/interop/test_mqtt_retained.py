@@ -123,4 +123,25 @@ def test_state_of_each_peer_is_retained_and_announced(world):
     relay.stop()
 
 
+def test_retained_messages_keep_their_place_among_those_that_are_sent_again(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + '[topic "other"]\nchannel = other\n')
+    pub = relay.raw().publish("state/a", "1", retain=True).publish("state/b", "1", retain=True)
+    car = relay.raw("car", 4, clean=False).subscribe("cmd", "other", qos=1)
+    sent = []
+    for topic in "other", "cmd", "state/a", "cmd", "other", "state/b", "cmd":
+        if topic.startswith("state"):
+            car.subscribe(topic, qos=1)
+        else:
+            pub.publish(topic)
+        sent.append(car.receive(topic, ack=False).id)
+    for restarts in False, True:
+        car.close()
+        if restarts:
+            relay.stop()
+            relay.start()
+        car = relay.raw("car", 4, clean=False)
+        again = [car.receive(ack=False, dup=True).id for _ in sent]
+        assert [again[2], again[5]] == [sent[2], sent[5]] and {*again[:2]} == {*sent[:2]} and again[6] == sent[6], again
+
+
 lib.main(globals())
