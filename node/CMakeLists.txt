@@ -246,6 +246,7 @@ tf_library(tf_node
         runtime/store_watch.c
         runtime/vias.c
         runtime/watch.c
+        bridge/awaited.c
         bridge/bridge.c
         bridge/deleter.c
         bridge/end.c

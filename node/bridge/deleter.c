@@ -1,13 +1,11 @@
 #include "node/bridge/deleter.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/oldest.h"
-#include "node/hub/pattern_cursor.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -24,16 +22,9 @@
 #define LOOKUP_POLL (2 * TF_MS)                       /* about one read from a card */
 #define KEYS_KEPT_MS ((uint64_t)7 * 24 * 3600 * 1000) /* the default dedup_age of a channel with other limits */
 
-/* The pushes of one channel. */
-typedef struct pushes {
-    uint64_t bridges; /* a bit for each */
-    uint64_t backlog; /* the largest */
-} pushes;
-
 /* The pushed channels, and how far each may be trimmed. */
 typedef struct survey {
     tf_oldest_range *ranges;
-    pushes *pushes; /* one for each range */
     size_t count;
     tf_map index; /* channel number -> index of its range */
     uint64_t bytes;
@@ -59,84 +50,35 @@ struct tf_deleter {
 
 /* -- what may be trimmed ------------------------------------------------------------------------------------------- */
 
-static void add_pushes(const tf_deleter *d, survey *s, const tf_bridge_view *bridge, size_t bit)
+/* Gives a pushed channel its range. One without memory is left out. */
+static void add_range(const tf_deleter *d, survey *s, const tf_awaited_survey *readers, const tf_store_channel *stored)
 {
-    tf_bridge_channel lane;
-    tf_store_channel stored;
-    for (const void *position = NULL; bridge->next_channel(bridge->bridge, &position, &lane);) {
-        uint64_t at = 0;
-        if (lane.direction != TF_BRIDGE_PUSH ||
-            tf_hub_find_stored(d->view.hub, tf_slice_str(lane.source), &stored) != TF_OK ||
-            !tf_map_get(&s->index, stored.number, &at)) {
-            continue;
-        }
-        (void)snprintf(s->ranges[at].name, sizeof(s->ranges[at].name), "%s", lane.source);
-        s->pushes[at].bridges |= (uint64_t)1 << bit;
-        if (lane.backlog > s->pushes[at].backlog) {
-            s->pushes[at].backlog = lane.backlog;
-        }
-    }
-}
-
-/* A running push knows its progress better than its cursor, which a full store may have refused to move. */
-static bool is_cursor_of_push(const tf_deleter *d, const pushes *p, const tf_store_cursor *cursor)
-{
-    char prefix[TF_CURSOR_NAME_MAX + 1];
-    tf_bridge_view bridge;
-    if (!tf_node_id_eq(&cursor->owner, &d->view.id) && !tf_node_id_eq(&cursor->owner, d->config.broker_owner)) {
-        return false;
-    }
-    for (size_t i = 0; d->config.bridge_at(d->config.ctx, i, &bridge); i++) {
-        size_t len = (size_t)snprintf(prefix, sizeof(prefix), "bridge:%s", bridge.name);
-        if ((p->bridges >> i & 1) != 0 && cursor->name.len >= len && memcmp(cursor->name.data, prefix, len) == 0 &&
-            (cursor->name.len == len || cursor->name.data[len] == ':')) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A reader needs the messages from `seq` on. */
-static void hold(survey *s, tf_oldest_range *range, uint64_t head, uint64_t seq, const char *reader)
-{
-    if (seq >= range->high) {
+    tf_awaited_from awaited;
+    if (!tf_awaited_is_pushed(readers, stored->number) || tf_map_put(&s->index, stored->number, s->count) != TF_OK) {
         return;
     }
-    range->high = seq > range->low ? seq : range->low;
-    uint64_t held = (head + 1 - range->high) * range->bytes_each;
+    tf_oldest_range *range = &s->ranges[s->count++];
+    *range = (tf_oldest_range){.number = stored->number, .bytes_each = 1, .low = 1, .high = 1};
+    memcpy(range->name, stored->name.data, stored->name.len);
+    if (stored->first > stored->head) {
+        return;
+    }
+    tf_store_channel channel = *stored;
+    channel.name = tf_slice_str(range->name);
+    tf_awaited_find(readers, &channel, &awaited);
+    tf_awaited_add(&awaited, &channel, d->config.first_owed(d->config.readers.ctx, channel.name), "an MQTT session");
+    s->bytes += channel.bytes;
+    range->bytes_each = channel.bytes / (channel.head + 1 - channel.first) + 1;
+    range->low = channel.first;
+    range->high = tf_store_is_mirror(&channel) ? channel.head : channel.head + 1;
+    if (awaited.seq >= range->high) {
+        return;
+    }
+    range->high = awaited.seq;
+    const uint64_t held = (channel.head + 1 - awaited.seq) * range->bytes_each;
     if (held > s->most_held) {
         s->most_held = held;
-        (void)tf_why(s->obstacle, "%s waits for %s", range->name, reader);
-    }
-}
-
-static void limit_range(const tf_deleter *d, survey *s, size_t at)
-{
-    const tf_store *store = d->view.store;
-    tf_oldest_range *range = &s->ranges[at];
-    const pushes *p = &s->pushes[at];
-    tf_slice name = tf_slice_str(range->name);
-    tf_store_channel stored;
-    tf_store_cursor cursor;
-    char reader[TF_WHY_MAX];
-    if (p->bridges == 0 || tf_hub_find_stored(d->view.hub, name, &stored) != TF_OK || stored.first > stored.head) {
-        return;
-    }
-    uint64_t head = stored.head;
-    s->bytes += stored.bytes;
-    range->bytes_each = stored.bytes / (head + 1 - stored.first) + 1;
-    range->low = stored.first;
-    range->high = tf_store_is_mirror(&stored) ? head : head + 1;
-    hold(s, range, head, p->backlog <= head ? head + 1 - p->backlog : 1, "its bridge");
-    hold(s, range, head, d->config.first_owed(d->config.ctx, name), "an MQTT session");
-    for (size_t position = 0; store->table->cursor_next(store->ctx, range->number, &position, &cursor);) {
-        if (!tf_hub_is_head_cursor(&cursor.owner) && !is_cursor_of_push(d, p, &cursor)) {
-            (void)tf_why(reader, "the cursor %s", tf_quote(cursor.name).text);
-            hold(s, range, head, cursor.epoch == stored.epoch ? cursor.next : 1, reader);
-        }
-    }
-    if (range->high > range->low && tf_pattern_cursors_await(d->view.hub, range->number, name)) {
-        hold(s, range, head, 1, "a durable pattern subscription");
+        memcpy(s->obstacle, awaited.reason, sizeof(s->obstacle));
     }
 }
 
@@ -144,36 +86,24 @@ static void survey_clear(survey *s)
 {
     tf_map_clear(&s->index);
     free(s->ranges);
-    free(s->pushes);
     *s = (survey){.count = 0};
 }
 
-/* Every channel gets a range, which is empty unless it is pushed. Those without memory are left out. */
 static void survey_take(const tf_deleter *d, survey *s)
 {
     const tf_store *store = d->view.store;
     tf_store_stats stats;
     tf_store_channel stored;
-    tf_bridge_view bridge;
     store->table->get_stats(store->ctx, &stats);
     *s = (survey){.ranges = calloc((size_t)stats.channels + 1, sizeof(*s->ranges)),
-                  .pushes = calloc((size_t)stats.channels + 1, sizeof(*s->pushes)),
                   .obstacle = "the space is taken by channels without a push, deduplication keys or other files"};
     tf_map_init(&s->index, d->view.mem, d->view.instance);
-    if (s->ranges == NULL || s->pushes == NULL) {
-        return;
+    tf_awaited_survey *readers = s->ranges != NULL ? tf_awaited_survey_new(&d->config.readers) : NULL;
+    for (uint64_t at = 0;
+         readers != NULL && s->count < stats.channels && store->table->channel_next(store->ctx, &at, &stored);) {
+        add_range(d, s, readers, &stored);
     }
-    for (uint64_t at = 0; s->count < stats.channels && store->table->channel_next(store->ctx, &at, &stored);) {
-        if (tf_map_put(&s->index, stored.number, s->count) == TF_OK) {
-            s->ranges[s->count++] = (tf_oldest_range){.number = stored.number, .bytes_each = 1, .low = 1, .high = 1};
-        }
-    }
-    for (size_t i = 0; d->config.bridge_at(d->config.ctx, i, &bridge); i++) {
-        add_pushes(d, s, &bridge, i);
-    }
-    for (size_t i = 0; i < s->count; i++) {
-        limit_range(d, s, i);
-    }
+    tf_awaited_survey_free(readers);
 }
 
 /* -- rounds -------------------------------------------------------------------------------------------------------- */
@@ -184,8 +114,7 @@ static void forget_keys(const tf_deleter *d, const survey *current)
     for (size_t i = 0; i < current->count; i++) {
         tf_slice name = tf_slice_str(current->ranges[i].name);
         const tf_retention *keeps = tf_hub_retention_of(d->view.hub, name);
-        if (current->pushes[i].bridges != 0 && (keeps == NULL || keeps->dedup_age_ms == 0) &&
-            tf_hub_forget_older(d->view.hub, name, KEYS_KEPT_MS)) {
+        if ((keeps == NULL || keeps->dedup_age_ms == 0) && tf_hub_forget_older(d->view.hub, name, KEYS_KEPT_MS)) {
             TF_LOG(d->view.log, TF_LOG_INFO, "keys_forgotten", NULL, tf_log_bytes("channel", name));
         }
     }
@@ -248,7 +177,7 @@ static void end_round(tf_deleter *d)
 static void on_timer(void *ctx)
 {
     tf_deleter *d = ctx;
-    const tf_hub *hub = tf_local_hub_enter(d->config.node);
+    const tf_hub *hub = tf_local_hub_enter(d->config.readers.node);
     if (d->phase == PAUSED) {
         d->phase = IDLE;
         d->shortages = tf_hub_shortages(hub);
@@ -264,7 +193,7 @@ static bool run(tf_local_task *task)
 {
     tf_deleter *d = TF_CONTAINER(task, tf_deleter, task);
     if (d->phase == IDLE &&
-        (d->shortages != tf_hub_shortages(d->view.hub) || tf_storage_is_nearly_full(d->config.node))) {
+        (d->shortages != tf_hub_shortages(d->view.hub) || tf_storage_is_nearly_full(d->config.readers.node))) {
         begin_round(d);
         tf_timer_set(&d->timer, tf_edge_now());
     }
@@ -282,11 +211,12 @@ tf_deleter *tf_deleter_new(const tf_deleter_config *config)
 {
     tf_deleter *d = malloc(sizeof(*d));
     if (d != NULL) {
-        *d = (tf_deleter){
-            .task = {.run = run, .free = stop_task}, .config = *config, .view = tf_node_inspect(config->node)};
+        *d = (tf_deleter){.task = {.run = run, .free = stop_task},
+                          .config = *config,
+                          .view = tf_node_inspect(config->readers.node)};
         d->shortages = tf_hub_shortages(d->view.hub);
-        tf_timer_init(&d->timer, config->node, on_timer, d);
-        tf_local_task_start(config->node, &d->task);
+        tf_timer_init(&d->timer, config->readers.node, on_timer, d);
+        tf_local_task_start(config->readers.node, &d->task);
     }
     return d;
 }
@@ -304,6 +234,6 @@ void tf_deleter_free(tf_deleter *d)
 tf_deleter_status tf_deleter_get_status(const tf_deleter *d)
 {
     tf_store_stats stats;
-    tf_node_get_store_stats(d->config.node, &stats);
+    tf_node_get_store_stats(d->config.readers.node, &stats);
     return (tf_deleter_status){d->deleted, stats.state == TF_STORE_FULL ? d->obstacle : ""};
 }

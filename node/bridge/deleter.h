@@ -3,20 +3,14 @@
 #ifndef TF_NODE_BRIDGE_DELETER_H
 #define TF_NODE_BRIDGE_DELETER_H
 
-#include "node/bridge/view.h"
-
-#define TF_DELETER_BRIDGES_MAX 64u /* the bits of a word */
+#include "node/bridge/awaited.h"
 
 typedef struct tf_deleter tf_deleter;
 
 typedef struct tf_deleter_config {
-    tf_node *node;
-    const tf_node_id *broker_owner; /* of the cursors of bridges to brokers */
-    /* Each bridge, by an index from 0. False: there are no more. */
-    bool (*bridge_at)(const void *ctx, size_t at, tf_bridge_view *out);
-    /* The first seq of a channel that an MQTT session may still need, or UINT64_MAX. */
+    tf_awaited_config readers;
+    /* The first seq of a channel that an MQTT session may still need, or UINT64_MAX. It gets readers.ctx. */
     uint64_t (*first_owed)(const void *ctx, tf_slice channel);
-    const void *ctx;
 } tf_deleter_config;
 
 typedef struct tf_deleter_status {

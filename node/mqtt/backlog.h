@@ -82,6 +82,8 @@ uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_
 void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, uint64_t end);
 /* Call it after tf_mqtt_feeds_reload. Offers every backlog again, because rights may have changed. */
 void tf_mqtt_backlogs_reload(tf_mqtt_backlogs *backlogs);
+/* Another relay has removed records. Writes the feeds' positions, the copies and the notices again. */
+void tf_mqtt_backlogs_rewrite(tf_mqtt_backlogs *backlogs);
 
 void tf_mqtt_backlog_init(tf_mqtt_backlog *backlog, tf_mqtt_backlogs *backlogs, const tf_mqtt_backlog_kind *kind,
                           tf_slice name);

@@ -66,6 +66,16 @@ void tf_mqtt_channel_restart(tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *fee
     }
 }
 
+void tf_mqtt_backlogs_rewrite(tf_mqtt_backlogs *backlogs)
+{
+    for (tf_mqtt_channel *channel = NULL; (channel = next_channel(backlogs, channel)) != NULL;) {
+        channel->relays.written = (tf_mqtt_notice){0};
+        tf_mqtt_shelf_rewrite(&channel->shelf);
+    }
+    tf_mqtt_feeds_rewrite(backlogs->feeds);
+    tf_mqtt_saves_touch_feeds(backlogs, true);
+}
+
 int64_t tf_mqtt_channel_oldest(const tf_mqtt_channel *channel)
 {
     const tf_mqtt_broker *broker = channel->backlogs->broker;

@@ -9,6 +9,7 @@
 #define RETRY (100 * TF_MS)
 /* Longer than two checkpoints: the record of a session must say that it has a message before the copy goes. */
 #define UNUSED_FOR (12 * TF_SECOND)
+#define STALE_ID 2u /* of no feed, since theirs are odd */
 #define KEY_MAX (sizeof(uint64_t) + TF_CHANNEL_NAME_MAX)
 #define HEAD_MAX (5 * sizeof(uint64_t) + TF_NODE_ID_LEN + 16)
 
@@ -337,6 +338,17 @@ void tf_mqtt_shelf_follow_feed(tf_mqtt_shelf *shelf)
             ask_for_write(copy);
         }
     }
+}
+
+void tf_mqtt_shelf_rewrite(tf_mqtt_shelf *shelf)
+{
+    size_t position = 0;
+    for (tf_mqtt_shelved *copy; (copy = tf_mqtt_shelf_next(shelf, &position)) != NULL;) {
+        if (copy->feed_id != 0) {
+            copy->feed_id = STALE_ID;
+        }
+    }
+    tf_mqtt_shelf_follow_feed(shelf);
 }
 
 /* -- all copies ---------------------------------------------------------------------------------------------------- */

@@ -67,6 +67,8 @@ void tf_mqtt_shelf_end_claims(tf_mqtt_shelf *shelf);
 void tf_mqtt_shelf_keep_only(tf_mqtt_shelf *shelf, uint64_t first, uint64_t end);
 /* Writes again the records that have an earlier id of the feed. */
 void tf_mqtt_shelf_follow_feed(tf_mqtt_shelf *shelf);
+/* The records may be gone. Each is written again when its copy has a holder. */
+void tf_mqtt_shelf_rewrite(tf_mqtt_shelf *shelf);
 
 /* What a message counts for in the total limit. */
 uint64_t tf_mqtt_shelved_size(const tf_stored *stored);

@@ -13,8 +13,9 @@
 typedef struct tf_mqtt_limits {
     uint64_t retained; /* topics */
     uint64_t retained_bytes;
-    uint64_t queued_bytes; /* of all copies of queued messages */
-    uint32_t max_queued;   /* of one session in one channel */
+    uint64_t retained_disk; /* their share of a small disk, which also counts their rows; 0: no such limit */
+    uint64_t queued_bytes;  /* of all copies of queued messages */
+    uint32_t max_queued;    /* of one session in one channel */
     uint32_t sessions;
     uint32_t session_expiry_s; /* the longest */
     uint32_t filters;          /* of one session */

@@ -1,13 +1,12 @@
-/* A round frees half the headroom. It takes first what no bridge or cursor waits for, then the keys of trimmed
- * messages, and last the backlogs. Each time the largest channels give way, so a quiet one keeps its messages. */
+/* A round frees what the headroom lacks, and half of it again. It takes what no bridge or cursor waits for, and if that is
+ * not enough, the keys of trimmed messages. The largest channels give way, so a quiet one keeps its messages. A backlog
+ * stays, and in the end holds publishers back. */
 #include "node/mqtt/disk_fit.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_retention.h"
-#include "node/hub/pattern_cursor.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -21,8 +20,7 @@
 #define HEADROOM_MAX ((uint64_t)160 << 20)
 #define SEGMENTS_KEPT 6u              /* so much may still be in the commit log, where a trim frees nothing, */
 #define KEPT_MAX ((uint64_t)32 << 20) /* but no more than the log holds ahead of the index */
-#define BACKLOG_SHARE 4u              /* backlogs may take a quarter of the disk, whatever else is on it */
-#define MESSAGE_OVERHEAD 80u          /* on disk, beyond what tf_store_channel.bytes counts */
+#define MESSAGE_OVERHEAD 16u          /* the least on disk beyond tf_store_channel.bytes, so no trim frees too little */
 #define ROUND_PAUSE (2 * TF_SECOND)   /* a disk store starts to free space within a quarter of this */
 #define LOOKUP_POLL (2 * TF_MS)       /* about one read from a card */
 
@@ -35,11 +33,9 @@ typedef struct candidate {
     uint64_t bytes; /* as max_bytes counts */
     uint64_t size;
     uint64_t awaited; /* the first seq that a bridge or cursor waits for; first + count: none does */
-    bool has_reader;
     bool may_forget;
-    uint64_t offered; /* the size that the present step may take */
+    uint64_t offered; /* the size before that seq */
     uint64_t taken;
-    bool loses_backlog;
 } candidate;
 
 typedef struct disk_fit {
@@ -54,6 +50,9 @@ typedef struct disk_fit {
     bool forgets;
     uint64_t most_free; /* since the last round began */
     tf_time pause_end;
+    uint64_t most_held;        /* the size of the round's largest backlog, */
+    char obstacle[TF_WHY_MAX]; /* and whose it is */
+    bool has_warned;           /* since a round last found enough */
 } disk_fit;
 
 static uint64_t least(uint64_t a, uint64_t b)
@@ -68,57 +67,31 @@ static uint64_t headroom(const tf_disk_space *space)
 
 /* -- the survey ---------------------------------------------------------------------------------------------------- */
 
-static void await(candidate *c, uint64_t seq)
+/* With when_full = delete_sent, a channel that has a reader is left to that setting. */
+static void find_offer(disk_fit *d, const tf_awaited_survey *readers, candidate *c, tf_store_channel stored)
 {
-    c->has_reader = true;
-    c->awaited = least(c->awaited, seq > c->first ? seq : c->first);
-}
-
-static void add_cursors(const disk_fit *d, candidate *c, uint64_t epoch)
-{
-    const tf_store *store = d->view.store;
-    tf_store_cursor cursor;
-    for (size_t at = 0; store->table->cursor_next(store->ctx, c->number, &at, &cursor);) {
-        if (!tf_hub_is_head_cursor(&cursor.owner)) {
-            await(c, cursor.epoch == epoch ? cursor.next : 1);
-        }
+    tf_awaited_from awaited;
+    stored.name = tf_slice_str(c->name);
+    tf_awaited_find(readers, &stored, &awaited);
+    c->awaited = awaited.seq;
+    if (awaited.has_reader && d->host->config->store.deletes_sent) {
+        return;
     }
-    if (!c->has_reader && tf_pattern_cursors_await(d->view.hub, c->number, tf_slice_str(c->name))) {
-        await(c, 1);
+    c->offered = c->size / c->count * (c->awaited - c->first);
+    if (c->awaited <= stored.head && c->size - c->offered > d->most_held) {
+        d->most_held = c->size - c->offered;
+        memcpy(d->obstacle, awaited.reason, sizeof(d->obstacle));
     }
 }
 
-static int compare_number(const void *number, const void *item)
-{
-    uint64_t a = *(const uint64_t *)number;
-    uint64_t b = ((const candidate *)item)->number;
-    return (a > b) - (a < b);
-}
-
-/* A push that has never reached its target has no cursor. */
-static void add_pushes(const disk_fit *d, const tf_bridge_view *bridge)
-{
-    tf_bridge_channel lane;
-    tf_store_channel stored;
-    for (const void *position = NULL; bridge->next_channel(bridge->bridge, &position, &lane);) {
-        if (lane.direction != TF_BRIDGE_PUSH ||
-            tf_hub_find_stored(d->view.hub, tf_slice_str(lane.source), &stored) != TF_OK) {
-            continue;
-        }
-        candidate *c = bsearch(&stored.number, d->round, d->count, sizeof(*c), compare_number);
-        if (c != NULL) {
-            await(c, stored.head + 1 - least(lane.backlog, stored.head));
-        }
-    }
-}
-
-/* Lists the channels in the order of their numbers. */
 static void survey(disk_fit *d, size_t capacity)
 {
     const tf_store *store = d->view.store;
     tf_store_channel stored;
-    tf_bridge_view bridge;
-    for (uint64_t at = 0; d->count < capacity && store->table->channel_next(store->ctx, &at, &stored);) {
+    tf_awaited_survey *readers = tf_awaited_survey_new(&d->relay.readers);
+    d->most_held = 0;
+    for (uint64_t at = 0;
+         readers != NULL && d->count < capacity && store->table->channel_next(store->ctx, &at, &stored);) {
         candidate *c = &d->round[d->count];
         const tf_retention *keeps = tf_hub_retention_of(d->view.hub, stored.name);
         if (keeps == NULL || keeps->max_bytes == 0 || tf_store_is_mirror(&stored)) {
@@ -127,20 +100,17 @@ static void survey(disk_fit *d, size_t capacity)
         *c = (candidate){.number = stored.number,
                          .first = stored.first,
                          .count = stored.head + 1 - stored.first,
-                         .bytes = stored.bytes,
-                         .awaited = stored.head + 1};
+                         .bytes = stored.bytes};
         memcpy(c->name, stored.name.data, stored.name.len);
         const tf_mqtt_defaults defaults = d->relay.defaults_of(d->host->config, c->name);
         if (defaults.max_bytes && c->count > 0) {
             c->size = c->bytes + c->count * MESSAGE_OVERHEAD;
             c->may_forget = defaults.dedup_age;
-            add_cursors(d, c, stored.epoch);
+            find_offer(d, readers, c, stored);
             d->count++;
         }
     }
-    for (size_t i = 0; d->relay.bridge_at(d->host, i, &bridge); i++) {
-        add_pushes(d, &bridge);
-    }
+    tf_awaited_survey_free(readers);
 }
 
 /* -- the plan ------------------------------------------------------------------------------------------------------ */
@@ -155,7 +125,7 @@ static uint64_t offered_above(const disk_fit *d, uint64_t level)
 }
 
 /* Cuts the largest offers down to one level, which frees about `wanted` and leaves `kept`. Returns what is missing. */
-static uint64_t take(disk_fit *d, uint64_t wanted, uint64_t kept, bool is_backlog)
+static uint64_t take(disk_fit *d, uint64_t wanted, uint64_t kept)
 {
     const uint64_t total = offered_above(d, 0);
     const uint64_t amount = least(wanted, total - least(total, kept));
@@ -169,31 +139,23 @@ static uint64_t take(disk_fit *d, uint64_t wanted, uint64_t kept, bool is_backlo
         }
     }
     for (candidate *c = d->round; c < d->round + d->count; c++) {
-        if (c->offered > level) {
-            c->taken += c->offered - level;
-            c->loses_backlog = is_backlog;
-        }
+        c->taken = c->offered - least(c->offered, level);
     }
     return wanted - amount;
 }
 
-/* With when_full = delete_sent, a channel that has a reader is left to that setting, which deletes no backlog. */
+/* Keys also go when rounds have not kept half the headroom free: those of tiny messages outgrow what a trim frees. */
 static void plan(disk_fit *d, const tf_disk_space *space)
 {
-    const bool deletes_sent = d->host->config->store.deletes_sent;
-    const uint64_t wanted = headroom(space) / 2;
+    const uint64_t wanted = headroom(space) - space->free + headroom(space) / 2;
     const uint64_t kept = least(least(SEGMENTS_KEPT * space->segment_size, KEPT_MAX), space->size / 8 * 3);
-    for (candidate *c = d->round; c < d->round + d->count; c++) {
-        TF_ASSERT(c->count > 0);
-        c->offered = deletes_sent && c->has_reader ? 0 : c->size / c->count * (c->awaited - c->first);
-    }
-    const uint64_t missing = take(d, wanted, kept, false);
-    d->forgets = missing > wanted / 2;
-    if (d->forgets && !deletes_sent && space->free < wanted) {
-        for (candidate *c = d->round; c < d->round + d->count; c++) {
-            c->offered = c->awaited < c->first + c->count ? c->size - c->taken : 0;
-        }
-        (void)take(d, missing, space->size / BACKLOG_SHARE, true);
+    const bool is_exhausted = take(d, wanted, kept) > wanted / 2;
+    d->forgets = is_exhausted || space->free < headroom(space) / 2;
+    if (!is_exhausted) {
+        d->has_warned = false;
+    } else if (d->most_held > headroom(space) / 2 && !d->has_warned) {
+        d->has_warned = true;
+        TF_LOG(d->view.log, TF_LOG_WARN, "nothing_to_delete", NULL, tf_log_str("why", d->obstacle));
     }
 }
 
@@ -229,14 +191,11 @@ static bool trim(disk_fit *d, const candidate *c, const tf_store_channel *stored
     if (by_count > before) {
         before = by_count;
     }
-    if (c->has_reader && !c->loses_backlog) {
-        before = least(before, c->awaited);
-    }
+    before = least(before, c->awaited);
     if (before > stored->first) {
         tf_hub_resume_trim(d->view.hub, tf_slice_str(c->name), before);
-        TF_LOG(d->view.log, c->loses_backlog ? TF_LOG_WARN : TF_LOG_INFO,
-               c->loses_backlog ? "backlog_trimmed_for_space" : "trimmed_for_space", NULL,
-               tf_log_str("channel", c->name), tf_log_uint("before", before));
+        TF_LOG(d->view.log, TF_LOG_INFO, "trimmed_for_space", NULL, tf_log_str("channel", c->name),
+               tf_log_uint("before", before));
     }
     return true;
 }

@@ -2,7 +2,7 @@
 #ifndef TF_NODE_MQTT_DISK_FIT_H
 #define TF_NODE_MQTT_DISK_FIT_H
 
-#include "node/bridge/deleter.h"
+#include "node/bridge/awaited.h"
 #include "node/front/front.h"
 
 /* Which of MQTT's default limits a channel has. */
@@ -14,7 +14,7 @@ typedef struct tf_mqtt_defaults {
 /* What it needs to know from the relay. */
 typedef struct tf_disk_fit_relay {
     tf_mqtt_defaults (*defaults_of)(const tf_config *config, const char *channel);
-    bool (*bridge_at)(const tf_front_host *host, size_t at, tf_bridge_view *out);
+    tf_awaited_config readers;
 } tf_disk_fit_relay;
 
 /* The functions of a tf_front_kind. */

@@ -195,6 +195,9 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     if (activity->seq >= feed->retained_from) {
         tf_mqtt_retained_pass(feed->source, activity->seq, activity->body.len + activity->meta.len);
     }
+    if (activity->seq >= feed->next) {
+        feed->read_ms = (int64_t)activity->timestamp_ms;
+    }
     advance(feed, activity->seq + 1, copy != NULL);
     if (copy != NULL) {
         tf_mqtt_early_log_settle(&feed->log, copy->number, true, feed->next);
@@ -216,6 +219,9 @@ static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_gap_reason reason)
     }
     if (next > feed->retained_from) {
         tf_mqtt_retained_skip(feed->source, next);
+    }
+    if (next > feed->next) {
+        feed->read_ms = 0;
     }
     advance(feed, next, false);
 }
@@ -413,11 +419,31 @@ static void start_at_end(tf_mqtt_feed *feed)
 
 static void move_back(tf_mqtt_feed *feed, uint64_t end)
 {
+    feed->read_ms = 0;
     feed->next = feed->next < end ? feed->next : end;
     feed->cut = feed->cut < end ? feed->cut : end;
     feed->safe = feed->safe < end ? feed->safe : end;
     feed->saved = feed->saved == 0 ? 0 : UINT64_MAX;
     tf_mqtt_early_log_rewind(&feed->log, end);
+}
+
+/* After a failover, a relay that knows of no lost commit appends in the old epoch, until one that does renews it. Such
+ * messages can take the seqs of those that the feed has read, and only their later timestamps show that. */
+static uint64_t find_fork(tf_mqtt_feed *feed)
+{
+    const tf_mqtt_tap *tap = &feed->tap;
+    if (feed->read_ms != 0) {
+        tf_history_search by_time = {NO_EPOCH, feed->read_ms, feed->history.low, feed->history.high};
+        const uint64_t end = tf_hub_find_fork(tap->hub, tap->channel, &by_time);
+        if (end == TF_STORE_SEQ_LATER || end < feed->next) {
+            feed->history.low = by_time.low;
+            feed->history.high = by_time.high;
+            return end;
+        }
+        feed->read_ms = 0;
+        feed->history.low = feed->history.high = 0;
+    }
+    return tf_hub_find_fork(tap->hub, tap->channel, &feed->history);
 }
 
 /* Positions hold in a new epoch as far as the history is the same. So sessions get all of a channel that was missing, or
@@ -430,7 +456,7 @@ static bool follow_epoch(tf_mqtt_feed *feed)
     if (id == feed->id) {
         return true;
     }
-    uint64_t end = feed->id == 0 ? tap->head + 1 : tf_hub_find_fork(tap->hub, tap->channel, &feed->history);
+    uint64_t end = feed->id == 0 ? tap->head + 1 : find_fork(feed);
     if (end == TF_STORE_SEQ_LATER) {
         return false;
     }
@@ -509,13 +535,14 @@ static tf_time run_feed(tf_mqtt_feed *feed)
         }
         tf_mqtt_tap_open(tap, &tap_kind, broker, tf_mqtt_feed_name(feed));
     }
-    if (tap->channel != NULL && tap->error == TF_OK && feed->source == NULL && !follow_epoch(feed)) {
-        return broker->now + READ_POLL;
-    }
     bool is_broken = false;
     for (size_t i = 0; i < SERVES_MAX && feed->is_woken && has_room(tap) && tap->error == TF_OK && !is_broken; i++) {
+        const bool is_starting = tap->channel != NULL && feed->source == NULL; /* serving can complete the open */
+        if (is_starting && !follow_epoch(feed)) {
+            return broker->now + READ_POLL;
+        }
         feed->is_woken = false;
-        is_broken = tap->channel != NULL && feed->source == NULL && !start(feed);
+        is_broken = is_starting && !start(feed);
         bool has_more = tf_mqtt_tap_serve(tap) || !has_room(tap);
         feed->is_woken |= has_more;
     }
@@ -701,6 +728,15 @@ void tf_mqtt_feeds_end_cut(tf_mqtt_feeds *feeds)
 {
     for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
         feed->safe = feed->cut;
+    }
+}
+
+void tf_mqtt_feeds_rewrite(tf_mqtt_feeds *feeds)
+{
+    for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+        if (feed->saved != 0) {
+            feed->saved = UINT64_MAX;
+        }
     }
 }
 

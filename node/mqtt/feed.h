@@ -42,6 +42,7 @@ typedef struct tf_mqtt_feed {
     tf_time checkpoint_at;                 /* not 0: only QoS 0 has passed since the cut, which can wait until then */
     tf_time retry_at;                      /* not 0: it has failed */
     uint64_t counted_from;                 /* it has itself counted the undeliverable messages from here on */
+    int64_t read_ms;                       /* the timestamp of the message before `next`; 0: unknown */
     tf_history_search history;             /* has the epoch of `id` */
     tf_mqtt_fork forks[TF_MQTT_FORKS_MAX]; /* newest first */
     tf_mqtt_early_log log;
@@ -112,6 +113,8 @@ bool tf_mqtt_feeds_have_passed(const tf_mqtt_feeds *feeds, uint64_t mark);
 bool tf_mqtt_feeds_have_moved(const tf_mqtt_feeds *feeds);
 void tf_mqtt_feeds_cut(tf_mqtt_feeds *feeds);
 void tf_mqtt_feeds_end_cut(tf_mqtt_feeds *feeds);
+/* The next save writes all positions. */
+void tf_mqtt_feeds_rewrite(tf_mqtt_feeds *feeds);
 /* Writes the positions of the last checkpoint, or removes them if no session needs them. An error is the records'. */
 TF_MUST_CHECK tf_err tf_mqtt_feeds_save(tf_mqtt_feeds *feeds, bool are_needed);
 

@@ -17,11 +17,16 @@
 #include "node/mqtt/sys_topics.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/storage.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/log_copy.h"
 #include "paths/system.h"
 
-#define MESSAGE_ENVELOPE 2048u /* the part of [limits] max_message that is not for the body */
+#define MESSAGE_ENVELOPE 2048u           /* the part of [limits] max_message that is not for the body */
+#define TABLE_BYTES ((uint64_t)64 << 20) /* queued_bytes and retained_bytes by default, if the disk is large enough */
+#define STORE_BYTES ((uint64_t)10 << 20) /* what a busy store on a small disk needs besides those tables */
+/* A table's log takes up to three times its content until it is compacted. So two of them can take six of these shares. */
+#define TABLE_SHARES 8u
 
 void tf_mqtt_server_enter(tf_mqtt_server *server)
 {
@@ -152,6 +157,24 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
     return err == TF_OK ? tf_mqtt_endpoints_prepare(&server->endpoints, config, why) : err;
 }
 
+/* What each of the two tables may hold by default. 0: the store is not on a disk. */
+static uint64_t share_of_disk(const tf_mqtt_server *server)
+{
+    const uint64_t size = tf_storage_space(server->host->node, false).size;
+    return (size > 2 * STORE_BYTES ? size - STORE_BYTES : size / 2) / TABLE_SHARES;
+}
+
+static void fill_in_byte_limits(tf_mqtt_limits *limits, uint64_t share)
+{
+    if (limits->queued_bytes == 0) {
+        limits->queued_bytes = share != 0 && share < TABLE_BYTES ? share : TABLE_BYTES;
+    }
+    if (limits->retained_bytes == 0) {
+        limits->retained_bytes = TABLE_BYTES;
+        limits->retained_disk = share;
+    }
+}
+
 static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
 {
     tf_mqtt_broker *broker = &server->broker;
@@ -174,6 +197,7 @@ static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
         .receive_maximum = (uint16_t)own->receive_maximum,
         .topic_aliases = (uint16_t)own->topic_aliases,
         .drops_refused = own->refused == TF_MQTT_REFUSED_DROP};
+    fill_in_byte_limits(&broker->limits, share_of_disk(server));
 }
 
 static tf_err open_records(tf_mqtt_server *server, tf_mqtt_records_node **records, const char *name)

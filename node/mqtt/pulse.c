@@ -71,6 +71,12 @@ tf_err tf_mqtt_pulse_hear(tf_mqtt_pulse *pulse, uint64_t number, uint64_t reques
     return tf_mqtt_records_find(pulse->broker->records, number, TF_MQTT_RECORD_CLAIM, own_key, read_record, relay);
 }
 
+bool tf_mqtt_pulse_next_relay(const tf_mqtt_pulse *pulse, size_t *at, uint64_t *number)
+{
+    uint64_t value = 0;
+    return tf_map_next(&pulse->relays, at, number, &value);
+}
+
 bool tf_mqtt_pulse_knows_claims(const tf_mqtt_pulse *pulse, uint64_t number)
 {
     const other *relay = find(pulse, number);

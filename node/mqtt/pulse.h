@@ -45,6 +45,8 @@ void tf_mqtt_pulse_rewrite(tf_mqtt_pulse *pulse);
 /* Tells the others that this relay's records are final. It beats no more. */
 void tf_mqtt_pulse_stop(tf_mqtt_pulse *pulse);
 
+/* Iterates over the other relays, from *at = 0. */
+bool tf_mqtt_pulse_next_relay(const tf_mqtt_pulse *pulse, size_t *at, uint64_t *relay);
 /* False for a relay that last ran release 0.3. */
 bool tf_mqtt_pulse_knows_claims(const tf_mqtt_pulse *pulse, uint64_t relay);
 /* True if it has stopped, or missed beats. It may still have its lease. */

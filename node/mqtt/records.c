@@ -540,8 +540,11 @@ static void note_upset(tf_mqtt_records *records, const tf_row_change *change)
 
 void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *change)
 {
-    if (records->watcher.changed != NULL && tf_mqtt_records_are_loaded(records)) {
-        note_upset(records, change);
+    if (!tf_mqtt_records_are_loaded(records)) {
+        return;
+    }
+    note_upset(records, change);
+    if (records->watcher.changed != NULL) {
         report(records, change->after != NULL ? change->after : change->before, change->after != NULL, true);
     }
 }
@@ -607,4 +610,20 @@ bool tf_mqtt_records_purge(tf_mqtt_records *records, tf_mqtt_record_ref ref)
     }
     tf_mqtt_request_write_remove(&records->purge, &id);
     return true;
+}
+
+bool tf_mqtt_records_purge_all(tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind)
+{
+    if (tf_wr_len(&records->purge) > 0) {
+        return false;
+    }
+    for (const tf_row *row = NULL; (row = tf_rows_next(rows_of(records), kind, row)) != NULL;) {
+        tf_mqtt_record_id id;
+        uint64_t owner = 0;
+        if (tf_mqtt_row_read_record(row, &owner, &id) && owner == relay &&
+            !tf_mqtt_records_purge(records, (tf_mqtt_record_ref){relay, tf_slice_of(id.bytes, id.len)})) {
+            break;
+        }
+    }
+    return tf_wr_len(&records->purge) == 0;
 }

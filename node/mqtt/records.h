@@ -197,12 +197,14 @@ TF_MUST_CHECK tf_err tf_mqtt_records_touch(tf_mqtt_records *records);
 /* Removes a record of another relay, unless that relay writes first. A failure is not retried. False: an earlier purge
  * is under way, and the wake callback follows. */
 bool tf_mqtt_records_purge(tf_mqtt_records *records, tf_mqtt_record_ref ref);
+/* The same for some of that relay's records of a kind. True: it has none left. Otherwise call it again later. */
+bool tf_mqtt_records_purge_all(tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind);
 
 /* -- for the table ------------------------------------------------------------------------------------------------- */
 
 /* The result of a request. It only queues work. */
 void tf_mqtt_records_answer(tf_mqtt_records *records, uint64_t ticket, tf_table_result result, uint32_t outcome);
-/* A change of the rows. A table that has a watcher must report those of all kinds. */
+/* A change of the rows. A shared table must report those of relays, and one that has a watcher those of all kinds. */
 void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *change);
 
 #endif

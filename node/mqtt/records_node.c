@@ -80,6 +80,8 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
                                   .ctx = n};
     if (tf_hub_is_shared(view.hub) && strcmp(name, TF_MQTT_SESSIONS_TABLE) == 0) {
         table.rules.watched = (1u << TF_ROW_KINDS) - 1;
+    } else if (tf_hub_is_shared(view.hub)) {
+        table.rules.watched = 1u << TF_MQTT_ROW_RELAY;
     }
     table.rules.is_partial = !tf_hub_is_shared(view.hub) && strcmp(name, TF_MQTT_RETAINED_TABLE) == 0;
     tf_mqtt_records_config config = {

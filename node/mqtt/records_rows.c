@@ -1,7 +1,7 @@
 #include "node/mqtt/records_rows.h"
 
 #define ROW_PART 14u
-#define ROW_RELAY 15u
+#define ROW_RELAY TF_MQTT_ROW_RELAY
 #define PARTS_MAX 4096u
 #define ID_MAX (2u + TF_MQTT_SHORT_KEY_MAX)
 

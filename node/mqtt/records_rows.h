@@ -10,6 +10,7 @@
 #define TF_MQTT_PIECE_MAX 1520u     /* bytes of a record's content in one row */
 #define TF_MQTT_SHORT_KEY_MAX 128u  /* a longer key is replaced by its digest, and starts the content */
 #define TF_MQTT_CHANGE_OVERHEAD 10u /* beside the id and the piece */
+#define TF_MQTT_ROW_RELAY 15u       /* the kind of the row that has a relay's last request */
 
 typedef enum tf_mqtt_request_outcome {
     TF_MQTT_REQUEST_APPLIED,

@@ -19,7 +19,6 @@
 #define ADOPTION_WAIT (30 * TF_SECOND)   /* for the checkpoint of the relay that has trimmed; it may have no listener */
 #define FULL_RETRIES 4u                  /* of a checkpoint, before a full store is trimmed without it */
 #define BACKLOG ((size_t)1 << 19)        /* what the records send at once */
-#define RECORD_OVERHEAD 84u              /* the bytes of a topic's row beside the message */
 #define MESSAGE_COST 256u                /* of replaying one, in bytes */
 #define REPLAY_USUAL ((uint64_t)4 << 20) /* a position alone is written after this much, within PERIOD */
 #define REPLAY_MAX ((uint64_t)64 << 20)  /* and after this much at once */
@@ -697,18 +696,23 @@ static void begin_checkpoint(tf_mqtt_retained *r)
     }
 }
 
-static void rewrite_if_due(tf_mqtt_retained *r)
+static void note_all(tf_mqtt_retained *r)
 {
-    const tf_mqtt_broker *broker = r->broker;
-    const uint64_t bytes = broker->counters.retained_bytes + broker->counters.retained * RECORD_OVERHEAD;
-    if (broker->is_draining || !tf_mqtt_records_begin_rewrite(r->records, bytes)) {
-        return;
-    }
     for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
         if (kept->message != NULL && kept->message->channel_len > 0) {
             note_change(r, kept);
         }
     }
+}
+
+static void rewrite_if_due(tf_mqtt_retained *r)
+{
+    const tf_mqtt_broker *broker = r->broker;
+    const uint64_t bytes = broker->counters.retained_bytes + broker->counters.retained * TF_MQTT_RETAINED_OVERHEAD;
+    if (broker->is_draining || !tf_mqtt_records_begin_rewrite(r->records, bytes)) {
+        return;
+    }
+    note_all(r);
     begin_checkpoint(r);
     r->phase = PHASE_WRITING; /* also if there are no topics */
     r->is_rewriting = true;
@@ -756,6 +760,59 @@ static tf_err write_checkpoint(tf_mqtt_retained *r)
     return TF_OK;
 }
 
+/* -- dead relays --------------------------------------------------------------------------------------------------- */
+
+/* An error means that the other relay's checkpoint may have messages that this relay has not saved. */
+static tf_err check_covered(void *ctx, tf_slice channel, tf_slice value)
+{
+    tf_mqtt_retained *r = ctx;
+    source *s = find_source(r, channel);
+    tf_store_channel stored;
+    uint64_t epoch = 0;
+    const uint64_t next = parse_position(value, &epoch);
+    if (next == 0 || tf_hub_find_stored(r->broker->hub, channel, &stored) == TF_ERR_CLOSED) {
+        return TF_OK;
+    }
+    if (s == NULL || !s->is_attached || s->gap_end != 0) {
+        return TF_ERR_CLOSED;
+    }
+    const uint64_t needed = epoch == s->epoch ? next : stored.first;
+    if (s->saved < needed && s->next >= needed && s->saving == 0) {
+        s->has_changes = true;
+        checkpoint_by(r, 0);
+    }
+    return s->saved >= needed ? TF_OK : TF_ERR_AGAIN;
+}
+
+/* The positions go first, so that nobody takes the remaining topics for a whole checkpoint. */
+tf_err tf_mqtt_retained_purge(tf_mqtt_retained *r, uint64_t relay)
+{
+    if (r->phase == PHASE_LOADING) {
+        return TF_ERR_AGAIN;
+    }
+    tf_err err = tf_mqtt_records_each_of(r->records, relay, TF_MQTT_RECORD_CHECKPOINT, check_covered, r);
+    if (err == TF_OK && !(tf_mqtt_records_purge_all(r->records, relay, TF_MQTT_RECORD_CHECKPOINT) &&
+                          tf_mqtt_records_purge_all(r->records, relay, TF_MQTT_RECORD_RETAINED))) {
+        return TF_ERR_AGAIN;
+    }
+    return err;
+}
+
+/* This relay was taken for dead. A position that is on its way would claim topics that are gone, so it is removed until
+ * all are written again. If memory is short for that, it is wrong only until then. */
+static void recover_from_purge(tf_mqtt_retained *r)
+{
+    for (source *s = NULL; (s = next_source(r, s)) != NULL;) {
+        tf_err err = tf_mqtt_records_remove(r->records, TF_MQTT_RECORD_CHECKPOINT, s->channel);
+        (void)err;
+        s->saved = 1;
+        s->saving = 0;
+        s->has_changes = true;
+    }
+    note_all(r);
+    checkpoint_by(r, 0);
+}
+
 /* -- the whole ----------------------------------------------------------------------------------------------------- */
 
 static tf_err load(tf_mqtt_retained *r)
@@ -793,6 +850,9 @@ tf_time tf_mqtt_retained_run(tf_mqtt_retained *r)
     }
     if (tf_mqtt_records_backlog(r->records) < r->backlog) { /* some were committed */
         TF_ASSERT(tf_mqtt_records_take(r->records, TF_MQTT_RECORD_RETAINED, NULL, NULL) == TF_OK);
+    }
+    if (tf_mqtt_records_take_upsets(r->records).were_purged) {
+        recover_from_purge(r);
     }
     check_senders(r);
     deadline = tf_time_min(deadline, sweep(r));

@@ -34,6 +34,9 @@ void tf_mqtt_retained_free(tf_mqtt_retained *retained);
 tf_time tf_mqtt_retained_run(tf_mqtt_retained *retained);
 /* A peer may have been removed. The next run clears the topics under its {sender} prefix. */
 void tf_mqtt_retained_check_senders(tf_mqtt_retained *retained);
+/* Removes the checkpoints of a dead relay once this one's are as far. TF_OK: none are left. TF_ERR_AGAIN: it is under way.
+ * TF_ERR_CLOSED: one is of a channel that this relay does not read now. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_retained_purge(tf_mqtt_retained *retained, uint64_t relay);
 /* While the broker drains, it writes a last checkpoint. True once that is done, or cannot be. */
 bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *retained);
 

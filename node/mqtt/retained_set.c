@@ -225,6 +225,19 @@ static bool refuse(tf_mqtt_broker *broker, const tf_mqtt_retained_message *messa
     return false;
 }
 
+/* The limit in bytes for so many topics. A set that was loaded beyond its share of the disk, as after an upgrade, is not
+ * held to that share, because a refused change would clear its topic. */
+static uint64_t bytes_limit(const tf_mqtt_broker *broker, uint64_t topics)
+{
+    const uint64_t share = broker->limits.retained_disk;
+    const uint64_t rows = topics * TF_MQTT_RETAINED_OVERHEAD;
+    if (share == 0 || broker->counters.retained_bytes + broker->counters.retained * TF_MQTT_RETAINED_OVERHEAD > share) {
+        return broker->limits.retained_bytes;
+    }
+    const uint64_t left = share > rows ? share - rows : 0;
+    return left < broker->limits.retained_bytes ? left : broker->limits.retained_bytes;
+}
+
 /* A sender may grow while it has less than remains free. One sender then takes at most half, and the others find room. */
 bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept,
                         const tf_mqtt_retained_message *message)
@@ -240,7 +253,8 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
     if (is_new && topics >= broker->limits.retained) {
         return refuse(broker, message, tf_mqtt_log_text("why", "too many topics; raise [mqtt] retained"));
     }
-    if (bytes > broker->limits.retained_bytes) {
+    const uint64_t limit = bytes_limit(broker, topics + is_new);
+    if (bytes > limit) {
         return refuse(broker, message, tf_mqtt_log_text("why", "too many bytes; raise [mqtt] retained_bytes"));
     }
     if (message->prefix_len == 0) {
@@ -248,7 +262,7 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
     }
     uint64_t sender = sender_of(set, message);
     bool has_many = is_new && total_of(&set->sender_topics, sender) >= broker->limits.retained - topics;
-    bool has_much = total_of(&set->sender_bytes, sender) > broker->limits.retained_bytes - bytes + old;
+    bool has_much = total_of(&set->sender_bytes, sender) > limit - bytes + old;
     return (!has_many && !has_much) ||
            refuse(broker, message,
                   tf_mqtt_log_text("why", "this sender has more retained messages than there is room left"));

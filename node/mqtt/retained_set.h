@@ -5,6 +5,8 @@
 #include "node/hub/hub_time.h"
 #include "node/mqtt/retained.h"
 
+#define TF_MQTT_RETAINED_OVERHEAD 84u /* the bytes of a topic's row beside the message */
+
 /* A message in as little memory as possible. tf_mqtt_kept_read unpacks it. */
 typedef struct tf_mqtt_packed {
     const uint8_t *channel;

@@ -1,11 +1,13 @@
 /* Changes of the records wake the holds that they concern. A sweep over all bundles finds the rest: this relay's names at
  * its start, and those of relays that have died. */
+#include "node/mqtt/backlog.h"
 #include "node/mqtt/roaming_internal.h"
 
 #define SWEEP_STEP 512u /* bundles in one turn */
 #define POLL (10 * TF_MS)
 #define PLAIN_WAIT TF_SECOND           /* for a commit, before a plain client is served without one */
 #define PURGE_AFTER (3600 * TF_SECOND) /* a relay that comes back earlier removes its records itself */
+#define REMAINS_PAUSE (5 * TF_SECOND)  /* within a lease, since beats end with the last bundle */
 
 /* The name whose owner is being read from a record. */
 typedef struct naming {
@@ -61,6 +63,9 @@ static void follow_upsets(tf_mqtt_roaming *roaming)
     const tf_mqtt_records_upsets upsets = tf_mqtt_records_take_upsets(roaming->broker->records);
     if (upsets.were_lost) {
         tf_mqtt_pulse_rewrite(&roaming->pulse);
+    }
+    if (upsets.were_purged && roaming->broker->backlogs != NULL) {
+        tf_mqtt_backlogs_rewrite(roaming->broker->backlogs);
     }
     for (tf_mqtt_hold *hold = NULL;
          (upsets.were_lost || upsets.were_purged) && (hold = next_hold(roaming, hold)) != NULL;) {
@@ -207,6 +212,52 @@ static tf_time sweep(tf_mqtt_roaming *roaming)
         roaming->sweep_left--;
     }
     return roaming->sweep_at;
+}
+
+static bool has_bundles(const tf_mqtt_roaming *roaming, uint64_t relay)
+{
+    const tf_list_node *end = &roaming->directory.all.head;
+    const tf_list_node *node = end->next;
+    while (node != end && TF_CONST_CONTAINER(node, tf_mqtt_bundle, in_all)->relay != relay) {
+        node = node->next;
+    }
+    return node != end;
+}
+
+/* A dead relay's positions, groups and queued messages serve only its sessions, so they go after the last bundle. Its own
+ * claim goes last, and marks the end. Release 0.3 has none, and would not notice the loss if it came back. True: the purge
+ * is under way. */
+static bool purge_remains_of(const tf_mqtt_roaming *roaming, uint64_t relay)
+{
+    static const tf_mqtt_record_kind kinds[] = {TF_MQTT_RECORD_POSITION, TF_MQTT_RECORD_SHARED, TF_MQTT_RECORD_QUEUED};
+    tf_mqtt_records *records = roaming->broker->records;
+    if (!may_purge(roaming, relay) ||
+        !tf_mqtt_records_has(records, relay, TF_MQTT_RECORD_CLAIM, tf_slice_of(NULL, 0)) ||
+        has_bundles(roaming, relay)) {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+        if (!tf_mqtt_records_purge_all(records, relay, kinds[i])) {
+            return true;
+        }
+    }
+    const tf_err err = tf_mqtt_retained_purge(roaming->broker->retained, relay);
+    return err == TF_OK ? !tf_mqtt_records_purge_all(records, relay, TF_MQTT_RECORD_CLAIM) : err == TF_ERR_AGAIN;
+}
+
+/* Beats cause the turns that begin it. */
+static tf_time purge_remains(tf_mqtt_roaming *roaming)
+{
+    const tf_time now = roaming->broker->now;
+    if (now >= roaming->remains_at) {
+        uint64_t relay = 0;
+        roaming->purges_remains = false;
+        for (size_t at = 0; !roaming->purges_remains && tf_mqtt_pulse_next_relay(&roaming->pulse, &at, &relay);) {
+            roaming->purges_remains = purge_remains_of(roaming, relay);
+        }
+        roaming->remains_at = now + (roaming->purges_remains ? POLL : REMAINS_PAUSE);
+    }
+    return roaming->purges_remains ? roaming->remains_at : TF_NEVER;
 }
 
 static bool start(tf_mqtt_roaming *roaming)
@@ -357,6 +408,7 @@ tf_time tf_mqtt_roaming_run(tf_mqtt_roaming *roaming)
     }
     if (!broker->is_draining) {
         deadline = tf_time_min(deadline, tf_time_min(search(roaming), sweep(roaming)));
+        deadline = tf_time_min(deadline, purge_remains(roaming));
     }
     return deadline;
 }

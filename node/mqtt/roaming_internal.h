@@ -26,6 +26,8 @@ struct tf_mqtt_roaming {
     tf_list unsearched; /* those that wait for the next one */
     size_t sweep_left;  /* bundles that the current sweep has yet to visit */
     tf_time sweep_at;
+    tf_time remains_at; /* when dead relays are next checked for records that belong to no name */
+    bool purges_remains;
     bool is_indexed;
     bool is_started; /* each of this relay's stored names has had a hold */
     bool has_lapsed; /* and has not got its lease again */

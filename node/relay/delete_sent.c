@@ -3,21 +3,14 @@
 #include <stdlib.h>
 
 #include "node/bridge/deleter.h"
-#include "node/mqtt/bridge/push.h"
 #include "node/mqtt/front.h"
 #include "node/relay/bridging.h"
-
-_Static_assert(TF_CONFIG_BRIDGES_MAX <= TF_DELETER_BRIDGES_MAX, "the deleter must see every bridge");
+#include "node/runtime/inspect.h"
 
 typedef struct deleting {
     const tf_front_host *host;
     tf_deleter *deleter; /* NULL: the setting is off */
 } deleting;
-
-static bool bridge_at(const void *host, size_t at, tf_bridge_view *out)
-{
-    return tf_bridging_view(host, at, out);
-}
 
 static uint64_t first_owed(const void *host, tf_slice channel)
 {
@@ -35,8 +28,7 @@ static tf_err reload(void *front, bool is_accepted)
         return TF_OK;
     }
     if (d->deleter == NULL) {
-        d->deleter =
-            tf_deleter_new(&(tf_deleter_config){host->node, &tf_mqtt_push_cursor_owner, bridge_at, first_owed, host});
+        d->deleter = tf_deleter_new(&(tf_deleter_config){tf_bridging_readers(host), first_owed});
     }
     return d->deleter != NULL ? TF_OK : TF_ERR_NOMEM;
 }

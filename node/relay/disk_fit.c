@@ -6,7 +6,7 @@
 
 static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
-    return tf_disk_fit_start(front, host, (tf_disk_fit_relay){tf_relay_mqtt_defaults, tf_bridging_view}, why);
+    return tf_disk_fit_start(front, host, (tf_disk_fit_relay){tf_relay_mqtt_defaults, tf_bridging_readers(host)}, why);
 }
 
 const tf_front_kind tf_disk_fit_front = {.name = "disk_fit",

@@ -257,8 +257,6 @@ def test_steps_of_the_clock_end_no_lease(world, start):
     assert stored(b, "offline") == 0
 
 
-# Fails in about one run of six on a busy machine: the client does not get the first message after the failover.
-@lib.long
 @with_servers
 def test_session_is_written_again_after_a_failover_that_loses_its_move(world, start):
     primary = start("fsync = off")
@@ -281,6 +279,28 @@ def test_session_is_written_again_after_a_failover_that_loses_its_move(world, st
     a.raw().publish("cmd", "2").publish("old", "3")
     gets_only(resume(a), b, "2", "3")
     assert stored(a, "offline") == 0
+
+
+@with_servers
+def test_subscriber_gets_what_was_published_before_its_relay_noticed_a_failover(world, start):
+    primary = start("fsync = off")
+    standby = start(primary=primary)
+    url = postgres.url(primary, standby)
+    a, = relays(world, url, "a")
+    client = a.raw().subscribe("cmd", qos=1).publish("cmd", "kept")
+    client.receive("cmd", "kept")
+    standby.wait_sql(f"SELECT pg_last_wal_replay_lsn() >= '{primary.sql('SELECT pg_current_wal_lsn()')}'", "t")
+    standby.stop(signal.SIGINT)
+    client.publish("cmd", "lost").receive("cmd", "lost")
+    a.relay.signal(signal.SIGSTOP)
+    primary.stop()
+    standby.start()
+    standby.promote()
+    b, = relays(world, url, "b")
+    b.raw().publish("cmd", "in its place")
+    a.relay.signal(signal.SIGCONT)
+    a.relay.err.wait_for("event=store_writable")
+    gets_only(client, b, "in its place")
 
 
 @with_servers

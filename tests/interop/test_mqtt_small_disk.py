@@ -5,9 +5,11 @@ import os
 import socket
 
 from mqtt import clients, wire
+from mqtt.retained import retained
 
 import lib
 import machine
+import mirrors
 
 KEPT = {"version": 4, "clean": False}
 MIB = 1 << 20
@@ -99,16 +101,92 @@ def test_many_channels_share_the_disk_and_a_quiet_one_keeps_its_messages(world):
         assert [relay.info(name)["first"] > 1 for name in ("mqtt", "limited", names[0])] == [False, False, True]
 
 
-def test_backlog_of_a_bridge_is_trimmed_last(world):
-    with machine.small_disk(world, "32m"), socket.create_server(("127.0.0.1", 0)) as silent:
+def test_backlog_of_a_bridge_is_kept_and_holds_its_publisher_back_until_it_is_sent(world):
+    cloud = clients.Mosquitto(world)
+    cloud.stop()
+    with machine.small_disk(world, "32m"):
         relay = Relay(world, f'[topic "up"]\nchannel = up\n[bridge "cloud"]\npush = up\n'
-                             f'broker = mqtt://127.0.0.1:{silent.getsockname()[1]}\n')
+                             f'broker = mqtt://127.0.0.1:{cloud.port}\n')
         flood(relay, ["up"], 300, 50_000)
-        flood(relay, ["camera"], 800, 50_000)
-        assert relay.info("up")["first"] == 1 and not relay.relay.events("backlog_trimmed_for_space")
-        flood(relay, ["up"], 600, 50_000)
+        flood(relay, ["camera"], 500, 50_000)
+        pub = world.pub(relay.relay.uri, "up", "--count", "600", "--size", "50000", "--retry-limit", "2s")
+        assert "store_full" in pub.ends(lib.NEGATIVE)[1]
+        relay.relay.err.wait_match("event=nothing_to_delete .*up waits for its bridge")
+        relay.stop()
+        relay.start()
+        relay.relay.err.wait_for("event=nothing_to_delete")
+        assert relay.info("up")["first"] == 1
+        cloud.start()
+        flood(relay, ["up"], 300, 50_000)
         check_serves(relay)
-        assert relay.info("up")["bytes"] > 8 * MIB and relay.relay.events("backlog_trimmed_for_space")
+        assert not relay.relay.events("bridge_lost")
+
+
+def test_backlog_for_a_peer_is_kept_through_a_restart(world):
+    with machine.small_disk(world, "32m"), socket.create_server(("127.0.0.1", 0)) as silent:
+        depot = mirrors.peer(world, "depot", f"uri = twofold://{world.id('depot')}@127.0.0.1:{silent.getsockname()[1]}")
+        relay = Relay(world, depot + '[topic "#"]\nchannel = up/data\n'
+                                     '[bridge "fleet"]\npeer = depot\npush = up/* fleet/*\n')
+        pub = world.pub(relay.relay.uri, "up/data", "--count", "900", "--size", "50000", "--retry-limit", "1s")
+        assert "store_full" in pub.ends(lib.NEGATIVE)[1]
+        relay.stop()
+        relay.start()
+        relay.relay.err.wait_for("event=nothing_to_delete")
+        assert relay.info("up/data")["first"] == 1
+
+
+def fill_tables(relay, rounds, count, size):
+    """Each round replaces all retained messages, and all queued ones."""
+    for number in range(rounds):
+        for name in "ab":
+            relay.raw(name, version=4).disconnect()
+            relay.raw(name, **KEPT).subscribe("state/#", qos=1).disconnect()
+        client = relay.raw(version=4)
+        batch = max(min(100, MIB // 4 // size), 1)
+        for first in range(0, count, batch):
+            client.send(*(wire.publish(4, f"state/{first + each}", bytes([number + 1]) * size, 1, each + 1, retain=True)
+                          for each in range(batch)))
+            for _ in range(batch):
+                client.expect(wire.PUBACK)
+        client.disconnect()
+
+
+def check_tables(world, rounds, count, size):
+    with ext4(world, 32_000_000):
+        relay = Relay(world)
+        fill_tables(relay, rounds, count, size)
+        check_serves(relay)
+        assert relay.relay.events("mqtt_not_retained") and relay.relay.events("mqtt_queue_full")
+        relay.stop()
+        relay.start()
+        check_serves(relay)
+        assert relay.raw().subscribe("state/0").receive().payload[0] == rounds
+        assert relay.raw("a", **KEPT).receive("state/0").payload[0] == rounds
+
+
+def test_queues_and_retained_messages_do_not_fill_the_disk(world):
+    check_tables(world, 2, 600, 50_000)
+
+
+@lib.long
+def test_changing_queues_and_small_retained_messages_do_not_fill_the_disk(world):
+    check_tables(world, 8, 100_000, 100)
+
+
+@lib.long
+def test_changing_queues_and_large_retained_messages_do_not_fill_the_disk(world):
+    check_tables(world, 12, 40, 1_000_000)
+
+
+def test_store_with_more_retained_messages_than_the_default_keeps_them(world):
+    with machine.small_disk(world, "32m"):
+        relay = Relay(world, "retained_bytes = 64MiB")  # the earlier default
+        fill_tables(relay, 1, 80, 50_000)
+        relay.stop()
+        relay.configure("")
+        relay.start()
+        relay.raw().publish("state/0", "x" * 60_000, retain=True).publish("state/new", "1", retain=True)
+        assert len(retained(relay)) == 81
 
 
 def test_store_with_large_segments_keeps_its_messages_while_there_is_room(world):

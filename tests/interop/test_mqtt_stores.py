@@ -82,7 +82,7 @@ def test_relays_of_one_database_get_retained_messages_that_were_trimmed_meanwhil
     trim(world, a)
     b.relay.signal(signal.SIGCONT)
     wanted = {"missed": "2", "stopped": "3"}
-    lib.until(lambda: retained(b) == wanted)
+    lib.until(lambda: retained(b, live=True) == wanted)
 
     a.kill()
     b.kill()

@@ -543,6 +543,109 @@ START_TEST(message_that_is_too_large_or_has_expired_clears_the_older_one)
 }
 END_TEST
 
+START_TEST(share_of_the_disk_counts_rows_and_spares_a_set_that_is_already_larger)
+{
+    begin_broker(0);
+    t.broker.limits.retained_disk = 200;
+    take("a", tf_slice_str("1"), 0);
+    take("b", tf_slice_str("1"), 0);
+    take("c", tf_slice_str("1"), 0);
+    ck_assert_str_eq(matches("#"), "a=1 b=1 ");
+    t.broker.limits.retained_disk = 100;
+    take("a", tf_slice_str("longer"), 0);
+    take("c", tf_slice_str("1"), 0);
+    ck_assert_str_eq(matches("#"), "a=longer b=1 c=1 ");
+    end_broker();
+}
+END_TEST
+
+static tf_mqtt_records *records_of_relay(tf_test_table *table, uint8_t number)
+{
+    return tf_test_records(table, (tf_mqtt_records_config){tf_test_mem(), {{number}}, wake, NULL, {0}, false}, t.rows);
+}
+
+static void put_checkpoint(tf_mqtt_records *records, const char *channel, uint64_t next)
+{
+    uint8_t value[16];
+    tf_writer w;
+    tf_wr_init(&w, value, sizeof(value));
+    tf_wr_u64(&w, stored().epoch);
+    tf_wr_u64(&w, next);
+    ck_assert(tf_mqtt_records_put(records, TF_MQTT_RECORD_CHECKPOINT, tf_slice_str(channel),
+                                  tf_slice_of(value, sizeof(value))) == TF_OK);
+    (void)tf_mqtt_records_run(records, 0);
+}
+
+static tf_err purge(uint64_t relay)
+{
+    tf_err err = TF_ERR_AGAIN;
+    for (size_t i = 0; i < 100 && err == TF_ERR_AGAIN; i++) {
+        turn();
+        err = tf_mqtt_retained_purge(t.retained, relay);
+    }
+    return err;
+}
+
+START_TEST(checkpoint_of_a_dead_relay_is_removed_once_this_relay_has_saved_as_much)
+{
+    tf_test_table table;
+    char topic[24];
+    begin_broker(0);
+    publish("a", "1");
+    tf_mqtt_records *dead = records_of_relay(&table, 1);
+    for (unsigned i = 0; i < 500; i++) {
+        (void)snprintf(topic, sizeof(topic), "topic/%u", i);
+        ck_assert(tf_mqtt_records_put(dead, TF_MQTT_RECORD_RETAINED, tf_slice_str(topic), tf_slice_str("x")) == TF_OK);
+    }
+    put_checkpoint(dead, "deleted", 9);
+    put_checkpoint(dead, "mqtt", 2);
+    ck_assert(purge(tf_mqtt_records_relay(dead)) == TF_ERR_AGAIN);
+    ck_assert_uint_eq(tf_rows_count(t.rows, TF_MQTT_RECORD_RETAINED), 500);
+    feed(1);
+    ck_assert(purge(tf_mqtt_records_relay(dead)) == TF_OK);
+    ck_assert_uint_eq(tf_rows_count(t.rows, TF_MQTT_RECORD_RETAINED), 1);
+    ck_assert_uint_eq(tf_rows_count(t.rows, TF_MQTT_RECORD_CHECKPOINT), 1);
+    tf_mqtt_records_free(dead);
+    end_broker();
+}
+END_TEST
+
+START_TEST(relay_that_was_taken_for_dead_saves_all_its_messages_again)
+{
+    tf_test_table table;
+    begin_broker(0);
+    tf_mqtt_retained_free(t.retained);
+    tf_mqtt_records_free(t.records);
+    tf_rows_free(t.rows);
+    t.rows = tf_rows_new(tf_test_mem(), 1, 1u << TF_MQTT_ROW_RELAY);
+    start_parts();
+    attach();
+    publish("a", "1");
+    feed(1);
+    pass_time(60000);
+    turns();
+    tf_mqtt_records *heir = records_of_relay(&table, 1);
+    while (!tf_mqtt_records_purge_all(heir, 0, TF_MQTT_RECORD_CHECKPOINT) ||
+           !tf_mqtt_records_purge_all(heir, 0, TF_MQTT_RECORD_RETAINED)) {
+        (void)tf_mqtt_records_run(heir, 0);
+    }
+    for (tf_row_change change; tf_rows_next_change(t.rows, &change);) {
+        tf_mqtt_records_changed(t.records, &change);
+    }
+    publish("b", "2");
+    feed(1);
+    for (size_t i = 0; i < 3; i++) {
+        pass_time(60000);
+        turns();
+    }
+    crash();
+    attach();
+    ck_assert_str_eq(matches("#"), "a=1 b=2 ");
+    tf_mqtt_records_free(heir);
+    end_broker();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {trims_and_crashes_lose_no_retained_message,
@@ -555,6 +658,9 @@ int main(void)
                                   only_the_last_replaced_messages_stay_for_a_resend,
                                   one_sender_leaves_room_for_the_others,
                                   message_that_is_too_large_or_has_expired_clears_the_older_one,
+                                  share_of_the_disk_counts_rows_and_spares_a_set_that_is_already_larger,
+                                  checkpoint_of_a_dead_relay_is_removed_once_this_relay_has_saved_as_much,
+                                  relay_that_was_taken_for_dead_saves_all_its_messages_again,
                                   NULL};
     return tf_test_run_waiting("mqtt/retained", tests);
 }

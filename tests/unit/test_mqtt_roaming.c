@@ -735,21 +735,34 @@ START_TEST(sessions_follow_their_devices_and_no_will_follows_a_newer_connection)
     }
 }
 
+static bool has_position(const relay *r)
+{
+    return tf_mqtt_records_has(w.relays[1].broker.records, tf_mqtt_records_relay(r->broker.records),
+                               TF_MQTT_RECORD_POSITION, tf_slice_str("mqtt"));
+}
+
 START_TEST(records_of_a_relay_that_stays_away_are_removed_and_it_can_return)
 {
     begin(1);
     expect_all_delivered_at(w.relays);
+    ck_assert(tf_mqtt_records_put(w.relays->broker.records, TF_MQTT_RECORD_QUEUED, tf_slice_str("a copy"),
+                                  tf_slice_str("1")) == TF_OK);
+    run_all(TF_SECOND, 100 * TF_MS);
+    ck_assert(has_position(w.relays));
     w.relays->is_cut = true;
     run_all(3700 * TF_SECOND, TF_SECOND);
     const tf_rows *rows = w.relays[1].rows;
     ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_SESSION), DEVICES);
     ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_FILTER), DEVICES);
     ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_WILL), 0);
-    ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_CLAIM), DEVICES + RELAYS);
+    ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_CLAIM), DEVICES + RELAYS - 1);
+    ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_QUEUED), 0);
+    ck_assert(!has_position(w.relays));
     command(w.devices);
     heal();
     expect_all_delivered_at(w.relays);
     ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_OUTBOUND), DEVICES);
+    ck_assert(has_position(w.relays));
     ck_assert_uint_eq(tf_rows_count(rows, TF_MQTT_RECORD_CLAIM), DEVICES + RELAYS);
     end();
 }
