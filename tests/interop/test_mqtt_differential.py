@@ -13,8 +13,9 @@ STEPS = 120
 
 
 def mosquitto(world, name, more=""):
-    """Without a limit on messages in flight, so that markers reach a client that has stopped acknowledging."""
-    return clients.Mosquitto(world, "allow_anonymous true\nmax_inflight_messages 0\nset_tcp_nodelay true\n"
+    """Many messages may be in flight, so that markers reach a client that has stopped acknowledging. With no limit,
+    a bridge of Mosquitto 2.0.11 states a Receive Maximum of 0, which every broker refuses."""
+    return clients.Mosquitto(world, "allow_anonymous true\nmax_inflight_messages 10000\nset_tcp_nodelay true\n"
                                     f"persistence true\npersistence_file {world.path(name)}.db\n{more}", name)
 
 

@@ -16,7 +16,8 @@ DIFFERENCES = {
     "overlap": "Overlapping filters yield one copy, at the highest of their QoS",
     "crash": "After a crash, QoS 1 messages of the last 5 s can arrive again",
     "no_local": "No Local also withholds the retained messages that the client itself has published",
-    "resend": "A message that was not acknowledged is sent again only as the session's filters now ask",
+    "resend": "A message that is sent again has the Subscription Identifiers and retain flag of the present filters",
+    "replaced": "After a restart, an unacknowledged retained message is not sent again if it has been replaced",
     "replay": "A bridge that reconnects sends fewer retained messages again",
 }
 NEAR, FAR = "up", "down"  # the brokers of a site, by the first level of the topics that their clients publish to
@@ -87,8 +88,8 @@ class Link:
             self.read()
         self.ask(wire.packet(wire.PINGREQ), wire.PINGRESP)  # the broker has read the acks
 
-    def wait_for_message(self, payload):
-        while all(got.payload != payload for got in self.inbox):
+    def wait_for_message(self, payload, topic):
+        while all((got.payload, got.topic) != (payload, topic) for got in self.inbox):
             self.read()
 
     def end(self, last=b""):
@@ -113,7 +114,9 @@ class Client:
     overlaps: dict = dataclasses.field(default_factory=dict)  # the QoS of each message that several filters matched
     lowered: set = dataclasses.field(default_factory=set)  # those that Mosquitto may treat as QoS 0, and not keep
     unacked: set = dataclasses.field(default_factory=set)  # (topic, payload, retain)
-    changed: set = dataclasses.field(default_factory=set)  # their topics with new filters or retained messages
+    changed: set = dataclasses.field(default_factory=set)  # their topics with changed filters
+    restarted: set = dataclasses.field(default_factory=set)  # the retained ones that it had at a restart
+    withheld: set = dataclasses.field(default_factory=set)  # its own retained ones, which only Mosquitto has sent
     seen: set = dataclasses.field(default_factory=set)
     repeats: set = dataclasses.field(default_factory=set)  # messages that it had got before a crash
 
@@ -125,6 +128,7 @@ class Comparison:
         self.sites, self.sides, self.random, self.seed = sites, sides, random.Random(seed), seed
         self.history, self.allowed, self.serial, self.compared = [], collections.Counter(), 0, 0
         self.retained, self.authors, self.replayed, self.cleared = {}, {}, set(), set()
+        self.unqueued = set()  # the retained messages at QoS 0
         self.watchers = {side: Client("watcher", side, 5, is_persistent=True) for side in sides}
         self.clients = [Client(f"client{number}", sides[number % len(sides)], self.random.choice(wire.VERSIONS))
                         for number in range(3 + len(sides))]
@@ -193,7 +197,7 @@ class Comparison:
                     if not client.links[0].acks:
                         client.unacked |= {(topic, got.payload, got.retain) for got in ours[topic] if got.qos}
                 if client.links[0].acks:
-                    client.unacked, client.changed = set(), set()
+                    client.unacked, client.changed, client.restarted, client.withheld = set(), set(), set(), set()
 
     @staticmethod
     def take(link):
@@ -213,18 +217,16 @@ class Comparison:
                     if options.no_local and matches(pattern, topic)]
         if withheld and self.authors.get(topic) is client and len(theirs) - len(withheld) <= len(ours):
             self.allow("no_local")
-            client.changed.add(topic)
-            client.unacked |= {(topic, got.payload, True) for got in theirs}
+            client.withheld |= {(topic, got.payload) for got in theirs}
             return [got for got in theirs if got in ours][:len(ours)]
         return theirs
 
     def allow_differences(self, client, topic, ours, theirs):
-        if topic in client.changed:
-            self.allow("resend")
-            old = {payload for name, payload, _ in client.unacked if name == topic}
-            had_retained = any(retain for name, _, retain in client.unacked if name == topic)
-            ours, theirs = ([got for got in each if got.payload not in old and not (had_retained and got.retain)]
-                            for each in (ours, theirs))
+        theirs = self.without_surplus("no_local", client.withheld, topic, ours, theirs)
+        theirs = self.without_surplus("replaced", client.restarted - set(self.retained.items()), topic, ours, theirs)
+        if any(name == topic and payload != self.retained[topic] for name, payload in client.restarted):
+            substitutes = {(topic, self.retained[topic])} & self.unqueued
+            ours = self.without_surplus("replaced", substitutes, topic, theirs, ours)
         if not topic.startswith(client.side) and any(got.payload in self.replayed for got in ours + theirs):
             self.allow("replay")
             ours, theirs = ([got for got in each if got.payload not in self.replayed] for each in (ours, theirs))
@@ -236,13 +238,38 @@ class Comparison:
         if repeats := [got for got in repeats if got.payload not in resent]:
             self.allow("crash")
             ours = [got for got in ours if got not in repeats]
-        return ours, self.merge_copies(client, topic, theirs)
+        theirs = self.merge_copies(client, topic, ours, theirs)
+        if ours != theirs and topic in client.changed:
+            self.allow("resend")
+            old = {payload for name, payload, _ in client.unacked if name == topic}
+            ours, theirs = ([got._replace(retain=None, ids=None) if got.payload in old else got for got in each]
+                            for each in (ours, theirs))
+        return ours, theirs
 
-    def merge_copies(self, client, topic, messages):
-        """Mosquitto sends a copy for each filter in version 5, and otherwise one at the QoS of any of them."""
+    def without_surplus(self, difference, retained, topic, ours, theirs):
+        """Returns `theirs` without the copies of these retained messages that `ours` lacks."""
+        rest = [got for got in ours if got.retain]
+        kept = []
+        for got in theirs:
+            same = [each for each in rest if (each.payload, each.qos) == (got.payload, got.qos)]
+            if got.retain and same:
+                rest.remove(same[0])
+            elif got.retain and (topic, got.payload) in retained:
+                self.allow(difference)
+                continue
+            kept.append(got)
+        return kept
+
+    def merge_copies(self, client, topic, ours, theirs):
+        """Mosquitto sends a copy for each filter in version 5, and otherwise one at the QoS of any of them. The copies
+        that later SUBSCRIBEs get of a retained message follow those, and belong to one filter each."""
         merged = []
-        for got in messages:
-            if (topic, got.payload) in client.overlaps:
+        for at, got in enumerate(theirs):
+            own = [each for each in ours if each.payload == got.payload]
+            count = sum(each.payload == got.payload for each in theirs)
+            left = sum(each.payload == got.payload for each in theirs[at:])
+            is_for_subscribe = got.retain and (left < len(own) or (count == len(own) and own[0][:3] == got[:3]))
+            if (topic, got.payload) in client.overlaps and not is_for_subscribe:
                 self.allow("overlap")
                 qos, retain, ids = client.overlaps[topic, got.payload]
                 got = got._replace(qos=qos, retain=retain, ids=ids)
@@ -262,10 +289,9 @@ class Comparison:
                 client.overlaps[topic, payload] = (min(qos, max(options.qos for options in found)),
                                                    retain and any(options.as_published for options in found),
                                                    sorted(options.id for options in found if options.id))
-            if retain and any(name == topic and was_retained for name, _, was_retained in client.unacked):
-                client.changed.add(topic)
         if retain:
             self.retained[topic], self.authors[topic] = payload, sender
+            self.unqueued |= {(topic, payload)} if qos == 0 else set()
 
     # Connections
 
@@ -290,7 +316,7 @@ class Comparison:
 
     def wait_for_will(self, client, will):
         for link in self.watchers[client.side].links:
-            link.wait_for_message(will.payload)
+            link.wait_for_message(will.payload, will.topic)
 
     def new_will(self, client):
         properties = {"content_type": "last"} if client.version == 5 and self.chance(0.5) else {}
@@ -318,8 +344,8 @@ class Comparison:
                 link.request(wire.SUBSCRIBE, wire.string("+/marker") + b"\1")
         if old_will and resumes:
             self.allow("takeover")
-            self.watchers[client.side].links[1].publish(old_will.topic, old_will.payload, old_will.qos, old_will.retain,
-                                                        **old_will.properties)
+            for link in self.watchers[client.side].links[client.side == NEAR:]:  # those to Mosquitto
+                link.publish(old_will.topic, old_will.payload, old_will.qos, old_will.retain, **old_will.properties)
         if old_will:
             self.wait_for_will(client, old_will)
             self.mark()
@@ -366,16 +392,20 @@ class Comparison:
             self.drop(each)
         for each, will in wills:
             self.expect(each, will.topic, will.payload, will.qos, will.retain)
+        for each in self.clients:
+            if each.side == side:
+                each.restarted |= {(topic, payload) for topic, payload, retain in each.unacked if retain}
         for each in (*self.clients, *self.watchers.values()) if crashes else ():
             each.repeats |= each.seen
-        for other in self.watchers.values():
-            if other.side != side:
-                self.send_some(other, least_qos=1)
+        backlogs = [(other, self.send_some(other, outage_qos=self.random.choice([1, 2])))
+                    for other in self.watchers.values() if other.side != side]
         if len(self.sides) > 1:
             self.replayed |= set(self.retained.values())
         for site in self.sites:
             site.start(side)
         self.watch(self.watchers[side])
+        for other, sent in backlogs:
+            self.wait_for_bridge(other, sent)
         for each, will in wills:
             self.wait_for_will(each, will)
         self.mark()
@@ -383,10 +413,11 @@ class Comparison:
 
     # Messages and filters
 
-    def send_some(self, client, least_qos=0):
+    def send_some(self, client, outage_qos=None):
+        sent = []
         for _ in range(self.random.choice([1, 1, 3, 8])):
             topic = f"{client.side}/{self.random.choice(LEVELS)}"
-            qos, retain = self.random.randint(least_qos, 2), self.chance(0.3)
+            qos, retain = outage_qos or self.random.randint(0, 2), self.chance(0.3)
             payload = self.unique()
             if retain and topic not in self.cleared and self.chance(0.25):
                 payload = b""
@@ -397,6 +428,17 @@ class Comparison:
             self.expect(client, topic, payload, qos, retain)
             for link in client.links:
                 link.publish(topic, payload, qos, retain, **properties)
+            sent.append((topic, payload))
+            if qos == 2 and not outage_qos:
+                self.wait_for_bridge(client, sent[-1:])
+        return sent
+
+    def wait_for_bridge(self, sender, messages):
+        """Mosquitto passes QoS 2 on at PUBREL, so behind a bridge a later message at another QoS can overtake it."""
+        for watcher in self.watchers.values():
+            for link in watcher.links if watcher.side != sender.side else ():
+                for topic, payload in messages:
+                    link.wait_for_message(payload, topic)
 
     def publish(self, client):
         self.send_some(client)
