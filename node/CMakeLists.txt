@@ -69,6 +69,7 @@ tf_library(tf_node
         rpc/transfer.c
         rpc/turn_order.c
         store/catalog.c
+        store/stems.c
         store/position.c
         store/positions.c
         store/gaps.c
@@ -126,6 +127,7 @@ tf_library(tf_node
         store/tools/repair.c
         store/tools/restore.c
         hub/archive.c
+        hub/bounds.c
         hub/channel.c
         hub/claim.c
         hub/clock_history.c

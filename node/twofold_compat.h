@@ -32,7 +32,7 @@ typedef struct tf_node_limits {
     uint32_t window_bytes;      /* receive window, 64 KiB to 64 MiB; 0: TF_WINDOW_BYTES */
     uint32_t peers;             /* concurrent connections; 0: TF_CONNECTIONS */
     uint32_t handshakes;        /* concurrent handshakes; 0: TF_HANDSHAKES */
-    uint32_t channels;          /* 0: TF_CHANNELS_MAX */
+    uint32_t channels;          /* 0: 1048576 */
     uint64_t store_bytes;       /* size of the memory store; 0: TF_STORE_MEMORY_BYTES */
     tf_time session_timeout;    /* lifetime of a session without a route; 0: TF_SESSION_TIMEOUT */
     tf_time keepalive;          /* 100 ms to 1 hour; 0: TF_KEEPALIVE */

@@ -17,6 +17,16 @@ static tf_session_limits clamp(const tf_session_limits *limits)
     };
 }
 
+void tf_session_raise_refs(tf_session *s, uint32_t local, uint32_t remote)
+{
+    if (local > s->local.max_refs) {
+        s->local.max_refs = local;
+    }
+    if (remote > s->remote.max_refs) {
+        s->remote.max_refs = remote;
+    }
+}
+
 static void init(tf_session *s, const tf_session_config *config)
 {
     *s = (tf_session){

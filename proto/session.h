@@ -57,6 +57,8 @@ void *tf_session_user(const tf_session *s);
 
 /* The peer's root object: imported from the start, held once for the application. */
 tf_local tf_session_peer_root(const tf_session *s);
+/* Raises max_refs of our side and of the peer's, after the two have agreed on it (C22). It lowers neither. */
+void tf_session_raise_refs(tf_session *s, uint32_t local, uint32_t remote);
 
 /* -- inbound ------------------------------------------------------------------------------------------------------- */
 

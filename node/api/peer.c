@@ -54,12 +54,13 @@ const tf_named tf_send_option_table[SEND_OPTIONS + 1] = {
     [SEND_TTL] = {"ttl", TF_NAMED_DURATION, TF_MS, EXPIRES_MAX, 0, NULL},
     [SEND_EXPIRES] = {"expires_ms", TF_NAMED_COUNT, 0, INT64_MAX, 0, NULL}};
 
-enum { FOLLOW_START, FOLLOW_DURABLE, FOLLOW_ECHO, FOLLOW_CREATE, FOLLOW_OPTIONS };
+enum { FOLLOW_START, FOLLOW_DURABLE, FOLLOW_ECHO, FOLLOW_SHARE, FOLLOW_CREATE, FOLLOW_OPTIONS };
 
 static const tf_named follow_table[FOLLOW_OPTIONS + 1] = {
     [FOLLOW_START] = {.name = "start"},
     [FOLLOW_DURABLE] = {.name = "durable"},
     [FOLLOW_ECHO] = {.name = "echo", .kind = TF_NAMED_FLAG, .fallback = 1},
+    [FOLLOW_SHARE] = {.name = "share"},
     [FOLLOW_CREATE] = {.name = "create", .kind = TF_NAMED_FLAG, .fallback = 1}};
 
 /* -- peers --------------------------------------------------------------------------------------------------------- */
@@ -264,6 +265,14 @@ tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, 
     if (values[FOLLOW_DURABLE].text != NULL && !tf_cursor_name_is_valid(sub.durable)) {
         return tf_fail(TF_ERR_USAGE, "durable: invalid value %s: expected 1 to %u " NAME_ALPHABET,
                        tf_quote(sub.durable).text, TF_CURSOR_NAME_MAX);
+    }
+    const char *share = values[FOLLOW_SHARE].text;
+    if (share != NULL && !tf_pattern_share_parse(&sub.share, tf_slice_str(share))) {
+        return tf_fail(TF_ERR_USAGE, "share: invalid value %s: expected " TF_PATTERN_SHARE_FORM,
+                       tf_quote(tf_slice_str(share)).text);
+    }
+    if (share != NULL && tf_channel_name_is_valid(tf_slice_str(name))) {
+        return tf_fail(TF_ERR_USAGE, "share: only a pattern can be divided, not the channel %s", name);
     }
     return tf_fail_if(tf_sub_new(peer, tf_slice_str(name), &sub, out));
 }

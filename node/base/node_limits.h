@@ -4,6 +4,13 @@
 #include "proto/limits.h"
 #include "proto/types.h"
 
+/* The defaults serve the 100,000 peers of a full registry: ten channels each, and two cursors each in one channel. The
+ * maximums keep a mistyped setting within the memory of a server. */
+#define TF_LIMIT_CHANNELS (1u << 20)
+#define TF_LIMIT_CHANNELS_MAX (1u << 24)
+#define TF_LIMIT_CURSORS (1u << 18)
+#define TF_LIMIT_CURSORS_MAX (1u << 22)
+
 /* The limits of a node, one row each: type, name, unit, minimum, maximum, default, and whether a running node accepts
  * a change. Every row is an option of tf_node_open and a field of tf_limits; tf_node_set changes it.
  * max_in_flight stays 0 unless it is set, because the hub derives the bursts of rate limits from an explicit one. */
@@ -14,7 +21,9 @@
     X(uint32_t, window_bytes, SIZE, TF_WINDOW_BYTES_MIN, TF_WINDOW_BYTES_MAX, TF_WINDOW_BYTES, true)                   \
     X(uint32_t, peers, COUNT, 1, UINT32_MAX, TF_CONNECTIONS, true)                                                     \
     X(uint32_t, handshakes, COUNT, 1, UINT32_MAX, TF_HANDSHAKES, true)                                                 \
-    X(uint32_t, channels, COUNT, 1, UINT32_MAX, TF_CHANNELS_MAX, false)                                                \
+    X(uint32_t, channels, COUNT, 1, UINT32_MAX, TF_LIMIT_CHANNELS, false)                                              \
+    X(uint32_t, cursors, COUNT, 1, TF_LIMIT_CURSORS_MAX, TF_LIMIT_CURSORS, false)                                      \
+    X(uint32_t, matches, COUNT, 1, TF_LIMIT_CHANNELS_MAX, TF_LIMIT_CHANNELS, false)                                    \
     X(uint64_t, store_bytes, SIZE, 1, UINT64_MAX, TF_STORE_MEMORY_BYTES, false)                                        \
     X(tf_time, session_timeout, DURATION, 1, TF_NEVER, TF_SESSION_TIMEOUT, false)                                      \
     X(tf_time, keepalive, DURATION, (TF_KEEPALIVE_MS_MIN * TF_MS), (TF_KEEPALIVE_MS_MAX * TF_MS), TF_KEEPALIVE, true)  \

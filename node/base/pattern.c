@@ -44,6 +44,20 @@ bool tf_pattern_matches(tf_slice pattern, tf_slice name)
     return p == pattern.len;
 }
 
+size_t tf_pattern_stem_len(tf_slice pattern)
+{
+    size_t stem = 0;
+    for (size_t i = 0; i < pattern.len; i++) {
+        if (is_wild(pattern.data[i])) {
+            return stem;
+        }
+        if (pattern.data[i] == '/') {
+            stem = i + 1;
+        }
+    }
+    return pattern.len;
+}
+
 #define PEER "{peer}"
 #define PEER_LEN (sizeof(PEER) - 1)
 

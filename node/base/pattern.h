@@ -12,6 +12,9 @@ bool tf_pattern_is_valid(tf_slice pattern);
 /* Steps are bounded by the product of both lengths. */
 bool tf_pattern_matches(tf_slice pattern, tf_slice name);
 
+/* The length of the whole levels before the first wildcard, or of the pattern if it has none. Every match starts so. */
+size_t tf_pattern_stem_len(tf_slice pattern);
+
 /* The pattern of a rule may also have {peer} once, as a whole level with no * before it. It matches a valid peer name. */
 bool tf_rule_pattern_is_valid(tf_slice pattern);
 /* *peer is the level that {peer} has matched, or empty. It may be NULL. */

@@ -1,10 +1,13 @@
 /* sub: prints the messages of channels, given by name or by pattern. */
 #include <stdlib.h>
 
+#include "node/base/list.h"
 #include "node/base/name.h"
 #include "node/cli/cli.h"
+#include "node/runtime/remote.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
+#include "proto/map.h"
 
 #define BATCH_BYTES 2048u /* a batch of short messages fits one atomic write, so it is printed whole or not at all */
 #define REQUESTS_MAX 64 /* the library's limit on patterns, and on pending queries */
@@ -12,6 +15,9 @@
 #define CONFIRM_LAST TF_SECOND /* so long the end waits until the last position is known to be kept */
 
 typedef struct position {
+    tf_list_node in_all;
+    tf_list_node in_unflushed;
+    tf_list_node in_unconfirmed;
     tf_remote *channel;
     uint64_t next; /* verify: the seq that must come next; 0: not known yet */
     uint64_t dealt;     /* durable: all up to it was printed, or told as a gap */
@@ -32,8 +38,11 @@ typedef struct sub {
     bool missing; /* the channel does not exist, and sub is to wait for it */
     bool verify;
     uint64_t seen;
-    position *positions;
-    size_t position_count;
+    tf_pattern_share share;
+    tf_list positions;
+    tf_list unflushed;   /* those whose `dealt` has moved */
+    tf_list unconfirmed; /* those whose `flushed` has moved */
+    tf_map by_channel;   /* tf_remote -> position */
     const char *const *names; /* of channels and patterns */
     int name_count;
     bool is_single;    /* one channel, and no pattern */
@@ -56,11 +65,19 @@ static bool durable_value(const tf_options *o, void *field)
                                  o->value, TF_CURSOR_NAME_MAX);
 }
 
+static bool share_value(const tf_options *o, void *field)
+{
+    return tf_pattern_share_parse(field, tf_slice_str(o->value)) ||
+           tf_option_error(o, "invalid value '%s': expected " TF_PATTERN_SHARE_FORM, o->value);
+}
+
 const tf_option tf_sub_flags[] = {
     {0, "from", "WHERE", "start at new, first, last, a sequence number, a duration ago or a date (default: new)",
      TF_FIELD(sub, from, tf_cli_from, from_value)},
     {0, "durable", "NAME", "save the position on the relay as NAME; a saved position overrides --from",
      TF_FIELD(sub, durable, const char *, durable_value)},
+    {0, "share", "I/N", "follow only part I of N of a pattern's channels, as one of N workers",
+     TF_FIELD(sub, share, tf_pattern_share, share_value)},
     {0, "forget", NULL, "with --durable: delete the saved position and exit", TF_FLAG(sub, forget)},
     {0, "exec", "COMMAND", "run COMMAND with sh -c for each message, with the body on stdin; exit 1 if it fails",
      TF_TEXT(sub, command)},
@@ -78,23 +95,55 @@ const tf_option tf_sub_flags[] = {
 /* NULL: out of memory. */
 static position *position_of(sub *s, tf_remote *channel)
 {
-    for (size_t i = 0; i < s->position_count; i++) {
-        if (s->positions[i].channel == channel) {
-            return &s->positions[i];
-        }
+    uint64_t found = 0;
+    if (tf_map_get(&s->by_channel, (uintptr_t)channel, &found)) {
+        return (position *)(uintptr_t)found;
     }
-    position *larger = realloc(s->positions, (s->position_count + 1) * sizeof(*larger));
-    if (larger == NULL) {
+    position *p = malloc(sizeof(*p));
+    if (p == NULL || tf_map_put(&s->by_channel, (uintptr_t)channel, (uintptr_t)p) != TF_OK) {
+        free(p);
         return NULL;
     }
-    s->positions = larger;
-    position *p = &larger[s->position_count++];
     tf_slice name = tf_remote_name(channel);
     *p = (position){.channel = channel, .label = "sub"};
+    tf_list_append(&s->positions, &p->in_all);
     if (!s->is_single) {
         (void)snprintf(p->label, sizeof(p->label), "sub: %.*s", (int)name.len, (const char *)name.data);
     }
     return p;
+}
+
+static void clear_positions(sub *s)
+{
+    for (tf_list_node *at = s->positions.head.next; at != &s->positions.head;) {
+        position *p = TF_CONTAINER(at, position, in_all);
+        at = at->next;
+        free(p);
+    }
+    tf_list_init(&s->positions);
+    tf_list_init(&s->unflushed);
+    tf_list_init(&s->unconfirmed);
+    tf_map_clear(&s->by_channel);
+}
+
+static void set_dealt(sub *s, position *p, uint64_t seq)
+{
+    p->dealt = seq;
+    if (!tf_list_has(&p->in_unflushed)) {
+        tf_list_append(&s->unflushed, &p->in_unflushed);
+    }
+}
+
+static void note_flush(sub *s)
+{
+    for (tf_list_node *first; (first = tf_list_first(&s->unflushed)) != NULL;) {
+        position *p = TF_CONTAINER(first, position, in_unflushed);
+        tf_list_remove(first);
+        p->flushed = p->dealt;
+        if (!tf_list_has(&p->in_unconfirmed)) {
+            tf_list_append(&s->unconfirmed, &p->in_unconfirmed);
+        }
+    }
 }
 
 static void verify(sub *s, position *p, uint64_t seq)
@@ -136,7 +185,7 @@ static void activity(sub *s, position *p, const tf_node_event *event)
         }
         s->confirm_at = 0; /* the next command may take long */
     }
-    p->dealt = seq;
+    set_dealt(s, p, seq);
     s->seen++;
     if (s->code < 0 && s->count != 0 && s->seen == s->count) {
         s->code = TF_EXIT_OK;
@@ -157,7 +206,7 @@ static void gap(sub *s, position *p, const tf_node_event *event)
                     (unsigned long long)(event->seq - 1));
     }
     p->next = event->seq;
-    p->dealt = event->seq - 1;
+    set_dealt(s, p, event->seq - 1);
     if (s->verify && !expired) {
         s->code = TF_EXIT_NEGATIVE;
     }
@@ -249,22 +298,26 @@ static void confirm(sub *s, bool now)
     if (s->durable == NULL || (!now && time < s->confirm_at)) {
         return;
     }
-    for (size_t i = 0; i < s->position_count; i++) {
-        position *p = &s->positions[i];
+    for (tf_list_node *at = s->unconfirmed.head.next; at != &s->unconfirmed.head;) {
+        position *p = TF_CONTAINER(at, position, in_unconfirmed);
+        at = at->next;
         if (p->flushed > p->confirmed && tf_remote_confirm(p->channel, p->flushed) == TF_OK) {
             p->confirmed = p->flushed;
             s->confirm_at = time + CONFIRM_EVERY;
         }
+        if (p->flushed <= p->confirmed) {
+            tf_list_remove(&p->in_unconfirmed);
+        }
     }
 }
 
-static bool is_confirming(const sub *s)
+/* Moves *at past the positions that the relay has stored. */
+static bool is_confirming(const sub *s, tf_list_node **at)
 {
-    bool any = false;
-    for (size_t i = 0; i < s->position_count && !any; i++) {
-        any = tf_remote_is_confirming(s->positions[i].channel);
+    while (*at != &s->positions.head && !tf_remote_is_confirming(TF_CONTAINER(*at, position, in_all)->channel)) {
+        *at = (*at)->next;
     }
-    return any;
+    return *at != &s->positions.head;
 }
 
 /* The last position, and a while for its answer: without it some come again, no more. */
@@ -276,7 +329,8 @@ static void confirm_last(sub *s)
     }
     confirm(s, true);
     tf_time end = tf_edge_now() + CONFIRM_LAST;
-    for (tf_time now = tf_edge_now(); now < end && is_confirming(s); now = tf_edge_now()) {
+    tf_list_node *at = s->positions.head.next;
+    for (tf_time now = tf_edge_now(); now < end && is_confirming(s, &at); now = tf_edge_now()) {
         tf_node_run(s->cli.node, end - now);
         while (tf_node_next_event(s->cli.node, &event)) { /* what else comes now is not printed, and comes again */
         }
@@ -285,10 +339,7 @@ static void confirm_last(sub *s)
 
 static tf_time wait_time(const sub *s, tf_time end, tf_time now)
 {
-    tf_time until = end;
-    for (size_t i = 0; s->durable != NULL && i < s->position_count; i++) {
-        until = s->positions[i].flushed > s->positions[i].confirmed ? tf_time_min(end, s->confirm_at) : until;
-    }
+    tf_time until = s->durable != NULL && !tf_list_is_empty(&s->unconfirmed) ? tf_time_min(end, s->confirm_at) : end;
     return until == TF_NEVER ? TF_NEVER : until - tf_time_min(until, now);
 }
 
@@ -317,8 +368,8 @@ static int run(sub *s, tf_time end)
         if (!tf_out_flush("sub", &broken_pipe)) {
             return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
         }
-        for (size_t i = s->durable != NULL && tf_out_queued() == 0 ? s->position_count : 0; i > 0; i--) {
-            s->positions[i - 1].flushed = s->positions[i - 1].dealt;
+        if (s->durable != NULL && tf_out_queued() == 0) {
+            note_flush(s);
         }
         confirm(s, false);
     }
@@ -350,8 +401,8 @@ static int subscribe(sub *s)
     for (int i = 0; code == TF_EXIT_OK && i < s->name_count; i++) {
         tf_slice name = tf_slice_str(s->names[i]);
         code = tf_cli_error(&s->cli, tf_cli_is_pattern(s->names[i])
-                                         ? tf_peer_subscribe(s->cli.peer, name, s->from.start, s->from.value,
-                                                             tf_slice_str(s->durable))
+                                         ? tf_peer_subscribe_share(s->cli.peer, name, s->from.start, s->from.value,
+                                                                   tf_slice_str(s->durable), s->share)
                                          : subscribe_to_channel(s, name));
     }
     return code;
@@ -381,6 +432,9 @@ static int check(sub *s, tf_options *o)
     if (s->command != NULL && s->command[strspn(s->command, " \t\n")] == '\0') {
         return tf_usage("sub", "--exec: the command is empty, and would confirm every message");
     }
+    if (s->share.count != 0 && patterns < (unsigned)s->name_count) {
+        return tf_usage("sub", "--share divides patterns, and cannot be combined with the name of a channel");
+    }
     if (s->forget && patterns > 0) {
         return tf_usage("sub", "--forget needs one channel, not a pattern; "
                                "use `twofold channel forget-cursor URI PATTERN NAME`");
@@ -409,7 +463,7 @@ static int follow(sub *s)
         }
         s->missing = false;
         s->code = -1;
-        s->position_count = 0;
+        clear_positions(s);
         s->from.start = start_of_later_channel(s);
         tf_remote_unsubscribe(s->cli.channel);
         code = subscribe(s);
@@ -425,10 +479,13 @@ int tf_cmd_sub(int argc, char **argv)
     if (!tf_options_parse(&o, tf_sub_flags, argc, argv, &s) || check(&s, &o) != TF_EXIT_OK) {
         return TF_EXIT_USAGE;
     }
+    tf_list_init(&s.positions);
+    tf_map_init(&s.by_channel, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
+    clear_positions(&s);
     int code = tf_cli_start(&s.cli, o.operands[0], s.is_single ? s.names[0] : NULL);
     code = code == TF_EXIT_OK ? subscribe(&s) : code;
     code = code == TF_EXIT_OK ? follow(&s) : code;
     tf_cli_end(&s.cli);
-    free(s.positions);
+    clear_positions(&s);
     return code;
 }

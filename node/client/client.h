@@ -17,7 +17,7 @@ typedef struct tf_client tf_client;
 typedef struct tf_sub tf_sub;
 
 #define TF_CLIENT_EVENT_BYTES ((uint64_t)4 * 1024 * 1024) /* and one activity */
-#define TF_CLIENT_CHANNELS_MAX 1024u /* open names, and subscriptions; with patterns, TF_WATCH_LIMIT_FACTOR times that */
+#define TF_CLIENT_CHANNELS_MAX 1024u /* open names, and subscriptions; with patterns, what the peer allows (C22) */
 #define TF_CLIENT_PATTERNS_MAX 64u
 #define TF_CLIENT_NO_CHANNEL SIZE_MAX /* in an event of a pattern, which is in `name` */
 
@@ -116,7 +116,19 @@ void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int
  * refused; NOMEM. */
 TF_MUST_CHECK tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_send *send);
 
+/* Part `index` of `count` of a pattern's channels, from 1. All zero: every channel. */
+typedef struct tf_pattern_share {
+    uint32_t index;
+    uint32_t count;
+} tf_pattern_share;
+
+#define TF_PATTERN_SHARE_FORM "I/N, such as 1/4, with I from 1 to N and N up to 65536"
+
+/* Reads TF_PATTERN_SHARE_FORM. */
+TF_MUST_CHECK bool tf_pattern_share_parse(tf_pattern_share *out, tf_slice text);
+
 typedef struct tf_subscribe {
+    tf_pattern_share share; /* only of a pattern */
     tf_from from;
     bool is_last;     /* with TF_FROM_NEW: begin with the latest message, if there is one */
     bool echo;        /* our own sends come back, too (S8), including all that are queued after this call */

@@ -80,14 +80,9 @@ static bool is_any_counted(const tf_client_channel *first)
     return first != NULL;
 }
 
-static size_t limit_of(const tf_client *client)
-{
-    return (size_t)TF_CLIENT_CHANNELS_MAX * (tf_list_is_empty(&client->patterns) ? 1 : TF_WATCH_LIMIT_FACTOR);
-}
-
 static bool has_room_for(const tf_client *client, tf_slice name)
 {
-    return client->open_names < limit_of(client) || is_any_counted(tf_client_first_named(client, name));
+    return client->open_names < tf_client_channel_limit(client) || is_any_counted(tf_client_first_named(client, name));
 }
 
 static void set_counted(tf_client_channel *channel, bool is_counted)
@@ -335,7 +330,7 @@ tf_err tf_client_open_private(tf_client *client, tf_slice name, tf_client_channe
 tf_err tf_client_adopt(tf_sub *owner, tf_slice name, const tf_subscribe *subscribe, tf_client_channel **out)
 {
     tf_client *client = owner->client;
-    if (!has_room_for(client, name) || client->subscriptions >= limit_of(client)) {
+    if (!has_room_for(client, name) || client->subscriptions >= tf_client_channel_limit(client)) {
         return TF_ERR_LIMIT_ITEMS;
     }
     tf_client_channel *channel = owner->has_handles ? find_shared(client, name) : NULL;

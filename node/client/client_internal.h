@@ -258,6 +258,7 @@ struct tf_client {
     tf_list unused;    /* channels that tf_client_sweep may be able to free */
     tf_map by_name;
     size_t open_names;    /* of counted channels */
+    size_t matches;       /* the limit on both that the peer has stated for patterns; 0: none */
     size_t subscriptions; /* counted channels that have an owner */
     bool is_stopped;
     bool is_abandoned;
@@ -513,6 +514,8 @@ void tf_client_patterns_reset(tf_client *client);
 uint64_t tf_client_patterns_hold_from(const tf_client_channel *channel);
 /* A pattern that shares the channel's subscription, because it asked for the same, and can continue it. NULL: none. */
 tf_sub *tf_client_pattern_heir(const tf_client_channel *channel);
+/* The limit on open names, and on subscriptions. */
+size_t tf_client_channel_limit(const tf_client *client);
 /* The patterns that are not refused. */
 size_t tf_client_pattern_count(const tf_client *client);
 

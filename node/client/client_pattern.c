@@ -1,9 +1,53 @@
 /* Pattern subscriptions (N11): `watch` finds the channels, and each gets an ordinary subscription. */
+#include <xxhash.h>
+
+#include "node/base/name.h"
+#include "node/base/node_limits.h"
 #include "node/base/pattern.h"
 #include "node/client/client_internal.h"
 #include "node/client/client_lease.h"
 
 #define CLOCK_SLACK_MS 1000u
+#define SHARES_MAX 65536u /* as many processes as one key can connect */
+
+/* Takes a number from the start of the text. 0: there is none, or it is too large. */
+static uint32_t take_share_number(tf_slice *text)
+{
+    uint32_t number = 0;
+    for (; text->len > 0 && text->data[0] >= '0' && text->data[0] <= '9'; text->data++, text->len--) {
+        number = number * 10 + (uint32_t)(text->data[0] - '0');
+        if (number > SHARES_MAX) {
+            return 0;
+        }
+    }
+    return number;
+}
+
+bool tf_pattern_share_parse(tf_pattern_share *out, tf_slice text)
+{
+    out->index = take_share_number(&text);
+    if (out->index == 0 || text.len == 0 || text.data[0] != '/') {
+        return false;
+    }
+    text = tf_slice_of(text.data + 1, text.len - 1);
+    out->count = take_share_number(&text);
+    return text.len == 0 && out->index <= out->count;
+}
+
+/* Workers of different releases must agree on this hash. */
+static bool is_in_share(const tf_sub *p, tf_slice name)
+{
+    const tf_pattern_share share = p->subscribe.share;
+    return share.count == 0 || XXH3_64bits(name.data, name.len) % share.count == share.index - 1;
+}
+
+size_t tf_client_channel_limit(const tf_client *client)
+{
+    if (tf_list_is_empty(&client->patterns)) {
+        return TF_CLIENT_CHANNELS_MAX;
+    }
+    return client->matches != 0 ? client->matches : (size_t)TF_CLIENT_CHANNELS_MAX * TF_WATCH_LIMIT_FACTOR;
+}
 
 /* Iterates over the patterns, starting with NULL. */
 static tf_sub *next_pattern(const tf_client *client, const tf_sub *p)
@@ -35,7 +79,8 @@ static bool is_same_start(const tf_subscribe *a, const tf_subscribe *b)
 static bool is_repeated(const tf_sub *p, tf_slice text, const tf_subscribe *subscribe)
 {
     return p->has_handles && tf_slice_eq(p->args.pattern, text) && tf_slice_eq(p->args.durable, subscribe->durable) &&
-           is_same_start(&p->subscribe, subscribe);
+           is_same_start(&p->subscribe, subscribe) && p->subscribe.share.index == subscribe->share.index &&
+           p->subscribe.share.count == subscribe->share.count;
 }
 
 /* Repeating a call lists the channels again, which retries the pattern and those of its channels that were refused. */
@@ -220,7 +265,7 @@ tf_sub *tf_client_pattern_heir(const tf_client_channel *channel)
 {
     tf_slice name = tf_client_name_of(channel);
     for (tf_sub *p = NULL; (p = next_pattern(channel->client, p)) != NULL;) {
-        if (p->is_listed && shares(p, channel) && tf_pattern_matches(p->args.pattern, name) &&
+        if (p->is_listed && shares(p, channel) && tf_pattern_matches(p->args.pattern, name) && is_in_share(p, name) &&
             tf_client_follow_channel(p, name) == NULL) {
             return p;
         }
@@ -281,6 +326,34 @@ static tf_err found(tf_sub *p, const tf_channel_state *state, listing kind)
     return err != TF_OK ? err : tf_client_adopt(p, state->name, &subscribe, &channel);
 }
 
+/* A bridge has a limit of its own. */
+static void take_limit(tf_sub *p, uint64_t matches)
+{
+    tf_client *client = p->client;
+    if (matches == 0 || p->inbox != NULL) {
+        return;
+    }
+    client->matches = matches < TF_LIMIT_CHANNELS_MAX ? (size_t)matches : TF_LIMIT_CHANNELS_MAX;
+    p->args.is_large = true;
+    const uint32_t objects = TF_REFS_MAX + 2 * (uint32_t)client->matches; /* a channel and a subscription for each */
+    tf_session_raise_refs(client->conn->session, objects, objects);
+}
+
+static tf_err report_limit(tf_sub *p)
+{
+    uint8_t digits[20];
+    uint8_t text[TF_REFUSAL_MESSAGE_MAX];
+    uint8_t *end = text;
+    (void)tf_keep(&end, tf_slice_str("reached the limit of "));
+    (void)tf_keep(&end, tf_slice_of(digits, tf_decimal(tf_client_channel_limit(p->client), digits)));
+    (void)tf_keep(&end, tf_slice_str(" channels per connection; "));
+    (void)tf_keep(&end, p->client->matches != 0 ? tf_slice_str("raise [limits] matches at the relay")
+                                                : tf_slice_str("upgrade the relay"));
+    (void)tf_keep(&end, tf_slice_str(", or use shares or a narrower pattern"));
+    return report(p, TF_CLIENT_CHANNEL_REFUSED, tf_refusal_code(TF_REFUSAL_OVERLOADED),
+                  tf_slice_of(text, (size_t)(end - text)));
+}
+
 tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *event)
 {
     tf_sub *p = TF_CONTAINER(request, tf_sub, request);
@@ -292,18 +365,19 @@ tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *ev
     listing kind = page.place.rights == p->args.place.rights ? LISTING_CREATED : LISTING_RIGHTS;
     kind = p->args.place.wait ? kind : LISTING_ALL;
     p->args.place = page.place;
-    p->is_resumed = p->is_resumed || page.resumed;
+    take_limit(p, page.matches);
+    /* The cursors may be those of another share that has just begun. A peer that states a limit knows when that was. */
+    p->is_resumed = p->is_resumed || (page.resumed && (p->subscribe.share.count == 0 || page.matches == 0));
     tf_err err = TF_OK;
     while (err == TF_OK && (err = tf_result_watch_next(&page, p->args.pattern, &state)) == TF_OK) {
-        err = found(p, &state, kind);
+        err = is_in_share(p, state.name) ? found(p, &state, kind) : TF_OK;
     }
     if (err == TF_ERR_AGAIN) {
         p->args.place = (tf_watch_place){0};
         return TF_OK;
     }
     if (err == TF_ERR_LIMIT_ITEMS) {
-        return report(p, TF_CLIENT_CHANNEL_REFUSED, tf_refusal_code(TF_REFUSAL_OVERLOADED),
-                      tf_slice_str("reached the limit of 8192 channels per connection; use a narrower pattern"));
+        return report_limit(p);
     }
     if (err == TF_ERR_CLOSED && page.place.wait && !p->is_told) {
         err = report(p, TF_CLIENT_SUBSCRIBED, (tf_slice){NULL, 0}, (tf_slice){NULL, 0});
@@ -330,5 +404,7 @@ void tf_client_patterns_reset(tf_client *client)
 {
     for (tf_sub *p = NULL; (p = next_pattern(client, p)) != NULL;) {
         p->args.place = (tf_watch_place){0};
+        p->args.is_large = false;
     }
+    client->matches = 0;
 }

@@ -71,6 +71,9 @@ static uint64_t window_of(const tf_client_channel *channel)
     if (channel->owner == NULL || !channel->owner->is_pattern || channel->rank < 8) {
         return TF_CLIENT_EVENT_BYTES;
     }
+    if (channel->rank >= (size_t)TF_CLIENT_CHANNELS_MAX * TF_WATCH_LIMIT_FACTOR) {
+        return TF_CLIENT_EVENT_BYTES / 1024u;
+    }
     return TF_CLIENT_EVENT_BYTES / (channel->rank < 256 ? 16u : 128u);
 }
 

@@ -1,5 +1,7 @@
 #include "node/fleet/admitter.h"
 
+#include <xxhash.h>
+
 #include "node/base/list.h"
 #include "node/fleet/registry_record.h"
 #include "node/hub/hub_table.h"
@@ -28,6 +30,8 @@ struct tf_admitter {
     tf_list postponed; /* optional attempts that the store could not take; at most one for each key */
     tf_timer resubmit;
     uint64_t results[TF_REGISTRY_OUTCOME_COUNT];
+    tf_map former_names;  /* hashes of the names of removed keys */
+    size_t former_count;  /* of the keys that it was made from; SIZE_MAX: it is outdated */
 };
 
 /* An enrollment that waits for the registry. */
@@ -215,7 +219,7 @@ static void on_peer_removed(void *ctx, const tf_registry_peer *peer)
     tf_node_remove_enrolled(admitter->node, &peer->key);
 }
 
-static bool has_succeeded(const void *ctx, const tf_node_id *former, const tf_node_id *key)
+static bool has_succeeded(void *ctx, const tf_node_id *former, const tf_node_id *key)
 {
     const tf_rows *rows = tf_registry_node_rows(((const tf_admitter *)ctx)->registry);
     tf_registry_peer before;
@@ -223,6 +227,53 @@ static bool has_succeeded(const void *ctx, const tf_node_id *former, const tf_no
     return tf_registry_find_former(rows, former, &before) && tf_registry_find_peer(rows, key, &now) &&
            strcmp(before.name, now.name) == 0;
 }
+
+static uint64_t hash_name(const tf_admitter *admitter, const tf_registry_peer *peer)
+{
+    return XXH3_64bits_withSeed(peer->name, strlen(peer->name), admitter->former_names.hash_key);
+}
+
+/* False: out of memory. */
+static bool update_former_names(tf_admitter *admitter, const tf_rows *rows)
+{
+    const size_t count = tf_rows_count(rows, TF_KIND_REMOVED);
+    tf_registry_peer former;
+    bool waits = false;
+    if (admitter->former_count == count) {
+        return true;
+    }
+    admitter->former_count = SIZE_MAX;
+    tf_map_clear(&admitter->former_names);
+    for (const tf_row *at = NULL; (at = tf_rows_next(rows, TF_KIND_REMOVED, at)) != NULL;) {
+        if (tf_registry_peer_read(at, &former, &waits) &&
+            tf_map_put(&admitter->former_names, hash_name(admitter, &former), 0) != TF_OK) {
+            return false;
+        }
+    }
+    admitter->former_count = count;
+    return true;
+}
+
+static bool may_have_succeeded(void *ctx, const tf_node_id *key)
+{
+    tf_admitter *admitter = ctx;
+    const tf_rows *rows = tf_registry_node_rows(admitter->registry);
+    tf_registry_peer peer;
+    return tf_registry_find_peer(rows, key, &peer) &&
+           (!update_former_names(admitter, rows) || tf_map_get(&admitter->former_names, hash_name(admitter, &peer), NULL));
+}
+
+static bool has_retired(void *ctx, const tf_node_id *key)
+{
+    const tf_admitter *admitter = ctx;
+    const tf_rows *rows = tf_registry_node_rows(admitter->registry);
+    tf_registry_peer former;
+    tf_registry_peer successor;
+    return tf_registry_find_former(rows, key, &former) && tf_node_find_key(admitter->node, key) == NULL &&
+           !tf_registry_find_name(rows, tf_slice_str(former.name), &successor);
+}
+
+static const tf_hub_succession succession = {has_succeeded, may_have_succeeded, has_retired};
 
 /* -- requests ------------------------------------------------------------------------------------------------------ */
 
@@ -464,6 +515,7 @@ tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owne
     *admitter = (tf_admitter){.owner = *owner, .node = node, .view = view};
     tf_timer_init(&admitter->retry, node, on_retry, admitter);
     tf_timer_init(&admitter->resubmit, node, on_resubmit, admitter);
+    tf_map_init(&admitter->former_names, view.mem, tf_rand_u64(tf_edge_rand()));
     tf_list_init(&admitter->attempts);
     tf_list_init(&admitter->postponed);
     const tf_registry_owner handlers = {.peer_added = on_peer_added,
@@ -477,7 +529,7 @@ tf_err tf_admitter_open(tf_admitter **out, tf_node *node, const tf_admitter_owne
         tf_admitter_close(admitter);
         return err;
     }
-    tf_hub_set_succession(view.hub, has_succeeded, admitter);
+    tf_hub_set_succession(view.hub, &succession, admitter);
     tf_node_set_enroller(node,
                          &(tf_enroller){enroller_state, on_request, ticket_use, list_relays, on_welcomed, admitter});
     *out = admitter;
@@ -498,6 +550,7 @@ void tf_admitter_close(tf_admitter *admitter)
     }
     tf_timer_stop(&admitter->resubmit);
     tf_timer_stop(&admitter->retry);
+    tf_map_clear(&admitter->former_names);
     tf_free(admitter->view.mem, admitter, sizeof(*admitter));
 }
 

@@ -112,8 +112,7 @@ static size_t visit(tf_handover *handover, const tf_store_channel *stored)
     const tf_store *store = &handover->hub->store;
     tf_store_cursor cursor;
     kept_cursor kept;
-    size_t at = TF_CURSORS_PER_CHANNEL - 1;
-    bool is_full = store->table->cursor_next(store->ctx, stored->number, &at, &cursor);
+    bool is_full = tf_hub_cursors_fill_store(handover->hub, stored->number);
     tf_store_cursor *carried = &handover->carried.cursor;
     if (carried->channel == stored->number && !is_full && !is_copied(handover, carried)) {
         queue(handover, stored, carried, &handover->to, carried->next);
@@ -123,13 +122,13 @@ static size_t visit(tf_handover *handover, const tf_store_channel *stored)
         carried->channel = 0;
         handover->has_found = true; /* other channels may have waited for its place */
     }
-    for (at = 0; store->table->cursor_next(store->ctx, stored->number, &at, &cursor);) {
-        if (tf_node_id_eq(&cursor.owner, &handover->from)) {
-            keep(&kept, &cursor);
-            move_cursor(handover, stored, &kept.cursor, is_full);
-        }
+    size_t count = 0;
+    for (size_t at = tf_store_seek_cursors(store, stored->number, &handover->from);
+         tf_store_next_cursor_of(store, stored->number, &handover->from, &at, &cursor); count++) {
+        keep(&kept, &cursor);
+        move_cursor(handover, stored, &kept.cursor, is_full);
     }
-    return at;
+    return count;
 }
 
 tf_time tf_handover_run(tf_handover *handover, tf_time now)

@@ -30,6 +30,8 @@ static void fill_defaults(tf_hub_config *config)
     config->max_names = or_default(config->max_names, TF_PUBLISHED_MAX);
     config->channels_per_peer = or_default(config->channels_per_peer, TF_SUBSCRIPTIONS_PER_PEER);
     config->subscriptions_per_peer = or_default(config->subscriptions_per_peer, TF_SUBSCRIPTIONS_PER_PEER);
+    config->max_cursors = or_default(config->max_cursors, TF_CURSORS_PER_CHANNEL);
+    config->max_matches = or_default(config->max_matches, config->channels_per_peer * TF_WATCH_LIMIT_FACTOR);
     config->out_queue_items = or_default(config->out_queue_items, TF_OUT_QUEUE_ITEMS);
     config->out_queue_bytes = or_default(config->out_queue_bytes, TF_OUT_QUEUE_BYTES);
     config->fan_out = or_default(config->fan_out, FAN_OUT);
@@ -80,6 +82,7 @@ static void init_tables(tf_hub *hub)
     tf_list_init(&hub->later);
     tf_list_init(&hub->deletion_listeners);
     tf_list_init(&hub->lazy.cursors);
+    tf_map_init(&hub->durables, mem, hub->hash_key);
     tf_hub_watchers_init(hub);
 }
 
@@ -189,6 +192,7 @@ void tf_hub_free(tf_hub *hub)
     tf_pattern_cursors_free(hub);
     tf_hub_notices_free(hub);
     tf_hub_time_free(hub);
+    tf_map_clear(&hub->durables);
     tf_channels_clear(&hub->channels);
     tf_rpc_clear(&hub->rpc);
     tf_free(mem, hub, sizeof(*hub));

@@ -50,6 +50,8 @@ typedef struct tf_hub_config {
     uint32_t max_in_flight;   /* unacked sends per origin (S7): TF_PEER_IN_FLIGHT */
     uint32_t max_message;     /* as announced; bodies may have 2048 less, at most TF_BODY_MAX: TF_MESSAGE_MAX */
     uint32_t max_channels;    /* TF_CHANNELS_MAX */
+    uint32_t max_cursors;     /* of a channel: TF_CURSORS_PER_CHANNEL */
+    uint32_t max_matches;     /* open channels of a connection that watches: TF_WATCH_LIMIT_FACTOR * channels_per_peer */
     uint32_t max_names;       /* TF_PUBLISHED_MAX */
     uint32_t channels_per_peer;      /* open at a time per connection: TF_SUBSCRIPTIONS_PER_PEER */
     uint32_t subscriptions_per_peer; /* per connection: TF_SUBSCRIPTIONS_PER_PEER */

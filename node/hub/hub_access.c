@@ -249,12 +249,8 @@ static void announce_deletion(const tf_hub *hub, const tf_channel *channel)
 static tf_err end_reading(tf_port *port)
 {
     for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
-        const tf_channel *channel = tf_subscription_outlet(at)->channel;
-        if (channel->deleted) {
-            announce_deletion(port->hub, channel);
-        }
-        if (channel->deleted || !tf_hub_may(port, channel, TF_RIGHT_READ)) {
-            tf_hub_subscription_over(at, tf_slice_str(channel->deleted ? "deleted" : "forbidden"));
+        if (!tf_hub_may(port, tf_subscription_outlet(at)->channel, TF_RIGHT_READ)) {
+            tf_hub_subscription_over(at, tf_slice_str("forbidden"));
         }
     }
     return tf_hub_reads_forbid(port);
@@ -269,10 +265,18 @@ static void review_reading(tf_port *port)
     }
 }
 
-void tf_hub_end_reading(tf_hub *hub)
+void tf_hub_end_reading(tf_hub *hub, tf_channel *channel)
 {
-    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
-        review_reading(TF_CONTAINER(node, tf_port, in_ports));
+    if (channel->subscriptions > 0) {
+        announce_deletion(hub, channel);
+    }
+    tf_hub_end_subscriptions(channel, tf_slice_str("deleted"));
+    for (tf_list_node *node = hub->ports.head.next; hub->read_count > 0 && node != &hub->ports.head; node = node->next) {
+        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
+        tf_err err = tf_port_has_failed(port) ? TF_OK : tf_hub_reads_forbid(port); /* it may free the channel */
+        if (err != TF_OK) {
+            tf_port_fail(port, err);
+        }
     }
 }
 
@@ -281,10 +285,10 @@ void tf_hub_review_all(tf_hub *hub, tf_time now)
     tf_hub_clock(&hub->rpc, now);
     hub->rights_changes++;
     tf_hub_watchers_wake(hub, (tf_slice){NULL, 0});
-    tf_hub_end_reading(hub);
     tf_hub_names_review(hub);
     for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
         tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
+        review_reading(port);
         port->access->has_lost_name = has_lost_name(port);
     }
 }
@@ -304,6 +308,10 @@ bool tf_hub_review_conn(tf_hub *hub, tf_time now, tf_conn *conn)
 
 void tf_hub_use_rights(tf_hub *hub, tf_time now, tf_hub_rights *rights)
 {
+    if (tf_hub_rights_eq(hub->rights, rights)) {
+        tf_hub_rights_free(rights);
+        return;
+    }
     tf_hub_rights_free(hub->rights);
     hub->rights = rights;
     tf_hub_review_all(hub, now);

@@ -17,8 +17,8 @@ bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_sl
 void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right);
 /* Records that messages of the channel may be queued until the peer has processed `until` messages of the session. */
 void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t until);
-/* Ends the subscriptions and reads of channels that were deleted or may no longer be read. */
-void tf_hub_end_reading(tf_hub *hub);
+/* Ends the subscriptions and reads of a channel that was deleted. */
+void tf_hub_end_reading(tf_hub *hub, tf_channel *channel);
 
 /* To be embedded. It hears of a deleted channel that had subscribers, possibly more than once, and does not call the hub.
  * A subscriber itself learns of it only after the messages that it has yet to take. */

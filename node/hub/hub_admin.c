@@ -311,7 +311,7 @@ static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
         return TF_OK;
     }
     before = before < limit ? before : limit;
-    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX || !tf_hub_trim(call->hub, channel, before)) {
+    if (!tf_port_may_wait(call->port) || !tf_hub_trim(call->hub, channel, before)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     return tf_hub_wait_call(call, channel->trim);

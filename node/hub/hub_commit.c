@@ -367,27 +367,26 @@ static void shared_appended(tf_pending *pending, const tf_store_op *op)
     }
 }
 
-/* Returns true if the channel was deleted. */
-static bool follow_channel(tf_hub *hub, tf_channel *channel)
+static void follow_channel(tf_hub *hub, tf_channel *channel)
 {
     tf_store_channel stored;
     tf_err err = hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored);
     if (err != TF_OK || stored.number != channel->number) {
         tf_channels_unlist(&hub->channels, channel);
-        return true;
+        tf_hub_end_reading(hub, channel);
+        return;
     }
     if (stored.epoch != channel->epoch) {
         channel->uses++;
         tf_hub_restart_channel(hub, channel);
         tf_hub_durables_reset(hub, channel);
         tf_hub_channel_release(hub, channel);
-        return false;
+        return;
     }
     if (stored.head > channel->head) {
         tf_hub_set_all_lagging(channel);
     }
     tf_channel_load(channel, &stored);
-    return false;
 }
 
 /* The messages of other hubs reach subscribers by the path of a replay. */
@@ -395,11 +394,10 @@ static void shared_follow(tf_hub *hub)
 {
     tf_slice name;
     bool is_new = false;
-    bool any_deleted = false;
     while (hub->sharing->changed_next(hub->store.ctx, &name, &is_new)) {
         tf_channel *channel = tf_channels_find(&hub->channels, name);
         if (channel != NULL && channel->stored) {
-            any_deleted = follow_channel(hub, channel) || any_deleted;
+            follow_channel(hub, channel);
         }
         if (tf_name_is_internal(name)) {
             if (channel == NULL || is_new) {
@@ -413,9 +411,6 @@ static void shared_follow(tf_hub *hub)
         tf_hub_retention_changed(hub, name);
     }
     tf_hub_pushes_follow(hub);
-    if (any_deleted) {
-        tf_hub_end_reading(hub);
-    }
 }
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
@@ -585,7 +580,7 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         if (!channel->deleted) { /* a shared store may have reported it already */
             tf_channels_unlist(&hub->channels, channel);
         }
-        tf_hub_end_reading(hub);
+        tf_hub_end_reading(hub, channel);
         tf_hub_notify(&(tf_port_call){.hub = hub, .port = pending->first.port, .channel = channel}, "channel_deleted",
                       tf_slice_str("on request"));
         answer_changes(pending);

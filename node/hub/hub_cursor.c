@@ -2,14 +2,22 @@
  * gathered a later one replaces it, so that of each cursor one op is with the store and one gathers, at most. */
 #include "node/hub/hub_cursor.h"
 
+#include <xxhash.h>
+
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/pull_cursor.h"
+
+#define EVICTIONS_MAX 1024u /* of one search: one group of the store */
+#define CURSORS_PER_PAUSE 16384u /* a second between searches for each so many keeps them below 1% of the time */
 
 /* The position of a durable subscription, while it is used or on its way to the store. */
 struct tf_durable {
     tf_list_node in_channel; /* channel->durables */
+    tf_chain same_owner;     /* in hub->durables */
     tf_channel *channel;
     tf_node_id owner;
+    bool is_new;        /* counted in channel->new_cursors */
     uint64_t next;      /* the highest that was asked for; 0: none yet */
     uint64_t committed; /* what the store has; 0: nothing of this numbering */
     tf_pending *gathered;   /* sets it to `next`, not with the store yet */
@@ -21,29 +29,119 @@ struct tf_durable {
 
 /* -- which there are ----------------------------------------------------------------------------------------------- */
 
-static tf_durable *find(const tf_channel *channel, const tf_node_id *owner, tf_slice name, size_t *count)
+static uint64_t hash_of(const tf_hub *hub, const tf_channel *channel, const tf_node_id *owner)
 {
-    *count = 0;
-    for (tf_list_node *node = channel->durables.head.next; node != &channel->durables.head; node = node->next) {
-        tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
-        if (tf_node_id_eq(&durable->owner, owner) && tf_slice_eq(tf_slice_of(durable->name, durable->name_len), name)) {
+    return XXH3_64bits_withSeed(owner->bytes, TF_NODE_ID_LEN, hub->hash_key) + channel->object.local;
+}
+
+/* Iterates over those of one owner in a channel; start with NULL. */
+static tf_durable *next_of(const tf_hub *hub, const tf_channel *channel, const tf_node_id *owner, const tf_durable *after)
+{
+    tf_chain *at = after != NULL ? after->same_owner.next : tf_chain_first(&hub->durables, hash_of(hub, channel, owner));
+    for (; at != NULL; at = at->next) {
+        tf_durable *durable = TF_CONTAINER(at, tf_durable, same_owner);
+        if (durable->channel == channel && tf_node_id_eq(&durable->owner, owner)) {
             return durable;
         }
-        *count += 1;
     }
     return NULL;
 }
 
-static tf_durable *make(const tf_port_call *call, tf_slice name)
+static tf_durable *find(const tf_hub *hub, const tf_channel *channel, const tf_node_id *owner, tf_slice name)
 {
-    tf_durable *durable = tf_alloc(call->hub->config.mem, sizeof(*durable));
+    tf_durable *durable = next_of(hub, channel, owner, NULL);
+    while (durable != NULL && !tf_slice_eq(tf_slice_of(durable->name, durable->name_len), name)) {
+        durable = next_of(hub, channel, owner, durable);
+    }
+    return durable;
+}
+
+static void set_new(tf_durable *durable, bool is_new)
+{
+    durable->channel->new_cursors -= durable->is_new;
+    durable->channel->new_cursors += is_new;
+    durable->is_new = is_new;
+}
+
+static tf_durable *make(const tf_port_call *call, tf_slice name, bool is_new)
+{
+    tf_hub *hub = call->hub;
+    tf_durable *durable = tf_alloc(hub->config.mem, sizeof(*durable));
     if (durable == NULL) {
         return NULL;
     }
     *durable = (tf_durable){.channel = call->channel, .owner = call->port->config.id, .name_len = name.len};
+    if (tf_chain_add(&hub->durables, hash_of(hub, call->channel, &durable->owner), &durable->same_owner) != TF_OK) {
+        tf_free(hub->config.mem, durable, sizeof(*durable));
+        return NULL;
+    }
     memcpy(durable->name, name.data, name.len);
     tf_list_append(&call->channel->durables, &durable->in_channel);
+    set_new(durable, is_new);
     return durable;
+}
+
+/* -- limits -------------------------------------------------------------------------------------------------------- */
+
+static bool has_at_least(const tf_hub *hub, uint64_t channel, size_t count)
+{
+    tf_store_cursor cursor;
+    return hub->store.table->cursor_next(hub->store.ctx, channel, &(size_t){count - 1}, &cursor);
+}
+
+bool tf_hub_cursors_fill_store(const tf_hub *hub, uint64_t channel)
+{
+    return has_at_least(hub, channel, tf_store_cursor_limit(&hub->store));
+}
+
+static size_t limit_of(const tf_hub *hub)
+{
+    const size_t of_store = tf_store_cursor_limit(&hub->store);
+    return of_store < hub->config.max_cursors ? of_store : hub->config.max_cursors;
+}
+
+static bool is_full(const tf_hub *hub, const tf_channel *channel)
+{
+    const size_t limit = limit_of(hub);
+    return channel->new_cursors >= limit || has_at_least(hub, channel->number, limit - channel->new_cursors);
+}
+
+tf_err tf_hub_refuse_cursor(const tf_port_call *call)
+{
+    const size_t limit = limit_of(call->hub);
+    tf_slice what = tf_slice_str("cursors per channel; raise [limits] cursors, or use `channel forget-cursor`");
+    if (limit < call->hub->config.max_cursors && call->hub->sharing != NULL) {
+        what = tf_slice_str("cursors per channel; upgrade all relays, and start one as the owner of the schema");
+    }
+    return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_STORE_FULL, limit, what);
+}
+
+/* They stay until the room is needed, because a peer that enrolls under the same name continues from them. */
+tf_err tf_hub_cursor_make_room(const tf_port_call *call, tf_slice name)
+{
+    tf_hub *hub = call->hub;
+    tf_channel *channel = call->channel;
+    const tf_store *store = &hub->store;
+    const tf_store_channel stored = {.name = tf_channel_name(channel)};
+    tf_store_cursor cursor;
+    if (name.len == 0 || hub->succession == NULL || hub->rpc.now < channel->evict_at || !is_full(hub, channel) ||
+        store->table->cursor_find(store->ctx, channel->number, &call->port->config.id, name, &cursor) == TF_OK) {
+        return TF_OK;
+    }
+    size_t evicted = 0;
+    size_t at = 0;
+    while (evicted < EVICTIONS_MAX && store->table->cursor_next(store->ctx, channel->number, &at, &cursor)) {
+        cursor.next = 0;
+        tf_pending *deletion = hub->succession->has_retired(hub->succession_ctx, &cursor.owner)
+                                   ? tf_hub_cursor_put(hub, NULL, &stored, &cursor)
+                                   : NULL;
+        if (deletion != NULL) {
+            deletion->is_awaited = true;
+            evicted++;
+        }
+    }
+    channel->evict_at = hub->rpc.now + (1 + at / CURSORS_PER_PAUSE) * TF_SECOND;
+    return evicted > 0 ? TF_ERR_AGAIN : TF_OK;
 }
 
 /* So that one peer of a fleet cannot take all the cursors of a channel that many read. */
@@ -58,17 +156,17 @@ static bool has_all_its_cursors(const tf_port_call *call)
         !tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_CALLER)) {
         return false;
     }
-    for (size_t at = 0; hub->store.table->cursor_next(hub->store.ctx, channel->number, &at, &cursor);) {
-        count += tf_node_id_eq(&cursor.owner, owner);
+    for (size_t at = tf_store_seek_cursors(&hub->store, channel->number, owner);
+         tf_store_next_cursor_of(&hub->store, channel->number, owner, &at, &cursor);) {
+        count++;
     }
-    for (tf_list_node *node = channel->durables.head.next; node != &channel->durables.head; node = node->next) {
-        const tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
-        tf_slice name = tf_slice_of(durable->name, durable->name_len);
-        count += tf_node_id_eq(&durable->owner, owner) &&
-                 hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor) != TF_OK;
+    for (const tf_durable *durable = NULL; (durable = next_of(hub, channel, owner, durable)) != NULL;) {
+        count += durable->is_new;
     }
     return count >= TF_CURSORS_PER_ENROLLED;
 }
+
+/* -- their use ----------------------------------------------------------------------------------------------------- */
 
 tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal)
 {
@@ -76,8 +174,7 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     const tf_channel *channel = call->channel;
     const tf_node_id *owner = &call->port->config.id;
     tf_store_cursor cursor;
-    size_t count = 0;
-    tf_durable *durable = find(channel, owner, name, &count);
+    tf_durable *durable = find(hub, channel, owner, name);
     tf_err err = hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor);
     if (durable != NULL) {
         if (hub->sharing != NULL && err == TF_OK && cursor.epoch == channel->epoch && cursor.next > durable->next) {
@@ -86,16 +183,15 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
         return durable;
     }
     *refusal = err == TF_OK || err == TF_ERR_CLOSED ? TF_REFUSAL_OVERLOADED : TF_REFUSAL_UNAVAILABLE;
-    size_t last = TF_CURSORS_PER_CHANNEL - 1;
-    if (err == TF_ERR_CLOSED && hub->store.table->cursor_next(hub->store.ctx, channel->number, &last, &cursor)) {
+    if (err == TF_ERR_CLOSED && is_full(hub, channel)) {
         *refusal = TF_REFUSAL_STORE_FULL;
     } else if (err == TF_ERR_CLOSED && has_all_its_cursors(call)) {
         *refusal = TF_REFUSAL_FORBIDDEN;
     }
-    if (*refusal != TF_REFUSAL_OVERLOADED || count >= TF_CURSORS_PER_CHANNEL) {
+    if (*refusal != TF_REFUSAL_OVERLOADED) {
         return NULL;
     }
-    durable = make(call, name);
+    durable = make(call, name, err != TF_OK);
     if (durable == NULL || err != TF_OK) {
         return durable;
     }
@@ -110,6 +206,8 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
 void tf_hub_durable_release(tf_hub *hub, tf_durable *durable)
 {
     if (durable->subscription == NULL && durable->gathered == NULL && durable->committing == NULL) {
+        set_new(durable, false);
+        tf_chain_remove(&hub->durables, hash_of(hub, durable->channel, &durable->owner), &durable->same_owner);
         tf_list_remove(&durable->in_channel);
         tf_free(hub->config.mem, durable, sizeof(*durable));
     }
@@ -193,6 +291,7 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
     }
     if (pending->done) {
         durable->committed = pending->seq;
+        set_new(durable, false);
     } else if (durable->gathered == NULL) {
         durable->next = durable->committed; /* so that it may be confirmed again */
     }
@@ -208,7 +307,7 @@ tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uin
     if (!is_ahead && on_way == NULL) {
         return tf_hub_answer_done(call->port, call->promise);
     }
-    if (call->promise != TF_LOCAL_NONE && call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
+    if (call->promise != TF_LOCAL_NONE && !tf_port_may_wait(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     if (is_ahead && !move(call->hub, durable, next)) {
@@ -244,7 +343,6 @@ void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel)
 
 static tf_pending *put(tf_hub *hub, const tf_port_call *call, tf_channel *channel, const tf_store_cursor *cursor)
 {
-    size_t count = 0;
     tf_pending *pending = new_op(hub, call != NULL ? call->port : NULL, channel, &cursor->owner, cursor->name);
     if (pending == NULL) {
         return NULL;
@@ -256,9 +354,10 @@ static tf_pending *put(tf_hub *hub, const tf_port_call *call, tf_channel *channe
     pending->seq = cursor->next;
     pending->epoch = cursor->next == 0 ? 0 : cursor->epoch;
     pending->timestamp_ms = cursor->moved_ms;
-    tf_durable *durable = cursor->next == 0 ? find(channel, &cursor->owner, cursor->name, &count) : NULL;
+    tf_durable *durable = cursor->next == 0 ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
     if (durable != NULL) {
         disown(durable);
+        set_new(durable, true);
         tf_hub_durable_release(hub, durable);
     }
     tf_hub_gather(hub, pending);
@@ -294,7 +393,7 @@ tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_even
     if (!tf_hub_may(call->port, call->channel, right)) {
         return tf_hub_forbid(call, right);
     }
-    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
+    if (!tf_port_may_wait(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     bool is_queued = put(hub, call, call->channel, &(tf_store_cursor){.owner = *owner, .name = args.name}) != NULL;

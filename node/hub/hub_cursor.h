@@ -17,6 +17,13 @@ typedef struct tf_durable_state {
 /* The durable of that subscriber and name, made if there is none, to be released. NULL: the refusal says why. *renumbered:
  * there is a cursor, of another numbering. */
 tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal);
+/* For the refusal TF_REFUSAL_STORE_FULL: names the limit. */
+TF_MUST_CHECK tf_err tf_hub_refuse_cursor(const tf_port_call *call);
+/* If the caller needs a new cursor in a full channel, deletes the cursors of removed peers. TF_ERR_AGAIN: repeat the
+ * call after the next commit. */
+TF_MUST_CHECK tf_err tf_hub_cursor_make_room(const tf_port_call *call, tf_slice name);
+/* The store takes no further cursor in the channel, whatever the hub's own limit is. */
+bool tf_hub_cursors_fill_store(const tf_hub *hub, uint64_t channel);
 tf_durable_state tf_hub_durable_state(const tf_durable *durable);
 /* Gives it to a subscription, or to none. Returns the one that had it. */
 tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *subscription);

@@ -886,8 +886,7 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     tf_refusal refusal = TF_REFUSAL_NONE;
     tf_durable *durable = tf_hub_durable_get(call, args->durable, &renumbered, &refusal);
     if (refusal == TF_REFUSAL_STORE_FULL) {
-        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), refusal, TF_CURSORS_PER_CHANNEL,
-                                   tf_slice_str("cursors per channel; remove one with `channel forget-cursor`"));
+        return tf_hub_refuse_cursor(call);
     }
     if (refusal == TF_REFUSAL_FORBIDDEN) {
         return tf_hub_refuse_limit(call, tf_channel_name(call->channel), refusal, TF_CURSORS_PER_ENROLLED,
@@ -906,7 +905,7 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     }
     resume(call, args, cursor.next, start);
     bool is_new = cursor.committed == 0;
-    bool is_full = is_new && call->port->waiting_opens >= TF_HUB_OPENS_MAX;
+    bool is_full = is_new && !tf_port_may_wait(call->port);
     tf_subscription *subscription = is_full ? NULL : make(call, args, start);
     if (subscription == NULL) {
         tf_hub_durable_release(call->hub, durable);
@@ -929,6 +928,20 @@ static bool is_ahead_of_mirror(const tf_channel *channel, const tf_args_subscrib
            args->seen.seq <= channel->upstream->head;
 }
 
+/* It grows with the open channels, so that a peer that may read only a few cannot take much memory. */
+static size_t subscription_limit(const tf_port *port)
+{
+    const tf_hub_config *config = &port->hub->config;
+    if (!port->has_watched) {
+        return config->subscriptions_per_peer;
+    }
+    size_t limit = (size_t)config->subscriptions_per_peer * TF_WATCH_LIMIT_FACTOR;
+    if (limit < TF_SINKS_PER_MATCH * port->channels.count) {
+        limit = TF_SINKS_PER_MATCH * port->channels.count;
+    }
+    return limit < config->max_matches ? limit : config->max_matches;
+}
+
 static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 {
     tf_args_subscribe args = request->subscribe;
@@ -939,10 +952,12 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
     if (call->promise == TF_LOCAL_NONE) {
         return TF_OK; /* nothing to end it by */
     }
-    size_t limit = tf_port_limit(call->port, call->hub->config.subscriptions_per_peer);
+    size_t limit = subscription_limit(call->port);
     if (call->port->feeds->count >= limit) {
         return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_OVERLOADED, limit,
-                                   tf_slice_str("subscriptions per connection"));
+                                   call->port->has_watched && limit == call->hub->config.max_matches
+                                       ? tf_slice_str("subscriptions per connection; raise [limits] matches")
+                                       : tf_slice_str("subscriptions per connection"));
     }
     if (is_ahead_of_mirror(call->channel, &args)) {
         return tf_hub_refuse_with(call, (tf_slice){NULL, 0}, TF_REFUSAL_UNAVAILABLE,
@@ -954,6 +969,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
     bool is_known = history != TF_HISTORY_LATER && carried != TF_STORE_SEQ_LATER;
     tf_err err = is_known ? find_start(call, &args, &start) : TF_ERR_AGAIN;
     err = err != TF_OK ? err : tf_pull_cursor_adopt(call, &args, &request->commits);
+    err = err != TF_OK ? err : tf_hub_cursor_make_room(call, args.durable);
     err = err != TF_OK ? err : tf_pattern_cursors_resume(call, &args, &start);
     if (err != TF_OK) {
         request->is_waiting = err == TF_ERR_AGAIN;
@@ -1023,14 +1039,19 @@ static void restart(tf_subscription *subscription, bool had_epoch)
     }
 }
 
-void tf_hub_restart_subscriptions(tf_hub *hub, const tf_channel *channel, bool had_epoch)
+void tf_hub_restart_subscriptions(const tf_channel *channel, bool had_epoch)
 {
-    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
-        const tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
-        for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
-            if (at->outlet.channel == channel) {
-                restart(at, had_epoch);
-            }
+    for (tf_list_node *at = channel->subscribers.head.next; at != &channel->subscribers.head; at = at->next) {
+        restart(TF_CONTAINER(at, tf_subscription, in_subscribers), had_epoch);
+    }
+}
+
+void tf_hub_end_subscriptions(const tf_channel *channel, tf_slice reason)
+{
+    for (tf_list_node *at = channel->subscribers.head.next; at != &channel->subscribers.head; at = at->next) {
+        tf_subscription *subscription = TF_CONTAINER(at, tf_subscription, in_subscribers);
+        if (!tf_port_has_failed(subscription->outlet.port)) {
+            tf_hub_subscription_over(subscription, reason);
         }
     }
 }

@@ -36,7 +36,9 @@ void tf_hub_subscription_unwait(tf_subscription *subscription);
 /* It ends for that reason (static) once its subscriber was told. */
 void tf_hub_subscription_over(tf_subscription *subscription, tf_slice reason);
 /* The channel has a new epoch. */
-void tf_hub_restart_subscriptions(tf_hub *hub, const tf_channel *channel, bool had_epoch);
+void tf_hub_restart_subscriptions(const tf_channel *channel, bool had_epoch);
+/* tf_hub_subscription_over for all of a channel. */
+void tf_hub_end_subscriptions(const tf_channel *channel, tf_slice reason);
 /* The head moves without a fan-out: all live subscriptions continue from the store. */
 void tf_hub_set_all_lagging(tf_channel *channel);
 /* A subscription of a port that is not patient has read all of the channel, and takes more. */

@@ -30,6 +30,7 @@ struct tf_port {
     struct tf_port_origins *origins;
     struct tf_hub_watcher *watchers; /* hub_watch.c */
     bool has_watched;
+    bool is_large; /* it has made a large watch (C22) */
     int64_t first_pattern_ms; /* pattern_cursor.c: when it first created a pattern cursor; 0: never */
     tf_list ready_calls; /* hub_ready.c */
     size_t ready_count;
@@ -65,14 +66,15 @@ struct tf_hub {
     int64_t wall_ms;
     tf_hub_rights *rights; /* NULL: everybody may do everything */
     uint64_t rights_changes;
-    bool (*has_succeeded)(const void *ctx, const tf_node_id *former, const tf_node_id *key); /* see pull_cursor.h */
-    const void *succession_ctx;
+    const struct tf_hub_succession *succession; /* see pull_cursor.h; may be NULL */
+    void *succession_ctx;
     uint32_t burst;                      /* sends that a rate limit always admits at once */
     tf_rate_limit rates[TF_RATES];       /* of an origin */
     tf_rate_limit relay_rates[TF_RATES]; /* of all origins of a relay together */
     tf_object root;
     tf_channels channels;
-    tf_list ports;
+    tf_map durables; /* hub_cursor.c: hash of channel and owner -> tf_durable, chained */
+    tf_list ports;   /* those of tables come first */
     tf_list later;
     struct tf_hub_clocks *clock;
     struct tf_hub_notices *notices;
@@ -106,6 +108,7 @@ struct tf_hub {
     /* Totals over all ports */
     tf_hub_stats stats;
     uint64_t queued_bytes;
+    size_t read_count;
     size_t subscription_count;
     size_t live_count;   /* of them */
     size_t fan_out_left; /* live deliveries of this run */
@@ -122,9 +125,15 @@ static inline bool tf_port_has_failed(const tf_port *port)
 }
 
 /* A port that follows a pattern cannot choose its number of channels, so it gets higher limits. */
-static inline size_t tf_port_limit(const tf_port *port, uint32_t limit)
+static inline size_t tf_port_channel_limit(const tf_port *port)
 {
-    return port->has_watched ? (size_t)limit * TF_WATCH_LIMIT_FACTOR : limit;
+    return port->has_watched ? port->hub->config.max_matches : port->hub->config.channels_per_peer;
+}
+
+/* Whether another of its answers may wait for a commit. A pattern moves a cursor in each of its channels. */
+static inline bool tf_port_may_wait(const tf_port *port)
+{
+    return port->waiting_opens < TF_HUB_OPENS_MAX + (port->has_watched ? port->channels.count : 0);
 }
 
 /* -- port.c -- */

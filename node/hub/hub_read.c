@@ -36,6 +36,7 @@ static void wake_source(const tf_port *port, const tf_channel *channel)
 static void end_request(tf_port *port, tf_read_request *request)
 {
     tf_list_remove(&request->in_port);
+    port->hub->read_count--;
     tf_source_sleep(&request->source);
     wake_source(port, request->channel);
     tf_hub_channel_release(port->hub, request->channel);
@@ -295,6 +296,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
     }
     call->channel->uses++;
     tf_list_append(&port->reads, &request->in_port);
+    port->hub->read_count++;
     wake_source(port, call->channel);
     tf_port_wake(port);
     return TF_OK;

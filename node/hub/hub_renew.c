@@ -65,7 +65,7 @@ void tf_hub_restart_channel(tf_hub *hub, tf_channel *channel)
         tf_channel_load(channel, &stored);
     }
     refuse_queued(hub, channel);
-    tf_hub_restart_subscriptions(hub, channel, had_epoch);
+    tf_hub_restart_subscriptions(channel, had_epoch);
 }
 
 void tf_hub_renewed(tf_hub *hub, const tf_pending *pending)

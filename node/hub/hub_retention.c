@@ -1,10 +1,12 @@
 /* What is kept how long (S12): trims and forgets by the policies of the config. Two ways lead to it: appends to a channel
  * that has grown an eighth beyond its bounds, and a walk over all channels, a page at a time, when something falls due.
+ * The walk is in memory, and asks the store only about the channels whose bounds (bounds.h) do not settle it.
  * Nothing falls due where nothing is kept, so without messages, or policies, nobody is woken (P9). */
 #include "node/hub/hub_retention.h"
 
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
+#include "node/hub/bounds.h"
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_feed.h"
@@ -19,6 +21,7 @@
 #define KEYS_LATE (3600 * TF_SECOND)          /* and a key; and at least SOON or a sixteenth of its age */
 #define SLACK_COUNT 64u
 #define SLACK_BYTES 65536u
+#define REACH_MAX_MS ((uint64_t)24 * 3600 * 1000) /* a lookup that fails on a bad disk delays a trim by at most this */
 
 typedef struct tf_policy {
     tf_retention keeps; /* first */
@@ -37,8 +40,10 @@ typedef struct tf_hub_retention {
     /* While the walk waits for the store, its questions about that channel must stay the same. */
     uint64_t waits_for; /* the channel's number; 0: it does not wait */
     int64_t floor_ms;
+    int64_t ahead_ms; /* a later floor, which is tried first; 0: none */
     uint64_t by_bytes;
     tf_age_search by_age;
+    tf_numbered bounds; /* tf_bounds, by the channel's number */
     tf_hub_quota quota;
     tf_trim_hold *hold;
     void *hold_ctx;
@@ -62,6 +67,7 @@ void tf_hub_retention_free(tf_hub *hub)
 {
     if (hub->retention != NULL) {
         free_policies(hub);
+        tf_bounds_clear(&hub->retention->bounds, hub->config.mem);
         tf_free(hub->config.mem, hub->retention, sizeof(*hub->retention));
     }
 }
@@ -148,6 +154,7 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
     *hub->retention = (tf_hub_retention){.policies = policies,
                                          .count = count,
                                          .next = count == 0 ? TF_NEVER : 0,
+                                         .bounds = hub->retention->bounds,
                                          .hold = hub->retention->hold,
                                          .hold_ctx = hub->retention->hold_ctx,
                                          .guard = hub->retention->guard};
@@ -169,31 +176,98 @@ static tf_time interval(uint64_t age_ms, tf_time most)
     return tf_time_max(part, SOON);
 }
 
-/* How long a change to a channel may wait for the walk. A walk asks the store about every channel with an age limit, so
- * a limit of days must not cause one every few seconds. */
-static tf_time patience(const tf_retention *keeps)
+/* How long a channel with a limit on age may wait for the walk. */
+static tf_time age_patience(const tf_retention *keeps)
 {
-    if (keeps->max_count != 0 || keeps->max_bytes != 0) {
-        return SOON;
-    }
     return tf_time_min(keeps->max_age_ms != 0 ? interval(keeps->max_age_ms, AGE_LATE) : AGE_LATE,
                        keeps->dedup_age_ms != 0 ? interval(keeps->dedup_age_ms, AGE_LATE) : AGE_LATE);
 }
 
+static tf_time patience(const tf_retention *keeps)
+{
+    return keeps->max_count != 0 || keeps->max_bytes != 0 ? SOON : age_patience(keeps);
+}
+
+/* The channel has changed. While it has one message, that tells how old its oldest is. */
+static void note_change(tf_hub *hub, const tf_store_channel *state, const tf_retention *keeps)
+{
+    if ((keeps->max_count != 0 && state->head + 1 - state->first > keeps->max_count) ||
+        (keeps->max_bytes != 0 && state->bytes > keeps->max_bytes)) {
+        due(hub->retention, hub->rpc.now + SOON);
+    }
+    if (keeps->max_age_ms == 0 && keeps->dedup_age_ms == 0) {
+        return;
+    }
+    due(hub->retention, hub->rpc.now + age_patience(keeps));
+    if (state->first == state->head) {
+        (void)tf_bounds_of(&hub->retention->bounds, hub->config.mem, state);
+    }
+}
+
 /* -- one channel --------------------------------------------------------------------------------------------------- */
 
+/* Chooses the lookups that the channel needs. */
+static void plan_lookups(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps, tf_bounds *bounds)
+{
+    tf_hub_retention *walk = hub->retention;
+    const bool is_sized = bounds->sized_head == stored->head && bounds->sized_bytes == keeps->max_bytes;
+    const bool is_large = keeps->max_bytes != 0 && stored->bytes > keeps->max_bytes && !is_sized;
+    walk->by_bytes = is_large ? TF_STORE_SEQ_LATER : stored->first;
+    walk->by_age = tf_hub_age_search(hub, stored, keeps->max_age_ms);
+    walk->floor_ms = walk->ahead_ms = 0;
+    if (keeps->max_age_ms == 0 || stored->first > stored->head) {
+        return;
+    }
+    const int64_t floor_ms = tf_hub_messages_floor(hub, stored, tf_hub_ago(hub, keeps->max_age_ms));
+    if (floor_ms <= bounds->messages_ms) {
+        return;
+    }
+    walk->floor_ms = floor_ms;
+    const uint64_t reach_max_ms = keeps->max_age_ms / 2 < REACH_MAX_MS ? keeps->max_age_ms / 2 : REACH_MAX_MS;
+    if (bounds->reach_ms > reach_max_ms) {
+        bounds->reach_ms = reach_max_ms;
+    }
+    if (bounds->reach_ms >= interval(keeps->max_age_ms, AGE_LATE) / TF_MS) {
+        walk->ahead_ms = tf_hub_messages_floor(hub, stored, tf_hub_ago(hub, keeps->max_age_ms - bounds->reach_ms));
+    }
+}
+
+/* The first seq that is young enough, or TF_STORE_SEQ_LATER. The reach grows while lookups find nothing, and shrinks as
+ * the oldest message comes near its end. */
+static uint64_t first_by_age(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps, tf_bounds *bounds)
+{
+    const tf_store *store = &hub->store;
+    tf_hub_retention *walk = hub->retention;
+    if (walk->ahead_ms > walk->floor_ms) {
+        const uint64_t seq = store->table->find_time(store->ctx, stored->number, walk->ahead_ms);
+        if (seq == TF_STORE_SEQ_LATER) {
+            return seq;
+        }
+        if (seq <= stored->first && seq <= stored->head) {
+            tf_bounds_raise(bounds, walk->ahead_ms);
+            bounds->reach_ms *= 2;
+            return seq;
+        }
+        bounds->reach_ms = bounds->reach_ms / 4 + 1;
+        walk->ahead_ms = 0;
+    }
+    const uint64_t seq = store->table->find_time(store->ctx, stored->number, walk->floor_ms);
+    if (seq > stored->first) {
+        bounds->reach_ms = 0;
+    } else if (seq != TF_STORE_SEQ_LATER && bounds->reach_ms == 0) {
+        bounds->reach_ms = 4 * interval(keeps->max_age_ms, AGE_LATE) / TF_MS;
+    }
+    return seq;
+}
+
 /* Where what is kept has to begin, or TF_STORE_SEQ_LATER. */
-static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps)
+static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps, tf_bounds *bounds)
 {
     const tf_store *store = &hub->store;
     tf_hub_retention *walk = hub->retention;
     uint64_t first = stored->first;
-    uint64_t count = stored->head + 1 - stored->first;
     if (walk->waits_for != stored->number) {
-        bool ages = keeps->max_age_ms != 0 && count > 0;
-        walk->floor_ms = ages ? tf_hub_messages_floor(hub, stored, tf_hub_ago(hub, keeps->max_age_ms)) : 0;
-        walk->by_bytes = keeps->max_bytes != 0 && stored->bytes > keeps->max_bytes ? TF_STORE_SEQ_LATER : first;
-        walk->by_age = tf_hub_age_search(hub, stored, keeps->max_age_ms);
+        plan_lookups(hub, stored, keeps, bounds);
     }
     const uint64_t younger = tf_hub_find_younger(hub, stored, &walk->by_age);
     if (younger == TF_STORE_SEQ_LATER) {
@@ -201,9 +275,11 @@ static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const 
     }
     if (walk->by_bytes == TF_STORE_SEQ_LATER) {
         walk->by_bytes = store->table->find_bytes(store->ctx, stored->number, keeps->max_bytes);
+        bounds->sized_head = walk->by_bytes == first ? stored->head : 0;
+        bounds->sized_bytes = keeps->max_bytes;
     }
     if (walk->by_bytes != TF_STORE_SEQ_LATER && walk->floor_ms > 0) {
-        first = store->table->find_time(store->ctx, stored->number, walk->floor_ms);
+        first = first_by_age(hub, stored, keeps, bounds);
     }
     if (walk->by_bytes == TF_STORE_SEQ_LATER || first == TF_STORE_SEQ_LATER) {
         return TF_STORE_SEQ_LATER;
@@ -289,13 +365,21 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     stored.timeline = tf_keep(&(uint8_t *){timeline}, found->timeline);
     memcpy(name, found->name.data, found->name.len); /* what follows asks the store */
     stored.name = tf_slice_of(name, found->name.len);
-    uint64_t first = first_wanted(hub, &stored, keeps);
+    tf_bounds unkept = {0};
+    tf_bounds *bounds = tf_bounds_of(&hub->retention->bounds, hub->config.mem, &stored);
+    if (bounds == NULL) {
+        bounds = &unkept;
+    }
+    uint64_t first = first_wanted(hub, &stored, keeps, bounds);
     tf_channel *copy = tf_store_is_mirror(&stored) ? tf_channels_find(&hub->channels, stored.name) : NULL;
     bool may_lose_head = copy != NULL && (first == TF_STORE_SEQ_LATER || first > stored.head);
     if ((may_lose_head && !tf_hub_copy_seen(hub, copy, &(tf_seen){0})) || first == TF_STORE_SEQ_LATER) {
         return false;
     }
     int64_t since = keys_wanted(hub, &stored, keeps);
+    if (hub->sharing != NULL && since <= bounds->keys_ms) { /* elsewhere the timeline tells that no key is so old */
+        since = 0;
+    }
     if (first > stored.first || since != 0) {
         apply_to(hub, &stored, first, since);
         due(hub->retention, hub->rpc.now + patience(keeps)); /* to see that it was done */
@@ -391,6 +475,19 @@ void tf_hub_forget_before(tf_hub *hub, tf_slice name, int64_t timestamp_ms)
 
 /* -- when ---------------------------------------------------------------------------------------------------------- */
 
+static void begin_walk(tf_hub *hub)
+{
+    tf_hub_retention *retention = hub->retention;
+    tf_store_stats stats;
+    hub->store.table->get_stats(hub->store.ctx, &stats);
+    if (retention->bounds.count > 2 * stats.channels) { /* most are of deleted channels */
+        tf_bounds_clear(&retention->bounds, hub->config.mem);
+    }
+    retention->walking = true;
+    retention->position = 0;
+    retention->soonest = TF_NEVER;
+}
+
 void tf_hub_retention_tick(tf_hub *hub)
 {
     tf_hub_retention *retention = hub->retention;
@@ -399,9 +496,7 @@ void tf_hub_retention_tick(tf_hub *hub)
         return;
     }
     if (!retention->walking) {
-        retention->walking = true;
-        retention->position = 0;
-        retention->soonest = TF_NEVER;
+        begin_walk(hub);
     }
     retention->next = hub->rpc.now;
     for (size_t i = 0; i < PAGE; i++) {
@@ -438,8 +533,9 @@ tf_time tf_hub_retention_deadline(const tf_hub *hub)
 void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
 {
     const tf_retention *keeps = tf_hub_retention_of(hub, name);
-    if (keeps != NULL) {
-        due(hub->retention, hub->rpc.now + patience(keeps));
+    tf_store_channel stored;
+    if (keeps != NULL && tf_hub_find_stored(hub, name, &stored) == TF_OK) {
+        note_change(hub, &stored, keeps);
     }
 }
 
@@ -449,8 +545,14 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     if (keeps == NULL) {
         return;
     }
-    due(hub->retention, hub->rpc.now + patience(keeps));
     channel->grown += bytes;
+    const tf_store_channel state = {.number = channel->number,
+                                    .epoch = channel->epoch,
+                                    .first = channel->first,
+                                    .head = channel->head,
+                                    .timestamp_ms = channel->timestamp_ms,
+                                    .bytes = channel->bytes + channel->grown};
+    note_change(hub, &state, keeps);
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
     if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {

@@ -22,7 +22,7 @@ bool tf_hub_exceeds_max_channels(tf_hub *hub, tf_slice name);
 /* A bounded part of the walk, if it is due. */
 void tf_hub_retention_tick(tf_hub *hub);
 tf_time tf_hub_retention_deadline(const tf_hub *hub);
-/* Schedules a walk if the channel has a policy. */
+/* Schedules a walk if the channel's policy may need one. */
 void tf_hub_retention_changed(tf_hub *hub, tf_slice name);
 /* So many bytes were appended. */
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);

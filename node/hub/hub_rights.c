@@ -176,6 +176,32 @@ void tf_hub_rights_free(tf_hub_rights *rights)
     tf_free(mem, rights, size_of(rights->count));
 }
 
+static bool is_same_set(const key_set *a, const key_set *b)
+{
+    return a->any == b->any && a->owner == b->owner && a->count == b->count &&
+           (a->count == 0 || memcmp(a->keys, b->keys, a->count * sizeof(*a->keys)) == 0) &&
+           tf_slice_eq(tf_slice_of(a->groups, a->groups_len), tf_slice_of(b->groups, b->groups_len));
+}
+
+static bool is_same_rule(const rule *a, const rule *b)
+{
+    return tf_slice_eq(tf_slice_of(a->pattern, a->pattern_len), tf_slice_of(b->pattern, b->pattern_len)) &&
+           a->has_managers == b->has_managers && is_same_set(&a->sets[READERS], &b->sets[READERS]) &&
+           is_same_set(&a->sets[WRITERS], &b->sets[WRITERS]) && is_same_set(&a->sets[MANAGERS], &b->sets[MANAGERS]);
+}
+
+bool tf_hub_rights_eq(const tf_hub_rights *a, const tf_hub_rights *b)
+{
+    if (a == NULL || b == NULL) {
+        return a == b;
+    }
+    bool is_same = a->count == b->count && a->roster == b->roster;
+    for (size_t i = 0; is_same && i < a->count; i++) {
+        is_same = is_same_rule(&a->rules[i], &b->rules[i]);
+    }
+    return is_same;
+}
+
 /* *peer is the level that {peer} has matched. */
 static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel, tf_slice *peer)
 {

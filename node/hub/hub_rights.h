@@ -38,6 +38,9 @@ TF_MUST_CHECK tf_err tf_hub_rights_extend(tf_hub_rights *rights, const tf_hub_ru
 /* NULL is fine. */
 void tf_hub_rights_free(tf_hub_rights *rights);
 
+/* True if both have the same rules and roster. Either may be NULL. */
+bool tf_hub_rights_eq(const tf_hub_rights *a, const tf_hub_rights *b);
+
 /* What that key may do with the channel of that name: TF_RIGHT_ bits. A bounded number of steps: the rules, and twice
  * the logarithm of the keys. */
 unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);

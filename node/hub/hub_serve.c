@@ -5,6 +5,7 @@
 #include "node/hub/hub_push.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/hub_watch.h"
 #include "node/hub/port_peer.h"
 
 static const tf_slice nobody = {NULL, 0};
@@ -83,11 +84,13 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
     if (promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    size_t limit = tf_port_limit(port, hub->config.channels_per_peer);
+    size_t limit = tf_port_channel_limit(port);
     if (is_new && port->channels.count >= limit) {
         return tf_hub_refuse_limit(&(tf_port_call){.hub = hub, .port = port, .promise = promise},
                                    tf_channel_name(channel), TF_REFUSAL_OVERLOADED, limit,
-                                   tf_slice_str("open channels per connection"));
+                                   port->has_watched
+                                       ? tf_slice_str("open channels per connection; raise [limits] matches")
+                                       : tf_slice_str("open channels per connection"));
     }
     if (tf_map_reserve(&port->channels, 1) != TF_OK) {
         return TF_ERR_NOMEM;
@@ -112,6 +115,7 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
         err = tf_map_put(&port->channels, channel->object.local, (uintptr_t)channel);
         TF_ASSERT(err == TF_OK);
         channel->uses++;
+        tf_hub_watch_allow_objects(port);
     }
     return err;
 }
@@ -149,7 +153,7 @@ tf_err tf_hub_wait_call(const tf_port_call *call, tf_pending *pending)
     if (call->promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
+    if (!tf_port_may_wait(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     return tf_hub_wait(call->port, pending, call->promise, NULL);
@@ -157,7 +161,7 @@ tf_err tf_hub_wait_call(const tf_port_call *call, tf_pending *pending)
 
 tf_pending *tf_hub_change(const tf_port_call *call, tf_store_op_kind kind, tf_channel *channel)
 {
-    bool has_room = call->port->waiting_opens < TF_HUB_OPENS_MAX;
+    bool has_room = tf_port_may_wait(call->port);
     tf_pending *pending = has_room ? tf_hub_pending_new(call->hub, call->port, kind, channel, 0) : NULL;
     if (pending != NULL) {
         pending->first.promise = call->promise;

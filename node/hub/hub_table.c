@@ -74,8 +74,9 @@ void tf_hub_tables_wake(tf_hub *hub)
 {
     for (tf_list_node *at = hub->ports.head.next; at != &hub->ports.head; at = at->next) {
         tf_port *port = TF_CONTAINER(at, tf_port, in_ports);
-        if (port->config.for_tables) {
-            tf_port_wake(port);
+        if (!port->config.for_tables) {
+            return;
         }
+        tf_port_wake(port);
     }
 }

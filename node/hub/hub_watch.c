@@ -22,25 +22,7 @@ typedef struct tf_hub_watcher {
     uint8_t bytes[TF_CHANNEL_NAME_MAX + TF_CURSOR_NAME_MAX];
 } watcher;
 
-static size_t literal_len(tf_slice pattern)
-{
-    size_t len = 0;
-    while (len < pattern.len && pattern.data[len] != '*' && pattern.data[len] != '?') {
-        len++;
-    }
-    return len;
-}
-
-/* A watcher is filed under the stem of its pattern: the whole levels before a wildcard, or else the exact name. */
-static size_t stem_len(tf_slice pattern)
-{
-    size_t len = literal_len(pattern);
-    while (len > 0 && len < pattern.len && pattern.data[len - 1] != '/') {
-        len--;
-    }
-    return len;
-}
-
+/* A watcher is filed under the stem of its pattern. */
 static tf_list *list_of(tf_hub *hub, tf_slice text, size_t len)
 {
     return &hub->watchers[XXH3_64bits_withSeed(text.data, len, hub->hash_key) % TF_HUB_WATCH_LISTS];
@@ -60,22 +42,6 @@ static bool has_cursor(const watcher *w, uint64_t channel)
            store->table->cursor_find(store->ctx, channel, &w->call.port->config.id, w->args.durable, &cursor) == TF_OK;
 }
 
-/* Like the store's channel_next, but an exact name is looked up. */
-static bool next_candidate(const watcher *w, uint64_t *after, tf_store_channel *out)
-{
-    const tf_store *store = &w->call.hub->store;
-    bool is_exact = literal_len(w->args.pattern) == w->args.pattern.len;
-    tf_err err = is_exact ? store->table->channel_find(store->ctx, w->args.pattern, out) : TF_ERR_AGAIN;
-    if (err != TF_OK) {
-        return err != TF_ERR_CLOSED && store->table->channel_next(store->ctx, after, out);
-    }
-    if (out->number <= *after) {
-        return false;
-    }
-    *after = out->number;
-    return true;
-}
-
 /* Empty: there is nothing to report yet. */
 static tf_slice compose(watcher *w)
 {
@@ -86,7 +52,7 @@ static tf_slice compose(watcher *w)
     place->after = w->args.place.rights == place->rights ? w->args.place.after : 0;
     for (size_t looks = 0; looks < LOOKS_MAX && !place->wait && tf_hub_list_has_room(&items); looks++) {
         tf_store_channel stored;
-        place->wait = !hub->has_store || !next_candidate(w, &place->after, &stored);
+        place->wait = !hub->has_store || !tf_store_next_candidate(&hub->store, w->args.pattern, &place->after, &stored);
         if (!place->wait && is_listed(w, stored.name)) {
             tf_channel_state state = tf_hub_state_of(&stored);
             tf_channel_state_write(&items.w, &state);
@@ -98,6 +64,7 @@ static tf_slice compose(watcher *w)
         w->args.place = *place;
         return (tf_slice){NULL, 0};
     }
+    result.matches = items.count > 0 ? hub->config.max_matches : 0;
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     tf_wr_init(&head, bytes, sizeof(bytes));
@@ -181,7 +148,7 @@ static tf_err add_watcher(const tf_port_call *call, tf_args_watch args)
     }
     *at = w;
     call->port->has_watched = true;
-    tf_list_append(list_of(call->hub, args.pattern, stem_len(args.pattern)), &w->in_hub);
+    tf_list_append(list_of(call->hub, args.pattern, tf_pattern_stem_len(args.pattern)), &w->in_hub);
     tf_source_wake(&w->source, call->port->conn);
     if (count < WATCHES_MAX) {
         return TF_OK;
@@ -201,12 +168,22 @@ static tf_err watch_once_saved(const tf_port_call *call, tf_hub_request *request
     return add_watcher(call, request->watch);
 }
 
+void tf_hub_watch_allow_objects(const tf_port *port)
+{
+    if (port->is_large) { /* max_matches keeps this within range */
+        const uint32_t sinks = TF_SINKS_PER_MATCH * (uint32_t)port->channels.count;
+        tf_session_raise_refs(port->conn->session, TF_REFS_MAX + sinks, UINT32_MAX);
+    }
+}
+
 tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_watch args;
     if (tf_args_watch_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
+    call->port->is_large |= args.is_large;
+    tf_hub_watch_allow_objects(call->port);
     bool begins_listing = args.place.after == 0 && !args.place.wait;
     if (begins_listing && args.durable.len > 0 && call->hub->has_store) {
         return tf_hub_request_synced(call, &(tf_hub_request){.attempt = watch_once_saved, .watch = args});

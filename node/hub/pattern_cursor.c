@@ -10,10 +10,12 @@
 
 #define PER_KEY_MAX 128u      /* twice the patterns of one connection */
 #define COMMITS_MAX 3u        /* of one save: making room, writing, and one retry */
-#define QUEUED_MAX 16384u     /* pending changes at which forget_pattern pauses: twice the channels of a subscriber */
+#define QUEUED_MAX 16384u     /* pending changes at which forget_pattern pauses, to bound their memory */
 #define HASH_LEN ((size_t)12) /* hexadecimal digits; only the names of one key must differ */
 #define PATTERN_AT (2 * HASH_LEN)
 #define NOTE_NAME_LEN 16u /* its key in hexadecimal */
+#define SHARD_MAX 16384u      /* cursors: 40 for each key of a full registry */
+#define NOTES_MAX 512u        /* half of the smallest shard */
 #define UNSAVED_MAX 1024u /* some 200 kB, and few enough to search */
 #define UNSAVED_PAUSE                                                                                                  \
     TF_SECOND /* between two tries, since a nearly full store may take one change and refuse the next */
@@ -80,11 +82,15 @@ static void shard_init(shard *s, tf_hub *hub, const tf_node_id *owner)
     s->stored.name = name;
 }
 
+/* *position starts at 0. */
 static bool shard_next(const shard *s, size_t *position, tf_store_cursor *out)
 {
     const tf_store *store = &s->hub->store;
-    while (s->exists && store->table->cursor_next(store->ctx, s->stored.number, position, out)) {
-        if (tf_node_id_eq(&out->owner, s->owner) && out->name.len > PATTERN_AT) {
+    if (s->exists && *position == 0) {
+        *position = tf_store_seek_cursors(store, s->stored.number, s->owner);
+    }
+    while (s->exists && tf_store_next_cursor_of(store, s->stored.number, s->owner, position, out)) {
+        if (out->name.len > PATTERN_AT) {
             return true;
         }
     }
@@ -155,7 +161,9 @@ static usage shard_usage(const shard *s)
             u.latest = cursor.epoch;
         }
     }
-    u.is_full = u.count >= PER_KEY_MAX || position >= TF_CURSORS_PER_CHANNEL;
+    u.is_full = u.count >= PER_KEY_MAX ||
+                (s->exists && (tf_store_seek_cursors(&s->hub->store, s->stored.number, NULL) >= SHARD_MAX ||
+                               tf_hub_cursors_fill_store(s->hub, s->stored.number)));
     return u;
 }
 
@@ -172,7 +180,7 @@ typedef struct walk {
 static bool walk_next(const shard *s, walk *w)
 {
     const tf_store *store = &s->hub->store;
-    while (store->table->channel_next(store->ctx, &w->position, &w->channel)) {
+    while (tf_store_next_candidate(store, w->pattern, &w->position, &w->channel)) {
         if (tf_pattern_matches(w->pattern, w->channel.name) && !tf_name_is_archive(w->channel.name) &&
             store->table->cursor_find(store->ctx, w->channel.number, s->owner, w->durable, &w->cursor) == TF_OK) {
             return true;
@@ -256,7 +264,7 @@ static tf_store_cursor beginning_of(const shard *s, tf_port *port, const tf_args
             cursor.moved_ms = w.cursor.moved_ms;
         }
     }
-    cursor.next = w.position + 1;
+    cursor.next = tf_store_last_number(&s->hub->store) + 1;
     return cursor;
 }
 
@@ -385,11 +393,11 @@ void tf_hub_note_add(tf_hub *hub, uint64_t key, tf_store_cursor note)
     tf_hex16(key, name);
     note.name = tf_slice_of(name, sizeof(name));
     shard_init(&s, hub, &note_owner);
-    if (hub->patterns.count >= TF_CURSORS_PER_CHANNEL / 2 || tf_hub_note_find(hub, key, &other)) {
+    if (hub->patterns.count >= NOTES_MAX || tf_hub_note_find(hub, key, &other)) {
         return;
     }
-    size_t limit = TF_CURSORS_PER_CHANNEL / 2 - hub->patterns.count;
-    if (!(s.exists && store->table->cursor_next(store->ctx, s.stored.number, &limit, &other)) &&
+    size_t limit = NOTES_MAX - hub->patterns.count; /* notes come first in their shard */
+    if (!(s.exists && tf_store_next_cursor_of(store, s.stored.number, &note_owner, &limit, &other)) &&
         add_unsaved(&s, note)) {
         add_step(&s, note);
     }
@@ -466,9 +474,10 @@ static bool has_reached(const tf_store *store, const tf_store_cursor *pattern, u
     uint8_t hash[HASH_LEN];
     tf_store_cursor cursor;
     memcpy(wanted, pattern->name.data, HASH_LEN);
-    for (size_t position = 0; store->table->cursor_next(store->ctx, number, &position, &cursor);) {
+    for (size_t at = tf_store_seek_cursors(store, number, &pattern->owner);
+         tf_store_next_cursor_of(store, number, &pattern->owner, &at, &cursor);) {
         write_hash(cursor.name, hash);
-        if (tf_node_id_eq(&cursor.owner, &pattern->owner) && memcmp(hash, wanted, HASH_LEN) == 0) {
+        if (memcmp(hash, wanted, HASH_LEN) == 0) {
             return true;
         }
     }
@@ -523,7 +532,7 @@ static tf_err forget(const tf_port_call *call, tf_hub_request *request)
     walk w = {.pattern = request->watch.pattern, .durable = request->watch.durable};
     const tf_store_cursor deletion = {.owner = call->port->config.id, .name = w.durable};
     tf_pending *last = NULL;
-    bool has_room = call->port->waiting_opens < TF_HUB_OPENS_MAX;
+    bool has_room = tf_port_may_wait(call->port);
     shard s;
     shard_init(&s, hub, &deletion.owner);
     drop_unsaved(hub, find_unsaved(&s, name_of(&request->watch, name)));

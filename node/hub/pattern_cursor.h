@@ -40,7 +40,7 @@ bool tf_pattern_cursors_move(const tf_port_call *call, const tf_node_id *from, c
 /* A note is a record of this node itself, in the fields `epoch`, `next` (not 0) and `moved_ms` of a cursor in the first
  * shard. Its owner is all zeros, and its name is too short for a pattern. */
 bool tf_hub_note_find(tf_hub *hub, uint64_t key, tf_store_cursor *out);
-/* No-op if the key has a note, or the shard is half full. The note waits in memory while the store refuses it. */
+/* No-op if the key has a note, or there are too many. The note waits in memory while the store refuses it. */
 void tf_hub_note_add(tf_hub *hub, uint64_t key, tf_store_cursor note);
 /* The same, but it replaces a note that has a lower `next`. */
 void tf_hub_note_raise(tf_hub *hub, uint64_t key, tf_store_cursor note);

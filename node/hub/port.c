@@ -100,7 +100,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
         tf_port_free(port);
         return TF_ERR_NOMEM;
     }
-    tf_list_append(&hub->ports, &port->in_ports);
+    tf_list_insert(config->for_tables ? hub->ports.head.next : &hub->ports.head, &port->in_ports);
     *out = port;
     return TF_OK;
 }

@@ -6,6 +6,7 @@
 #define PREFIX_LEN (sizeof(TF_PULL_CURSOR_PREFIX) - 1)
 #define TARGET_LEN 9u  /* a colon and eight hexadecimal digits */
 #define COMMITS_MAX 4u /* other commits and reads may end before the one that it waits for */
+#define FEW_CURSORS 1024u /* so many are visited in less time than a handshake takes */
 
 bool tf_cursor_is_of_pull(tf_slice name)
 {
@@ -21,9 +22,9 @@ bool tf_cursor_is_of_pull(tf_slice name)
     return target[0] == ':';
 }
 
-void tf_hub_set_succession(tf_hub *hub, tf_hub_succession *has_succeeded, const void *ctx)
+void tf_hub_set_succession(tf_hub *hub, const tf_hub_succession *succession, void *ctx)
 {
-    hub->has_succeeded = has_succeeded;
+    hub->succession = succession;
     hub->succession_ctx = ctx;
 }
 
@@ -43,7 +44,7 @@ bool tf_pull_cursor_passes(const tf_hub *hub, tf_slice channel, const tf_node_id
         return is_addressed_to(hub, channel, key) &&
                (tf_hub_rights_of(hub->rights, owner, channel) & TF_RIGHT_READ) == 0;
     }
-    return hub->has_succeeded != NULL && hub->has_succeeded(hub->succession_ctx, owner, key);
+    return hub->succession != NULL && hub->succession->has_succeeded(hub->succession_ctx, owner, key);
 }
 
 /* The pushes of this node have cursors of the same form. */
@@ -67,11 +68,31 @@ static bool is_same_pull(const tf_port_call *call, tf_slice a, tf_slice b)
     return memcmp(a.data + a.len - TARGET_LEN, b.data + b.len - TARGET_LEN, TARGET_LEN) == 0;
 }
 
-static bool next_earlier(const tf_port_call *call, tf_slice name, size_t *at, tf_store_cursor *out)
+/* The cursors among which a pull's earlier ones are. A channel for the whole fleet has too many to visit them all. */
+typedef struct span {
+    size_t at;
+    bool is_own; /* it ends with the caller's last cursor */
+} span;
+
+static span find_span(const tf_port_call *call, bool is_first_contact)
+{
+    const tf_hub *hub = call->hub;
+    const tf_node_id *key = &call->port->config.id;
+    const uint64_t number = call->channel->number;
+    if (is_addressed_to(hub, tf_channel_name(call->channel), key) ||
+        (hub->succession != NULL && hub->succession->may_have_succeeded(hub->succession_ctx, key) &&
+         (is_first_contact || tf_store_seek_cursors(&hub->store, number, NULL) <= FEW_CURSORS))) {
+        return (span){0};
+    }
+    return (span){.at = tf_store_seek_cursors(&hub->store, number, key), .is_own = true};
+}
+
+static bool next_earlier(const tf_port_call *call, tf_slice name, span *s, tf_store_cursor *out)
 {
     const tf_store *store = &call->hub->store;
     const tf_node_id *key = &call->port->config.id;
-    while (store->table->cursor_next(store->ctx, call->channel->number, at, out)) {
+    while (store->table->cursor_next(store->ctx, call->channel->number, &s->at, out) &&
+           (!s->is_own || tf_node_id_eq(&out->owner, key))) {
         if (tf_cursor_is_of_pull(out->name) && is_same_pull(call, out->name, name) &&
             !(tf_node_id_eq(&out->owner, key) && tf_slice_eq(out->name, name)) &&
             tf_pull_cursor_passes(call->hub, tf_channel_name(call->channel), &out->owner, key)) {
@@ -89,13 +110,6 @@ static bool is_further(const tf_channel *channel, const tf_store_cursor *a, cons
     return a->next > b->next;
 }
 
-static bool is_full(const tf_port_call *call)
-{
-    const tf_store *store = &call->hub->store;
-    tf_store_cursor cursor;
-    return store->table->cursor_next(store->ctx, call->channel->number, &(size_t){TF_CURSORS_PER_CHANNEL - 1}, &cursor);
-}
-
 /* The earlier cursors are deleted only once the new one is committed. */
 tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *args, unsigned *commits)
 {
@@ -106,11 +120,12 @@ tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *a
         return TF_OK;
     }
     const bool has_own = find_own(call, args->durable, &furthest);
-    if (has_own ? args->has_epoch && *commits == 0 : is_full(call)) { /* it only reconnects, or is refused next */
-        return TF_OK;
+    if (has_own ? args->has_epoch && *commits == 0 : tf_hub_cursors_fill_store(call->hub, call->channel->number)) {
+        return TF_OK; /* it only reconnects, or is refused next */
     }
+    const span candidates = find_span(call, !has_own || *commits > 0);
     bool is_behind = false;
-    for (size_t at = 0; next_earlier(call, args->durable, &at, &earlier);) {
+    for (span s = candidates; next_earlier(call, args->durable, &s, &earlier);) {
         if (is_further(call->channel, &earlier, &furthest)) {
             furthest = earlier;
             is_behind = true;
@@ -126,7 +141,7 @@ tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *a
         copy->is_awaited = true;
         return TF_ERR_AGAIN;
     }
-    for (size_t at = 0; next_earlier(call, args->durable, &at, &earlier);) {
+    for (span s = candidates; next_earlier(call, args->durable, &s, &earlier);) {
         earlier.next = 0;
         (void)tf_hub_cursor_put(call->hub, NULL, &channel, &earlier);
     }

@@ -11,11 +11,18 @@
 
 bool tf_cursor_is_of_pull(tf_slice name);
 
-/* A query that must not call the hub. True if `former` was removed, and `key` now has its name. */
-typedef bool tf_hub_succession(const void *ctx, const tf_node_id *former, const tf_node_id *key);
+/* Queries about the registry. They must not call the hub. */
+typedef struct tf_hub_succession {
+    /* `former` was removed, and `key` now has its name. */
+    bool (*has_succeeded)(void *ctx, const tf_node_id *former, const tf_node_id *key);
+    /* False only if `key` has succeeded none. */
+    bool (*may_have_succeeded)(void *ctx, const tf_node_id *key);
+    /* `key` was removed, and no other has its name. */
+    bool (*has_retired)(void *ctx, const tf_node_id *key);
+} tf_hub_succession;
 
-/* NULL removes it. */
-void tf_hub_set_succession(tf_hub *hub, tf_hub_succession *has_succeeded, const void *ctx);
+/* The table is borrowed. NULL removes it. */
+void tf_hub_set_succession(tf_hub *hub, const tf_hub_succession *succession, void *ctx);
 /* True if `key` inherits the pulls that `owner` made of this channel. */
 bool tf_pull_cursor_passes(const tf_hub *hub, tf_slice channel, const tf_node_id *owner, const tf_node_id *key);
 

@@ -170,6 +170,8 @@ void tf_hole_write(tf_writer *w, const tf_hole *range);
 #define TF_WATCH_LIMIT_FACTOR 8u /* multiplies the limits on channels and subscriptions of a connection that watches */
 
 /* Zero at the start of a session; afterwards copied from each result to the next call. */
+#define TF_SINKS_PER_MATCH 4u /* beyond max_refs, for each open channel of a large watch: patterns may overlap */
+
 typedef struct tf_watch_place {
     uint64_t after;
     uint64_t rights; /* the version of the access rules */
@@ -180,12 +182,14 @@ typedef struct tf_args_watch {
     tf_slice pattern;
     tf_slice durable; /* may be empty */
     tf_watch_place place;
+    bool is_large; /* only after a result with `matches`: the caller accepts as many objects as its requests return */
 } tf_args_watch;
 
 typedef struct tf_result_watch {
     tf_watch_place place;
     tf_items items;
     bool resumed; /* the caller has the cursor `durable` in one of them */
+    uint64_t matches; /* the channels that the caller may have open; 0: not stated */
 } tf_result_watch;
 
 TF_MUST_CHECK tf_err tf_args_watch_read(tf_slice in, tf_args_watch *out);

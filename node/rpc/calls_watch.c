@@ -10,7 +10,8 @@ tf_err tf_args_watch_read(tf_slice in, tf_args_watch *out)
                                       {NAME("durable"), STR, true, offsetof(tf_args_watch, durable)},
                                       {NAME("after"), UINT, true, offsetof(tf_args_watch, place.after)},
                                       {NAME("rights"), UINT, true, offsetof(tf_args_watch, place.rights)},
-                                      {NAME("wait"), BOOL, true, offsetof(tf_args_watch, place.wait)}};
+                                      {NAME("wait"), BOOL, true, offsetof(tf_args_watch, place.wait)},
+                                      {NAME("large"), BOOL, true, offsetof(tf_args_watch, is_large)}};
     *out = (tf_args_watch){.place.after = 0};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), STRICT, out, NULL);
     bool valid = err == TF_OK && tf_pattern_is_valid(out->pattern) &&
@@ -27,11 +28,14 @@ static void write_place(tf_writer *w, const tf_watch_place *place)
 
 void tf_args_watch_write(tf_writer *w, const tf_args_watch *args)
 {
-    tf_mp_wr_map(w, args->durable.len > 0 ? 5 : 4);
+    tf_mp_wr_map(w, 4u + (args->durable.len > 0) + args->is_large);
     tf_calls_write_str(w, LIT("pattern"), args->pattern);
     write_place(w, &args->place);
     if (args->durable.len > 0) {
         tf_calls_write_str(w, LIT("durable"), args->durable);
+    }
+    if (args->is_large) {
+        tf_calls_write_bool(w, LIT("large"), true);
     }
 }
 
@@ -40,18 +44,23 @@ tf_err tf_result_watch_read(tf_slice in, tf_result_watch *out)
     static const tf_field fields[] = {{NAME("after"), UINT, false, offsetof(tf_result_watch, place.after)},
                                       {NAME("rights"), UINT, false, offsetof(tf_result_watch, place.rights)},
                                       {NAME("wait"), BOOL, false, offsetof(tf_result_watch, place.wait)},
-                                      {NAME("resumed"), BOOL, false, offsetof(tf_result_watch, resumed)}};
+                                      {NAME("resumed"), BOOL, false, offsetof(tf_result_watch, resumed)},
+                                      {NAME("matches"), UINT, true, offsetof(tf_result_watch, matches)}};
     tf_result_channels page = {0};
     tf_err err = tf_result_channels_read(in, &page);
     out->items = page.items;
+    out->matches = 0;
     return err == TF_OK ? tf_calls_read_map(in, FIELDS(fields), LENIENT, out, NULL) : err;
 }
 
 void tf_result_watch_write_head(tf_writer *w, const tf_result_watch *result, size_t items)
 {
-    tf_mp_wr_map(w, 5);
+    tf_mp_wr_map(w, result->matches != 0 ? 6 : 5);
     write_place(w, &result->place);
     tf_calls_write_bool(w, LIT("resumed"), result->resumed);
+    if (result->matches != 0) {
+        tf_calls_write_uint(w, LIT("matches"), result->matches);
+    }
     tf_mp_wr_str(w, LIT("items"));
     tf_mp_wr_array(w, items);
 }

@@ -172,6 +172,18 @@ static tf_err prepare(tf_node *node, tf_admission admission)
     return tf_identity_ssl_ctx(&server->tls, node->config.identity, true, allow_all, NULL);
 }
 
+/* True if the roster has exactly these configured entries. */
+static bool has_same_keys(const tf_roster *roster, const tf_known_key *keys, size_t count)
+{
+    bool is_same = tf_roster_count(roster, TF_KNOWN_CONFIGURED) == count;
+    for (size_t i = 0; is_same && i < count; i++) {
+        const tf_known_key *known = tf_roster_find(roster, &keys[i].id);
+        is_same = known != NULL && known->kind == TF_KNOWN_CONFIGURED && strcmp(known->name, keys[i].name) == 0 &&
+                  strcmp(known->groups, keys[i].groups != NULL ? keys[i].groups : "") == 0;
+    }
+    return is_same;
+}
+
 static tf_err replace_grants(tf_node *node, const tf_node_grant *grants, const char *const *groups, size_t count)
 {
     tf_grant *list = tf_alloc(node->mem, (count + 1) * sizeof(*list));
@@ -182,6 +194,9 @@ static tf_err replace_grants(tf_node *node, const tf_node_grant *grants, const c
         list[i] = (tf_grant){in->id, in->relay, in->standby, in->always, "", in->transit, in->limited};
         (void)snprintf(list[i].name, sizeof(list[i].name), "%s", in->name != NULL ? in->name : "");
         keys[i] = (tf_known_key){.id = in->id, .name = list[i].name, .groups = groups != NULL ? groups[i] : NULL};
+    }
+    if (err == TF_OK && groups != NULL && !has_same_keys(node->grants->roster, keys, count)) {
+        node->grants->has_new_groups = true;
     }
     err = err != TF_OK ? err : tf_roster_set_configured(node->grants->roster, keys, count);
     tf_free(node->mem, keys, (count + 1) * sizeof(*keys));
@@ -209,7 +224,6 @@ tf_err tf_node_set_group_grants(tf_node *node, const tf_node_grant *grants, cons
         return err;
     }
     node->grants->admission = admission;
-    node->grants->has_new_groups = node->grants->has_new_groups || groups != NULL;
     if (node->hub != NULL) {
         tf_node_review_rights(node);
     }

@@ -45,6 +45,8 @@ static tf_err make_cores(tf_node *node)
     hub_config.max_in_flight = node->limits.max_in_flight;
     hub_config.max_message = node->limits.max_message;
     hub_config.max_channels = node->limits.channels;
+    hub_config.max_cursors = node->limits.cursors;
+    hub_config.max_matches = node->limits.matches;
     hub_config.traffic = &node->traffic;
     tf_err err = tf_hub_new(&node->hub, &hub_config);
     if (err != TF_OK) {
@@ -246,6 +248,8 @@ const tf_node_id *tf_node_first_id(const tf_node *node)
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
+#define FLUSHES_MAX 512u /* connections that send in one turn: about 10 ms of system calls */
+
 /* True: there is more to do. */
 static bool run_hub(tf_node *node)
 {
@@ -269,7 +273,8 @@ static bool run_hub(tf_node *node)
 void tf_node_settle(tf_node *node)
 {
     bool more = true;
-    for (unsigned i = 0; i < NODE_RUNS_TURN && more; i++) {
+    unsigned flushes = 0;
+    for (unsigned i = 0; i < NODE_RUNS_TURN && more && flushes < FLUSHES_MAX; i++) {
         tf_hub_event event;
         tf_conn *conn = NULL;
         more = run_hub(node);
@@ -277,9 +282,10 @@ void tf_node_settle(tf_node *node)
         while (tf_hub_next_event(node->rpc, &event)) {
             tf_connection_failed(tf_conn_owner(event.conn), event.code, event.text);
         }
-        while (tf_hub_next_dirty(node->rpc, &conn)) {
+        for (; flushes < FLUSHES_MAX && tf_hub_next_dirty(node->rpc, &conn); flushes++) {
             tf_connection_flush(tf_conn_owner(conn));
         }
+        more = more || flushes == FLUSHES_MAX;
         more = tf_mesh_run(node) || more;
         more = tf_peers_reap(node) || more;
     }

@@ -139,10 +139,17 @@ bool tf_remote_is_confirming(const tf_remote *channel)
 
 tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value, tf_slice durable)
 {
+    return tf_peer_subscribe_share(peer, pattern, start, value, durable, (tf_pattern_share){0});
+}
+
+tf_err tf_peer_subscribe_share(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value, tf_slice durable,
+                               tf_pattern_share share)
+{
     tf_subscribe subscribe;
     if (peer == NULL || !tf_slice_is_valid(pattern) || !tf_subscribe_convert(start, value, durable, &subscribe)) {
         return TF_ERR_USAGE;
     }
+    subscribe.share = share;
     return tf_client_subscribe_pattern(tf_peer_client(peer), tf_edge_now(), pattern, &subscribe);
 }
 
@@ -162,6 +169,7 @@ tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *option
         return TF_ERR_USAGE;
     }
     subscribe.echo = !o->no_echo;
+    subscribe.share = o->share;
     subscribe.except = o->no_echo ? tf_identity_node_id(tf_peer_node(peer)->config.identity) : NULL;
     tf_err err = tf_client_follow(tf_peer_client(peer), tf_edge_now(), channels, &subscribe, !o->existing_only, out);
     if (err == TF_OK) {

@@ -12,7 +12,12 @@ typedef struct tf_sub_options {
     bool no_echo;       /* skip every message that was sent with this node's key */
     bool existing_only; /* do not create a missing channel; the subscription is refused */
     uint64_t cookie;    /* returned in its events */
+    tf_pattern_share share;
 } tf_sub_options;
+
+/* tf_peer_subscribe for a share of the pattern's channels. */
+TF_MUST_CHECK tf_err tf_peer_subscribe_share(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value,
+                                             tf_slice durable, tf_pattern_share share);
 
 /* Subscribes to a channel, or to a pattern if `channels` contains * or ?. Subscriptions may overlap. Their events have
  * `cookie` and `name` set instead of `channel`. options may be NULL. TF_ERR_LIMIT_ITEMS. */

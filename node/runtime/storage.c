@@ -236,7 +236,8 @@ static tf_err open_memory(tf_node *node)
     tf_memory_store_config config = {.mem = node->mem,
                                      .hash_key = tf_rand_u64(node->rand),
                                      .bytes_max = node->limits.store_bytes,
-                                     .channels_max = node->limits.channels};
+                                     .channels_max = node->limits.channels,
+                                     .cursors_max = TF_LIMIT_CURSORS_MAX};
     tf_err err = tf_memory_store_new(&node->storage->memory, &config);
     if (err == TF_OK) {
         node->store = tf_memory_store_get(node->storage->memory);

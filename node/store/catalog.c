@@ -6,18 +6,19 @@
 
 void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, size_t extra_size)
 {
-    *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key, .extra_size = extra_size};
+    *catalog = (tf_catalog){
+        .mem = mem, .hash_key = hash_key, .extra_size = extra_size, .cursors_max = TF_CURSORS_PER_CHANNEL};
+    tf_stems_init(&catalog->stems, mem, hash_key);
     tf_map_init(&catalog->names, mem, hash_key);
     tf_positions_init(&catalog->positions, mem, hash_key);
 }
 
 void tf_catalog_free_channel(const tf_catalog *catalog, tf_catalog_channel *channel)
 {
-    while (channel->cursors != NULL) {
-        tf_catalog_cursor *next = channel->cursors->next;
-        tf_free(catalog->mem, channel->cursors, sizeof(*channel->cursors));
-        channel->cursors = next;
+    for (size_t i = 0; i < channel->cursor_count; i++) {
+        tf_free(catalog->mem, channel->cursors[i], sizeof(tf_catalog_cursor));
     }
+    tf_free(catalog->mem, (void *)channel->cursors, channel->cursor_capacity * sizeof(tf_catalog_cursor *));
     tf_free(catalog->mem, channel->timeline, channel->timeline_capacity);
     tf_gaps_clear(&channel->state.gaps, catalog->mem);
     tf_free(catalog->mem, channel, sizeof(*channel) + catalog->extra_size);
@@ -32,7 +33,10 @@ void tf_catalog_clear(tf_catalog *catalog)
     tf_free(catalog->mem, catalog->damage, catalog->damage_capacity * sizeof(*catalog->damage));
     tf_map_clear(&catalog->names);
     tf_positions_clear(&catalog->positions);
+    tf_stems_clear(&catalog->stems);
+    const size_t cursors_max = catalog->cursors_max;
     tf_catalog_init(catalog, catalog->mem, catalog->hash_key, catalog->extra_size);
+    catalog->cursors_max = cursors_max;
 }
 
 const tf_positions *tf_catalog_positions(void *ctx)
@@ -109,16 +113,18 @@ tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_cat
     }
     *channel = (tf_catalog_channel){.state = *state, .trimmed = state->appended - state->bytes, .extra = channel + 1};
     channel->state.timeline = tf_slice_of(NULL, 0);
+    channel->is_table = tf_name_is_internal(state->name);
     if (!tf_catalog_reserve_timeline(catalog, channel, state->timeline.len) ||
         tf_map_reserve(&catalog->names, 1) != TF_OK ||
+        (!channel->is_table && !tf_stems_add(&catalog->stems, state->name, state->number, channel)) ||
         !tf_numbered_add(&catalog->channels, catalog->mem, state->number, channel)) {
+        tf_stems_remove(&catalog->stems, state->name, state->number);
         tf_catalog_free_channel(catalog, channel);
         return TF_ERR_NOMEM;
     }
     set_timeline(channel, state->timeline);
     set_name(catalog, channel, state->name);
     catalog->last_number = state->number > catalog->last_number ? state->number : catalog->last_number;
-    channel->is_table = tf_name_is_internal(state->name);
     catalog->tables += channel->is_table;
     catalog->messages += counted(channel, state->head + 1 - state->first);
     *out = channel;
@@ -131,6 +137,7 @@ void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel)
     catalog->messages -= counted(channel, channel->state.head + 1 - channel->state.first);
     tf_chain_remove(&catalog->names, hash_name(catalog, channel->state.name), &channel->same_hash);
     tf_numbered_remove(&catalog->channels, channel->state.number);
+    tf_stems_remove(&catalog->stems, channel->state.name, channel->state.number);
 }
 
 static bool describe(const tf_catalog_channel *channel, tf_store_channel *out)
@@ -157,6 +164,21 @@ bool tf_catalog_channel_next(void *ctx, uint64_t *position, tf_store_channel *ou
     return describe(channel, out);
 }
 
+const tf_catalog_channel *tf_catalog_next_under(const tf_catalog *catalog, tf_slice stem, uint64_t *position)
+{
+    const tf_numbered *all = &catalog->channels;
+    const tf_catalog_channel *channel = tf_stems_next(&catalog->stems, stem, position);
+    if (channel == NULL && all->count > 0 && *position < all->items[all->count - 1].number) {
+        *position = all->items[all->count - 1].number;
+    }
+    return channel;
+}
+
+bool tf_catalog_channel_next_under(void *ctx, tf_slice stem, uint64_t *position, tf_store_channel *out)
+{
+    return describe(tf_catalog_next_under(ctx, stem, position), out);
+}
+
 uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
 {
     /* A tuple, each part of a fixed length or at the end, so that no two tuples have the same bytes. */
@@ -170,19 +192,52 @@ uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const 
 
 /* -- cursors ------------------------------------------------------------------------------------------------------- */
 
-tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name)
+static int compare_cursor(const tf_store_cursor *cursor, const tf_node_id *owner, tf_slice name)
 {
-    tf_catalog_cursor **at = &channel->cursors;
-    while (*at != NULL && !(tf_node_id_eq(&(*at)->position.owner, owner) && tf_slice_eq((*at)->position.name, name))) {
-        at = &(*at)->next;
+    int order = memcmp(cursor->owner.bytes, owner->bytes, TF_NODE_ID_LEN);
+    const size_t shared = cursor->name.len < name.len ? cursor->name.len : name.len;
+    if (order == 0 && shared > 0) {
+        order = memcmp(cursor->name.data, name.data, shared);
     }
-    return at;
+    return order != 0 ? order : (cursor->name.len > name.len) - (cursor->name.len < name.len);
+}
+
+/* Sets *index to where the cursor is, or would be. */
+static tf_catalog_cursor *locate(const tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name, size_t *index)
+{
+    size_t high = channel->cursor_count;
+    *index = 0;
+    while (*index < high) {
+        const size_t middle = *index + (high - *index) / 2;
+        const int order = compare_cursor(&channel->cursors[middle]->position, owner, name);
+        if (order == 0) {
+            *index = middle;
+            return channel->cursors[middle];
+        }
+        if (order < 0) {
+            *index = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return NULL;
+}
+
+tf_catalog_cursor *tf_catalog_cursor_of(const tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name)
+{
+    return locate(channel, owner, name, &(size_t){0});
+}
+
+size_t tf_catalog_cursor_limit(void *ctx)
+{
+    const tf_catalog *catalog = ctx;
+    return catalog->cursors_max;
 }
 
 tf_err tf_catalog_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
 {
-    tf_catalog_channel *channel = tf_catalog_by_number(ctx, number);
-    const tf_catalog_cursor *found = channel == NULL ? NULL : *tf_catalog_cursor_place(channel, owner, name);
+    const tf_catalog_channel *channel = tf_catalog_by_number(ctx, number);
+    const tf_catalog_cursor *found = channel == NULL ? NULL : tf_catalog_cursor_of(channel, owner, name);
     if (found == NULL) {
         return TF_ERR_CLOSED;
     }
@@ -193,16 +248,29 @@ tf_err tf_catalog_cursor_find(void *ctx, uint64_t number, const tf_node_id *owne
 bool tf_catalog_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out)
 {
     const tf_catalog_channel *channel = tf_catalog_by_number(ctx, number);
-    const tf_catalog_cursor *at = channel == NULL ? NULL : channel->cursors;
-    for (size_t i = 0; at != NULL && i < *position; i++) {
-        at = at->next;
-    }
-    if (at == NULL) {
+    if (channel == NULL || *position >= channel->cursor_count) {
         return false;
     }
-    *out = at->position;
-    ++*position;
+    *out = channel->cursors[(*position)++]->position;
     return true;
+}
+
+/* NULL: out of memory. */
+static tf_catalog_cursor *insert_cursor(const tf_catalog *catalog, tf_catalog_channel *channel, size_t index)
+{
+    const size_t each = sizeof(tf_catalog_cursor *);
+    if (channel->cursor_count == channel->cursor_capacity) {
+        channel->cursors = (tf_catalog_cursor **)tf_store_grow(
+            catalog->mem, (void *)channel->cursors, &channel->cursor_capacity, 2 * channel->cursor_count + 1, each);
+    }
+    tf_catalog_cursor *made =
+        channel->cursor_count < channel->cursor_capacity ? tf_alloc(catalog->mem, sizeof(*made)) : NULL;
+    if (made != NULL) {
+        memmove((void *)(channel->cursors + index + 1), (void *)(channel->cursors + index),
+                (channel->cursor_count++ - index) * each);
+        channel->cursors[index] = made;
+    }
+    return made;
 }
 
 tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor)
@@ -211,27 +279,25 @@ tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor)
     if (channel == NULL || cursor->name.len > TF_CURSOR_NAME_MAX) {
         return TF_OK; /* of a channel that was lost */
     }
-    tf_catalog_cursor **at = tf_catalog_cursor_place(channel, &cursor->owner, cursor->name);
-    tf_catalog_cursor *found = *at;
+    size_t index = 0;
+    tf_catalog_cursor *found = locate(channel, &cursor->owner, cursor->name, &index);
     if (cursor->next == 0) {
         if (found != NULL) {
-            *at = found->next;
-            channel->cursor_count--;
+            memmove((void *)(channel->cursors + index), (void *)(channel->cursors + index + 1),
+                    (--channel->cursor_count - index) * sizeof(tf_catalog_cursor *));
             tf_free(catalog->mem, found, sizeof(*found));
         }
         return TF_OK;
     }
     if (found == NULL) {
-        if (channel->cursor_count >= TF_CURSORS_PER_CHANNEL) {
+        if (channel->cursor_count >= catalog->cursors_max) {
             return TF_ERR_LIMIT_ITEMS;
         }
-        found = tf_alloc(catalog->mem, sizeof(*found));
+        found = insert_cursor(catalog, channel, index);
         if (found == NULL) {
             return TF_ERR_NOMEM;
         }
         memcpy(found->name, cursor->name.data, cursor->name.len);
-        *at = found;
-        channel->cursor_count++;
     }
     found->position = *cursor;
     found->position.name = tf_slice_of(found->name, cursor->name.len);
@@ -286,8 +352,8 @@ void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
 /* After TF_ERR_NOMEM the old channel is unchanged. */
 static tf_err archive(tf_catalog *catalog, tf_catalog_channel *old, const tf_store_op *op)
 {
-    for (const tf_catalog_cursor *cursor = old->cursors; cursor != NULL; cursor = cursor->next) {
-        tf_store_cursor copy = cursor->position;
+    for (size_t i = 0; i < old->cursor_count; i++) {
+        tf_store_cursor copy = old->cursors[i]->position;
         tf_store_cursor_restart(&copy, op);
         tf_err err = tf_catalog_set_cursor(catalog, &copy);
         if (err != TF_OK) {
@@ -295,6 +361,7 @@ static tf_err archive(tf_catalog *catalog, tf_catalog_channel *old, const tf_sto
         }
     }
     tf_chain_remove(&catalog->names, hash_name(catalog, old->state.name), &old->same_hash);
+    tf_stems_remove(&catalog->stems, old->state.name, old->state.number);
     set_name(catalog, old, op->archive); /* the new channel did not need its reserved place */
     old->state.closed = true;
     return TF_OK;

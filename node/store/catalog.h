@@ -4,11 +4,12 @@
 #define TF_NODE_STORE_CATALOG_H
 
 #include "node/base/chain.h"
+#include "node/base/node_limits.h"
 #include "node/base/numbered.h"
+#include "node/store/stems.h"
 #include "node/store/store.h"
 
 typedef struct tf_catalog_cursor {
-    struct tf_catalog_cursor *next;
     tf_store_cursor position;
     uint8_t name[TF_CURSOR_NAME_MAX];
 } tf_catalog_cursor;
@@ -21,8 +22,9 @@ typedef struct tf_catalog_channel {
     size_t timeline_capacity;
     bool is_table;       /* it is neither listed nor counted */
     uint64_t refused_in; /* the last group in which an append was refused */
-    tf_catalog_cursor *cursors;
+    tf_catalog_cursor **cursors; /* sorted by owner and name */
     size_t cursor_count;
+    size_t cursor_capacity;
     void *extra; /* the store's own data: extra_size bytes, zero at first */
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } tf_catalog_channel;
@@ -33,6 +35,8 @@ typedef struct tf_catalog {
     size_t extra_size;
     tf_map names; /* hash -> tf_catalog_channel, chained */
     tf_numbered channels;
+    tf_stems stems;          /* of those that are not tables */
+    size_t cursors_max;      /* of a channel; TF_CURSORS_PER_CHANNEL until the store sets it */
     uint64_t last_number;    /* including deleted channels */
     size_t tables;           /* of `channels` */
     uint64_t messages;       /* that are kept, outside tables */
@@ -65,12 +69,14 @@ size_t tf_catalog_count(const tf_catalog *catalog);
 /* NULL: there is none. */
 tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name);
 tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t number);
+/* As channel_next_under in tf_store_table. NULL: the end. */
+const tf_catalog_channel *tf_catalog_next_under(const tf_catalog *catalog, tf_slice stem, uint64_t *position);
 
 /* The hash of a key of S2, for lookups. */
 uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id);
 
-/* Where the pointer to that cursor is, or would be. */
-tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name);
+/* NULL: there is none. */
+tf_catalog_cursor *tf_catalog_cursor_of(const tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name);
 /* Sets it, or deletes it (next 0). TF_ERR_NOMEM, LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor);
 
@@ -85,6 +91,8 @@ const tf_store_damage *tf_catalog_damage_at(const tf_catalog *catalog, uint64_t 
 /* Functions for tf_store_table. `ctx` is a catalog, or a struct whose first member is one. */
 tf_err tf_catalog_channel_find(void *ctx, tf_slice name, tf_store_channel *out);
 bool tf_catalog_channel_next(void *ctx, uint64_t *position, tf_store_channel *out);
+bool tf_catalog_channel_next_under(void *ctx, tf_slice stem, uint64_t *position, tf_store_channel *out);
+size_t tf_catalog_cursor_limit(void *ctx);
 tf_err tf_catalog_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out);
 bool tf_catalog_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out);
 const tf_positions *tf_catalog_positions(void *ctx);

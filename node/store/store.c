@@ -3,7 +3,75 @@
 #include <xxhash.h>
 
 #include "node/base/name.h"
+#include "node/base/pattern.h"
 #include "node/store/clock_note.h"
+
+bool tf_store_next_candidate(const tf_store *store, tf_slice pattern, uint64_t *position, tf_store_channel *out)
+{
+    const tf_slice stem = tf_slice_of(pattern.data, tf_pattern_stem_len(pattern));
+    if (stem.len < pattern.len) {
+        return stem.len > 0 && store->table->channel_next_under != NULL
+                   ? store->table->channel_next_under(store->ctx, stem, position, out)
+                   : store->table->channel_next(store->ctx, position, out);
+    }
+    const tf_err err = store->table->channel_find(store->ctx, pattern, out);
+    if (err != TF_OK) {
+        return err != TF_ERR_CLOSED && store->table->channel_next(store->ctx, position, out);
+    }
+    if (out->number <= *position) {
+        return false;
+    }
+    *position = out->number;
+    return true;
+}
+
+static bool is_cursor_before(const tf_store *store, uint64_t channel, size_t index, const tf_node_id *owner)
+{
+    tf_store_cursor cursor;
+    return store->table->cursor_next(store->ctx, channel, &index, &cursor) &&
+           (owner == NULL || memcmp(cursor.owner.bytes, owner->bytes, TF_NODE_ID_LEN) < 0);
+}
+
+size_t tf_store_seek_cursors(const tf_store *store, uint64_t channel, const tf_node_id *owner)
+{
+    size_t low = 0;
+    size_t high = 0;
+    while (is_cursor_before(store, channel, high, owner)) {
+        low = high + 1;
+        high = 2 * low;
+    }
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (is_cursor_before(store, channel, middle, owner)) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+bool tf_store_next_cursor_of(const tf_store *store, uint64_t channel, const tf_node_id *owner, size_t *position,
+                             tf_store_cursor *out)
+{
+    return store->table->cursor_next(store->ctx, channel, position, out) && tf_node_id_eq(&out->owner, owner);
+}
+
+uint64_t tf_store_last_number(const tf_store *store)
+{
+    tf_store_channel channel;
+    uint64_t position = 0;
+    bool has_more = true;
+    while (has_more) { /* no name starts with this stem */
+        has_more = tf_store_next_candidate(store, tf_slice_str(" /*"), &position, &channel);
+    }
+    return position;
+}
+
+size_t tf_store_cursor_limit(const tf_store *store)
+{
+    return store->table->cursor_limit != NULL ? store->table->cursor_limit(store->ctx) : TF_CURSORS_PER_CHANNEL;
+}
 
 uint64_t tf_store_digest(tf_slice body)
 {

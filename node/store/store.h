@@ -200,6 +200,9 @@ typedef struct tf_store_table {
     /* The channels in the order of their numbers, beginning after *position (starts at 0, is moved to the number that
      * was given out); false at the end. It leaves out the channels of tables, as the statistics do. */
     bool (*channel_next)(void *ctx, uint64_t *position, tf_store_channel *out);
+    /* Optional. As channel_next, but it may leave out archives, and names that do not start with `stem`, which ends in
+     * '/'. At the end, *position is at least the highest number of a channel. */
+    bool (*channel_next_under)(void *ctx, tf_slice stem, uint64_t *position, tf_store_channel *out);
     /* The key of a send: TF_OK; TF_ERR_CLOSED: none, or forgotten; TF_ERR_AGAIN: not known yet; TF_ERR_IO. */
     tf_err (*find)(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out);
     /* 1 <= seq <= head. Slices: valid until the next call on the store other than channel_find. */
@@ -215,8 +218,10 @@ typedef struct tf_store_table {
     tf_err (*key_usage)(void *ctx, uint64_t channel, tf_store_key_usage *out);
     /* The cursor of that channel, owner and name: TF_OK; TF_ERR_CLOSED: none. */
     tf_err (*cursor_find)(void *ctx, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out);
-    /* The cursors of a channel in no particular order: *position is an index; false at the end. No submit meanwhile. */
+    /* The cursors of a channel, sorted by owner: *position is an index; false at the end. No submit meanwhile. */
     bool (*cursor_next)(void *ctx, uint64_t channel, size_t *position, tf_store_cursor *out);
+    /* How many cursors it takes in a channel now. If the function is NULL, TF_CURSORS_PER_CHANNEL. */
+    size_t (*cursor_limit)(void *ctx);
     /* Damaged ranges that are known, of all channels: as cursor_next. */
     bool (*damage_next)(void *ctx, size_t *position, tf_store_damage *out);
     void (*get_stats)(void *ctx, tf_store_stats *out);
@@ -233,6 +238,16 @@ typedef struct tf_store {
     void *ctx;
 } tf_store;
 
+/* As channel_next, but it skips most channels that cannot match the pattern. The caller checks the others. */
+bool tf_store_next_candidate(const tf_store *store, tf_slice pattern, uint64_t *position, tf_store_channel *out);
+/* The position for cursor_next at which the owner's cursors start. With NULL, the number of the channel's cursors. */
+size_t tf_store_seek_cursors(const tf_store *store, uint64_t channel, const tf_node_id *owner);
+/* As cursor_next, for a position from tf_store_seek_cursors. It ends with the owner's last cursor. */
+bool tf_store_next_cursor_of(const tf_store *store, uint64_t channel, const tf_node_id *owner, size_t *position,
+                             tf_store_cursor *out);
+/* The highest number of any channel; 0: there is none. */
+uint64_t tf_store_last_number(const tf_store *store);
+size_t tf_store_cursor_limit(const tf_store *store);
 /* What a key remembers of a body (XXH3, 64 bits, without a secret: only a sender's own sends are compared by it). */
 uint64_t tf_store_digest(tf_slice body);
 /* The id of a message (S1): the epoch in hexadecimal, '-', the seq in decimal. Returns its length. */

@@ -233,7 +233,7 @@ START_TEST(catalog_cursors_are_set_moved_and_deleted)
     tf_store_cursor cursor = {.channel = 1, .owner = origin, .name = tf_slice_str("reader"), .epoch = 5, .next = 3};
     tf_store_op op = {.kind = TF_STORE_CURSOR, .channel = 1, .cursor = cursor};
     (void)apply(&f, &op, 1);
-    const tf_catalog_cursor *found = *tf_catalog_cursor_place(channel, &origin, tf_slice_str("reader"));
+    const tf_catalog_cursor *found = tf_catalog_cursor_of(channel, &origin, tf_slice_str("reader"));
     ck_assert_ptr_nonnull(found);
     ck_assert_uint_eq(found->position.next, 3);
     op.cursor.next = 9;
@@ -242,7 +242,7 @@ START_TEST(catalog_cursors_are_set_moved_and_deleted)
     ck_assert_uint_eq(channel->cursor_count, 1);
     op.cursor.next = 0;
     (void)apply(&f, &op, 1);
-    ck_assert_ptr_null(*tf_catalog_cursor_place(channel, &origin, tf_slice_str("reader")));
+    ck_assert_ptr_null(tf_catalog_cursor_of(channel, &origin, tf_slice_str("reader")));
     ck_assert_uint_eq(channel->cursor_count, 0);
     end(&f);
 }

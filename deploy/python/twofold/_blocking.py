@@ -158,11 +158,12 @@ class Connection:
         return _wait(self._client.engine, self._client.publish(channel, body, id, meta, expires, timeout))
 
     def subscribe(self, channel: str, *, start: Start = "new", durable: str | None = None, echo: bool = True,
-                  on_gap: Callable[[Gap], object] = log_gap, timeout: float | None = None) -> Subscription:
+                  on_gap: Callable[[Gap], object] = log_gap, timeout: float | None = None,
+                  share: str | None = None) -> Subscription:
         """Subscribes to a channel or pattern. `timeout` limits this call, and then each wait for a message."""
         deadline = arguments.deadline(timeout)
         arguments.function("on_gap", on_gap)
-        feed = self._client.subscribe(channel, start, durable, echo)
+        feed = self._client.subscribe(channel, start, durable, echo, share)
         try:
             _wait(feed.engine, feed.until_subscribed(deadline))
             return Subscription(self._client, feed, on_gap, timeout)

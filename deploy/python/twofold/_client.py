@@ -88,14 +88,17 @@ class Client:
         return Publish(self._publisher, arguments.text("channel", channel), arguments.data("body", body),
                        tf.options(options) if options else None, arguments.deadline(timeout))
 
-    def subscribe(self, channel: object, start: object, durable: object, echo: object) -> Feed:
+    def subscribe(self, channel: object, start: object, durable: object, echo: object, share: object) -> Feed:
         options = {b"start": arguments.start(start), b"echo": arguments.flag("echo", echo)}
         if durable is not None:
             options[b"durable"] = arguments.text("durable", durable)
+        if share is not None:
+            options[b"share"] = arguments.text("share", share)
         if arguments.is_future(start):
             log.warning("start=%s is in the future; messages that arrive before then are delivered too", start)
         subscriber = self._subscriber
         feed = Feed(subscriber, arguments.text("channel", channel), options.get(b"durable"), tf.options(options))
+        feed.share = options.get(b"share")
         self.engine.post(lambda: subscriber.open(feed))
         return feed
 

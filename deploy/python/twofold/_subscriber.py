@@ -27,6 +27,7 @@ class Feed:
         self.engine = subscriber.engine
         self.name = name
         self.durable = durable
+        self.share: bytes | None = None
         self.options = options
         self.cookie = 0
         self.handle = c_void_p()
@@ -179,7 +180,8 @@ class Subscriber:
             feed.waits.notify()
             return
         for old in self._feeds.values() if feed.durable else ():
-            if (old.name, old.durable) == (feed.name, feed.durable):  # it starts after the old one's confirmations
+            # It starts after the old one's confirmations.
+            if (old.name, old.durable, old.share) == (feed.name, feed.durable, feed.share):
                 error = Ended("taken_over", "another subscription of this connection took it over")
                 if waiting := self._successors.get(old.cookie):
                     waiting.end(error)

@@ -203,7 +203,8 @@ class Connection(_Opening):
         return await _wait(self._client.engine, self._client.publish(channel, body, id, meta, expires, timeout))
 
     def subscribe(self, channel: str, *, start: Start = "new", durable: str | None = None, echo: bool = True,
-                  on_gap: Callable[[Gap], object] = log_gap, timeout: float | None = None) -> Subscription:
+                  on_gap: Callable[[Gap], object] = log_gap, timeout: float | None = None,
+                  share: str | None = None) -> Subscription:
         """Subscribes to a channel or pattern. Use the result with `async for`, `async with` or `await`.
 
         `timeout` limits the wait for the relay, and each wait for a message."""
@@ -211,7 +212,8 @@ class Connection(_Opening):
         arguments.function("on_gap", on_gap)
         if inspect.iscoroutinefunction(on_gap):
             raise TypeError("on_gap must be a plain function, not a coroutine function")
-        return Subscription(self._client, self._client.subscribe(channel, start, durable, echo), on_gap, timeout)
+        feed = self._client.subscribe(channel, start, durable, echo, share)
+        return Subscription(self._client, feed, on_gap, timeout)
 
     async def call(self, name: str, method: str, body: Body = b"", *, timeout: float | None = None) -> bytes:
         """Calls the object that is served under `name`, and returns its answer. A call is never repeated."""

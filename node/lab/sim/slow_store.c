@@ -185,6 +185,12 @@ static bool slow_channel_next(void *ctx, uint64_t *position, tf_store_channel *o
     return s->inner.table->channel_next(s->inner.ctx, position, out);
 }
 
+static bool slow_channel_next_under(void *ctx, tf_slice stem, uint64_t *position, tf_store_channel *out)
+{
+    slow_store *s = ctx;
+    return s->inner.table->channel_next_under(s->inner.ctx, stem, position, out);
+}
+
 static bool is_later(slow_store *s)
 {
     bool later = tf_test_random_chance(s->random, s->later, 1000);
@@ -363,6 +369,7 @@ tf_store slow_get(slow_store *s)
         .poll = slow_poll,
         .channel_find = slow_channel_find,
         .channel_next = slow_channel_next,
+        .channel_next_under = s->inner.table->channel_next_under != NULL ? slow_channel_next_under : NULL,
         .find = slow_find,
         .read = slow_read,
         .find_time = slow_find_time,

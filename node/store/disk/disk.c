@@ -82,6 +82,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .poll = tf_disk_poll,
         .channel_find = tf_catalog_channel_find,
         .channel_next = tf_catalog_channel_next,
+        .channel_next_under = tf_catalog_channel_next_under,
         .find = tf_disk_find,
         .read = tf_disk_read,
         .find_time = tf_disk_find_time,
@@ -89,6 +90,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .key_usage = tf_disk_key_usage,
         .cursor_find = tf_catalog_cursor_find,
         .cursor_next = tf_catalog_cursor_next,
+        .cursor_limit = tf_catalog_cursor_limit,
         .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
         .get_stats = disk_get_stats,
@@ -313,6 +315,7 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     atomic_store(&store->caller_sleeps, true);
     set_defaults(&store->config);
     tf_tail_init(&store->tail, &store->catalog, config->mem, tf_rand_u64(config->rand));
+    store->catalog.cursors_max = TF_LIMIT_CURSORS_MAX;
     tf_err err = open_sync(store);
     if (err != TF_OK) {
         tf_free(config->mem, store, sizeof(*store));

@@ -41,10 +41,10 @@ static bool admit_append(tf_disk_store *store, tf_catalog_channel *channel, cons
     return true;
 }
 
-static bool admit_cursor(tf_catalog_channel *channel, const tf_store_cursor *cursor)
+static bool admit_cursor(const tf_catalog *catalog, const tf_catalog_channel *channel, const tf_store_cursor *cursor)
 {
-    return channel->cursor_count < TF_CURSORS_PER_CHANNEL || cursor->next == 0 ||
-           *tf_catalog_cursor_place(channel, &cursor->owner, cursor->name) != NULL;
+    return channel->cursor_count < catalog->cursors_max || cursor->next == 0 ||
+           tf_catalog_cursor_of(channel, &cursor->owner, cursor->name) != NULL;
 }
 
 /* What the catalog has to say about an op before it is written. */
@@ -67,7 +67,7 @@ static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created
         return TF_REFUSAL_INTERNAL;
     }
     bool fits = op->kind == TF_STORE_APPEND ? admit_append(store, channel, op)
-                                            : !is_cursor || admit_cursor(channel, &op->cursor);
+                                            : !is_cursor || admit_cursor(&store->catalog, channel, &op->cursor);
     return fits ? TF_REFUSAL_NONE : TF_REFUSAL_STORE_FULL;
 }
 

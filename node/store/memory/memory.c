@@ -43,7 +43,7 @@ static uint64_t cost_of(const tf_catalog_channel *listed)
     if (listed == NULL) {
         return 0;
     }
-    return CHANNEL_COST + listed->state.name.len + listed->cursor_count * sizeof(tf_catalog_cursor);
+    return CHANNEL_COST + listed->state.name.len + listed->cursor_count * (sizeof(tf_catalog_cursor) + sizeof(void *));
 }
 
 /* -- what is given back -------------------------------------------------------------------------------------------- */
@@ -275,6 +275,9 @@ tf_err tf_memory_store_new(tf_memory_store **out, const tf_memory_store_config *
         memory->config.channels_max = TF_CHANNELS_MAX;
     }
     tf_catalog_init(&memory->catalog, config->mem, config->hash_key, sizeof(channel));
+    if (config->cursors_max != 0) {
+        memory->catalog.cursors_max = config->cursors_max;
+    }
     tf_memkeys_init(&memory->keys, config->mem, config->hash_key);
     tf_list_init(&memory->untidy);
     *out = memory;
@@ -304,6 +307,7 @@ tf_store tf_memory_store_get(tf_memory_store *memory)
         .poll = memory_poll,
         .channel_find = tf_catalog_channel_find,
         .channel_next = tf_catalog_channel_next,
+        .channel_next_under = tf_catalog_channel_next_under,
         .find = memory_find,
         .read = memory_read,
         .find_time = memory_find_time,
@@ -311,6 +315,7 @@ tf_store tf_memory_store_get(tf_memory_store *memory)
         .key_usage = memory_key_usage,
         .cursor_find = tf_catalog_cursor_find,
         .cursor_next = tf_catalog_cursor_next,
+        .cursor_limit = tf_catalog_cursor_limit,
         .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
         .get_stats = memory_get_stats,

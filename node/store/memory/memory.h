@@ -12,6 +12,7 @@ typedef struct tf_memory_store_config {
     uint64_t hash_key;     /* random */
     uint64_t bytes_max;    /* messages, names, their index; 0: TF_STORE_MEMORY_BYTES */
     uint64_t channels_max; /* 0: TF_CHANNELS_MAX */
+    size_t cursors_max;    /* of a channel; 0: TF_CURSORS_PER_CHANNEL */
 } tf_memory_store_config;
 
 /* TF_ERR_NOMEM. */

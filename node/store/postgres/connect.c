@@ -7,6 +7,9 @@
 #include "node/store/postgres/schema_text.h"
 
 #define SCHEMA_LOCK "32782417525894244" /* "twofold" */
+#define BEGIN_ADDITION                                                                                                 \
+    "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '5s'; "                                       \
+    "SET LOCAL synchronous_commit = local; SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")"
 
 tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX])
 {
@@ -215,10 +218,7 @@ tf_err tf_pg_prepare_positions(PGconn *conn, char why[TF_WHY_MAX])
     char ignored[TF_WHY_MAX];
     /* It does not wait for a standby; the first commit that uses the table does. Without the row of the store, a restore
      * is under way, and will bring the table. */
-    tf_err err = run_script(conn,
-                            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '5s'; "
-                            "SET LOCAL synchronous_commit = local; SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")",
-                            why);
+    tf_err err = run_script(conn, BEGIN_ADDITION, why);
     if (err == TF_OK && read_schema(conn, &(tf_pg_schema){{0}}, why) != TF_OK) {
         err = TF_ERR_USAGE;
     }
@@ -233,4 +233,15 @@ tf_err tf_pg_prepare_positions(PGconn *conn, char why[TF_WHY_MAX])
         (void)run_script(conn, "ROLLBACK", ignored);
     }
     return err;
+}
+
+bool tf_pg_prepare_cursors(PGconn *conn)
+{
+    char why[TF_WHY_MAX];
+    PGresult *result = NULL;
+    const bool is_lifted = run_script(conn, BEGIN_ADDITION, why) == TF_OK &&
+                           PQsendQuery(conn, (const char *)cursors_sql) == 1 && collect(conn, &result, why) == TF_OK &&
+                           PQntuples(result) == 1 && strcmp(PQgetvalue(result, 0, 0), "t") == 0;
+    PQclear(result);
+    return run_script(conn, is_lifted ? "COMMIT" : "ROLLBACK", why) == TF_OK && is_lifted;
 }

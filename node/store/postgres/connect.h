@@ -72,5 +72,7 @@ TF_MUST_CHECK tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema 
 /* Adds the table of positions if it is missing, and prepares it for use. TF_ERR_USAGE: the role may not use it, or it
  * cannot be created. TF_ERR_IO. Any thread. */
 TF_MUST_CHECK tf_err tf_pg_prepare_positions(PGconn *conn, char why[TF_WHY_MAX]);
+/* Lifts the schema's limit on cursors if the role may (cursors.sql). False: it remains. Any thread. */
+bool tf_pg_prepare_cursors(PGconn *conn);
 
 #endif

@@ -13,7 +13,11 @@
 #define COMMIT_PUSHES(batch) "SELECT * FROM twofold.commit_pushes(" batch AFTER_BATCH AFTER_OTHERS ")" TF_PG_DURABLY
 /* The function updates the same row, so its argument forces the update to run first. */
 #define RAISE "WITH raised AS (" TF_PG_RAISE_SQL " RETURNING 1) "
-#define RAISED_BATCH "(SELECT $1 + 0 * count(*) FROM raised)"
+#define RAISED(batch) "(SELECT " batch " + 0 * count(*) FROM raised)"
+/* See cursors.sql. As an argument, this runs before the function too. */
+#define WITHOUT_CURSOR_LIMIT "$1 + 0 * length(set_config('twofold.cursor_limit', 'off', true))"
+#define COMMITS(batch)                                                                                                 \
+    {{COMMIT_GROUP(batch), RAISE COMMIT_GROUP(RAISED(batch))}, {COMMIT_PUSHES(batch), RAISE COMMIT_PUSHES(RAISED(batch))}}
 
 /* As in the type twofold.result. */
 enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED, STALE, POSITION_MOVED };
@@ -106,13 +110,11 @@ static bool has_op(const tf_store_group *group, bool (*matches)(const tf_store_o
     return false;
 }
 
-const char *tf_pg_group_sql(const tf_store_group *group)
+const char *tf_pg_group_sql(const tf_store_group *group, bool takes_many_cursors)
 {
-    bool raises = has_op(group, tf_store_op_creates_table);
-    if (has_op(group, tf_store_op_has_position)) {
-        return raises ? RAISE COMMIT_PUSHES(RAISED_BATCH) : COMMIT_PUSHES("$1");
-    }
-    return raises ? RAISE COMMIT_GROUP(RAISED_BATCH) : COMMIT_GROUP("$1");
+    static const char *const statements[2][2][2] = {COMMITS("$1"), COMMITS(WITHOUT_CURSOR_LIMIT)};
+    const bool has_positions = has_op(group, tf_store_op_has_position);
+    return statements[takes_many_cursors][has_positions][has_op(group, tf_store_op_creates_table)];
 }
 
 void tf_pg_group_write(const tf_store_group *group, uint64_t batch, bool pushes_need_keys, tf_pg_args *args)

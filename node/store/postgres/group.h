@@ -7,7 +7,7 @@
 #include "node/store/store.h"
 
 /* The statement that commits the group. Static. */
-const char *tf_pg_group_sql(const tf_store_group *group);
+const char *tf_pg_group_sql(const tf_store_group *group, bool takes_many_cursors);
 /* `batch` is random, and the same for every attempt at this group. */
 void tf_pg_group_write(const tf_store_group *group, uint64_t batch, bool pushes_need_keys, tf_pg_args *args);
 /* Adds to four parameters, as twofold.set_position takes them. */

@@ -64,6 +64,20 @@ static bool channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
     return channel != NULL;
 }
 
+static bool channel_next_under(void *ctx, tf_slice stem, uint64_t *position, tf_store_channel *out)
+{
+    const tf_catalog_channel *channel = tf_catalog_next_under(catalog_of(ctx), stem, position);
+    if (channel != NULL) {
+        *out = channel->state;
+    }
+    return channel != NULL;
+}
+
+static size_t cursor_limit(void *ctx)
+{
+    return tf_pg_session_takes_many_cursors(ctx) ? TF_LIMIT_CURSORS_MAX : TF_CURSORS_PER_CHANNEL;
+}
+
 static tf_err cursor_find(void *ctx, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
 {
     return tf_catalog_cursor_find(catalog_of(ctx), channel, owner, name, out);
@@ -245,12 +259,14 @@ static tf_store store_of(tf_pg_session *s)
                                          .poll = poll_events,
                                          .channel_find = channel_find,
                                          .channel_next = channel_next,
+                                         .channel_next_under = channel_next_under,
                                          .read = read_message,
                                          .find_time = find_time,
                                          .find_bytes = find_bytes,
                                          .key_usage = key_usage,
                                          .cursor_find = cursor_find,
                                          .cursor_next = cursor_next,
+                                         .cursor_limit = cursor_limit,
                                          .damage_next = damage_next,
                                          .get_stats = get_stats,
                                          .test_room = tf_pg_session_test_room,

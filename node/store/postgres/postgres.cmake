@@ -11,7 +11,9 @@ endif()
 
 tf_embed(schema schema_sql ${CMAKE_CURRENT_LIST_DIR}/schema.sql)
 tf_embed(positions positions_sql ${CMAKE_CURRENT_LIST_DIR}/positions.sql)
-file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h CONTENT "${schema}${positions}")
+tf_embed(cursors cursors_sql ${CMAKE_CURRENT_LIST_DIR}/cursors.sql)
+file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h
+     CONTENT "${schema}${positions}${cursors}")
 tf_library(tf_postgres
     SOURCES
         store/postgres/connect.c

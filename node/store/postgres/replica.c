@@ -42,6 +42,7 @@ void tf_pg_replica_init(tf_pg_replica *replica)
 {
     *replica = (tf_pg_replica){0};
     tf_catalog_init(&replica->catalog, tf_edge_mem(), tf_rand_u64(tf_edge_rand()), 0);
+    replica->catalog.cursors_max = SIZE_MAX; /* it must hold what other relays have written */
     replica->replaced = replica->catalog;
 }
 

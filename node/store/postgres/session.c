@@ -46,6 +46,11 @@ tf_err tf_pg_session_test_room(void *ctx, size_t size)
     return err;
 }
 
+bool tf_pg_session_takes_many_cursors(const tf_pg_session *s)
+{
+    return s->has_many_cursors && s->health.older_relays == 0;
+}
+
 static void end_group(tf_pg_session *s, tf_refusal refusal)
 {
     for (size_t i = 0; refusal != TF_REFUSAL_NONE && i < s->group->count; i++) {
@@ -85,6 +90,7 @@ static void *dial(void *ctx)
     tf_err err = d->conns[0] != NULL ? tf_pg_run(d->conns[0], TF_PG_SESSION_SQL, NULL, NULL, d->why) : TF_ERR_IO;
     err = err == TF_OK ? tf_pg_prepare_positions(d->conns[0], d->why) : err;
     d->has_positions = err == TF_OK;
+    d->has_many_cursors = err == TF_OK && tf_pg_prepare_cursors(d->conns[0]);
     d->conns[1] = err != TF_ERR_IO ? tf_pg_connect(d->url, d->why) : NULL;
     (void)eventfd_write(d->done, 1);
     return NULL;
@@ -130,6 +136,7 @@ static void end_dial(tf_pg_session *s)
     tf_pg_link_open(&s->reader, s->dial.conns[1], s->epoll);
     tf_pg_link_send(&s->reader, TF_PG_SESSION_SQL, NULL);
     s->has_positions = s->dial.has_positions;
+    s->has_many_cursors = s->dial.has_many_cursors;
     if (s->has_positions) {
         tf_pg_link_send(&s->reader, TF_PG_ANNOUNCE_SQL, NULL);
         tf_pg_link_send(&s->writer, TF_PG_ANNOUNCE_SQL, NULL);
@@ -310,7 +317,7 @@ static void send_wanted(tf_pg_session *s)
         s->is_committing = s->group != NULL;
         if (s->is_committing) {
             tf_pg_group_write(s->group, s->batch, s->health.older_relays > 0, &s->args);
-            tf_pg_link_send(&s->writer, tf_pg_group_sql(s->group), &s->args);
+            tf_pg_link_send(&s->writer, tf_pg_group_sql(s->group, tf_pg_session_takes_many_cursors(s)), &s->args);
         }
         ask_changes(s);
     }

@@ -1,0 +1,165 @@
+# only in: ci extra
+"""The limits that a large fleet meets, shares of a pattern, and work that must not grow with the store."""
+import json
+
+import fleet_life
+import lib
+import python_package
+import releases
+from postgres import with_servers
+
+EVERYBODY = "push = none\npull = all cmd\nstart = first\n"
+PROLOGUE = "import sys, twofold\nconnect = lambda: twofold.connect(sys.argv[1], identity=sys.argv[2])\n"
+
+
+def python(world, relay, program, key="sub"):
+    return python_package.start(world, "-c", PROLOGUE + program, relay.uri, world.key(key))
+
+
+def publish(world, relay, count, body):
+    """To cars/0 and so on."""
+    program = f"with connect() as relay:\n for n in range({count}):\n  relay.publish(f'cars/{{n}}', f'{body} {{n}}')"
+    python(world, relay, program, key="pub").succeeds()
+
+
+def add_cursors(world, relay, first, count):
+    program = (f"with connect() as relay:\n for n in range({first}, {first + count}):\n"
+               "  relay.subscribe('all', durable=f'd{n}').close()")
+    python(world, relay, program).succeeds()
+
+
+def cursor_count(world, relay):
+    info = world.twofold("channel", "info", "-i", world.key("sub"), relay.uri, "all", "--json").succeeds()
+    return json.loads(info)["cursor_count"]
+
+
+def worker(world, relay, share, *more):
+    sub = world.sub(relay.uri, "cars/*", "--durable", "d", "--share", share, "-v", *more)
+    sub.err.wait_for("watching ")
+    return sub
+
+
+def bodies(*workers):
+    return sorted(line for sub in workers for line in sub.out.text().splitlines())
+
+
+def expected(count, *rounds):
+    return sorted(f"{body} {number}" for body in rounds for number in range(count))
+
+
+@lib.long
+@with_servers
+def test_channel_takes_more_cursors_than_release_0_3_on_both_stores(world, start):
+    for data, options in ("disk", ()), ("shared", ("--store", start().url)):
+        relay = world.relay(*options, data=data)
+        add_cursors(world, relay, 0, 1030)
+        relay.kill()
+        assert cursor_count(world, world.relay(*options, data=data)) == 1030
+
+
+@lib.long
+@with_servers
+def test_relay_of_release_0_3_keeps_the_old_limit_until_it_leaves(world, start):
+    url = start().url
+    old = lib.Relay([releases.binary(world, releases.RELEASE_0_3), "relay", "--listen", "127.0.0.1:0", "--print-uri",
+                     "--accept", "any", "--store", url, "--data", world.path("old")], world.env)
+    world.programs.append(old)
+    relay = world.relay("--store", url)
+    relay.err.wait_for("event=store_has_older_relay")
+    add_cursors(world, relay, 0, 1024)
+    sub = world.sub(relay.uri, "all", "--durable", "last", "--from", "first", "-n", "1")
+    relay.err.wait_for("1024 cursors per channel; upgrade all relays")
+    world.pub(old.uri, "all", "hello").succeeds()
+    assert cursor_count(world, old) == 1024
+    old.kill()
+    assert sub.ends(lib.OK)[0] == b"hello\n"
+
+
+def check_cursor_of_removed_peer_gives_way(fleet):
+    for relay in fleet.relays:
+        with open(relay.data + ".conf", "a", encoding="ascii") as file:
+            file.write("[limits]\ncursors = 2\n")
+        relay.stop().start()
+    fleet.send("all", "wash")
+    cars = [fleet.vehicle(f"car{number}", rules=EVERYBODY) for number in range(3)]
+    for car in cars[:2]:
+        car.start().expect("wash")
+    cars[2].start()
+    fleet.first.relay.err.wait_for("2 cursors per channel; raise [limits] cursors")
+    fleet.first.command("peer", "rm", "car0").ends(lib.OK)
+    cars[2].expect("wash")
+    fleet.send("all", "park")
+    cars[1].expect("wash", "park")
+    fleet.wait_confirmed("all", 2)
+
+
+def test_pattern_beyond_its_limit_names_the_setting(world):
+    relay = world.relay("-c", world.write("few.conf", "[store]\nkind = memory\n[limits]\nmatches = 20\n"))
+    publish(world, relay, 21, "old")
+    err = world.sub(relay.uri, "cars/*").ends(lib.REFUSED)[1]
+    assert "20 channels per connection; raise [limits] matches" in err, err
+    workers = [worker(world, relay, f"{number}/2", "--from", "first") for number in (1, 2)]
+    lib.until(lambda: bodies(*workers) == expected(21, "old"))
+
+
+def test_changing_the_number_of_shares_loses_nothing(world):
+    relay = world.relay()
+    publish(world, relay, 20, "before")
+    workers = [worker(world, relay, f"{number}/2") for number in (1, 2)]
+    publish(world, relay, 30, "first")
+    lib.until(lambda: bodies(*workers), lambda found: found == expected(30, "first"))
+    assert all(sub.out.lines > 0 for sub in workers)
+    for sub in workers:
+        sub.process.terminate()
+        sub.wait()
+    publish(world, relay, 40, "second")
+    workers = [worker(world, relay, f"{number}/3") for number in (1, 2, 3)]
+    lib.until(lambda: bodies(*workers), lambda found: found == expected(40, "second"))
+
+
+def test_share_that_starts_late_gets_what_was_sent_since_the_first(world):
+    relay = world.relay()
+    publish(world, relay, 20, "before")
+    first = worker(world, relay, "1/2")
+    publish(world, relay, 30, "since")
+    second = worker(world, relay, "2/2")
+    lib.until(lambda: bodies(first, second), lambda found: found == expected(30, "since"))
+
+
+def test_library_and_command_agree_on_shares(world):
+    relay = world.relay()
+    publish(world, relay, 20, "old")
+    first = worker(world, relay, "1/2", "--from", "first")
+    second = python(world, relay, "for message in connect().subscribe('cars/*', start='first', share='2/2'):\n"
+                                  " print(message.body.decode(), flush=True)")
+    lib.until(lambda: bodies(first, second), lambda found: found == expected(20, "old"))
+
+
+def test_invalid_share_is_refused(world):
+    relay = world.relay()
+    for share in "0/2", "3/2", "1", "1/", "/2", "1/0", "1/2x", "-1/2", "1/65537", "4294967297/2":
+        assert "I from 1 to N" in world.sub(relay.uri, "cars/*", "--share=" + share).ends(lib.USAGE)[1], share
+    assert "divides patterns" in world.sub(relay.uri, "cars/1", "--share", "1/2").ends(lib.USAGE)[1]
+    for name, share, text in ("cars/*", "3/2", "I from 1 to N"), ("cars/1", "1/2", "only a pattern"):
+        err = python(world, relay, f"connect().subscribe({name!r}, share={share!r})").ends(1)[1]
+        assert "twofold.Invalid" in err and text in err, err
+
+
+@with_servers
+def test_retention_asks_postgres_only_about_channels_that_are_due(world, start):
+    server = start("track_functions = pl\n")
+    rules = '[channel "cars/*"]\nmax_age = 30d\nmax_bytes = 100M\n[channel "short"]\nmax_age = 1s\n'
+    relay = world.relay("-c", world.write("keep.conf", rules), "--store", server.url)
+    for body in "one", "two":
+        publish(world, relay, 50, body)
+    world.pub(relay.uri, "short", "gone").succeeds()  # the walk comes to it last
+    server.wait_sql("SELECT first_seq FROM twofold.channel WHERE name = 'short'", "2")
+    relay.kill()  # its backends report their counts when they end
+    calls = "SELECT coalesce(sum(calls), 0) FROM pg_stat_user_functions WHERE funcname = 'find_seq'"
+    assert int(lib.until(lambda: server.sql(calls), lambda count: count != "0")) < 5
+    assert server.sql("SELECT count(*) FROM twofold.channel WHERE name LIKE 'cars/%' AND keys_since_ms > 0") == "0"
+
+
+fleet_life.on_both_stores(globals())
+releases.allow_build_time({name: test for name, test in globals().items() if "0_3" in name})
+lib.main(globals())
