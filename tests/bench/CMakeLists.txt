@@ -13,6 +13,10 @@ tf_program(bench_link SOURCES bench_link.c LINK tf_paths tf_support)
 tf_program(tf-websocket-load SOURCES websocket_load.c LINK tf_node)
 tf_program(tf-bridge SOURCES bridge.c LINK tf_node)
 tf_program(tf-fleet SOURCES fleet.c measure.c LINK tf_node)
+add_library(turns MODULE turns.c)
+target_compile_definitions(turns PRIVATE _GNU_SOURCE)
+target_compile_options(turns PRIVATE -fno-sanitize=all)
+target_link_options(turns PRIVATE -fno-sanitize=all)
 tf_program(tf-load SOURCES load.c load_idle.c load_pub.c load_replay.c load_sub.c acks.c measure.c LINK tf_node)
 
 # The load generators for other brokers, of which `compare` uses those that could be built.

@@ -1,5 +1,5 @@
-/* tf-fleet: vehicles as library nodes with memory stores, for tests/bench/fleet. It uses only the public API. One thread
- * runs them all, because a thread for each would take the processor from a relay on the same machine. */
+/* tf-fleet: vehicles as library nodes with memory stores, for the fleet benchmarks. It uses only the public API. One
+ * thread runs them all, because a thread for each would take the processor from a relay on this machine. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,22 +15,27 @@
 #define EVENTS 64
 #define BODY 128u
 #define KEPT 3600u /* messages in a vehicle's store */
+#define CHANNELS 4u
+#define SLOW_PERIOD (5 * SECOND)
 #define NUMBER_MAX 1000000ul
 
 static const char usage[] =
-    "usage: tf-fleet connect|drive TICKET KEY_FOLDER FIRST COUNT\n"
+    "usage: tf-fleet connect|drive|load TICKET KEY_FOLDER FIRST COUNT\n"
     "The vehicles are named carFIRST, carFIRST+1 and so on. Missing keys are created and enrolled.\n"
     "  connect  each vehicle connects once and leaves, one after the other\n"
     "  drive    each vehicle publishes one message a second, which a bridge pushes to cars/NAME/log.\n"
     "           For each line of input, prints `caught_up` when a later message of every vehicle is acked.\n"
-    "           At the end of input, waits for all acks and prints `published`.\n";
+    "           At the end of input, waits for all acks and prints `published`.\n"
+    "  load     the same every 5 s, to four channels in turn, after a first message to each. The vehicles also\n"
+    "           pull the channel `all`. Prints `commanded` whenever each has received a further message.\n";
 
 typedef struct vehicle {
     char name[16];
     tf_node *node;
     tf_peer *depot;
-    tf_local_channel *log;
+    tf_local_channel *logs[CHANNELS];
     uint64_t published;
+    uint64_t commands;
     uint64_t awaited;    /* the message whose ack is waited for; 0: none */
     uint64_t publish_at; /* UINT64_MAX: no more */
     uint64_t run_at;
@@ -45,6 +50,9 @@ typedef struct fleet {
     int epoll;
     unsigned behind; /* vehicles that wait for an ack */
     bool ends;
+    unsigned channels; /* of a vehicle */
+    uint64_t period;
+    uint64_t commands; /* that all vehicles together have received */
 } fleet;
 
 static void require(bool ok, const char *who, const char *text)
@@ -70,55 +78,70 @@ static void start(vehicle *v, const fleet *f, unsigned index)
     check(v, tf_node_add_peer(v->node, f->ticket, TF_OPTIONS("name", v->name, "join", "yes"), &v->depot));
 }
 
-static void run(const vehicle *v, int timeout_ms)
+static void run(fleet *f, vehicle *v, int timeout_ms)
 {
     (void)tf_node_wait(v->node, timeout_ms);
     for (const tf_event *event; (event = tf_node_pull(v->node)) != NULL;) {
         if (tf_event_type(event) == TF_EVENT_CONNECT_FAILED || tf_event_type(event) == TF_EVENT_REFUSED) {
             require(false, v->name, tf_event_text(event, "text"));
         }
+        v->commands += tf_event_type(event) == TF_EVENT_ACTIVITY;
+        if (tf_event_type(event) == TF_EVENT_ACTIVITY && ++f->commands % f->count == 0) {
+            (void)puts("commanded");
+            (void)fflush(stdout);
+        }
     }
 }
 
-static void connect_all(const fleet *f)
+static void connect_all(fleet *f)
 {
     for (unsigned i = 0; i < f->count; i++) {
         vehicle v;
         start(&v, f, i);
         while (tf_peer_number(v.depot, "connected") == 0) {
-            run(&v, TF_FOREVER);
+            run(f, &v, TF_FOREVER);
         }
         tf_node_free(v.node);
     }
 }
 
-static void add_bridge(vehicle *v)
+static void add_bridge(const fleet *f, vehicle *v)
 {
+    static const char *const names[CHANNELS] = {"up/log", "up/gps", "up/can", "up/state"};
     const tf_node_policy policy = {.rule.pattern = tf_slice_str("*"), .max_count = KEPT};
+    tf_local_channel *commands = NULL;
     check(v, tf_node_set_policies(v->node, &(tf_node_policies){.list = &policy, .count = 1}));
-    check(v, tf_local_open(v->node, tf_slice_str("up/log"), NULL, &v->log));
-    check(v, tf_peer_add_bridge(v->depot, "fleet",
-                                TF_OPTIONS("push", "up/* cars/{self}/*", "pull", "cmd/{self} cmd", "self", v->name)));
+    for (unsigned i = 0; i < f->channels; i++) {
+        check(v, tf_local_open(v->node, tf_slice_str(names[i]), NULL, &v->logs[i]));
+    }
+    check(v, tf_local_open(v->node, tf_slice_str("cmd"), NULL, &commands));
+    check(v, tf_local_subscribe(commands, TF_START_FIRST, 0));
+    check(v, tf_peer_add_bridge(
+                 v->depot, "fleet",
+                 f->channels == 1 ? TF_OPTIONS("push", "up/* cars/{self}/*", "pull", "cmd/{self} cmd", "self", v->name)
+                                  : TF_OPTIONS("push", "up/* cars/{self}/*", "pull", "cmd/{self}/* cmd/*", "pull",
+                                               "all cmd", "self", v->name)));
 }
 
 /* The body starts with the message's number, from 1. */
-static void publish(vehicle *v)
+static void publish(const fleet *f, vehicle *v)
 {
     char body[BODY + 1];
     (void)snprintf(body, sizeof(body), "%-*llu", (int)BODY, (unsigned long long)++v->published);
-    check(v, tf_local_send(v->log, &(tf_remote_send_args){.body = tf_slice_of(body, BODY)}));
+    tf_local_channel *log = v->logs[v->published % f->channels];
+    check(v, tf_local_send(log, &(tf_remote_send_args){.body = tf_slice_of(body, BODY)}));
 }
 
 static void turn(fleet *f, vehicle *v)
 {
-    for (; v->publish_at <= tf_measure_now(); v->publish_at += SECOND) {
-        publish(v);
+    for (; v->publish_at <= tf_measure_now(); v->publish_at += f->period) {
+        publish(f, v);
     }
-    run(v, 0);
+    run(f, v, 0);
     int timeout_ms = tf_node_timeout(v->node);
     uint64_t timeout_at = timeout_ms == TF_FOREVER ? UINT64_MAX : tf_measure_now() + (uint64_t)timeout_ms * MILLISECOND;
     v->run_at = timeout_at < v->publish_at ? timeout_at : v->publish_at;
-    if (v->awaited != 0 && tf_bridge_number(v->depot, "fleet", "sent") >= v->awaited) {
+    if (v->awaited != 0 && tf_bridge_number(v->depot, "fleet", "sent") >= v->awaited + v->commands) {
         v->awaited = 0;
         if (--f->behind == 0 && !f->ends) {
             (void)puts("caught_up");
@@ -136,7 +159,7 @@ static void read_input(fleet *f)
     for (vehicle *v = f->vehicles; v < f->vehicles + f->count; v++) {
         v->awaited = v->published + 1;
         if (f->ends) {
-            publish(v);
+            publish(f, v);
             v->publish_at = UINT64_MAX;
             v->run_at = 0;
         }
@@ -156,7 +179,7 @@ static void watch(const fleet *f, int fd, vehicle *v)
 static void run_all(fleet *f)
 {
     struct epoll_event events[EVENTS];
-    int ready = epoll_wait(f->epoll, events, EVENTS, 1);
+    int ready = epoll_wait(f->epoll, events, EVENTS, (int)(f->period / SECOND));
     for (int i = 0; i < ready; i++) {
         if (events[i].data.ptr == NULL) {
             read_input(f);
@@ -172,7 +195,7 @@ static void run_all(fleet *f)
     }
 }
 
-/* The vehicles' messages are spread evenly over each second. */
+/* The vehicles' messages are spread evenly over each period. */
 static void drive_all(fleet *f)
 {
     uint64_t published = 0;
@@ -182,12 +205,15 @@ static void drive_all(fleet *f)
     watch(f, STDIN_FILENO, NULL);
     for (unsigned i = 0; i < f->count; i++) {
         start(&f->vehicles[i], f, i);
-        add_bridge(&f->vehicles[i]);
+        add_bridge(f, &f->vehicles[i]);
+        for (unsigned k = 0; f->channels > 1 && k < f->channels; k++) {
+            publish(f, &f->vehicles[i]);
+        }
         watch(f, tf_node_fd(f->vehicles[i].node), &f->vehicles[i]);
     }
     uint64_t now = tf_measure_now();
     for (unsigned i = 0; i < f->count; i++) {
-        f->vehicles[i].publish_at = now + SECOND * i / f->count;
+        f->vehicles[i].publish_at = now + f->period * i / f->count;
     }
     while (!f->ends || f->behind > 0) {
         run_all(f);
@@ -211,9 +237,10 @@ static bool parse_number(const char *text, unsigned *out)
 
 int main(int argc, char **argv)
 {
-    fleet f = {0};
+    const bool loads = argc == 6 && strcmp(argv[1], "load") == 0;
+    fleet f = {.channels = loads ? CHANNELS : 1, .period = loads ? SLOW_PERIOD : SECOND};
     struct rlimit limit;
-    bool drives = argc == 6 && strcmp(argv[1], "drive") == 0;
+    bool drives = loads || (argc == 6 && strcmp(argv[1], "drive") == 0);
     if (argc != 6 || (!drives && strcmp(argv[1], "connect") != 0) || !parse_number(argv[4], &f.first) ||
         !parse_number(argv[5], &f.count) || f.count == 0) {
         (void)fputs(usage, stderr);
