@@ -30,8 +30,8 @@ struct tf_admitter {
     tf_list postponed; /* optional attempts that the store could not take; at most one for each key */
     tf_timer resubmit;
     uint64_t results[TF_REGISTRY_OUTCOME_COUNT];
-    tf_map former_names;  /* hashes of the names of removed keys */
-    size_t former_count;  /* of the keys that it was made from; SIZE_MAX: it is outdated */
+    tf_map former_names; /* hashes of the names of removed keys */
+    size_t former_count; /* of the keys that it was made from; SIZE_MAX: it is outdated */
 };
 
 /* An enrollment that waits for the registry. */
@@ -260,7 +260,8 @@ static bool may_have_succeeded(void *ctx, const tf_node_id *key)
     const tf_rows *rows = tf_registry_node_rows(admitter->registry);
     tf_registry_peer peer;
     return tf_registry_find_peer(rows, key, &peer) &&
-           (!update_former_names(admitter, rows) || tf_map_get(&admitter->former_names, hash_name(admitter, &peer), NULL));
+           (!update_former_names(admitter, rows) ||
+            tf_map_get(&admitter->former_names, hash_name(admitter, &peer), NULL));
 }
 
 static bool has_retired(void *ctx, const tf_node_id *key)

@@ -14,8 +14,8 @@
 #define HASH_LEN ((size_t)12) /* hexadecimal digits; only the names of one key must differ */
 #define PATTERN_AT (2 * HASH_LEN)
 #define NOTE_NAME_LEN 16u /* its key in hexadecimal */
-#define SHARD_MAX 16384u      /* cursors: 40 for each key of a full registry */
-#define NOTES_MAX 512u        /* half of the smallest shard */
+#define SHARD_MAX 16384u  /* cursors: 40 for each key of a full registry */
+#define NOTES_MAX 512u    /* half of the smallest shard */
 #define UNSAVED_MAX 1024u /* some 200 kB, and few enough to search */
 #define UNSAVED_PAUSE                                                                                                  \
     TF_SECOND /* between two tries, since a nearly full store may take one change and refuse the next */

@@ -4,8 +4,8 @@
 #include "node/hub/hub_internal.h"
 
 #define PREFIX_LEN (sizeof(TF_PULL_CURSOR_PREFIX) - 1)
-#define TARGET_LEN 9u  /* a colon and eight hexadecimal digits */
-#define COMMITS_MAX 4u /* other commits and reads may end before the one that it waits for */
+#define TARGET_LEN 9u     /* a colon and eight hexadecimal digits */
+#define COMMITS_MAX 4u    /* other commits and reads may end before the one that it waits for */
 #define FEW_CURSORS 1024u /* so many are visited in less time than a handshake takes */
 
 bool tf_cursor_is_of_pull(tf_slice name)

@@ -6,8 +6,8 @@
 
 void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, size_t extra_size)
 {
-    *catalog = (tf_catalog){
-        .mem = mem, .hash_key = hash_key, .extra_size = extra_size, .cursors_max = TF_CURSORS_PER_CHANNEL};
+    *catalog =
+        (tf_catalog){.mem = mem, .hash_key = hash_key, .extra_size = extra_size, .cursors_max = TF_CURSORS_PER_CHANNEL};
     tf_stems_init(&catalog->stems, mem, hash_key);
     tf_map_init(&catalog->names, mem, hash_key);
     tf_positions_init(&catalog->positions, mem, hash_key);
@@ -203,7 +203,8 @@ static int compare_cursor(const tf_store_cursor *cursor, const tf_node_id *owner
 }
 
 /* Sets *index to where the cursor is, or would be. */
-static tf_catalog_cursor *locate(const tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name, size_t *index)
+static tf_catalog_cursor *locate(const tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name,
+                                 size_t *index)
 {
     size_t high = channel->cursor_count;
     *index = 0;

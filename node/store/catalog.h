@@ -20,8 +20,8 @@ typedef struct tf_catalog_channel {
     _Atomic uint64_t trimmed; /* bytes of state.appended that are gone; set by the store, in any thread */
     uint8_t *timeline;
     size_t timeline_capacity;
-    bool is_table;       /* it is neither listed nor counted */
-    uint64_t refused_in; /* the last group in which an append was refused */
+    bool is_table;               /* it is neither listed nor counted */
+    uint64_t refused_in;         /* the last group in which an append was refused */
     tf_catalog_cursor **cursors; /* sorted by owner and name */
     size_t cursor_count;
     size_t cursor_capacity;

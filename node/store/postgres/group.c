@@ -17,7 +17,12 @@
 /* See cursors.sql. As an argument, this runs before the function too. */
 #define WITHOUT_CURSOR_LIMIT "$1 + 0 * length(set_config('twofold.cursor_limit', 'off', true))"
 #define COMMITS(batch)                                                                                                 \
-    {{COMMIT_GROUP(batch), RAISE COMMIT_GROUP(RAISED(batch))}, {COMMIT_PUSHES(batch), RAISE COMMIT_PUSHES(RAISED(batch))}}
+    {                                                                                                                  \
+        {COMMIT_GROUP(batch), RAISE COMMIT_GROUP(RAISED(batch))},                                                      \
+        {                                                                                                              \
+            COMMIT_PUSHES(batch), RAISE COMMIT_PUSHES(RAISED(batch))                                                   \
+        }                                                                                                              \
+    }
 
 /* As in the type twofold.result. */
 enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED, STALE, POSITION_MOVED };
