@@ -71,6 +71,7 @@ tf_library(tf_node
         rpc/transfer.c
         rpc/turn_order.c
         store/catalog.c
+        store/stems.c
         store/position.c
         store/positions.c
         store/gaps.c
@@ -130,6 +131,7 @@ tf_library(tf_node
         spool/spool.c
         spool/spool_state.c
         hub/archive.c
+        hub/bounds.c
         hub/channel.c
         hub/claim.c
         hub/clock_history.c

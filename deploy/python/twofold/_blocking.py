@@ -226,12 +226,12 @@ class Connection:
         return _wait(self._client.engine, self._client.trim(channel, before, timeout))
 
     def subscribe(self, channel: str, *, start: Start = "new", durable: str | None = None, echo: bool = True,
-                  on_gap: Callable[[Gap], object] = log_gap, wait_for_channel: bool = False,
+                  on_gap: Callable[[Gap], object] = log_gap, wait_for_channel: bool = False, share: str | None = None,
                   timeout: float | None = None) -> Subscription:
         """Subscribes to a channel or pattern. `timeout` limits this call, and then each wait for a message."""
         deadline = arguments.deadline(timeout)
         arguments.function("on_gap", on_gap)
-        feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel)
+        feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel, share)
         try:
             _wait(feed.engine, feed.until_subscribed(deadline))
             return Subscription(self._client, feed, on_gap, timeout)

@@ -138,17 +138,21 @@ class Client:
         return Trim(self._queries, arguments.text("channel", channel), arguments.count("before", before, 2**63 - 1),
                     arguments.deadline(timeout))
 
-    def subscribe(self, channel: object, start: object, durable: object, echo: object, waits: object) -> Feed:
+    def subscribe(self, channel: object, start: object, durable: object, echo: object, waits: object,
+                  share: object) -> Feed:
         engine = self.engine
         options = {b"start": arguments.start(start), b"echo": arguments.flag("echo", echo),
                    b"wait_for_channel": arguments.flag("wait_for_channel", waits)}
         if durable is not None:
             options[b"durable"] = arguments.text("durable", durable)
             self._warn_of_new_key()  # the position of the intended key is not found
+        if share is not None:
+            options[b"share"] = arguments.text("share", share)
         if arguments.is_future(start):
             log.warning("start=%s is in the future; messages that arrive before then are delivered too", start)
         subscriber = self._subscriber
         feed = Feed(subscriber, arguments.text("channel", channel), options.get(b"durable"), tf.options(options))
+        feed.share = options.get(b"share")
         engine.post(lambda: subscriber.open(feed))
         return feed
 

@@ -289,7 +289,7 @@ class Connection(_Opening):
         return await _wait(self._client.engine, self._client.trim(channel, before, timeout))
 
     def subscribe(self, channel: str, *, start: Start = "new", durable: str | None = None, echo: bool = True,
-                  on_gap: Callable[[Gap], object] = log_gap, wait_for_channel: bool = False,
+                  on_gap: Callable[[Gap], object] = log_gap, wait_for_channel: bool = False, share: str | None = None,
                   timeout: float | None = None) -> Subscription:
         """Subscribes to a channel or pattern. Use the result with `async for`, `async with` or `await`.
 
@@ -298,7 +298,7 @@ class Connection(_Opening):
         arguments.function("on_gap", on_gap)
         if inspect.iscoroutinefunction(on_gap):
             raise TypeError("on_gap must be a plain function, not a coroutine function")
-        feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel)
+        feed = self._client.subscribe(channel, start, durable, echo, wait_for_channel, share)
         return Subscription(self._client, feed, on_gap, timeout)
 
     async def call(self, name: str, method: str, body: Body = b"", *, references: Iterable[Handle] = (),
