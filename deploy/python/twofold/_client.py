@@ -68,7 +68,7 @@ class Client:
             owner[arguments.text("an option's name", name)] = convert(name, value)
         self.has_spool = b"spool" in peer
         self._reference = reference
-        self._new_engine = lambda: Engine(target, node, peer, deliver)
+        self._new_engine: Callable[[], Engine] = lambda: Engine(target, node, peer, deliver)
         self._open()
         self._new_key = "" if identity is None or "create_key" in options else self._engine.new_key
         if log.hasHandlers() or os.isatty(2):  # otherwise stderr stays empty, as programs of release 0.3 expect

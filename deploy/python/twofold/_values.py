@@ -116,7 +116,7 @@ class Content:
     def __copy__(self) -> Self:
         kind, values = self.__reduce__()
         result = kind(*values)
-        for name in kind.__slots__:
+        for name in getattr(kind, "__slots__"):
             if hasattr(self, name):
                 setattr(result, name, getattr(self, name))
         return result
