@@ -93,8 +93,9 @@ tf_err tf_object_call(tf_node *node, tf_local object, const char *method, const 
 tf_err tf_peer_call_message(tf_peer *peer, const char *name, const tf_peer_message *message, tf_local *promise)
 {
     tf_err err = check_name(name);
-    return err != TF_OK ? err
-                        : explain(tf_peer_send(peer, message, promise), "the method must have 1 to 64 bytes of UTF-8");
+    return err != TF_OK
+               ? err
+               : explain(tf_peer_start_call(peer, message, promise), "the method must have 1 to 64 bytes of UTF-8");
 }
 
 tf_err tf_peer_call(tf_peer *peer, const char *name, const char *method, const tf_payload *args, int timeout_ms,

@@ -16,7 +16,7 @@ extern const tf_named tf_send_option_table[];
 TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
 
-/* tf_peer_send, with the failure recorded. `name` is that of the message. */
+/* tf_peer_start_call, with the failure recorded. `name` is that of the message. */
 TF_MUST_CHECK tf_err tf_peer_call_message(tf_peer *peer, const char *name, const tf_peer_message *message,
                                           tf_local *promise);
 

@@ -246,7 +246,7 @@ static int start(call *c, const char *uri)
     const tf_peer_message message = {.name = tf_slice_str(c->name),
                                      .call = {.method = tf_slice_str(c->method), .args = c->body},
                                      .timeout = end == TF_NEVER ? TF_NEVER : end - tf_time_min(end, tf_edge_now())};
-    tf_err err = tf_peer_send(c->cli.peer, &message, &c->promise);
+    tf_err err = tf_peer_start_call(c->cli.peer, &message, &c->promise);
     return err == TF_ERR_USAGE ? tf_cli_bad_object_name("call", c->name) : tf_cli_error(&c->cli, err);
 }
 

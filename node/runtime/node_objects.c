@@ -127,7 +127,7 @@ tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *res
     return tf_node_send_within(node, message, TF_NEVER, result);
 }
 
-tf_err tf_peer_send(tf_peer *peer, const tf_peer_message *message, tf_local *result)
+tf_err tf_peer_start_call(tf_peer *peer, const tf_peer_message *message, tf_local *result)
 {
     if (peer == NULL || !tf_node_message_is_valid(&message->call)) {
         return TF_ERR_USAGE;
