@@ -1,4 +1,5 @@
 """Bridges between real relays."""
+# only in: ci extra
 import json
 import shutil
 import signal

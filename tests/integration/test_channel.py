@@ -1,4 +1,5 @@
 """channel and cat: what is stored, and the channels of a relay."""
+# only in: ci extra
 import json
 
 import lib

@@ -1,4 +1,5 @@
 """The command line: what each command says and returns, rightly and wrongly used. First what needs no relay."""
+# only in: ci extra
 # takes long
 import base64
 import hashlib

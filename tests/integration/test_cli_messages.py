@@ -1,4 +1,5 @@
 """Start positions, patterns, several channels, whole files and deadlines on the command line."""
+# only in: ci extra
 import datetime
 import json
 import os

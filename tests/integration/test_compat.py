@@ -1,4 +1,5 @@
 """Data, configurations and programs of the earlier releases work with this build (tests/compat/README.md)."""
+# only in: ci extra
 # takes long
 import functools
 import glob

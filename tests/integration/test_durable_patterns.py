@@ -1,4 +1,5 @@
 """A durable pattern subscription receives everything that was stored since its first run."""
+# only in: ci extra
 import json
 import subprocess
 

@@ -1,4 +1,5 @@
 """TCP forwarding (N1, N12): `relay --service`, [service] sections and `twofold forward`."""
+# only in: ci extra
 import getpass
 import json
 import os

@@ -1,4 +1,5 @@
 """UDP forwarding (N13): udp: services and `twofold forward`."""
+# only in: ci extra
 import itertools
 import random
 import re

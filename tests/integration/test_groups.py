@@ -1,4 +1,5 @@
 """Groups, {peer}, manage, max_channels and accept = local."""
+# only in: ci extra
 import contextlib
 import ctypes
 import json

@@ -1,4 +1,5 @@
 """Members, circuits and transit relays on loopback."""
+# only in: ci extra
 # takes long
 import json
 import os

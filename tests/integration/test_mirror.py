@@ -1,4 +1,5 @@
 """N8, N9: a mirror follows its home."""
+# only in: ci extra
 import pathlib
 import re
 import shutil

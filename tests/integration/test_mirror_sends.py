@@ -1,4 +1,5 @@
 """N10: sends to a mirror go to the home."""
+# only in: ci extra
 import json
 import signal
 

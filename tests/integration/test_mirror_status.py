@@ -1,4 +1,5 @@
 """A mirror that has stopped copying says so, and so does a configuration that would stop it."""
+# only in: ci extra
 import json
 import os
 

@@ -1,4 +1,5 @@
 """NAME@REMOTE, and the callers that a relay names to its members."""
+# only in: ci extra
 import signal
 import subprocess
 

@@ -1,4 +1,5 @@
 """N11: `twofold sub` with a pattern."""
+# only in: ci extra
 import json
 import signal
 

@@ -1,4 +1,5 @@
 """ref ls and admin.sock: the references of a relay."""
+# only in: ci extra
 import json
 import os
 import shutil

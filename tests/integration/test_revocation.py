@@ -1,5 +1,6 @@
 """A reload that withdraws a right ends everything that rests on it: each row of the table in revocation.md.
 tests/unit/test_library_rights.c covers references that a program holds."""
+# only in: ci extra
 import select
 import socket
 import subprocess

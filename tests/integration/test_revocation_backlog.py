@@ -1,4 +1,5 @@
 """Withdrawing a right discards the output that is queued for its holder: "Queued output" in revocation.md."""
+# only in: ci extra
 import contextlib
 import threading
 

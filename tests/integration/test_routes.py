@@ -1,4 +1,5 @@
 """What the program tells of its routes (P10): which copy won, what was lost, how often one rescued the other."""
+# only in: ci extra
 import json
 import re
 import signal

@@ -1,4 +1,5 @@
 """A spool outlives its state file and its relay."""
+# only in: ci extra
 import glob
 import os
 

@@ -1,4 +1,5 @@
 """`priority` and `metered` in a relay's configuration, their status, and the recipe of slow-links.md."""
+# only in: ci extra
 import json
 import os
 import re

@@ -1,4 +1,5 @@
 """Freeing channels and cursors, refusals that name their cause, and a disk that does not answer."""
+# only in: ci extra
 import json
 
 import lib

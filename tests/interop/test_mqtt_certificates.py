@@ -1,4 +1,5 @@
 """Client certificates: denied names, revocation lists, and a password besides the certificate."""
+# only in: ci extra
 import os
 import pathlib
 import socket

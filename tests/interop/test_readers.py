@@ -1,4 +1,5 @@
 """One set of changes to a channel's history, against every kind of reader and a bridge's retained messages."""
+# only in: ci extra
 import ctypes
 import json
 import pathlib

@@ -1,4 +1,5 @@
 """The table "Bad input" of deploy/docs/websocket.md, under a memory cap."""
+# only in: ci extra
 import contextlib
 import pathlib
 import re

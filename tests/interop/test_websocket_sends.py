@@ -1,4 +1,5 @@
 """Sending and receiving through the gateway with the npm clients `ws` and `phoenix`."""
+# only in: ci extra
 import datetime
 import json
 import random
