@@ -135,7 +135,7 @@ static bool is_in_window(const tf_window *window, uint64_t seq)
     return seq - tf_window_floor(window) < tf_window_segments(window);
 }
 
-tf_window_verdict tf_dedup_stream_test(const tf_dedup_stream *stream, uint64_t seq, uint32_t tag)
+static tf_window_verdict test(const tf_dedup_stream *stream, uint64_t seq, uint32_t tag)
 {
     if (stream->dedup == NULL || !is_in_window(stream->window, seq)) {
         return tf_window_test(stream->window, seq, tag);
@@ -146,6 +146,15 @@ tf_window_verdict tf_dedup_stream_test(const tf_dedup_stream *stream, uint64_t s
     }
     tf_window_verdict verdict = tf_window_test(stream->window, seq, tag);
     stream->dedup->counts.maybe_new += answer == MAYBE && verdict == TF_WINDOW_NEW ? 1 : 0;
+    return verdict;
+}
+
+tf_window_verdict tf_dedup_stream_test(const tf_dedup_stream *stream, uint64_t seq, uint32_t tag)
+{
+    tf_window_verdict verdict = test(stream, seq, tag);
+    if (stream->dedup != NULL && verdict == TF_WINDOW_REPEAT) {
+        stream->dedup->counts.repeats++;
+    }
     return verdict;
 }
 

@@ -26,6 +26,7 @@ typedef struct tf_dedup_counts {
     uint64_t maybe;      /* the filter said maybe: decided by the window */
     uint64_t maybe_new;  /* of these: new after all */
     uint64_t unsure;     /* the filter had rotated past what the stream holds: decided by the window */
+    uint64_t repeats;    /* second copies, whether the filter was asked or not */
 } tf_dedup_counts;
 
 /* The filter of a process. Errors as tf_bloom_new. It must outlive its streams; mem must outlive it. */

@@ -190,6 +190,7 @@ tf_library(tf_node
         client/client_pattern.c
         client/client_pipeline.c
         client/client_position.c
+        client/client_receipt.c
         client/client_send.c
         client/client_sub.c
         client/client_turn.c

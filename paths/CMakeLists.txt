@@ -29,6 +29,7 @@ tf_library(tf_paths
         link_policer.c
         link_pool.c
         link_quality.c
+        link_receipt.c
         link_recv.c
         link_report.c
         link_ring.c

@@ -83,6 +83,7 @@ void tf_link_free(tf_link *link)
     tf_link_flow_out_free(bond);
     tf_link_flow_in_free(bond);
     tf_link_bulk_free(bond);
+    tf_link_receipts_free(bond);
     tf_link_recv_free(&bond->recv);
     tf_link_ring_free(&bond->ring);
     tf_link_pool_trim(&bond->pool);
@@ -115,8 +116,12 @@ tf_err tf_link_enqueue(tf_link *link, tf_time now, tf_link_ring *ring, tf_slice 
     if (!tf_link_ring_has_room(ring, message.len)) {
         return TF_ERR_AGAIN;
     }
+    uint64_t first = ring->next;
     tf_err err = tf_link_ring_add(ring, now, message);
     if (err == TF_OK) {
+        if (link->bond->receipts != NULL) {
+            tf_link_receipts_queued(link->bond, ring, first);
+        }
         link->bond->messages_sent++;
         tf_link_spread_note_backlog(link);
         ring_changed(link, now);

@@ -201,6 +201,9 @@ void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack)
         note_told(&link->told[ack->routes[i].route], &ack->routes[i]);
         if (ack->routes[i].route == TF_ROUTE_STREAM) {
             tf_link_stream_counted(link, now, &ack->routes[i]);
+            if (link->bond->receipts != NULL) {
+                tf_link_receipts_counted(link, &ack->routes[i]);
+            }
         }
     }
     if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && !tf_link_has_unacked_bulk(link->bond) &&

@@ -355,6 +355,9 @@ static bool write_segment(tf_link *link, const tf_link_ring *ring, uint64_t seq,
     stats->repaired += entry->sent[link->leg.id] ? 1 : 0;
     entry->sent[link->leg.id] = true;
     entry->legs[link->leg.id].flying++;
+    if (link->bond->receipts != NULL) {
+        tf_link_receipts_sent(link, TF_ROUTE_DATAGRAM, ring->sequence, seq);
+    }
     tf_link_spread_give(link, TF_ROUTE_DATAGRAM, entry);
     packet->data = true;
     tf_link_flow_give_turn(link, TF_ROUTE_DATAGRAM);

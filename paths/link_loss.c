@@ -40,6 +40,9 @@ static tf_link_ring *ring_of(const tf_link *link, const tf_link_sent_packet *pac
 /* One packet that held the segment is no longer in flight. */
 static void segment_landed(tf_link *link, tf_link_ring *ring, uint64_t seq, bool lost)
 {
+    if (link->bond->receipts != NULL) {
+        tf_link_receipts_landed(link, ring->sequence, seq, lost);
+    }
     if (tf_link_ring_is_acked(ring, seq)) {
         return;
     }

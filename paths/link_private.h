@@ -203,6 +203,7 @@ typedef enum tf_link_state {
 
 typedef struct tf_link_flow_in tf_link_flow_in;
 typedef struct tf_link_flow_out tf_link_flow_out;
+typedef struct tf_link_receipts tf_link_receipts;
 
 typedef struct tf_link_spread {
     tf_time backlog_since;
@@ -256,6 +257,7 @@ typedef struct tf_link_bond {
     tf_link_flow_out *flow_out;
     tf_link_ring *bulk; /* this and bulk_recv too; `ring` and `recv` hold the main sequence */
     tf_link_recv *bulk_recv;
+    tf_link_receipts *receipts; /* NULL until first used */
     /* CLOSE of ours */
     uint64_t close_code;
     uint8_t close_reason[TF_CLOSE_REASON_MAX];
@@ -359,6 +361,18 @@ TF_MUST_CHECK tf_err tf_link_bulk_open(tf_link_bond *bond);
 TF_MUST_CHECK tf_err tf_link_bulk_judge_ack(const tf_link_bond *bond, const tf_link_ack *ack);
 /* Goes before every link ack. False: there is no room. */
 bool tf_link_bulk_write_ack(tf_link *link, tf_route route, tf_writer *w);
+
+/* --- link_receipt.c: except for the last, call these only if the bond has receipts --- */
+
+/* The segments from `first` on were added. */
+void tf_link_receipts_queued(tf_link_bond *bond, const tf_link_ring *ring, uint64_t first);
+/* A stream has counted the frame as written already. */
+void tf_link_receipts_sent(tf_link *link, tf_route route, tf_sequence sequence, uint64_t seq);
+/* A packet with the segment was acked or lost. */
+void tf_link_receipts_landed(tf_link *link, tf_sequence sequence, uint64_t seq, bool lost);
+void tf_link_receipts_counted(tf_link *link, const tf_route_count *count);
+void tf_link_receipts_stream_down(tf_link *link);
+void tf_link_receipts_free(tf_link_bond *bond);
 
 /* --- link_budget.c --- */
 

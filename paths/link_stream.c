@@ -66,6 +66,9 @@ void tf_link_stream_down(tf_link *link, tf_time now)
         return;
     }
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
+    if (link->bond->receipts != NULL) {
+        tf_link_receipts_stream_down(link);
+    }
     stream->up = false;
     stream->shares_until = 0;
     route->reachable = false;
@@ -168,6 +171,9 @@ static bool write_segment(tf_link *link, const tf_link_ring *ring, bool reply, t
     tf_link_stream *stream = &link->stream;
     tf_link_counters *stats = &link->stats[TF_ROUTE_STREAM];
     stream->written++;
+    if (link->bond->receipts != NULL) {
+        tf_link_receipts_sent(link, TF_ROUTE_STREAM, ring->sequence, seq);
+    }
     cursors->next[TF_ROUTE_STREAM]++;
     tf_link_spread_give(link, TF_ROUTE_STREAM, tf_link_ring_at(ring, seq));
     tf_link_flow_give_turn(link, TF_ROUTE_STREAM);

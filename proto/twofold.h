@@ -284,7 +284,8 @@ void tf_remote_free(tf_remote *channel);
  * forgotten the id by then, the send is refused with "unknown". TF_ERR_AGAIN: wait for TF_EVENT_ROOM.
  *   id          de-duplication key, written like a channel name without "/". Default: generated
  *   meta        up to 16 KiB of text that accompanies the body; meta_hex takes any bytes, in hexadecimal
- *   ttl         do not deliver after this duration; expires_ms takes the time, in milliseconds since 1970 */
+ *   ttl         do not deliver after this duration; expires_ms takes the time, in milliseconds since 1970
+ *   receipt     yes: the event waits for every route's confirmation, and tells the outcome (tf_event_copy) */
 TF_MUST_CHECK tf_err tf_remote_publish(tf_remote *channel, const void *body, size_t len, tf_options_list options,
                                        uint64_t cookie);
 /* Both in one call, with the options of both. The peer keeps the channels that were used last open. */
@@ -447,6 +448,9 @@ tf_local tf_event_reference(const tf_event *event, size_t index);
 /* Steps through an answer to tf_peer_ask_channels; NULL after the last. Each has "channel" and the numbers first, head,
  * epoch, bytes, timestamp_ms (of its newest message) and closed. */
 const tf_event *tf_event_next_channel(const tf_event *answer);
+/* The receipt in an ack or a refusal, for a route that is numbered as in tf_route_text. NULL after the last route.
+ * kind; state ("delivered", "left_out", "failed" or "unconfirmed"); reason, why it was left out or has failed */
+const char *tf_event_copy(const tf_event *event, unsigned route, const char *name);
 /* The handles concerned, or NULL. Events of a tf_sub are identified by their cookie. */
 tf_peer *tf_event_peer(const tf_event *event);
 tf_remote *tf_event_remote(const tf_event *event);

@@ -145,11 +145,14 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
     }
     json_t *circuits = json_pack("{sI sI sI sI}", "members", INT(s.circuits.members), "open", INT(s.circuits.circuits),
                                  "refused", INT(s.circuits.refused), "bytes", INT(s.circuits.bytes));
-    return json_pack("{si ss so so sf sb so so so so so so so}", "v", 1, "version", TF_VERSION, "id",
+    json_t *filter = json_pack("{sI sI sI sI sI}", "new", INT(s.filter.surely_new), "maybe", INT(s.filter.maybe),
+                               "unsure", INT(s.filter.unsure), "false_positives", INT(s.filter.maybe_new), "duplicates",
+                               INT(s.filter.repeats));
+    return json_pack("{si ss so so sf sb so so so so so so so so}", "v", 1, "version", TF_VERSION, "id",
                      tf_status_id(&s.id), "uri", tf_admin_string(tf_node_uri(view->node, uri, sizeof(uri)) ? uri : ""),
                      "uptime_seconds", seconds(tf_edge_now() - view->started), "ready", s.ready, "checks",
                      checks_json(&s), "config", config, "peer_states", states, "totals", totals, "store", store,
-                     "circuits", circuits, "mirrors", mirrors_json(view->node));
+                     "circuits", circuits, "filter", filter, "mirrors", mirrors_json(view->node));
 }
 
 /* -- peers -- */

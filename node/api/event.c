@@ -4,6 +4,7 @@
 
 #include "node/base/bridge_id.h"
 #include "node/rpc/calls.h"
+#include "paths/link_receipt.h"
 
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
@@ -28,6 +29,7 @@ typedef struct texts {
 struct tf_event {
     tf_node_event of;
     tf_slice bytes[FIELD_COUNT];
+    tf_receipt receipt;
     bool is_rejection;
     uint64_t status;
     uint64_t next;          /* of a page of channels */
@@ -152,7 +154,13 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
     bytes[FIELD_client_id] = from->client_id;
     bytes[FIELD_code] = from->code;
     bytes[FIELD_text] = from->text;
-    bytes[FIELD_data] = from->data;
+    event->receipt.count = 0;
+    if (type != TF_EVENT_ACK && type != TF_EVENT_REFUSED) {
+        bytes[FIELD_data] = from->data;
+    } else if (from->data.len > 0) {
+        event->receipt.count = (uint8_t)from->data.len;
+        memcpy(event->receipt.fates, from->data.data, from->data.len);
+    }
     bytes[type == TF_EVENT_CALLED ? FIELD_method : FIELD_name] = from->name;
     if (type == TF_EVENT_ROUTE) {
         bytes[FIELD_route] = tf_slice_str(tf_route_name(from->route));
@@ -275,6 +283,21 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
     }
     const tf_bridge_source source = tf_bridge_id_read(event->bytes[FIELD_client_id]);
     return strcmp(field, "source_seq") == 0 ? source.seq : strcmp(field, "source_time") == 0 ? source.time_ms : 0;
+}
+
+const char *tf_event_copy(const tf_event *event, unsigned route, const char *name)
+{
+    if (event == NULL || name == NULL || route >= event->receipt.count) {
+        return NULL;
+    }
+    const tf_copy_fate fate = event->receipt.fates[route];
+    if (strcmp(name, "kind") == 0) {
+        return tf_route_name(tf_route_kind(route));
+    }
+    if (strcmp(name, "state") == 0) {
+        return tf_copy_state(fate);
+    }
+    return strcmp(name, "reason") == 0 ? tf_copy_reason(fate) : NULL;
 }
 
 tf_local tf_event_reference(const tf_event *event, size_t index)

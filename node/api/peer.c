@@ -7,6 +7,7 @@
 #include "node/base/pattern.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
+#include "node/runtime/peer_expiry.h"
 #include "node/runtime/remote.h"
 #include "node/runtime/spools.h"
 #include "node/spool/spool.h"
@@ -51,14 +52,15 @@ const tf_named tf_channel_option_table[CHANNEL_OPTIONS + 1] = {
     [CHANNEL_PRIORITY] = {.name = "priority", .kind = TF_NAMED_CHOICE, .choices = "normal, high, low"},
     [CHANNEL_METERED] = {.name = "metered", .kind = TF_NAMED_FLAG, .fallback = 1}};
 
-enum { SEND_ID, SEND_META, SEND_META_HEX, SEND_TTL, SEND_EXPIRES, SEND_OPTIONS };
+enum { SEND_ID, SEND_META, SEND_META_HEX, SEND_TTL, SEND_EXPIRES, SEND_RECEIPT, SEND_OPTIONS };
 
 const tf_named tf_send_option_table[SEND_OPTIONS + 1] = {
     [SEND_ID] = {.name = "id"},
     [SEND_META] = {.name = "meta"},
     [SEND_META_HEX] = {.name = "meta_hex"},
     [SEND_TTL] = {"ttl", TF_NAMED_DURATION, TF_MS, EXPIRES_MAX, 0, NULL},
-    [SEND_EXPIRES] = {"expires_ms", TF_NAMED_COUNT, 0, INT64_MAX, 0, NULL}};
+    [SEND_EXPIRES] = {"expires_ms", TF_NAMED_COUNT, 0, INT64_MAX, 0, NULL},
+    [SEND_RECEIPT] = {.name = "receipt", .kind = TF_NAMED_FLAG}};
 
 enum { FOLLOW_START, FOLLOW_DURABLE, FOLLOW_ECHO, FOLLOW_SHARE, FOLLOW_CREATE, FOLLOW_WAIT, FOLLOW_OPTIONS };
 
@@ -221,6 +223,7 @@ tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list opt
                                   .body = body,
                                   .meta = tf_slice_str(values[SEND_META].text),
                                   .expires_ms = (int64_t)values[SEND_EXPIRES].number};
+    out->wants_receipt = values[SEND_RECEIPT].number != 0;
     if (!tf_slice_is_valid(body)) {
         return tf_fail(TF_ERR_USAGE, "the body is NULL");
     }
@@ -244,8 +247,11 @@ tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send)
 {
     char why[TF_WHY_MAX] = "";
     tf_spools *spools = tf_remote_spools(channel);
-    tf_err err =
-        spools != NULL ? tf_spools_put(spools, channel, &send->args, why) : tf_remote_send(channel, &send->args);
+    if (spools != NULL && send->wants_receipt) {
+        return tf_fail(TF_ERR_USAGE, "receipt: not available with a spool");
+    }
+    tf_err err = spools != NULL ? tf_spools_put(spools, channel, &send->args, why)
+                                : tf_remote_send_until(channel, &send->args, 0, send->wants_receipt);
     if (err != TF_OK && why[0] != '\0') {
         return tf_fail(err, "spool: %s", why);
     }

@@ -37,9 +37,9 @@ struct tf_relay {
     tf_event *message;
     tf_event *result;
     tf_event *spare;
-    tf_event *refusal;              /* the last one of a send whose publish had returned */
-    size_t unreported;              /* such refusals since the program was last told of one */
-    tf_event *page;                 /* of tf_relay_channels */
+    tf_event *refusal; /* the last one of a send whose publish had returned */
+    size_t unreported; /* such refusals since the program was last told of one */
+    tf_event *page;    /* of tf_relay_channels */
 };
 
 /* -- waiting ------------------------------------------------------------------------------------------------------- */

@@ -35,6 +35,7 @@ TF_MUST_CHECK tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_
 
 typedef struct tf_named_send {
     tf_remote_send_args args;
+    bool wants_receipt;
     uint8_t meta[TF_META_MAX];
 } tf_named_send;
 

@@ -316,6 +316,8 @@ int tf_cli_store_exit(tf_err err);
 FILE *tf_out(void);
 void tf_out_redirect(FILE *queue);
 /* Lines on stdout: whole, flushed after each batch. */
+/* One line of text for the receipt of an ack or a refusal. */
+void tf_out_receipt(const tf_node_event *event);
 void tf_out_ack(const tf_node_event *event);
 void tf_out_refusal(const tf_node_event *event);
 /* channel: its name. id, sender and so on as the relay told them. */

@@ -7,6 +7,7 @@
 #include "node/cli/cli.h"
 #include "node/sys/compat.h"
 #include "node/sys/unsafe_text.h"
+#include "paths/link_receipt.h"
 #include "proto/mp.h"
 
 static FILE *redirected;
@@ -28,13 +29,50 @@ static void put_field(const char *name, tf_slice text)
     tf_put_json_text(tf_out(), text);
 }
 
+static void put_receipt(tf_slice fates)
+{
+    for (unsigned route = 0; route < fates.len; route++) {
+        const tf_copy_fate fate = fates.data[route];
+        (void)fprintf(tf_out(), "%s{\"route\":\"%s\",\"leg\":%u,\"state\":\"%s\"", route == 0 ? ",\"receipt\":[" : ",",
+                      tf_route_name(tf_route_kind(route)), route / TF_ROUTE_COUNT, tf_copy_state(fate));
+        if (tf_copy_reason(fate)[0] != '\0') {
+            put_field("reason", tf_slice_str(tf_copy_reason(fate)));
+        }
+        (void)fputs(route + 1 == fates.len ? "}]" : "}", tf_out());
+    }
+}
+
+void tf_out_receipt(const tf_node_event *event)
+{
+    if (event->type == TF_EVENT_ACK) {
+        (void)fprintf(tf_out(), "seq %" PRIu64 ":", event->seq);
+    } else {
+        (void)fputs(event->data.len > 0 ? "refused:" : "refused: not sent", tf_out());
+    }
+    for (unsigned route = 0; route < event->data.len; route++) {
+        const tf_copy_fate fate = event->data.data[route];
+        const char *interface = event->data.len > TF_ROUTE_COUNT ? tf_route_text(event->peer, route, "interface") : NULL;
+        (void)fprintf(tf_out(), "%s %s", route == 0 ? "" : ",", tf_route_name(tf_route_kind(route)));
+        if (interface != NULL && interface[0] != '\0') {
+            (void)fprintf(tf_out(), " on %s", interface);
+        }
+        (void)fprintf(tf_out(), " %s", tf_copy_state(fate));
+        if (tf_copy_reason(fate)[0] != '\0') {
+            (void)fprintf(tf_out(), " (%s)", tf_copy_reason(fate));
+        }
+    }
+    (void)fputs("\n", tf_out());
+}
+
 void tf_out_ack(const tf_node_event *event)
 {
     (void)fputs("{\"v\":1", tf_out());
     put_field("client_id", event->client_id);
     put_field("id", event->id);
-    (void)fprintf(tf_out(), ",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"}\n",
+    (void)fprintf(tf_out(), ",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"",
                   event->seq, event->timestamp_ms, event->duplicate ? "true" : "false", tf_route_name(event->via));
+    put_receipt(event->data);
+    (void)fputs("}\n", tf_out());
 }
 
 void tf_out_refusal(const tf_node_event *event)
@@ -47,6 +85,7 @@ void tf_out_refusal(const tf_node_event *event)
     if (event->retry_after_ms != 0) {
         (void)fprintf(tf_out(), ",\"retry_after_ms\":%" PRIu64, event->retry_after_ms);
     }
+    put_receipt(event->data);
     (void)fputs("}\n", tf_out());
 }
 

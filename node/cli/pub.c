@@ -26,6 +26,7 @@ typedef struct pub {
     tf_spool_meter meter;
     pub_ids ids;
     bool null;
+    bool receipts;
     bool shows_progress;
     const char *id;
     const char *meta;
@@ -99,6 +100,7 @@ const tf_option tf_pub_flags[] = {
     {0, "drop-expired", NULL, "do not send messages that expired in the queue or spool",
      TF_FLAG(pub, cli.drops_expired)},
     {0, "meta", "TEXT", "attach TEXT to each message as metadata", TF_FIELD(pub, meta, const char *, meta_value)},
+    {0, "receipts", NULL, "print what became of each route's copy of each message", TF_FLAG(pub, receipts)},
     {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first",
      TF_TEXT(pub, spool.sender.dir)},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)",
@@ -252,7 +254,7 @@ static void too_long(pub *p)
 /* False: it was not taken. */
 static bool send_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
 {
-    tf_err err = tf_remote_send_until(p->cli.channel, send, drop_at);
+    tf_err err = tf_remote_send_until(p->cli.channel, send, drop_at, p->receipts);
     if (err == TF_OK) {
         return true;
     }
@@ -409,6 +411,8 @@ static void refused(pub *p, const tf_node_event *event)
     p->refused++;
     if (p->cli.json) {
         tf_out_refusal(event);
+    } else if (p->receipts) {
+        tf_out_receipt(event);
     }
     if (p->refused <= PUB_COMPLAINTS_MAX || event->retryable) {
         tf_complain("pub", "send %.*s %s: %.*s: %.*s", (int)event->client_id.len, (const char *)event->client_id.data,
@@ -447,6 +451,8 @@ static void handle(pub *p, const tf_node_event *event)
         answered(p, event);
         if (p->cli.json) {
             tf_out_ack(event);
+        } else if (p->receipts) {
+            tf_out_receipt(event);
         }
     } else if (event->type == TF_EVENT_REFUSED && p->cli.drops_expired &&
                tf_slice_eq(event->code, tf_slice_str("expired"))) {
@@ -505,7 +511,7 @@ static void turn(pub *p)
     tf_time wait = feed(p);
     tf_time now = tf_edge_now();
     tf_time end = tf_cli_deadline(&p->cli);
-    if (!p->connected && p->is_short && tf_pub_input_is_over(&p->input) && pending(p) == 1) {
+    if (!p->connected && p->is_short && !p->receipts && tf_pub_input_is_over(&p->input) && pending(p) == 1) {
         tf_network_expect_brief_session(p->cli.peer);
     }
     if (p->shows_progress && (tf_pub_input_is_over(&p->input) || !isatty(p->input.fd))) { /* nobody is typing */

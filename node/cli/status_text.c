@@ -442,6 +442,7 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     const json_t *totals = json_object_get(status, "totals");
     const json_t *store = json_object_get(status, "store");
     const json_t *circuits = json_object_get(status, "circuits");
+    const json_t *filter = json_object_get(status, "filter");
     const bool is_summary = json_is_true(json_object_get(status, "summary"));
     print_text("relay: ", status, text(status, "uri")[0] != '\0' ? "uri" : "id", out);
     (void)fprintf(out, "\n  version: %s, running for %s\n  state: %s", text(status, "version"),
@@ -460,6 +461,11 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     (void)fprintf(out, "  messages: %.0f accepted, %.0f duplicate, %.0f refused, %.0f delivered\n",
                   number(totals, "accepted"), number(totals, "duplicate"), number(totals, "refused"),
                   number(totals, "delivered"));
+    if (filter != NULL) { /* a relay of 0.3 has none */
+        (void)fprintf(out, "  duplicate filter: %.0f new, %.0f maybe (%.0f false), %.0f second copies discarded\n",
+                      number(filter, "new"), number(filter, "maybe"), number(filter, "false_positives"),
+                      number(filter, "duplicates"));
+    }
     (void)fprintf(out, "  store: %s, %s %s", text(store, "kind"), size(store, "bytes").text,
                   strcmp(text(store, "kind"), "disk") == 0 ? "in the commit log" : "used");
     if (json_object_get(store, "free_bytes") != NULL) {

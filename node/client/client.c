@@ -39,6 +39,8 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
     tf_list_init(&client->names);
     tf_list_init(&client->leases);
     tf_list_init(&client->queries.due);
+    tf_list_init(&client->receipts.unanswered);
+    tf_list_init(&client->receipts.acked);
     tf_list_init(&client->unwanted);
     tf_list_init(&client->events);
     tf_retries_init(&client->retries, rpc);
@@ -240,6 +242,7 @@ void tf_client_unbind(tf_client *client, tf_time now)
         return;
     }
     tf_hub_clock(client->rpc, now);
+    tf_client_receipts_end(client);
     client->conn->client = NULL;
     client->conn = NULL;
     tf_retries_bind(&client->retries, NULL);

@@ -10,8 +10,9 @@
 #ifndef TF_NODE_CLIENT_H
 #define TF_NODE_CLIENT_H
 
-#include "node/rpc/rpc.h"
 #include "node/rpc/calls.h"
+#include "node/rpc/rpc.h"
+#include "paths/link_receipt.h"
 
 typedef struct tf_client tf_client;
 typedef struct tf_sub tf_sub;
@@ -108,6 +109,7 @@ typedef struct tf_send {
     tf_time sent_ago;   /* and the first one was not longer ago */
     uint64_t cookie;    /* comes back with the answer */
     tf_time drop_at;    /* from then on it is refused with TF_CLIENT_EXPIRED unless it is in flight; 0: never */
+    bool wants_receipt; /* it then shares no message with other sends */
 } tf_send;
 
 #define TF_CLIENT_EXPIRED "expired" /* a refusal code; the event's `duplicate` says that an earlier attempt was made */
@@ -249,6 +251,7 @@ typedef struct tf_client_event {
     /* ACK, REFUSED, ANSWER */
     uint64_t cookie;
     tf_slice client_id; /* ACTIVITY, too */
+    tf_receipt receipt; /* of the last attempt, if the send asked for one. `data` shows its fates */
     /* ACK */
     bool duplicate;
     tf_route via; /* the route by which the first copy of the answer came */

@@ -189,6 +189,9 @@ void tf_client_hand_out(const tf_client *client, const tf_note *note, tf_client_
 {
     tf_client_channel *channel = channel_of(client, note);
     *out = note->event;
+    if (note->event.receipt.count > 0) {
+        out->data = tf_slice_of(note->event.receipt.fates, note->event.receipt.count);
+    }
     if (channel == NULL) {
         out->cookie = note->pattern != NULL ? note->pattern->cookie : out->cookie;
         return;

@@ -8,6 +8,7 @@
  * client_position.c what pushes ask about their positions
  * client_send.c   each channel's sends, as a source of the connection
  * client_batch.c  sends that share one request (C27)
+ * client_receipt.c sends that report what became of each route's copy
  * client_sub.c    subscriptions: position, activities, gaps (P2)
  * client_cursor.c what is confirmed of a durable one (S10)
  * client_pattern.c pattern subscriptions (N11)
@@ -88,6 +89,9 @@ typedef struct tf_item {
     size_t client_id_len;
     size_t meta_len;
     size_t body_len;
+    uint64_t receipt_id; /* at the link; 0: none is open */
+    tf_time receipt_due; /* once it is acked: when it is reported at the latest */
+    bool wants_receipt;
     bool is_resend;  /* queued.was_sent before its latest submission */
     uint8_t bytes[]; /* client id, meta, body */
 } tf_item;
@@ -287,6 +291,10 @@ struct tf_client {
         size_t asked;
         tf_time pause_until;
     } queries;
+    struct { /* client_receipt.c: tf_item, by note.in_events */
+        tf_list unanswered;
+        tf_list acked;
+    } receipts;
     tf_request report_request;
     bool is_report_due;
     tf_peer_order peer_order;
@@ -435,6 +443,18 @@ TF_MUST_CHECK tf_err tf_client_batch_request(tf_client_channel *channel, const t
 /* Frees the request, unless it waits for another result. */
 TF_MUST_CHECK tf_err tf_client_batch_resolved(tf_request *request, const tf_router_event *event);
 void tf_client_batch_free(tf_request *request);
+
+/* -- client_receipt.c -- */
+/* In the turn that offers the send. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_client_receipt_begin(tf_item *item);
+/* Puts the state so far into the send's own event. No-op without an open receipt. */
+void tf_client_receipt_end(tf_item *item);
+/* Takes the ack of a send with an open receipt. tf_client_receipts_run queues it when the receipt is complete. */
+void tf_client_receipt_await(tf_item *item);
+void tf_client_receipts_run(tf_client *client);
+tf_time tf_client_receipts_deadline(const tf_client *client);
+/* The session is about to end. */
+void tf_client_receipts_end(tf_client *client);
 
 /* -- client_wait.c -- */
 /* Call before a request is added. */

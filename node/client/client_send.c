@@ -35,6 +35,7 @@ static tf_item *make_item(tf_client_channel *channel, tf_slice client_id, const 
     item->id_hash = XXH3_64bits_withSeed(client_id.data, client_id.len, channel->id_seed);
     item->serial = channel->client->serial++;
     item->expires_ms = send->expires_ms;
+    item->wants_receipt = send->wants_receipt;
     item->client_id_len = client_id.len;
     item->meta_len = send->meta.len;
     item->body_len = send->body.len;
@@ -173,6 +174,8 @@ static tf_err report_refused(tf_item *item, const tf_result_refusal *refusal)
     if (err != TF_OK) {
         return err;
     }
+    tf_client_receipt_end(item);
+    note->event.receipt = item->note.event.receipt;
     note->event.cookie = item->cookie;
     note->event.duplicate = item->queued.was_sent && tf_slice_eq(told.code, tf_slice_str(TF_CLIENT_EXPIRED));
     note->weight = item->note.weight;
@@ -249,10 +252,11 @@ static tf_err send_alone(tf_item *item)
                            .method = tf_slice_str("send"),
                            .args = tf_slice_of(rpc->scratch, tf_wr_len(&w)),
                            .want_result = true};
-    if (!tf_source_offer(&channel->source, send.args)) {
-        return TF_OK;
+    tf_err err = item->wants_receipt ? tf_client_receipt_begin(item) : TF_OK;
+    if (err != TF_OK || !tf_source_offer(&channel->source, send.args)) {
+        return err;
     }
-    tf_err err = tf_client_request(channel->client, &item->request, &send);
+    err = tf_client_request(channel->client, &item->request, &send);
     if (err == TF_OK) {
         sent(item);
     }
@@ -304,7 +308,7 @@ static void gather(const tf_client_channel *channel, tf_queued *send, uint64_t h
     for (size_t i = 0; i < most && tf_send_queue_may_join(&channel->sends, send, i, client->rpc->now); i++) {
         const tf_item *item = tf_item_of(send);
         tf_args_send args = args_of(item);
-        if (item->serial >= held_from || !may_send(item, id_hashes, i) || is_too_large(item) ||
+        if (item->serial >= held_from || !may_send(item, id_hashes, i) || is_too_large(item) || item->wants_receipt ||
             !tf_batch_add_send(batch, &args)) {
             return;
         }
@@ -474,7 +478,11 @@ void tf_client_send_done(tf_item *item, const tf_result_ack *ack)
     }
     client->stats.acked++;
     client->stats.duplicates += ack->duplicate ? 1u : 0u;
-    tf_client_queue(client, &item->note);
+    if (item->receipt_id != 0) {
+        tf_client_receipt_await(item);
+    } else {
+        tf_client_queue(client, &item->note);
+    }
     if (!ack->duplicate) {
         channel->last_ack = tf_seen_of(ack->seq, ack->timestamp_ms, out->client_id);
         tf_client_sub_own(channel, &channel->last_ack);
@@ -495,6 +503,7 @@ tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal)
     }
     tf_source_cancel(&channel->source); /* its last part would acknowledge this refusal, and pass the order guard */
     tf_client_activate(channel);
+    tf_client_receipt_end(item);
     land(item);
     tf_send_fate fate = tf_send_queue_retry(&channel->sends, &item->queued, client->rpc->now,
                                             tf_refusal_find(refusal->code), refusal->retry_after_ms);

@@ -172,6 +172,7 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)conn, (void)more;
     tf_client *client = TF_CONTAINER(service, tf_client, service);
+    tf_client_receipts_run(client);
     tf_client_sweep(client);
     tf_err asked = tf_client_asks_push(client);
     if (asked == TF_OK) {
@@ -511,6 +512,7 @@ static void tick(tf_service *service)
 {
     tf_client *client = TF_CONTAINER(service, tf_client, service);
     tf_time now = client->rpc->now;
+    tf_client_receipts_run(client);
     if (now >= tf_retries_deadline(&client->retries)) {
         tf_client_wake(client);
     }
@@ -537,7 +539,8 @@ static void tick(tf_service *service)
 static tf_time deadline(const tf_service *service)
 {
     const tf_client *client = TF_CONST_CONTAINER(service, tf_client, service);
-    return tf_time_min(client->wake_at, tf_retries_deadline(&client->retries));
+    tf_time due = tf_time_min(client->wake_at, tf_client_receipts_deadline(client));
+    return tf_time_min(due, tf_retries_deadline(&client->retries));
 }
 
 static void detached(tf_service *service, tf_conn *conn)

@@ -18,6 +18,7 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
     const tf_node_view view = tf_node_inspect(node);
     *out = (tf_summary){.id = view.id,
                         .circuits = tf_circuits_get_stats(view.circuits),
+                        .filter = view.filter,
                         .damaged_ranges = view.damaged_ranges,
                         .store_kind = view.directory != NULL ? "disk" : "memory",
                         .lacks_store = tf_node_store_damage(node) != NULL,

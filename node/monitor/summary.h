@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MONITOR_SUMMARY_H
 #define TF_NODE_MONITOR_SUMMARY_H
 
+#include "dedup/dedup.h"
 #include "node/mesh/circuits.h"
 #include "node/twofold.h"
 
@@ -11,6 +12,7 @@ typedef struct tf_summary {
     tf_hub_stats hub;
     tf_store_stats store;
     tf_circuits_stats circuits;
+    tf_dedup_counts filter;
     uint64_t refused; /* requests */
     uint64_t free_bytes;
     uint64_t damaged_ranges;

@@ -24,6 +24,7 @@ typedef enum tf_join_time {
 typedef struct tf_prepared {
     tf_transfer *transfer; /* NULL: the message goes whole */
     uint64_t stream;
+    uint64_t receipt; /* 0: none */
     tf_join_time join;
 } tf_prepared;
 

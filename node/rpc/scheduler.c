@@ -2,6 +2,7 @@
 
 #include "node/rpc/batch.h"
 #include "node/rpc/service.h"
+#include "paths/link_receipt.h"
 
 #define QUANTUM_MAX ((size_t)64 * 1024)
 #define VISIT_TURNS 64u
@@ -306,6 +307,19 @@ static bool has_turn(const tf_source *source)
     return source->conn != NULL && source->conn->scheduler.turn.source == source;
 }
 
+void tf_source_set_receipt(tf_source *source, uint64_t receipt)
+{
+    TF_ASSERT(has_turn(source));
+    source->conn->scheduler.receipt = receipt;
+}
+
+/* No turn is given and nothing is admitted while the session has output, so one such message waits at most. */
+static void assign_receipt(tf_scheduler *s, uint64_t number, uint64_t receipt)
+{
+    s->receipt_number = number;
+    s->receipt_id = receipt;
+}
+
 /* Sources get their reservations in order of arrival, so smaller messages cannot starve a large one. False: there is no
  * memory for a copy, so the message goes whole. */
 static bool start_transfer(tf_source *source, tf_slice bytes, bool is_bulk, bool is_short)
@@ -323,6 +337,9 @@ static bool start_transfer(tf_source *source, tf_slice bytes, bool is_bulk, bool
     tf_err err = TF_ERR_AGAIN;
     if (tf_list_first(&s->pool_queues[source->pool]) == &source->in_pool) {
         err = tf_transfer_new(&source->transfer, &s->transfers, source->pool, s->stream, bytes);
+    }
+    if (err == TF_OK) {
+        tf_transfer_set_receipt(source->transfer, s->receipt);
     }
     if (err == TF_ERR_AGAIN) {
         set_aside(source, TF_SOURCE_PAUSED, &s->paused);
@@ -430,6 +447,10 @@ tf_prepared tf_scheduler_hand_over(tf_conn *conn, size_t len)
     tf_scheduler *s = &conn->scheduler;
     const tf_source *source = s->turn.source;
     tf_prepared prepared = {.stream = source != NULL ? s->stream : TF_STREAM_NONE};
+    if (source != NULL) {
+        prepared.receipt = s->receipt;
+        s->receipt = 0;
+    }
     if (source != NULL && is_finishing(s, len)) {
         prepared.transfer = s->finishing;
         prepared.join = join_time(source, len);
@@ -552,9 +573,11 @@ static tf_err flush(tf_conn *conn, bool once)
     while (tf_session_peek_out(conn->session, &message)) {
         uint64_t stream =
             conn->compression != NULL ? tf_compression_stream_of(conn->compression, s->flushed) : TF_STREAM_OPAQUE;
+        tf_link_receipt_select(conn->link, s->flushed == s->receipt_number ? s->receipt_id : 0);
         tf_err err = s->finishing != NULL
                          ? tf_transfer_send_last(&s->transfers, s->finishing, message)
                          : tf_conn_send(conn, message, NULL, (tf_sending){.stream = stream, .once = once});
+        tf_link_receipt_select(conn->link, 0);
         if (err != TF_OK) {
             return err;
         }
@@ -596,10 +619,12 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
     uint64_t sent = tf_session_sent(conn->session);
     s->has_offered = false;
     s->deferred = 0;
+    s->receipt = 0;
     s->stream = stream_of(source, conn);
     tf_err err = source->kind->turn(source, min_size(s->piece, QUANTUM_MAX));
     if (tf_session_sent(conn->session) > sent) {
         assign_output(conn, s->stream);
+        assign_receipt(s, tf_session_sent(conn->session) - 1, s->receipt);
     }
     source = s->turn.source;
     *bytes = tf_session_out_bytes(conn->session);
@@ -709,6 +734,9 @@ static tf_err admit_ready(tf_conn *conn)
         tf_router_admit(conn->rpc->router, conn->rpc->now, message);
         if (conn->compression != NULL && tf_session_sent(conn->session) > number) {
             tf_compression_assign(conn->compression, number, prepared.stream);
+        }
+        if (tf_session_sent(conn->session) > number) {
+            assign_receipt(&conn->scheduler, tf_session_sent(conn->session) - 1, prepared.receipt);
         }
         err = flush(conn, false);
         tf_pacing_note_flushed(conn);

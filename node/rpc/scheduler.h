@@ -18,6 +18,8 @@ typedef struct tf_scheduler {
     size_t pool_waiters;               /* in all of those */
     tf_transfer *finishing;            /* its session message is being written, or waits for the link */
     uint64_t flushed;                  /* session messages so far */
+    uint64_t receipt_number;           /* the session message that waits for the link and has a receipt, */
+    uint64_t receipt_id;               /* and that receipt; 0: none */
     tf_time drained_at;                /* when a run last began without a backlog */
     bool has_backlog;                  /* the last run left sources ready */
     bool is_visited;                   /* set by the dispatcher: a run is about to follow */
@@ -26,6 +28,7 @@ typedef struct tf_scheduler {
     /* The turn in progress */
     tf_turn turn;
     uint64_t stream;
+    uint64_t receipt;
     size_t piece;
     size_t deferred; /* bytes that its deferred messages have yet to send */
     bool has_offered;

@@ -75,6 +75,8 @@ void tf_source_cancel(tf_source *source);
  * nothing and return TF_OK or TF_ERR_AGAIN. The scheduler then sends a copy ahead in parts, and gives the next turn
  * when only the tail is left. Offer the same bytes again in that turn; other bytes cancel the parts. */
 bool tf_source_offer(tf_source *source, tf_slice bytes);
+/* In a turn, before the offer: the message of this turn and its parts belong to that receipt of the link. */
+void tf_source_set_receipt(tf_source *source, uint64_t receipt);
 /* The copy of its unfinished message, or an empty slice. It may be offered again, and then sent in that turn. */
 tf_slice tf_source_offered(const tf_source *source);
 /* In a turn: the size for tf_batch_init, or 0 if the peer takes no batches. */

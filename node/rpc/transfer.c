@@ -1,6 +1,7 @@
 #include "node/rpc/transfer.h"
 
 #include "node/rpc/service.h"
+#include "paths/link_receipt.h"
 #include "proto/mp.h"
 
 #define IDS_PER_POOL (TF_PARTS_IDS / TF_TRANSFER_POOLS)
@@ -13,6 +14,7 @@ _Static_assert(HEADER_MAX >= TF_PART_HEADER_MAX && TF_JOIN_HEADER_MAX >= TF_PART
 struct tf_transfer {
     tf_transfer *next; /* among the discarded */
     uint64_t id;       /* a body gets it with its first bytes */
+    uint64_t receipt;
     tf_sending how;
     size_t len;
     tf_slice ahead; /* the bytes of the copy that may go ahead */
@@ -146,6 +148,11 @@ void tf_transfer_finish(tf_transfers *all, tf_transfer *transfer, bool once)
     transfer->how.once = once;
 }
 
+void tf_transfer_set_receipt(tf_transfer *transfer, uint64_t receipt)
+{
+    transfer->receipt = receipt;
+}
+
 bool tf_transfer_is_bulk(const tf_transfer *transfer)
 {
     return transfer->how.is_bulk;
@@ -230,8 +237,10 @@ static tf_err send_part(tf_transfers *all, tf_transfer *transfer, size_t size, s
     memcpy(start, header.data, header.len);
     size_t most = header.len + tf_transfer_left(transfer);
     tf_slice part = tf_slice_of(start, size < most ? size : most);
+    tf_link_receipt_select(all->conn->link, transfer->receipt);
     tf_err err = size > max ? tf_conn_send_compressed(all->conn, part, max, transfer->how)
                             : tf_conn_send(all->conn, part, &excerpt, transfer->how);
+    tf_link_receipt_select(all->conn->link, 0);
     memcpy(start, saved, header.len);
     if (err != TF_OK) {
         return err;

@@ -34,6 +34,8 @@ TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsig
 void tf_transfer_free(tf_transfers *all, tf_transfer *transfer);
 /* Its message is being made, so only a tail is left. once: see tf_link_send_once. */
 void tf_transfer_finish(tf_transfers *all, tf_transfer *transfer, bool once);
+/* Its parts belong to this receipt of the link. */
+void tf_transfer_set_receipt(tf_transfer *transfer, uint64_t receipt);
 bool tf_transfer_is_bulk(const tf_transfer *transfer);
 size_t tf_transfer_left(const tf_transfer *transfer);
 tf_slice tf_transfer_bytes(const tf_transfer *transfer);

@@ -21,6 +21,7 @@ typedef struct tf_node_view {
     tf_hub *hub;
     tf_circuits *circuits;
     tf_pipes *pipes;
+    tf_dedup_counts filter;
     bool accept_paused;
     bool draining;
     bool awake; /* the next tf_node_run has work at once */

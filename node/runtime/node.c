@@ -417,6 +417,7 @@ tf_node_view tf_node_inspect(const tf_node *node)
                           .hub = node->hub,
                           .circuits = tf_mesh_circuits(node),
                           .pipes = tf_services_pipes(node),
+                          .filter = node->dedup != NULL ? tf_dedup_get_counts(node->dedup) : (tf_dedup_counts){0},
                           .accept_paused = tf_acceptor_is_full(node),
                           .draining = node->draining,
                           .awake = node->awake};

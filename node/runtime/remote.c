@@ -69,7 +69,7 @@ tf_err tf_remote_set_traffic(tf_remote *channel, const tf_traffic *traffic)
     return TF_OK;
 }
 
-tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send, tf_time drop_at)
+tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send, tf_time drop_at, bool wants_receipt)
 {
     if (channel == NULL || !tf_send_is_valid(send)) {
         return TF_ERR_USAGE;
@@ -81,6 +81,7 @@ tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send,
                     .was_sent = send->was_sent,
                     .sent_ago = send->sent_ago,
                     .drop_at = drop_at,
+                    .wants_receipt = wants_receipt,
                     .cookie = send->cookie};
     return tf_client_send(channel->client, tf_edge_now(), channel->index, &args);
 }
@@ -89,7 +90,7 @@ tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 {
     tf_spools *spools = tf_remote_spools(channel);
     return spools != NULL && tf_send_is_valid(send) ? tf_spools_put(spools, channel, send, NULL)
-                                                    : tf_remote_send_until(channel, send, 0);
+                                                    : tf_remote_send_until(channel, send, 0, false);
 }
 
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX])

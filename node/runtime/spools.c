@@ -411,7 +411,7 @@ static bool send_due(const tf_spools *spools, lane *l, tf_time now)
         }
         if (err == TF_OK) {
             const tf_remote_send_args send = tf_spooler_args(&message, message.cookie);
-            err = tf_remote_send_until(l->channel, &send, 0);
+            err = tf_remote_send_until(l->channel, &send, 0, false);
         }
         if (err == TF_ERR_CLOSED && l->in_flight == 0 && !tf_peer_is_stopped(spools->peer)) {
             err = open_channel(spools, l); /* so that the send is refused with the cause */

@@ -15,12 +15,12 @@ from ._handles import Data, references
 from ._library import VERSION
 from ._objects import time_left
 from ._references import Object
-from ._values import Ack, Channel, Closed, Ended, Error, Gap, Invalid, Refused, Route, Timeout
+from ._values import Ack, Channel, Closed, Copy, Ended, Error, Gap, Invalid, Refused, Route, Timeout
 
 __version__ = VERSION
 __all__ = ["Ack", "Channel", "Closed", "Connection", "Ended", "Error", "Gap", "Handler", "Invalid", "Message",
            "Refused", "Route", "Server", "Subscription", "Timeout", "aio", "connect", "enroll"]
-__all__ += ["Data", "Object", "Promise", "Reference", "references", "time_left"]
+__all__ += ["Copy", "Data", "Object", "Promise", "Reference", "references", "time_left"]
 
 for _class in (Closed, Ended, Error, Invalid, Refused, Timeout):
     _class.__module__ = __name__  # for tracebacks

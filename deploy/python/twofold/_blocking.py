@@ -208,10 +208,10 @@ class Connection:
 
     def publish(self, channel: str, body: Body, *, id: str | None = None, meta: Body | None = None,
                 expires: Expiry | None = None, priority: str | None = None, metered: bool | None = None,
-                timeout: float | None = None) -> Ack:
+                receipt: bool = False, timeout: float | None = None) -> Ack:
         """Returns when the relay, or the spool, has the message. The relay stores one per `id`, channel and key."""
         return _wait(self._client.engine,
-                     self._client.publish(channel, body, id, meta, expires, priority, metered, timeout))
+                     self._client.publish(channel, body, id, meta, expires, priority, metered, receipt, timeout))
 
     def flush(self, timeout: float | None = None) -> None:
         """Waits until the relay has all spooled and pending messages. Raises Refused if it has refused any."""

@@ -111,7 +111,7 @@ class Client:
         return Wait(self._engine, Waits(), lambda: False, math.inf, closing=True)
 
     def publish(self, channel: object, body: object, id: object, meta: object, expires: object, priority: object,
-                metered: object, timeout: object) -> Publish:
+                metered: object, receipt: object, timeout: object) -> Publish:
         options = {}
         if id is not None:
             options[b"id"] = arguments.text("id", id)
@@ -125,8 +125,12 @@ class Client:
             options[b"priority"] = arguments.text("priority", priority)
         if metered is not None:
             options[b"metered"] = arguments.flag("metered", metered)
-        return Publish(self._publisher, arguments.text("channel", channel), arguments.data("body", body),
-                       tf.options(options) if options else None, arguments.deadline(timeout))
+        if receipt is not False:
+            options[b"receipt"] = arguments.flag("receipt", receipt)
+        request = Publish(self._publisher, arguments.text("channel", channel), arguments.data("body", body),
+                          tf.options(options) if options else None, arguments.deadline(timeout))
+        request.has_receipt = b"receipt" in options
+        return request
 
     def flush(self, timeout: object) -> Wait:
         return self._publisher.until_flushed(arguments.deadline(timeout))

@@ -113,6 +113,7 @@ promise_reject = _function("promise_reject", c_int, c_void_p, c_uint64, c_char_p
 event_type = _function("event_type", c_int, c_void_p)
 event_number = _function("event_number", c_uint64, c_void_p, c_char_p)
 event_next_channel = _function("event_next_channel", c_void_p, c_void_p)
+event_copy = _function("event_copy", c_char_p, c_void_p, c_uint, c_char_p)
 event_reference = _function("event_reference", c_uint64, c_void_p, c_size_t)
 _event_bytes = _function("event_bytes", c_void_p, c_void_p, c_char_p, POINTER(c_size_t))
 _event_text = _function("event_text", c_char_p, c_void_p, c_char_p)

@@ -5,13 +5,25 @@ from ctypes import Array, c_char_p
 
 from . import _library as tf
 from ._engine import NOTICE_AFTER, Engine, Request, Wait, Waits, warn
-from ._values import Ack, Error, Refused
+from ._values import Ack, AckWithReceipt, Copy, Error, Refused
 
 SPOOLED = Ack(0, False)
 
 
+def read_ack(event: int, has_receipt: bool) -> Ack:
+    seq, duplicate = tf.event_number(event, b"seq"), tf.event_number(event, b"duplicate") != 0
+    if not has_receipt:
+        return Ack(seq, duplicate)
+    ack = AckWithReceipt(seq, duplicate)
+    ack.copies = ()
+    while tf.event_copy(event, route := len(ack.copies), b"kind"):
+        ack.copies += (Copy(*(tf.event_copy(event, route, name).decode() for name in (b"kind", b"state", b"reason"))),)
+    return ack
+
+
 class Publish(Request[Ack]):
     timeout_text = "the message was not acknowledged in time"
+    has_receipt = False
 
     def __init__(self, publisher: "Publisher", name: bytes, body: bytes, options: "Array[c_char_p] | None",
                  deadline: float) -> None:
@@ -107,7 +119,7 @@ class Publisher:
 
     def _ack(self, event: int) -> None:
         if not self._has_spool and (request := self._engine.requests.get(tf.event_number(event, b"cookie"))):
-            self._engine.finish(request, Ack(tf.event_number(event, b"seq"), tf.event_number(event, b"duplicate") != 0))
+            self._engine.finish(request, read_ack(event, isinstance(request, Publish) and request.has_receipt))
 
     def _refused(self, event: int) -> None:
         code, text = tf.event_reason(event)

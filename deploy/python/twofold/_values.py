@@ -44,6 +44,15 @@ class Invalid(Error, ValueError):
     """The library rejected an argument."""
 
 
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """What became of one route's copy of a message. `state` is "delivered", "left_out", "failed" or "unconfirmed"."""
+
+    kind: str
+    state: str
+    reason: str
+
+
 class Ack(NamedTuple):
     """The relay has stored a message. With `duplicate`, it had done so before, under this `seq`.
 
@@ -51,6 +60,21 @@ class Ack(NamedTuple):
 
     seq: int
     duplicate: bool
+
+    @property
+    def receipt(self) -> tuple[Copy, ...]:
+        """One copy for each of `routes()`, if the publish asked for a receipt."""
+        return ()
+
+
+class AckWithReceipt(Ack):
+    """Programs unpack an Ack, so the receipt is not one of its items."""
+
+    copies: tuple[Copy, ...]
+
+    @property
+    def receipt(self) -> tuple[Copy, ...]:
+        return self.copies
 
 
 @dataclass(frozen=True, slots=True)
