@@ -299,6 +299,7 @@ size_t tf_peer_unacked(const tf_peer *peer);
  *   start    new (default), first, last, a sequence number, a duration ago such as "1h", or a date
  *   durable  a name under which the peer stores the position; `start` applies only if there is none yet
  *   echo     yes (default), or no to skip the messages that were sent with this node's key
+ *   share    "I/N": of a pattern's channels, only the part of worker I of N, counted from 1
  *   create   no: a missing channel is refused with "channel_not_found"
  *   wait_for_channel  yes: accept a channel that is missing and is not created, and deliver it once it exists */
 TF_MUST_CHECK tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, uint64_t cookie,
