@@ -91,7 +91,7 @@ START_TEST(cluster_client_killed_often_is_let_in_again)
     for (unsigned i = 1; i <= TF_INSTANCES_PER_PEER; i++) {
         cluster_kill(w.cluster, a()->node);
         cluster_start(w.cluster, a()->node);
-        world_run(&w, TF_SECOND / 2);
+        world_run(&w, 8 * TF_SECOND / TF_INSTANCES_PER_PEER); /* all within the time that a route is believed in */
     }
     ck_assert_uint_eq(world_bearer_stats(a()).older, TF_INSTANCES_PER_PEER - 1u);
     run_long(60 * TF_SECOND);
