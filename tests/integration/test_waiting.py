@@ -43,7 +43,7 @@ def call(world, relay):
 
 
 def test_o5_killed_clients_give_way_at_the_limit_per_key(world):
-    relay = relay_with_a_message(world, "[limits]\nkeepalive = 1h\n")
+    relay = relay_with_a_message(world, "[limits]\nkeepalive = 1h\ninstances = 16\n")
     subs = [subscribed(world, relay.uri) for _ in range(16)]
     late = world.pub(relay.uri, "c", "x", "--connect-timeout", "2m", key="sub")
     late.err.wait_match(r"too_many: .*\[limits\] instances")
