@@ -296,7 +296,7 @@ tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint
     spools->uri = *uri;
     spools->bytes_max = bytes_max;
     spools->lock = -1;
-    memcpy(spools->dir, absolute, strlen(absolute));
+    memcpy(spools->dir, absolute, strlen(absolute) + 1);
     tf_list_init(&spools->lanes);
     tf_client_set_user(tf_peer_client(peer), spools);
     err = take_lock(spools, why);
