@@ -1,6 +1,6 @@
 """The README's first command, in a fresh clone."""
 # takes long
-# only in: ci extra
+# only in: extra
 import re
 import subprocess
 
