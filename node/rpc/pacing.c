@@ -48,16 +48,20 @@ static void review(tf_conn *conn, paced *p)
     if (p->step == UNSENT && may_prepare(p)) {
         tf_source_wake(&p->source, conn);
     } else if (p->step == READY && !tf_list_has(&p->in_step) && tf_deferred_previous(p->message) == NULL) {
-        tf_list_append(&conn->pacing.ready, &p->in_step);
+        tf_list_insert(conn->pacing.ready.head.next, &p->in_step); /* it was ready before the others */
         tf_scheduler_ask_for_run(conn);
     }
 }
 
+/* Joins keep the order of their bodies. A join that came early would hold up later ones until its body had arrived. */
 static void set_ready(tf_conn *conn, paced *p)
 {
     p->step = READY;
     tf_list_remove(&p->in_step);
-    review(conn, p);
+    tf_list_append(&conn->pacing.ready, &p->in_step);
+    if (tf_deferred_previous(p->message) == NULL) {
+        tf_scheduler_ask_for_run(conn);
+    }
 }
 
 /* Takes over from the turn in progress. */
@@ -246,7 +250,10 @@ void tf_pacing_skip_all(tf_conn *conn)
 
 tf_deferred *tf_pacing_take_ready(tf_conn *conn, tf_prepared *out)
 {
-    paced *p = first_in(&conn->pacing.ready);
+    paced *p;
+    while ((p = first_in(&conn->pacing.ready)) != NULL && tf_deferred_previous(p->message) != NULL) {
+        tf_list_remove(&p->in_step); /* it returns when its predecessor leaves */
+    }
     if (p == NULL) {
         return NULL;
     }

@@ -33,7 +33,7 @@ typedef struct tf_pacing {
     tf_list all;
     tf_list tails;            /* whose last bytes the bulk sequence has yet to take */
     tf_list unacked;          /* in the order of the bulk sequence */
-    tf_list ready;            /* and first in their queues */
+    tf_list ready;            /* in order; one that is not first in its queue is skipped */
     tf_list admitted;         /* before their bytes were acked */
     size_t main_bytes;        /* that prepared messages will add to the main sequence */
     tf_time grouped_at;       /* when acked messages were last made ready */

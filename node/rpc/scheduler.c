@@ -745,7 +745,8 @@ static tf_err admit_ready(tf_conn *conn)
 }
 
 /* A join that follows its body at once saves a round trip, but later messages wait for that body. On a single uplink
- * they are behind it anyway, unless a backlog keeps the body queued. */
+ * they are behind it anyway, unless a backlog keeps the body queued. Once the link counts as fast, backlogs take the
+ * main sequence, and must not overtake the bodies that went before them. */
 static tf_err advance_deferred(tf_conn *conn)
 {
     if (!tf_conn_has_deferred(conn)) {
@@ -754,8 +755,9 @@ static tf_err advance_deferred(tf_conn *conn)
     tf_err err = tf_pacing_advance(conn, conn->scheduler.order.count > 0);
     if (conn->scheduler.is_closing) {
         tf_pacing_skip_all(conn);
-    } else if (conn->scheduler.order.count == 0 && tf_link_has_one_uplink(conn->link) &&
-               (tf_pacing_has_one_unacked(&conn->pacing) || has_room(conn))) {
+    } else if (tf_link_has_one_uplink(conn->link) &&
+               (!tf_link_prefers_bulk(conn->link) ||
+                (conn->scheduler.order.count == 0 && (tf_pacing_has_one_unacked(&conn->pacing) || has_room(conn))))) {
         tf_pacing_skip_acks(conn);
     }
     return err == TF_OK ? admit_ready(conn) : err;
