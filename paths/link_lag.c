@@ -139,12 +139,20 @@ static void watch_leg(tf_link *leg, const tf_link_ring *ring, unsigned usable)
 
 /* --- a slot that is far behind --- */
 
+/* A route that was throttled when it came up has never measured its path, but the other route of its uplink has. */
+static tf_time path_length(const tf_link *leg, tf_route route)
+{
+    const tf_link_rtt *other = &leg->routes[route ^ 1u].rtt;
+    tf_time own = leg->routes[route].rtt.least;
+    return leg->stream.shares_until != 0 && other->measured ? tf_time_min(own, other->least) : own;
+}
+
 /* The lead that neither a repair nor the holder's longer path explains. */
 static tf_time excessive_lead(const tf_link *holder, tf_route held_by, const tf_link *mate, tf_route route)
 {
     tf_time rtt = round_trip(&mate->routes[route]);
     if (holder != mate) {
-        return 2 * (tf_time_max(rtt, holder->routes[held_by].rtt.least) + SLACK);
+        return 2 * (tf_time_max(rtt, path_length(holder, held_by)) + SLACK);
     }
     bool is_known = held_by == TF_ROUTE_STREAM && tf_link_lag_is_throttled(holder);
     tf_time queue = tf_excess(rtt, mate->routes[route].rtt.least + JITTER_MAX); /* a full one loses repairs too */

@@ -40,3 +40,5 @@ tf_long_sim_case(sim_fleet_replacement_on_a_full_store_loses_no_command sim_flee
 tf_long_sim_case(sim_fleet_new_relay_list_ends_no_session sim_fleet --seeds 320)
 tf_sim_case(sim_fleet_unread_topic_leaves_room_on_a_small_card sim_fleet --seeds 18 --shift 2)
 tf_sim_case(sim_fleet_unread_topic_evicts_no_queued_message sim_fleet --seeds 36 --shift 4)
+tf_long_sim_case(sim_fleet_blocked_udp_is_cheap sim_fleet --seeds 3686)
+tf_long_sim_case(sim_fleet_route_throttled_from_its_start_holds_no_backlog sim_fleet --seeds 2746)
