@@ -7,7 +7,7 @@
 #include "node/base/pattern.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
-#include "node/runtime/peer_expiry.h"
+#include "node/runtime/peer_send.h"
 #include "node/runtime/remote.h"
 #include "node/runtime/spools.h"
 #include "node/spool/spool.h"
@@ -251,7 +251,7 @@ tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send)
         return tf_fail(TF_ERR_USAGE, "receipt: not available with a spool");
     }
     tf_err err = spools != NULL ? tf_spools_put(spools, channel, &send->args, why)
-                                : tf_remote_send_until(channel, &send->args, 0, send->wants_receipt);
+                                : tf_remote_send_with(channel, &send->args, 0, send->wants_receipt);
     if (err != TF_OK && why[0] != '\0') {
         return tf_fail(err, "spool: %s", why);
     }

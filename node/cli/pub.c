@@ -10,7 +10,7 @@
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_spool.h"
 #include "node/runtime/network.h"
-#include "node/runtime/peer_expiry.h"
+#include "node/runtime/peer_send.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
@@ -254,7 +254,7 @@ static void too_long(pub *p)
 /* False: it was not taken. */
 static bool send_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
 {
-    tf_err err = tf_remote_send_until(p->cli.channel, send, drop_at, p->receipts);
+    tf_err err = tf_remote_send_with(p->cli.channel, send, drop_at, p->receipts);
     if (err == TF_OK) {
         return true;
     }

@@ -35,7 +35,7 @@ typedef struct sub {
     const char *command; /* of --exec; NULL: messages are printed */
     bool forget;
     bool wait_for_channel;
-    bool missing; /* the channel does not exist, and sub is to wait for it */
+    bool missing; /* the channel does not exist, and the relay cannot announce it */
     bool verify;
     uint64_t seen;
     tf_pattern_share share;
@@ -218,12 +218,11 @@ static tf_start start_of_later_channel(const sub *s)
     return s->from.start == TF_START_NEW || s->from.start == TF_START_LAST ? TF_START_FIRST : s->from.start;
 }
 
-/* Among several channels, a missing one is awaited by using its name as a pattern. */
+/* A missing channel is awaited by using its name as a pattern. */
 static void refused(sub *s, position *p, const tf_node_event *event)
 {
     bool missing = !s->forget && p->next == 0 && tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
     bool waits = missing && s->wait_for_channel;
-    s->missing = waits && s->is_single;
     s->code = waits ? TF_EXIT_REFUSED : tf_cli_event(&s->cli, event);
     if (missing) {
         tf_complain(p->label, "the channel does not exist, and this key may not create it; %s",
@@ -231,7 +230,7 @@ static void refused(sub *s, position *p, const tf_node_event *event)
     } else if (!s->is_single) {
         tf_complain(p->label, "cannot open this channel");
     }
-    if (waits && !s->is_single) {
+    if (waits) {
         tf_remote_unsubscribe(p->channel);
         tf_err err = tf_peer_subscribe(s->cli.peer, tf_remote_name(p->channel), start_of_later_channel(s),
                                        s->from.value, tf_slice_str(s->durable));
@@ -270,6 +269,11 @@ static void handle_channel(sub *s, position *p, const tf_node_event *event)
 
 static void handle(sub *s, const tf_node_event *event)
 {
+    if (event->channel == NULL && event->type == TF_EVENT_CHANNEL_REFUSED && s->is_single) { /* it has no patterns */
+        s->missing = true;
+        s->code = TF_EXIT_REFUSED;
+        return;
+    }
     if (event->channel == NULL) {
         s->code = tf_cli_event(&s->cli, event);
         if (event->type == TF_EVENT_SUBSCRIBED && s->cli.verbose) {
@@ -282,7 +286,7 @@ static void handle(sub *s, const tf_node_event *event)
                     (event->type == TF_EVENT_ENDED && !tf_slice_eq(event->code, tf_slice_str("taken_over")));
     if (p == NULL) {
         s->code = tf_cli_error(&s->cli, TF_ERR_NOMEM);
-    } else if (!p->is_named && has_left) { /* the other channels go on */
+    } else if (!p->is_named && !s->is_single && has_left) { /* the other channels go on */
         tf_complain(p->label, "%.*s: %.*s", (int)event->code.len, (const char *)event->code.data, (int)event->text.len,
                     (const char *)event->text.data);
         p->dealt = p->flushed = p->confirmed = 0;

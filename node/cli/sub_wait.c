@@ -1,4 +1,4 @@
-/* sub --wait-for-channel: polls the relay's channel list, because a relay does not announce new channels. */
+/* sub --wait-for-channel: polls the channel list of a relay before release 0.3, which announces no new channels. */
 #include "node/cli/cli.h"
 
 #define PAGE_PAUSE (50 * TF_MS)

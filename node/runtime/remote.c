@@ -6,7 +6,7 @@
 #include "node/runtime/guard.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer.h"
-#include "node/runtime/peer_expiry.h"
+#include "node/runtime/peer_send.h"
 #include "node/runtime/spools.h"
 
 /* -- handles ------------------------------------------------------------------------------------------------------- */
@@ -69,7 +69,7 @@ tf_err tf_remote_set_traffic(tf_remote *channel, const tf_traffic *traffic)
     return TF_OK;
 }
 
-tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send, tf_time drop_at, bool wants_receipt)
+tf_err tf_remote_send_with(tf_remote *channel, const tf_remote_send_args *send, tf_time drop_at, bool wants_receipt)
 {
     if (channel == NULL || !tf_send_is_valid(send)) {
         return TF_ERR_USAGE;
@@ -90,7 +90,7 @@ tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 {
     tf_spools *spools = tf_remote_spools(channel);
     return spools != NULL && tf_send_is_valid(send) ? tf_spools_put(spools, channel, send, NULL)
-                                                    : tf_remote_send_until(channel, send, 0, false);
+                                                    : tf_remote_send_with(channel, send, 0, false);
 }
 
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX])

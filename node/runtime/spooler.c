@@ -97,7 +97,9 @@ void tf_spooler_answered(tf_spooler *spooler, uint64_t number, const tf_node_eve
     tf_spool_done(spooler->spool, number);
     tf_spool_get_stats(spooler->spool, &stats);
     const uint64_t backlog = stats.waiting + stats.unsynced;
-    spooler->extra = spooler->extra < backlog ? spooler->extra + 1 : backlog;
+    if (++spooler->extra > backlog) {
+        spooler->extra = backlog;
+    }
     if (event->type == TF_EVENT_ACK && !event->duplicate) {
         tf_spool_set_last_ack(spooler->spool, event->seq, event->timestamp_ms);
     }

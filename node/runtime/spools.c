@@ -11,7 +11,7 @@
 #include "node/base/list.h"
 #include "node/base/name.h"
 #include "node/runtime/peer.h"
-#include "node/runtime/peer_expiry.h"
+#include "node/runtime/peer_send.h"
 #include "node/runtime/spooler.h"
 #include "node/sys/secret_file.h"
 
@@ -230,7 +230,7 @@ static tf_err open_channel(const tf_spools *spools, lane *l)
 
 static void hold_up(lane *l, tf_time now)
 {
-    l->pause = l->pause == 0 ? TF_SECOND : tf_time_min(2 * l->pause, PAUSE_MAX);
+    l->pause = tf_time_max(TF_SECOND, tf_time_min(2 * l->pause, PAUSE_MAX));
     l->retry_at = now + l->pause;
 }
 
@@ -411,7 +411,7 @@ static bool send_due(const tf_spools *spools, lane *l, tf_time now)
         }
         if (err == TF_OK) {
             const tf_remote_send_args send = tf_spooler_args(&message, message.cookie);
-            err = tf_remote_send_until(l->channel, &send, 0, false);
+            err = tf_remote_send_with(l->channel, &send, 0, false);
         }
         if (err == TF_ERR_CLOSED && l->in_flight == 0 && !tf_peer_is_stopped(spools->peer)) {
             err = open_channel(spools, l); /* so that the send is refused with the cause */

@@ -82,6 +82,18 @@ def test_this_client_with_released_relay(world):
     check_wire(world, old(world), NEW)
 
 
+def test_this_client_waits_for_a_channel_and_gets_receipts_from_released_relay(world):
+    rules = reloading.keys(world, "pub", "sub") + '[channel "c"]\nread = sub\nwrite = pub\n'
+    relay = lib.Relay([old(world), "relay", "--listen", "127.0.0.1:0", "--print-uri", "--data", world.path("relay"),
+                       "-c", world.write("relay.conf", rules)], world.env)
+    world.programs.append(relay)
+    sub = client(world, NEW, "sub", relay.uri, "c", "--wait-for-channel", "-n", "1", key="sub")
+    sub.err.wait_for("waiting for it")
+    receipt = client(world, NEW, "pub", relay.uri, "c", "m", "--receipts", "--routes", "stream").succeeds()
+    assert receipt == b"seq 1: stream delivered, datagram left_out (unused)\n"
+    assert sub.ends(lib.OK)[0] == b"m\n"
+
+
 def test_released_client_forwards_through_this_relay(world):
     check_forward(world, NEW, old(world))
 

@@ -1,10 +1,12 @@
 """The blocking interface."""
 import contextlib
+import functools
 import inspect
 import os
 import sys
 import threading
 import weakref
+from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Self, TypeAlias, TypeVar
 
@@ -12,7 +14,7 @@ from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
 from ._calls import Call
 from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
-from ._engine import Engine, Request
+from ._engine import Engine, Request, log
 from ._handles import Handle
 from ._objects import Job, Service
 from ._references import BaseReference, Object
@@ -171,11 +173,39 @@ def _start_call(client: Client, call: Call) -> Promise:
     return Promise(client, client.start_call(call, waiter))
 
 
-def _on_thread(name: str, function: Callable[..., object], run: Callable[..., object]) -> Callable[..., None]:
+def _check_function(name: str, function: Callable[..., object]) -> None:
     arguments.function(name, function)
     if inspect.iscoroutinefunction(function):
         raise TypeError(f"{name} is a coroutine function, which needs twofold.aio")
-    return lambda *args: threading.Thread(target=run, args=args, daemon=True).start()
+
+
+class _Notifier:
+    """Runs callbacks in order, on a thread that lasts while there are any. Drops come in bursts of thousands."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._callbacks: deque[Callable[[], object]] = deque()
+        self._thread: threading.Thread | None = None
+
+    def add(self, callback: Callable[[], object]) -> None:
+        with self._lock:
+            self._callbacks.append(callback)
+            if self._thread is None:
+                thread = threading.Thread(target=self._run, daemon=True)
+                thread.start()
+                self._thread = thread
+
+    def _run(self) -> None:
+        while True:
+            with self._lock:
+                if not self._callbacks:
+                    self._thread = None
+                    return
+                callback = self._callbacks.popleft()
+            try:
+                callback()
+            except BaseException:
+                log.exception("on_drop failed")
 
 
 def _runner(handler: Handler) -> Callable[[Job], object]:
@@ -187,7 +217,8 @@ def _runner(handler: Handler) -> Callable[[Job], object]:
         except BaseException as error:
             job.fail(error)
 
-    return _on_thread("handler", handler, run)
+    _check_function("handler", handler)
+    return lambda job: threading.Thread(target=run, args=(job,), daemon=True).start()
 
 
 class Connection:
@@ -195,6 +226,7 @@ class Connection:
 
     def __init__(self, client: Client) -> None:
         self._client = client
+        self._notifiers: dict[int, _Notifier] = {}  # by process, because a fork copies no thread
 
     @property
     def id(self) -> str:
@@ -258,8 +290,11 @@ class Connection:
 
     def export(self, handler: Handler, *, concurrency: int = 16, on_drop: Callable[[], object] | None = None) -> Object:
         """Like `serve`, for an object without a name. on_drop() runs each time the last reference to it is dropped."""
-        notify = None if on_drop is None else _on_thread("on_drop", on_drop, on_drop)
-        return self._client.export(_runner(handler), concurrency, notify)
+        if on_drop is None:
+            return self._client.export(_runner(handler), concurrency, None)
+        _check_function("on_drop", on_drop)
+        notifier = self._notifiers.setdefault(os.getpid(), _Notifier())
+        return self._client.export(_runner(handler), concurrency, functools.partial(notifier.add, on_drop))
 
     def serve(self, name: str, handler: Handler, *, concurrency: int = 16, timeout: float | None = None) -> Server:
         """Answers calls to `name` with handler(method, body), on up to `concurrency` threads."""
