@@ -19,6 +19,10 @@ def mosquitto(world, name, more=""):
                                     f"persistence true\npersistence_file {world.path(name)}.db\n{more}", name)
 
 
+def bridge_version(seed):
+    return 4 + seed % 2
+
+
 def mosquitto_bridge(broker, version, out=NEAR, into=FAR):
     return (f"connection bridge\naddress 127.0.0.1:{broker.port}\nrestart_timeout 1\ntopic {out}/# out 2\n"
             f"topic {into}/# in 2\nbridge_protocol_version {'mqttv50' if version == 5 else 'mqttv311'}\n")
@@ -51,7 +55,7 @@ def one_broker(world, seed):
 
 
 def bridge_to_mosquitto(world, seed):
-    version = 4 + seed % 2
+    version = bridge_version(seed)
     clouds = [mosquitto(world, f"cloud{seed}-{site}") for site in range(2)]
     section = bridged.section(clouds[0], f"push = {NEAR}/#\npull = {FAR}/#\nmax_qos = 2", version)
     return (Site([clients.Relay(world, clients.ANONYMOUS + section, data=f"relay{seed}")], clouds[:1]),
@@ -60,7 +64,8 @@ def bridge_to_mosquitto(world, seed):
 
 def bridge_from_mosquitto(world, seed):
     centers = clients.Relay(world, data=f"relay{seed}"), mosquitto(world, f"control{seed}")
-    return [Site([center], [mosquitto(world, f"edge{seed}-{site}", mosquitto_bridge(center, 4 + seed % 2, FAR, NEAR))])
+    version = bridge_version(seed)
+    return [Site([center], [mosquitto(world, f"edge{seed}-{site}", mosquitto_bridge(center, version, FAR, NEAR))])
             for site, center in enumerate(centers)]
 
 
@@ -70,7 +75,8 @@ def compare(world, make_sites, first, count):
     for seed in range(first, first + count):
         sites = make_sites(world, seed)
         sides = [side for side, servers in sites[0].servers.items() if servers]
-        comparison = Comparison(sites, sides, seed)
+        # In version 5, a bridge of Mosquitto 2.0 asks for no session expiry.
+        comparison = Comparison(sites, sides, seed, keeps_session=len(sides) == 1 or bridge_version(seed) == 4)
         comparison.run(STEPS)
         for site in sites:
             for side in sides:

@@ -122,9 +122,11 @@ class Client:
 
 
 class Comparison:
-    """`sites` has twofold's site first. A site has server(side, random), stop(side, crashes) and start(side)."""
+    """`sites` has twofold's site first. A site has server(side, random), stop(side, crashes) and start(side).
+    `keeps_session` tells whether Mosquitto's bridge does so across a restart."""
 
-    def __init__(self, sites, sides, seed):
+    def __init__(self, sites, sides, seed, keeps_session):
+        self.keeps_session = keeps_session
         self.sites, self.sides, self.random, self.seed = sites, sides, random.Random(seed), seed
         self.history, self.allowed, self.serial, self.compared = [], collections.Counter(), 0, 0
         self.retained, self.authors, self.replayed, self.cleared = {}, {}, set(), set()
@@ -268,10 +270,13 @@ class Comparison:
             own = [each for each in ours if each.payload == got.payload]
             count = sum(each.payload == got.payload for each in theirs)
             left = sum(each.payload == got.payload for each in theirs[at:])
-            is_for_subscribe = got.retain and (left < len(own) or (count == len(own) and own[0][:3] == got[:3]))
-            if (topic, got.payload) in client.overlaps and not is_for_subscribe:
-                self.allow("overlap")
+            if (topic, got.payload) in client.overlaps:
                 qos, retain, ids = client.overlaps[topic, got.payload]
+                is_single = count == len(own) and own[0][:3] == got[:3] and own[0] != got._replace(ids=ids)
+                if got.retain and (left < len(own) or is_single):  # for a SUBSCRIBE
+                    merged.append(got)
+                    continue
+                self.allow("overlap")
                 got = got._replace(qos=qos, retain=retain, ids=ids)
                 if client.version == 5 and merged[-1:] == [got]:
                     continue
@@ -398,7 +403,7 @@ class Comparison:
         for each in (*self.clients, *self.watchers.values()) if crashes else ():
             each.repeats |= each.seen
         backlogs = [(other, self.send_some(other, outage_qos=self.random.choice([1, 2])))
-                    for other in self.watchers.values() if other.side != side]
+                    for other in self.watchers.values() if other.side != side and self.keeps_session]
         if len(self.sides) > 1:
             self.replayed |= set(self.retained.values())
         for site in self.sites:
@@ -408,7 +413,7 @@ class Comparison:
             self.wait_for_bridge(other, sent)
         for each, will in wills:
             self.wait_for_will(each, will)
-        self.mark()
+        self.mark(retain=not self.keeps_session)
         self.settle()
 
     # Messages and filters
@@ -466,6 +471,8 @@ class Comparison:
         ids = {"subscription_id": number} if number else {}
         self.same("SUBACK", [link.request(wire.SUBSCRIBE, body, **ids) for link in client.links])
         self.settle(subscriber=client)
+        client.changed |= {topic for topic, _, retain in client.unacked
+                           if retain and sum(matches(pattern, topic) for pattern in client.filters) > 1}
 
     def unsubscribe(self, client):
         pattern = self.random.choice([*client.filters, self.new_pattern()])
