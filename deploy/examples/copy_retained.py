@@ -19,6 +19,7 @@ FAILURE = 0x80  # the lowest reason code of an error
 RECEIVE_MAXIMUM = 65535
 QUIET_SECONDS = 2  # without a retained message, after which all have arrived
 TIMEOUT_SECONDS = 30  # three of Mosquitto's default intervals for $SYS
+COUNT_TRIES = 4  # $SYS topics expire in two or three groups
 WINDOW = 100  # publishes that share a sync of the relay's disk
 COUNT, UPTIME = "$SYS/broker/retained messages/count", "$SYS/broker/uptime"
 
@@ -60,6 +61,8 @@ class Connection:
         url = urllib.parse.urlsplit(address)
         if url.scheme not in ("mqtt", "mqtts") or not url.hostname:
             raise ValueError("a server is mqtt://HOST[:PORT] or mqtts://HOST[:PORT]")
+        if url.path.strip("/") or url.query or url.fragment:
+            raise ValueError("in a login, write / as %2F, ? as %3F, # as %23 and % as %25")
         port = url.port or (8883 if url.scheme == "mqtts" else 1883)
         self.name, self.input = f"{url.hostname}:{port}", bytearray()
         try:
@@ -139,17 +142,22 @@ def fetch(address: str, topic_filter: str, qos: int) -> list[Message]:
     return messages
 
 
-def count_retained(address: str) -> int | None:
-    """By Mosquitto's next statistics, less its own topics. None: it has none, or this user may not read them."""
-    server = Connection(address)
-    server.subscribe(UPTIME, 0)
-    with server.socket, contextlib.suppress(TimeoutError, PermissionError):
-        while server.receive()[0] != PUBLISH << 4:  # one without the retain flag is new
-            pass
-        own = {message.topic: message.body for message in fetch(address, "$SYS/#", 0)}
-        if COUNT in own:
-            return int(own[COUNT]) - len(own)
-    return None
+def count_retained(address: str, fetched: int) -> int | None:
+    """By Mosquitto's next statistics, less its own topics. None: it has none, or this user may not read them.
+
+    Those topics expire, but count until they are fetched. So a count that is missing or too high is taken again."""
+    count = None
+    with contextlib.suppress(TimeoutError, PermissionError):
+        for _ in range(COUNT_TRIES):
+            server = Connection(address)
+            with server.socket:
+                server.subscribe(UPTIME, 0)
+                while server.receive()[0] != PUBLISH << 4:  # one without the retain flag is new
+                    pass
+            own = {message.topic: message.body for message in fetch(address, "$SYS/#", 0)}
+            if COUNT in own and (count := int(own[COUNT]) - len(own)) <= fetched:
+                break
+    return count
 
 
 def publish(relay: Connection, messages: list[Message]) -> None:
@@ -189,7 +197,7 @@ def copy(mosquitto: str, relay: str, filters: list[str]) -> list[str]:
     """Returns the problems. Both servers can drop messages silently, so both are checked."""
     Connection(relay).socket.close()  # fails early
     messages = {message.topic: message for text in filters for message in fetch(mosquitto, text, 2)}
-    count = count_retained(mosquitto)
+    count = count_retained(mosquitto, len(messages))
     store(relay, list(messages.values()))
     stored = {message.topic: message.body for text in filters for message in fetch(relay, text, 0)}
     problems = [f"the relay has not retained {topic!r}" for topic, message in messages.items()

@@ -49,6 +49,25 @@ def test_quota_slows_the_bridge_and_the_topic_ends_in_order(world):
     relay.relay.err.wait_for("event=bridge_throttled")
 
 
+def test_close_that_follows_a_refusal_is_not_blamed_on_other_messages(world):
+    def fill(relay):
+        for round_ in range(3):
+            relay.put("ok/a", *numbers(5, 5 * round_))
+            relay.put("debug/x", "refused")
+        relay.put("ok/a", "15")
+
+    world.write("acl", "topic ok/#\n")  # without a queue limit, Mosquitto 2.0.11 also disconnects
+    broker = clients.Mosquitto(world, "allow_anonymous true\nacl_file acl\nmax_queued_messages 0")
+    cloud, seen = broker.raw("cloud").subscribe("#", qos=1), []
+    relay = stored_before(world, section(broker, 'push = "#"'), fill)
+    relay.counts("broker", refused=3)
+    relay.counts("push", sent=16, lost=0, backlog=0)
+    while len(set(seen)) < 16:
+        seen.append(cloud.receive("ok/a").payload.decode())
+    assert list(dict.fromkeys(seen)) == numbers(16) and relay.stored(REFUSED) == ["refused"] * 3
+    assert "ok/a" not in relay.relay.err.text()
+
+
 def test_refused_message_moves_aside_and_is_sent_again_on_request(world):
     world.write("acl", "topic ok/#\n")
     broker = clients.Mosquitto(world, "allow_anonymous true\nacl_file acl")

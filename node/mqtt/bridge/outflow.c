@@ -372,6 +372,7 @@ void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *term
 {
     outflow->terms = *terms;
     outflow->window = 2 * WINDOW_LEAST;
+    outflow->has_just_refused = false;
     for (unsigned id = 1; id <= TF_MQTT_OUTFLOW_IDS; id++) {
         flight *f = outflow->by_id[id];
         if (f == NULL || (terms->has_session && f->qos <= terms->max_qos)) {
@@ -768,7 +769,8 @@ bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt
     raise_to(&outflow->qos0.confirmed, f->qos0_before);
     adapt_window(outflow, f->packet_size, now - f->sent_at);
     f->closes = 0;
-    if (packet->reason >= TF_MQTT_UNSPECIFIED_ERROR) {
+    outflow->has_just_refused = packet->reason >= TF_MQTT_UNSPECIFIED_ERROR;
+    if (outflow->has_just_refused) {
         tf_mqtt_cause cause = tf_mqtt_cause_of(packet);
         put_back(outflow, f);
         release_id(outflow, f);

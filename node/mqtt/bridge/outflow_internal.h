@@ -71,6 +71,7 @@ struct tf_mqtt_outflow {
     uint64_t launches;
     tf_time hurries_until; /* a message was set aside a moment ago */
     bool is_searching;
+    bool has_just_refused; /* the last answer on this connection was a refusal */
     bool is_trial_pinged;
     bool awaits_qos0;      /* a message that goes alone waits until the QoS 0 messages before it are confirmed */
     tf_mqtt_flight *spent; /* the last QoS 0 message, which the caller may still read */

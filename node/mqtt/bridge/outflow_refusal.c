@@ -152,11 +152,17 @@ bool tf_mqtt_refusal_take_last_close(tf_mqtt_outflow *outflow, flight *f, tf_tim
                        : tf_mqtt_flight_set_aside(outflow, f, TF_MQTT_STALL_CLOSES, cause);
 }
 
-/* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause. */
+/* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause.
+ * Some brokers also close after they have refused a message, which says nothing about those behind it. */
 void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
 {
-    search_on(outflow, f->queue);
-    if (f->closes++ >= TF_MQTT_CLOSES_TO_ISOLATE) {
+    tf_mqtt_queue *queue = f->queue;
+    search_on(outflow, queue);
+    if (outflow->has_just_refused) {
+        if (queue->stalled_on != NULL && f != head_of(queue) && queue->refused_probes > 0 && queue->probes == 0) {
+            queue->probes = 1; /* the probe was not heard */
+        }
+    } else if (f->closes++ >= TF_MQTT_CLOSES_TO_ISOLATE) {
         tf_mqtt_refusal_take(outflow, f, now, TF_MQTT_STALL_CLOSES, cause);
     } else {
         f->refusals++;
