@@ -53,6 +53,9 @@ static tf_err fail_event(tf_err err, const char *what, const tf_event *event)
 static tf_err fail_timeout(const tf_relay *relay)
 {
     const char *text = tf_peer_text(relay->peer, "waiting_text");
+    if (text[0] == '\0' && tf_peer_number(relay->peer, "held") > 0) {
+        text = "messages wait for an unmetered uplink";
+    }
     return tf_fail(TF_ERR_TIMEOUT, "timed out%s%s", text[0] != '\0' ? ": " : "", text);
 }
 
@@ -686,6 +689,9 @@ static tf_err trim(tf_relay *relay, const char *name, uint64_t before, int timeo
     tf_node_event event;
     tf_err err = tf_channel_name_is_valid(tf_slice_str(name)) ? begin(relay, timeout_ms, false)
                                                               : tf_fail_name("channel name", name);
+    if (err == TF_OK && before == 0) {
+        err = tf_fail(TF_ERR_USAGE, "before must be at least 1");
+    }
     err = err != TF_OK ? err : tf_fail_if(tf_remote_find(relay->peer, tf_slice_str(name), &channel));
     err = err != TF_OK ? err : await_query(relay, tf_remote_ask_trim(channel, before, relay->cookies), name, &event);
     err = err != TF_OK ? err : keep_result(relay, &event);

@@ -75,6 +75,7 @@ static field peer_field(const tf_peer *peer, const char *name)
                             {"resends", .number = stats.resends},
                             {"rate", .number = traffic.rate},
                             {"metered", .number = traffic.metered},
+                            {"held", .number = traffic.held},
                             {"waiting_ms", .number = is_waiting ? (stats.now - wait.since) / TF_MS : 0},
                             {"id", .text = tf_slice_str(id)},
                             {"waiting", .text = tf_slice_str(causes[wait.cause])},

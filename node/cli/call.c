@@ -1,6 +1,7 @@
 /* call: sends a message to an object that was published under a name, and prints the answer. */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -170,6 +171,19 @@ static int too_long(void)
     return tf_usage("call", "the body is longer than %u bytes", TF_BODY_MAX);
 }
 
+/* False: the timeout has passed. */
+static bool await_input(const call *c, int fd)
+{
+    const tf_time end = c->file != NULL ? tf_cli_deadline(&c->cli) : TF_NEVER;
+    for (tf_time now = tf_edge_now(); now < end; now = tf_edge_now()) {
+        const int ready = poll(&(struct pollfd){fd, POLLIN, 0}, 1, (int)tf_time_min((end - now) / TF_MS + 1, INT32_MAX));
+        if (ready > 0 || (ready < 0 && errno != EINTR)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int read_body(call *c, int fd, const char *name)
 {
     size_t room = (size_t)TF_BODY_MAX + 1;
@@ -179,8 +193,12 @@ static int read_body(call *c, int fd, const char *name)
     }
     ssize_t got = 1;
     while (got != 0 && c->body.len < room) {
+        if (!await_input(c, fd)) {
+            tf_complain("call", "timed out reading %s; the call was not sent", name);
+            return TF_EXIT_TIMEOUT;
+        }
         got = read(fd, c->read + c->body.len, room - c->body.len);
-        if (got < 0 && errno != EINTR) {
+        if (got < 0 && errno != EINTR && errno != EAGAIN) {
             tf_complain("call", "cannot read %s: %s", name, strerror(errno));
             return TF_EXIT_NEGATIVE;
         }
@@ -195,7 +213,7 @@ static int read_file(call *c, const char *path)
     if (strcmp(path, "-") == 0) {
         return read_body(c, STDIN_FILENO, "stdin");
     }
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK); /* a FIFO may have no writer yet */
     if (fd < 0) {
         return tf_usage("call", "cannot open %s: %s", path, strerror(errno));
     }
@@ -227,9 +245,10 @@ static int check(call *c, tf_options *o)
         return tf_usage("call", "invalid method name '%s': expected 1 to %u bytes of UTF-8", c->method, TF_METHOD_MAX);
     }
     if (c->file != NULL) {
+        c->cli.started = tf_edge_now();
         return o->operand_count == 4 ? tf_usage("call", "use either a body or --file") : read_file(c, c->file);
     }
-    if (o->operand_count == 4 && strcmp(o->operands[3], "-") == 0) {
+    if (o->operand_count == 4 && strcmp(o->operands[3], "-") == 0) { /* as in earlier releases, the timeout follows */
         return read_file(c, "-");
     }
     c->body = o->operand_count == 4 ? tf_slice_str(o->operands[3]) : (tf_slice){NULL, 0};

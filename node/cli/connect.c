@@ -280,7 +280,9 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
                                   .stop_when_refused = true,
                                   .waiting = on_waiting,
                                   .user = cli};
-    cli->started = tf_edge_now();
+    if (cli->started == 0) {
+        cli->started = tf_edge_now();
+    }
     tf_err err = make_node(cli);
     err = err != TF_OK ? err : tf_node_follow_remote(cli->node, uri);
     if (err == TF_OK) {

@@ -50,7 +50,11 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
         tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->sender.dir,
                     (unsigned long long)stats.damaged);
     }
-    return TF_EXIT_OK;
+    const tf_traffic traffic = tf_spooler_load_traffic(&s->sender);
+    if (traffic.unmetered_only) {
+        tf_complain("pub", "spool %s: its messages have metered = no, and use only an unmetered uplink", s->sender.dir);
+    }
+    return tf_cli_error(cli, tf_remote_set_traffic(cli->channel, &traffic));
 }
 
 /* The disk fails: nothing that is not durable was sent. */

@@ -9,6 +9,7 @@
 #include "node/runtime/node_api.h"
 #include "node/sys/json_text.h"
 #include "node/sys/named_uri.h"
+#include "node/sys/secret_file.h"
 
 /* A spool for a named member belongs to the name, whichever key has it. */
 static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_node_id out[TF_URI_OR_MAX + 1])
@@ -62,6 +63,41 @@ void tf_spooler_close(tf_spooler *spooler)
 }
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
+
+static const char *traffic_path(const tf_spooler *spooler, char out[TF_PATH_MAX])
+{
+    (void)snprintf(out, TF_PATH_MAX, "%s/traffic", spooler->dir);
+    return out;
+}
+
+tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler)
+{
+    char path[TF_PATH_MAX];
+    char text[4] = "";
+    tf_spool_stats stats;
+    tf_traffic traffic = {0};
+    tf_spool_get_stats(spooler->spool, &stats);
+    if (stats.waiting == 0) {
+        (void)unlink(traffic_path(spooler, path));
+        return traffic;
+    }
+    const int fd = open(traffic_path(spooler, path), O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return traffic;
+    }
+    if (read(fd, text, sizeof(text)) == sizeof(text) && text[0] >= '0' && text[0] < '0' + (int)TF_PRIORITY_COUNT) {
+        traffic = (tf_traffic){.priority = (tf_priority)(text[0] - '0'), .unmetered_only = text[2] == '1'};
+    }
+    (void)close(fd);
+    return traffic;
+}
+
+tf_err tf_spooler_save_traffic(const tf_spooler *spooler, tf_traffic traffic, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    const char text[] = {(char)('0' + traffic.priority), ' ', traffic.unmetered_only ? '1' : '0', '\n'};
+    return tf_secret_file_replace(traffic_path(spooler, path), tf_slice_of(text, sizeof(text)), why);
+}
 
 void tf_spooler_attach(const tf_spooler *spooler, tf_remote *channel)
 {

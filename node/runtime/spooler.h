@@ -26,6 +26,10 @@ TF_MUST_CHECK tf_err tf_spooler_open(tf_spooler *spooler, const tf_node *node, c
                                      bool takes_over, char why[TF_WHY_MAX]);
 void tf_spooler_close(tf_spooler *spooler);
 
+/* The priority and metered setting of the messages that wait. An empty spool forgets them. */
+tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler);
+TF_MUST_CHECK tf_err tf_spooler_save_traffic(const tf_spooler *spooler, tf_traffic traffic, char why[TF_WHY_MAX]);
+
 /* Call it when the channel has been opened, before the node runs. */
 void tf_spooler_attach(const tf_spooler *spooler, tf_remote *channel);
 /* Call it before putting or sending messages. False: the peer is offline, so send nothing. */

@@ -92,28 +92,12 @@ static void replace_all(char *text, char from, char to)
     }
 }
 
-static void load_traffic(lane *l)
-{
-    char path[TF_PATH_MAX];
-    char text[4] = "";
-    const int fd = open(path_in(path, l->dir, "traffic"), O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return;
-    }
-    if (read(fd, text, sizeof(text)) == sizeof(text) && text[0] >= '0' && text[0] < '0' + (int)TF_PRIORITY_COUNT) {
-        l->traffic = (tf_traffic){.priority = (tf_priority)(text[0] - '0'), .unmetered_only = text[2] == '1'};
-    }
-    (void)close(fd);
-}
-
 static tf_err save_traffic(lane *l, tf_traffic traffic, char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX];
-    const char text[] = {(char)('0' + traffic.priority), ' ', traffic.unmetered_only ? '1' : '0', '\n'};
     if (traffic.priority == l->traffic.priority && traffic.unmetered_only == l->traffic.unmetered_only) {
         return TF_OK;
     }
-    tf_err err = tf_secret_file_replace(path_in(path, l->dir, "traffic"), tf_slice_of(text, sizeof(text)), why);
+    tf_err err = tf_spooler_save_traffic(&l->spooler, traffic, why);
     if (err == TF_OK) {
         l->traffic = traffic;
     }
@@ -202,12 +186,7 @@ static tf_err open_lane(tf_spools *spools, tf_slice name, lane **out, char why[T
     }
     tf_spool_get_stats(l->spooler.spool, &stats);
     l->damaged = stats.damaged;
-    if (stats.waiting > 0) {
-        load_traffic(l);
-    } else {
-        char path[TF_PATH_MAX];
-        (void)unlink(path_in(path, l->dir, "traffic"));
-    }
+    l->traffic = tf_spooler_load_traffic(&l->spooler);
     tf_list_append(&spools->lanes, &l->in_spools);
     spools->count++;
     *out = l;

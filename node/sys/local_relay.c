@@ -55,7 +55,7 @@ tf_err tf_local_relay_find(const char *text, char uri[TF_URI_TEXT_MAX], char why
     }
     const ssize_t len = ask((uint16_t)port, uri);
     if (len <= 0) {
-        (void)tf_why(why, "no relay on this machine answers for port %u; use local:PORT for another port",
+        (void)tf_why(why, "no relay on this machine answers for port %u; start it, or name its port as local:PORT",
                      (unsigned)port);
         return TF_ERR_AGAIN;
     }

@@ -48,12 +48,22 @@ def test_spool_of_c_is_sent_by_python_and_by_pub(world):
     with open(world.path("out/car+1.spool/traffic"), encoding="ascii") as file:
         assert file.read() == "0 1\n"
     relay = world.relay(listen=relay.address)
-    world.pub(relay.uri, "shell", "--spool", "out/shell.spool", "e").succeeds()
+    metered = relay.uri + "?uplinks=lo&metered=lo"
+    held = world.pub(metered, "shell", "--spool", "out/shell.spool", "--timeout", "1s", stdin=b"")
+    assert "metered = no" in held.ends(lib.TIMEOUT)[1]
+    world.pub(relay.uri, "shell", "--spool", "out/shell.spool", "e").ends(lib.OK)
     with python(world, relay.uri, spool=world.path("out")) as connection:
         assert connection.publish("car/1", "f", priority="high") == (0, False)
         connection.flush()
     assert [stored(world, relay, name) for name in ("car/1", "..", "shell")] == [["a", "c", "f"], ["b"], ["d", "e"]]
     assert "single channel" in str(refusal(lambda: python(world, relay.uri, spool=world.path("out/car+1.spool"))))
+
+
+def test_timeout_names_the_wait_for_an_unmetered_uplink(world):
+    with python(world, world.relay().uri + "?uplinks=lo&metered=lo") as connection:
+        connection.publish("c", "opens the channel")
+        lib.until(lambda: str(refusal(lambda: connection.publish("c", "m", metered=False, timeout=0.1))),
+                  lambda text: "unmetered uplink" in text)
 
 
 def test_spool_keeps_refused_messages_until_the_right_returns(world):

@@ -65,6 +65,11 @@ def test_body_comes_from_a_file_and_unread_input_is_reported(world):
     assert call(world, relay, "m", "-f", world.write("body", b"a\0b")).succeeds() == b"a\0b"
     assert call(world, relay, "m", "-f", "-", stdin=b"piped").succeeds() == b"piped"
     assert "cannot open missing" in call(world, relay, "m", "-f", "missing").ends(USAGE)[1]
+    os.mkfifo(world.path("fifo"))
+    assert "was not sent" in call(world, relay, "m", "-f", "fifo", "--timeout", "100ms").ends(TIMEOUT)[1]
+    late = call(world, relay, "m", "-f", "fifo")
+    world.write("fifo", "late")
+    assert late.succeeds() == b"late"
     assert "either" in call(world, relay, "m", "body", "-f", "body").ends(USAGE)[1]
     out, err = call(world, relay, "m", stdin=b"unread").ends(lib.OK)
     assert out == b"" and "stdin was not read" in err

@@ -86,6 +86,8 @@ class Publisher:
         return any(isinstance(request, Publish) for request in self._engine.requests.values())
 
     def end(self) -> None:
+        if not self._has_spool and tf.peer_number(self._engine.peer, b"held"):
+            warn("messages that waited for an unmetered uplink were discarded; a spool would keep them")
         self._queues.clear()
 
     def _is_sending(self) -> bool:
