@@ -74,7 +74,7 @@ static void start(vehicle *v, const fleet *f, unsigned index)
     *v = (vehicle){0};
     (void)snprintf(v->name, sizeof(v->name), "car%u", f->first + index);
     (void)snprintf(key, sizeof(key), "%s/%s.key", f->folder, v->name);
-    check(v, tf_node_open(&v->node, TF_OPTIONS("identity", key, "exclusive", "yes")));
+    check(v, tf_node_open(&v->node, TF_OPTIONS("identity", key, "create_key", "yes", "exclusive", "yes")));
     check(v, tf_node_add_peer(v->node, f->ticket, TF_OPTIONS("name", v->name, "join", "yes"), &v->depot));
 }
 

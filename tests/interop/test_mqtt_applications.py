@@ -1,4 +1,5 @@
 """Node-RED and a web page with MQTT.js, both with their default settings."""
+# fetches packages
 # only in: extra
 import functools
 import http.server

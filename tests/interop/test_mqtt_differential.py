@@ -1,5 +1,6 @@
 """Compares twofold with Mosquitto under random actions of clients. TF_SEED=N starts the seeds at N, and TF_SEEDS=N
 sets how many each test runs."""
+# only in: ci extra
 import collections
 import os
 import re
@@ -95,6 +96,14 @@ def test_manual_lists_every_allowed_difference(_world):
 
 def test_one_broker(world):
     compare(world, one_broker, 1, 3)
+
+
+def test_bridge_to_mosquitto(world):
+    compare(world, bridge_to_mosquitto, 104, 2)
+
+
+def test_bridge_from_mosquitto(world):
+    compare(world, bridge_from_mosquitto, 104, 2)
 
 
 @lib.long
