@@ -152,10 +152,10 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
     }
 }
 
-/* The initial window of a long path exceeds TCP's, so its end is a round trip late. */
+/* The initial window of a long path exceeds TCP's, so its end is a round trip late. So is that of the next two. */
 static bool waits_for_slow_start(const tf_route_flight *flight, tf_time delay)
 {
-    return flight->base > LONG_QUEUE && flight->rounds < 2 && delay < 2 * flight->base + SLACK + flight->base / 4;
+    return flight->base > LONG_QUEUE && flight->rounds < 3 && delay < 2 * flight->base + SLACK + flight->base / 4;
 }
 
 static void double_window(tf_route_flight *flight, const tf_flight_sample *sample, tf_time delay)

@@ -9,6 +9,8 @@
 #define INNER_ACK_MAX 80u /* a LINK_ACK, BULK_ACK and ARRIVAL in their TLS record */
 #define GROWTH_SHARE 16u  /* credit cannot be taken back, so one pipe gets only this fraction of what is left */
 
+#define LONG_PATH (200 * TF_MS) /* beyond it, a window that only doubles needs seconds to grow */
+
 static tf_time round_trip(const tf_conn *conn)
 {
     tf_time rtt = tf_link_slots_srtt(conn->link);
@@ -208,7 +210,7 @@ static tf_err send_abort(tf_pipe *pipe)
     return err;
 }
 
-/* Doubles a window that was consumed within a few round trips. */
+/* Enlarges a window that was consumed within a few round trips. */
 static void tune_window(tf_pipe *pipe, uint64_t consumed)
 {
     tf_pipe_group *group = pipe->group;
@@ -216,11 +218,15 @@ static void tune_window(tf_pipe *pipe, uint64_t consumed)
     if (consumed - pipe->tuned_offset < pipe->window) {
         return;
     }
-    size_t larger = tf_pipe_min(2 * pipe->window, (TF_PIPE_GROWTH - group->growth) / GROWTH_SHARE);
+    size_t factor = 2;
     tf_time span = 4 * (round_trip(group->conn) + TF_SESSION_ACK_DELAY);
     if (tf_link_has_bulk(group->conn->link)) { /* data also waits for the ack of its body, and then for its group */
         span = 2 * span + TF_JOIN_GROUP_SPAN_MAX;
+        if (round_trip(group->conn) > LONG_PATH) { /* a step takes two round trips, so this keeps up with TCP */
+            factor = 4;
+        }
     }
+    size_t larger = tf_pipe_min(factor * pipe->window, (TF_PIPE_GROWTH - group->growth) / GROWTH_SHARE);
     if (now - pipe->tuned_at < span && larger > pipe->window) {
         group->growth += larger - pipe->window;
         pipe->window = larger;
