@@ -342,7 +342,9 @@ static void handle_readable(tf_stream *stream)
 {
     switch (stream->state) {
     case STREAM_SHAKING:
-        tf_stream_shake(stream);
+        if (stream->ops->may_shake == NULL || stream->ops->may_shake(stream->ctx)) {
+            tf_stream_shake(stream);
+        }
         return;
     case STREAM_OPEN:
         read_turn(stream);

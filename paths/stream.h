@@ -78,6 +78,8 @@ typedef struct tf_stream_ops {
     /* tf_stream_room is above 0 (only after tf_stream_want_write). */
     void (*writable)(void *ctx, tf_stream *stream);
     void (*ended)(void *ctx, tf_stream *stream, const tf_stream_end *end);
+    /* The handshake has input. False: it is left for the next turn of the loop. */
+    bool (*may_shake)(void *ctx);
 } tf_stream_ops;
 
 /* What streams are made from. Copied; what it points to outlives the streams. */

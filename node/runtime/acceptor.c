@@ -16,6 +16,7 @@
 #include "proto/frame.h"
 
 #define HANDSHAKE_MAX (6 * TF_LINK_RTT_MAX) /* a round trip, and a retransmission each way */
+#define SHAKING_SPAN (10 * TF_MS)           /* of one turn; when a fleet reconnects, its sessions go on meanwhile */
 
 /* TCP and UDP on one address. */
 typedef struct tf_listen {
@@ -29,6 +30,8 @@ typedef struct tf_acceptor {
     tf_listen *listens;
     tf_list handshakes; /* tf_pending, the oldest first */
     size_t handshake_count;
+    uint64_t shaking_turn;
+    tf_time shaking_until; /* in that turn */
     bool full;
     tf_timer relief; /* while full: ends the handshakes that take too long */
     tf_list lingers; /* tf_pending, the oldest first */
@@ -710,7 +713,23 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     pending_free(p);
 }
 
-static const tf_stream_ops pending_ops = {.opened = on_opened, .readable = on_readable, .ended = on_ended};
+static bool may_shake(void *ctx)
+{
+    tf_pending *p = ctx;
+    tf_acceptor *acceptor = p->node->acceptor;
+    const tf_time now = tf_edge_now();
+    if (acceptor->shaking_turn != p->node->turns) {
+        acceptor->shaking_turn = p->node->turns;
+        acceptor->shaking_until = now + SHAKING_SPAN;
+    }
+    if (now >= acceptor->shaking_until) {
+        p->turn = p->node->turns; /* the wait is not its fault */
+    }
+    return now < acceptor->shaking_until;
+}
+
+static const tf_stream_ops pending_ops = {
+    .opened = on_opened, .readable = on_readable, .ended = on_ended, .may_shake = may_shake};
 
 /* Once the client's first flight is answered, the rest depends on the path. Its round trip may be hidden behind a proxy
  * or a circuit. The first flight and the HELLO each follow another packet at once, unless they are lost. */

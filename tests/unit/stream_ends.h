@@ -134,7 +134,7 @@ static inline void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *h
     release_end(e);
 }
 
-static const tf_stream_ops ops = {on_opened, on_readable, on_writable, on_ended};
+static const tf_stream_ops ops = {on_opened, on_readable, on_writable, on_ended, NULL};
 
 static inline bool allow(void *ctx, const tf_node_id *peer)
 {
