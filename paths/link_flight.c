@@ -152,7 +152,7 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
     }
 }
 
-/* The initial window of a long path exceeds TCP's, so its end is a round trip late. So is that of the next two. */
+/* The first three windows of a long path exceed TCP's, so the end of each is a round trip late. */
 static bool waits_for_slow_start(const tf_route_flight *flight, tf_time delay)
 {
     return flight->base > LONG_QUEUE && flight->rounds < 3 && delay < 2 * flight->base + SLACK + flight->base / 4;

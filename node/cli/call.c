@@ -171,7 +171,7 @@ static int too_long(void)
     return tf_usage("call", "the body is longer than %u bytes", TF_BODY_MAX);
 }
 
-/* False: the timeout has passed. */
+/* False: the timeout has passed. For a body of `-` it starts after the input, as released scripts expect. */
 static bool await_input(const call *c, int fd)
 {
     const tf_time end = c->file != NULL ? tf_cli_deadline(&c->cli) : TF_NEVER;
@@ -248,7 +248,7 @@ static int check(call *c, tf_options *o)
         c->cli.started = tf_edge_now();
         return o->operand_count == 4 ? tf_usage("call", "use either a body or --file") : read_file(c, c->file);
     }
-    if (o->operand_count == 4 && strcmp(o->operands[3], "-") == 0) { /* as in earlier releases, the timeout follows */
+    if (o->operand_count == 4 && strcmp(o->operands[3], "-") == 0) {
         return read_file(c, "-");
     }
     c->body = o->operand_count == 4 ? tf_slice_str(o->operands[3]) : (tf_slice){NULL, 0};

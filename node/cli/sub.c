@@ -269,7 +269,7 @@ static void handle_channel(sub *s, position *p, const tf_node_event *event)
 
 static void handle(sub *s, const tf_node_event *event)
 {
-    if (event->channel == NULL && event->type == TF_EVENT_CHANNEL_REFUSED && s->is_single) { /* it has no patterns */
+    if (event->channel == NULL && event->type == TF_EVENT_CHANNEL_REFUSED && s->is_single) { /* a relay before 0.3 */
         s->missing = true;
         s->code = TF_EXIT_REFUSED;
         return;

@@ -2,15 +2,9 @@
  * release 0.3, so it also runs on that release's library. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 #include <twofold.h>
 
-static double seconds(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
-}
+#include "tests/bench/measure.h"
 
 int main(int argc, char **argv)
 {
@@ -22,11 +16,11 @@ int main(int argc, char **argv)
     }
     const long count = strtol(argv[3], NULL, 10);
     tf_err err = tf_relay_connect(&relay, argv[1], TF_OPTIONS("identity", argv[2]), TF_FOREVER);
-    const double start = seconds();
+    const uint64_t start = tf_measure_now();
     for (long i = 0; err == TF_OK && i < count; i++) {
         err = tf_relay_publish(relay, "bench", body, sizeof(body), NULL, TF_FOREVER);
     }
-    (void)printf("seconds %f\n", seconds() - start);
+    (void)printf("seconds %f\n", (double)(tf_measure_now() - start) / 1e9);
     if (err != TF_OK || tf_relay_close(relay, TF_FOREVER) != TF_OK) {
         (void)fprintf(stderr, "%s\n", tf_error_text());
         return 1;

@@ -51,7 +51,8 @@ def test_spool_of_c_is_sent_by_python_and_by_pub(world):
     metered = relay.uri + "?uplinks=lo&metered=lo"
     held = world.pub(metered, "shell", "--spool", "out/shell.spool", "--timeout", "1s", stdin=b"")
     assert "metered = no" in held.ends(lib.TIMEOUT)[1]
-    world.pub(relay.uri, "shell", "--spool", "out/shell.spool", "e").ends(lib.OK)
+    notices = world.pub(relay.uri, "shell", "--spool", "out/shell.spool", "e").ends(lib.OK)[1].splitlines()
+    assert len(notices) == 1 and "metered = no" in notices[0], notices
     with python(world, relay.uri, spool=world.path("out")) as connection:
         assert connection.publish("car/1", "f", priority="high") == (0, False)
         connection.flush()

@@ -182,11 +182,7 @@ class Engine:
 
     def _loop(self) -> None:
         sleep = _sleeper(tf.node_fd(self.node))
-        is_posted = False
         while True:
-            if is_posted:  # the caller is waiting, so its message leaves first
-                self._run_commands()
-                tf.node_timeout(self.node)
             tf.node_run(self.node, 0)
             if self.connected != (tf.peer_window(self.peer) > 0):
                 self.connected = not self.connected
@@ -210,7 +206,6 @@ class Engine:
             if more or self._commands:
                 wait = 0
             sleep(max(0, min(wait if wait >= 0 else 2**30, (due - now) * 1000)))
-            is_posted = not self._asleep
             self._asleep = False
 
     def _may_end(self, now: float) -> bool:
