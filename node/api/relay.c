@@ -53,9 +53,6 @@ static tf_err fail_event(tf_err err, const char *what, const tf_event *event)
 static tf_err fail_timeout(const tf_relay *relay)
 {
     const char *text = tf_peer_text(relay->peer, "waiting_text");
-    if (text[0] == '\0' && tf_peer_number(relay->peer, "held") > 0) {
-        text = "messages wait for an unmetered uplink";
-    }
     return tf_fail(TF_ERR_TIMEOUT, "timed out%s%s", text[0] != '\0' ? ": " : "", text);
 }
 
@@ -725,7 +722,7 @@ static tf_err fail_call(const tf_relay *relay, const char *object)
     if (relay->deadline == TF_NEVER || strcmp(tf_event_text(relay->result, "code"), TF_CALL_EXPIRED) != 0) {
         return fail_event(TF_ERR_PEER_REFUSED, object, relay->result);
     }
-    if (tf_peer_text(relay->peer, "waiting_text")[0] != '\0') {
+    if (tf_peer_text(relay->peer, "waiting")[0] != '\0') {
         return fail_timeout(relay);
     }
     return tf_fail(TF_ERR_TIMEOUT, "timed out: %s: %s", object, tf_event_text(relay->result, "text"));

@@ -5,6 +5,7 @@
 #include "node/runtime/guard.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/spools.h"
+#include "node/runtime/watch.h"
 
 typedef struct field {
     const char *name;
@@ -62,6 +63,9 @@ static field peer_field(const tf_peer *peer, const char *name)
     }
     tf_peer_lock(peer);
     const bool is_waiting = tf_peer_get_wait(peer, &wait);
+    if (!is_waiting) {
+        wait.text = tf_slice_str(tf_watch_describe_hold(peer));
+    }
     tf_peer_get_stats(peer, &stats);
     tf_peer_get_traffic_stats(peer, &traffic);
     const tf_spools_stats spools = tf_spools_get_stats(tf_peer_spools(peer));

@@ -11,6 +11,7 @@
 #include "node/cli/pub_spool.h"
 #include "node/runtime/network.h"
 #include "node/runtime/peer_send.h"
+#include "node/runtime/watch.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
@@ -28,6 +29,8 @@ typedef struct pub {
     bool null;
     bool receipts;
     bool shows_progress;
+    bool told_of_hold;
+    tf_pub_traffic traffic;
     const char *id;
     const char *meta;
     tf_time expires; /* after it was read; 0: never */
@@ -81,6 +84,30 @@ static bool meta_value(const tf_options *o, void *field)
                                          : tf_option_error(o, "expected 1 to %u bytes, got %zu", TF_META_MAX, len);
 }
 
+static bool priority_value(const tf_options *o, void *field)
+{
+    static const char *const names[] = {
+        [TF_PRIORITY_NORMAL] = "normal", [TF_PRIORITY_HIGH] = "high", [TF_PRIORITY_LOW] = "low"};
+    tf_pub_traffic *traffic = field;
+    for (size_t i = 0; i < TF_PRIORITY_COUNT; i++) {
+        if (strcmp(o->value, names[i]) == 0) {
+            traffic->value.priority = (tf_priority)i;
+            traffic->has_priority = true;
+            return true;
+        }
+    }
+    return tf_option_error(o, "invalid value '%s': expected high, normal or low", o->value);
+}
+
+static bool metered_value(const tf_options *o, void *field)
+{
+    tf_pub_traffic *traffic = field;
+    traffic->value.unmetered_only = strcmp(o->value, "no") == 0;
+    traffic->has_metered = true;
+    return traffic->value.unmetered_only || strcmp(o->value, "yes") == 0 ||
+           tf_option_error(o, "invalid value '%s': expected yes or no", o->value);
+}
+
 const tf_option tf_pub_flags[] = {
     {'f', "file", "FILE", "read messages from FILE, one per line (default: stdin)", TF_TEXT(pub, input.path)},
     {'0', "null", NULL, "messages end with a NUL byte instead of a newline", TF_FLAG(pub, null)},
@@ -100,6 +127,10 @@ const tf_option tf_pub_flags[] = {
     {0, "drop-expired", NULL, "do not send messages that expired in the queue or spool",
      TF_FLAG(pub, cli.drops_expired)},
     {0, "meta", "TEXT", "attach TEXT to each message as metadata", TF_FIELD(pub, meta, const char *, meta_value)},
+    {0, "priority", "LEVEL", "the channel's priority on this connection: high, normal (default) or low",
+     TF_FIELD(pub, traffic, tf_pub_traffic, priority_value)},
+    {0, "metered", "yes|no", "no: wait for an uplink that the URI does not list as metered (default: yes)",
+     TF_FIELD(pub, traffic, tf_pub_traffic, metered_value)},
     {0, "receipts", NULL, "print what became of each route's copy of each message", TF_FLAG(pub, receipts)},
     {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first",
      TF_TEXT(pub, spool.sender.dir)},
@@ -505,6 +536,18 @@ static void stop(pub *p, const char *cause, int code)
     p->code = code;
 }
 
+static void tell_of_hold(pub *p)
+{
+    if (p->told_of_hold || !p->traffic.value.unmetered_only) {
+        return;
+    }
+    const char *hold = tf_watch_describe_hold(p->cli.peer);
+    if (hold[0] != '\0') {
+        tf_complain("pub", "waiting: %s", hold);
+        p->told_of_hold = true;
+    }
+}
+
 static void turn(pub *p)
 {
     tf_node_event event;
@@ -531,6 +574,7 @@ static void turn(pub *p)
     while (p->code < 0 && tf_node_next_event(p->cli.node, &event)) {
         handle(p, &event);
     }
+    tell_of_hold(p);
 }
 
 static int run(pub *p)
@@ -573,8 +617,11 @@ static int start(pub *p, tf_options *o)
         code = tf_cli_start(&p->cli, o->operands[0], o->operands[1]);
     }
     if (code == TF_EXIT_OK && p->spool.sender.dir != NULL) {
-        code = tf_pub_spool_open(&p->spool, &p->cli);
+        code = tf_pub_spool_open(&p->spool, &p->cli, &p->traffic);
         p->shows_progress = isatty(STDERR_FILENO) && !p->cli.verbose && !p->cli.json;
+    }
+    if (code == TF_EXIT_OK) {
+        code = tf_cli_error(&p->cli, tf_remote_set_traffic(p->cli.channel, &p->traffic.value));
     }
     if (code == TF_EXIT_OK && !tf_pub_input_watch(&p->input, p->cli.node)) {
         tf_complain("pub", "out of memory");

@@ -32,7 +32,29 @@ static void warn_if_rebuilt(const tf_pub_spool *s, const tf_spool_stats *stats, 
     }
 }
 
-int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
+static int merge_traffic(const tf_pub_spool *s, tf_pub_traffic *traffic)
+{
+    char why[TF_WHY_MAX] = "";
+    const tf_traffic saved = tf_spooler_load_traffic(&s->sender);
+    if (!traffic->has_priority) {
+        traffic->value.priority = saved.priority;
+    }
+    if (!traffic->has_metered && saved.unmetered_only) {
+        tf_complain("pub", "spool %s: its messages have metered = no, and use only an unmetered uplink", s->sender.dir);
+        traffic->value.unmetered_only = true;
+    }
+    if (traffic->value.priority == saved.priority && traffic->value.unmetered_only == saved.unmetered_only) {
+        return TF_EXIT_OK;
+    }
+    const tf_err err = tf_spooler_save_traffic(&s->sender, traffic->value, why);
+    if (err != TF_OK) {
+        tf_complain("pub", "spool %s: %s", s->sender.dir, why);
+        return TF_EXIT_NEGATIVE;
+    }
+    return TF_EXIT_OK;
+}
+
+int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffic)
 {
     char why[TF_WHY_MAX] = "";
     tf_spool_stats stats;
@@ -50,11 +72,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
         tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->sender.dir,
                     (unsigned long long)stats.damaged);
     }
-    const tf_traffic traffic = tf_spooler_load_traffic(&s->sender);
-    if (traffic.unmetered_only) {
-        tf_complain("pub", "spool %s: its messages have metered = no, and use only an unmetered uplink", s->sender.dir);
-    }
-    return tf_cli_error(cli, tf_remote_set_traffic(cli->channel, &traffic));
+    return merge_traffic(s, traffic);
 }
 
 /* The disk fails: nothing that is not durable was sent. */

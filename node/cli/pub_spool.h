@@ -18,8 +18,16 @@ typedef struct tf_pub_spool {
     int code;         /* -1: all is well; else what to exit with (the user was told) */
 } tf_pub_spool;
 
-/* Opens it for the identity, relay and channel of a client that was started. TF_EXIT_OK, or the code to exit with. */
-int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli);
+/* --priority and --metered */
+typedef struct tf_pub_traffic {
+    tf_traffic value;
+    bool has_priority;
+    bool has_metered;
+} tf_pub_traffic;
+
+/* Opens it for the identity, relay and channel of a client that was started. It keeps the traffic settings that were
+ * given, and fills in the others from its waiting messages. TF_EXIT_OK, or the code to exit with. */
+int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffic);
 /* Notes what was answered and frees everything. */
 void tf_pub_spool_close(tf_pub_spool *s);
 

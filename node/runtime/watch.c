@@ -86,6 +86,13 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
     return out->cause != TF_WAIT_NONE;
 }
 
+const char *tf_watch_describe_hold(const tf_peer *peer)
+{
+    tf_traffic_stats traffic = {0};
+    tf_peer_get_traffic_stats(peer, &traffic);
+    return traffic.held > 0 ? "messages wait for an unmetered uplink" : "";
+}
+
 /* An outage began before the unanswered probes that revealed it. */
 static tf_time outage_start(const tf_peer *peer, tf_time now)
 {

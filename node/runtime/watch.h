@@ -12,6 +12,8 @@ void tf_watch_free(tf_watch *watch); /* NULL is fine */
 /* Call it once per turn. Returns the time of the next call. */
 tf_time tf_watch_run(tf_watch *watch, tf_time now);
 tf_time tf_watch_online_since(const tf_watch *watch);
+/* Explains a wait that is no fault, so that tf_peer_get_wait does not report it. "": there is none. */
+const char *tf_watch_describe_hold(const tf_peer *peer);
 /* Appends "PREFIX ADDRESS: REASON" to a list of reasons. */
 void tf_watch_add_reason(char *list, size_t cap, const char *prefix, const tf_endpoint *address, const char *reason);
 

@@ -60,6 +60,23 @@ def test_spool_of_c_is_sent_by_python_and_by_pub(world):
     assert "single channel" in str(refusal(lambda: python(world, relay.uri, spool=world.path("out/car+1.spool"))))
 
 
+def test_pub_keeps_messages_off_a_metered_uplink(world):
+    relay = world.relay()
+    metered = relay.uri + "?uplinks=lo&metered=lo"
+    world.pub(metered, "c", "a", "--priority", "high").ends(lib.OK)
+    held = world.pub(metered, "c", "b", "--metered", "no", "--priority", "low", "--spool", "out")
+    held.err.wait_for("waiting: messages wait for an unmetered uplink")
+    held.kill()
+    assert stored(world, relay, "c") == ["a"]
+    with open(world.path("out/traffic"), encoding="ascii") as file:
+        assert file.read() == "2 1\n"
+    world.pub(metered, "c", "c", "--metered", "yes", "--spool", "out").ends(lib.OK)
+    world.pub(relay.uri, "c", "d", "--metered", "no").ends(lib.OK)
+    assert stored(world, relay, "c") == ["a", "b", "c", "d"]
+    for flag, expected in ("--metered", "yes or no"), ("--priority", "high, normal or low"):
+        assert expected in world.pub(relay.uri, "c", "e", flag, "1").ends(lib.USAGE)[1]
+
+
 def test_timeout_names_the_wait_for_an_unmetered_uplink(world):
     with python(world, world.relay().uri + "?uplinks=lo&metered=lo") as connection:
         connection.publish("c", "opens the channel")

@@ -266,8 +266,6 @@ class Engine:
 
     def describe_wait(self) -> str:
         cause, code, text = (tf.peer_text(self.peer, name) for name in (b"waiting", b"waiting_code", b"waiting_text"))
-        if not cause and tf.peer_number(self.peer, b"held"):
-            return "messages wait for an unmetered uplink"
         return tf.decode(b": ".join(filter(None, (code or cause, text))))
 
     def _report_wait(self, now: float) -> float:
