@@ -1,31 +1,37 @@
-# Alert rules for twofold relays. operations.md in the manual says what to do about each.
+# Alert rules for twofold relays. The comment above each rule says what to do about it.
 groups:
   - name: twofold
     rules:
+      # Find the failed route in `twofold status`. If it is the datagram route, open UDP on the relay's port. Otherwise
+      # repair the uplink or relay.
       - alert: TwofoldPeerDegraded
         expr: twofold_peer_degraded == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.peer }} has lost its redundancy"}
 
+      # Look for weak reception, a saturated link, or a NAT timeout below the keepalive interval.
       - alert: TwofoldPeerUnstable
         expr: rate(twofold_peer_single_leg_seconds_total[15m]) > 0.2 and changes(twofold_peer_degraded[15m]) > 3
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.peer }} keeps losing its redundancy"}
 
+      # Repair it when convenient.
       - alert: TwofoldPathDown
         expr: twofold_peer_paths_down > 0 unless twofold_peer_degraded == 1
         for: 15m
         labels: {severity: info}
         annotations: {summary: "{{ $labels.peer }} has lost a path but is still redundant"}
 
+      # Check its power, process and network. `twofold status` shows why a dial fails.
       - alert: TwofoldPeerDown
         expr: twofold_peer_down == 1
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.peer }} is unreachable"}
 
+      # The route with *fewer* rescues is losing packets or is too slow for the load.
       - alert: TwofoldRouteLossy
         expr: >-
           sum without (route) (rate(twofold_route_rescues_total[5m]))
@@ -35,77 +41,93 @@ groups:
         labels: {severity: info}
         annotations: {summary: "Over 20% of the data from {{ $labels.peer }} arrives on one route only"}
 
+      # Check the service, then the token and `[admin] hosts`.
       - alert: TwofoldRelayDown
         expr: up{job="twofold"} == 0
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "The relay cannot be scraped"}
 
+      # Its response names the cause.
       - alert: TwofoldNotReady
         expr: twofold_ready == 0
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "The relay is not ready"}
 
+      # Add space, set retention or trim channels.
       - alert: TwofoldStoreFilling
         expr: twofold_store_free_bytes < 0.1 * twofold_store_bytes or predict_linear(twofold_store_free_bytes[1h], 4 * 3600) < 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "The store is running out of space"}
 
+      # Check the disk and the log, then check the store.
       - alert: TwofoldStoreErrors
         expr: twofold_store_damaged_ranges > 0 or increase(twofold_store_write_errors_total[15m]) > 0
         labels: {severity: critical}
         annotations: {summary: "The store is damaged or a write has failed"}
 
+      # Find the channel in `twofold status`. Fix the consumer before retention deletes its backlog. Held data counts as
+      # lag too.
       - alert: TwofoldSubscriberLagging
         expr: twofold_subscriber_lag_messages_max > 10000
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "A subscriber is over 10,000 messages behind"}
 
+      # Restore an unmetered uplink, or set `metered = yes` and reload, before retention deletes the data.
       - alert: TwofoldDataHeld
         expr: twofold_peer_held_bytes > 0
         for: 6h
         labels: {severity: info}
         annotations: {summary: "Data for {{ $labels.peer }} waits for an unmetered uplink"}
 
+      # Restore the connection; the mirror then catches up. Remove the rule if homes are often away.
       - alert: TwofoldMirrorDisconnected
         expr: sum without (state) (twofold_mirror_homes{state="down"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "A mirror cannot reach its home"}
 
+      # Look in `twofold status` for a user with many sockets, or raise the limit.
       - alert: TwofoldWebSocketsNearLimit
         expr: twofold_websocket_connections >= 0.9 * twofold_websocket_connections_max
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The gateway is close to its limit on connections"}
 
+      # Renew `tls_cert` and reload.
       - alert: TwofoldCertificateExpiring
         expr: twofold_websocket_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The gateway's certificate has expired or expires within 7 days"}
 
+      # `twofold status` lists the stalled clients first, with the cause. Free space, restore the store, or raise
+      # `[limits] rate`.
       - alert: TwofoldMqttStalled
         expr: twofold_mqtt_stalled_clients > 0 or twofold_mqtt_records_stalled == 1 or twofold_mqtt_channels_unavailable > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "MQTT publishes, sessions or subscribers wait for the store or a rate limit"}
 
+      # `twofold status` gives the reason.
       - alert: TwofoldMqttNotAccepting
         expr: twofold_mqtt_accepting == 0
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "New MQTT clients cannot connect"}
 
+      # Look for devices that connect with a new identifier and a persistent session each time. Lower `session_expiry`,
+      # or raise the limit.
       - alert: TwofoldMqttSessionsNearLimit
         expr: twofold_mqtt_sessions >= 0.9 * twofold_mqtt_sessions_max
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The relay is close to its limit on MQTT sessions"}
 
+      # The log names the client, topic and reason. Grant the right, or raise `retained` or `retained_bytes`.
       - alert: TwofoldMqttRefusals
         expr: >-
           increase(twofold_mqtt_publishes_refused_total[15m]) > 0
@@ -113,6 +135,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "MQTT messages were refused or not retained"}
 
+      # Find the clients in the log. Two of them may share an identifier.
       - alert: TwofoldMqttClientsFailing
         expr: >-
           rate(twofold_mqtt_connects_refused_total[5m]) + rate(twofold_mqtt_protocol_errors_total[5m])
@@ -121,50 +144,61 @@ groups:
         labels: {severity: info}
         annotations: {summary: "MQTT clients keep being refused, closed or taken over"}
 
+      # Raise the channel's retention limits.
       - alert: TwofoldMqttMessagesMissed
         expr: increase(twofold_mqtt_missed_total[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before an MQTT session read them"}
 
+      # Free space, or restore the store.
       - alert: TwofoldMqttNotStored
         expr: increase(twofold_mqtt_not_stored_total[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "QoS 0 messages were delivered, but not stored"}
 
+      # Renew `[mqtt] tls_cert` and reload.
       - alert: TwofoldMqttCertificateExpiring
         expr: twofold_mqtt_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The MQTT certificate has expired or expires within 7 days"}
 
+      # `twofold status` gives the reason. Grant the `read` right at the home, free disk space, or delete the copy of a
+      # deleted channel.
       - alert: TwofoldMirrorStalled
         expr: sum without (state) (twofold_mirror_homes{state="stalled"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "A mirror reaches its home but is not copying a channel"}
 
+      # `twofold status` gives the reason. Grant the right or raise the limit at the target, or trim the message at its
+      # source.
       - alert: TwofoldBridgeStalled
         expr: twofold_bridge_stalled_channels > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The messages of bridge {{ $labels.bridge }} are refused"}
 
+      # Raise the retention limits of the source.
       - alert: TwofoldBridgeLostMessages
         expr: increase(twofold_bridge_messages_total{result="lost"}[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before bridge {{ $labels.bridge }} sent them"}
 
+      # The log's `bridge_refused` gives the cause. Correct it, and publish `resend` to the channel mqtt-refused/NAME.
       - alert: TwofoldBrokerRefusesMessages
         expr: twofold_bridge_refused_messages > 0
         labels: {severity: warning}
         annotations: {summary: "Messages that the broker refuses wait in the channel mqtt-refused/{{ $labels.bridge }}"}
 
+      # `twofold status` gives the reason. Messages wait in their channels meanwhile.
       - alert: TwofoldBrokerUnreachable
         expr: twofold_bridge_broker_up == 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Bridge {{ $labels.bridge }} is not connected to its MQTT broker"}
 
+      # It is at the top of the fleet in `twofold status`, with the reason.
       - alert: TwofoldFleetStalled
         expr: sum without (state) (twofold_fleet_peers{state="stalled"}) > 0
         for: 5m
@@ -172,18 +206,21 @@ groups:
         annotations: {summary: "Enrolled peers report a stalled bridge"}
 
       # Every relay of a store reports the same fleet, so these leave out the instance.
+      # `twofold status` names it. Raise its retention limits, or check its disk.
       - alert: TwofoldFleetLostMessages
         expr: >-
           max without (instance) (twofold_fleet_lost_messages - min_over_time(twofold_fleet_lost_messages[1h])) > 0
         labels: {severity: critical}
         annotations: {summary: "Enrolled peers lost {{ $value }} messages before they could send them"}
 
+      # Log in to it, and make room or repair the store.
       - alert: TwofoldFleetStoreFull
         expr: max without (instance) (twofold_fleet_full_peers) > 0
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "Enrolled peers refuse messages, because their store is full"}
 
+      # Log in to it, and make room or repair the store.
       - alert: TwofoldFleetStoreDamaged
         expr: max without (instance) (twofold_fleet_damaged_peers) > 0
         for: 2m
@@ -192,6 +229,8 @@ groups:
 
       # A peer that shuts down is not missing. One whose power is cut is, so a few of those must not be enough:
       # it takes three, 40% of the connected peers, and 20% of the day's peak.
+      # Check the mobile network, DNS and the depot's firewall. If your vehicles lose power together, silence it for
+      # that hour.
       - alert: TwofoldFleetDisconnected
         expr: >-
           max without (instance) (
@@ -202,28 +241,33 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} enrolled peers lost their connection within 10 minutes"}
 
+      # Wipe the copy, and replace the key.
       - alert: TwofoldFleetKeyConflict
         expr: max without (instance) (twofold_fleet_key_conflicts) > 0
         labels: {severity: warning}
         annotations: {summary: "Two nodes use the key of an enrolled peer"}
 
+      # `twofold status` gives the reason, usually an unreachable store.
       - alert: TwofoldRegistryStalled
         expr: twofold_fleet_registry_ok == 0
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "The relay cannot enroll peers or learn of removed ones"}
 
+      # `twofold status` gives the reason. Give the node a new ticket or an unused name.
       - alert: TwofoldEnrollmentStalled
         expr: sum without (state) (twofold_enrollments{state="stalled"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "This node's ticket is refused"}
 
+      # Give one of them a new key and its own `[peer]` section.
       - alert: TwofoldKeyConflict
         expr: twofold_peer_key_conflict == 1
         labels: {severity: warning}
         annotations: {summary: "Two nodes use the key of {{ $labels.peer }}"}
 
+      # Fix the errors that `twofold reload` prints. A restart would fail.
       - alert: TwofoldReloadFailed
         expr: twofold_config_last_reload_successful == 0
         for: 5m
