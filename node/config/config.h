@@ -1,7 +1,7 @@
 /* The configuration file: read once, validated whole, then constant. Every error is found and told, with its line and
  * the nearest known key; a file with any error gives no config at all. Any thread.
  *
- * deploy/docs/configuration.md describes the syntax and the keys. */
+ * deploy/docs/reference.md describes the syntax and the keys. */
 #ifndef TF_NODE_CONFIG_H
 #define TF_NODE_CONFIG_H
 

@@ -1,4 +1,4 @@
-/* The WebSocket gateway of a relay (deploy/docs/websocket.md). */
+/* The WebSocket gateway of a relay (proto/WEBSOCKET.md). */
 #ifndef TF_NODE_GATEWAY_GATEWAY_H
 #define TF_NODE_GATEWAY_GATEWAY_H
 

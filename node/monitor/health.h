@@ -1,4 +1,4 @@
-/* Decides whether a session has lost its redundancy (deploy/docs/operations.md, "Peer states"). No I/O. */
+/* Decides whether a session has lost its redundancy (deploy/docs/operations.md, "Watch a relay"). No I/O. */
 #ifndef TF_NODE_MONITOR_HEALTH_H
 #define TF_NODE_MONITOR_HEALTH_H
 

@@ -1,5 +1,5 @@
 /* TWOFOLD_COMPAT selects the behavior of an earlier release where no behavior suits all of them. The differences are
- * listed in deploy/docs/compatibility.md. */
+ * listed in deploy/docs/upgrading.md. */
 #ifndef TF_NODE_SYS_COMPAT_H
 #define TF_NODE_SYS_COMPAT_H
 
