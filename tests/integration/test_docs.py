@@ -1,4 +1,5 @@
 """Checks the man page and the configuration reference against the program."""
+import glob
 import os
 import re
 import signal
@@ -56,12 +57,38 @@ def test_example_configuration_is_good(world):
     relay.ends(lib.OK)
 
 
-def test_configuration_page_has_every_key(_world):
-    keys = re.findall(r'{"(\w+)", CONFIG_', text_of("node", "config", "config_keys.c"))
-    page = text_of("deploy", "docs", "configuration.md")
-    limits = text_of("deploy", "docs", "limits.md")
-    missing = [key for key in keys if f"`{key}`" not in page and f"`[limits] {key}`" not in limits]
-    assert keys and not missing, missing
+def table_under(heading):
+    """The rows between this heading of the reference and the next one of its level."""
+    section = re.search(rf"(?ms)^(#+) {heading}\n(.*?)(?=^\1 |\Z)", text_of("deploy", "docs", "reference.md"))[2]
+    return "".join(re.findall(r"(?m)^\|.*\n", section))
+
+
+def test_reference_has_every_key_and_no_other(_world):
+    keys = set(re.findall(r'{"(\w+)", CONFIG_', text_of("node", "config", "config_keys.c")))
+    cells = re.findall(r"(?m)^\|(?: `\[\w+\]` \|| \|)? ((?:`[a-z_0-9]+`(?:, )?)+) \|", table_under("Configuration"))
+    listed = set(re.findall(r"\w+", " ".join(cells)) + re.findall(r"`\[limits\] (\w+)`", table_under("Limits")))
+    assert keys == listed - {"any"}, keys ^ listed
+
+
+def test_reference_has_the_uri_options_and_exit_codes(world):
+    said = world.twofold("ping", f"twofold://{world.id('alice')}@127.0.0.1?x=1").ends(lib.USAGE)[1]
+    options = set(re.split(", | or ", re.search(r"expected (.*)", said)[1]))
+    assert options == set(re.findall(r"`([a-z-]+)=", table_under("URI options"))), options
+    codes = re.findall(r"\b(\d+) [a-z]", world.twofold("help").succeeds().decode().split("Exit codes:")[1])
+    assert codes == re.findall(r"(?m)^\| (\d+) ", table_under("Exit codes"))
+
+
+def test_reference_has_the_error_codes(_world):
+    refusals = dict(re.findall(r'X\((?!NONE)\w+, "(\w+)", (\w+)', text_of("node", "base", "refusal.h")))
+    rows = re.findall(r"`(\w+)` \| (Yes|No) ", table_under("Refusals by a relay"))
+    assert refusals == {code: "true" if retried == "Yes" else "false" for code, retried in rows}
+    others = set(re.findall(r"`(\w+)`", table_under("Other codes")))
+    enrollment = re.findall(r'X\((?!OK)\w+, "(\w+)"', text_of("node", "fleet", "registry.h"))
+    library = re.findall(r'\[TF_ERR_\w+\] = "(\w+)"', text_of("node", "api", "error.c"))
+    assert enrollment and library and {*enrollment, *library} <= {*others, *refusals}
+    sources = "".join(text_of(path) for folder in ("node", "proto")
+                      for path in glob.glob(f"{folder}/**/*.[ch]", root_dir=ROOT, recursive=True))
+    assert not [code for code in others if f'"{code}"' not in sources]
 
 
 def test_help_has_the_flag_of_every_setting(world):
@@ -69,8 +96,8 @@ def test_help_has_the_flag_of_every_setting(world):
     assert flags and {f"--{flag}" for flag in flags} <= options_in_help(world, "relay"), flags
 
 
-def test_configuration_page_example_grants_the_stated_rights(world):
-    text = re.search(r"```ini\n(.*?)```", text_of("deploy", "docs", "configuration.md"), re.S)[1]
+def test_rules_grant_the_stated_rights(world):
+    text = '[peer "gateway"]\nkey = CLIENT_ID\n[channel "telemetry/*"]\nwrite = gateway\nread = any\n'
     relay = world.relay("-c", world.write("relay.conf", text.replace("CLIENT_ID", world.id("gateway"))))
     world.pub(relay.uri, "telemetry/a", "hello", key="gateway").succeeds()
     assert world.sub(relay.uri, "telemetry/a", "--from", "first", "-n", "1").succeeds() == b"hello\n"

@@ -1,9 +1,10 @@
-"""The programs of deploy/docs/library.md and deploy/examples, through restarts of their relay."""
+"""The programs of deploy/docs/programs.md and deploy/examples, through restarts of their relay."""
 import os
 import re
 import signal
 
 import lib
+import manual
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BUILD = os.environ["TF_BUILD"]
@@ -24,9 +25,8 @@ def compile_program(world, source):
 
 
 def test_programs_of_the_manual(world):
-    with open(ROOT + "/deploy/docs/library.md", encoding="utf-8") as file:
-        programs = re.findall(r"```c\n(#include.*?)```", file.read(), re.S)
-    assert len(programs) == 2 and len(set(re.findall(r"\btf_relay_\w+", programs[0]))) == 5
+    programs = [manual.block("programs.md", "tf_relay_connect("), manual.block("programs.md", "tf_node_open(")]
+    assert len(set(re.findall(r"\btf_relay_\w+", programs[0]))) == 5
     relay, closed = world.relay(allow=("alice",)), world.relay(data="closed")
     for text in programs:
         app = compile_program(world, world.write("app.c", text))

@@ -14,9 +14,9 @@ from xml.etree import ElementTree
 
 import lab
 import lib
+import manual
 import python_package
 
-DOCS = python_package.ROOT / "deploy/docs"
 PATIENT = "[scenario]\npatience 10m\n"
 NODES = "[nodes]\nrelay depot\n"
 CONFIGURED = "[nodes]\nrelay depot config depot.conf\n"
@@ -56,21 +56,19 @@ def processes(world):
     return found
 
 
-def manual_file(name):
-    return re.search(rf"^```\w+\n(# {re.escape(name)}\n.*?)^```", (DOCS / "lab.md").read_text(), re.M | re.S)[1]
-
-
 def write_fleet_files(world):
-    for name, text in re.findall(r"cat > (\w+\.conf) <<EOF\n(.*?)^EOF", (DOCS / "fleet.md").read_text(), re.M | re.S):
+    for name, text in re.findall(r"cat > (\w+\.conf) <<EOF\n(.*?)^EOF", manual.read("fleet.md"), re.M | re.S):
         world.write(name, text)
 
 
 def test_the_manuals_pytest_example_passes_without_root(world):
     if subprocess.run(["/usr/bin/python3", "-c", "import _pytest"], capture_output=True).returncode != 0:
         raise lib.Skip("python3-pytest is not installed")
-    for name in ("test_truck.py", "depot.conf", "truck.scenario"):
-        world.write(name, manual_file(name))
-    assert len(manual_file("test_truck.py").splitlines()) == 10
+    test = manual.block("lab.md", "# test_truck.py")
+    world.write("test_truck.py", test)
+    world.write("depot.conf", manual.block("lab.md", "# depot.conf"))
+    world.write("truck.scenario", manual.block("lab.md", "# truck.scenario"))
+    assert len(test.splitlines()) == 10
     shutil.copytree(python_package.SOURCE, world.path("python"))  # the build may be in a private directory
     os.mkdir(world.path("bin"))
     for path in (lab.LAB, lib.TWOFOLD, python_package.LIBRARY):
@@ -79,7 +77,7 @@ def test_the_manuals_pytest_example_passes_without_root(world):
            "TWOFOLD_LIBRARY": world.path("bin/libtwofold.so"), "PATH": world.path("bin") + ":/usr/bin:/bin"}
     preload = env.pop("LD_PRELOAD")
     os.chmod(world.write("bin/python3", f'#!/bin/sh\nLD_PRELOAD="{preload}" exec /usr/bin/python3 "$@"\n'), 0o755)
-    command = re.search(r"^    (twofold-lab .* truck.scenario)$", (DOCS / "lab.md").read_text(), re.M)[1].split()
+    command = manual.block("lab.md", "--junit").split()
     if os.geteuid() == 0:
         subprocess.run(["chown", "-R", "65534:65534", world.folder], check=True)
         command = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", *command]
@@ -92,7 +90,7 @@ def test_the_manuals_pytest_example_passes_without_root(world):
 def check_fleet(world, mode):
     write_fleet_files(world)
     more = "[nodes]\nclient admin direct exec until twofold peer ls; do sleep 1; done\n"
-    run = lab.report(start(world, manual_file("fleet.scenario") + more, "--json", mode=mode))
+    run = lab.report(start(world, manual.block("lab.md", "# fleet.scenario") + more, "--json", mode=mode))
     assert run["totals"]["delivered"] == 50 and run["totals"]["longest_delay_us"] >= 1000000, run["totals"]
     assert run["programs"][0]["output"].endswith("return to base\n") and "car7" in run["programs"][2]["output"], run
 

@@ -7,20 +7,31 @@ A comment on the first line of a block instructs both the reader and this test:
     prints NAME         the output replaces NAME in later blocks
     keep running        the last command stays in the foreground; it is ready when it prints a line
     via ROUTE           after this block, the running publisher receives acks by that route
+
+A block of another kind is saved if its first line names a file. Otherwise an `ini` block must pass `twofold check`.
 """
 # only in: ci extra
+import ast
 import glob
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
+import sys
+import urllib.parse
 
 import lib
+import manual
+import postgres
 import python_package
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
-FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.M | re.S)
+FENCE = manual.FENCE
+FILE_NAME = re.compile(r"(?:#|/\*) ([\w-]+\.\w+)\b")
+# These pages have scripts of their own, which need root or an idle machine.
+OWN_SCRIPTS = {"install.md": "tests/interop/test_packages.py", "benchmarks.md": "tests/bench/targets"}
 # Building and installing are covered by test_install.py.
 BUILD_COMMAND = re.compile(r"(sudo )?(apt-get|cmake|ldconfig|tests/run|deploy/quickstart)\b")
 FOLDERS = (".ci", ".cmake", "dedup", "deploy", "handshake", "node", "paths", "proto", "tests")
@@ -32,12 +43,21 @@ def read(path):
         return file.read()
 
 
-def examples(page):
-    """Yields (script, expected output or None) for each shell block that does more than build."""
-    blocks = FENCE.findall(read(page))
-    for (kind, script), (next_kind, output) in zip(blocks, blocks[1:] + [("", "")]):
-        if kind == "sh" and not all(BUILD_COMMAND.match(line) for line in script.replace("\\\n", "").splitlines()):
-            yield script, output if next_kind == "text" else None
+def only_builds(block):
+    lines = block.text.replace("\\\n", "").splitlines()
+    return block.kind == "sh" and all(BUILD_COMMAND.match(line) for line in lines)
+
+
+def examples(page, start=None, stop=None, skip=()):
+    """The blocks between two headings that follow() uses, except those that contain a text in `skip`."""
+    return [block for block in manual.blocks(page, start, stop)
+            if (block.kind in ("sh", "ini") or FILE_NAME.match(block.text)) and not only_builds(block)
+            and not any(words in block.text for words in skip)]
+
+
+def sanitizer_flags():
+    cache = read(os.environ["TF_BUILD"] + "/CMakeCache.txt")
+    return ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in cache else []
 
 
 def require(*programs):
@@ -72,6 +92,20 @@ class Machine:
         self.pid = holder.process.pid
         self.enter = ["nsenter", "-t", str(self.pid), "-n", *([] if is_root else ["-U", "--preserve-credentials"])]
 
+    def save(self, name, text):
+        with open(os.path.join(self.home, name), "w", encoding="utf-8") as file:
+            file.write(text)
+
+    def add_libraries(self):
+        """Lets python3 and pkg-config find the library of the build."""
+        build = os.environ["TF_BUILD"]
+        python = shlex.join(["env", *map("=".join, python_package.environment().items()), sys.executable])
+        self.save("bin/python3", f'#!/bin/sh\nexec {python} "$@"\n')
+        os.chmod(os.path.join(self.home, "bin/python3"), 0o755)
+        self.save("twofold.pc", f"Name: twofold\nDescription:\nVersion: 0\nCflags: -I{build}/include\n"
+                                f"Libs: -L{build} -Wl,-rpath,{build} -ltwofold {shlex.join(sanitizer_flags())}\n")
+        self.env["PKG_CONFIG_PATH"] = self.home
+
     def start(self, script):
         program = lib.Program([*self.enter, "bash", "-euo", "pipefail", "-c", self.variables + script],
                               env=self.env, cwd=self.home)
@@ -90,7 +124,7 @@ class Machine:
         return program.out.text()
 
     def keep_running(self, script):
-        *setup, last = script.splitlines()
+        *setup, last = script.replace("\\\n", "").splitlines()
         program = self.start("\n".join(["{ :", *setup, "} >&2", "exec " + last]))
         program.out.wait_lines(1)
         return program
@@ -104,38 +138,94 @@ def wait_for_acks(publisher, route):
     assert numbers == list(range(1, len(numbers) + 1)), numbers
 
 
-def follow(page, server, client=None):
-    """Runs the examples of a page in order."""
-    values, running = {"depot.example": "192.0.2.1"}, []
-    blocks = list(examples(page))
+def follow(page, server, client=None, *, start=None, stop=None, skip=(), values=None):
+    """Runs the examples of a page in order, and returns the programs that keep running."""
+    values, running = {"depot.example": "192.0.2.1", **(values or {})}, []
+    blocks = examples(page, start, stop, skip)
     assert blocks, f"{page} has no examples"
-    for script, expected in blocks:
+    for kind, script, expected in blocks:
         comment = script.splitlines()[0] if script.startswith("#") else ""
         machine = client if comment.startswith("# client") else server
         for name, value in values.items():
             script = script.replace(name, value)
+        if kind != "sh":
+            name = FILE_NAME.match(script)
+            machine.save(name[1] if name else "part.conf", script)
+            if not name:
+                assert machine.run("twofold check -c part.conf 2>&1") == "part.conf: ok\n", script
+            continue
         if "keep running" in comment:
             running.append(machine.keep_running(script))
-            continue
-        output = machine.run(script)
-        assert expected in (None, output), f"{page}:\n{script}printed {output!r}, expected {expected!r}"
+            output = running[-1].out.text().splitlines()[0]
+        else:
+            output = machine.run(script)
+            assert expected in (None, output), f"{page}:\n{script}printed {output!r}, expected {expected!r}"
         if match := re.search(r"prints (\w+)", comment):
             values[match[1]] = output.strip()
         if match := re.search(r"via (\w+)", comment):
             wait_for_acks(running[-1], match[1])
     assert all(program.is_running() for program in running), f"{page}: a foreground command exited"
+    return running
+
+
+def stop_all(programs):
+    for program in programs:
+        program.process.terminate()
+        program.wait()
 
 
 def test_readme_and_everyday_commands(world):
     machine = Machine(world, "server")
     follow("README.md", machine)
-    follow("deploy/docs/commands.md", machine)
-    follow("deploy/docs/objects.md", machine)
+    follow("programs.md", machine, stop="Pass a reference", skip=("billing.py",))
+
+
+@lib.long
+def test_whole_programs_page(world):
+    require("cc", "pkg-config")
+    machine = Machine(world, "server")
+    machine.add_libraries()
+    follow("README.md", machine, stop="How it works")
+    follow("programs.md", machine, stop="Run a client as a service")
+    assert machine.run("twofold pub local readings 4; python3 billing.py") == "5\n"
+
+
+def test_unit_of_a_client_is_valid_and_its_command_waits_for_the_relay(world):
+    require("systemd-analyze")
+    unit = manual.block("programs.md", "# archive.service")
+    machine = Machine(world, "server")
+    machine.save("archive.service", unit.replace("=twofold ", f"={lib.TWOFOLD} "))
+    assert machine.run("systemd-analyze verify --man=no ./archive.service 2>&1 | { grep archive || :; }") == ""
+    stop_all(follow("README.md", machine, stop="How it works"))
+    client = machine.start("exec " + re.search(r"ExecStart=(.*)", unit)[1])
+    client.err.wait_for("waiting")
+    machine.keep_running("twofold relay --data relay-data --accept local --print-uri")
+    machine.run("twofold pub local readings 21.5")
+    client.out.wait_for("21.5")
+    client.process.terminate()
+    assert f"SuccessExitStatus={client.wait()}\n" in unit
 
 
 def test_mqtt_page(world):
     require("mosquitto_pub")
-    follow("deploy/docs/mqtt.md", Machine(world, "server"))
+    follow("mqtt.md", Machine(world, "server"), stop="Move from Mosquitto")
+
+
+@lib.long
+def test_move_from_mosquitto(world):
+    require("mosquitto", "mosquitto_pub")
+    machine = Machine(world, "server")
+    os.symlink(os.path.join(ROOT, "deploy"), os.path.join(machine.home, "deploy"))
+    machine.save("mosquitto.conf", "listener 1883 127.0.0.1\nallow_anonymous true\nsys_interval 1\nuser root\n")
+    machine.start("exec mosquitto -c mosquitto.conf").err.wait_for("running")
+    machine.run("mosquitto_pub -h 127.0.0.1 -t car/door -m open -q 1 -r")
+    follow("mqtt.md", machine, start="Move from Mosquitto", stop="Logins")
+    assert machine.run("mosquitto_sub -h 127.0.0.1 -p 1884 -u backend -P secret -t car/door -C 1") == "open\n"
+
+
+def test_mesh_page(world):
+    require("curl")
+    follow("mesh.md", Machine(world, "server"), stop="Mirrors")
 
 
 def two_machines(world, uplink):
@@ -152,45 +242,62 @@ def two_machines(world, uplink):
 def test_fleet_page(world):
     server, vehicle = two_machines(world, "wlan0")
     vehicle.enter += ["unshare", "--uts", "sh", "-c", 'hostname car7 && exec "$@"', "sh"]
-    follow("deploy/docs/fleet.md", server, vehicle)
+    follow("fleet.md", server, vehicle, skip=("rsync --partial",))
     for name in "depot.conf", "vehicle.conf":
         assert f"<<EOF\n{read('deploy/examples/fleet/' + name)}EOF\n" in read("deploy/docs/fleet.md"), name
 
 
-def test_getting_started(world):
+def test_cutting_a_route(world):
     require("nft")
     server, client = two_machines(world, "eth0")
     probe = server.start("nft list tables")
     if probe.wait() != 0:
         raise lib.Skip(f"nftables is unavailable: {probe.err.text().strip()}")
-    follow("deploy/docs/getting-started.md", server, client)
+    follow("operations.md", server, client, stop="Access rights")
+    follow("uplinks.md", server, client, start="Cut a route")
     assert server.run("nft list tables") == "", "the page leaves firewall rules behind"
 
 
+def test_settings_of_the_uplinks_page(world):
+    follow("uplinks.md", Machine(world, "server"), skip=("twofold",))
+
+
 def test_first_programs_in_python_and_c(world):
-    build = os.environ["TF_BUILD"]
-    flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in read(build + "/CMakeCache.txt") else []
-    relay = world.relay()
-    for page, remote in (("README.md", "local"), ("deploy/docs/getting-started.md", "depot")):
-        programs = dict(FENCE.findall(read(page)))
-        world.twofold("remote", "add", remote, relay.uri, "-i", world.key("pub")).succeeds()
-        assert python_package.start(world, "-c", programs["python"]).succeeds() == b"hello\n"
-        subprocess.run(["cc", "-Wall", "-Werror", *flags, world.write("app.c", programs["c"]), f"-I{build}/include",
-                        f"-L{build}", f"-Wl,-rpath,{build}", "-ltwofold"], cwd=world.folder, check=True)
-        world.programs.append(lib.Program([world.path("a.out")], env=world.env))
-        assert world.programs[-1].succeeds() == b"hello\n"
-
-
-def test_backup_page(world):
+    require("cc", "pkg-config")
     machine = Machine(world, "server")
-    follow("README.md", machine)
-    follow("deploy/docs/backup.md", machine)
-    machine.keep_running("twofold relay --data restored --listen 127.0.0.1:7421 --accept any --print-uri")
-    assert machine.run('twofold cat "${URI%:*}:7421" news') == "hello\n"
+    machine.add_libraries()
+    follow("README.md", machine, stop="How it works")
+    machine.save("first.py", manual.block("README.md", "import twofold"))
+    assert machine.run("python3 first.py") == "hello\n"
+    follow("programs.md", machine, start="C", stop="Events")
+
+
+def test_restore(world):
+    server, client = two_machines(world, "eth0")
+    running = follow("operations.md", server, client, stop="Access rights")
+    follow("operations.md", server, client, start="Back up and restore", stop="Full disk")
+    client.run("twofold pub depot news later")
+    stop_all(running)
+    server.keep_running("twofold relay -c relay.conf --data restored --print-uri")
+    assert client.run("twofold cat depot news") == "hello\n"
+
+
+@lib.long
+@postgres.with_servers
+def test_whole_operations_page(world, start):
+    require("promtool")
+    database = start()
+    server, client = two_machines(world, "eth0")
+    server.env.update(PGHOST=database.folder, PGUSER="postgres")
+    stop_all(follow("operations.md", server, client, stop="Several relays on PostgreSQL"))
+    server.run(f"cp {ROOT}/deploy/prometheus/alerts.yml .; promtool check config prometheus.yml")
+    follow("operations.md", server, client, start="Several relays on PostgreSQL",
+           values={"db.example": urllib.parse.quote(database.folder, safe="")})
+    assert client.run("twofold cat depot news") == "hello\n"
 
 
 def test_websocket_page(world):
-    follow("deploy/docs/websocket.md", Machine(world, "server"))
+    follow("websocket.md", Machine(world, "server"))
 
 
 def test_lab_page(world):
@@ -198,12 +305,58 @@ def test_lab_page(world):
     docs = os.path.join(machine.home, "deploy", "docs")
     os.makedirs(docs)
     shutil.copy(os.path.join(ROOT, "deploy", "docs", "failover.scenario"), docs)
-    follow("deploy/docs/lab.md", machine)
+    follow("lab.md", machine, stop="Test your own program")
+    follow("lab.md", machine, start="Replay a recorded network")
     assert "</svg>" in read(os.path.join(docs, "failover.svg"))
 
 
-def test_recorded_networks_page(world):
-    follow("deploy/docs/recorded-networks.md", Machine(world, "server"))
+def manual_pages():
+    names = set(glob.glob("*.md", root_dir=ROOT + "/deploy/docs")) - OWN_SCRIPTS.keys()
+    return ["README.md", "proto/WEBSOCKET.md", "deploy/python/API.md", *sorted(names)]
+
+
+def blocks_used_by(path):
+    source = read(path)
+    if "import manual" not in source:
+        return
+    for call in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)):
+        name = ast.unparse(call.func) if isinstance(call.func, (ast.Name, ast.Attribute)) else ""
+        if name in ("manual.block", "manual.program"):
+            page, words = map(ast.literal_eval, call.args)
+            yield page, manual.find(page, words)
+        elif name == "follow":
+            page = ast.literal_eval(call.args[0])
+            part = {word.arg: ast.literal_eval(word.value) for word in call.keywords if word.arg != "values"}
+            yield from ((page, block) for block in examples(page, **part))
+
+
+def test_every_block_is_used_by_a_test(_world):
+    scripts = [path for folder in ("integration", "interop", "interop/websocket")
+               for path in glob.glob(f"tests/{folder}/*.py", root_dir=ROOT)]
+    used = {entry for path in scripts for entry in blocks_used_by(path)}
+    unused = [f"{page}: {block.text}" for page in manual_pages() for block in manual.blocks(page)
+              if (page, block) not in used and not only_builds(block)]
+    assert not unused, "no test uses:\n" + "\n".join(unused)
+    for page in manual_pages():
+        assert "\n\n    " not in FENCE.sub("", manual.read(page)), f"{page} has an indented block; use a fence"
+        pictures = [text for kind, text in FENCE.findall(manual.read(page)) if kind == "text"]
+        assert not re.search(r"(?m)^(\$ )?twofold[ -]", "".join(pictures)), f"{page} has a command in a text block"
+    for page, script in OWN_SCRIPTS.items():
+        assert page in read(script), script
+
+
+def test_commands_in_sentences_have_these_flags(world):
+    spans = {" ".join(span.split()) for page in manual_pages()
+             for span in re.findall(r"`(twofold\s[a-z][^`]*)`", FENCE.sub("", manual.read(page)))}
+    helps = {command: world.twofold("help", command).succeeds().decode() for command in {s.split()[1] for s in spans}}
+    wrong = [span for span in spans for flag in re.findall(r" (--?[a-z-]+)", span)
+             if flag not in helps[span.split()[1]]]
+    assert spans and not wrong, wrong
+
+
+def test_only_the_page_on_upgrading_names_earlier_releases(_world):
+    pattern = re.compile(r"[Rr]eleases?\s(of\s)?0\.\d")
+    assert [page for page in manual_pages() if pattern.search(manual.read(page))] == ["upgrading.md"]
 
 
 def pages():
@@ -237,10 +390,11 @@ def test_relative_links_resolve(_world):
 def test_links_of_the_installed_manual_resolve(world):
     subprocess.run(["cmake", "--install", os.environ["TF_BUILD"], "--component", "manual", "--prefix", "/usr"],
                    env={**world.env, "DESTDIR": world.folder}, check=True, stdout=subprocess.DEVNULL)
-    manual = world.path("usr/share/doc/twofold")
-    installed = glob.glob("**/*.md", root_dir=manual, recursive=True)
-    check_links(manual, installed)
-    assert "PROTOCOL.md" in installed and "](PROTOCOL.md)" in read(os.path.join(manual, "README.md"))
+    folder = world.path("usr/share/doc/twofold")
+    installed = glob.glob("**/*.md", root_dir=folder, recursive=True)
+    check_links(folder, installed)
+    assert {"PROTOCOL.md", "WEBSOCKET.md", "python/API.md"} <= set(installed)
+    assert "](PROTOCOL.md)" in read(os.path.join(folder, "README.md"))
 
 
 def test_readme_lists_every_page(_world):

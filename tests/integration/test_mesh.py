@@ -3,7 +3,6 @@
 # takes long
 import json
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -239,9 +238,9 @@ def test_n3_n4_bad_options(world):
         (["ping", relayed + "&direct=maybe"], USAGE, "yes or no")])
 
 
-def test_commands_of_the_manual(world):
-    with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/mesh.md"), encoding="utf-8") as page:
-        join, add, pub, ping, *with_uplinks = re.findall(r"^    twofold (.*)", page.read(), re.M)
+def test_remote_names_a_member_with_and_without_uplinks(world):
+    join = 'relay --listen none --join "$RELAY1" --join "$RELAY2" --allow "$CALLER_ID" --print-uri'
+    add, pub, ping = "remote add car 'MEMBER_URI'", "pub car news hello", "ping car"
     env = dict(world.env, RELAY1=relay(world, "a").uri, RELAY2=relay(world, "b").uri, CALLER_ID=world.id("pub"))
 
     def run(line, *more):
@@ -253,7 +252,8 @@ def test_commands_of_the_manual(world):
     run(pub, "-i", world.key("pub"), *PATIENT).ends(OK)
     run(ping, "-i", world.key("pub"), *PATIENT).out.wait_for("stream via 127.0.0.1", 2)
 
-    join, pub = (re.sub(r"\b(wlan|eth)0", "lo", line) for line in with_uplinks)
+    join = 'relay --listen none --join "$RELAY1?uplinks=lo,wwan0&metered=wwan0" --allow "$CALLER_ID" --print-uri'
+    pub = "pub 'car?uplinks=lo,wwan0' news hello"
     uri = run(join, "--data", world.path("car")).out.wait_match(r"(.+)\n").group(1).decode()
     run("remote rm car").succeeds()
     run(add.replace("MEMBER_URI", uri)).succeeds()

@@ -1,13 +1,12 @@
 """N8, N9: a mirror follows its home."""
 # only in: ci extra
-import pathlib
-import re
 import shutil
 import signal
 import socket
 import time
 
 import lib
+import manual
 import machine
 from machine import channel, info, stop, until
 from mirrors import (GPS, cat, caught_up, check_same, configure, home, mirror, mirroring, peer, restart, send, start,
@@ -216,8 +215,7 @@ def test_n9_message_above_the_mirrors_limit_is_a_gap(world):
 
 
 def test_manual_example(world):
-    page = (pathlib.Path(__file__).parents[2] / "deploy" / "docs" / "mirrors.md").read_text(encoding="utf-8")
-    texts = re.findall(r"```ini\n(.*?)```", page, re.S)
+    texts = manual.block("mesh.md", "CAR_ID"), manual.block("mesh.md", "DEPOT_ID")
     depot = start(world, "depot", texts[0].replace("CAR_ID", world.id("car")))
     car = start(world, "car", texts[1].replace("DEPOT_ID", depot.node).replace("DEPOT_URI", depot.uri))
     send(world, depot, "hello", name="car7/a")

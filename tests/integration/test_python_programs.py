@@ -9,6 +9,7 @@ import sys
 import zipfile
 
 import lib
+import manual
 import mesh
 from python_package import ROOT, SOURCE, start
 
@@ -31,11 +32,9 @@ def pip(world, *arguments):
 
 
 def check_manual_programs(world, **how):
-    """Each `python` block of the manual that imports the package runs as written, and prints the next block."""
+    """The first programs of the manual run as written, and print the next block."""
     relay = mesh.relay(world, "relay")
-    programs = re.findall(r"```python\n(import .*?)```\n\n```text\n(.*?)```",
-                          (ROOT / "deploy/docs/python.md").read_text(), re.S)
-    assert len(programs) == 2
+    programs = manual.program("programs.md", "with twofold.connect(sys"), manual.program("programs.md", "asyncio.run")
     for program, output in programs:
         assert start(world, "-c", program, relay.uri, **how).succeeds().decode() == output
 

@@ -14,6 +14,7 @@ import threading
 
 import depots
 import lib
+import manual
 import python_package
 import releases
 import reloading
@@ -304,9 +305,9 @@ def test_example_lends_one_door_and_takes_it_back_under_faults(world):
 
 
 def test_operator_calls_a_vehicles_object_with_the_manuals_rules(world):
-    page = (python_package.ROOT / "deploy/docs/objects.md").read_text("utf-8")
+    rules = manual.block("fleet.md", '[channel "door"]').split("EOF\n")[1]
     depot = depots.Depot(world)
-    car = depots.Car(world, "car7", depot.invite("car7"), page.split("```ini\n")[1].split("```")[0]).connected()
+    car = depots.Car(world, "car7", depot.invite("car7"), rules).connected()
     for name, group in ("alice", "ops"), ("mallory", "cars"):
         depots.enroll(world, depot.invite(name, "--group", group), name).ends(lib.OK)
     server = world.twofold("serve", "-i", world.key("sub"), "--ready", car.local(), "door", "--", "echo")

@@ -1,4 +1,4 @@
-"""`priority` and `metered` in a relay's configuration, their status, and the recipe of slow-links.md."""
+"""`priority` and `metered` in a relay's configuration, their status, and the recipe of uplinks.md."""
 # only in: ci extra
 import json
 import os
@@ -8,6 +8,7 @@ import subprocess
 
 import admin
 import lib
+import manual
 import mirrors
 import postgres
 import reloading
@@ -17,7 +18,6 @@ from uplink_site import on_site, send
 METERED = "?uplinks=lo&metered=lo"
 ALLOW_ALL = reloading.OPEN
 SIZE = 1000
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "deploy", "docs", "slow-links.md")
 
 
 def section(pattern, *lines):
@@ -283,8 +283,7 @@ def test_poor_uplink_shows_in_status_metrics_and_stats(site):
 
 
 def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
-    with open(PAGE, encoding="utf-8") as file:
-        recipe = re.search(r"```sh\n(sensor .*?)```", file.read(), re.S)[1]
+    recipe = manual.block("uplinks.md", "sensor | tee")
     relay = reloading.Relay(world, "relay", ALLOW_ALL)
     path = world.forwarder(relay)
     world.twofold("remote", "add", "depot", f"twofold://{relay.id}@127.0.0.1:{path.port}").succeeds()

@@ -10,6 +10,7 @@ import subprocess
 import admin
 import field
 import lib
+import manual
 import machine
 from lib import until
 
@@ -228,7 +229,10 @@ def test_rsync_recipe_continues_after_a_restart(world):
     inbox = pathlib.Path(world.path("inbox"))
     inbox.mkdir()
     login = f"-F none -i {key} -l {getpass.getuser()} -oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null"
-    recipe = re.search(r"^    (rsync .*)", (ROOT / "deploy/docs/forwarding.md").read_text(), re.M)[1]
+    ssh, recipe = manual.block("fleet.md", "rsync --partial").splitlines()
+    ssh = ssh.replace("twofold", lib.TWOFOLD).replace("ssh", f"exec ssh {login}", 1)
+    world.programs.append(lib.Program(["sh", "-c", ssh], env=world.env))
+    assert b"load average" in world.programs[-1].ends(lib.OK)[0]
     recipe = recipe.replace("twofold", lib.TWOFOLD).replace("/var/log", world.folder).replace("'ssh", f"'ssh {login}")
 
     def rsync(option):

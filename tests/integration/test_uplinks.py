@@ -4,7 +4,6 @@
 import functools
 import itertools
 import json
-import os
 import random
 import re
 import signal
@@ -12,6 +11,7 @@ import subprocess
 import time
 
 import lib
+import manual
 from lib import DEGRADED, OK, REFUSED, UNREACHABLE
 from uplink_site import DNS, RELAY, SECOND_DNS, on_site, send
 
@@ -346,10 +346,10 @@ def test_p3_u5_matrix_of_conditions_by_name(site):
 
 @on_site
 def test_wifi_and_lte_commands_of_the_manual(site):
-    with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/wifi-and-lte.md"), encoding="utf-8") as page:
-        add, *commands = "".join(re.findall(r"```sh\n(.*?)```", page.read(), re.S)).splitlines()
-    add = add.replace("RELAY_ID@relay.example", f"{site.relay.node}@{RELAY}")
-    site.world.twofold(*add.split()[1:], "-i", site.world.key("pub")).succeeds()
+    commands = (manual.block("uplinks.md", "twofold ping") + manual.block("uplinks.md", "max-delay=")
+                + manual.block("uplinks.md", "bond=yes")).splitlines()
+    uri = f"twofold://{site.relay.node}@{RELAY}"
+    site.world.twofold("remote", "add", "depot", uri, "-i", site.world.key("pub")).succeeds()
     setup = 'twofold() { "$0" "$@"; }'
     site.rename(0, "wlan0")
     site.rename(1, "wwan0")
@@ -363,6 +363,13 @@ def test_wifi_and_lte_commands_of_the_manual(site):
             assert program.wait() == (DEGRADED if wifi_dead else OK) or not lib.TIMING, program.err.text()
             assert "wlan0" in program.out.text() and "wwan0" in program.out.text(), program.out.text()
     assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 6
+
+    video = site.start("a", "sh", "-c", "exec " + manual.block("uplinks.md", "--metered no").replace("twofold", '"$0"'),
+                       lib.TWOFOLD, cwd=site.world.folder)
+    video.err.wait_for("unmetered uplink")
+    site.paths[0].set("hole 0")
+    video.ends(OK)
+    assert site.client("cat", "uplinks=wwan0", "car/video").ends(OK)[0] == b"frame 1\n"
 
 
 lib.main(globals())

@@ -5,11 +5,12 @@ import ssl
 import subprocess
 import time
 
-from mqtt import ROOT, bridged, clients, wire
+from mqtt import bridged, clients, wire
 from mqtt.bridged import grant, section
 from mqtt.limited import CLOSE, SILENCE, Limited, Quota
 
 import lib
+import manual
 import machine
 
 REFUSED = "mqtt-refused/cloud"
@@ -240,7 +241,7 @@ def test_bridge_flag_is_left_out_for_a_broker_that_refuses_it(world):
         assert [hello.version for hello in broker.hellos] == levels
 
 
-def check_cloud(world, index, max_size, refuses_retain, over_quota, **terms):
+def check_cloud(world, config, max_size, refuses_retain, over_quota, **terms):
     """Runs a section of the manual, with only its address and files replaced."""
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost", "-keyout", "depot.key",
@@ -265,7 +266,6 @@ def check_cloud(world, index, max_size, refuses_retain, over_quota, **terms):
         relay.put("cars/car2/position", *numbers(250))
 
     broker = Limited(judge, tls=context, maximum_qos=1, maximum_packet_size=max_size, **terms)
-    config = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/brokers.md").read_text("utf-8"), re.S)[index]
     config = re.sub("broker = .*", f"broker = mqtts://localhost:{broker.port}", config)
     relay = stored_before(world, config.replace("/etc/twofold", world.folder), fill)
     relay.counts("push", sent=251, backlog=0, lost=0)
@@ -278,11 +278,13 @@ def check_cloud(world, index, max_size, refuses_retain, over_quota, **terms):
 
 
 def test_section_for_aws_iot_core_keeps_its_limits(world):
-    check_cloud(world, 0, 128 << 10, False, SILENCE, receive_maximum=100, subscription_ids_available=0)
+    check_cloud(world, manual.block("mqtt.md", "amazonaws.com"),
+                128 << 10, False, SILENCE, receive_maximum=100, subscription_ids_available=0)
 
 
 def test_section_for_event_grid_keeps_its_limits(world):
-    check_cloud(world, 1, 512 << 10, True, 0x97, subscription_ids_available=0, topic_alias_maximum=10)
+    check_cloud(world, manual.block("mqtt.md", "azure.net"),
+                512 << 10, True, 0x97, subscription_ids_available=0, topic_alias_maximum=10)
 
 
 lib.main(globals())

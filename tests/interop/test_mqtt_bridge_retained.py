@@ -2,12 +2,13 @@
 # only in: ci extra
 import re
 
-from mqtt import ROOT, bridged, clients
+from mqtt import bridged, clients
 from mqtt.bridged import section
 from mqtt.limited import Limited
 from mqtt.retained import retained
 
 import lib
+import manual
 
 
 def pull_all(relay, cloud, marker):
@@ -151,7 +152,7 @@ def test_replacing_vehicle_gets_the_retained_commands_and_no_others(world):
     def command(topic, body, **options):
         depot.raw(username="backend", password="pw").publish("cars/car7/cmd/" + topic, body, **options).disconnect()
 
-    vehicle, config = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"), re.S)[:2]
+    vehicle, config = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
     clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
     depot = bridged.Relay(world, config.replace("/etc/twofold", world.folder), data="depot", listeners=("mqtt",))
     old = enroll("old", "--group", "cars")

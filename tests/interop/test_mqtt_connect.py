@@ -1,4 +1,4 @@
-"""MQTT connections: CONNACK, keepalive, takeover, wills, and the table "Bad input" of deploy/docs/mqtt.md."""
+"""MQTT connections: CONNACK, keepalive, takeover, wills, and "Bad input and limits" of node/mqtt/README.md."""
 import pathlib
 import re
 import signal

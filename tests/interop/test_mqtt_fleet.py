@@ -6,13 +6,14 @@ import contextlib
 import re
 import shutil
 
-from mqtt import ROOT
 
 import field
 import fleet_site
 import lib
+import manual
 
-VEHICLE, DEPOT, CLOUD = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"), re.S)
+VEHICLE, DEPOT = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
+CLOUD = manual.block("mqtt.md", "broker.example")
 ADDRESSES = "[node]\npublic_address = depot.example:7420\n[listen]\naddress = 0.0.0.0:7420\n"
 BROKER = "user root\nlistener 1883 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
 AT_BROKER = "-u", "depot", "-P", "secret"

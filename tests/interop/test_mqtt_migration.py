@@ -9,10 +9,10 @@ import re
 from mqtt import ROOT, clients, wire
 
 import lib
+import manual
 from admin import Admin
 
-COMMAND = re.search(r"(?m)^    python3 (\S+copy_retained.py) (\S+) (\S+)$",
-                    (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"))
+COMMAND = manual.block("mqtt.md", "copy_retained.py").replace("backend:secret@", "").split()
 OPEN = "allow_anonymous true\nsys_interval 1\n"
 
 

@@ -1,12 +1,12 @@
 """What a newcomer's mistakes in MQTT settings lead to: refusals, warnings and hints."""
 import json
-import re
 import signal
 import socket
 
-from mqtt import ROOT, clients
+from mqtt import clients
 
 import lib
+import manual
 
 BRIDGE = '[bridge "c"]\nbroker = mqtt://127.0.0.1:1\n'
 
@@ -50,7 +50,7 @@ def test_bridge_to_a_broker_may_be_on_every_relay_of_a_store(world):
 
 
 def test_operators_can_manage_the_depot_of_the_manual(world):
-    depot = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"), re.S)[1]
+    depot = manual.block("mqtt.md", "{sender}")
     depot = depot.replace("/etc/twofold/passwords", world.write("passwords", ""))
     relay = clients.Relay(world, depot + f'[peer "op"]\nkey = {world.id("op")}\ngroups = ops')
     target = ["-i", world.key("op"), relay.relay.uri]

@@ -3,12 +3,13 @@
 import json
 import re
 
-from mqtt import ROOT, clients
+from mqtt import clients
 
 import lib
+import manual
 
 REFUSED = 0x87
-VEHICLE, DEPOT, _ = re.findall(r"```ini\n(.*?)```", (ROOT / "deploy/docs/mqtt.md").read_text("utf-8"), re.S)
+VEHICLE, DEPOT = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
 WEEK, GIB = 7 * 86400_000, 1 << 30
 SHORTEST = 4200_000  # the default session_timeout and an hour
 

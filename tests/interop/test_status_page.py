@@ -204,15 +204,16 @@ def test_page_shows_mqtt_clients_as_text(world):
     client.disconnect()
 
 
-def test_alert_rules_pass_their_tests_and_match_the_manual(world):
+def test_alert_rules_pass_their_tests_and_are_explained(world):
     check(run(world, installed("promtool"), "test", "rules", str(RULES / "alerts_test.yml")))
     world.relay()
-    rules, manual = (RULES / "alerts.yml").read_text(), (ROOT / "deploy/docs/operations.md").read_text()
-    metrics = set(re.findall(r"# TYPE twofold_(\w+)", admin.Admin(world).get("/metrics")))
+    rules, scrape = (RULES / "alerts.yml").read_text(), admin.Admin(world).get("/metrics")
+    metrics = set(re.findall(r"# TYPE twofold_(\w+)", scrape))
     alerts = set(re.findall(r"alert: (\w+)", rules))
     assert set(re.findall(r"twofold_(\w+)", rules)) <= metrics
     assert set(re.findall(r"Twofold\w+", (RULES / "alerts_test.yml").read_text())) == alerts
-    missing = (metrics | alerts) - set(re.findall(r"`(\w+)", manual))
+    explained = re.findall(r"# HELP twofold_(\w+) \S", scrape) + re.findall(r"(?m)^ +# \S.*\n +- alert: (\w+)", rules)
+    missing = (metrics | alerts) - set(explained)
     assert not missing, missing
 
 

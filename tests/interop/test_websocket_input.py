@@ -1,4 +1,4 @@
-"""The table "Bad input" of deploy/docs/websocket.md, under a memory cap."""
+"""The table "Bad input" of proto/WEBSOCKET.md, under a memory cap."""
 # only in: ci extra
 import contextlib
 import pathlib

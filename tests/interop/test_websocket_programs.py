@@ -1,4 +1,4 @@
-"""The programs of deploy/docs/websocket.md under refusals, changes of history and large messages."""
+"""The programs of the manual under refusals, changes of history and large messages."""
 # only in: ci extra
 import json
 import os

@@ -134,12 +134,12 @@ START_TEST(settings_man_page_lists_each_key_in_its_section)
 }
 END_TEST
 
-/* A row of limits.md is: | what | default | `[limits] key`, minimum to maximum | effect | */
+/* A limit in reference.md is: | what | default | `[limits] key`, minimum to maximum | effect | */
 static void check_limit(const config_key *key)
 {
     char cell[LINE_MAX_LEN];
     (void)snprintf(cell, sizeof(cell), "| `[limits] %s`", key->name);
-    char *page = document("docs/limits.md");
+    char *page = document("docs/reference.md");
     char *at = strstr(page, cell);
     ck_assert_msg(at != NULL, "%s is missing", key->name);
     const char *range = at + strlen(cell);
@@ -157,7 +157,7 @@ static void check_limit(const config_key *key)
     }
 }
 
-/* In configuration.md, the default is in the cell after the key's. */
+/* In reference.md, the default is in the cell after the key's. */
 START_TEST(settings_manual_has_the_defaults_and_ranges)
 {
     for (const config_key *key = first_key(); key != end_of_keys(); key++) {
@@ -166,7 +166,7 @@ START_TEST(settings_manual_has_the_defaults_and_ranges)
         if (key->section == CONFIG_LIMITS) {
             check_limit(key);
         } else if (has_default(key)) {
-            const char *at = strstr(document("docs/configuration.md"), cell);
+            const char *at = strstr(document("docs/reference.md"), cell);
             ck_assert_msg(at != NULL, "%s is missing", key->name);
             check_value(key, at + strlen(cell), "`(|", key->initial);
         }

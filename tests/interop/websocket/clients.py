@@ -12,12 +12,12 @@ import hmac
 import json
 import os
 import pathlib
-import re
 import shutil
 import signal
 import subprocess
 
 import lib
+import manual
 from agoric import original
 
 from . import ROOT, raw
@@ -60,7 +60,9 @@ def run(world, *command):
 
 def example(world, language, name, port=0):
     """Writes a program of the manual to a file."""
-    code = re.search(rf"```{language}\n(.*?)```", (ROOT / "deploy/docs/websocket.md").read_text(), re.S)[1]
+    code = {"python": manual.block("websocket.md", "import websockets"),
+            "js": manual.block("proto/WEBSOCKET.md", 'from "phoenix"'),
+            "haproxy": manual.block("websocket.md", "option httpchk")}[language]
     return world.write(name, code.replace("7480", str(port)))
 
 
