@@ -6,6 +6,7 @@ import contextlib
 import re
 import shutil
 
+import mqtt  # noqa: F401  (sets the path of the modules below)
 
 import field
 import fleet_site
