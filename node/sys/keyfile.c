@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -148,6 +149,14 @@ static tf_err make_parent(const char *path, char why[TF_WHY_MAX])
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 
+/* The group may have any access, since Kubernetes grants it at each mount of a volume. A read-only mount is how a
+ * container gets a secret, usually with mode 0644 or 0444, which the container cannot change. */
+static bool is_exposed(int fd, mode_t mode)
+{
+    struct statvfs mount;
+    return (mode & S_IRWXO) != 0 && (fstatvfs(fd, &mount) != 0 || (mount.f_flag & ST_RDONLY) == 0);
+}
+
 static tf_err read_identity(tf_identity **out, int fd, const char *path, char why[TF_WHY_MAX])
 {
     struct stat status;
@@ -174,7 +183,7 @@ static tf_err read_identity(tf_identity **out, int fd, const char *path, char wh
     err = tf_identity_parse(&identity, tf_slice_of(text, len));
     if (err != TF_OK) {
         (void)tf_why(why, "%s %s", name.text, tf_key_problem(tf_slice_of(text, len)));
-    } else if ((status.st_mode & (S_IWGRP | S_IRWXO)) != 0) {
+    } else if (is_exposed(fd, status.st_mode)) {
         err = tf_why(why,
                      "the key file %s is accessible to other users (mode %04o): run 'chmod 600' on it, or mount FAT "
                      "and exFAT with umask=077",
