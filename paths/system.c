@@ -8,6 +8,7 @@
 #include <sys/ioctl.h>
 #include <sys/random.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -23,6 +24,12 @@ static tf_time real_now(void)
 
 static int64_t real_wall_ms(void)
 {
+#ifdef SYS_clock_gettime64 /* 32-bit systems, whose time_t must match libevent's and may end in 2038 */
+    int64_t wide[2];       /* seconds and nanoseconds */
+    if (sizeof(time_t) < sizeof(int64_t) && syscall(SYS_clock_gettime64, CLOCK_REALTIME, wide) == 0) {
+        return wide[0] * 1000 + wide[1] / 1000000;
+    }
+#endif
     struct timespec at;
     TF_ASSERT(clock_gettime(CLOCK_REALTIME, &at) == 0);
     return (int64_t)at.tv_sec * 1000 + (int64_t)at.tv_nsec / 1000000;

@@ -2,10 +2,10 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "node/cli/cli.h"
 #include "node/sys/compat.h"
+#include "node/sys/moment.h"
 #include "proto/mp.h"
 
 #define KEY_MAX 48
@@ -147,18 +147,17 @@ static void put_value(FILE *out, const json_t *value, const char *format)
 {
     char text[32] = "-";
     char *style = NULL;
-    struct tm utc;
     int width = (int)strtol(format + (*format == ':'), &style, 10);
     uint64_t number = (uint64_t)json_integer_value(value);
-    time_t seconds = (time_t)(number / 1000u);
     if (*style == 't') {
         (void)tf_time_text(number, text);
     } else if (*style == 'm' && tf_compat_is_0_2()) {
         (void)snprintf(text, sizeof(text), "%" PRIu64 " ms", number);
     } else if (*style == 'm') {
         exact_duration(number, text, sizeof(text));
-    } else if (*style == 'd' && number != 0 && gmtime_r(&seconds, &utc) != NULL) {
-        (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", &utc);
+    } else if (*style == 'd' && number != 0) {
+        char utc[TF_MOMENT_TEXT_MAX];
+        (void)snprintf(text, sizeof(text), "%.30sZ", tf_moment_text((int64_t)number, utc));
     } else if (*style != 'd' && json_is_integer(value)) {
         (void)snprintf(text, sizeof(text), "%" PRIu64, number);
     }

@@ -1,9 +1,9 @@
 /* Encodes stored messages as native frames and activitySet pushes (G5, G6). */
-#include <time.h>
 
 #include "node/gateway/internal.h"
 #include "node/http/base64.h"
 #include "node/sys/compat.h"
+#include "node/sys/moment.h"
 #include "proto/mp.h"
 
 #define ENVELOPE_MAX 128u /* of a Phoenix push, without its address and messages */
@@ -39,11 +39,8 @@ static json_t *content_of(tf_slice body, bool is_text)
 
 static json_t *iso_time(uint64_t ms)
 {
-    char text[32] = "";
-    struct tm parts = {0};
-    (void)gmtime_r(&(time_t){(time_t)(ms / 1000)}, &parts);
-    (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &parts);
-    return json_sprintf("%s.%03uZ", text, (unsigned)(ms % 1000));
+    char text[TF_MOMENT_TEXT_MAX];
+    return json_sprintf("%s.%03uZ", tf_moment_text((int64_t)ms, text), (unsigned)(ms % 1000));
 }
 
 static json_t *member_of_type(const json_t *object, const char *key, json_type type)

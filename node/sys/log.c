@@ -4,12 +4,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "handshake/node_id.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/log_copy.h"
 #include "node/sys/log_queue.h"
+#include "node/sys/moment.h"
 #include "node/sys/unsafe_text.h"
 
 #define RETRY (100 * TF_MS) /* of lines that wait for the descriptor */
@@ -271,12 +271,7 @@ static void put_field(line *l, const tf_log_field *field)
 static void put_time(line *l, int64_t wall_ms)
 {
     char text[40];
-    time_t seconds = (time_t)(wall_ms / 1000);
-    struct tm tm;
-    if (gmtime_r(&seconds, &tm) == NULL) {
-        memset(&tm, 0, sizeof(tm));
-    }
-    size_t len = strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &tm);
+    size_t len = strlen(tf_moment_text(wall_ms, text));
     (void)snprintf(text + len, sizeof(text) - len, ".%03dZ", (int)(wall_ms % 1000));
     put_key(l, "time");
     put_text(l, tf_slice_str(text));

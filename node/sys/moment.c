@@ -107,3 +107,13 @@ tf_err tf_moment_parse(uint64_t *out_ms, const char *text, int64_t now_ms)
     *out_ms = ms > 0 ? (uint64_t)ms : 1;
     return TF_OK;
 }
+
+const char *tf_moment_text(int64_t ms, char out[TF_MOMENT_TEXT_MAX])
+{
+    struct tm utc = {0};
+    (void)gmtime_r(&(time_t){(time_t)(ms / 1000)}, &utc);
+    if (strftime(out, TF_MOMENT_TEXT_MAX, "%Y-%m-%dT%H:%M:%S", &utc) == 0) {
+        out[0] = '\0';
+    }
+    return out;
+}

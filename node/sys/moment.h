@@ -9,4 +9,9 @@
  * result is at least 1. TF_ERR_USAGE leaves *out_ms unchanged. */
 TF_MUST_CHECK tf_err tf_moment_parse(uint64_t *out_ms, const char *text, int64_t now_ms);
 
+#define TF_MOMENT_TEXT_MAX 32u /* also for a year of nine digits, the most that 64 bits of milliseconds reach */
+
+/* Writes YYYY-MM-DDTHH:MM:SS in UTC, and returns out. Unlike gmtime, it works after 2038 on 32-bit systems. */
+const char *tf_moment_text(int64_t ms, char out[TF_MOMENT_TEXT_MAX]);
+
 #endif

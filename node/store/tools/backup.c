@@ -3,11 +3,12 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "node/store/log/log_reader.h"
 #include "node/store/tools/log_apply.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/moment.h"
 #include "proto/version.h"
 
 #define MANIFEST_NEW TF_MANIFEST_NAME ".new"
@@ -176,13 +177,9 @@ static tf_err check_copy(work *w, tf_check_report *check, tf_manifest *m, char w
 
 static void fill_manifest(tf_manifest *m)
 {
-    time_t now = time(NULL);
-    struct tm utc;
+    char utc[TF_MOMENT_TEXT_MAX];
     (void)snprintf(m->twofold, sizeof(m->twofold), "%s", TF_VERSION);
-    (void)snprintf(m->created, sizeof(m->created), "unknown");
-    if (gmtime_r(&now, &utc) != NULL) {
-        (void)strftime(m->created, sizeof(m->created), "%Y-%m-%dT%H:%M:%SZ", &utc);
-    }
+    (void)snprintf(m->created, sizeof(m->created), "%.19sZ", tf_moment_text(tf_edge_wall_ms(), utc));
 }
 
 static tf_err write_manifest(const tf_files *files, tf_manifest *m)
