@@ -1,13 +1,16 @@
 # twofold: multi-transport relay node with redundant paths.
 #
 # Options: TF_WERROR (off) warnings are errors; TF_SANITIZE (off) AddressSanitizer and UndefinedBehaviorSanitizer;
-# TF_TESTS (on) unit tests, simulator, harness. Each folder has its own CMakeLists.txt with an explicit source list.
+# TF_TESTS (on) unit tests, simulator, harness; TF_PROGRAMS (on) everything besides the library; TF_STATIC (off) for
+# deploy/build-release. Each folder has its own CMakeLists.txt with an explicit source list.
 cmake_minimum_required(VERSION 3.18)
 project(twofold VERSION 0.4.0 LANGUAGES C)
 
 option(TF_WERROR "Treat warnings as errors" OFF)
 option(TF_SANITIZE "Build with AddressSanitizer and UndefinedBehaviorSanitizer" OFF)
 option(TF_TESTS "Build the tests and their tools" ON)
+option(TF_PROGRAMS "Build the programs, the manual and the tests; OFF builds only the library" ON)
+option(TF_STATIC "Link the dependencies statically, from the sysroot of deploy/build-release" OFF)
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
     set(CMAKE_BUILD_TYPE Release CACHE STRING "Build type" FORCE)
@@ -38,8 +41,14 @@ tf_require(EVENT libevent-dev libevent_core>=2.1.8 libevent_extra)
 tf_require(MSGPACK libmsgpack-dev msgpack|msgpack-c)
 tf_require(XXHASH libxxhash-dev libxxhash>=0.8)
 tf_require(ZSTD libzstd-dev libzstd>=1.4)
-tf_require(INIH libinih-dev inih)
 tf_require(SQLITE libsqlite3-dev sqlite3>=3.37)
+if(TF_PROGRAMS)
+    tf_require(INIH libinih-dev inih)
+    tf_require(JANSSON libjansson-dev jansson>=2.13)
+    tf_require_library(wslay libwslay-dev)
+    tf_require_library(http_parser libhttp-parser-dev)
+endif()
+tf_stop_if_missing()
 find_package(Threads REQUIRED)
 
 add_subdirectory(proto)
@@ -48,6 +57,12 @@ add_subdirectory(handshake)
 add_subdirectory(paths)
 add_subdirectory(node)
 include(TwofoldLibrary)
+if(NOT TF_PROGRAMS)
+    return()
+endif()
+if(TF_STATIC)
+    include(TwofoldStatic)
+endif()
 add_subdirectory(deploy)
 if(TF_TESTS) # The simulations run threads as coroutines, which musl does not provide.
     include(CheckFunctionExists)
@@ -58,6 +73,7 @@ if(TF_TESTS) # The simulations run threads as coroutines, which musl does not pr
 endif()
 if(TF_TESTS AND TF_HAS_MAKECONTEXT)
     tf_require(CHECK check check)
+    tf_stop_if_missing()
     enable_testing()
     add_subdirectory(tests)
 endif()

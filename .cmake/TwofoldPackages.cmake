@@ -1,11 +1,36 @@
-# tf_require(<PREFIX> <Debian package> <pkg-config module>...) makes the target PkgConfig::<PREFIX>, or stops with the
-# name of the package to install. A module may be written as a|b where distributions differ: the first that is there.
+# tf_require(<PREFIX> <Debian package> <pkg-config module>...) makes the target PkgConfig::<PREFIX>, or notes the
+# package for tf_stop_if_missing. A module may be written as a|b where distributions differ: the first that is there.
 # a>=1.2 requires a minimum version. TF_<PREFIX>_MODULES lists the modules that were found.
 find_program(TF_PKG_CONFIG NAMES pkg-config pkgconf)
 if(NOT TF_PKG_CONFIG)
     message(FATAL_ERROR "pkg-config is missing. On Debian 12: apt-get install pkg-config")
 endif()
 find_package(PkgConfig REQUIRED)
+
+function(tf_note_missing library package)
+    set_property(GLOBAL APPEND PROPERTY TF_MISSING_LIBRARIES "${library}")
+    set_property(GLOBAL APPEND PROPERTY TF_MISSING_PACKAGES ${package})
+endfunction()
+
+# Names all missing packages at once.
+function(tf_stop_if_missing)
+    get_property(libraries GLOBAL PROPERTY TF_MISSING_LIBRARIES)
+    get_property(packages GLOBAL PROPERTY TF_MISSING_PACKAGES)
+    if(packages)
+        list(JOIN libraries ", " libraries)
+        list(JOIN packages " " packages)
+        message(FATAL_ERROR "These libraries are missing or too old: ${libraries}. On Debian 12:\n"
+                            "  apt-get install ${packages}")
+    endif()
+endfunction()
+
+# tf_require_library(<name> <Debian package>) sets TF_LIB_<name>, for a library without a pkg-config file.
+function(tf_require_library name package)
+    find_library(TF_LIB_${name} ${name})
+    if(NOT TF_LIB_${name})
+        tf_note_missing(${name} ${package})
+    endif()
+endfunction()
 
 function(tf_require prefix package)
     set(modules)
@@ -22,8 +47,8 @@ function(tf_require prefix package)
         endforeach()
         if(NOT found)
             string(REPLACE ";" " or " names "${names}")
-            message(FATAL_ERROR "The library ${names} is missing or too old, according to pkg-config. "
-                                "On Debian 12: apt-get install ${package}")
+            tf_note_missing("${names}" ${package})
+            return()
         endif()
         list(APPEND modules ${found})
     endforeach()

@@ -304,6 +304,10 @@ tf_library(tf_node
         Threads::Threads
 )
 
-include(program.cmake)
+# moment.c shares no time_t with another library, so it can use the wide one of a 32-bit glibc.
+set_source_files_properties(sys/moment.c PROPERTIES COMPILE_DEFINITIONS _TIME_BITS=64)
 
-add_subdirectory(lab)
+if(TF_PROGRAMS)
+    include(program.cmake)
+    add_subdirectory(lab)
+endif()

@@ -1,15 +1,4 @@
 # Parts of the twofold program that are not in libtwofold.
-tf_require(JANSSON libjansson-dev jansson>=2.13)
-
-# Debian ships no pkg-config file for these two.
-foreach(name wslay http_parser)
-    find_library(TF_LIB_${name} ${name})
-    if(NOT TF_LIB_${name})
-        string(REPLACE "_" "-" package lib${name}-dev)
-        message(FATAL_ERROR "The library ${name} is missing. On Debian 12: apt-get install ${package}")
-    endif()
-endforeach()
-
 include(admin/page.cmake)
 
 tf_library(tf_app

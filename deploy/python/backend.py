@@ -1,31 +1,43 @@
-"""Build backend (PEP 517). It needs only the standard library, so pip can install the package without an index."""
+"""Build backend (PEP 517). It needs only the standard library, so pip can install the package without an index.
+
+    backend.py DIRECTORY                        writes a wheel that needs an installed libtwofold
+    backend.py DIRECTORY TAG LIBRARY RELEASE    adds the library, and the program and licenses of deploy/build-release
+"""
 import base64
 import hashlib
 import io
+import os
 import re
+import shutil
+import subprocess
+import sys
+import sysconfig
 import tarfile
-import tomllib
+import tempfile
 import zipfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+CMAKE_LISTS = HERE.parent.parent / "CMakeLists.txt"
+BUNDLED = "twofold/libtwofold.so.0"
 
 
 def _version() -> str:
     """Returns the package's version. Inside twofold's source tree, it must be that of the library."""
     version: str = re.findall(r'(?m)^VERSION = "(.*)"', (HERE / "twofold/_library.py").read_text())[0]
-    cmake = HERE.parent.parent / "CMakeLists.txt"
-    for project in re.findall(r"(?m)^project\(twofold VERSION ([\d.]+)", cmake.read_text() if cmake.exists() else ""):
+    cmake = CMAKE_LISTS.read_text() if CMAKE_LISTS.exists() else ""
+    for project in re.findall(r"(?m)^project\(twofold VERSION ([\d.]+)", cmake):
         if project != version:
-            raise SystemExit(f"twofold/_library.py has version {version}, but {cmake} has {project}")
+            raise SystemExit(f"twofold/_library.py has version {version}, but {CMAKE_LISTS} has {project}")
     return version
 
 
-def _metadata() -> bytes:
-    project = tomllib.loads((HERE / "pyproject.toml").read_text())["project"]
+def _metadata(needs_library: bool = True) -> bytes:
+    project = dict(re.findall(r'(?m)^([\w-]+) = "(.*)"', (HERE / "pyproject.toml").read_text()))  # 3.10 has no tomllib
+    external = "Requires-External: libtwofold\n" if needs_library else ""
     return (f"Metadata-Version: 2.2\nName: {project['name']}\nVersion: {_version()}\n"
             f"Summary: {project['description']}\nRequires-Python: {project['requires-python']}\n"
-            "Requires-External: libtwofold\nLicense: Apache-2.0\nClassifier: Typing :: Typed\n").encode()
+            f"{external}License: Apache-2.0\nClassifier: Typing :: Typed\n").encode()
 
 
 def _read(*patterns: str) -> dict[str, bytes]:
@@ -33,26 +45,58 @@ def _read(*patterns: str) -> dict[str, bytes]:
     return {str(path.relative_to(HERE)): path.read_bytes() for path in paths}
 
 
-def _write_wheel(directory: str, files: dict[str, bytes]) -> str:
+def _write_wheel(directory: str, files: dict[str, bytes], platform: str = "any") -> str:
     stem = f"twofold-{_version()}"
-    files[f"{stem}.dist-info/METADATA"] = _metadata()
-    files[f"{stem}.dist-info/WHEEL"] = b"Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+    tag, is_pure = f"py3-none-{platform}", BUNDLED not in files
+    files[f"{stem}.dist-info/METADATA"] = _metadata(is_pure)
+    files[f"{stem}.dist-info/WHEEL"] = (f"Wheel-Version: 1.0\nRoot-Is-Purelib: {str(is_pure).lower()}\n"
+                                        f"Tag: {tag}\n").encode()
     record = ""
     for path, data in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).rstrip(b"=").decode()
         record += f"{path},sha256={digest},{len(data)}\n"
     files[f"{stem}.dist-info/RECORD"] = f"{record}{stem}.dist-info/RECORD,,\n".encode()
-    name = f"{stem}-py3-none-any.whl"
+    name = f"{stem}-{tag}.whl"
     with zipfile.ZipFile(Path(directory, name), "w") as wheel:
         for path, data in files.items():
             entry = zipfile.ZipInfo(path)  # with a fixed date, so builds are reproducible
-            entry.external_attr = 0o100644 << 16
+            entry.external_attr = (0o100755 if ".data/scripts/" in path else 0o100644) << 16
             wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
     return name
 
 
+def _has_library() -> bool:
+    """True if the user has named a library, or if the installed one is recent enough."""
+    probe = [sys.executable, "-B", "-c", "import sys; sys.path.insert(0, sys.argv[1]); import twofold", str(HERE)]
+    return bool(os.environ.get("TWOFOLD_LIBRARY")) or subprocess.run(probe, capture_output=True).returncode == 0
+
+
+def _compile_library() -> bytes:
+    packages = " ".join(re.findall(r"(?m)^tf_require\(\w+ (\S+)", CMAKE_LISTS.read_text()))
+    with tempfile.TemporaryDirectory() as build:
+        configure = ["cmake", "-S", str(CMAKE_LISTS.parent), "-B", build, "-DTF_PROGRAMS=OFF", "-DCMAKE_SKIP_RPATH=ON"]
+        if not shutil.which("cmake") or subprocess.run(configure).returncode != 0:
+            raise SystemExit("libtwofold is not installed, and building it needs these packages. On Debian 12:\n"
+                             f"  apt-get install build-essential cmake pkg-config {packages}")
+        jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)))
+        subprocess.run(["cmake", "--build", build, "--target", "twofold_shared", "-j", jobs], check=True)
+        return Path(build, "libtwofold.so").read_bytes()
+
+
+def _write_release_wheel(directory: str, platform: str, library: str, release: str) -> str:
+    stem = f"twofold-{_version()}"
+    files = {**_read(), BUNDLED: Path(library).read_bytes(),
+             f"{stem}.data/scripts/twofold": Path(release, "twofold").read_bytes()}
+    for path in sorted(Path(release, "licenses").iterdir()):
+        files[f"{stem}.dist-info/licenses/{path.name}"] = path.read_bytes()
+    return _write_wheel(directory, files, platform)
+
+
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
-    return _write_wheel(wheel_directory, _read())
+    if not CMAKE_LISTS.exists() or _has_library():  # a source archive has only the Python files
+        return _write_wheel(wheel_directory, _read())
+    platform = re.sub(r"[-.]", "_", sysconfig.get_platform())
+    return _write_wheel(wheel_directory, {**_read(), BUNDLED: _compile_library()}, platform)
 
 
 def build_editable(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
@@ -67,3 +111,7 @@ def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
             entry.size = len(data)
             archive.addfile(entry, io.BytesIO(data))
     return f"{stem}.tar.gz"
+
+
+if __name__ == "__main__":
+    print(_write_wheel(sys.argv[1], _read()) if len(sys.argv) == 2 else _write_release_wheel(*sys.argv[1:]))

@@ -101,8 +101,9 @@ def start(value: object) -> bytes:
 def is_future(value: object) -> bool:
     """True for a start that is a date after now."""
     try:
-        moment = datetime.fromisoformat(value) if isinstance(value, str) and "-" in value else value
-        return isinstance(moment, datetime) and moment.timestamp() > time.time()
+        if isinstance(value, str) and "-" in value:
+            value = datetime.fromisoformat(value.replace("Z", "+00:00"))  # Python 3.10 does not know Z
+        return isinstance(value, datetime) and value.timestamp() > time.time()
     except ValueError:
         return False
 

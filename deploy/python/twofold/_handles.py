@@ -1,10 +1,10 @@
 """References to objects and promises: what the program holds, and what the engine knows about each."""
 from collections.abc import Callable, Iterable
-from typing import Any, Self
+from typing import Any
 
 from . import _arguments as arguments, _library as tf
 from ._engine import Engine, Waits, fresh
-from ._values import Closed, Error, Invalid, Refused, Timeout
+from ._values import Closed, Error, Invalid, Refused, Self, Timeout
 
 CALL_EXPIRED = "call_expired"
 REFERENCES_MAX = 1024  # in one call or answer

@@ -14,7 +14,9 @@ VERSION = "0.4.0"
 AGAIN = 1  # TF_ERR_AGAIN: a queue is full
 META_MAX = 16384
 
-_path = os.environ.get("TWOFOLD_LIBRARY") or "libtwofold.so.0"
+_SONAME = "libtwofold.so.0"
+_bundled = os.path.join(os.path.dirname(__file__), _SONAME)
+_path = os.environ.get("TWOFOLD_LIBRARY") or (_bundled if os.path.exists(_bundled) else _SONAME)
 _ADVICE = "Install the package libtwofold0, or set TWOFOLD_LIBRARY to the library's path."
 try:
     _library = ctypes.PyDLL(_path)

@@ -1,11 +1,11 @@
 """The parts of references, promises and exported objects that never wait, and so serve both interfaces."""
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from . import _arguments as arguments
 from ._engine import Wait, fresh
 from ._handles import Handle, Slot
 from ._objects import Service
-from ._values import Refused
+from ._values import Refused, Self
 
 if TYPE_CHECKING:
     from ._client import Client

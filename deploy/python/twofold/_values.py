@@ -1,8 +1,16 @@
 """Exceptions and results."""
 import re
+import sys
 from dataclasses import dataclass, fields
 from datetime import datetime, timedelta, timezone
-from typing import Any, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if sys.version_info >= (3, 11):
+    from typing import Self as Self
+elif TYPE_CHECKING:
+    from typing_extensions import Self as Self
+else:
+    Self = Any
 
 BRIDGE_ID = re.compile(r"b~([0-9]{1,19})~(?!0+~)([0-9]{1,19})~[0-9a-f]{16}")
 EPOCH = datetime.fromtimestamp(0, timezone.utc)

@@ -8,7 +8,7 @@ import os
 import time
 import weakref
 from collections.abc import Awaitable, Callable, Generator, Iterable
-from typing import Any, Self, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
@@ -19,7 +19,7 @@ from ._handles import Handle
 from ._objects import Job, Service
 from ._references import BaseReference, Object
 from ._subscriber import Feed, History, log_gap
-from ._values import Ack, Channel, Closed, Content, Gap, Route
+from ._values import Ack, Channel, Closed, Content, Gap, Route, Self
 
 __all__ = ["Connection", "Handler", "Message", "Object", "Promise", "Reference", "Server", "Subscription", "connect"]
 

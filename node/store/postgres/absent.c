@@ -4,7 +4,8 @@
 tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX])
 {
     (void)url;
-    return tf_why(why, "this build has no PostgreSQL support; install libpq-dev and build twofold again");
+    return tf_why(why, "this build has no PostgreSQL support; use the Debian package or the container image, or "
+                       "install libpq-dev and build twofold from source");
 }
 
 tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX])
