@@ -348,6 +348,7 @@ def test_p3_u5_matrix_of_conditions_by_name(site):
 def test_wifi_and_lte_commands_of_the_manual(site):
     commands = (manual.block("uplinks.md", "twofold ping") + manual.block("uplinks.md", "max-delay=")
                 + manual.block("uplinks.md", "bond=yes")).splitlines()
+    commands.append("echo hello | twofold pub --spool outbox 'depot?uplinks=auto&metered=wwan*' telemetry")
     uri = f"twofold://{site.relay.node}@{RELAY}"
     site.world.twofold("remote", "add", "depot", uri, "-i", site.world.key("pub")).succeeds()
     setup = 'twofold() { "$0" "$@"; }'
@@ -362,7 +363,7 @@ def test_wifi_and_lte_commands_of_the_manual(site):
                 continue
             assert program.wait() == (DEGRADED if wifi_dead else OK) or not lib.TIMING, program.err.text()
             assert "wlan0" in program.out.text() and "wwan0" in program.out.text(), program.out.text()
-    assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 6
+    assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 8
 
     video = site.start("a", "sh", "-c", "exec " + manual.block("uplinks.md", "--metered no").replace("twofold", '"$0"'),
                        lib.TWOFOLD, cwd=site.world.folder)
