@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The relay cannot be scraped"}
 
-      # Its response names the cause.
+      # The response of /readyz names the cause.
       - alert: TwofoldNotReady
         expr: twofold_ready == 0
         for: 2m
@@ -198,7 +198,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Bridge {{ $labels.bridge }} is not connected to its MQTT broker"}
 
-      # It is at the top of the fleet in `twofold status`, with the reason.
+      # The vehicle is at the top of the fleet in `twofold status`, with the reason.
       - alert: TwofoldFleetStalled
         expr: sum without (state) (twofold_fleet_peers{state="stalled"}) > 0
         for: 5m
@@ -206,21 +206,21 @@ groups:
         annotations: {summary: "Enrolled peers report a stalled bridge"}
 
       # Every relay of a store reports the same fleet, so these leave out the instance.
-      # `twofold status` names it. Raise its retention limits, or check its disk.
+      # `twofold status` names the vehicle. Raise its retention limits, or check its disk.
       - alert: TwofoldFleetLostMessages
         expr: >-
           max without (instance) (twofold_fleet_lost_messages - min_over_time(twofold_fleet_lost_messages[1h])) > 0
         labels: {severity: critical}
         annotations: {summary: "Enrolled peers lost {{ $value }} messages before they could send them"}
 
-      # Log in to it, and make room or repair the store.
+      # Log in to the vehicle, and make room or repair the store.
       - alert: TwofoldFleetStoreFull
         expr: max without (instance) (twofold_fleet_full_peers) > 0
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "Enrolled peers refuse messages, because their store is full"}
 
-      # Log in to it, and make room or repair the store.
+      # Log in to the vehicle, and make room or repair the store.
       - alert: TwofoldFleetStoreDamaged
         expr: max without (instance) (twofold_fleet_damaged_peers) > 0
         for: 2m
@@ -261,7 +261,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "This node's ticket is refused"}
 
-      # Give one of them a new key and its own `[peer]` section.
+      # Give one of the two nodes a new key and its own `[peer]` section.
       - alert: TwofoldKeyConflict
         expr: twofold_peer_key_conflict == 1
         labels: {severity: warning}
