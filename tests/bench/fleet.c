@@ -16,24 +16,28 @@
 #define BODY 128u
 #define KEPT 3600u /* messages in a vehicle's store */
 #define CHANNELS 4u
+#define ROUND_MESSAGES 3000u /* of a vehicle */
+#define ROUND_CHANNELS 1000u
 #define SLOW_PERIOD (5 * SECOND)
 #define NUMBER_MAX 1000000ul
 
 static const char usage[] =
-    "usage: tf-fleet connect|drive|load TICKET KEY_FOLDER FIRST COUNT\n"
+    "usage: tf-fleet connect|drive|load|rounds TICKET KEY_FOLDER FIRST COUNT\n"
     "The vehicles are named carFIRST, carFIRST+1 and so on. Missing keys are created and enrolled.\n"
     "  connect  each vehicle connects once and leaves, one after the other\n"
     "  drive    each vehicle publishes one message a second, which a bridge pushes to cars/NAME/log.\n"
     "           For each line of input, prints `caught_up` when a later message of every vehicle is acked.\n"
     "           At the end of input, waits for all acks and prints `published`.\n"
     "  load     the same every 5 s, to four channels in turn, after a first message to each. The vehicles also\n"
-    "           pull the channel `all`. Prints `commanded` whenever each has received a further message.\n";
+    "           pull the channel `all`. Prints `commanded` whenever each has received a further message.\n"
+    "  rounds   for each line of input, each vehicle publishes 3,000 messages to 1,000 channels in turn.\n"
+    "           Prints `caught_up` when they are acked.\n";
 
 typedef struct vehicle {
     char name[16];
     tf_node *node;
     tf_peer *depot;
-    tf_local_channel *logs[CHANNELS];
+    tf_local_channel **logs;
     uint64_t published;
     uint64_t commands;
     uint64_t awaited;    /* the message whose ack is waited for; 0: none */
@@ -51,7 +55,7 @@ typedef struct fleet {
     unsigned behind; /* vehicles that wait for an ack */
     bool ends;
     unsigned channels; /* of a vehicle */
-    uint64_t period;
+    uint64_t period;   /* 0: it publishes in rounds */
     uint64_t commands; /* that all vehicles together have received */
 } fleet;
 
@@ -107,12 +111,17 @@ static void connect_all(fleet *f)
 
 static void add_bridge(const fleet *f, vehicle *v)
 {
-    static const char *const names[CHANNELS] = {"up/log", "up/gps", "up/can", "up/state"};
     const tf_node_policy policy = {.rule.pattern = tf_slice_str("*"), .max_count = KEPT};
     tf_local_channel *commands = NULL;
     check(v, tf_node_set_policies(v->node, &(tf_node_policies){.list = &policy, .count = 1}));
+    v->logs = calloc(f->channels, sizeof(tf_local_channel *));
+    require(v->logs != NULL, v->name, "out of memory");
     for (unsigned i = 0; i < f->channels; i++) {
-        check(v, tf_local_open(v->node, tf_slice_str(names[i]), NULL, &v->logs[i]));
+        char name[32] = "up/log";
+        if (i > 0) {
+            (void)snprintf(name, sizeof(name), "up/sensor%u", i);
+        }
+        check(v, tf_local_open(v->node, tf_slice_str(name), NULL, &v->logs[i]));
     }
     check(v, tf_local_open(v->node, tf_slice_str("cmd"), NULL, &commands));
     check(v, tf_local_subscribe(commands, TF_START_FIRST, 0));
@@ -157,9 +166,12 @@ static void read_input(fleet *f)
     f->ends = read(STDIN_FILENO, line, sizeof(line)) <= 0;
     f->behind = f->count;
     for (vehicle *v = f->vehicles; v < f->vehicles + f->count; v++) {
-        v->awaited = v->published + 1;
-        if (f->ends) {
-            publish(f, v);
+        const bool is_round = f->period == 0 && !f->ends;
+        v->awaited = v->published + (is_round ? ROUND_MESSAGES : 1);
+        if (f->ends || is_round) {
+            while (v->published < v->awaited) {
+                publish(f, v);
+            }
             v->publish_at = UINT64_MAX;
             v->run_at = 0;
         }
@@ -179,7 +191,7 @@ static void watch(const fleet *f, int fd, vehicle *v)
 static void run_all(fleet *f)
 {
     struct epoll_event events[EVENTS];
-    int ready = epoll_wait(f->epoll, events, EVENTS, (int)(f->period / SECOND));
+    int ready = epoll_wait(f->epoll, events, EVENTS, f->period == SLOW_PERIOD ? 5 : 1);
     for (int i = 0; i < ready; i++) {
         if (events[i].data.ptr == NULL) {
             read_input(f);
@@ -206,14 +218,14 @@ static void drive_all(fleet *f)
     for (unsigned i = 0; i < f->count; i++) {
         start(&f->vehicles[i], f, i);
         add_bridge(f, &f->vehicles[i]);
-        for (unsigned k = 0; f->channels > 1 && k < f->channels; k++) {
+        for (unsigned k = 0; f->channels == CHANNELS && k < f->channels; k++) {
             publish(f, &f->vehicles[i]);
         }
         watch(f, tf_node_fd(f->vehicles[i].node), &f->vehicles[i]);
     }
     uint64_t now = tf_measure_now();
     for (unsigned i = 0; i < f->count; i++) {
-        f->vehicles[i].publish_at = now + f->period * i / f->count;
+        f->vehicles[i].publish_at = f->period == 0 ? UINT64_MAX : now + f->period * i / f->count;
     }
     while (!f->ends || f->behind > 0) {
         run_all(f);
@@ -221,6 +233,7 @@ static void drive_all(fleet *f)
     for (unsigned i = 0; i < f->count; i++) {
         published += f->vehicles[i].published;
         tf_node_free(f->vehicles[i].node);
+        free(f->vehicles[i].logs);
     }
     free(f->vehicles);
     (void)close(f->epoll);
@@ -240,7 +253,10 @@ int main(int argc, char **argv)
     const bool loads = argc == 6 && strcmp(argv[1], "load") == 0;
     fleet f = {.channels = loads ? CHANNELS : 1, .period = loads ? SLOW_PERIOD : SECOND};
     struct rlimit limit;
-    bool drives = loads || (argc == 6 && strcmp(argv[1], "drive") == 0);
+    if (argc == 6 && strcmp(argv[1], "rounds") == 0) {
+        f = (fleet){.channels = ROUND_CHANNELS};
+    }
+    bool drives = f.channels > 1 || (argc == 6 && strcmp(argv[1], "drive") == 0);
     if (argc != 6 || (!drives && strcmp(argv[1], "connect") != 0) || !parse_number(argv[4], &f.first) ||
         !parse_number(argv[5], &f.count) || f.count == 0) {
         (void)fputs(usage, stderr);

@@ -555,7 +555,7 @@ static int64_t apply_when(const applier *a)
     if (a->retry_ms != INT64_MAX) {
         return a->retry_ms;
     }
-    bool now = store->stop || store->writer_waits || store->to_apply_bytes >= store->apply_unit;
+    bool now = store->stop || store->writer_waits || store->to_apply_bytes >= tf_disk_batch_bytes(store);
     return now ? 0 : store->to_apply_since_ms + (store->is_urgent ? TF_DISK_APPLY_DELAY_MS : TF_DISK_LAZY_DELAY_MS);
 }
 
@@ -599,7 +599,7 @@ static bool work(applier *a)
     } else if (wants_rescue(a) && (a->retry_ms == INT64_MAX || is_due(a->retry_ms))) {
         rescue(a);
     } else if (is_due(apply_when(a)) && !(collects && a->owed > 0)) {
-        apply_batch(a, a->spare && !a->full ? store->apply_unit : store->apply_unit / 4);
+        apply_batch(a, a->spare && !a->full ? store->apply_unit + store->wide_bytes : store->apply_unit / 4);
     } else if (wants_drain(a)) {
         drain(a);
     } else if (collects) {

@@ -6,6 +6,9 @@
 #include "node/store/disk/disk_internal.h"
 
 #define URGENT_TRIM_BYTES (64u << 10) /* a trim of this size is worth a transaction */
+#define BYTES_PER_CHANNEL 2048u /* of records in a batch; then the channel's rows are a small part of what is written */
+#define EVICTED_MAX 16384u      /* records after one group: more than it can add, and few enough for a short turn */
+#define WIDE_BYTES_MAX ((uint64_t)24 << 20) /* they wait in memory, and a start after a crash reads them again */
 
 /* -- blocks, which change threads ---------------------------------------------------------------------------------- */
 
@@ -95,9 +98,49 @@ void tf_disk_hurry(tf_disk_store *store)
     (void)pthread_mutex_unlock(&store->mutex);
 }
 
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static size_t larger(size_t a, size_t b)
+{
+    return a > b ? a : b;
+}
+
+/* Counts the channels that got records since the last batch. Earlier batches count too, each half as much. */
+static size_t count_channels(tf_disk_store *store, const tf_tail_block *block)
+{
+    tf_disk_width *width = &store->width;
+    const uint64_t since = atomic_load(&store->applied_lsn) + 1;
+    if (width->since_lsn != since) {
+        *width = (tf_disk_width){since, 0, larger(width->channels, width->before / 2)};
+    }
+    for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
+        if (entry->channel != NULL && tf_tail_of(entry->channel)->counted_lsn != since) {
+            tf_tail_of(entry->channel)->counted_lsn = since;
+            width->channels++;
+        }
+    }
+    return larger(width->channels, width->before);
+}
+
+/* A batch rewrites several rows for each of its channels, so one with many channels waits for more records. It leaves
+ * most of the log and of the disk to what comes meanwhile. 0: the usual size will do. */
+static size_t wide_bytes(const tf_disk_store *store, size_t channels)
+{
+    const uint64_t segments = store->config.segments_max != 0 ? store->config.segments_max : TF_LOG_SEGMENTS;
+    const uint64_t room = smaller(segments * store->config.segment_size / 8, atomic_load(&store->disk_free) / 32);
+    const uint64_t bytes = smaller((uint64_t)channels * BYTES_PER_CHANNEL, smaller(room, WIDE_BYTES_MAX));
+    return bytes > store->apply_unit / 4 ? (size_t)bytes : 0;
+}
+
 static void queue_apply(tf_disk_store *store, tf_tail_block *block)
 {
+    const size_t wide = wide_bytes(store, count_channels(store, block));
     (void)pthread_mutex_lock(&store->mutex);
+    const bool was_low = store->to_apply_bytes < tf_disk_batch_bytes(store);
+    store->wide_bytes = wide;
     block->next_to_apply = NULL;
     if (store->to_apply == NULL) {
         store->to_apply = block;
@@ -106,12 +149,11 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
         store->to_apply_last->next_to_apply = block;
     }
     store->to_apply_last = block;
-    bool was_low = store->to_apply_bytes < store->apply_unit;
     bool was_empty = store->to_apply_bytes == 0;
     store->to_apply_bytes += block->len;
     store->to_apply_count += block->count;
-    bool wakes = was_empty || (was_low && store->to_apply_bytes >= store->apply_unit);
-    if (!store->is_urgent && store->to_apply_bytes >= store->apply_unit / 4) {
+    bool wakes = was_empty || (was_low && store->to_apply_bytes >= tf_disk_batch_bytes(store));
+    if (!store->is_urgent && store->to_apply_bytes >= larger(store->apply_unit / 4, wide)) {
         store->is_urgent = wakes = true;
     }
     (void)pthread_mutex_unlock(&store->mutex);
@@ -124,6 +166,9 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
 static void evict(tf_disk_store *store)
 {
     uint64_t applied = atomic_load(&store->applied_lsn);
+    if (store->tail.oldest != NULL) {
+        applied = smaller(applied, store->tail.oldest->last_lsn + EVICTED_MAX);
+    }
     while (store->tail.oldest != NULL && store->tail.oldest->last_lsn <= applied &&
            (store->tail.bytes > store->config.tail_bytes || store->tail.blocks > TF_DISK_TAIL_BLOCKS)) {
         tf_tail_block_free(tf_tail_evict(&store->tail));
@@ -187,7 +232,7 @@ static void complete(tf_disk_store *store)
     for (size_t i = 0; i < store->group->count; i++) {
         finish_op(store, &store->group->ops[i]);
     }
-    if (store->catalog.trimmed_bytes >= URGENT_TRIM_BYTES) {
+    if (store->catalog.trimmed_bytes >= URGENT_TRIM_BYTES + 2 * store->wide_bytes) {
         store->catalog.trimmed_bytes = 0;
         tf_disk_hurry(store);
     }

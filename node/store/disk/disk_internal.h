@@ -92,6 +92,13 @@ typedef struct tf_disk_filter {
     _Atomic int fill;     /* tf_disk_fill */
 } tf_disk_filter;
 
+/* How many channels the next batch of the applier will touch. */
+typedef struct tf_disk_width {
+    uint64_t since_lsn; /* the channels that are counted have this as counted_lsn */
+    size_t channels;
+    size_t before; /* of earlier batches */
+} tf_disk_width;
+
 /* The writer's. */
 typedef struct tf_disk_labels {
     const tf_store_op *ops; /* that are being written */
@@ -121,6 +128,7 @@ struct tf_disk_store {
     size_t cached_bytes;
     uint64_t reads;
     tf_disk_scan scan;
+    tf_disk_width width;
     int event_fd;
     bool is_writing; /* the group is in an asynchronous write */
 
@@ -140,6 +148,7 @@ struct tf_disk_store {
     tf_tail_block *to_apply;   /* linked by next_to_apply */
     tf_tail_block *to_apply_last;
     size_t to_apply_bytes;
+    size_t wide_bytes;         /* that a batch with many channels waits for; only the caller's thread writes it */
     uint64_t to_apply_count;   /* records */
     int64_t to_apply_since_ms; /* of the oldest, on the clock of the condition */
     uint64_t freed;            /* bumped when room may have come: trims, releases */
@@ -181,6 +190,12 @@ struct tf_disk_store {
 };
 
 #define TF_DISK_PATH_MAX 4200u
+
+/* So many queued bytes are applied without delay. The mutex is held. */
+static inline size_t tf_disk_batch_bytes(const tf_disk_store *store)
+{
+    return store->wide_bytes > store->apply_unit ? store->wide_bytes : store->apply_unit;
+}
 
 /* -- disk.c -- */
 /* The path of SQLite's file. */

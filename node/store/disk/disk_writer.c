@@ -378,7 +378,7 @@ void *tf_disk_writer_main(void *ctx)
     size_t reserve_used = 0;
     (void)pthread_mutex_lock(&store->mutex);
     for (bool is_first = true; (group = next_group(store)) != NULL; is_first = false) {
-        bool is_ahead = store->to_apply_bytes > BACKLOG_MAX;
+        bool is_ahead = store->to_apply_bytes > BACKLOG_MAX + store->wide_bytes;
         (void)pthread_mutex_unlock(&store->mutex);
         if (is_ahead) {
             (void)wait_for_release(store);
@@ -413,7 +413,7 @@ static bool is_ordinary(tf_disk_store *store)
 {
     const tf_store_group *group = store->group;
     (void)pthread_mutex_lock(&store->mutex);
-    bool is_so = store->log_state == TF_STORE_WRITABLE && store->to_apply_bytes <= BACKLOG_MAX &&
+    bool is_so = store->log_state == TF_STORE_WRITABLE && store->to_apply_bytes <= BACKLOG_MAX + store->wide_bytes &&
                  store->room_result != TF_ERR_AGAIN; /* a test of room uses the log */
     (void)pthread_mutex_unlock(&store->mutex);
     is_so = is_so && !store->config.no_async_commit && store->files.table->start_write != NULL &&

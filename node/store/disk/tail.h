@@ -48,6 +48,7 @@ typedef struct tf_tail_channel {
     size_t reserved;   /* appends that are to come */
     size_t recent;     /* the place of the last block that was read from the index (disk_read.c) */
     uint64_t labelled; /* the writer's: the round in which it was last labelled (disk_labels.c) */
+    uint64_t counted_lsn; /* see tf_disk_width */
     bool is_suspect;   /* the end of its numbering may be lost (disk_open.c) */
 } tf_tail_channel;
 

@@ -6,6 +6,8 @@
 #include "node/store/index/db_schema.h"
 #include "node/store/log/log_segment.h"
 
+#define APPENDS_KEPT 65536u /* room for a usual batch of small messages; a larger array is given back */
+
 tf_err tf_db_apply_begin(tf_db *db)
 {
     TF_ASSERT(!db->in_batch && !db->read_only);
@@ -118,7 +120,14 @@ static uint64_t head_in_batch(const tf_db *db, uint64_t channel)
  * below `first` would be gone at once. */
 static tf_err trim(tf_db *db, const tf_store_op *op)
 {
-    tf_err err = change(db, TF_DB_CHANNEL_TRIM, TF_DB_ARGS(op->channel, op->seq, head_in_batch(db, op->channel)));
+    uint64_t head = 0;
+    tf_err err = tf_db_get(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(op->channel), TF_DB_INTO(NULL, &head));
+    if (err == TF_OK && op->seq > head + 1) { /* the search is long in a batch of many channels */
+        head = head_in_batch(db, op->channel);
+    }
+    if (err == TF_OK || err == TF_ERR_CLOSED) {
+        err = change(db, TF_DB_CHANNEL_TRIM, TF_DB_ARGS(op->channel, op->seq, head));
+    }
     return err == TF_OK ? tf_db_change(db, TF_DB_GAPS_TRIM, TF_DB_ARGS(op->channel, op->seq)) : err;
 }
 
@@ -257,5 +266,10 @@ tf_err tf_db_apply_commit(tf_db *db)
         err = tf_db_state_save(db);
     }
     db->in_batch = false;
+    if (db->append_capacity > APPENDS_KEPT) {
+        tf_free(db->mem, db->appends, db->append_capacity * sizeof(*db->appends));
+        db->appends = NULL;
+        db->append_capacity = 0;
+    }
     return tf_db_finish(db, err);
 }

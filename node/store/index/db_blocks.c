@@ -5,6 +5,10 @@
 
 #define SHORT_BLOCK 2048u /* is always taken up */
 #define PULLED_MAX 16u
+/* With so many channels in a batch, their last blocks no longer share a few pages, and each one that is taken up costs
+ * a page. Then only a tiny block is, whose header and row weigh about as much as its messages. */
+#define MANY_CHANNELS 512u
+#define TINY_BLOCK 384u
 #define REFER_LEAST 8192u /* bytes of a channel's records in a batch; fewer are copied, to keep its blocks long */
 
 /* A channel that is added to. */
@@ -16,6 +20,7 @@ typedef struct target {
     tf_db_block *pulled[PULLED_MAX]; /* blocks that are written again, the newest first */
     size_t pulled_count;
     size_t pulled_len;
+    bool is_one_of_many;
 } target;
 
 static int by_channel(const void *a, const void *b)
@@ -62,7 +67,7 @@ static tf_err pull(tf_db *db, target *t, uint64_t next, size_t added)
     }
     size_t size = t->pulled_len + added;
     if (t->pulled_count == PULLED_MAX || last.first + last.count != next || last.len + size > TF_DB_BLOCK_BYTES ||
-        (last.len > size && last.len > SHORT_BLOCK)) {
+        (last.len > size && last.len > SHORT_BLOCK) || (t->is_one_of_many && last.len > TINY_BLOCK)) {
         return TF_ERR_CLOSED;
     }
     tf_db_block *block = NULL;
@@ -192,9 +197,9 @@ static tf_err write_added(tf_db *db, target *t, const tf_db_append *appends, siz
     return err == TF_OK ? flush(db, t) : err;
 }
 
-static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count)
+static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count, bool is_one_of_many)
 {
-    target t = {.channel = appends[0].channel};
+    target t = {.channel = appends[0].channel, .is_one_of_many = is_one_of_many};
     bool refers = is_worth_refs(appends, count);
     tf_err err = open_target(db, &t);
     if (err == TF_OK && !refers && appends[0].message.seq == t.head + 1) {
@@ -219,12 +224,16 @@ static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count
 tf_err tf_db_blocks_store(tf_db *db)
 {
     tf_db_sort(db->appends, db->append_count, sizeof(*db->appends), by_channel);
+    size_t channels = 1;
+    for (size_t i = 1; i < db->append_count; i++) {
+        channels += db->appends[i].channel != db->appends[i - 1].channel;
+    }
     tf_err err = TF_OK;
     for (size_t i = 0, first = 0; first < db->append_count && err == TF_OK; first = i) {
         while (i < db->append_count && db->appends[i].channel == db->appends[first].channel) {
             i++;
         }
-        err = store_channel(db, db->appends + first, i - first);
+        err = store_channel(db, db->appends + first, i - first, channels >= MANY_CHANNELS);
     }
     return err;
 }
