@@ -13,7 +13,7 @@
 #define BRIDGED_KEYS_LEAST 8192u      /* twice the sends that a bridge leaves unanswered */
 #define GENERATED_KEYS_LEAST 4000000u /* more than one a second for 30 days; each byte of the share allows another */
 #define FULL_FOR (2 * TF_SECOND)
-#define POSITIONS_PER_SENDER 8192u        /* the channels of one bridge */
+#define POSITIONS_PER_SENDER 8192u        /* more only outside shares, and while half of all are free */
 #define POSITIONS_MAX ((uint64_t)1 << 20) /* ten for each peer of a full registry */
 #define UNUSED_AFTER_MS ((uint64_t)30 * 24 * 3600 * 1000)
 
@@ -30,33 +30,29 @@ static uint64_t share_of(const tf_port *port, const tf_retention *rule, tf_slice
     return rule->max_bytes > SHARE_LEAST ? rule->max_bytes : SHARE_LEAST;
 }
 
-typedef struct census {
-    uint64_t count;
-    const tf_position *oldest;
-} census;
-
-/* `target` 0 stands for all channels. */
-static census count_positions(const tf_hub *hub, const tf_sender *sender, uint64_t target)
+static uint64_t cost_of_positions(const tf_hub *hub, const tf_sender *sender, uint64_t target)
 {
     const tf_positions *positions = tf_hub_positions(hub);
-    census found = {0};
-    for (const tf_position *at = NULL; positions != NULL && (at = tf_positions_next(positions, sender, at)) != NULL;) {
-        if (target != 0 && at->target != target) {
-            continue;
-        }
-        found.count++;
-        if (found.oldest == NULL || at->moved_ms < found.oldest->moved_ms) {
-            found.oldest = at;
+    return positions != NULL ? tf_positions_count(positions, sender, target) * TF_POSITION_COST : 0;
+}
+
+/* `target` 0 stands for all channels. */
+static const tf_position *oldest_position(const tf_positions *positions, const tf_sender *sender, uint64_t target)
+{
+    const tf_position *oldest = NULL;
+    for (const tf_position *at = NULL; (at = tf_positions_next(positions, sender, at)) != NULL;) {
+        if ((target == 0 || at->target == target) && (oldest == NULL || at->moved_ms < oldest->moved_ms)) {
+            oldest = at;
         }
     }
-    return found;
+    return oldest;
 }
 
 static tf_err look(const tf_port *port, tf_channel *channel, uint64_t size)
 {
     const tf_hub *hub = port->hub;
     tf_sender sender = tf_hub_sender(hub, &port->config.id);
-    uint64_t used = count_positions(hub, &sender, tf_store_digest(tf_channel_name(channel))).count * TF_POSITION_COST;
+    uint64_t used = cost_of_positions(hub, &sender, tf_store_digest(tf_channel_name(channel)));
     tf_store_key_usage keys = {channel->head, channel->head * KEY_COST_MAX};
     tf_err err = used + keys.bytes < size ? TF_OK : hub->store.table->key_usage(hub->store.ctx, channel->number, &keys);
     if (err == TF_ERR_AGAIN) {
@@ -156,18 +152,21 @@ bool tf_hub_share_admit_position(const tf_port *port, tf_slice channel, const tf
     const tf_sender *sender = &position->key.sender;
     const tf_positions *positions = tf_hub_positions(hub);
     uint64_t share = share_of(port, tf_hub_retention_of(hub, channel), channel);
-    census full = share != 0 ? count_positions(hub, sender, position->target) : (census){0};
+    const bool is_share_full = share != 0 && cost_of_positions(hub, sender, position->target) >= share;
+    const uint64_t own = tf_positions_totals(positions, sender).positions;
+    const uint64_t all = positions->totals.positions;
     *replaced = (tf_position){0};
-    if (share == 0 || full.count * TF_POSITION_COST < share) {
-        if (tf_positions_totals(positions, sender).positions < POSITIONS_PER_SENDER &&
-            positions->totals.positions < POSITIONS_MAX) {
-            return true;
-        }
-        full = count_positions(hub, sender, 0);
+    if (!is_share_full &&
+        ((own < POSITIONS_PER_SENDER && all < POSITIONS_MAX) || (share == 0 && all < POSITIONS_MAX / 2))) {
+        return true;
     }
-    if (full.oldest == NULL || full.oldest->moved_ms + UNUSED_AFTER_MS > position->moved_ms) {
+    if (own > POSITIONS_PER_SENDER) {
+        return false; /* the search for an unused one would take too long */
+    }
+    const tf_position *oldest = oldest_position(positions, sender, is_share_full ? position->target : 0);
+    if (oldest == NULL || oldest->moved_ms + UNUSED_AFTER_MS > position->moved_ms) {
         return false;
     }
-    *replaced = *full.oldest;
+    *replaced = *oldest;
     return true;
 }

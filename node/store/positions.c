@@ -41,6 +41,7 @@ void tf_positions_init(tf_positions *positions, const tf_mem *mem, uint64_t hash
     *positions = (tf_positions){.mem = mem, .hash_key = hash_key};
     tf_map_init(&positions->by_key, mem, hash_key);
     tf_map_init(&positions->senders, mem, hash_key);
+    tf_map_init(&positions->targets, mem, hash_key);
 }
 
 void tf_positions_clear(tf_positions *positions)
@@ -54,6 +55,7 @@ void tf_positions_clear(tf_positions *positions)
     }
     tf_map_clear(&positions->by_key);
     tf_map_clear(&positions->senders);
+    tf_map_clear(&positions->targets);
     positions->totals = (tf_push_totals){0};
 }
 
@@ -102,6 +104,12 @@ const tf_position *tf_positions_next(const tf_positions *positions, const tf_sen
     }
     tf_list_node *at = e != NULL ? e->in_account.next : a->entries.head.next;
     return at != &a->entries.head ? &TF_CONTAINER(at, entry, in_account)->position : NULL;
+}
+
+uint64_t tf_positions_count(const tf_positions *positions, const tf_sender *sender, uint64_t target)
+{
+    uint64_t count = 0;
+    return tf_map_get(&positions->targets, hash_sender(positions, sender) ^ target, &count) ? count : 0;
 }
 
 tf_push_totals tf_positions_totals(const tf_positions *positions, const tf_sender *sender)
@@ -163,15 +171,32 @@ static void set(tf_positions *positions, entry *e, const tf_position *position)
     e->position = *position;
 }
 
+/* The map has room for one more. */
+static void count_target(tf_positions *positions, const tf_position *position, int change)
+{
+    const uint64_t hash = hash_sender(positions, &position->key.sender) ^ position->target;
+    const uint64_t count = tf_positions_count(positions, &position->key.sender, position->target) + (uint64_t)change;
+    if (position->generation != 0 && count == 0) {
+        (void)tf_map_remove(&positions->targets, hash);
+    } else if (position->generation != 0) {
+        tf_err err = tf_map_put(&positions->targets, hash, count);
+        TF_ASSERT(err == TF_OK);
+    }
+}
+
 tf_err tf_positions_put(tf_positions *positions, const tf_position *position)
 {
     entry *e = find_entry(positions, &position->key);
     if (position->generation != 0) {
-        if (e == NULL && (e = add_entry(positions, &position->key)) == NULL) {
+        if (tf_map_reserve(&positions->targets, 1) != TF_OK ||
+            (e == NULL && (e = add_entry(positions, &position->key)) == NULL)) {
             return TF_ERR_NOMEM;
         }
+        count_target(positions, &e->position, -1);
+        count_target(positions, position, 1);
         set(positions, e, position);
     } else if (e != NULL) {
+        count_target(positions, &e->position, -1);
         tf_chain_remove(&positions->by_key, hash_key(positions, &position->key), &e->same_hash);
         tf_list_remove(&e->in_account);
         set(positions, e, &(tf_position){0});

@@ -22,6 +22,7 @@ typedef struct tf_positions {
     uint64_t hash_key;
     tf_map by_key;
     tf_map senders;
+    tf_map targets; /* a hash of sender and target -> the number of their positions */
     tf_push_totals totals;
 } tf_positions;
 
@@ -39,6 +40,7 @@ TF_MUST_CHECK tf_err tf_positions_count_rewinds(tf_positions *positions, const t
 tf_position tf_positions_get(const tf_positions *positions, const tf_position_key *key);
 /* Iterates over the positions of a sender, starting with NULL. */
 const tf_position *tf_positions_next(const tf_positions *positions, const tf_sender *sender, const tf_position *after);
+uint64_t tf_positions_count(const tf_positions *positions, const tf_sender *sender, uint64_t target);
 tf_push_totals tf_positions_totals(const tf_positions *positions, const tf_sender *sender);
 
 #endif
