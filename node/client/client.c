@@ -35,6 +35,7 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
     tf_list_init(&client->follows);
     tf_list_init(&client->resumed);
     tf_list_init(&client->active);
+    tf_list_init(&client->line);
     tf_list_init(&client->asks);
     tf_list_init(&client->names);
     tf_list_init(&client->leases);
@@ -273,6 +274,10 @@ void tf_client_wake(const tf_client *client)
 void tf_client_activate(tf_client_channel *channel)
 {
     tf_client *client = channel->client;
+    if (channel->is_in_line) {
+        channel->is_in_line = false;
+        tf_list_remove(&channel->in_active);
+    }
     if (!tf_list_has(&channel->in_active)) {
         tf_list_append(&client->active, &channel->in_active);
     }

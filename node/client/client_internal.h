@@ -138,6 +138,7 @@ struct tf_sub {
     tf_inbox *inbox; /* unless NULL, it only reports the names that it finds there */
     bool is_pattern;
     bool is_listed; /* the channels that existed at the start are known */
+    bool is_wide;   /* see tf_lease_widen */
     bool is_told;   /* TF_CLIENT_SUBSCRIBED has said so */
     bool is_resumed;
     tf_request request;
@@ -158,6 +159,7 @@ typedef struct tf_client_channel {
     tf_remote handle;
     tf_list_node in_all;
     tf_list_node in_active;
+    bool is_in_line; /* in_active is in the client's line */
     tf_list_node in_unused;
     tf_list_node in_kept;
     tf_chain same_hash; /* in client->by_name */
@@ -268,6 +270,7 @@ struct tf_client {
     void *user;
     tf_map by_name;
     size_t open_names;    /* of counted channels */
+    size_t bridged_max;   /* see tf_lease_widen; 0: no bridge needs it */
     size_t matches;       /* the limit on both that the peer has stated for patterns; 0: none */
     size_t subscriptions; /* counted channels that have an owner */
     bool is_stopped;
@@ -280,6 +283,8 @@ struct tf_client {
     tf_list resumed;  /* tf_sub that have parked events and are not paused */
     tf_map ids;     /* hashes of the client ids that are in flight */
     tf_list active; /* channels that may have something to send */
+    tf_list line;   /* active channels that wait for room for a request; only the first is tried again */
+    uint64_t requests_deferred; /* for lack of that room */
     tf_list asks;   /* without an answer, in the order in which they were asked */
     size_t ask_count; /* those with an answer that was not pulled included */
     tf_list names;  /* that are published, or are to be or not to be */

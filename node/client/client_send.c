@@ -409,7 +409,10 @@ static tf_err take_turn(tf_source *source, size_t size)
         /* Twice the estimate, because other sources take turns too. A message that has been begun is finished. */
         channel->sends.lead = 2 * tf_link_backlog_delay(source->conn->link, first->size);
     }
-    tf_err err = tf_send_queue_step(&channel->sends, channel->client->rpc->now);
+    const tf_client *client = channel->client;
+    const uint64_t deferred = client->requests_deferred;
+    tf_err err = tf_send_queue_step(&channel->sends, client->rpc->now);
+    source->lacks_shared_room = client->in_flight >= tf_client_window(client) || client->requests_deferred != deferred;
     channel->sends.lead = 0;
     tf_client_sends_schedule(channel);
     return err;

@@ -24,6 +24,7 @@ tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router
     }
     err = tf_router_deliver(rpc->router, rpc->now, send, &promise);
     if (err == TF_ERR_LIMIT_ITEMS) {
+        client->requests_deferred++;
         return TF_ERR_AGAIN; /* as many results as the peer owes at a time */
     }
     if (err == TF_OK) {
@@ -168,6 +169,46 @@ static tf_err step(tf_client_channel *channel, bool *is_idle)
     return *is_idle ? TF_OK : request_close(channel);
 }
 
+/* Makes the channel's requests. *next: the channel after it in its list. */
+static tf_err step_channel(tf_client_channel *channel, tf_list_node **next)
+{
+    tf_client *client = channel->client;
+    const uint64_t deferred = client->requests_deferred;
+    bool is_idle = false;
+    tf_err err = TF_OK;
+    while (err == TF_OK && !is_idle) {
+        err = step(channel, &is_idle);
+    }
+    if (err != TF_OK && err != TF_ERR_AGAIN) {
+        return err;
+    }
+    tf_client_sends_schedule(channel);
+    *next = channel->in_active.next;
+    const bool is_in_line = !is_idle && client->requests_deferred != deferred;
+    if (is_idle || is_in_line != channel->is_in_line) {
+        tf_list_remove(&channel->in_active);
+        if (!is_idle) { /* an answer, or room in the queue, brings us here again */
+            tf_list_append(is_in_line ? &client->line : &client->active, &channel->in_active);
+        }
+    }
+    channel->is_in_line = is_in_line;
+    return TF_OK;
+}
+
+static tf_err step_channels(tf_client *client)
+{
+    const uint64_t deferred = client->requests_deferred;
+    tf_err err = TF_OK;
+    tf_list_node *node = NULL;
+    while (err == TF_OK && client->requests_deferred == deferred && (node = tf_list_first(&client->line)) != NULL) {
+        err = step_channel(TF_CONTAINER(node, tf_client_channel, in_active), &node);
+    }
+    for (node = client->active.head.next; err == TF_OK && node != &client->active.head;) {
+        err = step_channel(TF_CONTAINER(node, tf_client_channel, in_active), &node);
+    }
+    return err;
+}
+
 static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)conn, (void)more;
@@ -196,23 +237,7 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     if (asked != TF_OK) {
         return asked;
     }
-    for (tf_list_node *node = client->active.head.next; node != &client->active.head;) {
-        tf_client_channel *channel = TF_CONTAINER(node, tf_client_channel, in_active);
-        bool is_idle = false;
-        tf_err err = TF_OK;
-        while (err == TF_OK && !is_idle) {
-            err = step(channel, &is_idle);
-        }
-        if (err != TF_OK && err != TF_ERR_AGAIN) {
-            return err;
-        }
-        tf_client_sends_schedule(channel);
-        node = node->next;
-        if (is_idle) { /* else an answer, or room in the queue, brings us here again */
-            tf_list_remove(&channel->in_active);
-        }
-    }
-    return TF_OK;
+    return step_channels(client);
 }
 
 /* -- in ------------------------------------------------------------------------------------------------------------ */

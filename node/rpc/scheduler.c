@@ -17,6 +17,7 @@
 #define MAIN_LOAD_MAX 16384u                     /* after a failover, 500 kbit/s resend this in a quarter of a second */
 #define BURST_ROUNDS 4u /* round trips in which a cold window grows sixteenfold; a shorter backlog is only a burst */
 #define CROWD 8u        /* waiting sources; each may be fresh, but together they are a backlog */
+#define RETRIED_MAX 64u /* sources without shared room; to ask more at each visit would cost more than the visit */
 #define ACTIVITY_FIELDS_MAX 512u /* what an activity holds beside its body and meta */
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
@@ -226,7 +227,7 @@ void tf_source_wake(tf_source *source, tf_conn *conn)
         source->conn = conn;
         resume(source);
         tf_scheduler_ask_for_run(conn);
-    } else if (source->state == TF_SOURCE_BLOCKED) {
+    } else if (source->state == TF_SOURCE_BLOCKED || source->state == TF_SOURCE_IN_LINE) {
         tf_scheduler_ask_for_run(conn);
     }
 }
@@ -504,6 +505,9 @@ void tf_scheduler_init(tf_conn *conn)
     tf_list_init(&s->blocked);
     tf_list_init(&s->paused);
     tf_list_init(&s->held);
+    for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {
+        tf_list_init(&s->lines[rank]);
+    }
     for (size_t pool = 0; pool < TF_ALL_POOLS; pool++) {
         tf_list_init(&s->pool_queues[pool]);
     }
@@ -511,12 +515,15 @@ void tf_scheduler_init(tf_conn *conn)
         .mem = conn->config.mem, .conn = conn, .pool_size = conn->config.peer_parts_limit / TF_TRANSFER_POOLS};
 }
 
-#define SOURCE_LISTS 6u
+#define SOURCE_LISTS 9u
 
 static const tf_list *source_list(const tf_scheduler *s, size_t index)
 {
     const tf_list *lists[SOURCE_LISTS] = {&s->paused,
                                           &s->blocked,
+                                          &s->lines[0],
+                                          &s->lines[1],
+                                          &s->lines[2],
                                           &s->held,
                                           &s->order.classes[0].round,
                                           &s->order.classes[1].round,
@@ -612,6 +619,37 @@ tf_err tf_scheduler_flush(tf_conn *conn)
 }
 
 /* Sets *bytes to what the source added to the link's load. */
+/* A source that was called too early keeps its place in the line. */
+static void block(tf_scheduler *s, tf_source *source)
+{
+    tf_list *line = &s->lines[tf_turn_order_rank(source)];
+    if (!source->lacks_shared_room || (++s->lacking_room <= RETRIED_MAX && tf_list_is_empty(line))) {
+        set_aside(source, TF_SOURCE_BLOCKED, &s->blocked);
+        return;
+    }
+    leave_state(source);
+    source->state = TF_SOURCE_IN_LINE;
+    tf_list_insert(source->left_line ? line->head.next : &line->head, &source->in_state);
+}
+
+static void unblock(tf_source *source)
+{
+    uint64_t waiting = source->kind->waiting(source);
+    set_ready(source, waiting < source->fresh_left ? waiting : UINT64_MAX);
+}
+
+/* After each turn that did not lack room, so a line moves until the room is used up. */
+static void call_next_in_line(tf_scheduler *s)
+{
+    for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {
+        tf_source *source = first_of(&s->lines[rank]);
+        if (source != NULL) {
+            source->left_line = true;
+            unblock(source);
+        }
+    }
+}
+
 static tf_err ask_source(tf_conn *conn, size_t *bytes)
 {
     tf_scheduler *s = &conn->scheduler;
@@ -621,6 +659,7 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
     s->deferred = 0;
     s->receipt = 0;
     s->stream = stream_of(source, conn);
+    source->lacks_shared_room = false;
     tf_err err = source->kind->turn(source, min_size(s->piece, QUANTUM_MAX));
     if (tf_session_sent(conn->session) > sent) {
         assign_output(conn, s->stream);
@@ -636,10 +675,11 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
         leave_pool_queue(source);
         if (*bytes > 0) {
             tf_source_cancel(source); /* it has sent something else */
+            source->left_line = false;
         }
     }
     if (err == TF_ERR_AGAIN && !s->has_offered && source != NULL && source->state == TF_SOURCE_READY) {
-        set_aside(source, TF_SOURCE_BLOCKED, &s->blocked);
+        block(s, source);
     }
     return err == TF_ERR_AGAIN ? TF_OK : err;
 }
@@ -714,9 +754,10 @@ static void resume_waiting(tf_conn *conn)
 {
     tf_scheduler *s = &conn->scheduler;
     for (tf_source *source; (source = first_of(&s->blocked)) != NULL;) {
-        uint64_t waiting = source->kind->waiting(source);
-        set_ready(source, waiting < source->fresh_left ? waiting : UINT64_MAX);
+        unblock(source);
     }
+    s->lacking_room = 0;
+    call_next_in_line(s);
     if (!tf_list_is_empty(&s->held) && !tf_link_is_metered(conn->link)) {
         for (tf_source *source; (source = first_of(&s->held)) != NULL;) {
             resume(source);
@@ -806,8 +847,12 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
             break;
         }
         s->piece = s->turn.is_overdraft ? min_size(piece, (size_t)2 * TF_SEGMENT_DATA_MAX) : piece;
+        const size_t lacking_room = s->lacking_room;
         err = take_turn(conn, &r);
         s->turn.source = NULL;
+        if (s->lacking_room == lacking_room) {
+            call_next_in_line(s);
+        }
         if (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
             r.link_err = advance_deferred(conn);
         }

@@ -9,12 +9,14 @@
 #define TF_BULK_MIN 512u /* up to this size, a message is not worth a body and a join */
 
 typedef struct tf_scheduler {
-    tf_turn_order order; /* the sources that are ready; the others are in one of three lists */
+    tf_turn_order order; /* the sources that are ready; the others are in one of these lists */
     tf_list blocked;
+    tf_list lines[TF_PRIORITY_COUNT]; /* a crowd that lacks shared room, of which only the first are asked again */
     tf_list paused;
     tf_list held;
     tf_transfers transfers;
     tf_list pool_queues[TF_ALL_POOLS]; /* sources that wait for a reservation */
+    size_t lacking_room;               /* sources that this run has found so */
     size_t pool_waiters;               /* in all of those */
     tf_transfer *finishing;            /* its session message is being written, or waits for the link */
     uint64_t flushed;                  /* session messages so far */

@@ -31,6 +31,7 @@ typedef enum tf_source_state {
     TF_SOURCE_ASLEEP,
     TF_SOURCE_READY,
     TF_SOURCE_BLOCKED,
+    TF_SOURCE_IN_LINE,
     TF_SOURCE_PAUSED,
     TF_SOURCE_HELD
 } tf_source_state;
@@ -42,7 +43,9 @@ struct tf_source {
     bool is_prompt;  /* its backlog has urgent messages in it, so it waits for acks no more than a fresh source does */
     bool
         avoids_bulk; /* its calls must enter the session at once, in short batches. Set it without an unfinished message */
+    bool lacks_shared_room; /* set in a turn that is blocked by a limit which all sources of its kind share */
     /* The scheduler's */
+    bool left_line; /* and has sent nothing since */
     bool has_sent; /* since it last became ready */
     tf_source_state state;
     tf_traffic traffic;

@@ -317,6 +317,39 @@ START_TEST(sends_stay_in_order_through_parts_refusals_holds_and_lost_sessions)
 }
 END_TEST
 
+START_TEST(crowd_behind_a_full_window_expires_on_time_and_is_served_in_full)
+{
+    enum { CROWD = 900 };
+    char name[16];
+    size_t handles[CROWD];
+    begin(DIRECT, 9);
+    for (unsigned i = 0; i < CROWD; i++) {
+        (void)snprintf(name, sizeof(name), "crowd/%u", i);
+        handles[i] = cw_open(&cw, 0, name);
+        cw_pass(&cw, 10);
+    }
+    home->stub.hold = true;
+    for (unsigned i = 0; i < CROWD; i++) {
+        ck_assert_int_eq(send_sized(handles[i], 1, 4, i % 2 == 0 ? 0 : cw.w.now + 100 * TF_MS), TF_OK);
+    }
+    cw_pass(&cw, 50);
+    ck_assert_uint_eq(tf_client_in_flight(cw.clients[0]), WINDOW);
+    ck_assert(!tf_list_is_empty(&uplink->end[0].conn->scheduler.lines[1]));
+    cw_pass(&cw, 51);
+    const size_t expired = cw.logs[0].counts[TF_CLIENT_REFUSED];
+    ck_assert_uint_eq(expired, (CROWD - WINDOW) / 2);
+    home->stub.hold = false;
+    ck_assert(stub_release(&home->stub));
+    run_until_answered();
+    ck_assert_uint_eq(cw.logs[0].counts[TF_CLIENT_ACK], CROWD - expired);
+    for (unsigned i = 0; i < CROWD; i += 2) {
+        (void)snprintf(name, sizeof(name), "crowd/%u", i);
+        check_stored(name, 1);
+    }
+    end();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {full_channels_leave_queue_and_window_room_for_a_quiet_one,
@@ -327,6 +360,7 @@ int main(void)
                                   mirror_forwards_a_backlog_in_batches,
                                   backlog_on_a_slow_link_has_one_answer_for_many_pieces,
                                   sends_stay_in_order_through_parts_refusals_holds_and_lost_sessions,
+                                  crowd_behind_a_full_window_expires_on_time_and_is_served_in_full,
                                   NULL};
     return tf_test_run("node/client, shared connection", tests);
 }
