@@ -18,11 +18,13 @@
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/loop.h"
+#include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 
-#define LANES_MAX 8192u
 #define LOOKS_MAX 1024u /* local channels examined in one run */
+#define LANE_BACKLOG_MAX (INT64_MAX / TF_LIMIT_CHANNELS_MAX) /* so that the sum cannot overflow */
+#define WIDENER_PATTERN "-"                                  /* any name would do */
 #define SAMPLE_EVERY TF_SECOND
 #define REFUSAL_LASTS (5 * TF_SECOND) /* when_full = delete_sent makes room within two seconds */
 #define SMALL_CHANGES_EVERY (30 * TF_SECOND)
@@ -51,6 +53,7 @@ struct tf_bridge {
     tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
     tf_deletion_listener deletions;
+    tf_lease widener; /* a watch whose only purpose is to raise the connection's limits */
     tf_lease reporter;
     tf_bridge_report report;
     tf_timer sample;
@@ -83,6 +86,21 @@ static void set_problem(tf_bridge *bridge, size_t rule, const char *problem)
     }
 }
 
+/* A peer lets a connection open many channels only if it watches, which pushes do not. */
+static void widen(tf_bridge *bridge)
+{
+    for (tf_client_event ignored; tf_lease_peek(&bridge->widener, &ignored);) {
+        tf_lease_pop(&bridge->widener);
+    }
+    if (bridge->by_key.count < TF_WATCH_LARGE_FROM || bridge->lanes.client == NULL || bridge->widener.client != NULL) {
+        return;
+    }
+    if (tf_lease_watch(&bridge->widener, bridge->lanes.client, tf_edge_now(), tf_slice_str(WIDENER_PATTERN),
+                       tf_slice_str("")) == TF_OK) {
+        tf_lease_widen(&bridge->widener, tf_node_get_limits(bridge->lanes.node)->matches);
+    }
+}
+
 /* Rules that give a source the same target share its lane. is_new: the source was created while the bridge watched. */
 static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_new)
 {
@@ -96,8 +114,8 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_ne
         tf_lane_listed((tf_lane *)(uintptr_t)known);
         return;
     }
-    if (bridge->by_key.count >= LANES_MAX) {
-        set_problem(bridge, at, "overloaded: a bridge moves at most 8192 channels");
+    if (bridge->by_key.count >= tf_node_get_limits(bridge->lanes.node)->matches) {
+        set_problem(bridge, at, "overloaded: the bridge has too many channels; raise [limits] matches");
         return;
     }
     tf_lane *lane = tf_lane_new(&bridge->lanes, rule, source, key);
@@ -349,9 +367,11 @@ static bool run(tf_local_task *task)
     follow_clocks(bridge);
     has_worked = scan_store(bridge) || has_worked;
     tf_list_remove(&bridge->reporter.inbox.in_ready);
+    tf_list_remove(&bridge->widener.inbox.in_ready);
     for (finder *f; (f = next_ready(&bridge->ready)) != NULL; has_worked = true) {
         take_listings(bridge, f);
     }
+    widen(bridge);
     if (bridge->traffic_version != tf_hub_traffic_version(bridge->lanes.view.hub)) {
         bridge->traffic_version = tf_hub_traffic_version(bridge->lanes.view.hub);
         for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL; has_worked = true) {
@@ -404,6 +424,7 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     tf_timer_init(&bridge->search, node, on_search, bridge);
     tf_timer_init(&bridge->sample, node, on_sample, bridge);
     tf_inbox_init(&bridge->reporter.inbox, &bridge->ready, NULL);
+    tf_inbox_init(&bridge->widener.inbox, &bridge->ready, NULL);
     for (size_t i = 0; i < config->rule_count; i++) {
         tf_inbox_init(&bridge->finders[i].watch.inbox, &bridge->ready, &bridge->finders[i]);
     }
@@ -428,6 +449,7 @@ void tf_bridge_free(tf_bridge *bridge)
     for (size_t i = 0; i < bridge->config.rule_count; i++) {
         tf_lease_end(&bridge->finders[i].watch, tf_edge_now());
     }
+    tf_lease_end(&bridge->widener, tf_edge_now());
     tf_unsent_end(&bridge->lanes.unsent);
     tf_list_remove(&bridge->deletions.in_hub);
     tf_lease_end(&bridge->reporter, tf_edge_now());
@@ -504,7 +526,7 @@ void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out)
     tf_bridge_channel channel;
     for (const void *position = NULL; tf_bridge_next_channel(bridge, &position, &channel); out->channels++) {
         uint64_t *backlog = &out->counts[channel.direction].backlog;
-        *backlog += channel.backlog < INT64_MAX / LANES_MAX ? channel.backlog : INT64_MAX / LANES_MAX;
+        *backlog += channel.backlog < LANE_BACKLOG_MAX ? channel.backlog : LANE_BACKLOG_MAX;
         if (channel.state == TF_BRIDGE_STALLED) {
             count_stall(out, channel.source, channel.code, channel.reason);
         }

@@ -143,6 +143,12 @@ tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice 
     return err;
 }
 
+void tf_lease_widen(const tf_lease *lease, size_t channels)
+{
+    lease->watch->is_wide = true;
+    lease->client->bridged_max = channels;
+}
+
 int64_t tf_lease_watch_began(const tf_lease *lease)
 {
     return (int64_t)lease->watch->began_ms;

@@ -46,7 +46,10 @@ size_t tf_client_channel_limit(const tf_client *client)
     if (tf_list_is_empty(&client->patterns)) {
         return TF_CLIENT_CHANNELS_MAX;
     }
-    return client->matches != 0 ? client->matches : (size_t)TF_CLIENT_CHANNELS_MAX * TF_WATCH_LIMIT_FACTOR;
+    if (client->matches == 0 && client->bridged_max == 0) {
+        return (size_t)TF_CLIENT_CHANNELS_MAX * TF_WATCH_LIMIT_FACTOR;
+    }
+    return client->matches > client->bridged_max ? client->matches : client->bridged_max;
 }
 
 /* Iterates over the patterns, starting with NULL. */
@@ -326,17 +329,15 @@ static tf_err found(tf_sub *p, const tf_channel_state *state, listing kind)
     return err != TF_OK ? err : tf_client_adopt(p, state->name, &subscribe, &channel);
 }
 
-/* A bridge has a limit of its own. */
 static void take_limit(tf_sub *p, uint64_t matches)
 {
     tf_client *client = p->client;
-    if (matches == 0 || p->inbox != NULL) {
+    if (matches == 0 || (p->inbox != NULL && !p->is_wide)) {
         return;
     }
     client->matches = matches < TF_LIMIT_CHANNELS_MAX ? (size_t)matches : TF_LIMIT_CHANNELS_MAX;
     p->args.is_large = true;
-    const uint32_t objects = TF_REFS_MAX + 2 * (uint32_t)client->matches; /* a channel and a subscription for each */
-    tf_session_raise_refs(client->conn->session, objects, objects);
+    tf_session_raise_refs(client->conn->session, tf_watch_objects(matches), tf_watch_objects(matches));
 }
 
 static tf_err report_limit(tf_sub *p)

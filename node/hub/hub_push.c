@@ -11,7 +11,7 @@
 #include "node/hub/hub_table.h"
 #include "node/hub/port_peer.h"
 
-#define INTAKES_PER_PORT 16384u /* twice the channels of a bridge, which may open one again before it drops the last */
+#define INTAKES_PER_PORT 16384u /* or two for each position: a bridge may open one again before it drops the last */
 #define COMMITS_MAX 3u          /* for one claim; another relay may change the position meanwhile */
 #define CLOCK_SLACK_MS 3600000  /* the hub's reading of the clock can be stale */
 
@@ -458,8 +458,9 @@ tf_err tf_hub_push_open(const tf_port_call *call, tf_hub_request *request, tf_ch
     if (r.answer.verdict == TF_PUSH_KEYED) {
         return tf_hub_answer_open(call->port, call->promise, channel);
     }
-    tf_intake *intake =
-        call->port->pushes.count < INTAKES_PER_PORT ? make_intake(call->hub, channel, &r.position) : NULL;
+    const uint64_t positions = tf_positions_totals(tf_hub_positions(call->hub), &r.position.key.sender).positions;
+    const bool has_room = call->port->pushes.count < INTAKES_PER_PORT || call->port->pushes.count < 2 * positions;
+    tf_intake *intake = has_room ? make_intake(call->hub, channel, &r.position) : NULL;
     if (intake == NULL) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }

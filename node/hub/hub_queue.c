@@ -62,7 +62,8 @@ static void prefetch(const queued *entry)
     const tf_store *store = &entry->call.hub->store;
     const tf_args_send *send = &entry->request.send;
     tf_store_key key;
-    if (send->client_id.len > 0 && entry->call.hub->sharing == NULL && !entry->call.channel->deleted) {
+    if (send->client_id.len > 0 && entry->call.intake == TF_LOCAL_NONE && entry->call.hub->sharing == NULL &&
+        !entry->call.channel->deleted) {
         (void)store->table->find(store->ctx, entry->call.channel->number, &send->origin, send->client_id, &key);
     }
 }
@@ -155,6 +156,27 @@ tf_err tf_hub_request_query(const tf_port_call *call, tf_hub_request *request)
     return may_wait ? tf_hub_request_synced(call, request) : request->attempt(call, request);
 }
 
+/* A claim takes two commits and depends on no request for another channel, so those in a long queue share
+ * their commits. */
+static tf_err work_ahead(const tf_port *port, tf_list_node *node)
+{
+    tf_err err = TF_OK;
+    for (size_t i = 1; err == TF_OK && node != &port->queue->entries.head && i < PREFETCH; i++) {
+        queued *entry = queued_at(node);
+        const bool may_overtake = entry->request.open.push.source != 0 && port->queue->count > PREFETCH;
+        if (may_overtake) {
+            err = attempt(&entry->call, &entry->request);
+        } else {
+            prefetch(entry);
+        }
+        node = node->next;
+        if (may_overtake && !entry->request.is_waiting) {
+            release(entry);
+        }
+    }
+    return err;
+}
+
 tf_err tf_hub_requests_resume(tf_port *port)
 {
     tf_list_node *node = NULL;
@@ -170,11 +192,7 @@ tf_err tf_hub_requests_resume(tf_port *port)
         }
         release(entry);
     }
-    for (size_t i = 1; err == TF_OK && node != NULL && node->next != &port->queue->entries.head && i < PREFETCH; i++) {
-        node = node->next;
-        prefetch(queued_at(node));
-    }
-    return err;
+    return err == TF_OK && node != NULL ? work_ahead(port, node->next) : err;
 }
 
 bool tf_hub_requests_init(tf_port *port)

@@ -64,7 +64,7 @@ static tf_slice compose(watcher *w)
         w->args.place = *place;
         return (tf_slice){NULL, 0};
     }
-    result.matches = items.count > 0 ? hub->config.max_matches : 0;
+    result.matches = hub->config.max_matches;
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     tf_wr_init(&head, bytes, sizeof(bytes));

@@ -88,6 +88,15 @@ static void watch_refused(tf_mirror_rule *rule, tf_result_refusal refusal)
     tf_home_report(home, rule->watch.pattern, &refusal, &rule->stall);
 }
 
+static void accept_objects(tf_mirror_rule *rule, uint64_t matches)
+{
+    const tf_home *home = rule->call.home;
+    if (matches != 0 && home->channel_count >= TF_WATCH_LARGE_FROM) {
+        rule->watch.is_large = true;
+        tf_session_raise_refs(home->conn->session, tf_watch_objects(matches), tf_watch_objects(matches));
+    }
+}
+
 static tf_err listed(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
 {
     tf_mirror_rule *rule = TF_CONTAINER(call, tf_mirror_rule, call);
@@ -107,6 +116,7 @@ static tf_err listed(tf_home_call *call, const tf_router_event *result, const tf
         err = tf_mirror_found(call->home, &state);
     }
     if (err == TF_ERR_CLOSED) {
+        accept_objects(rule, page.matches);
         rule->watch.place = page.place;
         rule->stall.len = 0;
     } else if (err == TF_ERR_LIMIT_ITEMS) {
@@ -139,6 +149,7 @@ void tf_home_relist(tf_home *home)
         tf_mirror_rule *rule = TF_CONTAINER(node, tf_mirror_rule, in_home);
         tf_home_cancel(&rule->call);
         rule->watch.place = (tf_watch_place){0};
+        rule->watch.is_large = false;
         rule->is_paused = false;
     }
     if (home->conn != NULL) {

@@ -169,9 +169,12 @@ void tf_hole_write(tf_writer *w, const tf_hole *range);
 
 #define TF_WATCH_LIMIT_FACTOR 8u /* multiplies the limits on channels and subscriptions of a connection that watches */
 
-/* Zero at the start of a session; afterwards copied from each result to the next call. */
 #define TF_SINKS_PER_MATCH 4u /* beyond max_refs, for each open channel of a large watch: patterns may overlap */
+/* A bridge or mirror makes its watches large from this many channels on, well before it meets the ordinary limits.
+ * A vehicle thus keeps the small bound on the objects that its peer may create. */
+#define TF_WATCH_LARGE_FROM 512u
 
+/* Zero at the start of a session; afterwards copied from each result to the next call. */
 typedef struct tf_watch_place {
     uint64_t after;
     uint64_t rights; /* the version of the access rules */
@@ -191,6 +194,9 @@ typedef struct tf_result_watch {
     bool resumed; /* the caller has the cursor `durable` in one of them */
     uint64_t matches; /* the channels that the caller may have open; 0: not stated */
 } tf_result_watch;
+
+/* The objects that the caller of a large watch accepts: a channel and a subscription for each match. */
+uint32_t tf_watch_objects(uint64_t matches);
 
 TF_MUST_CHECK tf_err tf_args_watch_read(tf_slice in, tf_args_watch *out);
 void tf_args_watch_write(tf_writer *w, const tf_args_watch *args);

@@ -1,8 +1,14 @@
 /* The arguments and the result of `watch` (C22). */
 #include "node/base/name.h"
+#include "node/base/node_limits.h"
 #include "node/base/pattern.h"
 #include "node/rpc/calls.h"
 #include "node/rpc/calls_map.h"
+
+uint32_t tf_watch_objects(uint64_t matches)
+{
+    return TF_REFS_MAX + 2 * (uint32_t)(matches < TF_LIMIT_CHANNELS_MAX ? matches : TF_LIMIT_CHANNELS_MAX);
+}
 
 tf_err tf_args_watch_read(tf_slice in, tf_args_watch *out)
 {

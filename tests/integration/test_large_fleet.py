@@ -4,6 +4,7 @@ import json
 
 import fleet_life
 import lib
+import mirrors
 import python_package
 import releases
 from postgres import with_servers
@@ -100,6 +101,42 @@ def test_pattern_beyond_its_limit_names_the_setting(world):
     assert "20 channels per connection; raise [limits] matches" in err, err
     workers = [worker(world, relay, f"{number}/2", "--from", "first") for number in (1, 2)]
     lib.until(lambda: bodies(*workers) == expected(21, "old"))
+
+
+def publish_to_many(world, relay, count):
+    program = ("import asyncio, twofold.aio\nasync def main(first):\n"
+               " async with twofold.aio.connect(sys.argv[1], identity=sys.argv[2]) as relay:\n"
+               "  await asyncio.gather(*(relay.publish(f'car/{n}', 'x') for n in range(first, first + 550)))\n"
+               f"for first in range(0, {count}, 550):\n asyncio.run(main(first))")
+    python(world, relay, program, key="pub").succeeds()
+
+
+def assert_copied(world, source, copy):
+    count = 22000 if lib.LONG else 1100  # beyond the ordinary limits of a session's objects, and of its channels
+    for rounds in 1, 2:
+        publish_to_many(world, source, count)
+        source = mirrors.restart(world, source)
+        sub = world.sub(copy.uri, "car/*", "--from", "first", "-n", str(count * rounds))
+        assert sub.ends(lib.OK)[0] == b"x\n" * count * rounds
+
+
+def bridge(world, name, relay, rule):
+    return mirrors.peer(world, name, f"uri = {relay.uri}") + f'[bridge "all"]\npeer = {name}\n{rule} = car/* car/*\n'
+
+
+def test_bridge_pushes_the_channels_of_a_whole_fleet(world):
+    copy = mirrors.start(world, "depot", mirrors.peer(world, "car"))
+    assert_copied(world, mirrors.start(world, "car", bridge(world, "depot", copy, "push")), copy)
+
+
+def test_bridge_pulls_the_channels_of_a_whole_fleet(world):
+    source = mirrors.home(world)
+    assert_copied(world, source, mirrors.start(world, "depot", bridge(world, "car", source, "pull")))
+
+
+def test_mirror_copies_the_channels_of_a_whole_fleet(world):
+    source = mirrors.home(world)
+    assert_copied(world, source, mirrors.mirror(world, source.uri))
 
 
 def test_changing_the_number_of_shares_loses_nothing(world):
