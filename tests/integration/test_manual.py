@@ -30,8 +30,8 @@ import python_package
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 FENCE = manual.FENCE
 FILE_NAME = re.compile(r"(?:#|/\*) ([\w-]+\.\w+)\b")
-# These pages have scripts of their own, which need root or an idle machine.
-OWN_SCRIPTS = {"install.md": "tests/interop/test_packages.py", "benchmarks.md": "tests/bench/targets"}
+# These pages have scripts of their own, which need an idle machine.
+OWN_SCRIPTS = {"benchmarks.md": "tests/bench/targets"}
 # Building and installing are covered by test_install.py.
 BUILD_COMMAND = re.compile(r"(sudo )?(apt-get|cmake|ldconfig|tests/run|deploy/quickstart)\b")
 FOLDERS = (".ci", ".cmake", "dedup", "deploy", "handshake", "node", "paths", "proto", "tests")
@@ -412,4 +412,5 @@ def test_named_paths_exist(_world):
     assert not missing, "missing paths:\n" + "\n".join(missing)
 
 
-lib.main(globals())
+if __name__ == "__main__":  # test_release.py follows the pages with other programs
+    lib.main(globals())

@@ -1,81 +1,18 @@
 """Builds the Debian packages and follows install.md in a clean Debian 12 root, under its systemd. Needs root."""
 # takes long
-import contextlib
 import glob
 import os
 import re
 import shutil
-import signal
-import sys
-import tempfile
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "integration"))
+from debian_root import ROOT, booted, bootstrap, finish, shell_in_root, start
 
-import lib  # noqa: E402
-from machine import until  # noqa: E402
+import lib
+import manual
+from machine import until
 
-PRELUDE = ('export HOME=/root PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive; unset TMPDIR; cd\n'
-           'sudo() { "$@"; }\n')
 URI = "twofold://$(twofold pubkey /var/lib/twofold/key)@127.0.0.1:7420"
 CAT = f"twofold cat -i alice.key {URI} news"
-
-
-def start(world, *command):
-    world.programs.append(lib.Program([str(part) for part in command], cwd=world.folder))
-    return world.programs[-1]
-
-
-def finish(program, status=0):
-    assert program.wait() == status, f"{program.command}:\n{program.out.tail()}\n{program.err.tail()}"
-    return program.out.text()
-
-
-def shell(world, *enter):
-    def run(script, status=0):
-        return finish(start(world, *enter, "bash", "-eo", "pipefail", "-c", PRELUDE + script), status)
-    return run
-
-
-def bootstrap(world):
-    """Uses the Debian 12 mirror from this machine's apt sources."""
-    mirrors = finish(start(world, "apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian",
-                           "Codename: bookworm")).split()
-    if not mirrors:
-        raise lib.Skip("apt has no source for Debian 12")
-    proxies = world.write("apt.conf", "".join(re.findall(r"(?im)^Acquire::https?::Proxy.*\n",
-                                                         finish(start(world, "apt-config", "dump")))))
-    # The mount namespace keeps an interrupted run from leaving mounts in the directory that is then deleted.
-    return start(world, "unshare", "--mount", "mmdebstrap", "--variant=apt", "--include=systemd,iproute2",
-                 "--dpkgopt=force-unsafe-io", "--aptopt", proxies, "--skip=cleanup/apt/lists", "bookworm", "root",
-                 mirrors[0])
-
-
-@contextlib.contextmanager
-def booted(world):
-    """Yields a shell in the running system."""
-    mount = re.search(r"(?m)^\S+ (\S+) cgroup2 rw", Path("/proc/mounts").read_text())
-    if not mount:
-        raise lib.Skip("systemd needs a writable cgroup2 file system")
-    own = re.search(r"(?m)^0::(.*)", Path("/proc/self/cgroup").read_text())[1]
-    cgroup = tempfile.mkdtemp(prefix="twofold-test-", dir=mount[1] + own)
-    holder = start(world, "sh", ROOT / "tests/interop/container.sh", world.path("root"), cgroup)
-    try:
-        holder.out.wait_lines(1)
-        init = finish(start(world, "pgrep", "-P", holder.process.pid)).strip()
-        run = shell(world, "nsenter", "--all", "--target", init)
-        run("until systemctl is-active sysinit.target; do sleep 0.1; done")
-        try:
-            yield run
-        except AssertionError:
-            print(run("journalctl -u twofold -n 30"))
-            raise
-    finally:
-        holder.signal(signal.SIGKILL)
-        until(lambda: "populated 0" in Path(cgroup, "cgroup.events").read_text())
-        for folder, _, _ in os.walk(cgroup, topdown=False):
-            os.rmdir(folder)
 
 
 def state(run, name):
@@ -84,11 +21,10 @@ def state(run, name):
 
 def check_manual(run):
     assert state(run, "UnitFileState") == "disabled"
-    _, enable, send = re.findall(r"```sh\n(.*?)```", (ROOT / "deploy/docs/install.md").read_text(), re.S)
-    run(enable)
+    run(manual.block("install.md", "systemctl enable"))
     assert set(re.findall(r"\S+:\d+", run("ss -Hlntu"))) == {"127.0.0.1:7420"}
     run(f"twofold pub {URI} news stranger", lib.REFUSED)
-    assert run(send).endswith("\nhello\n")
+    assert run(manual.block("install.md", "twofold keygen")).endswith("\nhello\n")
     assert run("stat -c '%U %a' /var/lib/twofold /var/lib/twofold/key") == "twofold 700\ntwofold 600\n"
     assert run(f"./pubsub alice.key {URI} library linked") == '1 "linked"\n'
     assert "2 messages" in run("twofold backup -c /etc/twofold/relay.conf backup")
@@ -149,8 +85,10 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         raise lib.Skip("builds packages and a Debian root; runs without TF_QUICK")
     if os.geteuid() != 0 or not all(map(shutil.which, ("dh", "lintian", "mmdebstrap"))):
         raise lib.Skip("needs root, debhelper, lintian and mmdebstrap")
-    root = bootstrap(world)
-    finish(start(world, ROOT / "deploy/build-packages", "packages"))
+    root = bootstrap(world, "--include=systemd,iproute2")
+    update, depend, build, install = manual.block("install.md", "deploy/build-packages").splitlines()
+    finish(start(world, "env", "-C", ROOT, *depend.split()[1:], "--simulate"))
+    finish(start(world, ROOT / build, "packages"))
     packages = [path for path in glob.glob(world.path("packages/*.deb")) if "dbgsym" not in path]
     names = {os.path.basename(path).split("_")[0] for path in packages}
     assert names == {"twofold", "libtwofold0", "libtwofold-dev", "python3-twofold"}
@@ -159,9 +97,9 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
     for path in packages:
         shutil.copy(path, world.path("root/root"))
     shutil.copy("/etc/hosts", world.path("root/etc"))
-    run = shell(world, "unshare", "--pid", "--kill-child", "--root=root", "--mount-proc")
-    run("""apt-get install -y --no-install-recommends ./twofold_*.deb
-        twofold version
+    run = shell_in_root(world)
+    run(f"{update}; {install.replace('build/packages/', '')} -y --no-install-recommends")
+    run("""twofold version
         apt-get install -y --no-install-recommends ./libtwofold*.deb ./python3-twofold_*.deb gcc libc6-dev pkgconf
         cc -o pubsub /usr/share/doc/twofold/examples/pubsub.c $(pkg-config --cflags --libs twofold)
         cd /usr/share

@@ -1,0 +1,264 @@
+"""Uses the results of deploy/build-release as install.md does: in bare roots, and under qemu-user. Needs root."""
+# takes long
+# only in: extra
+import datetime
+import functools
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tarfile
+import zipfile
+from pathlib import Path
+
+from debian_root import ROOT, booted, bootstrap, finish, shell_in_root, start
+
+import lib
+import machine
+import manual
+from test_manual import Machine, follow, require
+
+DIST = Path(os.environ.get("TF_OUT", ROOT / "build"), "dist").resolve()
+EMULATORS = {"amd64": [], "arm64": ["qemu-aarch64"], "armhf": ["qemu-arm"]}
+WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "armhf": "armv7l"}
+# Python's own OpenSSL and SQLite must work before and after twofold has used its copies.
+OWN_LIBRARIES = """import sqlite3, ssl
+ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="depot.example")
+assert sqlite3.connect(":memory:").execute("SELECT sqlite_version()").fetchone() == (sqlite3.sqlite_version,)
+"""
+
+
+@functools.cache
+def build() -> None:
+    if os.geteuid() != 0 or os.uname().machine != "x86_64":
+        raise lib.Skip("needs root on amd64")
+    require("aarch64-linux-gnu-gcc", "arm-linux-gnueabihf-gcc", "qemu-aarch64", "qemu-arm", "mmdebstrap", "nft")
+    subprocess.run(manual.block("install.md", "deploy/build-release"), shell=True, cwd=ROOT, check=True)
+
+
+def released(pattern: str) -> Path:
+    build()
+    (path,) = DIST.glob(pattern)
+    return path
+
+
+def unpack(world: lib.World, architecture: str) -> Path:
+    with tarfile.open(released(f"*-{architecture}.tar.gz")) as archive:
+        archive.extractall(world.folder)
+        return Path(world.folder, archive.getnames()[0])
+
+
+def static_program(world: lib.World, architecture: str) -> list[str]:
+    return [*EMULATORS[architecture], str(unpack(world, architecture) / "twofold")]
+
+
+def provide(host: Machine, name: str, command: list[str]) -> Machine:
+    path = Path(host.home, "bin", name)
+    path.unlink(missing_ok=True)
+    path.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
+    path.chmod(0o755)
+    return host
+
+
+def check_readme_in_python(host: Machine, twofold: list[str], python: list[str]) -> None:
+    provide(host, "twofold", twofold)
+    provide(host, "python3", python)
+    running = follow("README.md", host, stop="How it works")
+    example = manual.block("README.md", "import twofold") + "import twofold.aio\n"
+    for program in OWN_LIBRARIES + example, example + OWN_LIBRARIES:
+        assert host.run("python3 -c " + shlex.quote(program)) == "hello\n"
+    running[0].kill()
+
+
+def test_archives_have_checksums_and_licenses(world: lib.World) -> None:
+    for architecture in EMULATORS:
+        folder = unpack(world, architecture)
+        assert {"twofold", "libssl-dev", "libc6-dev", "LGPL-2.1"} <= set(os.listdir(folder / "licenses"))
+        assert "twofold: OK" in finish(start(world, "env", "-C", folder, "sha256sum", "-c", "SHA256SUMS"))
+    assert finish(start(world, "env", "-C", DIST, "sha256sum", "-c", "SHA256SUMS")).count(": OK") == 2 * len(EMULATORS)
+
+
+def test_static_program_says_that_it_lacks_postgresql(world: lib.World) -> None:
+    relay = start(world, *static_program(world, "amd64"), "relay", "--data", "data", "--store", "postgresql:///depot")
+    assert relay.wait() != lib.OK and "no PostgreSQL support" in relay.err.text()
+
+
+def test_static_program_runs_the_readme_in_an_empty_root(world: lib.World) -> None:
+    os.mkdir(world.path("empty"))
+    shutil.copy(unpack(world, "amd64") / "twofold", world.path("empty"))
+    host = provide(Machine(world, "server"), "twofold", ["chroot", world.path("empty"), "/twofold"])
+    follow("README.md", host)
+    os.mkdir(world.path("empty/etc"))
+    world.write("empty/etc/hosts", "127.0.0.1 depot\n")  # a name lookup must not need the C library's modules
+    assert host.run('twofold cat -i alice.key "${URI/127.0.0.1/depot}" news') == "hello\n"
+
+
+def test_static_program_runs_as_a_service(world: lib.World) -> None:
+    archive = released("*-amd64.tar.gz")
+    finish(bootstrap(world, "--include=systemd"))
+    shutil.copy(archive, world.path("root/root"))
+    with booted(world) as run:
+        run(manual.block("install.md", "tar -xzf").replace("arm64", "amd64") + manual.block("install.md", "useradd"))
+        run(manual.block("install.md", "systemctl enable"))
+        assert run(manual.block("install.md", "twofold keygen")).endswith("\nhello\n")
+
+
+def add_vehicle(world: lib.World, depot: Machine, name: str, number: int, architecture: str) -> Machine:
+    vehicle = provide(Machine(world, name, beside=depot), "twofold", static_program(world, architecture))
+    depot.run(f"ip link add {name} up master lan type veth peer name wlan0 netns {vehicle.pid}")
+    vehicle.run(f"ip address add 192.0.2.{number}/24 dev wlan0; ip link set wlan0 up")
+    vehicle.enter += ["unshare", "--uts", "sh", "-c", f'hostname {name} && exec "$@"', "sh"]
+    return vehicle
+
+
+def cut(depot: Machine, *protocols: str) -> None:
+    """Only these routes of the vehicles are cut afterwards."""
+    rules = "".join(f'iifname "lan" meta l4proto {protocol} drop\n' for protocol in protocols)
+    chain = "chain input {\ntype filter hook input priority 0\n" + rules + "}\n"
+    depot.save("rules", "flush ruleset\ntable inet cut {\n" + chain + "}\n")
+    depot.run("nft -f rules")
+
+
+def check_fleet(world: lib.World, first: str, second: str) -> None:
+    """The first vehicle follows the whole tutorial. Both then send through the faults."""
+    depot = provide(Machine(world, "depot"), "twofold", static_program(world, "amd64"))
+    depot.run("ip link add lan up type bridge; ip address add 192.0.2.1/24 dev lan")
+    vehicles = {"car7": add_vehicle(world, depot, "car7", 7, first),
+                "car8": add_vehicle(world, depot, "car8", 8, second)}
+    (depot_relay,) = follow("fleet.md", depot, stop="Start a vehicle")
+    ticket, relays = depot.run(manual.block("fleet.md", "--uses 100")).strip(), []
+
+    def enroll(name: str) -> None:
+        script = manual.block("fleet.md", "cat > vehicle.conf").replace("TICKET", ticket)
+        relays.append(vehicles[name].keep_running(script))
+        # The emulator translates the code of the first handshake, and meanwhile the relay answers nobody.
+        relays[-1].err.wait_for("route=datagram verdict=up")
+        vehicles[name].run(manual.block("fleet.md", "remote add local"))
+
+    enroll("car7")
+    follow("fleet.md", depot, vehicles["car7"], start="Read data and send commands", stop="Replace or remove a vehicle",
+           skip=("rsync --partial",))
+    enroll("car8")
+    readers = [depot.start(f"exec twofold sub depot cars/{name}/count --from first --wait-for-channel")
+               for name in vehicles]
+    sent = 0
+
+    def send(count: int) -> None:
+        nonlocal sent
+        for vehicle in vehicles.values():
+            vehicle.run(f"seq {sent + 1} {sent + count} | twofold pub local up/count")
+        sent += count
+
+    def wait_for(count: int) -> None:
+        for reader in readers:
+            reader.out.wait_lines(count)
+
+    for protocols in (), ("tcp",), ("udp",):
+        cut(depot, *protocols)
+        send(100)
+        wait_for(sent)
+    cut(depot, "tcp", "udp")
+    send(20000)  # enough that the depot is usually killed in the middle of the backlog
+    for relay, vehicle in zip(relays, vehicles.values()):
+        relay.kill()
+        vehicle.keep_running("twofold relay -c vehicle.conf --data vehicle-data --print-uri")
+    cut(depot)
+    readers[0].out.wait_lines(sent - 20000 + 1)
+    depot_relay.kill()
+    depot.keep_running("twofold relay -c depot.conf --data depot-data --print-uri")
+    send(100)
+    wait_for(sent)
+    for name, reader in zip(vehicles, readers):
+        lib.same_lines(bytes(reader.out.data), [b"%d" % number for number in range(1, sent + 1)], name)
+    follow("fleet.md", depot, vehicles["car7"], start="Replace or remove a vehicle")
+
+
+def test_fleet_tutorial_on_arm64_survives_cuts_and_kills(world: lib.World) -> None:
+    check_fleet(world, "arm64", "armhf")
+
+
+def test_fleet_tutorial_on_armhf_survives_cuts_and_kills(world: lib.World) -> None:
+    check_fleet(world, "armhf", "arm64")
+
+
+def test_armhf_works_after_2038(world: lib.World) -> None:
+    program = static_program(world, "armhf")
+    now = datetime.datetime.now(datetime.timezone.utc)
+    machine.control(world).stepped_s = int((datetime.datetime(2045, 6, 1, tzinfo=now.tzinfo) - now).total_seconds())
+    host = provide(Machine(world, "server"), "twofold", program)  # qemu reads the stepped clock for the program
+    (relay,) = follow("README.md", host)
+    assert "time=2045-0" in relay.err.text()
+    relay.kill()
+    host.run("find . -exec touch -h -d 2045-06-01 {} +")
+    host.keep_running("twofold relay --data relay-data --accept local --print-uri")
+    host.run("twofold pub local news --expires 1h later")
+    assert host.run("twofold sub local news --from 2040-01-01 -n 2") == "hello\nlater\n"
+    times = [json.loads(line)["timestamp"] for line in host.run("twofold cat local news --json").splitlines()]
+    assert [datetime.datetime.utcfromtimestamp(time / 1000).year for time in times] == [2045, 2045]
+    ticket = host.run("twofold invite --data relay-data bob --expires 30d").strip()
+    host.run(f"twofold enroll {ticket} --as second")
+    host.run("twofold backup --data relay-data copy; grep -rq 2045-0 copy; twofold restore copy --data restored")
+
+
+def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) -> None:
+    build()
+    finish(bootstrap(world, "--include=python3-venv"))
+    shutil.copytree(DIST, world.path("root/root/dist"))
+    shell_in_root(world)(manual.block("install.md", "--find-links"))
+    twofold, python = (["chroot", world.path("root"), "/root/venv/bin/" + name] for name in ("twofold", "python"))
+    check_readme_in_python(Machine(world, "server"), twofold, python)
+
+
+def test_wheel_runs_the_readme_on_the_oldest_python(world: lib.World) -> None:
+    wheel = released("*_x86_64.whl")
+    require("micromamba")
+    finish(start(world, "micromamba", "create", "-y", "-p", "./old", "-c", "conda-forge", "python=3.10", "pip"))
+    python = world.path("old/bin/python")
+    finish(start(world, python, "-m", "pip", "install", "--no-index", wheel))
+    check_readme_in_python(Machine(world, "server"), [world.path("old/bin/twofold")], [python])
+    finish(start(world, "env", "TWOFOLD_LIBRARY=installed", python, "-m", "pip", "wheel", "--no-index",
+                 ROOT / "deploy/python"))
+
+
+def test_wheels_for_arm_run_the_readme(world: lib.World) -> None:
+    for architecture in "arm64", "armhf":
+        wheel, root = released(f"*_{WHEEL_MACHINES[architecture]}.whl"), world.path("root-" + architecture)
+        finish(bootstrap(world, "--variant=extract", "--architectures=" + architecture, "--include=python3",
+                         target=root))
+        zipfile.ZipFile(wheel).extractall(root + "/usr/lib/python3/dist-packages")
+        python = ["env", f"PYTHONHOME={root}/usr", *EMULATORS[architecture], "-L", root, root + "/usr/bin/python3"]
+        check_readme_in_python(Machine(world, architecture), static_program(world, architecture), python)
+
+
+def test_wheels_export_only_twofold_and_need_only_the_glibc_of_their_tag(world: lib.World) -> None:
+    for name in WHEEL_MACHINES.values():
+        wheel = zipfile.ZipFile(released(f"*-manylinux_2_34_{name}.whl"))
+        library = wheel.extract("twofold/libtwofold.so.0", world.folder)
+        symbols = finish(start(world, "readelf", "--wide", "--dyn-syms", library))
+        exported = re.findall(r"(?m) (?:GLOBAL|WEAK) +\w+ +\d+ (\S+)", symbols)
+        assert exported and [symbol for symbol in exported if not symbol.startswith("tf_")] == []
+        assert max(map(int, re.findall(r"@GLIBC_2\.(\d+)", symbols))) == 34
+
+
+def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.World) -> None:
+    program = static_program(world, "amd64")
+    finish(bootstrap(world, "--include=python3-venv,git"))
+    shutil.copy("/etc/hosts", world.path("root/etc"))
+    shutil.copytree(world.clone(), world.path("root/root/source"), ignore=shutil.ignore_patterns(".git", "tests"))
+    run = shell_in_root(world)
+    # A new history, because pip's partial clone of a shallow repository makes git recurse.
+    run("python3 -m venv venv; cd source; git init; git add .\n"
+        "git -c user.name=a -c user.email=a@example.org commit -m a")
+    install = manual.block("install.md", "git+REPOSITORY").replace("REPOSITORY", "file:///root/source")
+    advice = re.findall(r"apt-get install .*", run("exec 2>&1\n" + install, 1))[0]
+    assert "jansson" not in advice
+    run(f"{advice} -y --no-install-recommends\n{install}rm -r source")
+    shutil.copy(program[0], world.path("root"))
+    enter = ["chroot", world.path("root")]
+    check_readme_in_python(Machine(world, "server"), [*enter, "/twofold"], [*enter, "/root/venv/bin/python"])
+
+
+lib.HANG = 3600  # the first test that runs builds for three architectures
+lib.main(globals())
