@@ -85,7 +85,8 @@ def version(server: str) -> str:
     return re.findall(r"\d+\.\d+\.\d+", subprocess.check_output([bench.program(server), "--version"], text=True))[0]
 
 
-def markdown(results: Results, command: str) -> str:
+def markdown(results: Results, command: str, columns: int = 6) -> str:
+    """The last two columns have the targets."""
     models = re.findall(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.M) or [platform.machine()]
     foreign = [run["foreign"] for (case, _), runs in results.items() for run in runs
                if "foreign" in run and case != "circuit"]  # there the forwarding relay would count as other work
@@ -94,7 +95,7 @@ def markdown(results: Results, command: str) -> str:
               f"{version('nats-server')}.")
     rows = [["Measure", OURS, "Compared with", "Ratio", "Target", "Met"], ["---"] * 6,
             *(row.cells(results) for row in ROWS if (row.case, OURS) in results)]
-    return "\n".join([*(f"| {' | '.join(row)} |" for row in rows), "", f"Measured with `{command}`.",
+    return "\n".join([*(f"| {' | '.join(row[:columns])} |" for row in rows), "", f"Measured with `{command}`.",
                       textwrap.fill(method, 120), ""])
 
 
@@ -127,7 +128,7 @@ def chart(results: Results) -> str:
 
 
 def write(docs: Path, table: str, svg: str) -> None:
-    page = docs / "benchmarks.md"
+    page = docs / "performance.md"
     before, rest = page.read_text(encoding="utf-8").split(BEGIN)
     page.write_text(f"{before}{BEGIN}\n{table}\n{rest[rest.index(END):]}", encoding="utf-8")
-    (docs / "benchmarks.svg").write_text(svg, encoding="utf-8")
+    (docs / "performance.svg").write_text(svg, encoding="utf-8")

@@ -30,8 +30,6 @@ import python_package
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 FENCE = manual.FENCE
 FILE_NAME = re.compile(r"(?:#|/\*) ([\w-]+\.\w+)\b")
-# These pages have scripts of their own, which need an idle machine.
-OWN_SCRIPTS = {"benchmarks.md": "tests/bench/targets"}
 # Building and installing are covered by test_install.py.
 BUILD_COMMAND = re.compile(r"(sudo )?(apt-get|cmake|ldconfig|tests/run|deploy/quickstart)\b")
 FOLDERS = (".ci", ".cmake", "dedup", "deploy", "handshake", "node", "paths", "proto", "tests")
@@ -311,7 +309,7 @@ def test_lab_page(world):
 
 
 def manual_pages():
-    names = set(glob.glob("*.md", root_dir=ROOT + "/deploy/docs")) - OWN_SCRIPTS.keys()
+    names = set(glob.glob("*.md", root_dir=ROOT + "/deploy/docs"))
     return ["README.md", "proto/WEBSOCKET.md", "deploy/python/API.md", *sorted(names)]
 
 
@@ -341,8 +339,6 @@ def test_every_block_is_used_by_a_test(_world):
         assert "\n\n    " not in FENCE.sub("", manual.read(page)), f"{page} has an indented block; use a fence"
         pictures = [text for kind, text in FENCE.findall(manual.read(page)) if kind == "text"]
         assert not re.search(r"(?m)^(\$ )?twofold[ -]", "".join(pictures)), f"{page} has a command in a text block"
-    for page, script in OWN_SCRIPTS.items():
-        assert page in read(script), script
 
 
 def test_commands_in_sentences_have_these_flags(world):
