@@ -111,7 +111,7 @@ class Client:
     is_persistent: bool = False
     began_clean: bool = False
     will: object = None
-    overlaps: dict = dataclasses.field(default_factory=dict)  # the QoS of each message that several filters matched
+    overlaps: dict = dataclasses.field(default_factory=dict)  # of each pending message that several filters matched
     lowered: set = dataclasses.field(default_factory=set)  # those that Mosquitto may treat as QoS 0, and not keep
     unacked: set = dataclasses.field(default_factory=set)  # (topic, payload, retain)
     changed: set = dataclasses.field(default_factory=set)  # their topics with changed filters
@@ -168,8 +168,12 @@ class Comparison:
     def chance(self, share):
         return self.random.random() < share
 
-    def same(self, what, values):
-        assert values[0] == values[1], f"{what}\n  twofold:   {values[0]}\n  Mosquitto: {values[1]}"
+    def same(self, what, values, received=None):
+        """`received` has the values before the allowed differences were taken out."""
+        def show(pair):
+            return f"\n  twofold:   {pair[0]}\n  Mosquitto: {pair[1]}"
+
+        assert values[0] == values[1], what + show(values) + (f"\nas received:{show(received)}" if received else "")
 
     def mark(self, sender=None, retain=False):
         """The sender's marker follows its publishes. The watchers' markers follow all that their brokers have got."""
@@ -194,12 +198,13 @@ class Comparison:
                         pair = pair[0], self.without_own_retained(client, topic, *pair)
                     elif pair[0] != pair[1]:
                         pair = self.allow_differences(client, topic, *pair)
-                    self.same(f"what {client.name} ({client.side}) got on {topic}", pair)
+                    self.same(f"what {client.name} ({client.side}) got on {topic}", pair, (ours[topic], theirs[topic]))
                     client.seen |= {(topic, got.payload) for got in ours[topic]}
                     if not client.links[0].acks:
                         client.unacked |= {(topic, got.payload, got.retain) for got in ours[topic] if got.qos}
                 if client.links[0].acks:
                     client.unacked, client.changed, client.restarted, client.withheld = set(), set(), set(), set()
+                    client.overlaps, client.lowered = {}, set()
 
     @staticmethod
     def take(link):
@@ -232,10 +237,12 @@ class Comparison:
         if not topic.startswith(client.side) and any(got.payload in self.replayed for got in ours + theirs):
             self.allow("replay")
             ours, theirs = ([got for got in each if got.payload not in self.replayed] for each in (ours, theirs))
-        resent = {got.payload for got in theirs}
-        if unqueued := [got for got in ours if (topic, got.payload) in client.lowered and got.payload not in resent]:
+        live = {got.payload for got in theirs if not got.retain}  # in 3.1.1, only a copy for a SUBSCRIBE has the flag
+        lowered = [got for got in ours if not got.retain and (topic, got.payload) in client.lowered]
+        if unqueued := [got for got in lowered if got.payload not in live]:
             self.allow("overlap")
             ours = [got for got in ours if got not in unqueued]
+        resent = {got.payload for got in theirs}
         repeats = [got for got in ours if got.qos == 1 and (topic, got.payload) in client.repeats]
         if repeats := [got for got in repeats if got.payload not in resent]:
             self.allow("crash")
