@@ -28,6 +28,7 @@ PROPERTIES = {"content_type": "text/plain", "response_topic": "reply", "correlat
               "user": [("k", "1"), ("k", "2"), ("a", "")]}
 
 Message = collections.namedtuple("Message", "payload qos retain properties ids")
+Grant = collections.namedtuple("Grant", "qos retain ids")
 Options = collections.namedtuple("Options", "qos no_local as_published id")
 
 
@@ -111,7 +112,7 @@ class Client:
     is_persistent: bool = False
     began_clean: bool = False
     will: object = None
-    overlaps: dict = dataclasses.field(default_factory=dict)  # of each pending message that several filters matched
+    overlaps: dict = dataclasses.field(default_factory=dict)  # of pending messages that several filters matched
     lowered: set = dataclasses.field(default_factory=set)  # those that Mosquitto may treat as QoS 0, and not keep
     unacked: set = dataclasses.field(default_factory=set)  # (topic, payload, retain)
     changed: set = dataclasses.field(default_factory=set)  # their topics with changed filters
@@ -205,6 +206,7 @@ class Comparison:
                 if client.links[0].acks:
                     client.unacked, client.changed, client.restarted, client.withheld = set(), set(), set(), set()
                     client.overlaps, client.lowered = {}, set()
+            client.overlaps = {message: grant for message, grant in client.overlaps.items() if grant.qos > 0}
 
     @staticmethod
     def take(link):
@@ -274,17 +276,12 @@ class Comparison:
         that later SUBSCRIBEs get of a retained message follow those, and belong to one filter each."""
         merged = []
         for at, got in enumerate(theirs):
-            own = [each for each in ours if each.payload == got.payload]
-            count = sum(each.payload == got.payload for each in theirs)
+            own = sum(each.payload == got.payload for each in ours)
             left = sum(each.payload == got.payload for each in theirs[at:])
-            if (topic, got.payload) in client.overlaps:
-                qos, retain, ids = client.overlaps[topic, got.payload]
-                is_single = count == len(own) and own[0][:3] == got[:3] and own[0] != got._replace(ids=ids)
-                if got.retain and (left < len(own) or is_single):  # for a SUBSCRIBE
-                    merged.append(got)
-                    continue
+            is_for_subscribe = got.retain and (client.version == 4 or left < own)
+            if (topic, got.payload) in client.overlaps and not is_for_subscribe:
                 self.allow("overlap")
-                got = got._replace(qos=qos, retain=retain, ids=ids)
+                got = got._replace(**client.overlaps[topic, got.payload]._asdict())
                 if client.version == 5 and merged[-1:] == [got]:
                     continue
             merged.append(got)
@@ -298,9 +295,9 @@ class Comparison:
             if len({options.qos > 0 for options in found}) > 1 and client.version == 4:
                 client.lowered.add((topic, payload))
             if len(found) > 1:
-                client.overlaps[topic, payload] = (min(qos, max(options.qos for options in found)),
-                                                   retain and any(options.as_published for options in found),
-                                                   sorted(options.id for options in found if options.id))
+                client.overlaps[topic, payload] = Grant(min(qos, max(options.qos for options in found)),
+                                                        retain and any(options.as_published for options in found),
+                                                        sorted(options.id for options in found if options.id))
         if retain:
             self.retained[topic], self.authors[topic] = payload, sender
             self.unqueued |= {(topic, payload)} if qos == 0 else set()
