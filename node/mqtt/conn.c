@@ -1,4 +1,4 @@
-/* Connects a socket to a client. Input is fed as it arrives, and output is flushed once at the end of a turn. */
+/* Connects a socket to a client. Input is fed as it arrives, and output is flushed at the end of a turn, or when it is full. */
 #include <netinet/tcp.h>
 
 #include "node/mqtt/authorities.h"
@@ -7,6 +7,7 @@
 
 #define OUTPUT_ROOM ((size_t)64 << 10)
 #define UNSENT_MAX (32 << 10)  /* in the kernel, where an urgent message cannot overtake */
+#define FLUSHES_MAX 16u        /* within one turn: 1 MiB, which is all that a publisher can have queued */
 #define LINGER (2 * TF_SECOND) /* closing with unread input would reset the connection and may lose the last packet */
 
 static tf_mqtt_conn *conn_at(tf_list_node *node)
@@ -56,11 +57,23 @@ static void changed(void *owner)
     }
 }
 
+/* A subscriber that runs out of room reads the channel by itself, at several times the cost of a live delivery. So a burst
+ * goes to the kernel first. Output that is full already is left to `visit`, which wakes those who wait for room. */
+static void flush_before_full(tf_mqtt_conn *conn, size_t size)
+{
+    const size_t len = evbuffer_get_length(conn->socket.out);
+    if (len < OUTPUT_ROOM && len + size >= OUTPUT_ROOM && conn->flushes < FLUSHES_MAX) {
+        conn->flushes++;
+        tf_socket_flush(&conn->socket);
+    }
+}
+
 static uint8_t *append(void *owner, size_t size)
 {
     tf_mqtt_conn *conn = owner;
     struct evbuffer_iovec room;
     changed(conn);
+    flush_before_full(conn, size);
     if (evbuffer_reserve_space(conn->socket.out, (ev_ssize_t)size, &room, 1) != 1) {
         return NULL;
     }
@@ -158,6 +171,7 @@ static bool linger(tf_mqtt_conn *conn)
 static void visit(tf_mqtt_conn *conn)
 {
     bool had_room = has_room(conn);
+    conn->flushes = 0;
     tf_socket_flush(&conn->socket);
     if (tf_mqtt_client_is_closed(conn->client) && !linger(conn)) {
         tf_mqtt_conn_free(conn);
