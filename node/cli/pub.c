@@ -9,6 +9,7 @@
 #include "node/cli/progress.h"
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_spool.h"
+#include "node/config/config_mqtt.h"
 #include "node/runtime/network.h"
 #include "node/runtime/peer_send.h"
 #include "node/runtime/watch.h"
@@ -155,6 +156,13 @@ static void warn_of_unread_input(const tf_options *o)
     }
 }
 
+/* The bridge creates that channel. If pub did, a request to a mistyped bridge or the wrong relay would seem to succeed. */
+static bool is_resend_request(const char *channel, const char *message)
+{
+    return strncmp(channel, TF_MQTT_REFUSED_STEM, strlen(TF_MQTT_REFUSED_STEM)) == 0 &&
+           strcmp(message, TF_MQTT_RESEND_REQUEST) == 0;
+}
+
 static int check(pub *p, tf_options *o)
 {
     p->input.source = p->input.count != 0 ? TF_PUB_MADE : TF_PUB_LINES;
@@ -169,6 +177,7 @@ static int check(pub *p, tf_options *o)
         }
         p->input.source = TF_PUB_ONE;
         p->input.message = o->operands[2];
+        p->cli.existing_only = is_resend_request(o->operands[1], p->input.message);
     }
     if (p->input.source == TF_PUB_MADE && p->input.path != NULL) {
         return tf_usage("pub", "-f and --count are mutually exclusive");
@@ -473,6 +482,10 @@ static void check_clock(pub *p, const tf_node_event *ack)
 static void handle(pub *p, const tf_node_event *event)
 {
     p->code = tf_cli_event(&p->cli, event);
+    if (p->cli.existing_only && event->type == TF_EVENT_CHANNEL_REFUSED &&
+        tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
+        tf_complain("pub", "nothing to resend: no bridge of that name has set messages aside on this relay");
+    }
     if (p->code >= 0) {
         return;
     }

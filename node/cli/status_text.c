@@ -2,6 +2,7 @@
 
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
+#include "node/config/config_mqtt.h"
 
 typedef struct cell {
     char text[TF_TIME_TEXT_MAX];
@@ -175,7 +176,7 @@ static void print_bridge(const json_t *bridge, bool color, FILE *out)
     const json_t *broker = json_object_get(bridge, "broker");
     if (number(broker, "refused_waiting") > 0) {
         (void)fprintf(out, "\n    %.0f refused messages wait in the channel ", number(broker, "refused_waiting"));
-        print_text("mqtt-refused/", bridge, "name", out);
+        print_text(TF_MQTT_REFUSED_STEM, bridge, "name", out);
     }
     (void)fputc('\n', out);
 }

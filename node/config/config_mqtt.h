@@ -11,6 +11,10 @@ typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_
 
 #define TF_CONFIG_MQTT_NAMED_MAX 16u /* each keeps its own copy of its files in memory */
 
+/* A bridge keeps the messages that its broker refuses in a channel of this stem, until the request is published there. */
+#define TF_MQTT_REFUSED_STEM "mqtt-refused/"
+#define TF_MQTT_RESEND_REQUEST "resend"
+
 /* The keys that [mqtt "NAME"] can have. */
 typedef struct tf_config_mqtt_listener {
     char name[TF_PEER_NAME_MAX + 1]; /* "" for [mqtt] */

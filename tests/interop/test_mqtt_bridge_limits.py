@@ -99,6 +99,16 @@ def test_refused_message_moves_aside_and_is_sent_again_on_request(world):
     relay.stop()
 
 
+def test_mistyped_request_to_resend_is_reported(world):
+    broker = Limited(lambda _publish: None)
+    relay = bridged.Relay(world, section(broker, "push = a"))
+    _, error = world.pub(relay.relay.uri, "mqtt-refused/clod", "resend").ends(lib.REFUSED)
+    assert "no bridge of that name" in error
+    world.pub(relay.relay.uri, REFUSED, "resned").succeeds()
+    relay.relay.err.wait_match(f"event=bridge_undeliverable .*source={REFUSED} .*the only request")
+    relay.stop()
+
+
 def test_broker_that_refuses_everything_leaves_the_backlog_in_place(world):
     broker = Limited(lambda _publish: 0x87)
     relay = stored_before(world, section(broker, "push = a"), lambda relay: relay.put("a", *numbers(30)))

@@ -17,7 +17,6 @@
 #define QUOTA_IS_A_STALL (2 * TF_SECOND) /* a quota by the second has been renewed by then */
 #define VALUES_QUEUED ((size_t)16 << 10) /* half of a queue's room, so that new messages still get in */
 #define RESENT_MAX 100000u               /* topics; as many as the ledger holds */
-#define RESEND_REQUEST "resend"
 
 /* Nobody's key, so that the cursors survive a new key and a copy of the store. */
 const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
@@ -347,13 +346,17 @@ static tf_err take_refused(tf_mqtt_push *push, lane *l, const tf_node_event *eve
 /* A request applies to the messages before it, so the lane starts again at its cursor. */
 static void look_for_request(const tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
 {
-    if (!is_set_aside(event) && is_code(event->body, RESEND_REQUEST)) {
+    if (!is_set_aside(event) && is_code(event->body, TF_MQTT_RESEND_REQUEST)) {
         TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_INFO, "bridge_resending", tf_log_str("source", l->name),
                            tf_log_uint("before", event->seq));
         tf_mqtt_outflow_forgive(push->outflow);
         l->resend_before = event->seq + 1;
         l->state = LANE_CLOSING;
         l->retry_at = now;
+    } else if (!is_set_aside(event)) {
+        TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", l->name),
+                           tf_log_uint("seq", event->seq),
+                           tf_log_str("reason", "the only request in this channel is " TF_MQTT_RESEND_REQUEST));
     }
 }
 
