@@ -280,7 +280,7 @@ static void check_senders(tf_mqtt_retained *r)
     }
     r->has_checked_senders = true;
     for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
-        if (kept->message != NULL && is_of_removed_peer(r, kept->topic, kept->message->prefix_len)) {
+        if (kept->message != NULL && is_of_removed_peer(r, tf_mqtt_kept_topic(kept), kept->message->prefix_len)) {
             drop(r, kept);
             checkpoint_by(r, 0);
         }
@@ -290,7 +290,7 @@ static void check_senders(tf_mqtt_retained *r)
 /* Records have the expiry by the wall clock, so a step changes them. */
 static void check_expiry(tf_mqtt_retained *r, tf_mqtt_kept *kept, bool has_stepped)
 {
-    const tf_mqtt_retained_message message = tf_mqtt_kept_read(kept);
+    const tf_mqtt_retained_message message = tf_mqtt_kept_read(r->set, kept);
     const uint64_t expires_ms = (uint64_t)tf_mqtt_retained_expiry(&message, r->broker);
     if (expires_ms <= (uint64_t)r->broker->wall_ms) {
         drop(r, kept);
@@ -330,12 +330,13 @@ static tf_time sweep(tf_mqtt_retained *r)
 
 static tf_err write_topic(const tf_mqtt_retained *r, const tf_mqtt_kept *kept)
 {
+    const tf_slice topic = tf_mqtt_kept_topic(kept);
     uint8_t head[TF_CHANNEL_NAME_MAX + TF_NODE_ID_LEN + 64];
     tf_writer w;
     if (kept->message == NULL) {
-        return kept->has_record ? tf_mqtt_records_remove(r->records, TF_MQTT_RECORD_RETAINED, kept->topic) : TF_OK;
+        return kept->has_record ? tf_mqtt_records_remove(r->records, TF_MQTT_RECORD_RETAINED, topic) : TF_OK;
     }
-    const tf_mqtt_retained_message message = tf_mqtt_kept_read(kept);
+    const tf_mqtt_retained_message message = tf_mqtt_kept_read(r->set, kept);
     const tf_mqtt_retained_message *m = &message;
     tf_wr_init(&w, head, sizeof(head));
     tf_wr_var(&w, m->channel.len);
@@ -349,7 +350,7 @@ static tf_err write_topic(const tf_mqtt_retained *r, const tf_mqtt_kept *kept)
     tf_wr_var(&w, m->prefix_len);
     tf_wr_var(&w, m->meta.len);
     const tf_slice parts[] = {tf_slice_of(head, tf_wr_len(&w)), m->meta, m->body};
-    return tf_mqtt_records_put_parts(r->records, TF_MQTT_RECORD_RETAINED, kept->topic, parts, 3);
+    return tf_mqtt_records_put_parts(r->records, TF_MQTT_RECORD_RETAINED, topic, parts, 3);
 }
 
 /* False: it is malformed. */
@@ -365,9 +366,10 @@ static bool parse_topic(tf_slice topic, tf_slice value, tf_mqtt_retained_message
     m->expires_ms = tf_rd_u64(&r);
     m->qos = (uint8_t)tf_rd_len(&r, 2);
     m->prefix_len = tf_rd_len(&r, topic.len < UINT16_MAX ? topic.len : UINT16_MAX);
-    m->meta = tf_rd_bytes(&r, tf_rd_len(&r, TF_MQTT_RECORD_VALUE_MAX));
+    m->meta = tf_rd_bytes(&r, tf_rd_len(&r, TF_META_MAX));
     m->body = tf_rd_bytes(&r, tf_rd_left(&r));
-    if (!tf_rd_ok(&r) || !tf_channel_name_is_valid(m->channel) || !tf_mqtt_topic_is_valid(topic)) {
+    if (!tf_rd_ok(&r) || !tf_channel_name_is_valid(m->channel) || topic.len > UINT16_MAX ||
+        !tf_mqtt_topic_is_valid(topic)) {
         return false;
     }
     memcpy(m->sender.bytes, sender.data, TF_NODE_ID_LEN);

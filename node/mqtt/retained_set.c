@@ -9,6 +9,7 @@
 /* Of replaced messages. The count bounds a search for one; the bytes hold a few of the largest. */
 #define REPLACED_MAX 4096u
 #define REPLACED_BYTES_MAX ((size_t)4 << 20)
+#define META_START "{\"topic\":\""
 
 struct tf_mqtt_retained_set {
     tf_mqtt_broker *broker;
@@ -19,6 +20,7 @@ struct tf_mqtt_retained_set {
     tf_list replaced; /* oldest first */
     size_t replaced_count;
     uint64_t replaced_bytes;
+    uint8_t meta[TF_META_MAX]; /* of the message that was read last */
 };
 
 /* A message that a session may have to send again, although its topic has a newer one. */
@@ -26,6 +28,8 @@ typedef struct replaced {
     tf_list_node in_set;
     tf_mqtt_kept *kept; /* held */
     tf_mqtt_packed *message;
+    uint64_t seq;
+    uint64_t timestamp_ms;
 } replaced;
 
 /* At each level, the link to the first topic that is not below a given one. */
@@ -34,6 +38,11 @@ typedef struct place {
 } place;
 
 /* -- topics -------------------------------------------------------------------------------------------------------- */
+
+static tf_slice from(tf_slice text, size_t at)
+{
+    return tf_slice_of(text.data + at, text.len - at);
+}
 
 static bool is_below(tf_slice a, tf_slice b)
 {
@@ -47,7 +56,7 @@ static place seek(tf_mqtt_retained_set *set, tf_slice topic)
     place found;
     tf_mqtt_kept **links = set->first;
     for (size_t level = HEIGHT_MAX; level-- > 0;) {
-        while (links[level] != NULL && is_below(links[level]->topic, topic)) {
+        while (links[level] != NULL && is_below(tf_mqtt_kept_topic(links[level]), topic)) {
             links = links[level]->next;
         }
         found.links[level] = &links[level];
@@ -64,7 +73,7 @@ tf_mqtt_kept *tf_mqtt_kept_hold(tf_mqtt_retained_set *set, tf_slice topic)
 {
     place at = seek(set, topic);
     tf_mqtt_kept *kept = *at.links[0];
-    if (kept != NULL && tf_slice_eq(kept->topic, topic)) {
+    if (kept != NULL && tf_slice_eq(tf_mqtt_kept_topic(kept), topic)) {
         kept->holds++;
         return kept;
     }
@@ -78,7 +87,8 @@ tf_mqtt_kept *tf_mqtt_kept_hold(tf_mqtt_retained_set *set, tf_slice topic)
         return NULL;
     }
     uint8_t *text = (uint8_t *)&kept->next[height];
-    kept->topic = tf_keep(&text, topic);
+    TF_ASSERT(topic.len <= UINT16_MAX);
+    kept->topic_len = (uint16_t)tf_keep(&text, topic).len;
     kept->holds = 1;
     kept->height = height;
     for (size_t level = 0; level < height; level++) {
@@ -93,11 +103,11 @@ void tf_mqtt_kept_release(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
     if (kept == NULL || --kept->holds > 0 || kept->message != NULL) {
         return;
     }
-    place at = seek(set, kept->topic);
+    place at = seek(set, tf_mqtt_kept_topic(kept));
     for (size_t level = 0; level < kept->height; level++) {
         *at.links[level] = kept->next[level];
     }
-    tf_free(set->broker->mem, kept, size_of_kept(kept->height, kept->topic.len));
+    tf_free(set->broker->mem, kept, size_of_kept(kept->height, kept->topic_len));
 }
 
 static tf_mqtt_kept *move_hold(tf_mqtt_retained_set *set, tf_mqtt_kept *from, tf_mqtt_kept *to)
@@ -135,7 +145,7 @@ void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set)
     for (tf_mqtt_kept *kept = set->first[0], *next = NULL; kept != NULL; kept = next) {
         next = kept->next[0];
         tf_mqtt_kept_clear(set, kept);
-        tf_free(set->broker->mem, kept, size_of_kept(kept->height, kept->topic.len));
+        tf_free(set->broker->mem, kept, size_of_kept(kept->height, kept->topic_len));
     }
     tf_map_clear(&set->sender_topics);
     tf_map_clear(&set->sender_bytes);
@@ -146,29 +156,54 @@ void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set)
 
 _Static_assert(TF_CHANNEL_NAME_MAX <= UINT8_MAX, "a packed message holds the length of a channel's name");
 
-static tf_mqtt_retained_message unpack(const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
+_Static_assert(TF_META_MAX <= UINT16_MAX, "a packed message holds the length of its metadata");
+
+/* Writes the start that the metadata has if its first member is the topic, without escapes. */
+static void write_meta_start(tf_writer *w, const tf_mqtt_kept *kept, size_t prefix_len)
 {
+    tf_wr_bytes(w, tf_slice_str(META_START));
+    tf_wr_bytes(w, from(tf_mqtt_kept_topic(kept), prefix_len));
+    tf_wr_u8(w, '"');
+}
+
+static size_t kept_meta_len(const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
+{
+    return m->meta_len - (m->omits_topic ? strlen(META_START) + kept->topic_len - m->prefix_len + 1 : 0);
+}
+
+static size_t size_of_packed(const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
+{
+    const size_t size = offsetof(tf_mqtt_packed, bytes) + kept_meta_len(kept, m) + m->body_len;
+    return size > sizeof(*m) ? size : sizeof(*m);
+}
+
+/* Without its seq and timestamp. */
+static tf_mqtt_retained_message unpack(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
+{
+    const size_t meta_len = kept_meta_len(kept, m);
+    tf_writer w;
+    tf_wr_init(&w, set->meta, sizeof(set->meta));
+    if (m->omits_topic) {
+        write_meta_start(&w, kept, m->prefix_len);
+    }
+    tf_wr_bytes(&w, tf_slice_of(m->bytes, meta_len));
     return (tf_mqtt_retained_message){.channel = tf_slice_of(m->channel, m->channel_len),
-                                      .topic = kept->topic,
-                                      .meta = tf_slice_of(m->bytes, m->meta_len),
-                                      .body = tf_slice_of(m->bytes + m->meta_len, m->body_len),
+                                      .topic = tf_mqtt_kept_topic(kept),
+                                      .meta = tf_slice_of(set->meta, m->meta_len),
+                                      .body = tf_slice_of(m->bytes + meta_len, m->body_len),
                                       .sender = m->sender,
-                                      .seq = m->seq,
-                                      .timestamp_ms = m->timestamp_ms,
                                       .expires_ms = m->expires_ms,
                                       .prefix_len = m->prefix_len,
                                       .qos = m->qos,
                                       .is_resumed = m->is_resumed};
 }
 
-tf_mqtt_retained_message tf_mqtt_kept_read(const tf_mqtt_kept *kept)
+tf_mqtt_retained_message tf_mqtt_kept_read(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept)
 {
-    return unpack(kept, kept->message);
-}
-
-static size_t size_of_packed(size_t meta_len, size_t body_len)
-{
-    return sizeof(tf_mqtt_packed) + meta_len + body_len;
+    tf_mqtt_retained_message message = unpack(set, kept, kept->message);
+    message.seq = kept->seq;
+    message.timestamp_ms = kept->timestamp_ms;
+    return message;
 }
 
 static uint64_t room_of(const tf_mqtt_retained_message *m)
@@ -178,12 +213,12 @@ static uint64_t room_of(const tf_mqtt_retained_message *m)
 
 static uint64_t room_of_packed(const tf_mqtt_kept *kept, const tf_mqtt_packed *m)
 {
-    return m == NULL ? 0 : (uint64_t)kept->topic.len + m->meta_len + m->body_len;
+    return m == NULL ? 0 : (uint64_t)kept->topic_len + m->meta_len + m->body_len;
 }
 
-static uint64_t sender_of(const tf_mqtt_retained_set *set, const tf_mqtt_retained_message *m)
+static uint64_t sender_of(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, size_t prefix_len)
 {
-    return XXH3_64bits_withSeed(m->topic.data, m->prefix_len, set->broker->hash_key);
+    return XXH3_64bits_withSeed(tf_mqtt_kept_topic(kept).data, prefix_len, set->broker->hash_key);
 }
 
 static uint64_t total_of(const tf_map *totals, uint64_t sender)
@@ -206,15 +241,16 @@ static void add_to_total(tf_map *totals, uint64_t sender, uint64_t amount)
 /* `sign` is 1 or -1. */
 static void count_room(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, int64_t sign)
 {
-    const tf_mqtt_retained_message m = tf_mqtt_kept_read(kept);
-    if (m.channel.len == 0) {
+    const tf_mqtt_packed *m = kept->message;
+    if (m->channel_len == 0) {
         return;
     }
+    const uint64_t room = room_of_packed(kept, m);
     set->broker->counters.retained += (uint64_t)sign;
-    set->broker->counters.retained_bytes += (uint64_t)sign * room_of(&m);
-    if (m.prefix_len > 0) {
-        add_to_total(&set->sender_topics, sender_of(set, &m), (uint64_t)sign);
-        add_to_total(&set->sender_bytes, sender_of(set, &m), (uint64_t)sign * room_of(&m));
+    set->broker->counters.retained_bytes += (uint64_t)sign * room;
+    if (m->prefix_len > 0) {
+        add_to_total(&set->sender_topics, sender_of(set, kept, m->prefix_len), (uint64_t)sign);
+        add_to_total(&set->sender_bytes, sender_of(set, kept, m->prefix_len), (uint64_t)sign * room);
     }
 }
 
@@ -260,7 +296,7 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
     if (message->prefix_len == 0) {
         return true;
     }
-    uint64_t sender = sender_of(set, message);
+    uint64_t sender = sender_of(set, kept, message->prefix_len);
     bool has_many = is_new && total_of(&set->sender_topics, sender) >= broker->limits.retained - topics;
     bool has_much = total_of(&set->sender_bytes, sender) > limit - bytes + old;
     return (!has_many && !has_much) ||
@@ -268,16 +304,16 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
                   tf_mqtt_log_text("why", "this sender has more retained messages than there is room left"));
 }
 
-static void free_message(const tf_mqtt_retained_set *set, tf_mqtt_packed *m)
+static void free_message(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, tf_mqtt_packed *m)
 {
-    tf_free(set->broker->mem, m, size_of_packed(m->meta_len, m->body_len));
+    tf_free(set->broker->mem, m, size_of_packed(kept, m));
 }
 
 void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
 {
     if (kept->message != NULL) {
         count_room(set, kept, -1);
-        free_message(set, kept->message);
+        free_message(set, kept, kept->message);
         kept->message = NULL;
         kept->was_sent = false;
     }
@@ -289,7 +325,7 @@ static void forget_oldest_replaced(tf_mqtt_retained_set *set)
     tf_list_remove(&old->in_set);
     set->replaced_count--;
     set->replaced_bytes -= room_of_packed(old->kept, old->message);
-    free_message(set, old->message);
+    free_message(set, old->kept, old->message);
     tf_mqtt_kept_release(set, old->kept);
     tf_free(set->broker->mem, old, sizeof(*old));
 }
@@ -308,7 +344,7 @@ void tf_mqtt_kept_replace(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
         tf_mqtt_kept_clear(set, kept);
         return;
     }
-    *old = (replaced){.kept = kept, .message = kept->message};
+    *old = (replaced){.kept = kept, .message = kept->message, .seq = kept->seq, .timestamp_ms = kept->timestamp_ms};
     count_room(set, kept, -1);
     kept->message = NULL;
     kept->was_sent = false;
@@ -325,14 +361,16 @@ bool tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, u
                                     tf_mqtt_retained_message *out)
 {
     tf_mqtt_kept *kept = *seek(set, topic).links[0];
-    if (kept == NULL || !tf_slice_eq(kept->topic, topic)) {
+    if (kept == NULL || !tf_slice_eq(tf_mqtt_kept_topic(kept), topic)) {
         return false;
     }
-    if (kept->message == NULL || kept->message->seq != seq) {
+    if (kept->message == NULL || kept->seq != seq) {
         for (tf_list_node *node = set->replaced.head.next; node != &set->replaced.head; node = node->next) {
             const replaced *old = TF_CONTAINER(node, replaced, in_set);
-            if (old->kept == kept && old->message->seq == seq) {
-                *out = unpack(kept, old->message);
+            if (old->kept == kept && old->seq == seq) {
+                *out = unpack(set, kept, old->message);
+                out->seq = old->seq;
+                out->timestamp_ms = old->timestamp_ms;
                 return true;
             }
         }
@@ -341,35 +379,50 @@ bool tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, u
         return false;
     }
     kept->was_sent = true;
-    *out = tf_mqtt_kept_read(kept);
+    *out = tf_mqtt_kept_read(set, kept);
     return true;
+}
+
+static bool starts_with_topic(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, const tf_mqtt_retained_message *m)
+{
+    tf_writer w;
+    tf_wr_init(&w, set->meta, m->meta.len);
+    write_meta_start(&w, kept, m->prefix_len);
+    return tf_wr_ok(&w) && memcmp(set->meta, m->meta.data, tf_wr_len(&w)) == 0;
 }
 
 tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept, const tf_mqtt_retained_message *message)
 {
+    TF_ASSERT(message->meta.len <= TF_META_MAX);
     if (tf_map_reserve(&set->sender_topics, 1) != TF_OK || tf_map_reserve(&set->sender_bytes, 1) != TF_OK) {
         return TF_ERR_NOMEM;
     }
-    tf_mqtt_packed *m = tf_alloc(set->broker->mem, size_of_packed(message->meta.len, message->body.len));
-    if (m == NULL) {
+    const tf_mqtt_packed head = {.channel = message->channel.data,
+                                 .expires_ms = message->expires_ms,
+                                 .sender = message->sender,
+                                 .body_len = (uint32_t)message->body.len,
+                                 .meta_len = (uint16_t)message->meta.len,
+                                 .prefix_len = (uint16_t)message->prefix_len,
+                                 .channel_len = (uint8_t)message->channel.len,
+                                 .qos = message->qos,
+                                 .is_resumed = message->is_resumed,
+                                 .omits_topic = starts_with_topic(set, kept, message)};
+    tf_mqtt_packed *m = kept->message;
+    if (m != NULL && !kept->was_sent && size_of_packed(kept, m) == size_of_packed(kept, &head)) {
+        count_room(set, kept, -1); /* its memory is used again, so that changing values do not fragment the heap */
+    } else if ((m = tf_alloc(set->broker->mem, size_of_packed(kept, &head))) != NULL) {
+        tf_mqtt_kept_replace(set, kept);
+    } else {
         return TF_ERR_NOMEM;
     }
-    *m = (tf_mqtt_packed){.channel = message->channel.data,
-                          .seq = message->seq,
-                          .timestamp_ms = message->timestamp_ms,
-                          .expires_ms = message->expires_ms,
-                          .meta_len = (uint32_t)message->meta.len,
-                          .body_len = (uint32_t)message->body.len,
-                          .sender = message->sender,
-                          .prefix_len = (uint16_t)message->prefix_len,
-                          .channel_len = (uint8_t)message->channel.len,
-                          .qos = message->qos,
-                          .is_resumed = message->is_resumed};
+    *m = head;
     uint8_t *bytes = m->bytes;
-    (void)tf_keep(&bytes, message->meta);
+    const size_t meta_len = kept_meta_len(kept, m);
+    (void)tf_keep(&bytes, m->omits_topic ? from(message->meta, message->meta.len - meta_len) : message->meta);
     (void)tf_keep(&bytes, message->body);
-    tf_mqtt_kept_replace(set, kept);
     kept->message = m;
+    kept->seq = message->seq;
+    kept->timestamp_ms = message->timestamp_ms;
     count_room(set, kept, 1);
     kept->serial = ++set->serial;
     return TF_OK;
@@ -388,11 +441,6 @@ typedef struct bound {
     tf_slice head;
     tf_slice tail;
 } bound;
-
-static tf_slice from(tf_slice text, size_t at)
-{
-    return tf_slice_of(text.data + at, text.len - at);
-}
 
 static size_t level_end(tf_slice text, size_t at)
 {
@@ -457,14 +505,14 @@ static tf_mqtt_kept *next_candidate(tf_mqtt_retained_set *set, const tf_mqtt_kep
         }
         return *seek(set, tf_slice_of(filter.data, fixed > 0 && fixed < filter.len ? fixed - 1 : fixed)).links[0];
     }
-    if (!bound_after(at->topic, filter, &lowest)) {
+    if (!bound_after(tf_mqtt_kept_topic(at), filter, &lowest)) {
         return NULL;
     }
-    while (at->next[at->height - 1] != NULL && is_below_bound(at->next[at->height - 1]->topic, &lowest)) {
+    while (at->next[at->height - 1] != NULL && is_below_bound(tf_mqtt_kept_topic(at->next[at->height - 1]), &lowest)) {
         at = at->next[at->height - 1];
     }
     for (size_t level = at->height - 1u; level-- > 0;) {
-        while (at->next[level] != NULL && is_below_bound(at->next[level]->topic, &lowest)) {
+        while (at->next[level] != NULL && is_below_bound(tf_mqtt_kept_topic(at->next[level]), &lowest)) {
             at = at->next[level];
         }
     }
@@ -481,8 +529,8 @@ tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_wal
             return TF_ERR_CLOSED;
         }
         if (walk->at->message != NULL && walk->at->serial <= walk->began &&
-            tf_mqtt_filter_matches(filter, walk->at->topic)) {
-            *out = tf_mqtt_kept_read(walk->at);
+            tf_mqtt_filter_matches(filter, tf_mqtt_kept_topic(walk->at))) {
+            *out = tf_mqtt_kept_read(set, walk->at);
             if (!tf_mqtt_retained_has_expired(out, set->broker)) {
                 return TF_OK;
             }

@@ -10,30 +10,29 @@
 /* A message in as little memory as possible. tf_mqtt_kept_read unpacks it. */
 typedef struct tf_mqtt_packed {
     const uint8_t *channel;
-    uint64_t seq;
-    uint64_t timestamp_ms;
     uint64_t expires_ms;
-    uint32_t meta_len;
-    uint32_t body_len;
     tf_node_id sender;
+    uint32_t body_len;
+    uint16_t meta_len; /* in full */
     uint16_t prefix_len;
     uint8_t channel_len;
     uint8_t qos;
     bool is_resumed;
-    uint8_t bytes[]; /* the metadata and the body */
+    bool omits_topic; /* the metadata starts with it, as the listener writes it, and that part is left out */
+    uint8_t bytes[];  /* the metadata and the body */
 } tf_mqtt_packed;
 
 /* A topic. It stays in the set while it has a message or is held. */
 typedef struct tf_mqtt_kept {
-    tf_slice topic;
     tf_mqtt_packed *message; /* NULL: none */
     uint64_t serial;         /* of the message */
     uint32_t holds;
+    uint16_t topic_len; /* its text follows the links */
     uint8_t height;
-    bool was_sent; /* the message is worth keeping for a while after it is replaced */
-    /* For retained.c. These describe the last change, also if it cleared the topic. */
-    bool has_record;
-    bool is_marked;
+    bool was_sent : 1; /* the message is worth keeping for a while after it is replaced */
+    /* For retained.c. These describe the last change, also if it cleared the topic. A put sets seq and timestamp_ms. */
+    bool has_record : 1;
+    bool is_marked : 1;
     tf_mqtt_retained_source *source;
     uint64_t epoch;
     uint64_t seq;
@@ -41,6 +40,11 @@ typedef struct tf_mqtt_kept {
     tf_list_node in_changes;
     struct tf_mqtt_kept *next[]; /* a skip list; next[0] is the following topic */
 } tf_mqtt_kept;
+
+static inline tf_slice tf_mqtt_kept_topic(const tf_mqtt_kept *kept)
+{
+    return tf_slice_of(&kept->next[kept->height], kept->topic_len);
+}
 
 typedef struct tf_mqtt_retained_set tf_mqtt_retained_set;
 
@@ -56,8 +60,8 @@ tf_mqtt_kept *tf_mqtt_kept_step(tf_mqtt_retained_set *set, tf_mqtt_kept *after);
 /* NULL is fine. */
 void tf_mqtt_kept_release(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
 
-/* The topic must have a message. The slices are valid until that changes. */
-tf_mqtt_retained_message tf_mqtt_kept_read(const tf_mqtt_kept *kept);
+/* The topic must have a message. The slices are valid until that changes, or until another message is read. */
+tf_mqtt_retained_message tf_mqtt_kept_read(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept);
 /* Whether the limits admit this message in place of the topic's current one. A refusal is counted and logged. */
 bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept,
                         const tf_mqtt_retained_message *message);

@@ -646,6 +646,37 @@ START_TEST(relay_that_was_taken_for_dead_saves_all_its_messages_again)
 }
 END_TEST
 
+START_TEST(metadata_is_returned_as_it_was_stored)
+{
+    const char *const metas[] = {"{\"topic\":\"a/b\",\"retain\":true}",
+                                 "{\"topic\":\"a/b\",\"retain\":1.00}",
+                                 "{\"topic\":\"a\\/b\",\"retain\":true}",
+                                 "{\"retain\":true,\"topic\":\"a/b\"}",
+                                 "{\"topic\":\"a/b\"",
+                                 "{\"topic\":\"a/b",
+                                 ""};
+    begin_broker(0);
+    for (size_t i = 0; i < 2 * sizeof(metas) / sizeof(metas[0]); i++) {
+        const bool has_sender = i % 2 != 0;
+        const tf_mqtt_retained_message given = {.topic = tf_slice_str(has_sender ? "car1/a/b" : "a/b"),
+                                                .meta = tf_slice_str(metas[i / 2]),
+                                                .body = tf_slice_str("body"),
+                                                .seq = t.next++,
+                                                .timestamp_ms = i,
+                                                .prefix_len = has_sender ? 5 : 0};
+        tf_mqtt_retained_message found;
+        ck_assert(tf_mqtt_retained_take(t.source, &given) == TF_OK);
+        tf_mqtt_retained_walk walk = {0};
+        tf_mqtt_retained_begin(t.retained, &walk);
+        ck_assert(tf_mqtt_retained_next(t.retained, &walk, given.topic, &(size_t){2}, &found) == TF_OK);
+        ck_assert(tf_slice_eq(found.meta, given.meta) && tf_slice_eq(found.body, given.body));
+        ck_assert(found.seq == given.seq && found.timestamp_ms == i);
+        tf_mqtt_retained_end(t.retained, &walk);
+    }
+    end_broker();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {trims_and_crashes_lose_no_retained_message,
@@ -661,6 +692,7 @@ int main(void)
                                   share_of_the_disk_counts_rows_and_spares_a_set_that_is_already_larger,
                                   checkpoint_of_a_dead_relay_is_removed_once_this_relay_has_saved_as_much,
                                   relay_that_was_taken_for_dead_saves_all_its_messages_again,
+                                  metadata_is_returned_as_it_was_stored,
                                   NULL};
     return tf_test_run_waiting("mqtt/retained", tests);
 }
