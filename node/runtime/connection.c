@@ -224,6 +224,7 @@ static void on_timer(void *ctx)
 {
     tf_connection *c = ctx;
     tf_time now = tf_edge_now();
+    tf_loop_count_callback(c->node);
     tf_conn_tick(c->conn, now);
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         tf_leg_tick_keys(leg, now);

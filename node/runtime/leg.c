@@ -383,7 +383,9 @@ static void take_stream_bytes(tf_leg *leg)
 static void on_readable(void *ctx, tf_stream *stream)
 {
     (void)stream;
-    take_stream_bytes(ctx);
+    tf_leg *leg = ctx;
+    tf_loop_count_callback(leg->connection->node);
+    take_stream_bytes(leg);
 }
 
 static void on_writable(void *ctx, tf_stream *stream)

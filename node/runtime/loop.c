@@ -15,6 +15,7 @@
 #define LOOP_DESCRIPTORS 5u      /* epoll, timer, signal pipe, thread notification */
 #define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
 #define SCANNED_EVENTS_MAX 256
+#define CALLBACKS_MAX 256u /* of streams and timers in one turn: with the work that they bring, about 10 ms */
 #define WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
 typedef struct tf_loop {
@@ -22,8 +23,17 @@ typedef struct tf_loop {
     struct event *woken;
     int poll_fd;    /* of tf_node_fd; -1 until it is asked for */
     bool is_shared; /* the program has asked for the event base */
+    unsigned callbacks_left; /* 0 outside tf_loop_run, and in a simulation */
     pthread_mutex_t *guard;
 } tf_loop;
+
+/* libevent keeps the other callbacks in their order, and runs them first in the next turn. */
+void tf_loop_count_callback(const tf_node *node)
+{
+    if (node->loop->callbacks_left > 0 && --node->loop->callbacks_left == 0) {
+        (void)event_base_loopbreak(node->base);
+    }
+}
 
 /* -- timers -------------------------------------------------------------------------------------------------------- */
 
@@ -250,5 +260,7 @@ void tf_loop_run(tf_node *node, bool waits)
         waits = ppoll(&(struct pollfd){tf_node_fd(node), POLLIN, 0}, 1, wait == TF_NEVER ? NULL : &span, NULL) < 0 &&
                 errno != EINTR;
     }
+    node->loop->callbacks_left = tf_os == &tf_real_system ? CALLBACKS_MAX : 0;
     tf_os->event_loop(node->base, waits);
+    node->loop->callbacks_left = 0;
 }

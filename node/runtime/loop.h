@@ -12,6 +12,8 @@ TF_MUST_CHECK tf_err tf_loop_init(tf_node *node, char why[TF_WHY_MAX]);
 void tf_loop_free(tf_node *node);
 /* Runs the callbacks that are due. waits: first block until there is one, or a signal handler has run. */
 void tf_loop_run(tf_node *node, bool waits);
+/* For callbacks of which each session has one. After a number of them, the turn ends. */
+void tf_loop_count_callback(const tf_node *node);
 
 /* A plain struct to embed. It must not move while it is set. */
 typedef struct tf_timer {

@@ -248,6 +248,7 @@ const tf_node_id *tf_node_first_id(const tf_node *node)
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
+#define SETTLE_SPAN (10 * TF_MS) /* after this, a busy hub lets the sockets have their turn */
 #define FLUSHES_MAX 512u /* connections that send in one turn: about 10 ms of system calls */
 
 /* True: there is more to do. */
@@ -274,10 +275,13 @@ void tf_node_settle(tf_node *node)
 {
     bool more = true;
     unsigned flushes = 0;
-    for (unsigned i = 0; i < NODE_RUNS_TURN && more && flushes < FLUSHES_MAX; i++) {
+    bool is_late = false;
+    const tf_time end = tf_edge_now() + SETTLE_SPAN;
+    for (unsigned i = 0; i < NODE_RUNS_TURN && more && flushes < FLUSHES_MAX && !is_late; i++) {
         tf_hub_event event;
         tf_conn *conn = NULL;
         more = run_hub(node);
+        is_late = more && tf_edge_now() >= end;
         more = tf_locals_run(node) || more;
         while (tf_hub_next_event(node->rpc, &event)) {
             tf_connection_failed(tf_conn_owner(event.conn), event.code, event.text);
