@@ -161,14 +161,16 @@ tf_err tf_hub_new(tf_hub **out, const tf_hub_config *config)
 /* What promises that nobody will resolve any more still name. */
 static void release_channels(tf_hub *hub)
 {
-    size_t position = 0;
     uint64_t local = 0;
     uint64_t value = 0;
-    while (tf_map_next(&hub->rpc.objects, &position, &local, &value)) {
-        tf_object *object = (tf_object *)(uintptr_t)value;
-        if (object->kind == &tf_hub_channel_kind && ((tf_channel *)object)->mentioned) {
-            tf_hub_channel_gone(hub, (tf_channel *)object);
-            position = 0; /* the map has changed */
+    for (bool has_changed = true; has_changed;) { /* a removal can move entries behind the position */
+        has_changed = false;
+        for (size_t position = 0; tf_map_next(&hub->rpc.objects, &position, &local, &value);) {
+            tf_object *object = (tf_object *)(uintptr_t)value;
+            if (object->kind == &tf_hub_channel_kind && ((tf_channel *)object)->mentioned) {
+                tf_hub_channel_gone(hub, (tf_channel *)object);
+                has_changed = true;
+            }
         }
     }
 }

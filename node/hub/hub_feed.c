@@ -577,6 +577,7 @@ static tf_err feed_next(tf_subscription *subscription, size_t size)
         result = feed_one(port->hub, subscription, size);
     }
     if (result == FED_LATER) {
+        subscription->outlet.source.lacks_shared_room = true; /* a store serves only so many reads at a time */
         tf_port_await_store(port);
     } else if (result == FED_ONE) {
         (void)stops_lagging(subscription);

@@ -86,7 +86,10 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
 void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits)
 {
     for (size_t i = 0; i < hub->retention->count; i++) {
-        hub->retention->policies[i].max_channels = limits[i];
+        if (hub->retention->policies[i].max_channels != limits[i]) {
+            hub->retention->policies[i].max_channels = limits[i];
+            tf_hub_quota_clear(&hub->retention->quota, hub);
+        }
     }
 }
 
@@ -132,12 +135,35 @@ static bool is_valid(const tf_retention *list, size_t count)
     return valid;
 }
 
+static bool is_unchanged(const tf_hub_retention *retention, const tf_retention *list, size_t count)
+{
+    bool is_same = count > 0 && count == retention->count;
+    for (size_t i = 0; is_same && i < count; i++) {
+        const tf_retention *old = &retention->policies[i].keeps;
+        is_same = tf_slice_eq(old->pattern, list[i].pattern) && old->max_age_ms == list[i].max_age_ms &&
+                  old->max_bytes == list[i].max_bytes && old->max_count == list[i].max_count &&
+                  old->dedup_age_ms == list[i].dedup_age_ms;
+    }
+    return is_same;
+}
+
+/* The walk comes then, or earlier. */
+static void due(tf_hub_retention *retention, tf_time at)
+{
+    tf_time *next = retention->walking ? &retention->soonest : &retention->next;
+    *next = tf_time_min(*next, at);
+}
+
 tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, size_t count)
 {
     tf_policy *policies = NULL;
     tf_hub_clock(&hub->rpc, now);
     if (!is_valid(list, count)) {
         return TF_ERR_USAGE;
+    }
+    if (is_unchanged(hub->retention, list, count)) {
+        due(hub->retention, 0);
+        return TF_OK;
     }
     if (count > 0) {
         policies = tf_alloc(hub->config.mem, count * sizeof(*policies));
@@ -161,13 +187,6 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
     tf_hub_quota_init(&hub->retention->quota, hub);
     update_channels(hub);
     return TF_OK;
-}
-
-/* The walk comes then, or earlier. */
-static void due(tf_hub_retention *retention, tf_time at)
-{
-    tf_time *next = retention->walking ? &retention->soonest : &retention->next;
-    *next = tf_time_min(*next, at);
 }
 
 static tf_time interval(uint64_t age_ms, tf_time most)

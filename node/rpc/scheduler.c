@@ -619,11 +619,13 @@ tf_err tf_scheduler_flush(tf_conn *conn)
 }
 
 /* Sets *bytes to what the source added to the link's load. */
-/* A source that was called too early keeps its place in the line. */
+/* Nobody overtakes a line, and a source that was called too early keeps its place. */
 static void block(tf_scheduler *s, tf_source *source)
 {
     tf_list *line = &s->lines[tf_turn_order_rank(source)];
-    if (!source->lacks_shared_room || (++s->lacking_room <= RETRIED_MAX && tf_list_is_empty(line))) {
+    s->lacking_room += source->lacks_shared_room;
+    if (!source->lacks_shared_room ||
+        (s->lacking_room <= RETRIED_MAX && (source->left_line || tf_list_is_empty(line)))) {
         set_aside(source, TF_SOURCE_BLOCKED, &s->blocked);
         return;
     }
@@ -638,7 +640,6 @@ static void unblock(tf_source *source)
     set_ready(source, waiting < source->fresh_left ? waiting : UINT64_MAX);
 }
 
-/* After each turn that did not lack room, so a line moves until the room is used up. */
 static void call_next_in_line(tf_scheduler *s)
 {
     for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {
@@ -850,8 +851,8 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
         const size_t lacking_room = s->lacking_room;
         err = take_turn(conn, &r);
         s->turn.source = NULL;
-        if (s->lacking_room == lacking_room) {
-            call_next_in_line(s);
+        if (s->lacking_room == lacking_room || s->lacking_room + s->order.count < RETRIED_MAX) {
+            call_next_in_line(s); /* until the room is used up, and enough are asked at the next visit */
         }
         if (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
             r.link_err = advance_deferred(conn);
