@@ -452,10 +452,15 @@ static void handle(tf_datagram *datagram, void (*handler)(tf_datagram *))
     }
 }
 
+void tf_datagram_receive(tf_datagram *datagram)
+{
+    handle(datagram, receive_turn);
+}
+
 static void on_readable(evutil_socket_t fd, short what, void *arg)
 {
     (void)fd, (void)what;
-    handle(arg, receive_turn);
+    tf_datagram_receive(arg);
 }
 
 static void on_writable(evutil_socket_t fd, short what, void *arg)

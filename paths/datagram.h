@@ -68,6 +68,8 @@ void tf_datagram_free(tf_datagram *datagram);
 TF_MUST_CHECK tf_err tf_datagram_send(tf_datagram *datagram, const tf_datagram_path *to, tf_slice packet);
 /* Sends the batch. TF_ERR_AGAIN: the socket did not take all; `writable` comes, the rest is kept. */
 tf_err tf_datagram_flush(tf_datagram *datagram);
+/* Does what the event loop does when the socket is readable. Not from a callback. */
+void tf_datagram_receive(tf_datagram *datagram);
 
 /* Flushes, and sets the hop limit of the packets that follow; -1: the default. */
 void tf_datagram_set_hops(tf_datagram *datagram, int hops);

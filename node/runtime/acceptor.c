@@ -896,6 +896,15 @@ const tf_address *tf_acceptor_address(const tf_node *node)
     return node->acceptor->listens != NULL ? &node->acceptor->listens->address : NULL;
 }
 
+void tf_acceptor_receive(const tf_node *node)
+{
+    for (const tf_listen *at = node->acceptor->listens; at != NULL; at = at->next) {
+        if (at->socket != NULL) {
+            tf_datagram_receive(at->socket);
+        }
+    }
+}
+
 void tf_acceptor_free(tf_node *node)
 {
     if (node->acceptor == NULL) {

@@ -10,6 +10,8 @@
 
 TF_MUST_CHECK tf_err tf_acceptor_init(tf_node *node);
 void tf_acceptor_free(tf_node *node);
+/* Reads the UDP sockets on which it listens. */
+void tf_acceptor_receive(const tf_node *node);
 /* The first address that the node listens on. NULL: none. */
 const tf_address *tf_acceptor_address(const tf_node *node);
 /* True while the limit of handshakes is reached. */

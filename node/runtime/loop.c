@@ -8,6 +8,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "node/runtime/acceptor.h"
 #include "node/runtime/guard.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/storage.h"
@@ -260,7 +261,13 @@ void tf_loop_run(tf_node *node, bool waits)
         waits = ppoll(&(struct pollfd){tf_node_fd(node), POLLIN, 0}, 1, wait == TF_NEVER ? NULL : &span, NULL) < 0 &&
                 errno != EINTR;
     }
-    node->loop->callbacks_left = tf_os == &tf_real_system ? CALLBACKS_MAX : 0;
+    const bool is_real = tf_os == &tf_real_system;
+    node->loop->callbacks_left = is_real ? CALLBACKS_MAX : 0;
     tf_os->event_loop(node->base, waits);
+    if (is_real && node->loop->callbacks_left == 0) {
+        /* All sessions share this socket. If it stood in line with their streams it would overflow, and they would all
+         * probe their datagram routes. */
+        tf_acceptor_receive(node);
+    }
     node->loop->callbacks_left = 0;
 }
