@@ -22,7 +22,7 @@
 #define NUMBER_MAX 1000000ul
 
 static const char usage[] =
-    "usage: tf-fleet connect|drive|load|rounds TICKET KEY_FOLDER FIRST COUNT\n"
+    "usage: tf-fleet connect|drive|load|rounds|bursts TICKET KEY_FOLDER FIRST COUNT\n"
     "The vehicles are named carFIRST, carFIRST+1 and so on. Missing keys are created and enrolled.\n"
     "  connect  each vehicle connects once and leaves, one after the other\n"
     "  drive    each vehicle publishes one message a second, which a bridge pushes to cars/NAME/log.\n"
@@ -31,7 +31,8 @@ static const char usage[] =
     "  load     the same every 5 s, to four channels in turn, after a first message to each. The vehicles also\n"
     "           pull the channel `all`. Prints `commanded` whenever each has received a further message.\n"
     "  rounds   for each line of input, each vehicle publishes 3,000 messages to 1,000 channels in turn.\n"
-    "           Prints `caught_up` when they are acked.\n";
+    "           Prints `caught_up` when they are acked.\n"
+    "  bursts   the same with one message to each of four channels.\n";
 
 typedef struct vehicle {
     char name[16];
@@ -55,6 +56,7 @@ typedef struct fleet {
     unsigned behind; /* vehicles that wait for an ack */
     bool ends;
     unsigned channels; /* of a vehicle */
+    unsigned round;    /* messages of a vehicle */
     uint64_t period;   /* 0: it publishes in rounds */
     uint64_t commands; /* that all vehicles together have received */
 } fleet;
@@ -167,7 +169,7 @@ static void read_input(fleet *f)
     f->behind = f->count;
     for (vehicle *v = f->vehicles; v < f->vehicles + f->count; v++) {
         const bool is_round = f->period == 0 && !f->ends;
-        v->awaited = v->published + (is_round ? ROUND_MESSAGES : 1);
+        v->awaited = v->published + (is_round ? f->round : 1);
         if (f->ends || is_round) {
             while (v->published < v->awaited) {
                 publish(f, v);
@@ -218,7 +220,7 @@ static void drive_all(fleet *f)
     for (unsigned i = 0; i < f->count; i++) {
         start(&f->vehicles[i], f, i);
         add_bridge(f, &f->vehicles[i]);
-        for (unsigned k = 0; f->channels == CHANNELS && k < f->channels; k++) {
+        for (unsigned k = 0; f->period == SLOW_PERIOD && k < f->channels; k++) {
             publish(f, &f->vehicles[i]);
         }
         watch(f, tf_node_fd(f->vehicles[i].node), &f->vehicles[i]);
@@ -254,7 +256,9 @@ int main(int argc, char **argv)
     fleet f = {.channels = loads ? CHANNELS : 1, .period = loads ? SLOW_PERIOD : SECOND};
     struct rlimit limit;
     if (argc == 6 && strcmp(argv[1], "rounds") == 0) {
-        f = (fleet){.channels = ROUND_CHANNELS};
+        f = (fleet){.channels = ROUND_CHANNELS, .round = ROUND_MESSAGES};
+    } else if (argc == 6 && strcmp(argv[1], "bursts") == 0) {
+        f = (fleet){.channels = CHANNELS, .round = CHANNELS};
     }
     bool drives = f.channels > 1 || (argc == 6 && strcmp(argv[1], "drive") == 0);
     if (argc != 6 || (!drives && strcmp(argv[1], "connect") != 0) || !parse_number(argv[4], &f.first) ||
