@@ -21,7 +21,7 @@ import manual
 from test_manual import Machine, follow, require
 
 DIST = Path(os.environ.get("TF_OUT", ROOT / "build"), "dist").resolve()
-EMULATORS = {"amd64": [], "arm64": ["qemu-aarch64"], "armhf": ["qemu-arm"]}
+EMULATORS: dict[str, list[str]] = {"amd64": [], "arm64": ["qemu-aarch64"], "armhf": ["qemu-arm"]}
 WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "armhf": "armv7l"}
 # Python's own OpenSSL and SQLite must work before and after twofold has used its copies.
 OWN_LIBRARIES = """import sqlite3, ssl
@@ -229,7 +229,7 @@ def test_wheels_for_arm_run_the_readme(world: lib.World) -> None:
                          target=root))
         zipfile.ZipFile(wheel).extractall(root + "/usr/lib/python3/dist-packages")
         python = ["env", f"PYTHONHOME={root}/usr", *EMULATORS[architecture], "-L", root, root + "/usr/bin/python3"]
-        check_readme_in_python(Machine(world, architecture), static_program(world, architecture), python)
+        check_readme_in_python(Machine(world, architecture), static_program(world, "amd64"), python)
 
 
 def test_wheels_export_only_twofold_and_need_only_the_glibc_of_their_tag(world: lib.World) -> None:
