@@ -25,11 +25,12 @@ SETTINGS = '[engine]\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\ntmp_d
 
 
 def check_image(world: lib.World, podman: Shell, database: postgres.Server) -> None:
-    config = json.loads(podman("podman image inspect twofold"))[0]["Config"]
+    (image,) = json.loads(podman("podman image inspect twofold"))
+    config = image["Config"]
     root = Path(podman("podman image mount twofold").strip())
     inside = shlex.join(["chroot", "--userspec", config["User"], str(root), "env", "-i", *config["Env"]]) + " "
     command = inside + shlex.join(config["Entrypoint"] + config["Cmd"])
-    health = inside + shlex.join(config["Healthcheck"]["Test"][1:])
+    health = inside + shlex.join(image["Healthcheck"]["Test"][1:])
     start = manual.block("install.md", "podman run")
     volume, config_path = re.findall(r"-v \S+?:([\w/.]+)", start)
     assert [volume] == list(config["Volumes"])

@@ -25,7 +25,7 @@ EMULATORS: dict[str, list[str]] = {"amd64": [], "arm64": ["qemu-aarch64"], "armh
 WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "armhf": "armv7l"}
 # Python's own OpenSSL and SQLite must work before and after twofold has used its copies.
 OWN_LIBRARIES = """import sqlite3, ssl
-ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="depot.example")
+ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="depot.example")
 assert sqlite3.connect(":memory:").execute("SELECT sqlite_version()").fetchone() == (sqlite3.sqlite_version,)
 """
 
