@@ -350,7 +350,7 @@ static tf_err report_limit(tf_sub *p)
     (void)tf_keep(&end, tf_slice_str(" channels per connection; "));
     (void)tf_keep(&end, p->client->matches != 0 ? tf_slice_str("raise [limits] matches at the relay")
                                                 : tf_slice_str("upgrade the relay"));
-    (void)tf_keep(&end, tf_slice_str(", or use shares or a narrower pattern"));
+    (void)tf_keep(&end, tf_slice_str(", or use more shares (--share I/N) or a narrower pattern"));
     return report(p, TF_CLIENT_CHANNEL_REFUSED, tf_refusal_code(TF_REFUSAL_OVERLOADED),
                   tf_slice_of(text, (size_t)(end - text)));
 }
