@@ -122,7 +122,7 @@ static tf_tls_result ended(tf_stream_reason reason, int system_error, const char
 }
 
 /* OpenSSL met a fault: ours, an alert of the peer's, or bytes that are no TLS. */
-static tf_tls_result of_protocol(const tf_tls_io *io)
+static tf_tls_result of_protocol(const tf_tls_io *io, const SSL *ssl)
 {
     unsigned long error = ERR_peek_error();
     const char *text = ERR_reason_error_string(error);
@@ -139,6 +139,10 @@ static tf_tls_result of_protocol(const tf_tls_io *io)
         return ended(TF_STREAM_TRUNCATED, 0, "the connection ended without a TLS close");
     case SSL_R_CERTIFICATE_VERIFY_FAILED:
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
+        if (SSL_get_verify_result(ssl) == X509_V_ERR_UNSPECIFIED) {
+            return ended(TF_STREAM_AUTH, 0,
+                         "the peer's key cannot be checked while the store is loading or unavailable");
+        }
         return ended(TF_STREAM_AUTH, 0, "the peer's key is not authorized");
     case ERR_R_MALLOC_FAILURE:
     case ERR_R_INTERNAL_ERROR:
@@ -171,7 +175,7 @@ static tf_tls_result classify(const tf_tls_io *io, const SSL *ssl, int result)
     case SSL_ERROR_SYSCALL:
         return of_system(io);
     case SSL_ERROR_SSL:
-        return of_protocol(io);
+        return of_protocol(io, ssl);
     default: /* asynchronous engines and callbacks, which are not used */
         return ended(TF_STREAM_INTERNAL, 0, "unexpected state of the TLS library");
     }
