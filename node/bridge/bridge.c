@@ -22,7 +22,7 @@
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 
-#define LOOKS_MAX 1024u /* local channels examined in one run */
+#define LOOKS_MAX 1024u                                      /* local channels examined in one run */
 #define LANE_BACKLOG_MAX (INT64_MAX / TF_LIMIT_CHANNELS_MAX) /* so that the sum cannot overflow */
 #define WIDENER_PATTERN "-"                                  /* any name would do */
 #define SAMPLE_EVERY TF_SECOND

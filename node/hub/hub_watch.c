@@ -64,7 +64,7 @@ static tf_slice compose(watcher *w)
         w->args.place = *place;
         return (tf_slice){NULL, 0};
     }
-    result.matches = hub->config.max_matches;
+    result.matches = items.count > 0 || w->args.place.after == 0 ? hub->config.max_matches : 0;
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     tf_wr_init(&head, bytes, sizeof(bytes));

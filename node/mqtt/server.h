@@ -38,7 +38,7 @@ typedef struct tf_mqtt_conn {
     tf_time since;                                       /* when it entered its list */
     tf_address address;
     char listener[TF_PEER_NAME_MAX + 1]; /* "" for [mqtt] and for WebSocket */
-    uint8_t flushes; /* since the end of the last turn */
+    uint8_t flushes;                     /* since the end of the last turn */
     bool is_admitted;
 } tf_mqtt_conn;
 

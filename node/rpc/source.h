@@ -46,7 +46,7 @@ struct tf_source {
     bool lacks_shared_room; /* set in a turn that is blocked by a limit which all sources of its kind share */
     /* The scheduler's */
     bool left_line; /* and has sent nothing since */
-    bool has_sent; /* since it last became ready */
+    bool has_sent;  /* since it last became ready */
     tf_source_state state;
     tf_traffic traffic;
     tf_conn *conn; /* NULL while it is asleep */

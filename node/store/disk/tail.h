@@ -44,12 +44,12 @@ typedef struct tf_tail_channel {
     tf_tail_entry **ring; /* NULL in it: lost */
     size_t capacity;      /* a power of two, or 0 */
     size_t start;
-    size_t count;      /* the newest seqs that are not in a gap */
-    size_t reserved;   /* appends that are to come */
-    size_t recent;     /* the place of the last block that was read from the index (disk_read.c) */
-    uint64_t labelled; /* the writer's: the round in which it was last labelled (disk_labels.c) */
+    size_t count;         /* the newest seqs that are not in a gap */
+    size_t reserved;      /* appends that are to come */
+    size_t recent;        /* the place of the last block that was read from the index (disk_read.c) */
+    uint64_t labelled;    /* the writer's: the round in which it was last labelled (disk_labels.c) */
     uint64_t counted_lsn; /* see tf_disk_width */
-    bool is_suspect;   /* the end of its numbering may be lost (disk_open.c) */
+    bool is_suspect;      /* the end of its numbering may be lost (disk_open.c) */
 } tf_tail_channel;
 
 typedef struct tf_tail {
