@@ -16,6 +16,7 @@ Results = dict[tuple[str, str], list[Figures]]  # (case, system) -> runs
 
 OURS, REDIS, JETSTREAM, NATS = "twofold", "Redis", "JetStream", "core NATS"
 REDIS_TLS = "Redis over TLS"
+OTHER = "other build"
 SELF = "window 1000"  # compares with twofold's own short run
 RATE, CPU = "acked_per_s", "server_cpu_s_per_M"
 BEGIN, END = "<!-- begin: written by tests/bench/targets -->\n", "<!-- end -->\n"
@@ -38,10 +39,17 @@ class Row:
         base = median("1000", OURS, RATE) if self.base == SELF else median(self.case, self.base, self.key)
         return median(self.case, OURS, self.key), base or math.nan
 
+    def ratios(self, results: Results, system: str) -> list[float]:
+        """Of each run to the system's run beside it."""
+        case, system, key = ("1000", OURS, RATE) if system == SELF else (self.case, system, self.key)
+        pairs = zip(results[self.case, OURS], results.get((case, system), []))
+        return [ours[self.key] / theirs[key] for ours, theirs in pairs] or [math.nan]
+
     def cells(self, results: Results) -> list[str]:
         value, base = self.values(results)
-        judged = value / base if self.base else value
-        comparison = [f"{self.base}: {number(base)}", f"{judged:.2f}"] if self.base else ["", ""]
+        ratios = self.ratios(results, self.base)
+        judged = bench.median(ratios) if self.base else value
+        comparison = [f"{self.base}: {number(base)}", spread(ratios)] if self.base else ["", ""]
         cells = [self.title, number(value), *comparison]
         if not (self.least or self.most):
             return [*cells, "", ""]
@@ -81,6 +89,15 @@ def number(value: float) -> str:
     return "not measured" if math.isnan(value) else f"{float(f'{value:.3g}'):,.10g}"
 
 
+def spread(ratios: list[float]) -> str:
+    return f"{bench.median(ratios):.2f}" + (f" ({min(ratios):.2f} to {max(ratios):.2f})" if len(ratios) > 1 else "")
+
+
+def beside(results: Results) -> str:
+    rows = {row.title: spread(row.ratios(results, OTHER)) for row in ROWS if (row.case, OURS) in results}
+    return "\n".join(bench.table(["Measure", "Relative to the other build"], [list(row) for row in rows.items()]))
+
+
 def version(server: str) -> str:
     return re.findall(r"\d+\.\d+\.\d+", subprocess.check_output([bench.program(server), "--version"], text=True))[0]
 
@@ -92,7 +109,7 @@ def markdown(results: Results, command: str, columns: int = 6) -> str:
                if "foreign" in run and case != "circuit"]  # there the forwarding relay would count as other work
     method = (f"Servers and clients shared {os.cpu_count()} cores ({models[0]}). Other work took a median of "
               f"{bench.median(foreign):.2f} cores. The peers were Redis {version('redis-server')} and NATS "
-              f"{version('nats-server')}.")
+              f"{version('nats-server')}. A ratio is the median and range of alternating runs.")
     rows = [["Measure", OURS, "Compared with", "Ratio", "Target", "Met"], ["---"] * 6,
             *(row.cells(results) for row in ROWS if (row.case, OURS) in results)]
     return "\n".join([*(f"| {' | '.join(row[:columns])} |" for row in rows), "", f"Measured with `{command}`.",
@@ -104,9 +121,9 @@ def chart(results: Results) -> str:
     bars = []
     for row in ROWS:
         if row.base in (REDIS, JETSTREAM, NATS):
-            value, base = row.values(results)
+            ratio = bench.median(row.ratios(results, row.base))
             label = f"{row.title.removesuffix(' (µs)')}, vs {row.base}"
-            bars.append((label, value / base if row.least else base / value))
+            bars.append((label, ratio if row.least else 1 / ratio))
     left, top, step = 370, 60, 26
     bottom = top + step * len(bars)
     scale = 330 / max(1.5, *(ratio for _, ratio in bars))
