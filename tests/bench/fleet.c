@@ -18,17 +18,16 @@
 #define CHANNELS 4u
 #define ROUND_MESSAGES 3000u /* of a vehicle */
 #define ROUND_CHANNELS 1000u
-#define SLOW_PERIOD (5 * SECOND)
 #define NUMBER_MAX 1000000ul
 
 static const char usage[] =
-    "usage: tf-fleet connect|drive|load|rounds|bursts TICKET KEY_FOLDER FIRST COUNT\n"
+    "usage: tf-fleet connect|drive|load|rounds|bursts TICKET KEY_FOLDER FIRST COUNT [SECONDS]\n"
     "The vehicles are named carFIRST, carFIRST+1 and so on. Missing keys are created and enrolled.\n"
     "  connect  each vehicle connects once and leaves, one after the other\n"
     "  drive    each vehicle publishes one message a second, which a bridge pushes to cars/NAME/log.\n"
     "           For each line of input, prints `caught_up` when a later message of every vehicle is acked.\n"
     "           At the end of input, waits for all acks and prints `published`.\n"
-    "  load     the same every 5 s, to four channels in turn, after a first message to each. The vehicles also\n"
+    "  load     the same every SECONDS, to four channels in turn, after a first message to each. The vehicles also\n"
     "           pull the channel `all`. Prints `commanded` whenever each has received a further message.\n"
     "  rounds   for each line of input, each vehicle publishes 3,000 messages to 1,000 channels in turn.\n"
     "           Prints `caught_up` when they are acked.\n"
@@ -193,7 +192,7 @@ static void watch(const fleet *f, int fd, vehicle *v)
 static void run_all(fleet *f)
 {
     struct epoll_event events[EVENTS];
-    int ready = epoll_wait(f->epoll, events, EVENTS, f->period == SLOW_PERIOD ? 5 : 1);
+    int ready = epoll_wait(f->epoll, events, EVENTS, f->period == SECOND ? 1 : 10);
     for (int i = 0; i < ready; i++) {
         if (events[i].data.ptr == NULL) {
             read_input(f);
@@ -220,7 +219,7 @@ static void drive_all(fleet *f)
     for (unsigned i = 0; i < f->count; i++) {
         start(&f->vehicles[i], f, i);
         add_bridge(f, &f->vehicles[i]);
-        for (unsigned k = 0; f->period == SLOW_PERIOD && k < f->channels; k++) {
+        for (unsigned k = 0; f->period != 0 && f->channels == CHANNELS && k < f->channels; k++) {
             publish(f, &f->vehicles[i]);
         }
         watch(f, tf_node_fd(f->vehicles[i].node), &f->vehicles[i]);
@@ -252,8 +251,9 @@ static bool parse_number(const char *text, unsigned *out)
 
 int main(int argc, char **argv)
 {
-    const bool loads = argc == 6 && strcmp(argv[1], "load") == 0;
-    fleet f = {.channels = loads ? CHANNELS : 1, .period = loads ? SLOW_PERIOD : SECOND};
+    unsigned seconds = 1;
+    const bool loads = argc == 7 && strcmp(argv[1], "load") == 0 && parse_number(argv[6], &seconds) && seconds > 0;
+    fleet f = {.channels = loads ? CHANNELS : 1, .period = seconds * SECOND};
     struct rlimit limit;
     if (argc == 6 && strcmp(argv[1], "rounds") == 0) {
         f = (fleet){.channels = ROUND_CHANNELS, .round = ROUND_MESSAGES};
@@ -261,7 +261,7 @@ int main(int argc, char **argv)
         f = (fleet){.channels = CHANNELS, .round = CHANNELS};
     }
     bool drives = f.channels > 1 || (argc == 6 && strcmp(argv[1], "drive") == 0);
-    if (argc != 6 || (!drives && strcmp(argv[1], "connect") != 0) || !parse_number(argv[4], &f.first) ||
+    if ((argc != 6 && !loads) || (!drives && strcmp(argv[1], "connect") != 0) || !parse_number(argv[4], &f.first) ||
         !parse_number(argv[5], &f.count) || f.count == 0) {
         (void)fputs(usage, stderr);
         return 2;
