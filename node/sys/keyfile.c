@@ -149,12 +149,13 @@ static tf_err make_parent(const char *path, char why[TF_WHY_MAX])
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 
-/* The group may have any access, since Kubernetes grants it at each mount of a volume. A read-only mount is how a
- * container gets a secret, usually with mode 0644 or 0444, which the container cannot change. */
+/* A group that may read may also write, since Kubernetes grants both at each mount of a volume. A read-only mount is
+ * how a container gets a secret, usually with mode 0644 or 0444, which the container cannot change. */
 static bool is_exposed(int fd, mode_t mode)
 {
     struct statvfs mount;
-    return (mode & S_IRWXO) != 0 && (fstatvfs(fd, &mount) != 0 || (mount.f_flag & ST_RDONLY) == 0);
+    const bool is_open = (mode & S_IRWXO) != 0 || (mode & (S_IRGRP | S_IWGRP)) == S_IWGRP;
+    return is_open && (fstatvfs(fd, &mount) != 0 || (mount.f_flag & ST_RDONLY) == 0);
 }
 
 static tf_err read_identity(tf_identity **out, int fd, const char *path, char why[TF_WHY_MAX])

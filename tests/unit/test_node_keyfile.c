@@ -124,8 +124,8 @@ START_TEST(keyfile_open_to_others_is_refused)
     static const struct {
         mode_t mode;
         tf_err err;
-    } rows[] = {{0600, TF_OK},        {0400, TF_OK},        {0640, TF_OK},        {0440, TF_OK},
-                {0604, TF_ERR_USAGE}, {0644, TF_ERR_USAGE}, {0660, TF_OK},        {0666, TF_ERR_USAGE}};
+    } rows[] = {{0600, TF_OK},        {0400, TF_OK},        {0640, TF_OK},        {0440, TF_OK}, {0604, TF_ERR_USAGE},
+                {0644, TF_ERR_USAGE}, {0620, TF_ERR_USAGE}, {0666, TF_ERR_USAGE}, {0660, TF_OK}};
     char text[TF_IDENTITY_TEXT_LEN + 1];
     set_up();
     ck_assert_int_eq(tf_keyfile_create(path, identity, why), TF_OK);
