@@ -201,8 +201,8 @@ TF_MUST_CHECK tf_err tf_remote_close(tf_remote *channel);
 /* A tf_local is this node's number for an object or promise. It is never reused. Another node can call an object
  * once it has a reference, from a published name or from a message. The nodes count references; the program only
  * declares which ones it keeps, with tf_node_hold and tf_node_drop. TF_ERR_LIMIT_ITEMS: more than TF_APP_OBJECTS_MAX
- * exports or TF_APP_HELD_MAX holds. Calls that wait beyond TF_APP_ITEMS or TF_APP_BYTES (a quarter of that per peer)
- * are rejected with "overloaded". */
+ * exports or TF_APP_HELD_MAX holds. Calls that wait beyond TF_APP_ITEMS or TF_APP_BYTES (per peer a quarter of
+ * that, or three quarters of the bytes from release 0.4 on) are rejected with "overloaded". */
 
 /* An incoming call. Its slices and references are valid until the handler returns. */
 typedef struct tf_call_info {

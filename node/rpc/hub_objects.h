@@ -7,8 +7,9 @@
  *     while (tf_hub_next_app_event(rpc, &event))  …    everything here may be called meanwhile
  * After any call run the hub. What an event names is held until the next one is asked for: to keep it, tf_hub_hold.
  *
- * Bounds (P7): of calls that wait, TF_APP_ITEMS and TF_APP_BYTES, of one connection a quarter of that; beyond it a call
- * is refused `overloaded`, and so are the later ones of that connection until its peer has processed the refusal. An
+ * Bounds (P7): of calls that wait, TF_APP_ITEMS and TF_APP_BYTES, of one connection a quarter of that (three
+ * quarters of the bytes if it has a bulk sequence); beyond it a call is refused `overloaded`, and so are the later ones
+ * of that connection until its peer has processed the refusal. An
  * answer for which there is no room (TF_APP_BYTES, apart from calls) reads as the rejection `overloaded`. Not
  * thread-safe. */
 #ifndef TF_NODE_HUB_OBJECTS_H

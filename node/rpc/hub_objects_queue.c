@@ -21,8 +21,11 @@ static size_t size_of(const tf_router_event *event)
 static bool has_call_room(const tf_rpc *rpc, const tf_conn *conn, size_t size)
 {
     const tf_hub_app *app = rpc->app;
+    /* A quarter holds one window of the link. Up to 8 MiB of bodies that went ahead as bulk become calls all at
+     * once, on top of that. */
+    const size_t quarters = conn != NULL && tf_link_has_bulk(conn->link) ? 3 : 1;
     if (conn != NULL && conn->call_count > 0 &&
-        (conn->call_count >= TF_APP_ITEMS / 4 || conn->call_bytes + size > TF_APP_BYTES / 4)) {
+        (conn->call_count >= TF_APP_ITEMS / 4 || conn->call_bytes + size > TF_APP_BYTES / 4 * quarters)) {
         return false;
     }
     return app->call_count == 0 || (app->call_count < TF_APP_ITEMS && app->call_bytes + size <= TF_APP_BYTES);

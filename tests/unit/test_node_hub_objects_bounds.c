@@ -49,6 +49,24 @@ START_TEST(objects_calls_that_nobody_takes_are_bounded_in_all)
 }
 END_TEST
 
+START_TEST(objects_peer_with_a_bulk_sequence_may_have_its_bodies_waiting_too)
+{
+    static setup s;
+    static uint8_t large[TF_APP_BYTES / 16 - 65536u];
+    begin(&s);
+    s.w.bulk = true;
+    raw_peer *peer = raw_new(&s.w, s.node, 20);
+    tf_local seen = given_to(&s, peer);
+    for (size_t k = 0; k < 13; k++) {
+        tf_local promise = raw_call(peer, seen, "say", tf_slice_of(large, sizeof(large)), TF_LOCAL_NONE);
+        raw_settle(peer);
+        ck_assert_str_eq(raw_outcome(peer, promise), k < 12 ? "waiting" : "overloaded");
+    }
+    end(&s);
+    free(peer);
+}
+END_TEST
+
 /* The program's own calls of its own objects, too; the answer is told as any other. */
 START_TEST(objects_own_call_for_which_there_is_no_room_is_refused)
 {
@@ -91,6 +109,7 @@ int main(void)
     const TTest *const tests[] = {
         objects_calls_that_nobody_takes_are_bounded_and_keep_their_order,
         objects_calls_that_nobody_takes_are_bounded_in_all,
+        objects_peer_with_a_bulk_sequence_may_have_its_bodies_waiting_too,
         objects_own_call_for_which_there_is_no_room_is_refused,
         objects_calls_that_were_taken_make_room_for_others,
         NULL,
