@@ -113,7 +113,6 @@ void tf_mqtt_cursor_lose(tf_mqtt_cursor *at, uint64_t count)
     tf_mqtt_owed *queue = at->queue;
     const uint64_t before = queue->lost;
     queue->lost += count;
-    at->backlog->backlogs->broker->counters.missed += count;
     if ((queue->lost ^ before) > before) {
         tf_mqtt_backlog_touch(at->backlog);
     }
@@ -343,15 +342,14 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
 
 /* -- stored messages ----------------------------------------------------------------------------------------------- */
 
-/* The `earlier` messages were counted when they left the queue. */
-static void report_gap(const tf_mqtt_cursor *at, uint64_t count, uint64_t earlier, tf_slice reason)
+static void report_gap(const tf_mqtt_cursor *at, uint64_t count, tf_slice reason)
 {
     tf_mqtt_broker *broker = at->backlog->backlogs->broker;
-    if (count + earlier > 0) {
+    if (count > 0) {
         broker->counters.missed += count;
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_gap", tf_mqtt_log_bytes("client", at->backlog->name),
-                    tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(at->feed)),
-                    tf_mqtt_log_uint("messages", count + earlier), tf_mqtt_log_bytes("reason", reason));
+                    tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(at->feed)), tf_mqtt_log_uint("messages", count),
+                    tf_mqtt_log_bytes("reason", reason));
     }
 }
 
@@ -390,15 +388,14 @@ void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_gap_reason reason
         abandon(flight);
     }
     count += at->due == 0 ? skip_unread(at, next) : 0;
-    uint64_t earlier = 0;
     if (lost_count(at) > 0 && reason == at->queue->lost_reason) {
-        earlier = at->queue->lost;
+        count += at->queue->lost;
         at->queue->lost = 0;
         at->queue->lost_reason = TF_GAP_TRIMMED;
         tf_mqtt_backlog_touch(at->backlog);
     }
     if (reason != TF_GAP_EXPIRED) {
-        report_gap(at, count, earlier, tf_gap_reason_name(reason));
+        report_gap(at, count, tf_gap_reason_name(reason));
     }
 }
 
@@ -420,7 +417,7 @@ void tf_mqtt_cursor_pass_over(tf_mqtt_cursor *at)
     } else {
         move_past(at, at->next);
     }
-    report_gap(at, 1, 0, tf_gap_reason_name(TF_GAP_TRIMMED));
+    report_gap(at, 1, tf_gap_reason_name(TF_GAP_TRIMMED));
 }
 
 bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
@@ -464,7 +461,7 @@ static uint64_t drop_from(tf_mqtt_cursor *at, uint64_t end)
         while (kept > 0 && tf_mqtt_owed_seq(at->queue, kept - 1) >= end) {
             kept--;
         }
-        count += at->queue->count - kept;
+        count += at->queue->count - kept + (end == 0 ? at->queue->lost : 0);
         drop_entries(at, kept, at->queue->count);
         if (at->queue->examined > end) {
             at->queue->examined = end;
@@ -485,7 +482,7 @@ static void restart_cursor(tf_mqtt_cursor *at, uint64_t end)
             abandon(flight);
         }
     }
-    report_gap(at, count, end == 0 ? lost_count(at) : 0, tf_slice_str("the channel was deleted or has lost its end"));
+    report_gap(at, count, tf_slice_str("the channel was deleted or has lost its end"));
     tf_mqtt_backlog_touch(backlog); /* the feed's id may change */
     if (end == 0) {
         free_cursor(at);

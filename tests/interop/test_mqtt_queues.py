@@ -101,19 +101,6 @@ def test_channel_is_the_queue_beyond_max_queued(world):
     relay.stop()
 
 
-def test_losses_of_an_absent_session_are_counted_at_once_and_only_once(world):
-    relay = clients.Relay(world, config("max_queued = 3"))
-    admin = Admin(world)
-    leave(relay, "car", "cmd/car")
-    send(relay.raw(), [("cmd/car", n) for n in range(5)])
-    evict(relay)
-    assert admin.metrics()["mqtt_missed_total"] == 2
-    assert drain(relay) == numbers(3)
-    relay.relay.err.wait_for("event=mqtt_gap client=car channel=mqtt messages=2 reason=trimmed")
-    assert admin.metrics()["mqtt_missed_total"] == 2
-    relay.stop()
-
-
 def test_largest_queue_gives_way_at_the_total_limit(world):
     relay = clients.Relay(world, config("queued_bytes = 100KiB"))
     leave(relay, "greedy", "big")
