@@ -30,9 +30,9 @@ def test_full_disk_locks_out_neither_consumers_nor_trims(world):
         relay.raw("consumer", **KEPT).receive("data", "first")
         for number in range(1000):  # until their part of the reserve is used up
             relay.raw("consumer", will=wire.will("gone"), **KEPT).disconnect()
-            if number % 10 == 0 and admin.metrics()["mqtt_records_stalled"]:
+            if number % 10 == 0 and (stalled := admin.metrics()["mqtt_records_stalled"]):
                 break
-        assert admin.metrics()["mqtt_records_stalled"] == 1
+        assert stalled == 1  # not read again, since the relay may free some room by itself
         relay.raw("consumer", will=wire.will("gone"), **KEPT).subscribe("data", qos=1).disconnect()
         trim(world, relay)
         os.unlink(world.path("disk/filler"))
