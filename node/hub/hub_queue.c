@@ -157,13 +157,14 @@ tf_err tf_hub_request_query(const tf_port_call *call, tf_hub_request *request)
 }
 
 /* A claim takes two commits and depends on no request for another channel, so those in a long queue share
- * their commits. */
+ * their commits. A search keeps its place, because a port has the state of only one. */
 static tf_err work_ahead(const tf_port *port, tf_list_node *node)
 {
     tf_err err = TF_OK;
     for (size_t i = 1; err == TF_OK && node != &port->queue->entries.head && i < PREFETCH; i++) {
         queued *entry = queued_at(node);
-        const bool may_overtake = entry->request.open.push.source != 0 && port->queue->count > PREFETCH;
+        const bool may_overtake =
+            entry->request.open.push.source != 0 && entry->request.search.limit == 0 && port->queue->count > PREFETCH;
         if (may_overtake) {
             err = attempt(&entry->call, &entry->request);
         } else {
