@@ -244,8 +244,11 @@ static tf_refusal failure_of(const tf_mqtt_publish_queue *queue, const tf_mqtt_l
         (lane->delay == TF_REFUSAL_RATE_LIMITED && broker->is_draining)) {
         return lane->delay;
     }
-    if (is_stuck(lane)) {
-        return tf_mqtt_records_are_full(broker->records) ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
+    if (is_stuck(lane) && tf_mqtt_records_are_full(broker->records)) {
+        return TF_REFUSAL_STORE_FULL;
+    }
+    if (is_stuck(lane) && (is_pressed || broker->is_draining || tf_mqtt_records_stay_stalled(broker->records))) {
+        return TF_REFUSAL_UNAVAILABLE;
     }
     return is_pressed && lane->port == NULL && tf_hub_is_cut_off(broker->hub) ? TF_REFUSAL_UNAVAILABLE
                                                                               : TF_REFUSAL_NONE;

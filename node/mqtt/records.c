@@ -9,6 +9,8 @@
 /* A purge has the next multiple of this but one as its number. So it is above all that its relay may have sent, and can be
  * told from that relay's own requests. */
 #define PURGE_STEP ((uint64_t)1 << 32)
+/* One request times out whenever the machine is suspended during its commit. Three in a row mean a failed store. */
+#define LASTING_RETRIES 3u
 
 typedef struct request {
     tf_list_node in_list;
@@ -33,6 +35,7 @@ struct tf_mqtt_records {
     uint64_t key;      /* its first bytes */
     uint64_t relay;    /* of requests; chosen with `base` */
     uint64_t retries;
+    uint64_t retries_at_commit;
     uint64_t base; /* a request's number is this plus its ticket; 0: not chosen yet */
     uint64_t tickets;
     uint64_t committed; /* the last ticket */
@@ -257,6 +260,11 @@ bool tf_mqtt_records_are_stalled(const tf_mqtt_records *records)
     return records->is_stalled;
 }
 
+bool tf_mqtt_records_stay_stalled(const tf_mqtt_records *records)
+{
+    return records->is_stalled && records->retries - records->retries_at_commit >= LASTING_RETRIES;
+}
+
 bool tf_mqtt_records_are_full(const tf_mqtt_records *records)
 {
     return records->is_full;
@@ -278,6 +286,7 @@ static void commit_through(tf_mqtt_records *records, uint64_t ticket)
         free_request(records, r);
     }
     records->is_proven = true;
+    records->retries_at_commit = records->retries;
     records->is_stalled = records->is_full = false;
 }
 

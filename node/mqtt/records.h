@@ -99,6 +99,8 @@ size_t tf_mqtt_records_backlog(const tf_mqtt_records *records);
 uint64_t tf_mqtt_records_waiting(const tf_mqtt_records *records);
 /* True from a refusal or a timeout until the next commit. Postpone changes that are only periodic. */
 bool tf_mqtt_records_are_stalled(const tf_mqtt_records *records);
+/* True if they are stalled, and sending them again has not helped. */
+bool tf_mqtt_records_stay_stalled(const tf_mqtt_records *records);
 /* True if they are stalled by a full store. */
 bool tf_mqtt_records_are_full(const tf_mqtt_records *records);
 /* How often they have been sent again. While they are stalled, it grows a few times a second. */

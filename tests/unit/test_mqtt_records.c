@@ -308,11 +308,29 @@ START_TEST(late_request_of_an_earlier_process_does_not_displace_a_change)
 }
 END_TEST
 
+START_TEST(one_timeout_is_no_lasting_stall)
+{
+    begin(1);
+    ck_assert(tf_mqtt_records_put(w.records, KIND, key_of(0), value_of(1)) == TF_OK);
+    for (tf_time failures = 0; failures < 8; failures++) {
+        const tf_time now = failures * 60 * TF_SECOND;
+        (void)tf_mqtt_records_run(w.records, now);
+        tf_mqtt_records_answer(w.records, w.queue[w.first++ % QUEUE_MAX].ticket, TF_TABLE_UNAVAILABLE, 0);
+        (void)tf_mqtt_records_run(w.records, now);
+        ck_assert(tf_mqtt_records_are_stalled(w.records));
+        ck_assert(tf_mqtt_records_stay_stalled(w.records) == (failures >= 2));
+    }
+    end();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {table_holds_a_prefix_of_the_changes_through_refusals_timeouts_and_crashes,
                                   full_backlog_refuses_puts_but_not_removals,
                                   relays_of_one_store_have_their_own_records,
-                                  late_request_of_an_earlier_process_does_not_displace_a_change, NULL};
+                                  late_request_of_an_earlier_process_does_not_displace_a_change,
+                                  one_timeout_is_no_lasting_stall,
+                                  NULL};
     return tf_test_run_waiting("mqtt/records", tests);
 }
