@@ -162,16 +162,23 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
     }
 }
 
-/* Blocks that the index has leave the memory, but for the newest tail_bytes. */
+static bool may_evict(const tf_disk_store *store, uint64_t applied)
+{
+    return store->tail.oldest != NULL && store->tail.oldest->last_lsn <= applied &&
+           (store->tail.bytes > store->config.tail_bytes || store->tail.blocks > TF_DISK_TAIL_BLOCKS);
+}
+
+/* Blocks that the index has leave the memory, but for the newest tail_bytes. Many take several turns. */
 static void evict(tf_disk_store *store)
 {
-    uint64_t applied = atomic_load(&store->applied_lsn);
-    if (store->tail.oldest != NULL) {
-        applied = smaller(applied, store->tail.oldest->last_lsn + EVICTED_MAX);
-    }
-    while (store->tail.oldest != NULL && store->tail.oldest->last_lsn <= applied &&
-           (store->tail.bytes > store->config.tail_bytes || store->tail.blocks > TF_DISK_TAIL_BLOCKS)) {
+    const uint64_t applied = atomic_load(&store->applied_lsn);
+    const uint64_t last = store->tail.oldest == NULL ? 0 : store->tail.oldest->last_lsn + EVICTED_MAX;
+    while (may_evict(store, smaller(applied, last))) {
         tf_tail_block_free(tf_tail_evict(&store->tail));
+    }
+    store->is_evicting = may_evict(store, applied);
+    if (store->is_evicting) {
+        tf_disk_notify(store);
     }
 }
 
@@ -254,6 +261,9 @@ bool tf_disk_poll(void *ctx, tf_store_event_type *out)
     if (atomic_load(&store->reads_done) && tf_disk_take_fetches(store)) {
         *out = TF_STORE_READ_READY;
         return true;
+    }
+    if (store->is_evicting) {
+        evict(store);
     }
     return false;
 }

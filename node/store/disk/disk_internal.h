@@ -117,6 +117,7 @@ struct tf_disk_store {
     tf_file *durable; /* of tf_disk_record_durable */
     tf_disk_report report;
     tf_tail tail;
+    bool is_evicting; /* more blocks were due to leave the tail than one turn frees */
     tf_disk_filter filter;
     tf_disk_lookups lookups;
     tf_disk_fetch fetches[TF_DISK_READS]; /* a ring */
