@@ -19,6 +19,9 @@ void tf_leg_set_datagram(tf_leg *leg, tf_datagram *socket, const tf_address *to,
     leg->to = *to;
     leg->from = from == NULL ? (tf_address){0} : *from;
     leg->has_to = true;
+    if (first) {
+        leg->tcp.checked_at = 0; /* until the link knows that the routes share a path, it sends a backlog on both */
+    }
     uint64_t newest = leg->keyring == NULL ? 0 : tf_keyring_newest(leg->keyring);
     if (first && newest != 0) {
         tf_link_datagram_up(leg->link, tf_edge_now(), newest);
