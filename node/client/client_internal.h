@@ -159,7 +159,6 @@ typedef struct tf_client_channel {
     tf_remote handle;
     tf_list_node in_all;
     tf_list_node in_active;
-    bool is_in_line; /* in_active is in the client's line */
     tf_list_node in_unused;
     tf_list_node in_kept;
     tf_chain same_hash; /* in client->by_name */
@@ -182,6 +181,7 @@ typedef struct tf_client_channel {
     tf_request subscribe_request;
     tf_request close_request;
     tf_request confirm_request;
+    bool is_in_line; /* in_active is in the client's line */
     bool is_private; /* tf_client_open does not return it */
     bool is_counted; /* towards the limits */
     bool waiting; /* for retry_at */

@@ -339,7 +339,7 @@ void tf_mqtt_retained_set_forget_replaced(tf_mqtt_retained_set *set)
 
 void tf_mqtt_kept_replace(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
 {
-    replaced *old = kept->was_sent ? tf_alloc(set->broker->mem, sizeof(*old)) : NULL;
+    replaced *old = kept->was_sent && kept->message != NULL ? tf_alloc(set->broker->mem, sizeof(*old)) : NULL;
     if (old == NULL) {
         tf_mqtt_kept_clear(set, kept);
         return;
