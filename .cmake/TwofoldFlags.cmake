@@ -51,3 +51,18 @@ else()
     # plain build show what the pure modules call.
     target_link_options(tf_flags INTERFACE -Wl,-z,relro,-z,now)
 endif()
+
+# A lone message runs through hundreds of small functions with cold caches, and inlining across files saves 5 to 10% of
+# its time. Only targets with the property TF_WHOLE take the slow link; the tests use the objects' ordinary code.
+# TF_STATIC replaces symbols with --wrap, which does not reach into code that is generated at link time.
+if(TF_LTO AND CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_OBJCOPY
+   AND NOT TF_SANITIZE AND NOT TF_STATIC)
+    set(CMAKE_REQUIRED_FLAGS "-Werror -flto=auto -ffat-lto-objects")
+    check_c_source_compiles("int main(void) { return 0; }" TF_HAS_LTO)
+    unset(CMAKE_REQUIRED_FLAGS)
+    set(tf_uses_lto ${TF_HAS_LTO})
+endif()
+if(tf_uses_lto)
+    target_compile_options(tf_flags INTERFACE -flto -ffat-lto-objects)
+    target_link_options(tf_flags INTERFACE $<IF:$<BOOL:$<TARGET_PROPERTY:TF_WHOLE>>,-flto=auto,-fno-lto>)
+endif()

@@ -11,6 +11,11 @@ endforeach()
 add_library(twofold_shared SHARED ${objects})
 add_library(twofold_static STATIC ${objects})
 set_target_properties(twofold_shared PROPERTIES EXPORT_NAME twofold VERSION ${PROJECT_VERSION} SOVERSION ${TF_SOVERSION})
+set_target_properties(twofold_shared PROPERTIES TF_WHOLE ON)
+if(tf_uses_lto) # Another version of gcc would refuse an archive with this one's intermediate code.
+    add_custom_command(TARGET twofold_static POST_BUILD VERBATIM
+        COMMAND ${CMAKE_OBJCOPY} -R .gnu.lto_* -R .gnu.debuglto_* $<TARGET_FILE:twofold_static>)
+endif()
 target_link_libraries(twofold_shared PRIVATE tf_flags Threads::Threads)
 # nodelete: libevent and OpenSSL keep pointers to functions of the library.
 target_link_options(twofold_shared PRIVATE LINKER:--gc-sections,-z,nodelete)

@@ -159,4 +159,5 @@ tf_program(twofold
         tf_node
 )
 set_source_files_properties(cli/main.c PROPERTIES COMPILE_DEFINITIONS TF_COMMIT="${tf_commit}")
+set_target_properties(twofold PROPERTIES TF_WHOLE ON)
 install(TARGETS twofold RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -19,6 +19,7 @@ target_compile_definitions(turns PRIVATE _GNU_SOURCE)
 target_compile_options(turns PRIVATE -fno-sanitize=all)
 target_link_options(turns PRIVATE -fno-sanitize=all)
 tf_program(tf-load SOURCES load.c load_idle.c load_pub.c load_replay.c load_sub.c acks.c measure.c LINK tf_node)
+set_target_properties(tf-fleet tf-load PROPERTIES TF_WHOLE ON) # like the shared library
 
 # The load generators for other brokers, of which `compare` uses those that could be built.
 tf_program(peer-nats-raw SOURCES peers/nats_raw.c peers/peer.c acks.c measure.c LINK tf_proto PkgConfig::OPENSSL)

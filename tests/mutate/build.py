@@ -8,7 +8,7 @@ import subprocess
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 # As it is released, so that what the optimiser finds to be the same is no mutant. Warnings are errors there as well.
-OPTIONS = ["-DTF_WERROR=ON",
+OPTIONS = ["-DTF_WERROR=ON", "-DTF_LTO=OFF",
            "-DCMAKE_BUILD_TYPE=Release", "-DTF_HAS_fvisibility_hidden=OFF", "-DCMAKE_SKIP_RPATH=ON",
            f"-DCMAKE_PROJECT_INCLUDE={HERE}/shared.cmake"]
 
