@@ -5,6 +5,8 @@
 
 #define RECORD_ACK_DELAY (100 * TF_MS)
 #define RESTING_ACK_DELAY (250 * TF_MS)
+#define LOCAL_RTT (1 * TF_MS) /* no radio link is this short */
+#define LOCAL_PACKETS 16u     /* half of the initial congestion window */
 
 static unsigned units_due(tf_route route)
 {
@@ -55,6 +57,28 @@ static tf_time ack_delay(const tf_link *link, tf_route came_by, tf_route route)
     return rests ? RESTING_ACK_DELAY : TF_LINK_ACK_DELAY;
 }
 
+static bool is_local(const tf_link *link)
+{
+    const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
+    return link->stream.shares_until != 0 && rtt->measured && rtt->least < LOCAL_RTT &&
+           is_usable(link, TF_ROUTE_DATAGRAM);
+}
+
+static bool has_brought_all(const tf_link *link, const tf_link_recv *recv, tf_sequence sequence)
+{
+    return recv == NULL ||
+           (recv->held_segments == recv->whole - recv->floor && link->stream.brought_below[sequence] >= recv->whole);
+}
+
+/* On a local network, waking the peer for an ack costs more than the burst itself. While the stream keeps up, nothing
+ * depends on the ack of the copies, so it waits for the reply. This is decided after both sockets have been read. */
+static bool has_packets_due(const tf_link *link)
+{
+    const bool is_level = has_brought_all(link, &link->bond->recv, TF_SEQUENCE_MAIN) &&
+                          has_brought_all(link, link->bond->bulk_recv, TF_SEQUENCE_BULK);
+    return link->owed[TF_ROUTE_DATAGRAM].units >= (is_level ? LOCAL_PACKETS : TF_LINK_ACK_PACKETS);
+}
+
 void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units, bool at_once)
 {
     tf_link_owed *own = &link->owed[route];
@@ -66,7 +90,7 @@ void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units,
         return;
     }
     own->units += units;
-    bool due = at_once || own->units >= units_due(route);
+    bool due = at_once || (own->units >= units_due(route) && !(route == TF_ROUTE_DATAGRAM && is_local(link)));
     bool elsewhere = due && !is_usable(link, route);
     /* a packet out of order or a probe soon after traffic, unlike a keepalive, suggests loss on this route */
     bool doubted = at_once && now - link->bond->data_at < TF_REDUNDANCY_SPAN && !tf_link_standby_holds(link, route);
@@ -96,7 +120,9 @@ void tf_link_ack_owe_packet(tf_link *link, size_t index)
 
 bool tf_link_ack_is_due(const tf_link *link, tf_route route)
 {
-    return link->owed[route].now && is_usable(link, route);
+    const tf_link_owed *owed = &link->owed[route];
+    return (owed->now || (route == TF_ROUTE_DATAGRAM && owed->units >= TF_LINK_ACK_PACKETS && has_packets_due(link))) &&
+           is_usable(link, route);
 }
 
 static void fill_counts(const tf_link *link, tf_route route, tf_link_ack *ack)

@@ -274,6 +274,9 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame, bool bulk)
     err = bulk ? apply_bulk(link, &arrival, frame, &seen) : apply(link, now, &arrival, frame, &seen);
     if (err == TF_OK && seen.data) {
         err = commit(link->bond, &j);
+        if (frame->type == TF_FRAME_SEGMENT) {
+            link->stream.brought_below[bulk ? TF_SEQUENCE_BULK : TF_SEQUENCE_MAIN] = frame->u.segment.seq + 1;
+        }
         tf_link_sparse_requested(link, now, TF_ROUTE_STREAM);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);

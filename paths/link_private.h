@@ -81,6 +81,7 @@ typedef struct tf_link_stream {
     tf_time released_at;  /* when it last got a slot */
     tf_time timed_at;     /* when the peer last confirmed a record whose time is known, */
     tf_time timed_sent;   /* and when that was written */
+    uint64_t brought_below[TF_SEQUENCE_BULK + 1]; /* one past the latest segment of the peer that came by it */
     tf_link_marks marks;
     tf_frame_base base_in; /* of short frames */
     tf_frame_base base_out;
