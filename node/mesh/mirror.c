@@ -48,6 +48,7 @@ void tf_mirror_free(tf_mirror *mirror)
     tf_retry_end(&mirror->send_retry);
     tf_list_remove(&mirror->in_home);
     tf_list_remove(&mirror->in_active);
+    tf_list_remove(&mirror->in_blocked);
     home->channel_count--;
     mirror->channel->upstream = NULL;
     tf_hub_channel_release(home->hub, mirror->channel);
@@ -136,6 +137,7 @@ static tf_home *get_home(tf_mirrors *mirrors, const tf_node_id *id)
         tf_list_init(&home->rules);
         tf_list_init(&home->channels);
         tf_list_init(&home->active);
+        tf_list_init(&home->blocked);
         tf_list_append(&mirrors->homes, &home->in_mirrors);
     }
     return home;

@@ -226,6 +226,33 @@ static void schedule_retries(const tf_home *home)
     }
 }
 
+static tf_err step(tf_home *home, tf_mirror *mirror)
+{
+    tf_err err = tf_mirror_step(mirror);
+    tf_list_remove(&mirror->in_active);
+    if (err == TF_OK) {
+        tf_list_remove(&mirror->in_blocked);
+    } else if (!tf_list_has(&mirror->in_blocked)) {
+        tf_list_append(&home->blocked, &mirror->in_blocked);
+    }
+    return err;
+}
+
+/* The blocked mirrors wait for the same room, so the first stands for all. The others may still give credit, which
+ * needs no result. */
+static tf_err step_mirrors(tf_home *home)
+{
+    tf_list_node *node = NULL;
+    tf_err err = TF_OK;
+    while (err == TF_OK && (node = tf_list_first(&home->blocked)) != NULL) {
+        err = step(home, TF_CONTAINER(node, tf_mirror, in_blocked));
+    }
+    while ((err == TF_OK || err == TF_ERR_AGAIN) && (node = tf_list_first(&home->active)) != NULL) {
+        err = step(home, TF_CONTAINER(node, tf_mirror, in_active));
+    }
+    return err;
+}
+
 tf_err tf_home_visit(tf_mirrors *mirrors, tf_port *port)
 {
     if (!tf_port_get_home(port)->is_checked) {
@@ -240,16 +267,8 @@ tf_err tf_home_visit(tf_mirrors *mirrors, tf_port *port)
     if (err == TF_OK) {
         err = push_watches(home);
     }
-    const tf_list_node *first_blocked = NULL; /* other channels may still give credit, which needs no result */
-    while ((err == TF_OK || err == TF_ERR_AGAIN) && home->support != TF_HOME_UNTESTED &&
-           tf_list_first(&home->active) != first_blocked) {
-        tf_list_node *node = home->active.head.next;
-        err = tf_mirror_step(TF_CONTAINER(node, tf_mirror, in_active));
-        tf_list_remove(node);
-        if (err != TF_OK) {
-            tf_list_append(&home->active, node);
-            first_blocked = first_blocked == NULL ? node : first_blocked;
-        }
+    if ((err == TF_OK || err == TF_ERR_AGAIN) && home->support != TF_HOME_UNTESTED) {
+        err = step_mirrors(home);
     }
     return err == TF_ERR_AGAIN ? TF_OK : err;
 }

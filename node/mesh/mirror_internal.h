@@ -74,6 +74,7 @@ struct tf_home {
     tf_list rules;
     tf_list channels; /* tf_mirror */
     tf_list active;   /* those that may have something to send */
+    tf_list blocked;  /* those that wait for room for a result, by in_blocked */
     size_t channel_count;
     size_t forward_count;
     size_t forward_bytes;
@@ -103,6 +104,7 @@ typedef struct tf_mirror {
     tf_channel *channel;
     tf_list_node in_home;
     tf_list_node in_active;
+    tf_list_node in_blocked;
     tf_local remote;
     tf_local subscription;
     uint64_t listed_epoch;
