@@ -16,6 +16,7 @@
 #define LOOP_DESCRIPTORS 5u      /* epoll, timer, signal pipe, thread notification */
 #define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
 #define SCANNED_EVENTS_MAX 256
+#define WALKED_EVENTS_MAX 4096 /* a walk then costs ten empty turns, and a timer is due every few ms anyway */
 #define CALLBACKS_MAX 256u /* of streams and timers in one turn: with the work that they bring, about 10 ms */
 #define WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
@@ -180,7 +181,8 @@ void tf_peer_unlock(const tf_peer *peer)
 static int find_epoll(const tf_node *node)
 {
     long end = strcmp(event_base_get_method(node->base), "epoll") == 0 ? sysconf(_SC_OPEN_MAX) : 0;
-    for (int fd = 0; fd < end; fd++) {
+    for (long i = 0; i < end; i++) {
+        const int fd = (int)((node->loop->wake_fd + i) % end); /* it was opened right after wake_fd */
         struct epoll_event entry = {.events = EPOLLIN};
         if (epoll_ctl(fd, EPOLL_CTL_MOD, node->loop->wake_fd, &entry) == 0) {
             (void)event_del(node->loop->woken); /* let libevent write its own entry again */
@@ -224,6 +226,9 @@ static tf_time time_to_timer(const tf_node *node)
     struct timeval now;
     if (event_base_get_num_events(node->base, EVENT_BASE_COUNT_ACTIVE) > 0) {
         return 0;
+    }
+    if (event_base_get_num_events(node->base, EVENT_BASE_COUNT_ADDED) > WALKED_EVENTS_MAX) {
+        return TF_MS; /* the unit of tf_node_timeout */
     }
     (void)event_base_foreach_event(node->base, find_soonest, &soonest);
     if (soonest == TF_NEVER) {
