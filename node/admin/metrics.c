@@ -76,6 +76,8 @@ static const family families[] = {
 
 typedef struct scrape {
     tf_survey survey;
+    tf_fleet fleet;
+    bool is_surveyed;
     const tf_admin_view *view;
     size_t position; /* counts the accounts of each family in turn */
 } scrape;
@@ -130,10 +132,18 @@ static bool put_series(struct evbuffer *out, const family *f, const tf_account *
 static tf_err step(void *state, struct evbuffer *out)
 {
     scrape *s = state;
+    if (!s->is_surveyed) {
+        tf_err err = tf_monitor_survey(s->view->monitor, &s->survey);
+        if (err != TF_OK) {
+            return err;
+        }
+        s->is_surveyed = true;
+    }
     size_t count = s->survey.account_count;
     for (size_t before = evbuffer_get_length(out); evbuffer_get_length(out) == before; s->position++) {
         if (s->position / count == sizeof(families) / sizeof(families[0])) {
-            return tf_metrics_node(out, s->view, &s->survey) ? TF_OK : TF_ERR_NOMEM;
+            tf_err err = tf_monitor_fleet(s->view->monitor, &s->survey, NULL, NULL, &s->fleet);
+            return err != TF_OK || tf_metrics_node(out, s->view, &s->survey, &s->fleet) ? err : TF_ERR_NOMEM;
         }
         const family *f = &families[s->position / count];
         const tf_account *account = &s->survey.accounts[s->position % count];
@@ -152,6 +162,7 @@ static void scrape_free(void *state)
 {
     scrape *s = state;
     tf_survey_clear(&s->survey);
+    tf_fleet_clear(&s->fleet);
     free(s);
 }
 
@@ -162,9 +173,5 @@ tf_http_body tf_admin_metrics(const tf_admin_view *view)
         return (tf_http_body){0};
     }
     s->view = view;
-    if (tf_monitor_survey(view->monitor, &s->survey) != TF_OK) {
-        scrape_free(s);
-        s = NULL;
-    }
     return (tf_http_body){step, scrape_free, s};
 }

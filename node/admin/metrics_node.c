@@ -9,7 +9,6 @@
 
 #include "node/admin/metrics.h"
 #include "node/monitor/channels.h"
-#include "node/monitor/fleet.h"
 #include "node/monitor/summary.h"
 #include "proto/version.h"
 
@@ -169,24 +168,21 @@ static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
     return ok;
 }
 
-static bool put_fleet(struct evbuffer *out, const tf_monitor *monitor, const tf_survey *survey)
+static bool put_fleet(struct evbuffer *out, const tf_fleet *fleet)
 {
-    tf_fleet fleet;
-    tf_err err = tf_monitor_fleet(monitor, survey, NULL, NULL, &fleet);
     const series rows[] = {
         {"twofold_fleet_peers{state=\"up\"}", "Enrolled peers, by their state on this relay.",
-         fleet.states_here[TF_FLEET_UP]},
-        {"twofold_fleet_peers{state=\"degraded\"}", NULL, fleet.states_here[TF_FLEET_DEGRADED]},
-        {"twofold_fleet_peers{state=\"stalled\"}", NULL, fleet.states_here[TF_FLEET_STALLED]},
-        {"twofold_fleet_peers{state=\"down\"}", NULL, fleet.states_here[TF_FLEET_DOWN]},
-        {"twofold_fleet_peers{state=\"offline\"}", NULL, fleet.states_here[TF_FLEET_OFFLINE]},
-        {"twofold_fleet_backlog_messages", "Messages that enrolled peers last reported as unsent.", fleet.backlog_here},
-        {"twofold_fleet_invitations", "Open invitations.", fleet.invitations},
-        {"twofold_fleet_registry_ok", "Whether the list of enrolled peers is up to date.", fleet.problem == NULL},
+         fleet->states_here[TF_FLEET_UP]},
+        {"twofold_fleet_peers{state=\"degraded\"}", NULL, fleet->states_here[TF_FLEET_DEGRADED]},
+        {"twofold_fleet_peers{state=\"stalled\"}", NULL, fleet->states_here[TF_FLEET_STALLED]},
+        {"twofold_fleet_peers{state=\"down\"}", NULL, fleet->states_here[TF_FLEET_DOWN]},
+        {"twofold_fleet_peers{state=\"offline\"}", NULL, fleet->states_here[TF_FLEET_OFFLINE]},
+        {"twofold_fleet_backlog_messages", "Messages that enrolled peers last reported as unsent.",
+         fleet->backlog_here},
+        {"twofold_fleet_invitations", "Open invitations.", fleet->invitations},
+        {"twofold_fleet_registry_ok", "Whether the list of enrolled peers is up to date.", fleet->problem == NULL},
     };
-    bool ok = err == TF_OK && PUT_ALL(out, rows) && put_whole_fleet(out, &fleet);
-    tf_fleet_clear(&fleet);
-    return ok;
+    return PUT_ALL(out, rows) && put_whole_fleet(out, fleet);
 }
 
 static bool put_channels(struct evbuffer *out, const tf_admin_view *view, bool sizes)
@@ -236,12 +232,12 @@ static bool put_process(struct evbuffer *out)
     return ok;
 }
 
-bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_survey *survey)
+bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_survey *survey, const tf_fleet *fleet)
 {
     tf_summary summary;
     tf_monitor_summarize(view->node, &summary);
     return put_relay(out, view, &summary) && put_network(out, survey, &summary) &&
-           put_messages(out, view->node, &summary) && put_mirrors(out, view->node) &&
-           put_fleet(out, view->monitor, survey) && put_channels(out, view, false) && put_channels(out, view, true) &&
-           put_process(out) && tf_fronts_metrics(view->host, out);
+           put_messages(out, view->node, &summary) && put_mirrors(out, view->node) && put_fleet(out, fleet) &&
+           put_channels(out, view, false) && put_channels(out, view, true) && put_process(out) &&
+           tf_fronts_metrics(view->host, out);
 }

@@ -335,8 +335,9 @@ static tf_err put_fleet_row(status *s, struct evbuffer *out)
 
 static tf_err put_fleet(status *s, struct evbuffer *out)
 {
-    if (tf_monitor_fleet(s->view->monitor, &s->survey, tf_status_selects, &s->query, &s->fleet) != TF_OK) {
-        return TF_ERR_NOMEM;
+    tf_err err = tf_monitor_fleet(s->view->monitor, &s->survey, tf_status_selects, &s->query, &s->fleet);
+    if (err != TF_OK) {
+        return err;
     }
     if (s->fleet.enrolled == 0 && s->fleet.refusal_count == 0) {
         return begin_peers(s, out);
@@ -351,14 +352,17 @@ static tf_err put_fleet(status *s, struct evbuffer *out)
     }
     tf_fleet_move_to_top(&s->fleet, s->query.match);
     s->part = put_fleet_row;
-    tf_err err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet, &s->query), JSON_EMBED);
+    err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet, &s->query), JSON_EMBED);
     return err == TF_ERR_AGAIN ? put_text(out, ",\"peers\":[") : err;
 }
 
 static tf_err put_relay(status *s, struct evbuffer *out)
 {
-    if (tf_monitor_survey(s->view->monitor, &s->survey) != TF_OK ||
-        put(out, "{", relay_json(s->view, &s->survey), JSON_EMBED) != TF_ERR_AGAIN) {
+    tf_err err = tf_monitor_survey(s->view->monitor, &s->survey);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (put(out, "{", relay_json(s->view, &s->survey), JSON_EMBED) != TF_ERR_AGAIN) {
         return TF_ERR_NOMEM;
     }
     json_t *fronts = tf_fronts_status(s->view->host, s->query.match, s->query.limit);

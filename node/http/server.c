@@ -69,17 +69,23 @@ static bool put_piece(connection *c, struct evbuffer *piece)
     struct evbuffer *out = c->output;
     tf_err err = TF_ERR_AGAIN;
     for (unsigned i = 0; err == TF_ERR_AGAIN && i < PIECE_STEPS && evbuffer_get_length(piece) < PIECE_BYTES; i++) {
+        const size_t before = evbuffer_get_length(piece);
         err = c->body.step(c->body.state, piece);
+        if (evbuffer_get_length(piece) == before) {
+            break;
+        }
     }
     c->state = err == TF_OK ? CONNECTION_ENDING : CONNECTION_TELLING;
     if (err != TF_OK && err != TF_ERR_AGAIN) {
         return false;
     }
-    if (c->chunked && (evbuffer_add_printf(out, "%zx\r\n", evbuffer_get_length(piece)) < 0 ||
-                       evbuffer_add_printf(piece, "\r\n%s", err == TF_OK ? "0\r\n\r\n" : "") < 0)) {
+    const size_t len = evbuffer_get_length(piece);
+    if (c->chunked && len > 0 &&
+        (evbuffer_add_printf(out, "%zx\r\n", len) < 0 || evbuffer_add(piece, "\r\n", 2) != 0)) {
         return false;
     }
-    return evbuffer_add_buffer(out, piece) == 0;
+    return evbuffer_add_buffer(out, piece) == 0 &&
+           (!c->chunked || err != TF_OK || evbuffer_add_printf(out, "0\r\n\r\n") > 0);
 }
 
 /* One piece of a long answer; the next one when this has gone out. */
@@ -180,10 +186,10 @@ static bool transmit(connection *c)
 {
     size_t len = (size_t)tf_time_min(evbuffer_get_length(c->output), SEND_BYTES);
     const uint8_t *bytes = evbuffer_pullup(c->output, (ev_ssize_t)len);
-    if (bytes == NULL) {
+    if (bytes == NULL && len > 0) {
         return false;
     }
-    ssize_t sent = tf_os->send(c->fd, bytes, len);
+    ssize_t sent = len > 0 ? tf_os->send(c->fd, bytes, len) : 0;
     if (sent < 0) {
         return (errno == EAGAIN || errno == EINTR) && await_room(c);
     }

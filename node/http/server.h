@@ -11,7 +11,8 @@ typedef struct tf_http_server tf_http_server;
 typedef struct tf_http_call tf_http_call;
 
 typedef struct tf_http_body {
-    /* Appends at least one byte. TF_OK: that was the end. TF_ERR_AGAIN: more follows. Other errors abort the reply. */
+    /* TF_OK: that was the end. TF_ERR_AGAIN: more follows, in a later turn of the loop if nothing was appended. Other
+     * errors abort the reply. */
     tf_err (*step)(void *state, struct evbuffer *out);
     void (*free)(void *state);
     void *state; /* NULL: out of memory */

@@ -26,7 +26,7 @@ typedef struct window {
     size_t size;
     size_t known;
     int64_t *expires_ms; /* `size` of them; 0: never */
-    bool is_followed;
+    uint64_t followed_in; /* the latest round */
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } window;
@@ -39,6 +39,7 @@ struct tf_expiries {
     tf_list unread;
     size_t room; /* the sum of the sizes */
     uint64_t clock_version;
+    uint64_t rounds;
     tf_timer poll;
     tf_time gives_up_at;
 };
@@ -167,7 +168,7 @@ void tf_expiries_follow(tf_expiries *e, const tf_store_channel *channel, uint64_
         free_window(e, w);
         return;
     }
-    w->is_followed = true;
+    w->followed_in = e->rounds;
     if (w->known < w->size && !tf_list_has(&w->in_unread)) {
         tf_list_append(&e->unread, &w->in_unread);
     }
@@ -191,14 +192,17 @@ uint64_t tf_expiries_count(const tf_expiries *e, const tf_store_channel *channel
     return count;
 }
 
-void tf_expiries_sweep(tf_expiries *e)
+uint64_t tf_expiries_begin_round(tf_expiries *e)
+{
+    return ++e->rounds;
+}
+
+void tf_expiries_sweep(tf_expiries *e, uint64_t round)
 {
     for (tf_list_node *at = e->all.head.next, *next = NULL; at != &e->all.head; at = next) {
         window *w = TF_CONTAINER(at, window, in_all);
         next = at->next;
-        if (w->is_followed) {
-            w->is_followed = false;
-        } else {
+        if (w->followed_in < round) {
             free_window(e, w);
         }
     }

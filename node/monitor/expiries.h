@@ -16,7 +16,8 @@ void tf_expiries_free(tf_expiries *expiries); /* NULL is fine */
 void tf_expiries_follow(tf_expiries *expiries, const tf_store_channel *channel, uint64_t first);
 /* How many messages from `first` on are known to have expired. */
 uint64_t tf_expiries_count(const tf_expiries *expiries, const tf_store_channel *channel, uint64_t first);
-/* Forgets the channels that were not followed since the last call. */
-void tf_expiries_sweep(tf_expiries *expiries);
+/* Rounds over all channels may overlap. The sweep forgets the channels that were not followed since `round` began. */
+uint64_t tf_expiries_begin_round(tf_expiries *expiries);
+void tf_expiries_sweep(tf_expiries *expiries, uint64_t round);
 
 #endif

@@ -6,7 +6,6 @@
 #include "node/fleet/presence_node.h"
 #include "node/fleet/registry_node.h"
 #include "node/hub/hub_push.h"
-#include "node/monitor/waiting.h"
 #include "node/runtime/inspect.h"
 
 #define SIGHTING_DELAY_MS 90000      /* a sighting can reach the registry this much later */
@@ -246,48 +245,44 @@ static uint64_t count_invitations(const tf_rows *rows, int64_t now_ms)
     return count;
 }
 
-static tf_err list_peers(const tf_sightings *s, tf_fleet_select *select, const void *ctx, tf_fleet *out)
+static void add_peer(const tf_sightings *s, const tf_registry_peer *peer, tf_fleet_select *select, const void *ctx,
+                     tf_fleet *out)
 {
     const uint64_t run = tf_presence_node_self(s->presence)->run;
-    tf_waiting waiting;
-    tf_registry_peer peer;
-    tf_err err = tf_waiting_count(&waiting, s->node, s->expiries);
-    for (const tf_row *at = NULL;
-         err == TF_OK && tf_registry_next_peer(tf_registry_node_rows(s->registry), &at, &peer);) {
-        tf_registry_node_freshen(s->registry, &peer);
-        tf_presence_peer shared;
-        tf_presence_node_find_peer(s->presence, &peer.key, &shared);
-        tf_fleet_row row = make_row(s, out, &peer, &shared);
-        row.waiting = tf_waiting_for(&waiting, &peer.key);
-        row.rank = rank(&row);
-        count_row(out, &row);
-        out->states_here[state_of(tf_presence_session_of(&shared, run), &shared.facts)]++;
-        if ((row.relay != NULL ? row.session.run : shared.last_run) == run) {
-            out->backlog_here += row.facts.report.backlog;
-        }
-        if (select != NULL && select(ctx, &peer, row.state)) {
-            out->rows[out->row_count++] = row;
-        }
+    tf_presence_peer shared;
+    tf_presence_node_find_peer(s->presence, &peer->key, &shared);
+    tf_fleet_row row = make_row(s, out, peer, &shared);
+    row.waiting = tf_waiting_for(&out->walk.waiting, &peer->key);
+    row.rank = rank(&row);
+    count_row(out, &row);
+    out->states_here[state_of(tf_presence_session_of(&shared, run), &shared.facts)]++;
+    if ((row.relay != NULL ? row.session.run : shared.last_run) == run) {
+        out->backlog_here += row.facts.report.backlog;
     }
-    tf_waiting_clear(&waiting);
-    qsort(out->rows, out->row_count, sizeof(tf_fleet_row), compare_rows);
-    return err;
+    if (select != NULL && select(ctx, peer, row.state)) {
+        out->rows[out->row_count++] = row;
+    }
 }
 
-tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_fleet_select *select, const void *ctx,
-                        tf_fleet *out)
+/* False: no memory. */
+static bool begin(const tf_sightings *s, const tf_survey *survey, bool lists, tf_fleet *out)
 {
-    const tf_sightings *s = tf_monitor_sightings(monitor);
     const tf_rows *rows = tf_registry_node_rows(s->registry);
+    const size_t peers = tf_registry_peer_count(rows);
     const size_t refusals = tf_rows_count(tf_presence_node_rows(s->presence), TF_PRESENCE_REFUSAL);
+    tf_registry_peer peer;
     *out = (tf_fleet){.now_ms = tf_registry_node_now_ms(s->registry),
                       .is_loaded = tf_registry_node_is_loaded(s->registry) && tf_presence_node_is_loaded(s->presence),
                       .problem = tf_registry_node_problem(s->registry),
-                      .rows = calloc((select != NULL ? tf_registry_peer_count(rows) : 0) + 1, sizeof(tf_fleet_row)),
+                      .rows = calloc((lists ? peers : 0) + 1, sizeof(tf_fleet_row)),
                       .relays = calloc(TF_FLEET_RELAYS_MAX, sizeof(tf_fleet_relay)),
-                      .refusals = calloc(refusals + 1, sizeof(tf_presence_refusal))};
-    if (out->rows == NULL || out->relays == NULL || out->refusals == NULL) {
-        return TF_ERR_NOMEM;
+                      .refusals = calloc(refusals + 1, sizeof(tf_presence_refusal)),
+                      .walk.keys = calloc(peers + 1, sizeof(tf_node_id))};
+    if (out->rows == NULL || out->relays == NULL || out->refusals == NULL || out->walk.keys == NULL) {
+        return false;
+    }
+    for (const tf_row *at = NULL; tf_registry_next_peer(rows, &at, &peer);) {
+        out->walk.keys[out->walk.count++] = peer.key;
     }
     for (size_t i = 0; i < survey->row_count; i++) {
         out->sessions += survey->rows[i].is_enrolled;
@@ -296,7 +291,31 @@ tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_f
     out->invitations = count_invitations(rows, out->now_ms);
     list_relays(s, out);
     list_refusals(s, out);
-    return tf_registry_peer_count(rows) > 0 ? list_peers(s, select, ctx, out) : TF_OK;
+    return true;
+}
+
+tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_fleet_select *select, const void *ctx,
+                        tf_fleet *out)
+{
+    const tf_sightings *s = tf_monitor_sightings(monitor);
+    if (out->walk.keys == NULL && !begin(s, survey, select != NULL, out)) {
+        return TF_ERR_NOMEM;
+    }
+    tf_err err = out->walk.count > 0 ? tf_waiting_count(&out->walk.waiting, s->node, s->expiries) : TF_OK;
+    if (err != TF_OK) {
+        return err;
+    }
+    for (unsigned i = 0; out->walk.at < out->walk.count; i++) {
+        tf_registry_peer peer;
+        if (i == TF_MONITOR_PEERS_PER_STEP) {
+            return TF_ERR_AGAIN;
+        }
+        if (tf_monitor_find_enrolled(monitor, &out->walk.keys[out->walk.at++], &peer)) {
+            add_peer(s, &peer, select, ctx, out);
+        }
+    }
+    qsort(out->rows, out->row_count, sizeof(tf_fleet_row), compare_rows);
+    return TF_OK;
 }
 
 void tf_fleet_clear(tf_fleet *fleet)
@@ -304,6 +323,8 @@ void tf_fleet_clear(tf_fleet *fleet)
     free(fleet->rows);
     free(fleet->relays);
     free(fleet->refusals);
+    free(fleet->walk.keys);
+    tf_waiting_clear(&fleet->walk.waiting);
 }
 
 void tf_fleet_move_to_top(tf_fleet *fleet, tf_slice name)

@@ -5,6 +5,7 @@
 #include "node/fleet/presence.h"
 #include "node/fleet/registry.h"
 #include "node/monitor/peers.h"
+#include "node/monitor/waiting.h"
 
 #define TF_FLEET_RELAYS_MAX (1 + TF_PRESENCE_RELAYS_MAX + TF_REGISTRY_RELAYS_MAX)
 
@@ -69,11 +70,18 @@ typedef struct tf_fleet {
     size_t relay_count;
     tf_presence_refusal *refusals; /* by name */
     size_t refusal_count;
+    struct {
+        tf_node_id *keys; /* enrolled when it began; NULL: it has not */
+        size_t count;
+        size_t at;
+        tf_waiting waiting;
+    } walk;
 } tf_fleet;
 
 typedef bool tf_fleet_select(const void *ctx, const tf_registry_peer *peer, tf_fleet_state state);
 
-/* With `select` NULL, it only counts. TF_ERR_NOMEM. Clear the fleet in either case. */
+/* Starts with `out` zeroed. With `select` NULL, it only counts. TF_ERR_AGAIN: call it again in a later turn.
+ * TF_ERR_NOMEM. Clear the fleet in any case. */
 TF_MUST_CHECK tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_fleet_select *select,
                                       const void *ctx, tf_fleet *out);
 void tf_fleet_clear(tf_fleet *fleet);

@@ -16,6 +16,7 @@
 
 #define START_GRACE (3 * TF_SECOND) /* for the second route of a new session to come up */
 #define CONFLICT_SHOWN (3600 * TF_SECOND)
+#define STEP_PAUSE (10 * TF_MS) /* longer than a step, so that background work leaves most of the time to sessions */
 
 typedef struct session {
     tf_list_node in_new;
@@ -44,6 +45,9 @@ struct tf_monitor {
     tf_node *node;
     tf_account *accounts; /* sorted by id */
     size_t count;
+    uint64_t configuration; /* counts the lists of accounts */
+    tf_session_walk noting;
+    tf_waiting waiting; /* counted after each noting, so that the expiries have been read when a status needs them */
     void (*changed)(void *ctx, const char *name);
     void *listener;
 };
@@ -323,6 +327,8 @@ void tf_monitor_free(tf_monitor *m)
     tf_map_clear(&m->sessions);
     tf_timer_stop(&m->grace);
     tf_expiries_free(m->sightings.expiries);
+    tf_waiting_clear(&m->waiting);
+    free(m->noting.numbers);
     free(m->accounts);
     free(m);
 }
@@ -354,26 +360,56 @@ tf_err tf_monitor_configure(tf_monitor *m)
     }
     free(m->accounts);
     m->accounts = accounts;
+    m->configuration++;
     m->count = (size_t)(account - accounts);
     return TF_OK;
 }
 
-void tf_monitor_note_connected(tf_monitor *m)
+/* False: no memory. */
+static bool begin_walk(const tf_monitor *m, tf_session_walk *walk)
 {
-    for (const tf_connection *at = NULL; (at = tf_connection_next(m->node, at)) != NULL;) {
+    tf_node_stats node;
+    tf_node_get_stats(m->node, &node);
+    *walk = (tf_session_walk){.numbers = calloc((size_t)node.sessions_now + 1, sizeof(*walk->numbers))};
+    for (const tf_connection *at = NULL; walk->numbers != NULL && (at = tf_connection_next(m->node, at)) != NULL;) {
+        walk->numbers[walk->count++] = tf_connection_inspect(at).session;
+    }
+    return walk->numbers != NULL;
+}
+
+/* The next session that has not ended. NULL: the walk is complete, or has reached `end`. */
+static const tf_connection *walk_on(const tf_monitor *m, tf_session_walk *walk, size_t end)
+{
+    const tf_connection *found = NULL;
+    while (found == NULL && walk->at < walk->count && walk->at < end) {
+        found = tf_connection_by_session(m->node, walk->numbers[walk->at++]);
+    }
+    return found;
+}
+
+tf_time tf_monitor_note_connected(tf_monitor *m)
+{
+    if (m->noting.numbers == NULL && !begin_walk(m, &m->noting)) {
+        return TF_MONITOR_SEEN_PERIOD;
+    }
+    const size_t end = m->noting.at + TF_MONITOR_PEERS_PER_STEP;
+    for (const tf_connection *at; (at = walk_on(m, &m->noting, end)) != NULL;) {
         const tf_connection_view view = tf_connection_inspect(at);
         if (view.live != 0) {
             tf_sightings_saw(&m->sightings, &view);
             note_key(m, &view.peer_id, NULL);
         }
     }
-    tf_sightings_prune(&m->sightings);
-    if (tf_registry_peer_count(tf_registry_node_rows(m->sightings.registry)) > 0) {
-        tf_waiting waiting; /* counted so that the expiries have been read when a status needs them */
-        const tf_err ignored = tf_waiting_count(&waiting, m->node, m->sightings.expiries);
-        (void)ignored;
-        tf_waiting_clear(&waiting);
+    if (m->noting.at < m->noting.count ||
+        (tf_registry_peer_count(tf_registry_node_rows(m->sightings.registry)) > 0 &&
+         tf_waiting_count(&m->waiting, m->node, m->sightings.expiries) == TF_ERR_AGAIN)) {
+        return STEP_PAUSE;
     }
+    tf_sightings_prune(&m->sightings);
+    tf_waiting_clear(&m->waiting);
+    free(m->noting.numbers);
+    m->noting = (tf_session_walk){0};
+    return TF_MONITOR_SEEN_PERIOD;
 }
 
 const tf_sightings *tf_monitor_sightings(const tf_monitor *m)
@@ -483,18 +519,27 @@ static void add_account(tf_survey *survey, size_t index, const tf_account *accou
     }
 }
 
+static bool begin_survey(tf_monitor *m, tf_survey *out)
+{
+    tf_survey_clear(out);
+    if (!begin_walk(m, &out->walk)) {
+        return false;
+    }
+    out->configuration = m->configuration;
+    out->accounts = calloc(m->count + 1, sizeof(tf_account));
+    out->account_count = m->count + 1;
+    out->rows = calloc(m->count + out->walk.count + 1, sizeof(tf_peer_row));
+    note_returned_homes(m);
+    return out->accounts != NULL && out->rows != NULL;
+}
+
 tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
 {
-    tf_node_stats node;
-    tf_node_get_stats(m->node, &node);
-    *out = (tf_survey){.accounts = calloc(m->count + 1, sizeof(tf_account)),
-                       .account_count = m->count + 1,
-                       .rows = calloc(m->count + (size_t)node.sessions_now + 1, sizeof(tf_peer_row))};
-    if (out->accounts == NULL || out->rows == NULL) {
+    if ((out->walk.numbers == NULL || out->configuration != m->configuration) && !begin_survey(m, out)) {
         return TF_ERR_NOMEM;
     }
-    note_returned_homes(m);
-    for (const tf_connection *at = NULL; (at = tf_connection_next(m->node, at)) != NULL;) {
+    const size_t end = out->walk.at + TF_MONITOR_PEERS_PER_STEP;
+    for (const tf_connection *at; (at = walk_on(m, &out->walk, end)) != NULL;) {
         const tf_connection_view view = tf_connection_inspect(at);
         const tf_connection_view *c = &view;
         tf_peer_stats stats;
@@ -522,6 +567,9 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
                                    .report = tf_peer_report_of(c),
                                    .traffic = traffic});
     }
+    if (out->walk.at < out->walk.count) {
+        return TF_ERR_AGAIN;
+    }
     for (size_t i = 0; i <= m->count; i++) {
         add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);
     }
@@ -533,6 +581,8 @@ void tf_survey_clear(tf_survey *survey)
 {
     free(survey->accounts);
     free(survey->rows);
+    free(survey->walk.numbers);
+    *survey = (tf_survey){0};
 }
 
 const char *tf_monitor_describe(const tf_monitor *m, const tf_peer_row *row, tf_peer_stats *out)

@@ -7,6 +7,7 @@
 
 #define TF_MONITOR_OTHER "(other keys)" /* the account of all keys that are not configured */
 #define TF_MONITOR_SEEN_PERIOD (300 * TF_SECOND)
+#define TF_MONITOR_PEERS_PER_STEP 512u /* about 5 ms */
 
 /* Field of tf_route_stats, name in metrics and JSON, description. */
 #define TF_ROUTE_COUNTERS(X)                                                                                           \
@@ -78,6 +79,13 @@ typedef struct tf_peer_row {
     tf_traffic_stats traffic;
 } tf_peer_row;
 
+/* The sessions of one moment, to be visited over several turns. */
+typedef struct tf_session_walk {
+    uint64_t *numbers; /* NULL: it has not begun */
+    size_t count;
+    size_t at;
+} tf_session_walk;
+
 /* A copy that stays valid while the node runs. */
 typedef struct tf_survey {
     uint64_t states[TF_HEALTH_STATES]; /* numbers of rows */
@@ -88,6 +96,8 @@ typedef struct tf_survey {
     size_t account_count;
     tf_peer_row *rows;
     size_t row_count;
+    tf_session_walk walk;
+    uint64_t configuration; /* to which the accounts belong */
 } tf_survey;
 
 typedef struct tf_monitor tf_monitor;
@@ -98,8 +108,8 @@ tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry, str
 void tf_monitor_free(tf_monitor *monitor);
 /* Adopts the node's grants and dialled peers. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_monitor_configure(tf_monitor *monitor);
-/* Notes the enrolled peers that are connected as seen. Call it every TF_MONITOR_SEEN_PERIOD. */
-void tf_monitor_note_connected(tf_monitor *monitor);
+/* Notes the enrolled peers that are connected as seen. Returns the time until the next call. */
+tf_time tf_monitor_note_connected(tf_monitor *monitor);
 const tf_sightings *tf_monitor_sightings(const tf_monitor *monitor);
 /* The name of a configured or enrolled peer, else "". Valid until the node runs. */
 const char *tf_monitor_name(const tf_monitor *monitor, const tf_node_id *id);
@@ -115,7 +125,7 @@ void tf_monitor_add_key_state(tf_monitor *monitor, const tf_node_id *id, tf_key_
 /* `changed` gets the name of each peer whose state may have changed, and only queues work. NULL removes it. */
 void tf_monitor_listen(tf_monitor *monitor, void (*changed)(void *ctx, const char *name), void *ctx);
 
-/* TF_ERR_NOMEM. Clear the survey in either case. */
+/* Starts with `out` zeroed. TF_ERR_AGAIN: call it again in a later turn. TF_ERR_NOMEM. Clear the survey in any case. */
 TF_MUST_CHECK tf_err tf_monitor_survey(tf_monitor *monitor, tf_survey *out);
 void tf_survey_clear(tf_survey *survey);
 /* Fills in the current routes of a row, and returns the peer's software: "" if there is no session. */

@@ -7,6 +7,8 @@
 #include "node/runtime/inspect.h"
 #include "node/sys/edge_mem.h"
 
+#define CHANNELS_PER_STEP 2048u /* about 5 ms */
+
 static uint64_t hash_of(const tf_waiting *waiting, const tf_node_id *key)
 {
     return XXH3_64bits_withSeed(key->bytes, TF_NODE_ID_LEN, waiting->hash_key);
@@ -90,14 +92,23 @@ tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expir
 {
     const tf_node_view view = tf_node_inspect(node);
     tf_store_channel channel;
-    tf_err err = TF_OK;
-    out->hash_key = tf_rand_u64(tf_edge_rand());
-    tf_map_init(&out->by_key, view.mem, ~out->hash_key);
-    for (uint64_t at = 0; err == TF_OK && view.store->table->channel_next(view.store->ctx, &at, &channel);) {
-        err = count_channel(out, &view, expiries, channel);
+    if (out->round == 0) {
+        out->round = tf_expiries_begin_round(expiries);
+        out->hash_key = tf_rand_u64(tf_edge_rand());
+        tf_map_init(&out->by_key, view.mem, ~out->hash_key);
     }
-    tf_expiries_sweep(expiries);
-    return err;
+    for (unsigned i = 0; !out->is_complete; i++) {
+        if (i == CHANNELS_PER_STEP) {
+            return TF_ERR_AGAIN;
+        }
+        if (!view.store->table->channel_next(view.store->ctx, &out->position, &channel)) {
+            out->is_complete = true;
+            tf_expiries_sweep(expiries, out->round);
+        } else if (count_channel(out, &view, expiries, channel) != TF_OK) {
+            return TF_ERR_NOMEM;
+        }
+    }
+    return TF_OK;
 }
 
 uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key)
@@ -107,5 +118,8 @@ uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key)
 
 void tf_waiting_clear(tf_waiting *waiting)
 {
-    tf_map_clear(&waiting->by_key);
+    if (waiting->round != 0) {
+        tf_map_clear(&waiting->by_key);
+    }
+    *waiting = (tf_waiting){0};
 }

@@ -9,9 +9,13 @@
 typedef struct tf_waiting {
     tf_map by_key;
     uint64_t hash_key;
+    uint64_t round; /* of the expiries; 0: it has not begun */
+    uint64_t position;
+    bool is_complete;
 } tf_waiting;
 
-/* Waits for no read. Takes time in proportion to the channels and cursors. TF_ERR_NOMEM. Clear it in either case. */
+/* Starts with `out` zeroed, and waits for no read. TF_ERR_AGAIN: call it again in a later turn. TF_ERR_NOMEM. Clear it
+ * in any case. */
 TF_MUST_CHECK tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expiries);
 uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key);
 void tf_waiting_clear(tf_waiting *waiting);

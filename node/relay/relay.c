@@ -286,8 +286,8 @@ static void note_connected(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd, (void)what;
     const tf_daemon *r = ctx;
-    tf_monitor_note_connected(r->host.monitor);
-    tf_front_arm(r->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
+    const tf_time pause = tf_monitor_note_connected(r->host.monitor);
+    tf_front_arm(r->seen_timer, tf_edge_now() + pause);
 }
 
 /* The parts that several front ends use. */

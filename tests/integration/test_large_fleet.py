@@ -1,6 +1,8 @@
 # only in: ci extra
 """The limits that a large fleet meets, shares of a pattern, and work that must not grow with the store."""
 import json
+import os
+import subprocess
 
 import fleet_life
 import lib
@@ -92,6 +94,27 @@ def check_cursor_of_removed_peer_gives_way(fleet):
     fleet.send("all", "park")
     cars[1].expect("wash", "park")
     fleet.wait_confirmed("all", 2)
+
+
+@lib.long
+def test_status_that_takes_several_turns_counts_each_vehicle_once(world):
+    fleet, count = fleet_life.Fleet(world), 600
+    depot = fleet.first
+    driver = os.path.join(os.environ.get("TF_RELEASE_BUILD", os.environ["TF_BUILD"]), "tests", "bench", "tf-fleet")
+    command = [driver, "bursts", depot.ticket("--uses", str(count)), world.path(""), "0", str(count)]
+    cars = lib.Program(command, stdin=subprocess.PIPE, env=world.env)
+    world.programs.append(cars)
+    lib.until(lambda: depot.metrics()["fleet_peers{state=up}"] == count)
+    os.write(cars.process.stdin.fileno(), b"\n")
+    cars.out.wait_for("caught_up")
+    cars.kill()
+    fleet.send("cmd/car599", "park", "lock")
+    reloads = [depot.command("reload") for _ in range(5)]
+    rows = depot.fleet()["peers"]
+    assert sorted(row["name"] for row in rows) == sorted(["alice", *(f"car{number}" for number in range(count))])
+    assert {row["name"]: row["waiting"] for row in rows if row["waiting"]} == {"car599": 2}
+    for reload in reloads:
+        reload.ends(lib.OK)
 
 
 def test_pattern_beyond_its_limit_names_the_setting(world):
