@@ -17,7 +17,7 @@
 #define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
 #define SCANNED_EVENTS_MAX 256
 #define WALKED_EVENTS_MAX 4096 /* a walk then costs ten empty turns, and a timer is due every few ms anyway */
-#define CALLBACKS_MAX 256u /* of streams and timers in one turn: with the work that they bring, about 10 ms */
+#define CALLBACKS_MAX 128u /* of streams and timers in one turn: with the work that they bring, about 10 ms */
 #define WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
 typedef struct tf_loop {

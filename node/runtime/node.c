@@ -249,7 +249,7 @@ const tf_node_id *tf_node_first_id(const tf_node *node)
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
 #define SETTLE_SPAN (10 * TF_MS) /* after this, a busy hub lets the sockets have their turn */
-#define FLUSHES_MAX 512u /* connections that send in one turn: about 10 ms of system calls */
+#define FLUSHES_MAX 192u /* connections that send in one pass: about 10 ms with cold caches; a turn has two passes */
 
 /* True: there is more to do. */
 static bool run_hub(tf_node *node)
