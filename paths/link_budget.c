@@ -32,6 +32,7 @@ tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route)
     return (tf_flight_sample){.distance = r->rtt.measured ? r->rtt.least : r->rtt.smoothed,
                               .peer_time = link->ack_times.heard[route],
                               .has_time = link->ack_times.heard_at[route] == link->bond->now,
+                              .most_window = tf_link_spacing_window(link, route),
                               .peer_sends = link->bulk_at != 0 && link->bond->now - link->bulk_at < PEER_SENDS_SPAN};
 }
 
@@ -64,7 +65,8 @@ tf_time tf_link_stalls_at(const tf_link *link, tf_route route)
 
 static size_t window_of(const tf_link *link, tf_route route)
 {
-    size_t window = tf_route_flight_window(&link->routes[route].flight, link->bond->now);
+    size_t window = (size_t)tf_time_min(tf_route_flight_window(&link->routes[route].flight, link->bond->now),
+                                        tf_link_spacing_window(link, route));
     return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
 }
 

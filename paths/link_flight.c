@@ -378,6 +378,9 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
         flight->repair_rounds = 2;
     }
     flight->last_delay = delay;
+    if (sample->most_window != 0) {
+        flight->window = smaller(flight->window, sample->most_window);
+    }
     add_to_round(flight, at, sample);
     if (flight->phase == TF_FLIGHT_STARTING ||
         (flight->phase == TF_FLIGHT_STEADY && tf_route_flight_is_contested(flight))) {

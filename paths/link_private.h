@@ -541,6 +541,8 @@ void tf_link_ack_time_apply(tf_link *link, const tf_ack_time *time);
 
 /* --- link_spacing.c --- */
 
+/* A limit on the route's window while it starts on a path that the handshake has shown to be narrow; else SIZE_MAX. */
+size_t tf_link_spacing_window(const tf_link *link, tf_route route);
 /* The last exchange of a handshake has taken this long. */
 void tf_link_spacing_greeted(tf_link_route *route, tf_time rtt);
 /* A padded probe or challenge was sent. */

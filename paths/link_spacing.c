@@ -8,16 +8,35 @@
 #define SPACINGS_MAX 80u            /* padded probes get a quarter of the twentieth that probes may take */
 
 /* A handshake may also be slow because of a loss or a busy peer. Quick small probes then disprove a low rate. */
-tf_time tf_link_spacing(const tf_link *link, tf_route route)
+static tf_time crossing_of(const tf_link *link, tf_route route, tf_time *small)
 {
     const tf_link_rtt *rtt = &link->routes[link->routes[route].rtt.measured ? route : TF_ROUTE_STREAM].rtt;
     tf_time large = link->routes[route].large_rtt;
-    tf_time small = rtt->measured ? rtt->least : large;
-    tf_time crossing = tf_time_min(large - tf_time_min(large, small), SMALL_TRIPS * small);
+    *small = rtt->measured ? rtt->least : large;
+    return tf_time_min(large - tf_time_min(large, *small), SMALL_TRIPS * *small);
+}
+
+tf_time tf_link_spacing(const tf_link *link, tf_route route)
+{
+    tf_time small = 0;
+    tf_time crossing = crossing_of(link, route, &small);
     if (small <= LONG_TRIP && crossing <= SLOW_CROSSING) {
         return 0;
     }
     return tf_time_min(tf_time_max(small, crossing), TF_LINK_RTT_MAX);
+}
+
+/* The usual first window would take such a path ten seconds. This one doubles in each round trip if the path is wider
+ * than it seemed. */
+size_t tf_link_spacing_window(const tf_link *link, tf_route route)
+{
+    const tf_route_flight *flight = &link->routes[route].flight;
+    tf_time small = 0;
+    if (flight->phase != TF_FLIGHT_STARTING || crossing_of(link, route, &small) <= SLOW_CROSSING) {
+        return SIZE_MAX;
+    }
+    return (size_t)tf_time_min(TF_PIECE_MIN + 2 * flight->rate * tf_time_max(small, flight->base) / TF_SECOND,
+                               SIZE_MAX);
 }
 
 /* One handshake that met an outage must not make a known path look slow. */

@@ -167,6 +167,16 @@ def test_r11_rescues_count_lost_and_shed_copies(world):
     assert not wrong, "\n".join(wrong)
 
 
+def test_start_of_a_backlog_at_8_kbit_holds_an_alarm_for_a_few_packets(world):
+    for begin in "0s", "20s":
+        result = simulate(world, "[scenario]\npatience 5m\n[nodes]\nrelay R\nclient truck\nclient office direct\n"
+                                 f"[traffic]\ntruck -> logs backlog 20 size 4000 from {begin}\nlogs -> office\n"
+                                 "truck -> alarms rate 1/s size 40 for 60s\nalarms -> office\n"
+                                 "[route both]\ndelay 25ms\nrate 8kbit\n")
+        logs, alarms = result["flows"]
+        assert alarms["delay_max_us"] < 10_000_000 and logs["bits_per_second"] > 6500, (logs, alarms)
+
+
 def test_reports_name_the_interfaces_and_forwarders_refuse_uplinks(world):
     text, picture = scenario([(3, "")], traffic="rate 20/s for 1s"), world.path("run.svg")
     table = start(world, text, "--svg", picture).ends(lib.OK)[0].decode()
