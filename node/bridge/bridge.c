@@ -115,7 +115,7 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_ne
         return;
     }
     if (bridge->by_key.count >= tf_node_get_limits(bridge->lanes.node)->matches) {
-        set_problem(bridge, at, "overloaded: the bridge has too many channels; raise [limits] matches");
+        set_problem(bridge, at, "overloaded: the bridge has too many channels; raise [limits] matches where it runs");
         return;
     }
     tf_lane *lane = tf_lane_new(&bridge->lanes, rule, source, key);
