@@ -72,7 +72,7 @@ typedef struct tf_flight_sample {
     tf_time distance;   /* the least round trip of the route's probes */
     uint32_t peer_time; /* with has_time: when the peer received it */
     bool has_time;
-    bool peer_sends; /* a backlog of the peer's is arriving, so acks wait in its queue */
+    bool peer_sends;    /* a backlog of the peer's is arriving, so acks wait in its queue */
     size_t most_window; /* that the route may use now; 0: any */
 } tf_flight_sample;
 

@@ -25,7 +25,7 @@ typedef struct window {
     uint64_t first;
     size_t size;
     size_t known;
-    int64_t *expires_ms; /* `size` of them; 0: never */
+    int64_t *expires_ms;  /* `size` of them; 0: never */
     uint64_t followed_in; /* the latest round */
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
