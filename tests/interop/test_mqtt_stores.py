@@ -15,6 +15,11 @@ from postgres import with_servers
 KEPT = {"version": 4, "clean": False}
 
 
+def fill_store(world, relay):
+    pub = world.pub(relay.relay.uri, "mqtt", "--count", "100000", "--size", "20000", "--retry-limit", "100ms")
+    pub.ends(lib.NEGATIVE)
+
+
 def test_full_disk_locks_out_neither_consumers_nor_trims(world):
     with machine.small_disk(world, "24m"):
         relay = clients.Relay(world, data="disk/relay")
@@ -25,13 +30,14 @@ def test_full_disk_locks_out_neither_consumers_nor_trims(world):
         relay.raw().publish("data", "first")
         relay.raw().publish("large", "x" * 900000, retain=True)
         machine.fill_disk(world)
-        pub = world.pub(relay.relay.uri, "mqtt", "--count", "100000", "--size", "20000", "--retry-limit", "100ms")
-        pub.ends(lib.NEGATIVE)
+        fill_store(world, relay)
         relay.raw("consumer", **KEPT).receive("data", "first")
         for number in range(1000):  # until their part of the reserve is used up
             relay.raw("consumer", will=wire.will("gone"), **KEPT).disconnect()
             if number % 10 == 0 and (stalled := admin.metrics()["mqtt_records_stalled"]):
                 break
+            if number % 100 == 99:
+                fill_store(world, relay)  # the index may have caught up and freed a segment
         assert stalled == 1  # not read again, since the relay may free some room by itself
         relay.raw("consumer", will=wire.will("gone"), **KEPT).subscribe("data", qos=1).disconnect()
         trim(world, relay)
