@@ -119,7 +119,7 @@ if(quick) # one has wipes, and the other a shared store
     set(seeds --seeds 2..3)
 endif()
 tf_test(sim_bridge sim 600 ${seeds})
-tf_sim_case(sim_bridge_searches_in_a_long_queue sim_bridge --seeds 72821556..72821556)
+tf_sim_case(sim_bridge_searches_in_a_long_queue sim_bridge --seeds 72821556)
 tf_program(sim_waiting SOURCES nodes/sim_waiting.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_waiting sim 600 --quick)
 tf_sim_case(sim_waiting_all sim_waiting)
