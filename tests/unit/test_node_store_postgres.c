@@ -86,6 +86,59 @@ static void check_full_disk_refuses_only_what_needs_space(tf_store *store)
     tf_postgres_close(store);
 }
 
+static void work(tf_store *store)
+{
+    tf_store_event_type event;
+    settle(store);
+    while (store->table->poll(store->ctx, &event)) {
+    }
+}
+
+/* The second message is lost as in a failover, while a reader waits for it. */
+static void check_read_of_a_lost_message_does_not_hide_the_one_that_takes_its_seq(tf_store *store)
+{
+    tf_store_op create = {.kind = TF_STORE_CREATE, .name = tf_slice_str("c"), .epoch = 1};
+    (void)open_empty(store);
+    commit(store, &create, 1);
+    const tf_store_sharing *sharing = store->table->sharing;
+    const char *const ids[] = {"kept", "lost", "next"};
+    tf_store_op appends[3];
+    for (size_t i = 0; i < 3; i++) {
+        appends[i] =
+            (tf_store_op){.kind = TF_STORE_APPEND,
+                          .channel = create.channel,
+                          .message = {.client_id = tf_slice_str(ids[i]), .timestamp_ms = sharing->now_ms(store->ctx)}};
+    }
+    commit(store, appends, 2);
+    PGconn *conn = tf_pg_connect(url, why);
+    must(conn != NULL);
+    PQclear(PQexec(conn, "DELETE FROM twofold.message WHERE seq = 2; DELETE FROM twofold.key WHERE seq = 2; "
+                         "UPDATE twofold.channel SET head = 1"));
+    PQclear(PQexec(conn, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+                         "WHERE application_name = 'twofold' AND pid <> pg_backend_pid()"));
+    PQfinish(conn);
+    while (sharing->is_reachable(store->ctx)) {
+        work(store);
+    }
+    tf_stored stored;
+    (void)tf_why(why, "a message was read while the database was unreachable");
+    must(store->table->read(store->ctx, create.channel, 2, &stored) == TF_STORE_LATER);
+    while (!sharing->is_reachable(store->ctx)) {
+        work(store);
+    }
+    while (store->table->read(store->ctx, create.channel, 1, &stored) == TF_STORE_LATER) {
+        work(store);
+    }
+    commit(store, &appends[2], 1);
+    tf_store_presence presence;
+    while ((presence = store->table->read(store->ctx, create.channel, 2, &stored)) == TF_STORE_LATER) {
+        work(store);
+    }
+    (void)tf_why(why, "the message that took the lost seq cannot be read");
+    must(presence == TF_STORE_HERE && tf_slice_eq(stored.client_id, tf_slice_str("next")));
+    tf_postgres_close(store);
+}
+
 int main(void)
 {
     tf_store store = {0};
@@ -93,6 +146,7 @@ int main(void)
     (void)tf_why(why, "TF_POSTGRES_URL is not set");
     must(url != NULL);
     check_full_disk_refuses_only_what_needs_space(&store);
+    check_read_of_a_lost_message_does_not_hide_the_one_that_takes_its_seq(&store);
     const suite_store tested = {
         .ctx = &store, .open = open_empty, .reopen = reopen, .close = close_store, .settle = settle, .is_shared = true};
     return store_suite_run("node/store/postgres", &tested);

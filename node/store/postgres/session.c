@@ -200,6 +200,8 @@ static void resumed(tf_pg_session *s)
         TF_LOG(s->log, TF_LOG_WARN, "store_without_positions", NULL, tf_log_str("reason", s->dial.why),
                tf_log_str("advice", "pushes use deduplication keys; start a relay once as the owner of the schema"));
     }
+    /* These questions may name seqs that were lost. Their empty answers would hide the messages that take those seqs. */
+    tf_pg_reads_clear(&s->reads);
     s->phase = TF_PG_UP;
     tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
 }
