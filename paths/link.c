@@ -131,6 +131,7 @@ tf_err tf_link_enqueue(tf_link *link, tf_time now, tf_link_ring *ring, tf_slice 
 
 tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
 {
+    link->bond->spread.joins_from = UINT64_MAX;
     return tf_link_enqueue(link, now, &link->bond->ring, message);
 }
 
@@ -140,6 +141,15 @@ tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message)
     tf_err err = tf_link_send(link, now, message);
     tf_link_ring_mark_once(&link->bond->ring, first);
     return err;
+}
+
+tf_err tf_link_send_join(tf_link *link, tf_time now, tf_slice message)
+{
+    tf_link_spread *spread = &link->bond->spread;
+    if (spread->joins_from == UINT64_MAX) {
+        spread->joins_from = tf_link_ring_end(&link->bond->ring);
+    }
+    return tf_link_enqueue(link, now, &link->bond->ring, message);
 }
 
 void tf_link_acked(tf_link *link, tf_time now)

@@ -137,6 +137,8 @@ bool tf_link_next_message(tf_link *link, tf_slice *message, tf_route *via);
 TF_MUST_CHECK tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message);
 /* The same for a message that has a copy on another connection: only one route of each uplink sends it. */
 TF_MUST_CHECK tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message);
+/* The same for a message that only completes bulk. During a backlog it is sent like bulk, until another one follows it. */
+TF_MUST_CHECK tf_err tf_link_send_join(tf_link *link, tf_time now, tf_slice message);
 /* True when a message of len bytes would be taken now. */
 bool tf_link_has_room(const tf_link *link, size_t len);
 

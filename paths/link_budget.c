@@ -65,8 +65,11 @@ tf_time tf_link_stalls_at(const tf_link *link, tf_route route)
 
 static size_t window_of(const tf_link *link, tf_route route)
 {
-    size_t window = (size_t)tf_time_min(tf_route_flight_window(&link->routes[route].flight, link->bond->now),
-                                        tf_link_spacing_window(link, route));
+    const tf_route_flight *flight = &link->routes[route].flight;
+    size_t window = tf_route_flight_window(flight, link->bond->now);
+    if (flight->phase == TF_FLIGHT_STARTING) {
+        window = (size_t)tf_time_min(window, tf_link_spacing_window(link, route));
+    }
     return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
 }
 

@@ -165,7 +165,7 @@ void tf_link_carrier_update(tf_link_bond *bond)
 {
     tf_link_carrier *c = &bond->carrier;
     if (bond->legs->next == NULL || bond->config.bond || bond->config.bulk_copies || bond->config.copies == 1 ||
-        bond->bulk == NULL || !tf_link_is_backlogged(bond, bond->bulk)) {
+        !tf_link_has_backlog(bond) || bond->spread.sequence != TF_SEQUENCE_BULK) {
         *c = (tf_link_carrier){0};
         return;
     }

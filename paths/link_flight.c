@@ -123,6 +123,11 @@ static size_t initial_window(tf_time distance)
     return larger(TF_FLIGHT_INITIAL, bytes_in(INITIAL_RATE, tf_time_min(distance, BASE_PLAUSIBLE)));
 }
 
+static size_t within_narrow_start(size_t window, const tf_flight_sample *sample)
+{
+    return sample->most_window != 0 ? smaller(window, sample->most_window) : window;
+}
+
 void tf_route_flight_init(tf_route_flight *flight)
 {
     *flight = (tf_route_flight){.window = TF_FLIGHT_INITIAL, .best_base = TF_NEVER};
@@ -162,7 +167,7 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
 {
     if (delay <= flight->base + tf_time_max(flight->base / 2, SLACK)) {
         size_t most = bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK);
-        size_t least = initial_window(tf_time_min(sample->distance, flight->base));
+        size_t least = within_narrow_start(initial_window(tf_time_min(sample->distance, flight->base)), sample);
         flight->window = larger(larger(flight->window, least), smaller(2 * sample->flight, most) + EXTRA);
     } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2 &&
                !waits_for_slow_start(flight, delay)) {
@@ -378,8 +383,8 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
         flight->repair_rounds = 2;
     }
     flight->last_delay = delay;
-    if (sample->most_window != 0) {
-        flight->window = smaller(flight->window, sample->most_window);
+    if (flight->phase == TF_FLIGHT_STARTING) {
+        flight->window = within_narrow_start(flight->window, sample);
     }
     add_to_round(flight, at, sample);
     if (flight->phase == TF_FLIGHT_STARTING ||

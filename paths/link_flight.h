@@ -73,7 +73,7 @@ typedef struct tf_flight_sample {
     uint32_t peer_time; /* with has_time: when the peer received it */
     bool has_time;
     bool peer_sends;    /* a backlog of the peer's is arriving, so acks wait in its queue */
-    size_t most_window; /* that the route may use now; 0: any */
+    size_t most_window; /* that the route may assume without having measured it; 0: any */
 } tf_flight_sample;
 
 void tf_route_flight_init(tf_route_flight *flight);

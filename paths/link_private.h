@@ -209,6 +209,7 @@ typedef struct tf_link_receipts tf_link_receipts;
 typedef struct tf_link_spread {
     tf_time backlog_since;
     tf_time backlog_until;
+    uint64_t joins_from;    /* from this seq on, the main sequence has only joins; UINT64_MAX: it ends otherwise */
     tf_sequence sequence;   /* that holds the backlog */
     unsigned trusted;       /* bits by route id: slots whose mates rely on them */
 } tf_link_spread;
@@ -410,8 +411,6 @@ unsigned tf_link_spread_mates(const tf_link *link, tf_route route);
 bool tf_link_spread_yields(const tf_link *link, tf_route route);
 /* The same for the segments of one ring. */
 bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring);
-/* There is a backlog, and this ring holds it. */
-bool tf_link_is_backlogged(const tf_link_bond *bond, const tf_link_ring *ring);
 /* The route need not send this segment, because a mate has. */
 bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_ring *ring, const tf_link_entry *entry);
 void tf_link_spread_give(tf_link *link, tf_route route, tf_link_entry *entry);

@@ -13,6 +13,10 @@ static tf_time crossing_of(const tf_link *link, tf_route route, tf_time *small)
     const tf_link_rtt *rtt = &link->routes[link->routes[route].rtt.measured ? route : TF_ROUTE_STREAM].rtt;
     tf_time large = link->routes[route].large_rtt;
     *small = rtt->measured ? rtt->least : large;
+    const tf_link_rtt *stream = &link->routes[TF_ROUTE_STREAM].rtt;
+    if (link->stream.shares_until != 0 && stream->measured) { /* the first sample of datagrams is a padded challenge */
+        *small = tf_time_min(*small, stream->least);
+    }
     return tf_time_min(large - tf_time_min(large, *small), SMALL_TRIPS * *small);
 }
 
@@ -32,7 +36,7 @@ size_t tf_link_spacing_window(const tf_link *link, tf_route route)
 {
     const tf_route_flight *flight = &link->routes[route].flight;
     tf_time small = 0;
-    if (flight->phase != TF_FLIGHT_STARTING || crossing_of(link, route, &small) <= SLOW_CROSSING) {
+    if (crossing_of(link, route, &small) <= SLOW_CROSSING) {
         return SIZE_MAX;
     }
     return (size_t)tf_time_min(TF_PIECE_MIN + 2 * flight->rate * tf_time_max(small, flight->base) / TF_SECOND,

@@ -19,9 +19,9 @@ bool tf_link_has_backlog(const tf_link_bond *bond)
     return bond->now < bond->spread.backlog_until;
 }
 
-bool tf_link_is_backlogged(const tf_link_bond *bond, const tf_link_ring *ring)
+static bool is_backlogged(const tf_link_bond *bond, const tf_link_ring *ring)
 {
-    return tf_link_has_backlog(bond) && ring->sequence == bond->spread.sequence;
+    return tf_link_has_backlog(bond) && (ring == bond->bulk || bond->spread.sequence == TF_SEQUENCE_MAIN);
 }
 
 static const tf_link_ring *backlog_ring(const tf_link_bond *bond)
@@ -135,9 +135,19 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
            !tf_link_lag_is_throttled(link) && !stream_leaves_room(link);
 }
 
+/* A copy of each join would cost a packet and its ack, and speed up nothing but the backlog. With several legs, the copies
+ * also show sooner that one has failed. */
+static bool has_only_joins_left(const tf_link *link, tf_route route, const tf_link_ring *ring)
+{
+    const tf_link_bond *bond = link->bond;
+    return ring == &bond->ring && bond->legs->next == NULL &&
+           tf_link_cursor(link, route, ring) >= bond->spread.joins_from;
+}
+
 bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring)
 {
-    return tf_link_is_backlogged(link->bond, ring) && tf_link_spread_yields(link, route);
+    return (is_backlogged(link->bond, ring) || has_only_joins_left(link, route, ring)) &&
+           tf_link_spread_yields(link, route);
 }
 
 bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_ring *ring, const tf_link_entry *entry)
@@ -145,7 +155,7 @@ bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_ri
     if ((entry->given & link->bond->spread.trusted) == 0) {
         return false;
     }
-    if (tf_link_is_backlogged(link->bond, ring)) {
+    if (is_backlogged(link->bond, ring)) {
         return (entry->given & tf_link_spread_mates(link, route)) != 0;
     }
     return entry->once && (entry->given & link->bond->spread.trusted & same_uplink(link, route)) != 0;
@@ -243,12 +253,14 @@ static bool is_busy(const tf_link_bond *bond)
            tf_route_flight_is_fast(&bond->legs->routes[TF_ROUTE_STREAM].flight);
 }
 
-/* A backlog is in the main sequence only if the peer has no other, or the user does not use it, as on a fast path. */
+/* A backlog is in the main sequence if the peer has no other, or the user does not use it, as on a fast path. So is most
+ * of a first window, which the user fills before it knows of a backlog. */
 static void locate_backlog(tf_link_bond *bond)
 {
     tf_link_spread *spread = &bond->spread;
     if (tf_link_has_unacked_bulk(bond)) {
-        spread->sequence = TF_SEQUENCE_BULK;
+        bool is_mostly_main = bond->ring.bytes > tf_time_max(bond->bulk->bytes, TF_FLIGHT_INITIAL / 2);
+        spread->sequence = is_mostly_main ? TF_SEQUENCE_MAIN : TF_SEQUENCE_BULK;
     } else if (bond->ring.bytes > TF_FLIGHT_INITIAL) {
         spread->sequence = TF_SEQUENCE_MAIN;
     }

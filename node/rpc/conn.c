@@ -168,6 +168,9 @@ static tf_err send_as_is(tf_conn *conn, tf_slice message, tf_sending how)
     if (how.is_bulk) {
         return how.once ? tf_link_send_bulk_once(link, now, message) : tf_link_send_bulk(link, now, message);
     }
+    if (how.is_join) {
+        return tf_link_send_join(link, now, message);
+    }
     return how.once ? tf_link_send_once(link, now, message) : tf_link_send(link, now, message);
 }
 

@@ -98,6 +98,7 @@ typedef struct tf_sending {
     uint64_t stream; /* see compression.h */
     bool once;       /* see tf_link_send_once, also for the errors */
     bool is_bulk;
+    bool is_join; /* see tf_link_send_join */
 } tf_sending;
 /* Sends it compact and compressed where that pays. `excerpt` describes a part, and is NULL for a session message. */
 TF_MUST_CHECK tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, tf_sending how);

@@ -301,7 +301,7 @@ static tf_err send_rest(tf_transfers *all, tf_transfer *transfer, tf_slice messa
     tf_slice rest = tf_slice_of(part, tf_wr_len(&w));
     tf_err err = TF_OK;
     if (transfer->how.is_bulk) { /* a join does not shrink, which must not count against its stream */
-        err = tf_conn_send_encoded(all->conn, rest, (tf_sending){.stream = TF_STREAM_OPAQUE});
+        err = tf_conn_send_encoded(all->conn, rest, (tf_sending){.stream = TF_STREAM_OPAQUE, .is_join = true});
     } else {
         tf_batch_values values;
         tf_batch_find_values(tf_transfer_bytes(transfer), &values);

@@ -177,6 +177,17 @@ def test_start_of_a_backlog_at_8_kbit_holds_an_alarm_for_a_few_packets(world):
         assert alarms["delay_max_us"] < 10_000_000 and logs["bits_per_second"] > 6500, (logs, alarms)
 
 
+def test_backlog_on_a_narrow_and_long_path_holds_an_alarm_for_a_few_round_trips(world):
+    for delay, longest_s in (500, 10), (1000, 12), (2000, 20):
+        for begin in "0s", "20s":
+            result = simulate(world, "[scenario]\npatience 5m\n[nodes]\nrelay R\nclient truck\nclient office direct\n"
+                                     f"[traffic]\ntruck -> logs backlog 20 size 4000 from {begin}\nlogs -> office\n"
+                                     "truck -> alarms rate 1/s size 40 for 60s\nalarms -> office\n"
+                                     f"[route both]\ndelay {delay}ms\nrate 8kbit\n")
+            logs, alarms = result["flows"]
+            assert alarms["delay_max_us"] < longest_s * 1_000_000 and logs["bits_per_second"] > 6000, (logs, alarms)
+
+
 def test_reports_name_the_interfaces_and_forwarders_refuse_uplinks(world):
     text, picture = scenario([(3, "")], traffic="rate 20/s for 1s"), world.path("run.svg")
     table = start(world, text, "--svg", picture).ends(lib.OK)[0].decode()

@@ -104,6 +104,52 @@ START_TEST(shared_uplink_gets_one_copy_of_bulk_and_two_of_main)
 }
 END_TEST
 
+START_TEST(joins_of_a_backlog_are_copied_only_when_another_message_follows)
+{
+    start(true);
+    tf_link_stream_shares_path(p->link, p->now + TF_SECOND);
+    fill_bulk_window();
+    for (int round = 0; round < 2; round++) {
+        ck_assert_int_eq(tf_link_send_join(p->link, p->now, BYTES("join")), TF_OK);
+        ck_assert_int_eq(tf_link_send_join(p->link, p->now, BYTES("join")), TF_OK);
+        ck_assert_uint_eq(pull(TF_ROUTE_STREAM).main, 2);
+        ck_assert_uint_eq(pull(TF_ROUTE_DATAGRAM).main, 0);
+        ck_assert_int_eq(link_peer_say(p, "alarm"), TF_OK);
+        ck_assert_uint_eq(pull(TF_ROUTE_STREAM).main, 1);
+        ck_assert_uint_eq(pull(TF_ROUTE_DATAGRAM).main, 3);
+    }
+    link_peer_free(p);
+}
+END_TEST
+
+START_TEST(join_without_a_backlog_goes_by_both_routes)
+{
+    start(true);
+    tf_link_stream_shares_path(p->link, p->now + TF_SECOND);
+    ck_assert_int_eq(tf_link_send_join(p->link, p->now, BYTES("join")), TF_OK);
+    ck_assert(pull(TF_ROUTE_STREAM).main == 1 && pull(TF_ROUTE_DATAGRAM).main == 1);
+    link_peer_free(p);
+}
+END_TEST
+
+START_TEST(first_window_in_the_main_sequence_crosses_a_shared_uplink_once)
+{
+    static const uint8_t bytes[TF_SEGMENT_DATA_MAX];
+    const tf_slice segment = tf_slice_of(bytes, sizeof(bytes));
+    start(true);
+    tf_link_stream_shares_path(p->link, p->now + TF_SECOND);
+    while (tf_link_budget_left(p->link) > sizeof(bytes)) {
+        ck_assert_int_eq(tf_link_send(p->link, p->now, segment), TF_OK);
+    }
+    ck_assert_int_eq(tf_link_send_bulk(p->link, p->now, segment), TF_OK);
+    output stream = pull(TF_ROUTE_STREAM);
+    output datagram = pull(TF_ROUTE_DATAGRAM);
+    ck_assert(stream.main > 4 && stream.bulk == 1);
+    ck_assert(datagram.main == 0 && datagram.bulk == 0);
+    link_peer_free(p);
+}
+END_TEST
+
 START_TEST(route_without_a_slot_gets_no_bulk)
 {
     for (unsigned i = 0; i < 3; i++) {
@@ -227,6 +273,9 @@ int main(void)
     const TTest *const tests[] = {
         main_goes_ahead_of_bulk_and_past_its_full_windows,
         shared_uplink_gets_one_copy_of_bulk_and_two_of_main,
+        joins_of_a_backlog_are_copied_only_when_another_message_follows,
+        join_without_a_backlog_goes_by_both_routes,
+        first_window_in_the_main_sequence_crosses_a_shared_uplink_once,
         route_without_a_slot_gets_no_bulk,
         new_stream_repeats_only_unacked_bulk,
         gap_in_bulk_holds_no_main_message,

@@ -262,7 +262,7 @@ static void add_short_queues(const backlog *b)
         narrow_case *c = add("neighbor", b, uplink(20000, 4 * ms, ms * TF_MS), CONGESTION_CUBIC);
         c->changes[0] = (narrow_change){.action = ACTION_DOWNLOAD, .second = 3};
         c->settled = 8;
-        c->seconds = 20;
+        c->seconds = 60; /* at 80 ms, CUBIC takes several seconds from one loss to the next */
         c->targets = (narrow_targets){.link_share = 0.25, .neighbor = 0.25};
     }
 }
