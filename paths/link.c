@@ -361,6 +361,11 @@ uint64_t tf_link_acked_below(const tf_link *link)
     return link->bond->ring.floor;
 }
 
+size_t tf_link_unacked(const tf_link *link)
+{
+    return tf_link_unacked_bytes(link->bond);
+}
+
 size_t tf_link_main_unacked(const tf_link *link)
 {
     return link->bond->ring.bytes;
@@ -416,6 +421,7 @@ static void trim(tf_link *link, tf_time now)
     if (link->bond->trim_at > now) {
         return;
     }
+    tf_link_pool_trim(&link->bond->pool); /* or a slow sender would keep the buffers of its largest burst */
     tf_time idle_at = tf_time_add(link->bond->data_at, link->bond->config.keepalive);
     link->bond->trim_at = idle_at > now ? idle_at : TF_NEVER;
     if (link->bond->trim_at != TF_NEVER) {

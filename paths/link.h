@@ -202,7 +202,8 @@ bool tf_link_next_bulk(tf_link *link, tf_slice *message);
 uint64_t tf_link_bulk_next(const tf_link *link);
 /* The peer's tf_link_next_bulk has returned every message that ends at or before this position. */
 uint64_t tf_link_bulk_acked(const tf_link *link);
-/* The unacked bytes of the main sequence. */
+/* The unacked bytes of both sequences, and of the main one. */
+size_t tf_link_unacked(const tf_link *link);
 size_t tf_link_main_unacked(const tf_link *link);
 /* No second leg has ever joined. */
 bool tf_link_has_one_uplink(const tf_link *link);

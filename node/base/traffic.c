@@ -8,17 +8,29 @@ static bool is_valid(const tf_traffic_rule *rule)
            tf_priority_is_valid(rule->traffic.priority);
 }
 
+static bool is_same(const tf_traffic_rule *a, const tf_traffic_rule *b)
+{
+    return tf_slice_eq(a->pattern, b->pattern) && a->has_priority == b->has_priority &&
+           a->has_unmetered_only == b->has_unmetered_only && a->traffic.priority == b->traffic.priority &&
+           a->traffic.unmetered_only == b->traffic.unmetered_only;
+}
+
 tf_err tf_traffic_rules_set(tf_traffic_rules *rules, const tf_mem *mem, const tf_traffic_rule *list, size_t count)
 {
     if (count > TF_TRAFFIC_RULES_MAX || (count > 0 && list == NULL)) {
         return TF_ERR_USAGE;
     }
     size_t size = count * sizeof(*list);
+    bool is_unchanged = count == rules->count;
     for (size_t i = 0; i < count; i++) {
         if (!is_valid(&list[i])) {
             return TF_ERR_USAGE;
         }
         size += list[i].pattern.len;
+        is_unchanged = is_unchanged && is_same(&list[i], &rules->list[i]);
+    }
+    if (is_unchanged) {
+        return TF_OK;
     }
     tf_traffic_rule *copy = count > 0 ? tf_alloc(mem, size) : NULL;
     if (count > 0 && copy == NULL) {

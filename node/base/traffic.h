@@ -11,7 +11,7 @@ typedef struct tf_traffic_rules {
     tf_traffic_rule *list; /* followed by the patterns */
     size_t count;
     size_t size;
-    uint64_t version; /* grows with each tf_traffic_rules_set */
+    uint64_t version; /* grows with each change */
 } tf_traffic_rules;
 
 /* Replaces the rules with a copy of the list. TF_ERR_NOMEM, TF_ERR_USAGE: nothing changed. */

@@ -87,7 +87,6 @@ void tf_channels_unlist(tf_channels *channels, tf_channel *channel)
     tf_chain_remove(&channels->by_name, hash_name(channels, tf_channel_name(channel)), &channel->same_hash);
     channels->count -= !channel->is_table;
     channel->deleted = true;
-    channel->keeps = NULL;
 }
 
 void tf_channels_remove(tf_channels *channels, tf_channel *channel)

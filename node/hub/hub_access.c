@@ -249,7 +249,7 @@ static void announce_deletion(const tf_hub *hub, const tf_channel *channel)
 static tf_err end_reading(tf_port *port)
 {
     for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
-        if (!tf_hub_may(port, tf_subscription_outlet(at)->channel, TF_RIGHT_READ)) {
+        if (!tf_hub_may_by_name(port, tf_channel_name(tf_subscription_outlet(at)->channel), TF_RIGHT_READ)) {
             tf_hub_subscription_over(at, tf_slice_str("forbidden"));
         }
     }

@@ -154,7 +154,7 @@ tf_err tf_hub_info(const tf_port_call *call, tf_hub_request *request)
                              .keys = err == TF_OK ? keys.count : 0,
                              .key_bytes = err == TF_OK ? keys.bytes : 0};
     result.keys_since_ms = stored.keys_since_ms == TF_STORE_NO_KEYS ? 0 : result.keys_since_ms;
-    const tf_retention *keeps = call->channel->keeps;
+    const tf_retention *keeps = tf_hub_keeps(call->hub, call->channel);
     if (keeps != NULL) {
         result.max_age_ms = keeps->max_age_ms;
         result.max_bytes = keeps->max_bytes;

@@ -33,6 +33,7 @@ typedef struct tf_policy {
 typedef struct tf_hub_retention {
     tf_policy *policies;
     size_t count;
+    uint32_t version; /* of the policies, from 1 */
     tf_time next; /* TF_NEVER: nothing falls due */
     bool walking;
     uint64_t position; /* of the walk */
@@ -52,21 +53,24 @@ typedef struct tf_hub_retention {
 
 static void free_policies(const tf_hub *hub)
 {
-    tf_hub_quota_clear(&hub->retention->quota, hub);
     tf_free(hub->config.mem, hub->retention->policies, hub->retention->count * sizeof(tf_policy));
 }
 
 tf_err tf_hub_retention_init(tf_hub *hub)
 {
     hub->retention = tf_alloc(hub->config.mem, sizeof(*hub->retention));
-    return hub->retention == NULL ? TF_ERR_NOMEM
-                                  : tf_hub_set_retention(hub, 0, hub->config.retention, hub->config.retention_count);
+    if (hub->retention == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_hub_quota_init(&hub->retention->quota, hub);
+    return tf_hub_set_retention(hub, 0, hub->config.retention, hub->config.retention_count);
 }
 
 void tf_hub_retention_free(tf_hub *hub)
 {
     if (hub->retention != NULL) {
         free_policies(hub);
+        tf_hub_quota_clear(&hub->retention->quota, hub);
         tf_bounds_clear(&hub->retention->bounds, hub->config.mem);
         tf_free(hub->config.mem, hub->retention, sizeof(*hub->retention));
     }
@@ -81,6 +85,18 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
         }
     }
     return NULL;
+}
+
+const tf_retention *tf_hub_keeps(const tf_hub *hub, tf_channel *channel)
+{
+    if (channel->deleted || channel->is_table) {
+        return NULL;
+    }
+    if (channel->keeps_version != hub->retention->version) {
+        channel->keeps_version = hub->retention->version;
+        channel->keeps = tf_hub_retention_of(hub, tf_channel_name(channel));
+    }
+    return channel->keeps;
 }
 
 void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits)
@@ -117,13 +133,18 @@ bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *er
     return verdict == TF_OK;
 }
 
-/* What applies to the channels in memory from now on. */
-static void update_channels(tf_hub *hub)
+/* The rules up to the last one with max_channels keep their patterns, so every channel counts for the same name. */
+static bool keeps_counts(const tf_hub_retention *retention, const tf_retention *list, size_t count)
 {
-    tf_channels_walk walk = {0};
-    for (tf_channel *channel; (channel = tf_channels_next(&hub->channels, &walk)) != NULL;) {
-        channel->keeps = tf_hub_retention_of(hub, tf_channel_name(channel));
+    bool is_same = true;
+    for (size_t i = 0; i < retention->count; i++) {
+        const tf_policy *old = &retention->policies[i];
+        is_same = is_same && i < count && tf_slice_eq(old->keeps.pattern, list[i].pattern);
+        if (!is_same && old->max_channels != 0) {
+            return false;
+        }
     }
+    return true;
 }
 
 static bool is_valid(const tf_retention *list, size_t count)
@@ -171,8 +192,14 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
             return TF_ERR_NOMEM;
         }
     }
+    const bool is_counted = keeps_counts(hub->retention, list, count);
+    if (!is_counted) {
+        tf_hub_quota_clear(&hub->retention->quota, hub);
+    }
     for (size_t i = 0; i < count; i++) {
         policies[i].keeps = list[i];
+        policies[i].max_channels =
+            is_counted && i < hub->retention->count ? hub->retention->policies[i].max_channels : 0;
         memcpy(policies[i].pattern, list[i].pattern.data, list[i].pattern.len);
         policies[i].keeps.pattern.data = policies[i].pattern;
     }
@@ -180,12 +207,12 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
     *hub->retention = (tf_hub_retention){.policies = policies,
                                          .count = count,
                                          .next = count == 0 ? TF_NEVER : 0,
+                                         .version = hub->retention->version + 1,
                                          .bounds = hub->retention->bounds,
+                                         .quota = hub->retention->quota,
                                          .hold = hub->retention->hold,
                                          .hold_ctx = hub->retention->hold_ctx,
                                          .guard = hub->retention->guard};
-    tf_hub_quota_init(&hub->retention->quota, hub);
-    update_channels(hub);
     return TF_OK;
 }
 
@@ -560,7 +587,7 @@ void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
 
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
 {
-    const tf_retention *keeps = channel->keeps;
+    const tf_retention *keeps = tf_hub_keeps(hub, channel);
     if (keeps == NULL) {
         return;
     }

@@ -95,10 +95,11 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
     if (tf_map_reserve(&port->channels, 1) != TF_OK) {
         return TF_ERR_NOMEM;
     }
+    const tf_retention *keeps = tf_hub_keeps(hub, channel);
     tf_result_open result = {.epoch = channel->epoch,
                              .max_in_flight = hub->config.max_in_flight,
                              .max_body = hub->max_body,
-                             .dedup_age_ms = channel->keeps == NULL ? 0 : channel->keeps->dedup_age_ms};
+                             .dedup_age_ms = keeps == NULL ? 0 : keeps->dedup_age_ms};
     describe_history(hub, channel, &result);
     result.may_relay = port->config.relay;
     result.is_mirror = channel->is_mirror || channel->upstream != NULL;
@@ -144,7 +145,6 @@ tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out)
         return err;
     }
     (*out)->object.kind = &tf_hub_channel_kind;
-    (*out)->keeps = (*out)->is_table ? NULL : tf_hub_retention_of(hub, name);
     return TF_OK;
 }
 

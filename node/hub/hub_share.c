@@ -118,7 +118,7 @@ tf_err tf_hub_share_admit_key(const tf_port_call *call, tf_slice client_id)
 {
     tf_channel *channel = call->channel;
     tf_share *share = &channel->share;
-    uint64_t size = share_of(call->port, channel->keeps, tf_channel_name(channel));
+    uint64_t size = share_of(call->port, tf_hub_keeps(call->hub, channel), tf_channel_name(channel));
     if (size == 0) {
         return TF_OK;
     }
@@ -140,7 +140,7 @@ tf_err tf_hub_share_admit_key(const tf_port_call *call, tf_slice client_id)
 
 bool tf_hub_share_is_full(const tf_port *port, tf_channel *channel)
 {
-    uint64_t size = share_of(port, channel->keeps, tf_channel_name(channel));
+    uint64_t size = share_of(port, tf_hub_keeps(port->hub, channel), tf_channel_name(channel));
     return size != 0 && channel->share.refuses[channel->share.refused] &&
            check(port, channel, size, channel->share.refused) != TF_OK;
 }

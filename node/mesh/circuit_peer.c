@@ -161,6 +161,9 @@ void tf_circuits_set_live(tf_circuits *circuits, tf_time now, tf_conn *conn, boo
 
 void tf_circuits_set_limits(tf_circuits *circuits, uint32_t per_peer, uint32_t rate)
 {
+    if (per_peer == circuits->per_peer && rate == circuits->rate.per_second) {
+        return;
+    }
     circuits->per_peer = per_peer;
     circuits->rate = (tf_rate_limit){rate, rate / 4 + 2};
     for (tf_list_node *node = circuits->peers.head.next; node != &circuits->peers.head; node = node->next) {

@@ -6,6 +6,7 @@
 #define SAMPLE_SPAN (10 * TF_MS)
 #define FAST_SEGMENT_TIME (TF_MS / 2)
 #define FAST_DISTANCE (2 * TF_MS)
+#define BUSY_MESSAGES 256u /* in a keepalive's time; with fewer, allocating again costs next to nothing */
 
 tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
 {
@@ -235,17 +236,19 @@ bool tf_conn_is_distant(const tf_conn *conn)
     return tf_link_distance(conn->link) > FAST_DISTANCE;
 }
 
-/* When nothing went or came for a keepalive's time, the session gives its memory back, as the link does. */
+/* When little went or came for a keepalive's time, the session gives its spare memory back. */
 static void trim(tf_conn *conn, tf_time now)
 {
     uint64_t seen = traffic(conn);
+    if (seen - conn->traffic < BUSY_MESSAGES) {
+        tf_session_trim(conn->session);
+    }
     if (seen != conn->traffic) {
         conn->traffic = seen;
         conn->trim_at = tf_time_add(now, conn->config.link.keepalive);
         return;
     }
     conn->trim_at = TF_NEVER;
-    tf_session_trim(conn->session);
     tf_refs_trim(conn->config.session.refs);
 }
 

@@ -291,9 +291,7 @@ static bool changed_key_keeps_names(void *ctx, const tf_node_id *id, bool was_li
 
 static bool has_withdrawn_backlog(const tf_connection *c)
 {
-    tf_link_stats stats;
-    tf_link_get_stats(c->link, &stats);
-    return stats.ring_bytes + tf_session_out_bytes(tf_conn_session(c->conn)) > WITHDRAWN_BACKLOG_MAX &&
+    return tf_link_unacked(c->link) + tf_session_out_bytes(tf_conn_session(c->conn)) > WITHDRAWN_BACKLOG_MAX &&
            (tf_hub_has_withdrawn_output(c->conn) || tf_pipes_have_withdrawn_output(c->conn, tf_edge_now()));
 }
 

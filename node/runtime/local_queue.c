@@ -1,5 +1,6 @@
 /* Submits a local channel's requests to its port, and reports their refusals. */
 #include "node/hub/hub_mirror.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/local_internal.h"
 
@@ -198,12 +199,13 @@ static size_t send_window(const tf_local_channel *local)
     return local->channel->upstream != NULL ? tf_hub_forward_window(hub, local->channel) : tf_hub_max_in_flight(hub);
 }
 
-static uint64_t dedup_age_ms(const tf_channel *channel)
+static uint64_t dedup_age_ms(const tf_hub *hub, tf_channel *channel)
 {
     if (channel->upstream != NULL && channel->upstream->max_in_flight != 0) {
         return channel->upstream->dedup_age_ms;
     }
-    return channel->keeps == NULL ? 0 : channel->keeps->dedup_age_ms;
+    const tf_retention *keeps = tf_hub_keeps(hub, channel);
+    return keeps == NULL ? 0 : keeps->dedup_age_ms;
 }
 
 static tf_err submit(tf_send_queue *queue, tf_queued *first)
@@ -291,7 +293,7 @@ static void run(tf_local_channel *local)
         finish_ending(local);
         controls = push(&local->controls.requests);
     }
-    local->sends.requests.dedup_age_ms = local->channel == NULL ? 0 : dedup_age_ms(local->channel);
+    local->sends.requests.dedup_age_ms = local->channel == NULL ? 0 : dedup_age_ms(local->node->hub, local->channel);
     tf_time sends = push(&local->sends.requests);
     tf_err err = local->error != TF_OK ? local->error : tf_port_serve(local->port, &more);
     if (err != TF_OK) {

@@ -77,8 +77,12 @@ tf_err tf_node_set_rules(tf_node *node, const tf_node_policies *policies, const 
 
 tf_err tf_node_set_traffic(tf_node *node, const tf_traffic_rule *rules, size_t count)
 {
-    tf_err err = node == NULL ? TF_ERR_USAGE : tf_traffic_rules_set(&node->traffic, node->mem, rules, count);
-    if (err == TF_OK) {
+    if (node == NULL) {
+        return TF_ERR_USAGE;
+    }
+    const uint64_t version = node->traffic.version;
+    tf_err err = tf_traffic_rules_set(&node->traffic, node->mem, rules, count);
+    if (node->traffic.version != version) {
         tf_hub_traffic_changed(node->hub, tf_edge_now());
         node->awake = true;
     }

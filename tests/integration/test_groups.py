@@ -92,6 +92,22 @@ def test_max_channels_holds_after_a_restart_and_without_access_rules(world):
     check_limit(world, depot, depot)
 
 
+def test_max_channels_counts_by_the_rules_of_the_last_reload(world):
+    known = keys(world, "car1")
+    limited = '[channel "cars/{peer}/*"]\nmax_channels = 2\n'
+    exempt = '[channel "cars/car1/a"]\nmax_count = 9\n'
+    depot = Relay(world, "a", known + limited)
+    for name in "ab":
+        run(world, "car1", "pub", depot, f"cars/car1/{name}", "x").succeeds()
+    depot.reload(known + limited + "max_count = 9\n" + '[channel "other"]\nmax_count = 9\n')
+    refused(run(world, "car1", "pub", depot, "cars/car1/c", "x"))
+    depot.reload(known + exempt + limited)
+    run(world, "car1", "pub", depot, "cars/car1/c", "x").succeeds()
+    refused(run(world, "car1", "pub", depot, "cars/car1/d", "x"))
+    depot.reload(known + exempt + limited.replace("2", "3"))
+    run(world, "car1", "pub", depot, "cars/car1/d", "x").succeeds()
+
+
 @lib.long
 @with_servers
 def test_max_channels_counts_the_channels_of_other_relays(world, start):
