@@ -223,12 +223,7 @@ static tf_err apply_bulk(tf_link *link, const tf_link_arrival *arrival, const tf
     }
     seen->obliging = seen->data = true;
     link->bulk_at = arrival->now;
-    tf_link_arrival own = *arrival;
-    if (own.across && own.other == TF_VERDICT_UP && !bond->config.bulk_copies) {
-        own.across = false; /* a working uplink owes no copy of bulk, so this one rescues nothing */
-        own.other = TF_VERDICT_ABSENT;
-    }
-    return tf_link_recv_accept(bond->bulk_recv, &own, &frame->u.segment, seen->judged++);
+    return tf_link_recv_accept(bond->bulk_recv, arrival, &frame->u.segment, seen->judged++);
 }
 
 static tf_link_arrival arrival_by(const tf_link *link, tf_route route, uint64_t generation)

@@ -31,7 +31,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.peer }} is unreachable"}
 
-      # The route with *fewer* rescues is losing packets or is too slow for the load.
+      # The route with *fewer* rescues is losing packets, is too slow for the load, or leaves a backlog to the other.
       - alert: TwofoldRouteLossy
         expr: >-
           sum without (route) (rate(twofold_route_rescues_total[5m]))
