@@ -1,5 +1,5 @@
 """The README's first command, in a fresh clone."""
-# takes long
+# needs all cores
 # only in: extra
 import re
 import subprocess

@@ -1,6 +1,7 @@
 """Many at once: connects that arrive within a second, from three processes, connections that say nothing, clients that lose
 their relay together (P7, P9). All are served in the end, as fast as the CPU allows; a publisher and a subscriber beside them
 lose nothing; memory is given back and the log does not grow with their number. TF_LONG=1: ten thousand, a thousand clients."""
+# needs all cores
 import os
 import time
 
