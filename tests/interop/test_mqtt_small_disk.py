@@ -101,6 +101,15 @@ def test_many_channels_share_the_disk_and_a_quiet_one_keeps_its_messages(world):
         assert [relay.info(name)["first"] > 1 for name in ("mqtt", "limited", names[0])] == [False, False, True]
 
 
+def fill_with_backlog(world, relay, channel):
+    """On a busy machine, the store also refuses sends for a while because its index is behind."""
+    while True:
+        pub = world.pub(relay.relay.uri, channel, "--count", "900", "--size", "50000", "--retry-limit", "2s")
+        assert "store_full" in pub.ends(lib.NEGATIVE)[1]
+        if relay.relay.events("nothing_to_delete"):
+            return
+
+
 def test_backlog_of_a_bridge_is_kept_and_holds_its_publisher_back_until_it_is_sent(world):
     cloud = clients.Mosquitto(world)
     cloud.stop()
@@ -109,8 +118,7 @@ def test_backlog_of_a_bridge_is_kept_and_holds_its_publisher_back_until_it_is_se
                              f'broker = mqtt://127.0.0.1:{cloud.port}\n')
         flood(relay, ["up"], 300, 50_000)
         flood(relay, ["camera"], 500, 50_000)
-        pub = world.pub(relay.relay.uri, "up", "--count", "600", "--size", "50000", "--retry-limit", "2s")
-        assert "store_full" in pub.ends(lib.NEGATIVE)[1]
+        fill_with_backlog(world, relay, "up")
         relay.relay.err.wait_match("event=nothing_to_delete .*up waits for its bridge")
         relay.stop()
         relay.start()
@@ -127,8 +135,7 @@ def test_backlog_for_a_peer_is_kept_through_a_restart(world):
         depot = mirrors.peer(world, "depot", f"uri = twofold://{world.id('depot')}@127.0.0.1:{silent.getsockname()[1]}")
         relay = Relay(world, depot + '[topic "#"]\nchannel = up/data\n'
                                      '[bridge "fleet"]\npeer = depot\npush = up/* fleet/*\n')
-        pub = world.pub(relay.relay.uri, "up/data", "--count", "900", "--size", "50000", "--retry-limit", "1s")
-        assert "store_full" in pub.ends(lib.NEGATIVE)[1]
+        fill_with_backlog(world, relay, "up/data")
         relay.stop()
         relay.start()
         relay.relay.err.wait_for("event=nothing_to_delete")
