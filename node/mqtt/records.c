@@ -534,12 +534,14 @@ static void note_upset(tf_mqtt_records *records, const tf_row_change *change)
     uint64_t relay = 0;
     uint64_t before = 0;
     uint64_t after = 0;
-    if (change->before == NULL || !tf_mqtt_row_read_relay(change->before, &relay, &before) || relay != records->key) {
+    if (change->before == NULL || !tf_mqtt_row_read_relay(change->before, &relay, &before)) {
         return;
     }
+    const bool is_own = relay == records->key;
     if (change->after == NULL || (tf_mqtt_row_read_relay(change->after, &relay, &after) && after < before)) {
-        records->upsets.were_lost = true;
-    } else if (after % PURGE_STEP == 0) {
+        records->upsets.were_lost |= is_own;
+        records->upsets.went_back = true;
+    } else if (is_own && after % PURGE_STEP == 0) {
         records->upsets.were_purged = true;
     } else {
         return;

@@ -166,6 +166,7 @@ typedef struct tf_mqtt_records_watcher {
 /* What has happened to this relay's committed records behind its back. */
 typedef struct tf_mqtt_records_upsets {
     bool were_lost;   /* a failover or a restore has undone some changes */
+    bool went_back;   /* the same for any relay */
     bool were_purged; /* another relay has removed some */
 } tf_mqtt_records_upsets;
 

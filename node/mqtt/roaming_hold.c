@@ -209,7 +209,7 @@ static tf_time adopt(tf_mqtt_hold *hold, const tf_mqtt_survey *survey)
     if (hold->has_lapsed && broker_of(hold)->now < pulse->leased_since + TF_MQTT_TERM) {
         return pulse->leased_since + TF_MQTT_TERM;
     }
-    return ask(hold, survey, false);
+    return broker_of(hold)->now < hold->roaming->adopts_at ? hold->roaming->adopts_at : ask(hold, survey, false);
 }
 
 static tf_time stand_by(tf_mqtt_hold *hold, const tf_mqtt_survey *survey)

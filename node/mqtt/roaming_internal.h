@@ -26,6 +26,7 @@ struct tf_mqtt_roaming {
     tf_list unsearched; /* those that wait for the next one */
     size_t sweep_left;  /* bundles that the current sweep has yet to visit */
     tf_time sweep_at;
+    tf_time adopts_at;  /* until then, a name without a holder may have one whose claim the store has lost */
     tf_time remains_at; /* when dead relays are next checked for records that belong to no name */
     bool purges_remains;
     bool is_indexed;

@@ -1,6 +1,7 @@
 """Sessions and wills on several relays of one PostgreSQL store."""
 # takes long
 # only in: ci extra
+import concurrent.futures
 import resource
 import signal
 import subprocess
@@ -278,6 +279,32 @@ def test_session_is_written_again_after_a_failover_that_loses_its_move(world, st
     client.disconnect()
     a.raw().publish("cmd", "2").publish("old", "3")
     gets_only(resume(a), b, "2", "3")
+    assert stored(a, "offline") == 0
+
+
+@with_servers
+def test_relay_that_was_handing_a_session_over_sends_no_will_after_a_failover(world, start):
+    primary = start("fsync = off")
+    standby = start(primary=primary)
+    a, b = relays(world, postgres.url(primary, standby))
+    old = device(a, "car", **KEPT)
+    standby.wait_sql(f"SELECT pg_last_wal_replay_lsn() >= '{primary.sql('SELECT pg_current_wal_lsn()')}'", "t")
+    standby.stop(signal.SIGINT)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        moving = pool.submit(device, b, "car", **KEPT)
+        old.is_closed(0x8E)
+        a.relay.signal(signal.SIGSTOP)
+        client = moving.result()
+    b.relay.signal(signal.SIGSTOP)
+    primary.stop()
+    standby.start()
+    standby.promote()
+    for relay in a, b:
+        relay.relay.signal(signal.SIGCONT)
+        relay.relay.err.wait_for("event=store_writable")
+        relay.raw("probe", **KEPT).disconnect()
+    client.disconnect()
+    resume(a).settle()
     assert stored(a, "offline") == 0
 
 
