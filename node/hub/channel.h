@@ -58,8 +58,8 @@ typedef struct tf_channel {
     uint64_t trim_to; /* a trim up to it is on its way; 0: none */
     bool forgetting;  /* so is a forgetting of keys */
     bool mentioned;   /* somebody refers to it: a peer that has it open, or one that it was passed on to */
+    uint32_t keeps_version;           /* of the rules in which `keeps` was found */
     const struct tf_retention *keeps; /* only for tf_hub_keeps */
-    uint32_t keeps_version;
     struct tf_pending *change; /* its creation or its end, while it waits for its commit */
     struct tf_pending *trim;   /* the trim that has gathered: it may still grow */
     size_t uses;  /* connections that have it open, subscriptions, changes that wait, that somebody refers to it */
