@@ -101,20 +101,37 @@ static void widen(tf_bridge *bridge)
     }
 }
 
-/* Rules that give a source the same target share its lane. is_new: the source was created while the bridge watched. */
-static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_new)
+/* Rules that give a source the same target share its lane. */
+static uint64_t lane_key(const tf_bridge *bridge, const tf_bridge_rule *rule, tf_slice source)
 {
-    const tf_bridge_rule *rule = &bridge->config.rules[at];
     char target[TF_CHANNEL_NAME_MAX + 1];
     (void)tf_bridge_rule_map(rule, source, target);
     uint64_t key = XXH3_64bits_withSeed(target, strlen(target), bridge->lanes.view.instance ^ rule->direction);
-    key = XXH3_64bits_withSeed(source.data, source.len, key);
+    return XXH3_64bits_withSeed(source.data, source.len, key);
+}
+
+static bool is_full(const tf_bridge *bridge)
+{
+    return bridge->by_key.count >= tf_node_get_limits(bridge->lanes.node)->matches;
+}
+
+static bool pushes(const tf_bridge_rule *rule, tf_slice name)
+{
+    return rule->direction == TF_BRIDGE_PUSH && tf_pattern_matches(tf_slice_str(rule->source), name) &&
+           tf_channel_name_is_valid(name) && !tf_name_is_archive(name);
+}
+
+/* is_new: the source was created while the bridge watched. */
+static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_new)
+{
+    const tf_bridge_rule *rule = &bridge->config.rules[at];
+    uint64_t key = lane_key(bridge, rule, source);
     uint64_t known = 0;
     if (tf_map_get(&bridge->by_key, key, &known)) {
         tf_lane_listed((tf_lane *)(uintptr_t)known);
         return;
     }
-    if (bridge->by_key.count >= tf_node_get_limits(bridge->lanes.node)->matches) {
+    if (is_full(bridge)) {
         set_problem(bridge, at, "overloaded: the bridge has too many channels; raise [limits] matches where it runs");
         return;
     }
@@ -136,12 +153,8 @@ static bool scan_store(tf_bridge *bridge)
     tf_store_channel stored;
     size_t looks = 0;
     for (; looks < LOOKS_MAX && store->table->channel_next(store->ctx, &bridge->scanned, &stored); looks++) {
-        if (!tf_channel_name_is_valid(stored.name) || tf_name_is_archive(stored.name)) {
-            continue;
-        }
         for (size_t i = 0; i < bridge->config.rule_count; i++) {
-            const tf_bridge_rule *rule = &bridge->config.rules[i];
-            if (rule->direction == TF_BRIDGE_PUSH && tf_pattern_matches(tf_slice_str(rule->source), stored.name)) {
+            if (pushes(&bridge->config.rules[i], stored.name)) {
                 add_source(bridge, i, stored.name, false);
             }
         }
@@ -519,17 +532,53 @@ static void count_stall(tf_bridge_status *status, const char *source, const char
     }
 }
 
+static void add_backlog(tf_bridge_counts *counts, uint64_t backlog)
+{
+    counts->backlog += backlog < LANE_BACKLOG_MAX ? backlog : LANE_BACKLOG_MAX;
+}
+
+/* The rule pushes the channel to a target that neither a lane nor an earlier rule has. */
+static bool lacks_lane(const tf_bridge *bridge, const tf_bridge_rule *rule, tf_slice name)
+{
+    if (!pushes(rule, name)) {
+        return false;
+    }
+    const uint64_t key = lane_key(bridge, rule, name);
+    for (const tf_bridge_rule *earlier = bridge->config.rules; earlier < rule; earlier++) {
+        if (pushes(earlier, name) && lane_key(bridge, earlier, name) == key) {
+            return false;
+        }
+    }
+    uint64_t lane = 0;
+    return !tf_map_get(&bridge->by_key, key, &lane);
+}
+
+static void count_channels_beyond_limit(const tf_bridge *bridge, tf_bridge_counts *counts)
+{
+    const tf_store *store = bridge->lanes.view.store;
+    tf_store_channel stored;
+    for (uint64_t number = 0; store->table->channel_next(store->ctx, &number, &stored);) {
+        for (size_t i = 0; i < bridge->config.rule_count; i++) {
+            if (lacks_lane(bridge, &bridge->config.rules[i], stored.name)) {
+                add_backlog(counts, tf_lanes_stored_backlog(&bridge->lanes, &bridge->config.rules[i], &stored));
+            }
+        }
+    }
+}
+
 void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out)
 {
     *out = (tf_bridge_status){.state = is_online(bridge) ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING};
     memcpy(out->counts, bridge->lanes.counts, sizeof(out->counts));
     tf_bridge_channel channel;
     for (const void *position = NULL; tf_bridge_next_channel(bridge, &position, &channel); out->channels++) {
-        uint64_t *backlog = &out->counts[channel.direction].backlog;
-        *backlog += channel.backlog < LANE_BACKLOG_MAX ? channel.backlog : LANE_BACKLOG_MAX;
+        add_backlog(&out->counts[channel.direction], channel.backlog);
         if (channel.state == TF_BRIDGE_STALLED) {
             count_stall(out, channel.source, channel.code, channel.reason);
         }
+    }
+    if (is_full(bridge)) {
+        count_channels_beyond_limit(bridge, &out->counts[TF_BRIDGE_PUSH]);
     }
     for (size_t i = 0; i < bridge->config.rule_count; i++) {
         if (bridge->finders[i].problem != NULL) {

@@ -9,6 +9,7 @@
 #include "node/bridge/end.h"
 #include "node/bridge/pull_start.h"
 #include "node/bridge/push.h"
+#include "node/hub/hub_mirror.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/grants.h"
@@ -184,6 +185,12 @@ static uint64_t choose_window(const tf_lanes *lanes)
     return large < PULL_WINDOWS_LARGE ? PULL_WINDOW_LARGE : PULL_WINDOW_SMALL;
 }
 
+static void name_cursor(const tf_lanes *lanes, const char *target, char out[TF_CURSOR_NAME_MAX + 1])
+{
+    (void)snprintf(out, TF_CURSOR_NAME_MAX + 1, "bridge:%s:%08" PRIx32, lanes->config->name,
+                   (uint32_t)XXH3_64bits(target, strlen(target)));
+}
+
 tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key)
 {
     tf_lane *lane = tf_alloc(lanes->view.mem, sizeof(*lane));
@@ -200,8 +207,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
                       .is_resuming = true};
     memcpy(lane->source, source.data, source.len);
     lane->is_unnamed = !tf_bridge_rule_map(rule, source, lane->target);
-    (void)snprintf(lane->cursor, sizeof(lane->cursor), "bridge:%s:%08" PRIx32, lanes->config->name,
-                   (uint32_t)XXH3_64bits(lane->target, strlen(lane->target)));
+    name_cursor(lanes, lane->target, lane->cursor);
     if (!is_pull && (lane->push = tf_push_new(lanes, lane, lane->source, lane->target, lane->cursor)) == NULL) {
         tf_free(lanes->view.mem, lane, sizeof(*lane));
         return NULL;
@@ -790,6 +796,23 @@ static uint64_t backlog_of(const tf_lane *lane)
         return tf_follower_backlog(&lane->progress, has_sends(lane) ? 1 : stored.first, stored.head + 1);
     }
     return tf_follower_backlog(&lane->progress, 1, lane->progress.known);
+}
+
+uint64_t tf_lanes_stored_backlog(const tf_lanes *lanes, const tf_bridge_rule *rule, const tf_store_channel *source)
+{
+    char target[TF_CHANNEL_NAME_MAX + 1];
+    char name[TF_CURSOR_NAME_MAX + 1];
+    (void)tf_bridge_rule_map(rule, source->name, target);
+    name_cursor(lanes, target, name);
+    const tf_store *store = lanes->view.store;
+    const tf_node_id *owner = &tf_hub_get_config(lanes->view.hub)->node_id;
+    tf_follower progress = {0};
+    tf_store_cursor cursor;
+    if (store->table->cursor_find(store->ctx, source->number, owner, tf_slice_str(name), &cursor) == TF_OK &&
+        cursor.epoch == source->epoch) {
+        progress.done = cursor.next;
+    }
+    return tf_follower_backlog(&progress, source->first, source->head + 1);
 }
 
 tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online)

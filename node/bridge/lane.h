@@ -27,6 +27,8 @@ typedef struct tf_lanes {
 
 /* For the jitter of a pause that starts now. */
 uint64_t tf_lanes_seed(const tf_lanes *lanes);
+/* Of a push that has no lane, by its stored cursor. */
+uint64_t tf_lanes_stored_backlog(const tf_lanes *lanes, const tf_bridge_rule *rule, const tf_store_channel *source);
 
 /* `source` matches the rule. `key` is the bridge's. NULL: no memory. */
 tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key);

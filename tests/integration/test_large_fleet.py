@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 
+import admin
 import fleet_life
 import lib
 import mirrors
@@ -150,6 +151,30 @@ def bridge(world, name, relay, rule):
 def test_bridge_pushes_the_channels_of_a_whole_fleet(world):
     copy = mirrors.start(world, "depot", mirrors.peer(world, "car"))
     assert_copied(world, mirrors.start(world, "car", bridge(world, "depot", copy, "push")), copy)
+
+
+def test_backlog_of_a_bridge_includes_the_channels_beyond_its_limit(world):
+    def status():
+        return admin.Admin(world, "car").status()["bridges"][0]
+
+    def restart(old, more):
+        old.process.terminate()  # which stores the cursors
+        old.ends(lib.OK)
+        return mirrors.start(world, "car", rules + more)
+
+    depot = mirrors.start(world, "depot", mirrors.peer(world, "car"))
+    rules = bridge(world, "depot", depot, "push") + "push = car/7 car/7\n"
+    car = mirrors.start(world, "car", rules)
+    for number in range(8):
+        mirrors.send(world, car, "sent", name=f"car/{number}")
+    lib.until(status, lambda row: row["push"]["sent"] == 8 and row["push"]["backlog"] == 0)
+    car = restart(car, "[limits]\nmatches = 5\n")
+    for number in range(10):
+        mirrors.send(world, car, "one two", name=f"car/{number}")
+    row = lib.until(status, lambda row: row["push"]["sent"] == 10 and row["push"]["backlog"] == 10)
+    assert row["state"] == "stalled" and "raise [limits] matches" in row["reason"], row
+    restart(car, "")
+    lib.until(status, lambda row: row["push"]["sent"] == 10 and row["push"]["backlog"] == 0)
 
 
 def test_bridge_pulls_the_channels_of_a_whole_fleet(world):
