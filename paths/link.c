@@ -421,19 +421,17 @@ static void trim(tf_link *link, tf_time now)
     if (link->bond->trim_at > now) {
         return;
     }
-    tf_link_pool_trim(&link->bond->pool); /* or a slow sender would keep the buffers of its largest burst */
     tf_time idle_at = tf_time_add(link->bond->data_at, link->bond->config.keepalive);
     link->bond->trim_at = idle_at > now ? idle_at : TF_NEVER;
-    if (link->bond->trim_at != TF_NEVER) {
-        return;
+    if (link->bond->trim_at == TF_NEVER) {
+        tf_link_recv_trim(&link->bond->recv);
+        tf_link_ring_trim(&link->bond->ring);
+        tf_link_bulk_trim(link->bond);
+        for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+            tf_link_leg_trim(leg);
+        }
     }
-    tf_link_recv_trim(&link->bond->recv);
-    tf_link_ring_trim(&link->bond->ring);
-    tf_link_bulk_trim(link->bond);
-    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        tf_link_leg_trim(leg);
-    }
-    tf_link_pool_trim(&link->bond->pool);
+    tf_link_pool_trim(&link->bond->pool); /* also while in use, or a slow sender would keep its largest burst */
 }
 
 void tf_link_tick(tf_link *link, tf_time now)

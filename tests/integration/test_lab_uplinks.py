@@ -167,25 +167,15 @@ def test_r11_rescues_count_lost_and_shed_copies(world):
     assert not wrong, "\n".join(wrong)
 
 
-def test_start_of_a_backlog_at_8_kbit_holds_an_alarm_for_a_few_packets(world):
-    for begin in "0s", "20s":
-        result = simulate(world, "[scenario]\npatience 5m\n[nodes]\nrelay R\nclient truck\nclient office direct\n"
-                                 f"[traffic]\ntruck -> logs backlog 20 size 4000 from {begin}\nlogs -> office\n"
-                                 "truck -> alarms rate 1/s size 40 for 60s\nalarms -> office\n"
-                                 "[route both]\ndelay 25ms\nrate 8kbit\n")
-        logs, alarms = result["flows"]
-        assert alarms["delay_max_us"] < 10_000_000 and logs["bits_per_second"] > 6500, (logs, alarms)
-
-
-def test_backlog_on_a_narrow_and_long_path_holds_an_alarm_for_a_few_round_trips(world):
-    for delay, longest_s in (500, 10), (1000, 12), (2000, 20):
+def test_backlog_at_8_kbit_holds_an_alarm_for_a_few_packets_and_round_trips(world):
+    for delay, longest_s, rate in (25, 10, 6500), (500, 10, 6000), (1000, 12, 6000), (2000, 20, 6000):
         for begin in "0s", "20s":
             result = simulate(world, "[scenario]\npatience 5m\n[nodes]\nrelay R\nclient truck\nclient office direct\n"
                                      f"[traffic]\ntruck -> logs backlog 20 size 4000 from {begin}\nlogs -> office\n"
                                      "truck -> alarms rate 1/s size 40 for 60s\nalarms -> office\n"
                                      f"[route both]\ndelay {delay}ms\nrate 8kbit\n")
             logs, alarms = result["flows"]
-            assert alarms["delay_max_us"] < longest_s * 1_000_000 and logs["bits_per_second"] > 6000, (logs, alarms)
+            assert alarms["delay_max_us"] < longest_s * 1_000_000 and logs["bits_per_second"] > rate, (logs, alarms)
 
 
 def test_reports_name_the_interfaces_and_forwarders_refuse_uplinks(world):
