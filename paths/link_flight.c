@@ -11,8 +11,7 @@
 #define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS) /* the target exceeds the base by at least this */
 #define JITTER_MAX (80 * TF_MS)
 #define BASE_PLAUSIBLE (700 * TF_MS) /* a longer round trip contains a queue */
-#define LONG_QUEUE (200 * TF_MS)
-#define INITIAL_RATE 56000u /* a long path starts with what this rate delivers in its round trip */
+#define INITIAL_RATE 56000u          /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
 #define PAUSE (10 * TF_SECOND)
 #define BURST_TIME (10 * TF_MS)
@@ -65,7 +64,7 @@ static tf_time foreign_queue(const tf_route_flight *flight)
 
 bool tf_route_flight_is_contested(const tf_route_flight *flight)
 {
-    return foreign_queue(flight) >= tf_time_max(LONG_QUEUE, flight->base / 4);
+    return foreign_queue(flight) >= tf_time_max(TF_FLIGHT_LONG_QUEUE, flight->base / 4);
 }
 
 /* Our own queue. A short one fits a shallow buffer. But a path on which others keep a queue is shared in proportion to
@@ -160,7 +159,8 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
 /* The first three windows of a long path exceed TCP's, so the end of each is a round trip late. */
 static bool waits_for_slow_start(const tf_route_flight *flight, tf_time delay)
 {
-    return flight->base > LONG_QUEUE && flight->rounds < 3 && delay < 2 * flight->base + SLACK + flight->base / 4;
+    return flight->base > TF_FLIGHT_LONG_QUEUE && flight->rounds < 3 &&
+           delay < 2 * flight->base + SLACK + flight->base / 4;
 }
 
 static void double_window(tf_route_flight *flight, const tf_flight_sample *sample, tf_time delay)
@@ -185,8 +185,8 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
 static bool needs_drain(const tf_route_flight *flight, tf_time distance)
 {
     tf_time delay = flight->round.least_delay;
-    bool stays_high =
-        flight->high_rounds >= (delay > 2 * target(flight) + LONG_QUEUE ? 2 : DRAIN_SPACING << flight->backoff);
+    bool stays_high = flight->high_rounds >=
+                      (delay > 2 * target(flight) + TF_FLIGHT_LONG_QUEUE ? 2 : DRAIN_SPACING << flight->backoff);
     bool rival_left = foreign_queue(flight) > SLACK && flight->rate > flight->old_rate / 2 * 3 &&
                       delay > flight->base + allowance(flight) / 4 * 3;
     bool elevated =
@@ -407,7 +407,7 @@ static uint64_t assumed_rate(const tf_route_flight *flight)
 /* A queue far above the target keeps the path busy for a while without more data. */
 static tf_time assumed_from(const tf_route_flight *flight)
 {
-    tf_time surplus = tf_excess(flight->last_delay, target(flight) + LONG_QUEUE);
+    tf_time surplus = tf_excess(flight->last_delay, target(flight) + TF_FLIGHT_LONG_QUEUE);
     return flight->reported_at + (flight->phase == TF_FLIGHT_DRAINING ? 0 : surplus);
 }
 

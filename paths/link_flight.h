@@ -8,6 +8,7 @@
 #include "proto/limits.h"
 
 #define TF_FLIGHT_INITIAL ((size_t)10240)
+#define TF_FLIGHT_LONG_QUEUE (200 * TF_MS) /* more than our own window keeps on a usual path */
 
 /* a - b, or 0 if b is larger. For times and bytes. */
 static inline uint64_t tf_excess(uint64_t a, uint64_t b)

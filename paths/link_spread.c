@@ -135,13 +135,22 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
            !tf_link_lag_is_throttled(link) && !stream_leaves_room(link);
 }
 
+/* Beside another flow's long queue, TCP's window grows slowly. A join would wait seconds for it, and the backlog too. */
+static bool stream_waits_in_long_queue(const tf_link *link)
+{
+    const tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
+    const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
+    return rtt->latest >= rtt->least + TF_FLIGHT_LONG_QUEUE &&
+           (stream->phase == TF_FLIGHT_STARTING || tf_route_flight_is_contested(stream));
+}
+
 /* A copy of each join would cost a packet and its ack, and speed up nothing but the backlog. With several legs, the copies
  * also show sooner that one has failed. */
 static bool has_only_joins_left(const tf_link *link, tf_route route, const tf_link_ring *ring)
 {
     const tf_link_bond *bond = link->bond;
     return ring == &bond->ring && bond->legs->next == NULL &&
-           tf_link_cursor(link, route, ring) >= bond->spread.joins_from;
+           tf_link_cursor(link, route, ring) >= bond->spread.joins_from && !stream_waits_in_long_queue(link);
 }
 
 bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring)
