@@ -231,6 +231,24 @@ def test_invalid_share_is_refused(world):
 
 
 @with_servers
+def test_commits_start_no_parallel_workers_in_postgres(world, start):
+    """These costs make the planner choose as it does for the cursors of 10,000 vehicles."""
+    def workers():
+        with open(server.folder + "/log", encoding="utf-8") as file:
+            return file.read().count('starting background worker process "parallel worker')
+
+    server = start("parallel_setup_cost = 0\nparallel_tuple_cost = 0\nmin_parallel_table_scan_size = 0\n"
+                   "min_parallel_index_scan_size = 0\nmax_parallel_maintenance_workers = 0\nlog_min_messages = debug1\n")
+    relay = world.relay("--store", server.url)
+    add_cursors(world, relay, 0, 200)
+    server.sql("ANALYZE")
+    publish(world, relay, 20, "one")
+    assert workers() == 0 and not relay.events("store_has_older_relay")
+    server.sql("SELECT count(*) FROM twofold.cursor")
+    assert workers() > 0
+
+
+@with_servers
 def test_retention_asks_postgres_only_about_channels_that_are_due(world, start):
     server = start("track_functions = pl\n")
     rules = '[channel "cars/*"]\nmax_age = 30d\nmax_bytes = 100M\n[channel "short"]\nmax_age = 1s\n'

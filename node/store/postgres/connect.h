@@ -10,13 +10,14 @@
 #define TF_PG_RAISE_SQL "UPDATE twofold.store SET version = 2 WHERE version < 2"
 
 /* The first statement of every session. It overrides the defaults that would end the session or fail its statements,
- * now or after a reload of the server. It skips a setting that this version of the server does not have. */
+ * now or after a reload of the server. It skips a setting that this version of the server does not have.
+ * With a large fleet, the planner would start parallel workers after each commit, and they look like an older relay. */
 #define TF_PG_SESSION_SQL                                                                                              \
     "SELECT set_config(name, value, false) FROM (VALUES ('default_transaction_isolation', 'read committed'), "         \
     "('lock_timeout', '10s'), ('tcp_user_timeout', '10s'), ('statement_timeout', '0'), "                               \
     "('transaction_timeout', '0'), ('idle_session_timeout', '0'), ('idle_in_transaction_session_timeout', '0'), "      \
-    "('exit_on_error', 'off'), ('client_min_messages', 'warning')) s (name, value) "                                   \
-    "WHERE current_setting(name, true) IS NOT NULL"
+    "('exit_on_error', 'off'), ('client_min_messages', 'warning'), ('max_parallel_workers_per_gather', '0')) "         \
+    "s (name, value) WHERE current_setting(name, true) IS NOT NULL"
 
 /* Makes the commit of the current transaction durable, whatever backend runs it and whatever its settings are. The
  * warning of tf_pg_is_unreplicated must not be hidden. TF_PG_DURABLY adds this to a SELECT. */
