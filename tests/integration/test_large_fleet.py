@@ -238,7 +238,8 @@ def test_commits_start_no_parallel_workers_in_postgres(world, start):
             return file.read().count('starting background worker process "parallel worker')
 
     server = start("parallel_setup_cost = 0\nparallel_tuple_cost = 0\nmin_parallel_table_scan_size = 0\n"
-                   "min_parallel_index_scan_size = 0\nmax_parallel_maintenance_workers = 0\nlog_min_messages = debug1\n")
+                   "min_parallel_index_scan_size = 0\nmax_parallel_maintenance_workers = 0\n"
+                   "log_min_messages = debug1\n")
     relay = world.relay("--store", server.url)
     add_cursors(world, relay, 0, 200)
     server.sql("ANALYZE")
