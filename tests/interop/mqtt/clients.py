@@ -199,5 +199,9 @@ class Mosquitto(Server):
         self.program.kill()
 
     def stop(self):
-        self.program.signal(signal.SIGTERM)
+        """Mosquitto can miss a signal that comes just after it logs "running"."""
+        def has_ended():
+            self.program.signal(signal.SIGTERM)
+            return not self.program.is_running()
+        lib.until(has_ended)
         self.program.ends(lib.OK)
