@@ -418,11 +418,13 @@ tf_time tf_link_deadline(const tf_link *link)
 
 static void trim(tf_link *link, tf_time now)
 {
-    if (link->bond->trim_at > now) {
+    if (link->bond->trim_at <= now) {
+        tf_time idle_at = tf_time_add(link->bond->data_at, link->bond->config.keepalive);
+        link->bond->trim_at = idle_at > now ? idle_at : TF_NEVER;
+    } else if (link->bond->trim_at != TF_NEVER) {
         return;
     }
-    tf_time idle_at = tf_time_add(link->bond->data_at, link->bond->config.keepalive);
-    link->bond->trim_at = idle_at > now ? idle_at : TF_NEVER;
+    /* An idle link trims at every tick: a table may still be in use at the first, or grow during an outage. */
     if (link->bond->trim_at == TF_NEVER) {
         tf_link_recv_trim(&link->bond->recv);
         tf_link_ring_trim(&link->bond->ring);

@@ -64,6 +64,7 @@ tf_sim_case(sim_refs_circular_error_crosses_drop sim_refs --shape star --seed 22
 tf_program(sim_link SOURCES sim_link.c traffic.c faults.c redial.c ends.c LINK tf_sim_net tf_support tf_paths)
 tf_seeds(20)
 tf_test(sim_link sim 600 ${seeds})
+tf_sim_case(sim_link_gives_memory_back_after_an_outage sim_link --seeds 255715939..255715939)
 tf_program(sim_link_cases SOURCES sim_link_cases.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
 tf_test(sim_link_cases sim 600)
 tf_program(sim_link_costs SOURCES sim_link_costs.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
