@@ -90,8 +90,8 @@ bool tf_link_is_within_limit(const tf_link *link, tf_route route, const tf_link_
     size_t waiting = ring == NULL ? 0 : tf_link_ring_bytes_from(ring, tf_link_cursor(link, route, ring));
     size_t unconfirmed = tf_link_unconfirmed(link, route);
     if (ring == &link->bond->ring) {
-        unconfirmed =
-            tf_excess(unconfirmed, route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight);
+        size_t bulk = route == TF_ROUTE_STREAM ? link->stream.bulk_flight : link->datagram.bulk_flight;
+        unconfirmed = (size_t)tf_excess(unconfirmed, bulk);
     }
     if (ring != NULL && ring->sequence == TF_SEQUENCE_BULK && !may_add_bulk(link, route, waiting)) {
         return false;
