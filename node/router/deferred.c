@@ -148,6 +148,7 @@ static void unlink_message(tf_deferred *message)
 /* NULL: no memory. */
 static tf_deferred *add(tf_router_peer *peer, uint64_t key, tf_record *record, tf_held *call)
 {
+    TF_ASSERT(peer->deferred.pacer != NULL); /* without one, no queue is ever opened */
     tf_deferred *message = tf_alloc(peer->router->mem, sizeof(*message));
     queue *q = message == NULL ? NULL : open_queue(peer, key);
     if (q == NULL) {
