@@ -405,7 +405,7 @@ def run_one(name, test):
     world = World()
     failed = True
     started, used = time.monotonic(), sum(os.times()[:4])
-    signal.alarm(getattr(test, "hang", HANG))  # a test that is long by its nature says so
+    signal.alarm(max(HANG, getattr(test, "hang", 0)))  # a test that is long by its nature says so
     try:
         test(world)
         failed = False

@@ -125,5 +125,5 @@ def test_readme_install_outlives_its_checkout(world):
     check_prefix(world, [])
 
 
-test_readme_install_outlives_its_checkout.hang = 800
+test_readme_install_outlives_its_checkout.hang = 3600  # it builds the product, beside other scripts that do
 lib.main(globals())

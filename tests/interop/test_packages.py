@@ -116,6 +116,6 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         check_upgrade_and_removal(run)
 
 
-test_packages_install_run_and_keep_the_data_when_removed.hang = 850
+test_packages_install_run_and_keep_the_data_when_removed.hang = 3600  # it builds beside other scripts
 
 lib.main(globals())
