@@ -15,7 +15,8 @@
 static tf_slice source_of(const tf_config *config, tf_slice channel)
 {
     const char *found = "";
-    for (const tf_config_bridge *bridge = config->bridges; bridge < config->bridges + config->bridge_count; bridge++) {
+    for (size_t n = 0; n < config->bridge_count; n++) {
+        const tf_config_bridge *bridge = &config->bridges[n];
         for (size_t i = 0; i < bridge->pull.count; i++) {
             if (!tf_pattern_matches(tf_slice_str(bridge->pull.list[i].names.target), channel)) {
                 continue;

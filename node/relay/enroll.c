@@ -81,7 +81,8 @@ static bool save_memo(const tf_front_host *host, const tf_config_peer *peer, con
 static bool has_own_section(const tf_config *config, const tf_config_peer *except, const tf_node_id *relay)
 {
     tf_relay_list theirs;
-    for (const tf_config_peer *peer = config->peers; peer < config->peers + config->peer_count; peer++) {
+    for (size_t n = 0; n < config->peer_count; n++) {
+        const tf_config_peer *peer = &config->peers[n];
         tf_relay_list_of_uri(&theirs, &peer->uri);
         if (peer != except && (tf_node_id_eq(&peer->key, relay) || tf_relay_list_has(&theirs, relay))) {
             return true;
@@ -97,7 +98,8 @@ static bool apply(tf_config *config, size_t at, const tf_node_id *self, const tf
     tf_relay_list usable = {.count = 0};
     tf_relay_list before;
     bool is_one_key = peer->relay;
-    for (const tf_config_channel *c = config->channels; c < config->channels + config->channel_count; c++) {
+    for (size_t n = 0; n < config->channel_count; n++) {
+        const tf_config_channel *c = &config->channels[n];
         is_one_key = is_one_key || (c->home.count > 0 && c->home.peers[0] == at);
     }
     for (size_t i = 0; i < learned->relays.count; i++) {
@@ -202,7 +204,8 @@ static tf_err open_section(enrollments *all, const tf_config_peer *peer, section
     tf_enroll_answer learned;
     tf_relay_list relays;
     out->settings = hash_settings(config, peer);
-    for (section *old = all->sections; old < all->sections + all->count; old++) {
+    for (size_t n = 0; n < all->count; n++) {
+        section *old = &all->sections[n];
         if (old->enrollment != NULL && old->settings == out->settings) {
             *out = *old;
             old->enrollment = NULL;
@@ -252,7 +255,8 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
 {
     (void)front;
     char name[TF_PEER_NAME_MAX + 1];
-    for (const tf_config_peer *peer = config->peers; peer < config->peers + config->peer_count; peer++) {
+    for (size_t n = 0; n < config->peer_count; n++) {
+        const tf_config_peer *peer = &config->peers[n];
         if (peer->has_ticket && !tf_config_own_name(config, peer, name)) {
             return tf_why(why, "peer \"%s\": the host name cannot be this node's name; set [node] name or --name",
                           peer->name);

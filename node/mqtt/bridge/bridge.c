@@ -156,7 +156,8 @@ static bool has_overlap(const tf_mqtt_bridge *bridge)
         char pushed[TF_MQTT_BRIDGE_FILTER_MAX];
         const tf_mqtt_bridge_rule *rule = &settings->rules[TF_BRIDGE_PUSH][i];
         (void)snprintf(pushed, sizeof(pushed), "%s%s", rule->prefix, rule->filter);
-        for (const tf_mqtt_remote_filter *filter = filters; filter < filters + count; filter++) {
+        for (size_t n = 0; n < count; n++) {
+            const tf_mqtt_remote_filter *filter = &filters[n];
             if (filter->state == TF_MQTT_FILTER_WANTED &&
                 tf_mqtt_filters_overlap(tf_slice_of(filter->text, filter->len), tf_slice_str(pushed))) {
                 return true;
@@ -321,7 +322,8 @@ static void check_filters(tf_mqtt_bridge *bridge)
     const tf_mqtt_bridge_context *context = &bridge->context;
     size_t count = 0;
     const tf_mqtt_remote_filter *filters = tf_mqtt_ledger_filters(bridge->ledger, &count);
-    for (const tf_mqtt_remote_filter *filter = filters; filter < filters + count; filter++) {
+    for (size_t n = 0; n < count; n++) {
+        const tf_mqtt_remote_filter *filter = &filters[n];
         if (filter->state == TF_MQTT_FILTER_REFUSED) {
             char why[TF_WHY_MAX];
             (void)tf_why(why, "the broker refused the subscription to %s",
