@@ -34,12 +34,14 @@ static size_t secret_length(const char *text, size_t run, bool fragments)
     if (begins(text, "PRIVATE KEY-----")) {
         return strcspn(text, "\"'");
     }
+    bool padded = text[run] == '=';
+    if (padded && run == TF_IDENTITY_TEXT_LEN - 1) { /* our own format, whatever it begins with */
+        return run + strspn(text + run, "=");
+    }
     if (begins(text, "AAAAC3NzaC1lZDI1NTE5") || begins(text, "MCowBQYDK2Vw")) { /* public keys: OpenSSH, X.509 */
         return 0;
     }
-    bool padded = text[run] == '=';
-    bool secret = (padded && (run == TF_IDENTITY_TEXT_LEN - 1 || looks_random(text, run))) ||
-                  begins(text, "MC4CAQAwBQYDK2Vw") /* PKCS #8 */ || (fragments && looks_random(text, run));
+    bool secret = begins(text, "MC4CAQAwBQYDK2Vw") /* PKCS #8 */ || ((padded || fragments) && looks_random(text, run));
     return secret ? run + strspn(text + run, "=") : 0;
 }
 

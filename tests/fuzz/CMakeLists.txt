@@ -21,7 +21,8 @@ function(tf_fuzz name)
         add_dependencies(fuzzers fuzz_${name})
         set(found ${CMAKE_CURRENT_BINARY_DIR}/found/${name})
         file(MAKE_DIRECTORY ${found})
-        tf_test(fuzz_${name} fuzz 600 -max_total_time=20 -verbosity=0 -artifact_prefix=${found}- ${found}
+        # libFuzzer's own exit status for a crash is 77, which means a skipped test here.
+        tf_test(fuzz_${name} fuzz 600 -max_total_time=20 -verbosity=0 -error_exitcode=1 -artifact_prefix=${found}- ${found}
                 ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
     else()
         tf_program(fuzz_${name} SOURCES fuzz_${name}.c driver.c ${FUZZ_SOURCES} LINK tf_support ${FUZZ_LINK})
