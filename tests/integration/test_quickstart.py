@@ -18,5 +18,4 @@ def test_quickstart_builds_this_commit_and_survives_its_faults(world):
     assert version.endswith(f" (commit {commit})\n"), version
 
 
-test_quickstart_builds_this_commit_and_survives_its_faults.hang = 800
 lib.main(globals())

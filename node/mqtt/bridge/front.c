@@ -224,8 +224,8 @@ static bool metrics(const void *front, struct evbuffer *out)
 
 static void check(const tf_config *config, tf_findings *findings)
 {
-    for (const tf_config_bridge *at = config->bridges; at != NULL && at < config->bridges + config->bridge_count;
-         at++) {
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        const tf_config_bridge *at = &config->bridges[i];
         char why[TF_WHY_MAX];
         tf_mqtt_bridge_settings *settings = NULL;
         if (tf_config_bridge_has_broker(at) &&
