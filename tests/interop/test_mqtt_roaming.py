@@ -57,6 +57,15 @@ def await_clean_up(world, relay, sessions=0):
     lib.until(lambda: [metric(world, relay, name) for name in ("sessions", "records_waiting")] == [sessions, 0])
 
 
+def has_loaded(relay):
+    """A client that waits 10 s for a relay to load its sessions is told that the server is unavailable."""
+    probe = relay.socket()
+    reason = probe.send(wire.connect("probe")).expect(wire.CONNACK).reason
+    probe.close()
+    assert reason in (0, 0x88), reason
+    return reason == 0
+
+
 def stored(relay, payload):
     return relay.stored().count(payload)
 
@@ -379,6 +388,7 @@ def test_ten_thousand_devices_move_and_lose_their_relay(world, start):
     b.raw().publish("cmd", "queued")
     devices = connect_all(b, True)
     a.start()
+    lib.until(lambda: has_loaded(a))
     await_clean_up(world, a)
     assert retained(a, "state/#") == states("online", names)
     late = stored(a, "offline")  # of devices that took longer than a term to move
