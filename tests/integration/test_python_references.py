@@ -229,7 +229,9 @@ def check_references_leave_nothing(world, count):
         exchange(0, side)
         return side
 
-    small = world.env["ASAN_OPTIONS"] = world.env.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=0"
+    # The sanitizer's quarantine and its copies of stack frames both grow by megabytes with use.
+    small = world.env.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=0:detect_stack_use_after_return=0"
+    world.env["ASAN_OPTIONS"] = small
     relay = reloading.Relay(world, "relay", reloading.OPEN)
     sides = [start("server"), start("caller")]
     empty = ([[3, 1, 0, 0], [2, 0, 0, 0]], 5, 4)  # only each node's root and the object "swap" remain
@@ -250,9 +252,6 @@ def test_dropped_references_leave_all_tables_empty(world):
 @lib.long
 def test_100000_dropped_references_leave_tables_empty_and_memory_flat(world):
     check_references_leave_nothing(world, 100000)
-
-
-test_100000_dropped_references_leave_tables_empty_and_memory_flat.hang = 900
 
 
 # -- the example and the manual
