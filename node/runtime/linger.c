@@ -47,20 +47,22 @@ static void send_overtaken(tf_node *node, tf_time end)
     }
 }
 
+/* A drain has had its own time, but a peer that the program has freed still gets its wait. */
 static bool has_overtaken_calls(const tf_node *node)
 {
     for (const tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
-        if (tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn)) {
+        const bool may_wait = !node->draining || (c->peer != NULL && c->peer->closed);
+        if (may_wait && tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn)) {
             return true;
         }
     }
     return false;
 }
 
-/* A program may take a later reply as proof that its call or answer has arrived. A drain has had its own time. */
+/* A program may take a later reply as proof that its call or answer has arrived. */
 static void send_overtaken_calls(tf_node *node, tf_time end)
 {
-    for (tf_time now; !node->draining && has_overtaken_calls(node) && (now = tf_edge_now()) < end;) {
+    for (tf_time now; has_overtaken_calls(node) && (now = tf_edge_now()) < end;) {
         tf_node_run(node, tf_time_min(end - now, REVIEW_INTERVAL));
         discard_events(node);
     }

@@ -148,6 +148,66 @@ def test_revocation_stops_waiting_calls_and_only_a_hard_one_ends_the_identity(wo
         assert lib.until(lambda: reference.revoked).code == "disconnected"
 
 
+@contextlib.contextmanager
+def owner_on_a_link(world):
+    relay = reloading.Relay(world, "relay", reloading.OPEN)
+    link = world.forwarder(relay)
+    uri = relay.uri.replace(relay.address, f"127.0.0.1:{link.port}")
+    with twofold.connect(uri, identity=world.key("owner")) as owner, connect(world, relay, "holder") as holder:
+        yield owner, holder, link
+
+
+def close_while_losing(owner, link, last_words):
+    """Only datagrams pass, and those with the long text that `last_words` sends are lost at first."""
+    lib.until(lambda: [route.state for route in owner.routes()] == ["up", "up"])
+    link.command("stream cut")
+    link.command("udp-mtu 200 up")
+    last_words("x" * 200)
+    closing = threading.Thread(target=owner.close, args=(None,))
+    closing.start()
+    lib.until(lambda: link.stats()["datagram_up_too_long"] > 1 or not closing.is_alive())
+    link.command("udp-mtu 0 up")
+    closing.join()
+
+
+def test_close_delivers_a_revocation_that_was_lost(world):
+    with owner_on_a_link(world) as (owner, holder, link):
+        door = owner.export(print)
+        owner.serve("desk", lambda _method, _body: door)
+        reference = holder.call("desk", "get")
+        close_while_losing(owner, link, lambda text: door.revoke("taken_back", text, hard=True))
+        with raises(twofold.Refused, "taken_back"):
+            reference.call("after", timeout=None)
+
+
+def test_close_delivers_an_answer_that_was_lost(world):
+    def desk(_method, _body):
+        started.set()
+        return answers.get()
+
+    started, answers = threading.Event(), queue.Queue()
+    with owner_on_a_link(world) as (owner, holder, link):
+        owner.serve("desk", desk)
+        promise = holder.start_call("desk", "get", timeout=None)
+        started.wait()
+        close_while_losing(owner, link, answers.put)
+        assert promise.result() == b"x" * 200
+
+
+def test_large_answer_that_an_ack_has_overtaken_outlasts_the_timeout_of_close(world):
+    image = os.urandom(450000)
+    with owner_on_a_link(world) as (owner, holder, link):
+        owner.serve("desk", lambda _method, _body: image)
+        owner.publish("log", "opens the channel")
+        link.command("datagram cut")
+        link.command("tcp-rate 1000 up")
+        promise = holder.start_call("desk", "get", timeout=None)
+        lib.until(lambda: link.stats()["stream_up_bytes"] > 20000)
+        owner.publish("log", "answered")
+        owner.close(0.2)
+        assert promise.result() == image
+
+
 def test_asyncio_passes_pipelines_drops_and_revokes(world):
     async def main():
         async def desk(method, _body):

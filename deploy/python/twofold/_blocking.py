@@ -312,7 +312,7 @@ class Connection:
         return _wait(self._client.engine, Routes(self._client.engine))
 
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
-        """Waits for publishes, confirmations and running handlers while a route works, and disconnects."""
+        """Waits for publishes, confirmations, handlers, answers and revocations while a route works; disconnects."""
         request = self._client.close(timeout)
         _wait(request.engine, request)
 

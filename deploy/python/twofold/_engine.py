@@ -98,6 +98,7 @@ class Engine:
         self.cookies = itertools.count(1)
         self.connected = False  # a route works
         self.connecting_until = 0.0  # until then, closing also waits for the first connection
+        self.must_drain = False  # it has taken a call or revoked an object; only the link acks answers and revocations
         self.waits = Waits()  # for changes of `connected`
         self.error: Error | None = None  # why it accepts no more requests
         self.inherited = False
@@ -112,6 +113,7 @@ class Engine:
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
         self._next_look = 0.0
         self._asleep = False
+        self._is_draining = False
         self._ended = False
         self._node_lock = threading.RLock()  # reentrant, because finalizers and signal handlers post
 
@@ -196,6 +198,7 @@ class Engine:
             due = min(self._expire(now), self._report_wait(now), self._close_by)
             if len(self._finished) > finished:  # requests that timed out have made room
                 more = True
+            self._drain_when_idle()
             wait = tf.node_timeout(self.node)  # this also sends
             if self.error and self._may_end(now):
                 return
@@ -210,7 +213,16 @@ class Engine:
 
     def _may_end(self, now: float) -> bool:
         can_send = self.connected or now < self.connecting_until
-        return now >= self._close_by or not can_send or not any(part.is_busy() for part in self.parts)
+        if now >= self._close_by or not can_send:
+            return True
+        if any(part.is_busy() for part in self.parts):
+            return False
+        return not self.must_drain or (self._is_draining and bool(tf.node_is_drained(self.node)))
+
+    def _drain_when_idle(self) -> None:
+        if self.error and self.must_drain and not self._is_draining and not any(p.is_busy() for p in self.parts):
+            self._is_draining = True
+            tf.node_drain(self.node)
 
     def _run_commands(self) -> None:
         for _ in range(len(self._commands)):

@@ -165,6 +165,7 @@ class Service(Slot):
         return False
 
     def _revoke(self, code: bytes, message: bytes, hard: bool) -> None:
+        self.engine.must_drain = True
         tf.object_revoke(self.engine.node, self.local, hard, code, message)  # without memory, `begin` still refuses
         self._reject_waiting(Refused(code.decode(), message.decode()))
 
@@ -253,6 +254,7 @@ class Host:
 
     def _called(self, event: int) -> None:
         promise = tf.event_number(event, b"promise")
+        self.engine.must_drain = True
         if service := self.objects.get(tf.event_number(event, b"object")):
             now, left_ms = _now(), tf.call_time_left(self.engine.node)
             service.add(Job(service, promise, tf.decode(tf.event_bytes(event, b"method")), self._imports.body(event),

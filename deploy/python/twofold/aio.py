@@ -336,7 +336,7 @@ class Connection(_Opening):
         return await _wait(self._client.engine, Routes(self._client.engine))
 
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
-        """Waits for publishes, confirmations and running handlers while a route works, and disconnects.
+        """Waits for publishes, confirmations, handlers, answers and revocations while a route works; disconnects.
 
         Handlers that are still running then are cancelled."""
         request = self._client.close(timeout)
