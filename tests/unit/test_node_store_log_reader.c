@@ -214,6 +214,25 @@ START_TEST(log_reader_damaged_group_header_costs_no_record)
 }
 END_TEST
 
+START_TEST(log_reader_erasing_a_torn_group_keeps_the_records_of_a_headless_one)
+{
+    scene s;
+    uint64_t end = 0;
+    set_up_killed(&s, 5);
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, group_at(&s, key_of(&s), 4) + 900, 4));
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, group_at(&s, key_of(&s), 3), 1));
+    ck_assert_uint_eq(replay(&s, &end), 0);
+    ck_assert_uint_eq(end, 9);
+    s.world.acked = 8;
+    s.world.salt++;
+    ck_assert_int_eq(world_append(&s.world, 3, 700, false), TF_OK);
+    world_close(&s.world);
+    ck_assert_uint_eq(replay(&s, &end), 0);
+    ck_assert_uint_eq(end, 12);
+    tear_down(&s);
+}
+END_TEST
+
 /* Where the n-th record of the first group begins, from 0. */
 static uint64_t record_at(scene *s, size_t n)
 {
@@ -533,6 +552,7 @@ int main(void)
                                   log_reader_torn_last_group_is_left_out_and_does_not_come_back,
                                   log_reader_torn_last_group_behind_damage_is_left_out,
                                   log_reader_damaged_group_header_costs_no_record,
+                                  log_reader_erasing_a_torn_group_keeps_the_records_of_a_headless_one,
                                   log_reader_group_that_the_index_has_in_part_is_whole_or_damaged,
                                   log_reader_group_that_was_written_again_counts_there_alone,
                                   log_reader_old_groups_in_recycled_segments_are_not_believed,
