@@ -29,7 +29,10 @@ typedef struct story {
     seen items[ITEMS_MAX];
     size_t count;
     tf_err end;
+    bool has_rival_files;
 } story;
+
+static uint64_t last_group_of[FILES_MAX + 3]; /* by the number of a file, the first LSN of its last group */
 
 /* -- files --------------------------------------------------------------------------------------------------------- */
 
@@ -92,6 +95,7 @@ static size_t put_group(tf_slice *input, segment_file *f, uint8_t *out, size_t c
         group.durable = group.first - 1; /* L10 */
         f->next = group.first + count;
     }
+    last_group_of[f->number] = group.first;
     if (cap < TF_LOG_BLOCK) {
         return cap;
     }
@@ -170,6 +174,28 @@ static void check_report(const story *s, const tf_log_report *report)
     }
 }
 
+/* A writer's files overlap only after a failed write, when one begins with the last group of another. If these are two
+ * copies of a first group, the longer file is read, and erasing its torn end can change which one that is. That shows
+ * only where the copy is damaged. */
+static bool has_rival_files(const tf_log_reader *reader)
+{
+    const tf_log_contents found = tf_log_reader_contents(reader);
+    const bool has_damage = tf_log_reader_report(reader)->damaged > 0;
+    for (size_t i = 0; i < found.count; i++) {
+        for (size_t k = i + 1; k < found.count; k++) {
+            const tf_log_file *a = &found.files[i];
+            const tf_log_file *b = &found.files[k];
+            const bool may_switch = a->first == b->first && b->last > found.last && has_damage;
+            const bool is_retry =
+                b->first == last_group_of[a->number] || (a->first == last_group_of[b->number] && a->last == b->last);
+            if (a->first != 0 && b->first <= a->last && (!is_retry || may_switch)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static void read_all(const tf_files *files, uint64_t from, bool live, story *s)
 {
     const tf_log_reader_config config = {.files = *files, .mem = tf_test_mem(), .from = from, .live = live};
@@ -187,6 +213,7 @@ static void read_all(const tf_files *files, uint64_t from, bool live, story *s)
     }
     TF_ASSERT(s->end == TF_ERR_CLOSED || s->end == TF_ERR_USAGE || (live && s->end == TF_ERR_AGAIN));
     check_report(s, tf_log_reader_report(reader));
+    s->has_rival_files = has_rival_files(reader);
     tf_log_reader_free(reader);
 }
 
@@ -262,7 +289,7 @@ static void run_log(const tf_files *files, uint64_t from, bool in_order, const s
     TF_ASSERT(tf_commit_log_next_lsn(log) == last + 1);
     uint64_t lsn = append(log);
     tf_commit_log_close(log);
-    if (in_order) {
+    if (in_order && !expected->has_rival_files) {
         check_again(files, from, &first, lsn);
     }
 }
@@ -273,6 +300,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tf_slice input = tf_slice_of(data, size);
     tf_lossy_files *lossy = tf_lossy_files_new(UINT64_MAX);
     tf_files files = tf_lossy_files_get(lossy);
+    memset(last_group_of, 0, sizeof(last_group_of));
     uint8_t how = tf_fuzz_u8(&input);
     uint64_t from = take_lsn(&input);
     from = from >= TF_LOG_LSN_MAX ? 0 : from; /* the index and the spool have refused it */
