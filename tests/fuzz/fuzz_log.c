@@ -174,21 +174,17 @@ static void check_report(const story *s, const tf_log_report *report)
     }
 }
 
-/* A writer's files overlap only after a failed write, when one begins with the last group of another. If these are two
- * copies of a first group, the longer file is read, and erasing its torn end can change which one that is. That shows
- * only where the copy is damaged. */
+/* A writer's files overlap only after a failed write, when one begins with the last group of another. */
 static bool has_rival_files(const tf_log_reader *reader)
 {
     const tf_log_contents found = tf_log_reader_contents(reader);
-    const bool has_damage = tf_log_reader_report(reader)->damaged > 0;
     for (size_t i = 0; i < found.count; i++) {
         for (size_t k = i + 1; k < found.count; k++) {
             const tf_log_file *a = &found.files[i];
             const tf_log_file *b = &found.files[k];
-            const bool may_switch = a->first == b->first && b->last > found.last && has_damage;
             const bool is_retry =
                 b->first == last_group_of[a->number] || (a->first == last_group_of[b->number] && a->last == b->last);
-            if (a->first != 0 && b->first <= a->last && (!is_retry || may_switch)) {
+            if (a->first != 0 && b->first <= a->last && !is_retry) {
                 return true;
             }
         }

@@ -407,6 +407,86 @@ static void write_bytes(scene *s, const char *name, uint64_t offset, tf_slice by
     tf_lossy_files_settle(s->lossy);
 }
 
+/* Damages the last record of the n-th group of a file, from 0, or with `is_first` its first record. */
+static void damage_group(scene *s, uint64_t number, size_t n, bool is_first)
+{
+    uint64_t offset = TF_LOG_SEGMENT_HEADER;
+    tf_log_group group;
+    tf_file_name name;
+    tf_log_file_name(number, &name);
+    for (;; n--) {
+        ck_assert(tf_log_group_find(tf_lossy_files_bytes(s->lossy, name.text), key_of(s), number, &offset, &group));
+        if (n == 0) {
+            break;
+        }
+        offset += tf_log_group_span(group.size);
+    }
+    offset += TF_LOG_GROUP_HEADER + (is_first ? 0 : group.size - 1);
+    ck_assert(tf_lossy_files_flip(s->lossy, name.text, offset, 1));
+}
+
+/* One file has LSNs 1 to 3, as a failed sync leaves them. The other has them again, and then a torn group. */
+static void set_up_two_copies(scene *s, uint64_t retried)
+{
+    log_world *w = &s->world;
+    s->lossy = world_begin(w);
+    ck_assert_int_eq(world_append(w, 3, 1500, false), TF_OK);
+    ck_assert_int_eq(world_append(w, 1, 1500, false), TF_OK);
+    tf_lossy_files_stop_at(s->lossy, 0);
+    world_close(w);
+    tf_lossy_files_crash(s->lossy, 0);
+
+    static uint8_t copy[WORLD_SEGMENT];
+    const uint64_t key = key_of(s);
+    const tf_slice original = tf_slice_of(world_buffer, WORLD_SEGMENT);
+    memcpy(world_buffer, tf_lossy_files_bytes(s->lossy, FIRST_FILE).data, WORLD_SEGMENT);
+    for (uint64_t number = 1; number <= 2; number++) {
+        uint64_t offset = TF_LOG_SEGMENT_HEADER;
+        tf_log_group group;
+        tf_file_name name;
+        memset(copy, 0, sizeof(copy));
+        tf_log_segment_write(copy, &(tf_log_segment_header){.number = number, .key = key, .size = WORLD_SEGMENT});
+        for (int left = number == retried ? 2 : 1; left > 0; left--) {
+            ck_assert(tf_log_group_find(original, key, 1, &offset, &group));
+            memcpy(copy + offset, original.data + offset, (size_t)tf_log_group_span(group.size));
+            group.segment = number;
+            tf_log_group_write(copy + offset, key, &group);
+            offset += tf_log_group_span(group.size);
+        }
+        tf_log_file_name(number, &name);
+        write_bytes(s, name.text, 0, tf_slice_of(copy, sizeof(copy)));
+    }
+    damage_group(s, retried, 1, true);
+    w->acked = 3;
+}
+
+START_TEST(log_reader_torn_end_does_not_decide_between_two_copies_of_a_group)
+{
+    for (uint64_t failed = 1; failed <= 2; failed++) {
+        for (uint64_t lost = 0; lost <= 1; lost++) {
+            scene s;
+            uint64_t end = 0;
+            const uint64_t retried = 3 - failed;
+            set_up_two_copies(&s, retried);
+            damage_group(&s, retried, 0, true);
+            if (lost > 0) {
+                damage_group(&s, failed, 0, false);
+            }
+            ck_assert_uint_eq(replay(&s, &end), lost);
+            ck_assert_uint_eq(end, 4);
+            const tf_log_report first = *tf_commit_log_report(s.world.log);
+            s.world.salt++;
+            ck_assert_int_eq(world_append(&s.world, 2, 700, false), TF_OK);
+            world_close(&s.world);
+            ck_assert_uint_eq(replay(&s, &end), lost);
+            ck_assert_uint_eq(end, 6);
+            ck_assert_uint_eq(tf_commit_log_report(s.world.log)->ranges[0].first, first.ranges[0].first);
+            tear_down(&s);
+        }
+    }
+}
+END_TEST
+
 START_TEST(log_reader_later_version_is_refused_and_names_both)
 {
     scene s;
@@ -555,6 +635,7 @@ int main(void)
                                   log_reader_erasing_a_torn_group_keeps_the_records_of_a_headless_one,
                                   log_reader_group_that_the_index_has_in_part_is_whole_or_damaged,
                                   log_reader_group_that_was_written_again_counts_there_alone,
+                                  log_reader_torn_end_does_not_decide_between_two_copies_of_a_group,
                                   log_reader_old_groups_in_recycled_segments_are_not_believed,
                                   log_reader_damage_below_what_is_known_durable_is_named_record_by_record,
                                   log_reader_missing_segment_is_damage,

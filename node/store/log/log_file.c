@@ -132,16 +132,16 @@ bool tf_log_file_read(const tf_files *files, tf_file *file, uint64_t offset, uin
     return false;
 }
 
-/* The records of a group with a damaged header are found only if a valid header follows (L17), so there a mark stays. */
+/* A mark stays behind the groups that count. It says that they were acked (L16), and the records of one with a damaged
+ * header are found only if a valid header follows (L17). */
 static tf_err void_groups(const tf_log_files *log, tf_file *file, tf_slice bytes, uint64_t number, uint64_t from)
 {
     uint64_t offset = TF_LOG_SEGMENT_HEADER;
-    uint64_t previous_end = offset;
     tf_log_group group;
     while (tf_log_group_find(bytes, log->key, number, &offset, &group)) {
         if (tf_log_group_last(&group) >= from) {
             uint8_t block[TF_LOG_BLOCK] = {0};
-            if (offset > previous_end && group.first == from) {
+            if (offset > TF_LOG_SEGMENT_HEADER && group.first == from) {
                 tf_log_group_write(block, log->key,
                                    &(tf_log_group){.segment = number, .first = from, .durable = group.durable});
             }
@@ -150,7 +150,6 @@ static tf_err void_groups(const tf_log_files *log, tf_file *file, tf_slice bytes
                 return err;
             }
         }
-        previous_end = offset + tf_log_group_span(group.size);
         offset += TF_LOG_BLOCK;
     }
     return tf_files_sync(&log->files, file);

@@ -64,7 +64,7 @@ static int compare_lsns(const void *a, const void *b)
     const tf_log_file *right = b;
     int order = (left->first > right->first) - (left->first < right->first);
     if (order == 0) {
-        order = (left->last > right->last) - (left->last < right->last);
+        order = (left->reach > right->reach) - (left->reach < right->reach);
     }
     if (order == 0) {
         order = (int)left->begins_whole - (int)right->begins_whole;
@@ -379,15 +379,15 @@ static tf_err check_group(tf_log_reader *reader)
 
 /* -- what the files are -------------------------------------------------------------------------------------------- */
 
-static bool is_whole(tf_log_reader *reader, uint64_t offset, const tf_log_group *group)
+static tf_err check_group_at(tf_log_reader *reader, uint64_t offset, const tf_log_group *group)
 {
     reader->offset = offset;
     reader->group = *group;
-    bool whole = check_group(reader) == TF_OK;
+    tf_err err = check_group(reader);
     reader->offset = 0;
     reader->group.count = 0;
     reader->rest.len = 0;
-    return whole;
+    return err;
 }
 
 /* First and last LSN of a file, and what its groups know to be durable. */
@@ -402,9 +402,13 @@ static tf_err survey(tf_log_reader *reader, tf_log_file *file)
     while (find_header(reader, file, &offset, &group)) {
         if (file->first == 0 && group.count > 0) {
             file->first = group.first;
-            file->begins_whole = is_whole(reader, offset, &group);
+            file->begins_whole = check_group_at(reader, offset, &group) == TF_OK;
         }
         file->last = tf_log_group_last(&group) > file->last ? tf_log_group_last(&group) : file->last;
+        file->reach = file->last;
+        if (!file->begins_whole && !file->is_kept && check_group_at(reader, offset, &group) == TF_ERR_DAMAGED) {
+            file->reach = group.first - 1;
+        }
         reader->durable = group.durable > reader->durable ? group.durable : reader->durable;
         offset += tf_log_group_span(group.size);
     }
@@ -421,8 +425,18 @@ static tf_err survey_all(tf_log_reader *reader, char why[TF_WHY_MAX])
     for (size_t i = 0; err == TF_OK && i < reader->count; i++) {
         err = survey(reader, &reader->files[i]);
     }
-    if (err != TF_OK) {
-        return err;
+    return err;
+}
+
+/* A torn end is erased before the next write. If it decided which copy of a group is read, a damaged copy would hide a
+ * whole one, and the next opening could find other records. */
+static void order_files(tf_log_reader *reader)
+{
+    for (size_t i = 0; i < reader->count; i++) {
+        tf_log_file *file = &reader->files[i];
+        if (file->reach < reader->durable) { /* its last group was acked, so it is damaged and not torn */
+            file->reach = file->last;
+        }
     }
     if (reader->count > 0) {
         qsort(reader->files, reader->count, sizeof(*reader->files), compare_lsns);
@@ -430,7 +444,6 @@ static tf_err survey_all(tf_log_reader *reader, char why[TF_WHY_MAX])
     for (size_t i = 0; i < reader->count; i++) {
         reader->files[i].end = i + 1 < reader->count ? reader->files[i + 1].first : UINT64_MAX;
     }
-    return TF_OK;
 }
 
 /* -- what counts ---------------------------------------------------------------------------------------------------- */
@@ -610,6 +623,7 @@ tf_err tf_log_reader_new(tf_log_reader **out, const tf_log_reader_config *config
     if (recorded > reader->durable && (!reader->has_key || key == reader->key)) {
         reader->durable = recorded;
     }
+    order_files(reader);
     *out = reader;
     return TF_OK;
 }

@@ -46,6 +46,7 @@ typedef struct tf_log_file {
     uint64_t size;
     uint64_t first; /* LSN of the first record of its first group; 0: it has no group */
     uint64_t last;  /* LSN of the last record of its last group */
+    uint64_t reach; /* `last`, but without a torn end if its first group is damaged */
     uint64_t end;   /* of its records those below count: a later file has the rest again */
     bool begins_whole; /* its first group is */
     bool good;      /* its header is valid and names it, and all of it could be read */
