@@ -1,6 +1,5 @@
 #include "node/runtime/linger.h"
 
-#include "node/runtime/connection.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_internal.h"
 #include "node/runtime/peer_internal.h"
@@ -48,11 +47,16 @@ static void send_overtaken(tf_node *node, tf_time end)
 }
 
 /* A drain has had its own time, but a peer that the program has freed still gets its wait. */
+bool tf_linger_is_needed(const tf_connection *c)
+{
+    const bool was_freed = c->peer != NULL && c->peer->closed && !c->peer->hidden;
+    return (was_freed || !c->node->draining) && tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn);
+}
+
 static bool has_overtaken_calls(const tf_node *node)
 {
     for (const tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
-        const bool may_wait = !node->draining || (c->peer != NULL && c->peer->closed);
-        if (may_wait && tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn)) {
+        if (tf_linger_is_needed(c)) {
             return true;
         }
     }

@@ -931,8 +931,7 @@ static void reap(tf_peer *peer)
 static bool lingers(const tf_peer *peer)
 {
     const tf_connection *c = peer->connection;
-    return peer->closed && tf_edge_now() < peer->lingers_until && !(peer->hidden && peer->node->draining) &&
-           c != NULL && tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn) &&
+    return peer->closed && tf_edge_now() < peer->lingers_until && c != NULL && tf_linger_is_needed(c) &&
            tf_peer_find(peer->node, &peer->uri.node) == NULL;
 }
 

@@ -312,7 +312,9 @@ class Connection:
         return _wait(self._client.engine, Routes(self._client.engine))
 
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
-        """Waits for publishes, confirmations, handlers, answers and revocations while a route works; disconnects."""
+        """Finishes pending work while a route works, then disconnects.
+
+        A large call or answer that a small one has overtaken gets up to 30 s beyond `timeout`."""
         request = self._client.close(timeout)
         _wait(request.engine, request)
 

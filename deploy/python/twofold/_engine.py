@@ -215,12 +215,13 @@ class Engine:
         can_send = self.connected or now < self.connecting_until
         if now >= self._close_by or not can_send:
             return True
-        if any(part.is_busy() for part in self.parts):
-            return False
-        return not self.must_drain or (self._is_draining and bool(tf.node_is_drained(self.node)))
+        return self._is_idle() and (not self.must_drain or bool(tf.node_is_drained(self.node)))
+
+    def _is_idle(self) -> bool:
+        return not any(part.is_busy() for part in self.parts)
 
     def _drain_when_idle(self) -> None:
-        if self.error and self.must_drain and not self._is_draining and not any(p.is_busy() for p in self.parts):
+        if self.error and self.must_drain and not self._is_draining and self._is_idle():
             self._is_draining = True
             tf.node_drain(self.node)
 

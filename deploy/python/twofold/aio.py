@@ -336,9 +336,9 @@ class Connection(_Opening):
         return await _wait(self._client.engine, Routes(self._client.engine))
 
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
-        """Waits for publishes, confirmations, handlers, answers and revocations while a route works; disconnects.
+        """Finishes pending work while a route works, then disconnects and cancels handlers that still run.
 
-        Handlers that are still running then are cancelled."""
+        A large call or answer that a small one has overtaken gets up to 30 s beyond `timeout`."""
         request = self._client.close(timeout)
         await _wait(request.engine, request)
         for task in self._handlers - {asyncio.current_task()}:
