@@ -208,6 +208,48 @@ def test_large_answer_that_an_ack_has_overtaken_outlasts_the_timeout_of_close(wo
         assert promise.result() == image
 
 
+def test_handler_that_closes_waits_for_the_others_and_still_answers(world):
+    def desk(method, _body):
+        if method == "stop":
+            owner.close(None)
+        else:
+            started.set()
+            server.wait()
+        returned.append(method)
+        return method
+
+    started, returned = threading.Event(), []
+    relay = reloading.Relay(world, "relay", reloading.OPEN)
+    with connect(world, relay, "owner") as owner, connect(world, relay, "holder") as holder:
+        server = owner.serve("desk", desk)
+        other = holder.start_call("desk", "work", timeout=None)
+        started.wait()
+        assert holder.call("desk", "stop", timeout=None) == b"stop"
+        assert other.result() == b"work"
+        assert returned == ["work", "stop"]
+
+
+def test_asyncio_handlers_that_close_together_still_answer(world):
+    async def main():
+        async def desk(method, _body):
+            started.append(method)
+            if len(started) == 2:
+                both.set()
+            await both.wait()
+            await owner.close(None)
+            await asyncio.sleep(0)  # a cancellation would arrive here
+            return method
+
+        started, both = [], asyncio.Event()
+        async with connect(world, relay, "owner", twofold.aio) as owner, \
+                connect(world, relay, "holder", twofold.aio) as holder:
+            await owner.serve("desk", desk)
+            assert await asyncio.gather(holder.call("desk", "a"), holder.call("desk", "b")) == [b"a", b"b"]
+
+    relay = reloading.Relay(world, "relay", reloading.OPEN)
+    asyncio.run(main())
+
+
 def test_asyncio_passes_pipelines_drops_and_revokes(world):
     async def main():
         async def desk(method, _body):

@@ -208,8 +208,9 @@ class _Notifier:
                 log.exception("on_drop failed")
 
 
-def _runner(handler: Handler) -> Callable[[Job], object]:
+def _runner(handler: Handler, handling: threading.local) -> Callable[[Job], object]:
     def run(job: Job) -> None:
+        handling.is_handler = True
         try:
             job.begin()
             result = handler(job.method, job.body)
@@ -227,6 +228,7 @@ class Connection:
     def __init__(self, client: Client) -> None:
         self._client = client
         self._notifiers: dict[int, _Notifier] = {}  # by process, because a fork copies no thread
+        self._handling = threading.local()
 
     @property
     def id(self) -> str:
@@ -291,15 +293,16 @@ class Connection:
     def export(self, handler: Handler, *, concurrency: int = 16, on_drop: Callable[[], object] | None = None) -> Object:
         """Like `serve`, for an object without a name. on_drop() runs each time the last reference to it is dropped."""
         if on_drop is None:
-            return self._client.export(_runner(handler), concurrency, None)
+            return self._client.export(_runner(handler, self._handling), concurrency, None)
         _check_function("on_drop", on_drop)
         notifier = self._notifiers.setdefault(os.getpid(), _Notifier())
-        return self._client.export(_runner(handler), concurrency, functools.partial(notifier.add, on_drop))
+        notify = functools.partial(notifier.add, on_drop)
+        return self._client.export(_runner(handler, self._handling), concurrency, notify)
 
     def serve(self, name: str, handler: Handler, *, concurrency: int = 16, timeout: float | None = None) -> Server:
         """Answers calls to `name` with handler(method, body), on up to `concurrency` threads."""
         deadline = arguments.deadline(timeout)
-        service = self._client.serve(name, _runner(handler), concurrency)
+        service = self._client.serve(name, _runner(handler, self._handling), concurrency)
         try:
             _wait(service.engine, service.until_published(deadline))
             return Server(self._client, service)
@@ -314,8 +317,8 @@ class Connection:
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
         """Finishes pending work while a route works, then disconnects.
 
-        A large call or answer that a small one has overtaken gets up to 30 s beyond `timeout`."""
-        request = self._client.close(timeout)
+        A large call or answer that is partly sent may take up to 30 s beyond `timeout`."""
+        request = self._client.close(timeout, hasattr(self._handling, "is_handler"))
         _wait(request.engine, request)
 
     def __enter__(self) -> Self:

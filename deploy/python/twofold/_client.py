@@ -106,9 +106,9 @@ class Client:
         engine = self.engine
         return Wait(engine, engine.waits, lambda: engine.connected, deadline)
 
-    def close(self, timeout: object) -> Wait:
+    def close(self, timeout: object, in_handler: bool) -> Wait:
         self._engine.close(arguments.deadline(timeout))
-        return Wait(self._engine, Waits(), lambda: False, math.inf, closing=True)
+        return Wait(self._engine, self._host.closers if in_handler else Waits(), lambda: False, math.inf, closing=True)
 
     def publish(self, channel: object, body: object, id: object, meta: object, expires: object, priority: object,
                 metered: object, receipt: object, timeout: object) -> Publish:

@@ -8,7 +8,7 @@ from ctypes import c_uint64
 from typing import NamedTuple
 
 from . import _arguments as arguments, _library as tf
-from ._engine import Engine, Wait, fresh, log
+from ._engine import Engine, Wait, Waits, fresh, log
 from ._handles import CALL_EXPIRED, Handle, Hold, Imports, Slot, references, take_all
 from ._values import Closed, Error, Invalid, Refused
 
@@ -206,6 +206,7 @@ class Host:
     def __init__(self, engine: Engine, imports: Imports) -> None:
         self.engine = engine
         self.running = 0  # handlers
+        self.closers = Waits()  # handlers that wait in close()
         self.named: dict[bytes, Service] = {}
         self.objects: dict[int, Service] = {}
         self._imports = imports
@@ -239,7 +240,12 @@ class Host:
         tf.node_unexport(self.engine.node, service.local)
 
     def step(self) -> None:
-        pass
+        """Lets handlers return from close() when nothing else is left to wait for, so that they can still answer."""
+        if not self.closers or self.running > len(self.closers):
+            return
+        if not any(part.is_busy() for part in self.engine.parts if part is not self):
+            while self.closers:
+                self.engine.finish(self.closers.popitem()[1], None)
 
     def close(self, error: Error) -> None:
         for service in list(self.named.values()):  # the others may be needed by the calls that closing waits for

@@ -135,4 +135,4 @@ class Publisher:
         self._refusal, self._is_reported = Refused(code, text), False
         if time.monotonic() >= self._warn_at:  # each warning takes a thread
             self._warn_at = time.monotonic() + NOTICE_AFTER
-            warn("a message was refused after its publish had returned: %s", self._refusal)
+            warn("a message was not stored, although its publish had returned: %s", self._refusal)

@@ -16,7 +16,7 @@ from ._calls import Call
 from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
 from ._engine import Engine, Request
 from ._handles import Handle
-from ._objects import Job, Service
+from ._objects import Job, Service, current_job
 from ._references import BaseReference, Object
 from ._subscriber import Feed, History, log_gap
 from ._values import Ack, Channel, Closed, Content, Gap, Route, Self
@@ -338,9 +338,12 @@ class Connection(_Opening):
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
         """Finishes pending work while a route works, then disconnects and cancels handlers that still run.
 
-        A large call or answer that a small one has overtaken gets up to 30 s beyond `timeout`."""
-        request = self._client.close(timeout)
+        A large call or answer that is partly sent may take up to 30 s beyond `timeout`."""
+        in_handler = asyncio.current_task() in self._handlers and current_job.get() is not None  # not in on_drop
+        request = self._client.close(timeout, in_handler)
         await _wait(request.engine, request)
+        if in_handler and request.engine.node:  # only handlers that called close() are left, and they can still answer
+            return
         for task in self._handlers - {asyncio.current_task()}:
             task.cancel()
 
