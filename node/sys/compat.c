@@ -18,7 +18,8 @@ bool tf_compat_is_0_2(void)
 
 tf_err tf_compat_check(char why[TF_WHY_MAX])
 {
-    if (tf_compat_is_0_2() || strcmp(release(), DEFAULT_RELEASE) == 0 || strcmp(release(), "0.4") == 0) {
+    bool is_later = strcmp(release(), "0.4") == 0 || strcmp(release(), "0.5") == 0; /* they behave as the default */
+    if (tf_compat_is_0_2() || strcmp(release(), DEFAULT_RELEASE) == 0 || is_later) {
         return TF_OK;
     }
     return tf_why(why, "invalid TWOFOLD_COMPAT %s: expected 0.2, or " DEFAULT_RELEASE " for the default behavior",
