@@ -120,7 +120,8 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 
 /* The client has a thread that reconnects without limit and sends what is queued. The program may pause for any time
  * between calls: subscriptions continue. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
- * signal handler has run or after tf_relay_interrupt. The client stays usable after every failure. */
+ * signal handler has run or after tf_relay_interrupt. Since tf_relay_close and tf_relay_unsubscribe cannot be
+ * repeated, a signal alone does not end their wait. The client stays usable after every failure. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
  * tf_node_add_peer. With a timeout of 0, or with a spool, it returns at once, and later calls wait for the relay. */
@@ -129,16 +130,21 @@ TF_MUST_CHECK tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_option
 /* Publishes a message and waits until the relay has stored it. Takes the options of tf_remote_publish and
  * tf_peer_channel. The result has "seq" and "duplicate".
  *
- * With a timeout of 0 it only queues the message, and with a spool it waits only for the local disk. If earlier queued
- * messages were refused, it queues this one too and returns TF_ERR_PEER_REFUSED once, with the "channel" and
- * "client_id" of the last refused one in the result.
+ * With a timeout of 0 it only queues the message, unless the relay is known to refuse this channel or this key. With a
+ * spool it waits only for the local disk, and the spool keeps the messages of a refused channel. If a message is
+ * refused after its publish has returned, that is logged to stderr, and tf_relay_flush and tf_relay_close report it.
+ *
+ * TF_ERR_PEER_REFUSED concerns this message, which is then not queued. It is not stored either, unless the code is
+ * "unknown", or "unauthorized" after the call has waited through a lost connection.
  *
  * After a timeout or an interruption, a queued message is still sent. To wait for it again without storing it twice,
  * repeat the call with the same id. A generated id is in the result's "client_id". */
 TF_MUST_CHECK tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len,
                                       tf_options_list options, int timeout_ms);
 
-/* Waits for the queued messages and confirmations, and reports refusals in the same way. */
+/* Waits for the queued messages and confirmations. After a timeout or an interruption they are still sent.
+ * TF_ERR_PEER_REFUSED: messages were refused since the last flush, or a refusal holds up the spool. The result has the
+ * "channel" and "client_id" of the last one. */
 TF_MUST_CHECK tf_err tf_relay_flush(tf_relay *relay, int timeout_ms);
 
 /* Subscribes to a channel or pattern, with the options of tf_peer_follow, and waits for the relay to accept. With a
@@ -162,8 +168,8 @@ TF_MUST_CHECK tf_err tf_relay_done(tf_relay *relay, const char *channel, uint64_
 tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms);
 
 /* Calls a published object. The answer is the result's "data"; a rejection is TF_ERR_PEER_REFUSED. If an object that
- * was found before is missing, the call waits for its server to return. A call is never repeated: after a timeout or
- * the code "disconnected" it may or may not have run. */
+ * was found before is missing, the call waits for its server to return. A call is never repeated: after a timeout, an
+ * interruption or the code "disconnected" it may or may not have run. */
 TF_MUST_CHECK tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args,
                                    size_t len, int timeout_ms);
 
@@ -180,7 +186,8 @@ const tf_peer *tf_relay_peer(const tf_relay *relay);
 /* Interrupts the current or next wait. Safe from any thread and from a signal handler, until tf_relay_close returns. */
 void tf_relay_interrupt(tf_relay *relay);
 /* Waits for queued messages and confirmations, then frees the client in any case. A failure means that some of them may
- * not be stored. Messages that stay in a spool are no failure. */
+ * not be stored. Messages that stay in a spool are no failure. Only the timeout or tf_relay_interrupt ends the wait
+ * early. */
 tf_err tf_relay_close(tf_relay *relay, int timeout_ms);
 
 /* Presents a ticket of `twofold invite`, and saves the relay as a named remote. Repeating it with the same key is safe.
@@ -389,8 +396,9 @@ typedef struct tf_payload {
 TF_MUST_CHECK tf_err tf_object_call_with(tf_node *node, tf_local object, const char *method, const tf_payload *args,
                                          int timeout_ms, tf_local *promise);
 TF_MUST_CHECK tf_err tf_promise_answer_with(tf_node *node, tf_local promise, const tf_payload *payload);
-/* Likewise calls the object that has this name, once the peer is connected and has answered a lookup. A name that was
- * found in an earlier session is waited for. With a NULL method, the promise resolves to the object itself. */
+/* Likewise calls the object that has this name, once the peer is connected and has answered a lookup. In the first 7 s
+ * of a session, it waits for a name that an earlier session had, because its server may be reconnecting too. Otherwise
+ * a missing name is rejected with "not_found". With a NULL method, the promise resolves to the object itself. */
 TF_MUST_CHECK tf_err tf_peer_call(tf_peer *peer, const char *name, const char *method, const tf_payload *args,
                                   int timeout_ms, tf_local *promise);
 /* Rejects such a call with "cancelled" if it has not been sent yet. False: it has. */

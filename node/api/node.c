@@ -177,6 +177,13 @@ tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list opti
     return TF_OK;
 }
 
+tf_log_level tf_node_log_level(tf_options_list options)
+{
+    tf_named_value values[NODE_OPTIONS];
+    const bool is_set = tf_named_read(options, tf_node_option_table, values) == TF_OK && values[NODE_LOG].text != NULL;
+    return is_set ? (tf_log_level)values[NODE_LOG].number : TF_LOG_WARN;
+}
+
 tf_err tf_node_open(tf_node **out, tf_options_list options)
 {
     if (out == NULL) {

@@ -287,6 +287,15 @@ tf_err tf_peer_send_checked(tf_peer *peer, const char *name, tf_options_list opt
     return tf_named_send_queue(channel, send);
 }
 
+tf_refusal tf_peer_lasting_refusal(const tf_peer *peer, const char *name, tf_options_list options)
+{
+    tf_named_value values[CHANNEL_OPTIONS];
+    if (tf_named_read(options, tf_channel_option_table, values) != TF_OK) {
+        return TF_REFUSAL_NONE;
+    }
+    return tf_client_lasting_refusal(tf_peer_client(peer), tf_slice_str(name), values[CHANNEL_CREATE].number != 0);
+}
+
 tf_err tf_peer_send(tf_peer *peer, const char *channel, const void *body, size_t len, tf_options_list options,
                     uint64_t cookie)
 {

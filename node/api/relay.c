@@ -3,6 +3,7 @@
 #include <poll.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "handshake/openssl_exit.h"
 #include "node/api/error.h"
@@ -12,8 +13,10 @@
 #include "node/api/relay_thread.h"
 #include "node/api/text_calls.h"
 #include "node/base/name.h"
+#include "node/runtime/peer.h"
 #include "node/runtime/remote.h"
 #include "node/runtime/spools.h"
+#include "node/sys/log_copy.h"
 
 #define LOCAL_PAUSE_MS 100     /* between two searches for a local relay that has not started yet */
 #define RUN_EVERY (10 * TF_MS) /* even while events are waiting, so that acks and keepalives leave */
@@ -28,8 +31,9 @@ struct tf_relay {
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
     atomic_bool is_interrupted;
-    tf_time deadline; /* of the current call */
-    bool has_run;     /* in the current call */
+    tf_time deadline;     /* of the current call */
+    bool has_run;         /* in the current call */
+    bool ignores_signals; /* the current call cannot be repeated */
     tf_time ran_at;
     uint64_t cookies;
     tf_inbox inbox;
@@ -39,7 +43,9 @@ struct tf_relay {
     tf_event *spare;
     tf_event *refusal; /* the last one of a send whose publish had returned */
     size_t unreported; /* such refusals since the program was last told of one */
-    tf_event *page;    /* of tf_relay_channels */
+    tf_log *log;       /* of such refusals; made for the first */
+    tf_log_level log_level;
+    tf_event *page; /* of tf_relay_channels */
 };
 
 /* -- waiting ------------------------------------------------------------------------------------------------------- */
@@ -74,6 +80,22 @@ static bool has_spool(const tf_relay *relay)
     return tf_peer_spools(relay->peer) != NULL;
 }
 
+/* A program that only publishes may never call flush or close, so this needs no option. */
+static void log_refusal(tf_relay *relay, const tf_event *refusal)
+{
+    const tf_log_config config = {.level = relay->log_level, .fd = STDERR_FILENO};
+    if (relay->log == NULL && tf_log_new(&relay->log, &config) != TF_OK) {
+        return;
+    }
+    const char *channel = tf_event_text(refusal, "channel");
+    const tf_log_field fields[] = {
+        tf_log_str("channel", channel), tf_log_str("client_id", tf_event_text(refusal, "client_id")),
+        tf_log_str("code", tf_event_text(refusal, "code")), tf_log_str("reason", tf_event_text(refusal, "text"))};
+    tf_log_tick(relay->log, tf_edge_now());
+    tf_log_write_by_cause(relay->log, TF_LOG_WARN, "publish_refused", channel, fields,
+                          sizeof(fields) / sizeof(fields[0]));
+}
+
 /* Does what an event requires, whichever call is waiting. */
 static tf_err note(tf_relay *relay, const tf_node_event *event)
 {
@@ -82,7 +104,9 @@ static tf_err note(tf_relay *relay, const tf_node_event *event)
         if (is_late && event->type == TF_EVENT_REFUSED) {
             relay->unreported++;
             tf_fields_set(relay->refusal, event);
-            return tf_fail_if(tf_fields_keep(relay->refusal));
+            const tf_err err = tf_fields_keep(relay->refusal);
+            log_refusal(relay, relay->refusal);
+            return tf_fail_if(err);
         }
     } else if (event->type == TF_EVENT_CHANNEL_REFUSED) {
         tf_inbox_refuse(&relay->inbox, event);
@@ -97,20 +121,26 @@ static tf_err note(tf_relay *relay, const tf_node_event *event)
     return TF_OK;
 }
 
-/* The thread's turn. It rests while the program leaves messages unread and waits for nothing: the next call has its
- * result already, and the relay keeps the rest. */
-static bool run_between_calls(void *context)
+/* Runs the node once without waiting. The inbox must be closed. */
+static void catch_up(tf_relay *relay)
 {
-    tf_relay *relay = context;
     tf_node_event event;
-    tf_wait wait;
-    tf_inbox_set_open(&relay->inbox, false);
     tf_node_run(relay->node, 0);
     while (tf_node_next_event(relay->node, &event)) {
         if (note(relay, &event) != TF_OK) {
             relay->has_failure = relay->is_stopped;
         }
     }
+}
+
+/* The thread's turn. It rests while the program leaves messages unread and waits for nothing: the next call has its
+ * result already, and the relay keeps the rest. */
+static bool run_between_calls(void *context)
+{
+    tf_relay *relay = context;
+    tf_wait wait;
+    tf_inbox_set_open(&relay->inbox, false);
+    catch_up(relay);
     return !tf_inbox_has_unread(&relay->inbox) || tf_peer_unacked(relay->peer) > 0 ||
            tf_inbox_is_confirming(&relay->inbox, NULL) || tf_peer_get_wait(relay->peer, &wait);
 }
@@ -142,6 +172,7 @@ static bool enter(tf_relay *relay)
 static tf_err leave(tf_relay *relay, tf_err err)
 {
     relay->cookies++; /* late answers belong to no call */
+    relay->ignores_signals = false;
     tf_relay_thread_leave(relay->thread);
     return err;
 }
@@ -156,7 +187,7 @@ static tf_err run(tf_relay *relay, tf_time until)
     if (atomic_exchange(&relay->is_interrupted, false)) {
         return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted");
     }
-    return err;
+    return err == TF_ERR_AGAIN && relay->ignores_signals ? TF_OK : err;
 }
 
 /* Returns the next event, or the failure that ends the call. Without an event by `until`, returns TF_EVENT_ROOM. */
@@ -221,7 +252,7 @@ static tf_err keep_result(tf_relay *relay, const tf_node_event *event)
 
 /* Fails if sends were refused after their publish had returned, and the program has neither heard of it nor retried
  * them. The last of them becomes the result. */
-static tf_err report_refusals(tf_relay *relay, const char *remark)
+static tf_err report_refusals(tf_relay *relay)
 {
     const size_t count = relay->unreported;
     relay->unreported = 0;
@@ -238,9 +269,9 @@ static tf_err report_refusals(tf_relay *relay, const char *remark)
                                               .retryable = tf_event_number(last, "retryable") != 0});
     const char *channel = tf_event_text(last, "channel");
     const bool is_kept = has_spool(relay) && tf_event_number(last, "retryable") != 0;
-    return tf_fail_code(TF_ERR_PEER_REFUSED, code, "earlier messages were refused%s: %s%s%s (%s)%s",
+    return tf_fail_code(TF_ERR_PEER_REFUSED, code, "earlier messages were refused%s: %s%s%s (%s)",
                         is_kept ? " and stay in the spool" : "", channel, channel[0] != '\0' ? ": " : "",
-                        tf_event_text(last, "text"), code, remark);
+                        tf_event_text(last, "text"), code);
 }
 
 /* It does not wait for spooled messages that a refusal holds up. */
@@ -259,11 +290,14 @@ static tf_err await_sent(tf_relay *relay)
 
 static void free_relay(tf_relay *relay)
 {
+    tf_node *node = relay->node;
     tf_relay_thread_free(relay->thread);
+    relay->node = NULL; /* a signal handler may still call tf_relay_interrupt */
     tf_inbox_clear(&relay->inbox);
     tf_outbox_clear(&relay->outbox);
     tf_peer_free(relay->peer); /* so that freeing the node does not wait beyond the caller's timeout */
-    tf_node_free(relay->node);
+    tf_node_free(node);
+    tf_log_free(relay->log);
     tf_fields_free(relay->message);
     tf_fields_free(relay->result);
     tf_fields_free(relay->spare);
@@ -307,6 +341,7 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options, i
         relay->message && relay->result && relay->spare && relay->failure && relay->refusal && relay->page;
     tf_err err = tf_fail_if(has_events ? TF_OK : TF_ERR_NOMEM);
     err = err != TF_OK ? err : tf_named_check(options, tables);
+    relay->log_level = err != TF_OK ? TF_LOG_WARN : tf_node_log_level(options);
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
     err = err != TF_OK ? err : find_relay(relay, uri, timeout_ms);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
@@ -335,6 +370,9 @@ tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options
         free_relay(relay);
         return err;
     }
+    if (!has_spool(relay)) {
+        tf_client_watch_refusals(tf_peer_client(relay->peer));
+    }
     *out = relay;
     return leave(relay, TF_OK);
 }
@@ -348,10 +386,11 @@ tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
         return TF_ERR_USAGE;
     }
     atomic_store(&relay->is_interrupted, false);
+    relay->ignores_signals = true;
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
     if (relay->peer != NULL && has_spool(relay)) {
-        err = tf_inbox_is_confirming(&relay->inbox, NULL) ? err : report_refusals(relay, "");
+        err = tf_inbox_is_confirming(&relay->inbox, NULL) ? err : report_refusals(relay);
     } else if (err != TF_OK && tf_peer_unacked(relay->peer) > 0) {
         (void)tf_fail_code(err, tf_error_code(), "%s; messages that may not be stored: %zu", tf_error_text(),
                            tf_peer_unacked(relay->peer));
@@ -430,17 +469,39 @@ static tf_err attempt(tf_relay *relay, const char *channel, tf_options_list opti
 
 static tf_err spool(tf_relay *relay, const char *channel, tf_options_list options, const tf_named_send *send)
 {
-    tf_node_event event;
     tf_err err = queue(relay, channel, options, send);
     if (err != TF_OK) {
         return err;
     }
-    tf_node_run(relay->node, 0);
-    while (tf_node_next_event(relay->node, &event)) {
-        (void)note(relay, &event); /* the message is safe whatever else has failed */
-    }
+    catch_up(relay); /* the message is safe whatever else has failed */
     (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_ACK, .client_id = send->args.client_id});
-    return report_refusals(relay, "; this message is spooled");
+    return TF_OK;
+}
+
+/* For a publish that will not wait for its answer: fails if the relay is known to refuse it. */
+static tf_err check_not_refused(tf_relay *relay, const char *channel, tf_options_list options, tf_slice client_id)
+{
+    if (relay->has_failure || tf_peer_lasting_refusal(relay->peer, channel, options) != TF_REFUSAL_NONE) {
+        catch_up(relay); /* the thread does not run while the program retries without a pause */
+    }
+    tf_node_event refusal = {.type = TF_EVENT_REFUSED, .name = tf_slice_str(channel), .client_id = client_id};
+    const bool has_cost_messages = relay->has_failure && relay->unreported > 0;
+    if (relay->is_stopped || has_cost_messages) {
+        const tf_err err = fail_connection(relay);
+        relay->has_failure = err == TF_ERR_PEER_REFUSED; /* a refused key counts until a dial succeeds */
+        refusal.code = tf_slice_str(tf_event_text(relay->failure, "code"));
+        (void)keep_result(relay, &refusal);
+        return err;
+    }
+    const tf_refusal code = tf_peer_lasting_refusal(relay->peer, channel, options);
+    if (code == TF_REFUSAL_NONE) {
+        return TF_OK;
+    }
+    refusal.code = tf_refusal_code(code);
+    refusal.text = tf_refusal_message(code);
+    (void)keep_result(relay, &refusal);
+    return tf_fail_code(TF_ERR_PEER_REFUSED, tf_refusal_name(code), "%s: %s (%s); the message was not queued", channel,
+                        tf_refusal_text(code), tf_refusal_name(code));
 }
 
 static tf_err publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
@@ -462,14 +523,17 @@ static tf_err publish(tf_relay *relay, const char *channel, const void *body, si
     if (has_spool(relay)) {
         return spool(relay, channel, options, &send);
     }
+    err = timeout_ms == 0 ? check_not_refused(relay, channel, options, send.args.client_id) : TF_OK;
+    if (err != TF_OK) {
+        return err;
+    }
     err = attempt(relay, channel, options, &send, &event);
     if (err == TF_OK && tf_slice_eq(event.code, tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND))) {
         err = attempt(relay, channel, options, &send, &event); /* it may have been deleted since it was opened */
     }
     if (err != TF_OK) {
         (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = send.args.client_id});
-        const bool is_only_queued = send.args.cookie != 0 && unless_started(err, timeout_ms) == TF_OK;
-        return is_only_queued ? report_refusals(relay, "; this message is queued") : err;
+        return send.args.cookie != 0 ? unless_started(err, timeout_ms) : err;
     }
     err = keep_result(relay, &event);
     return err != TF_OK || event.type == TF_EVENT_ACK ? err : fail_event(TF_ERR_PEER_REFUSED, channel, relay->result);
@@ -488,7 +552,7 @@ static tf_err flush(tf_relay *relay, int timeout_ms)
     if (err == TF_OK && tf_peer_unacked(relay->peer) > 0) {
         relay->unreported++; /* the spool is still held up */
     }
-    return report_refusals(relay, "") != TF_OK ? TF_ERR_PEER_REFUSED : err;
+    return report_refusals(relay) != TF_OK ? TF_ERR_PEER_REFUSED : err;
 }
 
 tf_err tf_relay_flush(tf_relay *relay, int timeout_ms)
@@ -620,6 +684,7 @@ static tf_err unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
     if (err != TF_OK) {
         return err;
     }
+    relay->ignores_signals = true;
     err = await_confirmed(relay, name);
     if (!tf_inbox_remove(&relay->inbox, name)) {
         return tf_fail(TF_ERR_USAGE, "not subscribed to %s", tf_quote(tf_slice_str(name)).text);

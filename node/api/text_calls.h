@@ -14,6 +14,8 @@ extern const tf_named tf_send_option_table[];
 
 /* Like the public calls, but the options have passed tf_named_check. `uri` selects the default key and may be NULL. */
 TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options);
+/* The level of the option `log`, or TF_LOG_WARN without it. */
+tf_log_level tf_node_log_level(tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
 
 /* tf_peer_start_call, with the failure recorded. `name` is that of the message. */
@@ -42,6 +44,8 @@ typedef struct tf_named_send {
 TF_MUST_CHECK tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_send_checked(tf_peer *peer, const char *name, tf_options_list options,
                                           const tf_named_send *send);
+/* tf_client_lasting_refusal for a send with these options. */
+tf_refusal tf_peer_lasting_refusal(const tf_peer *peer, const char *name, tf_options_list options);
 /* tf_remote_send, with the failure recorded. */
 TF_MUST_CHECK tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send);
 /* Records the result of confirming or finishing a message. */

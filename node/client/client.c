@@ -201,6 +201,7 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
     client->conn = conn;
     conn->client = &client->service;
     client->stats.sessions++;
+    client->bound_at = client->rpc->now;
     tf_retries_bind(&client->retries, conn);
     tf_client_queries_reset(client);
     client->peer_order = TF_ORDER_UNKNOWN;

@@ -86,6 +86,11 @@ TF_MUST_CHECK tf_err tf_client_find(tf_client *client, tf_time now, tf_slice nam
 void tf_client_release(tf_client *client, tf_time now, size_t channel);
 /* Takes over one open, and releases it when TF_CLIENT_KEPT_MAX other channels were kept more recently. */
 void tf_client_keep(tf_client *client, tf_time now, size_t channel);
+/* From now on, when a send gets a final refusal that would hit every send to its channel, the client asks the peer to
+ * report the end of that refusal. This does not hold up any send. */
+void tf_client_watch_refusals(tf_client *client);
+/* Such a refusal that has not ended, or TF_REFUSAL_NONE. `creates`: the next send may create the channel. */
+tf_refusal tf_client_lasting_refusal(const tf_client *client, tf_slice name, bool creates);
 /* The channels in memory. They are numbered from 0, and the numbers of released ones are used again. */
 size_t tf_client_channel_count(const tf_client *client);
 tf_slice tf_client_channel_name(const tf_client *client, size_t channel);

@@ -183,6 +183,7 @@ static void free_channel(tf_client_channel *channel)
     tf_source_sleep(&channel->source);
     tf_client_sends_clear(channel);
     tf_retry_end(&channel->retry);
+    tf_retry_end(&channel->refusal);
     tf_list_remove(&channel->in_all);
     tf_list_remove(&channel->in_active);
     tf_list_remove(&channel->in_unused);
@@ -352,6 +353,39 @@ tf_err tf_client_adopt(tf_sub *owner, tf_slice name, const tf_subscribe *subscri
     tf_client_reopen(channel);
     *out = channel;
     return TF_OK;
+}
+
+/* -- lasting refusals ---------------------------------------------------------------------------------------------- */
+
+void tf_client_watch_refusals(tf_client *client)
+{
+    client->watches_refusals = true;
+}
+
+void tf_client_sends_refused(tf_client_channel *channel, tf_refusal code)
+{
+    const bool is_missing = code == TF_REFUSAL_CHANNEL_NOT_FOUND;
+    const bool is_lasting = is_missing || code == TF_REFUSAL_FORBIDDEN || code == TF_REFUSAL_CHANNEL_CLOSED;
+    const bool is_known = tf_retry_is_waiting(&channel->refusal) && channel->refusal.request.code == code;
+    if (!channel->client->watches_refusals || !is_lasting || is_known) {
+        return;
+    }
+    const bool only_finds = is_missing && !channel->creates;
+    tf_retry_refused(&channel->refusal, &channel->client->retries,
+                     &(tf_args_ready){.channel = tf_client_name_of(channel),
+                                      .method = only_finds ? TF_READY_SUBSCRIBE : TF_READY_SEND,
+                                      .code = code});
+    tf_retry_ask(&channel->refusal);
+}
+
+tf_refusal tf_client_lasting_refusal(const tf_client *client, tf_slice name, bool creates)
+{
+    const tf_client_channel *channel = find_shared(client, name);
+    if (channel == NULL || !tf_retry_is_waiting(&channel->refusal)) {
+        return TF_REFUSAL_NONE;
+    }
+    const tf_args_ready *refused = &channel->refusal.request;
+    return creates && refused->method == TF_READY_SUBSCRIBE ? TF_REFUSAL_NONE : refused->code;
 }
 
 /* -- subscribing and closing --------------------------------------------------------------------------------------- */

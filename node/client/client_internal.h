@@ -205,6 +205,7 @@ typedef struct tf_client_channel {
     /* Sends */
     tf_send_queue sends;
     tf_retry send_retry; /* of the oldest */
+    tf_retry refusal;    /* waits while the peer would refuse every send; see tf_client_watch_refusals */
     tf_source source;
     tf_send_load load; /* of the sends whose answers were not pulled yet */
     /* For hashes of client ids, far from the seeds of other channels: XXH3 mixes a seed into a short input by xor, so that
@@ -318,6 +319,8 @@ struct tf_client {
     uint64_t acked_serial; /* the highest of an acked send of the application */
     tf_time wake_at;
     tf_client_stats stats;
+    tf_time bound_at; /* when the session began */
+    bool watches_refusals;
     tf_retries retries;
     tf_client_wait wait;
     tf_time retried_until; /* wait.code is out of date if no request is sent by then */
@@ -383,6 +386,8 @@ TF_MUST_CHECK tf_err tf_client_adopt(tf_sub *owner, tf_slice name, const tf_subs
 void tf_client_disown(tf_client_channel *channel);
 /* The peer has deleted the open channel. A later session does not create it again by itself. */
 void tf_client_deleted(tf_client_channel *channel);
+/* Sends, or the open that they wait for, got this final refusal. */
+void tf_client_sends_refused(tf_client_channel *channel, tf_refusal code);
 /* Asks the peer for the name again, if the channel is refused, deleted or stale. */
 void tf_client_reopen(tf_client_channel *channel);
 /* Releases the peer's channel object. */

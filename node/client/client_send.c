@@ -474,6 +474,7 @@ void tf_client_send_done(tf_item *item, const tf_result_ack *ack)
     if (is_oldest(item)) {
         tf_retry_succeeded(&channel->send_retry);
     }
+    tf_retry_end(&channel->refusal);
     land(item);
     tf_send_queue_remove(&channel->sends, &item->queued);
     if (!channel->is_leased && item->serial > client->acked_serial) {
@@ -502,6 +503,10 @@ tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal)
         recall_deferred(channel, refusal);
     }
     if (!refusal->retryable) {
+        const tf_refusal code = tf_refusal_find(refusal->code);
+        if (code != TF_REFUSAL_CHANNEL_NOT_FOUND) { /* the next send may create a deleted channel again */
+            tf_client_sends_refused(channel, code);
+        }
         return report_refused(item, refusal);
     }
     tf_source_cancel(&channel->source); /* its last part would acknowledge this refusal, and pass the order guard */

@@ -314,6 +314,9 @@ static tf_err open_refused(tf_client_channel *channel, const tf_result_refusal *
     if (is_missing && tf_client_follow_missing(channel)) {
         return TF_OK;
     }
+    if (tf_send_queue_next(&channel->sends, NULL) != NULL) {
+        tf_client_sends_refused(channel, tf_refusal_find(refusal->code));
+    }
     channel->deleted = is_missing;
     tf_note_scope scope = channel->close_wanted ? TF_NOTE_ALWAYS : TF_NOTE_HANDLE;
     tf_err err = is_unreported(channel) ? TF_OK : tf_client_report(channel, scope, refusal);

@@ -105,9 +105,14 @@ void tf_retry_refused(tf_retry *retry, tf_retries *all, const tf_args_ready *req
     bool is_costly = request->size > TF_RESEND_SMALL && !is_flow_control(request->code);
     bool has_exact_delay = request->code == TF_REFUSAL_RATE_LIMITED;
     if (!has_exact_delay && (is_costly || age_of(retry) >= BRIEF)) {
-        enter(retry, TF_RETRY_TO_ASK);
-        run_soon(all);
+        tf_retry_ask(retry);
     }
+}
+
+void tf_retry_ask(tf_retry *retry)
+{
+    enter(retry, TF_RETRY_TO_ASK);
+    run_soon(retry->all);
 }
 
 void tf_retry_end(tf_retry *retry)

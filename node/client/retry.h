@@ -64,6 +64,8 @@ tf_refusal tf_retries_cause(const tf_retries *all, tf_refusal preferred);
 /* The channel's name is borrowed until the retry ends. The first refusals of a small request cause no wait, so the
  * owner must also observe `retry_after_ms`. */
 void tf_retry_refused(tf_retry *retry, tf_retries *all, const tf_args_ready *request);
+/* After tf_retry_refused: waits and asks the peer, even if that was the first refusal. */
+void tf_retry_ask(tf_retry *retry);
 /* Ends it, and after a long wait lets the others with that refusal try at once. No-op while it is idle. */
 void tf_retry_succeeded(tf_retry *retry);
 /* The request is no longer wanted. No-op while it is idle. */

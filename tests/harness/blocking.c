@@ -89,9 +89,9 @@ static tf_err execute(const char *const *words)
         return tf_relay_done(relay, words[2], strtoull(words[3], NULL, 10), timeout);
     }
     if (strcmp(words[0], "close") == 0) {
-        tf_relay *closing = relay;
+        const tf_err err = tf_relay_close(relay, timeout);
         relay = NULL;
-        return tf_relay_close(closing, timeout);
+        return err;
     }
     if (strcmp(words[0], "list") == 0) {
         return tf_relay_channels(relay, &listed, timeout);

@@ -314,4 +314,41 @@ def test_signals_interrupt_a_wait(world):
     client.finish()
 
 
+def signal_while_waiting(client):
+    """Sends signals, each after the program has gone to sleep again."""
+    def sleeps():
+        with open(f"/proc/{client.process.pid}/status", encoding="ascii") as status:
+            return re.search(r"\nvoluntary_ctxt_switches:.*", status.read())[0]
+
+    for _ in range(5):
+        before = sleeps()
+        client.signal(signal.SIGINT)
+        lib.until(lambda: sleeps() != before)
+
+
+def test_signals_do_not_end_a_wait_that_cannot_be_repeated(world):
+    relay = world.relay()
+    for channel, options in ("plain", ()), ("spooled", ("spool", "out")):
+        client = connect(world, relay.uri, *options)
+        client.do("subscribe", channel, "durable", "d")
+        client.do("publish", channel, "a")
+        client.take(1)
+        for queuing, waiting in (("confirm",), ("unsubscribe", channel)), (("publish", channel, "b"), ("close",)):
+            relay.signal(signal.SIGSTOP)
+            client.do(*queuing, timeout=0)
+            client.start(*waiting)
+            signal_while_waiting(client)
+            assert client.out.lines == client.answered
+            relay.signal(signal.SIGCONT)
+            client.outcome()
+        assert stored(world, relay, channel) == ["a", "b"]
+    client = connect(world, relay.uri)
+    relay.kill()
+    client.do("publish", "plain", "c", timeout=0)
+    client.start("close")
+    signal_while_waiting(client)
+    client.signal(signal.SIGUSR1)
+    client.outcome("interrupted")
+
+
 lib.main(globals())

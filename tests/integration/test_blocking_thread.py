@@ -4,6 +4,7 @@ import os
 import signal
 
 import lib
+import reloading
 from blocking import Client, connect, stored
 
 
@@ -54,12 +55,13 @@ def test_late_refusal_is_reported_once_and_costs_no_other_message(world):
     relay.signal(signal.SIGSTOP)
     client.do("publish", "missing", "x", "create", "no", "id", "lost", timeout=0)
     relay.signal(signal.SIGCONT)
-    results = []
-    lib.until(lambda: results.append(client.do("publish", "c", len(results), timeout=0, error=None)) or
-              results[-1]["error"])
-    assert [results[-1][name] for name in ("error", "channel", "client_id")] == ["channel_not_found", "missing", "lost"]
+    client.err.wait_for("event=publish_refused channel=missing client_id=lost code=channel_not_found")
+    client.do("publish", "c", "other", timeout=0)
+    client.do("publish", "missing", "again", "create", "no", timeout=0, error="channel_not_found")
+    result = client.do("flush", error="channel_not_found")
+    assert [result[name] for name in ("channel", "client_id")] == ["missing", "lost"]
     client.do("flush")
-    assert stored(world, relay, "c") == [str(number) for number in range(len(results))]
+    assert stored(world, relay, "c") == ["other"]
     client.finish(error="channel_not_found")
 
     relay.kill()
@@ -68,6 +70,62 @@ def test_late_refusal_is_reported_once_and_costs_no_other_message(world):
     world.relay(listen=relay.address)
     client.do("publish", "c", "waits")
     client.do("flush", error="channel_not_found")
+    client.do("publish", "missing", "creates", timeout=0)
+    client.do("flush")
+    assert stored(world, relay, "missing") == ["creates"]
+
+
+def rights(world, debug):
+    return reloading.keys(world, "pub", "sub") + f'[channel "debug"]\n{debug}\n[channel "*"]\nread = any\nwrite = any\n'
+
+
+def retry(client, channel, body):
+    lib.until(lambda: not client.do("publish", channel, body, timeout=0, error=None)["error"])
+
+
+def test_refused_channel_fails_only_its_own_publishes_until_it_is_allowed(world):
+    allowed = rights(world, "read = any\nwrite = any")
+    relay = reloading.Relay(world, "relay", allowed)
+    for code, rule in ("channel_not_found", "read = any"), ("forbidden", "read = any"), ("forbidden", "read = sub"):
+        relay.reload(rights(world, rule + "\nwrite = sub"))
+        client = connect(world, relay.uri)
+        relay.program.signal(signal.SIGSTOP)
+        client.do("publish", "debug", "lost", timeout=0)
+        relay.program.signal(signal.SIGCONT)
+        client.do("publish", "data", "waits")
+        lib.until(lambda: client.do("state")["unacked"] == "0")
+        for _ in range(3):
+            client.do("publish", "data", "queued", timeout=0)
+            client.do("publish", "debug", "failed", timeout=0, error=code)
+        relay.reload(allowed)
+        retry(client, "debug", "retried")
+        client.finish(error=code)
+    assert stored(world, relay, "data") == ["waits", "queued", "queued", "queued"] * 3
+    assert stored(world, relay, "debug") == ["retried"] * 3
+
+
+def test_refused_key_fails_publishes_until_it_is_allowed(world):
+    relay = reloading.Relay(world, "relay", reloading.keys(world, "sub"))
+    client = connect(world, relay.uri, timeout=0)
+    lib.until(lambda: client.do("publish", "c", "lost", timeout=0, error=None)["error"] == "unauthorized" and
+              "code=unauthorized" in client.err.text())
+    relay.reload(rights(world, "read = any"))
+    retry(client, "c", "retried")
+    client.do("close", error=None)
+    assert stored(world, relay, "c") == ["retried"]
+
+
+def test_spool_takes_each_publish_once_while_a_channel_is_refused(world):
+    relay = reloading.Relay(world, "relay", rights(world, "read = sub\nwrite = sub"))
+    client = connect(world, relay.uri, "spool", "out")
+    client.do("publish", "debug", "a")
+    client.err.wait_for("event=publish_refused channel=debug")
+    client.do("publish", "data", "b")
+    client.do("publish", "debug", "c", timeout=0)
+    client.do("flush", error="forbidden")
+    relay.reload(rights(world, "read = any\nwrite = any"))
+    lib.until(lambda: not client.do("flush", error=None)["error"])
+    assert [stored(world, relay, name) for name in ("debug", "data")] == [["a", "c"], ["b"]]
 
 
 def test_child_of_a_fork_takes_the_client_over(world):
