@@ -7,6 +7,8 @@
 
 #define PAUSE_FIRST (100 * TF_MS) /* between lookups of a missing name: a local server is back about this soon */
 #define PAUSE_MAX (2 * TF_SECOND)
+/* After a relay's restart, a server redials within 3 s. The rest is for its handshake on a slow link. */
+#define RETURN_SPAN (7 * TF_SECOND)
 #define NAMES_KEPT 65536u /* several objects on each vehicle of a large fleet; beyond it, all are forgotten */
 
 typedef struct tf_client_calls {
@@ -328,8 +330,12 @@ tf_err tf_client_lookup_answered(tf_request *request, const tf_router_event *eve
 static bool is_expected_back(const tf_client *client, const waiting_call *call)
 {
     uint64_t session = 0;
-    return tf_map_get(&client->calls->found, call->callee->hash, &session) &&
-           (call->outlasts_server || session != client->stats.sessions);
+    if (!tf_map_get(&client->calls->found, call->callee->hash, &session)) {
+        return false;
+    }
+    const bool may_be_reconnecting =
+        session != client->stats.sessions && client->rpc->now - client->bound_at < RETURN_SPAN;
+    return call->outlasts_server || may_be_reconnecting;
 }
 
 void tf_client_lookup_refused(tf_request *request, const tf_result_refusal *refusal)
@@ -339,6 +345,10 @@ void tf_client_lookup_refused(tf_request *request, const tf_result_refusal *refu
     callee *c = call->callee;
     const bool is_missing = tf_refusal_find(refusal->code) == TF_REFUSAL_NOT_FOUND;
     if (!refusal->retryable && !(is_missing && is_expected_back(client, call))) {
+        if (is_missing) {
+            (void)tf_map_remove(&client->calls->found, c->hash);
+            c->pause = 0; /* the other calls need not take turns any more */
+        }
         reject(client, call, refusal->code, refusal->message);
         return;
     }

@@ -12,8 +12,8 @@
 typedef struct tf_named_call {
     tf_slice name;
     tf_router_send send; /* without a target. Without a method, the promise resolves to the object itself */
-    /* A missing name is waited for if an earlier session had it, since its server is probably reconnecting. With this,
-     * also if this session had it. */
+    /* In the first seconds of a session, a missing name is waited for if an earlier session had it, since its server is
+     * probably reconnecting. With this, a name that any session has had is waited for until the call's deadline. */
     bool outlasts_server;
 } tf_named_call;
 

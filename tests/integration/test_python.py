@@ -256,6 +256,72 @@ def test_calls_get_answers_and_rejections_also_from_nested_handlers(world):
         assert caller.call("o", "again") == b"again"
 
 
+def test_call_waits_for_its_server_only_briefly_after_a_relay_restart(world):
+    server = memory_relay(world)
+    with connect(world, server) as caller:
+        with connect(world, server, key="server") as relay:
+            for name in "late", "gone":
+                with relay.serve(name, lambda method, body: "first"):
+                    caller.call(name, "m")
+        server.program.kill()
+        server.start()
+        caller.publish("c", "starts the session")
+        late, *gone = (caller.start_call(name, "m") for name in ("late", "gone", "gone"))
+        with raises(twofold.Refused, "not_found"):  # its lookup follows the others
+            caller.call("never_found", "m")
+        with connect(world, server, key="server") as relay, relay.serve("late", lambda method, body: "second"):
+            assert late.result() == b"second"
+        for promise in gone:
+            with raises(twofold.Refused, "not_found"):
+                promise.result()
+
+
+def test_missing_name_is_not_waited_for_after_a_relay_restart(world):
+    server = memory_relay(world)
+    with connect(world, server) as relay:
+        with relay.serve("gone", lambda method, body: "first"):
+            relay.call("gone", "m")
+        with raises(twofold.Refused, "not_found"):
+            relay.call("gone", "m")
+        server.program.kill()
+        server.start()
+        relay.publish("c", "starts the session")
+        gone = relay.start_call("gone", "m")
+        with raises(twofold.Refused, "not_found"):  # its lookup follows the other
+            relay.call("never_found", "m")
+        with relay.serve("gone", lambda method, body: "second"), raises(twofold.Refused, "not_found"):
+            gone.result()
+
+
+def test_wait_that_times_out_says_that_its_work_goes_on(world):
+    def is_sent(wait):
+        with raises(twofold.Timeout, "timeout") as caught:
+            wait(timeout=0)
+        return caught[0].sent
+
+    async def await_promise(timeout):
+        async with connect(world, server, twofold.aio, wait=False) as other:
+            try:
+                await other.start_call("till", "charge").result(timeout)
+            finally:
+                await other.close(0)
+
+    server = memory_relay(world)
+    with connect(world, server, spool=world.path("out")) as relay, relay.serve("till", lambda method, body: "charged"):
+        subscription = relay.subscribe("c", durable="d")
+        relay.publish("c", "a")
+        message = subscription.next()
+        server.program.signal(signal.SIGSTOP)
+        relay.publish("c", "b")
+        promise = relay.start_call("till", "charge")
+        assert is_sent(promise.result) and is_sent(relay.flush)
+        assert is_sent(lambda timeout: message.confirm(wait=True, timeout=timeout))
+        assert is_sent(lambda timeout: asyncio.run(await_promise(timeout)))
+        assert not is_sent(subscription.next)
+        server.program.signal(signal.SIGCONT)
+        assert promise.result() == b"charged"
+
+
 def test_threads_share_a_connection_and_a_subscription(world):
     with connect(world, memory_relay(world)) as relay, ThreadPoolExecutor(8) as threads:
         subscription, count = relay.subscribe("c"), MANY // 4

@@ -58,7 +58,8 @@ def fresh(error: Error, sent: bool = False) -> Error:
     """Copies an error, which many callers may raise."""
     result = copy.copy(error)
     result.__cause__ = error.__cause__
-    result.sent = sent and (isinstance(error, (Timeout, Closed)) or error.code in ("unknown", "disconnected"))
+    is_undecided = error.sent or isinstance(error, (Timeout, Closed)) or error.code in ("unknown", "disconnected")
+    result.sent = sent and is_undecided
     return result
 
 
@@ -303,6 +304,8 @@ class Engine:
         else:
             self.error = Error(code, text)
         self._close_by = 0
+        while self._dispatch():  # the events that follow tell which messages may be stored
+            pass
 
     def _begin_close(self, deadline: float) -> None:
         self._close_by = min(self._close_by, deadline)
@@ -313,15 +316,18 @@ class Engine:
 
 
 class Wait(Request[None]):
-    """Waits until a condition is true or raises an error. The owner of `waits` calls `notify` after each change."""
+    """Waits until a condition is true or raises an error. The owner of `waits` calls `notify` after each change.
+
+    `sent` is for a wait whose call, messages or confirmations go on without it."""
 
     def __init__(self, engine: Engine, waits: "Waits", condition: Callable[[], bool], deadline: float,
-                 closing: bool = False) -> None:
+                 closing: bool = False, *, sent: bool = False) -> None:
         self.engine = engine
         self.waits = waits
         self.condition = condition
         self.deadline = deadline
         self.closing = closing
+        self.sent = sent
 
     def start(self) -> None:
         try:

@@ -151,7 +151,7 @@ class Imports:
         result: bytes | Handle | Error
         if tf.event_number(event, b"rejected"):
             code, text = tf.event_reason(event)
-            result = Timeout("timeout", text) if code == CALL_EXPIRED else Refused(code, text)
+            result = Timeout("timeout", text) if code == CALL_EXPIRED else fresh(Refused(code, text), sent=True)
         elif local := tf.event_number(event, b"object"):
             result = self._hold(local)
         else:

@@ -55,7 +55,7 @@ class Publisher:
         engine.handlers.update(ack=self._ack, refused=self._refused)
 
     def until_flushed(self, deadline: float) -> Wait:
-        wait = Wait(self._engine, self._flushes, self._is_flushed, deadline)
+        wait = Wait(self._engine, self._flushes, self._is_flushed, deadline, sent=True)
         wait.timeout_text = "the messages were not acknowledged in time"
         return wait
 
@@ -130,9 +130,10 @@ class Publisher:
             return
         if channel := tf.event_text(event, b"channel"):
             text = f"{channel}: {text}"
-        if self._has_spool and tf.event_number(event, b"retryable"):
+        if is_kept := self._has_spool and tf.event_number(event, b"retryable") != 0:
             text += "; the messages stay in the spool"
         self._refusal, self._is_reported = Refused(code, text), False
+        self._refusal.sent = is_kept
         if time.monotonic() >= self._warn_at:  # each warning takes a thread
             self._warn_at = time.monotonic() + NOTICE_AFTER
             warn("a message was not stored, although its publish had returned: %s", self._refusal)

@@ -53,7 +53,7 @@ class BaseReference(Scoped):
     def _until_settled(self, timeout: object) -> Wait | None:
         slot, deadline = self._slot, arguments.deadline(timeout)
         self._take(slot.engine)
-        return None if slot.is_settled else Wait(slot.engine, slot.waits, lambda: slot.is_settled, deadline)
+        return None if slot.is_settled else Wait(slot.engine, slot.waits, lambda: slot.is_settled, deadline, sent=True)
 
     def _outcome(self) -> Any:
         result, error = self._slot.result, self._slot.error

@@ -73,7 +73,8 @@ class Feed:
         return Wait(self.engine, self.waits, self._is_readable, deadline)
 
     def until_confirmed(self, deadline: float) -> Wait:
-        return Wait(self.engine, self.waits, lambda: self._check() or not tf.sub_is_confirming(self.handle), deadline)
+        return Wait(self.engine, self.waits, lambda: self._check() or not tf.sub_is_confirming(self.handle), deadline,
+                    sent=True)
 
     def until_closed(self, deadline: float) -> Wait:
         return Wait(self.engine, self.waits, lambda: not self.handle or not self.engine.connected, deadline, True)

@@ -20,7 +20,7 @@ class Error(Exception):
     """The base of twofold's exceptions. `code` is stable; `message` is for people."""
 
     sent = False
-    """After a timeout or a close: the message or call was on its way, so it may still take effect."""
+    """The message or call may have taken effect, or may still do so."""
 
     def __init__(self, code: str, message: str = "") -> None:
         self.args = (code, message)
