@@ -34,11 +34,20 @@ if(TF_SANITIZE)
     endif()
     # Less optimisation for readable reports; gcc's flow warnings see null where only its own checks look (gcc manual,
     # -fsanitize), so they are left to the release build.
-    target_compile_options(tf_flags INTERFACE ${sanitize} -g1 $<IF:$<BOOL:$<TARGET_PROPERTY:TF_UNOPTIMIZED>>,-O0,-O1>)
+    target_compile_options(tf_flags INTERFACE ${sanitize} -g1)
     if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
         target_compile_options(tf_flags INTERFACE -Wno-null-dereference -Wno-maybe-uninitialized)
     endif()
     target_link_options(tf_flags INTERFACE ${sanitize})
+else()
+    # No _FORTIFY_SOURCE and no stack protector here: packages bring them (dpkg-buildflags), and the object files of a
+    # plain build show what the pure modules call.
+    target_link_options(tf_flags INTERFACE -Wl,-z,relro,-z,now)
+endif()
+
+# The build type Quick, which tests/run uses, spends as little time as possible on compiling and running the tests.
+if(TF_SANITIZE OR CMAKE_BUILD_TYPE STREQUAL "Quick")
+    target_compile_options(tf_flags INTERFACE $<IF:$<BOOL:$<TARGET_PROPERTY:TF_UNOPTIMIZED>>,-O0,-O1>)
     # The tests are over 200 programs, which gold links in less than half the time.
     set(CMAKE_REQUIRED_LINK_OPTIONS -fuse-ld=gold)
     check_c_source_compiles("int main(void) { return 0; }" TF_HAS_GOLD)
@@ -46,10 +55,6 @@ if(TF_SANITIZE)
     if(TF_HAS_GOLD)
         target_link_options(tf_flags INTERFACE -fuse-ld=gold)
     endif()
-else()
-    # No _FORTIFY_SOURCE and no stack protector here: packages bring them (dpkg-buildflags), and the object files of a
-    # plain build show what the pure modules call.
-    target_link_options(tf_flags INTERFACE -Wl,-z,relro,-z,now)
 endif()
 
 # A lone message runs through hundreds of small functions with cold caches, and inlining across files saves 5 to 10% of

@@ -1,6 +1,6 @@
-# The default test command builds with gcc and the sanitizers, and runs few seeds. The other builds run many.
+# The builds of `tests/run` and `tests/run ci` run few seeds and sample their fault loops. The other builds run many.
 set(quick OFF)
-if(TF_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
+if(CMAKE_BUILD_TYPE STREQUAL "Quick" OR (TF_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU"))
     set(quick ON)
 endif()
 
@@ -11,7 +11,17 @@ foreach(folder support harness unit sim fuzz bench interop compat)
     endif()
 endforeach()
 
-if(quick) # the scripts start these programs thousands of times, and this saves a third of each start
+# In a quick build, optimizing these sources takes longer than it saves.
+foreach(folder unit bench)
+    get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)
+    set_target_properties(${targets} PROPERTIES TF_UNOPTIMIZED ${quick})
+endforeach()
+
+# The programs that the short cases need. tests/run builds them first, and runs those cases while it builds the rest.
+add_custom_target(script_programs)
+add_dependencies(script_programs twofold twofold-lab twofold_shared tf-forwarder tf-path tf-hostile tf-blocking machine)
+
+if(quick AND TF_SANITIZE) # the scripts start these programs thousands of times, and this saves a third of each start
     foreach(program twofold twofold-lab tf-forwarder tf-path)
         target_link_options(${program} PRIVATE -no-pie -static-libasan -static-libubsan)
     endforeach()

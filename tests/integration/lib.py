@@ -11,7 +11,6 @@ and waits that end with the event they wait for. Limits on waits (HANG) only end
 """
 import contextlib
 import os
-import pathlib
 import re
 import shutil
 import signal
@@ -31,7 +30,7 @@ import forwarder as forwarder_module
 TWOFOLD = os.environ.get("TWOFOLD")
 LONG = bool(os.environ.get("TF_LONG"))      # the full lengths of outages
 QUICK = bool(os.environ.get("TF_QUICK"))    # smaller workloads, for the default test run
-TIMING = bool(os.environ.get("TF_TIMING"))  # figures of time are asserted, not only printed
+TIMING = bool(os.environ.get("TF_TIMING"))  # only the tests marked `timed` run, and their limits are asserted
 HANG = 900 if LONG else 180  # seconds a test may take; ends what hangs
 
 OK, NEGATIVE, USAGE, UNREACHABLE, REFUSED, TIMEOUT, DEGRADED, DAMAGED, BAD_CONFIG, INTERRUPTED = 0, 1, 2, 3, 4, 5, 6, 7, 8, 130
@@ -49,8 +48,49 @@ def skipping(reason):
 
 
 def long(test):
-    """Marks a long variant of another test. Only `tests/run extra` runs it, or a run without TF_QUICK."""
-    return skipping("long; tests/run extra runs it") if QUICK else test
+    """Marks a long variant of another test. Only `tests/run all` runs it, or a run without TF_QUICK."""
+    return skipping("long; tests/run all runs it") if QUICK else test
+
+
+def timed(test):
+    """Marks a test whose result depends on time. `tests/run all` repeats it alone, with TF_TIMING, on the release build."""
+    test.is_timed = True
+    return test
+
+
+class Pauses:
+    """Measures the longest time for which the machine did not run a thread that was due."""
+    STEP = 0.02  # seconds; far below any limit of the product
+    current = None  # of the running test, if that is marked `timed`
+
+    def __init__(self):
+        self.longest = 0.0
+        self.woken = time.monotonic()
+        self.ended = threading.Event()
+        threading.Thread(target=self.watch, daemon=True).start()
+
+    def watch(self):
+        while not self.ended.wait(self.STEP):
+            self.longest = self.so_far()
+            self.woken = time.monotonic()
+
+    def so_far(self):
+        return max(self.longest, time.monotonic() - self.woken - self.STEP)
+
+
+def check_time(is_in_time, detail):
+    """Asserts a limit on time, but only with TF_TIMING: on a busy machine the figure says nothing about the product."""
+    assert Pauses.current, "a test that checks time must be marked with @lib.timed"
+    assert is_in_time or not TIMING, detail
+
+
+def check_unless_paused(is_right, limit, detail):
+    """Asserts a result that the product gives unless it is kept from running for `limit` seconds. A wrong result counts
+    as skipped only if this machine did pause. The delays of several processes add up, so a quarter of the limit counts."""
+    paused = Pauses.current.so_far() if Pauses.current and not TIMING else 0
+    if not is_right and paused >= limit / 4:
+        raise Skip(f"the machine paused for {paused:.2f} s, so this proves nothing: {detail!s:.200}")
+    assert is_right, detail
 
 
 class Hang(AssertionError):
@@ -406,6 +446,7 @@ def run_one(name, test):
     failed = True
     started, used = time.monotonic(), sum(os.times()[:4])
     signal.alarm(max(HANG, getattr(test, "hang", 0)))  # a test that is long by its nature says so
+    Pauses.current = Pauses() if getattr(test, "is_timed", False) else None
     try:
         test(world)
         failed = False
@@ -423,35 +464,36 @@ def run_one(name, test):
         return "failed"
     finally:
         signal.alarm(0)
+        if Pauses.current:
+            Pauses.current.ended.set()
         world.close(failed)
 
 
-def select(tests, suite):
-    """The tests of this script that a suite of tests/run includes. Prints how many it leaves out."""
-    script = pathlib.Path(sys.argv[0])
-    only_in = re.search(r"(?m)^# only in: (.*)", script.read_text("utf-8"))
-    if not suite or not only_in or suite in only_in[1].split():
-        return tests
-    table = pathlib.Path(__file__).with_name("short_cases.txt").read_text("utf-8")
-    short = {"test_" + name for name in re.findall(rf"(?m)^{script.stem.removeprefix('test_')} +(\w+)", table)}
-    if unknown := short - dict(tests).keys():
-        sys.exit(f"short_cases.txt names tests that {script.name} does not have: {' '.join(unknown)}")
-    if len(short) < len(tests):
-        print(f"skipped {len(tests) - len(short)} of {script.name}: left to tests/run {only_in[1].split()[0]}")
-    return [(name, test) for name, test in tests if name in short]
+def select(tests, words):
+    """The tests that the words of a command line choose: by a whole name, or else by a part of their names."""
+    chosen = set()
+    for word in words:
+        matches = {word} if word in tests else {name for name in tests if word in name}
+        if not matches:
+            sys.exit(f"{sys.argv[0]} has no test {word}")
+        chosen |= matches
+    return {name: test for name, test in tests.items() if name in chosen or not words}
 
 
 def main(names):
-    """Runs the tests among names, or those whose names contain an argument of the command line."""
+    """Runs the tests among names, or those that the command line chooses."""
     for program, variable in ((TWOFOLD, "TWOFOLD"), (forwarder_module.BINARY, "TF_FORWARDER")):
         if not program or not os.path.exists(program):
             print(f"{variable} does not name the program")
             sys.exit(1)
     signal.signal(signal.SIGALRM, hang)
     signal.signal(signal.SIGTERM, terminate)
-    tests = [(name, test) for name, test in names.items() if name.startswith("test_") and callable(test)
-             and (len(sys.argv) < 2 or any(part in name for part in sys.argv[1:]))]
-    selected = select(tests, os.environ.pop("TF_SUITE", None))  # scripts that a test starts are not limited
-    results = [run_one(name, test) for name, test in selected] + ["skipped"] * (len(tests) - len(selected))
+    tests = select({name: test for name, test in names.items() if name.startswith("test_") and callable(test)},
+                   sys.argv[1:])
+    with_limits = {name: test for name, test in tests.items() if getattr(test, "is_timed", False)}
+    results = [run_one(name, test) for name, test in (with_limits if TIMING else tests).items()]
+    for name in () if TIMING else with_limits:
+        print(f"skipped the time limit of {name}: tests/run all checks it")
+        results.append("skipped")
     print(f"{results.count('ok')} passed, {results.count('failed')} failed, {results.count('skipped')} skipped")
     sys.exit(1 if "failed" in results else 0)

@@ -59,7 +59,7 @@ def test_random_faults_with_the_datagram_route_alone_in_use(world):
 @lib.long
 def test_random_faults_with_the_stream_alone(world):
     if not lib.LONG:
-        raise lib.Skip("waiting for redials takes up to half a minute; TF_LONG=1 runs it")
+        raise lib.Skip("waiting for redials takes up to half a minute; tests/run all runs it")
     chaos(world, "--routes", "stream")
 
 

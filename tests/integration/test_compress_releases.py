@@ -1,6 +1,6 @@
 """compress=yes with relays of the earlier releases, which get plain data."""
 # takes long
-# only in: extra
+# only in: all
 import json
 
 import lib

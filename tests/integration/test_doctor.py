@@ -147,7 +147,7 @@ def test_mtu_black_hole_and_a_tiny_mtu(site):
 @on_site
 def test_link_that_dies_after_the_handshake(site):
     if lib.QUICK:
-        raise lib.Skip("waits for a timeout; runs without TF_QUICK")
+        raise lib.Skip("waits for a timeout; tests/run all runs it")
     site.lab.nft("b", "add table ip t; add set ip t seen { type ipv4_addr; flags dynamic; }")
     site.intercept(0, "udp dport 7420 add @seen { ip saddr }")
     site.intercept(0, "ip saddr @seen drop")

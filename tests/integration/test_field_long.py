@@ -30,7 +30,7 @@ def test_ten_minutes_of_datagrams_alone(world):
 
 
 if not lib.LONG:
-    print("skipped: it takes ten minutes; TF_LONG=1 runs it\n0 passed, 0 failed, 1 skipped")
+    print("skipped ten minutes of outages: tests/run all runs them\n0 passed, 0 failed, 1 skipped")
     sys.exit(77)
 lib.HANG = 900
 field_job.skip_file()

@@ -13,6 +13,7 @@ import mesh
 
 DATA = random.Random(1).randbytes(65507)
 LOST_AFTER = 15  # seconds
+STALE = 1  # seconds after which a node drops a datagram that it could not pass on
 
 
 def udp_socket():
@@ -34,7 +35,6 @@ class Tunnel:
         self.port = int(self.program.out.wait_match(r":(\d+)\n")[1])
         self.peer = uri.removeprefix("twofold://")[:8]
         self.server, self.client, self.numbers = server, self.connect(), itertools.count()
-        self.has_lost = False
 
     def connect(self, host="127.0.0.1"):
         client = udp_socket()
@@ -49,10 +49,7 @@ class Tunnel:
         arrived, echoed = [], []
         while len(echoed) < len(datagrams):
             ready = select.select([self.server, client], [], [], LOST_AFTER)[0]
-            if not ready:  # datagrams expire while the machine pauses, so one loss is tolerated
-                assert not lib.TIMING and not self.has_lost, "datagrams were lost"
-                self.has_lost = True
-                return self.echo(*datagrams, client=client)
+            lib.check_unless_paused(ready, STALE, "datagrams were lost")
             if client in ready:
                 echoed.append(client.recv(65536))
             if self.server in ready:
@@ -81,6 +78,7 @@ class Tunnel:
         assert self.server.recv(100) == b"again"
 
 
+@lib.timed
 def test_n13_sizes_sources_and_reply_address(world):
     server = udp_socket()
     relay = world.relay(*offer(server, "localhost"))
@@ -93,6 +91,7 @@ def test_n13_sizes_sources_and_reply_address(world):
         program.ends(lib.OK)
 
 
+@lib.timed
 def test_n13_numbered_datagrams_survive_each_route_cut(world):
     server = udp_socket()
     relay = world.relay(*offer(server))
@@ -108,6 +107,7 @@ def test_n13_numbered_datagrams_survive_each_route_cut(world):
     assert tunnel.numbered() == source
 
 
+@lib.timed
 def test_n13_circuits_and_direct_routes(world):
     server = udp_socket()
     relays = [mesh.relay(world, name) for name in "ab"]
@@ -126,6 +126,7 @@ def test_n13_circuits_and_direct_routes(world):
     tunnel.numbered_until("stream", 0)
 
 
+@lib.timed
 def test_n13_idle_flow_closes_its_socket(world):
     server = udp_socket()
     tunnel = Tunnel(world, server, world.relay(*offer(server)).uri, "--flow-timeout", "1s")
@@ -135,6 +136,7 @@ def test_n13_idle_flow_closes_its_socket(world):
     tunnel.numbered()
 
 
+@lib.timed
 def test_n13_limit_replaces_only_silent_flows(world):
     server = udp_socket()
     tunnel = Tunnel(world, server, world.relay(*offer(server)).uri, "--max-flows", "1")
@@ -145,6 +147,7 @@ def test_n13_limit_replaces_only_silent_flows(world):
     tunnel.insist(other)
 
 
+@lib.timed
 def test_n13_section_restart_and_withdrawn_access(world):
     server = udp_socket()
     section = f'[service "svc"]\naddress = udp:127.0.0.1:{server.getsockname()[1]}\n'

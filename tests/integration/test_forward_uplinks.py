@@ -102,6 +102,7 @@ def test_n12_ssh_survives_each_uplink_cut(tunnel):
     tunnel.transfer_with_cuts(ssh, ssh)
 
 
+@lib.timed
 @with_tunnel
 def test_n13_iperf3_survives_each_uplink_cut(tunnel):
     iperf3 = [field.tool("iperf3"), "--forceflush"]
@@ -116,7 +117,7 @@ def test_n13_iperf3_survives_each_uplink_cut(tunnel):
         path.set("hole 1")
         for stream in json.loads(client.ends(lib.OK)[0])["end"]["streams"]:
             assert stream["udp"]["packets"] > stream["udp"]["lost_packets"], stream
-            assert stream["udp"]["lost_packets"] == 0 or not lib.TIMING, stream  # datagrams expire in a paused process
+            lib.check_unless_paused(stream["udp"]["lost_packets"] == 0, 1, stream)  # datagrams expire after 1 s
         tunnel.wait_for_routes(number, "down")
         path.set("hole 0")
 

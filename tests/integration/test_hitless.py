@@ -65,6 +65,7 @@ def gaps(output, spans):
     return longest
 
 
+@lib.timed
 def test_tcp_then_udp_silently_dropped_is_not_felt(world):
     run("nft", "add table inet hurt; add chain inet hurt in { type filter hook input priority 0; }")
     relay = world.relay()
@@ -84,8 +85,7 @@ def test_tcp_then_udp_silently_dropped_is_not_felt(world):
     longest = gaps(sub.out, [("all", started, ended), ("tcp", *tcp), ("udp", *udp)])
     shown = ", ".join(f"{name} {1000 * gap:.1f} ms" for name, gap in longest.items())
     print(f"        rules dropped {tcp_dropped} TCP and {udp_dropped} UDP packets; longest pause: {shown}")
-    if lib.TIMING:
-        assert longest["all"] <= LIMIT, f"a pause of {1000 * longest['all']:.1f} ms; the limit is {1000 * LIMIT:.0f} ms"
+    lib.check_time(longest["all"] <= LIMIT, f"longest pause: {shown}; the limit is {1000 * LIMIT:.0f} ms")
 
 
 def enter_namespace():

@@ -77,7 +77,7 @@ def test_idle_connections_are_silent_between_keepalives(world):
 def test_idle_connections_take_little_memory(world):
     build = os.environ.get("TF_RELEASE_BUILD", "")
     if not os.path.exists(os.path.join(build, "tests", "bench", "tf-load")):
-        raise lib.Skip("needs a release build; tests/run extra runs it")
+        raise lib.Skip("needs a release build; tests/run all runs it")
     relay = relay_of(world, build)
     warm = idle(world, build, relay, WARM, "both")
     before = memory(relay.process.pid)

@@ -113,7 +113,7 @@ def test_install_this_build(world):
 
 def test_readme_install_outlives_its_checkout(world):
     if not os.environ.get("TF_RELEASE_BUILD"):
-        raise lib.Skip("makes a release build; tests/run extra runs it")
+        raise lib.Skip("makes a release build; tests/run all runs it")
     checkout = world.clone()
     with open(checkout + "/README.md", encoding="utf-8") as file:
         *build, install = map(shlex.split, re.findall(r"^(?:sudo )?(cmake .*)", file.read(), re.M))

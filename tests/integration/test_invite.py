@@ -310,6 +310,7 @@ def test_released_relay_is_too_old_to_invite(world):
 test_released_relay_is_too_old_to_invite.hang = releases.BUILD_SECONDS + lib.HANG
 
 
+@lib.timed
 @with_servers
 def test_relays_of_one_database_share_tickets_and_removals(world, start):
     server = start()
@@ -332,7 +333,7 @@ def test_relays_of_one_database_share_tickets_and_removals(world, start):
     a.peer("rm", winner).succeeds()
     removed_at = time.monotonic()
     sub.ends(lib.REFUSED)
-    assert not lib.TIMING or time.monotonic() - removed_at < 2
+    lib.check_time(time.monotonic() - removed_at < 2, "the removal took over 2 s to reach the other relay")
 
 
 @lib.long

@@ -191,11 +191,12 @@ def test_a_failure_shows_bounded_and_escaped_output(world):
     assert run["programs"][0]["output"].endswith(last) and len(run["programs"][0]["output"]) < 20000
 
 
+@lib.timed
 def test_the_timeline_stops_and_restarts_a_program(world):
     text = NODES + "client a exec sleep 600\n[timeline]\nat 100ms for 100ms kill a\nat 2s kill a\n"
     program, = json.loads(start(world, text, "--json").ends(lib.NEGATIVE)[0])["programs"]
     assert (program["outcome"], program["status"]) == ("stopped", 137), program
-    assert program["starts"] == 2 or not lib.TIMING, program
+    lib.check_unless_paused(program["starts"] == 2, 1.8, program)  # the time between the restart and the second kill
 
 
 def test_a_program_that_exits_leaves_no_daemon(world):

@@ -62,12 +62,16 @@ def check_matrix(world, rows, options="", mode="sim"):
             for row, outage, client in zip(part, outages, run["clients"]):
                 delay = max(flow["delay_max_us"] for flow in run["flows"]
                             if client["name"] in (flow["from"], flow["to"]))
-                if delay > (outage + 5) * 1e6 or client["sessions"] != 1 + (moment == "relay restart"):
-                    late.append(f"{moment}, {row}: {delay / 1e6 - outage:.1f} s, {client['sessions']} sessions")
+                if delay > (outage + 5) * 1e6:
+                    late.append(f"{moment}, {row}: {delay / 1e6 - outage:.1f} s")
+                assert client["sessions"] == 1 + (moment == "relay restart"), (moment, row, client["sessions"])
                 for condition, uplink in zip(row, client["uplinks"] if moment == "cold start" and not outage else []):
                     assert condition in WORKING or uplink["stream"]["copies_received"] == 0, (row, uplink)
                     assert condition == "healthy" or uplink["datagram"]["copies_received"] == 0, (row, uplink)
-    assert not late or (mode != "sim" and not lib.TIMING), "\n".join(late)
+    if mode == "sim":  # virtual time does not depend on the machine
+        assert not late, "\n".join(late)
+    else:
+        lib.check_time(not late, "\n".join(late))
 
 
 def carriers(client, key):
@@ -85,6 +89,7 @@ def test_u3_the_same_with_one_copy_and_a_metered_uplink(world):
     check_matrix(world, MATRIX, "copies 1 metered wwan0 keepalive 60s")
 
 
+@lib.timed
 def test_p3_a_sample_with_the_kernels_tcp_behind_nats(world):
     rows = [("dead", "healthy"), ("portal", "tcp-only"), ("absent", "portal", "healthy"), ("absent", "absent"),
             ("dead", "portal")]

@@ -113,12 +113,11 @@ class Machine:
 
     def run(self, script):
         program = self.start(script)
-        allowed = {lib.OK}
-        if script.splitlines()[-1].startswith("twofold ping") and not lib.TIMING:
-            # ping counts a reply as lost after a second. wait_for_acks() checks each route without a deadline.
-            allowed |= {lib.TIMEOUT, lib.DEGRADED}
         status = program.wait()
-        assert status in allowed, f"{script}\nexited with {status}: {program.err.tail()}"
+        report = f"{script}\nexited with {status}: {program.err.tail()}"
+        if script.splitlines()[-1].startswith("twofold ping"):  # it counts a reply as lost after a second
+            lib.check_unless_paused(status not in (lib.TIMEOUT, lib.DEGRADED), 1, report)
+        assert status == lib.OK, report
         return program.out.text()
 
     def keep_running(self, script):
@@ -172,6 +171,7 @@ def stop_all(programs):
         program.wait()
 
 
+@lib.timed
 def test_readme_and_everyday_commands(world):
     machine = Machine(world, "server")
     follow("README.md", machine)
@@ -221,6 +221,7 @@ def test_move_from_mosquitto(world):
     assert machine.run("mosquitto_sub -h 127.0.0.1 -p 1884 -u backend -P secret -t car/door -C 1") == "open\n"
 
 
+@lib.timed
 def test_mesh_page(world):
     require("curl")
     follow("mesh.md", Machine(world, "server"), stop="Mirrors")
@@ -237,6 +238,7 @@ def two_machines(world, uplink):
     return server, client
 
 
+@lib.timed
 def test_fleet_page(world):
     server, vehicle = two_machines(world, "wlan0")
     vehicle.enter += ["unshare", "--uts", "sh", "-c", 'hostname car7 && exec "$@"', "sh"]

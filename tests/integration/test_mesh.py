@@ -198,6 +198,7 @@ def test_n5_relay_never_has_the_plaintext(world):
     assert holds(hub.program, b"for the relay " * 2) and not holds(hub.program, b"for the member " * 2)
 
 
+@lib.timed
 def test_n5_refusals_name_who_refused(world):
     good, off, closed = relay(world, "a"), relay(world, "b", config="[mesh]\ncircuits = 0\n"), Node(world, "c")
     desk = member(world, "desk", [good, off])
@@ -206,7 +207,8 @@ def test_n5_refusals_name_who_refused(world):
     _, err = world.pub(via(desk.id, off, closed), "c", "x", *PATIENT).ends(REFUSED)
     assert all(word in err for word in ("every relay", f"{off.listen}: circuits are turned off", closed.listen)), err
     _, err = world.pub(via(world.id("other"), good, closed), "c", "x", "--connect-timeout", "2s").ends(UNREACHABLE)
-    assert good.listen in err and closed.listen in err and (not lib.TIMING or "has not joined" in err), err
+    assert good.listen in err and closed.listen in err, err
+    lib.check_unless_paused("has not joined" in err, 2, err)
 
 
 def test_n5_u4_relay_that_stalls_or_cuts_handshakes_cannot_refuse_for_the_member(world):

@@ -47,6 +47,7 @@ def test_n9_catches_up_through_kill_of_either_side(world):
     assert sub.succeeds() == expected == cat(world, restart(world, depot)).succeeds()
 
 
+@lib.timed
 def test_n9_u6_resumes_promptly_after_a_long_outage(world):
     car = home(world)
     send(world, car, "a")
@@ -57,11 +58,11 @@ def test_n9_u6_resumes_promptly_after_a_long_outage(world):
         for _ in range(10 if lib.TIMING else 3):  # ten dials exhaust the backoff
             began = time.monotonic()
             broken.accept()[0].close()
-            assert not lib.TIMING or time.monotonic() - began < 4
+            lib.check_time(time.monotonic() - began < 4, "over 4 s between two dials")
     restart(world, car).err.wait_for("event=session_started")
     began = time.monotonic()
     assert sub.succeeds() == b"a\n"
-    assert not lib.TIMING or time.monotonic() - began < 1
+    lib.check_time(time.monotonic() - began < 1, "over 1 s from the new session to the message")
 
 
 def test_n8_one_copy_crosses_the_link(world):

@@ -144,7 +144,7 @@ def check_both_uplinks_by_name(site, options):
 @on_ethernet
 def test_each_uplink_has_its_own_name_server_and_relay_address(site):
     if lib.QUICK:
-        raise lib.Skip("the next test is similar; runs without TF_QUICK")
+        raise lib.Skip("the next test is similar; tests/run all runs it")
     ip(site, "b", "addr add 10.99.0.2 dev lo")
     site.restart_relay(listen="0.0.0.0:7420")
     site.name_server()

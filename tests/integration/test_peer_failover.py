@@ -14,6 +14,7 @@ def joined(*relays):
     return f'[peer "depot"]\nkey = {relays[0].id}\nuri = {uri}\njoin = yes\n' + reloading.keys(relays[0].world, "pub")
 
 
+@lib.timed
 @postgres.with_servers
 def test_member_moves_to_a_relay_that_a_reload_has_added(world, start):
     url = start().url
@@ -28,7 +29,7 @@ def test_member_moves_to_a_relay_that_a_reload_has_added(world, start):
     world.pub(mesh.via(car.id, a, b), "c", "two", *PATIENT).ends(OK)
     seconds = time.monotonic() - killed
     print(f"the member was reached again after {seconds:.1f} s")
-    assert not lib.TIMING or seconds < 10
+    lib.check_time(seconds < 10, f"the failover took {seconds:.1f} s")
     session = car.sessions("b")
     car.reload(joined(b))
     assert session and car.sessions("b") == session

@@ -1,6 +1,6 @@
 """The README's first command, in a fresh clone."""
 # needs all cores
-# only in: extra
+# only in: all
 import re
 import subprocess
 

@@ -21,7 +21,7 @@ def release():
     """The folder of a build that costs what the product costs."""
     build = os.environ.get("TF_RELEASE_BUILD", "")
     if not os.path.exists(os.path.join(build, "tests", "harness", "tf-hostile")):
-        raise lib.Skip("needs a release build; tests/run extra runs it")
+        raise lib.Skip("needs a release build; tests/run all runs it")
     return build
 
 

@@ -49,7 +49,7 @@ def release_twofold():
     build = os.environ.get("TF_RELEASE_BUILD", "")
     program = os.path.join(build, "node", "twofold")
     if not build or not os.path.exists(program):
-        raise lib.Skip("needs a release build; tests/run extra runs it")
+        raise lib.Skip("needs a release build; tests/run all runs it")
     return program
 
 

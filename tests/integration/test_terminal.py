@@ -85,7 +85,7 @@ def check_shell(world, command, setup):
     """Presses Tab in a real shell, where `twofold` is then a script that prints its arguments."""
     name = command.split()[0]
     if not shutil.which(name) or (lib.QUICK and name != "bash"):
-        raise lib.Skip(f"needs {name}; runs without TF_QUICK")
+        raise lib.Skip(f"needs {name}; tests/run all runs it")
     world.write("_twofold", world.twofold("completion", name).succeeds())
     world.write("two words.conf", "")
     os.makedirs(world.path(".local/share/fish/generated_completions"))  # or fish indexes all man pages

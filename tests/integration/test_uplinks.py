@@ -41,7 +41,7 @@ def send_until_on(pub, *interfaces):
 def within_five_seconds(action, *arguments, **more):
     start = time.monotonic()
     result = action(*arguments, **more)
-    assert not lib.TIMING or time.monotonic() - start <= 5, time.monotonic() - start
+    lib.check_time(time.monotonic() - start <= 5, time.monotonic() - start)
     return result
 
 
@@ -161,21 +161,23 @@ def test_r7_slow_uplink_rejoins_beside_a_fast_one(site):
 
 
 @lib.long
+@lib.timed
 @on_site
 def test_u6_r8_a8_round_trip_of_four_seconds(site):
     for path in site.paths:
         path.set("delay 2000")
     pub = site.publisher(B)
-    assert not lib.TIMING or "verdict=down" not in pub.err.text(), pub.err.text()
+    lib.check_unless_paused("verdict=down" not in pub.err.text(), 1, pub.err.text())
 
 
 @lib.long
+@lib.timed
 @on_site
 def test_u6_r8_a8_slow_stream_is_not_replaced(site):
     site.paths[0].set("rate 20")
     pub = site.publisher("", "--routes", "stream")
     send(pub, 30000)
-    assert not lib.TIMING or pub.err.text().count("event=stream_up") == 1, pub.err.text()
+    lib.check_unless_paused(pub.err.text().count("event=stream_up") == 1, 1, pub.err.text())
 
 
 @on_site
@@ -246,6 +248,7 @@ def test_u3_routes_leave_dead_uplinks_and_return(site):
         send_until_on(pub, "pa2", "pa0")
 
 
+@lib.timed
 @on_three_uplinks
 def test_u4_only_the_last_uplink_passes_tcp(site):
     site.name_server()
@@ -254,7 +257,7 @@ def test_u4_only_the_last_uplink_passes_tcp(site):
     site.intercept(1, f"tcp dport 7420 dnat to {RELAY}:443", "nat")
     for number in (1, 2):
         site.intercept(number, "udp dport 7420 drop")
-    pub = site.publisher("uplinks=auto", host="relay.test", timeout="5s" if lib.TIMING else "1h")
+    pub = within_five_seconds(site.publisher, "uplinks=auto", host="relay.test", timeout="1h")
     assert site.relay.err.text().count("event=session_started") <= 1
     site.restart_relay()
     send(pub)
@@ -290,6 +293,7 @@ def test_u3_unlisted_interfaces_are_never_used(site):
     site.client("ping", "uplinks=wlan0,ppp*", "-n", "3").ends(DEGRADED)
 
 
+@lib.timed
 @on_three_uplinks
 def test_p3_one_working_uplink_is_enough_by_name_and_by_address(site):
     site.name_server()
@@ -320,6 +324,7 @@ def set_conditions(site, conditions):
 
 
 @lib.long
+@lib.timed
 @on_three_uplinks
 def test_p3_u5_matrix_of_conditions_by_name(site):
     """The simulator has no DNS, so TF_LONG=1 runs every combination here."""
@@ -344,6 +349,7 @@ def test_p3_u5_matrix_of_conditions_by_name(site):
             pub.kill()
 
 
+@lib.timed
 @on_site
 def test_wifi_and_lte_commands_of_the_manual(site):
     commands = (manual.block("uplinks.md", "twofold ping") + manual.block("uplinks.md", "max-delay=")
@@ -361,7 +367,7 @@ def test_wifi_and_lte_commands_of_the_manual(site):
             if " ping " not in command:
                 program.ends(OK)
                 continue
-            assert program.wait() == (DEGRADED if wifi_dead else OK) or not lib.TIMING, program.err.text()
+            lib.check_unless_paused(program.wait() == (DEGRADED if wifi_dead else OK), 1, program.err.text())
             assert "wlan0" in program.out.text() and "wwan0" in program.out.text(), program.out.text()
     assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 8
 

@@ -98,7 +98,7 @@ def test_o8_r4_every_client_says_once_that_the_relay_is_unreachable(world):
 
 def test_o7_r4_pub_with_a_spool_outlasts_the_default_connect_timeout(world):
     if lib.QUICK:
-        raise lib.Skip("waits for the default timeout; runs without TF_QUICK")
+        raise lib.Skip("waits for the default timeout; tests/run all runs it")
     pub = world.pub(NOWHERE, "c", "--spool", "spool", stdin=subprocess.PIPE)
     pub.err.wait_for("cannot reach")
     world.pub(NOWHERE, "c", "x").ends(UNREACHABLE)

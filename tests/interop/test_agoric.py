@@ -101,9 +101,6 @@ def arguments():
 
 def main():
     options = arguments()
-    if os.environ.get("TF_SUITE") == "default":
-        print(f"skipped test_agoric.py: left to tests/run ci\n0 passed, 0 failed, {1 + len(SHAPES)} skipped")
-        return 0
     folder = os.environ.get("TF_BUILD")
     if not folder:
         print("TF_BUILD is not set: a build folder is needed", file=sys.stderr)

@@ -1,7 +1,7 @@
 """Runs the resolver, TLS, compression and PostgreSQL tests with conda-forge's libraries in place of the system's.
 
 micromamba installs them under $XDG_CACHE_HOME/twofold. The build stays as it is, so they must keep its sonames."""
-# only in: extra
+# only in: all
 # takes long
 import os
 import re

@@ -1,6 +1,6 @@
 """Node-RED and a web page with MQTT.js, both with their default settings."""
 # fetches packages
-# only in: extra
+# only in: all
 import functools
 import http.server
 import json

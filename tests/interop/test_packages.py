@@ -82,7 +82,7 @@ def check_upgrade_and_removal(run):
 
 def test_packages_install_run_and_keep_the_data_when_removed(world):
     if lib.QUICK:
-        raise lib.Skip("builds packages and a Debian root; runs without TF_QUICK")
+        raise lib.Skip("builds packages and a Debian root; tests/run all runs it")
     if os.geteuid() != 0 or not all(map(shutil.which, ("dh", "lintian", "mmdebstrap"))):
         raise lib.Skip("needs root, debhelper, lintian and mmdebstrap")
     root = bootstrap(world, "--include=systemd,iproute2")

@@ -1,6 +1,6 @@
 """Uses the results of deploy/build-release as install.md does: in bare roots, and under qemu-user. Needs root."""
 # takes long
-# only in: extra
+# only in: all
 import datetime
 import functools
 import json

@@ -5,11 +5,11 @@ function(tf_sim_case name program)
     set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 600)
 endfunction()
 
-# The same for a case that is too slow with sanitizers. tests/run counts it as skipped there.
+# The same for a case that is too slow for a quick build or for sanitizers. `tests/run all` runs it in a release build.
 function(tf_long_sim_case name)
     tf_sim_case(${name} ${ARGN})
     set_tests_properties(${name} PROPERTIES TIMEOUT 1800)
-    if(TF_SANITIZE)
+    if(quick OR TF_SANITIZE)
         set_tests_properties(${name} PROPERTIES LABELS long)
     endif()
 endfunction()

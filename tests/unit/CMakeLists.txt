@@ -215,10 +215,6 @@ tf_unit_test(test_library_mesh tf_node)
 target_link_options(test_library_mesh PRIVATE -Wl,--wrap=tf_pipe_write)
 tf_unit_test(test_library_local tf_node)
 tf_unit_test(test_library_rights tf_node)
-
-# With the sanitizers, optimizing these sources takes longer than it saves.
-get_directory_property(targets BUILDSYSTEM_TARGETS)
-set_target_properties(${targets} PROPERTIES TF_UNOPTIMIZED ${quick})
 tf_unit_test(test_handshake_options tf_handshake)
 tf_unit_test(test_library_traffic tf_node)
 tf_unit_test(test_node_scheduler tf_node)

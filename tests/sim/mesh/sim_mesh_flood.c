@@ -76,7 +76,7 @@ int main(void)
     if (getenv("TF_QUICK") == NULL) {
         measure(100, 13);
     } else {
-        (void)puts("skipped 100 relays: tests/run extra runs it\n1 passed, 0 failed, 1 skipped");
+        (void)puts("skipped 100 relays: tests/run all runs it\n1 passed, 0 failed, 1 skipped");
     }
     return 0;
 }

@@ -1,0 +1,225 @@
+"""The parts of each suite (tests/README.md). tests/run checks the arguments, and calls: suites.py MINUTES SUITE..."""
+import dataclasses
+import os
+import re
+import shutil
+import signal
+import sys
+import time
+from collections.abc import Callable
+from concurrent import futures
+
+import catalog
+import jobs
+from catalog import CLANG_FUZZ, CLANG_RELEASE, CLANG_SANITIZE, CORES, OUT, QUICK, RELEASE, ROOT, SANITIZE, Build
+from jobs import Job, Result
+from records import Records
+from report import Report
+
+C_TESTS = ("unit", "sim", "fuzz")
+LINTS = ("layers", "banned", "python", "references", "scripts", "style", "selftest", "purity")
+SMALL = {"TF_QUICK": "1"}
+FULL_SIZE = {"TF_LONG": "1", "TF_RELEASE_BUILD": str(RELEASE.folder)}
+
+
+class Run:
+    """Jobs that compute and scripts that mostly wait have separate pools, and run beside each other."""
+
+    def __init__(self, later_suites: list[str], minutes: int) -> None:
+        self.report = Report(later_suites)
+        self.records = Records(ROOT, OUT)
+        self.minutes = minutes
+        self.resumes = False  # whether the present part leaves out the jobs that have passed on this tree
+        self.computing = futures.ThreadPoolExecutor(CORES * 2)  # some unit tests wait for timers and disks
+        self.waiting = futures.ThreadPoolExecutor(CORES * 4 if catalog.can_make_networks() else 1)
+        self.started: list[futures.Future[None]] = []
+        self.steps: dict[str, bool] = {}
+
+    def execute(self, job: Job) -> None:
+        key = file_name(job)
+        if self.resumes and (earlier := self.records.find(key)):
+            self.report.reuse(job.name, earlier)
+            return
+        self.records.forget(key)
+        result = jobs.run(job, OUT / "logs" / f"{key}.log")
+        self.records.keep(key, result)
+        self.report.add(job.name, result, OUT / "logs" / f"{key}.log")
+
+    def start(self, pool: futures.Executor, chosen: list[Job]) -> None:
+        self.started += [pool.submit(self.execute, job) for job in chosen]
+
+    def wait(self) -> None:
+        while self.started:
+            self.started.pop().result()
+
+    def step(self, job: Job) -> bool:
+        """Runs a step of a build once. It is never taken from the records, and counts only if it fails."""
+        if job.name not in self.steps:
+            log = OUT / "logs" / f"{file_name(job)}.log"
+            self.report.say(f"== {job.name}")
+            result = jobs.run(job, log)
+            self.steps[job.name] = result.failed == 0
+            if result.failed > 0:
+                self.report.add(job.name, result, log)
+            self.report.times.append(f"  {job.name}: {result.seconds:.0f} s")
+        return self.steps[job.name]
+
+    def configure(self, build: Build) -> bool:
+        if not shutil.which(build.compiler):
+            self.report.count(build.name, Result(skipped=1, notes=[f"{build.compiler} is not installed"]))
+            return False
+        return self.step(build.configure())
+
+    def build(self, build: Build, target: str = "all") -> bool:
+        return self.configure(build) and self.step(build.compile(target))
+
+
+def file_name(job: Job) -> str:
+    return re.sub(r"[^\w.]+", "-", job.name.removeprefix("tests/")).strip("-")
+
+
+def c_tests(run: Run, build: Build, *labels: str) -> None:
+    if run.build(build):
+        run.start(run.computing, build.c_tests(*labels))
+
+
+def quick_c_tests(run: Run, *labels: str) -> None:
+    c_tests(run, QUICK, *labels)
+    if "sim" in labels and run.build(QUICK):
+        run.report.leave("all", "long simulations", len(QUICK.c_tests("long")))
+
+
+def short(run: Run) -> None:
+    """The scripts run while the C tests compile."""
+    cases = catalog.short_cases()
+    if not run.build(QUICK, "script_programs"):
+        return
+    for script in catalog.scripts():
+        chosen = cases.get(script.name, ())
+        if chosen:
+            run.start(run.waiting, [script.job(QUICK, "short cases", SMALL, chosen)])
+        if not script.is_only_in_all:
+            run.report.leave("ci", "other tests of real programs, servers, the browser and the releases",
+                             script.tests - len(chosen))
+    quick_c_tests(run, *C_TESTS)
+    run.report.leave("ci", "C tests under the sanitizers", len(QUICK.c_tests(*C_TESTS)))
+    run.report.leave("ci", "linters", len(LINTS) + 1)
+    for script in catalog.scripts():
+        run.report.leave("all", "tests of packages and of older releases", script.tests if script.is_only_in_all else 0)
+    run.report.leave("all", "builds with clang and for other platforms", 2)
+
+
+def lint(run: Run) -> None:
+    run.start(run.computing, [catalog.lint(name) for name in LINTS])
+    if run.configure(CLANG_RELEASE):  # clang-tidy rejects options that only gcc has
+        run.start(run.computing, [catalog.lint("tidy", CLANG_RELEASE, TF_TIDY="changed")])
+
+
+def sanitized_c_tests(run: Run) -> None:
+    c_tests(run, SANITIZE, *C_TESTS)
+
+
+def sanitized_scripts(run: Run, *folders: str) -> None:
+    if run.build(SANITIZE):
+        chosen = [script for script in catalog.scripts(*folders) if not script.is_only_in_all]
+        run.start(run.waiting, [script.job(SANITIZE, "sanitizers", SMALL) for script in chosen])
+
+
+def full_size(run: Run) -> None:
+    """Long scripts wait most of the time, so the long simulations run beside them."""
+    if run.build(RELEASE):
+        chosen = [each for each in catalog.scripts() if each.has_full_size and not each.has_line("# needs all cores")]
+        run.start(run.waiting, [script.job(RELEASE, "full size", FULL_SIZE) for script in chosen])
+        run.start(run.computing, RELEASE.c_tests("sim", "long", "unit"))
+
+
+def other_compilers(run: Run) -> None:
+    run.start(run.computing, [catalog.lint("portable")])
+    if run.build(CLANG_SANITIZE):
+        options = {"ASAN_OPTIONS": "detect_stack_use_after_return=1:" + os.environ["ASAN_OPTIONS"]}
+        tests = CLANG_SANITIZE.c_tests("unit", "fuzz")
+        run.start(run.computing, [dataclasses.replace(job, env=job.env | options) for job in tests])
+
+
+def alone(run: Run) -> None:
+    if not run.build(RELEASE):
+        return
+    for script in catalog.scripts():
+        if script.has_line("@lib.timed"):
+            run.execute(script.job(RELEASE, "time limits", {"TF_TIMING": "1"}))
+        if script.has_line("# needs all cores"):
+            run.execute(script.job(RELEASE, "full size", FULL_SIZE))
+
+
+def explore(run: Run) -> None:
+    """Seeds, libFuzzer and the analyzer share the time equally. Their builds take time of their own."""
+    seconds = run.minutes * 60 // 3
+    if run.build(SANITIZE):
+        command = [sys.executable, "tests/sim/explore.py", str(SANITIZE.folder), f"--seconds={seconds}", f"--jobs={CORES}"]
+        run.execute(Job("new seeds", command, seconds + catalog.LONG_HANG_SECONDS))
+    if run.build(CLANG_FUZZ, "fuzzers"):
+        targets = CLANG_FUZZ.c_tests("fuzz")
+        share = max(1, seconds * CORES // len(targets))  # libFuzzer takes 0 as no limit
+        with futures.ThreadPoolExecutor(CORES) as pool:
+            run.start(pool, [dataclasses.replace(job, command=[*job.command, f"-max_total_time={share}"],
+                                                 hang_seconds=job.hang_seconds + share) for job in targets])
+            run.wait()
+    if run.configure(CLANG_RELEASE):
+        job = catalog.lint("tidy", CLANG_RELEASE, TF_TIDY_SECONDS=str(seconds))
+        run.execute(dataclasses.replace(job, name="clang-tidy's analyzer", hang_seconds=job.hang_seconds + seconds))
+
+
+PARTS: dict[str, Callable[[Run], None]] = {
+    "short": short,
+    "unit": lambda run: quick_c_tests(run, "unit"),
+    "sim": lambda run: quick_c_tests(run, "sim"),
+    "fuzz": lambda run: quick_c_tests(run, "fuzz"),
+    "lint": lint,
+    "C tests with sanitizers": sanitized_c_tests,
+    "scripts with sanitizers": sanitized_scripts,
+    "integration": lambda run: sanitized_scripts(run, "integration"),
+    "interop": lambda run: sanitized_scripts(run, "interop"),
+    "full size": full_size,
+    "other compilers": other_compilers,
+    "alone": alone,
+    "explore": explore,
+}
+CI = ["short", "lint", "C tests with sanitizers", "scripts with sanitizers"]
+SUITES = {"ci": CI, "all": [*CI, "full size", "other compilers", "alone"]}
+
+
+def run_parts(run: Run, suites: list[str]) -> None:
+    parts = dict.fromkeys(part for suite in suites or ["short"] for part in SUITES.get(suite, [suite]))
+    for part in parts:
+        follows_readme_command = part == "short" and "ci" in suites
+        run.resumes = part != "explore" and ("all" in suites or follows_readme_command)
+        began, place = time.monotonic(), len(run.report.times)
+        run.report.say(f"== {part}")
+        PARTS[part](run)
+        run.wait()
+        run.report.times.insert(place, f"{part}: {time.monotonic() - began:.0f} s")
+
+
+def main(minutes: str, *suites: str) -> int:
+    (OUT / "logs").mkdir(parents=True, exist_ok=True)
+    for name in ("TF_QUICK", "TF_LONG", "TF_TIMING", "TF_RELEASE_BUILD"):  # each part sets its own
+        os.environ.pop(name, None)
+    os.environ.setdefault("ASAN_OPTIONS", "strict_string_checks=1:quarantine_size_mb=32")
+    os.environ.setdefault("UBSAN_OPTIONS", "print_stacktrace=1")
+    os.environ["PATH"] += ":/usr/sbin:/sbin"  # Debian leaves ip and nft off an ordinary user's path
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    later_suites = [] if "all" in suites else ["all"] if "ci" in suites else ["ci", "all"]
+    run = Run(later_suites, int(minutes))
+    try:
+        run_parts(run, list(suites))
+    except KeyboardInterrupt:
+        run.report.say("tests/run: interrupted")
+        return 130
+    finally:
+        jobs.stop_all()
+    return run.report.end(run.records.folder)
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
