@@ -23,13 +23,16 @@ import machine  # noqa: E402
 import mirrors  # noqa: E402
 import postgres  # noqa: E402
 import release_fleet  # noqa: E402
+import release_outage  # noqa: E402
+import release_spools  # noqa: E402
 import release_surface  # noqa: E402
 from releases import ROOT, extract, lines, run  # noqa: E402
 
 COMMIT = sys.argv[1]
 ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf expected.json key.pem killed killed-home
     postgres.conf postgres.sql pub.key relay.conf spool sub.key acl deploy dialling.conf fleet-embedded fleet-postgres
-    include passwords public.pem broker.password""".split()
+    include passwords public.pem broker.password outage-embedded outage-postgres crl.pem""".split()
+ARCHIVED += release_spools.FILES
 ONLY_DURING_FAULTS = {"twofold_peer_key_conflict", "twofold_peer_poor_uplinks"}  # metrics
 
 # The stores have no age limits, so that their contents do not depend on the date.
@@ -59,9 +62,10 @@ log_size = 4MiB
 max_in_flight = 16
 max_message = 64KiB
 """
-# The keys that make a relay dial others. This file is only checked.
+# The keys that make a relay dial others, or that exclude those of EVERY_KEY. This file is only checked.
 DIALLING = """[node]
 name = car1
+previous_key = car.key
 public_address = relay.example.com:7420
 [peer "depot"]
 ticket = {ticket}
@@ -72,6 +76,7 @@ ticket_file = fleet-postgres/vehicle.ticket
 peer = depot
 push = up/* cars/{{self}}/*
 pull = cmd/{{self}} cmd
+start = new
 [bridge "cloud"]
 broker = mqtts://broker.example.com:8883
 push = "#" fleet/
@@ -84,6 +89,13 @@ tls_key = key.pem
 alpn = mqtt
 version = 5
 max_qos = 2
+rate = 100
+keepalive = 30s
+retain = no
+refused = stall
+[store]
+when_full = delete_sent
+on_damage = continue
 """
 # Every other key except [store] url, which cannot be combined with a mirror and is in POSTGRES.
 EVERY_KEY = """[node]
@@ -135,6 +147,7 @@ direct = no
 kind = disk
 segment_size = 256KiB
 log_size = 2MiB
+async_commit = no
 [limits]
 max_in_flight = 32
 max_message = 64KiB
@@ -147,6 +160,8 @@ peers = 100
 instances = 8
 handshakes = 50
 channels = 100
+cursors = 100
+matches = 100
 rate = 1000
 rate_bytes = 1MiB
 store_bytes = 1GiB
@@ -160,6 +175,8 @@ token_key = public.pem
 audience = relay
 realm = example.com
 deny = mallory, trudy
+deny_name = "Pump 17"
+shared_users = yes
 connections = 100
 [websocket]
 address = 127.0.0.1:0
@@ -173,20 +190,29 @@ address = 127.0.0.1:0
 tls_cert = cert.pem
 tls_key = key.pem
 tls_ca = cert.pem
+tls_crl = crl.pem
+require_password = yes
+max_inflight = 20
 password_file = passwords
 acl_file = acl
 anonymous = no
 sessions = 100
 session_expiry = 1d
 filters = 16
+max_queued = 100
+queued_bytes = 1MiB
 retained = 1000
 retained_bytes = 1MiB
 max_keepalive = 5m
 receive_maximum = 64
 topic_aliases = 4
 refused = drop
+[mqtt "local"]
+address = 127.0.0.2:0
+anonymous = yes
 [topic "alarm/#"]
 channel = alarms
+store_qos0 = no
 [admin]
 address = 127.0.0.1:0
 token_file = admin.token
@@ -214,6 +240,10 @@ def write_configurations(world):
     run(world, *"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem"
         " -subj /CN=localhost -days 36500".split()).ends(0)
     run(world, *"openssl pkey -in key.pem -pubout -out public.pem".split()).ends(0)
+    world.write("revoked.txt", "")
+    world.write("ca.conf", "[ca]\ndefault_ca = ca\ndatabase = revoked.txt\ndefault_md = sha256\n")
+    run(world, *"openssl ca -config ca.conf -gencrl -keyfile key.pem -cert cert.pem -crldays 36500"
+        " -out crl.pem".split()).ends(0)
     run(world, *"mosquitto_passwd -c -b passwords alice secret".split()).ends(0)
     world.write("acl", "user alice\ntopic readwrite alarm/#\n")
     os.chmod(world.write("broker.password", "secret\n"), 0o600)
@@ -308,14 +338,14 @@ def record_postgres(world, server):
     return found
 
 
-def record_fleet(world, name, server):
+def record_fleet(world, name, kind, files, server):
     """The release itself must be able to resume from the recorded state."""
     own, failed = lib.World(), True
     try:
-        fleet = release_fleet.Fleet(own, server)
+        fleet = kind(own, server)
         fleet.fill()
         os.mkdir(world.path(name))
-        run(own, "cp", "-a", *release_fleet.FILES, world.path(name)).succeeds()
+        run(own, "cp", "-a", *files, world.path(name)).succeeds()
         if server:
             dump(world, server, name + "/postgres.sql")
         else:
@@ -334,15 +364,19 @@ def copy_programs(world):
 
 @postgres.with_servers
 def record(world, start_server):
-    fleets = {name: record_fleet(world, name, server)
-              for name, server in (("fleet-embedded", None), ("fleet-postgres", start_server()))}
+    fleets = {}
+    for name, kind, files in (("fleet", release_fleet.Fleet, release_fleet.FILES),
+                              ("outage", release_outage.Outage, release_outage.FILES)):
+        for store, server in ("-embedded", None), ("-postgres", start_server()):
+            fleets[name + store] = record_fleet(world, name + store, kind, files, server)
     write_configurations(world)
     copy_programs(world)
+    release_spools.Spools(world, {"PYTHONPATH": world.path("deploy/python")}).fill()
     expected = {**fleets, **record_clean(world), "killed": record_killed(world),
                 "postgres": record_postgres(world, start_server()), "symbols": release_surface.symbols(world),
                 **release_surface.observe(world)}
-    families = [item for found in (expected, *fleets["fleet-embedded"]["relays"].values())
-                for item in found["metrics"].items()]
+    relays = [relay for fleet in fleets.values() for relay in fleet["relays"].values()]
+    families = [item for found in (expected, *relays) for item in found["metrics"].items()]
     empty = dict(families).keys() - {name for name, family in families if family["series"]}
     assert empty <= ONLY_DURING_FAULTS, empty
     world.write("expected.json", json.dumps(expected))

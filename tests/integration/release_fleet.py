@@ -143,15 +143,19 @@ def check_mqtt_state(node):
     receive(session(node, "reader"), "once", "unreleased", "next")
 
 
+def require_free(*ports: int) -> None:
+    for port in ports:
+        try:
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError as error:
+            raise lib.Skip(f"the recorded port {port} is in use") from error
+
+
 class Fleet:
     """The operator has the default key, the remote "depot" and the vehicle's release."""
 
     def __init__(self, world, server=None, depot=lib.TWOFOLD, vehicle=lib.TWOFOLD):
-        for port in DEPOT_PORT, BROKER_PORT:
-            try:
-                socket.create_server(("127.0.0.1", port)).close()
-            except OSError as error:
-                raise lib.Skip(f"the recorded port {port} is in use") from error
+        require_free(DEPOT_PORT, BROKER_PORT)
         if server:
             world.env.update(PGHOST=server.folder, PGPORT=str(server.port))
         self.world, self.store = world, POSTGRES if server else EMBEDDED
@@ -263,8 +267,6 @@ class Fleet:
         found = {}
         for node in self.depot, self.vehicle:
             client = session(node, "watcher")
-            status = {key: value for key, value in node.status().items() if key not in ("peers", "channels")}
-            found[node.name] = {"metrics": release_surface.metric_families(node.get("/metrics")),
-                                "status": release_surface.status_fields(status)}
+            found[node.name] = release_surface.observe_node(node)
             client.disconnect()
         return found

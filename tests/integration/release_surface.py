@@ -100,6 +100,12 @@ def status_fields(*documents):
     return {path: sorted(found) for path, found in sorted(types.items())}
 
 
+def observe_node(admin: Admin) -> dict[str, dict]:
+    """The metrics and status fields of a running relay. `observe` covers its peers and channels."""
+    status = {key: value for key, value in admin.status().items() if key not in ("peers", "channels")}
+    return {"metrics": metric_families(admin.get("/metrics")), "status": status_fields(status)}
+
+
 def wait_status(admin, condition):
     return lib.until(lambda: json.loads(admin.command("status", "--json").out.wait_end()), condition)
 

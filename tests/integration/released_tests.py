@@ -1,4 +1,4 @@
-"""Runs test scripts of the last release, unedited, against this build (tests/compat/README.md)."""
+"""Runs test scripts of a release, unedited, against this build (tests/compat/README.md)."""
 import os
 import re
 import shutil
@@ -11,20 +11,25 @@ import releases
 HANG = 600  # for a whole script, whose tests have their own limits
 
 
-def extract(world):
-    """Both generations of tests share the npm packages in the build folder, so they need the same lock file."""
+def extract(world, release):
+    """The release's scripts keep their own helpers. The Python package is under test, so it is this tree's."""
     source = Path(world.path("release"))
-    releases.extract(releases.LAST, source, "deploy", "tests/integration", "tests/interop")
+    releases.extract(release, source, "deploy", "tests/integration", "tests/interop")
+    shutil.rmtree(source / "deploy/python")
+    (source / "deploy/python").symlink_to(Path(releases.ROOT, "deploy/python"))
+    # Both generations of tests share the npm packages in the build folder, so they need the same lock file.
     for file in Path(releases.ROOT).glob("tests/interop/websocket/package*.json"):
         shutil.copy(file, source / "tests/interop/websocket")
     return source
 
 
-def run_script(world, script, excluded):
-    path = extract(world) / script
+def run_script(world, release, script, excluded):
+    """lib.main has removed TF_SUITE, so the script runs all its tests, whichever suites it names."""
+    path = extract(world, release) / script
     names = set(re.findall(r"(?m)^def (test_\w+)", path.read_text("utf-8")))
     assert excluded <= names, f"{script} has no {excluded - names}"
-    program = lib.Program([sys.executable, path, *(names - excluded)], env=dict(os.environ, TF_QUICK="1", TF_LONG=""))
+    env = dict(os.environ, TF_QUICK="1", TF_LONG="", TF_TIMING="")
+    program = lib.Program([sys.executable, path, *(names - excluded)], env=env)
     try:
         status = program.wait()
     finally:
@@ -34,17 +39,17 @@ def run_script(world, script, excluded):
     assert status == 0, re.sub(r"(?m)^ok .*\n", "", out) + program.err.tail()
     results = {name: result for result, name in re.findall(r"(?m)^(ok|skipped) +(test_\w+)", out)}
     assert results.keys() == names - excluded, out
-    if "skipped" in results.values():
-        raise lib.Skip("; ".join([out.splitlines()[-1], *re.findall(r"(?m)^skipped (.*)", out)]))
+    if missed := re.findall(r"(?m)^skipped (test_\w+: (?!long;).*)", out):  # the sample has no long variants
+        raise lib.Skip("; ".join([out.splitlines()[-1], *missed]))
 
 
-def define(folder, scripts, exclusions):
+def define(release, folder, scripts, exclusions):
     """Returns the tests for lib.main: one for each script, and a skipped one for each exclusion.
     exclusions: the reasons, by "SCRIPT" or "SCRIPT:TEST"."""
     def running(script):
         def test(world):
             excluded = {name.split(":")[1] for name in exclusions if name.startswith(script + ":")}
-            run_script(world, f"tests/{folder}/{script}.py", excluded)
+            run_script(world, release, f"tests/{folder}/{script}.py", excluded)
         test.hang = HANG
         return test
 

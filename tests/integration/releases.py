@@ -7,10 +7,11 @@ import subprocess
 
 import lib
 
-RELEASE_0_1, RELEASE_0_2, RELEASE_0_3 = "0736398", "953e50c", "d07ca2f2"
-LAST = RELEASE_0_3
+RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "0736398", "953e50c", "d07ca2f2", "16c28564"
+LAST = RELEASE_0_4
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BUILD_SECONDS = 600
+SUITE = os.environ.get("TF_SUITE")  # lib.main removes it
 
 
 def lines(first, last):
@@ -37,14 +38,18 @@ def extract(commit, source, *paths):
 
 def build(world, commit, source):
     extract(commit, source)
+    targets = ["twofold_shared", "twofold"] if commit == LAST else ["twofold"]
     for arguments in (["-B", "build", "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
-                      ["--build", "build", "-j2", "--target", "twofold"]):
+                      ["--build", "build", "-j2", "--target", *targets]):
         world.programs.append(lib.Program(["cmake", *arguments], cwd=source))
         world.programs[-1].ends(0)
 
 
 def binary(world, commit):
-    """Builds the release from the git history, once per build folder. Concurrent tests wait for that build."""
+    """Builds the release from the git history, once per build folder. Concurrent tests wait for that build.
+    That takes a minute, so `tests/run` builds no release and `tests/run ci` only the last."""
+    if SUITE == "default" or (SUITE == "ci" and commit != LAST):
+        raise lib.Skip(f"tests/run {'ci' if commit == LAST else 'all'} builds release {commit}")
     source = os.path.join(os.environ["TF_BUILD"], "release-" + commit)
     path = os.path.join(source, "build", "node", "twofold")
     with open(source + ".lock", "wb") as lock:

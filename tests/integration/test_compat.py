@@ -16,8 +16,15 @@ import machine
 import postgres
 import python_package
 import release_fleet
+import release_outage
+import release_spools
 import release_surface
-from releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, ROOT, lines, objects, run
+from releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, ROOT, lines, objects, run
+
+from mqtt import clients, retained  # release_surface has added tests/interop to the path
+
+RECORDED = {"0_2": RELEASE_0_2, "0_3": RELEASE_0_3, "0_4": RELEASE_0_4}  # by record.py; oldest first
+YEARS = 3 * 365 * machine.DAY
 
 
 def unpack(world, name=RELEASE_0_1):
@@ -143,10 +150,13 @@ def test_frozen_program(world):
     assert program.succeeds() == b"ack 1\nmessage hello\nhead 1\nanswer ping\n"
 
 
-def since_0_2(check):
-    """Defines a test for each release whose archive record.py has written."""
-    for name, release in ("0_2", RELEASE_0_2), ("0_3", RELEASE_0_3):
-        globals()[f"test_{name}_{check.__name__}"] = functools.partial(check, release=release)
+def since(first):
+    """Defines a test for this release and for each later one."""
+    def define(check):
+        names = list(RECORDED)
+        for name in names[names.index(first):]:
+            globals()[f"test_{name}_{check.__name__}"] = functools.partial(check, release=RECORDED[name])
+    return define
 
 
 def check_contents(world, relay, expected, ignored=()):
@@ -196,24 +206,24 @@ def check_mirroring_store(world, release, name):
     world.twofold("store", "check", "--data", name).ends(lib.OK)
 
 
-@since_0_2
+@since("0_2")
 def store_stopped_cleanly(world, release):
     check_mirroring_store(world, release, "clean")
 
 
-@since_0_2
+@since("0_2")
 def store_killed_with_unapplied_log(world, release):
     check_mirroring_store(world, release, "killed")
 
 
-@since_0_2
+@since("0_2")
 def backup(world, release):
     expected = unpack(world, release)["clean"]
     world.twofold("restore", "--data", "restored", "backup").ends(lib.OK)
     check_all(world, start(world, "restored"), expected, ignored=("epoch",))
 
 
-@since_0_2
+@since("0_2")
 def killed_store_is_backed_up_without_a_relay(world, release):
     expected = unpack(world, release)["killed"]
     world.twofold("backup", "--data", "killed", "again").ends(lib.OK)
@@ -221,7 +231,7 @@ def killed_store_is_backed_up_without_a_relay(world, release):
     check_contents(world, start(world, "restored"), expected, ignored=("epoch",))
 
 
-@since_0_2
+@since("0_2")
 def spool(world, release):
     unpack(world, release)
     relay = start(world, "clean")
@@ -234,7 +244,7 @@ def load_dump(world, server):
     return server
 
 
-@since_0_2
+@since("0_2")
 def postgres_dump(world, release):
     @postgres.with_servers
     def check(world, start_server):
@@ -243,7 +253,7 @@ def postgres_dump(world, release):
     check(world)
 
 
-@since_0_2
+@since("0_2")
 def configurations_with_every_key_are_valid(world, release):
     unpack(world, release)
     for name in ["every-key.conf", "relay.conf"] + ([] if release == RELEASE_0_2 else ["dialling.conf"]):
@@ -251,7 +261,7 @@ def configurations_with_every_key_are_valid(world, release):
         assert result["valid"] and result["error_count"] == 0, result
 
 
-@since_0_2
+@since("0_2")
 def tokens_keep_their_user_and_rights(world, release):
     tokens = unpack(world, release)["tokens"]
     relay = start(world, "clean", "--websocket", "127.0.0.1:0")
@@ -274,7 +284,7 @@ def check_metrics(found, expected):
             assert all(labels in have["series"] for labels in want["series"]), (name, have, want)
 
 
-@since_0_2
+@since("0_2")
 def metrics_and_status_fields_are_kept(world, release):
     expected = unpack(world, release)
     found = release_surface.observe(world)
@@ -284,7 +294,7 @@ def metrics_and_status_fields_are_kept(world, release):
     assert not changed, changed
 
 
-@since_0_2
+@since("0_2")
 def symbols_are_exported(world, release):
     frozen = unpack(world, release)["symbols"]
     missing = set(frozen) - set(release_surface.symbols(world))
@@ -326,8 +336,8 @@ def test_0_2_examples_compile_and_run(world):
     check_examples(world, "examples", os.environ["TF_BUILD"] + "/include")
 
 
-def check_0_3_examples(world, include):
-    unpack(world, RELEASE_0_3)
+def check_examples_with_worker(world, release, include):
+    unpack(world, release)
     relay = check_examples(world, "deploy/examples", include)
     program = compile_example(world, "deploy/examples", "worker", include)
     worker = run(world, program, world.key("bob"), relay.uri, "new*", "copies")
@@ -336,15 +346,17 @@ def check_0_3_examples(world, include):
     worker.succeeds()
 
 
-def test_0_3_examples_compile_and_run(world):
-    check_0_3_examples(world, os.environ["TF_BUILD"] + "/include")
+@since("0_3")
+def examples_compile_and_run(world, release):
+    check_examples_with_worker(world, release, os.environ["TF_BUILD"] + "/include")
 
 
-def test_0_3_examples_built_with_the_released_header_run_on_this_library(world):
-    check_0_3_examples(world, "include")
+@since("0_3")
+def examples_built_with_the_released_header_run_on_this_library(world, release):
+    check_examples_with_worker(world, release, "include")
 
 
-def check_python_examples(world, package):
+def check_python_examples(world, release, package):
     def example(name, channel, **more):
         return python_package.start(world, f"deploy/examples/{name}.py", world.key("alice"), relay.uri, channel,
                                     env={"PYTHONPATH": str(package)}, **more)
@@ -352,7 +364,7 @@ def check_python_examples(world, package):
     def call(*words):
         return world.twofold("call", "-i", world.key("alice"), relay.uri, "latest", *words).out.wait_end().split()
 
-    unpack(world, RELEASE_0_3)
+    unpack(world, release)
     relay = world.relay(allow=("alice",))
     assert example("sensor", "car/1", stdin=lines(1, 2)).ends(lib.OK)[0] == b"1\n2\n"
     archive, service = example("archive", "car/*"), example("service", "car/*")
@@ -366,17 +378,62 @@ def check_python_examples(world, package):
         assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
 
 
-def test_0_3_python_examples_run_on_this_package(world):
-    check_python_examples(world, python_package.SOURCE)
+@since("0_3")
+def python_examples_run_on_this_package(world, release):
+    check_python_examples(world, release, python_package.SOURCE)
 
 
-def test_0_3_python_package_runs_on_this_library(world):
-    check_python_examples(world, world.path("deploy/python"))
+@since("0_3")
+def python_package_runs_on_this_library(world, release):
+    check_python_examples(world, release, world.path("deploy/python"))
 
 
-def unpack_fleet(world, name):
+@since("0_4")
+def door_example_lends_a_reference_with_either_package(world, release):
+    def door(role, *arguments):
+        return python_package.start(world, "deploy/examples/door.py", role, world.key(role), relay.uri, *arguments,
+                                    env={"PYTHONPATH": str(package)}, stdin=subprocess.PIPE)
+
+    unpack(world, release)
+    for number, package in enumerate((python_package.SOURCE, world.path("deploy/python"))):
+        relay = world.relay(allow=("vehicle", "technician", "lend"), data=f"relay{number}")
+        door("vehicle", "door").out.wait_for("serving")
+        technician = door("technician", "tech")
+        technician.out.wait_for("waiting")
+        lender = door("lend", "door", "tech", "3600")
+        lender.out.wait_for("lent")
+        technician.process.stdin.write(b"unlock\n")
+        technician.process.stdin.close()
+        assert technician.ends(lib.OK)[0].endswith(b"got a door\nunlocked\n")
+        assert b"no longer holds" in lender.ends(lib.OK)[0]
+
+
+@since("0_4")
+def example_copies_retained_messages_from_mosquitto(world, release):
+    unpack(world, release)
+    source, target = clients.Mosquitto(world, "allow_anonymous true\nsys_interval 1"), clients.Relay(world)
+    source.raw().publish("a", "1", retain=True).publish("b", "2", retain=True)
+    servers = [f"mqtt://127.0.0.1:{server.port}" for server in (source, target)]
+    python_package.start(world, "deploy/examples/copy_retained.py", *servers).succeeds()
+    assert retained.retained(target, "#") == {"a": "1", "b": "2"}
+
+
+@since("0_4")
+def library_spools_continue_in_c(world, release):
+    unpack(world, release)
+    release_spools.Spools(world).resume("c")
+
+
+@since("0_4")
+def library_spools_continue_in_python_years_later(world, release):
+    unpack(world, release)
+    machine.control(world).passed_s = YEARS
+    release_spools.Spools(world).resume("python")
+
+
+def unpack_fleet(world, release, name):
     """Remotes name their keys by absolute paths, which move with the home folder."""
-    expected = unpack(world, RELEASE_0_3)[name]
+    expected = unpack(world, release)[name]
     for path in Path(world.path(name)).iterdir():
         path.rename(world.path(path.name))
     for remote in Path(world.path(".config/twofold/remotes")).iterdir():
@@ -384,36 +441,78 @@ def unpack_fleet(world, name):
     return expected["relays"]
 
 
-def check_fleet(fleet, expected):
-    fleet.resume()
+def check_observed(fleet, expected):
     for name, found in fleet.observe().items():
         check_metrics(found, expected[name])
         for field, types in expected[name]["status"].items():  # whether a value is known yet depends on timing
             have = set(found["status"].get(field, ()))
             assert have and (types == ["null"] or have <= {"null", *types}), (name, field, have, types)
+
+
+def check_fleet(fleet, expected):
+    fleet.resume()
+    check_observed(fleet, expected)
     for node in fleet.vehicle, fleet.depot:
         machine.stop(node.relay)
     fleet.vehicle.command("store", "check").ends(lib.OK)
 
 
-def test_0_3_fleet_resumes_on_the_embedded_store(world):
-    expected = unpack_fleet(world, "fleet-embedded")
+def restore_depot_years_later(world):
+    machine.control(world).passed_s = YEARS
+    shutil.rmtree(world.path("depot/store"))
+    world.twofold("restore", "--data", "depot", "depot-backup").ends(lib.OK)
+
+
+@since("0_3")
+def fleet_resumes_on_the_embedded_store(world, release):
+    expected = unpack_fleet(world, release, "fleet-embedded")
     check_fleet(release_fleet.Fleet(world), expected)
     world.twofold("store", "check", "--data", "depot").ends(lib.OK)
 
 
-@postgres.with_servers
-def test_0_3_fleet_resumes_on_postgres(world, start_server):
-    expected = unpack_fleet(world, "fleet-postgres")
-    check_fleet(release_fleet.Fleet(world, load_dump(world, start_server())), expected)
+@since("0_3")
+def fleet_resumes_on_postgres(world, release):
+    @postgres.with_servers
+    def check(world, start_server):
+        expected = unpack_fleet(world, release, "fleet-postgres")
+        check_fleet(release_fleet.Fleet(world, load_dump(world, start_server())), expected)
+    check(world)
 
 
-def test_0_3_fleet_resumes_from_the_backup_of_its_depot_years_later(world):
-    unpack_fleet(world, "fleet-embedded")
-    machine.control(world).passed_s = 3 * 365 * machine.DAY
-    shutil.rmtree(world.path("depot/store"))
-    world.twofold("restore", "--data", "depot", "depot-backup").ends(lib.OK)
+@since("0_3")
+def fleet_resumes_from_the_backup_of_its_depot_years_later(world, release):
+    unpack_fleet(world, release, "fleet-embedded")
+    restore_depot_years_later(world)
     release_fleet.Fleet(world).resume()
+
+
+@since("0_4")
+def outage_ends_on_the_embedded_store(world, release):
+    expected = unpack_fleet(world, release, "outage-embedded")
+    outage = release_outage.Outage(world)
+    outage.resume()
+    check_observed(outage, expected)
+    for node in outage.moving, outage.parked, outage.depot:
+        machine.stop(node.relay)
+        node.command("store", "check").ends(lib.OK)
+
+
+@since("0_4")
+def outage_ends_on_postgres(world, release):
+    @postgres.with_servers
+    def check(world, start_server):
+        expected = unpack_fleet(world, release, "outage-postgres")
+        outage = release_outage.Outage(world, load_dump(world, start_server()))
+        outage.resume()
+        check_observed(outage, expected)
+    check(world)
+
+
+@since("0_4")
+def outage_ends_from_the_backup_of_its_depot_years_later(world, release):
+    unpack_fleet(world, release, "outage-embedded")
+    restore_depot_years_later(world)
+    release_outage.Outage(world).resume()
 
 
 lib.main(globals())

@@ -1,0 +1,395 @@
+"""The programs of releases since 0.2 work with this build's. Each test_compat_wire_*.py runs these tests for one
+release (tests/compat/README.md)."""
+import itertools
+import json
+import random
+import socket
+from collections.abc import Callable
+from pathlib import Path
+
+import lib
+import mesh
+import mirrors
+import postgres
+import release_fleet
+import release_outage
+import release_spools
+import releases
+import reloading
+from releases import check_wire, lines, run
+
+COMMITS = {"0.2": releases.RELEASE_0_2, "0.3": releases.RELEASE_0_3, "0.4": releases.RELEASE_0_4}  # oldest first
+NEW = lib.TWOFOLD
+DATA = random.Random(1).randbytes(200000)
+PATIENT = ("--connect-timeout", "1h")
+
+Test = Callable[[lib.World], None]
+
+
+def only_with(*names: str) -> Callable[[Test], Test]:
+    def mark(test: Test) -> Test:
+        test.releases = names
+        return test
+    return mark
+
+
+def since(release: str) -> Callable[[Test], Test]:
+    names = list(COMMITS)
+    return only_with(*names[names.index(release):])
+
+
+def old(world):
+    return releases.binary(world, world.release)
+
+
+def using(binary):
+    """For the `run` argument of the mesh module."""
+    return lambda command: [binary, *command[1:]]
+
+
+def client(world, binary, command, uri, *arguments, key="pub", stdin=None):
+    return run(world, binary, command, "-i", world.key(key), uri, *PATIENT, *arguments, stdin=stdin)
+
+
+def start_relay(world: lib.World, binary: str, *options: str, data: str = "relay") -> lib.Relay:
+    command = [binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--data", world.path(data), *options]
+    world.programs.append(lib.Relay(command, world.env))
+    return world.programs[-1]
+
+
+class Services:
+    """A TCP and a UDP socket, and the options with which a relay offers them."""
+
+    def __init__(self):
+        self.tcp = socket.create_server(("127.0.0.1", 0))
+        self.udp = socket.socket(type=socket.SOCK_DGRAM)
+        self.udp.bind(("127.0.0.1", 0))
+        self.options = ("--service", f"tcp=tcp:127.0.0.1:{self.tcp.getsockname()[1]}",
+                        "--service", f"udp=udp:127.0.0.1:{self.udp.getsockname()[1]}")
+
+    def check(self, world, binary, uri):
+        forward = client(world, binary, "forward", uri, "tcp", stdin=DATA)
+        with self.tcp.accept()[0] as served, served.makefile("rb") as file:
+            assert file.read() == DATA
+            served.sendall(DATA[::-1])
+        assert forward.succeeds() == DATA[::-1]
+
+        forward = client(world, binary, "forward", uri, "udp", "--listen", "127.0.0.1:0")
+        with socket.socket(type=socket.SOCK_DGRAM) as near:
+            near.connect(("127.0.0.1", int(forward.out.wait_match(r":(\d+)\n")[1])))
+            source = deliver(lambda: near.send(DATA[:3000]), self.udp, DATA[:3000])
+            deliver(lambda: self.udp.sendto(DATA[-3000:], source), near, DATA[-3000:])
+        forward.kill()
+
+
+def deliver(send, receiver, expected):
+    """Repeats the send, because datagrams expire on a busy machine. Returns the source address."""
+    receiver.settimeout(1)
+    while True:
+        send()
+        try:
+            datagram, source = receiver.recvfrom(65536)
+        except socket.timeout:
+            continue
+        assert datagram == expected
+        return source
+
+
+def check_forward(world, relay_binary, client_binary):
+    services = Services()
+    relay = mesh.Node(world, "relay", "--allow", world.id("pub"), *services.options, run=using(relay_binary))
+    services.check(world, client_binary, relay.uri)
+
+
+def test_released_client_with_this_relay(world):
+    check_wire(world, NEW, old(world))
+
+
+def test_this_client_with_released_relay(world):
+    check_wire(world, old(world), NEW)
+
+
+def test_this_client_waits_for_a_channel_and_gets_receipts_from_released_relay(world):
+    rules = reloading.keys(world, "pub", "sub") + '[channel "c"]\nread = sub\nwrite = pub\n'
+    relay = start_relay(world, old(world), "-c", world.write("relay.conf", rules))
+    sub = client(world, NEW, "sub", relay.uri, "c", "--wait-for-channel", "-n", "1", key="sub")
+    sub.err.wait_for("waiting for it")
+    receipt = client(world, NEW, "pub", relay.uri, "c", "m", "--receipts", "--routes", "stream").succeeds()
+    assert receipt == b"seq 1: stream delivered, datagram left_out (unused)\n"
+    assert sub.ends(lib.OK)[0] == b"m\n"
+
+
+def test_released_client_forwards_through_this_relay(world):
+    check_forward(world, NEW, old(world))
+
+
+def test_this_client_forwards_through_released_relay(world):
+    check_forward(world, old(world), NEW)
+
+
+@only_with("0.2")
+def test_reload_discards_a_whole_message_that_is_queued_for_a_released_subscriber(world):
+    """Since 0.3 a large message travels in parts, so a reload need not close the session to discard it."""
+    def reading(readers):
+        return reloading.keys(world, "pub", "sub") + f'[channel "c"]\nread = {readers}\nwrite = pub\n'
+
+    relay = reloading.Relay(world, "a", reading("sub"))
+    link = world.forwarder(relay)
+    link.command("datagram cut")
+    client(world, NEW, "pub", relay.uri, "c", stdin=b"first\n").succeeds()
+    sub = client(world, old(world), "sub", f"twofold://{relay.id}@127.0.0.1:{link.port}", "c", "--from", "first",
+                 key="sub")
+    sub.out.wait_lines(1)
+    link.command("stream stall down")
+    client(world, NEW, "pub", relay.uri, "c", stdin=b"x" * 900000 + b"\n").succeeds()
+    sessions = relay.sessions("sub")
+    relay.reload(reading("pub"))
+    assert sessions[0] not in relay.sessions("sub")
+    link.command("stream flow down")
+    assert sub.ends(lib.REFUSED)[0] == b"first\n"
+
+
+def check_mirror(world, home_binary, mirror_binary):
+    """Each relay's clients are of the other release."""
+    car = mesh.relay(world, "car", config=mirrors.peer(world, "depot", "relay = yes"), run=using(home_binary))
+    client(world, mirror_binary, "pub", car.uri, mirrors.GPS, stdin=lines(1, 200)).succeeds()
+    depot = mesh.relay(world, "depot", config=mirrors.mirroring(world, "car", car.uri), run=using(mirror_binary))
+    sub = client(world, home_binary, "sub", depot.uri, "car/*", "--from", "first", key="sub")
+    client(world, home_binary, "pub", depot.uri, mirrors.GPS, stdin=lines(201, 400)).succeeds()
+    sub.out.wait_lines(400)
+    assert sub.out.data == lines(1, 400)
+    mirrors.check_same(world, car, depot)
+
+    depot.program.kill()
+    mirrors.send(world, car, "meanwhile")
+    depot.start()
+    mirrors.check_same(world, car, depot)
+    assert list(mirrors.states(world, depot)) == [mirrors.GPS]
+
+    mirrors.channel(world, car, "delete", mirrors.GPS).succeeds()
+    mirrors.send(world, car, "anew")
+    mirrors.check_same(world, car, depot)
+    assert mirrors.cat(world, depot, name=mirrors.GPS + "~archive.1").succeeds() == lines(1, 400) + b"meanwhile\n"
+
+
+def test_released_mirror_of_this_home(world):
+    check_mirror(world, NEW, old(world))
+
+
+def test_this_mirror_of_released_home(world):
+    check_mirror(world, old(world), NEW)
+
+
+def check_circuits(world, relay_binaries, member_binary, caller_binary):
+    """Uses a member through two relays, and then through each relay alone."""
+    services = Services()
+    relays = [mesh.relay(world, name, run=using(binary)) for name, binary in zip("ab", relay_binaries)]
+    uri = mesh.member(world, "desk", relays, *services.options, run=using(member_binary)).uri + "&direct=no"
+    pub = mesh.Publisher(world, uri, run=using(caller_binary))
+    sub = client(world, caller_binary, "sub", uri, "c", "--from", "first", key="sub")
+    client(world, member_binary, "serve", uri, "echo", "-v", "--", "echo", key="sub").err.wait_for("published")
+    assert client(world, caller_binary, "call", uri, "echo", "hello").succeeds() == b"hello\n"
+    services.check(world, caller_binary, uri)
+    for relay in relays:
+        pub.send_until("circuit", 2)
+        pub.send(200, during=relay.program.kill)
+        pub.send_until("circuit", 1)
+        relay.start()
+    pub.check(sub)
+    assert pub.stats()["sessions"] == 1
+
+
+def test_these_members_through_released_relays(world):
+    check_circuits(world, [old(world)] * 2, NEW, NEW)
+
+
+def test_released_members_through_these_relays(world):
+    check_circuits(world, [NEW] * 2, old(world), old(world))
+
+
+def test_released_caller_and_this_member_through_a_relay_of_each_release(world):
+    check_circuits(world, [old(world), NEW], NEW, old(world))
+
+
+def test_this_caller_and_released_member_through_a_relay_of_each_release(world):
+    check_circuits(world, [old(world), NEW], old(world), NEW)
+
+
+def test_circuits_cross_transit_relays_of_both_releases(world):
+    binaries = old(world), NEW
+    first = mesh.relay(world, "a", config=mirrors.peer(world, "b", "transit = yes"), run=using(binaries[0]))
+    second = mesh.relay(world, "b", config=first.section("transit = yes", f"uri = {first.uri}"))
+    for name, binary, joined, entry in (("car", binaries[0], second, first), ("desk", binaries[1], first, second)):
+        uri = mesh.via(mesh.member(world, name, [joined], run=using(binary)).id, entry) + "&direct=no"
+        client(world, binaries[0], "pub", uri, "c", stdin=lines(1, 100)).succeeds()
+        assert client(world, binaries[1], "cat", uri, "c").succeeds() == lines(1, 100)
+
+
+def test_released_ends_of_a_circuit_survive_the_removal_of_the_caller(world):
+    """To release 0.2, the abort code `withdrawn` is an ordinary abort. Later releases end the session."""
+    def allowing(*names):
+        return reloading.keys(world, "car", "desk", "pub", *names)
+
+    relay = reloading.Relay(world, "a", allowing("sub"))
+    for name, member_binary, caller_binary in ("car", old(world), NEW), ("desk", NEW, old(world)):
+        relay.reload(allowing("sub"))
+        member = mesh.member(world, name, [relay], run=using(member_binary))
+        uri = member.uri + "&direct=no"
+        other = mesh.Publisher(world, uri, run=using(caller_binary))
+        removed = client(world, caller_binary, "sub", uri, "c", "--from", "first", key="sub")
+        other.check(removed)
+        relay.reload(allowing())
+        other.send()
+        assert removed.ends(lib.REFUSED)[0].count(b"\n") == other.sent - 20
+        assert other.stats()["sessions"] == 1 and member.program.is_running()
+        assert client(world, caller_binary, "cat", uri, "c").succeeds().count(b"\n") == other.sent
+
+    # A released caller receives that code when the relay removes the member.
+    relay.reload(reloading.keys(world, "car", "pub"))
+    lib.until(lambda: not other.up("circuit") or not other.stats()["connected"])
+    relay.reload(allowing())
+    other.send()
+
+
+def check_fleet(world, **binaries):
+    fleet = release_fleet.Fleet(world, **binaries)
+    fleet.fill()
+    fleet.resume()
+    body = random.Random(1).randbytes(300000).hex().encode() + b"\n"  # compressible, and sent in parts
+    pub = client(world, fleet.vehicle.binary, "pub", "tuned", "large", "--json", "--stats", key="bob", stdin=body)
+    assert json.loads(pub.ends(lib.OK)[1].splitlines()[-1])["traffic"]["compress"]
+    assert fleet.client("cat", "tuned", "large").succeeds() == body
+    world.write("vehicle.conf", release_fleet.VEHICLE + f'[peer "bob"]\nkey = {world.id("bob")}\n')
+    fleet.vehicle.command("reload").ends(lib.OK)
+    for binary in NEW, old(world):
+        assert client(world, binary, "cat", "car1@depot", "cmd", key="bob").succeeds() == b"1\n2\n3\n4\n5\n"
+
+
+@since("0.3")
+def test_released_vehicle_with_this_depot(world):
+    check_fleet(world, vehicle=old(world))
+
+
+@since("0.3")
+def test_this_vehicle_with_released_depot(world):
+    check_fleet(world, depot=old(world))
+
+
+@since("0.3")
+@postgres.with_servers
+def test_released_depot_continues_on_the_postgres_store_of_this_build(world, start_server):
+    fleet = release_fleet.Fleet(world, start_server("fsync = off"))
+    fleet.fill()
+    fleet.depot.binary = old(world)
+    fleet.resume()
+
+
+def check_outage(world: lib.World, before: str, after: str, vehicle: str,
+                 server: postgres.Server | None = None) -> None:
+    """The depot runs `before` until it is killed, and then `after`. The vehicles and clients run `vehicle`."""
+    outage = release_outage.Outage(world, server, before, vehicle)
+    outage.fill()
+    outage.depot.binary = after
+    outage.resume()
+
+
+@since("0.4")
+def test_released_vehicles_report_to_this_depot_and_resume_from_its_positions(world: lib.World) -> None:
+    check_outage(world, NEW, NEW, old(world))
+
+
+@since("0.4")
+def test_these_vehicles_report_to_released_depot_and_resume_from_its_positions(world: lib.World) -> None:
+    check_outage(world, old(world), old(world), NEW)
+
+
+@since("0.4")
+def test_release_takes_over_the_embedded_stores_of_this_build_in_an_outage(world: lib.World) -> None:
+    outage = release_outage.Outage(world)
+    outage.fill()
+    outage.depot.binary = outage.moving.binary = outage.parked.binary = old(world)
+    outage.resume()
+
+
+@since("0.4")
+@postgres.with_servers
+def test_release_takes_over_the_postgres_store_of_this_build_in_an_outage(world, start_server):
+    check_outage(world, NEW, old(world), NEW, start_server("fsync = off"))
+
+
+@since("0.4")
+def test_release_takes_over_the_mqtt_state_and_registry_of_this_build(world: lib.World) -> None:
+    fleet = release_fleet.Fleet(world)
+    fleet.fill()
+    fleet.depot.binary = fleet.vehicle.binary = old(world)
+    fleet.resume()
+
+
+@since("0.4")
+def test_released_library_drains_the_spools_of_this_build(world: lib.World) -> None:
+    build = Path(old(world)).parents[1]
+    spools = release_spools.Spools(world)
+    spools.fill()
+    spools.python_env = {"TWOFOLD_LIBRARY": str(build / "libtwofold.so"),
+                         "PYTHONPATH": str(build.parent / "deploy/python")}
+    spools.resume("python")
+
+
+def check_overtaking(world: lib.World, relay_binary: str, client_binary: str) -> None:
+    """A small message passes a large one only if both ends send its body in the bulk sequence."""
+    image = random.Random(1).randbytes(450000).hex().encode() + b"\n"
+    relay = start_relay(world, relay_binary, "--accept", "any")
+    link = world.forwarder(relay)
+    link.command("datagram cut")
+    link.command("tcp-rate 400 down")
+    for channel in "car/image", "car/alarm":
+        client(world, client_binary, "pub", relay.uri, channel, "first").succeeds()
+    sub = client(world, client_binary, "sub", relay.uri_via(link), "car/*", "--from", "first", "-n", "4", key="sub")
+    sub.out.wait_lines(2)
+    client(world, client_binary, "pub", relay.uri, "car/image", stdin=image).succeeds()
+    lib.until(lambda: link.stats()["stream_down_bytes"] > 20000)
+    link.command("stream stall down")
+    client(world, client_binary, "pub", relay.uri, "car/alarm", "fire").succeeds()
+    link.command("tcp-rate 0 down")
+    link.command("stream flow down")
+    assert sub.ends(lib.OK)[0] == b"first\nfirst\nfire\n" + image
+
+
+@since("0.4")
+def test_alarm_overtakes_a_large_message_to_a_released_subscriber(world: lib.World) -> None:
+    check_overtaking(world, NEW, old(world))
+
+
+@since("0.4")
+def test_alarm_overtakes_a_large_message_from_a_released_relay(world: lib.World) -> None:
+    check_overtaking(world, old(world), NEW)
+
+
+@since("0.4")
+def test_large_calls_and_timeouts_pass_between_the_releases(world: lib.World) -> None:
+    """A call or answer of this size is deferred until its body has arrived in the bulk sequence."""
+    for number, (relay_binary, server_binary, caller_binary) in enumerate(mixtures(world)):
+        relay = start_relay(world, relay_binary, "--accept", "any", data=f"relay{number}")
+        server = client(world, server_binary, "serve", relay.uri, "copy", "--ready", "--", "sh", "-c", "cat", key="sub")
+        server.out.wait_for("published")
+        call = client(world, caller_binary, "call", relay.uri, "copy", "m", "-f", "-", "--timeout", "1h", stdin=DATA)
+        assert call.succeeds() == DATA
+
+
+def mixtures(world: lib.World) -> list[tuple[str, ...]]:
+    """Every way to give three programs the two releases, such that both take part."""
+    return [binaries for binaries in itertools.product((NEW, old(world)), repeat=3) if len(set(binaries)) == 2]
+
+
+def tests(release: str) -> dict[str, Test]:
+    """The tests that apply to a release, for lib.main."""
+    def bound(test: Test) -> Test:
+        def with_release(world: lib.World) -> None:
+            world.release = COMMITS[release]
+            old(world)  # skips before any server has started
+            test(world)
+        with_release.hang = releases.BUILD_SECONDS + lib.HANG
+        return with_release
+
+    return {name: bound(test) for name, test in globals().items()
+            if name.startswith("test_") and release in getattr(test, "releases", COMMITS)}
