@@ -24,11 +24,10 @@ def extract(world, release):
 
 
 def run_script(world, release, script, excluded):
-    """lib.main has removed TF_SUITE, so the script runs all its tests, whichever suites it names."""
     path = extract(world, release) / script
     names = set(re.findall(r"(?m)^def (test_\w+)", path.read_text("utf-8")))
     assert excluded <= names, f"{script} has no {excluded - names}"
-    env = dict(os.environ, TF_QUICK="1", TF_LONG="", TF_TIMING="")
+    env = dict(os.environ, TF_QUICK="1", TF_LONG="", TF_TIMING="", TF_SUITE="")
     program = lib.Program([sys.executable, path, *(names - excluded)], env=env)
     try:
         status = program.wait()

@@ -11,7 +11,6 @@ RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "0736398", "953e50c", "d07c
 LAST = RELEASE_0_4
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BUILD_SECONDS = 600
-SUITE = os.environ.get("TF_SUITE")  # lib.main removes it
 
 
 def lines(first, last):
@@ -47,9 +46,9 @@ def build(world, commit, source):
 
 def binary(world, commit):
     """Builds the release from the git history, once per build folder. Concurrent tests wait for that build.
-    That takes a minute, so `tests/run` builds no release and `tests/run ci` only the last."""
-    if SUITE == "default" or (SUITE == "ci" and commit != LAST):
-        raise lib.Skip(f"tests/run {'ci' if commit == LAST else 'all'} builds release {commit}")
+    A build takes a minute, so quick runs build only the last release."""
+    if lib.QUICK and commit != LAST:
+        raise lib.Skip(f"needs a build of release {commit}; tests/run all runs it")
     source = os.path.join(os.environ["TF_BUILD"], "release-" + commit)
     path = os.path.join(source, "build", "node", "twofold")
     with open(source + ".lock", "wb") as lock:

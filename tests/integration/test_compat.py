@@ -1,5 +1,4 @@
 """Data, configurations and programs of the earlier releases work with this build (tests/compat/README.md)."""
-# only in: ci extra
 # takes long
 import functools
 import glob

@@ -1,7 +1,6 @@
 """The library releases handles, retries and overlaps subscriptions with the relays of all releases.
 The cases are those of tests/unit/test_library_lifecycle.c."""
 # takes long
-# only in: ci extra
 import os
 
 import lib
@@ -21,6 +20,10 @@ def check(world, binary, **settings):
 
 def test_relay_of_this_build(world):
     check(world, lib.TWOFOLD)
+
+
+def test_relay_of_0_4(world):
+    check(world, releases.binary(world, releases.RELEASE_0_4))
 
 
 def test_relay_of_0_2(world):

@@ -1,6 +1,6 @@
 """The client and relay of release 0.1 work with this build's (tests/compat/README.md)."""
 # takes long
-# only in: extra
+# only in: all
 import subprocess
 
 import lib

@@ -1,6 +1,6 @@
-"""A fleet of release 0.3 is upgraded under traffic, in either order, and loses and repeats nothing."""
+"""A fleet of release 0.3 or 0.4 is upgraded under traffic, in either order, and loses and repeats nothing."""
 # takes long
-# only in: ci extra
+import functools
 import signal
 import socket
 import subprocess
@@ -49,8 +49,8 @@ class Relay:
 class Fleet:
     """The publishers and subscribers stay at the old release, and run throughout."""
 
-    def __init__(self, world, store, depots):
-        self.world, self.old, self.sent = world, releases.binary(world, releases.RELEASE_0_3), 0
+    def __init__(self, world, release, store, depots):
+        self.world, self.old, self.sent = world, releases.binary(world, release), 0
         self.depots = [Relay(world, f"depot{n}", self.old, store + RULES) for n in range(depots)]
         self.client("enroll", self.invite("alice", "--group", "ops"), "--as", "depot").ends(lib.OK)
         self.cars = [Relay(world, name, self.old, SMALL + VEHICLE.format(ticket=self.invite(name)))
@@ -98,8 +98,8 @@ class Fleet:
         self.check()
 
 
-def check_upgrade(world, store, depots, is_depot_first):
-    fleet = Fleet(world, store, depots)
+def check_upgrade(world, release, store, depots, is_depot_first):
+    fleet = Fleet(world, release, store, depots)
     for relay in fleet.depots + fleet.cars if is_depot_first else fleet.cars + fleet.depots:
         fleet.upgrade(relay)
         assert all(depot.admin.status()["ready"] for depot in fleet.depots)
@@ -107,23 +107,21 @@ def check_upgrade(world, store, depots, is_depot_first):
     assert [car.admin.status()["bridges"][0]["push"]["lost"] for car in fleet.cars] == [0, 0]
 
 
-def test_depot_first(world):
-    check_upgrade(world, SMALL, 1, True)
+def check_on_postgres(world: lib.World, release: str, is_depot_first: bool) -> None:
+    @postgres.with_servers
+    def check(world, start_server):
+        check_upgrade(world, release, POSTGRES.format(url=postgres.url(start_server("fsync = off"))), 2, is_depot_first)
+
+    releases.binary(world, release)  # skips before a server has started
+    check(world)
 
 
-def test_vehicles_first(world):
-    check_upgrade(world, SMALL, 1, False)
+TESTS = {}
+for name, commit in ("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4):
+    for order, is_first in ("depots_first", True), ("vehicles_first", False):
+        case = {"release": commit, "is_depot_first": is_first}
+        TESTS[f"test_{name}_{order}"] = functools.partial(check_upgrade, store=SMALL, depots=1, **case)
+        TESTS[f"test_{name}_{order}_on_postgres"] = functools.partial(check_on_postgres, **case)
 
-
-@postgres.with_servers
-def test_two_relays_first_on_postgres(world, start_server):
-    check_upgrade(world, POSTGRES.format(url=postgres.url(start_server("fsync = off"))), 2, True)
-
-
-@postgres.with_servers
-def test_vehicles_first_on_postgres(world, start_server):
-    check_upgrade(world, POSTGRES.format(url=postgres.url(start_server("fsync = off"))), 2, False)
-
-
-releases.allow_build_time(globals())
-lib.main(globals())
+releases.allow_build_time(TESTS)
+lib.main(TESTS)

@@ -1,11 +1,11 @@
-"""The last release's own command-line tests pass with this build (tests/compat/README.md)."""
+"""The last release's own tests of the commands and libraries pass with this build (tests/compat/README.md)."""
 # takes long
-# only in: ci extra
 import lib
 import released_tests
+import releases
 
-SCRIPTS = """test_channel test_check test_cli test_cli_messages test_config test_durable test_patterns test_remote
-    test_serve test_user_files""".split()
+SCRIPTS = """test_channel test_check test_cli test_config test_durable test_patterns test_remote
+    test_blocking test_library_programs test_python""".split()
 EXCLUSIONS = {}
 
-lib.main(released_tests.define("integration", SCRIPTS, EXCLUSIONS))
+lib.main(released_tests.define(releases.LAST, "integration", SCRIPTS, EXCLUSIONS))
