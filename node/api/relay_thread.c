@@ -13,6 +13,7 @@
 
 #include "node/base/list.h"
 #include "node/runtime/guard.h"
+#include "node/runtime/inspect.h"
 
 #define TAKE_OVER_MS 20 /* without a call; well below the time after which a peer resends or probes */
 
@@ -23,7 +24,8 @@ struct tf_relay_thread {
     void *context;
     atomic_uint calls; /* counted before the lock is taken, so that a busy thread gives way */
     pthread_t id;
-    int wake_fd; /* -1: this process has no thread */
+    int wake_fd;     /* -1: this process has no thread */
+    int start_error; /* of the last attempt, which is logged once */
 
     pthread_mutex_t lock; /* for the rest, and for the node outside calls; recursive, since a turn reads state */
     bool is_in_call;
@@ -120,10 +122,16 @@ static void start(tf_relay_thread *thread)
     thread->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     (void)sigfillset(&every);
     (void)pthread_sigmask(SIG_SETMASK, &every, &before);
-    if (thread->wake_fd >= 0 && pthread_create(&thread->id, NULL, serve, thread) != 0) {
+    const int error = thread->wake_fd >= 0 ? pthread_create(&thread->id, NULL, serve, thread) : errno;
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (error != 0) {
         close_fd(&thread->wake_fd);
     }
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (error != 0 && error != thread->start_error) {
+        TF_LOG(tf_node_inspect(thread->node).log, TF_LOG_WARN, "thread_failed", NULL, tf_log_str("thread", "client"),
+               tf_log_str("reason", strerror(error)));
+    }
+    thread->start_error = error;
 }
 
 static void wake(tf_relay_thread *thread)
@@ -213,7 +221,11 @@ static void watch_process(void)
 {
     tf_list_init(&all);
     (void)pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
+#if OPENSSL_VERSION_MAJOR < 4
     (void)OPENSSL_atexit(stop_all);
+#else /* OPENSSL_cleanup leaves its work to a destructor, which runs after the exit handlers */
+    (void)atexit(stop_all);
+#endif
 }
 
 /* -- the program's calls ------------------------------------------------------------------------------------------- */

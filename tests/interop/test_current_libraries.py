@@ -1,10 +1,13 @@
 """Runs the resolver, TLS, compression and PostgreSQL tests with conda-forge's libraries in place of the system's.
 
-micromamba installs them under $XDG_CACHE_HOME/twofold. The build stays as it is, so they must keep its sonames."""
+micromamba installs them under $XDG_CACHE_HOME/twofold. The build stays as it is, so they must keep its sonames.
+The newest OpenSSL has another, so the sources that use it are compiled with its headers instead."""
 # only in: all
 # takes long
+import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -16,12 +19,12 @@ import lib  # noqa: E402
 import postgres  # noqa: E402
 
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "twofold")
-CURRENT = ("c-ares>=1.34", "openssl>=3.5,<4", "libpq>=18", "zstd>=1.5.7")
+CURRENT = ("c-ares>=1.34", "openssl=3", "libpq>=18", "zstd>=1.5.7")
 OWN_NETWORK = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
-def install(world, name, packages, *libraries):
-    """Returns an environment in which twofold loads `libraries` from the newest versions that match `packages`."""
+def download(name: str, packages: tuple[str, ...]) -> str:
+    """Returns a prefix with the newest versions that match `packages`."""
     if shutil.which("micromamba") is None:
         raise lib.Skip("micromamba is not installed")
     prefix = os.path.join(CACHE, name)
@@ -30,6 +33,15 @@ def install(world, name, packages, *libraries):
         done = subprocess.run(["micromamba", verb, "-y", "-p", prefix, "--override-channels", "-c", "conda-forge",
                                *packages], capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
+    for package in packages:
+        pattern = re.split("[<>=]", package)[0] + r"-\d.*\.json"
+        print("using", *(file[:-5] for file in os.listdir(prefix + "/conda-meta") if re.fullmatch(pattern, file)))
+    return prefix
+
+
+def install(world, name, packages, *libraries):
+    """Makes the world's programs load `libraries` from those packages."""
+    prefix = download(name, packages)
     # The prefix also holds libraries, such as the sanitizers' run time, that must not replace the system's.
     folder = world.path("libraries")
     os.mkdir(folder)
@@ -43,9 +55,6 @@ def install(world, name, packages, *libraries):
         loaded = {line.split(maxsplit=5)[-1].strip() for line in file}
     for library in libraries:
         assert os.path.realpath(os.path.join(prefix, "lib", library)) in loaded, f"{library} is not from {prefix}"
-    for package in packages:
-        pattern = re.split("[<>=]", package)[0] + r"-\d.*\.json"
-        print("using", *(file[:-5] for file in os.listdir(prefix + "/conda-meta") if re.fullmatch(pattern, file)))
 
 
 def needed_from(prefix, libraries):
@@ -88,6 +97,23 @@ def test_tls_with_current_openssl(world):
     run_script(world, "main_job")
     run_script(world, "key_phases")
     run_script(world, "user_files", "_keys")
+
+
+def test_sources_compile_with_the_newest_openssl(world: lib.World) -> None:
+    headers = download("newest-openssl", ("openssl>=4",)) + "/include"
+    with open(os.path.join(os.environ["TF_BUILD"], "compile_commands.json"), encoding="utf-8") as file:
+        commands = {entry["file"]: entry for entry in json.load(file) if not entry["file"].startswith(TESTS)}
+    checked = []
+    for path, entry in commands.items():
+        with open(path, encoding="utf-8") as file:
+            if not re.search(r"openssl/|\b(SSL|OPENSSL|CRYPTO|EVP|X509|BIO|ERR|PEM)_", file.read()):
+                continue
+        command = [*shlex.split(entry["command"]), "-isystem", headers, "-fsyntax-only", "-Werror"]
+        done = subprocess.run(command, cwd=entry["directory"], env=world.env, capture_output=True, text=True,
+                              check=False)
+        assert done.returncode == 0, done.stderr
+        checked.append(os.path.basename(path))
+    assert "tls_io.c" in checked, checked
 
 
 def test_compression_with_current_libzstd(world):

@@ -74,7 +74,8 @@ static bool expect_host(SSL *tls, const tf_endpoint *endpoint)
     }
     size_t len = strlen(copy.host);
     copy.host[len > 1 && copy.host[len - 1] == '.' ? len - 1 : len] = '\0';
-    return SSL_set1_host(tls, copy.host) == 1 && SSL_set_tlsext_host_name(tls, copy.host) == 1;
+    return X509_VERIFY_PARAM_set1_host(SSL_get0_param(tls), copy.host, 0) == 1 &&
+           SSL_set_tlsext_host_name(tls, copy.host) == 1;
 }
 
 static void limit_unsent(int fd)
