@@ -1,5 +1,6 @@
 #include "node/api/notifier.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
@@ -8,6 +9,8 @@
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
+
+#include "node/api/error.h"
 
 struct tf_notifier {
     int watched;
@@ -47,17 +50,20 @@ tf_err tf_notifier_new(tf_notifier **out, int watched)
     notifier->watched = watched;
     notifier->pipe[0] = notifier->pipe[1] = -1;
     notifier->requests = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    if (watched >= 0 && notifier->requests >= 0 && pipe2(notifier->pipe, O_NONBLOCK | O_CLOEXEC) == 0) {
+    const bool has_pipe = notifier->requests >= 0 && pipe2(notifier->pipe, O_NONBLOCK | O_CLOEXEC) == 0;
+    int error = has_pipe ? EBADF : errno;
+    if (watched >= 0 && has_pipe) {
         sigset_t all;
         sigset_t before;
         (void)sigfillset(&all);
         (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-        notifier->has_thread = pthread_create(&notifier->thread, NULL, watch, notifier) == 0;
+        error = pthread_create(&notifier->thread, NULL, watch, notifier);
+        notifier->has_thread = error == 0;
         (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     }
     if (!notifier->has_thread) {
         tf_notifier_free(notifier);
-        return TF_ERR_IO;
+        return tf_fail(TF_ERR_IO, "cannot start the notifier thread: %s", strerror(error));
     }
     *out = notifier;
     return TF_OK;

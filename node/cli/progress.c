@@ -70,7 +70,9 @@ void tf_progress_begin(const char *activity)
 {
     ticker.activity = activity;
     ticker.stop = isatty(STDERR_FILENO) ? eventfd(0, EFD_CLOEXEC) : -1;
-    if (ticker.stop >= 0 && pthread_create(&ticker.thread, NULL, tick, NULL) != 0) {
+    const int error = ticker.stop >= 0 ? pthread_create(&ticker.thread, NULL, tick, NULL) : 0;
+    if (error != 0) {
+        tf_complain("", "warning: cannot start the progress thread: %s", strerror(error));
         (void)close(ticker.stop);
         ticker.stop = -1;
     }

@@ -249,8 +249,11 @@ static void close_end(link_path *link, size_t end)
         await_deletion(link);
         link->deleted = link->path.ends[end];
         link->path.ends[end] = -1;
-        link->is_deleting = pthread_create(&link->deleter, NULL, delete_device, link) == 0;
+        const int error = pthread_create(&link->deleter, NULL, delete_device, link);
+        link->is_deleting = error == 0;
         if (!link->is_deleting) {
+            (void)fprintf(stderr, "twofold-lab: warning: cannot start the thread that deletes a device: %s\n",
+                          strerror(error));
             (void)delete_device(link);
         }
     }

@@ -226,8 +226,9 @@ static tf_err open_sync(tf_disk_store *store)
 }
 
 /* The threads inherit a full signal mask, so that signals go only to the program's own threads. */
-static tf_err start_threads(tf_disk_store *store)
+static tf_err start_threads(tf_disk_store *store, char why[TF_WHY_MAX])
 {
+    static const char *const names[TF_DISK_THREADS] = {"writer", "applier", "reader", "filler"};
     void *(*const mains[TF_DISK_THREADS])(void *) = {tf_disk_writer_main, tf_disk_applier_main, tf_disk_reader_main,
                                                      tf_disk_filler_main};
     sigset_t all;
@@ -236,12 +237,17 @@ static tf_err start_threads(tf_disk_store *store)
     (void)sigdelset(&all, SIGSEGV); /* crash reporters need these two */
     (void)sigdelset(&all, SIGBUS);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    while (store->thread_count < TF_DISK_THREADS &&
-           pthread_create(&store->threads[store->thread_count], NULL, mains[store->thread_count], store) == 0) {
-        store->thread_count++;
+    int error = 0;
+    while (error == 0 && store->thread_count < TF_DISK_THREADS) {
+        error = pthread_create(&store->threads[store->thread_count], NULL, mains[store->thread_count], store);
+        store->thread_count += error == 0 ? 1 : 0;
     }
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return store->thread_count == TF_DISK_THREADS ? TF_OK : TF_ERR_NOMEM;
+    if (error != 0) {
+        (void)tf_why(why, "cannot start the %s thread: %s", names[store->thread_count], strerror(error));
+        return TF_ERR_NOMEM;
+    }
+    return TF_OK;
 }
 
 /* A store needs about 20 segments of free space to work at full speed, so these are a sixth of the disk. */
@@ -294,7 +300,7 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
         read_clock(store);
         err = tf_disk_recover(store, why);
     }
-    return err == TF_OK ? start_threads(store) : err;
+    return err == TF_OK ? start_threads(store, why) : err;
 }
 
 static void set_defaults(tf_disk_store_config *config)

@@ -372,6 +372,9 @@ tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
     if (err == TF_OK) {
         tf_disk_record_durable(store);
     }
+    if (err == TF_ERR_NOMEM) {
+        (void)tf_why(why, "out of memory");
+    }
     store->next_number = store->catalog.last_number + 1;
     store->report.channels = tf_catalog_count(&store->catalog);
     store->report.messages = store->catalog.messages;
