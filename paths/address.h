@@ -44,8 +44,8 @@ static inline bool tf_bind_is_missing(const tf_bind *bind)
 }
 
 /* Binds a socket before it is connected: to the address, or to the interface (SO_BINDTODEVICE; where that is not
- * permitted, an address of `family` that the interface has). 0, or an errno: EADDRNOTAVAIL when the address is not of
- * `family` or the interface has none. */
+ * permitted, an address of `family` that the interface has: see tf_egress_is_misrouted). 0, or an errno:
+ * EADDRNOTAVAIL when the address is not of `family` or the interface has none. */
 TF_MUST_CHECK int tf_bind_apply(const tf_bind *bind, int fd, int family);
 
 #endif

@@ -117,6 +117,33 @@ tf_address tf_egress_source(const tf_bind *bind, const tf_address *to)
     return source;
 }
 
+/* The address that tf_bind_apply uses in place of the interface. Not set if it can bind to the interface itself. */
+static tf_address substitute_address(const tf_bind *bind, int family)
+{
+    tf_address address = {.len = 0};
+    int fd = bind->interface[0] != '\0' ? tf_os->socket(family, SOCK_DGRAM, 0) : -1;
+    if (fd < 0) {
+        return address;
+    }
+    if (tf_bind_apply(bind, fd, family) == 0) {
+        (void)tf_os->getsockname(fd, &address);
+    }
+    (void)tf_os->close(fd);
+    return tf_address_is_any(&address) ? (tf_address){.len = 0} : address;
+}
+
+bool tf_egress_is_misrouted(const tf_bind *bind, const tf_address *to)
+{
+    route_message answer;
+    const tf_address source = substitute_address(bind, to->u.any.sa_family);
+    const uint32_t scope = to->u.any.sa_family == AF_INET6 ? to->u.v6.sin6_scope_id : 0;
+    if (!tf_address_is_set(&source) || !get_route(&answer, to, &source, scope, 0)) {
+        return false;
+    }
+    const bool leaves_machine = answer.route.rtm_type == RTN_UNICAST;
+    return leaves_machine && number_of(&answer, RTA_OIF) != tf_os->if_nametoindex(bind->interface);
+}
+
 uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, const tf_address *to)
 {
     static const uint16_t next_hop[] = {RTA_OIF, RTA_GATEWAY, RTA_VIA, RTA_MULTIPATH};
@@ -124,6 +151,9 @@ uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, cons
     tf_address source = tf_address_is_set(from) ? *from : tf_egress_source(bind, to);
     uint32_t by = bind->interface[0] != '\0' ? tf_os->if_nametoindex(bind->interface) : 0;
     if (!tf_address_is_set(&source) || !tf_address_is_here(&source) || (bind->interface[0] != '\0' && by == 0)) {
+        return 1;
+    }
+    if (tf_egress_is_misrouted(bind, to)) {
         return 1;
     }
     tf_address_set_port(&source, 0);
@@ -292,6 +322,25 @@ bool tf_egress_is_filtered(const char *name, const tf_address *to, size_t count)
         }
     }
     return dropped;
+}
+
+bool tf_egress_needs_capability(const char *name, const tf_address *to, size_t count)
+{
+    tf_address anywhere[2];
+    tf_bind bind = {.interface = ""};
+    bool misrouted = false;
+    (void)snprintf(bind.interface, sizeof(bind.interface), "%s", name);
+    to = or_anywhere(to, &count, anywhere);
+    for (size_t i = 0; i < count; i++) {
+        if (rank_by_route(name, &to[i], 1) == NO_MATCH) {
+            continue;
+        }
+        if (!tf_egress_is_misrouted(&bind, &to[i])) {
+            return false;
+        }
+        misrouted = true;
+    }
+    return misrouted;
 }
 
 /* Keeps the set sorted, and drops its last item if it is full. */

@@ -20,6 +20,16 @@ uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, cons
 /* True if that filter leaves the interface no way to any of `to` (to hosts behind a default route if count is 0). */
 bool tf_egress_is_filtered(const char *name, const tf_address *to, size_t count);
 
+#define TF_EGRESS_MISROUTED "binding to the uplink is not permitted, and the route leaves by another interface"
+#define TF_EGRESS_MISROUTED_REMEDY "grant CAP_NET_RAW or use source routing"
+
+/* Before Linux 5.7, only a process with CAP_NET_RAW can bind a socket to an interface. Any other binds to the
+ * interface's address, which does not select the route. True if such a socket would send to `to` by another interface.
+ * It must not be used then, because that interface may be metered. */
+bool tf_egress_is_misrouted(const tf_bind *bind, const tf_address *to);
+/* True if that makes all of the interface's routes to `to` unusable (its default routes if count is 0). */
+bool tf_egress_needs_capability(const char *name, const tf_address *to, size_t count);
+
 /* A list is "auto", or 1 to TF_EGRESS_MAX interface names and globs separated by commas. */
 bool tf_egress_is_list(const char *list);
 /* True if a name or glob of the list matches the name. */

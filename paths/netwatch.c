@@ -39,6 +39,8 @@ static bool is_change(const struct nlmsghdr *header, tf_slice body)
     case RTM_DELLINK:
     case RTM_NEWADDR:
     case RTM_DELADDR:
+    case RTM_NEWRULE:
+    case RTM_DELRULE:
         return true;
     case RTM_NEWROUTE:
     case RTM_DELROUTE:
@@ -138,9 +140,11 @@ static void on_rested(evutil_socket_t fd, short what, void *arg)
 
 int tf_netwatch_socket(void)
 {
+    const uint32_t ipv6_rules = 1u << (RTNLGRP_IPV6_RULE - 1); /* this group has no RTMGRP_ name */
     const struct sockaddr_nl groups = {.nl_family = AF_NETLINK,
                                        .nl_groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR |
-                                                    RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE};
+                                                    RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE | RTMGRP_IPV4_RULE |
+                                                    ipv6_rules};
     int fd = tf_os->socket(AF_NETLINK, SOCK_RAW, NETLINK_ROUTE);
     if (fd >= 0 && tf_os->bind(fd, (const struct sockaddr *)&groups, sizeof(groups)) != 0) {
         (void)tf_os->close(fd);

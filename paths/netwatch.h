@@ -1,6 +1,5 @@
-/* Tells when the network of this machine has changed: an interface, an address or a route came or went (Linux rtnetlink,
- * RTMGRP_LINK, _IPV4_IFADDR, _IPV6_IFADDR, _IPV4_ROUTE, _IPV6_ROUTE). What exactly changed is not told: whoever cares
- * looks.
+/* Tells when the network of this machine has changed: an interface, an address, a route or a routing rule came or went
+ * (Linux rtnetlink). What exactly changed is not told: whoever cares looks.
  *
  * One call a turn of the loop whatever came, and after each a rest of TF_NETWATCH_REST in which the kernel gathers; what
  * it could not keep (ENOBUFS) is a change, too. On a machine where something changes all the time the rests grow: after

@@ -4,7 +4,10 @@
 #include <sys/socket.h>
 
 #include "handshake/identity.h"
+#include "paths/egress.h"
 #include "paths/stream_internal.h"
+
+#define MISROUTED (-1) /* in place of an errno; see tf_egress_is_misrouted */
 
 #define SLOW_TLS_MAX (10 * TF_SECOND)
 #define SILENT_MAX (18 * TF_SECOND) /* a round trip of 15 s, also if the first SYN is lost */
@@ -105,6 +108,10 @@ static void note_failure(tf_stream *stream, const tf_address *remote, tf_stream_
 
 static tf_tls_result cannot_connect(int error)
 {
+    if (error == MISROUTED) {
+        return (tf_tls_result){TF_TLS_ENDED, TF_STREAM_UNREACHABLE, 0,
+                               TF_EGRESS_MISROUTED "; " TF_EGRESS_MISROUTED_REMEDY};
+    }
     bool ours = error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM;
     return (tf_tls_result){TF_TLS_ENDED, ours ? TF_STREAM_INTERNAL : TF_STREAM_UNREACHABLE, error, "cannot connect"};
 }
@@ -363,6 +370,10 @@ static int start_attempt(tf_stream *stream, size_t index, bool is_brief)
 {
     stream_dial *dial = stream->dial;
     const tf_address *address = &dial->addresses[index % dial->count];
+    const tf_bind *bind = &dial->binds[index / dial->count];
+    if (tf_egress_is_misrouted(bind, address)) {
+        return MISROUTED;
+    }
     int family = address->u.any.sa_family;
     int fd = tf_os->socket(family, SOCK_STREAM, 0);
     if (fd < 0) {
@@ -372,7 +383,7 @@ static int start_attempt(tf_stream *stream, size_t index, bool is_brief)
     if (dial->max_segment != 0) {
         set_option(fd, IPPROTO_TCP, TCP_MAXSEG, (int)dial->max_segment);
     }
-    int error = tf_bind_apply(&dial->binds[index / dial->count], fd, family);
+    int error = tf_bind_apply(bind, fd, family);
     if (error == 0 && tf_os->connect(fd, address) != 0 && errno != EINPROGRESS) {
         error = errno;
     }

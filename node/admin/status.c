@@ -228,6 +228,10 @@ static json_t *peer_json(const tf_monitor *monitor, const listed *peer)
         seconds(tf_edge_now() - row->since), "paths", INT(row->health.paths), "paths_up", INT(row->health.paths_up),
         "key_conflict", row->has_key_conflict, "joined", row->has_joined, "enrolled", row->is_enrolled, "traffic",
         row->has_session ? traffic_json(&row->traffic) : json_null(), "routes", routes);
+    const char *problem = tf_monitor_uplink_problem(monitor, row);
+    if (problem[0] != '\0') {
+        (void)json_object_set_new(object, "uplink_problem", tf_admin_string(problem));
+    }
     tf_status_add_report(object, row->report, tf_monitor_stall(monitor, row));
     return object;
 }

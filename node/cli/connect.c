@@ -216,11 +216,16 @@ static bool check_bind(const tf_cli *cli, const char *option, const char *value)
     return true;
 }
 
-static void warn_of_filters(const tf_cli *cli)
+static void warn_of_uplinks(const tf_cli *cli)
 {
     tf_address relay;
     size_t count = tf_endpoint_literal(&cli->uri.stream, &relay) == TF_OK ? 1 : 0;
-    const tf_egress_set set = tf_network_filtered_uplinks(&cli->uri, &relay, count);
+    tf_egress_set set = tf_network_faulty_uplinks(&cli->uri, tf_egress_needs_capability, &relay, count);
+    for (size_t i = 0; i < set.count; i++) {
+        tf_complain(cli->command, "warning: %s: " TF_EGRESS_MISROUTED "; " TF_EGRESS_MISROUTED_REMEDY,
+                    set.items[i].name);
+    }
+    set = tf_network_faulty_uplinks(&cli->uri, tf_egress_is_filtered, &relay, count);
     for (size_t i = 0; i < set.count; i++) {
         tf_complain(cli->command, "warning: %s: " TF_EGRESS_FILTERED "; run " TF_EGRESS_FILTER_REMEDY,
                     set.items[i].name);
@@ -255,7 +260,7 @@ static int take_uri(tf_cli *cli, const char *uri)
             return TF_EXIT_USAGE;
         }
     }
-    warn_of_filters(cli);
+    warn_of_uplinks(cli);
     const char *warning = tf_target_link_warning(&cli->uri);
     if (warning != NULL && !cli->verbose) { /* -v logs it */
         tf_complain(cli->command, "warning: %s", warning);

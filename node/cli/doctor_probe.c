@@ -52,12 +52,16 @@ static const char *uplink_of(const probe *p, tf_route route)
 
 /* -- findings ------------------------------------------------------------------------------------------------------ */
 
-/* Reports strict reverse-path filtering if it explains why a route fails on its own uplink. */
-static bool report_filter(const probe *p, tf_route route)
+/* Reports a missing capability or strict reverse-path filtering if it explains why a route fails on its own uplink. */
+static bool report_local_fault(const probe *p, tf_route route)
 {
     tf_doctor *d = p->doctor;
     const char *uplink = uplink_of(p, route);
     const tf_resolved *host = route == TF_ROUTE_DATAGRAM && d->datagram_host.count > 0 ? &d->datagram_host : &d->host;
+    if (tf_egress_needs_capability(uplink, host->addresses, host->count)) {
+        tf_doctor_report(d, TF_FINDING_UPLINK_MISROUTED, uplink, TF_EGRESS_MISROUTED);
+        return true;
+    }
     bool filtered = tf_egress_is_filtered(uplink, host->addresses, host->count);
     if (filtered) {
         tf_doctor_report(d, TF_FINDING_UPLINK_FILTERED, uplink, TF_EGRESS_FILTERED " from %s", d->target);
@@ -75,7 +79,7 @@ static void report_dial(const probe *p, const char *text)
     } else if (fault.stage == TF_STAGE_TLS || fault.stage == TF_STAGE_OPEN || fault.system_error == ECONNRESET) {
         tf_doctor_report(d, TF_FINDING_HANDSHAKE_FAILED, uplink, "TCP to %s works, but no relay answers (%s)",
                          d->target, text);
-    } else if (!report_filter(p, TF_ROUTE_STREAM)) {
+    } else if (!report_local_fault(p, TF_ROUTE_STREAM)) {
         bool closed = fault.system_error == ECONNREFUSED;
         tf_doctor_report(d, closed ? TF_FINDING_PORT_CLOSED : TF_FINDING_TCP_UNREACHABLE, uplink,
                          "TCP to %s failed, so UDP is untested (%s)", d->target, text);
@@ -115,7 +119,7 @@ static void report_route(const probe *p, tf_route kind, tf_finding finding, cons
     if (route->fallback) {
         tf_doctor_report(d, TF_FINDING_UPLINK_FALLBACK, uplink_of(p, kind), "the %s route has fallen back to %s",
                          tf_route_name(kind), route->interface);
-        (void)report_filter(p, kind);
+        (void)report_local_fault(p, kind);
         return;
     }
     tf_doctor_report(d, finding, uplink_of(p, kind), "%s %s works, round trip %s", lead, route->remote,
@@ -164,7 +168,7 @@ static void report_missing_datagrams(const probe *p)
     } else if (mtu > 0 && mtu < TF_PACKET_BASE + IPV4_UDP_HEADERS) {
         tf_doctor_report(p->doctor, TF_FINDING_MTU_TOO_SMALL, uplink,
                          "the path's MTU is %u; the datagram route needs %u", mtu, TF_PACKET_BASE + IPV4_UDP_HEADERS);
-    } else if (!report_filter(p, TF_ROUTE_DATAGRAM)) {
+    } else if (!report_local_fault(p, TF_ROUTE_DATAGRAM)) {
         tf_doctor_report(p->doctor, TF_FINDING_UDP_BLOCKED, uplink, "UDP to %s gets no reply, although TCP works",
                          tf_endpoint_format(&p->cli.uri.datagram, where));
     }

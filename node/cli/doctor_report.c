@@ -28,6 +28,9 @@ static const struct kind {
     [TF_FINDING_UPLINK_FILTERED] = {ERROR, "uplink", "uplink_filtered",
                                     "Run `" TF_EGRESS_FILTER_REMEDY "` and keep the setting in /etc/sysctl.d, or give "
                                     "the uplink a routing table and a source rule."},
+    [TF_FINDING_UPLINK_MISROUTED] = {ERROR, "uplink", "uplink_misrouted",
+                                     "Before Linux 5.7, run twofold with CAP_NET_RAW, as root and twofold.service do. "
+                                     "Or use source routing: give the uplink a routing table and a source rule."},
     [TF_FINDING_UPLINK_SLOW] = {WARNING, "uplink", "uplink_slow",
                                 "A faster uplink will replace it, even a metered one. Raise max-delay= to avoid that."},
     [TF_FINDING_SHARED_INTERFACE] =

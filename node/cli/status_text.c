@@ -123,6 +123,7 @@ static void print_peer(const json_t *peer, bool color, FILE *out)
     (void)fprintf(out, " for %s", span(peer, "state_seconds").text);
     print_text(": ", peer, "reason", out);
     (void)fputs(when(peer, "key_conflict", "\n  warning: two nodes use this key; give each its own"), out);
+    print_text("\n  warning: ", peer, "uplink_problem", out);
     print_text("\n  software: ", peer, "software", out);
     (void)fputs(when(peer, "joined", "\n  joined: it can be reached through this relay"), out);
     if (json_is_number(json_object_get(peer, "backlog"))) {

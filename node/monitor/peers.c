@@ -11,6 +11,7 @@
 #include "node/runtime/inspect.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/loop.h"
+#include "node/runtime/network.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 
@@ -604,6 +605,11 @@ tf_slice tf_monitor_reason(const tf_monitor *m, const tf_peer_row *row)
         return wait.text;
     }
     return tf_slice_str(row->health.reason);
+}
+
+const char *tf_monitor_uplink_problem(const tf_monitor *m, const tf_peer_row *row)
+{
+    return tf_network_uplink_problem(tf_peer_find(m->node, &row->id));
 }
 
 const char *tf_monitor_stall(const tf_monitor *m, const tf_peer_row *row)

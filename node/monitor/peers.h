@@ -135,5 +135,7 @@ const char *tf_monitor_describe(const tf_monitor *monitor, const tf_peer_row *ro
 tf_slice tf_monitor_reason(const tf_monitor *monitor, const tf_peer_row *row);
 /* Why one of the peer's bridges is stalled, as the peer reports it; else "". */
 const char *tf_monitor_stall(const tf_monitor *monitor, const tf_peer_row *row);
+/* An uplink to a dialled peer that this process is not permitted to use, and the remedy; else "". */
+const char *tf_monitor_uplink_problem(const tf_monitor *monitor, const tf_peer_row *row);
 
 #endif

@@ -175,7 +175,8 @@ void tf_binding_note(tf_binding *b, tf_route route, const tf_address *to)
     }
 }
 
-tf_egress_set tf_network_filtered_uplinks(const tf_target *uri, const tf_address *to, size_t count)
+tf_egress_set tf_network_faulty_uplinks(const tf_target *uri, tf_uplink_fault *fault, const tf_address *to,
+                                        size_t count)
 {
     char binds[sizeof(uri->stream_bind) + sizeof(uri->datagram_bind)];
     tf_egress_set set = {.count = 0};
@@ -187,7 +188,7 @@ tf_egress_set tf_network_filtered_uplinks(const tf_target *uri, const tf_address
         (void)tf_egress_scan(&set, list, to, count);
     }
     for (size_t i = 0; i < set.count; i++) {
-        if (tf_egress_is_filtered(set.items[i].name, to, count)) {
+        if (fault(set.items[i].name, to, count)) {
             set.items[kept++] = set.items[i];
         }
     }

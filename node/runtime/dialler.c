@@ -57,8 +57,9 @@ struct tf_dialler {
 struct tf_diallers {
     tf_peer *peer;
     tf_host hosts[TF_ROUTE_COUNT];
-    tf_egress_set found; /* the uplinks that exist now */
-    uint64_t filtered;   /* a digest of those that were last logged as filtered */
+    tf_egress_set found;      /* the uplinks that exist now */
+    uint64_t filtered;        /* a digest of those that were last logged as filtered */
+    char problem[TF_WHY_MAX]; /* see tf_network_uplink_problem */
     bool shares;
     bool is_brief;  /* see tf_network_expect_brief_session */
     unsigned count; /* in use */
@@ -385,14 +386,37 @@ static void lend_uplink(tf_diallers *set)
     }
 }
 
-/* Logs each uplink on which strict reverse-path filtering drops the replies, unless it was logged already. */
-static void warn_of_filters(tf_diallers *set)
+/* Records and logs the first uplink that needs CAP_NET_RAW. One remedy covers them all. */
+static void note_problem(tf_diallers *set, const tf_host *host)
+{
+    char problem[TF_WHY_MAX] = "";
+    const tf_egress_set found =
+        tf_network_faulty_uplinks(&set->peer->uri, tf_egress_needs_capability, host->addresses, host->count);
+    if (found.count > 0) {
+        (void)tf_why(problem, "%s: " TF_EGRESS_MISROUTED "; " TF_EGRESS_MISROUTED_REMEDY, found.items[0].name);
+    }
+    if (found.count > 0 && strcmp(problem, set->problem) != 0) {
+        TF_LOG_PEER(set->peer, TF_LOG_WARN, "uplink_misrouted", tf_log_str("interface", found.items[0].name),
+                    tf_log_str("reason", TF_EGRESS_MISROUTED), tf_log_str("remedy", TF_EGRESS_MISROUTED_REMEDY));
+    }
+    memcpy(set->problem, problem, sizeof(problem));
+}
+
+const char *tf_network_uplink_problem(const tf_peer *peer)
+{
+    return peer != NULL && peer->diallers != NULL ? peer->diallers->problem : "";
+}
+
+/* Logs each uplink that this machine's settings make unusable, unless it was logged already. */
+static void warn_of_uplinks(tf_diallers *set)
 {
     const tf_host *host = &set->hosts[TF_ROUTE_STREAM];
     if (host->count == 0) {
         return;
     }
-    const tf_egress_set found = tf_network_filtered_uplinks(&set->peer->uri, host->addresses, host->count);
+    note_problem(set, host);
+    const tf_egress_set found =
+        tf_network_faulty_uplinks(&set->peer->uri, tf_egress_is_filtered, host->addresses, host->count);
     uint64_t before = set->filtered;
     set->filtered = XXH3_64bits(found.items, found.count * sizeof(found.items[0]));
     for (size_t i = 0; set->filtered != before && i < found.count; i++) {
@@ -418,7 +442,7 @@ static void end_dial(tf_dialler *d, tf_dial_failure failure)
         failure.cause = TF_WAIT_UNREACHABLE;
         failure.is_final = false;
     }
-    warn_of_filters(d->set);
+    warn_of_uplinks(d->set);
     tf_peer_dial_failed(d->peer, &failure);
     d->restarted = false;
     cancel(d);
@@ -568,7 +592,7 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     plan_rehandshake(d, tf_edge_now());
     tf_err err = tf_connection_adopt(d->leg, &stream, agreed);
     tf_peer_joined(d->peer);
-    warn_of_filters(d->set);
+    warn_of_uplinks(d->set);
     if (agreed->leg.present && d->peer->vias == NULL && tf_peer_has_list(d->peer) && !agreed->resumed) {
         d->set->count = TF_LEGS_MAX;
         d->set->shares = true;
@@ -961,15 +985,35 @@ static bool note_ways(tf_dialler *d)
     return d->ways != before || d->set->hosts[TF_ROUTE_STREAM].count == 0;
 }
 
+/* A socket that is bound only to its uplink's address follows the routing table to another interface. */
+static void close_misrouted(tf_dialler *d)
+{
+    tf_leg *leg = d->leg;
+    if (leg == NULL || leg->via != NULL) {
+        return;
+    }
+    if (leg->has_to && tf_egress_is_misrouted(tf_binding_get(&d->binding, TF_ROUTE_DATAGRAM), &leg->to)) {
+        tf_udp_route_close_socket(d->udp);
+        tf_link_datagram_down(leg->link, tf_edge_now());
+        tf_connection_touch(leg->connection);
+    }
+    const tf_bind *bind = tf_binding_get(&d->binding, TF_ROUTE_STREAM);
+    if (leg->stream != NULL && tf_egress_is_misrouted(bind, tf_stream_remote(leg->stream))) {
+        tf_leg_close_stream(leg);
+        tf_dialler_stream_lost(d);
+    }
+}
+
 void tf_diallers_network_changed(tf_diallers *set)
 {
     unsigned gained = scan_uplinks(set);
     for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        close_misrouted(d);
         if (note_ways(d) || (gained >> d->id & 1u) != 0) {
             network_changed(d, (gained >> d->id & 1u) != 0);
         }
     }
-    warn_of_filters(set);
+    warn_of_uplinks(set);
 }
 
 void tf_diallers_session_over(tf_diallers *set)

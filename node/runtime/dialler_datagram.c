@@ -5,6 +5,7 @@
 #include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
+#include "paths/egress.h"
 
 #define REOPEN_METERED (900 * TF_SECOND)
 #define COMMIT_TIME (100 * TF_MS) /* a disk creates a channel and stores a message */
@@ -43,11 +44,12 @@ void tf_udp_route_close_socket(tf_udp_route *r)
 }
 
 /* False: it cannot be had now, and the old one, if any, stays. */
-static bool open_socket(tf_udp_route *r, int family)
+static bool open_socket(tf_udp_route *r, const tf_address *to)
 {
     tf_datagram *socket = NULL;
-    unsigned interface = tf_os->if_nametoindex(tf_binding_get(r->binding, TF_ROUTE_DATAGRAM)->interface);
-    int fd = tf_datagram_socket(family, tf_binding_get(r->binding, TF_ROUTE_DATAGRAM));
+    const tf_bind *bind = tf_binding_get(r->binding, TF_ROUTE_DATAGRAM);
+    unsigned interface = tf_os->if_nametoindex(bind->interface);
+    int fd = tf_egress_is_misrouted(bind, to) ? -1 : tf_datagram_socket(to->u.any.sa_family, bind);
     if (fd < 0 || tf_sockets_open(r->peer->node, fd, &socket) != TF_OK) {
         return false;
     }
@@ -63,7 +65,7 @@ static void use_address(tf_udp_route *r)
     r->reopened_at = tf_edge_now();
     for (size_t tried = 0; tried < r->count; tried++) {
         const tf_address *to = &r->addresses[r->at];
-        if (open_socket(r, to->u.any.sa_family)) {
+        if (open_socket(r, to)) {
             TF_LOG_PEER(r->peer, TF_LOG_INFO, "datagram_socket", tf_log_address("to", to),
                         tf_log_address("from", tf_datagram_local(r->socket)), tf_log_uint("reopened", r->reopens));
             tf_binding_note(r->binding, TF_ROUTE_DATAGRAM, to);

@@ -7,8 +7,12 @@
 #include "node/twofold.h"
 #include "paths/egress.h"
 
-/* The uplinks of the URI on which strict reverse-path filtering drops the replies from `to`. */
-tf_egress_set tf_network_filtered_uplinks(const tf_target *uri, const tf_address *to, size_t count);
+/* The uplinks of the URI that have a fault: tf_egress_is_filtered or tf_egress_needs_capability. */
+typedef bool tf_uplink_fault(const char *name, const tf_address *to, size_t count);
+tf_egress_set tf_network_faulty_uplinks(const tf_target *uri, tf_uplink_fault *fault, const tf_address *to,
+                                        size_t count);
+/* Names an uplink of the peer that needs CAP_NET_RAW, with the remedy. "": there is none, or the peer is NULL. */
+const char *tf_network_uplink_problem(const tf_peer *peer);
 
 /* Gives a peer that has not dialled yet the results of earlier lookups of its hosts. It still looks them up itself. */
 void tf_network_suggest_addresses(tf_peer *peer, const tf_resolved *stream, const tf_resolved *datagram);

@@ -10,6 +10,7 @@
 
 #include "node/sys/edge_mem.h"
 #include "node/sys/name_servers.h"
+#include "paths/egress.h"
 
 #define SOCKETS_MAX 6u /* per attempt */
 #define ANSWER_TIMEOUT_MS 5000
@@ -209,15 +210,16 @@ static unsigned scope_of(const tf_address *address)
     return address->u.any.sa_family == AF_INET6 ? address->u.v6.sin6_scope_id : 0;
 }
 
-/* c-ares gets a link-local server without its scope, so the socket is bound to that interface instead. */
+/* c-ares gets a link-local server without its scope, so the socket is bound to our own link-local address there.
+ * That selects the interface, and needs no capability on any kernel. */
 static int bind_socket(ares_socket_t fd, int type, void *arg)
 {
     (void)type;
     const attempt *a = arg;
     const tf_address *server = &a->resolve->servers.addresses[a->server];
     tf_bind bind = a->by->bind;
-    if (scope_of(server) != 0 && if_indextoname(scope_of(server), bind.interface) == NULL) {
-        return -1;
+    if (scope_of(server) != 0) {
+        bind = (tf_bind){.address = tf_egress_source(&(tf_bind){.interface = ""}, server)};
     }
     return tf_bind_apply(&bind, fd, server->u.any.sa_family) == 0 ? 0 : -1;
 }
@@ -343,7 +345,7 @@ static bool can_reach(const tf_bind *bind, const tf_address *server)
 {
     unsigned scope = scope_of(server);
     return tf_bind_is_set(bind) && !tf_address_is_loopback(server) &&
-           (scope == 0 || scope == if_nametoindex(bind->interface));
+           (scope == 0 || scope == if_nametoindex(bind->interface)) && !tf_egress_is_misrouted(bind, server);
 }
 
 static void plan_queries(tf_resolve *resolve, const tf_resolve_config *config)
