@@ -1,14 +1,18 @@
-/* A preloaded library that lets a test move a program's clocks and hold its disk I/O (integration/machine.py). */
+/* A preloaded library that lets a test move a program's clocks, hold its disk I/O, and imitate an older or
+ * restricted system (integration/machine.py). */
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -23,7 +27,9 @@ static struct {
     _Atomic int64_t holds_syncs;
     _Atomic int64_t bad_inode; /* unless 0: reads of this file fail at bad_offset */
     _Atomic int64_t bad_offset;
-    _Atomic int64_t syncs; /* calls of fdatasync and fsync so far */
+    _Atomic int64_t syncs;           /* calls of fdatasync and fsync so far */
+    _Atomic int64_t refuses_devices; /* as Linux before 5.7 does without CAP_NET_RAW */
+    _Atomic int64_t thread_error;    /* unless 0: the result of pthread_create */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -89,6 +95,23 @@ static int counted_sync(int fd)
     return (int)syscall(SYS_fsync, fd);
 }
 
+static int refused_option(int fd, int level, int option, const void *value, socklen_t len)
+{
+    if (control->refuses_devices != 0 && level == SOL_SOCKET && option == SO_BINDTODEVICE) {
+        errno = EPERM;
+        return -1;
+    }
+    return (int)syscall(SYS_setsockopt, fd, level, option, value, len);
+}
+
+static int refused_thread(pthread_t *out, const pthread_attr_t *attributes, void *(*run)(void *), void *argument)
+{
+    __typeof__(pthread_create) *create = __extension__(__typeof__(create)) dlsym(RTLD_NEXT, "pthread_create");
+    return control->thread_error != 0 ? (int)control->thread_error : create(out, attributes, run, argument);
+}
+
+__attribute__((alias("refused_option"), visibility("default"))) __typeof__(setsockopt) setsockopt;
+__attribute__((alias("refused_thread"), visibility("default"))) __typeof__(pthread_create) pthread_create;
 __attribute__((alias("counted_sync"), visibility("default"))) __typeof__(fsync) fsync;
 __attribute__((alias("held_sync"), visibility("default"))) __typeof__(fdatasync) fdatasync;
 __attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
