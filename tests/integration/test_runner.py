@@ -1,33 +1,42 @@
-"""tests/run counts each test once, as run or as skipped. It runs here on a small project of scripts."""
-# only in: ci extra
+"""tests/run counts each test as run or as skipped, and resumes. It runs here on a small project of scripts."""
 import os
 import re
 import shlex
 import shutil
+import signal
 import sys
 from pathlib import Path
 
 import lib
 from releases import ROOT, run
 
-COPIED = "run integration/lib.py integration/forwarder.py support/junit.py".split()
+COPIED = ["run", "integration/lib.py", "integration/forwarder.py",
+          *("runner/" + module.name for module in Path(ROOT).glob("tests/runner/*.py"))]
 PROJECT = """cmake_minimum_required(VERSION 3.20)
 project(small NONE)
 enable_testing()
 file(WRITE ${CMAKE_BINARY_DIR}/node/twofold "")
 file(WRITE ${CMAKE_BINARY_DIR}/tests/harness/tf-forwarder "")
-foreach(target twofold twofold-lab fuzzers)
+foreach(target script_programs fuzzers)
     add_custom_target(${target})
 endforeach()
-add_test(NAME seeded COMMAND sh -c "test ! -e ${CMAKE_SOURCE_DIR}/broken" --seeds 1..2)
-add_test(NAME lengthy COMMAND true)
-add_test(NAME fuzzed COMMAND true)
-set_tests_properties(seeded lengthy PROPERTIES LABELS sim)
+add_test(NAME seeded COMMAND sh -c "test ! -e $HOME/broken" --seeds 1..2)
+add_test(NAME lengthy COMMAND sh -c "echo lengthy >> $HOME/ran")
+add_test(NAME fuzzed COMMAND sh -c "echo $* >> $HOME/fuzzed" sh)
+set_tests_properties(seeded PROPERTIES LABELS sim)
+set_tests_properties(lengthy PROPERTIES LABELS long)
 set_tests_properties(fuzzed PROPERTIES LABELS fuzz)
-if(TF_SANITIZE)
-    set_tests_properties(lengthy PROPERTIES LABELS long)
-endif()
+""".replace("$HOME", "$ENV{HOME}")
+# Each test notes its name and build. The files "late" and "stuck" in its home make it miss a limit, or never end.
+CASE = """{mark}
+def test_{name}(_):
+    home = pathlib.Path(os.environ["HOME"])
+    with open(home / "ran", "a") as ran:
+        print("{name}", os.environ["TF_BUILD"].split("-")[-1], *["alone"] * lib.TIMING, sep=":", file=ran)
+    {check}
 """
+IN_CI = "plain:sanitize short:quick short:sanitize short_but_slower:sanitize small:sanitize timed:sanitize".split()
+IN_ALL = "large:release lengthy rare:release small:release timed:release:alone".split()
 
 
 def make_project(world):
@@ -35,60 +44,115 @@ def make_project(world):
         (tests / name).parent.mkdir(parents=True, exist_ok=True)
         (tests / name).write_text(text, "utf-8")
 
-    def script(name, head, *cases):
-        bodies = (f"def test_{case}(_):\n    print('{case}', file=open('ran', 'a'))\n" for case in cases)
-        write(name, f"import lib\n{head}\n{''.join(bodies)}lib.main(globals())\n")
+    def case(name, mark="", check=""):
+        return CASE.format(name=name, mark=mark, check=check)
 
-    tests = Path(world.path("tests"))
-    world.write("CMakeLists.txt", PROJECT)
+    def script(name, *parts):
+        write(name, "\n".join(["import os, pathlib, signal, lib", *parts, "lib.main(globals())\n"]))
+
+    tests = Path(world.path("project/tests"))
+    write("../CMakeLists.txt", PROJECT)
     for name in COPIED:
         write(name, Path(ROOT, "tests", name).read_text("utf-8"))
     for name in "sim/explore.py", *("lint/" + lint.name for lint in Path(ROOT).glob("tests/lint/lint_*.py")):
         write(name)
     write("integration/short_cases.txt", "slow short\n")
-    script("interop/test_plain.py", "", "plain")
-    script("integration/test_sized.py", "@lib.long", "large", "small")
-    script("integration/test_slow.py", "# only in: ci extra", "short", "short_but_slower")
-    script("integration/test_rare.py", "# only in: extra", "rare")
+    script("interop/test_plain.py", case("plain"))
+    script("integration/test_sized.py", case("large", "@lib.long"), case("small"))
+    script("integration/test_slow.py", case("short"), case("short_but_slower"))
+    script("integration/test_rare.py", "# only in: all", case("rare"))
+    script("integration/test_timed.py", case("timed", "@lib.timed", """lib.check_time(not (home / "late").exists(), "late")
+    if lib.TIMING and (home / "stuck").exists():
+        (home / "pid").write_text(str(os.getpid()))
+        signal.pause()"""))
     world.env = {name: value for name, value in world.env.items() if not name.startswith("TF_")}
     world.env.update(PYTHONPATH=str(tests / "integration"),
                      PATH=os.path.dirname(sys.executable) + ":" + world.env["PATH"])
 
 
-def run_suites(world, expected, *suites):
-    """Returns the numbers of passed and skipped tests."""
-    ran = Path(world.write("ran", ""))
-    out = run(world, "bash", "tests/run", *suites).ends(0)[0].decode()
-    assert sorted(ran.read_text("ascii").split()) == expected.split(), out
-    return tuple(map(int, re.search(r"\n(\d+) passed, 0 failed, (\d+) skipped\n$", out).groups()))
+def start(world, *arguments):
+    world.write("ran", "")
+    return run(world, "bash", "project/tests/run", *arguments)
 
 
-def test_tests_that_are_left_out_count_as_skipped(world):
-    make_project(world)
-    passed, skipped = run_suites(world, "plain short small")
-    assert skipped == 9  # three of the scripts' tests, three lints, `lengthy`, new seeds and libFuzzer
-    assert run_suites(world, "plain short short_but_slower small", "ci", "sim") == (passed + 4, skipped - 4)
+def run_suite(world, expected, *arguments, status=0):
+    """Returns the output, and the numbers of passed and skipped tests."""
+    out = start(world, *arguments).ends(status)[0].decode()
+    assert sorted(Path(world.path("ran")).read_text("ascii").split()) == sorted(expected), out
+    return out, *map(int, re.search(r"\n(\d+) passed, \d+ failed, (\d+) skipped\n$", out).groups())
 
 
-def test_all_runs_each_script_once_and_skips_nothing(world):
+def require_clang():
     if not shutil.which("clang"):
         raise lib.Skip("clang is not installed")
+
+
+def test_each_suite_says_what_it_leaves_out(world):
+    require_clang()
     make_project(world)
-    assert run_suites(world, "large plain rare short short_but_slower small", "all")[1] == 0
+    out, passed, _ = run_suite(world, ["short:quick"])
+    assert passed == 3 and re.search(r"left out other tests of real programs.* \(5\): tests/run ci", out), out
+    assert "left out long simulations (1): tests/run all" in out, out
+    run_suite(world, ["short:quick"])
+    out, _, _ = run_suite(world, set(IN_CI) - {"short:quick"}, "ci")
+    assert "reused   3 tests" in out and "left out long variants and time limits (2): tests/run all" in out, out
+    assert "tests/run ci runs" not in out, out
+    assert run_suite(world, IN_ALL, "all")[2] == 0
+
+
+def test_interrupted_run_of_all_resumes_until_the_tree_changes(world):
+    require_clang()
+    make_project(world)
+    world.write("stuck", "")
+    interrupted = start(world, "all")
+    pid = lib.until(lambda: os.path.exists(world.path("pid")) and Path(world.path("pid")).read_text("ascii"))
+    interrupted.signal(signal.SIGTERM)
+    interrupted.ends(lib.INTERRUPTED)
+    assert not os.path.exists(f"/proc/{pid}")
+    os.remove(world.path("stuck"))
+    _, passed, _ = run_suite(world, ["timed:release:alone"], "all")
+    world.write("project/tests/new", "")
+    assert run_suite(world, IN_CI + IN_ALL, "all")[1:] == (passed, 0)
+
+
+def test_missed_time_limit_fails_only_all_and_is_not_recorded(world):
+    require_clang()
+    make_project(world)
+    world.write("late", "")
+    run_suite(world, IN_CI, "ci")
+    assert "test_timed: late" in run_suite(world, IN_ALL, "all", status=1)[0]
+    run_suite(world, ["timed:release:alone"], "all", status=1)
+
+
+def test_explore_shares_its_minutes(world):
+    require_clang()
+    make_project(world)
+    world.env["TF_JOBS"] = "2"
+    run_suite(world, [], "explore", "--minutes", "3")
+    assert Path(world.path("fuzzed")).read_text("ascii") == "-max_total_time=120\n"
+    for arguments in ["explore"], ["explore", "--minutes", "soon"], ["ci", "--minutes", "3"], ["everything"]:
+        assert "see tests/run --help" in start(world, *arguments).ends(lib.USAGE)[1]
 
 
 def test_short_case_that_does_not_exist_fails(world):
     make_project(world)
-    world.write("tests/integration/short_cases.txt", "slow renamed\n")
-    assert b"does not have: test_renamed" in run(world, "bash", "tests/run", "integration").ends(1)[0]
+    world.write("project/tests/integration/short_cases.txt", "slow renamed\n")
+    assert b"has no test test_renamed" in start(world).ends(1)[0]
+    world.write("project/tests/integration/short_cases.txt", "renamed short\n")
+    assert "do not exist: renamed" in start(world).ends(1)[1]
+
+
+def test_each_guarantee_and_rule_has_a_short_case(_world):
+    manual = Path(ROOT, "deploy/docs/guarantees.md").read_text("utf-8")
+    titles = re.findall(r"(?m)^\*\*(P\d+: .*?)\.\*\*", manual)
+    titles += [f"Rule {number}: {title}" for number, title in re.findall(r"(?m)^(\d)\. \*\*(.*?)\.\*\*", manual)]
     table = Path(ROOT, "tests/integration/short_cases.txt").read_text("utf-8")
-    for script in re.findall(r"(?m)^\w+", table):
-        assert list(Path(ROOT).glob(f"tests/*/test_{script}.py")), script
+    assert len(titles) >= 17 and not set(titles) - set(re.findall(r"(?m)^# (.*)\n\w", table))
 
 
 def test_failed_seed_is_printed_with_its_command(world):
     make_project(world)
-    run(world, "cmake", "-B", "build").ends(0)
+    run(world, "cmake", "-S", "project", "-B", "build").ends(0)
     explore = sys.executable, ROOT + "/tests/sim/explore.py", "build", "--seconds", "0"
     assert run(world, *explore).ends(0)[0].startswith(b"seeded: 1 good seeds")
     world.write("broken", "")

@@ -1,9 +1,10 @@
-"""Runs every seeded simulation on seeds that follow from the commit. Each gets one seed, and then an equal share of the
-time. BUILD is the default build of tests/run."""
+"""Runs every seeded simulation on new seeds. Each gets one seed, and then an equal share of the time.
+BUILD is a build folder of tests/run."""
 import argparse
 import dataclasses
 import json
 import os
+import random
 import re
 import shlex
 import subprocess
@@ -18,6 +19,7 @@ OTHERS = {
     "sim_narrow": lambda seed, command: [command[-1], "--delivery", f"--seed={seed % 100000 + 1}"],  # no figures.py
 }
 HANG = "600"  # seconds for one seed
+FIRST_SEEDS = 1 << 28  # some simulations have seeds of 32 bits
 
 
 @dataclasses.dataclass
@@ -59,14 +61,6 @@ def find(build: str) -> list[Simulation]:
     return found
 
 
-def seed_of_commit() -> int:
-    """Seven hex digits, since some simulations have seeds of 32 bits. Outside a checkout, the time."""
-    try:
-        return int(subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=sys.path[0])[:7], 16)
-    except (OSError, subprocess.CalledProcessError):
-        return int(time.time())
-
-
 def explore(simulations: list[Simulation], first: int, seconds: float, jobs: int) -> None:
     deadline = time.monotonic() + seconds
     running: dict[futures.Future[None], Simulation] = {}
@@ -89,7 +83,7 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=120)
     parser.add_argument("--jobs", type=int, default=os.cpu_count())
     options = parser.parse_args()
-    simulations, first = find(options.build), seed_of_commit()
+    simulations, first = find(options.build), random.randrange(FIRST_SEEDS)
     if not simulations:
         sys.exit(f"{options.build} has no seeded simulation")
     explore(simulations, first, options.seconds, options.jobs)

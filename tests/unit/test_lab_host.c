@@ -61,8 +61,10 @@ static void begin(void)
         m->eth0 = sim_interface_new(m->host, "eth0");
         ck_assert_int_eq(tf_identity_new(&m->identity, (const uint8_t[TF_SEED_LEN]){(uint8_t)i}), TF_OK);
         const tf_address own = sim_interface_address(m->eth0, PORT);
-        tf_node_id_format(tf_identity_node_id(m->identity), m->id);
-        (void)snprintf(m->uri, sizeof(m->uri), "%s@%s", m->id, tf_address_format(&own, address));
+        char id[sizeof(m->id)]; /* without optimization, gcc takes m->id and m->uri to overlap */
+        tf_node_id_format(tf_identity_node_id(m->identity), id);
+        memcpy(m->id, id, sizeof(id));
+        (void)snprintf(m->uri, sizeof(m->uri), "%s@%s", id, tf_address_format(&own, address));
     }
     for (size_t i = 0; i < NODES; i++) {
         start(&machines[i]);
