@@ -53,7 +53,7 @@ def long(test):
 
 
 def timed(test):
-    """Marks a test whose result depends on time. `tests/run all` repeats it alone, with TF_TIMING, on the release build."""
+    """Marks a test that depends on time. `tests/run all` repeats it alone, with TF_TIMING, on the release build."""
     test.is_timed = True
     return test
 
@@ -86,7 +86,7 @@ def check_time(is_in_time, detail):
 
 def check_unless_paused(is_right, limit, detail):
     """Asserts a result that the product gives unless it is kept from running for `limit` seconds. A wrong result counts
-    as skipped only if this machine did pause. The delays of several processes add up, so a quarter of the limit counts."""
+    as skipped only if this machine did pause. Delays of several processes add up, so a quarter of the limit counts."""
     paused = Pauses.current.so_far() if Pauses.current and not TIMING else 0
     if not is_right and paused >= limit / 4:
         raise Skip(f"the machine paused for {paused:.2f} s, so this proves nothing: {detail!s:.200}")

@@ -27,7 +27,7 @@ set_tests_properties(seeded PROPERTIES LABELS sim)
 set_tests_properties(lengthy PROPERTIES LABELS long)
 set_tests_properties(fuzzed PROPERTIES LABELS fuzz)
 """.replace("$HOME", "$ENV{HOME}")
-# Each test notes its name and build. The files "late" and "stuck" in its home make it miss a limit, or never end.
+# Each test notes its name and build.
 CASE = """{mark}
 def test_{name}(_):
     home = pathlib.Path(os.environ["HOME"])
@@ -35,6 +35,11 @@ def test_{name}(_):
         print("{name}", os.environ["TF_BUILD"].split("-")[-1], *["alone"] * lib.TIMING, sep=":", file=ran)
     {check}
 """
+# The files "late" and "stuck" in its home make this one miss its limit, or never end.
+TIMED = """lib.check_time(not (home / "late").exists(), "late")
+    if lib.TIMING and (home / "stuck").exists():
+        (home / "pid").write_text(str(os.getpid()))
+        signal.pause()"""
 IN_CI = "plain:sanitize short:quick short:sanitize short_but_slower:sanitize small:sanitize timed:sanitize".split()
 IN_ALL = "large:release lengthy rare:release small:release timed:release:alone".split()
 
@@ -61,10 +66,7 @@ def make_project(world):
     script("integration/test_sized.py", case("large", "@lib.long"), case("small"))
     script("integration/test_slow.py", case("short"), case("short_but_slower"))
     script("integration/test_rare.py", "# only in: all", case("rare"))
-    script("integration/test_timed.py", case("timed", "@lib.timed", """lib.check_time(not (home / "late").exists(), "late")
-    if lib.TIMING and (home / "stuck").exists():
-        (home / "pid").write_text(str(os.getpid()))
-        signal.pause()"""))
+    script("integration/test_timed.py", case("timed", "@lib.timed", TIMED))
     world.env = {name: value for name, value in world.env.items() if not name.startswith("TF_")}
     world.env.update(PYTHONPATH=str(tests / "integration"),
                      PATH=os.path.dirname(sys.executable) + ":" + world.env["PATH"])

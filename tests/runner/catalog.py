@@ -44,7 +44,7 @@ class Build:
     def c_tests(self, *labels: str) -> list[Job]:
         """Those with the highest COST come first, so that no core waits for the last one."""
         command = ["ctest", "--test-dir", str(self.folder), "-L", f"^({'|'.join(labels)})$", "--show-only=json-v1"]
-        found = []
+        found: list[tuple[float, Job]] = []
         for test in json.loads(subprocess.check_output(command))["tests"]:
             properties = {each["name"]: each["value"] for each in test["properties"]}
             env = dict(each.split("=", 1) for each in properties.get("ENVIRONMENT", []))
@@ -109,7 +109,8 @@ class Script:
 
 def scripts(*folders: str) -> list[Script]:
     """Those that take long come first."""
-    paths = [path for folder in folders or ("interop", "integration") for path in (ROOT / "tests" / folder).glob("test_*")]
+    folders = folders or ("interop", "integration")
+    paths = [path for folder in folders for path in (ROOT / "tests" / folder).glob("test_*")]
     found = [Script(str(path.relative_to(ROOT)), path.read_text("utf-8")) for path in sorted(paths)]
     return sorted(found, key=lambda script: not script.has_line("# takes long"))
 
@@ -127,4 +128,5 @@ def short_cases() -> dict[str, tuple[str, ...]]:
 
 def lint(name: str, build: Build = RELEASE, **env: str) -> Job:
     path = f"tests/lint/lint_{name}.py"
-    return Job(path, [sys.executable, path], LONG_HANG_SECONDS, dict(env, TF_LINT_BUILD=str(build.folder), TF_JOBS=str(CORES)))
+    env |= {"TF_LINT_BUILD": str(build.folder), "TF_JOBS": str(CORES)}
+    return Job(path, [sys.executable, path], LONG_HANG_SECONDS, env)

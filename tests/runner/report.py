@@ -61,7 +61,7 @@ class Report:
         """Prints the summary, and returns the exit status."""
         lines = ["== result", *(f"took     {line}" for line in self.times)]
         if self.reused > 0:
-            lines.append(f"reused   {self.reused} tests that passed on this tree before; to repeat them, delete {records}")
+            lines.append(f"reused   {self.reused} tests that passed on this tree; to repeat them, delete {records}")
         lines += [f"left out {kind} ({tests}): tests/run {suite} runs them"
                   for (suite, kind), tests in sorted(self.left.items(), key=lambda item: item[0][0] == "all")]
         lines += [f"skipped  {line}" for line in sorted(self.skips)]

@@ -155,7 +155,8 @@ def explore(run: Run) -> None:
     """Seeds, libFuzzer and the analyzer share the time equally. Their builds take time of their own."""
     seconds = run.minutes * 60 // 3
     if run.build(SANITIZE):
-        command = [sys.executable, "tests/sim/explore.py", str(SANITIZE.folder), f"--seconds={seconds}", f"--jobs={CORES}"]
+        command = [sys.executable, "tests/sim/explore.py", str(SANITIZE.folder), f"--seconds={seconds}",
+                   f"--jobs={CORES}"]
         run.execute(Job("new seeds", command, seconds + catalog.LONG_HANG_SECONDS))
     if run.build(CLANG_FUZZ, "fuzzers"):
         targets = CLANG_FUZZ.c_tests("fuzz")
