@@ -3,24 +3,28 @@ tests/run provides.
 
 TF_TIDY=changed limits it to files that differ from the last release; a changed header is checked through one source
 that includes it, and the static analyzer follows fewer paths. TF_TIDY=all
-adds the simulator and the older tests, except unit tests.
+adds the simulator and the older tests, except unit tests. With TF_TIDY_SECONDS, no further source is started after
+that time.
 
 A clean result is remembered in ~/.cache/twofold/tidy, under a hash of everything that clang-tidy reads for that source."""
 import concurrent.futures
 import functools
 import hashlib
 import json
+import math
 import os
 import shlex
 import shutil
 import subprocess
+import time
 
 import lint
 
 MODE = os.environ.get("TF_TIDY")
-# The analyzer's default of 225,000 steps for each function would take half of CI's time; tests/run extra uses it.
+# The analyzer's default of 225,000 steps for each function would take half of CI's time; tests/run explore uses it.
 FEWER_PATHS = [f"--extra-arg={word}" for word in "-Xclang -analyzer-config -Xclang max-nodes=15000".split()]
 OPTIONS = FEWER_PATHS if MODE == "changed" else []
+DEADLINE = time.monotonic() + float(os.environ.get("TF_TIDY_SECONDS", math.inf))
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "twofold", "tidy")
 
 
@@ -72,7 +76,9 @@ def cache_entry(tree, build, entry, files):
 
 
 def tidy(tree, build, path, remembered):
-    """The findings. `remembered` is the file to create if there are none, or None."""
+    """The findings, or None if the time is up. `remembered` is the file to create if there are none, or None."""
+    if time.monotonic() > DEADLINE:
+        return None
     command = ["clang-tidy", "-p", build, "--quiet", *OPTIONS, path]
     run = subprocess.run(command, cwd=tree.root, check=False, capture_output=True, text=True)
     if run.returncode != 0:
@@ -101,10 +107,14 @@ def main():
         paths = only_changed(tree, read) if MODE == "changed" else list(entries)
         names = {path: read[path] and cache_entry(tree, build, entries[path], read[path]) for path in paths}
         due = [path for path in paths if not (names[path] and os.path.exists(names[path]))]
+        left = 0
         for path, said in zip(due, pool.map(lambda path: tidy(tree, build, path, names[path]), due)):
+            left += said is None
             if said:
                 tree.found(path, 1, "\n    ".join(said))
-    print(f"checked {len(due)} sources; {len(paths) - len(due)} more were clean in an earlier run")
+    print(f"checked {len(due) - left} sources; {len(paths) - len(due)} more were clean in an earlier run")
+    if left:
+        print(f"the time is up; {left} sources are left for the next run")
     if tree.findings:
         print(f"(with its reasons: clang-tidy -p {build} FILE)")
     tree.end()
