@@ -7,6 +7,7 @@
 
 #define FEED_POLL TF_MS        /* a feed catches up within a few turns */
 #define RECORDS_POLL TF_SECOND /* as often as a lane retries */
+#define ORDER_WAIT TF_SECOND   /* for earlier publishes of the same client; a working disk commits sooner */
 
 static tf_mqtt_broker *broker_of(const tf_mqtt_publish *publish)
 {
@@ -44,6 +45,18 @@ static const tf_mqtt_publish *earlier_of(const tf_mqtt_publish *publish)
     return publish->turn.earlier == NULL ? NULL : TF_CONTAINER(publish->turn.earlier, tf_mqtt_publish, turn);
 }
 
+/* Only for one that is not delivered. */
+static const tf_mqtt_publish *previous_of(const tf_mqtt_publish *publish)
+{
+    const tf_list_node *node = publish->in_queue.prev;
+    return node == &publish->queue->publishes.head ? NULL : TF_CONST_CONTAINER(node, tf_mqtt_publish, in_queue);
+}
+
+static bool belongs_to(const tf_mqtt_publish *publish, const tf_mqtt_lane *lane)
+{
+    return publish->lane == lane || tf_slice_eq(publish->channel, tf_mqtt_lane_name(lane));
+}
+
 bool tf_mqtt_early_take_turn(tf_mqtt_publish *publish)
 {
     if (!tf_mqtt_turn_take(&publish->queue->shared->order, &publish->turn, publish->topic)) {
@@ -51,11 +64,31 @@ bool tf_mqtt_early_take_turn(tf_mqtt_publish *publish)
     }
     const tf_mqtt_publish *earlier = earlier_of(publish);
     publish->follows_dry = earlier != NULL && (earlier->send.is_dry || earlier->follows_dry);
+    const tf_mqtt_publish *previous = previous_of(publish);
+    publish->follows_commit = previous != NULL && (previous->follows_commit || !tf_list_has(&previous->in_waiting));
     return true;
+}
+
+/* Its client's previous publish in the channel is not stored, and waits for a commit that this one must not share. */
+static bool would_overtake(const tf_mqtt_publish *publish)
+{
+    if (publish->is_delivered || publish->send.is_dry || tf_list_is_empty(&publish->queue->waiting)) {
+        return false;
+    }
+    const tf_time now = broker_of(publish)->now;
+    for (const tf_mqtt_publish *at = publish; (at = previous_of(at)) != NULL && now < at->arrived + ORDER_WAIT;) {
+        if (belongs_to(at, publish->lane)) {
+            return at->send.is_dry && at->follows_commit && tf_list_has(&at->in_waiting);
+        }
+    }
+    return false;
 }
 
 bool tf_mqtt_early_holds(const tf_mqtt_publish *publish)
 {
+    if (would_overtake(publish)) {
+        return true;
+    }
     const tf_mqtt_publish *earlier = publish->follows_dry && !publish->send.is_dry ? earlier_of(publish) : NULL;
     return earlier != NULL && (earlier->send.is_dry || (earlier->follows_dry && !earlier->send.queued.is_in_flight));
 }
@@ -93,6 +126,20 @@ void tf_mqtt_early_abandon(const tf_mqtt_publish_queue *queue)
     }
 }
 
+/* The client's next publish in the channel waits until the feed has read this one. */
+static void note_stored(const tf_mqtt_publish *publish, const tf_mqtt_lane *lane)
+{
+    tf_mqtt_publish_queue *queue = publish->queue;
+    queue->stored_at = broker_of(publish)->now;
+    tf_mqtt_publish *next = tf_list_is_empty(&queue->waiting) ? NULL : tf_mqtt_publish_queue_next(queue, publish);
+    while (next != NULL && !belongs_to(next, lane)) {
+        next = tf_mqtt_publish_queue_next(queue, next);
+    }
+    if (next != NULL) {
+        next->follows = lane->channel->head + 1;
+    }
+}
+
 bool tf_mqtt_early_finish(tf_mqtt_publish *publish, const tf_mqtt_lane *lane, bool is_stored)
 {
     if (publish->is_delivered) {
@@ -101,6 +148,9 @@ bool tf_mqtt_early_finish(tf_mqtt_publish *publish, const tf_mqtt_lane *lane, bo
     }
     tf_list_remove(&publish->in_waiting); /* the feed delivers it */
     tf_mqtt_early_end_turn(publish, is_stored ? lane->channel->head + 1 : 0);
+    if (is_stored) {
+        note_stored(publish, lane);
+    }
     return false;
 }
 
@@ -131,6 +181,21 @@ static bool has_its_turn(const tf_mqtt_publish *publish)
     const tf_mqtt_lane *lane = publish->lane;
     return lane == NULL || publish->send.queued.is_in_flight || !tf_mqtt_early_is_paced(broker_of(publish)) ||
            has_failed(lane) || is_stuck(lane);
+}
+
+/* The time until which it waits for an earlier publish of its client. A store that refuses or hangs ends the wait. */
+static tf_time held_until(const tf_mqtt_publish *publish)
+{
+    const tf_mqtt_publish *first = tf_mqtt_publish_queue_next(publish->queue, NULL);
+    while (!first->turn.is_taken) {
+        first = tf_mqtt_publish_queue_next(publish->queue, first);
+    }
+    const tf_mqtt_lane *lane = first->lane;
+    const bool is_delayed = lane != NULL && lane->delay != TF_REFUSAL_NONE && !first->send.queued.is_in_flight;
+    if (first == publish || is_delayed) {
+        return 0;
+    }
+    return tf_time_max(first->arrived, publish->queue->stored_at) + ORDER_WAIT;
 }
 
 /* It has left its lane, or had none. A will stays for its owner. */
@@ -168,6 +233,9 @@ static void deliver_unstored(tf_mqtt_publish *publish, tf_mqtt_feed *feed)
     if (publish->lane != NULL) {
         tf_mqtt_lane_withdraw(publish->lane, &publish->send);
     }
+    if (publish->follows_commit) { /* it may have held up a lane */
+        wake(publish->queue);
+    }
     tf_mqtt_early_end_turn(publish, 0);
     end_unstored(publish);
 }
@@ -195,7 +263,12 @@ tf_time tf_mqtt_early_deliver(tf_mqtt_publish_queue *queue)
     for (tf_list_node *node = queue->waiting.head.next, *next = NULL; node != &queue->waiting.head; node = next) {
         tf_mqtt_publish *publish = TF_CONTAINER(node, tf_mqtt_publish, in_waiting);
         next = node->next;
+        const tf_time until = held_until(publish);
+        if (broker->now < until) {
+            return tf_time_min(deadline, until);
+        }
         if (!has_its_turn(publish)) {
+            deadline = tf_time_min(deadline, broker->now + ORDER_WAIT); /* by then it holds up no lane */
             continue;
         }
         tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, publish->channel);

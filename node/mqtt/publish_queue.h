@@ -1,6 +1,6 @@
 /* The publishes of one publisher from arrival to answer. Each channel has a lane of its own, so a backlog in one does not
  * hold up another, but publishes leave the queue in order of arrival. QoS 0 leaves that order when it is
- * delivered, which is usually before it is stored. Pure. */
+ * delivered, which is after the earlier publishes unless the store fails, and usually before it is stored. Pure. */
 #ifndef TF_NODE_MQTT_PUBLISH_QUEUE_H
 #define TF_NODE_MQTT_PUBLISH_QUEUE_H
 
@@ -32,10 +32,11 @@ typedef struct tf_mqtt_publish {
     size_t size;
     uint8_t reason; /* of a finished one */
     bool has_receipt;
-    bool stores_qos0;  /* the setting of its topic */
-    bool follows_dry;  /* an earlier publish of its topic may be one that is not stored */
-    bool is_delivered; /* early */
-    bool is_will;      /* it waits for all earlier publishes, in any channel */
+    bool stores_qos0;    /* the setting of its topic */
+    bool follows_dry;    /* an earlier publish of its topic may be one that is not stored */
+    bool follows_commit; /* when it arrived, an earlier publish of its client waited for the store */
+    bool is_delivered;   /* early */
+    bool is_will;        /* it waits for all earlier publishes, in any channel */
     /* The owner sets the rest. */
     bool needs_receipt;
     uint16_t packet_id;
@@ -63,6 +64,7 @@ struct tf_mqtt_publish_queue {
     size_t lane_count;
     size_t bytes; /* about the size of the packets */
     tf_time idle_at;
+    tf_time stored_at; /* when the store last took a publish that was not delivered early */
     tf_refusal stall;
     bool lacks_receipts;
 };

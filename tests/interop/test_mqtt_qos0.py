@@ -1,4 +1,5 @@
 """QoS 0 reaches subscribers before the disk, once and in the order of its topic, and is stored later."""
+import itertools
 import time
 
 from mqtt import bridged, clients, wire
@@ -61,6 +62,30 @@ def test_qos_0_waits_only_for_earlier_messages_of_its_topic(world):
     second.publish("a", "4", qos=0)
     watcher.receive("a", "4")
     disk.holds_syncs = 0
+    relay.stop()
+
+
+def test_messages_of_a_client_keep_their_order_at_any_qos(world):
+    relay = clients.Relay(world, UNSTORED)
+    watcher = relay.raw().subscribe("#")
+    for first, second in itertools.product([("config", 1), ("config", 2)], [("state", 0), ("cam/1", 0)]):
+        car = relay.raw("car", clean=False, session_expiry=60)
+        messages = [first, second, ("door", 0), ("speed", 1), second]
+        car.send(*(wire.publish(5, topic, "", qos, number) for number, (topic, qos) in enumerate(messages, 1)))
+        assert [watcher.receive().topic for _ in messages] == [topic for topic, _ in messages]
+        relay.raw("car").disconnect()
+    relay.stop()
+
+
+def test_will_precedes_the_messages_of_the_connection_that_takes_over(world):
+    relay = clients.Relay(world)
+    watcher = relay.raw().subscribe("#")
+    for qos in 0, 1, 2:
+        old = relay.raw(f"node{qos}", will=wire.will("death", qos=qos))
+        new = relay.socket().send(wire.connect(f"node{qos}", 5), wire.publish(5, "birth", ""))
+        assert [watcher.receive().topic for _ in range(2)] == ["death", "birth"]
+        old.close()
+        new.close()
     relay.stop()
 
 
