@@ -68,10 +68,12 @@ tf_mqtt_copy *tf_mqtt_copies_add(tf_mqtt_copies *copies, const tf_node_id *sende
 void tf_mqtt_copies_retain(tf_mqtt_copies *copies, tf_mqtt_copy *copy, tf_slice topic)
 {
     copy->is_retained = true;
+    copy->is_newest = true;
     copy->topic = hash_of(copies, topic);
     tf_mqtt_copy *older = look_up(&copies->by_topic, copy->topic);
     if (older != NULL) {
         older->standing = TF_MQTT_SUPERSEDED;
+        older->is_newest = false;
     }
     tf_err err = tf_map_put(&copies->by_topic, copy->topic, (uintptr_t)copy);
     TF_ASSERT(err == TF_OK);
@@ -82,6 +84,7 @@ void tf_mqtt_copies_overwrite(const tf_mqtt_copies *copies, tf_slice topic)
     tf_mqtt_copy *newest = copies->by_topic.count == 0 ? NULL : look_up(&copies->by_topic, hash_of(copies, topic));
     if (newest != NULL) {
         newest->standing = TF_MQTT_OVERWRITTEN;
+        newest->is_newest = false;
     }
 }
 

@@ -19,6 +19,7 @@ typedef struct tf_mqtt_copy {
     tf_mqtt_standing standing;
     bool is_retained;
     bool is_doubtful;
+    bool is_newest; /* it is retained, and its topic has had no other retained message since */
 } tf_mqtt_copy;
 
 /* Embed it. The owner only reads it. */

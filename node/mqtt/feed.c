@@ -286,6 +286,7 @@ static bool retain_early(tf_mqtt_feed *feed, const tf_activity *activity, const 
 {
     const tf_hub *hub = feed->feeds->broker->hub;
     if (feed->source == NULL) {
+        tf_mqtt_copies_retain(&feed->copies, copy, message->topic);
         copy->standing = TF_MQTT_OVERWRITTEN;
         return true;
     }
@@ -351,6 +352,17 @@ void tf_mqtt_feed_settle(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_i
     } else {
         tf_mqtt_copies_remove(&feed->copies, copy);
     }
+}
+
+bool tf_mqtt_feed_postpone(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_id id)
+{
+    tf_mqtt_copy *copy = tf_mqtt_copies_find(&feed->copies, sender, id);
+    if (copy == NULL || !copy->is_newest) {
+        return false;
+    }
+    expect_no_copy(feed, copy); /* slow subscribers must not wait for it */
+    copy->number = 0;
+    return true;
 }
 
 /* A copy that a feed at the end of its channel has not met was trimmed or deleted. */

@@ -102,6 +102,8 @@ typedef enum tf_mqtt_outcome { TF_MQTT_STORED, TF_MQTT_NOT_STORED, TF_MQTT_MAYBE
 
 /* The send of such a message has ended. */
 void tf_mqtt_feed_settle(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_id id, tf_mqtt_outcome outcome);
+/* Its send has failed. True: it is the newest retained message of its topic, and will be sent again, so settle it later. */
+bool tf_mqtt_feed_postpone(tf_mqtt_feed *feed, const tf_node_id *sender, tf_mqtt_id id);
 
 /* -- positions ----------------------------------------------------------------------------------------------------- */
 

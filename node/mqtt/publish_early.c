@@ -8,6 +8,8 @@
 #define FEED_POLL TF_MS        /* a feed catches up within a few turns */
 #define RECORDS_POLL TF_SECOND /* as often as a lane retries */
 #define ORDER_WAIT TF_SECOND   /* for earlier publishes of the same client; a working disk commits sooner */
+#define UNSAVED_POLL (500 * TF_MS)
+#define UNSAVED_WAIT (2 * TF_SECOND) /* after an outage, for the publishes that wait at other relays */
 
 static tf_mqtt_broker *broker_of(const tf_mqtt_publish *publish)
 {
@@ -84,8 +86,21 @@ static bool would_overtake(const tf_mqtt_publish *publish)
     return false;
 }
 
+/* A newer value than this unsaved one may be on its way to the store, or from there to the feed. */
+static bool may_be_outdated(const tf_mqtt_publish *publish)
+{
+    const tf_mqtt_broker *broker = broker_of(publish);
+    const tf_mqtt_publish_queues *shared = publish->queue->shared;
+    const tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, publish->channel);
+    return (broker->now < shared->save_at && !broker->is_draining) || feed == NULL || !tf_mqtt_feed_is_current(feed) ||
+           tf_mqtt_topic_has_turns(&shared->order, publish->topic);
+}
+
 bool tf_mqtt_early_holds(const tf_mqtt_publish *publish)
 {
+    if (tf_mqtt_publish_queue_is_unsaved(publish->queue)) {
+        return may_be_outdated(publish);
+    }
     if (would_overtake(publish)) {
         return true;
     }
@@ -116,12 +131,25 @@ static void settle(const tf_mqtt_publish *publish, const tf_mqtt_lane *lane, tf_
     }
 }
 
+/* Its publisher no longer stores it. A retained value must still reach the store, because this relay serves it. */
+static void hand_over(const tf_mqtt_publish *publish, tf_mqtt_outcome outcome)
+{
+    const tf_mqtt_broker *broker = broker_of(publish);
+    tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, publish->channel);
+    const bool is_last_attempt = broker->is_draining || tf_mqtt_publish_queue_is_unsaved(publish->queue);
+    if (is_last_attempt || feed == NULL ||
+        !tf_mqtt_feed_postpone(feed, &tf_mqtt_author_identity(publish->author)->id, publish->send.id) ||
+        !tf_mqtt_publish_queue_add_unsaved(publish, publish->lane)) {
+        settle(publish, publish->lane, outcome);
+    }
+}
+
 void tf_mqtt_early_abandon(const tf_mqtt_publish_queue *queue)
 {
     for (const tf_list_node *at = queue->delivered.head.next; at != &queue->delivered.head; at = at->next) {
         const tf_mqtt_publish *publish = TF_CONST_CONTAINER(at, tf_mqtt_publish, in_queue);
         if (publish->lane != NULL) {
-            settle(publish, publish->lane, TF_MQTT_MAYBE_STORED);
+            hand_over(publish, TF_MQTT_MAYBE_STORED);
         }
     }
 }
@@ -303,7 +331,7 @@ static void drop(tf_mqtt_publish *publish, tf_refusal cause)
                 tf_mqtt_log_bytes("client", tf_mqtt_author_identity(publish->author)->client_id),
                 tf_mqtt_log_bytes("channel", tf_mqtt_lane_name(lane)),
                 tf_mqtt_log_bytes("code", tf_refusal_code(cause)));
-    settle(publish, lane, publish->send.is_doubtful ? TF_MQTT_MAYBE_STORED : TF_MQTT_NOT_STORED);
+    hand_over(publish, publish->send.is_doubtful ? TF_MQTT_MAYBE_STORED : TF_MQTT_NOT_STORED);
     tf_mqtt_lane_withdraw(lane, &publish->send);
     end_unstored(publish);
 }
@@ -330,7 +358,8 @@ static tf_refusal failure_of(const tf_mqtt_publish_queue *queue, const tf_mqtt_l
 tf_time tf_mqtt_early_give_up(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
 {
     const tf_mqtt_broker *broker = queue->tasks->broker;
-    const tf_refusal cause = failure_of(queue, lane);
+    const bool keeps_trying = tf_mqtt_publish_queue_is_unsaved(queue) && !broker->is_draining;
+    const tf_refusal cause = keeps_trying ? TF_REFUSAL_NONE : failure_of(queue, lane);
     lane->must_retry = false;
     tf_queued *at = cause == TF_REFUSAL_NONE ? NULL : tf_send_queue_next(&lane->sends, NULL);
     while (at != NULL) {
@@ -344,4 +373,36 @@ tf_time tf_mqtt_early_give_up(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
     }
     bool may_get_stuck = lane->qos0_count > 0 && tf_send_queue_waiting(&lane->sends) != NULL;
     return may_get_stuck ? broker->now + RECORDS_POLL : TF_NEVER;
+}
+
+static bool is_owed(const tf_mqtt_publish *publish)
+{
+    const tf_mqtt_broker *broker = broker_of(publish);
+    const tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(broker->feeds, publish->channel);
+    const bool delays_shutdown =
+        broker->is_draining && tf_mqtt_topic_has_turns(&publish->queue->shared->order, publish->topic);
+    if (feed == NULL || delays_shutdown) {
+        return false;
+    }
+    const tf_mqtt_copy *copy =
+        tf_mqtt_copies_find(&feed->copies, &tf_mqtt_author_identity(publish->author)->id, publish->send.id);
+    return copy != NULL && copy->is_newest;
+}
+
+tf_time tf_mqtt_early_prune(tf_mqtt_publish_queue *queue)
+{
+    const tf_mqtt_broker *broker = queue->tasks->broker;
+    if (tf_hub_is_cut_off(broker->hub)) {
+        queue->shared->save_at = broker->now + UNSAVED_WAIT;
+    }
+    for (tf_list_node *node = queue->delivered.head.next; node != &queue->delivered.head;) {
+        tf_mqtt_publish *publish = TF_CONTAINER(node, tf_mqtt_publish, in_queue);
+        node = node->next;
+        if (!publish->send.queued.is_in_flight && !is_owed(publish)) {
+            settle(publish, publish->lane, publish->send.is_doubtful ? TF_MQTT_MAYBE_STORED : TF_MQTT_NOT_STORED);
+            tf_mqtt_lane_withdraw(publish->lane, &publish->send);
+            end_unstored(publish);
+        }
+    }
+    return tf_list_is_empty(&queue->delivered) ? TF_NEVER : broker->now + UNSAVED_POLL;
 }

@@ -25,5 +25,7 @@ void tf_mqtt_early_abandon(const tf_mqtt_publish_queue *queue);
 tf_time tf_mqtt_early_deliver(tf_mqtt_publish_queue *queue);
 /* Takes the delivered publishes out of a lane whose store has failed. Returns the next deadline. */
 tf_time tf_mqtt_early_give_up(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane);
+/* Before the lanes of the unsaved queue run: removes the values that were replaced. Returns the next deadline. */
+tf_time tf_mqtt_early_prune(tf_mqtt_publish_queue *queue);
 
 #endif

@@ -14,6 +14,8 @@
 #define IDLE TF_SECOND            /* for which an empty queue keeps its lanes */
 #define SLOW (5 * TF_SECOND)      /* a publish that waits longer counts as stalled, also without a refusal */
 #define RECEIPT_RETRY (100 * TF_MS)
+#define UNSAVED_MAX ((size_t)32 << 20) /* half of the memory beyond which all publishers are slowed */
+#define UNSAVED_STEP ((size_t)1 << 20) /* after so much growth, the replaced ones are removed without delay */
 
 static tf_mqtt_publish *publish_of(tf_mqtt_send *send)
 {
@@ -67,7 +69,6 @@ static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice channel, t
     tf_list_append(&queue->publishes, &publish->in_queue);
     queue->bytes += charge_of(publish);
     queue->shared->memory += size;
-    wake(queue);
     return publish;
 }
 
@@ -80,6 +81,7 @@ void tf_mqtt_publish_free(tf_mqtt_publish *publish)
     broker->misrouted -= publish->routed != broker->reloads;
     queue->bytes -= charge_of(publish);
     queue->shared->memory -= publish->size;
+    queue->shared->unsaved_memory -= tf_mqtt_publish_queue_is_unsaved(queue) ? publish->size : 0;
     queue->idle_at = broker->now + IDLE;
     tf_list_remove(&publish->in_queue);
     tf_list_remove(&publish->in_waiting);
@@ -201,11 +203,19 @@ static void report_delay(tf_mqtt_lane *lane)
                 tf_mqtt_log_bytes("why", tf_refusal_message(lane->delay)));
 }
 
+/* Only the queue of unsaved publishes has several senders. */
+static bool sends_as(const tf_mqtt_lane *lane, const tf_mqtt_author *author)
+{
+    return !tf_mqtt_publish_queue_is_unsaved(lane->owner) ||
+           memcmp(&tf_mqtt_author_identity(lane->author)->id, &tf_mqtt_author_identity(author)->id,
+                  sizeof(tf_node_id)) == 0;
+}
+
 static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *author, tf_slice channel)
 {
     static const tf_mqtt_lane_handlers handlers = {on_wake, admit, on_finished};
     for (tf_list_node *at = queue->lanes.head.next; at != &queue->lanes.head; at = at->next) {
-        if (tf_slice_eq(tf_mqtt_lane_name(lane_at(at)), channel)) {
+        if (tf_slice_eq(tf_mqtt_lane_name(lane_at(at)), channel) && sends_as(lane_at(at), author)) {
             return lane_at(at);
         }
     }
@@ -281,7 +291,7 @@ static tf_time update_stall(tf_mqtt_publish_queue *queue)
     for (tf_list_node *at = queue->lanes.head.next; at != &queue->lanes.head; at = at->next) {
         stall = lane_at(at)->delay != TF_REFUSAL_NONE ? lane_at(at)->delay : stall;
     }
-    set_stall(queue, stall);
+    set_stall(queue, tf_mqtt_publish_queue_is_unsaved(queue) ? TF_REFUSAL_NONE : stall);
     if (due == TF_NEVER) {
         return queue->lane_count > 0 ? queue->idle_at : TF_NEVER;
     }
@@ -290,7 +300,7 @@ static tf_time update_stall(tf_mqtt_publish_queue *queue)
 
 tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue)
 {
-    tf_time deadline = TF_NEVER;
+    tf_time deadline = tf_mqtt_publish_queue_is_unsaved(queue) ? tf_mqtt_early_prune(queue) : TF_NEVER;
     tf_list_node *next = queue->lanes.head.next;
     queue->lacks_receipts = false;
     for (size_t left = queue->lane_count; left > 0; left--) {
@@ -352,7 +362,38 @@ tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const t
     if (lane != NULL) {
         tf_mqtt_lane_add(lane, &publish->send);
     }
+    wake(queue);
     return publish;
+}
+
+bool tf_mqtt_publish_queue_add_unsaved(const tf_mqtt_publish *from, const tf_mqtt_lane *lane)
+{
+    tf_mqtt_publish_queues *shared = from->queue->shared;
+    tf_mqtt_publish_queue *queue = shared->unsaved;
+    const size_t before = shared->unsaved_memory;
+    tf_mqtt_lane *own = before < UNSAVED_MAX ? lane_for(queue, lane->author, tf_mqtt_lane_name(lane)) : NULL;
+    tf_mqtt_publish *publish =
+        own == NULL ? NULL : append(queue, from->channel, from->topic, from->send.meta, from->send.body);
+    if (publish == NULL) {
+        return false;
+    }
+    publish->lane = own;
+    publish->author = tf_mqtt_author_hold(from->author);
+    publish->reloads = from->reloads;
+    publish->is_delivered = true;
+    publish->send.id = from->send.id;
+    publish->send.expires_ms = from->send.expires_ms;
+    publish->send.is_qos0 = true;
+    publish->send.is_doubtful = from->send.is_doubtful || from->send.queued.is_in_flight;
+    queue->tasks->broker->storing++;
+    tf_list_remove(&publish->in_queue);
+    tf_list_append(&queue->delivered, &publish->in_queue);
+    tf_mqtt_lane_add(own, &publish->send);
+    shared->unsaved_memory += publish->size;
+    if (before == 0 || before / UNSAVED_STEP != shared->unsaved_memory / UNSAVED_STEP) {
+        wake(queue);
+    }
+    return true;
 }
 
 tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, uint8_t reason)
@@ -361,6 +402,7 @@ tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, 
     tf_mqtt_publish *publish = append(queue, none, none, none, none);
     if (publish != NULL) {
         publish->reason = reason;
+        wake(queue);
     }
     return publish;
 }

@@ -50,6 +50,11 @@ typedef struct tf_mqtt_publish {
 typedef struct tf_mqtt_publish_queues {
     size_t memory;
     tf_map order; /* see topic_order.h */
+    /* Takes over each topic's newest retained QoS 0 that a failed store has not taken, so that it neither holds up its
+     * publisher nor ends with it. */
+    tf_mqtt_publish_queue *unsaved;
+    size_t unsaved_memory;
+    tf_time save_at; /* they are not sent earlier */
 } tf_mqtt_publish_queues;
 
 /* A plain struct to embed. The owner may read it. */
@@ -75,6 +80,8 @@ void tf_mqtt_publish_queue_clear(tf_mqtt_publish_queue *queue);
 /* Copies the publication, which is submitted in the next run. NULL: out of memory. */
 tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const tf_mqtt_publication *publication,
                                            const tf_mqtt_placement *placement);
+/* Copies a delivered publish from this lane into the queue of unsaved ones. False: there is no room. */
+bool tf_mqtt_publish_queue_add_unsaved(const tf_mqtt_publish *from, const tf_mqtt_lane *lane);
 /* Adds one that is finished already, so that its answer keeps its place. NULL: out of memory. */
 tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, uint8_t reason);
 /* Returns the next deadline. */
@@ -84,6 +91,11 @@ tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue);
 tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue);
 /* Iterates in order of arrival; start with NULL. */
 tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after);
+static inline bool tf_mqtt_publish_queue_is_unsaved(const tf_mqtt_publish_queue *queue)
+{
+    return queue == queue->shared->unsaved;
+}
+
 /* Frees a publish that is in no lane. */
 void tf_mqtt_publish_free(tf_mqtt_publish *publish);
 

@@ -35,6 +35,8 @@ struct tf_mqtt_publishers {
     tf_list all;
     size_t count;
     tf_mqtt_publish_queues queues;
+    tf_mqtt_publish_queue unsaved;
+    tf_mqtt_task unsaved_task;
     uint64_t connections;
     tf_mqtt_search *search;
     bool is_loaded;
@@ -652,6 +654,12 @@ tf_err tf_mqtt_publishers_rewrite(tf_mqtt_publishers *publishers, tf_slice user,
     return publisher != NULL && publisher->will != NULL ? tf_mqtt_will_put(publisher->will) : TF_OK;
 }
 
+static void run_unsaved(tf_mqtt_task *task)
+{
+    tf_mqtt_publishers *set = TF_CONTAINER(task, tf_mqtt_publishers, unsaved_task);
+    tf_mqtt_task_wake_at(set->tasks, task, tf_mqtt_publish_queue_run(&set->unsaved));
+}
+
 tf_mqtt_publishers *tf_mqtt_publishers_new(tf_mqtt_tasks *tasks)
 {
     tf_mqtt_publishers *set = tf_alloc(tasks->broker->mem, sizeof(*set));
@@ -661,6 +669,9 @@ tf_mqtt_publishers *tf_mqtt_publishers_new(tf_mqtt_tasks *tasks)
         tf_map_init(&set->by_key, set->broker->mem, set->broker->hash_key);
         tf_map_init(&set->queues.order, set->broker->mem, set->broker->hash_key);
         tf_list_init(&set->all);
+        set->unsaved_task.run = run_unsaved;
+        set->queues.unsaved = &set->unsaved;
+        tf_mqtt_publish_queue_init(&set->unsaved, tasks, &set->unsaved_task, &set->queues);
     }
     return set;
 }
@@ -673,6 +684,8 @@ void tf_mqtt_publishers_free(tf_mqtt_publishers *publishers)
     while (publishers->count > 0) {
         publisher_free(TF_CONTAINER(publishers->all.head.next, tf_mqtt_publisher, in_all));
     }
+    tf_mqtt_publish_queue_clear(&publishers->unsaved);
+    tf_mqtt_task_cancel(publishers->tasks, &publishers->unsaved_task);
     tf_mqtt_search_free(publishers->search);
     tf_map_clear(&publishers->by_key);
     tf_map_clear(&publishers->queues.order);

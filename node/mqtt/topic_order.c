@@ -2,9 +2,20 @@
 
 #include <xxhash.h>
 
+static uint64_t hash_of(const tf_map *order, tf_slice topic)
+{
+    return XXH3_64bits_withSeed(topic.data, topic.len, order->hash_key);
+}
+
+bool tf_mqtt_topic_has_turns(const tf_map *order, tf_slice topic)
+{
+    uint64_t last = 0;
+    return tf_map_get(order, hash_of(order, topic), &last);
+}
+
 bool tf_mqtt_turn_take(tf_map *order, tf_mqtt_turn *turn, tf_slice topic)
 {
-    const uint64_t hash = XXH3_64bits_withSeed(topic.data, topic.len, order->hash_key);
+    const uint64_t hash = hash_of(order, topic);
     uint64_t last = 0;
     (void)tf_map_get(order, hash, &last);
     if (tf_map_put(order, hash, (uintptr_t)turn) != TF_OK) {

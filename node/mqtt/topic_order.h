@@ -15,6 +15,7 @@ typedef struct tf_mqtt_turn {
 
 /* `order` maps each topic to its last turn. False: out of memory. */
 bool tf_mqtt_turn_take(tf_map *order, tf_mqtt_turn *turn, tf_slice topic);
+bool tf_mqtt_topic_has_turns(const tf_map *order, tf_slice topic);
 /* Returns the turn that followed it, or NULL. One that is not taken is fine. */
 tf_mqtt_turn *tf_mqtt_turn_leave(tf_map *order, tf_mqtt_turn *turn);
 

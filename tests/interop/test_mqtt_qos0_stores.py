@@ -119,9 +119,68 @@ def test_qos_0_flows_during_a_database_outage(world, start):
     car.publish("a", "acked").publish("a", "after", qos=0)
     watcher.receive("a", "acked")
     watcher.receive("a", "after")
-    assert relay.stored() == ["before", "acked", "after"]
+    assert [body for body in relay.stored() if body != "kept"] == ["before", "acked", "after"]
     watcher.settle()
     relay.stop()
+
+
+@with_servers
+def test_relays_agree_on_retained_values_after_a_database_outage(world, start):
+    server = start("fsync = off")
+    a, b = (clients.Relay(world, clients.ANONYMOUS, "--store", server.url, data=name) for name in "ab")
+    near, far = a.raw().subscribe("#"), b.raw().subscribe("#")
+    car, other = a.raw("car", will=wire.will("gone")), b.raw()
+    for topic in "door", "alarm":
+        car.publish(topic, "old", retain=True)
+        far.receive(topic)
+        near.receive(topic)
+    server.stop()
+    values = [("door", "ajar"), ("here", "older"), ("there", "older"), ("alarm", ""), ("door", "open")]
+    for count, (topic, value) in enumerate(values, 1):
+        car.publish(topic, value, qos=0, retain=True)
+        near.receive(topic, value)
+        Admin(world, "a").wait_metric("mqtt_not_stored_total", count)
+    car.send(wire.publish(5, "here", "newer", 1, 1, True)).settle()
+    other.send(wire.publish(5, "there", "newer", 1, 1, True)).settle()
+    server.start()
+    got = {}
+    while got != {"alarm": b"", "door": b"open", "here": b"newer", "there": b"newer"}:
+        message = far.receive()
+        assert message.payload != b"ajar"
+        got[message.topic] = message.payload
+    assert {near.receive().topic for _ in range(2)} == {"here", "there"}
+    assert retained(a) == retained(b) == {"door": "open", "here": "newer", "there": "newer"}
+    near.receive("end")  # so nothing came twice
+
+    server.stop()
+    car.publish("door", "unsaved", qos=0, retain=True)
+    Admin(world, "a").wait_metric("mqtt_not_stored_total", len(values) + 1)
+    a.stop()  # it does not wait for the database
+    b.stop()
+
+
+def test_newest_retained_values_are_stored_once_the_disk_has_room(world):
+    with machine.small_disk(world, "48m"):
+        relay = clients.Relay(world, data="disk/relay")
+        car = relay.raw("car", will=wire.will("online", "no", retain=True)).publish("alarm", "on", retain=True)
+        watcher, admin = relay.raw().subscribe("cam"), Admin(world, "disk/relay")
+        machine.fill_disk(world)
+        flow(car, watcher, "cam", 600)
+        for value in "older", "newest":  # together they exceed the queue of a publisher
+            car.send(*(wire.publish(5, f"map/{number}", value.ljust(400000), retain=True) for number in range(4)))
+        car.publish("alarm", "", qos=0, retain=True)
+        flow(car, watcher, "cam", 100)
+        lib.until(lambda: relay.stored() and admin.status()["mqtt"],
+                  lambda mqtt: mqtt["received"] + mqtt["not_stored"] >= 710)
+        car.close()
+        relay.raw().subscribe("online").receive("online", "no")
+        os.unlink(world.path("disk/filler"))
+        lib.until(lambda: [body.strip() for body in relay.stored()],
+                  lambda bodies: bodies.count("newest") == 4 and {"", "no"} <= set(bodies) and "older" not in bodies)
+        relay.kill()
+        relay.start()
+        assert retained(relay) == {"online": "no", **{f"map/{number}": "newest".ljust(400000) for number in range(4)}}
+        relay.stop()
 
 
 @with_servers
