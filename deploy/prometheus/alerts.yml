@@ -135,6 +135,16 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "MQTT messages were refused or not retained"}
 
+      # A refused publish closes the connection, and the client repeats it after each reconnect, so its other messages
+      # never arrive. The log's `mqtt_publish_refused` or `mqtt_protocol_error` gives the cause. With `refused = drop`,
+      # the relay acknowledges and discards such a message.
+      - alert: TwofoldMqttRefusalLoop
+        expr: twofold_mqtt_refusal_loop == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "MQTT client {{ $labels.client }} keeps repeating a refused message; set [mqtt] refused = drop"
+
       # Find the clients in the log. Two of them may share an identifier.
       - alert: TwofoldMqttClientsFailing
         expr: >-

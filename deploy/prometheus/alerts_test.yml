@@ -186,6 +186,21 @@ tests:
           - {labels: '{alertname="TwofoldMqttMessagesMissed"}', value: 1}
           - {labels: '{alertname="TwofoldMqttNotStored"}', value: 1}
           - {labels: '{alertname="TwofoldMqttCertificateExpiring"}', value: 1}
+  - name: an MQTT client that repeats a refused message, and then stops
+    interval: 1m
+    input_series:
+      - {series: 'twofold_mqtt_refusal_loop{client="backend",user="ops"}', values: 1x5 stale}
+    alert_rule_test:
+      - alertname: TwofoldMqttRefusalLoop
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, client: backend, user: ops}
+            exp_annotations:
+              summary: "MQTT client backend keeps repeating a refused message; set [mqtt] refused = drop"
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 7m
+        exp_samples: []
   - name: a long drive without Wi-Fi
     interval: 1m
     input_series:

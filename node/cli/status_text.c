@@ -388,6 +388,16 @@ static void print_mqtt_client(const json_t *client, bool color, FILE *out)
     (void)fputc('\n', out);
 }
 
+static void print_refusal_loop(const json_t *loop, bool color, FILE *out)
+{
+    (void)color;
+    print_text("  client ", loop, "client_id", out);
+    print_text(", user ", loop, "user", out);
+    (void)fprintf(out, ", disconnected %.0f times", number(loop, "closes"));
+    print_text(": ", loop, "problem", out);
+    (void)fputc('\n', out);
+}
+
 static void print_address(const json_t *address, bool color, FILE *out)
 {
     (void)color;
@@ -434,6 +444,7 @@ static void print_mqtt(const json_t *mqtt, bool color, FILE *out)
         number(mqtt, "connects_refused"), number(mqtt, "publishes_refused"), number(mqtt, "subscribes_refused"),
         number(mqtt, "retained_refused"), number(mqtt, "protocol_errors"));
     print_each(json_object_get(mqtt, "listeners"), print_mqtt_listener, color, out);
+    print_each(json_object_get(mqtt, "refusal_loops"), print_refusal_loop, color, out);
     print_each(json_object_get(mqtt, "connections"), print_mqtt_client, color, out);
 }
 

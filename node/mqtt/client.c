@@ -78,6 +78,15 @@ static void report(const tf_mqtt_client *client, tf_mqtt_fault fault)
     }
 }
 
+void tf_mqtt_client_note_refusal(const tf_mqtt_client *client)
+{
+    if (client->fault.why == NULL &&
+        tf_mqtt_refusal_loops_note(&client->clients->refusal_loops, tf_mqtt_author_identity(client->author),
+                                   client->is_id_assigned, tf_mqtt_broker_of(client)->now)) {
+        tf_mqtt_client_log(client, TF_MQTT_LOG_WARN, "mqtt_refusal_loop", TF_MQTT_LOOP_ADVICE);
+    }
+}
+
 void tf_mqtt_client_end(tf_mqtt_client *client, tf_mqtt_fault fault)
 {
     if (client->state == TF_MQTT_CLOSED) {
@@ -223,6 +232,7 @@ static void answer(void *owner, tf_mqtt_type type, uint16_t id, uint8_t reason)
     if (reason != TF_MQTT_SUCCESS && id != 0 && client->version == TF_MQTT_V311 &&
         !tf_mqtt_broker_of(client)->limits.drops_refused) {
         client->is_mute = true;
+        tf_mqtt_client_note_refusal(client);
         tf_mqtt_client_cut(client, TF_MQTT_NOT_AUTHORIZED, "a publish was refused; see [mqtt] refused");
     }
     if (id != 0 && !client->is_mute) {
@@ -418,6 +428,11 @@ tf_time tf_mqtt_clients_run(tf_mqtt_clients *clients)
 bool tf_mqtt_clients_are_ready(const tf_mqtt_clients *clients)
 {
     return tf_mqtt_publishers_are_loaded(clients->publishers);
+}
+
+const tf_mqtt_refusal_loops *tf_mqtt_clients_refusal_loops(const tf_mqtt_clients *clients)
+{
+    return &clients->refusal_loops;
 }
 
 void tf_mqtt_clients_end_session(tf_mqtt_broker *broker, tf_slice user, tf_slice client_id)

@@ -5,6 +5,7 @@
 
 #include "node/mqtt/access.h"
 #include "node/mqtt/broker.h"
+#include "node/mqtt/client_loops.h"
 #include "node/mqtt/codec/packet.h"
 
 typedef struct tf_mqtt_clients tf_mqtt_clients;
@@ -18,6 +19,7 @@ void tf_mqtt_clients_free(tf_mqtt_clients *clients);
 tf_time tf_mqtt_clients_run(tf_mqtt_clients *clients);
 /* True once the state of the previous process is restored, so that CONNECT can be answered. */
 bool tf_mqtt_clients_are_ready(const tf_mqtt_clients *clients);
+const tf_mqtt_refusal_loops *tf_mqtt_clients_refusal_loops(const tf_mqtt_clients *clients);
 /* For tf_mqtt_sessions_new. */
 void tf_mqtt_clients_end_session(tf_mqtt_broker *broker, tf_slice user, tf_slice client_id);
 

@@ -63,7 +63,11 @@ static tf_mqtt_fault publish(tf_mqtt_client *client, const tf_mqtt_packet *packe
     fault = fault.why != NULL ? fault : tf_mqtt_publisher_add(client->publisher, &publication, &arrival, &refusal);
     if (refusal != 0 && packet->qos > 0 && client->version == TF_MQTT_V311 &&
         !tf_mqtt_broker_of(client)->limits.drops_refused) {
+        tf_mqtt_client_note_refusal(client);
         return (tf_mqtt_fault){TF_MQTT_NOT_AUTHORIZED, "a publish was refused; see [mqtt] refused"};
+    }
+    if (fault.reason == TF_MQTT_PACKET_TOO_LARGE) {
+        tf_mqtt_client_note_refusal(client);
     }
     return fault;
 }
@@ -254,6 +258,9 @@ static size_t frame(tf_mqtt_client *client, tf_slice bytes)
     if (fault.why != NULL) {
         bool is_tls = client->state == TF_MQTT_AWAITING && bytes.data[0] == 0x16;
         fault.why = is_tls ? "the client speaks TLS; set [mqtt] tls_cert and tls_key" : fault.why;
+        if (fault.reason == TF_MQTT_PACKET_TOO_LARGE && header.type == TF_MQTT_PUBLISH) {
+            tf_mqtt_client_note_refusal(client);
+        }
         tf_mqtt_client_end(client, fault);
         return 0;
     }
@@ -292,6 +299,17 @@ static void cut_short(tf_mqtt_client *client)
     client->missing = kept - bytes.len;
 }
 
+/* The bytes start with a whole CONNECT. */
+static bool lacks_identifier(tf_slice bytes)
+{
+    tf_mqtt_header header = {0};
+    tf_mqtt_packet packet;
+    (void)tf_mqtt_header_read(bytes, &header);
+    tf_mqtt_fault fault =
+        tf_mqtt_packet_decode(tf_slice_of(bytes.data, header.size), TF_MQTT_V311, TF_MQTT_FROM_CLIENT, &packet);
+    return fault.why == NULL && packet.connect.client_id.len == 0;
+}
+
 void tf_mqtt_input_run(tf_mqtt_client *client)
 {
     tf_slice bytes = tf_mqtt_buffer_bytes(&client->input);
@@ -299,6 +317,7 @@ void tf_mqtt_input_run(tf_mqtt_client *client)
         tf_mqtt_buffer_drop(&client->clients->buffers, &client->input, take_packets(client, bytes));
         cut_short(client);
     } else if (client->state == TF_MQTT_AWAITING && bytes.len > 0 && frame(client, bytes) > 0) {
+        client->is_id_assigned = lacks_identifier(bytes);
         tf_mqtt_connect_start(client);
     }
     if (client->has_input_ended && (client->state == TF_MQTT_AWAITING || client->state == TF_MQTT_OPEN)) {

@@ -15,6 +15,7 @@ struct tf_mqtt_clients {
     tf_mqtt_tasks tasks;
     tf_mqtt_buffers buffers;
     tf_mqtt_publishers *publishers;
+    tf_mqtt_refusal_loops refusal_loops;
     tf_mqtt_placement placement; /* scratch space */
 };
 
@@ -60,6 +61,7 @@ struct tf_mqtt_client {
     uint16_t alias_maximum;   /* this and the next: as announced */
     uint16_t receive_maximum; /* 0: none */
     bool is_v31;
+    bool is_id_assigned;
     bool was_present;
     bool is_accepted;
     bool asked_for_expiry;
@@ -85,6 +87,8 @@ void tf_mqtt_client_enter(tf_mqtt_client *client, tf_mqtt_client_state state);
 void tf_mqtt_client_write(tf_mqtt_client *client, const tf_mqtt_packet *packet);
 /* Stops the input, and closes in a later turn. Only the first fault counts. */
 void tf_mqtt_client_end(tf_mqtt_client *client, tf_mqtt_fault fault);
+/* Call it before a refused publish ends the connection. */
+void tf_mqtt_client_note_refusal(const tf_mqtt_client *client);
 /* Closes one that is ending, now. Not from its own handlers. */
 void tf_mqtt_client_close(tf_mqtt_client *client);
 void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, const char *event, const char *why);

@@ -39,6 +39,7 @@ tf_library(tf_mqtt
         mqtt/client.c
         mqtt/client_connect.c
         mqtt/client_input.c
+        mqtt/client_loops.c
         mqtt/conn.c
         mqtt/directory.c
         mqtt/early_copies.c

@@ -156,6 +156,54 @@ static json_t *listeners_json(const tf_mqtt_server *server, const listener_views
     return list;
 }
 
+/* -- clients that repeat a refused message ------------------------------------------------------------------------- */
+
+static const tf_mqtt_refusal_loop *next_loop(const tf_mqtt_server *server, const tf_mqtt_refusal_loop *after)
+{
+    if (server->broker.limits.drops_refused) { /* a reload has ended them all */
+        return NULL;
+    }
+    return tf_mqtt_refusal_loops_next(tf_mqtt_clients_refusal_loops(server->broker.clients), after, tf_edge_now());
+}
+
+/* Names are valid UTF-8 without control characters. */
+static const char *escape_label(const char *name, char out[2 * TF_MQTT_LOOP_NAME_MAX + 1])
+{
+    char *end = out;
+    for (; *name != '\0'; name++) {
+        if (*name == '\\' || *name == '"') {
+            *end++ = '\\';
+        }
+        *end++ = *name;
+    }
+    *end = '\0';
+    return out;
+}
+
+static bool put_loop_metrics(struct evbuffer *out, const tf_mqtt_server *server)
+{
+    static const char metric[] = PREFIX "refusal_loop";
+    char client[2 * TF_MQTT_LOOP_NAME_MAX + 1];
+    char user[sizeof(client)];
+    bool ok = tf_metrics_head(out, metric, "1 while an MQTT client keeps repeating a refused message.");
+    for (const tf_mqtt_refusal_loop *at = NULL; ok && server != NULL && (at = next_loop(server, at)) != NULL;) {
+        ok = evbuffer_add_printf(out, "%s{client=\"%s\",user=\"%s\"} 1\n", metric, escape_label(at->client_id, client),
+                                 escape_label(at->user, user)) > 0;
+    }
+    return ok;
+}
+
+static json_t *loops_json(const tf_mqtt_server *server)
+{
+    json_t *list = json_array();
+    for (const tf_mqtt_refusal_loop *at = NULL; (at = next_loop(server, at)) != NULL;) {
+        (void)json_array_append_new(list, json_pack("{ss ss? sI ss}", "client_id", at->client_id, "user",
+                                                    at->user[0] != '\0' ? at->user : NULL, "closes",
+                                                    (json_int_t)at->closes, "problem", TF_MQTT_LOOP_ADVICE));
+    }
+    return list;
+}
+
 /* -- the whole ----------------------------------------------------------------------------------------------------- */
 
 bool tf_mqtt_metrics(const void *front, struct evbuffer *out)
@@ -173,7 +221,7 @@ bool tf_mqtt_metrics(const void *front, struct evbuffer *out)
                        on ? server->broker.limits.sessions : 0) &&
         tf_metrics_put(out, PREFIX "accepting", "0 while new MQTT clients cannot connect.", on,
                        views.problem[0] == '\0') &&
-        put_listener_metrics(out, &views);
+        put_listener_metrics(out, &views) && put_loop_metrics(out, on ? server : NULL);
     for (size_t i = 0; ok && i < sizeof(counters) / sizeof(counters[0]); i++) {
         ok = tf_metrics_put(out, counters[i].metric, counters[i].help, on, on ? counter_at(server, i) : 0);
     }
@@ -240,11 +288,12 @@ json_t *tf_mqtt_status(const void *front, tf_slice match, uint64_t limit)
         list_connections(connections, server, true, match, listed);
     }
     list_connections(connections, server, false, match, listed);
-    json_t *status = json_pack(
-        "{so so ss* so* sI so sI}", "addresses", addresses_json(server, NULL), "listeners",
-        listeners_json(server, &views), "problem", views.problem[0] != '\0' ? views.problem : NULL,
-        "certificate_expires", expiry_json(views.expiring), "sessions_max", (json_int_t)server->broker.limits.sessions,
-        "connections", connections, "stalled_disconnected", (json_int_t)count_stalled_disconnected(server));
+    json_t *status =
+        json_pack("{so so ss* so* sI so sI so}", "addresses", addresses_json(server, NULL), "listeners",
+                  listeners_json(server, &views), "problem", views.problem[0] != '\0' ? views.problem : NULL,
+                  "certificate_expires", expiry_json(views.expiring), "sessions_max",
+                  (json_int_t)server->broker.limits.sessions, "connections", connections, "stalled_disconnected",
+                  (json_int_t)count_stalled_disconnected(server), "refusal_loops", loops_json(server));
     for (size_t i = 0; status != NULL && i < sizeof(counters) / sizeof(counters[0]); i++) {
         (void)json_object_set_new(status, counters[i].member, json_integer(counter_at(server, i)));
     }

@@ -59,6 +59,37 @@ def test_final_refusals(world):
     relay.stop()
 
 
+def test_client_that_repeats_a_refused_message_is_named_until_it_stops(world):
+    def attempt(name, version, message):
+        relay.raw(name, version).send(message).is_closed(0x95)
+
+    def named():
+        return sorted(loop["client_id"][:5] for loop in status.status()["mqtt"]["refusal_loops"])
+
+    clock = machine.control(world)
+    config = ANONYMOUS + '[limits]\nmax_message = 4KiB\n'
+    relay, status = Relay(world, config), admin.Admin(world)
+    denied = publish(4, "$SYS/a", "", 1)
+    attempt("once", 4, denied)
+    for _ in range(3):
+        attempt('a"b\\c', 4, denied)
+        attempt("", 4, denied)  # it gets another identifier each time
+        attempt("large", 5, publish(5, "a", "x" * 4500, 1))
+        attempt("huge" + "\u00e9" * 200, 4, publish(4, "a", "x" * 10000, 1))
+    assert named() == ['a"b\\c', "auto-", "huge\u00e9", "large"]
+    relay.relay.err.wait_match("event=mqtt_refusal_loop .*refused = drop")
+    status.command("status").out.wait_match("client large, disconnected 3 times: .*refused = drop")
+    assert r'twofold_mqtt_refusal_loop{client="a\"b\\c",user=""} 1' in status.get("/metrics").splitlines()
+    clock.passed_s += 60
+    assert not named()
+    for number in [*range(40)] * 3:
+        attempt(f"n{number}", 4, denied)
+    assert len(named()) == 32
+    relay.reload(config.replace("yes\n", "yes\nrefused = drop\n"))
+    assert not named()
+    relay.stop()
+
+
 def test_rate_limit_delays_and_spares_other_channels(world):
     relay = Relay(world, ALARMS + "[limits]\nrate = 5\nmax_in_flight = 2")
     watcher = relay.raw("watcher").subscribe("alarm")
