@@ -288,8 +288,9 @@ def check_cloud(world, config, max_size, refuses_retain, over_quota, **terms):
 
 
 def test_section_for_aws_iot_core_keeps_its_limits(world):
+    """A backlog would exceed its one retained publish a second for each topic, so the mock takes none."""
     check_cloud(world, manual.block("mqtt.md", "amazonaws.com"),
-                128 << 10, False, SILENCE, receive_maximum=100, subscription_ids_available=0)
+                128 << 10, True, SILENCE, receive_maximum=100, subscription_ids_available=0)
 
 
 def test_section_for_event_grid_keeps_its_limits(world):

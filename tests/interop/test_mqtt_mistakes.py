@@ -58,6 +58,21 @@ def test_operators_can_manage_the_depot_of_the_manual(world):
     world.twofold("channel", "trim", *target, "fleet/alarm", "--before", "1").ends(lib.OK)
 
 
+def test_refused_messages_do_not_stop_the_backend_of_the_manual(world):
+    clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
+    depot = manual.block("mqtt.md", "{sender}").replace("/etc/twofold", world.folder)
+    car7, car8 = (f'[peer "{name}"]\nkey = {world.id(name)}\ngroups = cars\n' for name in ("car7", "car8"))
+    relay = clients.Relay(world, depot + car7 + car8)
+    backend = relay.raw("backend", 4, username="backend", password="pw").publish("cars/car8/cmd/stop")
+    relay.reload(depot + car7)
+    for qos in 1, 2:
+        for topic in "cars/car8/cmd/stop", "cars/cra7/cmd/stop", "backend/status":
+            backend.publish(topic, qos=qos)
+        backend.publish("cars/car7/cmd/map", "x" * (2 << 20), qos).publish("cars/car7/cmd/stop", "now", qos)
+    cat = world.twofold("cat", "-i", world.key("car7"), relay.relay.uri, "cmd/car7")
+    assert cat.succeeds() == b"now\nnow\n"
+
+
 def test_address_errors_suggest_an_address_that_works(world):
     rows = [("--mqtt", "mqtt://127.0.0.1:1884", "remove the scheme", "such as 127.0.0.1:1884"),
             ("--mqtt", "1883", "has no host", "such as 127.0.0.1:1883"),

@@ -2,6 +2,7 @@
 from mqtt import clients
 
 import lib
+import manual
 
 
 def check_bridge(world, settings):
@@ -28,6 +29,21 @@ def test_bridge_passes_each_message_once_in_version_3(world):
 
 def test_bridge_passes_each_message_once_in_version_5(world):
     check_bridge(world, "bridge_protocol_version mqttv50")
+
+
+def test_refused_messages_do_not_stop_a_bridge_with_the_settings_of_the_manual(world):
+    clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
+    config = manual.block("mqtt.md", "broker.conf").split("<<EOF\n")[1].split("EOF")[0]
+    acl = world.write("acl", "user backend\ntopic readwrite open/#\n")
+    relay = clients.Relay(world, config.replace("= passwords", "= " + world.path("passwords")) + f"acl_file = {acl}")
+    here = relay.raw(username="backend", password="pw").subscribe("open/#").publish("open/ready", "1", retain=True)
+    here.receive("open/ready")
+    broker = clients.Mosquitto(world, f"allow_anonymous true\nconnection relay\naddress 127.0.0.1:{relay.port}\n"
+                                      "remote_username backend\nremote_password pw\ntopic # both 1\n")
+    there = broker.raw().subscribe("open/ready")
+    there.receive("open/ready")
+    there.publish("denied").publish("open/large", "x" * (2 << 20)).publish("open/door")
+    here.receive("open/door")
 
 
 lib.main(globals())
