@@ -149,8 +149,10 @@ def test_relays_agree_on_retained_values_after_a_database_outage(world, start):
         assert message.payload != b"ajar"
         got[message.topic] = message.payload
     assert {near.receive().topic for _ in range(2)} == {"here", "there"}
-    assert retained(a) == retained(b) == {"door": "open", "here": "newer", "there": "newer"}
-    near.receive("end")  # so nothing came twice
+    for relay in a, b:
+        assert retained(relay) == {"door": "open", "here": "newer", "there": "newer"}
+        for client in [near, far] * 2:  # nothing came twice, and both relays have read the markers of retained()
+            client.receive("end")
 
     server.stop()
     car.publish("door", "unsaved", qos=0, retain=True)
