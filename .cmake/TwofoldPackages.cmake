@@ -53,5 +53,8 @@ function(tf_require prefix package)
         list(APPEND modules ${found})
     endforeach()
     pkg_check_modules(${prefix} REQUIRED QUIET IMPORTED_TARGET GLOBAL ${modules})
+    # Debian 13's msgpack-c.pc names the relative folder "include", which CMake rejects.
+    list(FILTER ${prefix}_INCLUDE_DIRS INCLUDE REGEX "^/")
+    set_property(TARGET PkgConfig::${prefix} PROPERTY INTERFACE_INCLUDE_DIRECTORIES ${${prefix}_INCLUDE_DIRS})
     set(TF_${prefix}_MODULES ${modules} PARENT_SCOPE)
 endfunction()

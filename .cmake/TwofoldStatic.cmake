@@ -10,8 +10,13 @@ foreach(target twofold twofold_shared)
     target_sources(${target} PRIVATE $<TARGET_OBJECTS:tf_bundled>)
     add_dependencies(${target} tf_bundled)
     target_link_options(${target} PRIVATE ${replaced})
+    # A 64-bit ARM kernel may have pages of up to 64 KiB (a Raspberry Pi 5: 16 KiB). The linker for armhf assumes 4 KiB.
+    target_link_options(${target} PRIVATE LINKER:-z,max-page-size=65536)
 endforeach()
 target_link_libraries(PkgConfig::SQLITE INTERFACE m)
+if("z" IN_LIST OPENSSL_STATIC_LIBRARIES) # Debian 13 builds OpenSSL with compression
+    target_link_libraries(PkgConfig::OPENSSL INTERFACE z zstd)
+endif()
 
 # The bundled libraries export nothing, so a process can also load other copies of them.
 target_link_options(twofold_shared PRIVATE LINKER:--exclude-libs,ALL,--no-undefined

@@ -1,5 +1,7 @@
 /* Adapts Debian's static libraries to any Linux. Only a build with TF_STATIC has this file, and its linker redirects
  * each call of NAME to __wrap_NAME (.cmake/TwofoldStatic.cmake). */
+#undef _TIME_BITS /* Debian 13 sets it for armhf, but the replaced stat functions are those with a 32-bit time_t */
+
 #include <errno.h>
 #include <fcntl.h>
 #include <openssl/crypto.h>

@@ -80,6 +80,14 @@ def test_archives_have_checksums_and_licenses(world: lib.World) -> None:
     assert finish(start(world, "env", "-C", DIST, "sha256sum", "-c", "SHA256SUMS")).count(": OK") == 2 * len(EMULATORS)
 
 
+def test_programs_and_libraries_for_arm_allow_large_pages(world: lib.World) -> None:
+    for architecture in "arm64", "armhf":
+        wheel = zipfile.ZipFile(released(f"*_{WHEEL_MACHINES[architecture]}.whl"))
+        for path in unpack(world, architecture) / "twofold", wheel.extract("twofold/libtwofold.so.0", world.folder):
+            segments = finish(start(world, "readelf", "--wide", "--segments", path))
+            assert set(re.findall(r"(?m)^ +LOAD .* (0x\w+)$", segments)) == {"0x10000"}, segments
+
+
 def test_static_program_says_that_it_lacks_postgresql(world: lib.World) -> None:
     relay = start(world, *static_program(world, "amd64"), "relay", "--data", "data", "--store", "postgresql:///depot")
     assert relay.wait() != lib.OK and "no PostgreSQL support" in relay.err.text()
