@@ -184,9 +184,20 @@ static void take_answer(dispute *d, unsigned type)
 
 /* -- defending ----------------------------------------------------------------------------------------------------- */
 
+/* Claims name a relay by its key, so they also reach a second relay with that key. */
+static bool is_for_twin(const tf_holders *h, const tf_registry_note *claim)
+{
+    tf_presence_holder other;
+    return tf_presence_node_holder(h->presence, &claim->key, &other) && other.instance == claim->instance &&
+           tf_node_id_eq(&other.relay, &h->view.id);
+}
+
 static void defend(tf_holders *h, const tf_registry_note *claim)
 {
     tf_connection *c = session_of(h, &claim->key, claim->instance);
+    if (c == NULL && is_for_twin(h, claim)) {
+        return;
+    }
     dispute *d = c != NULL ? new_dispute(h, claim, claim->instance) : NULL;
     post(h, *claim, d != NULL ? TF_NOTE_PROBING : TF_NOTE_GONE);
     if (d != NULL) {

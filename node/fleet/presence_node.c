@@ -50,6 +50,7 @@ struct tf_presence_node {
     size_t unanswered;   /* requests of the current batch */
     bool has_failed;     /* one of them */
     bool is_loaded;
+    bool has_replaced; /* the earlier runs of its key, which it leaves alone while one of them holds the key */
 
     tf_map entries; /* hash of the key -> entry, chained */
     tf_list idle;
@@ -297,7 +298,7 @@ static void end_batch(tf_presence_node *p)
     if (p->has_failed) {
         p->not_before = tf_edge_now() + RETRY;
     } else {
-        p->self.is_starting = false;
+        p->has_replaced |= p->self.is_starting;
     }
     if (has_items(p)) {
         write_within(p, p->drain_until != 0 ? 0 : SHARED_DELAY);
@@ -323,6 +324,7 @@ static void write_batch(void *ctx)
         return;
     }
     p->self.seen_ms = now_ms(p);
+    p->self.is_starting = !p->has_replaced && tf_hub_key_tenure(p->view.hub) != TF_KEY_ELSEWHERE;
     p->self.has_stopped = p->drain_until != 0;
     p->has_failed = !is_in_use(p) || !has_room(p);
     while (!p->has_failed && (p->unanswered == 0 || (has_items(p) && p->unanswered < BATCH_REQUESTS_MAX))) {
@@ -381,7 +383,7 @@ static void on_settled(void *ctx)
     p->is_loaded = true;
     if (tf_hub_is_shared(p->view.hub) && p->unanswered == 0 && is_in_use(p) &&
         !tf_presence_find_relay(tf_presence_node_rows(p), p->self.run, &stored)) {
-        write_within(p, p->self.is_starting ? 0 : SHARED_DELAY);
+        write_within(p, p->has_replaced ? SHARED_DELAY : 0);
     }
 }
 
@@ -394,11 +396,10 @@ tf_err tf_presence_node_open(tf_presence_node **out, tf_node *node)
     if (p == NULL) {
         return TF_ERR_NOMEM;
     }
-    *p = (tf_presence_node){
-        .node = node,
-        .view = view,
-        .self = {.key = view.id, .run = tf_rand_u64(tf_edge_rand()), .is_starting = true, .is_live = true},
-        .write_at = TF_NEVER};
+    *p = (tf_presence_node){.node = node,
+                            .view = view,
+                            .self = {.key = view.id, .run = tf_rand_u64(tf_edge_rand()), .is_live = true},
+                            .write_at = TF_NEVER};
     tf_map_init(&p->entries, view.mem, p->self.run);
     tf_list_init(&p->idle);
     tf_list_init(&p->due);

@@ -308,6 +308,9 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
         llabs(stored.seen_ms - tf_registry_node_now_ms(registry)) < ADDRESS_FRESH_MS) {
         return now + ADDRESS_CHECK;
     }
+    if (tf_hub_key_tenure(registry->view.hub) == TF_KEY_ELSEWHERE) {
+        return now + RETRY;
+    }
     if (now >= c->not_before) {
         tf_wr_init(&w, bytes, sizeof(bytes));
         tf_registry_registration_write(&w, tf_node_previous_id(registry->node), address);

@@ -14,6 +14,12 @@ bool tf_hub_is_shared(const tf_hub *hub)
     return hub->sharing != NULL;
 }
 
+tf_key_tenure tf_hub_key_tenure(const tf_hub *hub)
+{
+    const bool can_tell = hub->sharing != NULL && hub->sharing->key_tenure != NULL;
+    return can_tell ? hub->sharing->key_tenure(hub->store.ctx) : TF_KEY_HELD;
+}
+
 int64_t tf_hub_store_time(const tf_hub *hub, int64_t wall_ms)
 {
     return hub->sharing != NULL ? hub->sharing->now_ms(hub->store.ctx) : wall_ms;

@@ -6,9 +6,13 @@
 
 #include "node/hub/port.h"
 
+#define TF_KEY_ELSEWHERE_TEXT "another relay is running with this relay's key"
+
 /* As far as this hub knows. */
 bool tf_hub_has_table(const tf_hub *hub, tf_slice name);
 bool tf_hub_is_shared(const tf_hub *hub);
+/* Nothing announces a change, so poll at least once a second. */
+tf_key_tenure tf_hub_key_tenure(const tf_hub *hub);
 /* The timestamp that a message would get now, given the node's own clock. */
 int64_t tf_hub_store_time(const tf_hub *hub, int64_t wall_ms);
 /* `reserve` applies to all of the table's sends that are not with the store yet. */

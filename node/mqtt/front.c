@@ -27,6 +27,7 @@
 #define STORE_BYTES ((uint64_t)10 << 20) /* what a busy store on a small disk needs besides those tables */
 /* A table's log takes up to three times its content until it is compacted. So two of them can take six of these shares. */
 #define TABLE_SHARES 8u
+#define KEY_POLL TF_SECOND /* as often as the store asks who holds the key */
 
 void tf_mqtt_server_enter(tf_mqtt_server *server)
 {
@@ -79,12 +80,60 @@ static void write_log(tf_mqtt_broker *broker, tf_mqtt_log_level level, const cha
     tf_log_write_by_cause(server->host->log, levels[level], event, cause, line, count);
 }
 
+/* Saves nothing, and sends no will. */
+static void free_parts(tf_mqtt_server *server)
+{
+    tf_mqtt_broker *broker = &server->broker;
+    const bool was_draining = broker->is_draining;
+    broker->is_draining = true;
+    for (tf_mqtt_conn *conn; (conn = tf_mqtt_conn_next(server, NULL)) != NULL;) {
+        tf_mqtt_conn_free(conn);
+    }
+    tf_mqtt_sys_topics_free(server->sys_topics);
+    tf_mqtt_roaming_free(broker->roaming);
+    tf_mqtt_sessions_free(broker->sessions);
+    tf_mqtt_clients_free(broker->clients);
+    tf_mqtt_retained_free(broker->retained);
+    tf_mqtt_records_node_close(server->retained_records);
+    tf_mqtt_records_node_close(server->session_records);
+    server->sys_topics = NULL;
+    server->retained_records = server->session_records = NULL;
+    broker->roaming = NULL;
+    broker->sessions = NULL;
+    broker->clients = NULL;
+    broker->retained = NULL;
+    broker->counters = (tf_mqtt_counters){0};
+    broker->is_draining = was_draining;
+}
+
+static void hold_back(tf_mqtt_server *server, bool is_held_back)
+{
+    server->is_held_back = is_held_back;
+    tf_mqtt_records_node_hold_back(server->session_records, is_held_back);
+    tf_mqtt_records_node_hold_back(server->retained_records, is_held_back);
+}
+
+/* A relay that has lost its key starts over, because the new holder changes its records. TF_ERR_NOMEM. */
+static tf_err follow_key(tf_mqtt_server *server)
+{
+    if (tf_hub_key_tenure(server->broker.hub) != TF_KEY_ELSEWHERE) {
+        hold_back(server, false);
+    } else if (!server->is_held_back) {
+        free_parts(server);
+        return tf_mqtt_server_start_parts(server);
+    }
+    return TF_OK;
+}
+
 static void on_turn(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd, (void)what;
     tf_mqtt_server *server = ctx;
     tf_mqtt_broker *broker = &server->broker;
     tf_mqtt_server_enter(server);
+    if (!tf_mqtt_server_is_running(server) || follow_key(server) != TF_OK) {
+        return; /* the next connection starts the parts */
+    }
     server->is_in_turn = true;
     server->is_woken = false;
     tf_time deadline = tf_mqtt_roaming_run(broker->roaming);
@@ -94,6 +143,9 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
     deadline = tf_time_min(deadline, tf_mqtt_sys_broker_run(&server->sys_broker, broker));
     deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
+    if (tf_hub_is_shared(broker->hub)) {
+        deadline = tf_time_min(deadline, broker->now + KEY_POLL);
+    }
     tf_mqtt_conns_visit(server);
     broker->counters.records_waiting = tf_mqtt_records_waiting(broker->records);
     broker->counters.records_stalled = tf_mqtt_records_are_stalled(broker->records);
@@ -228,6 +280,7 @@ tf_err tf_mqtt_server_start_parts(tf_mqtt_server *server)
     }
     if (server->sys_topics != NULL && broker->clients == NULL) {
         broker->clients = tf_mqtt_clients_new(broker);
+        hold_back(server, tf_hub_key_tenure(broker->hub) == TF_KEY_ELSEWHERE);
         server->is_woken = false;
         wake(broker);
     }
@@ -335,18 +388,8 @@ static void server_free(void *front)
     tf_mqtt_server *server = front;
     tf_mqtt_broker *broker = &server->broker;
     server->is_in_turn = true; /* no turn follows */
-    broker->is_draining = true;
-    for (tf_mqtt_conn *conn; (conn = tf_mqtt_conn_next(server, NULL)) != NULL;) {
-        tf_mqtt_conn_free(conn);
-    }
+    free_parts(server);
     tf_mqtt_endpoints_clear(&server->endpoints);
-    tf_mqtt_sys_topics_free(server->sys_topics);
-    tf_mqtt_roaming_free(broker->roaming);
-    tf_mqtt_sessions_free(broker->sessions);
-    tf_mqtt_clients_free(broker->clients);
-    tf_mqtt_retained_free(broker->retained);
-    tf_mqtt_records_node_close(server->retained_records);
-    tf_mqtt_records_node_close(server->session_records);
     tf_mqtt_logins_free(broker->logins);
     tf_mqtt_routes_free(broker->routes);
     tf_mqtt_routes_free(server->prepared_routes);

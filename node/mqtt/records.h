@@ -39,7 +39,8 @@ typedef struct tf_mqtt_records tf_mqtt_records;
 typedef struct tf_mqtt_records_table {
     /* The committed rows. NULL: they are not loaded yet. */
     const tf_rows *(*rows)(void *ctx);
-    /* Appends a request, whose result is passed to tf_mqtt_records_answer later. The ticket 0 is a purge. TF_ERR_NOMEM. */
+    /* Appends a request, whose result is passed to tf_mqtt_records_answer later. The ticket 0 is a purge. An error
+     * counts as a refusal by the store. */
     tf_err (*request)(void *ctx, tf_slice request, uint64_t ticket);
     /* A hash for long keys, which clients cannot make collide. */
     void (*digest)(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN]);

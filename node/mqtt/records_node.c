@@ -11,10 +11,12 @@ _Static_assert(TF_MQTT_DIGEST_LEN == SHA256_DIGEST_LENGTH, "the digest is SHA-25
 
 struct tf_mqtt_records_node {
     const tf_mem *mem;
+    const tf_hub *hub;
     tf_table_node *table;
     tf_mqtt_records *records;
     uint64_t ticket; /* the last one sent */
     bool is_loaded;
+    bool is_held_back;
     void (*wake)(void *ctx);
     void *ctx;
 };
@@ -22,12 +24,15 @@ struct tf_mqtt_records_node {
 static const tf_rows *rows(void *ctx)
 {
     const tf_mqtt_records_node *n = ctx;
-    return n->is_loaded ? tf_table_node_rows(n->table) : NULL;
+    return n->is_loaded && !n->is_held_back ? tf_table_node_rows(n->table) : NULL;
 }
 
 static tf_err request(void *ctx, tf_slice bytes, uint64_t ticket)
 {
     tf_mqtt_records_node *n = ctx;
+    if (tf_hub_key_tenure(n->hub) != TF_KEY_HELD) {
+        return TF_ERR_AGAIN;
+    }
     if (ticket == 0) {
         return tf_table_node_request(n->table, bytes, true, NULL);
     }
@@ -71,7 +76,7 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
     if (n == NULL) {
         return TF_ERR_NOMEM;
     }
-    *n = (tf_mqtt_records_node){.mem = view.mem, .wake = wake, .ctx = ctx};
+    *n = (tf_mqtt_records_node){.mem = view.mem, .hub = view.hub, .wake = wake, .ctx = ctx};
     tf_table_node_config table = {.name = name,
                                   .rules = {.apply = tf_mqtt_request_apply},
                                   .changed = changed,
@@ -114,8 +119,16 @@ tf_mqtt_records *tf_mqtt_records_of(const tf_mqtt_records_node *n)
     return n->records;
 }
 
+void tf_mqtt_records_node_hold_back(tf_mqtt_records_node *n, bool is_held_back)
+{
+    n->is_held_back = is_held_back;
+}
+
 const char *tf_mqtt_records_node_problem(const tf_mqtt_records_node *n)
 {
+    if (n->is_held_back) {
+        return TF_KEY_ELSEWHERE_TEXT;
+    }
     if (tf_mqtt_records_are_full(n->records)) {
         return "the store is full";
     }

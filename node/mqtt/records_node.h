@@ -17,6 +17,8 @@ TF_MUST_CHECK tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_no
 void tf_mqtt_records_node_close(tf_mqtt_records_node *records);
 
 tf_mqtt_records *tf_mqtt_records_of(const tf_mqtt_records_node *records);
+/* While another relay has the key, they count as not loaded. Turn it on only before the event loop runs again. */
+void tf_mqtt_records_node_hold_back(tf_mqtt_records_node *records, bool is_held_back);
 /* Why they are not loaded or cannot be written; NULL if all is well. Static. */
 const char *tf_mqtt_records_node_problem(const tf_mqtt_records_node *records);
 

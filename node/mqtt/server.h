@@ -23,6 +23,7 @@ typedef struct tf_mqtt_server {
     tf_list changed; /* connections to visit at the end of the turn */
     bool is_in_turn;
     bool is_woken;
+    bool is_held_back; /* another relay has the key, so nothing is loaded and clients wait */
     uint8_t input[8 * TF_SOCKET_RECORD];
 } tf_mqtt_server;
 

@@ -13,15 +13,25 @@
 #include "node/relay/disk_fit.h"
 #include "node/relay/enrollment/enrollment.h"
 #include "node/relay/internal.h"
+#include "node/relay/store.h"
 #include "node/tunnel/tcp_service.h"
 
 /* They start, reload and report in this order, and are freed in reverse. Any order works in which each follows the
  * one that it `needs`. */
 static const tf_front_kind *const kinds[] = {
-    &tf_relay_enrollments_front, &tf_enrollment_front,   &tf_services_front,
-    &tf_mqtt_eras_front,         &tf_mqtt_front,         &tf_gateway_front,
-    &tf_bridging_front,          &tf_mqtt_bridges_front, &tf_mqtt_successors_front,
-    &tf_delete_sent_front,       &tf_disk_fit_front,     &tf_admin_front,
+    &tf_relay_enrollments_front,
+    &tf_enrollment_front,
+    &tf_services_front,
+    &tf_mqtt_eras_front,
+    &tf_mqtt_front,
+    &tf_gateway_front,
+    &tf_bridging_front,
+    &tf_mqtt_bridges_front,
+    &tf_mqtt_successors_front,
+    &tf_delete_sent_front,
+    &tf_disk_fit_front,
+    &tf_key_in_use_front,
+    &tf_admin_front,
 };
 
 #define KIND_COUNT (sizeof(kinds) / sizeof(kinds[0]))

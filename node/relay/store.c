@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "handshake/identity.h"
 #include "node/relay/moved.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/own_keys.h"
@@ -42,12 +43,47 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         return err;
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
+    tf_postgres_claim_key(&store->shared, tf_identity_first_id(settings->identity));
     env.store = &store->shared;
     if (snprintf(store->clock_file, sizeof(store->clock_file), "%s.clock", store->directory) < (int)TF_PATH_MAX) {
         env.clock_file = store->clock_file;
     }
     return tf_node_new_on(out, settings, &env, why);
 }
+
+static tf_err start_front(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
+{
+    (void)why;
+    const tf_store_sharing *sharing = tf_node_inspect(host->node).store->table->sharing;
+    *front = sharing != NULL && sharing->key_tenure != NULL ? host->node : NULL;
+    return TF_OK;
+}
+
+static bool is_key_elsewhere(const tf_node *node)
+{
+    const tf_store *store = tf_node_inspect(node).store;
+    return store->table->sharing->key_tenure(store->ctx) == TF_KEY_ELSEWHERE;
+}
+
+static json_t *key_status(const void *node, tf_slice match, uint64_t limit)
+{
+    (void)match, (void)limit;
+    return is_key_elsewhere(node) ? json_true() : json_null();
+}
+
+static bool key_metrics(const void *node, struct evbuffer *out)
+{
+    return tf_metrics_put(out, "twofold_key_in_use", "1 while another relay of the store runs with this relay's key.",
+                          node != NULL, node != NULL && is_key_elsewhere(node));
+}
+
+static void free_front(void *node)
+{
+    (void)node;
+}
+
+const tf_front_kind tf_key_in_use_front = {
+    .name = "key_in_use", .start = start_front, .status = key_status, .metrics = key_metrics, .free = free_front};
 
 void tf_relay_default_realm(tf_config *config, tf_node *node)
 {

@@ -3,6 +3,7 @@
 #define TF_NODE_RELAY_STORE_H
 
 #include "node/config/config.h"
+#include "node/front/front.h"
 #include "node/runtime/node_env.h"
 #include "node/store/postgres/postgres.h"
 #include "node/sys/keyfile.h"
@@ -22,5 +23,8 @@ TF_MUST_CHECK tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_co
                                               const tf_node_config *settings, tf_node **out, char why[TF_WHY_MAX]);
 /* Sets the realm of WebSocket users, unless it is configured: the same for all relays on one store. */
 void tf_relay_default_realm(tf_config *config, tf_node *node);
+
+/* Reports in the status and the metrics that another relay of a shared store holds this relay's key. */
+extern const tf_front_kind tf_key_in_use_front;
 
 #endif

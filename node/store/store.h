@@ -153,6 +153,13 @@ typedef struct tf_store_damage {
 
 #define TF_SHARED_STORE_ID_LEN 16u
 
+/* Whether this relay may use what a shared store keeps under its key. Another relay may have been started with a copy. */
+typedef enum tf_key_tenure {
+    TF_KEY_HELD,
+    TF_KEY_UNCONFIRMED, /* it was held until the store was last heard from */
+    TF_KEY_ELSEWHERE
+} tf_key_tenure;
+
 /* The additional functions of a store that other hubs write too (S13). It differs from the others as follows.
  *
  * - It assigns the seq and epoch of an APPEND, raises its timestamp to that of the channel if necessary, and checks its
@@ -184,6 +191,8 @@ typedef struct tf_store_sharing {
     bool (*has_older_relays)(void *ctx);
     /* Optional. No other relay was connected a second ago. */
     bool (*is_alone)(void *ctx);
+    /* Optional. No event announces a change. TF_KEY_ELSEWHERE lasts at least 3 s after the key was held. */
+    tf_key_tenure (*key_tenure)(void *ctx);
 } tf_store_sharing;
 
 typedef struct tf_store_table {

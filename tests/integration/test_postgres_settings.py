@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import subprocess
+from collections.abc import Callable
 
 import admin
 import lib
@@ -13,6 +14,7 @@ import postgres
 from postgres import cat, relays, with_servers, write
 from postgres_proxies import Pooler, TlsProxy
 
+Start = Callable[..., postgres.Server]
 WAITING = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 IDENTITIES = "SELECT string_agg(relreplident::text, '') FROM pg_class WHERE relname IN ('store', 'garbage')"
 AS_IN_RELEASE = ("ALTER TABLE twofold.store REPLICA IDENTITY DEFAULT; "
@@ -132,6 +134,27 @@ def test_timeouts_and_error_handling_of_the_role_do_not_end_sessions(world, star
     machine.until(lambda: not pub.is_running() or relay.events("store_not_writable"))
     assert not relay.events("store_not_writable")
     pub.succeeds()
+
+
+@with_servers
+def test_relays_need_neither_pg_locks_nor_standard_strings(world: lib.World, start: Start) -> None:
+    server = start("standard_conforming_strings = off")
+    server.sql("CREATE ROLE tf LOGIN; GRANT CREATE ON DATABASE postgres TO tf; REVOKE SELECT ON pg_locks FROM PUBLIC")
+    for relay in relays(world, postgres.url(server, user="tf"), 2):
+        world.pub(relay.uri, "c", "m").succeeds()
+        assert "level=warn" not in relay.err.text() and not relay.events("store_has_older_relay"), relay.err.text()
+
+
+@with_servers
+def test_sessions_of_other_roles_do_not_pass_for_an_older_relay(world: lib.World, start: Start) -> None:
+    server = start()
+    server.sql("CREATE ROLE tf LOGIN; GRANT CREATE ON DATABASE postgres TO tf; CREATE ROLE other LOGIN")
+    for user in "other", "other", "postgres":
+        command = [postgres.program("psql"), "-Xq", postgres.url(server, user=user) + "&application_name=twofold"]
+        world.programs.append(lib.Program(command, subprocess.PIPE, world.env, world.folder))
+    machine.until(lambda: len(server.backends()) == 3)
+    relay, = relays(world, postgres.url(server, user="tf"), 1)
+    assert not relay.events("store_has_older_relay")
 
 
 @with_servers

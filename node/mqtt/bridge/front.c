@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/bridge/view.h"
+#include "node/hub/hub_table.h"
 #include "node/mqtt/bridge/bridge.h"
 #include "node/mqtt/bridge/lease.h"
 #include "node/mqtt/eras_front.h"
@@ -85,6 +86,10 @@ static void clear_entries(tf_list *list)
 /* NULL, or why this relay must not run the bridge now. */
 static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *deadline)
 {
+    if (tf_hub_key_tenure(b->context.view.hub) == TF_KEY_ELSEWHERE) { /* the lease is in the name of the key */
+        *deadline = tf_time_min(*deadline, now + START_AGAIN_AFTER);
+        return TF_KEY_ELSEWHERE_TEXT;
+    }
     if (b->leases != NULL) {
         tf_mqtt_lease_state lease = tf_mqtt_leases_keep(b->leases, e->settings->name, now, deadline);
         if (lease != TF_MQTT_LEASE_HELD) {

@@ -14,6 +14,11 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
     return tf_postgres_check_url(url, why);
 }
 
+void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key)
+{
+    (void)store, (void)key;
+}
+
 void tf_postgres_close(tf_store *store)
 {
     (void)store;

@@ -245,3 +245,9 @@ bool tf_pg_prepare_cursors(PGconn *conn)
     PQclear(result);
     return run_script(conn, is_lifted ? "COMMIT" : "ROLLBACK", why) == TF_OK && is_lifted;
 }
+
+bool tf_pg_may_read_locks(PGconn *conn)
+{
+    char why[TF_WHY_MAX];
+    return run_script(conn, TF_PG_ANNOUNCED_SQL, why) == TF_OK;
+}

@@ -11,12 +11,14 @@
 
 /* The first statement of every session. It overrides the defaults that would end the session or fail its statements,
  * now or after a reload of the server. It skips a setting that this version of the server does not have.
- * With a large fleet, the planner would start parallel workers after each commit, and they look like an older relay. */
+ * With a large fleet, the planner would start parallel workers after each commit, and they look like an older relay.
+ * A function that release 0.4 has created needs standard_conforming_strings. */
 #define TF_PG_SESSION_SQL                                                                                              \
     "SELECT set_config(name, value, false) FROM (VALUES ('default_transaction_isolation', 'read committed'), "         \
     "('lock_timeout', '10s'), ('tcp_user_timeout', '10s'), ('statement_timeout', '0'), "                               \
     "('transaction_timeout', '0'), ('idle_session_timeout', '0'), ('idle_in_transaction_session_timeout', '0'), "      \
-    "('exit_on_error', 'off'), ('client_min_messages', 'warning'), ('max_parallel_workers_per_gather', '0')) "         \
+    "('exit_on_error', 'off'), ('client_min_messages', 'warning'), ('max_parallel_workers_per_gather', '0'), "         \
+    "('standard_conforming_strings', 'on')) "                                                                          \
     "s (name, value) WHERE current_setting(name, true) IS NOT NULL"
 
 /* Makes the commit of the current transaction durable, whatever backend runs it and whatever its settings are. The
@@ -37,18 +39,23 @@
     "FOR t IN " TF_PG_UPGRADABLE_SQL " ORDER BY relname DESC LOOP "                                                    \
     "EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL, SET (vacuum_truncate = off)', t); END LOOP; END $$"
 
-/* Each connection of a relay that uses positions holds a shared advisory lock. Any other connection that looks like a
- * relay's belongs to an older one. Only the name shows that of another role. */
-#define TF_PG_ANNOUNCE_SQL "SELECT pg_advisory_lock_shared(1953984358, 4)"
+/* Each connection of a relay that uses positions holds a shared advisory lock. From release 0.5 on it also holds one with
+ * its pid, which others can test without the right to read pg_locks. */
+#define TF_PG_ANNOUNCE_SQL                                                                                             \
+    "SELECT pg_advisory_lock(1953984359, pg_backend_pid()), pg_advisory_lock_shared(1953984358, 4)"
+#define TF_PG_LACKS_PID_LOCK_SQL "pid <> pg_backend_pid() AND pg_try_advisory_xact_lock_shared(1953984359, pid)"
 #define TF_PG_ANNOUNCED_SQL                                                                                            \
-    "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = 1953984358 AND objid = 4 "                \
+    "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND classid = 1953984358 AND objid = 4 "                     \
     "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
-#define TF_PG_OLDER_RELAYS_SQL                                                                                         \
+
+/* An unannounced connection that looks like a relay's belongs to an older one. The queries of another role are hidden, so
+ * there it takes two connections with a relay's name, and the right to store messages. */
+#define TF_PG_OLDER_RELAYS_SQL(is_unannounced)                                                                         \
     "SELECT FROM pg_stat_get_activity(NULL) WHERE datid = (SELECT oid FROM pg_database WHERE datname = "               \
-    "current_database()) AND (query ~ '^(SELECT|WITH).* twofold[.](changes|commit_group|resume)[(]' OR "               \
-    "(state IS NULL OR state = 'disabled') AND application_name IN ('twofold', current_setting('application_name'))) " \
-    "AND pid <> pg_backend_pid() "                                                                                     \
-    "AND pid NOT IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND classid = 1953984358 AND objid = 4)"
+    "current_database()) AND pid <> pg_backend_pid() AND " is_unannounced " GROUP BY usesysid "                        \
+    "HAVING bool_or(query ~ '^(SELECT|WITH).* twofold[.](changes|commit_group|resume)[(]') "                           \
+    "OR has_table_privilege(usesysid, 'twofold.message', 'INSERT') AND count(*) FILTER (WHERE (state IS NULL OR "      \
+    "state = 'disabled') AND application_name IN ('twofold', current_setting('application_name'))) >= 2"
 
 #define TF_PG_SEVERAL_STORES                                                                                           \
     "the table twofold.store has several rows, as after a restore into a database that a relay had started on; "       \
@@ -75,5 +82,7 @@ TF_MUST_CHECK tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema 
 TF_MUST_CHECK tf_err tf_pg_prepare_positions(PGconn *conn, char why[TF_WHY_MAX]);
 /* Lifts the schema's limit on cursors if the role may (cursors.sql). False: it remains. Any thread. */
 bool tf_pg_prepare_cursors(PGconn *conn);
+/* Any thread. */
+bool tf_pg_may_read_locks(PGconn *conn);
 
 #endif

@@ -13,20 +13,28 @@ enum {
     SEVERAL_STORES,
     OLDER,
     ALONE, /* only this relay's reader and writer have announced themselves */
+    RELEASE_0_4,
     FINDINGS
 };
 
 #define OLDER_CHECKS 5u /* one a second; an older relay that has lost its connections dials as often */
 
 /* A column for each finding, in the order above, and then the backend. */
-#define CHECK_SQL                                                                                                      \
+#define CHECK_SQL(relays)                                                                                              \
     "SELECT current_setting('fsync') = 'off', current_setting('full_page_writes') = 'off', "                           \
     "EXISTS (SELECT FROM pg_class WHERE relpersistence <> 'p' AND oid = ANY ('{twofold.store, twofold.channel, "       \
     "twofold.message, twofold.key, twofold.cursor}'::regclass[])), "                                                   \
     "current_setting('synchronous_standby_names') = '', "                                                              \
     "EXISTS (" TF_PG_OUTDATED_SQL "), EXISTS (" TF_PG_UPGRADABLE_SQL "), "                                             \
-    "current_setting('transaction_read_only') = 'on', (SELECT count(*) > 1 FROM twofold.store), "                      \
-    "EXISTS (" TF_PG_OLDER_RELAYS_SQL "), (" TF_PG_ANNOUNCED_SQL ") <= 2, pg_backend_pid()::bigint"
+    "current_setting('transaction_read_only') = 'on', (SELECT count(*) > 1 FROM twofold.store), " relays               \
+    ", pg_backend_pid()::bigint"
+
+/* The last three findings. Without pg_locks, a relay of release 0.4 passes for an older one. */
+#define OLDER_BY_LOCKS_SQL TF_PG_OLDER_RELAYS_SQL("pid NOT IN (" TF_PG_ANNOUNCED_SQL ")")
+#define RELAYS_BY_LOCKS_SQL                                                                                            \
+    "EXISTS (" OLDER_BY_LOCKS_SQL "), (SELECT count(*) <= 2 FROM (" TF_PG_ANNOUNCED_SQL ") a), "                       \
+    "EXISTS (" TF_PG_ANNOUNCED_SQL " AND " TF_PG_LACKS_PID_LOCK_SQL ")"
+#define RELAYS_BY_PIDS_SQL "EXISTS (" TF_PG_OLDER_RELAYS_SQL(TF_PG_LACKS_PID_LOCK_SQL) "), false, false"
 
 static const struct {
     const char *event;
@@ -54,9 +62,9 @@ void tf_pg_health_init(tf_pg_health *health, tf_log *log)
     *health = (tf_pg_health){.log = log, .findings = 1u << NO_STANDBY}; /* only the removal of a standby is logged */
 }
 
-void tf_pg_health_ask(tf_pg_link *link)
+void tf_pg_health_ask(const tf_pg_health *health, tf_pg_link *link)
 {
-    tf_pg_link_send(link, CHECK_SQL, NULL);
+    tf_pg_link_send(link, health->sees_locks ? CHECK_SQL(RELAYS_BY_LOCKS_SQL) : CHECK_SQL(RELAYS_BY_PIDS_SQL), NULL);
 }
 
 static void report_pooler(tf_pg_health *health)
@@ -117,6 +125,11 @@ bool tf_pg_health_wants_upgrade(const tf_pg_health *health)
 bool tf_pg_health_is_alone(const tf_pg_health *health)
 {
     return has(health->findings, ALONE) && health->older_relays == 0;
+}
+
+bool tf_pg_health_sees_release_0_4(const tf_pg_health *health)
+{
+    return has(health->findings, RELEASE_0_4) || health->older_relays > 0;
 }
 
 bool tf_pg_health_same_server(tf_pg_health *health, const PGresult *changes, bool is_first)

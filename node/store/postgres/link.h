@@ -4,7 +4,7 @@
 
 #include "node/store/postgres/connect.h"
 
-#define TF_PG_JOB_MAX 22u
+#define TF_PG_JOB_MAX 23u
 
 /* Zero-initialize it. */
 typedef struct tf_pg_link {

@@ -185,10 +185,10 @@ BEGIN
     RETURN QUERY SELECT * FROM twofold.changes(known);
     part := 3;
     FOR name IN
-        SELECT set_byte('\x00', 0, length(p.sender)) || p.sender || int8send(p.lane) || int8send(p.generation) ||
-               int8send(p.seq) || int8send(p.hash) || int8send(p.next) || int8send(p.lost) || int8send(p.expired) ||
-               int8send(p.left_at) || int8send(p.conflicts) || int8send(p.conflict_ms) || int8send(p.moved_ms) ||
-               int8send(p.target) || int8send(p.origin) || int8send(p.lost_ms)
+        SELECT set_byte(decode('00', 'hex'), 0, length(p.sender)) || p.sender || int8send(p.lane) ||
+               int8send(p.generation) || int8send(p.seq) || int8send(p.hash) || int8send(p.next) || int8send(p.lost) ||
+               int8send(p.expired) || int8send(p.left_at) || int8send(p.conflicts) || int8send(p.conflict_ms) ||
+               int8send(p.moved_ms) || int8send(p.target) || int8send(p.origin) || int8send(p.lost_ms)
         FROM (SELECT * FROM twofold.position WHERE changed >= newer
               UNION ALL SELECT * FROM twofold.position WHERE changed = ANY (running)) p
     LOOP

@@ -5,6 +5,7 @@
 
 #include "node/store/postgres/session.h"
 #include "node/sys/edge_mem.h"
+#include "proto/wire.h"
 
 #define MESSAGE_ROW_BYTES 160u /* estimates with their indexes, for statistics */
 #define KEY_ROW_BYTES 240u
@@ -228,6 +229,12 @@ static bool is_alone(void *ctx)
     return tf_pg_health_is_alone(&s->health);
 }
 
+static tf_key_tenure key_tenure(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return tf_pg_key_tenure(&s->key);
+}
+
 static void get_stats(void *ctx, tf_store_stats *out)
 {
     const tf_pg_session *s = ctx;
@@ -254,7 +261,8 @@ static tf_store store_of(tf_pg_session *s)
                                              .id = identity,
                                              .problem = problem,
                                              .has_older_relays = has_older_relays,
-                                             .is_alone = is_alone};
+                                             .is_alone = is_alone,
+                                             .key_tenure = key_tenure};
     static const tf_store_table table = {.submit = submit,
                                          .poll = poll_events,
                                          .channel_find = channel_find,
@@ -305,6 +313,20 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
     }
     *out = store;
     return TF_OK;
+}
+
+void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key)
+{
+    tf_pg_session *s = store->ctx;
+    tf_reader r;
+    tf_rd_init(&r, tf_slice_of(key->bytes, sizeof(key->bytes)));
+    s->key.key = tf_rd_u64(&r);
+    tf_pg_session_check(s);
+    tf_pg_session_wake(s);
+    while (s->phase == TF_PG_UP && !s->key.is_answered) {
+        tf_pg_session_work(s, -1);
+    }
+    tf_pg_session_wake(s); /* for the events that this has left */
 }
 
 void tf_postgres_close(tf_store *store)

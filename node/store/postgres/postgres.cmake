@@ -20,6 +20,7 @@ tf_library(tf_postgres
         store/postgres/copy.c
         store/postgres/group.c
         store/postgres/health.c
+        store/postgres/key_lock.c
         store/postgres/link.c
         store/postgres/postgres.c
         store/postgres/reads.c

@@ -11,9 +11,12 @@
 /* Checks the syntax without connecting. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX]);
 
-/* Connects, creates the schema if it is missing, and loads the channels. Only this call and tf_postgres_close block.
+/* Connects, creates the schema if it is missing, and loads the channels. Only the calls of this header block.
  * The log is borrowed and may be NULL. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX]);
+/* Competes for the key with the store's other relays from now on (see key_tenure), and waits for the first answer. Call it
+ * before a hub uses the store. */
+void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key);
 /* An open group stays without an outcome, and is not touched. A zeroed store is fine. */
 void tf_postgres_close(tf_store *store);
 

@@ -34,6 +34,14 @@ void tf_pg_session_wake(tf_pg_session *s)
     }
 }
 
+void tf_pg_session_check(tf_pg_session *s)
+{
+    tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
+    if (tf_pg_key_is_wanted(&s->key)) {
+        tf_pg_upkeep_want(&s->upkeep, TF_PG_KEY);
+    }
+}
+
 tf_err tf_pg_session_test_room(void *ctx, size_t size)
 {
     tf_pg_session *s = ctx;
@@ -79,6 +87,7 @@ static void go_down(tf_pg_session *s)
     tf_pg_reads_clear(&s->reads);
     s->upkeep = (tf_pg_upkeep){0};
     s->health.backend = 0;
+    tf_pg_key_disconnected(&s->key);
     arm(s, s->backoff);
     s->backoff = tf_time_min(2 * s->backoff, TICK);
 }
@@ -91,6 +100,7 @@ static void *dial(void *ctx)
     err = err == TF_OK ? tf_pg_prepare_positions(d->conns[0], d->why) : err;
     d->has_positions = err == TF_OK;
     d->has_many_cursors = err == TF_OK && tf_pg_prepare_cursors(d->conns[0]);
+    d->sees_locks = err != TF_ERR_IO && tf_pg_may_read_locks(d->conns[0]);
     d->conns[1] = err != TF_ERR_IO ? tf_pg_connect(d->url, d->why) : NULL;
     (void)eventfd_write(d->done, 1);
     return NULL;
@@ -137,12 +147,13 @@ static void end_dial(tf_pg_session *s)
     tf_pg_link_send(&s->reader, TF_PG_SESSION_SQL, NULL);
     s->has_positions = s->dial.has_positions;
     s->has_many_cursors = s->dial.has_many_cursors;
+    s->health.sees_locks = s->dial.sees_locks;
     if (s->has_positions) {
         tf_pg_link_send(&s->reader, TF_PG_ANNOUNCE_SQL, NULL);
         tf_pg_link_send(&s->writer, TF_PG_ANNOUNCE_SQL, NULL);
     }
     tf_pg_link_send(&s->writer, "LISTEN twofold", NULL);
-    tf_pg_health_ask(&s->writer);
+    tf_pg_health_ask(&s->health, &s->writer);
     tf_pg_args_begin(&s->args, "ibiIIIIB");
     tf_pg_put(&s->args, TF_PG_SCHEMA_VERSION);
     tf_pg_put_bytes(&s->args, tf_slice_of(s->schema.id, sizeof(s->schema.id)));
@@ -203,7 +214,7 @@ static void resumed(tf_pg_session *s)
     /* These questions may name seqs that were lost. Their empty answers would hide the messages that take those seqs. */
     tf_pg_reads_clear(&s->reads);
     s->phase = TF_PG_UP;
-    tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
+    tf_pg_session_check(s);
 }
 
 static bool may_apply_changes(tf_pg_session *s)
@@ -257,7 +268,7 @@ static bool take_changes(tf_pg_session *s)
 
 static bool take_answers(tf_pg_session *s)
 {
-    if (!tf_pg_upkeep_take(&s->upkeep, &s->reader, &s->health, s->problem)) {
+    if (!tf_pg_upkeep_take(&s->upkeep, &s->reader, &s->health, &s->key, s->problem)) {
         return false;
     }
     const PGresult *error = tf_pg_link_error(&s->reader);
@@ -300,7 +311,7 @@ static void tick(tf_pg_session *s)
     }
     arm(s, TICK);
     tf_pg_reads_tick(&s->reads);
-    tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
+    tf_pg_session_check(s);
     s->syncs_wanted = s->syncs_sent + 1;
     bool gives_up = busy_for(&s->writer) > GIVE_UP || busy_for(&s->reader) > GIVE_UP;
     if (gives_up || (busy_for(&s->writer) > STALLED && !s->is_stalled)) {
@@ -325,7 +336,7 @@ static void send_wanted(tf_pg_session *s)
     }
     if (s->phase == TF_PG_UP && s->reader.sent == 0) {
         tf_pg_reads_send(&s->reads, &s->reader, &s->args);
-        tf_pg_upkeep_send(&s->upkeep, &s->reader);
+        tf_pg_upkeep_send(&s->upkeep, &s->reader, &s->health, &s->key);
     }
     const tf_pg_link *failed = s->writer.failed ? &s->writer : &s->reader;
     if (failed->failed) {

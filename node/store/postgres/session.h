@@ -21,6 +21,7 @@ typedef struct tf_pg_dial {
     PGconn *conns[2];
     bool has_positions; /* otherwise `why` has the reason */
     bool has_many_cursors;
+    bool sees_locks;
     char why[TF_WHY_MAX];
 } tf_pg_dial;
 
@@ -43,6 +44,7 @@ typedef struct tf_pg_session {
     tf_pg_reads reads;
     tf_pg_upkeep upkeep;
     tf_pg_health health;
+    tf_pg_key_lock key;
     tf_store_group *group;
     uint64_t batch;
     bool is_committing; /* the writer's job holds the group */
@@ -69,6 +71,8 @@ void tf_pg_session_stop(tf_pg_session *s);
 void tf_pg_session_work(tf_pg_session *s, int wait_ms);
 /* The store's test_room; `ctx` is the session. */
 tf_err tf_pg_session_test_room(void *ctx, size_t size);
+/* Asks for the checks that are made once a second. */
+void tf_pg_session_check(tf_pg_session *s);
 /* Makes the next tf_pg_session_work send what is wanted. */
 void tf_pg_session_wake(tf_pg_session *s);
 

@@ -23,6 +23,7 @@ static const struct {
     const char *failure;
 } kinds[TF_PG_TASKS] = {
     [TF_PG_CHECK] = {NULL, "store_check_failed"},
+    [TF_PG_KEY] = {NULL, "store_check_failed"},
     [TF_PG_SWEEP] = {"SELECT twofold.sweep(), set_config('synchronous_commit', 'off', true)", "store_sweep_failed"},
     [TF_PG_REWIND] = {REWIND_SQL, "store_sweep_failed"},
     [TF_PG_UPGRADE] = {TF_PG_UPGRADE_SQL, "store_upgrade_failed"},
@@ -66,7 +67,7 @@ static bool is_disk_full(const PGresult *result)
     return state != NULL && strcmp(state, "53100") == 0;
 }
 
-void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link)
+void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link, const tf_pg_health *health, const tf_pg_key_lock *key)
 {
     for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
         tf_pg_task *task = &upkeep->tasks[kind];
@@ -74,7 +75,9 @@ void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link)
             continue;
         }
         if (kind == TF_PG_CHECK) {
-            tf_pg_health_ask(link);
+            tf_pg_health_ask(health, link);
+        } else if (kind == TF_PG_KEY) {
+            tf_pg_key_ask(key, health, link);
         } else if (kind == TF_PG_ROOM) {
             ask_room(link, upkeep->room_size);
         } else {
@@ -96,9 +99,11 @@ static void take_snapshot(tf_pg_upkeep *upkeep, uint64_t oldest, tf_log *log)
     upkeep->oldest_snapshot = oldest;
 }
 
-bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *health, char why[TF_WHY_MAX])
+bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *health, tf_pg_key_lock *key,
+                       char why[TF_WHY_MAX])
 {
     bool is_usable = true;
+    tf_pg_key_heard(key, link->since);
     for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
         tf_pg_task *task = &upkeep->tasks[kind];
         if (task->place == 0) {
@@ -123,6 +128,10 @@ bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *hea
             task->is_wanted = task->is_wanted || tf_pg_scalar(*result) != 0;
         } else if (kind == TF_PG_SNAPSHOTS) {
             take_snapshot(upkeep, tf_pg_scalar(*result), health->log);
+        }
+        if (kind == TF_PG_KEY && !tf_pg_key_take(key, health, *result)) {
+            (void)tf_why(why, "another relay has taken over this relay's key");
+            is_usable = false;
         }
         PQclear(*result);
         *result = NULL;

@@ -1,0 +1,111 @@
+#include "node/store/postgres/key_lock.h"
+
+#include "node/sys/edge_mem.h"
+
+#define TERM (13 * TF_SECOND)     /* as in ASK_SQL, and as long as MQTT waits for a silent relay */
+#define TRUSTED (10 * TF_SECOND)  /* a holder that is silent for longer must ask again; less than a term */
+#define RECONNECT (3 * TF_SECOND) /* left to a holder whose connection has broken; it dials at least once a second */
+
+/* Finds a rival's last sign of life, and takes the lock if there is none and $4 allows it. Askers take turns.
+ *
+ * Release 0.4 has no lock, so with $3 its writes count: requests in the tables $mqtt and $bridges start with the key, and
+ * it renews its leases there at least every 3 s. The activity of another role is hidden, and counts as recent. */
+#define ASK_SQL                                                                                                        \
+    "WITH rival AS MATERIALIZED (SELECT greatest("                                                                     \
+    "(SELECT (extract(epoch FROM max(coalesce(state_change, now()))) * 1000)::bigint FROM pg_stat_get_activity(NULL) " \
+    "WHERE pid NOT IN (pg_backend_pid(), $2) AND NOT pg_try_advisory_xact_lock_shared($1 # pid) "                      \
+    "AND abs(extract(epoch FROM coalesce(state_change, now()) - now())) < 13), "                                       \
+    "(SELECT max((SELECT max(stored_ms) FROM twofold.message WHERE channel = c.id "                                    \
+    "AND seq >= (SELECT twofold.find_seq(c.id, twofold.now_ms() - 4000, false)) "                                      \
+    "AND substring(body FROM 2 FOR 8) = int8send($1))) "                                                               \
+    "FROM twofold.channel c WHERE $3 <> 0 AND name IN ('$mqtt', '$bridges') AND NOT deleted)) AS ms "                  \
+    "FROM pg_advisory_xact_lock($1)) "                                                                                 \
+    "SELECT ms, CASE WHEN ms IS NULL AND $4 <> 0 THEN "                                                                \
+    "(SELECT pg_backend_pid()::bigint FROM pg_advisory_lock($1 # pg_backend_pid())) END FROM rival"
+
+tf_key_tenure tf_pg_key_tenure(const tf_pg_key_lock *lock)
+{
+    if (lock->key == 0 || (lock->is_locked && tf_edge_now() < lock->heard_at + TRUSTED)) {
+        return TF_KEY_HELD;
+    }
+    return lock->is_holder ? TF_KEY_UNCONFIRMED : TF_KEY_ELSEWHERE;
+}
+
+bool tf_pg_key_is_wanted(const tf_pg_key_lock *lock)
+{
+    return lock->key != 0 && !lock->is_locked;
+}
+
+void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg_link *link)
+{
+    /* After a restart of the database, the rival may not be back yet. */
+    const bool may_take = !lock->has_rival || (lock->is_answered && tf_edge_now() >= lock->take_at);
+    tf_pg_args args = {0};
+    tf_pg_args_begin(&args, "iiii");
+    tf_pg_put(&args, lock->key);
+    tf_pg_put(&args, lock->backend);
+    tf_pg_put(&args, !lock->is_holder && tf_pg_health_sees_release_0_4(health));
+    tf_pg_put(&args, may_take);
+    tf_pg_link_send(link, ASK_SQL, &args);
+    tf_pg_args_clear(&args);
+}
+
+static void hold(tf_pg_key_lock *lock, uint64_t backend, tf_log *log)
+{
+    if (lock->has_rival) {
+        TF_LOG(log, TF_LOG_INFO, "key_acquired", NULL, tf_log_str("reason", "the other relay with this key has gone"));
+    }
+    lock->backend = backend;
+    lock->is_holder = lock->is_locked = true;
+    lock->has_rival = false;
+}
+
+static void yield(tf_pg_key_lock *lock, tf_log *log)
+{
+    if (!lock->has_rival) {
+        TF_LOG(log, TF_LOG_ERROR, "key_in_use", NULL,
+               tf_log_str("reason", "another relay of this store is running with the same key, so MQTT clients and "
+                                    "bridges to brokers wait until it has gone"),
+               tf_log_str("advice", "give each relay its own key"));
+    }
+    lock->has_rival = true;
+    lock->is_holder = false;
+    lock->take_at = tf_edge_now() + RECONNECT;
+}
+
+bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGresult *answer)
+{
+    tf_pg_row row = {.result = answer};
+    const uint64_t rival_ms = tf_pg_get(&row);
+    const uint64_t backend = tf_pg_get(&row);
+    const bool was_holder = lock->is_holder;
+    /* One sign may be the last of a relay that has just died. */
+    const bool is_rival_alive = rival_ms != 0 && lock->rival_ms != 0 && rival_ms != lock->rival_ms;
+    /* A pooler in transaction mode keeps the locks of relays that have gone. */
+    const bool cannot_tell = health->is_pooled || (!tf_pg_succeeded(answer) && !lock->has_rival);
+    if (!lock->is_answered) {
+        lock->take_at = tf_edge_now() + TERM;
+    }
+    lock->is_answered = true;
+    lock->rival_ms = rival_ms;
+    if (backend != 0 || cannot_tell) {
+        hold(lock, backend, health->log);
+    } else if (is_rival_alive) {
+        yield(lock, health->log);
+    }
+    return lock->is_holder || !was_holder;
+}
+
+void tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at)
+{
+    if (sent_at >= lock->heard_at + TRUSTED) {
+        lock->is_locked = false;
+    }
+    lock->heard_at = sent_at;
+}
+
+void tf_pg_key_disconnected(tf_pg_key_lock *lock)
+{
+    lock->is_locked = lock->is_answered = false;
+    lock->rival_ms = 0;
+}
