@@ -577,6 +577,15 @@ bool tf_mqtt_backlog_has_debt(const tf_mqtt_backlog *backlog)
     return at != NULL;
 }
 
+bool tf_mqtt_backlog_awaits_acks(const tf_mqtt_backlog *backlog)
+{
+    const tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL);
+    while (at != NULL && flight_count(at) == at->due) {
+        at = tf_mqtt_cursor_next(backlog, at);
+    }
+    return at != NULL;
+}
+
 /* Without a cursor, and from `end` on, the flights' messages are gone. */
 static tf_err read_flights(tf_mqtt_backlog *backlog, tf_mqtt_cursor *at, uint64_t end, tf_reader *r, tf_list *flights)
 {

@@ -104,6 +104,8 @@ void tf_mqtt_backlog_schedule(tf_mqtt_backlog *backlog);
 void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog);
 /* True if it has to read or repeat stored messages of this feed. */
 bool tf_mqtt_backlog_is_behind(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+/* True if a connected client has yet to acknowledge one of its messages. */
+bool tf_mqtt_backlog_awaits_acks(const tf_mqtt_backlog *backlog);
 /* Iterates over the feeds that have messages which were not offered yet. *place starts as NULL. */
 const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place);
 /* The first seq that it has yet to send or to send again; UINT64_MAX: there is none. */

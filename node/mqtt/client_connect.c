@@ -1,4 +1,5 @@
 /* From CONNECT to CONNACK: the login, the will, the takeover of a session, and the commit. */
+#include "node/hub/hub_table.h"
 #include "node/mqtt/client_internal.h"
 #include "node/mqtt/publish_queue.h"
 #include "node/mqtt/roaming.h"
@@ -70,11 +71,15 @@ void tf_mqtt_connect_start(tf_mqtt_client *client)
 
 /* -- admission ----------------------------------------------------------------------------------------------------- */
 
-static tf_mqtt_client *rival_of(const tf_mqtt_client *client)
+static const tf_mqtt_session *session_of(const tf_mqtt_client *client)
 {
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(client->author);
-    const tf_mqtt_session *session =
-        tf_mqtt_session_find(tf_mqtt_broker_of(client)->sessions, identity->user, identity->client_id);
+    return tf_mqtt_session_find(tf_mqtt_broker_of(client)->sessions, identity->user, identity->client_id);
+}
+
+static tf_mqtt_client *rival_of(const tf_mqtt_client *client)
+{
+    const tf_mqtt_session *session = session_of(client);
     return session == NULL ? NULL : tf_mqtt_session_owner(session);
 }
 
@@ -145,11 +150,18 @@ static uint32_t expiry_of(const tf_mqtt_packet *packet)
     return tf_mqtt_properties_number(packet->properties, TF_MQTT_PROP_SESSION_EXPIRY, is_unlimited ? UINT32_MAX : 0);
 }
 
-static tf_mqtt_fault session_fault(tf_err err)
+static tf_mqtt_fault session_fault(const tf_mqtt_client *client, tf_err err)
 {
-    return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, err == TF_ERR_LIMIT_ITEMS
-                                                           ? "the limit [mqtt] sessions is reached"
-                                                           : "the session cannot be stored"};
+    if (err != TF_ERR_LIMIT_ITEMS) {
+        return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, "the session cannot be stored"};
+    }
+    const char *cause =
+        tf_mqtt_sessions_have_room(tf_mqtt_broker_of(client)->sessions, 0)
+            ? "offline sessions fill the limit [mqtt] sessions; look for a client that keeps changing its "
+              "identifier, and lower session_expiry or raise the limit"
+            : "connected clients fill the limit [mqtt] sessions; raise it";
+    tf_mqtt_client_log(client, TF_MQTT_LOG_WARN, "mqtt_session_limit", cause);
+    return (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE, "the limit [mqtt] sessions is reached"};
 }
 
 static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet)
@@ -170,7 +182,7 @@ static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet
     tf_err err =
         tf_mqtt_session_attach(tf_mqtt_broker_of(client)->sessions, &attachment, &session, &client->was_present);
     if (err != TF_OK) {
-        return session_fault(err);
+        return session_fault(client, err);
     }
     client->session = session;
     client->asked_for_expiry = attachment.expiry_s > 0;
@@ -189,9 +201,13 @@ static bool is_session_here(tf_mqtt_client *client, const tf_mqtt_packet *packet
     if (is_plain && packet->connect.client_id.len == 0) {
         return true;
     }
-    tf_err err = tf_mqtt_roaming_admit(tf_mqtt_broker_of(client)->roaming, client, is_plain);
+    const tf_mqtt_broker *broker = tf_mqtt_broker_of(client);
+    const bool is_new = client->hold == NULL && session_of(client) == NULL;
+    tf_err err = is_new && !tf_mqtt_sessions_have_room(broker->sessions, expiry_of(packet))
+                     ? TF_ERR_LIMIT_ITEMS
+                     : tf_mqtt_roaming_admit(broker->roaming, client, is_plain);
     if (err != TF_OK && err != TF_ERR_AGAIN) {
-        tf_mqtt_client_end(client, session_fault(err));
+        tf_mqtt_client_end(client, session_fault(client, err));
     }
     return err == TF_OK;
 }
@@ -305,6 +321,8 @@ tf_time tf_mqtt_connect_run(tf_mqtt_client *client)
     }
     if (client->state == TF_MQTT_AWAITING) {
         tf_mqtt_client_cut(client, TF_MQTT_KEEPALIVE_TIMEOUT, "no CONNECT within 10 s");
+    } else if (tf_hub_key_tenure(broker->hub) == TF_KEY_ELSEWHERE) {
+        tf_mqtt_client_cut(client, TF_MQTT_SERVER_UNAVAILABLE, TF_KEY_ELSEWHERE_TEXT);
     } else {
         tf_mqtt_client_cut(client, TF_MQTT_SERVER_UNAVAILABLE, "the login or the store took more than 10 s");
     }

@@ -321,10 +321,6 @@ tf_err tf_mqtt_roaming_admit(tf_mqtt_roaming *roaming, tf_mqtt_client *client, b
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(client->author);
     tf_mqtt_hold *hold = client->hold;
     if (hold == NULL) {
-        if (broker->counters.sessions >= broker->limits.sessions &&
-            tf_mqtt_session_find(broker->sessions, identity->user, identity->client_id) == NULL) {
-            return TF_ERR_LIMIT_ITEMS;
-        }
         const tf_mqtt_name name = tf_mqtt_name_of(broker->records, identity->user, identity->client_id);
         hold = tf_mqtt_hold_find(roaming, &name);
         if (hold == NULL && (hold = tf_mqtt_hold_new(roaming, &name, identity->user, identity->client_id)) == NULL) {
@@ -369,7 +365,8 @@ static tf_time run_pulse(tf_mqtt_roaming *roaming)
 {
     const tf_mqtt_broker *broker = roaming->broker;
     tf_mqtt_pulse_news news = {0};
-    const bool is_needed = roaming->directory.count > 0 || !tf_list_is_empty(&roaming->holds);
+    const bool is_needed = roaming->directory.count > 0 || !tf_list_is_empty(&roaming->holds) ||
+                           tf_mqtt_sessions_have_groups(broker->sessions);
     tf_time deadline = tf_mqtt_pulse_run(&roaming->pulse, is_needed, &news);
     if (news.has_lapsed) {
         lapse(roaming);

@@ -23,7 +23,7 @@ bool tf_mqtt_roaming_awaits(const tf_mqtt_roaming *roaming, uint64_t relay);
 const char *tf_mqtt_roaming_problem(const tf_mqtt_roaming *roaming);
 
 /* For a client that has logged in. A plain one has no will and wants no stored session. TF_OK: it may attach now.
- * TF_ERR_AGAIN: it is woken when its session is here. TF_ERR_LIMIT_ITEMS: too many sessions. TF_ERR_NOMEM. */
+ * TF_ERR_AGAIN: it is woken when its session is here. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_roaming_admit(tf_mqtt_roaming *roaming, tf_mqtt_client *client, bool is_plain);
 /* The client has attached or closed, and waits no more. */
 void tf_mqtt_roaming_dismiss(tf_mqtt_client *client);

@@ -1,5 +1,6 @@
 /* Shared by roaming.c (all names, dead relays), roaming_survey.c (what the records say about one name), roaming_hold.c
- * (this relay's claim to one name) and roaming_take.c (making its records this relay's own). */
+ * (this relay's claim to one name) and roaming_take.c (making its records this relay's own). shared_relays.c uses the pulse
+ * and the merger. */
 #ifndef TF_NODE_MQTT_ROAMING_INTERNAL_H
 #define TF_NODE_MQTT_ROAMING_INTERNAL_H
 

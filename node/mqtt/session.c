@@ -39,6 +39,7 @@ struct tf_mqtt_sessions {
     tf_time sweep_at;
     tf_time no_sweep_before;
     uint64_t ready_mark;
+    size_t online; /* sessions that have a connection */
     bool is_loaded;
     bool is_ready;
 };
@@ -333,6 +334,13 @@ static tf_time sweep(tf_mqtt_sessions *sessions)
 
 /* -- connections --------------------------------------------------------------------------------------------------- */
 
+bool tf_mqtt_sessions_have_room(const tf_mqtt_sessions *sessions, uint32_t expiry_s)
+{
+    const tf_mqtt_broker *broker = sessions->broker;
+    const bool is_persistent = expiry_s > 0 && broker->limits.session_expiry_s > 0;
+    return (is_persistent ? broker->counters.sessions : sessions->online) < broker->limits.sessions;
+}
+
 tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachment *attachment, tf_mqtt_session **out,
                               bool *was_present)
 {
@@ -341,7 +349,7 @@ tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachme
     tf_mqtt_session *session = tf_mqtt_session_find(sessions, identity->user, identity->client_id);
     bool had_record = session != NULL && session->has_record;
     TF_ASSERT(session == NULL || !session->backlog.is_online);
-    if (session == NULL && broker->counters.sessions >= broker->limits.sessions) {
+    if (session == NULL && !tf_mqtt_sessions_have_room(sessions, attachment->expiry_s)) {
         return TF_ERR_LIMIT_ITEMS;
     }
     bool has_expired = session != NULL && expires_at(session) <= broker->now;
@@ -363,6 +371,7 @@ tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachme
     }
     tf_mqtt_outbox_attach(&session->outbox, attachment);
     tf_mqtt_backlog_set_online(&session->backlog, true);
+    sessions->online++;
     /* A known session may read its backlog although the store is full. */
     tf_mqtt_outbox_await_commit(&session->outbox, !*was_present || !had_record);
     if (had_record && !session->backlog.is_durable) {
@@ -397,6 +406,7 @@ void tf_mqtt_session_detach(tf_mqtt_session *session)
     session->has_mark = false;
     session->left_ms = session->saved_ms = now_ms(sessions);
     tf_mqtt_backlog_set_online(&session->backlog, false);
+    sessions->online--;
     tf_mqtt_outbox_detach(&session->outbox);
     if (tf_mqtt_session_expiry(session) == 0) {
         end(session);
@@ -623,6 +633,11 @@ const tf_mqtt_feeds *tf_mqtt_sessions_feeds(const tf_mqtt_sessions *sessions)
     return sessions->parts.feeds;
 }
 
+bool tf_mqtt_sessions_have_groups(const tf_mqtt_sessions *sessions)
+{
+    return tf_mqtt_groups_exist(sessions->parts.groups);
+}
+
 void tf_mqtt_session_save_soon(tf_mqtt_session *session)
 {
     tf_mqtt_backlog_save_soon(&session->backlog);
@@ -667,9 +682,6 @@ tf_err tf_mqtt_session_import(tf_mqtt_session *session, tf_mqtt_record_kind what
 {
     if (what == TF_MQTT_RECORD_OUTBOUND) {
         return read_state(session, value);
-    }
-    if (what == TF_MQTT_RECORD_SHARED) {
-        return tf_mqtt_groups_import(session->sessions->parts.groups, text, value);
     }
     tf_err err = tf_mqtt_filters_load(&session->filters, text, value);
     return err == TF_ERR_PEER_SYNTAX ? TF_OK : err;
@@ -738,7 +750,8 @@ tf_time tf_mqtt_sessions_run(tf_mqtt_sessions *sessions)
     if (!sessions->is_loaded && (!tf_mqtt_routes_are_ready(broker->routes) || !load(sessions))) {
         return broker->now + LOAD_RETRY;
     }
-    tf_time deadline = tf_mqtt_feeds_run(sessions->parts.feeds);
+    tf_time deadline = sessions->is_ready ? tf_mqtt_groups_run(sessions->parts.groups) : TF_NEVER;
+    deadline = tf_time_min(deadline, tf_mqtt_feeds_run(sessions->parts.feeds));
     bool was_ready = sessions->is_ready; /* the clients have then had a turn to load their wills */
     pass_marks(sessions);
     deadline = was_ready ? tf_time_min(deadline, sweep(sessions)) : deadline;

@@ -30,6 +30,8 @@ void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions);
 bool tf_mqtt_sessions_are_ready(const tf_mqtt_sessions *sessions);
 /* While broker->is_draining, positions are written without delay. True: all were handed to the records. */
 bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions);
+/* True if this relay has a part in a shared subscription. */
+bool tf_mqtt_sessions_have_groups(const tf_mqtt_sessions *sessions);
 /* The first seq of the channel that a session may still need, or UINT64_MAX. */
 uint64_t tf_mqtt_sessions_first_owed(const tf_mqtt_sessions *sessions, tf_slice channel);
 /* Sends a change of one of the relay's own topics, at QoS 0, to the connected subscribers. Retain it first. */
@@ -65,6 +67,8 @@ tf_mqtt_session *tf_mqtt_session_find(const tf_mqtt_sessions *sessions, tf_slice
 /* The owner of the attached connection, or NULL. To take a session over, detach that connection first. */
 void *tf_mqtt_session_owner(const tf_mqtt_session *session);
 
+/* Whether a new session with this expiry is within the limit. Offline sessions count only against persistent ones. */
+bool tf_mqtt_sessions_have_room(const tf_mqtt_sessions *sessions, uint32_t expiry_s);
 /* Resumes or makes the session, which must not be attached. TF_ERR_LIMIT_ITEMS: too many sessions. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachment *attachment,
                                             tf_mqtt_session **out, bool *was_present);
@@ -108,7 +112,7 @@ void tf_mqtt_session_discard(tf_mqtt_session *session);
 
 /* Forgets the session with this key, and makes an empty one. NULL: out of memory. */
 tf_mqtt_session *tf_mqtt_session_begin_import(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id);
-/* Takes the value of a record: first OUTBOUND, then each FILTER and each SHARED, with the filter's text. TF_ERR_NOMEM. */
+/* Takes the value of a record: first OUTBOUND, then each FILTER, with the filter's text. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_session_import(tf_mqtt_session *session, tf_mqtt_record_kind what, tf_slice text,
                                             tf_slice value);
 /* One that is whole is saved soon. Any other is forgotten. */

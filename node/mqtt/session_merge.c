@@ -3,7 +3,6 @@
 #include "node/mqtt/session_merge.h"
 
 #include "node/mqtt/backlog.h"
-#include "node/mqtt/codec/topic.h"
 #include "node/mqtt/feed.h"
 #include "node/mqtt/session.h"
 
@@ -54,7 +53,8 @@ typedef struct debt {
 } debt;
 
 typedef struct source {
-    const tf_mqtt_entry *entry;
+    const tf_mqtt_entry *entry; /* of a session */
+    uint64_t relay;
     copy record;
     tf_slice backlog; /* in the record */
     debt *debts;      /* for each feed */
@@ -67,6 +67,7 @@ typedef struct merge {
     const tf_mqtt_feeds *feeds;
     size_t feed_count;
     source *sources;
+    debt *debts; /* of all sources */
     size_t count;
     size_t at; /* the source whose filters are read */
     tf_mqtt_session *session;
@@ -101,8 +102,7 @@ static tf_err keep_value(void *ctx, tf_slice key, tf_slice value)
 static tf_err fetch(const merge *m, source *from, tf_mqtt_record_kind kind, tf_slice key)
 {
     clear_copy(&from->record);
-    tf_err err =
-        tf_mqtt_records_find(m->broker->records, from->entry->bundle->relay, kind, key, keep_value, &from->record);
+    tf_err err = tf_mqtt_records_find(m->broker->records, from->relay, kind, key, keep_value, &from->record);
     from->backlog = tf_slice_of(from->record.bytes, from->record.len);
     return err;
 }
@@ -211,7 +211,7 @@ static tf_err find_debt(const merge *m, const source *from, const tf_mqtt_feed *
 {
     position p = {0};
     tf_reader r;
-    tf_err err = find_position(m, from->entry->bundle->relay, feed, &p);
+    tf_err err = find_position(m, from->relay, feed, &p);
     *out = (debt){.unread = p.id != 0 ? lower(p.next, p.end) : feed->next};
     tf_rd_init(&r, from->backlog);
     for (cursor c; out->end == 0 && read_cursor(&r, &c);) {
@@ -369,7 +369,7 @@ static tf_err merge_states(const merge *m, copy *out, tf_writer *w)
     return TF_OK;
 }
 
-/* -- filters (filters.c, shared.c) --------------------------------------------------------------------------------- */
+/* -- filters (filters.c) ------------------------------------------------------------------------------------------- */
 
 static tf_err find_holders(const merge *m, tf_slice text)
 {
@@ -381,7 +381,7 @@ static tf_err find_holders(const merge *m, tf_slice text)
         }
         tf_wr_bytes(&w, tf_mqtt_entry_key(from->entry));
         tf_wr_bytes(&w, text);
-        from->has_filter = tf_mqtt_records_has(m->broker->records, from->entry->bundle->relay, TF_MQTT_RECORD_FILTER,
+        from->has_filter = tf_mqtt_records_has(m->broker->records, from->relay, TF_MQTT_RECORD_FILTER,
                                                tf_slice_of(key.bytes, key.len));
     }
     clear_copy(&key);
@@ -431,48 +431,12 @@ static tf_err import_filter(void *ctx, tf_slice key, tf_slice value)
     return err;
 }
 
-/* The relays that have no record of the group are left out, so this reorders the sources. */
-static tf_err import_group(void *ctx, tf_slice key, tf_slice value)
-{
-    const merge *m = ctx;
-    const tf_slice text = tf_slice_of(key.data + sizeof(uint64_t), key.len - sizeof(uint64_t));
-    tf_slice group;
-    tf_slice filter;
-    (void)value;
-    if (!tf_mqtt_filter_split(text, &group, &filter) || group.len == 0) {
-        return TF_OK;
-    }
-    merge found = *m;
-    found.count = 0;
-    for (source *from = m->sources; from < m->sources + m->count; from++) {
-        tf_err err = fetch(m, from, TF_MQTT_RECORD_SHARED, text);
-        if (err != TF_OK || (err = find_debts(m, from)) != TF_OK) {
-            return err;
-        }
-        if (from->record.len > 0) {
-            source other = m->sources[found.count];
-            m->sources[found.count++] = *from;
-            *from = other;
-        }
-    }
-    copy merged = {.mem = m->broker->mem};
-    tf_writer w;
-    if (found.count == 0 || !make_copy(&merged, backlog_size(&found), &w)) {
-        return found.count == 0 ? TF_OK : TF_ERR_NOMEM;
-    }
-    write_backlog(&found, &w);
-    tf_err err =
-        tf_mqtt_session_import(m->session, TF_MQTT_RECORD_SHARED, text, tf_slice_of(merged.bytes, tf_wr_len(&w)));
-    clear_copy(&merged);
-    return err;
-}
-
-static tf_err each_filter(merge *m, const tf_mqtt_entry *const *sessions, tf_mqtt_record_visit *visit)
+static tf_err import_filters(merge *m, const tf_mqtt_entry *const *sessions)
 {
     for (m->at = 0; m->at < m->count; m->at++) {
         const tf_mqtt_bundle *parts = tf_mqtt_directory_parts_of(m->merger->directory, sessions[m->at]);
         for (const tf_mqtt_entry *at = NULL; (at = tf_mqtt_bundle_next_of(parts, TF_MQTT_RECORD_FILTER, at)) != NULL;) {
-            tf_err err = tf_mqtt_records_read(m->broker->records, tf_mqtt_entry_ref(at), visit, m);
+            tf_err err = tf_mqtt_records_read(m->broker->records, tf_mqtt_entry_ref(at), import_filter, m);
             if (err != TF_OK) {
                 return err;
             }
@@ -496,10 +460,7 @@ static tf_err import(merge *m, tf_slice user, tf_slice client_id, const tf_mqtt_
     }
     clear_copy(&state);
     if (err == TF_OK) {
-        err = each_filter(m, sessions, import_filter);
-    }
-    if (err == TF_OK) {
-        err = each_filter(m, sessions, import_group);
+        err = import_filters(m, sessions);
     }
     if (m->session != NULL) {
         tf_mqtt_session_end_import(m->session, err == TF_OK);
@@ -507,28 +468,80 @@ static tf_err import(merge *m, tf_slice user, tf_slice client_id, const tf_mqtt_
     return err;
 }
 
+static size_t debts_size(const merge *m)
+{
+    return (m->count * m->feed_count + 1) * sizeof(debt);
+}
+
+/* False: out of memory. Clear it in either case. */
+static bool init_merge(merge *m, tf_mqtt_merger *merger, size_t count)
+{
+    tf_mqtt_broker *broker = merger->directory->broker;
+    *m = (merge){.merger = merger, .broker = broker, .feeds = tf_mqtt_sessions_feeds(broker->sessions), .count = count};
+    for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(m->feeds, feed)) != NULL;) {
+        m->feed_count++;
+    }
+    m->debts = tf_alloc(broker->mem, debts_size(m));
+    m->sources = m->debts != NULL ? tf_alloc(broker->mem, count * sizeof(source)) : NULL;
+    for (size_t i = 0; m->sources != NULL && i < count; i++) {
+        m->sources[i] = (source){.record.mem = broker->mem, .debts = m->debts + i * m->feed_count};
+    }
+    return m->sources != NULL;
+}
+
+static void clear_merge(merge *m)
+{
+    for (size_t i = 0; m->sources != NULL && i < m->count; i++) {
+        clear_copy(&m->sources[i].record);
+    }
+    tf_free(m->broker->mem, m->sources, m->count * sizeof(source));
+    tf_free(m->broker->mem, m->debts, debts_size(m));
+}
+
 tf_err tf_mqtt_merge(tf_mqtt_merger *merger, tf_slice user, tf_slice client_id, const tf_mqtt_entry *const *sessions,
                      size_t count)
 {
-    tf_mqtt_broker *broker = merger->directory->broker;
-    merge m = {.merger = merger, .broker = broker, .feeds = tf_mqtt_sessions_feeds(broker->sessions), .count = count};
-    for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(m.feeds, feed)) != NULL;) {
-        m.feed_count++;
-    }
-    const size_t debts_size = (count * m.feed_count + 1) * sizeof(debt);
-    debt *debts = tf_alloc(broker->mem, debts_size);
-    m.sources = tf_alloc(broker->mem, count * sizeof(source));
+    merge m;
     tf_err err = TF_ERR_NOMEM;
-    if (debts != NULL && m.sources != NULL) {
+    if (init_merge(&m, merger, count)) {
         for (size_t i = 0; i < count; i++) {
-            m.sources[i] = (source){.entry = sessions[i], .record.mem = broker->mem, .debts = debts + i * m.feed_count};
+            m.sources[i].entry = sessions[i];
+            m.sources[i].relay = sessions[i]->bundle->relay;
         }
         err = import(&m, user, client_id, sessions);
-        for (size_t i = 0; i < count; i++) {
-            clear_copy(&m.sources[i].record);
-        }
     }
-    tf_free(broker->mem, m.sources, count * sizeof(source));
-    tf_free(broker->mem, debts, debts_size);
+    clear_merge(&m);
+    return err;
+}
+
+/* -- a group (shared.c) -------------------------------------------------------------------------------------------- */
+
+static tf_err visit_group(const merge *m, tf_slice text, tf_mqtt_record_visit *visit, void *ctx)
+{
+    copy merged = {.mem = m->broker->mem};
+    tf_writer w;
+    tf_err err = fetch(m, m->sources, TF_MQTT_RECORD_SHARED, text);
+    if (err != TF_OK || (err = find_debts(m, m->sources)) != TF_OK) {
+        return err;
+    }
+    if (!make_copy(&merged, backlog_size(m), &w)) {
+        return TF_ERR_NOMEM;
+    }
+    write_backlog(m, &w);
+    err = visit(ctx, text, tf_slice_of(merged.bytes, tf_wr_len(&w)));
+    clear_copy(&merged);
+    return err;
+}
+
+tf_err tf_mqtt_merge_group(tf_mqtt_merger *merger, uint64_t relay, tf_slice text, tf_mqtt_record_visit *visit,
+                           void *ctx)
+{
+    merge m;
+    tf_err err = TF_ERR_NOMEM;
+    if (init_merge(&m, merger, 1)) {
+        m.sources->relay = relay;
+        err = visit_group(&m, text, visit, ctx);
+    }
+    clear_merge(&m);
     return err;
 }

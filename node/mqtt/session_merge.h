@@ -25,5 +25,8 @@ typedef struct tf_mqtt_merger {
  * relay's session, which must have no client, and whose records stay. TF_ERR_AGAIN: the store is reading. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_merge(tf_mqtt_merger *merger, tf_slice user, tf_slice client_id,
                                    const tf_mqtt_entry *const *sessions, size_t count);
+/* Visits the backlog that a shared subscription has at that relay, in a form that holds here. The errors are the same. */
+TF_MUST_CHECK tf_err tf_mqtt_merge_group(tf_mqtt_merger *merger, uint64_t relay, tf_slice text,
+                                         tf_mqtt_record_visit *visit, void *ctx);
 
 #endif

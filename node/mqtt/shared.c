@@ -1,40 +1,19 @@
-#include "node/mqtt/shared.h"
-
 #include "node/mqtt/codec/topic.h"
-#include "node/mqtt/codec/trie.h"
+#include "node/mqtt/shared_internal.h"
 
-struct tf_mqtt_groups {
-    tf_mqtt_broker *broker;
-    tf_mqtt_backlogs *backlogs;
-    tf_mqtt_trie *trie;
-    tf_list all;
-};
+typedef tf_mqtt_group group;
 
-typedef struct tf_mqtt_group {
-    tf_mqtt_groups *groups;
-    tf_list_node in_all;
-    tf_mqtt_trie_entry entry;
-    tf_mqtt_backlog backlog;
-    tf_list members; /* the first is next in turn */
-    size_t count;
-    size_t online;
-    size_t durable;
-    size_t acking; /* members at QoS 1 */
-    bool has_record;
-    size_t text_len;
-    uint8_t text[]; /* "$share/GROUP/FILTER", the key of its record */
-} group;
-
-static tf_slice text_of(const group *self)
+static bool is_store_shared(const tf_mqtt_groups *groups)
 {
-    return tf_slice_of(self->text, self->text_len);
+    return groups->broker->roaming != NULL;
 }
 
 /* -- delivery ------------------------------------------------------------------------------------------------------ */
 
+/* A group without members here keeps its backlog for those at other relays. */
 static uint8_t qos_of(const group *self, const tf_mqtt_message *message)
 {
-    return self->acking > 0 && message->qos > 0;
+    return (self->acking > 0 || self->count == 0) && message->qos > 0;
 }
 
 static tf_mqtt_offered offer_to(const tf_mqtt_member *member, const tf_mqtt_message *message, tf_mqtt_flight *again)
@@ -91,6 +70,9 @@ static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *me
         !tf_mqtt_filter_matches(tf_mqtt_trie_key(&self->entry), message->topic)) {
         return TF_MQTT_SKIPPED;
     }
+    if (!tf_mqtt_group_may_send(self, message)) {
+        return TF_MQTT_NOT_NOW;
+    }
     tf_mqtt_offered result = TF_MQTT_SKIPPED;
     for (size_t i = 0; i < self->count && result != TF_MQTT_SENT; i++) {
         tf_mqtt_member *member = TF_CONTAINER(self->members.head.next, tf_mqtt_member, in_group);
@@ -99,6 +81,7 @@ static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *me
         tf_mqtt_offered one = member->is_online ? offer_to(member, message, again) : TF_MQTT_SKIPPED;
         result = one == TF_MQTT_SKIPPED ? result : one;
     }
+    self->has_sent |= result == TF_MQTT_SENT && message->qos > 0;
     return result == TF_MQTT_SKIPPED && qos > 0 && is_for_absent_member(self, message) ? TF_MQTT_NOT_NOW : result;
 }
 
@@ -109,7 +92,7 @@ static bool wants(tf_mqtt_backlog *backlog, const tf_mqtt_message *message)
     while (at != NULL && !tf_mqtt_outbox_may_read(at->outbox, message)) {
         at = next_member(self, at);
     }
-    return at != NULL;
+    return at != NULL || self->count == 0;
 }
 
 static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)
@@ -130,7 +113,7 @@ bool tf_mqtt_groups_take(tf_mqtt_groups *groups, const tf_mqtt_message *message,
         group *self = TF_CONTAINER(entry, group, entry);
         if (message->feed == NULL) {
             (void)offer(&self->backlog, message, NULL);
-        } else {
+        } else if (tf_mqtt_group_takes(self, message)) {
             is_taken &= tf_mqtt_backlog_take(&self->backlog, message, qos_of(self, message));
         }
     }
@@ -145,13 +128,13 @@ void tf_mqtt_groups_list(tf_mqtt_groups *groups, const tf_mqtt_message *message,
     }
 }
 
-/* -- records: the value is the backlog ----------------------------------------------------------------------------- */
+/* -- records: the value is the backlog, and in a shared store the role ----------------------------------------------- */
 
 static tf_err save(tf_mqtt_backlog *backlog)
 {
     group *self = TF_CONTAINER(backlog, group, backlog);
     const tf_mqtt_broker *broker = self->groups->broker;
-    size_t size = tf_mqtt_backlog_record_size(backlog);
+    size_t size = tf_mqtt_backlog_record_size(backlog) + sizeof(self->saved_role);
     uint8_t *value = tf_alloc(broker->mem, size);
     if (value == NULL) {
         return TF_ERR_NOMEM;
@@ -159,11 +142,16 @@ static tf_err save(tf_mqtt_backlog *backlog)
     tf_writer w;
     tf_wr_init(&w, value, size);
     tf_mqtt_backlog_write(backlog, &w);
-    tf_err err =
-        tf_mqtt_records_put(broker->records, TF_MQTT_RECORD_SHARED, text_of(self), tf_slice_of(value, tf_wr_len(&w)));
+    if (is_store_shared(self->groups)) {
+        tf_wr_u64(&w, tf_mqtt_group_role(self));
+    }
+    tf_err err = tf_mqtt_records_put(broker->records, TF_MQTT_RECORD_SHARED, tf_mqtt_group_text(self),
+                                     tf_slice_of(value, tf_wr_len(&w)));
     tf_free(broker->mem, value, size);
     if (err == TF_OK) {
         self->has_record = true;
+        self->saved_role = tf_mqtt_group_role(self);
+        self->has_sent = false;
         tf_mqtt_backlog_saved(backlog, false);
     }
     return err;
@@ -180,39 +168,11 @@ static group *find(const tf_mqtt_groups *groups, tf_slice text)
     tf_slice filter;
     tf_mqtt_trie_entry *entry =
         tf_mqtt_filter_split(text, &name, &filter) ? tf_mqtt_trie_find(groups->trie, filter) : NULL;
-    while (entry != NULL && !tf_slice_eq(text_of(TF_CONTAINER(entry, group, entry)), text)) {
+    while (entry != NULL && !tf_slice_eq(tf_mqtt_group_text(TF_CONTAINER(entry, group, entry)), text)) {
         entry = entry->next;
     }
     return entry == NULL ? NULL : TF_CONTAINER(entry, group, entry);
 }
-
-static tf_err load(void *ctx, tf_slice key, tf_slice value)
-{
-    const tf_mqtt_groups *groups = ctx;
-    group *self = find(groups, key);
-    if (self == NULL) {
-        return tf_mqtt_records_remove(groups->broker->records, TF_MQTT_RECORD_SHARED, key);
-    }
-    tf_reader r;
-    tf_rd_init(&r, value);
-    self->has_record = true;
-    return tf_mqtt_backlog_read(&self->backlog, &r, NULL);
-}
-
-tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups)
-{
-    return tf_mqtt_records_each(groups->broker->records, TF_MQTT_RECORD_SHARED, load, groups);
-}
-
-tf_err tf_mqtt_groups_import(tf_mqtt_groups *groups, tf_slice text, tf_slice backlog)
-{
-    group *self = find(groups, text);
-    tf_reader r;
-    tf_rd_init(&r, backlog);
-    return self != NULL && self->count == 1 ? tf_mqtt_backlog_read(&self->backlog, &r, NULL) : TF_OK;
-}
-
-/* -- members ------------------------------------------------------------------------------------------------------- */
 
 static const tf_mqtt_backlog_kind kind = {.offer = offer, .wants = wants, .abandon = abandon, .save = save};
 
@@ -231,9 +191,34 @@ static group *make(tf_mqtt_groups *groups, tf_slice text)
     memcpy(self->text, text.data, text.len);
     tf_list_init(&self->members);
     tf_list_append(&groups->all, &self->in_all);
-    tf_mqtt_backlog_init(&self->backlog, groups->backlogs, &kind, text_of(self));
+    tf_mqtt_backlog_init(&self->backlog, groups->backlogs, &kind, tf_mqtt_group_text(self));
+    tf_mqtt_backlog_set_durable(&self->backlog, is_store_shared(groups));
     return self;
 }
+
+static tf_err load(void *ctx, tf_slice key, tf_slice value)
+{
+    tf_mqtt_groups *groups = ctx;
+    group *self = find(groups, key);
+    if (self == NULL && is_store_shared(groups)) { /* another relay may have members */
+        self = make(groups, key);
+    }
+    if (self == NULL) {
+        return tf_mqtt_records_remove(groups->broker->records, TF_MQTT_RECORD_SHARED, key);
+    }
+    tf_reader r;
+    tf_rd_init(&r, value);
+    self->has_record = true;
+    tf_mqtt_group_resume(self, value);
+    return tf_mqtt_backlog_read(&self->backlog, &r, NULL);
+}
+
+tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups)
+{
+    return tf_mqtt_records_each(groups->broker->records, TF_MQTT_RECORD_SHARED, load, groups);
+}
+
+/* -- members ------------------------------------------------------------------------------------------------------- */
 
 static void drop(group *self)
 {
@@ -243,24 +228,43 @@ static void drop(group *self)
     tf_free(self->groups->broker->mem, self, sizeof(*self) + self->text_len);
 }
 
+/* If this fails, the next start removes it. */
+static void remove_record(group *self)
+{
+    if (self->has_record) {
+        tf_err err =
+            tf_mqtt_records_remove(self->groups->broker->records, TF_MQTT_RECORD_SHARED, tf_mqtt_group_text(self));
+        (void)err;
+        self->has_record = false;
+    }
+}
+
+void tf_mqtt_group_end(group *self)
+{
+    remove_record(self);
+    drop(self);
+}
+
 static void count(tf_mqtt_member *member, bool is_online, bool is_durable)
 {
     group *self = member->group;
+    const bool needs_record = is_store_shared(self->groups);
     if (member->is_online != is_online || member->is_durable != is_durable) {
+        const bool is_first = is_online && self->online == 0;
         self->online += (size_t)is_online - (size_t)member->is_online;
         self->durable += (size_t)is_durable - (size_t)member->is_durable;
         tf_mqtt_backlog_set_online(&self->backlog, self->online > 0);
-        tf_mqtt_backlog_set_durable(&self->backlog, self->durable > 0);
+        tf_mqtt_backlog_set_durable(&self->backlog, self->durable > 0 || needs_record);
         if (member->is_online && !is_online) {
             tf_mqtt_backlog_save_soon(&self->backlog);
+            self->left_at = self->groups->broker->now;
         }
         member->is_online = is_online;
         member->is_durable = is_durable;
+        tf_mqtt_group_review_soon(self, is_first);
     }
-    if (self->durable == 0 && self->has_record) { /* if this fails, the next start removes it */
-        tf_err err = tf_mqtt_records_remove(self->groups->broker->records, TF_MQTT_RECORD_SHARED, text_of(self));
-        (void)err;
-        self->has_record = false;
+    if (self->durable == 0 && !needs_record) {
+        remove_record(self);
     }
     tf_mqtt_backlog_wake(&self->backlog);
 }
@@ -280,6 +284,7 @@ tf_err tf_mqtt_member_join(tf_mqtt_member *member, tf_mqtt_groups *groups, tf_sl
     *member = (tf_mqtt_member){.group = self, .outbox = outbox};
     tf_list_append(&self->members, &member->in_group);
     self->count++;
+    tf_mqtt_group_review_soon(self, false);
     return TF_OK;
 }
 
@@ -298,9 +303,14 @@ void tf_mqtt_member_leave(tf_mqtt_member *member)
     count(member, false, false);
     self->acking -= member->qos;
     tf_list_remove(&member->in_group);
-    if (--self->count == 0) {
+    if (--self->count == 0 && !is_store_shared(self->groups)) { /* otherwise a review ends it */
         drop(self);
     }
+}
+
+bool tf_mqtt_groups_exist(const tf_mqtt_groups *groups)
+{
+    return groups != NULL && !tf_list_is_empty(&groups->all);
 }
 
 tf_mqtt_groups *tf_mqtt_groups_new(tf_mqtt_broker *broker, tf_mqtt_backlogs *backlogs)

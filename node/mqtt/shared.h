@@ -1,5 +1,5 @@
 /* Shared subscriptions. A group has one backlog, and gives each message to the next member that has room. It has a
- * record while it has a persistent member. Pure. Not thread-safe. */
+ * record while it has a persistent member, and always in a shared store. Pure. Not thread-safe. */
 #ifndef TF_NODE_MQTT_SHARED_H
 #define TF_NODE_MQTT_SHARED_H
 
@@ -25,8 +25,11 @@ tf_mqtt_groups *tf_mqtt_groups_new(tf_mqtt_broker *broker, tf_mqtt_backlogs *bac
 void tf_mqtt_groups_free(tf_mqtt_groups *groups);
 /* Reads the records of the groups that the loaded sessions have joined. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups);
-/* Takes the backlog that a group had at another relay, if its only member here has just come from there. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_mqtt_groups_import(tf_mqtt_groups *groups, tf_slice text, tf_slice backlog);
+/* Settles with the other relays of a shared store which one serves each group. Call it once the sessions are ready, before
+ * the feeds run. Returns the next deadline. */
+tf_time tf_mqtt_groups_run(tf_mqtt_groups *groups);
+/* NULL is fine. */
+bool tf_mqtt_groups_exist(const tf_mqtt_groups *groups);
 /* Gives a feed's message to each group that it matches, and adds their number to *work. False: out of memory. */
 bool tf_mqtt_groups_take(tf_mqtt_groups *groups, const tf_mqtt_message *message, size_t *work);
 /* A tf_mqtt_lister. */
@@ -36,7 +39,7 @@ void tf_mqtt_groups_list(tf_mqtt_groups *groups, const tf_mqtt_message *message,
 TF_MUST_CHECK tf_err tf_mqtt_member_join(tf_mqtt_member *member, tf_mqtt_groups *groups, tf_slice text,
                                          tf_mqtt_outbox *outbox);
 void tf_mqtt_member_set(tf_mqtt_member *member, uint8_t qos, bool keeps_retain, uint32_t id);
-/* The group ends with its last member. */
+/* The group ends with its last member at any relay. */
 void tf_mqtt_member_leave(tf_mqtt_member *member);
 /* Its session has come or gone, has become durable or ceased to be, or may have room again. */
 void tf_mqtt_member_update(tf_mqtt_member *member);

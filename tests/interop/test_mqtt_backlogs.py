@@ -55,7 +55,7 @@ def test_sessions_and_messages_expire_also_across_a_restart(world):
     persistent(relay, "ended", False).disconnect(session_expiry=0)
     persistent(relay, present=False).subscribe("t", qos=1).disconnect()
     pub = relay.raw("pub").publish("t", "stale", message_expiry=1).publish("t", "fresh", message_expiry=1000)
-    relay.raw("one too many", reason=0x88)
+    relay.raw("one too many", session_expiry=3600, reason=0x88)
     published = time.time()
     pub.disconnect()
     relay.stop()

@@ -2,9 +2,12 @@
 # takes long
 # only in: ci extra
 import concurrent.futures
+import os
 import resource
+import shutil
 import signal
 import subprocess
+from collections.abc import Callable
 
 from mqtt import clients, wire
 from mqtt.retained import retained
@@ -13,9 +16,10 @@ import lib
 import machine
 import postgres
 import releases
-from admin import Admin
+from admin import Admin, request
 from postgres import with_servers
 
+Start = Callable[..., postgres.Server]
 KEPT = {"clean": False, "session_expiry": 3600}
 NAMES = [f"dev{number}" for number in range(10)]
 
@@ -357,6 +361,181 @@ def test_new_relay_on_a_restored_dump_has_the_sessions(world, start):
     gets_only(resume(a), a)
 
 
+JOBS = "$share/pool/job"
+
+
+def send_jobs(relay: clients.Relay, numbers: range) -> None:
+    sender = relay.raw()
+    for number in numbers:
+        sender.publish("job", str(number))
+    sender.disconnect()
+
+
+def does_jobs(worker: wire.Connection, numbers: range) -> None:
+    for number in numbers:
+        worker.receive("job", str(number))
+    worker.settle()
+
+
+def worker_at(relay: clients.Relay, name: str = "", **options: object) -> wire.Connection:
+    return relay.raw(name, **options).subscribe(JOBS, qos=1)
+
+
+def has_no_job(worker: wire.Connection, relay: clients.Relay) -> None:
+    gets_only(worker.subscribe("end", qos=1), relay, topic="end").unsubscribe("end")
+
+
+@with_servers
+def test_group_is_served_by_one_relay_and_handed_over_without_a_gap(world: lib.World, start: Start) -> None:
+    a, b = relays(world, start("fsync = off").url)
+    first = worker_at(a)
+    send_jobs(b, range(5))
+    does_jobs(first, range(5))
+    second = worker_at(b)
+    b.relay.err.wait_for("event=mqtt_share_standby")
+    send_jobs(b, range(5, 9))
+    does_jobs(first, range(5, 9))
+    send_jobs(b, range(9, 10))
+    first.receive("job", "9", ack=False)
+    has_no_job(second, b)
+    first.close()
+    send_jobs(a, range(10, 15))
+    does_jobs(second, range(9, 15))
+    third = worker_at(a)
+    a.relay.err.wait_for("event=mqtt_share_standby")
+    b.stop()
+    send_jobs(a, range(15, 20))
+    does_jobs(third, range(15, 20))
+    a.stop()
+
+
+@with_servers
+def test_members_that_move_one_by_one_get_each_job_once(world: lib.World, start: Start) -> None:
+    a, b = relays(world, start("fsync = off").url)
+    for name in "one", "two":
+        worker_at(a, name, **KEPT).disconnect()
+    send_jobs(a, range(10))
+    one = resume(b, "one")
+    does_jobs(one, range(10))
+    one.disconnect()
+    send_jobs(a, range(10, 15))
+    two = resume(a, "two")
+    does_jobs(two, range(10, 15))
+    one = resume(b, "one")
+    send_jobs(b, range(15, 20))
+    does_jobs(two, range(15, 20))
+    has_no_job(one, b)
+    two.disconnect()
+    has_no_job(resume(b, "two"), b)
+
+
+@with_servers
+def test_group_loses_no_job_when_its_relay_crashes_and_restarts(world: lib.World, start: Start) -> None:
+    a, b = relays(world, start("fsync = off").url)
+    first = worker_at(a)
+    send_jobs(a, range(1))
+    first.receive("job", "0", ack=False)
+    second = worker_at(b)
+    b.relay.err.wait_for("event=mqtt_share_standby")
+    a.kill()
+    send_jobs(b, range(1, 5))
+    a.start()
+    does_jobs(second, range(5))
+
+
+@lib.long
+@with_servers
+def test_group_leaves_a_frozen_relay_which_then_delivers_no_job(world: lib.World, start: Start) -> None:
+    a, b = relays(world, start("fsync = off").url)
+    first = worker_at(a)
+    send_jobs(a, range(1))
+    first.receive("job", "0", ack=False)
+    second = worker_at(b)
+    a.relay.signal(signal.SIGSTOP)
+    send_jobs(b, range(1, 5))
+    does_jobs(second, range(5))
+    a.relay.signal(signal.SIGCONT)
+    a.relay.err.wait_for("event=mqtt_share_standby")
+    has_no_job(first, b)
+
+
+def twin_of(world: lib.World, relay: clients.Relay, url: str, config: str = clients.ANONYMOUS) -> clients.Relay:
+    os.mkdir(world.path("twin"), 0o700)
+    shutil.copy(world.path(relay.data + "/key"), world.path("twin"))
+    return relays(world, url, ["twin"], config)[0]
+
+
+def check_twin_waits(world: lib.World, first: clients.Relay, twin: clients.Relay, car: wire.Connection) -> None:
+    twin.relay.err.wait_for("level=error event=key_in_use")
+    view = Admin(world, twin.data)
+    assert request(view.socket, "/readyz")[0] == 200 and view.metrics()["key_in_use"] == 1
+    assert view.status()["key_in_use"] and "key" in view.status()["mqtt"]["problem"]
+    world.pub(twin.relay.uri, "other", "served").succeeds()
+    first.raw().publish("cmd", "once", qos=2)
+    car.receive("cmd", "once")
+    car.settle()
+    assert stored(twin, "offline") == 0
+
+
+@with_servers
+def test_second_relay_with_the_same_key_holds_back_until_the_first_has_gone(world: lib.World, start: Start) -> None:
+    server, broker = start("fsync = off"), clients.Mosquitto(world)
+    config = clients.ANONYMOUS + f'[bridge "cloud"]\nbroker = mqtt://127.0.0.1:{broker.port}\npull = in/#\n'
+    a, = relays(world, server.url, "a", config)
+    car = device(a, "car", **KEPT).subscribe("cmd", qos=2)
+    a.relay.err.wait_for("event=bridge_online")
+    twin = twin_of(world, a, server.url, config)
+    check_twin_waits(world, a, twin, car)
+    assert not twin.relay.events("bridge_online")
+    car.disconnect()
+    a.stop()
+    car = gets_only(resume(twin), twin)
+    twin.relay.err.wait_for("event=bridge_online")
+    assert stored(twin, "offline") == 0 and Admin(world, twin.data).metrics()["key_in_use"] == 0
+    twin.kill()
+    twin.start()
+    resume(twin).close()
+    assert not twin.relay.events("key_in_use")
+
+
+@with_servers
+def test_holder_keeps_its_key_when_it_is_the_last_to_return_to_the_database(world: lib.World, start: Start) -> None:
+    server = start("fsync = off")
+    a, = relays(world, server.url, "a")
+    car = device(a, "car", **KEPT).subscribe("cmd", qos=2)
+    twin = twin_of(world, a, server.url)
+    check_twin_waits(world, a, twin, car)
+    a.relay.signal(signal.SIGSTOP)
+    server.stop(signal.SIGINT)
+    server.start()
+    twin.relay.err.wait_for("event=store_writable")
+    a.relay.signal(signal.SIGCONT)
+    check_twin_waits(world, a, twin, car)
+    assert not a.relay.events("key_in_use") and not twin.relay.events("key_acquired")
+    twin.stop()
+
+
+@lib.long
+@with_servers
+def test_frozen_relay_loses_its_key_and_holds_back_when_it_wakes(world: lib.World, start: Start) -> None:
+    url = start("fsync = off").url
+    a, = relays(world, url, "a")
+    old = a.raw("car", **KEPT).subscribe("cmd", qos=2)
+    a.relay.signal(signal.SIGSTOP)
+    twin = twin_of(world, a, url)
+    lib.until(lambda: has_loaded(twin))
+    car = device(twin, "car", **KEPT)
+    a.relay.signal(signal.SIGCONT)
+    old.is_closed(0x89)
+    a.relay.err.wait_for("event=store_writable")
+    check_twin_waits(world, twin, a, car)
+    car.disconnect()
+    twin.stop()
+    lib.until(lambda: has_loaded(a))
+    gets_only(resume(a), a)
+    a.stop()
+
+
 @lib.long
 @with_servers
 def test_ten_thousand_devices_move_and_lose_their_relay(world, start):
@@ -397,8 +576,8 @@ def test_ten_thousand_devices_move_and_lose_their_relay(world, start):
     assert retained(a, "state/#") == states("offline", names) and stored(a, "offline") == late + len(names)
 
 
-def released(world, url, names):
-    current, lib.TWOFOLD = lib.TWOFOLD, releases.binary(world, releases.RELEASE_0_3)
+def released(world, url, names, release=releases.RELEASE_0_3):
+    current, lib.TWOFOLD = lib.TWOFOLD, releases.binary(world, release)
     try:
         return relays(world, url, names)
     finally:
@@ -461,6 +640,24 @@ def test_relay_that_has_returned_to_the_release_is_not_taken_for_dead(world, sta
     lib.until(lambda: retained(b, "state/later", live=True) == states("offline", ["later"]))
     assert stored(b, "offline") == 1
     devices[0].settle()
+
+
+@with_servers
+def test_relay_of_release_0_4_keeps_its_key_and_its_group_until_it_leaves(world: lib.World, start: Start) -> None:
+    url = start("fsync = off").url
+    a, = released(world, url, "a", releases.RELEASE_0_4)
+    car, first = device(a, "car", **KEPT).subscribe("cmd", qos=2), worker_at(a, "worker", **KEPT)
+    twin, (b,) = twin_of(world, a, url), relays(world, url, "b")
+    check_twin_waits(world, a, twin, car)
+    second = worker_at(b)
+    send_jobs(b, range(5))
+    does_jobs(first, range(5))
+    has_no_job(second, b)
+    car.disconnect()
+    a.stop()
+    send_jobs(b, range(5, 10))
+    does_jobs(second, range(5, 10))
+    gets_only(resume(twin), twin)
 
 
 releases.allow_build_time(globals())

@@ -2,6 +2,7 @@
 # only in: ci extra
 import os
 import signal
+from collections.abc import Callable
 
 from mqtt import clients, wire
 from mqtt.retained import retained, trim
@@ -10,7 +11,7 @@ import lib
 import machine
 import mirrors
 from admin import Admin
-from postgres import with_servers
+from postgres import Server, with_servers
 
 KEPT = {"version": 4, "clean": False}
 
@@ -128,6 +129,32 @@ def test_peer_with_one_route_is_degraded(world):
     sub = relay.sub("-t", "$SYS/twofold/peers/van", format="%p")
     world.sub(relay.relay.uri_via(world.forwarder(relay.relay, "--udp-drop", "100")), "c", key="van")
     sub.out.wait_for("> degraded")
+
+
+def check_offline_sessions_keep_out_no_clean_client(world: lib.World, *options: str) -> None:
+    relay = clients.Relay(world, clients.ANONYMOUS + "sessions = 2\n", *options)
+    for name in "one", "two":
+        relay.raw(name, **KEPT).subscribe("t", qos=1).disconnect()
+    relay.stop()
+    relay.start()
+    relay.raw("three", reason=3, **KEPT)
+    relay.relay.err.wait_match("level=warn event=mqtt_session_limit .*client=three .*offline sessions")
+    reader = relay.raw("reader", will=wire.will("w", "gone")).subscribe("t")
+    writer = relay.raw("", 4).publish("t", "kept")
+    reader.receive("t", "kept")
+    relay.raw("too many", reason=0x88)
+    relay.relay.err.wait_match("level=warn event=mqtt_session_limit .*connected clients")
+    relay.raw("one", **KEPT).receive("t", "kept")
+    writer.settle()
+
+
+def test_offline_sessions_keep_out_no_clean_client(world: lib.World) -> None:
+    check_offline_sessions_keep_out_no_clean_client(world)
+
+
+@with_servers
+def test_offline_sessions_keep_out_no_clean_client_on_postgres(world: lib.World, start: Callable[..., Server]) -> None:
+    check_offline_sessions_keep_out_no_clean_client(world, "--store", start("fsync = off").url)
 
 
 lib.main(globals())

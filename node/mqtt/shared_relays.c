@@ -1,0 +1,285 @@
+/* In a shared store, one relay at a time has a group's backlog and serves its members. Each relay with members has a record
+ * of the group, which ends with its role: a rank and its need. The highest rank decides. README.md has the protocol. */
+#include "node/mqtt/roaming_internal.h"
+#include "node/mqtt/shared_internal.h"
+
+#define REVIEW (200 * TF_MS) /* after a crash, the next relay repeats the messages of about this long */
+#define CLAIM_POLL (10 * TF_MS)
+#define ACK_PATIENCE (5 * TF_SECOND) /* with a last member that has unsubscribed */
+#define NEED_BITS 2u
+
+/* The numbers are stored. A record of release 0.4 ends with 0. */
+typedef enum need { NO_MEMBERS = 1, OFFLINE_MEMBERS, ONLINE_MEMBERS } need;
+
+/* The ranks of records from release 0.4, which are below all claims. */
+enum { OLDER_GONE = 2, OLDER_OWN = 4, OLDER_RUNNING = 6 };
+
+/* The highest record of the other relays. */
+typedef struct rival {
+    const tf_mqtt_pulse *pulse;
+    uint64_t visited; /* the relay whose record is being read */
+    uint64_t relay;
+    uint64_t rank;
+    need need;
+    bool exists;
+    bool is_gone;
+} rival;
+
+static bool is_claim(uint64_t rank)
+{
+    return rank % 2 == 1;
+}
+
+static uint64_t claim_above(uint64_t rank)
+{
+    return ((rank > OLDER_RUNNING ? rank : OLDER_RUNNING) + 1) | 1u;
+}
+
+/* -- records ------------------------------------------------------------------------------------------------------- */
+
+static need need_of(const tf_mqtt_group *self)
+{
+    const bool may_be_acked = self->groups->broker->now < self->left_at + ACK_PATIENCE;
+    if (self->online > 0 || (may_be_acked && tf_mqtt_backlog_awaits_acks(&self->backlog))) {
+        return ONLINE_MEMBERS;
+    }
+    return self->count > 0 ? OFFLINE_MEMBERS : NO_MEMBERS;
+}
+
+uint64_t tf_mqtt_group_role(const tf_mqtt_group *self)
+{
+    return self->rank << NEED_BITS | need_of(self);
+}
+
+static uint64_t role_in(tf_slice record)
+{
+    tf_reader r;
+    tf_rd_init(&r, record);
+    (void)tf_rd_bytes(&r, record.len - sizeof(uint64_t));
+    return tf_rd_u64(&r);
+}
+
+void tf_mqtt_group_resume(tf_mqtt_group *self, tf_slice record)
+{
+    self->saved_role = role_in(record);
+    self->rank = self->saved_role == 0 ? OLDER_OWN : self->saved_role >> NEED_BITS;
+}
+
+static tf_err read_role(void *role, tf_slice key, tf_slice value)
+{
+    (void)key;
+    *(uint64_t *)role = role_in(value);
+    return TF_OK;
+}
+
+static tf_err read_rival(void *ctx, tf_slice key, tf_slice value)
+{
+    rival *top = ctx;
+    (void)key;
+    const uint64_t role = role_in(value);
+    uint64_t rank = role >> NEED_BITS;
+    bool is_gone = tf_mqtt_pulse_is_dead(top->pulse, top->visited, 0);
+    if (role == 0) {
+        is_gone = tf_mqtt_pulse_is_silent(top->pulse, top->visited);
+        rank = is_gone ? OLDER_GONE : OLDER_RUNNING;
+    }
+    if (rank > top->rank || (rank == top->rank && top->visited > top->relay)) {
+        top->relay = top->visited;
+        top->rank = rank;
+        top->need = role == 0 ? ONLINE_MEMBERS : (need)(role % (1u << NEED_BITS));
+        top->is_gone = is_gone;
+    }
+    top->exists = true;
+    return TF_OK;
+}
+
+/* -- roles --------------------------------------------------------------------------------------------------------- */
+
+/* Replaces the backlog by a stored one, which may be empty. */
+static tf_err replace_backlog(void *group, tf_slice key, tf_slice stored)
+{
+    tf_mqtt_group *self = group;
+    tf_reader r;
+    (void)key;
+    tf_rd_init(&r, stored);
+    tf_mqtt_backlog_clear(&self->backlog);
+    tf_mqtt_backlog_set_durable(&self->backlog, true);
+    const tf_err err = tf_mqtt_backlog_read(&self->backlog, &r, NULL);
+    tf_mqtt_backlog_set_online(&self->backlog, self->online > 0);
+    return err;
+}
+
+static tf_err copy_backlog(tf_mqtt_group *self, const rival *top)
+{
+    tf_mqtt_merger *merger = &self->groups->broker->roaming->merger;
+    return tf_mqtt_merge_group(merger, top->relay, tf_mqtt_group_text(self), replace_backlog, self);
+}
+
+static void warn(const tf_mqtt_group *self, const char *event, const char *why)
+{
+    TF_MQTT_LOG(self->groups->broker, TF_MQTT_LOG_WARN, event, tf_mqtt_log_bytes("filter", tf_mqtt_group_text(self)),
+                tf_mqtt_log_text("why", why));
+}
+
+/* Release 0.4 removes its record with its last member, so its backlog is copied while it lasts. */
+static void stand_by(tf_mqtt_group *self, const rival *top)
+{
+    if (top->rank == OLDER_RUNNING) {
+        self->is_standing_by = copy_backlog(self, top) != TF_OK && self->is_standing_by;
+    } else if (!self->is_standing_by) {
+        self->is_standing_by = replace_backlog(self, tf_mqtt_group_text(self), tf_slice_of(NULL, 0)) == TF_OK;
+    }
+    if (self->online > 0 && !self->has_warned) {
+        warn(self, "mqtt_share_standby", "another relay serves this group; members here wait until it has none");
+        self->has_warned = true;
+    }
+}
+
+static void claim(tf_mqtt_group *self, const rival *top)
+{
+    if (top->rank != 0 && copy_backlog(self, top) != TF_OK) {
+        return;
+    }
+    if (top->rank == 0 && self->is_standing_by) {
+        warn(self, "mqtt_share_gap", "the backlog that another relay had is gone, so messages may be missing");
+    }
+    self->rank = claim_above(top->rank);
+    self->is_standing_by = self->has_warned = false;
+}
+
+static bool may_claim(const tf_mqtt_group *self, const rival *top)
+{
+    if (self->groups->broker->is_draining) {
+        return false;
+    }
+    return top->rank == 0 || top->is_gone || (!is_claim(top->rank) && top->need < need_of(self));
+}
+
+/* Release 0.4 takes over by itself, when the last member moves there. */
+static bool is_outranked(const tf_mqtt_group *self, const rival *top)
+{
+    if (top->rank == self->rank) {
+        return top->relay > self->groups->broker->roaming->relay;
+    }
+    return top->rank > self->rank || (top->rank == OLDER_RUNNING && self->count == 0);
+}
+
+/* Once its claim is committed, it has seen every earlier one. The relay of an equal one yields, unless it has not seen this
+ * one and goes ahead. A full store takes nobody's claim. */
+static bool is_granted(const tf_mqtt_group *self, const rival *top, uint64_t committed_role)
+{
+    if (!top->exists && tf_mqtt_records_are_full(self->groups->broker->records)) {
+        return true;
+    }
+    const bool is_contested = top->rank == self->rank && !top->is_gone;
+    return top->pulse->has_lease && committed_role >> NEED_BITS == self->rank && !is_contested;
+}
+
+static void save_changes(tf_mqtt_group *self, uint64_t committed_role)
+{
+    const tf_mqtt_records *records = self->groups->broker->records;
+    const bool has_moved = self->has_sent || tf_list_has(&self->backlog.in_saves);
+    const bool was_lost = committed_role != self->saved_role && tf_mqtt_records_backlog(records) == 0;
+    if (tf_mqtt_group_role(self) != self->saved_role || was_lost ||
+        (has_moved && self->rank != 0 && !tf_mqtt_records_are_stalled(records))) {
+        tf_mqtt_backlog_save_soon(&self->backlog);
+    }
+}
+
+/* A group outlasts its members while other relays have records of it, which want its backlog or must not pass for it. */
+static tf_time review(tf_mqtt_group *self)
+{
+    const tf_mqtt_broker *broker = self->groups->broker;
+    const tf_slice key = tf_mqtt_group_text(self);
+    rival top = {.pulse = &broker->roaming->pulse};
+    uint64_t committed_role = 0;
+    if (tf_mqtt_records_find_others(broker->records, TF_MQTT_RECORD_SHARED, key, &top.visited, read_rival, &top) !=
+            TF_OK ||
+        tf_mqtt_records_find(broker->records, broker->roaming->relay, TF_MQTT_RECORD_SHARED, key, read_role,
+                             &committed_role) != TF_OK) {
+        return REVIEW;
+    }
+    if (is_outranked(self, &top)) {
+        self->rank = 0;
+    }
+    if (self->count == 0 && (self->rank == 0 || !top.exists)) {
+        tf_mqtt_group_end(self);
+        return REVIEW;
+    }
+    if (self->rank == 0 && may_claim(self, &top)) {
+        claim(self, &top);
+    } else if (self->rank == 0) {
+        stand_by(self, &top);
+    } else if (is_claim(self->rank) && is_granted(self, &top, committed_role)) {
+        self->rank++;
+        tf_mqtt_backlog_wake(&self->backlog);
+    }
+    save_changes(self, committed_role);
+    return is_claim(self->rank) && !tf_mqtt_records_are_stalled(broker->records) ? CLAIM_POLL : REVIEW;
+}
+
+/* Another relay may be taking the backlog. */
+static void claim_again(tf_mqtt_group *self)
+{
+    if (self->rank != 0 && !is_claim(self->rank)) {
+        self->rank = claim_above(self->rank);
+    }
+}
+
+void tf_mqtt_group_review_soon(tf_mqtt_group *self, bool is_first)
+{
+    if (is_first) {
+        claim_again(self);
+    }
+    self->groups->review_at = 0;
+    tf_mqtt_wake(self->groups->broker);
+}
+
+tf_time tf_mqtt_groups_run(tf_mqtt_groups *groups)
+{
+    const tf_mqtt_broker *broker = groups->broker;
+    if (broker->roaming == NULL) {
+        return TF_NEVER;
+    }
+    const bool has_lapsed = groups->had_lease && !broker->roaming->pulse.has_lease;
+    groups->had_lease = broker->roaming->pulse.has_lease;
+    if (!has_lapsed && broker->now < groups->review_at) {
+        return groups->review_at;
+    }
+    groups->review_at = TF_NEVER;
+    for (tf_list_node *node = groups->all.head.next; node != &groups->all.head;) {
+        tf_mqtt_group *self = TF_CONTAINER(node, tf_mqtt_group, in_all);
+        node = node->next;
+        if (has_lapsed) {
+            claim_again(self);
+        }
+        const tf_time pause = review(self);
+        groups->review_at = tf_time_min(groups->review_at, broker->now + pause);
+    }
+    return groups->review_at;
+}
+
+/* -- messages ------------------------------------------------------------------------------------------------------ */
+
+/* One that is never stored reaches no other relay. */
+static bool is_local(const tf_mqtt_message *message)
+{
+    return message->feed == NULL || (message->early == &message->feed->unstored_log && !message->retain);
+}
+
+bool tf_mqtt_group_takes(const tf_mqtt_group *self, const tf_mqtt_message *message)
+{
+    return !self->is_standing_by || is_local(message);
+}
+
+bool tf_mqtt_group_may_send(const tf_mqtt_group *self, const tf_mqtt_message *message)
+{
+    const tf_mqtt_broker *broker = self->groups->broker;
+    if (broker->roaming == NULL || is_local(message)) {
+        return true;
+    }
+    if (is_claim(self->rank)) { /* QoS 0 does not wait for an unreachable store */
+        return message->early != NULL && tf_hub_is_cut_off(broker->hub);
+    }
+    return self->rank != 0;
+}
