@@ -154,6 +154,7 @@ def test_sessions_of_other_roles_do_not_pass_for_an_older_relay(world: lib.World
         world.programs.append(lib.Program(command, subprocess.PIPE, world.env, world.folder))
     machine.until(lambda: len(server.backends()) == 3)
     relay, = relays(world, postgres.url(server, user="tf"), 1)
+    relay.err.wait_for("event=listening")  # it follows the first check
     assert not relay.events("store_has_older_relay")
 
 
