@@ -73,8 +73,9 @@ static json_t *key_status(const void *node, tf_slice match, uint64_t limit)
 
 static bool key_metrics(const void *node, struct evbuffer *out)
 {
-    return tf_metrics_put(out, "twofold_key_in_use", "1 while another relay of the store runs with this relay's key.",
-                          node != NULL, node != NULL && is_key_elsewhere(node));
+    return tf_metrics_put(out, "twofold_relay_key_in_use",
+                          "1 while another relay of the store runs with this relay's key.", node != NULL,
+                          node != NULL && is_key_elsewhere(node));
 }
 
 static void free_front(void *node)
@@ -83,7 +84,7 @@ static void free_front(void *node)
 }
 
 const tf_front_kind tf_key_in_use_front = {
-    .name = "key_in_use", .start = start_front, .status = key_status, .metrics = key_metrics, .free = free_front};
+    .name = "relay_key_in_use", .start = start_front, .status = key_status, .metrics = key_metrics, .free = free_front};
 
 void tf_relay_default_realm(tf_config *config, tf_node *node)
 {

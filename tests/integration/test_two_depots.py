@@ -2,7 +2,9 @@
 # only in: ci extra
 import json
 import os
+import shutil
 import signal
+from collections.abc import Callable
 
 import lib
 import postgres
@@ -62,6 +64,21 @@ def test_clone_is_refused_by_every_relay(world, start):
     assert pair.conflicts() and not clone.relay.events("session_started")
     car.relay.kill()
     clone.connected()
+
+
+@with_servers
+def test_clone_is_refused_by_a_relay_that_shares_the_key_of_the_first(
+        world: lib.World, start: Callable[..., postgres.Server]) -> None:
+    config = shared(start().url)
+    first = Depot(world, "first", config)
+    car = Car(world, "car1", first.invite("--uses", "9")).connected()
+    os.mkdir(world.path("twin"), 0o700)
+    shutil.copy(world.path("first/key"), world.path("twin"))
+    twin = Depot(world, "twin", config)
+    wait_connected(twin, "car1")
+    clone = car.clone("clone", twin.invite())
+    until(lambda: twin.relay.events("hello_refused") or twin.relay.events("session_started"))
+    assert not twin.relay.events("session_started") and not clone.relay.events("session_started")
 
 
 @with_servers

@@ -466,10 +466,10 @@ def twin_of(world: lib.World, relay: clients.Relay, url: str, config: str = clie
 
 
 def check_twin_waits(world: lib.World, first: clients.Relay, twin: clients.Relay, car: wire.Connection) -> None:
-    twin.relay.err.wait_for("level=error event=key_in_use")
+    twin.relay.err.wait_for("level=error event=relay_key_in_use")
     view = Admin(world, twin.data)
-    assert request(view.socket, "/readyz")[0] == 200 and view.metrics()["key_in_use"] == 1
-    assert view.status()["key_in_use"] and "key" in view.status()["mqtt"]["problem"]
+    assert request(view.socket, "/readyz")[0] == 200 and view.metrics()["relay_key_in_use"] == 1
+    assert view.status()["relay_key_in_use"] and "key" in view.status()["mqtt"]["problem"]
     world.pub(twin.relay.uri, "other", "served").succeeds()
     first.raw().publish("cmd", "once", qos=2)
     car.receive("cmd", "once")
@@ -491,11 +491,11 @@ def test_second_relay_with_the_same_key_holds_back_until_the_first_has_gone(worl
     a.stop()
     car = gets_only(resume(twin), twin)
     twin.relay.err.wait_for("event=bridge_online")
-    assert stored(twin, "offline") == 0 and Admin(world, twin.data).metrics()["key_in_use"] == 0
+    assert stored(twin, "offline") == 0 and Admin(world, twin.data).metrics()["relay_key_in_use"] == 0
     twin.kill()
     twin.start()
     resume(twin).close()
-    assert not twin.relay.events("key_in_use")
+    assert not twin.relay.events("relay_key_in_use")
 
 
 @with_servers
@@ -511,7 +511,7 @@ def test_holder_keeps_its_key_when_it_is_the_last_to_return_to_the_database(worl
     twin.relay.err.wait_for("event=store_writable")
     a.relay.signal(signal.SIGCONT)
     check_twin_waits(world, a, twin, car)
-    assert not a.relay.events("key_in_use") and not twin.relay.events("key_acquired")
+    assert not a.relay.events("relay_key_in_use") and not twin.relay.events("relay_key_acquired")
     twin.stop()
 
 

@@ -53,7 +53,8 @@ void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg
 static void hold(tf_pg_key_lock *lock, uint64_t backend, tf_log *log)
 {
     if (lock->has_rival) {
-        TF_LOG(log, TF_LOG_INFO, "key_acquired", NULL, tf_log_str("reason", "the other relay with this key has gone"));
+        TF_LOG(log, TF_LOG_INFO, "relay_key_acquired", NULL,
+               tf_log_str("reason", "the other relay with this key has gone"));
     }
     lock->backend = backend;
     lock->is_holder = lock->is_locked = true;
@@ -63,7 +64,7 @@ static void hold(tf_pg_key_lock *lock, uint64_t backend, tf_log *log)
 static void yield(tf_pg_key_lock *lock, tf_log *log)
 {
     if (!lock->has_rival) {
-        TF_LOG(log, TF_LOG_ERROR, "key_in_use", NULL,
+        TF_LOG(log, TF_LOG_ERROR, "relay_key_in_use", NULL,
                tf_log_str("reason", "another relay of this store is running with the same key, so MQTT clients and "
                                     "bridges to brokers wait until it has gone"),
                tf_log_str("advice", "give each relay its own key"));
