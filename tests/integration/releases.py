@@ -45,11 +45,8 @@ def build(world, commit, source):
 
 
 def binary(world, commit):
-    """Builds the release from the git history, once per build folder. Concurrent tests wait for that build.
-    A build takes a minute, so quick runs build only the last release."""
-    if lib.QUICK and commit != LAST:
-        raise lib.Skip(f"needs a build of release {commit}; tests/run all runs it")
-    source = os.path.join(os.environ["TF_BUILD"], "release-" + commit)
+    """Builds the release from the git history, once for all builds of tests/run. Concurrent tests wait for that."""
+    source = os.path.join(os.environ.get("TF_OUT", os.environ["TF_BUILD"]), "release-" + commit)
     path = os.path.join(source, "build", "node", "twofold")
     with open(source + ".lock", "wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -1,6 +1,5 @@
 """Earlier releases refuse a store with a table as newer, and leave it unchanged. They still use a store without one."""
 # takes long
-# only in: all
 import lib
 import machine
 import releases

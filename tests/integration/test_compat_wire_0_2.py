@@ -1,6 +1,5 @@
 """The client, relay and mesh member of release 0.2 work with this build's (tests/compat/README.md)."""
 # takes long
-# only in: all
 import lib
 import release_wire
 

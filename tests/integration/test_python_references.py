@@ -422,7 +422,7 @@ def test_operator_calls_a_vehicles_object_with_the_manuals_rules(world):
 
 
 def test_timeouts_do_not_disturb_released_peers(world):
-    old = releases.binary(world, releases.LAST)
+    old = releases.binary(world, releases.RELEASE_0_3)
     for number, (relay_binary, server_binary) in enumerate([(old, lib.TWOFOLD), (lib.TWOFOLD, old)]):
         relay = lib.Relay([relay_binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any", "--data",
                            world.path(f"relay{number}")], world.env)

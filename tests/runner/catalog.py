@@ -101,7 +101,7 @@ class Script:
         command = [sys.executable if self.path.endswith(".py") else "bash", self.path, *tests]
         if self.can_have_own_network and can_make_networks():
             command = OWN_NETWORK + command
-        programs = {"TF_BUILD": str(build.folder), "TWOFOLD": str(build.folder / "node/twofold"),
+        programs = {"TF_OUT": str(OUT), "TF_BUILD": str(build.folder), "TWOFOLD": str(build.folder / "node/twofold"),
                     "TF_FORWARDER": str(build.folder / "tests/harness/tf-forwarder")}
         hang_seconds = HANG_SECONDS if env.get("TF_QUICK") else LONG_HANG_SECONDS
         return Job(f"{self.path} ({variant})", command, hang_seconds, programs | env, tests=len(tests) or self.tests)
