@@ -55,6 +55,14 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The relay is not ready"}
 
+      # Two relays of one store run with the same key, so this one serves no MQTT client. Give each its own key.
+      # A rolling update ends well within this time.
+      - alert: TwofoldRelayKeyInUse
+        expr: twofold_relay_key_in_use == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Another relay runs with this relay's key"}
+
       # Add space, set retention or trim channels.
       - alert: TwofoldStoreFilling
         expr: twofold_store_free_bytes < 0.1 * twofold_store_bytes or predict_linear(twofold_store_free_bytes[1h], 4 * 3600) < 0

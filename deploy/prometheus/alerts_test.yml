@@ -18,6 +18,18 @@ tests:
       - expr: *firing
         eval_time: 27m
         exp_samples: []
+  - name: two relays with one key, in a rolling update and then for good
+    interval: 1m
+    input_series:
+      - {series: twofold_relay_key_in_use, values: 1x4 0x4 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="TwofoldRelayKeyInUse"}', value: 1}
   - name: a flapping route
     interval: 1m
     input_series:

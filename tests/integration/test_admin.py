@@ -1,5 +1,4 @@
 """The admin endpoints, `status`, `reload` and the notifications for systemd."""
-# only in: ci extra
 import base64
 import concurrent.futures
 import json

@@ -1,6 +1,5 @@
 """backup and restore of a store, store check and repair: what was acked is in a backup, what is damaged has a name, and the
 rest is saved."""
-# only in: ci extra
 import json
 import os
 import signal

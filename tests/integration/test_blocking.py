@@ -1,5 +1,4 @@
 """The blocking client of libtwofold, driven call by call through tests/harness/blocking.c."""
-# only in: ci extra
 import os
 import re
 import signal

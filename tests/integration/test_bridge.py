@@ -1,5 +1,4 @@
 """Bridges between real relays."""
-# only in: ci extra
 import json
 import shutil
 import signal

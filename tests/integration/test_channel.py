@@ -1,5 +1,4 @@
 """channel and cat: what is stored, and the channels of a relay."""
-# only in: ci extra
 import json
 
 import lib

@@ -1,5 +1,4 @@
 """The command line: what each command says and returns, rightly and wrongly used. First what needs no relay."""
-# only in: ci extra
 # takes long
 import base64
 import hashlib

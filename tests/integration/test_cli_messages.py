@@ -1,5 +1,4 @@
 """Start positions, patterns, several channels, whole files and deadlines on the command line."""
-# only in: ci extra
 import datetime
 import json
 import os

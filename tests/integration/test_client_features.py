@@ -1,5 +1,4 @@
 """The features that C, Python and the commands share, and Python in its usual hosts."""
-# only in: ci extra
 import asyncio
 import copy
 import json

@@ -1,6 +1,5 @@
 """One table of cases for the shell, the blocking C client, Python and asyncio, behind the faults of twofold-lab."""
 # takes long
-# only in: ci extra
 import os
 import shlex
 import subprocess

@@ -1,5 +1,4 @@
 """O2: retention, de-duplication and spools under a wall clock that jumps, and over days of virtual time."""
-# only in: ci extra
 import json
 import signal
 import subprocess

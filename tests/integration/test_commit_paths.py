@@ -1,5 +1,4 @@
 """Small commits in quick succession use io_uring, or the writer thread where that is refused. Both keep every ack."""
-# only in: ci extra
 import json
 import os
 import subprocess

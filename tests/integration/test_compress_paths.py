@@ -1,5 +1,4 @@
 """compress=yes on a faulty path, through a circuit, and between relays."""
-# only in: ci extra
 import admin
 import lib
 import mesh

@@ -1,5 +1,4 @@
 """The configuration of a relay at work: rights of channels, what a reload changes, what cannot be had."""
-# only in: ci extra
 import json
 import os
 import signal

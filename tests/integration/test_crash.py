@@ -3,7 +3,6 @@ or a client, is killed again and again. Then every acked send is stored once, un
 nothing is there twice; every subscriber saw each message once, in order.
 
 TF_LONG=1: 200 kills of the relay instead of 20. TF_SEED=N: other moments."""
-# only in: ci extra
 import json
 import os
 import random

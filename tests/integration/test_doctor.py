@@ -1,5 +1,4 @@
 """Causes each fault that `twofold doctor` diagnoses, on loopback or between network namespaces."""
-# only in: ci extra
 # takes long
 import json
 import signal

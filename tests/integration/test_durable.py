@@ -1,5 +1,4 @@
 """sub --durable: the relay keeps the position, over restarts of both."""
-# only in: ci extra
 import json
 import signal
 import subprocess

@@ -1,5 +1,4 @@
 """A durable pattern subscription receives everything that was stored since its first run."""
-# only in: ci extra
 import json
 import subprocess
 

@@ -1,5 +1,4 @@
 """Tickets: `twofold enroll`, relays that enroll themselves, and what an unknown key can do on the wire."""
-# only in: ci extra
 import base64
 import json
 import os

@@ -1,6 +1,5 @@
 """In the field laboratory: one of two separate paths swallows everything, in both directions or in one, while messages
 flow. The other carries on, and the path that healed is used again (P3, P10)."""
-# only in: ci extra
 import field_job
 import lib
 

@@ -1,6 +1,5 @@
 """In the field laboratory: paths that flap, a NAT that forgets, and one beside the path who sends copies of datagrams
 from elsewhere, sooner than they come themselves (P3, P9)."""
-# only in: ci extra
 import os
 import subprocess
 import sys

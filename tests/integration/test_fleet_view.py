@@ -1,6 +1,5 @@
 """Every relay of a store shows the same fleet."""
 # takes long
-# only in: ci extra
 import pathlib
 import shutil
 

@@ -1,5 +1,4 @@
 """TCP forwarding (N1, N12): `relay --service`, [service] sections and `twofold forward`."""
-# only in: ci extra
 import getpass
 import json
 import os

@@ -1,5 +1,4 @@
 """UDP forwarding (N13): udp: services and `twofold forward`."""
-# only in: ci extra
 import itertools
 import random
 import re

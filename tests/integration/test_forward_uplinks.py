@@ -1,5 +1,4 @@
 """Real ssh, curl and iperf3 through `twofold forward` while each of two uplinks is cut in turn. Needs root."""
-# only in: ci extra
 import functools
 import getpass
 import json

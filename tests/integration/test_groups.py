@@ -1,5 +1,4 @@
 """Groups, {peer}, manage, max_channels and accept = local."""
-# only in: ci extra
 import contextlib
 import ctypes
 import json

@@ -1,7 +1,6 @@
 """Peers that hold places, ack nothing or everything, mention more than they may, or come until no descriptor is left (P7):
 each meets a limit that has a name (proto/limits.h, [limits]), a publisher and a subscriber beside them lose nothing, and
 the log is short."""
-# only in: ci extra
 import re
 import resource
 import selectors

@@ -1,7 +1,6 @@
 """Bad routes: every line still comes once and in order, and neither end exits or complains (P2, P3).
 
 The seeds of the forwarders are fixed and printed; TF_SEED changes them."""
-# only in: ci extra
 import os
 import time
 

@@ -1,6 +1,5 @@
 """Installs to a prefix and uses only the installed files: programs, header, libraries and examples."""
 # takes long
-# only in: ci extra
 import glob
 import os
 import re

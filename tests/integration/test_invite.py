@@ -1,5 +1,4 @@
 """`twofold invite` and `twofold peer`, and the relay's side of enrollment."""
-# only in: ci extra
 import base64
 import ctypes
 import json

@@ -1,5 +1,4 @@
 """Datagram keys that are moved on every 1000 packets, with loss and reordering and no other route to mend it (P2)."""
-# only in: ci extra
 import re
 
 import lib

@@ -1,5 +1,4 @@
 """Backlogs in twofold-lab, and expectations on one channel. Real runs check only the order of arrival."""
-# only in: ci extra
 import json
 import os
 import xml.dom.minidom

@@ -1,5 +1,4 @@
 """Meshes in twofold-lab. Every run also checks that each message arrives once and in order."""
-# only in: ci extra
 import json
 import os
 import re

@@ -2,7 +2,6 @@
 bytes from the same seed; and between namespaces. That the files of node/lab/scenarios hold with forwarders is
 proved by test_lab.py."""
 # takes long
-# only in: ci extra
 import concurrent.futures
 import glob
 import json

@@ -1,5 +1,4 @@
 """twofold-lab with a user's own programs and configuration files."""
-# only in: ci extra
 # takes long
 import glob
 import json

@@ -1,5 +1,4 @@
 """Recorded and generated links in twofold-lab. Real runs check only bounds that a slow machine cannot break."""
-# only in: ci extra
 import gzip
 import os
 

@@ -1,7 +1,6 @@
 """Clients with several uplinks in twofold-lab: the whole matrix of conditions in virtual time, and a sample for real.
 
 Every run also checks that each message arrives once and in order."""
-# only in: ci extra
 import itertools
 import xml.dom.minidom
 

@@ -1,4 +1,3 @@
-# only in: ci extra
 """The limits that a large fleet meets, shares of a pattern, and work that must not grow with the store."""
 import json
 import os

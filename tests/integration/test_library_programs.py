@@ -1,5 +1,4 @@
 """C programs that end with queued messages, or that rely on the behavior of release 0.2."""
-# only in: ci extra
 import subprocess
 from pathlib import Path
 

@@ -1,5 +1,4 @@
 """The main job: 100 000 lines of 128 bytes through a relay to two subscribers, each line once and in order (P2)."""
-# only in: ci extra
 import time
 
 import lib

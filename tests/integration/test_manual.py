@@ -10,7 +10,6 @@ A comment on the first line of a block instructs both the reader and this test:
 
 A block of another kind is saved if its first line names a file. Otherwise an `ini` block must pass `twofold check`.
 """
-# only in: ci extra
 import ast
 import glob
 import json

@@ -1,5 +1,4 @@
 """Members, circuits and transit relays on loopback."""
-# only in: ci extra
 # takes long
 import json
 import os

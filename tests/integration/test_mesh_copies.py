@@ -1,5 +1,4 @@
 """How many copies of a message cross an uplink under circuits. Needs root."""
-# only in: ci extra
 import functools
 import json
 import subprocess

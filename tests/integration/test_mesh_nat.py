@@ -1,5 +1,4 @@
 """Members and callers behind NATs: direct routes, and circuits over several uplinks. Needs root."""
-# only in: ci extra
 import functools
 import getpass
 import os

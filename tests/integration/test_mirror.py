@@ -1,5 +1,4 @@
 """N8, N9: a mirror follows its home."""
-# only in: ci extra
 import shutil
 import signal
 import socket

@@ -1,5 +1,4 @@
 """A mirror whose home changes its history: rollbacks, new images and cloned nodes."""
-# only in: ci extra
 import json
 import shutil
 

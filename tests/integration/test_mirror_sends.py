@@ -1,5 +1,4 @@
 """N10: sends to a mirror go to the home."""
-# only in: ci extra
 import json
 import signal
 

@@ -1,5 +1,4 @@
 """A mirror that has stopped copying says so, and so does a configuration that would stop it."""
-# only in: ci extra
 import json
 import os
 

@@ -1,5 +1,4 @@
 """NAME@REMOTE, and the callers that a relay names to its members."""
-# only in: ci extra
 import signal
 import subprocess
 

@@ -1,7 +1,6 @@
 """A backlog on a slow uplink, in network namespaces: other traffic overtakes it, and it stays off a metered uplink.
 
 Needs root. tests/bench/narrow measures the times."""
-# only in: ci extra
 import functools
 import re
 import sys

@@ -1,6 +1,5 @@
 """Routing rules, packet filters and network events as real hosts have them, and what ping and doctor say. Most tests
 need root."""
-# only in: ci extra
 import json
 import re
 import socket

@@ -1,5 +1,4 @@
 """N11: `twofold sub` with a pattern."""
-# only in: ci extra
 import json
 import signal
 

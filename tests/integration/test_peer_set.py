@@ -1,5 +1,4 @@
 """Changes of groups at the depot, and what a restore says about the changes that it undoes."""
-# only in: ci extra
 import json
 import shutil
 

@@ -1,5 +1,4 @@
 """Commands in pipelines and on terminals: stalled and departed readers, long lines, and input that is not there yet."""
-# only in: ci extra
 import contextlib
 import os
 import select

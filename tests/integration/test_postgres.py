@@ -1,5 +1,4 @@
 """Several relays serve the same channels from PostgreSQL (S13)."""
-# only in: ci extra
 import json
 import os
 import random

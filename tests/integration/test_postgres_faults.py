@@ -1,5 +1,4 @@
 """Relays on PostgreSQL while relays, backends and servers fail (S13)."""
-# only in: ci extra
 # takes long
 import contextlib
 import json

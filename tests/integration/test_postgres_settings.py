@@ -1,5 +1,4 @@
 """Relays on PostgreSQL under unusual settings of the server, the database and the role, also when these change."""
-# only in: ci extra
 import contextlib
 import os
 import shutil

@@ -1,5 +1,4 @@
 """The store suite on PostgreSQL, the start of a relay on it, and `store copy`."""
-# only in: ci extra
 # takes long
 import concurrent.futures
 import json

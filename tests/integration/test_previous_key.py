@@ -1,5 +1,4 @@
 """A depot gets a new key, and nobody visits a vehicle."""
-# only in: ci extra
 import pathlib
 import shutil
 import subprocess

@@ -1,5 +1,4 @@
 """A vehicle fetches each command once, whatever happens to the vehicle, and is told of those that it has missed."""
-# only in: ci extra
 import json
 import shutil
 

@@ -1,6 +1,5 @@
 """The target of a push keeps its position: restores, rollbacks, clones and upgrades lose and repeat nothing."""
 # takes long
-# only in: ci extra
 import glob
 import os
 import signal

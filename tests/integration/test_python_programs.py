@@ -1,5 +1,4 @@
 """Python programs as processes: installation, the examples through outages, Ctrl-C, exit and fork."""
-# only in: ci extra
 import json
 import re
 import shutil

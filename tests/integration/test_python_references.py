@@ -1,5 +1,4 @@
 """Passing, pipelining on, dropping and revoking references in Python, and the example that lends a door."""
-# only in: ci extra
 import asyncio
 import contextlib
 import ctypes

@@ -1,5 +1,4 @@
 """Recovery neither destroys nor hides what is still readable, and says how much it could not recover."""
-# only in: ci extra
 import contextlib
 import glob
 import itertools

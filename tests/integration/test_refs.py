@@ -1,5 +1,4 @@
 """ref ls and admin.sock: the references of a relay."""
-# only in: ci extra
 import json
 import os
 import shutil

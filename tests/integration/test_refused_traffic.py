@@ -1,6 +1,5 @@
 """A refused message crosses the link once more when the fault has ended, and not before. Long faults are in
 tests/sim/nodes/sim_waiting.c."""
-# only in: ci extra
 import os
 import re
 import time

@@ -1,5 +1,4 @@
 """Both routes dead for a while: the session is resumed, not replaced, and everything comes once, in order (P2, P3)."""
-# only in: ci extra
 import time
 
 import lib

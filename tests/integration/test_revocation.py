@@ -1,6 +1,5 @@
 """A reload that withdraws a right ends everything that rests on it: see the table in node/relay/README.md.
 tests/unit/test_library_rights.c covers references that a program holds."""
-# only in: ci extra
 import select
 import socket
 import subprocess

@@ -1,5 +1,4 @@
 """Withdrawing a right discards the output that is queued for its holder: see node/relay/README.md."""
-# only in: ci extra
 import contextlib
 import threading
 

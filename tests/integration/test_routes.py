@@ -1,5 +1,4 @@
 """What the program tells of its routes (P10): which copy won, what was lost, how often one rescued the other."""
-# only in: ci extra
 import json
 import re
 import signal

@@ -1,5 +1,4 @@
 """Messages stay in their log segments (L30 to L32): retention frees them, and the tools read them."""
-# only in: ci extra
 # takes long
 import contextlib
 import glob

@@ -1,5 +1,4 @@
 """serve and call: objects under a name, answered by commands."""
-# only in: ci extra
 # takes long
 import base64
 import json

@@ -1,5 +1,4 @@
 """pub --spool: what pub has read and spooled is stored once, in order, whatever kills it, its relay or its connection."""
-# only in: ci extra
 # takes long
 import ctypes
 import json

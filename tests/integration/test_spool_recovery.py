@@ -1,5 +1,4 @@
 """A spool outlives its state file and its relay."""
-# only in: ci extra
 import glob
 import os
 

@@ -1,5 +1,4 @@
 """The table of enrolled peers in each store: sharing, the store's tools, and the format version."""
-# only in: ci extra
 import glob
 import json
 import os

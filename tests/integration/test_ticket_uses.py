@@ -1,5 +1,4 @@
 """What a ticket does for a key that is already enrolled."""
-# only in: ci extra
 import admin
 import lib
 import releases

@@ -1,5 +1,4 @@
 """`priority` and `metered` in a relay's configuration, their status, and the recipe of uplinks.md."""
-# only in: ci extra
 import json
 import os
 import re

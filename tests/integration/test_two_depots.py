@@ -1,5 +1,4 @@
 """Two relays of one PostgreSQL store: cloned keys, a relay without its database, and a restore."""
-# only in: ci extra
 import json
 import os
 import shutil

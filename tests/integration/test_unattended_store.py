@@ -1,5 +1,4 @@
 """A vehicle whose store is full, damaged or read-only, and which nobody can visit."""
-# only in: ci extra
 import getpass
 import os
 import pathlib

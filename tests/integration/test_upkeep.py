@@ -1,5 +1,4 @@
 """Freeing channels and cursors, refusals that name their cause, and a disk that does not answer."""
-# only in: ci extra
 import json
 
 import lib

@@ -1,5 +1,4 @@
 """A client with the uplinks pa0 (the default route), pa1 and pa2, each behind its own NAT. Needs root."""
-# only in: ci extra
 # takes long
 import functools
 import itertools

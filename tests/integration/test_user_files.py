@@ -1,5 +1,4 @@
 """Configuration and key files as people write them, and data directories that root has worked on."""
-# only in: ci extra
 import base64
 import json
 import os

@@ -1,5 +1,4 @@
 """Clients that make no progress say why, and dead sessions give way to new processes."""
-# only in: ci extra
 # takes long
 import os
 import signal

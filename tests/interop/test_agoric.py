@@ -6,7 +6,6 @@ in random programs, through a translator (agoric/README.md).
     test_agoric.py --shape vnv --seeds 7..7 --verbose       one, with all that was said
 """
 # takes long
-# only in: ci extra
 import argparse
 import os
 import sys

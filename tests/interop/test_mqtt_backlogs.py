@@ -1,5 +1,4 @@
 """The offline queues of MQTT sessions: priorities, stalled subscribers, expiry, and channels that change under them."""
-# only in: ci extra
 import socket
 import time
 

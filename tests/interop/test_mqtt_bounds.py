@@ -1,5 +1,4 @@
 """MQTT at its limits: memory, a full store, expired tokens, and what the relay warns of."""
-# only in: ci extra
 import contextlib
 import os
 import pathlib

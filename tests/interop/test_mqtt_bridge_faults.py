@@ -1,5 +1,4 @@
 """Bridges to brokers that fail, refuse, or set limits; TLS, reloads, a full store and PostgreSQL."""
-# only in: ci extra
 import os
 import socket
 import ssl

@@ -1,5 +1,4 @@
 """Bridges to brokers that limit the rate, refuse some messages, or withhold features."""
-# only in: ci extra
 import re
 import ssl
 import subprocess

@@ -1,5 +1,4 @@
 """Retained messages pass a bridge in both directions, also after outages, restarts and changes of its rules."""
-# only in: ci extra
 import re
 
 from mqtt import bridged, clients

@@ -1,5 +1,4 @@
 """Client certificates: denied names, revocation lists, and a password besides the certificate."""
-# only in: ci extra
 import os
 import pathlib
 import socket

@@ -1,5 +1,4 @@
 """What is stored survives changed [topic] sections and new epochs, and a removed peer leaves nothing retained."""
-# only in: ci extra
 from mqtt import bridged, clients, wire
 from mqtt.retained import retained
 

@@ -1,6 +1,5 @@
 """Compares twofold with Mosquitto under random actions of clients. TF_SEED=N starts the seeds at N, and TF_SEEDS=N
 sets how many each test runs."""
-# only in: ci extra
 import collections
 import os
 import re

@@ -1,5 +1,4 @@
 """MQTT publishers on a full disk, on PostgreSQL, with TLS, in great numbers, and as an operator sees them."""
-# only in: ci extra
 import contextlib
 import os
 import resource

@@ -1,6 +1,5 @@
 """Two vehicles with two uplinks each, a depot, and Mosquitto behind the depot's bridge. The relays run the files of the
 manual, and all clients are mosquitto_pub and mosquitto_sub. Needs root."""
-# only in: ci extra
 import collections
 import contextlib
 import re

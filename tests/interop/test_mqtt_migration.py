@@ -1,5 +1,4 @@
 """The manual's recipe that copies retained messages from Mosquitto, and what a repair says about MQTT's state."""
-# only in: ci extra
 import json
 import os
 import pathlib

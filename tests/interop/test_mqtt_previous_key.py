@@ -1,5 +1,4 @@
 """What a relay derives from its key survives previous_key, its removal and a second new key."""
-# only in: ci extra
 import json
 import os
 

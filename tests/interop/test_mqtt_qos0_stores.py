@@ -1,5 +1,4 @@
 """QoS 0 on a full disk, and on PostgreSQL."""
-# only in: ci extra
 import os
 import socket
 import threading

@@ -1,5 +1,4 @@
 """What a session is owed: queues that outlive retention, the cost of catching up, and changed filters."""
-# only in: ci extra
 import time
 
 from mqtt import clients, wire

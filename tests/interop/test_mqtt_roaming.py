@@ -1,6 +1,5 @@
 """Sessions and wills on several relays of one PostgreSQL store."""
 # takes long
-# only in: ci extra
 import concurrent.futures
 import os
 import resource

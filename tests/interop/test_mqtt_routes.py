@@ -1,5 +1,4 @@
 """Topics in a fleet, with the files of the manual, and the retention of MQTT's channels."""
-# only in: ci extra
 import json
 import re
 

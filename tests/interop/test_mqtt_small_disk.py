@@ -1,5 +1,4 @@
 """MQTT's default settings on small file systems."""
-# only in: ci extra
 import glob
 import os
 import socket

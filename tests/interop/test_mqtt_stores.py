@@ -1,5 +1,4 @@
 """Sessions and retained messages on a full disk, in a backup, and on PostgreSQL."""
-# only in: ci extra
 import os
 import signal
 from collections.abc import Callable

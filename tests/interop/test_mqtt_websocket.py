@@ -1,6 +1,5 @@
 """MQTT at /mqtt on the WebSocket listener."""
 # fetches packages
-# only in: ci extra
 import io
 import pathlib
 import signal

@@ -1,5 +1,4 @@
 """One set of changes to a channel's history, against every kind of reader and a bridge's retained messages."""
-# only in: ci extra
 import ctypes
 import json
 import pathlib

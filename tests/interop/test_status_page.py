@@ -1,7 +1,6 @@
 """The status page in Chromium, and the metrics and alerts in Prometheus.
 Screenshots go to tests/interop/websocket in the build folder."""
 # takes long
-# only in: ci extra
 import json
 import os
 import pathlib

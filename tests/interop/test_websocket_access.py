@@ -1,5 +1,4 @@
 """Tokens, rights, guests, TLS and the configuration of the gateway."""
-# only in: ci extra
 import base64
 import hashlib
 import json

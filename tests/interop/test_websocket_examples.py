@@ -1,6 +1,5 @@
 """The chat page in Chromium, the clients in the manual, and the lint and type check of all their JavaScript.
 Screenshots go to tests/interop/websocket in the build folder."""
-# only in: ci extra
 import os
 import shutil
 import signal

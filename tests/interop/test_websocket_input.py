@@ -1,5 +1,4 @@
 """The table "Bad input" of proto/WEBSOCKET.md, under a memory cap."""
-# only in: ci extra
 import contextlib
 import pathlib
 import re

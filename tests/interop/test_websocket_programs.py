@@ -1,5 +1,4 @@
 """The programs of the manual under refusals, changes of history and large messages."""
-# only in: ci extra
 import json
 import os
 import shutil

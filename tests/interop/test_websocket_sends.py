@@ -1,5 +1,4 @@
 """Sending and receiving through the gateway with the npm clients `ws` and `phoenix`."""
-# only in: ci extra
 import datetime
 import json
 import random

@@ -1,5 +1,4 @@
 """Sessions, tickets, leases, times and expiry under clocks that start wrong or step, on both durable stores."""
-# only in: ci extra
 import contextlib
 import time
 

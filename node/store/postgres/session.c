@@ -116,7 +116,7 @@ static void start_dial(tf_pg_session *s)
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     s->phase = TF_PG_CONNECTING;
     if (error != 0) {
-        (void)tf_why(s->problem, "cannot start a thread: %s", strerror(error));
+        (void)tf_why(s->problem, "cannot start the thread that connects to the database: %s", strerror(error));
         go_down(s);
     }
 }
