@@ -186,8 +186,8 @@ const tf_peer *tf_relay_peer(const tf_relay *relay);
 /* Interrupts the current or next wait. Safe from any thread and from a signal handler, until tf_relay_close returns. */
 void tf_relay_interrupt(tf_relay *relay);
 /* Waits for queued messages and confirmations, then frees the client in any case. A failure means that some of them may
- * not be stored. Messages that stay in a spool are no failure. Only the timeout or tf_relay_interrupt ends the wait
- * early. */
+ * not be stored. Messages that stay in a spool are no failure, unless a refusal that tf_relay_flush has not reported
+ * holds them up. Only the timeout or tf_relay_interrupt ends the wait early. */
 tf_err tf_relay_close(tf_relay *relay, int timeout_ms);
 
 /* Presents a ticket of `twofold invite`, and saves the relay as a named remote. Repeating it with the same key is safe.

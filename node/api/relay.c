@@ -2,6 +2,7 @@
  * So every public function does its work between `enter` and `leave`. */
 #include <poll.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -18,8 +19,9 @@
 #include "node/runtime/spools.h"
 #include "node/sys/log_copy.h"
 
-#define LOCAL_PAUSE_MS 100     /* between two searches for a local relay that has not started yet */
-#define RUN_EVERY (10 * TF_MS) /* even while events are waiting, so that acks and keepalives leave */
+#define LOCAL_PAUSE_MS 100            /* between two searches for a local relay that has not started yet */
+#define DIAL_PATIENCE (2 * TF_SECOND) /* a relay that still refuses the key has usually said so by then */
+#define RUN_EVERY (10 * TF_MS)        /* even while events are waiting, so that acks and keepalives leave */
 
 struct tf_relay {
     tf_node *node;
@@ -30,6 +32,7 @@ struct tf_relay {
     bool is_stopped;   /* the relay refused the key; the next call dials again */
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
+    tf_time dialled_at;
     atomic_bool is_interrupted;
     tf_time deadline;     /* of the current call */
     bool has_run;         /* in the current call */
@@ -43,6 +46,7 @@ struct tf_relay {
     tf_event *spare;
     tf_event *refusal; /* the last one of a send whose publish had returned */
     size_t unreported; /* such refusals since the program was last told of one */
+    bool has_held;     /* likewise, one that has left its messages in the spool; not counted above */
     tf_log *log;       /* of such refusals; made for the first */
     tf_log_level log_level;
     tf_event *page; /* of tf_relay_channels */
@@ -81,19 +85,34 @@ static bool has_spool(const tf_relay *relay)
 }
 
 /* A program that only publishes may never call flush or close, so this needs no option. */
-static void log_refusal(tf_relay *relay, const tf_event *refusal)
+static void log_refusal(tf_relay *relay, const tf_node_event *refusal)
 {
     const tf_log_config config = {.level = relay->log_level, .fd = STDERR_FILENO};
     if (relay->log == NULL && tf_log_new(&relay->log, &config) != TF_OK) {
         return;
     }
-    const char *channel = tf_event_text(refusal, "channel");
-    const tf_log_field fields[] = {
-        tf_log_str("channel", channel), tf_log_str("client_id", tf_event_text(refusal, "client_id")),
-        tf_log_str("code", tf_event_text(refusal, "code")), tf_log_str("reason", tf_event_text(refusal, "text"))};
+    char channel[TF_CHANNEL_NAME_MAX + 1];
+    const tf_slice name = refusal->channel != NULL ? tf_remote_name(refusal->channel) : refusal->name;
+    (void)snprintf(channel, sizeof(channel), "%.*s", (int)name.len, name.len > 0 ? (const char *)name.data : "");
+    const tf_log_field fields[] = {tf_log_str("channel", channel), tf_log_bytes("client_id", refusal->client_id),
+                                   tf_log_bytes("code", refusal->code), tf_log_bytes("reason", refusal->text)};
     tf_log_tick(relay->log, tf_edge_now());
     tf_log_write_by_cause(relay->log, TF_LOG_WARN, "publish_refused", channel, fields,
                           sizeof(fields) / sizeof(fields[0]));
+}
+
+/* A message that is gone matters more than those that a spool still holds, so it stays the one to report. */
+static tf_err note_late_refusal(tf_relay *relay, const tf_node_event *event)
+{
+    const bool is_held = has_spool(relay) && event->retryable;
+    log_refusal(relay, event);
+    relay->has_held |= is_held;
+    if (is_held && relay->unreported > 0) {
+        return TF_OK;
+    }
+    relay->unreported += !is_held;
+    tf_fields_set(relay->refusal, event);
+    return tf_fail_if(tf_fields_keep(relay->refusal));
 }
 
 /* Does what an event requires, whichever call is waiting. */
@@ -102,11 +121,7 @@ static tf_err note(tf_relay *relay, const tf_node_event *event)
     if (event->type == TF_EVENT_ACK || event->type == TF_EVENT_REFUSED) {
         const bool is_late = tf_outbox_settle(&relay->outbox, event) || has_spool(relay);
         if (is_late && event->type == TF_EVENT_REFUSED) {
-            relay->unreported++;
-            tf_fields_set(relay->refusal, event);
-            const tf_err err = tf_fields_keep(relay->refusal);
-            log_refusal(relay, relay->refusal);
-            return tf_fail_if(err);
+            return note_late_refusal(relay, event);
         }
     } else if (event->type == TF_EVENT_CHANNEL_REFUSED) {
         tf_inbox_refuse(&relay->inbox, event);
@@ -230,6 +245,7 @@ static tf_err begin(tf_relay *relay, int timeout_ms, bool takes_messages)
         }
         err = tf_peer_dial(relay->node, &relay->uri, &relay->options, &relay->peer);
         relay->is_stopped = err != TF_OK;
+        relay->dialled_at = tf_edge_now();
     }
     tf_inbox_set_open(&relay->inbox, takes_messages);
     return err;
@@ -254,9 +270,12 @@ static tf_err keep_result(tf_relay *relay, const tf_node_event *event)
  * them. The last of them becomes the result. */
 static tf_err report_refusals(tf_relay *relay)
 {
-    const size_t count = relay->unreported;
+    const bool are_all_retried = !has_spool(relay) && relay->outbox.refused + relay->outbox.forgotten == 0;
+    const bool has_lost = relay->unreported > 0 && !are_all_retried;
+    const bool is_still_held = relay->has_held && tf_spools_get_stats(tf_peer_spools(relay->peer)).refused > 0;
     relay->unreported = 0;
-    if (count == 0 || (!has_spool(relay) && relay->outbox.refused + relay->outbox.forgotten == 0)) {
+    relay->has_held = false;
+    if (!has_lost && !is_still_held) {
         return TF_OK;
     }
     const tf_event *last = relay->refusal;
@@ -486,22 +505,26 @@ static tf_err check_not_refused(tf_relay *relay, const char *channel, tf_options
     }
     tf_node_event refusal = {.type = TF_EVENT_REFUSED, .name = tf_slice_str(channel), .client_id = client_id};
     const bool has_cost_messages = relay->has_failure && relay->unreported > 0;
-    if (relay->is_stopped || has_cost_messages) {
+    const bool may_be_outage = tf_edge_now() - relay->dialled_at >= DIAL_PATIENCE;
+    if (relay->is_stopped || (has_cost_messages && !may_be_outage)) {
         const tf_err err = fail_connection(relay);
-        relay->has_failure = err == TF_ERR_PEER_REFUSED; /* a refused key counts until a dial succeeds */
+        relay->has_failure = err == TF_ERR_PEER_REFUSED; /* a refused key counts during the next dial */
         refusal.code = tf_slice_str(tf_event_text(relay->failure, "code"));
         (void)keep_result(relay, &refusal);
         return err;
     }
     const tf_refusal code = tf_peer_lasting_refusal(relay->peer, channel, options);
-    if (code == TF_REFUSAL_NONE) {
+    if (code == TF_REFUSAL_NONE || !tf_peer_is_online(relay->peer)) { /* the cause may end during an outage */
         return TF_OK;
     }
+    const bool has_relays_text = strcmp(tf_event_text(relay->refusal, "channel"), channel) == 0 &&
+                                 strcmp(tf_event_text(relay->refusal, "code"), tf_refusal_name(code)) == 0;
+    const char *text = has_relays_text ? tf_event_text(relay->refusal, "text") : tf_refusal_text(code);
     refusal.code = tf_refusal_code(code);
-    refusal.text = tf_refusal_message(code);
+    refusal.text = tf_slice_str(text);
     (void)keep_result(relay, &refusal);
     return tf_fail_code(TF_ERR_PEER_REFUSED, tf_refusal_name(code), "%s: %s (%s); the message was not queued", channel,
-                        tf_refusal_text(code), tf_refusal_name(code));
+                        text, tf_refusal_name(code));
 }
 
 static tf_err publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
@@ -550,7 +573,7 @@ static tf_err flush(tf_relay *relay, int timeout_ms)
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
     if (err == TF_OK && tf_peer_unacked(relay->peer) > 0) {
-        relay->unreported++; /* the spool is still held up */
+        relay->has_held = true;
     }
     return report_refusals(relay) != TF_OK ? TF_ERR_PEER_REFUSED : err;
 }

@@ -228,6 +228,7 @@ static void unbind_channel(tf_client_channel *channel)
     channel->waiting = false;
     channel->close_requested = false;
     channel->confirm_waits = false;
+    tf_retry_end(&channel->refusal); /* its cause may be gone by the next session */
     tf_client_sends_reset(channel);
 }
 

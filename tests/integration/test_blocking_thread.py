@@ -115,6 +115,33 @@ def test_refused_key_fails_publishes_until_it_is_allowed(world):
     assert stored(world, relay, "c") == ["retried"]
 
 
+def test_publishes_are_queued_again_during_an_outage_that_follows_a_refusal(world):
+    refusing = {"forbidden": rights(world, "read = sub\nwrite = sub"), "unauthorized": reloading.keys(world, "sub")}
+    for code, config in refusing.items():
+        relay = reloading.Relay(world, code, config)
+        client = connect(world, relay.uri, timeout=0)
+        lib.until(lambda: client.do("publish", "debug", "lost", timeout=0, error=None)["error"] == code and
+                  f"code={code}" in client.err.text())
+        relay.program.kill()
+        retry(client, "debug", "queued")
+        relay.configure(rights(world, "read = any\nwrite = any"))
+        relay.start()
+        client.do("publish", "debug", "waits")
+        client.do("close", error=None)
+        assert stored(world, relay, "debug") == ["queued", "waits"]
+
+
+def test_close_does_not_report_a_refusal_that_the_spool_has_overcome(world):
+    relay = reloading.Relay(world, "relay", rights(world, "read = sub\nwrite = sub"))
+    client = connect(world, relay.uri, "spool", "out")
+    client.do("publish", "debug", "a")
+    client.err.wait_for("event=publish_refused channel=debug")
+    relay.reload(rights(world, "read = any\nwrite = any"))
+    lib.until(lambda: client.do("state")["unacked"] == "0")
+    client.finish()
+    assert stored(world, relay, "debug") == ["a"]
+
+
 def test_spool_takes_each_publish_once_while_a_channel_is_refused(world):
     relay = reloading.Relay(world, "relay", rights(world, "read = sub\nwrite = sub"))
     client = connect(world, relay.uri, "spool", "out")
