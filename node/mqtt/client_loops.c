@@ -16,10 +16,12 @@ static void copy_name(char out[TF_MQTT_LOOP_NAME_MAX + 1], tf_slice name)
     out[len] = '\0';
 }
 
+/* copy_name fills a zeroed array, so whole arrays can be compared. */
 static bool is_same_client(const tf_mqtt_refusal_loop *a, const tf_mqtt_refusal_loop *b)
 {
-    const bool has_same_id = (a->is_id_assigned && b->is_id_assigned) || strcmp(a->client_id, b->client_id) == 0;
-    return has_same_id && strcmp(a->user, b->user) == 0;
+    const bool has_same_id =
+        (a->is_id_assigned && b->is_id_assigned) || memcmp(a->client_id, b->client_id, sizeof(a->client_id)) == 0;
+    return has_same_id && memcmp(a->user, b->user, sizeof(a->user)) == 0;
 }
 
 bool tf_mqtt_refusal_loops_note(tf_mqtt_refusal_loops *loops, const tf_mqtt_identity *identity, bool is_id_assigned,
