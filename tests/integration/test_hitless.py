@@ -9,12 +9,12 @@ import re
 import shutil
 import subprocess
 import sys
+import threading
 import time
 
 import lib
 
 RATE = 500 if lib.QUICK else 2000
-LINES = 12 * RATE
 DEAD, HEALED = 4, 2  # seconds
 LIMIT = 0.050
 INSIDE = "TF_INSIDE_NAMESPACE"
@@ -65,23 +65,36 @@ def gaps(output, spans):
     return longest
 
 
+def feed(pub, is_over, lines):
+    """Keeps the publisher's input full until the outages are over, however long a busy machine takes for them."""
+    while not is_over.is_set():
+        lines.append(str(len(lines) + 1).ljust(128, "."))
+        pub.process.stdin.write(lines[-1].encode() + b"\n")
+    pub.process.stdin.close()
+
+
 @lib.timed
 def test_tcp_then_udp_silently_dropped_is_not_felt(world):
     run("nft", "add table inet hurt; add chain inet hurt in { type filter hook input priority 0; }")
     relay = world.relay()
-    sub = world.sub(relay.uri, "c", "--json", "--verify", "--from", "first", "-n", str(LINES))
-    pub = world.pub(relay.uri, "c", "--rate", str(RATE), "--count", str(LINES), "--size", "128")
+    sub = world.sub(relay.uri, "c", "--json", "--verify", "--from", "first")
+    pub = world.pub(relay.uri, "c", "--rate", str(RATE), stdin=subprocess.PIPE)
+    is_over, lines = threading.Event(), []
+    threading.Thread(target=feed, args=(pub, is_over, lines), daemon=True).start()
     sub.out.wait_lines(RATE)
     started = time.monotonic()
     tcp_dropped, *tcp = outage("tcp", relay.port)
     time.sleep(HEALED)  # the length of the pause between the faults
     udp_dropped, *udp = outage("udp", relay.port)
-    assert sub.out.lines < LINES, "everything had come before the end of the outages"
+    sub.out.wait_lines(sub.out.lines + RATE)
+    is_over.set()
     assert pub.succeeds() == b""
-    activities = [json.loads(line) for line in sub.succeeds().splitlines()]
+    sub.out.wait_lines(len(lines))
     ended = time.monotonic()
-    assert [each["seq"] for each in activities] == list(range(1, LINES + 1))
-    assert [each["body"].rstrip(".") for each in activities] == [str(number) for number in range(1, LINES + 1)]
+    assert sub.is_running() and lib.without_notices(sub.err.text()) == "", sub.err.text()
+    activities = [json.loads(line) for line in sub.out.text().splitlines()]
+    assert [each["seq"] for each in activities] == list(range(1, len(lines) + 1))
+    assert [each["body"] for each in activities] == lines
     longest = gaps(sub.out, [("all", started, ended), ("tcp", *tcp), ("udp", *udp)])
     shown = ", ".join(f"{name} {1000 * gap:.1f} ms" for name, gap in longest.items())
     print(f"        rules dropped {tcp_dropped} TCP and {udp_dropped} UDP packets; longest pause: {shown}")
