@@ -6,6 +6,7 @@
 
 #define WINDOW 256u /* unanswered requests */
 #define RETRY (250 * TF_MS)
+#define PAUSE_POLL (10 * TF_MS) /* a pause lasts about one query */
 /* A purge has the next multiple of this but one as its number. So it is above all that its relay may have sent, and can be
  * told from that relay's own requests. */
 #define PURGE_STEP ((uint64_t)1 << 32)
@@ -351,6 +352,10 @@ static void send_requests(tf_mqtt_records *records, tf_time now)
         records->retries++;
     }
     if (now < records->retry_at || tf_list_is_empty(&records->unsent) || !tf_mqtt_records_are_loaded(records)) {
+        return;
+    }
+    if (records->config.is_paused != NULL && records->config.is_paused(records->config.table.ctx)) {
+        records->retry_at = now + PAUSE_POLL;
         return;
     }
     if (records->base == 0 && !records->must_resend) {

@@ -54,6 +54,8 @@ typedef struct tf_mqtt_records_config {
     void *ctx;
     tf_mqtt_records_table table;
     bool is_sole_relay; /* the store is not shared, so its records stay ours when the key changes */
+    /* Optional, with the table's ctx. True while the table will soon take requests again, so that they had better wait. */
+    bool (*is_paused)(void *ctx);
 } tf_mqtt_records_config;
 
 /* TF_ERR_NOMEM. */

@@ -40,6 +40,13 @@ static tf_err request(void *ctx, tf_slice bytes, uint64_t ticket)
     return tf_table_node_request(n->table, bytes, true, (void *)(uintptr_t)(ticket << 1 | 1u));
 }
 
+/* After an outage the store asks who holds the key. A refusal would count as a stall, and a shutdown would save nothing. */
+static bool is_paused(void *ctx)
+{
+    const tf_mqtt_records_node *n = ctx;
+    return tf_hub_key_tenure(n->hub) == TF_KEY_UNCONFIRMED && !tf_hub_is_cut_off(n->hub);
+}
+
 static void digest(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN])
 {
     TF_ASSERT(SHA256(key.data, key.len, out) != NULL);
@@ -89,9 +96,13 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
         table.rules.watched = 1u << TF_MQTT_ROW_RELAY;
     }
     table.rules.is_partial = !tf_hub_is_shared(view.hub) && strcmp(name, TF_MQTT_RETAINED_TABLE) == 0;
-    tf_mqtt_records_config config = {
-        view.mem, *tf_node_first_id(node),    wake,
-        ctx,      {rows, request, digest, n}, .is_sole_relay = !tf_hub_is_shared(view.hub)};
+    tf_mqtt_records_config config = {view.mem,
+                                     *tf_node_first_id(node),
+                                     wake,
+                                     ctx,
+                                     {rows, request, digest, n},
+                                     .is_sole_relay = !tf_hub_is_shared(view.hub),
+                                     .is_paused = is_paused};
     tf_err err = tf_mqtt_records_new(&n->records, &config);
     err = err == TF_OK ? tf_table_node_open(&n->table, node, &table) : err;
     if (err != TF_OK) {

@@ -33,7 +33,7 @@ tf_key_tenure tf_pg_key_tenure(const tf_pg_key_lock *lock)
 
 bool tf_pg_key_is_wanted(const tf_pg_key_lock *lock)
 {
-    return lock->key != 0 && !lock->is_locked;
+    return tf_pg_key_tenure(lock) != TF_KEY_HELD;
 }
 
 void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg_link *link)
