@@ -36,7 +36,7 @@ def test_relay_of_0_1(world):
 
 def test_100000_cycles_and_6000_seeds(world):
     if lib.QUICK:
-        raise lib.Skip("the unit test runs the short form")
+        raise lib.Skip("the unit test has the short form; tests/run all runs this one")
     env = dict(world.env, TF_LIFECYCLE_SCALE="100")
     world.programs.append(lib.Program([os.path.join(UNIT, "test_node_client_lifecycle")], env=env))
     world.programs[-1].ends(0)

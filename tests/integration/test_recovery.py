@@ -202,7 +202,7 @@ def damage_each_file(world: lib.World, retention: bool, killed: bool, sample: tu
     """A relay that is killed leaves changes in index.db-wal, and its last messages in a .log file alone. A quick run
     damages one file for each suffix in `sample`."""
     if lib.QUICK and not sample:
-        raise lib.Skip("not in a quick run")
+        raise lib.Skip("long; tests/run all runs it")
     world.write("relay.conf", CONFIG + RETENTION * retention)
     heads = {"tele": 360, "audit": 153}
     first = {"tele": 241 if retention else 1, "audit": 1}
@@ -498,8 +498,10 @@ def test_interrupted_repair_of_a_store_without_segments_is_continued(world: lib.
 
 
 def test_repair_that_is_killed_at_any_rename_can_be_run_again(world: lib.World) -> None:
-    if lib.QUICK or not shutil.which("strace"):
-        raise lib.Skip("needs strace, and is not in a quick run")
+    if lib.QUICK:
+        raise lib.Skip("long; tests/run all runs it")
+    if not shutil.which("strace"):
+        raise lib.Skip("strace is not installed")
     overwrite(restored(world), 0, bytes(4096))
     shutil.copytree(world.path("relay"), world.path("in-index"))
     overwrite(world.path("first/store/index.db"), 0, bytes(4096))
