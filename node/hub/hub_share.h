@@ -1,14 +1,14 @@
 /* Bounds what a sender's deduplication keys and positions take in the store. In a channel that {peer} gives to the
- * sender, they may together take as much as max_bytes allows its messages. Beyond that, chosen ids are refused, and the
- * keys of a bridge are forgotten early. Generated ids have a far higher bound. */
+ * sender, they may together take as much as max_bytes allows its messages. Beyond that, the keys of a bridge are
+ * forgotten early, and chosen ids are refused if the store is short of space. Generated ids have a far higher bound. */
 #ifndef TF_NODE_HUB_SHARE_H
 #define TF_NODE_HUB_SHARE_H
 
 #include "node/hub/port.h"
 
 #define TF_SHARE_IS_FULL                                                                                               \
-    "this sender's deduplication keys and positions exceed the channel's max_bytes; raise it, lower dedup_age or run " \
-    "`channel forget-keys`"
+    "this sender's deduplication keys and positions exceed its share of the store; raise the channel's max_bytes, "    \
+    "lower dedup_age or run `channel forget-keys`"
 
 /* May the send add a key? TF_ERR_FULL: no. TF_ERR_AGAIN: ask after TF_STORE_READ_READY. */
 TF_MUST_CHECK tf_err tf_hub_share_admit_key(const tf_port_call *call, tf_slice client_id);

@@ -68,6 +68,16 @@ uint64_t tf_store_last_number(const tf_store *store)
     return position;
 }
 
+tf_store_space tf_store_get_space(const tf_store *store)
+{
+    if (store->table->get_space != NULL) {
+        return store->table->get_space(store->ctx);
+    }
+    tf_store_stats stats;
+    store->table->get_stats(store->ctx, &stats);
+    return (tf_store_space){stats.bytes_max, stats.bytes < stats.bytes_max ? stats.bytes_max - stats.bytes : 0};
+}
+
 size_t tf_store_cursor_limit(const tf_store *store)
 {
     return store->table->cursor_limit != NULL ? store->table->cursor_limit(store->ctx) : TF_CURSORS_PER_CHANNEL;

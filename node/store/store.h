@@ -195,6 +195,12 @@ typedef struct tf_store_sharing {
     tf_key_tenure (*key_tenure)(void *ctx);
 } tf_store_sharing;
 
+/* The bytes of the file system, or of the limit, that bounds a store. */
+typedef struct tf_store_space {
+    uint64_t size; /* 0: unknown, as on PostgreSQL */
+    uint64_t free;
+} tf_store_space;
+
 typedef struct tf_store_table {
     /* Takes a group (never while another is open). Every op is committed or refused by itself, with two rules: after a
      * refused append, later appends of the same channel in the group are refused, too (no hole in its numbers); a
@@ -234,6 +240,8 @@ typedef struct tf_store_table {
     /* Damaged ranges that are known, of all channels: as cursor_next. */
     bool (*damage_next)(void *ctx, size_t *position, tf_store_damage *out);
     void (*get_stats)(void *ctx, tf_store_stats *out);
+    /* Optional, for a store that a file system bounds. */
+    tf_store_space (*get_space)(void *ctx);
     /* Tests whether a message with so many bytes of body and meta could be stored now, and stores nothing. TF_OK: it
      * could, or the store cannot tell. TF_ERR_FULL: it could not. TF_ERR_AGAIN: repeat the call later; no event comes. */
     tf_err (*test_room)(void *ctx, size_t size);
@@ -257,6 +265,7 @@ bool tf_store_next_cursor_of(const tf_store *store, uint64_t channel, const tf_n
 /* The highest number of any channel; 0: there is none. */
 uint64_t tf_store_last_number(const tf_store *store);
 size_t tf_store_cursor_limit(const tf_store *store);
+tf_store_space tf_store_get_space(const tf_store *store);
 /* What a key remembers of a body (XXH3, 64 bits, without a secret: only a sender's own sends are compared by it). */
 uint64_t tf_store_digest(tf_slice body);
 /* The id of a message (S1): the epoch in hexadecimal, '-', the seq in decimal. Returns its length. */

@@ -10,6 +10,7 @@ import lib
 import postgres
 import releases
 from lib import OK, until
+from machine import small_disk
 from push_site import EMBEDDED, GPS, PUSH, RULES, Relay, Site, on_both_stores, shared
 from releases import lines, objects, run
 
@@ -302,19 +303,43 @@ def test_new_peer_starts_at_the_cursor(make_site):
     site.depot.holds((6, 8))
 
 
-@on_both_stores
-def test_only_the_vehicle_that_exceeds_its_share_is_refused(make_site):
-    site = make_site(rules="max_bytes = 64KiB\n")
-    world, depot, car = site.world, site.depot, site.vehicle()
+def choose_ids(site: Site, count: int) -> lib.Program:
+    world, depot = site.world, site.depot
     run(world, lib.TWOFOLD, "enroll", "-i", world.key("pub"), depot.tool("invite", "car3")).ends(OK)
-    chooser = run(world, lib.TWOFOLD, "pub", "-i", world.key("pub"), depot.uri, "cars/car3/ids", "--id-from", "sha256",
-                  stdin=lines(1, 9000))
+    return run(world, lib.TWOFOLD, "pub", "-i", world.key("pub"), depot.uri, "cars/car3/ids", "--id-from", "sha256",
+               stdin=lines(1, count))
+
+
+@on_both_stores
+def test_chosen_ids_flow_beyond_max_bytes(make_site):
+    choose_ids(make_site(rules="max_bytes = 64KiB\n"), 9000).ends(OK)
+
+
+def test_chosen_ids_flow_beyond_max_bytes_in_memory(world):
+    choose_ids(Site(world, rules="max_bytes = 64KiB\n", store="[store]\nkind = memory\n"), 9000).ends(OK)
+
+
+def check_only_the_vehicle_that_exceeds_its_share_is_refused(world: lib.World, store: str) -> None:
+    site = Site(world, rules="max_bytes = 64KiB\n", store=store)
+    depot, car = site.depot, site.vehicle()
+    chooser = choose_ids(site, 30000)
     chooser.err.wait_for("keys and positions")
     car.push(1, 6000)
-    assert (depot.info()["head"], depot.info()["keys"]) == (6000, 0) and depot.info("cars/car3/ids")["head"] < 9000
+    assert (depot.info()["head"], depot.info()["keys"]) == (6000, 0) and depot.info("cars/car3/ids")["head"] < 30000
     world.write("depot.conf", depot.config.replace("64KiB", "64MiB"))
     depot.admin.command("reload").ends(OK)
     chooser.ends(OK)
+
+
+def test_only_the_vehicle_that_exceeds_its_share_of_a_small_disk_is_refused(world):
+    with small_disk(world, "24m"):
+        os.symlink(world.path("disk"), world.path("depot"))
+        check_only_the_vehicle_that_exceeds_its_share_is_refused(world, EMBEDDED)
+
+
+def test_only_the_vehicle_that_exceeds_its_share_of_store_bytes_is_refused(world):
+    check_only_the_vehicle_that_exceeds_its_share_is_refused(
+        world, "[store]\nkind = memory\n[limits]\nstore_bytes = 16MiB\n")
 
 
 @on_both_stores

@@ -75,6 +75,12 @@ static void disk_get_stats(void *ctx, tf_store_stats *out)
     (void)pthread_mutex_unlock(&store->mutex);
 }
 
+static tf_store_space disk_get_space(void *ctx)
+{
+    const tf_disk_space space = tf_disk_store_space(ctx);
+    return (tf_store_space){space.size, space.free};
+}
+
 tf_store tf_disk_store_get(tf_disk_store *store)
 {
     static const tf_store_table table = {
@@ -94,6 +100,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
         .get_stats = disk_get_stats,
+        .get_space = disk_get_space,
         .test_room = tf_disk_test_room,
     };
     return (tf_store){&table, store};
