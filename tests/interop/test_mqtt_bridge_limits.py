@@ -147,6 +147,31 @@ def test_message_that_ends_the_connection_moves_aside(world):
     assert len(broker.hellos) <= 6
 
 
+def test_resets_during_a_large_message_are_no_refusal(world):
+    def fill(relay):
+        relay.put("m/photo", "a" * 300000, "b" * 300000)
+        relay.put("m/position", "here")
+
+    resets = [CLOSE] * 4
+    broker = Limited(lambda publish: resets.pop() if resets and publish.payload.startswith(b"b") else None)
+    relay = stored_before(world, section(broker, "push = m/#", 4), fill)
+    relay.counts("push", backlog=0, lost=0)
+    broker.wait_for("here")
+    assert [body[0] for body in broker.bodies()] == ["a", "b", "h"] and not relay.relay.events("bridge_refused")
+
+
+def test_small_denied_message_of_a_known_size_does_not_stop_those_behind_it(world):
+    def fill(relay):
+        relay.put("photo", "x" * 300000)
+        relay.put("denied", "small")
+        relay.put("position", "here")
+
+    broker = Limited(lambda publish: CLOSE if publish.topic == "denied" else None)
+    relay = stored_before(world, section(broker, 'push = "#"', 4), fill)
+    relay.counts("broker", refused=1)
+    assert broker.bodies("position") == ["here"] and len(broker.hellos) <= 6
+
+
 def test_qos_0_message_that_ends_the_connection_spares_its_neighbors(world):
     def fill(relay):
         relay.put("position", *numbers(50), qos=0)

@@ -39,6 +39,86 @@ START_TEST(outflow_repeats_a_large_message_less_often_than_a_small_one)
 }
 END_TEST
 
+/* -- connections that end without an answer ------------------------------------------------------------------------ */
+
+#define LARGE 300000u
+
+typedef struct closing {
+    size_t size;    /* of the two messages in the topic at which the connection ends */
+    uint8_t reason; /* that the broker gives */
+    tf_time until;
+    unsigned aside;
+    tf_time took;
+} closing;
+
+static void put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq, const char *topic, size_t size)
+{
+    static const uint8_t payload[LARGE + 1];
+    const tf_mqtt_outgoing message = {.seq = seq, .qos = 1, .topic = tf_slice_str(topic), .payload = {payload, size}};
+    ck_assert_int_eq(tf_mqtt_queue_put(outflow, queue, &message), TF_OK);
+}
+
+/* The broker first takes a message of LARGE bytes. Each exchange takes 100 ms. */
+static closing send_through_closes(closing c)
+{
+    const tf_mqtt_terms terms = {.version = TF_MQTT_V311, .max_qos = 1, .max_in_flight = 1, .max_packet = UINT32_MAX};
+    tf_mqtt_outflow *outflow = tf_mqtt_outflow_new(tf_test_mem());
+    tf_mqtt_queue queue;
+    tf_mqtt_packet packet;
+    uint64_t seq = 0;
+    tf_mqtt_outflow_configure(outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
+    tf_mqtt_queue_add(outflow, &queue);
+    tf_mqtt_outflow_connect(outflow, &terms);
+    put(outflow, &queue, ++seq, "other", LARGE);
+    for (unsigned round = 0; round < 2; round++) {
+        put(outflow, &queue, ++seq, "closes", c.size);
+        put(outflow, &queue, ++seq, "other", 1);
+    }
+    for (; tf_mqtt_queue_oldest(&queue, &seq); c.took += 100 * TF_MS) {
+        ck_assert_uint_lt(c.took, TEN_MINUTES);
+        const bool has_sent = tf_mqtt_outflow_next(outflow, c.took, 0, &packet);
+        if (has_sent && c.took < c.until && tf_slice_eq(packet.topic, tf_slice_str("closes"))) {
+            tf_mqtt_outflow_disconnect(outflow, c.took, &(tf_mqtt_cause){.reason = c.reason});
+            tf_mqtt_outflow_connect(outflow, &terms);
+        } else if (has_sent) {
+            (void)tf_mqtt_outflow_answer(outflow, c.took, &(tf_mqtt_packet){.type = TF_MQTT_PUBACK, .id = packet.id});
+        }
+        for (; tf_mqtt_outflow_next_aside(outflow, NULL) != NULL; c.aside++) {
+            tf_mqtt_outflow_finish_aside(outflow);
+        }
+    }
+    tf_mqtt_queue_remove(outflow, &queue);
+    tf_mqtt_outflow_free(outflow);
+    return c;
+}
+
+START_TEST(outflow_keeps_large_messages_in_place_on_a_bad_link)
+{
+    ck_assert_uint_eq(send_through_closes((closing){.size = LARGE, .until = 59 * TF_SECOND}).aside, 0);
+}
+END_TEST
+
+START_TEST(outflow_waits_only_once_for_a_denied_topic_of_large_messages)
+{
+    const closing c = send_through_closes((closing){.size = LARGE, .until = TF_NEVER});
+    ck_assert_uint_eq(c.aside, 2);
+    ck_assert_uint_le(c.took, 90 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(outflow_blames_no_link_for_a_small_message_a_new_size_or_a_reason_code)
+{
+    const closing cases[] = {{.size = 16 << 10, .until = TF_NEVER},
+                             {.size = LARGE + 1, .until = TF_NEVER},
+                             {.size = LARGE, .reason = TF_MQTT_NOT_AUTHORIZED, .until = TF_NEVER}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const closing c = send_through_closes(cases[i]);
+        ck_assert_uint_eq(c.aside, 2);
+        ck_assert_uint_le(c.took, 30 * TF_SECOND);
+    }
+}
+END_TEST
+
 /* -- a model of a broker behind a link with a delay ---------------------------------------------------------------- */
 
 #define MESSAGES 2000u
@@ -265,6 +345,9 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {outflow_repeats_a_large_message_less_often_than_a_small_one,
+                                  outflow_keeps_large_messages_in_place_on_a_bad_link,
+                                  outflow_waits_only_once_for_a_denied_topic_of_large_messages,
+                                  outflow_blames_no_link_for_a_small_message_a_new_size_or_a_reason_code,
                                   outflow_keeps_its_rate_in_every_second,
                                   outflow_follows_a_reported_quota_in_order,
                                   outflow_ends_each_topic_on_its_newest_message_after_silent_discards,

@@ -20,6 +20,7 @@ typedef struct tf_mqtt_flight {
     size_t size;
     size_t packet_size;
     tf_time sent_at;
+    tf_time excused_until;    /* closes are blamed on the link until then; 0: none was */
     uint64_t sent_as;         /* its place among the launches */
     uint64_t qos0_before;     /* the outflow's count when it was sent */
     uint64_t accepted_before; /* this and the next: the outflow's counts at an earlier refusal */

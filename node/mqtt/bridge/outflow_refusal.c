@@ -11,6 +11,8 @@
 #define RETRY_FOR_NEWS TF_SECOND      /* the longest that a new message waits for its turn as a probe */
 #define HURRY_FOR (60 * TF_SECOND)    /* a refused topic usually has more messages, which must not each take seconds */
 #define QUOTA_PATIENCE (10 * TF_SECOND) /* a refusal for a quota that lasts longer may be about the message */
+#define LINK_PATIENCE (60 * TF_SECOND)  /* a bad link usually recovers by then, and a denied message delays no longer */
+#define SLOW_SIZE ((size_t)16 << 10)    /* a smaller message crosses even a bad link between two resets */
 
 typedef tf_mqtt_flight flight;
 
@@ -152,11 +154,31 @@ bool tf_mqtt_refusal_take_last_close(tf_mqtt_outflow *outflow, flight *f, tf_tim
                        : tf_mqtt_flight_set_aside(outflow, f, TF_MQTT_STALL_CLOSES, cause);
 }
 
+/* A broker of version 3.1.1 denies a topic by closing, which looks like a reset. So the link gets the blame only for a
+ * while, and not for a topic that has already outlasted that. */
+static bool blames_link(const tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
+{
+    const size_t size = f->message.payload.len;
+    const bool is_known_size = size > SLOW_SIZE && size <= outflow->suspects.accepted.size;
+    const bool is_suspect = tf_mqtt_suspects_judge(&outflow->suspects, &f->message, now) >= TF_MQTT_SUSPICION_CLOSES;
+    if (cause->reason != 0 || !is_known_size || is_suspect) {
+        return false;
+    }
+    if (f->excused_until == 0) {
+        f->excused_until = now + LINK_PATIENCE;
+    }
+    return now < f->excused_until;
+}
+
 /* Messages that were in flight at several closes go alone, so that the next close shows which one is the cause.
  * Some brokers also close after they have refused a message, which says nothing about those behind it. */
 void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
 {
     tf_mqtt_queue *queue = f->queue;
+    if (!outflow->has_just_refused && blames_link(outflow, f, now, cause)) {
+        f->closes++;
+        return;
+    }
     search_on(outflow, queue);
     if (outflow->has_just_refused) {
         if (queue->stalled_on != NULL && f != head_of(queue) && queue->refused_probes > 0 && queue->probes == 0) {
