@@ -211,6 +211,34 @@ def test_message_that_is_sent_again_does_not_replace_a_newer_retained_value(worl
     lib.until(broker.bodies, lambda bodies: bodies == ["new", "old", "new"])
 
 
+def check_cleared_topic_stays_cleared(world: lib.World, listeners: tuple[str, ...], qos: int) -> None:
+    broker = Limited(lambda publish: CLOSE if publish.payload == b"on" else None)
+    relay = bridged.Relay(world, clients.ANONYMOUS * len(listeners) + section(broker, "push = alarm/#", 4),
+                          listeners=listeners)
+    relay.put("alarm/fire", "on", retain=True, qos=qos)
+    relay.put("alarm/door", "open", retain=True)
+    relay.counts("broker", refused_waiting=1)
+    world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"alarm/fire","retain":true}', "").succeeds()
+    broker.wait_for("")
+    broker.judge = lambda _publish: None
+    resend(relay)
+    lib.until(broker.bodies, lambda bodies: bodies == ["open", "", "on", ""])
+    assert broker.retained == {"alarm/fire": b"", "alarm/door": b"open"}
+    relay.counts("broker", refused_waiting=0)
+
+
+def test_message_that_is_sent_again_does_not_revive_a_cleared_topic(world):
+    check_cleared_topic_stays_cleared(world, ("mqtt",), 1)
+
+
+def test_message_that_is_sent_again_does_not_revive_a_cleared_topic_at_qos_0(world):
+    check_cleared_topic_stays_cleared(world, ("mqtt",), 0)
+
+
+def test_message_that_is_sent_again_does_not_revive_a_cleared_topic_without_a_listener(world):
+    check_cleared_topic_stays_cleared(world, (), 1)
+
+
 def test_refused_message_waits_for_room_in_a_full_store(world):
     with machine.small_disk(world, "16m"):
         world.write("disk/filler", bytes(10 << 20))

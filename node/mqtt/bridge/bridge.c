@@ -129,6 +129,7 @@ static void on_sent(void *ctx, const tf_mqtt_packet *publish)
 static void on_accepted(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
 {
     const tf_mqtt_bridge *bridge = ctx;
+    tf_mqtt_push_note_accepted(bridge->push, queue, message);
     if (message->retain && comes_back(bridge, message->topic)) {
         const tf_mqtt_packet publish = {.topic = message->topic, .payload = message->payload};
         tf_mqtt_ledger_note_pushed(bridge->ledger, &publish, tf_slice_str(tf_mqtt_push_source(queue)), message->seq);

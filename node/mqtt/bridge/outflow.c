@@ -514,6 +514,9 @@ static bool goes_alone(const tf_mqtt_outflow *outflow, const flight *f)
     if (is_probe(f)) {
         return f->queue->stall == TF_MQTT_STALL_CLOSES;
     }
+    if (f->qos == 0 && f->message.then_clears) {
+        return true;
+    }
     return f->qos == 0 && outflow->config.sets_aside &&
            tf_mqtt_suspects_is_unusual(&outflow->suspects, &f->message, outflow->terms.version);
 }
@@ -599,6 +602,16 @@ static void keep_ahead(tf_mqtt_outflow *outflow, flight *f)
     queue->ahead_bytes += f->size;
 }
 
+static void turn_into_clearing(tf_mqtt_outflow *outflow, flight *f)
+{
+    put_back(outflow, f);
+    release_id(outflow, f);
+    f->message.then_clears = false;
+    f->message.expires_ms = 0;
+    f->message.properties.len = 0;
+    f->message.payload.len = 0;
+}
+
 /* If it comes late, the newer messages of its topic follow once more, so that the topic ends on its newest. QoS 1 allows
  * that. */
 static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
@@ -618,7 +631,9 @@ static void take_acceptance(tf_mqtt_outflow *outflow, flight *f, tf_time now)
             put_back(outflow, later);
         }
     }
-    if (f->qos == 1 && f->message.qos > 0 && is_ahead(queue, f)) {
+    if (f->message.then_clears && outflow->terms.has_retain) {
+        turn_into_clearing(outflow, f);
+    } else if (f->qos == 1 && f->message.qos > 0 && is_ahead(queue, f)) {
         keep_ahead(outflow, f);
     } else {
         finish(outflow, f);

@@ -20,6 +20,7 @@ typedef struct tf_mqtt_outgoing {
     int64_t expires_ms; /* 0: never */
     uint8_t qos;
     bool retain;
+    bool then_clears; /* once it is accepted, an empty retained message follows under the same seq */
     tf_slice topic;
     tf_slice properties;
     tf_slice payload;

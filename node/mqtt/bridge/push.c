@@ -59,7 +59,7 @@ struct tf_mqtt_push {
     uint64_t scanned;
     uint64_t value_rules; /* whose retained messages are being sent again */
     tf_time values_at;
-    tf_map resent; /* the hashes of the retained messages that were set aside and sent again, by topic */
+    tf_map resent; /* the hashes of the retained messages that were set aside and later accepted, by topic */
     bool has_resent;
     bool needs_lanes;
     bool is_draining;
@@ -288,6 +288,9 @@ static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *ru
                                  .topic = tf_slice_of(push->parts, topic_len),
                                  .properties = tf_slice_of(push->parts + topic_len, tf_wr_len(&w) - topic_len),
                                  .payload = message->body};
+    if (l->is_aside && outgoing.retain && message->body.len > 0) {
+        outgoing.then_clears = tf_mqtt_values_is_cleared(push->context, message->topic);
+    }
     return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 
@@ -326,12 +329,6 @@ static tf_err take_refused(tf_mqtt_push *push, lane *l, const tf_node_event *eve
     if (rule == NULL) {
         count_lost(push, l, 1, tf_slice_str("no push rule matches it any more"));
         return TF_OK;
-    }
-    if (meta.retain && settings->retain && push->resent.count < RESENT_MAX) {
-        if (tf_map_put(&push->resent, hash_of(meta.topic), hash_of(event->body)) != TF_OK) {
-            return TF_ERR_NOMEM;
-        }
-        push->has_resent = true;
     }
     return enqueue(push, l, rule,
                    &(tf_mqtt_message){.seq = event->seq,
@@ -463,14 +460,27 @@ bool tf_mqtt_push_owes_values(const tf_mqtt_push *push)
     return false;
 }
 
-/* A refused message that was sent again may have replaced a newer value at the broker. */
+void tf_mqtt_push_note_accepted(tf_mqtt_push *push, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
+{
+    if (!TF_CONST_CONTAINER(queue, lane, queue)->is_aside || !message->retain || push->resent.count >= RESENT_MAX) {
+        return;
+    }
+    const tf_slice topic =
+        tf_slice_of(message->topic.data + message->prefix_len, message->topic.len - message->prefix_len);
+    if (tf_map_put(&push->resent, hash_of(topic), hash_of(message->payload)) == TF_OK) {
+        push->has_resent = true;
+    }
+}
+
+/* A refused message that was sent again may have replaced a newer value at the broker, or revived a cleared topic. */
 static tf_err take_value(tf_mqtt_push *push, lane *l, tf_mqtt_message *message)
 {
     const tf_mqtt_bridge_settings *settings = push->context->settings;
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(settings, TF_BRIDGE_PUSH, message->topic);
     uint64_t resent = 0;
     bool is_outdated = tf_map_get(&push->resent, hash_of(message->topic), &resent) && resent != hash_of(message->body);
-    if (!is_outdated && (push->value_rules >> (rule - settings->rules[TF_BRIDGE_PUSH]) & 1) == 0) {
+    bool is_owed = message->body.len > 0 && (push->value_rules >> (rule - settings->rules[TF_BRIDGE_PUSH]) & 1) != 0;
+    if (!is_outdated && !is_owed) {
         return TF_OK;
     }
     l->values_seq = message->seq = l->progress.read; /* which keeps the queue in order, and the cursor where it is */

@@ -18,7 +18,9 @@ void tf_mqtt_push_free(tf_mqtt_push *push);
 void tf_mqtt_push_reload(tf_mqtt_push *push);
 /* Sends the current retained messages of these rules again, a bit for each. */
 void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules);
-/* They wait until then. */
+/* The broker has accepted a message of one of its queues. */
+void tf_mqtt_push_note_accepted(tf_mqtt_push *push, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
+/* Retained messages that are sent again wait until then. */
 void tf_mqtt_push_hold_values(tf_mqtt_push *push, tf_time until);
 /* True until the broker has them. */
 bool tf_mqtt_push_owes_values(const tf_mqtt_push *push);

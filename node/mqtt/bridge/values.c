@@ -32,18 +32,28 @@ struct tf_mqtt_values {
     tf_list ready; /* unused, because each call looks at the inbox */
 };
 
+static tf_mqtt_broker *listener_of(const tf_mqtt_bridge_context *context)
+{
+    tf_mqtt_server *server = tf_fronts_find(context->host, &tf_mqtt_front);
+    return server != NULL && tf_mqtt_server_is_running(server) ? &server->broker : NULL;
+}
+
+bool tf_mqtt_values_is_cleared(const tf_mqtt_bridge_context *context, tf_slice topic)
+{
+    const tf_mqtt_broker *listener = listener_of(context);
+    tf_mqtt_retained_message current;
+    return listener != NULL && !tf_mqtt_retained_find_sent(listener->retained, topic, 0, &current);
+}
+
 tf_mqtt_values *tf_mqtt_values_new(const tf_mqtt_bridge_context *context, const char *channel, uint64_t done,
                                    uint64_t read)
 {
-    tf_mqtt_server *server = tf_fronts_find(context->host, &tf_mqtt_front);
     tf_mqtt_values *values = malloc(sizeof(*values));
     if (values == NULL) {
         return NULL;
     }
     *values = (tf_mqtt_values){.context = context, .channel = tf_slice_str(channel), .done = done, .read = read};
-    if (server != NULL && tf_mqtt_server_is_running(server)) {
-        values->listener = &server->broker;
-    }
+    values->listener = listener_of(context);
     tf_map_init(&values->last_seqs, context->view.mem, context->view.instance);
     tf_list_init(&values->ready);
     return values;
@@ -155,7 +165,7 @@ void tf_mqtt_values_replace(tf_mqtt_values *values, tf_slice topic)
     }
 }
 
-/* True: *out is the topic's current value. */
+/* True: *out is the topic's current value, or its clearing. */
 static bool take_message(tf_mqtt_values *values, size_t route, const tf_node_event *event, tf_mqtt_message_room *room,
                          tf_mqtt_message *out)
 {
@@ -170,7 +180,7 @@ static bool take_message(tf_mqtt_values *values, size_t route, const tf_node_eve
     }
     uint64_t last = 0;
     return tf_map_get(&values->last_seqs, XXH3_64bits(out->topic.data, out->topic.len), &last) && last == event->seq &&
-           last < values->done && out->body.len > 0 && !tf_mqtt_bridge_has_pulled(context, event);
+           last < values->done && !tf_mqtt_bridge_has_pulled(context, event);
 }
 
 static tf_mqtt_values_result start_reading(tf_mqtt_values *values)

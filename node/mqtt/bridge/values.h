@@ -8,6 +8,10 @@
 
 typedef struct tf_mqtt_values tf_mqtt_values;
 
+/* True if the relay has a listener, and that has no retained message for the topic. Without a listener, the search finds
+ * the message that has cleared a topic. */
+bool tf_mqtt_values_is_cleared(const tf_mqtt_bridge_context *context, tf_slice topic);
+
 /* Borrows the name. The bridge has passed the messages before `done`, and has read those before `read`. NULL: out of
  * memory. */
 tf_mqtt_values *tf_mqtt_values_new(const tf_mqtt_bridge_context *context, const char *channel, uint64_t done,
