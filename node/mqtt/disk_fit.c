@@ -1,12 +1,13 @@
 /* A round frees what the headroom lacks, and half of it again. It takes what no bridge or cursor waits for, and if that is
  * not enough, the keys of trimmed messages. The largest channels give way, so a quiet one keeps its messages. A backlog
- * stays, and in the end holds publishers back. */
+ * stays, and in the end holds publishers back. Only the messages that a bridge has set aside give way before that. */
 #include "node/mqtt/disk_fit.h"
 
 #include <stdlib.h>
 
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_retention.h"
+#include "node/mqtt/front.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -34,7 +35,9 @@ typedef struct candidate {
     uint64_t size;
     uint64_t awaited; /* the first seq that a bridge or cursor waits for; first + count: none does */
     bool may_forget;
-    uint64_t offered; /* the size before that seq */
+    bool is_refused;
+    uint64_t shrinks_to; /* bytes, whoever waits for them; 0: it does not */
+    uint64_t offered;    /* the size before that seq */
     uint64_t taken;
 } candidate;
 
@@ -48,6 +51,7 @@ typedef struct disk_fit {
     size_t count;
     size_t done;
     bool forgets;
+    uint64_t sent;      /* the bytes that when_full = delete_sent can free */
     uint64_t most_free; /* since the last round began */
     tf_time pause_end;
     uint64_t most_held;        /* the size of the round's largest backlog, */
@@ -65,48 +69,72 @@ static uint64_t headroom(const tf_disk_space *space)
     return least(space->size / HEADROOM_SHARE, HEADROOM_MAX);
 }
 
+/* Of the file system, or of store_bytes. Only a disk has segments. */
+static tf_disk_space space_of(const disk_fit *d, bool measures)
+{
+    const tf_disk_space disk = tf_storage_space(d->host->node, measures);
+    const tf_store_space space = tf_store_get_space(d->view.store);
+    return (tf_disk_space){space.size, space.free, disk.segment_size};
+}
+
 /* -- the survey ---------------------------------------------------------------------------------------------------- */
 
 /* With when_full = delete_sent, a channel that has a reader is left to that setting. */
-static void find_offer(disk_fit *d, const tf_awaited_survey *readers, candidate *c, tf_store_channel stored)
+static void find_offer(disk_fit *d, const tf_awaited_survey *readers, candidate *c, const tf_store_channel *stored)
 {
     tf_awaited_from awaited;
-    stored.name = tf_slice_str(c->name);
-    tf_awaited_find(readers, &stored, &awaited);
+    tf_awaited_find(readers, stored, &awaited);
     c->awaited = awaited.seq;
-    if (awaited.has_reader && d->host->config->store.deletes_sent) {
+    if (awaited.has_reader && d->host->config->store.deletes_sent && !c->is_refused) {
         return;
     }
     c->offered = c->size / c->count * (c->awaited - c->first);
-    if (c->awaited <= stored.head && c->size - c->offered > d->most_held) {
+    if (c->awaited <= stored->head && c->size - c->offered > d->most_held) {
         d->most_held = c->size - c->offered;
         memcpy(d->obstacle, awaited.reason, sizeof(d->obstacle));
     }
 }
 
-static void survey(disk_fit *d, size_t capacity)
+static uint64_t sent_bytes(const disk_fit *d, const tf_awaited_survey *readers, const tf_store_channel *stored)
+{
+    if (!d->host->config->store.deletes_sent || !tf_awaited_is_pushed(readers, stored->number) ||
+        stored->first > stored->head) {
+        return 0;
+    }
+    tf_awaited_from awaited;
+    tf_awaited_find(readers, stored, &awaited);
+    tf_awaited_add(&awaited, stored, tf_mqtt_front_first_owed(d->host, stored->name), "an MQTT session");
+    return stored->bytes / (stored->head + 1 - stored->first) * (awaited.seq - stored->first);
+}
+
+static void survey(disk_fit *d, size_t capacity, bool is_on_disk)
 {
     const tf_store *store = d->view.store;
     tf_store_channel stored;
     tf_awaited_survey *readers = tf_awaited_survey_new(&d->relay.readers);
     d->most_held = 0;
+    d->sent = 0;
     for (uint64_t at = 0;
          readers != NULL && d->count < capacity && store->table->channel_next(store->ctx, &at, &stored);) {
         candidate *c = &d->round[d->count];
         const tf_retention *keeps = tf_hub_retention_of(d->view.hub, stored.name);
-        if (keeps == NULL || keeps->max_bytes == 0 || tf_store_is_mirror(&stored)) {
-            continue;
-        }
         *c = (candidate){.number = stored.number,
                          .first = stored.first,
                          .count = stored.head + 1 - stored.first,
                          .bytes = stored.bytes};
         memcpy(c->name, stored.name.data, stored.name.len);
+        stored.name = tf_slice_str(c->name);
+        d->sent += sent_bytes(d, readers, &stored);
+        if (keeps == NULL || tf_store_is_mirror(&stored)) {
+            continue;
+        }
         const tf_mqtt_defaults defaults = d->relay.defaults_of(d->host->config, c->name);
-        if (defaults.max_bytes && c->count > 0) {
+        const bool gives_way = defaults.is_refused || (is_on_disk && keeps->max_bytes != 0);
+        if (defaults.max_bytes && gives_way && c->count > 0) {
+            c->is_refused = defaults.is_refused;
             c->size = c->bytes + c->count * MESSAGE_OVERHEAD;
             c->may_forget = defaults.dedup_age;
-            find_offer(d, readers, c, stored);
+            find_offer(d, readers, c, &stored);
             d->count++;
         }
     }
@@ -144,12 +172,29 @@ static uint64_t take(disk_fit *d, uint64_t wanted, uint64_t kept)
     return wanted - amount;
 }
 
+/* The bridge counts what it loses by this. */
+static void shrink_refused(disk_fit *d, uint64_t missing)
+{
+    for (candidate *c = d->round; c < d->round + d->count; c++) {
+        const uint64_t excess = c->is_refused ? c->bytes - least(c->bytes, TF_MQTT_REFUSED_LEAST_BYTES) : 0;
+        const uint64_t cut = least(excess, missing + c->taken);
+        if (cut > c->taken) {
+            c->shrinks_to = c->bytes - cut;
+            missing -= cut - c->taken;
+        }
+    }
+}
+
 /* Keys also go when rounds have not kept half the headroom free: those of tiny messages outgrow what a trim frees. */
 static void plan(disk_fit *d, const tf_disk_space *space)
 {
     const uint64_t wanted = headroom(space) - space->free + headroom(space) / 2;
     const uint64_t kept = least(least(SEGMENTS_KEPT * space->segment_size, KEPT_MAX), space->size / 8 * 3);
-    const bool is_exhausted = take(d, wanted, kept) > wanted / 2;
+    const uint64_t missing = take(d, wanted, kept);
+    const bool is_exhausted = missing > wanted / 2;
+    if (missing > wanted / 2 + d->sent) {
+        shrink_refused(d, missing - d->sent);
+    }
     d->forgets = is_exhausted || space->free < headroom(space) / 2;
     if (!is_exhausted) {
         d->has_warned = false;
@@ -177,6 +222,25 @@ static bool forget_trimmed(const disk_fit *d, const candidate *c, const tf_store
     return presence != TF_STORE_LATER;
 }
 
+static void trim_before(const disk_fit *d, const candidate *c, const tf_store_channel *stored, uint64_t before)
+{
+    if (before > stored->first) {
+        tf_hub_resume_trim(d->view.hub, tf_slice_str(c->name), before);
+        TF_LOG(d->view.log, TF_LOG_INFO, "trimmed_for_space", NULL, tf_log_str("channel", c->name),
+               tf_log_uint("before", before));
+    }
+}
+
+/* False: likewise. */
+static bool shrink(const disk_fit *d, const candidate *c, const tf_store_channel *stored)
+{
+    const uint64_t before = d->view.store->table->find_bytes(d->view.store->ctx, c->number, c->shrinks_to);
+    if (before != TF_STORE_SEQ_LATER) {
+        trim_before(d, c, stored, before);
+    }
+    return before != TF_STORE_SEQ_LATER;
+}
+
 /* False: likewise. */
 static bool trim(disk_fit *d, const candidate *c, const tf_store_channel *stored)
 {
@@ -191,12 +255,7 @@ static bool trim(disk_fit *d, const candidate *c, const tf_store_channel *stored
     if (by_count > before) {
         before = by_count;
     }
-    before = least(before, c->awaited);
-    if (before > stored->first) {
-        tf_hub_resume_trim(d->view.hub, tf_slice_str(c->name), before);
-        TF_LOG(d->view.log, TF_LOG_INFO, "trimmed_for_space", NULL, tf_log_str("channel", c->name),
-               tf_log_uint("before", before));
-    }
+    trim_before(d, c, stored, least(before, c->awaited));
     return true;
 }
 
@@ -210,6 +269,9 @@ static bool finish(disk_fit *d, candidate *c)
         return false;
     }
     c->may_forget = false;
+    if (c->shrinks_to != 0) {
+        return shrink(d, c, &stored);
+    }
     return c->taken == 0 || trim(d, c, &stored);
 }
 
@@ -231,7 +293,7 @@ static void on_timer(void *ctx)
     }
     bool has_changed = false;
     for (const candidate *c = d->round; c < d->round + d->count; c++) {
-        has_changed = has_changed || c->taken > 0;
+        has_changed = has_changed || c->taken > 0 || c->shrinks_to != 0;
     }
     while (d->done < d->count) {
         if (!finish(d, &d->round[d->done])) {
@@ -250,7 +312,7 @@ static void on_timer(void *ctx)
 static bool run(tf_local_task *task)
 {
     disk_fit *d = TF_CONTAINER(task, disk_fit, task);
-    tf_disk_space space = tf_storage_space(d->host->node, false);
+    tf_disk_space space = space_of(d, false);
     if (space.free > d->most_free) {
         d->most_free = space.free;
     }
@@ -258,7 +320,7 @@ static bool run(tf_local_task *task)
         (space.free + headroom(&space) / 4 > d->most_free && tf_edge_now() < d->pause_end)) {
         return false;
     }
-    space = tf_storage_space(d->host->node, true); /* another program may have made room */
+    space = space_of(d, true); /* another program may have made room */
     if (space.free >= headroom(&space)) {
         return false;
     }
@@ -268,7 +330,7 @@ static bool run(tf_local_task *task)
     d->pause_end = tf_edge_now() + ROUND_PAUSE;
     d->round = calloc((size_t)stats.channels + 1, sizeof(*d->round));
     if (d->round != NULL) {
-        survey(d, (size_t)stats.channels);
+        survey(d, (size_t)stats.channels, space.segment_size != 0);
         plan(d, &space);
         tf_timer_set(&d->timer, tf_edge_now());
     }
@@ -284,7 +346,7 @@ static void stop_task(tf_local_task *task)
 
 tf_err tf_disk_fit_start(void **front, const tf_front_host *host, tf_disk_fit_relay relay, char why[TF_WHY_MAX])
 {
-    if (tf_storage_space(host->node, false).size == 0) {
+    if (tf_store_get_space(tf_node_inspect(host->node).store).size == 0) {
         *front = NULL;
         return TF_OK;
     }

@@ -1,4 +1,4 @@
-/* Trims MQTT's channels when the disk is nearly full. */
+/* Trims MQTT's channels when the disk is nearly full. In a memory store it trims only set-aside messages. */
 #ifndef TF_NODE_MQTT_DISK_FIT_H
 #define TF_NODE_MQTT_DISK_FIT_H
 
@@ -8,7 +8,8 @@
 /* Which of MQTT's default limits a channel has. */
 typedef struct tf_mqtt_defaults {
     bool max_bytes;
-    bool dedup_age; /* the short one */
+    bool dedup_age;  /* the short one */
+    bool is_refused; /* it holds the messages that a bridge has set aside */
 } tf_mqtt_defaults;
 
 /* What it needs to know from the relay. */

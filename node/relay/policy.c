@@ -12,7 +12,6 @@
 #define DEDUP_AGE (HOUR * 24 * 7)
 #define MQTT_MAX_AGE (HOUR * 24 * 7)
 #define MQTT_MAX_BYTES ((uint64_t)1024 * 1024 * 1024)
-#define REFUSED_MAX_BYTES ((uint64_t)8 << 20) /* several of the largest messages, and a quarter of the smallest card */
 
 static tf_node_grant grant_of(const tf_config_peer *peer, const tf_node_id *key)
 {
@@ -236,26 +235,61 @@ static size_t merge_targets(const tf_config *config, const char **targets, tf_no
     return count;
 }
 
-/* The channels in which bridges keep the messages that their brokers refuse. Returns the length of the list. */
-static size_t list_refused(const tf_config *config, tf_node_policy *list)
+/* The largest limits of the channels that a bridge pushes. 0: no limit. */
+typedef struct source_limits {
+    const tf_node_policies *policies;
+    uint64_t max_age_ms;
+    uint64_t max_bytes;
+} source_limits;
+
+static uint64_t wider(uint64_t a, uint64_t b)
 {
-    size_t count = 0;
-    for (size_t b = 0; b < config->bridge_count; b++) {
-        const char *name = config->bridges[b].broker.refused_channel;
-        tf_config_channel section = {.pattern = "*"};
-        for (size_t i = config->channel_count; name[0] != '\0' && i-- > 0;) {
-            if (!config->channels[i].is_traffic_only && tf_config_covers(config->channels[i].pattern, name)) {
-                section = config->channels[i];
-            }
-        }
-        if (section.max_bytes == 0) {
-            section.max_bytes = REFUSED_MAX_BYTES;
-        }
-        if (name[0] != '\0') {
-            list[count++] = mqtt_retention_of(config, section, name);
+    if (a == 0 || b == 0) {
+        return 0;
+    }
+    return a > b ? a : b;
+}
+
+/* A count is not passed on, because the sources share one channel. Where it is the only limit, a size replaces it. */
+static bool add_source(void *ctx, const tf_config *config, const char *channel)
+{
+    (void)config;
+    source_limits *limits = ctx;
+    tf_node_policy source = {0};
+    for (size_t i = limits->policies->count; i-- > 0;) {
+        if (tf_rule_pattern_matches(limits->policies->list[i].rule.pattern, tf_slice_str(channel), NULL)) {
+            source = limits->policies->list[i];
         }
     }
-    return count;
+    const bool has_only_count = source.max_count != 0 && source.max_age_ms == 0 && source.max_bytes == 0;
+    limits->max_age_ms = wider(limits->max_age_ms, source.max_age_ms);
+    limits->max_bytes = wider(limits->max_bytes, has_only_count ? MQTT_MAX_BYTES : source.max_bytes);
+    return false;
+}
+
+/* The channel of the messages that a broker refuses. Unless its section says otherwise, it keeps what its sources keep. */
+static tf_node_policy refused_retention_of(const tf_config *config, const tf_config_broker *broker,
+                                           const tf_node_policies *others)
+{
+    tf_config_channel section = {.pattern = "*"};
+    for (size_t i = config->channel_count; i-- > 0;) {
+        if (!config->channels[i].is_traffic_only &&
+            tf_config_covers(config->channels[i].pattern, broker->refused_channel)) {
+            section = config->channels[i];
+        }
+    }
+    source_limits limits = {others, MQTT_MAX_AGE / TF_MS, TF_MQTT_REFUSED_LEAST_BYTES};
+    for (size_t i = 0; i < broker->push.count; i++) {
+        (void)tf_config_mqtt_find_source(config, broker->push.list[i].filter, add_source, &limits);
+    }
+    tf_node_policy policy = mqtt_retention_of(config, section, broker->refused_channel);
+    if (section.max_age == 0) {
+        policy.max_age_ms = limits.max_age_ms;
+    }
+    if (section.max_bytes == 0) {
+        policy.max_bytes = limits.max_bytes;
+    }
+    return policy;
 }
 
 tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel)
@@ -266,20 +300,21 @@ tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *cha
         const char *target = tf_config_mqtt_target(config, t);
         is_target = target != NULL && tf_rule_pattern_matches(tf_slice_str(target), name, NULL);
     }
-    for (size_t b = 0; !is_target && b < config->bridge_count; b++) {
-        is_target = strcmp(config->bridges[b].broker.refused_channel, channel) == 0;
+    bool is_refused = false;
+    for (size_t b = 0; !is_refused && b < config->bridge_count; b++) {
+        is_refused = strcmp(config->bridges[b].broker.refused_channel, channel) == 0;
     }
-    if (!is_target) {
+    if (!is_target && !is_refused) {
         return (tf_mqtt_defaults){0};
     }
     for (size_t i = 0; i < config->channel_count; i++) {
         const tf_config_channel *section = &config->channels[i];
         if (!section->is_traffic_only && tf_rule_pattern_matches(tf_slice_str(section->pattern), name, NULL)) {
             return (tf_mqtt_defaults){section->max_bytes == 0,
-                                      section->dedup_age == 0 && !is_pulled_into(config, channel)};
+                                      section->dedup_age == 0 && !is_pulled_into(config, channel), is_refused};
         }
     }
-    return (tf_mqtt_defaults){true, !is_pulled_into(config, channel)};
+    return (tf_mqtt_defaults){true, !is_pulled_into(config, channel), is_refused};
 }
 
 static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
@@ -290,9 +325,11 @@ static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
         targets[t] = tf_config_mqtt_target(config, t);
         used += targets[t] != NULL;
     }
+    size_t refused = 0;
     for (size_t b = 0; b < config->bridge_count; b++) {
-        used += config->bridges[b].broker.refused_channel[0] != '\0';
+        refused += config->bridges[b].broker.refused_channel[0] != '\0';
     }
+    used += refused;
     if (used == 0) {
         return TF_OK;
     }
@@ -300,8 +337,14 @@ static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
     uint32_t *max_channels = calloc(config->channel_count + used, sizeof(*max_channels));
     tf_err err = TF_ERR_NOMEM;
     if (list != NULL && max_channels != NULL) {
-        tf_node_policies policies = {.list = list, .count = list_refused(config, list)};
-        policies.count += merge_targets(config, targets, list + policies.count, max_channels + policies.count);
+        const tf_node_policies others = {
+            .list = list + refused, .count = merge_targets(config, targets, list + refused, max_channels + refused)};
+        for (size_t b = 0, at = 0; b < config->bridge_count; b++) {
+            if (config->bridges[b].broker.refused_channel[0] != '\0') {
+                list[at++] = refused_retention_of(config, &config->bridges[b].broker, &others);
+            }
+        }
+        const tf_node_policies policies = {.list = list, .count = refused + others.count};
         err = tf_node_set_retention(node, &policies, max_channels);
     }
     free(list);

@@ -3,6 +3,8 @@ import re
 import ssl
 import subprocess
 import time
+from collections.abc import Callable
+from typing import Any
 
 from mqtt import bridged, clients, wire
 from mqtt.bridged import grant, section
@@ -11,8 +13,10 @@ from mqtt.limited import CLOSE, SILENCE, Limited, Quota
 import lib
 import manual
 import machine
+import postgres
 
 REFUSED = "mqtt-refused/cloud"
+MEMORY = "kind = memory\n"  # a relay's file begins with [store]
 
 
 def numbers(count, start=0):
@@ -124,10 +128,80 @@ def test_long_run_of_refused_messages_is_passed_and_their_channel_is_bounded(wor
         relay.put("position", "here")
 
     broker = Limited(lambda publish: 0x87 if publish.topic == "camera" else None)
-    relay = stored_before(world, section(broker, 'push = "#"'), fill)
+    relay = stored_before(world, section(broker, 'push = "#"') + f'[channel "{REFUSED}"]\nmax_bytes = 8MiB\n', fill)
     relay.counts("broker", refused=100)
     status = lib.until(relay.bridge, lambda row: 0 < row["push"]["lost"] == 100 - row["broker"]["refused_waiting"])
     assert broker.bodies() == ["here"] and status["push"]["backlog"] == 0
+
+
+class Gateway(bridged.Relay):
+    """It pushes everything to a broker that denies some topics, and the test moves its clock."""
+
+    def __init__(self, world: lib.World, config: str = "", database: postgres.Server | None = None, **more: Any):
+        self.denied, self.clock = {"denied", "photo"}, machine.control(world)
+        self.broker = Limited(lambda publish: 0x87 if publish.topic in self.denied else None)
+        store = f"kind = postgres\nurl = {database.url}\n" if database else ""
+        super().__init__(world, store + config + section(self.broker, 'push = "#"'), **more)
+
+    def refuse(self, topic: str, *bodies: str) -> None:
+        """Returns when they are set aside."""
+        self.put(topic, *bodies)
+        self.put("ok", "taken")
+        self.counts("push", backlog=0)
+
+
+def on_all_stores(check: Callable[[Callable[[str], Gateway]], None]) -> None:
+    """Makes three tests of check(start), where start(config) returns a Gateway."""
+    name = "test_" + check.__name__
+    globals()[name + "_embedded"] = lambda world: check(lambda config: Gateway(world, config))
+    globals()[name + "_in_memory"] = lambda world: check(lambda config: Gateway(world, MEMORY + config))
+    globals()[name + "_on_postgres"] = postgres.with_servers(
+        lambda world, start: check(lambda config: Gateway(world, config, start("fsync = off"))))
+
+
+@on_all_stores
+def refused_messages_beyond_8_mib_are_sent_again_in_order(start):
+    relay = start("")
+    relay.refuse("photo", *[number.ljust(500000) for number in numbers(20)])
+    relay.counts("broker", refused_waiting=20)
+    relay.denied.remove("photo")
+    resend(relay)
+    relay.counts("push", sent=21, lost=0, backlog=0)
+    assert [int(body) for body in relay.broker.bodies("photo")] == list(range(20))
+
+
+def test_refused_message_is_kept_as_long_as_its_source_would(world):
+    relay = Gateway(world, '[channel "mqtt"]\nmax_age = 10d\n')
+    relay.refuse("denied", "old")
+    relay.counts("broker", refused_waiting=1)
+    relay.clock.passed_s += 8 * machine.DAY
+    relay.refuse("denied", "new")
+    relay.counts("broker", refused_waiting=2)
+    relay.counts("push", lost=0, backlog=0)
+    relay.clock.passed_s += 3 * machine.DAY
+    relay.counts("push", lost=1)
+
+
+def check_set_aside_messages_give_way(relay: Gateway, megabytes: int) -> None:
+    """The store cannot hold them beside their source. The first 12 MB fit."""
+    for count in range(8, 2 * megabytes + 1, 8):
+        relay.refuse("photo", *["x" * 500000] * 8)
+        assert count > 24 or relay.bridge()["push"]["lost"] == 0
+    row = lib.until(relay.bridge, lambda row: 0 < row["push"]["lost"] == count - row["broker"]["refused_waiting"])
+    assert row["broker"]["refused_waiting"] >= 16
+    relay.relay.err.wait_for("event=trimmed_for_space channel=" + REFUSED)
+    relay.put("ok", "still stored")
+
+
+def test_set_aside_messages_give_way_on_a_small_disk(world):
+    with machine.small_disk(world, "44m"):
+        relay = Gateway(world, '[channel "mqtt"]\nmax_bytes = 22MiB\n', data="disk/relay")
+        check_set_aside_messages_give_way(relay, 28)
+
+
+def test_set_aside_messages_give_way_after_sent_ones_in_a_small_memory_store(world):
+    config = MEMORY + "when_full = delete_sent\n[limits]\nstore_bytes = 20MiB\n"
+    check_set_aside_messages_give_way(Gateway(world, config), 20)
 
 
 def test_message_that_ends_the_connection_moves_aside(world):
