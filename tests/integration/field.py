@@ -52,7 +52,6 @@ def check(nat=False):
     tool("ip")
     if nat:
         tool("nft")
-        tool("conntrack")
     if os.geteuid() != 0:
         raise Unavailable("network namespaces need root")
     if not os.path.exists("/dev/net/tun"):
@@ -179,7 +178,7 @@ class Lab:
         self.nat_base = 40000 + (first - 40000 + NAT_PORTS) % 20000
         self.nft("n", "flush chain ip nat post\nadd rule ip nat post oifname \"pa1\" ip protocol udp masquerade to "
                       f":{first}-{first + NAT_PORTS - 1}\nadd rule ip nat post oifname \"pa1\" masquerade")
-        forget = ["ip", "netns", "exec", self.names["n"], "conntrack", "-D", "-p", "udp"]
+        forget = ["ip", "netns", "exec", self.names["n"], tool("conntrack"), "-D", "-p", "udp"]
         subprocess.run(forget, check=False, capture_output=True, env={**os.environ, "PATH": PATH})
 
     def nft(self, end, text):

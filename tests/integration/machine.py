@@ -4,6 +4,7 @@ import ctypes
 import json
 import mmap
 import os
+import shutil
 import signal
 import subprocess
 
@@ -34,6 +35,8 @@ def control(world, name="machine"):
 @contextlib.contextmanager
 def mounted(world, *arguments):
     """A file system of its own, as the world's folder `disk`."""
+    if not shutil.which("mount"):
+        raise lib.Skip("mount is not installed")
     os.mkdir(world.path("disk"))
     mount = subprocess.run(["mount", *arguments, world.path("disk")], capture_output=True, text=True)
     if mount.returncode != 0:

@@ -130,7 +130,8 @@ def full_size(run: Run) -> None:
     if run.build(RELEASE):
         chosen = [each for each in catalog.scripts() if each.has_full_size and not each.has_line("# needs all cores")]
         run.start(run.waiting, [script.job(RELEASE, "full size", FULL_SIZE) for script in chosen])
-        run.start(run.computing, RELEASE.c_tests("sim", "long", "unit"))
+        tests = RELEASE.c_tests("sim", "long", "unit")  # they get only a small share of a core
+        run.start(run.computing, [dataclasses.replace(job, hang_seconds=catalog.LONG_HANG_SECONDS) for job in tests])
 
 
 def other_compilers(run: Run) -> None:

@@ -88,7 +88,8 @@ static void wake(void *ctx)
 static tf_mqtt_records *open_as(uint8_t relay)
 {
     tf_mqtt_records *records = NULL;
-    tf_mqtt_records_config config = {&w.heap.mem, {{relay}}, wake, NULL, {rows, take_request, digest, NULL}, false};
+    tf_mqtt_records_config config = {&w.heap.mem,           {{relay}}, wake, NULL, {rows, take_request, digest, NULL},
+                                     .is_sole_relay = false};
     ck_assert(tf_mqtt_records_new(&records, &config) == TF_OK);
     return records;
 }
