@@ -23,12 +23,21 @@ def read(world: lib.World, relay: lib.Relay, name: str) -> bytes:
     return world.twofold("cat", "-i", world.key("sub"), relay.uri, name).ends(lib.OK)[0]
 
 
+def has_three_segments(world: lib.World) -> bool:
+    """The relay writes them out in advance, and takes space until the last is as large as the first."""
+    try:
+        blocks = sorted(file.stat().st_blocks for file in os.scandir(world.path("disk/relay/store/log")))
+    except FileNotFoundError:  # it was renamed
+        return False
+    return len(blocks) == 3 and blocks[0] == blocks[2]
+
+
 @contextlib.contextmanager
 def full_relay(world: lib.World, config: str, size: int) -> Iterator[lib.Relay]:
     with small_disk(world, "10m" if config == SMALL else "100m"):
         relay = start(world, config)
         world.pub(relay.uri, "one", "before").succeeds()
-        until(lambda: len(os.listdir(world.path("disk/relay/store/log"))) == 3)
+        until(lambda: has_three_segments(world))
         disk = os.statvfs(world.path("disk"))
         with open(world.path("disk/filler"), "wb") as filler:
             os.posix_fallocate(filler.fileno(), 0, disk.f_bavail * disk.f_frsize)

@@ -561,7 +561,8 @@ END_TEST
 
 static tf_mqtt_records *records_of_relay(tf_test_table *table, uint8_t number)
 {
-    return tf_test_records(table, (tf_mqtt_records_config){tf_test_mem(), {{number}}, wake, NULL, {0}, false}, t.rows);
+    return tf_test_records(table, (tf_mqtt_records_config){tf_test_mem(), {{number}}, wake, .is_sole_relay = false},
+                           t.rows);
 }
 
 static void put_checkpoint(tf_mqtt_records *records, const char *channel, uint64_t next)
