@@ -32,12 +32,12 @@ struct tf_relay {
     bool is_stopped;   /* the relay refused the key; the next call dials again */
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
-    tf_time dialled_at;
     atomic_bool is_interrupted;
     tf_time deadline;     /* of the current call */
     bool has_run;         /* in the current call */
     bool ignores_signals; /* the current call cannot be repeated */
     tf_time ran_at;
+    tf_time dialled_at;
     uint64_t cookies;
     tf_inbox inbox;
     tf_outbox outbox;
@@ -46,9 +46,9 @@ struct tf_relay {
     tf_event *spare;
     tf_event *refusal; /* the last one of a send whose publish had returned */
     size_t unreported; /* such refusals since the program was last told of one */
-    bool has_held;     /* likewise, one that has left its messages in the spool; not counted above */
     tf_log *log;       /* of such refusals; made for the first */
     tf_log_level log_level;
+    bool has_held;  /* an unreported refusal has left messages in the spool; `unreported` does not count it */
     tf_event *page; /* of tf_relay_channels */
 };
 
