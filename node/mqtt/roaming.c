@@ -67,11 +67,13 @@ static void follow_upsets(tf_mqtt_roaming *roaming)
     if (upsets.were_lost) {
         tf_mqtt_pulse_rewrite(&roaming->pulse);
     }
-    if (upsets.were_purged && roaming->broker->backlogs != NULL) {
+    if (!upsets.were_lost && !upsets.were_purged) {
+        return;
+    }
+    if (roaming->broker->backlogs != NULL) {
         tf_mqtt_backlogs_rewrite(roaming->broker->backlogs);
     }
-    for (tf_mqtt_hold *hold = NULL;
-         (upsets.were_lost || upsets.were_purged) && (hold = next_hold(roaming, hold)) != NULL;) {
+    for (tf_mqtt_hold *hold = NULL; (hold = next_hold(roaming, hold)) != NULL;) {
         tf_mqtt_hold_upset(hold, upsets);
     }
 }

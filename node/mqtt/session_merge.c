@@ -2,6 +2,7 @@
  * to stand alone: in each channel, all is unread from the first message that its relay had not offered. */
 #include "node/mqtt/session_merge.h"
 
+#include "node/hub/hub_retention.h"
 #include "node/mqtt/backlog.h"
 #include "node/mqtt/feed.h"
 #include "node/mqtt/session.h"
@@ -142,7 +143,8 @@ static tf_history_search *search_for(tf_mqtt_merger *merger, const tf_mqtt_feed 
     return &made->search;
 }
 
-/* Of a channel that cannot be opened, nothing is taken to be as it was. */
+/* Only an open feed can tell how much of its channel is unchanged, and a failover may close it for a second. Of a channel
+ * that is missing and cannot be created, nothing is. */
 static tf_err find_position(const merge *m, uint64_t relay, const tf_mqtt_feed *feed, position *p)
 {
     tf_err err = tf_mqtt_records_find(m->broker->records, relay, TF_MQTT_RECORD_POSITION, tf_mqtt_feed_name(feed),
@@ -152,8 +154,10 @@ static tf_err find_position(const merge *m, uint64_t relay, const tf_mqtt_feed *
         return err;
     }
     if (feed->source == NULL) {
+        tf_store_channel stored;
+        const bool is_missing = tf_hub_find_stored(m->broker->hub, tf_mqtt_feed_name(feed), &stored) == TF_ERR_CLOSED;
         p->end = 1;
-        return feed->retry_at != 0 ? TF_OK : TF_ERR_AGAIN;
+        return is_missing && feed->retry_at != 0 ? TF_OK : TF_ERR_AGAIN;
     }
     p->end = tf_hub_find_fork(m->broker->hub, feed->tap.channel, search_for(m->merger, feed, p));
     return p->end == TF_STORE_SEQ_LATER ? TF_ERR_AGAIN : TF_OK;

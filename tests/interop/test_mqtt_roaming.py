@@ -294,6 +294,53 @@ def test_session_is_written_again_after_a_failover_that_loses_its_move(world, st
     assert stored(a, "offline") == 0
 
 
+def relays_with_stale_standby(world: lib.World, start: Start) -> tuple[postgres.Server, postgres.Server,
+                                                                       clients.Relay, clients.Relay]:
+    """The primary, a stopped standby that has one message, and two relays."""
+    primary = start("fsync = off")
+    standby = start(primary=primary)
+    a, = relays(world, postgres.url(primary, standby), "a")
+    a.raw().publish("cmd", "replicated").disconnect()
+    b, = relays(world, postgres.url(primary, standby), "b")
+    standby.wait_sql(f"SELECT pg_last_wal_replay_lsn() >= '{primary.sql('SELECT pg_current_wal_lsn()')}'", "t")
+    standby.stop(signal.SIGINT)
+    return primary, standby, a, b
+
+
+@with_servers
+def test_session_repeats_nothing_at_a_relay_whose_commit_a_failover_interrupted(world: lib.World, start: Start) -> None:
+    primary, standby, a, b = relays_with_stale_standby(world, start)
+    client = b.raw("car", **KEPT).subscribe("cmd", qos=1).publish("other", "lost")
+    b.relay.signal(signal.SIGSTOP)
+    primary.require_standby()
+    primary.wait_sql("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'", "t")
+    primary.stop()
+    standby.start()
+    standby.promote()
+    b.relay.signal(signal.SIGCONT)
+    for relay in a, b:
+        relay.relay.err.wait_for("event=store_writable")
+    b.raw("probe", **KEPT).publish("cmd", "1").disconnect()
+    client.receive("cmd", "1")
+    client.disconnect()
+    gets_only(resume(a), b)
+
+
+@with_servers
+def test_session_keeps_its_place_after_a_failover_that_loses_no_message(world: lib.World, start: Start) -> None:
+    primary, standby, a, b = relays_with_stale_standby(world, start)
+    client = b.raw("car", **KEPT).subscribe("cmd", qos=1)
+    primary.stop()
+    standby.start()
+    standby.promote()
+    b.relay.err.wait_for("event=store_writable")
+    b.raw("probe", **KEPT).disconnect()
+    client.disconnect()
+    b.stop()
+    a.raw().publish("cmd", "queued")
+    gets_only(resume(a), a, "queued")
+
+
 @with_servers
 def test_relay_that_was_handing_a_session_over_sends_no_will_after_a_failover(world, start):
     primary = start("fsync = off")
