@@ -128,7 +128,7 @@ static void decode_answer(tf_event *event)
 }
 
 /* An event of a subscription or of a freed handle has only the channel's name. */
-static tf_slice channel_of(const tf_node_event *event)
+tf_slice tf_fields_channel_of(const tf_node_event *event)
 {
     const bool names_object = event->type > TF_EVENT_ROOM;
     return event->channel != NULL ? tf_remote_name(event->channel)
@@ -147,7 +147,7 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
     event->next = 0;
     event->texts->is_listing = false;
     bytes[FIELD_type] = tf_slice_str(type_name(type));
-    bytes[FIELD_channel] = channel_of(from);
+    bytes[FIELD_channel] = tf_fields_channel_of(from);
     bytes[FIELD_body] = from->body;
     bytes[FIELD_meta] = from->meta;
     bytes[FIELD_id] = from->id;

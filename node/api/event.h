@@ -13,6 +13,8 @@ void tf_fields_set(tf_event *event, const tf_node_event *from);
 /* Copies the borrowed bytes, so that the event stays readable while the node runs. */
 TF_MUST_CHECK tf_err tf_fields_keep(tf_event *event);
 
+/* The name of the event's channel; empty if it has none. */
+tf_slice tf_fields_channel_of(const tf_node_event *event);
 /* The code of a TF_EVENT_CONNECT_FAILED that was just pulled: "unreachable", "wrong_host" or "unauthorized". */
 const char *tf_connect_failure_code(const tf_node_event *event);
 

@@ -46,8 +46,9 @@ struct tf_relay {
     tf_event *spare;
     tf_event *refusal; /* the last one of a send whose publish had returned */
     size_t unreported; /* such refusals since the program was last told of one */
-    tf_log *log;       /* of such refusals; made for the first */
+    tf_log *log;       /* of such refusals, and of a missing thread; made on first use */
     tf_log_level log_level;
+    int thread_error; /* of the last attempt to start the thread; each cause is logged once */
     bool has_held;  /* an unreported refusal has left messages in the spool; `unreported` does not count it */
     tf_event *page; /* of tf_relay_channels */
 };
@@ -84,15 +85,20 @@ static bool has_spool(const tf_relay *relay)
     return tf_peer_spools(relay->peer) != NULL;
 }
 
-/* A program that only publishes may never call flush or close, so this needs no option. */
-static void log_refusal(tf_relay *relay, const tf_node_event *refusal)
+/* This log needs no option, because it has failures that no call may ever return. False: no memory. */
+static bool open_log(tf_relay *relay)
 {
     const tf_log_config config = {.level = relay->log_level, .fd = STDERR_FILENO};
-    if (relay->log == NULL && tf_log_new(&relay->log, &config) != TF_OK) {
+    return relay->log != NULL || tf_log_new(&relay->log, &config) == TF_OK;
+}
+
+static void log_refusal(tf_relay *relay, const tf_node_event *refusal)
+{
+    if (!open_log(relay)) {
         return;
     }
     char channel[TF_CHANNEL_NAME_MAX + 1];
-    const tf_slice name = refusal->channel != NULL ? tf_remote_name(refusal->channel) : refusal->name;
+    const tf_slice name = tf_fields_channel_of(refusal);
     (void)snprintf(channel, sizeof(channel), "%.*s", (int)name.len, name.len > 0 ? (const char *)name.data : "");
     const tf_log_field fields[] = {tf_log_str("channel", channel), tf_log_bytes("client_id", refusal->client_id),
                                    tf_log_bytes("code", refusal->code), tf_log_bytes("reason", refusal->text)};
@@ -188,7 +194,12 @@ static tf_err leave(tf_relay *relay, tf_err err)
 {
     relay->cookies++; /* late answers belong to no call */
     relay->ignores_signals = false;
-    tf_relay_thread_leave(relay->thread);
+    const int error = tf_relay_thread_leave(relay->thread);
+    if (error != 0 && error != relay->thread_error && open_log(relay)) {
+        TF_LOG(relay->log, TF_LOG_WARN, "thread_failed", NULL, tf_log_str("thread", "client"),
+               tf_log_str("reason", strerror(error)));
+    }
+    relay->thread_error = error;
     return err;
 }
 
@@ -497,22 +508,24 @@ static tf_err spool(tf_relay *relay, const char *channel, tf_options_list option
     return TF_OK;
 }
 
-/* For a publish that will not wait for its answer: fails if the relay is known to refuse it. */
-static tf_err check_not_refused(tf_relay *relay, const char *channel, tf_options_list options, tf_slice client_id)
+static tf_err check_key_not_refused(tf_relay *relay, tf_node_event refusal)
 {
-    if (relay->has_failure || tf_peer_lasting_refusal(relay->peer, channel, options) != TF_REFUSAL_NONE) {
-        catch_up(relay); /* the thread does not run while the program retries without a pause */
-    }
-    tf_node_event refusal = {.type = TF_EVENT_REFUSED, .name = tf_slice_str(channel), .client_id = client_id};
     const bool has_cost_messages = relay->has_failure && relay->unreported > 0;
     const bool may_be_outage = tf_edge_now() - relay->dialled_at >= DIAL_PATIENCE;
-    if (relay->is_stopped || (has_cost_messages && !may_be_outage)) {
-        const tf_err err = fail_connection(relay);
-        relay->has_failure = err == TF_ERR_PEER_REFUSED; /* a refused key counts during the next dial */
-        refusal.code = tf_slice_str(tf_event_text(relay->failure, "code"));
-        (void)keep_result(relay, &refusal);
-        return err;
+    const bool is_refused = relay->is_stopped || (has_cost_messages && !may_be_outage);
+    if (!is_refused) {
+        return TF_OK;
     }
+    const tf_err err = fail_connection(relay);
+    relay->has_failure = err == TF_ERR_PEER_REFUSED; /* a refused key counts during the next dial */
+    refusal.code = tf_slice_str(tf_event_text(relay->failure, "code"));
+    (void)keep_result(relay, &refusal);
+    return err;
+}
+
+static tf_err check_channel_not_refused(tf_relay *relay, const char *channel, tf_options_list options,
+                                        tf_node_event refusal)
+{
     const tf_refusal code = tf_peer_lasting_refusal(relay->peer, channel, options);
     if (code == TF_REFUSAL_NONE || !tf_peer_is_online(relay->peer)) { /* the cause may end during an outage */
         return TF_OK;
@@ -525,6 +538,17 @@ static tf_err check_not_refused(tf_relay *relay, const char *channel, tf_options
     (void)keep_result(relay, &refusal);
     return tf_fail_code(TF_ERR_PEER_REFUSED, tf_refusal_name(code), "%s: %s (%s); the message was not queued", channel,
                         text, tf_refusal_name(code));
+}
+
+/* For a publish that will not wait for its answer: fails if the relay is known to refuse it. */
+static tf_err check_not_refused(tf_relay *relay, const char *channel, tf_options_list options, tf_slice client_id)
+{
+    if (relay->has_failure || tf_peer_lasting_refusal(relay->peer, channel, options) != TF_REFUSAL_NONE) {
+        catch_up(relay); /* the thread does not run while the program retries without a pause */
+    }
+    const tf_node_event refusal = {.type = TF_EVENT_REFUSED, .name = tf_slice_str(channel), .client_id = client_id};
+    const tf_err err = check_key_not_refused(relay, refusal);
+    return err != TF_OK ? err : check_channel_not_refused(relay, channel, options, refusal);
 }
 
 static tf_err publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,

@@ -13,7 +13,6 @@
 
 #include "node/base/list.h"
 #include "node/runtime/guard.h"
-#include "node/runtime/inspect.h"
 
 #define TAKE_OVER_MS 20 /* without a call; well below the time after which a peer resends or probes */
 
@@ -24,8 +23,7 @@ struct tf_relay_thread {
     void *context;
     atomic_uint calls; /* counted before the lock is taken, so that a busy thread gives way */
     pthread_t id;
-    int wake_fd;     /* -1: this process has no thread */
-    int start_error; /* of the last attempt, which is logged once */
+    int wake_fd; /* -1: this process has no thread */
 
     pthread_mutex_t lock; /* for the rest, and for the node outside calls; recursive, since a turn reads state */
     bool is_in_call;
@@ -114,8 +112,8 @@ static void *serve(void *context)
     return NULL;
 }
 
-/* After a failure the client works only during its calls, each of which tries again. */
-static void start(tf_relay_thread *thread)
+/* Returns 0 or an errno. */
+static int start(tf_relay_thread *thread)
 {
     sigset_t every;
     sigset_t before;
@@ -127,11 +125,7 @@ static void start(tf_relay_thread *thread)
     if (error != 0) {
         close_fd(&thread->wake_fd);
     }
-    if (error != 0 && error != thread->start_error) {
-        TF_LOG(tf_node_inspect(thread->node).log, TF_LOG_WARN, "thread_failed", NULL, tf_log_str("thread", "client"),
-               tf_log_str("reason", strerror(error)));
-    }
-    thread->start_error = error;
+    return error;
 }
 
 static void wake(tf_relay_thread *thread)
@@ -279,14 +273,16 @@ void tf_relay_thread_enter(tf_relay_thread *thread)
     (void)pthread_mutex_unlock(&thread->lock);
 }
 
-void tf_relay_thread_leave(tf_relay_thread *thread)
+int tf_relay_thread_leave(tf_relay_thread *thread)
 {
+    int error = 0;
     (void)pthread_mutex_lock(&thread->lock);
     thread->is_in_call = false;
     if (thread->wake_fd < 0 && !thread->is_stopping) {
-        start(thread);
+        error = start(thread);
     } else if (thread->wants_wake) {
         wake(thread);
     }
     (void)pthread_mutex_unlock(&thread->lock);
+    return error;
 }

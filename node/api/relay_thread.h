@@ -22,6 +22,8 @@ void tf_relay_thread_free(tf_relay_thread *thread);
 
 /* The node belongs to the caller from `enter` to `leave`. They do not nest. */
 void tf_relay_thread_enter(tf_relay_thread *thread);
-void tf_relay_thread_leave(tf_relay_thread *thread);
+/* Returns 0, or the errno of a thread that cannot start. The client then works only during its calls, each of which
+ * tries again. */
+int tf_relay_thread_leave(tf_relay_thread *thread);
 
 #endif

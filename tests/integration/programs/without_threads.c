@@ -11,7 +11,7 @@ int main(int argc, char **argv)
     }
     (void)puts(tf_error_text());
     tf_node_free(node);
-    tf_err err = tf_relay_connect(&relay, argv[2], TF_OPTIONS("identity", argv[1], "log", "warn"), TF_FOREVER);
+    tf_err err = tf_relay_connect(&relay, argv[2], TF_OPTIONS("identity", argv[1]), TF_FOREVER);
     for (int i = 0; i < 3 && err == TF_OK; i++) {
         err = tf_relay_publish(relay, "c", "x", 1, NULL, TF_FOREVER);
     }
