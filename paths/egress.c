@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 #include <ifaddrs.h>
+#include <linux/fib_rules.h>
 #include <linux/rtnetlink.h>
 #include <stdio.h>
 #include <xxhash.h>
@@ -14,6 +15,7 @@ typedef struct route_message {
 
 #define HEAD offsetof(route_message, attributes)
 #define NO_MATCH UINT64_MAX
+#define DUMP_PART_MAX 8192u /* the kernel sends a dump in parts of at most this size, unless the reader takes more */
 #define SOURCE_ROUTED ((uint64_t)1 << 40) /* ranks after every other route */
 
 static void add_attribute(route_message *message, uint16_t type, const void *value, size_t len)
@@ -63,8 +65,9 @@ static uint32_t number_of(const route_message *message, uint16_t type)
 }
 
 /* by: an interface index, or 0 for any. flags: RTM_F_FIB_MATCH asks for the table's entry; without it, IPv4 assumes
- * that any host is on the link of `by`. False: there is no route. */
-static bool get_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by, unsigned flags)
+ * that any host is on the link of `by`. mark: the packets' firewall mark. False: there is no route. */
+static bool get_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by, unsigned flags,
+                      uint32_t mark)
 {
     int fd = tf_os->socket(AF_NETLINK, SOCK_RAW, NETLINK_ROUTE);
     if (fd < 0) {
@@ -79,6 +82,9 @@ static bool get_route(route_message *message, const tf_address *to, const tf_add
     if (by != 0) {
         add_attribute(message, RTA_OIF, &by, sizeof(by));
     }
+    if (mark != 0) {
+        add_attribute(message, RTA_MARK, &mark, sizeof(mark));
+    }
     /* The kernel answers before send returns. */
     ssize_t got =
         tf_os->send(fd, message, message->header.nlmsg_len) < 0 ? -1 : tf_os->recv(fd, message, sizeof(*message));
@@ -91,7 +97,7 @@ static bool get_route(route_message *message, const tf_address *to, const tf_add
 static bool get_source_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by)
 {
     if (!tf_address_is_set(from) || from->u.any.sa_family != to->u.any.sa_family ||
-        !get_route(message, to, from, by, RTM_F_FIB_MATCH)) {
+        !get_route(message, to, from, by, RTM_F_FIB_MATCH, 0)) {
         return false;
     }
     return by == 0 || to->u.any.sa_family == AF_INET || number_of(message, RTA_OIF) == by;
@@ -99,7 +105,7 @@ static bool get_source_route(route_message *message, const tf_address *to, const
 
 static bool get_plain_route(route_message *message, const tf_address *to, uint32_t by)
 {
-    return get_route(message, to, &(tf_address){.len = 0}, by, RTM_F_FIB_MATCH);
+    return get_route(message, to, &(tf_address){.len = 0}, by, RTM_F_FIB_MATCH, 0);
 }
 
 tf_address tf_egress_source(const tf_bind *bind, const tf_address *to)
@@ -132,16 +138,54 @@ static tf_address substitute_address(const tf_bind *bind, int family)
     return tf_address_is_any(&address) ? (tf_address){.len = 0} : address;
 }
 
-bool tf_egress_is_misrouted(const tf_bind *bind, const tf_address *to)
+/* The interface by which a socket with a substitute address sends packets that have this firewall mark. 0: it has no
+ * such address, or they do not leave this machine. */
+static uint32_t substitute_egress(const tf_bind *bind, const tf_address *to, uint32_t mark)
 {
     route_message answer;
     const tf_address source = substitute_address(bind, to->u.any.sa_family);
     const uint32_t scope = to->u.any.sa_family == AF_INET6 ? to->u.v6.sin6_scope_id : 0;
-    if (!tf_address_is_set(&source) || !get_route(&answer, to, &source, scope, 0)) {
+    if (!tf_address_is_set(&source) || !get_route(&answer, to, &source, scope, 0, mark)) {
+        return 0;
+    }
+    return answer.route.rtm_type == RTN_UNICAST ? number_of(&answer, RTA_OIF) : 0;
+}
+
+static bool is_routed_elsewhere(const tf_bind *bind, const tf_address *to)
+{
+    const uint32_t egress = substitute_egress(bind, to, 0);
+    return egress != 0 && egress != tf_os->if_nametoindex(bind->interface);
+}
+
+/* A routing rule selects the interface for some firewall mark. A rule has the layout of a route. */
+static bool is_routed_by_mark(const tf_bind *bind, const tf_address *to)
+{
+    uint8_t part[DUMP_PART_MAX];
+    route_message rule = {
+        .header = {.nlmsg_len = HEAD, .nlmsg_type = RTM_GETRULE, .nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP},
+        .route.rtm_family = (uint8_t)to->u.any.sa_family};
+    const int fd = tf_os->socket(AF_NETLINK, SOCK_RAW, NETLINK_ROUTE);
+    if (fd < 0) {
         return false;
     }
-    const bool leaves_machine = answer.route.rtm_type == RTN_UNICAST;
-    return leaves_machine && number_of(&answer, RTA_OIF) != tf_os->if_nametoindex(bind->interface);
+    bool found = false;
+    for (ssize_t got = tf_os->send(fd, &rule, HEAD); got > 0 && !found;) {
+        got = tf_os->recv(fd, part, sizeof(part));
+        for (ssize_t at = 0; !found && got - at > (ssize_t)HEAD; at += NLMSG_ALIGN(rule.header.nlmsg_len)) {
+            const size_t left = (size_t)(got - at);
+            memcpy(&rule, part + at, left < sizeof(rule) ? left : sizeof(rule));
+            const bool is_rule = rule.header.nlmsg_type == RTM_NEWRULE && rule.header.nlmsg_len <= sizeof(rule);
+            const uint32_t mark = is_rule ? number_of(&rule, FRA_FWMARK) : 0;
+            found = mark != 0 && substitute_egress(bind, to, mark) == tf_os->if_nametoindex(bind->interface);
+        }
+    }
+    (void)tf_os->close(fd);
+    return found;
+}
+
+bool tf_egress_is_misrouted(const tf_bind *bind, const tf_address *to)
+{
+    return is_routed_elsewhere(bind, to) && !is_routed_by_mark(bind, to);
 }
 
 uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, const tf_address *to)
@@ -172,7 +216,7 @@ void tf_egress_find(const tf_bind *bind, const tf_address *to, char out[IFNAMSIZ
 {
     route_message answer;
     memcpy(out, bind->interface, IFNAMSIZ);
-    if (out[0] == '\0' && get_route(&answer, to, &bind->address, 0, 0)) {
+    if (out[0] == '\0' && get_route(&answer, to, &bind->address, 0, 0, 0)) {
         (void)tf_os->if_indextoname(number_of(&answer, RTA_OIF), out);
     }
 }
@@ -335,7 +379,7 @@ bool tf_egress_needs_capability(const char *name, const tf_address *to, size_t c
         if (rank_by_route(name, &to[i], 1) == NO_MATCH) {
             continue;
         }
-        if (!tf_egress_is_misrouted(&bind, &to[i])) {
+        if (!is_routed_elsewhere(&bind, &to[i])) {
             return false;
         }
         misrouted = true;

@@ -25,9 +25,10 @@ bool tf_egress_is_filtered(const char *name, const tf_address *to, size_t count)
 
 /* Before Linux 5.7, only a process with CAP_NET_RAW can bind a socket to an interface. Any other binds to the
  * interface's address, which does not select the route. True if such a socket would send to `to` by another interface.
- * It must not be used then, because that interface may be metered. */
+ * It must not be used then, because that interface may be metered. The firewall's rules cannot be read, so an interface
+ * that a routing rule selects for some mark is assumed to get that mark. */
 bool tf_egress_is_misrouted(const tf_bind *bind, const tf_address *to);
-/* True if that makes all of the interface's routes to `to` unusable (its default routes if count is 0). */
+/* True if, without marks, that makes all of the interface's routes to `to` unusable (its default routes if count is 0). */
 bool tf_egress_needs_capability(const char *name, const tf_address *to, size_t count);
 
 /* A list is "auto", or 1 to TF_EGRESS_MAX interface names and globs separated by commas. */

@@ -266,6 +266,13 @@ static int judge_uplinks(const pinger *p)
     return TF_EXIT_OK;
 }
 
+static bool needs_capability(const pinger *p, const char *uplink)
+{
+    tf_address relay;
+    const size_t count = tf_endpoint_literal(&p->cli.uri.stream, &relay) == TF_OK ? 1 : 0;
+    return tf_egress_needs_capability(uplink, &relay, count);
+}
+
 /* Says which route is missing, and what may be the cause. */
 static int judge(const pinger *p)
 {
@@ -284,6 +291,8 @@ static int judge(const pinger *p)
     const tf_peer_route *r = &p->stats.all_routes[id];
     tf_route route = tf_route_kind(id);
     bool several = p->stats.route_count > TF_ROUTE_COUNT;
+    const char *bind = route == TF_ROUTE_STREAM ? p->cli.uri.stream_bind : p->cli.uri.datagram_bind;
+    const char *uplink = bind[0] != '\0' ? bind : r->interface;
     if (!p->stats.connected) {
         tf_complain("ping", "degraded: the session was lost; reconnecting");
     } else if (r->circuit || r->direct) {
@@ -291,6 +300,8 @@ static int judge(const pinger *p)
                     r->remote);
     } else if (!r->agreed) {
         tf_complain("ping", "degraded: the peer offers no %s route", tf_route_name(route));
+    } else if (needs_capability(p, uplink)) {
+        tf_complain("ping", "degraded: %s: " TF_EGRESS_MISROUTED "; " TF_EGRESS_MISROUTED_REMEDY, uplink);
     } else {
         (void)tf_endpoint_format(route == TF_ROUTE_STREAM ? &p->cli.uri.stream : &p->cli.uri.datagram, where);
         tf_complain("ping", "degraded: the %s route%s%s has been %s for %s; check that %s traffic can reach %s",

@@ -62,10 +62,15 @@ def test_uplink_without_the_capability_is_named_until_it_has_source_routing(site
     count_strays(site)
     site.name_server()
     doctor = site.client("doctor", "uplinks=wwan0", "--json", timeout="1s")
+    pings = [site.client("ping", options, "-n", "1")
+             for options in (BOTH, "stream-bind=wlan0&datagram-bind=wwan0&bind=strict")]
     for options in (BOTH, "uplinks=auto", "stream-bind=wlan0&datagram-bind=wwan0",
                     "stream-bind=wwan0&datagram-bind=wlan0"):
         err = site.client("pub", options, "c", "x", host="relay.test").ends(lib.OK)[1]
         assert re.findall(f"warning: (\\w+): .*{REMEDY}", err) == ["wwan0"], err
+    for ping in pings:
+        verdict = ping.ends(lib.DEGRADED)[1].splitlines()[-1]
+        assert re.search(f"degraded: .*wwan0: .*{REMEDY}", verdict), verdict
     assert re.search(REMEDY, problems(doctor)["uplink_misrouted wwan0"])
 
     config = (f'[store]\nkind = memory\n[peer "depot"]\nkey = {site.relay.node}\n'
@@ -90,8 +95,25 @@ def test_uplink_without_the_capability_is_named_until_it_has_source_routing(site
 
 
 @on_ethernet
+def test_uplink_that_only_firewall_marks_route_is_used_with_a_warning(site: Site) -> None:
+    use_old_kernel(site)
+    ip(site, "a", "route add default via 10.2.0.1 table 102", "rule add fwmark 2 table 102")
+    site.lab.nft("a", "add table ip marks; add chain ip marks o { type route hook output priority 0; }\n"
+                      "add rule ip marks o ip saddr 10.2.0.2 meta mark set 2")
+    pub = site.publisher(BOTH)
+    wait_for_routes(pub, "wwan0")
+    site.intercept(0, "drop")
+    send(pub)
+    site.name_server()
+    err = site.client("pub", "uplinks=wwan0", "c", "x", host="relay.test").ends(lib.OK)[1]
+    assert re.search(f"warning: wwan0: .*{REMEDY}", err), err
+
+
+@on_ethernet
 def test_metered_uplink_with_the_better_route_does_not_carry_for_another(site: Site) -> None:
     use_old_kernel(site)
+    ip(site, "a", "route add default via 10.2.0.1 table 102", "rule add fwmark 2 table 102",
+       "rule add fwmark 3 blackhole")  # no mark leads to wlan0
     pub = site.publisher(BOTH + "&metered=wwan0")
     bound = site.publisher("stream-bind=wlan0&datagram-bind=wlan0")
     for client in pub, bound:
