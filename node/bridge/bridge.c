@@ -377,6 +377,7 @@ static bool run(tf_local_task *task)
     if (has_worked) {
         start_over(bridge);
     }
+    bridge->lanes.is_online = is_online(bridge);
     follow_clocks(bridge);
     has_worked = scan_store(bridge) || has_worked;
     tf_list_remove(&bridge->reporter.inbox.in_ready);

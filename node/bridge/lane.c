@@ -9,11 +9,13 @@
 #include "node/bridge/end.h"
 #include "node/bridge/pull_start.h"
 #include "node/bridge/push.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
+#include "node/runtime/local_inbox.h"
 #include "node/runtime/loop.h"
 #include "node/sys/edge_mem.h"
 
@@ -44,6 +46,7 @@ struct tf_lane {
     tf_end from;
     tf_end to;
     tf_follower progress;
+    tf_carrier carrier;
     tf_push *push;  /* NULL: a pull */
     uint64_t start; /* unless 0, the source was opened at this seq instead of at the cursor */
     tf_timer restart;
@@ -81,6 +84,12 @@ static bool has_sends(const tf_lane *lane)
 {
     uint64_t seq = 0;
     return tf_end_oldest(&lane->to, &seq);
+}
+
+static bool can_send(const tf_carrier *carrier)
+{
+    const tf_lane *lane = TF_CONST_CONTAINER(carrier, tf_lane, carrier);
+    return lane->lanes->is_online && lane->state == LANE_OPEN && !is_stalled(lane);
 }
 
 static tf_err find_local_source(const tf_lane *lane, tf_store_channel *out)
@@ -200,6 +209,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
     bool is_pull = rule->direction == TF_BRIDGE_PULL;
     *lane = (tf_lane){.lanes = lanes,
                       .key = key,
+                      .carrier.can_send = can_send,
                       .retry.resume = on_peer_ready,
                       .direction = rule->direction,
                       .window = is_pull ? choose_window(lanes) : 0,
@@ -433,6 +443,8 @@ static void open_source(tf_lane *lane)
                                                 lane->cursor);
     if (err != TF_OK) {
         fail_here(lane, err);
+    } else if (is_push) {
+        tf_local_set_carrier(lane->from.local, &lane->carrier);
     } else if (lane->skips_history) {
         tf_lease_skip_history(&lane->from.lease, lane->history_end_ms);
     }

@@ -17,6 +17,7 @@ typedef struct tf_lanes {
     tf_node_view view; /* only its constant fields are used */
     const tf_bridge_config *config;
     tf_client *client; /* NULL: the peer is not dialled */
+    bool is_online;    /* at the bridge's last run */
     bool is_draining;
     tf_list all;
     tf_list ready; /* tf_inbox, whose owner is a lane that must run */

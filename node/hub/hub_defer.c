@@ -86,6 +86,32 @@ static bool is_alone(const tf_hub *hub)
     return hub->sharing == NULL || (hub->sharing->is_alone != NULL && hub->sharing->is_alone(hub->store.ctx));
 }
 
+static bool carries(const tf_carrier *carrier, const tf_pending *pending)
+{
+    const tf_stored stored = tf_hub_pending_message(pending);
+    tf_activity message;
+    tf_hub_activity(pending->channel, &stored, NULL, &message);
+    return carrier->carries == NULL || carrier->carries(carrier, &message);
+}
+
+/* While the commit is held, only deferred sends have gathered, so the unexamined ones end the list. */
+bool tf_hub_defer_is_needed_by(const tf_hub *hub, const tf_channel *channel, tf_carrier *carrier)
+{
+    uint64_t unexamined = hub->deferral->taken - carrier->examined;
+    if (unexamined == 0 || !carrier->can_send(carrier)) {
+        return false;
+    }
+    carrier->examined = hub->deferral->taken;
+    const tf_list_node *head = &tf_hub_gathered(hub)->head;
+    for (const tf_list_node *at = head->prev; at != head && unexamined > 0; at = at->prev, unexamined--) {
+        const tf_pending *pending = TF_CONST_CONTAINER(at, tf_pending, in_queue);
+        if (pending->channel == channel && carries(carrier, pending)) {
+            return tf_hub_traffic_of(hub, tf_channel_name(channel)).priority != TF_PRIORITY_LOW;
+        }
+    }
+    return false;
+}
+
 bool tf_hub_defer_holds(tf_hub *hub)
 {
     struct tf_hub_deferral *d = hub->deferral;

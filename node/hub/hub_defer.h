@@ -1,5 +1,6 @@
 /* Deferred sends share one commit every few seconds, unless somebody needs them sooner: any other change takes them
- * along, and a reader of their channel causes the commit. Nothing waits while other hubs share the store, because
+ * along, and a reader of their channel causes the commit. A bridge of this node causes it only for a message that it
+ * would send now, and never in a channel of low priority. Nothing waits while other hubs share the store, because
  * their readers are unknown. Pure. */
 #ifndef TF_NODE_HUB_DEFER_H
 #define TF_NODE_HUB_DEFER_H
@@ -8,6 +9,13 @@
 
 /* A commit of deferred sends begins at most this long after the first of them. */
 #define TF_HUB_DEFER_MAX (5 * TF_SECOND)
+
+/* Tells which messages a bridge waits for. To be embedded. Its functions must not call the hub. */
+typedef struct tf_carrier {
+    bool (*can_send)(const struct tf_carrier *carrier);
+    bool (*carries)(const struct tf_carrier *carrier, const tf_activity *message); /* NULL: it carries all */
+    uint64_t examined; /* the hub's count of deferred sends when it last asked */
+} tf_carrier;
 
 /* Deferred sends go to the store as soon as it is free. Run the hub afterwards. Handlers may call it. */
 void tf_hub_hurry(tf_hub *hub);
@@ -23,6 +31,8 @@ void tf_hub_defer_free(tf_hub *hub);
 void tf_hub_defer_gathered(tf_hub *hub, const struct tf_pending *pending);
 /* A deferred send was committed or refused. */
 void tf_hub_defer_left(tf_hub *hub);
+/* A send to the channel that was deferred since the carrier was last asked must be committed for it. */
+bool tf_hub_defer_is_needed_by(const tf_hub *hub, const tf_channel *channel, tf_carrier *carrier);
 /* No group is open. True: all that has gathered may go on waiting. */
 bool tf_hub_defer_holds(tf_hub *hub);
 /* Nothing is gathered any more. */

@@ -5,6 +5,7 @@
 
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_cursor.h"
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_table.h"
@@ -178,10 +179,18 @@ void tf_hub_set_all_lagging(tf_channel *channel)
     }
 }
 
+static bool is_waiting(const tf_outlet *outlet)
+{
+    if (outlet->carrier != NULL) {
+        return tf_hub_defer_is_needed_by(outlet->port->hub, outlet->channel, outlet->carrier);
+    }
+    return !outlet->port->config.is_patient;
+}
+
 bool tf_hub_has_waiting_reader(const tf_channel *channel)
 {
     const tf_list_node *at = channel->live.head.next;
-    while (at != &channel->live.head && TF_CONST_CONTAINER(at, tf_subscription, in_channel)->outlet.port->config.is_patient) {
+    while (at != &channel->live.head && !is_waiting(&TF_CONST_CONTAINER(at, tf_subscription, in_channel)->outlet)) {
         at = at->next;
     }
     return at != &channel->live.head;

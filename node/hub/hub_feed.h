@@ -12,6 +12,7 @@ typedef struct tf_outlet {
     uint64_t output_until; /* the session's count of sent messages after its last activity */
     tf_port *port;
     tf_channel *channel;
+    struct tf_carrier *carrier; /* the binding of a local bridge sets it: see hub_defer.h */
     tf_source source; /* awake while it lags, if its port has a connection */
 } tf_outlet;
 
@@ -41,7 +42,7 @@ void tf_hub_restart_subscriptions(const tf_channel *channel, bool had_epoch);
 void tf_hub_end_subscriptions(const tf_channel *channel, tf_slice reason);
 /* The head moves without a fan-out: all live subscriptions continue from the store. */
 void tf_hub_set_all_lagging(tf_channel *channel);
-/* A subscription of a port that is not patient has read all of the channel, and takes more. */
+/* A subscription of a port that is not patient has read all of the channel, and waits for its deferred sends. */
 bool tf_hub_has_waiting_reader(const tf_channel *channel);
 /* Delivers the messages among these committed changes to their live subscribers. Entries may be NULL. */
 void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count);

@@ -362,6 +362,11 @@ void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox)
     local->event_limit = TF_LOCAL_INBOX_EVENT_BYTES;
 }
 
+void tf_local_set_carrier(tf_local_channel *local, struct tf_carrier *carrier)
+{
+    local->carrier = carrier;
+}
+
 const tf_node_event *tf_local_peek(const tf_local_channel *local)
 {
     tf_list_node *first = tf_list_first(&local->inbox->events);

@@ -5,6 +5,8 @@
 #include "node/base/inbox.h"
 #include "node/twofold.h"
 
+struct tf_carrier;
+
 /* Work that runs after each run of the hub. To be embedded; tf_list_remove(&task->in_node) stops it. */
 typedef struct tf_local_task {
     tf_list_node in_node;
@@ -23,6 +25,8 @@ TF_MUST_CHECK tf_err tf_local_open_as(tf_node *node, tf_slice name, const tf_nod
  * it.
  * Its expiries are then by the unstepped clock (node/rpc/peer_clock.h), and a message has tf_stored_clock as its time. */
 void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox);
+/* Marks its subscription as a bridge's (node/hub/hub_defer.h). Call it before the hub runs again. */
+void tf_local_set_carrier(tf_local_channel *local, struct tf_carrier *carrier);
 /* The next event, which is valid until tf_local_pop or tf_local_free. NULL: none. */
 const tf_node_event *tf_local_peek(const tf_local_channel *local);
 void tf_local_pop(tf_local_channel *local);

@@ -1,4 +1,5 @@
 /* The port binding of local channels: turns the hub's output into events. */
+#include "node/hub/hub_feed.h"
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/local_internal.h"
@@ -94,6 +95,7 @@ static tf_err bind_subscription(tf_port *port, tf_subscription *subscription, tf
     (void)sink;
     tf_local_channel *local = tf_port_owner(port);
     local->subscription = subscription;
+    tf_subscription_outlet(subscription)->carrier = local->carrier;
     return TF_OK;
 }
 

@@ -435,7 +435,7 @@ static bool run_push(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     tf_time values_at = bridge->overlaps ? tf_mqtt_ledger_replays_until(bridge->ledger) : 0;
     tf_mqtt_push_hold_values(bridge->push, bridge->is_online ? values_at : TF_NEVER);
     bool has_worked = tf_mqtt_aside_run(bridge->aside, now, deadline);
-    has_worked = tf_mqtt_push_run(bridge->push, now, deadline) || has_worked;
+    has_worked = tf_mqtt_push_run(bridge->push, now, bridge->is_online, deadline) || has_worked;
     if (bridge->is_online && tf_mqtt_ledger_unsent_rules(bridge->ledger) != 0 &&
         !tf_mqtt_push_owes_values(bridge->push)) {
         tf_mqtt_ledger_note_sent_rules(bridge->ledger);

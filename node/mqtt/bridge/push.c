@@ -4,14 +4,16 @@
 #include <stdlib.h>
 
 #include "node/base/follower.h"
+#include "node/hub/hub_defer.h"
+#include "node/hub/lazy_cursor.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/values.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
 #include "proto/map.h"
 
-#define RELOAD_AFTER (2 * TF_SECOND)    /* when there was no memory for a lane */
-#define CONFIRM_SKIPPED_AFTER TF_SECOND /* messages that do not match are not worth a commit each */
+#define RELOAD_AFTER (2 * TF_SECOND)         /* when there was no memory for a lane */
+#define CONFIRM_AFTER (3 * TF_HUB_DEFER_MAX) /* under steady traffic, another commit has taken the cursor along */
 #define STALL_CHECK_EVERY TF_SECOND
 #define VALUES_POLL (100 * TF_MS)        /* nothing announces that the listener has caught up */
 #define QUOTA_IS_A_STALL (2 * TF_SECOND) /* a quota by the second has been renewed by then */
@@ -29,6 +31,7 @@ typedef enum lane_state {
 
 /* One source channel. */
 typedef struct lane {
+    tf_mqtt_push *push;
     tf_list_node in_push;
     lane_state state;
     bool is_wanted;     /* by the routes; then `route` is its index */
@@ -40,7 +43,10 @@ typedef struct lane {
     uint64_t values_seq;    /* under which the last retained message was queued again; 0: none */
     tf_mqtt_values *values; /* NULL: no search is running */
     uint64_t number;        /* of the channel in the store */
+    uint64_t epoch;         /* of `progress` */
     tf_local_channel *local;
+    tf_carrier carrier;
+    tf_lazy_cursor cursor;
     tf_inbox inbox;
     tf_mqtt_queue queue;
     tf_time retry_at;
@@ -62,7 +68,9 @@ struct tf_mqtt_push {
     tf_map resent; /* the hashes of the retained messages that were set aside and later accepted, by topic */
     bool has_resent;
     bool needs_lanes;
+    bool is_online;
     bool is_draining;
+    char cursor_name[TF_CURSOR_NAME_MAX + 1];
     tf_bridge_counts counts;
     tf_mqtt_message_room room;
     uint8_t parts[TF_MQTT_BRIDGE_FILTER_MAX + TF_MQTT_SHOWN_TOPIC_MAX + TF_META_MAX + 64];
@@ -93,6 +101,22 @@ static tf_err find_source(const tf_mqtt_push *push, const lane *l, tf_store_chan
 
 /* -- lanes --------------------------------------------------------------------------------------------------------- */
 
+static bool can_send(const tf_carrier *carrier)
+{
+    const lane *l = TF_CONST_CONTAINER(carrier, lane, carrier);
+    return l->push->is_online && l->is_wanted && !l->is_aside && l->queue.stall == TF_MQTT_STALL_NONE;
+}
+
+static bool carries(const tf_carrier *carrier, const tf_activity *activity)
+{
+    const lane *l = TF_CONST_CONTAINER(carrier, lane, carrier);
+    const tf_mqtt_bridge_context *context = l->push->context;
+    tf_mqtt_message message;
+    return !tf_mqtt_bridge_has_pulled(context, &(tf_node_event){.client_id = activity->client_id}) &&
+           tf_mqtt_message_read(context->routes, l->route, activity, &l->push->room, &message) == NULL &&
+           tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, message.topic) != NULL;
+}
+
 static void restart_values(lane *l)
 {
     l->needs_values = l->needs_values || l->values != NULL;
@@ -105,6 +129,7 @@ static void close_lane(tf_mqtt_push *push, lane *l)
 {
     restart_values(l);
     tf_local_free(l->local);
+    tf_list_remove(&l->cursor.in_hub);
     tf_list_remove(&l->inbox.in_ready);
     tf_inbox_init(&l->inbox, &push->ready, l);
     l->local = NULL;
@@ -152,8 +177,6 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
         tf_mqtt_problem_clear(&l->at_store, context, l->name);
         return;
     }
-    char cursor[TF_CURSOR_NAME_MAX + 1];
-    (void)snprintf(cursor, sizeof(cursor), "bridge:%s", context->settings->name);
     l->state = LANE_OPEN;
     if (err == TF_OK) {
         if (l->number != stored.number) {
@@ -166,8 +189,9 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     }
     if (err == TF_OK) {
         tf_local_set_inbox(l->local, &l->inbox);
+        tf_local_set_carrier(l->local, &l->carrier);
         err = tf_local_subscribe_durable(l->local, l->skips_history ? TF_START_NEW : TF_START_FIRST, 0,
-                                         tf_slice_str(cursor));
+                                         tf_slice_str(push->cursor_name));
     }
     if (err != TF_OK) {
         fail_here(push, l, now, err);
@@ -191,6 +215,8 @@ static lane *lane_for(tf_mqtt_push *push, tf_slice name)
     }
     if (l == NULL && (l = calloc(1, sizeof(*l))) != NULL) {
         memcpy(l->name, name.data, name.len);
+        l->push = push;
+        l->carrier = (tf_carrier){.can_send = can_send, .carries = carries};
         l->skips_history = push->context->settings->starts_new;
         l->confirm_at = TF_NEVER;
         tf_inbox_init(&l->inbox, &push->ready, l);
@@ -235,6 +261,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     if (push != NULL) {
         push->context = context;
         push->outflow = outflow;
+        (void)snprintf(push->cursor_name, sizeof(push->cursor_name), "bridge:%s", context->settings->name);
         tf_map_init(&push->resent, context->view.mem, context->view.instance);
         tf_list_init(&push->lanes);
         tf_list_init(&push->ready);
@@ -374,6 +401,8 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
             return false;
         }
         tf_follower_rewind(&l->progress, gap->seq);
+        tf_list_remove(&l->cursor.in_hub);
+        l->epoch = gap->epoch;
         l->confirm_at = TF_NEVER;
         l->resend_before = 0;
         restart_values(l);
@@ -409,6 +438,7 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
         if (err == TF_ERR_NOMEM) {
             fail_here(push, l, now, err);
         } else if (err == TF_OK) {
+            l->epoch = event->epoch; /* a new mirror learns it without a gap */
             tf_follower_took(&l->progress, event->seq);
         }
         return err == TF_OK;
@@ -419,6 +449,7 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
             l->number = stored.number;
         }
         l->skips_history = false;
+        l->epoch = event->epoch;
         tf_follower_subscribed(&l->progress, event->seq, event->head);
         tf_mqtt_problem_clear(&l->at_store, push->context, l->name);
     } else if (event->type == TF_EVENT_ENDED || event->type == TF_EVENT_CHANNEL_REFUSED) {
@@ -571,11 +602,27 @@ static void watch_refused(tf_mqtt_push *push, lane *l)
     }
 }
 
+/* The cursor joins the next commit, and gets its own at `confirm_at`. */
+static void move_cursor(const tf_mqtt_push *push, lane *l, tf_time now)
+{
+    if (!tf_list_has(&l->cursor.in_hub)) {
+        l->confirm_at = now + CONFIRM_AFTER;
+    }
+    l->cursor.channel = tf_slice_str(l->name);
+    l->cursor.value = (tf_store_cursor){.channel = l->number,
+                                        .owner = tf_mqtt_push_cursor_owner,
+                                        .name = tf_slice_str(push->cursor_name),
+                                        .epoch = l->epoch,
+                                        .next = l->progress.done};
+    tf_lazy_cursor_moved(push->context->view.hub, &l->cursor, false);
+}
+
 /* True: it has asked the hub. */
 static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
 {
     tf_mqtt_queue *queue = &l->queue;
-    bool is_urgent = queue->delivered > 0 || push->is_draining;
+    const bool is_ending = l->state != LANE_OPEN || push->is_draining;
+    const bool is_urgent = is_ending || (queue->delivered > 0 && queue->priority != TF_PRIORITY_LOW);
     if (queue->discarded > 0) {
         count_lost(push, l, queue->discarded, tf_slice_str("removed"));
     }
@@ -586,13 +633,15 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     (void)tf_mqtt_queue_oldest(queue, &oldest);
     if (tf_follower_advance(&l->progress, oldest)) {
         tf_follower_recovered(&l->progress);
-        l->confirm_at = tf_time_min(l->confirm_at, now + CONFIRM_SKIPPED_AFTER);
+        move_cursor(push, l, now);
     }
     if (l->confirm_at == TF_NEVER || (!is_urgent && now < l->confirm_at)) {
         return false;
     }
     l->confirm_at = TF_NEVER;
-    return tf_local_confirm(l->local, l->progress.done - 1) == TF_OK; /* a failure only causes resends */
+    tf_list_remove(&l->cursor.in_hub);
+    return !tf_lazy_cursor_is_stored(push->context->view.hub, &l->cursor) &&
+           tf_local_confirm(l->local, l->progress.done - 1) == TF_OK; /* a failure only causes resends */
 }
 
 static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
@@ -637,8 +686,9 @@ static bool has_new_channels(tf_mqtt_push *push)
     return push->scanned != before;
 }
 
-bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, tf_time *deadline)
+bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, bool is_online, tf_time *deadline)
 {
+    push->is_online = is_online;
     bool has_worked = false;
     bool has_news = has_new_channels(push);
     if (push->needs_lanes) {

@@ -26,7 +26,7 @@ void tf_mqtt_push_hold_values(tf_mqtt_push *push, tf_time until);
 bool tf_mqtt_push_owes_values(const tf_mqtt_push *push);
 
 /* Lowers *deadline to its next one. True: it has used the hub. */
-bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, tf_time *deadline);
+bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, bool is_online, tf_time *deadline);
 /* From now on it confirms without delay. */
 void tf_mqtt_push_drain(tf_mqtt_push *push);
 /* A confirmation waits for its commit. */
