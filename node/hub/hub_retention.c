@@ -13,6 +13,8 @@
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_quota.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/lazy_cursor.h"
+#include "node/hub/pull_cursor.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
 #define OPS_MAX ((size_t)2 * TF_HUB_GROUP_OPS) /* that wait for the store: more are not added by the walk */
@@ -49,6 +51,8 @@ typedef struct tf_hub_retention {
     tf_trim_hold *hold;
     void *hold_ctx;
     tf_trim_guard guard;
+    tf_trim_hold *keeper;
+    void *keeper_ctx;
 } tf_hub_retention;
 
 static void free_policies(const tf_hub *hub)
@@ -212,7 +216,9 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
                                          .quota = hub->retention->quota,
                                          .hold = hub->retention->hold,
                                          .hold_ctx = hub->retention->hold_ctx,
-                                         .guard = hub->retention->guard};
+                                         .guard = hub->retention->guard,
+                                         .keeper = hub->retention->keeper,
+                                         .keeper_ctx = hub->retention->keeper_ctx};
     return TF_OK;
 }
 
@@ -382,6 +388,22 @@ void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before)
     }
 }
 
+/* How much of a trim by a policy the keeper allows now. */
+static uint64_t ask_keeper(const tf_hub *hub, tf_slice name, uint64_t before)
+{
+    const tf_hub_retention *retention = hub->retention;
+    const uint64_t limit = retention->keeper != NULL ? retention->keeper(retention->keeper_ctx, name, before) : before;
+    return limit < before ? limit : before;
+}
+
+static void trim_by_policy(tf_hub *hub, tf_channel *channel, uint64_t before)
+{
+    before = ask_keeper(hub, tf_channel_name(channel), before);
+    if (before > channel->first && before > channel->trim_to) {
+        tf_hub_trim_as_allowed(hub, channel, before);
+    }
+}
+
 /* Brings the channel into memory if it is not there: it stays until its changes are done. */
 static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first, int64_t since)
 {
@@ -427,7 +449,7 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
         since = 0;
     }
     if (first > stored.first || since != 0) {
-        apply_to(hub, &stored, first, since);
+        apply_to(hub, &stored, first > stored.first ? ask_keeper(hub, stored.name, first) : first, since);
         due(hub->retention, hub->rpc.now + patience(keeps)); /* to see that it was done */
     }
     if (keeps->max_age_ms != 0 && first <= stored.head) {
@@ -445,6 +467,37 @@ void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx)
 {
     hub->retention->hold = hold;
     hub->retention->hold_ctx = ctx;
+}
+
+void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx)
+{
+    hub->retention->keeper = keeper;
+    hub->retention->keeper_ctx = ctx;
+}
+
+/* A push also has a hidden cursor of its name, which is no position. */
+static uint64_t further_bridge(uint64_t passed, const tf_store_cursor *cursor)
+{
+    const size_t len = sizeof(TF_PULL_CURSOR_PREFIX) - 1;
+    const bool is_of_bridge = cursor->name.len > len && memcmp(cursor->name.data, TF_PULL_CURSOR_PREFIX, len) == 0;
+    return is_of_bridge && !tf_hub_is_head_cursor(&cursor->owner) && cursor->next > passed ? cursor->next : passed;
+}
+
+/* The stored cursor of a push may be an hour behind. */
+uint64_t tf_hub_passed_by_bridges(const tf_hub *hub, uint64_t channel)
+{
+    uint64_t passed = 0;
+    tf_store_cursor stored;
+    for (size_t at = 0; hub->store.table->cursor_next(hub->store.ctx, channel, &at, &stored);) {
+        passed = further_bridge(passed, &stored);
+    }
+    for (const tf_list_node *at = hub->lazy.cursors.head.next; at != &hub->lazy.cursors.head; at = at->next) {
+        const tf_store_cursor *unsaved = &TF_CONST_CONTAINER(at, tf_lazy_cursor, in_hub)->value;
+        if (unsaved->channel == channel) {
+            passed = further_bridge(passed, unsaved);
+        }
+    }
+    return passed;
 }
 
 void tf_hub_guard_trims(tf_hub *hub, tf_trim_guard guard)
@@ -602,7 +655,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
     if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {
-        tf_hub_trim_as_allowed(hub, channel, channel->head + 1 - keeps->max_count);
+        trim_by_policy(hub, channel, channel->head + 1 - keeps->max_count);
     }
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
         uint64_t grown = channel->grown;
@@ -614,7 +667,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
         if (first == TF_STORE_SEQ_LATER) {
             channel->grown = grown; /* the next append asks again */
         } else if (first > planned) {
-            tf_hub_trim_as_allowed(hub, channel, first);
+            trim_by_policy(hub, channel, first);
         }
     }
 }

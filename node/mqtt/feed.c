@@ -2,6 +2,7 @@
 
 #include <xxhash.h>
 
+#include "node/base/copy_id.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
@@ -81,9 +82,15 @@ static void report_undeliverable(const tf_mqtt_feed *feed, uint64_t seq, const c
                 tf_mqtt_log_uint("seq", seq), tf_mqtt_log_text("reason", problem));
 }
 
+/* The listener has had the original of a retained message that was appended again. */
+static bool is_for_bridges(const tf_activity *activity)
+{
+    return tf_copy_id_read(activity->client_id).seq != 0;
+}
+
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
 {
-    if (tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms)) {
+    if (is_for_bridges(activity) || tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms)) {
         return false;
     }
     const char *problem = decode(feed, activity, out);
@@ -189,7 +196,7 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     /* Most copies concern nobody, and need no decoding. */
     bool is_needed = copy == NULL || copy->is_retained || copy->standing != TF_MQTT_CURRENT ||
                      copy->number >= feed->log.first || feed->feeds->broker->counters.lagging_sessions > 0;
-    if (is_needed && !take_message(feed, activity, copy)) {
+    if (is_needed && !is_for_bridges(activity) && !take_message(feed, activity, copy)) {
         return false;
     }
     if (activity->seq >= feed->retained_from) {

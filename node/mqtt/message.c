@@ -1,6 +1,6 @@
 #include "node/mqtt/message.h"
 
-#include "node/base/bridge_id.h"
+#include "node/base/copy_id.h"
 #include "node/mqtt/codec/topic.h"
 
 const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, const tf_activity *activity,
@@ -34,7 +34,8 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
                              .expires_ms = (int64_t)activity->expires_ms};
     if (out->prefix_len > 0) { /* a bridge between relays keeps the time of the original publish in the client id */
         tf_bridge_source source = tf_bridge_id_read(activity->client_id);
-        out->time_ms = source.time_ms != 0 ? source.time_ms : activity->timestamp_ms;
+        out->time_ms =
+            source.time_ms != 0 ? source.time_ms : tf_copy_id_time(activity->client_id, activity->timestamp_ms);
     }
     return NULL;
 }

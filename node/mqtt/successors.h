@@ -1,5 +1,7 @@
-/* The front end that gives a replaced peer's retained commands to its successor. The successor inherits the cursors, so it
- * starts after them. The last retained message of each topic is therefore appended to its {peer} channel again. */
+/* The front end that appends a topic's last retained message to its channel again, for a reader that would miss it:
+ *
+ * - The successor of a replaced peer inherits the cursors in its {peer} channels, so it starts after the messages.
+ * - Retention is about to delete the message, and no bridge has passed it. The trim waits for the copy. */
 #ifndef TF_NODE_MQTT_SUCCESSORS_H
 #define TF_NODE_MQTT_SUCCESSORS_H
 

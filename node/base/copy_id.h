@@ -1,0 +1,40 @@
+/* The client id of a retained MQTT message that was appended to its channel again, so that retention does not take it from
+ * a bridge (node/mqtt/successors.h). It names the message that was copied, and the time of the first publish. Pure. */
+#ifndef TF_NODE_BASE_COPY_ID_H
+#define TF_NODE_BASE_COPY_ID_H
+
+#include "node/base/bridge_id.h"
+#include "node/base/name.h"
+
+#define TF_COPY_ID_PREFIX "twofold-retained~"
+#define TF_COPY_ID_PREFIX_LEN (sizeof(TF_COPY_ID_PREFIX) - 1)
+
+static inline size_t tf_copy_id_make(tf_bridge_source source, uint8_t out[TF_CLIENT_ID_MAX])
+{
+    uint8_t numbers[TF_CLIENT_ID_MAX];
+    const size_t len = tf_client_id_make(source.time_ms, source.seq, numbers);
+    memcpy(out, TF_COPY_ID_PREFIX, TF_COPY_ID_PREFIX_LEN);
+    memcpy(out + TF_COPY_ID_PREFIX_LEN, numbers, len);
+    return TF_COPY_ID_PREFIX_LEN + len;
+}
+
+/* All zero if the id does not have that form. */
+static inline tf_bridge_source tf_copy_id_read(tf_slice id)
+{
+    tf_bridge_source source = {0};
+    if (id.len <= TF_COPY_ID_PREFIX_LEN || memcmp(id.data, TF_COPY_ID_PREFIX, TF_COPY_ID_PREFIX_LEN) != 0) {
+        return source;
+    }
+    const tf_slice numbers = tf_slice_of(id.data + TF_COPY_ID_PREFIX_LEN, id.len - TF_COPY_ID_PREFIX_LEN);
+    const bool is_valid = tf_client_id_split(numbers, &source.time_ms, &source.seq) && source.time_ms <= INT64_MAX;
+    return is_valid ? source : (tf_bridge_source){0};
+}
+
+/* The time of the first publish if the message is a copy, or else `time_ms`. */
+static inline uint64_t tf_copy_id_time(tf_slice id, uint64_t time_ms)
+{
+    const tf_bridge_source source = tf_copy_id_read(id);
+    return source.seq != 0 ? source.time_ms : time_ms;
+}
+
+#endif
