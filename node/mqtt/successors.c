@@ -1,9 +1,9 @@
-/* It stores no state of its own. A cursor that a new key has not moved itself, or a trim that is still due, shows that a
- * channel has work. The client id of a copy depends only on the message and on that key, so neither a restart nor another
- * relay of the store copies it again.
+/* It stores no state of its own. A cursor that a new key has not moved itself, or a trim that is still due, shows that
+ * a channel has work. The client id of a copy depends only on the message and on that key, so neither a restart nor
+ * another relay of the store copies it again.
  *
- * A round reads the channel to its head, copies the values before its goal, and reads on to its last copy. A newer value
- * that was stored just before the copy of an older one is copied too, so that the topic ends on it. */
+ * A round reads the channel to its head, copies the values before its goal, and reads on to its last copy. A newer
+ * value that was stored just before the copy of an older one is copied too, so that the topic ends on it. */
 #include "node/mqtt/successors.h"
 
 #include <stdlib.h>

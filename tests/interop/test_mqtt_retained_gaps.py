@@ -61,7 +61,7 @@ class Fleet:
         client.close()
 
     def fill(self) -> None:
-        """More than any limit, and than a waiting push reads ahead."""
+        """More than any limit."""
         self.publish([("noise", "x" * 4000)] * 50, retain=False)
 
     def stored(self, field: str) -> int:
@@ -107,7 +107,8 @@ class Fleet:
         assert self.values() == {"limit": "80", "unlock": "yes", "name": "seven"}
         self.car.counts("pull" if self.is_down else "push", backlog=0)
         self.target.stop()
-        self.fill()
+        if not self.is_down:  # more than a waiting push keeps in memory
+            self.publish([("noise", "x")] * 5000, retain=False)
         yield
         self.target.start()
 
@@ -251,7 +252,8 @@ def test_local_subscribers_get_no_copies_and_the_depot_keeps_the_time(world: lib
         while (got := away.receive()).topic != "end":
             bodies.append(got.payload)
         assert bodies.count(b"30") == 1
-    assert int(dict(fleet.received()["limit"].properties["user"])["twofold-time"]) <= changed_ms
+    got = fleet.received()["limit"]
+    assert got.payload == b"30" and int(dict(got.properties["user"])["twofold-time"]) <= changed_ms
 
 
 def test_newer_value_that_races_the_copy_wins(world: lib.World) -> None:
