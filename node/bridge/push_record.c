@@ -2,6 +2,7 @@
 
 #include <xxhash.h>
 
+#include "node/hub/hub_defer.h"
 #include "node/hub/hub_mirror.h"
 #include "node/rpc/push.h"
 #include "node/runtime/local_hub.h"
@@ -9,6 +10,7 @@
 
 /* A cursor that no other commit has taken along gets its own: soon while that adds few syncs, and otherwise late. */
 #define SAVE_SOON (2 * TF_SECOND)
+#define SAVE_LOW (3 * TF_HUB_DEFER_MAX) /* in place of SAVE_SOON: the next deferred commit comes first */
 #define SAVE_LATE (3600 * TF_SECOND)
 #define MESSAGES_PER_SAVE 32u
 
@@ -67,8 +69,10 @@ static void moved(tf_push_record *record, tf_lazy_cursor *cursor, bool is_urgent
 {
     const tf_lanes *lanes = record->lanes;
     bool is_cheap = lanes->cursor_saves <= lanes->counts[TF_BRIDGE_PUSH].sent / MESSAGES_PER_SAVE;
+    const bool is_low = tf_hub_traffic_of(lanes->view.hub, cursor->channel).priority == TF_PRIORITY_LOW;
+    const tf_time soon = is_low ? SAVE_LOW : SAVE_SOON;
     tf_lazy_cursor_moved(lanes->view.hub, cursor, is_urgent || lanes->is_draining);
-    tf_timer_set(&record->save, tf_edge_now() + (is_cheap || is_urgent ? SAVE_SOON : SAVE_LATE));
+    tf_timer_set(&record->save, tf_edge_now() + (is_cheap || is_urgent ? soon : SAVE_LATE));
 }
 
 void tf_push_record_move(tf_push_record *record, uint64_t next, bool is_urgent)
