@@ -8,7 +8,6 @@ import lib
 import machine
 
 LOW = '[channel "mqtt"]\npriority = low\n'
-NO_SERVER = "127.0.0.1:1"
 
 
 def assert_flushes_are_shared(disk: machine.Controls, car: wire.Connection, topic: str) -> None:
@@ -31,16 +30,16 @@ def assert_nothing_waits(car: wire.Connection, topic: str, receive: Callable[[st
 
 
 def skip_to(link: wire.Connection, body: str) -> None:
-    """Acknowledges the bridge's publishes up to this one."""
+    """Receives the messages up to this one."""
     while link.receive().payload != body.encode():
         pass
 
 
 def test_broker_bridges_flush_only_for_messages_that_they_send_now(world: lib.World) -> None:
     disk = machine.control(world)
-    first, second = bridged.Scripted(), bridged.Scripted()
+    first, second, silent = bridged.Scripted(), bridged.Scripted(), bridged.Scripted()
     others = (clients.ANONYMOUS + bridged.section(second, "push = other/#", name="other")
-              + bridged.section("mqtt://" + NO_SERVER, 'push = "#"', name="down"))
+              + bridged.section(silent, 'push = "#"', name="down"))
     relay = bridged.Relay(world, others + bridged.section(first, "push = a/#"), listeners=("mqtt",))
     link, _idle_link = first.accept(), second.accept()
     car = relay.raw("car")
@@ -72,8 +71,15 @@ def test_cursor_of_an_idle_or_low_broker_bridge_joins_other_flushes(world: lib.W
         relay.counts("push", backlog=0)
     assert disk.syncs - before < 2 * 40 + 10 + time.monotonic() - began, disk.syncs - before
 
+    disk.passed_s += 15  # no other flush has come
+    lib.until(lambda: machine.info(world, relay.relay, "mqtt"),
+              lambda info: [cursor["next"] for cursor in info["cursors"]] == [info["head"] + 1])
+
+    car.publish("a/1", "before the stop")
+    link.receive("a/1", "before the stop")
+    relay.counts("push", backlog=0)
     link.close()
-    relay.stop()  # it stores the cursor
+    relay.stop()
     relay.start()
     link = broker.accept()
     relay.raw("car").publish("a/1", "next")
