@@ -558,7 +558,10 @@ static tf_err publish(tf_relay *relay, const char *channel, const void *body, si
     uint8_t id[TF_CLIENT_ID_MAX];
     tf_named_send send;
     tf_node_event event;
-    tf_err err = channel == NULL ? tf_fail_name("channel name", channel) : tf_named_check(options, tables);
+    if (channel == NULL) {
+        return tf_fail_name("channel name", channel);
+    }
+    tf_err err = tf_named_check(options, tables);
     err = err != TF_OK ? err : tf_named_send_read(&send, tf_slice_of(body, len), options);
     err = err != TF_OK ? err : begin(relay, timeout_ms, false);
     if (err != TF_OK) {

@@ -11,7 +11,7 @@ LOW = '[channel "mqtt"]\npriority = low\n'
 
 
 def assert_flushes_are_shared(disk: machine.Controls, car: wire.Connection, topic: str) -> None:
-    """The pauses only leave time for a flush of each message. A slower run may flush more, as it does without a bridge."""
+    """The pauses leave time for a flush of each message. A slower run may flush more, as it does without a bridge."""
     car.publish("settled")
     before, began = disk.syncs, time.monotonic()
     for number in range(60):
@@ -41,7 +41,7 @@ def test_broker_bridges_flush_only_for_messages_that_they_send_now(world: lib.Wo
     others = (clients.ANONYMOUS + bridged.section(second, "push = other/#", name="other")
               + bridged.section(silent, 'push = "#"', name="down"))
     relay = bridged.Relay(world, others + bridged.section(first, "push = a/#"), listeners=("mqtt",))
-    link, _idle_link = first.accept(), second.accept()
+    link, idle = first.accept(), second.accept()
     car = relay.raw("car")
     assert_nothing_waits(car, "a/1", lambda body: skip_to(link, body))
     assert_flushes_are_shared(disk, car, "b/1")
@@ -54,6 +54,8 @@ def test_broker_bridges_flush_only_for_messages_that_they_send_now(world: lib.Wo
 
     relay.reload(others + bridged.section(first, "push = b/#") + LOW)
     assert_flushes_are_shared(disk, car, "b/1")
+    car.publish("other/1", "still connected")
+    skip_to(idle, "still connected")
     relay.kill()
 
 
