@@ -6,8 +6,9 @@ from mqtt import bridged, clients, wire
 
 import lib
 import machine
+import manual
 
-LOW = '[channel "mqtt"]\npriority = low\n'
+LOW = manual.block("mqtt.md", '"up/data"]\npriority = low').replace("up/data", "mqtt")
 
 
 def assert_flushes_are_shared(disk: machine.Controls, car: wire.Connection, topic: str) -> None:
