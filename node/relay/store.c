@@ -43,7 +43,7 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         return err;
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
-    tf_postgres_claim_key(&store->shared, tf_identity_first_id(settings->identity));
+    tf_postgres_claim_key(&store->shared, tf_identity_first_id(settings->identity), store->directory);
     env.store = &store->shared;
     if (snprintf(store->clock_file, sizeof(store->clock_file), "%s.clock", store->directory) < (int)TF_PATH_MAX) {
         env.clock_file = store->clock_file;
@@ -54,28 +54,21 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
 static tf_err start_front(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
 {
     (void)why;
-    const tf_store_sharing *sharing = tf_node_inspect(host->node).store->table->sharing;
-    *front = sharing != NULL && sharing->key_tenure != NULL ? host->node : NULL;
+    *front = tf_node_inspect(host->node).store->table->sharing != NULL ? host->node : NULL;
     return TF_OK;
-}
-
-static bool is_key_elsewhere(const tf_node *node)
-{
-    const tf_store *store = tf_node_inspect(node).store;
-    return store->table->sharing->key_tenure(store->ctx) == TF_KEY_ELSEWHERE;
 }
 
 static json_t *key_status(const void *node, tf_slice match, uint64_t limit)
 {
     (void)match, (void)limit;
-    return is_key_elsewhere(node) ? json_true() : json_null();
+    return tf_node_key_is_elsewhere(node) ? json_true() : json_null();
 }
 
 static bool key_metrics(const void *node, struct evbuffer *out)
 {
     return tf_metrics_put(out, "twofold_relay_key_in_use",
                           "1 while another relay of the store runs with this relay's key.", node != NULL,
-                          node != NULL && is_key_elsewhere(node));
+                          node != NULL && tf_node_key_is_elsewhere(node));
 }
 
 static void free_front(void *node)

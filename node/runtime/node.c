@@ -2,6 +2,7 @@
 #include <openssl/ssl.h>
 #include <stdio.h>
 
+#include "node/hub/hub_table.h"
 #include "node/mesh/mirror.h"
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/acceptor.h"
@@ -244,6 +245,11 @@ const tf_node_id *tf_node_previous_id(const tf_node *node)
 const tf_node_id *tf_node_first_id(const tf_node *node)
 {
     return tf_identity_first_id(node->config.identity);
+}
+
+bool tf_node_key_is_elsewhere(const tf_node *node)
+{
+    return tf_hub_key_tenure(node->hub) == TF_KEY_ELSEWHERE;
 }
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */

@@ -8,5 +8,7 @@
 const tf_node_id *tf_node_previous_id(const tf_node *node);
 /* Whatever the node stores under its own id, or derives from it, keeps using this one. */
 const tf_node_id *tf_node_first_id(const tf_node *node);
+/* True while another relay of a shared store holds that key. */
+bool tf_node_key_is_elsewhere(const tf_node *node);
 
 #endif

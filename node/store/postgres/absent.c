@@ -14,9 +14,9 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
     return tf_postgres_check_url(url, why);
 }
 
-void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key)
+void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory)
 {
-    (void)store, (void)key;
+    (void)store, (void)key, (void)directory;
 }
 
 void tf_postgres_close(tf_store *store)

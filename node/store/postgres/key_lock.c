@@ -3,10 +3,13 @@
 #include "node/sys/edge_mem.h"
 
 #define TERM (13 * TF_SECOND)     /* as in ASK_SQL, and as long as MQTT waits for a silent relay */
+#define BRIEF (2 * TF_SECOND)     /* as in ASK_SQL; a live holder's reader is used every second */
 #define TRUSTED (10 * TF_SECOND)  /* a holder that is silent for longer must ask again; less than a term */
 #define RECONNECT (3 * TF_SECOND) /* left to a holder whose connection has broken; it dials at least once a second */
 
 /* Finds a rival's last sign of life, and takes the lock if there is none and $4 allows it. Askers take turns.
+ *
+ * An idle rival at the same site ($5) has only the brief term, unless the asker has seen it alive ($6).
  *
  * Release 0.4 has no lock, so with $3 its writes count: requests in the tables $mqtt and $bridges start with the key, and
  * it renews its leases there at least every 3 s. The activity of another role is hidden, and counts as recent. */
@@ -14,14 +17,16 @@
     "WITH rival AS MATERIALIZED (SELECT greatest("                                                                     \
     "(SELECT (extract(epoch FROM max(coalesce(state_change, now()))) * 1000)::bigint FROM pg_stat_get_activity(NULL) " \
     "WHERE pid NOT IN (pg_backend_pid(), $2) AND NOT pg_try_advisory_xact_lock_shared($1 # pid) "                      \
-    "AND abs(extract(epoch FROM coalesce(state_change, now()) - now())) < 13), "                                       \
+    "AND abs(extract(epoch FROM coalesce(state_change, now()) - now())) < CASE WHEN $6 = 0 AND state = 'idle' "        \
+    "AND NOT pg_try_advisory_xact_lock_shared($5 # pid) THEN 2 ELSE 13 END), "                                         \
     "(SELECT max((SELECT max(stored_ms) FROM twofold.message WHERE channel = c.id "                                    \
     "AND seq >= (SELECT twofold.find_seq(c.id, twofold.now_ms() - 4000, false)) "                                      \
     "AND substring(body FROM 2 FOR 8) = int8send($1))) "                                                               \
     "FROM twofold.channel c WHERE $3 <> 0 AND name IN ('$mqtt', '$bridges') AND NOT deleted)) AS ms "                  \
     "FROM pg_advisory_xact_lock($1)) "                                                                                 \
     "SELECT ms, CASE WHEN ms IS NULL AND $4 <> 0 THEN "                                                                \
-    "(SELECT pg_backend_pid()::bigint FROM pg_advisory_lock($1 # pg_backend_pid())) END FROM rival"
+    "(SELECT pg_backend_pid()::bigint FROM pg_advisory_lock($1 # pg_backend_pid()) key, "                              \
+    "pg_advisory_lock($5 # pg_backend_pid()) site) END FROM rival"
 
 tf_key_tenure tf_pg_key_tenure(const tf_pg_key_lock *lock)
 {
@@ -41,11 +46,13 @@ void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg
     /* After a restart of the database, the rival may not be back yet. */
     const bool may_take = !lock->has_rival || (lock->is_answered && tf_edge_now() >= lock->take_at);
     tf_pg_args args = {0};
-    tf_pg_args_begin(&args, "iiii");
+    tf_pg_args_begin(&args, "iiiiii");
     tf_pg_put(&args, lock->key);
     tf_pg_put(&args, lock->backend);
     tf_pg_put(&args, !lock->is_holder && tf_pg_health_sees_release_0_4(health));
     tf_pg_put(&args, may_take);
+    tf_pg_put(&args, lock->site);
+    tf_pg_put(&args, lock->has_rival);
     tf_pg_link_send(link, ASK_SQL, &args);
     tf_pg_args_clear(&args);
 }
@@ -80,8 +87,8 @@ bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGre
     const uint64_t rival_ms = tf_pg_get(&row);
     const uint64_t backend = tf_pg_get(&row);
     const bool was_holder = lock->is_holder;
-    /* One sign may be the last of a relay that has just died. */
-    const bool is_rival_alive = rival_ms != 0 && lock->rival_ms != 0 && rival_ms != lock->rival_ms;
+    /* A sign in the first answer may be the last of a relay that has just died. */
+    const bool is_rival_alive = lock->is_answered && rival_ms != 0 && rival_ms != lock->rival_ms;
     /* A pooler in transaction mode keeps the locks of relays that have gone. */
     const bool cannot_tell = health->is_pooled || (!tf_pg_succeeded(answer) && !lock->has_rival);
     if (!lock->is_answered) {
@@ -97,12 +104,15 @@ bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGre
     return lock->is_holder || !was_holder;
 }
 
-void tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at)
+/* The server may have seen the reader idle from the start of the last job to the end of this one. */
+bool tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at)
 {
-    if (sent_at >= lock->heard_at + TRUSTED) {
+    const bool may_be_taken = lock->is_locked && tf_edge_now() >= lock->heard_at + BRIEF;
+    if (may_be_taken) {
         lock->is_locked = false;
     }
     lock->heard_at = sent_at;
+    return may_be_taken;
 }
 
 void tf_pg_key_disconnected(tf_pg_key_lock *lock)

@@ -1,6 +1,6 @@
 /* Of several live relays with one key, only one holds it. The holder's reader has an advisory lock made of the key and its
  * pid. The lock of a connection that has been silent for a term does not count, because the server may take hours to
- * notice that a relay's machine has died. */
+ * notice that a relay's machine has died. A second lock names the holder's site, so that its own restart waits less. */
 #ifndef TF_NODE_STORE_POSTGRES_KEY_LOCK_H
 #define TF_NODE_STORE_POSTGRES_KEY_LOCK_H
 
@@ -9,6 +9,7 @@
 /* Zero-initialize it. */
 typedef struct tf_pg_key_lock {
     uint64_t key;      /* its first bytes; 0: the store's user has claimed none */
+    uint64_t site;     /* a hash of the key, the host name and the data directory; a cloned machine may share it */
     uint64_t backend;  /* that last had the lock for this relay; it may outlast its connection */
     uint64_t rival_ms; /* another holder's last sign of life, by the server's clock; 0: there is none */
     tf_time heard_at;  /* when the reader's last finished job was sent */
@@ -25,8 +26,8 @@ bool tf_pg_key_is_wanted(const tf_pg_key_lock *lock);
 void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg_link *link);
 /* Takes the answer, which may be an error. False: the key is lost, and the reader must be closed to give up its lock. */
 TF_MUST_CHECK bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGresult *answer);
-/* The reader has finished a job that was sent at that time. */
-void tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at);
+/* The reader has finished a job that was sent at that time. True: it was silent before, so ask at once. */
+bool tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at);
 void tf_pg_key_disconnected(tf_pg_key_lock *lock);
 
 #endif

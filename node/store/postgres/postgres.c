@@ -1,7 +1,10 @@
 /* The store's table of functions. None waits: each answers from the replica or the cache, or leaves work to the session. */
 #include "node/store/postgres/postgres.h"
 
+#include <limits.h>
 #include <stdlib.h>
+#include <unistd.h>
+#include <xxhash.h>
 
 #include "node/store/postgres/session.h"
 #include "node/sys/edge_mem.h"
@@ -315,12 +318,16 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
     return TF_OK;
 }
 
-void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key)
+void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory)
 {
     tf_pg_session *s = store->ctx;
+    char host[HOST_NAME_MAX + 1] = "";
     tf_reader r;
     tf_rd_init(&r, tf_slice_of(key->bytes, sizeof(key->bytes)));
     s->key.key = tf_rd_u64(&r);
+    (void)gethostname(host, sizeof(host) - 1);
+    const uint64_t machine = XXH3_64bits_withSeed(host, strlen(host), s->key.key);
+    s->key.site = XXH3_64bits_withSeed(directory, strlen(directory), machine);
     tf_pg_session_check(s);
     tf_pg_session_wake(s);
     while (s->phase == TF_PG_UP && !s->key.is_answered) {

@@ -15,8 +15,8 @@ TF_MUST_CHECK tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX]
  * The log is borrowed and may be NULL. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX]);
 /* Competes for the key with the store's other relays from now on (see key_tenure), and waits for the first answer. Call it
- * before a hub uses the store. */
-void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key);
+ * before a hub uses the store. The directory tells relays on one machine apart, and need not exist. */
+void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory);
 /* An open group stays without an outcome, and is not touched. A zeroed store is fine. */
 void tf_postgres_close(tf_store *store);
 

@@ -103,7 +103,7 @@ bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *hea
                        char why[TF_WHY_MAX])
 {
     bool is_usable = true;
-    tf_pg_key_heard(key, link->since);
+    upkeep->tasks[TF_PG_KEY].is_wanted |= tf_pg_key_heard(key, link->since);
     for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
         tf_pg_task *task = &upkeep->tasks[kind];
         if (task->place == 0) {
