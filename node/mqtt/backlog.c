@@ -289,6 +289,9 @@ void tf_mqtt_flight_settle(tf_mqtt_flight *flight)
 
 void tf_mqtt_flight_free(const tf_mem *mem, tf_mqtt_flight *flight)
 {
+    if (flight->loan != NULL) {
+        flight->loan->flight = NULL;
+    }
     tf_mqtt_flight_settle(flight);
     tf_list_remove(&flight->in_outbox);
     tf_free(mem, flight, sizeof(*flight) + flight->topic_len);
@@ -572,15 +575,6 @@ bool tf_mqtt_backlog_has_debt(const tf_mqtt_backlog *backlog)
 {
     const tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL);
     while (at != NULL && !tf_mqtt_cursor_has_unread(at) && tf_list_is_empty(&at->flights) && lost_count(at) == 0) {
-        at = tf_mqtt_cursor_next(backlog, at);
-    }
-    return at != NULL;
-}
-
-bool tf_mqtt_backlog_awaits_acks(const tf_mqtt_backlog *backlog)
-{
-    const tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL);
-    while (at != NULL && flight_count(at) == at->due) {
         at = tf_mqtt_cursor_next(backlog, at);
     }
     return at != NULL;

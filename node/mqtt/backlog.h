@@ -13,6 +13,15 @@
 typedef struct tf_mqtt_backlogs tf_mqtt_backlogs;
 typedef struct tf_mqtt_backlog tf_mqtt_backlog;
 
+/* A flight of a shared subscription that other relays must not repeat (shared_loans.c). It outlasts the flight. */
+typedef struct tf_mqtt_loan {
+    tf_list_node in_group;
+    struct tf_mqtt_flight *flight; /* NULL: it was freed */
+    uint64_t key;
+    tf_time ends_at; /* 0: the group has not seen an acknowledgement */
+    bool is_acked;
+} tf_mqtt_loan;
+
 /* A message that was sent at QoS 1 or 2, until its last acknowledgement. */
 typedef struct tf_mqtt_flight {
     /* The backlog's part */
@@ -23,6 +32,7 @@ typedef struct tf_mqtt_flight {
     bool has_copy; /* it holds a copy of its message */
     /* The outbox's part */
     tf_list_node in_outbox;
+    tf_mqtt_loan *loan; /* or NULL */
     uint16_t id;
     uint8_t qos;
     bool is_sent;     /* on the current connection */
@@ -104,8 +114,6 @@ void tf_mqtt_backlog_schedule(tf_mqtt_backlog *backlog);
 void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog);
 /* True if it has to read or repeat stored messages of this feed. */
 bool tf_mqtt_backlog_is_behind(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
-/* True if a connected client has yet to acknowledge one of its messages. */
-bool tf_mqtt_backlog_awaits_acks(const tf_mqtt_backlog *backlog);
 /* Iterates over the feeds that have messages which were not offered yet. *place starts as NULL. */
 const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place);
 /* The first seq that it has yet to send or to send again; UINT64_MAX: there is none. */

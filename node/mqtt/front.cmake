@@ -79,6 +79,7 @@ tf_library(tf_mqtt
         mqtt/session.c
         mqtt/session_merge.c
         mqtt/shared.c
+        mqtt/shared_loans.c
         mqtt/shared_relays.c
         mqtt/successors.c
         mqtt/sys_broker.c

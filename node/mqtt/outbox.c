@@ -260,6 +260,9 @@ void tf_mqtt_outbox_ack(tf_mqtt_outbox *outbox, const tf_mqtt_packet *packet)
     } else if (is_receipt) {
         release(outbox, flight);
     } else {
+        if (flight->loan != NULL) {
+            flight->loan->is_acked = true;
+        }
         finish(outbox, flight);
     }
 }

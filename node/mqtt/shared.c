@@ -128,13 +128,13 @@ void tf_mqtt_groups_list(tf_mqtt_groups *groups, const tf_mqtt_message *message,
     }
 }
 
-/* -- records: the value is the backlog, and in a shared store the role ----------------------------------------------- */
+/* -- records: the value is the backlog, and in a shared store the loans and the role ------------------------------- */
 
 static tf_err save(tf_mqtt_backlog *backlog)
 {
     group *self = TF_CONTAINER(backlog, group, backlog);
     const tf_mqtt_broker *broker = self->groups->broker;
-    size_t size = tf_mqtt_backlog_record_size(backlog) + sizeof(self->saved_role);
+    size_t size = tf_mqtt_backlog_record_size(backlog) + tf_mqtt_loans_record_size(self) + sizeof(self->saved_role);
     uint8_t *value = tf_alloc(broker->mem, size);
     if (value == NULL) {
         return TF_ERR_NOMEM;
@@ -143,6 +143,7 @@ static tf_err save(tf_mqtt_backlog *backlog)
     tf_wr_init(&w, value, size);
     tf_mqtt_backlog_write(backlog, &w);
     if (is_store_shared(self->groups)) {
+        tf_mqtt_loans_write(self, &w);
         tf_wr_u64(&w, tf_mqtt_group_role(self));
     }
     tf_err err = tf_mqtt_records_put(broker->records, TF_MQTT_RECORD_SHARED, tf_mqtt_group_text(self),
@@ -190,6 +191,7 @@ static group *make(tf_mqtt_groups *groups, tf_slice text)
     self->text_len = text.len;
     memcpy(self->text, text.data, text.len);
     tf_list_init(&self->members);
+    tf_list_init(&self->loans);
     tf_list_append(&groups->all, &self->in_all);
     tf_mqtt_backlog_init(&self->backlog, groups->backlogs, &kind, tf_mqtt_group_text(self));
     tf_mqtt_backlog_set_durable(&self->backlog, is_store_shared(groups));
@@ -222,6 +224,7 @@ tf_err tf_mqtt_groups_load(tf_mqtt_groups *groups)
 
 static void drop(group *self)
 {
+    tf_mqtt_loans_clear(self);
     tf_mqtt_backlog_clear(&self->backlog);
     tf_mqtt_trie_remove(self->groups->trie, &self->entry);
     tf_list_remove(&self->in_all);
@@ -257,8 +260,8 @@ static void count(tf_mqtt_member *member, bool is_online, bool is_durable)
         tf_mqtt_backlog_set_durable(&self->backlog, self->durable > 0 || needs_record);
         if (member->is_online && !is_online) {
             tf_mqtt_backlog_save_soon(&self->backlog);
-            self->left_at = self->groups->broker->now;
         }
+        member->ready_at = self->groups->broker->now;
         member->is_online = is_online;
         member->is_durable = is_durable;
         tf_mqtt_group_review_soon(self, is_first);

@@ -12,7 +12,9 @@ typedef struct tf_mqtt_member {
     tf_list_node in_group;
     struct tf_mqtt_group *group;
     tf_mqtt_outbox *outbox;
-    uint32_t id; /* Subscription Identifier; 0: none */
+    tf_time ready_at; /* when it last had nothing to acknowledge, or had acknowledged something */
+    uint32_t id;      /* Subscription Identifier; 0: none */
+    uint16_t acks;    /* of its outbox, at that time */
     uint8_t qos;
     bool keeps_retain;
     bool is_online; /* these two as the group has counted them */

@@ -1,4 +1,5 @@
-/* Shared by shared.c (members, delivery and records) and shared_relays.c (which relay of a shared store serves a group). */
+/* Shared by shared.c (members, delivery and records), shared_relays.c (which relay of a shared store serves a group) and
+ * shared_loans.c (the messages that stay with members when another relay takes over). */
 #ifndef TF_NODE_MQTT_SHARED_INTERNAL_H
 #define TF_NODE_MQTT_SHARED_INTERNAL_H
 
@@ -28,7 +29,8 @@ typedef struct tf_mqtt_group {
     /* In a shared store: */
     uint64_t rank;       /* 0: it has no claim. Odd: it waits for its claim. Even: the backlog is here. */
     uint64_t saved_role; /* in its last record */
-    tf_time left_at;     /* when a member last went offline */
+    tf_list loans;
+    bool is_busy;        /* no member here is ready, so it leaves the messages to other relays */
     bool has_sent;       /* since its last record */
     bool is_standing_by; /* it keeps no backlog, because another relay does */
     bool has_warned;
@@ -57,5 +59,18 @@ void tf_mqtt_group_review_soon(tf_mqtt_group *group, bool is_first);
 /* False: the message is another relay's to deliver. */
 bool tf_mqtt_group_takes(const tf_mqtt_group *group, const tf_mqtt_message *message);
 bool tf_mqtt_group_may_send(const tf_mqtt_group *group, const tf_mqtt_message *message);
+
+/* -- shared_loans.c ------------------------------------------------------------------------------------------------ */
+
+/* Ends the loans that are over. With `lends`, makes one for each message that a member has yet to acknowledge. */
+void tf_mqtt_loans_update(tf_mqtt_group *group, bool lends);
+void tf_mqtt_loans_clear(tf_mqtt_group *group);
+/* Their part of the record, which precedes the role. */
+size_t tf_mqtt_loans_record_size(const tf_mqtt_group *group);
+void tf_mqtt_loans_write(const tf_mqtt_group *group, tf_writer *w);
+/* Adds the loans of a record, given without its role, to `known`. Those of a dead relay count only if acknowledged. */
+TF_MUST_CHECK tf_err tf_mqtt_loans_read(tf_map *known, tf_slice record, bool is_dead);
+/* Holds back the backlog's messages that are lent, and drops those that were acknowledged. */
+void tf_mqtt_loans_apply(tf_mqtt_group *group, const tf_map *known);
 
 #endif

@@ -5,24 +5,27 @@
 
 #define REVIEW (200 * TF_MS) /* after a crash, the next relay repeats the messages of about this long */
 #define CLAIM_POLL (10 * TF_MS)
-#define ACK_PATIENCE (5 * TF_SECOND) /* with a last member that has unsubscribed */
-#define NEED_BITS 2u
+#define ACK_PATIENCE (5 * TF_SECOND) /* with a member; long enough that a short pause moves no group */
+#define NEED_BITS 3u
 
 /* The numbers are stored. A record of release 0.4 ends with 0. */
-typedef enum need { NO_MEMBERS = 1, OFFLINE_MEMBERS, ONLINE_MEMBERS } need;
+typedef enum need { NO_MEMBERS = 1, OFFLINE_MEMBERS, BUSY_MEMBERS, ONLINE_MEMBERS } need;
 
 /* The ranks of records from release 0.4, which are below all claims. */
 enum { OLDER_GONE = 2, OLDER_OWN = 4, OLDER_RUNNING = 6 };
 
-/* The highest record of the other relays. */
+/* The highest record of the other relays, and what all records say. */
 typedef struct rival {
     const tf_mqtt_pulse *pulse;
     uint64_t visited; /* the relay whose record is being read */
     uint64_t relay;
     uint64_t rank;
+    uint64_t committed_role; /* of this relay */
+    tf_map *loans;           /* of all relays */
     need need;
     bool exists;
     bool is_gone;
+    bool has_ready_member; /* any of them */
 } rival;
 
 static bool is_claim(uint64_t rank)
@@ -39,9 +42,8 @@ static uint64_t claim_above(uint64_t rank)
 
 static need need_of(const tf_mqtt_group *self)
 {
-    const bool may_be_acked = self->groups->broker->now < self->left_at + ACK_PATIENCE;
-    if (self->online > 0 || (may_be_acked && tf_mqtt_backlog_awaits_acks(&self->backlog))) {
-        return ONLINE_MEMBERS;
+    if (self->online > 0) {
+        return self->is_busy ? BUSY_MEMBERS : ONLINE_MEMBERS;
     }
     return self->count > 0 ? OFFLINE_MEMBERS : NO_MEMBERS;
 }
@@ -63,13 +65,25 @@ void tf_mqtt_group_resume(tf_mqtt_group *self, tf_slice record)
 {
     self->saved_role = role_in(record);
     self->rank = self->saved_role == 0 ? OLDER_OWN : self->saved_role >> NEED_BITS;
+    if (self->saved_role != 0) {
+        tf_mqtt_backlog_save_soon(&self->backlog); /* without its loans */
+    }
 }
 
-static tf_err read_role(void *role, tf_slice key, tf_slice value)
+static tf_err read_loans(const rival *top, tf_slice record, bool is_dead)
 {
+    if (role_in(record) == 0) {
+        return TF_OK;
+    }
+    return tf_mqtt_loans_read(top->loans, tf_slice_of(record.data, record.len - sizeof(uint64_t)), is_dead);
+}
+
+static tf_err read_own(void *ctx, tf_slice key, tf_slice value)
+{
+    rival *top = ctx;
     (void)key;
-    *(uint64_t *)role = role_in(value);
-    return TF_OK;
+    top->committed_role = role_in(value);
+    return read_loans(top, value, false);
 }
 
 static tf_err read_rival(void *ctx, tf_slice key, tf_slice value)
@@ -77,6 +91,7 @@ static tf_err read_rival(void *ctx, tf_slice key, tf_slice value)
     rival *top = ctx;
     (void)key;
     const uint64_t role = role_in(value);
+    const need theirs = (need)(role % (1u << NEED_BITS));
     uint64_t rank = role >> NEED_BITS;
     bool is_gone = tf_mqtt_pulse_is_dead(top->pulse, top->visited, 0);
     if (role == 0) {
@@ -86,11 +101,12 @@ static tf_err read_rival(void *ctx, tf_slice key, tf_slice value)
     if (rank > top->rank || (rank == top->rank && top->visited > top->relay)) {
         top->relay = top->visited;
         top->rank = rank;
-        top->need = role == 0 ? ONLINE_MEMBERS : (need)(role % (1u << NEED_BITS));
+        top->need = role == 0 ? ONLINE_MEMBERS : theirs;
         top->is_gone = is_gone;
     }
     top->exists = true;
-    return TF_OK;
+    top->has_ready_member |= theirs == ONLINE_MEMBERS && !tf_mqtt_pulse_is_silent(top->pulse, top->visited);
+    return read_loans(top, value, is_gone);
 }
 
 /* -- roles --------------------------------------------------------------------------------------------------------- */
@@ -130,7 +146,8 @@ static void stand_by(tf_mqtt_group *self, const rival *top)
         self->is_standing_by = replace_backlog(self, tf_mqtt_group_text(self), tf_slice_of(NULL, 0)) == TF_OK;
     }
     if (self->online > 0 && !self->has_warned) {
-        warn(self, "mqtt_share_standby", "another relay serves this group; members here wait until it has none");
+        warn(self, "mqtt_share_standby",
+             "another relay serves this group; members here wait until its own are gone or busy");
         self->has_warned = true;
     }
 }
@@ -166,13 +183,13 @@ static bool is_outranked(const tf_mqtt_group *self, const rival *top)
 
 /* Once its claim is committed, it has seen every earlier one. The relay of an equal one yields, unless it has not seen this
  * one and goes ahead. A full store takes nobody's claim. */
-static bool is_granted(const tf_mqtt_group *self, const rival *top, uint64_t committed_role)
+static bool is_granted(const tf_mqtt_group *self, const rival *top)
 {
     if (!top->exists && tf_mqtt_records_are_full(self->groups->broker->records)) {
         return true;
     }
     const bool is_contested = top->rank == self->rank && !top->is_gone;
-    return top->pulse->has_lease && committed_role >> NEED_BITS == self->rank && !is_contested;
+    return top->pulse->has_lease && top->committed_role >> NEED_BITS == self->rank && !is_contested;
 }
 
 static void save_changes(tf_mqtt_group *self, uint64_t committed_role)
@@ -186,23 +203,57 @@ static void save_changes(tf_mqtt_group *self, uint64_t committed_role)
     }
 }
 
+/* Another relay may be taking the backlog. */
+static void claim_again(tf_mqtt_group *self)
+{
+    if (self->rank != 0 && !is_claim(self->rank)) {
+        self->rank = claim_above(self->rank);
+    }
+}
+
+static bool is_ready(tf_mqtt_member *member, tf_time now)
+{
+    const uint16_t acks = (uint16_t)(member->outbox->last_id - member->outbox->count);
+    if (member->outbox->count == 0 || acks != member->acks) {
+        member->acks = acks;
+        member->ready_at = now;
+    }
+    return member->is_online && now < member->ready_at + ACK_PATIENCE;
+}
+
+/* A holder goes on serving members that do not acknowledge, unless another relay has a better one. */
+static void judge_members(tf_mqtt_group *self, const rival *top)
+{
+    const bool was_busy = self->is_busy;
+    bool has_ready_member = false;
+    for (tf_list_node *node = self->members.head.next; node != &self->members.head; node = node->next) {
+        has_ready_member |= is_ready(TF_CONTAINER(node, tf_mqtt_member, in_group), self->groups->broker->now);
+    }
+    self->is_busy = self->online > 0 && !has_ready_member && (self->rank == 0 || top->has_ready_member);
+    if (was_busy && need_of(self) == ONLINE_MEMBERS) {
+        claim_again(self);
+    }
+}
+
 /* A group outlasts its members while other relays have records of it, which want its backlog or must not pass for it. */
-static tf_time review(tf_mqtt_group *self)
+static tf_time review(tf_mqtt_group *self, tf_map *loans)
 {
     const tf_mqtt_broker *broker = self->groups->broker;
     const tf_slice key = tf_mqtt_group_text(self);
-    rival top = {.pulse = &broker->roaming->pulse};
-    uint64_t committed_role = 0;
-    if (tf_mqtt_records_find_others(broker->records, TF_MQTT_RECORD_SHARED, key, &top.visited, read_rival, &top) !=
+    rival top = {.pulse = &broker->roaming->pulse, .loans = loans};
+    if (tf_mqtt_records_find(broker->records, broker->roaming->relay, TF_MQTT_RECORD_SHARED, key, read_own, &top) !=
             TF_OK ||
-        tf_mqtt_records_find(broker->records, broker->roaming->relay, TF_MQTT_RECORD_SHARED, key, read_role,
-                             &committed_role) != TF_OK) {
+        tf_mqtt_records_find_others(broker->records, TF_MQTT_RECORD_SHARED, key, &top.visited, read_rival, &top) !=
+            TF_OK) {
         return REVIEW;
     }
     if (is_outranked(self, &top)) {
         self->rank = 0;
     }
-    if (self->count == 0 && (self->rank == 0 || !top.exists)) {
+    judge_members(self, &top);
+    tf_mqtt_loans_update(self, need_of(self) != ONLINE_MEMBERS);
+    const bool has_no_part = self->rank == 0 && tf_list_is_empty(&self->loans);
+    if (self->count == 0 && (has_no_part || !top.exists)) {
         tf_mqtt_group_end(self);
         return REVIEW;
     }
@@ -210,20 +261,13 @@ static tf_time review(tf_mqtt_group *self)
         claim(self, &top);
     } else if (self->rank == 0) {
         stand_by(self, &top);
-    } else if (is_claim(self->rank) && is_granted(self, &top, committed_role)) {
+    } else if (is_claim(self->rank) && is_granted(self, &top)) {
         self->rank++;
         tf_mqtt_backlog_wake(&self->backlog);
     }
-    save_changes(self, committed_role);
+    tf_mqtt_loans_apply(self, loans);
+    save_changes(self, top.committed_role);
     return is_claim(self->rank) && !tf_mqtt_records_are_stalled(broker->records) ? CLAIM_POLL : REVIEW;
-}
-
-/* Another relay may be taking the backlog. */
-static void claim_again(tf_mqtt_group *self)
-{
-    if (self->rank != 0 && !is_claim(self->rank)) {
-        self->rank = claim_above(self->rank);
-    }
 }
 
 void tf_mqtt_group_review_soon(tf_mqtt_group *self, bool is_first)
@@ -253,7 +297,10 @@ tf_time tf_mqtt_groups_run(tf_mqtt_groups *groups)
         if (has_lapsed) {
             claim_again(self);
         }
-        const tf_time pause = review(self);
+        tf_map loans;
+        tf_map_init(&loans, broker->mem, broker->hash_key);
+        const tf_time pause = review(self, &loans);
+        tf_map_clear(&loans);
         groups->review_at = tf_time_min(groups->review_at, broker->now + pause);
     }
     return groups->review_at;
@@ -281,5 +328,5 @@ bool tf_mqtt_group_may_send(const tf_mqtt_group *self, const tf_mqtt_message *me
     if (is_claim(self->rank)) { /* QoS 0 does not wait for an unreachable store */
         return message->early != NULL && tf_hub_is_cut_off(broker->hub);
     }
-    return self->rank != 0;
+    return self->rank != 0 && !self->is_busy;
 }

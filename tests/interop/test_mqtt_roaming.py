@@ -423,8 +423,22 @@ def does_jobs(worker: wire.Connection, numbers: range) -> None:
     worker.settle()
 
 
+def does_jobs_in_any_order(worker: wire.Connection, numbers: range) -> None:
+    """A job that another member has kept for some seconds comes after later ones."""
+    assert sorted(int(worker.receive("job").payload) for _ in numbers) == list(numbers)
+    worker.settle()
+
+
 def worker_at(relay: clients.Relay, name: str = "", **options: object) -> wire.Connection:
     return relay.raw(name, **options).subscribe(JOBS, qos=1)
+
+
+def standby_at(relay: clients.Relay, holder: clients.Relay) -> wire.Connection:
+    """Returns once the holder knows of this member. A persistent session waits for all earlier records."""
+    worker = worker_at(relay)
+    for each in relay, holder:
+        each.raw("probe", **KEPT).disconnect()
+    return worker
 
 
 def has_no_job(worker: wire.Connection, relay: clients.Relay) -> None:
@@ -437,7 +451,7 @@ def test_group_is_served_by_one_relay_and_handed_over_without_a_gap(world: lib.W
     first = worker_at(a)
     send_jobs(b, range(5))
     does_jobs(first, range(5))
-    second = worker_at(b)
+    second = standby_at(b, a)
     b.relay.err.wait_for("event=mqtt_share_standby")
     send_jobs(b, range(5, 9))
     does_jobs(first, range(5, 9))
@@ -446,8 +460,8 @@ def test_group_is_served_by_one_relay_and_handed_over_without_a_gap(world: lib.W
     has_no_job(second, b)
     first.close()
     send_jobs(a, range(10, 15))
-    does_jobs(second, range(9, 15))
-    third = worker_at(a)
+    does_jobs_in_any_order(second, range(9, 15))
+    third = standby_at(a, b)
     a.relay.err.wait_for("event=mqtt_share_standby")
     b.stop()
     send_jobs(a, range(15, 20))
@@ -476,17 +490,57 @@ def test_members_that_move_one_by_one_get_each_job_once(world: lib.World, start:
 
 
 @with_servers
+def test_hung_member_keeps_its_jobs_and_stalls_no_member_on_another_relay(world: lib.World, start: Start) -> None:
+    a, b = relays(world, start("fsync = off").url)
+    hung = worker_at(a, receive_maximum=3)
+    send_jobs(a, range(6))
+    kept = [hung.receive("job", str(number), ack=False) for number in range(3)]
+    healthy = worker_at(b)
+    does_jobs(healthy, range(3, 6))
+    hung.ack(kept[0])
+    hung.settle()
+    healthy.disconnect()
+    send_jobs(a, range(6, 7))
+    does_jobs(hung, range(6, 7))
+    healthy = standby_at(b, a)
+    hung.unsubscribe(JOBS)
+    send_jobs(b, range(7, 9))
+    does_jobs(healthy, range(7, 9))
+    hung.ack(kept[1])
+    hung.disconnect()
+    does_jobs(healthy, range(2, 3))
+    has_no_job(healthy, b)
+    a.stop()
+    b.stop()
+
+
+@with_servers
+def test_jobs_that_a_member_has_kept_are_repeated_when_its_relay_crashes(world: lib.World, start: Start) -> None:
+    a, b = relays(world, start("fsync = off").url)
+    leaving = worker_at(a)
+    send_jobs(a, range(1))
+    leaving.receive("job", "0", ack=False)
+    staying = standby_at(b, a)
+    leaving.unsubscribe(JOBS)
+    send_jobs(b, range(1, 2))
+    does_jobs(staying, range(1, 2))
+    a.kill()
+    a.start()
+    does_jobs(staying, range(1))
+
+
+@with_servers
 def test_group_loses_no_job_when_its_relay_crashes_and_restarts(world: lib.World, start: Start) -> None:
     a, b = relays(world, start("fsync = off").url)
     first = worker_at(a)
     send_jobs(a, range(1))
     first.receive("job", "0", ack=False)
-    second = worker_at(b)
+    second = standby_at(b, a)
     b.relay.err.wait_for("event=mqtt_share_standby")
     a.kill()
     send_jobs(b, range(1, 5))
     a.start()
-    does_jobs(second, range(5))
+    does_jobs_in_any_order(second, range(5))
 
 
 @lib.long
@@ -499,7 +553,7 @@ def test_group_leaves_a_frozen_relay_which_then_delivers_no_job(world: lib.World
     second = worker_at(b)
     a.relay.signal(signal.SIGSTOP)
     send_jobs(b, range(1, 5))
-    does_jobs(second, range(5))
+    does_jobs_in_any_order(second, range(5))
     a.relay.signal(signal.SIGCONT)
     a.relay.err.wait_for("event=mqtt_share_standby")
     has_no_job(first, b)
@@ -559,6 +613,26 @@ def test_holder_keeps_its_key_when_it_is_the_last_to_return_to_the_database(worl
     check_twin_waits(world, a, twin, car)
     assert not a.relay.events("relay_key_in_use") and not twin.relay.events("relay_key_acquired")
     twin.stop()
+
+
+@with_servers
+def test_relay_that_boots_after_a_power_loss_does_not_wait_for_its_old_lock(world: lib.World, start: Start) -> None:
+    """To the database, a frozen relay is like one without power. When it wakes, it is the original of a clone."""
+    url = start("fsync = off").url
+    a, = relays(world, url, "a")
+    old = a.raw("car", **KEPT).subscribe("cmd", qos=2)
+    a.relay.signal(signal.SIGSTOP)
+    os.rename(world.path("a"), world.path("before"))
+    os.mkdir(world.path("a"), 0o700)
+    shutil.copy(world.path("before/key"), world.path("a"))
+    again, = relays(world, url, "a")
+    car = gets_only(resume(again), again)
+    a.relay.signal(signal.SIGCONT)
+    a.relay.err.wait_for("level=error event=relay_key_in_use")
+    while old.read():
+        pass
+    gets_only(car, again)
+    assert not again.relay.events("relay_key_in_use")
 
 
 @lib.long
