@@ -49,8 +49,8 @@ struct tf_relay {
     tf_log *log;       /* of such refusals, and of a missing thread; made on first use */
     tf_log_level log_level;
     int thread_error; /* of the last attempt to start the thread; each cause is logged once */
-    bool has_held;  /* an unreported refusal has left messages in the spool; `unreported` does not count it */
-    tf_event *page; /* of tf_relay_channels */
+    bool has_held;    /* an unreported refusal has left messages in the spool; `unreported` does not count it */
+    tf_event *page;   /* of tf_relay_channels */
 };
 
 /* -- waiting ------------------------------------------------------------------------------------------------------- */

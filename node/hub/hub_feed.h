@@ -13,7 +13,7 @@ typedef struct tf_outlet {
     tf_port *port;
     tf_channel *channel;
     struct tf_carrier *carrier; /* the binding of a local bridge sets it: see hub_defer.h */
-    tf_source source; /* awake while it lags, if its port has a connection */
+    tf_source source;           /* awake while it lags, if its port has a connection */
 } tf_outlet;
 
 static inline tf_outlet *tf_subscription_outlet(tf_subscription *subscription)

@@ -73,7 +73,7 @@ struct tf_local_channel {
     tf_local_queue sends;
     tf_local_queue controls; /* separate, so that reading continues while sends wait for disk space */
     bool wants_room;
-    tf_inbox *inbox; /* takes its events instead of the program; may be NULL */
+    tf_inbox *inbox;            /* takes its events instead of the program; may be NULL */
     struct tf_carrier *carrier; /* NULL: its reader is not a bridge */
     bool is_halted;
     size_t event_bytes;
