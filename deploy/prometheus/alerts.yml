@@ -203,7 +203,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before bridge {{ $labels.bridge }} sent them"}
 
-      # The log's `bridge_refused` gives the cause. Correct it, and publish `resend` to the channel mqtt-refused/NAME.
+      # The log's `bridge_refused` gives the cause. Once it is corrected, the bridge sends them within an hour.
       - alert: TwofoldBrokerRefusesMessages
         expr: twofold_bridge_refused_messages > 0
         labels: {severity: warning}

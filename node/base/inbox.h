@@ -12,6 +12,7 @@ typedef struct tf_inbox {
     tf_list_node in_ready;
     void *owner;
     bool is_open;          /* the channel has been opened */
+    bool outlasts_drain;   /* the owner sets it: the hub takes the handle's sends also while it drains */
     uint64_t dedup_age_ms; /* how long it keeps client ids; 0: forever, or it never had a message */
     tf_refusal retried;    /* a temporary refusal that the handle is retrying; the owner clears it */
     tf_time retried_since;

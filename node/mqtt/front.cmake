@@ -29,6 +29,7 @@ tf_library(tf_mqtt
         mqtt/bridge/protocol.c
         mqtt/bridge/pull.c
         mqtt/bridge/push.c
+        mqtt/bridge/receipts.c
         mqtt/bridge/settings.c
         mqtt/bridge/socket.c
         mqtt/bridge/suspects.c

@@ -118,6 +118,11 @@ def require_support():
         raise lib.Skip("this build has no PostgreSQL support")
 
 
+def set_database_clock(database: Server, error: int) -> None:
+    database.sql("CREATE OR REPLACE FUNCTION twofold.now_ms() RETURNS bigint LANGUAGE sql "
+                 f"RETURN floor((extract(epoch FROM clock_timestamp()) + {error}) * 1000)")
+
+
 def with_servers(test):
     """Calls test(world, start), where start(...) returns a new Server."""
     @functools.wraps(test)

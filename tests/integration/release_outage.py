@@ -239,11 +239,11 @@ class Outage:
         self.broker.judge = lambda _publish: None
         self.broker.taken.clear()
         self.depot.start()
+        self.check_set_aside()  # before the bridge retries them by itself
         self.check_fleet_table()
         self.check_positions()
         self.check_pattern_cursor()
         self.check_mqtt_queues()
-        self.check_set_aside()
 
     def observe(self) -> dict[str, Any]:
         """The metrics and status fields of the depot and the stalled vehicle, after `resume`."""

@@ -1,7 +1,12 @@
 """Bridges to brokers that limit the rate, refuse some messages, or withhold features."""
+import contextlib
 import re
+import select
+import signal
+import socket
 import ssl
 import subprocess
+import threading
 import time
 from collections.abc import Callable
 from typing import Any
@@ -134,40 +139,303 @@ def test_long_run_of_refused_messages_is_passed_and_their_channel_is_bounded(wor
     assert broker.bodies() == ["here"] and status["push"]["backlog"] == 0
 
 
+class Cloud(clients.Mosquitto):
+    """Its access list has the topic `ok`."""
+
+    def __init__(self, world: lib.World, config: str = ""):
+        world.write("acl", "topic ok\ntopic read #\n")
+        super().__init__(world, "allow_anonymous true\nacl_file acl\n" + config)
+        self.reader = self.raw("reader").subscribe("#", qos=1)
+        self.seen: list[tuple[str, str]] = []
+
+    def allow(self, *topics: str) -> None:
+        self.world.write("acl", "".join(f"topic {topic}\n" for topic in ("ok", "read #", *topics)))
+        before = self.program.err.text().count("Reloading config")
+        self.program.signal(signal.SIGHUP)
+        self.program.err.wait_for("Reloading config", before + 1)
+
+    def bodies_until(self, topic: str, last: str) -> list[str]:
+        """All that the topic has had, without padding."""
+        while (topic, last) not in self.seen:
+            got = self.reader.receive()
+            self.seen.append((got.topic, got.payload.decode().strip()))
+        return [body for seen, body in self.seen if seen == topic]
+
+    def retained(self) -> dict[str, str]:
+        """Stored values come before a later message."""
+        reader, values = self.raw("late").subscribe("#"), {}
+        self.raw("marker").publish("ok", "end")
+        while (got := reader.receive()).topic != "ok" or got.payload != b"end":
+            if got.retain:
+                values[got.topic] = got.payload.decode()
+        return values
+
+
+class BadLink:
+    """A proxy that ends each connection after `limit` bytes toward the server."""
+
+    def __init__(self, server: clients.Server, limit: float):
+        self.listener, self.server, self.limit = socket.create_server(("127.0.0.1", 0)), server, limit
+        self.port = self.listener.getsockname()[1]
+        threading.Thread(target=self.serve, daemon=True).start()
+
+    def serve(self) -> None:
+        while True:
+            with contextlib.suppress(OSError), self.listener.accept()[0] as near:
+                with socket.create_connection(("127.0.0.1", self.server.port)) as far:
+                    self.carry(near, far)
+
+    def carry(self, near: socket.socket, far: socket.socket) -> None:
+        carried = 0
+        while True:
+            source = select.select([far, near], [], [])[0][0]
+            data = source.recv(16384)
+            carried += len(data) * (source is near)
+            if not data or carried > self.limit:
+                return
+            (far if source is near else near).sendall(data)
+
+
 class Gateway(bridged.Relay):
-    """It pushes everything to a broker that denies some topics, and the test moves its clock."""
+    """It pushes everything to a broker, by default one that denies some topics, and the test moves its clock."""
 
-    def __init__(self, world: lib.World, config: str = "", database: postgres.Server | None = None, **more: Any):
-        self.denied, self.clock = {"denied", "photo"}, machine.control(world)
-        self.broker = Limited(lambda publish: 0x87 if publish.topic in self.denied else None)
+    def __init__(self, world: lib.World, config: str = "", database: postgres.Server | None = None, broker: Any = None,
+                 version: int = 5, rules: str = "", **more: Any):
+        self.denied, self.database, self.clock = {"denied", "photo"}, database, machine.control(world)
+        self.broker = broker or Limited(lambda publish: 0x87 if publish.topic in self.denied else None)
         store = f"kind = postgres\nurl = {database.url}\n" if database else ""
-        super().__init__(world, store + config + section(self.broker, 'push = "#"'), **more)
+        self.is_durable = MEMORY not in config
+        super().__init__(world, store + config + section(self.broker, 'push = "#"\n' + rules, version), **more)
 
-    def refuse(self, topic: str, *bodies: str) -> None:
+    def refuse(self, topic: str, *bodies: str, **meta: Any) -> None:
         """Returns when they are set aside."""
-        self.put(topic, *bodies)
+        self.put(topic, *bodies, **meta)
         self.put("ok", "taken")
         self.counts("push", backlog=0)
 
+    def pass_time_until(self, is_done: Callable[[], Any]) -> None:
+        """In small steps with a commit each, so that no timeout fires, and a bridge on PostgreSQL keeps its lease."""
+        while not is_done():
+            if self.database:
+                postgres.set_database_clock(self.database, self.clock.passed_s + 3)
+            self.clock.passed_s += 3
+            self.put("tick", "tick", channel="clock")
 
-def on_all_stores(check: Callable[[Callable[[str], Gateway]], None]) -> None:
-    """Makes three tests of check(start), where start(config) returns a Gateway."""
+    def retries(self) -> int:
+        return len(self.relay.events("bridge_resending"))
+
+    def await_retry(self) -> None:
+        before = self.retries()
+        self.pass_time_until(lambda: self.retries() > before or self.bridge()["broker"]["refused_waiting"] == 0)
+
+    def restart(self) -> None:
+        if self.is_durable:
+            self.stop()
+            self.start()
+            self.pass_time_until(lambda: self.bridge()["state"] == "running")
+
+
+def on_all_stores(check: Callable[[lib.World, Callable[..., Gateway]], None]) -> None:
+    """Makes three tests of check(world, start), where start(config, ...) returns a Gateway."""
+    def starter(world: lib.World, store: str = "", database: postgres.Server | None = None) -> Callable[..., Gateway]:
+        return lambda config="", **more: Gateway(world, store + config, database, **more)
+
     name = "test_" + check.__name__
-    globals()[name + "_embedded"] = lambda world: check(lambda config: Gateway(world, config))
-    globals()[name + "_in_memory"] = lambda world: check(lambda config: Gateway(world, MEMORY + config))
+    globals()[name + "_embedded"] = lambda world: check(world, starter(world))
+    globals()[name + "_in_memory"] = lambda world: check(world, starter(world, MEMORY))
     globals()[name + "_on_postgres"] = postgres.with_servers(
-        lambda world, start: check(lambda config: Gateway(world, config, start("fsync = off"))))
+        lambda world, start: check(world, starter(world, database=start("fsync = off"))))
 
 
-@on_all_stores
-def refused_messages_beyond_8_mib_are_sent_again_in_order(start):
-    relay = start("")
+def test_refused_messages_beyond_8_mib_are_sent_again_in_order(world):
+    relay = Gateway(world)
     relay.refuse("photo", *[number.ljust(500000) for number in numbers(20)])
     relay.counts("broker", refused_waiting=20)
     relay.denied.remove("photo")
     resend(relay)
     relay.counts("push", sent=21, lost=0, backlog=0)
     assert [int(body) for body in relay.broker.bodies("photo")] == list(range(20))
+
+
+@on_all_stores
+def refused_messages_arrive_by_themselves_in_order_and_once(world, start):
+    """They exceed 8 MiB, their first retry fails, and an older topic stays denied until after a restart."""
+    cloud = Cloud(world)
+    relay = start(broker=cloud, rules="max_qos = 2")
+    relay.refuse("denied", "old", qos=2)
+    relay.refuse("photo", *[number.ljust(500000) for number in numbers(20)])
+    relay.refuse("count", *numbers(70), qos=2)
+    relay.await_retry()
+    cloud.allow("photo", "count")
+    relay.await_retry()
+    relay.counts("broker", refused_waiting=1)
+    assert list(dict.fromkeys(cloud.bodies_until("photo", "19"))) == numbers(20)
+    relay.restart()
+    relay.counts("broker", refused_waiting=1)
+    cloud.allow("photo", "count", "denied")
+    relay.await_retry()
+    relay.counts("broker", refused_waiting=0)
+    relay.put("ok", "last")
+    cloud.bodies_until("ok", "last")
+    assert cloud.bodies_until("denied", "old") == ["old"]
+    assert cloud.bodies_until("count", "69") == numbers(70)
+    relay.counts("push", lost=0, backlog=0)
+    relay.stop()
+
+
+@on_all_stores
+def messages_set_aside_on_a_bad_link_arrive_when_it_recovers(world, start):
+    cloud = Cloud(world)
+    cloud.allow("photo")
+    link = BadLink(cloud, 40000)
+    relay = start(broker=link, version=4)
+    relay.refuse("photo", *[number.ljust(300000) for number in numbers(5)])
+    link.limit = float("inf")
+    relay.await_retry()
+    assert cloud.bodies_until("photo", "4") == numbers(5)
+    relay.counts("broker", refused_waiting=0)
+    relay.counts("push", lost=0, backlog=0)
+
+
+@on_all_stores
+def small_message_that_ends_the_connection_stops_and_repeats_no_other(world, start):
+    """The broker has taken a larger one. In version 3.1.1 it can only close, also at each retry."""
+    cloud = Cloud(world, "retain_available false")
+    relay = start(broker=cloud, version=4)
+    relay.put("ok", "large".ljust(300000))
+    cloud.bodies_until("ok", "large")
+    relay.refuse("ok", "denied", retain=True)
+    relay.counts("broker", refused_waiting=1)
+    online = len(relay.relay.events("bridge_online"))
+    relay.await_retry()
+    relay.put("ok", *numbers(100))
+    relay.relay.err.wait_for("event=bridge_online", online + 1)
+    assert cloud.bodies_until("ok", "99") == ["large", "taken", *numbers(100)]
+    relay.counts("broker", refused_waiting=1)
+
+
+@on_all_stores
+def retry_does_not_renew_the_age_of_a_message(world, start):
+    """The retries are due after 30 s, 90 s and 210 s."""
+    relay = start(f'[channel "{REFUSED}"]\nmax_age = 100s\n', broker=Cloud(world))
+    relay.refuse("denied", "old")
+    relay.pass_time_until(lambda: relay.relay.events("bridge_lost") or relay.clock.passed_s >= 120)
+    relay.counts("push", lost=1)
+    relay.counts("broker", refused_waiting=0)
+    assert 1 <= relay.retries() <= 2 and len(relay.relay.events("bridge_refused")) == 1
+
+
+@on_all_stores
+def retry_leaves_the_newest_retained_values_after_their_source_is_trimmed(world, start):
+    """The relay has no listener, and so no retained set."""
+    cloud = Cloud(world)
+    relay = start(broker=cloud)
+    for topic in "replaced", "cleared", "kept":
+        relay.refuse(topic, "old", retain=True)
+    cloud.allow("replaced", "cleared")
+    relay.put("replaced", "new", retain=True)
+    world.pub(relay.relay.uri, "mqtt", "--meta", '{"topic":"cleared","retain":true}', "").succeeds()
+    relay.counts("push", backlog=0)
+    relay.channel("trim", "mqtt", "--before", str(relay.messages()[-1]["seq"] + 1))
+    relay.restart()
+    cloud.allow("replaced", "cleared", "kept")
+    relay.await_retry()
+    relay.counts("broker", refused_waiting=0)
+    for topic in "replaced", "cleared", "kept":
+        cloud.bodies_until(topic, "old")
+    assert cloud.retained() == {"replaced": "new", "kept": "old"}
+
+
+def test_retries_become_rare_and_cost_one_message_of_each_topic(world):
+    def tried():
+        return [got.payload[:1] for got in relay.broker.attempts[before:] if got.topic != "ok"]
+
+    def settle():
+        """The bridge has then read the broker's earlier answers, so no timeout fires when the clock jumps."""
+        relay.put("ok", "awake")
+        relay.counts("push", backlog=0)
+
+    relay = Gateway(world, rules="keepalive = 10h")
+    relay.refuse("denied", "1", "2")
+    relay.refuse("photo", "x" * 300000)
+    before = len(relay.broker.attempts)
+    for count, pause in enumerate((30, 60, 120, 240, 480, 960, 1920, 3600, 3600), 1):
+        early = pause - 200 if pause > 400 else 0  # the real time that passes is shorter than the remainder
+        relay.clock.passed_s += early
+        settle()
+        assert early == 0 or relay.retries() == count - 1
+        relay.clock.passed_s += pause - early
+        settle()
+        lib.until(tried, lambda got, wanted=[b"1", b"x"] * count: got[:len(wanted)] == wanted)
+        settle()
+    assert tried() == [b"1", b"x"] * relay.retries()
+
+
+def test_retry_counts_expired_messages_and_keeps_those_without_a_rule(world):
+    relay = Gateway(world)
+    relay.refuse("denied", "kept")
+    relay.refuse("photo", "expires", options=("--expires", "1h"))
+    relay.reload(section(relay.broker, "push = photo\npush = ok"))
+    relay.relay.err.wait_for("event=bridge_online", 2)
+    relay.clock.passed_s += 2 * machine.HOUR
+    relay.pass_time_until(lambda: relay.bridge()["push"]["expired"] == 1)
+    relay.counts("broker", refused_waiting=1)
+    relay.counts("push", lost=0)
+
+
+def stop_during_a_retry(world: lib.World, data: str) -> bool:
+    """False: the stop took so long that the bridge may have given up waiting for the broker or the store."""
+    relay = Gateway(world, rules="rate = 100", data=data)
+    relay.refuse("denied", "old")
+    relay.refuse("photo", *numbers(40))
+    relay.denied.remove("photo")
+    relay.await_retry()
+    lib.until(lambda: len(relay.broker.bodies("photo")) > 5)
+    began = time.monotonic()
+    relay.stop()
+    if time.monotonic() - began >= 3:
+        return False
+    relay.start()
+    relay.await_retry()
+    relay.counts("broker", refused_waiting=1)
+    assert relay.broker.bodies("photo") == numbers(40)
+    assert len(relay.stored(REFUSED)) <= 41 + 3, "one receipt covers many messages"
+    return True
+
+
+def test_stop_during_a_retry_repeats_no_message(world):
+    assert any(stop_during_a_retry(world, f"relay-{attempt}") for attempt in range(4))
+
+
+def test_trim_counts_only_the_refused_messages_that_have_not_arrived(world):
+    relay = Gateway(world)
+    relay.refuse("denied", "old")
+    relay.refuse("photo", *numbers(5))
+    relay.denied.remove("photo")
+    relay.await_retry()
+    lib.until(lambda: len(relay.stored(REFUSED)) > 6)
+    relay.channel("trim", REFUSED, "--before", "7")
+    relay.counts("broker", refused_waiting=0)
+    relay.counts("push", lost=1)
+
+
+@on_all_stores
+def broker_gets_the_retained_values_that_retention_deleted_during_an_outage(world, start):
+    cloud = Cloud(world)
+    cloud.allow("door")
+    link = BadLink(cloud, float("inf"))
+    relay = start(clients.ANONYMOUS, broker=link, listeners=("mqtt",))
+    relay.put("door", "closed", retain=True)
+    relay.counts("push", sent=1, backlog=0)
+    link.limit = 0
+    relay.put("ok", *["x" * 100000] * 30)  # more than the bridge reads ahead
+    relay.put("door", "open", retain=True)
+    relay.raw("local").subscribe("door").receive("door", "open")
+    relay.channel("trim", "mqtt", "--before", "33")
+    link.limit = float("inf")
+    cloud.bodies_until("door", "open")
+    assert cloud.retained() == {"door": "open"}
+    assert relay.bridge()["push"]["lost"] > 0 and relay.bridge()["broker"]["sessions_lost"] == 0
 
 
 def test_refused_message_is_kept_as_long_as_its_source_would(world):

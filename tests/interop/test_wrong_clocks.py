@@ -44,7 +44,7 @@ class Host(bridged.Relay):
 
     def update_database(self, ahead):
         if self.database:
-            set_database_clock(self.database, self.clock.stepped_s + self.clock.passed_s + ahead)
+            postgres.set_database_clock(self.database, self.clock.stepped_s + self.clock.passed_s + ahead)
         if self.relay.is_running():
             until(lambda: self.run("channel ls").wait() == lib.OK)  # it has read the clocks
 
@@ -79,11 +79,6 @@ class Host(bridged.Relay):
 
     def rows(self, listing):
         return releases.objects(self.admin.get("/api/v1/" + listing))[:-1]
-
-
-def set_database_clock(database, error):
-    database.sql("CREATE OR REPLACE FUNCTION twofold.now_ms() RETURNS bigint LANGUAGE sql "
-                 f"RETURN floor((extract(epoch FROM clock_timestamp()) + {error}) * 1000)")
 
 
 def await_tables(database):
@@ -291,10 +286,10 @@ def test_broker_bridge_is_taken_over_after_a_corrected_clock(world, start):
     first.bridge(state="running")
     second = bridged.Relay(world, config, "--store", database.url, data="second")
     second.bridge("another relay of this store runs it")
-    set_database_clock(database, HOUR)
+    postgres.set_database_clock(database, HOUR)
     database.wait_sql("SELECT head_ms > twofold.now_ms() - 60000 FROM twofold.channel WHERE name = '$bridges'", "t")
     first.kill()
-    set_database_clock(database, 0)
+    postgres.set_database_clock(database, 0)
     second.bridge(state="running")
 
 

@@ -342,6 +342,101 @@ START_TEST(outflow_sets_nothing_aside_while_everything_is_refused)
 }
 END_TEST
 
+/* -- retries ------------------------------------------------------------------------------------------------------- */
+
+typedef struct retrying {
+    tf_mqtt_outflow *outflow;
+    tf_mqtt_terms terms;
+    tf_mqtt_queue live;
+    tf_mqtt_queue aside;
+} retrying;
+
+static void begin_retry(retrying *r, tf_mqtt_retry retry, uint8_t qos)
+{
+    const tf_mqtt_outgoing message = {.seq = 1, .retry = retry, .qos = qos, .topic = tf_slice_str("old")};
+    r->outflow = tf_mqtt_outflow_new(tf_test_mem());
+    r->terms = (tf_mqtt_terms){
+        .version = TF_MQTT_V311, .has_session = true, .max_qos = 2, .max_in_flight = 10, .max_packet = UINT32_MAX};
+    tf_mqtt_outflow_configure(r->outflow, &(tf_mqtt_outflow_config){.sets_aside = true});
+    tf_mqtt_queue_add(r->outflow, &r->live);
+    tf_mqtt_queue_add(r->outflow, &r->aside);
+    tf_mqtt_outflow_connect(r->outflow, &r->terms);
+    ck_assert_int_eq(tf_mqtt_queue_put(r->outflow, &r->aside, &message), TF_OK);
+}
+
+static void end_retry(retrying *r)
+{
+    ck_assert(tf_mqtt_outflow_next_aside(r->outflow, NULL) == NULL);
+    tf_mqtt_queue_remove(r->outflow, &r->live);
+    tf_mqtt_queue_remove(r->outflow, &r->aside);
+    tf_mqtt_outflow_free(r->outflow);
+}
+
+static tf_mqtt_packet expect_next(const retrying *r, tf_time now, const char *topic)
+{
+    tf_mqtt_packet packet;
+    ck_assert(tf_mqtt_outflow_next(r->outflow, now, 0, &packet));
+    ck_assert(tf_slice_eq(packet.topic, tf_slice_str(topic)));
+    return packet;
+}
+
+static void reconnect(const retrying *r, tf_time now)
+{
+    tf_mqtt_outflow_disconnect(r->outflow, now, &(tf_mqtt_cause){0});
+    tf_mqtt_outflow_connect(r->outflow, &r->terms);
+}
+
+START_TEST(outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close)
+{
+    const tf_mqtt_outgoing next = {.seq = 2, .retry = TF_MQTT_RETRY_DOUBTFUL, .qos = 1, .topic = tf_slice_str("next")};
+    retrying r;
+    tf_mqtt_packet packet;
+    begin_retry(&r, TF_MQTT_RETRY_DOUBTFUL, 0);
+    ck_assert_uint_eq(expect_next(&r, 0, "old").qos, 1);
+    put(r.outflow, &r.live, 1, "live", LARGE);
+    ck_assert(!tf_mqtt_outflow_next(r.outflow, 0, 0, &packet));
+    reconnect(&r, 0);
+    ck_assert_uint_eq(r.aside.declined, 1);
+    ck_assert_int_eq(tf_mqtt_queue_put(r.outflow, &r.aside, &next), TF_OK);
+    packet = expect_next(&r, TF_SECOND, "live");
+    ck_assert(
+        !tf_mqtt_outflow_answer(r.outflow, TF_SECOND, &(tf_mqtt_packet){.type = TF_MQTT_PUBACK, .id = packet.id}));
+    (void)expect_next(&r, tf_mqtt_outflow_deadline(r.outflow, TF_SECOND), "next");
+    end_retry(&r);
+}
+END_TEST
+
+START_TEST(outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that)
+{
+    retrying r;
+    begin_retry(&r, TF_MQTT_RETRY_DOUBTFUL, 2);
+    const uint16_t id = expect_next(&r, 0, "old").id;
+    reconnect(&r, 0);
+    tf_mqtt_packet packet = expect_next(&r, TEN_MINUTES, "old");
+    ck_assert(packet.dup && packet.id == id);
+    reconnect(&r, TEN_MINUTES);
+    ck_assert_uint_eq(r.aside.declined, 1);
+    packet = expect_next(&r, 2 * TEN_MINUTES, "");
+    ck_assert(packet.type == TF_MQTT_PUBREL && packet.id == id);
+    end_retry(&r);
+}
+END_TEST
+
+START_TEST(outflow_gives_a_likely_retry_a_second_attempt_after_a_quota)
+{
+    retrying r;
+    begin_retry(&r, TF_MQTT_RETRY_LIKELY, 1);
+    for (unsigned attempt = 0; attempt < 2; attempt++) {
+        const tf_time now = attempt * TEN_MINUTES;
+        const tf_mqtt_packet refusal = {
+            .type = TF_MQTT_PUBACK, .id = expect_next(&r, now, "old").id, .reason = TF_MQTT_QUOTA_EXCEEDED};
+        ck_assert(!tf_mqtt_outflow_answer(r.outflow, now, &refusal));
+        ck_assert_uint_eq(r.aside.declined, attempt);
+    }
+    end_retry(&r);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {outflow_repeats_a_large_message_less_often_than_a_small_one,
@@ -354,6 +449,9 @@ int main(void)
                                   outflow_passes_refused_messages_without_repeating_others,
                                   outflow_passes_a_topic_that_is_always_over_its_own_quota,
                                   outflow_sets_nothing_aside_while_everything_is_refused,
+                                  outflow_sends_a_doubtful_retry_alone_and_lets_others_pass_after_its_close,
+                                  outflow_repeats_a_qos_2_retry_under_its_id_before_it_releases_that,
+                                  outflow_gives_a_likely_retry_a_second_attempt_after_a_quota,
                                   NULL};
     return tf_test_run("mqtt/outflow", tests);
 }

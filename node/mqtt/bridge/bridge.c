@@ -40,6 +40,7 @@ struct tf_mqtt_bridge {
     bool is_online;
     bool awaits_store; /* before it dials */
     bool has_stored;   /* in this run */
+    bool has_gap;      /* after which the retained messages have yet to be sent again */
     size_t needed;     /* of input */
     tf_backoff backoff;
     tf_time dial_at;
@@ -81,6 +82,11 @@ static tf_mqtt_verdict on_message(void *ctx, const tf_mqtt_packet *publish, cons
     return verdict;
 }
 
+static uint64_t unsent_rules(const tf_mqtt_bridge *bridge)
+{
+    return tf_mqtt_outflow_terms(bridge->outflow)->has_retain ? tf_mqtt_ledger_unsent_rules(bridge->ledger) : 0;
+}
+
 static void on_connected(void *ctx, bool is_persistent, bool marks_live)
 {
     tf_mqtt_bridge *bridge = ctx;
@@ -95,7 +101,7 @@ static void on_connected(void *ctx, bool is_persistent, bool marks_live)
                                                     : "the broker may have lost retained messages too"));
     }
     tf_mqtt_echoes_connect(&bridge->echoes, now, terms->is_complete);
-    uint64_t unsent = terms->has_retain ? tf_mqtt_ledger_unsent_rules(bridge->ledger) : 0;
+    uint64_t unsent = unsent_rules(bridge);
     if (unsent != 0 && (!terms->has_session || !tf_mqtt_push_owes_values(bridge->push))) {
         tf_mqtt_push_send_values(bridge->push, unsent);
     }
@@ -429,6 +435,19 @@ static void report_counts(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline
     }
 }
 
+/* The ledger remembers the gap across a restart. */
+static void send_values_after_gap(tf_mqtt_bridge *bridge)
+{
+    if (tf_mqtt_push_take_gap(bridge->push)) {
+        tf_mqtt_ledger_note_gap(bridge->ledger);
+        bridge->has_gap = true;
+    }
+    if (bridge->has_gap && bridge->is_online && unsent_rules(bridge) != 0) {
+        tf_mqtt_push_send_values(bridge->push, unsent_rules(bridge));
+        bridge->has_gap = false;
+    }
+}
+
 /* Where both sides may have a retained message, the broker's comes first, and is then not pushed back. */
 static bool run_push(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
 {
@@ -436,6 +455,7 @@ static bool run_push(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     tf_mqtt_push_hold_values(bridge->push, bridge->is_online ? values_at : TF_NEVER);
     bool has_worked = tf_mqtt_aside_run(bridge->aside, now, deadline);
     has_worked = tf_mqtt_push_run(bridge->push, now, bridge->is_online, deadline) || has_worked;
+    send_values_after_gap(bridge);
     if (bridge->is_online && tf_mqtt_ledger_unsent_rules(bridge->ledger) != 0 &&
         !tf_mqtt_push_owes_values(bridge->push)) {
         tf_mqtt_ledger_note_sent_rules(bridge->ledger);

@@ -302,6 +302,12 @@ void tf_mqtt_ledger_note_sent_rules(tf_mqtt_ledger *ledger)
     ledger->sent_rules = all_rules(ledger);
 }
 
+void tf_mqtt_ledger_note_gap(tf_mqtt_ledger *ledger)
+{
+    ledger->has_changed = ledger->has_changed || ledger->sent_rules != 0;
+    ledger->sent_rules = 0;
+}
+
 /* -- retained messages --------------------------------------------------------------------------------------------- */
 
 static bool holds(tf_mqtt_ledger *ledger, const tf_mqtt_packet *publish, tf_slice channel)

@@ -29,6 +29,8 @@ tf_time tf_mqtt_ledger_replays_until(const tf_mqtt_ledger *ledger);
 /* The push rules whose retained messages the session may lack, a bit for each. */
 uint64_t tf_mqtt_ledger_unsent_rules(const tf_mqtt_ledger *ledger);
 void tf_mqtt_ledger_note_sent_rules(tf_mqtt_ledger *ledger);
+/* Retention has deleted messages that were not pushed, so it may lack those of any rule. */
+void tf_mqtt_ledger_note_gap(tf_mqtt_ledger *ledger);
 
 /* These take a PUBLISH with the retain flag, and its channel. True: the broker repeats a message that is stored there. */
 bool tf_mqtt_ledger_take_replay(tf_mqtt_ledger *ledger, tf_time now, const tf_mqtt_packet *publish, tf_slice channel);

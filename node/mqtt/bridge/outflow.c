@@ -227,6 +227,12 @@ bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, flight *f, tf_mqtt_stall
     return true;
 }
 
+void tf_mqtt_flight_decline(tf_mqtt_outflow *outflow, flight *f)
+{
+    f->queue->declined++;
+    drop(outflow, f);
+}
+
 const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflow, const tf_mqtt_outgoing *after)
 {
     const flight *f = next_in(&outflow->aside, after == NULL ? NULL : TF_CONST_CONTAINER(after, flight, message));
@@ -465,7 +471,7 @@ static flight *candidate_of(const tf_mqtt_outflow *outflow, tf_mqtt_queue *queue
         return NULL;
     }
     flight *probe = tf_mqtt_refusal_probe(queue);
-    if (probe != NULL || (is_stalled && now < queue->retry_at)) {
+    if (probe != NULL || now < queue->retry_at) {
         return probe;
     }
     return first_waiting(queue);
@@ -508,7 +514,7 @@ static void spend_probe(const flight *f)
 
 static bool goes_alone(const tf_mqtt_outflow *outflow, const flight *f)
 {
-    if (f->closes >= TF_MQTT_CLOSES_TO_ISOLATE) {
+    if (f->closes >= TF_MQTT_CLOSES_TO_ISOLATE || f->message.retry == TF_MQTT_RETRY_DOUBTFUL) {
         return true;
     }
     if (is_probe(f)) {
@@ -542,10 +548,11 @@ static bool may_send(const tf_mqtt_outflow *outflow, const flight *f, tf_time no
     return bytes_in_flight(outflow) < window && (f->qos == 0 || outflow->wire_count < outflow->terms.max_in_flight);
 }
 
-/* A probe needs an ack. */
+/* A probe or a doubtful retry needs an ack. */
 static void choose_qos(const tf_mqtt_outflow *outflow, flight *f)
 {
-    uint8_t wanted = f->message.qos == 0 && is_probe(f) ? 1 : f->message.qos;
+    const bool needs_ack = is_probe(f) || f->message.retry == TF_MQTT_RETRY_DOUBTFUL;
+    uint8_t wanted = f->message.qos == 0 && needs_ack ? 1 : f->message.qos;
     if (f->id == 0) {
         f->qos = wanted < outflow->terms.max_qos ? wanted : outflow->terms.max_qos;
     }

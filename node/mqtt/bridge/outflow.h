@@ -14,12 +14,21 @@
 
 typedef struct tf_mqtt_outflow tf_mqtt_outflow;
 
+/* A retry is a message that was set aside, and the only one in its queue. It never stalls, and is not set aside again. */
+typedef enum tf_mqtt_retry {
+    TF_MQTT_RETRY_NONE,
+    TF_MQTT_RETRY_LIKELY,  /* the broker has just taken one like it. If it fails, it becomes doubtful */
+    TF_MQTT_RETRY_DOUBTFUL /* it goes alone. If it fails, it leaves its queue, which counts it as `declined` */
+} tf_mqtt_retry;
+
 typedef struct tf_mqtt_outgoing {
     uint64_t seq;
     size_t prefix_len;  /* the part of the topic that the push rule has added */
     int64_t expires_ms; /* 0: never */
+    tf_mqtt_retry retry;
     uint8_t qos;
     bool retain;
+    bool is_outdated; /* for the owner: it has lost its retain flag, because the broker has a newer value */
     bool then_clears; /* once it is accepted, an empty retained message follows under the same seq */
     tf_slice topic;
     tf_slice properties;
@@ -63,9 +72,10 @@ typedef struct tf_mqtt_queue {
     unsigned failures;
     unsigned probes; /* that may be sent before the next retry */
     unsigned refused_probes;
-    uint64_t delivered; /* this and the next two count messages; the owner may reset them */
+    uint64_t delivered; /* this and the next three count messages; the owner may reset them */
     uint64_t expired;
     uint64_t discarded;
+    uint64_t declined;
 } tf_mqtt_queue;
 
 /* What holds for one connection. */

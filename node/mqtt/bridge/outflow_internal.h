@@ -99,6 +99,8 @@ static inline tf_mqtt_queue *tf_mqtt_queue_next(const tf_mqtt_outflow *outflow, 
 /* Moves a waiting flight to the messages that the owner has to store. False: out of memory. */
 bool tf_mqtt_flight_set_aside(tf_mqtt_outflow *outflow, tf_mqtt_flight *f, tf_mqtt_stall_kind kind,
                               const tf_mqtt_cause *cause);
+/* Gives up a waiting retry. */
+void tf_mqtt_flight_decline(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
 
 /* -- outflow_refusal.c --------------------------------------------------------------------------------------------- */
 

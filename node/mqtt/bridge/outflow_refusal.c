@@ -13,6 +13,7 @@
 #define QUOTA_PATIENCE (10 * TF_SECOND) /* a refusal for a quota that lasts longer may be about the message */
 #define LINK_PATIENCE (60 * TF_SECOND)  /* a bad link usually recovers by then, and a denied message delays no longer */
 #define SLOW_SIZE ((size_t)16 << 10)    /* a smaller message crosses even a bad link between two resets */
+#define CONNECT_ROUND_TRIPS 8u          /* TCP, TLS, CONNECT and SUBSCRIBE, with a margin */
 
 typedef tf_mqtt_flight flight;
 
@@ -116,9 +117,40 @@ static bool take_throttle(tf_mqtt_outflow *outflow, flight *f, tf_time now)
     return counts && f->refusals >= REFUSALS_TO_SET_ASIDE;
 }
 
+/* A retry that goes alone holds up all other messages for two round trips, so they get as long before the next one. */
+static void rest(const tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, tf_time now)
+{
+    queue->retry_at = now + 2 * outflow->terms.round_trip;
+}
+
+/* After a close, the broker may hold a QoS 2 message. Only another attempt under the same id cannot deliver it twice. */
+static void fail_retry(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_stall_kind kind)
+{
+    const bool may_be_held = kind == TF_MQTT_STALL_CLOSES && f->qos == 2 && f->refusals++ == 0;
+    const bool may_repeat = kind != TF_MQTT_STALL_CLOSES || f->message.qos > 0;
+    rest(outflow, f->queue, now);
+    if (kind == TF_MQTT_STALL_CLOSES) { /* the next connection first serves the other queues */
+        outflow->is_searching = true;
+        f->queue->retry_at = now + CONNECT_ROUND_TRIPS * outflow->terms.round_trip + TF_PROGRESS_SPAN;
+    } else if (kind == TF_MQTT_STALL_THROTTLED && f->message.retry == TF_MQTT_RETRY_LIKELY) {
+        tf_mqtt_pace_throttled(&outflow->pace, now);
+        outflow->counts.throttled++;
+        f->queue->retry_at += TF_SECOND; /* a quota by the second has been renewed by then */
+    }
+    if (may_be_held || (may_repeat && f->message.retry == TF_MQTT_RETRY_LIKELY)) {
+        f->message.retry = TF_MQTT_RETRY_DOUBTFUL;
+    } else {
+        tf_mqtt_flight_decline(outflow, f);
+    }
+}
+
 void tf_mqtt_refusal_take(tf_mqtt_outflow *outflow, flight *f, tf_time now, tf_mqtt_stall_kind kind,
                           const tf_mqtt_cause *cause)
 {
+    if (f->message.retry != TF_MQTT_RETRY_NONE) {
+        fail_retry(outflow, f, now, kind);
+        return;
+    }
     bool is_at_fault = tf_mqtt_suspects_judge(&outflow->suspects, &f->message, now) != TF_MQTT_SUSPICION_NONE;
     if (kind == TF_MQTT_STALL_THROTTLED && !is_at_fault) {
         is_at_fault = take_throttle(outflow, f, now);
@@ -146,6 +178,10 @@ static void search_on(tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
 /* A probe may have met a broker that refuses everything, so its topic does not become a suspect. */
 bool tf_mqtt_refusal_take_last_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
 {
+    if (f->message.retry != TF_MQTT_RETRY_NONE) {
+        fail_retry(outflow, f, now, TF_MQTT_STALL_CLOSES);
+        return true;
+    }
     if (!outflow->config.sets_aside || f->closes < TF_MQTT_CLOSES_TO_ISOLATE) {
         return false;
     }
@@ -175,6 +211,10 @@ static bool blames_link(const tf_mqtt_outflow *outflow, flight *f, tf_time now, 
 void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now, const tf_mqtt_cause *cause)
 {
     tf_mqtt_queue *queue = f->queue;
+    if (!outflow->has_just_refused && f->message.retry != TF_MQTT_RETRY_NONE) {
+        fail_retry(outflow, f, now, TF_MQTT_STALL_CLOSES);
+        return;
+    }
     if (!outflow->has_just_refused && blames_link(outflow, f, now, cause)) {
         f->closes++;
         return;
@@ -196,7 +236,7 @@ void tf_mqtt_refusal_take_close(tf_mqtt_outflow *outflow, flight *f, tf_time now
 bool tf_mqtt_refusal_screen(tf_mqtt_outflow *outflow, flight *f, tf_time now)
 {
     tf_mqtt_suspicion suspicion = tf_mqtt_suspects_judge(&outflow->suspects, &f->message, now);
-    if (f->is_released || suspicion < TF_MQTT_SUSPICION_CLOSES) {
+    if (f->is_released || f->message.retry != TF_MQTT_RETRY_NONE || suspicion < TF_MQTT_SUSPICION_CLOSES) {
         return true;
     }
     if (f->closes < TF_MQTT_CLOSES_TO_ISOLATE) {
@@ -229,6 +269,9 @@ void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const flight *f, tf
         f->queue->accepted_order = f->order;
     }
     f->queue->probes = 0;
+    if (f->message.retry == TF_MQTT_RETRY_DOUBTFUL) {
+        rest(outflow, f->queue, now);
+    }
     for (tf_mqtt_queue *queue = NULL; (queue = tf_mqtt_queue_next(outflow, queue)) != NULL;) {
         if (awaits_evidence(outflow, queue) && head_of(queue)->refusals >= REFUSALS_TO_SET_ASIDE - 1) {
             queue->retry_at = tf_time_min(queue->retry_at, now);

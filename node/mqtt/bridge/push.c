@@ -7,6 +7,7 @@
 #include "node/hub/hub_defer.h"
 #include "node/hub/lazy_cursor.h"
 #include "node/mqtt/bridge/problem.h"
+#include "node/mqtt/bridge/receipts.h"
 #include "node/mqtt/bridge/values.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
@@ -20,6 +21,10 @@
 #define VALUES_QUEUED ((size_t)16 << 10) /* half of a queue's room, so that new messages still get in */
 #define RESENT_MAX 100000u               /* topics; as many as the ledger holds */
 
+#define RETRY_PAUSE_LEAST (30 * TF_SECOND)  /* a retry can cost a connection */
+#define RETRY_PAUSE_MOST (3600 * TF_SECOND) /* so a topic that stays denied costs 24 messages a day */
+#define DECLINED UINT64_MAX
+
 /* Nobody's key, so that the cursors survive a new key and a copy of the store. */
 const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
 
@@ -28,6 +33,18 @@ typedef enum lane_state {
     LANE_OPEN,
     LANE_CLOSING /* it reads no more, and closes when its queue is empty */
 } lane_state;
+
+/* A pass reads the channel of refused messages from its cursor, and retries them one at a time. It leaves a message that
+ * the broker refuses again where it is, and skips the rest of that topic. */
+typedef struct retry_pass {
+    uint64_t end;  /* 0: none is running */
+    tf_map topics; /* DECLINED, or a size that exceeds all that the broker has taken of the topic */
+    uint64_t seq;  /* of the message in the queue; 0: none */
+    uint64_t topic;
+    tf_time at; /* of the next one; 0: none is planned */
+    tf_time pause;
+    bool may_repeat; /* the last message has QoS 1 */
+} retry_pass;
 
 /* One source channel. */
 typedef struct lane {
@@ -39,7 +56,12 @@ typedef struct lane {
     bool is_aside;      /* it is the channel of refused messages, and has no route */
     bool needs_values;  /* a search for its retained messages has to start */
     size_t route;
-    uint64_t resend_before; /* with is_aside: later messages are only searched for a request */
+    uint64_t resend_before; /* this and the next three are for is_aside. A request is being served up to here */
+    uint64_t requested;     /* after the last request */
+    uint64_t position;      /* of the subscription, which reads on to the head */
+    uint64_t scanned;       /* the furthest position */
+    uint64_t gap_end;       /* of a gap that the cursor has yet to pass; 0: none */
+    uint64_t trimmed_to;    /* by an operator, to get past a refused message */
     uint64_t values_seq;    /* under which the last retained message was queued again; 0: none */
     tf_mqtt_values *values; /* NULL: no search is running */
     uint64_t number;        /* of the channel in the store */
@@ -66,7 +88,10 @@ struct tf_mqtt_push {
     uint64_t value_rules; /* whose retained messages are being sent again */
     tf_time values_at;
     tf_map resent; /* the hashes of the retained messages that were set aside and later accepted, by topic */
+    tf_mqtt_receipts receipts;
+    retry_pass pass;
     bool has_resent;
+    bool has_gap;
     bool needs_lanes;
     bool is_online;
     bool is_draining;
@@ -128,6 +153,7 @@ static void restart_values(lane *l)
 static void close_lane(tf_mqtt_push *push, lane *l)
 {
     restart_values(l);
+    tf_mqtt_receipts_recall(&push->receipts, l->local);
     tf_local_free(l->local);
     tf_list_remove(&l->cursor.in_hub);
     tf_list_remove(&l->inbox.in_ready);
@@ -160,6 +186,16 @@ static void fail_here(const tf_mqtt_push *push, lane *l, tf_time now, tf_err err
     fail(push, l, now, tf_slice_str("unavailable"), tf_slice_str(tf_err_text(err)));
 }
 
+/* The channel was replaced, or has begun another epoch. */
+static void forget_seqs(tf_mqtt_push *push, lane *l)
+{
+    l->resend_before = l->requested = l->position = l->scanned = l->gap_end = l->trimmed_to = 0;
+    if (l->is_aside) {
+        tf_mqtt_receipts_reset(&push->receipts);
+        push->pass.end = push->pass.seq = 0;
+    }
+}
+
 /* With start = new it creates a missing channel, so that a cursor marks the start for the next run too. */
 static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
 {
@@ -181,13 +217,14 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     if (err == TF_OK) {
         if (l->number != stored.number) {
             l->progress = (tf_follower){0};
-            l->resend_before = 0;
+            forget_seqs(push, l);
         }
         l->number = stored.number;
         err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, !creates,
                                &l->local);
     }
     if (err == TF_OK) {
+        l->inbox.outlasts_drain = true; /* for the last receipts */
         tf_local_set_inbox(l->local, &l->inbox);
         tf_local_set_carrier(l->local, &l->carrier);
         err = tf_local_subscribe_durable(l->local, l->skips_history ? TF_START_NEW : TF_START_FIRST, 0,
@@ -263,6 +300,8 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
         push->outflow = outflow;
         (void)snprintf(push->cursor_name, sizeof(push->cursor_name), "bridge:%s", context->settings->name);
         tf_map_init(&push->resent, context->view.mem, context->view.instance);
+        tf_map_init(&push->pass.topics, context->view.mem, context->view.instance);
+        tf_mqtt_receipts_init(&push->receipts, &context->view);
         tf_list_init(&push->lanes);
         tf_list_init(&push->ready);
         tf_mqtt_push_reload(push);
@@ -280,6 +319,8 @@ void tf_mqtt_push_free(tf_mqtt_push *push)
         free_lane(push, l);
     }
     tf_map_clear(&push->resent);
+    tf_map_clear(&push->pass.topics);
+    tf_mqtt_receipts_free(&push->receipts);
     free(push);
 }
 
@@ -295,6 +336,29 @@ static void count_lost(tf_mqtt_push *push, const lane *l, uint64_t count, tf_sli
 static uint64_t hash_of(tf_slice bytes)
 {
     return XXH3_64bits(bytes.data, bytes.len);
+}
+
+static uint64_t known_of(const retry_pass *pass, uint64_t topic)
+{
+    uint64_t known = 0;
+    (void)tf_map_get(&pass->topics, topic, &known);
+    return known;
+}
+
+/* For a message that was set aside. */
+static void prepare_again(const tf_mqtt_push *push, tf_slice topic, tf_mqtt_outgoing *outgoing)
+{
+    if (outgoing->retain && outgoing->payload.len > 0) {
+        outgoing->then_clears = tf_mqtt_values_is_cleared(push->context, topic);
+    }
+    if (outgoing->retain && !outgoing->then_clears) {
+        outgoing->is_outdated = tf_mqtt_receipts_is_outdated(&push->receipts, topic, outgoing->seq);
+        outgoing->retain = !outgoing->is_outdated;
+    }
+    if (push->pass.end != 0) {
+        const bool is_likely = outgoing->payload.len < known_of(&push->pass, hash_of(topic));
+        outgoing->retry = is_likely ? TF_MQTT_RETRY_LIKELY : TF_MQTT_RETRY_DOUBTFUL;
+    }
 }
 
 static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *rule, const tf_mqtt_message *message)
@@ -315,8 +379,8 @@ static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *ru
                                  .topic = tf_slice_of(push->parts, topic_len),
                                  .properties = tf_slice_of(push->parts + topic_len, tf_wr_len(&w) - topic_len),
                                  .payload = message->body};
-    if (l->is_aside && outgoing.retain && message->body.len > 0) {
-        outgoing.then_clears = tf_mqtt_values_is_cleared(push->context, message->topic);
+    if (l->is_aside) {
+        prepare_again(push, message->topic, &outgoing);
     }
     return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
@@ -333,10 +397,22 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
         return TF_OK;
     }
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, message.topic);
-    if (rule != NULL && message.retain && l->values != NULL) {
+    if (rule == NULL) {
+        return TF_OK;
+    }
+    if (message.retain && l->values != NULL) {
         tf_mqtt_values_replace(l->values, message.topic);
     }
-    return rule == NULL || tf_mqtt_bridge_has_pulled(context, event) ? TF_OK : enqueue(push, l, rule, &message);
+    if (message.retain) {
+        tf_mqtt_receipts_note_read(&push->receipts, message.topic, message.seq);
+    }
+    if (!tf_mqtt_bridge_has_pulled(context, event)) {
+        return enqueue(push, l, rule, &message);
+    }
+    if (message.retain) {
+        tf_mqtt_receipts_note_taken(&push->receipts, message.topic, message.seq);
+    }
+    return TF_OK;
 }
 
 /* Whoever may write to the channel of refused messages must not reach the broker through it. */
@@ -345,39 +421,56 @@ static bool is_set_aside(const tf_node_event *event)
     return tf_node_id_eq(&event->sender, &tf_mqtt_push_cursor_owner);
 }
 
+static bool is_open(const tf_mqtt_push *push, const lane *l, uint64_t seq)
+{
+    return seq >= l->progress.read && tf_mqtt_receipts_count_open(&push->receipts, seq, seq + 1) > 0;
+}
+
+/* Only a request gives up a message that has no rule, because the rule may be missing by mistake. */
 static tf_err take_refused(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
     const tf_mqtt_bridge_settings *settings = push->context->settings;
     tf_mqtt_meta meta;
-    if (!is_set_aside(event) || tf_mqtt_meta_read(event->meta, &push->room.meta, &meta) != NULL) {
+    if (!is_open(push, l, event->seq) || tf_mqtt_meta_read(event->meta, &push->room.meta, &meta) != NULL) {
         return TF_OK;
     }
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(settings, TF_BRIDGE_PUSH, meta.topic);
+    retry_pass *pass = &push->pass;
+    if (pass->end != 0 && (rule == NULL || known_of(pass, hash_of(meta.topic)) == DECLINED)) {
+        return TF_OK;
+    }
     if (rule == NULL) {
         count_lost(push, l, 1, tf_slice_str("no push rule matches it any more"));
         return TF_OK;
     }
-    return enqueue(push, l, rule,
-                   &(tf_mqtt_message){.seq = event->seq,
-                                      .topic = meta.topic,
-                                      .body = event->body,
-                                      .properties = meta.properties,
-                                      .qos = meta.qos,
-                                      .retain = meta.retain,
-                                      .expires_ms = event->expires_ms});
+    tf_err err = enqueue(push, l, rule,
+                         &(tf_mqtt_message){.seq = event->seq,
+                                            .topic = meta.topic,
+                                            .body = event->body,
+                                            .properties = meta.properties,
+                                            .qos = meta.qos,
+                                            .retain = meta.retain,
+                                            .expires_ms = event->expires_ms});
+    if (err == TF_OK && pass->end != 0) {
+        pass->seq = event->seq;
+        pass->topic = hash_of(meta.topic);
+        pass->may_repeat = meta.qos == 1;
+    }
+    return err;
 }
 
-/* A request applies to the messages before it, so the lane starts again at its cursor. */
-static void look_for_request(const tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
+/* Takes each message of the channel of refused messages once, before it is sent. */
+static void scan(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
-    if (!is_set_aside(event) && is_code(event->body, TF_MQTT_RESEND_REQUEST)) {
-        TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_INFO, "bridge_resending", tf_log_str("source", l->name),
-                           tf_log_uint("before", event->seq));
-        tf_mqtt_outflow_forgive(push->outflow);
-        l->resend_before = event->seq + 1;
-        l->state = LANE_CLOSING;
-        l->retry_at = now;
-    } else if (!is_set_aside(event)) {
+    l->scanned = event->seq + 1;
+    if (is_set_aside(event)) {
+        tf_mqtt_receipts_scan(&push->receipts, event, &push->room.meta);
+        return;
+    }
+    tf_mqtt_receipts_settle(&push->receipts, event->seq, false);
+    if (is_code(event->body, TF_MQTT_RESEND_REQUEST)) {
+        l->requested = event->seq + 1;
+    } else {
         TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", l->name),
                            tf_log_uint("seq", event->seq),
                            tf_log_str("reason", "the only request in this channel is " TF_MQTT_RESEND_REQUEST));
@@ -393,6 +486,25 @@ static void count_expired(tf_mqtt_push *push, const lane *l, uint64_t count)
     }
 }
 
+/* These two take messages that will not arrive, and return how many of them are news. */
+static uint64_t skip(const tf_mqtt_push *push, lane *l, uint64_t first, uint64_t end)
+{
+    const uint64_t count = tf_follower_skip(&l->progress, first, end);
+    return l->is_aside ? tf_mqtt_receipts_count_open(&push->receipts, end - count, end) : count;
+}
+
+static uint64_t skip_in_pass(tf_mqtt_push *push, const lane *l, uint64_t first, uint64_t end)
+{
+    uint64_t count = 0;
+    for (uint64_t seq = first; seq < end; seq++) {
+        if (is_open(push, l, seq)) {
+            tf_mqtt_receipts_settle(&push->receipts, seq, first > l->progress.read);
+            count++;
+        }
+    }
+    return count;
+}
+
 /* False: the event has to wait. */
 static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
 {
@@ -404,44 +516,66 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
         tf_list_remove(&l->cursor.in_hub);
         l->epoch = gap->epoch;
         l->confirm_at = TF_NEVER;
-        l->resend_before = 0;
+        forget_seqs(push, l);
+        l->position = gap->seq;
         restart_values(l);
         return true;
     }
-    if (l->is_aside && l->progress.read >= l->resend_before) {
-        return true;
+    uint64_t skipped = 0;
+    if (!l->is_aside || l->progress.read < l->resend_before) {
+        skipped = skip(push, l, gap->first, gap->seq);
+    } else if (l->position < push->pass.end) {
+        skipped = skip_in_pass(push, l, gap->first, gap->seq);
     }
-    uint64_t skipped = tf_follower_skip(&l->progress, gap->first, gap->seq);
+    l->position = gap->seq;
     if (is_code(gap->code, "expired")) {
         count_expired(push, l, skipped);
     } else if (skipped > 0) {
         count_lost(push, l, skipped, gap->code);
+        l->gap_end = l->is_aside || gap->seq <= l->trimmed_to ? l->gap_end : gap->seq;
     }
+    return true;
+}
+
+/* False: the event has to wait. */
+static bool take_activity(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
+{
+    const bool is_in_turn = !l->is_aside || event->seq < l->resend_before;
+    if (is_in_turn && !tf_mqtt_queue_has_room(&l->queue)) {
+        return false;
+    }
+    if (l->is_aside && event->seq >= l->scanned) {
+        scan(push, l, event);
+    }
+    tf_err err = TF_OK;
+    if (!l->is_aside) {
+        err = take_message(push, l, event);
+    } else if (is_set_aside(event) && (is_in_turn || event->seq < push->pass.end)) {
+        err = take_refused(push, l, event);
+    }
+    if (err != TF_OK) {
+        fail_here(push, l, now, err);
+        return false;
+    }
+    if (is_in_turn) {
+        tf_follower_took(&l->progress, event->seq);
+    }
+    l->epoch = event->epoch; /* a new mirror learns it without a gap */
+    l->position = event->seq + 1;
     return true;
 }
 
 /* False: the event has to wait. */
 static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
 {
+    if (l->is_aside && push->pass.seq != 0) {
+        return false;
+    }
     if (event->type == TF_EVENT_GAP) {
         return take_gap(push, l, event);
     }
-    if (event->type == TF_EVENT_ACTIVITY && l->is_aside && event->seq >= l->resend_before) {
-        look_for_request(push, l, now, event);
-        return true;
-    }
     if (event->type == TF_EVENT_ACTIVITY) {
-        if (!tf_mqtt_queue_has_room(&l->queue)) {
-            return false;
-        }
-        tf_err err = l->is_aside ? take_refused(push, l, event) : take_message(push, l, event);
-        if (err == TF_ERR_NOMEM) {
-            fail_here(push, l, now, err);
-        } else if (err == TF_OK) {
-            l->epoch = event->epoch; /* a new mirror learns it without a gap */
-            tf_follower_took(&l->progress, event->seq);
-        }
-        return err == TF_OK;
+        return take_activity(push, l, now, event);
     }
     if (event->type == TF_EVENT_SUBSCRIBED) {
         tf_store_channel stored;
@@ -450,6 +584,7 @@ static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_e
         }
         l->skips_history = false;
         l->epoch = event->epoch;
+        l->position = event->seq;
         tf_follower_subscribed(&l->progress, event->seq, event->head);
         tf_mqtt_problem_clear(&l->at_store, push->context, l->name);
     } else if (event->type == TF_EVENT_ENDED || event->type == TF_EVENT_CHANNEL_REFUSED) {
@@ -474,6 +609,13 @@ void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules)
     }
 }
 
+bool tf_mqtt_push_take_gap(tf_mqtt_push *push)
+{
+    const bool has_gap = push->has_gap;
+    push->has_gap = false;
+    return has_gap;
+}
+
 void tf_mqtt_push_hold_values(tf_mqtt_push *push, tf_time until)
 {
     push->values_at = until;
@@ -493,12 +635,21 @@ bool tf_mqtt_push_owes_values(const tf_mqtt_push *push)
 
 void tf_mqtt_push_note_accepted(tf_mqtt_push *push, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
 {
-    if (!TF_CONST_CONTAINER(queue, lane, queue)->is_aside || !message->retain || push->resent.count >= RESENT_MAX) {
-        return;
-    }
     const tf_slice topic =
         tf_slice_of(message->topic.data + message->prefix_len, message->topic.len - message->prefix_len);
-    if (tf_map_put(&push->resent, hash_of(topic), hash_of(message->payload)) == TF_OK) {
+    if (!TF_CONST_CONTAINER(queue, lane, queue)->is_aside) {
+        if (message->retain) {
+            tf_mqtt_receipts_note_taken(&push->receipts, topic, message->seq);
+        }
+        return;
+    }
+    push->pass.pause = 0;
+    if (message->retry == TF_MQTT_RETRY_DOUBTFUL && message->payload.len >= known_of(&push->pass, hash_of(topic))) {
+        tf_err err = tf_map_put(&push->pass.topics, hash_of(topic), message->payload.len + 1);
+        (void)err; /* the next one then goes alone too */
+    }
+    const bool may_need_value = (message->retain || message->is_outdated) && push->resent.count < RESENT_MAX;
+    if (may_need_value && tf_map_put(&push->resent, hash_of(topic), hash_of(message->payload)) == TF_OK) {
         push->has_resent = true;
     }
 }
@@ -580,26 +731,96 @@ static void discard_removed(tf_mqtt_push *push, lane *l)
         l->retry_at = 0;
     } else if (err == TF_OK) {
         tf_mqtt_queue_discard(push->outflow, &l->queue, stored.first);
+        l->trimmed_to = push->context->settings->stalls ? stored.first : 0;
     }
 }
 
-/* Refused messages are not sent unless that is asked for, so no gap reports those that retention removes. */
-static void watch_refused(tf_mqtt_push *push, lane *l)
+/* Takes the outcome of the retry that has left the queue. */
+static void finish_retry(tf_mqtt_push *push, lane *l)
+{
+    retry_pass *pass = &push->pass;
+    bool has_room = pass->topics.count < RESENT_MAX;
+    if (l->queue.declined == 0) {
+        tf_mqtt_receipts_settle(&push->receipts, pass->seq, pass->seq > l->progress.read);
+    } else if (tf_map_put(&pass->topics, pass->topic, DECLINED) != TF_OK) {
+        has_room = false;
+    }
+    pass->end = has_room ? pass->end : 0;
+    pass->seq = l->queue.declined = 0;
+}
+
+/* Starts to serve a request, or a pass that is due. True: the lane starts again at its cursor for that. */
+static bool plan_sending(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
+{
+    retry_pass *pass = &push->pass;
+    if (l->requested > l->resend_before) {
+        tf_mqtt_outflow_forgive(push->outflow);
+        l->resend_before = l->requested;
+        return true;
+    }
+    if (l->progress.read >= l->position) {
+        pass->at = pass->pause = 0;
+        return false;
+    }
+    if (pass->at == 0) {
+        pass->pause = tf_time_min(tf_time_max(2 * pass->pause, RETRY_PAUSE_LEAST), RETRY_PAUSE_MOST);
+        pass->at = now + pass->pause;
+    }
+    if (now < pass->at) {
+        *deadline = tf_time_min(*deadline, pass->at);
+        return false;
+    }
+    pass->at = 0;
+    pass->end = l->position;
+    tf_map_clear(&pass->topics);
+    return true;
+}
+
+/* Runs while nothing is being sent from the channel. No gap then reports the messages that retention removes. */
+static void watch_refused(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
 {
     tf_store_channel stored;
-    if (!l->progress.is_subscribed || l->progress.read < l->resend_before || !is_empty(l)) {
+    if (find_source(push, l, &stored) != TF_OK || stored.number != l->number) {
         return;
     }
+    if (l->position < l->progress.known && l->position <= stored.head) { /* it has not read all receipts yet */
+        return;
+    }
+    push->pass.end = 0;
     if (push->has_resent) {
         push->has_resent = false;
         tf_mqtt_push_send_values(push, 0);
     }
-    if (find_source(push, l, &stored) == TF_OK && stored.number == l->number && stored.first > l->progress.read) {
-        uint64_t count = tf_follower_skip(&l->progress, l->progress.read, stored.first);
-        if (count > 0) {
-            count_lost(push, l, count, tf_slice_str("removed"));
-        }
+    const uint64_t removed = skip(push, l, l->progress.read, stored.first < l->position ? stored.first : l->position);
+    if (removed > 0) {
+        count_lost(push, l, removed, tf_slice_str("removed"));
     }
+    if (!push->is_draining && plan_sending(push, l, now, deadline)) {
+        TF_MQTT_BRIDGE_LOG(push->context, TF_LOG_INFO, "bridge_resending", tf_log_str("source", l->name),
+                           tf_log_uint("before", push->pass.end != 0 ? push->pass.end : l->requested - 1));
+        l->state = LANE_CLOSING;
+        l->retry_at = now;
+    }
+}
+
+/* True: it has used the hub. */
+static bool run_refused(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
+{
+    const retry_pass *pass = &push->pass;
+    if (l->state != LANE_OPEN || !l->progress.is_subscribed) {
+        return false;
+    }
+    while (l->progress.read < l->position && !is_open(push, l, l->progress.read)) {
+        tf_follower_took(&l->progress, l->progress.read);
+    }
+    const bool is_sending = !is_empty(l) || l->position < pass->end || l->position < l->resend_before;
+    if (!is_sending) {
+        watch_refused(push, l, now, deadline);
+    }
+    tf_mqtt_receipts_pass(&push->receipts, l->progress.done);
+    /* A receipt covers many messages, and QoS 1 allows that a crash repeats some. */
+    const bool may_wait = pass->end != 0 && pass->may_repeat && !push->is_draining;
+    return tf_mqtt_receipts_save(&push->receipts, l->local, may_wait ? l->position : 0);
 }
 
 /* The cursor joins the next commit, and gets its own at `confirm_at`. */
@@ -631,9 +852,13 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
     queue->delivered = queue->expired = queue->discarded = 0;
     uint64_t oldest = TF_FOLLOWER_NONE;
     (void)tf_mqtt_queue_oldest(queue, &oldest);
-    if (tf_follower_advance(&l->progress, oldest)) {
+    if (tf_follower_advance(&l->progress, oldest < l->progress.read ? oldest : l->progress.read)) {
         tf_follower_recovered(&l->progress);
         move_cursor(push, l, now);
+    }
+    if (l->gap_end != 0 && l->progress.done >= l->gap_end) { /* a search for values finds only those before `done` */
+        l->gap_end = 0;
+        push->has_gap = true;
     }
     if (l->confirm_at == TF_NEVER || (!is_urgent && now < l->confirm_at)) {
         return false;
@@ -654,8 +879,12 @@ static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline
         open_lane(push, l, now);
         has_worked = true;
     }
-    if (l->queue.stall != TF_MQTT_STALL_NONE) {
+    const bool is_retrying = l->is_aside && push->pass.seq != 0;
+    if (l->queue.stall != TF_MQTT_STALL_NONE || is_retrying) {
         discard_removed(push, l);
+    }
+    if (is_retrying && is_empty(l)) {
+        finish_retry(push, l);
     }
     for (const tf_node_event *event;
          l->state == LANE_OPEN && (event = tf_local_peek(l->local)) != NULL && take_event(push, l, now, event);) {
@@ -663,7 +892,7 @@ static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline
         has_worked = true;
     }
     if (l->is_aside) {
-        watch_refused(push, l);
+        has_worked = run_refused(push, l, now, deadline) || has_worked;
     } else {
         has_worked = send_values(push, l, now, deadline) || has_worked;
     }
@@ -719,10 +948,13 @@ void tf_mqtt_push_drain(tf_mqtt_push *push)
 
 bool tf_mqtt_push_is_busy(const tf_mqtt_push *push)
 {
-    const lane *l = NULL;
-    while ((l = next_lane(push, l)) != NULL && (l->local == NULL || !tf_local_is_busy(l->local))) {
+    for (const lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
+        uint64_t receipt = 0;
+        if (l->local != NULL && (tf_local_is_busy(l->local) || tf_local_oldest(l->local, &receipt))) {
+            return true;
+        }
     }
-    return l != NULL;
+    return false;
 }
 
 /* -- status -------------------------------------------------------------------------------------------------------- */
@@ -742,7 +974,9 @@ uint64_t tf_mqtt_push_refused_backlog(const tf_mqtt_push *push)
     tf_store_channel stored;
     for (const lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
         if (l->is_aside && l->progress.known > 0 && find_source(push, l, &stored) == TF_OK) {
-            return tf_follower_backlog(&l->progress, stored.first, stored.head + 1);
+            const uint64_t end = stored.head + 1;
+            const uint64_t first = end - tf_follower_backlog(&l->progress, stored.first, end);
+            return tf_mqtt_receipts_count_open(&push->receipts, first, end);
         }
     }
     return 0;

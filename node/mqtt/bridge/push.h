@@ -1,6 +1,6 @@
 /* Reads the channels whose topics a bridge pushes, each with a durable cursor, and fills its outflow. A cursor passes a
- * message only when the outflow has finished with it. The channel of refused messages is one of them, but its cursor moves
- * only when a message there asks for that. */
+ * message only when the outflow has finished with it. The channel of refused messages is one of them, but it is sent only
+ * in timed retries, or when a message there asks for that. */
 #ifndef TF_NODE_MQTT_BRIDGE_PUSH_H
 #define TF_NODE_MQTT_BRIDGE_PUSH_H
 
@@ -18,6 +18,8 @@ void tf_mqtt_push_free(tf_mqtt_push *push);
 void tf_mqtt_push_reload(tf_mqtt_push *push);
 /* Sends the current retained messages of these rules again, a bit for each. */
 void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules);
+/* True once, when a cursor has passed messages that retention had deleted. */
+bool tf_mqtt_push_take_gap(tf_mqtt_push *push);
 /* The broker has accepted a message of one of its queues. */
 void tf_mqtt_push_note_accepted(tf_mqtt_push *push, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
 /* Retained messages that are sent again wait until then. */
@@ -29,7 +31,7 @@ bool tf_mqtt_push_owes_values(const tf_mqtt_push *push);
 bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, bool is_online, tf_time *deadline);
 /* From now on it confirms without delay. */
 void tf_mqtt_push_drain(tf_mqtt_push *push);
-/* A confirmation waits for its commit. */
+/* A confirmation or a receipt waits for its commit. */
 bool tf_mqtt_push_is_busy(const tf_mqtt_push *push);
 
 /* The channel of one of its queues. */
