@@ -143,7 +143,8 @@ static bool run(tf_local_task *task)
         }
         has_worked = (e->bridge != NULL && tf_mqtt_bridge_run(e->bridge, now, &deadline)) || has_worked;
     }
-    if (deadline < b->timer_at) { /* a run that is too early does no harm */
+    /* A run that is too early does no harm. The timer does not count a suspend, so it can be overdue. */
+    if (deadline < b->timer_at || (b->timer_at <= now && deadline != TF_NEVER)) {
         b->timer_at = deadline;
         tf_timer_set(&b->timer, deadline);
     }
