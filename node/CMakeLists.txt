@@ -168,7 +168,6 @@ tf_library(tf_node
         hub/hub_table.c
         hub/hub_time.c
         hub/hub_watch.c
-        hub/oldest.c
         hub/lazy_cursor.c
         hub/pattern_cursor.c
         hub/port.c
@@ -256,9 +255,7 @@ tf_library(tf_node
         runtime/store_watch.c
         runtime/vias.c
         runtime/watch.c
-        bridge/awaited.c
         bridge/bridge.c
-        bridge/deleter.c
         bridge/end.c
         bridge/lane.c
         bridge/pull_start.c

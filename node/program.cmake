@@ -79,9 +79,6 @@ include(store/postgres/postgres.cmake)
 tf_library(tf_daemon
     SOURCES
         relay/bridging.c
-        relay/delete_sent.c
-        mqtt/disk_fit.c
-        relay/disk_fit.c
         relay/enroll.c
         relay/enrollment/changes.c
         relay/enrollment/enrollment.c
@@ -96,7 +93,13 @@ tf_library(tf_daemon
         relay/moved.c
         relay/policy.c
         relay/relay.c
+        relay/room.c
         relay/store.c
+        room/claims.c
+        room/lag.c
+        room/plan.c
+        room/room.c
+        room/round.c
     LINK
         ${tf_fronts}
         tf_postgres

@@ -99,6 +99,7 @@ static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_sum
          s->hub.lagging > 0 ? tf_monitor_highest_lag(node) : 0},
         {"twofold_refs", "Objects and promises that the relay tracks.", s->hub.refs.records},
         {"twofold_store_writable", "Whether the store accepts messages.", s->store.state == TF_STORE_WRITABLE},
+        {"twofold_store_short_of_room", "Whether large channels give way for lack of space.", s->shortage[0] != '\0'},
         {"twofold_store_bytes", "Size of the store; on disk, of its commit log.", s->store.bytes},
         {"twofold_store_messages", "Retained messages.", s->store.messages},
         {"twofold_store_commits_total", "Committed batches.", s->store.groups},

@@ -143,6 +143,9 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
     if (s.is_shared) {
         (void)json_object_del(store, "free_bytes");
     }
+    if (s.shortage[0] != '\0') {
+        (void)json_object_set_new(store, "short_of_room", tf_admin_string(s.shortage));
+    }
     json_t *circuits = json_pack("{sI sI sI sI}", "members", INT(s.circuits.members), "open", INT(s.circuits.circuits),
                                  "refused", INT(s.circuits.refused), "bytes", INT(s.circuits.bytes));
     json_t *filter = json_pack("{sI sI sI sI sI}", "new", INT(s.filter.surely_new), "maybe", INT(s.filter.maybe),

@@ -148,6 +148,6 @@ json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row)
                           row->has_lost_recently, "store", stores[report->store], "clock_offset_seconds",
                           row->facts.clock_s != 0 ? json_integer(row->facts.clock_s) : NULL));
     tf_status_add_report(object, (tf_peer_report){report->backlog, row->facts.has_report, report->stalled > 0},
-                         report->stalled > 0 ? report->reason : "");
+                         report->reason);
     return object;
 }

@@ -50,6 +50,7 @@ struct tf_bridge {
     uint64_t clock_version;
     int64_t stepped_ms;    /* of the own clock, at the last run */
     bool knows_peer_clock; /* in this session */
+    bool reports_shortage;
     tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
     tf_deletion_listener deletions;
@@ -302,6 +303,25 @@ static tf_reported_store sample_store(tf_bridge *bridge, tf_time now)
     return now - bridge->refused_since >= REFUSAL_LASTS ? store_state(bridge) : bridge->report.store;
 }
 
+static bool is_short_of_room(const tf_bridge *bridge)
+{
+    return tf_hub_shortage_reason(bridge->lanes.view.hub)[0] != '\0';
+}
+
+/* A stall and a shortage of room may have different causes, so the peer is told of both. */
+static void report_reason(const tf_bridge *bridge, const char *stall, char out[TF_BRIDGE_REASON_MAX + 1])
+{
+    const char *shortage = tf_hub_shortage_reason(bridge->lanes.view.hub);
+    char text[2 * TF_WHY_MAX];
+    if (shortage[0] == '\0') {
+        (void)snprintf(text, sizeof(text), "%s", stall);
+    } else {
+        (void)snprintf(text, sizeof(text), "%.*s%sshort of room: %s", (int)TF_BRIDGE_REASON_MAX / 2, stall,
+                       stall[0] != '\0' ? "; " : "", shortage);
+    }
+    tf_bridge_reason_set(out, tf_slice_str(text));
+}
+
 /* Reports cost traffic on a metered link, so a backlog that moves only a little is reported rarely. */
 static void on_sample(void *ctx)
 {
@@ -330,10 +350,13 @@ static void on_sample(void *ctx)
         is_due = false;
     }
     const tf_reported_store store = sample_store(bridge, now);
+    char reason[TF_BRIDGE_REASON_MAX + 1];
+    report_reason(bridge, status.reason, reason);
+    bridge->reports_shortage = is_short_of_room(bridge);
     if ((change > 0 && is_due) || store != report->store || status.stalled != report->stalled ||
-        strcmp(status.reason, report->reason) != 0) {
+        strcmp(reason, report->reason) != 0) {
         *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled, .store = store};
-        tf_bridge_reason_set(report->reason, tf_slice_str(status.reason));
+        memcpy(report->reason, reason, sizeof(reason));
         bridge->reported_at = now;
         if (bridge->reporter.client != NULL) {
             (void)tf_local_hub_enter(bridge->lanes.node);
@@ -341,7 +364,8 @@ static void on_sample(void *ctx)
         }
     }
     bridge->sampled_backlog = backlog;
-    tf_timer_set(&bridge->sample, backlog > 0 || bridge->refused_since != TF_NEVER ? now + SAMPLE_EVERY : TF_NEVER);
+    const bool may_change = backlog > 0 || bridge->refused_since != TF_NEVER || bridge->reports_shortage;
+    tf_timer_set(&bridge->sample, may_change ? now + SAMPLE_EVERY : TF_NEVER);
 }
 
 static void on_deletion(tf_deletion_listener *listener, const tf_channel *channel)
@@ -402,7 +426,9 @@ static bool run(tf_local_task *task)
         tf_unsent_report(&bridge->lanes.unsent);
         has_worked = true;
     }
-    if (!tf_timer_is_set(&bridge->sample) && (has_worked || store_state(bridge) != bridge->report.store)) {
+    const bool has_store_news =
+        store_state(bridge) != bridge->report.store || is_short_of_room(bridge) != bridge->reports_shortage;
+    if (!tf_timer_is_set(&bridge->sample) && (has_worked || has_store_news)) {
         tf_timer_set(&bridge->sample, tf_edge_now() + SAMPLE_EVERY);
     }
     return has_worked;

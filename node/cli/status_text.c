@@ -465,6 +465,8 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     const json_t *deleting = json_object_get(status, "delete_sent");
     if (text(deleting, "reason")[0] != '\0') {
         print_text("; nothing can be deleted: ", deleting, "reason", out);
+    } else {
+        print_text("; short of room: ", store, "short_of_room", out);
     }
     (void)fprintf(out, "%s%s%s\n", when(config, "reload_failed", "; the last reload failed"),
                   when(config, "needs_restart", "; changed settings need a restart"),

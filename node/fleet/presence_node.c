@@ -312,7 +312,7 @@ static bool has_room(const tf_presence_node *p)
 {
     tf_store_stats stats = {.state = TF_STORE_WRITABLE};
     if (!tf_hub_is_shared(p->view.hub)) {
-        tf_node_get_store_stats(p->node, &stats);
+        p->view.store->table->get_stats(p->view.store->ctx, &stats);
     }
     return stats.state == TF_STORE_WRITABLE;
 }

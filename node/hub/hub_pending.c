@@ -145,6 +145,7 @@ void tf_hub_gather(tf_hub *hub, tf_pending *pending)
     pending->counted = true;
     hub->changes->count++;
     hub->changes->bytes += weight(pending);
+    pending->channel->committing_bytes += weight(pending);
     tf_hub_defer_gathered(hub, pending);
     if (pending->first.port != NULL) {
         pending->first.port->committing_bytes += weight(pending);
@@ -254,6 +255,7 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
     if (pending->counted) {
         hub->changes->count--;
         hub->changes->bytes -= weight(pending);
+        pending->channel->committing_bytes -= weight(pending);
     }
     if (pending->is_deferred) {
         tf_hub_defer_left(hub);

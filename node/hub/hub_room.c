@@ -1,6 +1,11 @@
 #include "node/hub/hub_room.h"
 
+#include "node/base/name.h"
+#include "node/base/text_in.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_retention.h"
+
+/* -- the store's refusals ------------------------------------------------------------------------------------------ */
 
 void tf_hub_room_refused(tf_hub_room *room, tf_refusal refusal, uint64_t size)
 {
@@ -54,14 +59,12 @@ void tf_hub_room_test(tf_hub_room *room, const tf_store *store)
     }
 }
 
-uint64_t tf_hub_shortages(const tf_hub *hub)
-{
-    return hub->room.shortages;
-}
-
 tf_refusal tf_hub_lasting_refusal(const tf_hub *hub)
 {
-    return hub->room.last_refused >= hub->room.refused_from ? hub->room.refusal : TF_REFUSAL_NONE;
+    if (hub->room.refusal != TF_REFUSAL_NONE && hub->room.last_refused >= hub->room.refused_from) {
+        return hub->room.refusal;
+    }
+    return tf_hub_is_holding_back(hub) ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_NONE;
 }
 
 void tf_hub_test_refusal(tf_hub *hub)
@@ -69,4 +72,112 @@ void tf_hub_test_refusal(tf_hub *hub)
     if (tf_hub_room_ask(&hub->room, hub->room.last_refused) != TF_REFUSAL_NONE) {
         tf_hub_room_test(&hub->room, &hub->store);
     }
+}
+
+/* -- a shortage ---------------------------------------------------------------------------------------------------- */
+
+tf_hub_load tf_hub_load_of(const tf_hub *hub)
+{
+    return (tf_hub_load){hub->stats.accepted, tf_hub_committing_bytes(hub), hub->room.shortages};
+}
+
+uint64_t tf_hub_committing_bytes_of(const tf_hub *hub, tf_slice channel)
+{
+    const tf_channel *open = tf_channels_find(&hub->channels, channel);
+    return open != NULL ? open->committing_bytes : 0;
+}
+
+void tf_hub_watch_shortage(tf_hub *hub, const tf_shortage *shortage)
+{
+    hub->room.shortage = shortage;
+}
+
+const char *tf_hub_shortage_reason(const tf_hub *hub)
+{
+    return hub->room.shortage != NULL ? hub->room.shortage->reason : "";
+}
+
+static bool is_surveyed(const tf_hub *hub)
+{
+    return hub->room.shortage != NULL && hub->room.shortage->headroom != 0;
+}
+
+static uint64_t room_now(const tf_hub *hub)
+{
+    const uint64_t committing = tf_hub_committing_bytes(hub);
+    return hub->room.shortage->room > committing ? hub->room.shortage->room - committing : 0;
+}
+
+tf_store_space tf_hub_room_left(const tf_hub *hub)
+{
+    tf_store_space space = tf_store_get_space(&hub->store);
+    if (is_surveyed(hub)) {
+        space.free = room_now(hub);
+    }
+    return space;
+}
+
+static uint64_t value_of(const tf_map *map, uint64_t channel)
+{
+    uint64_t value = 0;
+    return tf_map_get(map, channel, &value) ? value : 0;
+}
+
+/* The class of a large channel while room is below this part of the headroom. Any other is exempt. */
+static tf_shortage_class class_below(const tf_hub *hub, tf_slice name, unsigned part)
+{
+    const tf_shortage *shortage = hub->room.shortage;
+    tf_store_channel stored;
+    if (!is_surveyed(hub) || room_now(hub) >= shortage->headroom / part) {
+        return TF_SHORTAGE_EXEMPT;
+    }
+    if (tf_name_is_internal(name) || tf_hub_find_stored(hub, name, &stored) != TF_OK || tf_store_is_mirror(&stored)) {
+        return TF_SHORTAGE_EXEMPT;
+    }
+    const uint64_t held = tf_shortage_written(&stored) - value_of(&shortage->released, stored.number);
+    if (held + tf_hub_committing_bytes_of(hub, name) <= shortage->large_above) {
+        return TF_SHORTAGE_EXEMPT;
+    }
+    return (tf_shortage_class)value_of(&shortage->classes, stored.number);
+}
+
+static bool must_refuse(const tf_hub *hub, tf_slice name)
+{
+    const tf_shortage_class standing = class_below(hub, name, 2);
+    if (standing == TF_SHORTAGE_EXEMPT) {
+        return false;
+    }
+    const bool is_favored =
+        standing == TF_SHORTAGE_FAVORED || tf_hub_traffic_of(hub, name).priority == TF_PRIORITY_HIGH;
+    return !is_favored || room_now(hub) < hub->room.shortage->headroom / 4;
+}
+
+bool tf_hub_holds_back(tf_hub *hub, tf_slice channel)
+{
+    if (!must_refuse(hub, channel)) {
+        return false;
+    }
+    memcpy(hub->room.held_back, channel.data, channel.len);
+    hub->room.held_back[channel.len] = '\0';
+    return true;
+}
+
+bool tf_hub_is_holding_back(const tf_hub *hub)
+{
+    return hub->room.held_back[0] != '\0' && must_refuse(hub, TF_TEXT_IN(hub->room.held_back));
+}
+
+bool tf_hub_sheds(const tf_hub *hub, tf_slice channel)
+{
+    return class_below(hub, channel, 1) != TF_SHORTAGE_EXEMPT;
+}
+
+bool tf_hub_push_lags(const tf_hub *hub, tf_slice channel)
+{
+    const tf_shortage *shortage = hub->room.shortage;
+    tf_store_channel stored;
+    if (shortage == NULL || shortage->lagging.count == 0 || tf_hub_find_stored(hub, channel, &stored) != TF_OK) {
+        return false;
+    }
+    return value_of(&shortage->lagging, stored.number) != 0;
 }

@@ -1,13 +1,43 @@
-/* What the hub knows about the message sizes that its store accepts. It learns from refused commits, and tests the
- * store while somebody asks for a larger size. A value to embed; it starts zeroed. Pure. */
+/* Whether there is room for a message. The hub learns from refused commits which sizes its store accepts, and tests
+ * the store while somebody asks for a larger size. A relay also tells it of a shortage before the store is full, so
+ * that large channels give way to the others. A value to embed; it starts zeroed. Pure. */
 #ifndef TF_NODE_HUB_ROOM_H
 #define TF_NODE_HUB_ROOM_H
 
 #include "node/store/store.h"
+#include "proto/map.h"
+
+/* The least that a message takes in a store beyond tf_store_channel.bytes. */
+#define TF_SHORTAGE_OVERHEAD 16u
+
+typedef enum tf_shortage_class {
+    TF_SHORTAGE_ORDINARY, /* if it is large, it refuses below half the headroom, or a quarter with high priority */
+    TF_SHORTAGE_FAVORED,  /* below a quarter */
+    TF_SHORTAGE_EXEMPT
+} tf_shortage_class;
+
+/* What node/room has found. The maps are by channel number. */
+typedef struct tf_shortage {
+    uint64_t headroom;    /* 0: space is ample; only the last two members apply */
+    uint64_t room;        /* free space plus what may be deleted */
+    uint64_t large_above; /* bytes of a channel that cannot be deleted */
+    tf_map released;      /* the part of tf_shortage_written that is deleted, or may be */
+    tf_map classes;       /* unless ordinary */
+    tf_map lagging;       /* the channels in which a push to a broker is far behind */
+    const char *reason;   /* what holds the space; empty unless room is short */
+} tf_shortage;
+
+/* An estimate of the space that all messages of the channel have ever taken. */
+static inline uint64_t tf_shortage_written(const tf_store_channel *channel)
+{
+    return channel->appended + channel->head * TF_SHORTAGE_OVERHEAD;
+}
 
 typedef struct tf_hub_room {
-    tf_refusal refusal;    /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */
-    uint64_t refused_from; /* smaller sizes are expected to fit */
+    const tf_shortage *shortage;             /* NULL: nobody watches the space */
+    char held_back[TF_CHANNEL_NAME_MAX + 1]; /* the large channel that has refused last */
+    tf_refusal refusal;                      /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */
+    uint64_t refused_from;                   /* smaller sizes are expected to fit */
     uint64_t last_refused;
     bool is_wanted; /* a refused size was asked for since the last test began: */
     uint64_t least_wanted;
@@ -27,9 +57,30 @@ void tf_hub_room_test(tf_hub_room *room, const tf_store *store);
 
 struct tf_hub;
 
-/* How often the store has refused a change, or failed a test, for lack of room. */
-uint64_t tf_hub_shortages(const struct tf_hub *hub);
-/* The store's latest refusal, until a test shows that it would take that message. Otherwise TF_REFUSAL_NONE. */
+typedef struct tf_hub_load {
+    uint64_t accepted; /* messages */
+    uint64_t committing_bytes;
+    uint64_t shortages; /* how often the store has refused a change, or failed a test, for lack of room */
+} tf_hub_load;
+
+tf_hub_load tf_hub_load_of(const struct tf_hub *hub);
+uint64_t tf_hub_committing_bytes_of(const struct tf_hub *hub, tf_slice channel);
+/* The shortage is borrowed, and may change between runs of the hub. NULL removes it. */
+void tf_hub_watch_shortage(struct tf_hub *hub, const tf_shortage *shortage);
+/* What holds the space. Empty unless room is short. */
+const char *tf_hub_shortage_reason(const struct tf_hub *hub);
+/* The free space, and during a shortage also what may be deleted. Its size is 0 if the store cannot tell. */
+tf_store_space tf_hub_room_left(const struct tf_hub *hub);
+/* True if the channel is large and must refuse a send, with store_full. */
+bool tf_hub_holds_back(struct tf_hub *hub, tf_slice channel);
+/* A channel has refused for that reason, and would do so again. */
+bool tf_hub_is_holding_back(const struct tf_hub *hub);
+/* True if the channel is large, and should not get messages that need not be stored. */
+bool tf_hub_sheds(const struct tf_hub *hub, tf_slice channel);
+/* True if such messages could evict some that a push to a broker still owes. */
+bool tf_hub_push_lags(const struct tf_hub *hub, tf_slice channel);
+
+/* The latest refusal for lack of room, until a test shows that the message would fit. Otherwise TF_REFUSAL_NONE. */
 tf_refusal tf_hub_lasting_refusal(const struct tf_hub *hub);
 /* Takes the result of the previous such test, and starts the next. */
 void tf_hub_test_refusal(struct tf_hub *hub);

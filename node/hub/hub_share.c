@@ -12,7 +12,7 @@
 #define SENDS_WHILE_OVER 1024u
 #define BRIDGED_KEYS_LEAST 8192u      /* twice the sends that a bridge leaves unanswered */
 #define GENERATED_KEYS_LEAST 4000000u /* more than one a second for 30 days; each byte of the share allows another */
-#define CHOSEN_KEYS_PART 16u          /* of the free space; so one peer leaves nearly all of it to the others */
+#define CHOSEN_KEYS_PART 16u          /* of the room; so one peer leaves nearly all of it to the others */
 #define FULL_FOR (2 * TF_SECOND)
 #define POSITIONS_PER_SENDER 8192u        /* more only outside shares, and while half of all are free */
 #define POSITIONS_MAX ((uint64_t)1 << 20) /* ten for each peer of a full registry */
@@ -66,7 +66,7 @@ static tf_err look(const tf_port *port, tf_channel *channel, uint64_t size)
     if (err == TF_OK && used + keys.bytes < size) {
         share->sends_left = (size - used - keys.bytes) / KEY_COST_MAX + SENDS_BETWEEN_LOOKS;
     } else if (err == TF_OK) {
-        const tf_store_space space = tf_store_get_space(&hub->store);
+        const tf_store_space space = tf_hub_room_left(hub);
         share->is_over = true;
         share->refuses[TF_ID_GENERATED] = keys.count > GENERATED_KEYS_LEAST + size;
         share->refuses[TF_ID_CHOSEN] =

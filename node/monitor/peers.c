@@ -616,5 +616,5 @@ const char *tf_monitor_stall(const tf_monitor *m, const tf_peer_row *row)
 {
     const tf_connection *c = row->has_session ? tf_connection_by_session(m->node, row->session) : NULL;
     const tf_bridge_report *report = c != NULL ? tf_conn_bridge_report(tf_connection_inspect(c).conn) : NULL;
-    return report != NULL && report->stalled > 0 ? report->reason : "";
+    return report != NULL ? report->reason : "";
 }

@@ -2,6 +2,7 @@
 
 #include <sys/statvfs.h>
 
+#include "node/hub/hub_room.h"
 #include "node/runtime/inspect.h"
 
 static uint64_t free_bytes(const char *directory, const tf_store_stats *store)
@@ -40,6 +41,7 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
     if (tf_node_store_damage(node) != NULL) {
         out->store_problem = tf_node_store_damage(node);
     }
+    out->shortage = tf_hub_shortage_reason(view.hub);
     out->free_bytes = free_bytes(view.directory, &out->store);
     out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;
 }

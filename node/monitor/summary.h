@@ -18,6 +18,7 @@ typedef struct tf_summary {
     uint64_t damaged_ranges;
     const char *store_kind;
     const char *store_problem; /* meaningful while the store is not writable */
+    const char *shortage;      /* what holds the store's space; empty unless room is short */
     bool is_shared;            /* the store's free space is unknown */
     bool lacks_store;          /* it runs on without its damaged store */
     bool accept_paused;

@@ -330,6 +330,9 @@ bool tf_mqtt_feed_deliver_early(tf_mqtt_feed *feed, const tf_activity *activity,
     if (copy != NULL && stores_qos0) {
         copy->number = number;
     } else if (number != 0) {
+        if (stores_qos0) { /* it has given way, and keeps its place among the others of its topic */
+            tf_mqtt_early_log_settle(&feed->log, number, false, feed->next);
+        }
         limit_logs(feed->feeds);
     }
     return true;

@@ -212,7 +212,8 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
 /* What each of the two tables may hold by default. 0: the store is not on a disk. */
 static uint64_t share_of_disk(const tf_mqtt_server *server)
 {
-    const uint64_t size = tf_storage_space(server->host->node, false).size;
+    const tf_disk_space space = tf_storage_space(server->host->node, false);
+    const uint64_t size = space.segment_size != 0 ? space.size : 0;
     return (size > 2 * STORE_BYTES ? size - STORE_BYTES : size / 2) / TABLE_SHARES;
 }
 

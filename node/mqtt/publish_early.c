@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_mirror.h"
+#include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/feed.h"
 
@@ -34,6 +35,18 @@ tf_mqtt_feed *tf_mqtt_early_feed(const tf_mqtt_broker *broker, const tf_mqtt_pub
     return channel != NULL && (channel->closed || (channel->upstream != NULL && tf_mqtt_is_stored(publication, target)))
                ? NULL
                : feed;
+}
+
+bool tf_mqtt_early_gives_way(const tf_mqtt_broker *broker, const tf_mqtt_publication *publication, tf_slice channel)
+{
+    if (publication->retain || publication->is_will) {
+        return false;
+    }
+    if (tf_hub_sheds(broker->hub, channel)) {
+        return true;
+    }
+    return tf_hub_push_lags(broker->hub, channel) &&
+           !tf_mqtt_routes_is_bridged(broker->routes, channel, publication->topic);
 }
 
 bool tf_mqtt_early_is_paced(const tf_mqtt_broker *broker)
@@ -251,12 +264,23 @@ static bool hand_to_feed(const tf_mqtt_publish *publish, tf_mqtt_feed *feed)
     return tf_mqtt_feed_deliver_early(feed, &activity, send->is_dry ? NULL : &send->id, publish->stores_qos0);
 }
 
+static void count_not_stored(const tf_mqtt_publish *publish, tf_slice channel, tf_refusal cause)
+{
+    tf_mqtt_broker *broker = broker_of(publish);
+    broker->counters.not_stored++;
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_not_stored",
+                tf_mqtt_log_bytes("client", tf_mqtt_author_identity(publish->author)->client_id),
+                tf_mqtt_log_bytes("channel", channel), tf_mqtt_log_bytes("code", tf_refusal_code(cause)));
+}
+
 static void deliver_unstored(tf_mqtt_publish *publish, tf_mqtt_feed *feed)
 {
-    if (hand_to_feed(publish, feed)) {
-        broker_of(publish)->counters.live_only++;
-    } else {
+    if (!hand_to_feed(publish, feed)) {
         tf_mqtt_report_refusal(publish->author, publish->topic, "a reload has changed its rights or its channel");
+    } else if (publish->stores_qos0) {
+        count_not_stored(publish, publish->channel, TF_REFUSAL_STORE_FULL);
+    } else {
+        broker_of(publish)->counters.live_only++;
     }
     if (publish->lane != NULL) {
         tf_mqtt_lane_withdraw(publish->lane, &publish->send);
@@ -324,13 +348,8 @@ static bool is_bridged(tf_mqtt_publish *publish)
 
 static void drop(tf_mqtt_publish *publish, tf_refusal cause)
 {
-    tf_mqtt_broker *broker = broker_of(publish);
     tf_mqtt_lane *lane = publish->lane;
-    broker->counters.not_stored++;
-    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_not_stored",
-                tf_mqtt_log_bytes("client", tf_mqtt_author_identity(publish->author)->client_id),
-                tf_mqtt_log_bytes("channel", tf_mqtt_lane_name(lane)),
-                tf_mqtt_log_bytes("code", tf_refusal_code(cause)));
+    count_not_stored(publish, tf_mqtt_lane_name(lane), cause);
     hand_over(publish, publish->send.is_doubtful ? TF_MQTT_MAYBE_STORED : TF_MQTT_NOT_STORED);
     tf_mqtt_lane_withdraw(lane, &publish->send);
     end_unstored(publish);
@@ -361,13 +380,14 @@ tf_time tf_mqtt_early_give_up(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
     const bool keeps_trying = tf_mqtt_publish_queue_is_unsaved(queue) && !broker->is_draining;
     const tf_refusal cause = keeps_trying ? TF_REFUSAL_NONE : failure_of(queue, lane);
     lane->must_retry = false;
+    const bool sheds = cause != TF_REFUSAL_NONE && tf_hub_sheds(broker->hub, tf_mqtt_lane_name(lane));
     tf_queued *at = cause == TF_REFUSAL_NONE ? NULL : tf_send_queue_next(&lane->sends, NULL);
     while (at != NULL) {
         tf_mqtt_publish *publish = TF_CONTAINER(at, tf_mqtt_publish, send.queued);
         at = tf_send_queue_next(&lane->sends, at);
         if (!publish->send.queued.is_in_flight &&
             (broker->is_draining ? publish->send.is_qos0 && !publish->is_will
-                                 : publish->is_delivered && !is_bridged(publish))) {
+                                 : publish->is_delivered && (sheds || !is_bridged(publish)))) {
             drop(publish, cause);
         }
     }

@@ -8,6 +8,8 @@
 /* The feed that delivers this publication of QoS 0 early. NULL: the message only goes to the store. */
 struct tf_mqtt_feed *tf_mqtt_early_feed(const tf_mqtt_broker *broker, const tf_mqtt_publication *publication,
                                         const tf_mqtt_target *target);
+/* True if this publication of QoS 0 is only delivered, to leave room for messages that must be stored. */
+bool tf_mqtt_early_gives_way(const tf_mqtt_broker *broker, const tf_mqtt_publication *publication, tf_slice channel);
 /* Whether QoS 0 must pass the rate limits in a lane before its delivery. */
 bool tf_mqtt_early_is_paced(const tf_mqtt_broker *broker);
 

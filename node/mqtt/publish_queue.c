@@ -329,7 +329,8 @@ tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const t
     tf_mqtt_broker *broker = queue->tasks->broker;
     const tf_mqtt_target *target = &placement->target;
     const tf_mqtt_feed *feed = publication->qos == 0 ? tf_mqtt_early_feed(broker, publication, target) : NULL;
-    bool is_dry = feed != NULL && !tf_mqtt_is_stored(publication, target);
+    bool is_dry = feed != NULL && (!tf_mqtt_is_stored(publication, target) ||
+                                   tf_mqtt_early_gives_way(broker, publication, tf_mqtt_feed_name(feed)));
     bool needs_lane = !is_dry || (tf_mqtt_early_is_paced(broker) && !publication->is_will);
     tf_mqtt_lane *lane = needs_lane ? lane_for(queue, publication->author, tf_mqtt_target_channel(target)) : NULL;
     if (needs_lane && lane == NULL) {

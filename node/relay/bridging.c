@@ -5,7 +5,6 @@
 
 #include "node/bridge/view.h"
 #include "node/mqtt/bridge/front.h"
-#include "node/mqtt/bridge/push.h"
 
 /* One section, with {self} replaced. */
 typedef struct section {
@@ -219,17 +218,6 @@ static bool view_at(const bridging *b, size_t at, tf_bridge_view *out)
 bool tf_bridging_view(const tf_front_host *host, size_t at, tf_bridge_view *out)
 {
     return view_at(tf_fronts_find(host, &tf_bridging_front), at, out);
-}
-
-static bool bridge_at(const void *host, size_t at, tf_bridge_view *out)
-{
-    return tf_bridging_view(host, at, out);
-}
-
-tf_awaited_config tf_bridging_readers(const tf_front_host *host)
-{
-    _Static_assert(TF_CONFIG_BRIDGES_MAX <= TF_AWAITED_BRIDGES_MAX, "a survey must see every bridge");
-    return (tf_awaited_config){host->node, &tf_mqtt_push_cursor_owner, bridge_at, host};
 }
 
 /* The stalled ones come first. */

@@ -2,14 +2,12 @@
 #ifndef TF_NODE_RELAY_BRIDGING_H
 #define TF_NODE_RELAY_BRIDGING_H
 
-#include "node/bridge/awaited.h"
+#include "node/bridge/view.h"
 #include "node/front/front.h"
 
 extern const tf_front_kind tf_bridging_front;
 
 /* Each bridge, to a peer or to a broker, by an index from 0. False: there are no more. */
 bool tf_bridging_view(const tf_front_host *host, size_t at, tf_bridge_view *out);
-/* The relay's node with these bridges. It borrows the host. */
-tf_awaited_config tf_bridging_readers(const tf_front_host *host);
 
 #endif

@@ -9,10 +9,9 @@
 #include "node/mqtt/front.h"
 #include "node/mqtt/successors.h"
 #include "node/relay/bridging.h"
-#include "node/relay/delete_sent.h"
-#include "node/relay/disk_fit.h"
 #include "node/relay/enrollment/enrollment.h"
 #include "node/relay/internal.h"
+#include "node/relay/room.h"
 #include "node/relay/store.h"
 #include "node/tunnel/tcp_service.h"
 
@@ -28,8 +27,7 @@ static const tf_front_kind *const kinds[] = {
     &tf_bridging_front,
     &tf_mqtt_bridges_front,
     &tf_mqtt_successors_front,
-    &tf_delete_sent_front,
-    &tf_disk_fit_front,
+    &tf_room_front,
     &tf_key_in_use_front,
     &tf_admin_front,
 };

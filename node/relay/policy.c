@@ -292,7 +292,7 @@ static tf_node_policy refused_retention_of(const tf_config *config, const tf_con
     return policy;
 }
 
-tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel)
+tf_room_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel)
 {
     const tf_slice name = tf_slice_str(channel);
     bool is_target = false;
@@ -305,16 +305,16 @@ tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *cha
         is_refused = strcmp(config->bridges[b].broker.refused_channel, channel) == 0;
     }
     if (!is_target && !is_refused) {
-        return (tf_mqtt_defaults){0};
+        return (tf_room_defaults){0};
     }
     for (size_t i = 0; i < config->channel_count; i++) {
         const tf_config_channel *section = &config->channels[i];
         if (!section->is_traffic_only && tf_rule_pattern_matches(tf_slice_str(section->pattern), name, NULL)) {
-            return (tf_mqtt_defaults){section->max_bytes == 0,
+            return (tf_room_defaults){section->max_bytes == 0,
                                       section->dedup_age == 0 && !is_pulled_into(config, channel), is_refused};
         }
     }
-    return (tf_mqtt_defaults){true, !is_pulled_into(config, channel), is_refused};
+    return (tf_room_defaults){true, !is_pulled_into(config, channel), is_refused};
 }
 
 static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)

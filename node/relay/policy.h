@@ -3,7 +3,7 @@
 #define TF_NODE_RELAY_POLICY_H
 
 #include "node/config/config.h"
-#include "node/mqtt/disk_fit.h"
+#include "node/room/room.h"
 #include "node/twofold.h"
 
 /* The [peer] sections, and `accept`. NOMEM. */
@@ -11,6 +11,6 @@ TF_MUST_CHECK tf_err tf_relay_set_grants(tf_node *node, const tf_config *config)
 /* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
 
-tf_mqtt_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel);
+tf_room_defaults tf_relay_mqtt_defaults(const tf_config *config, const char *channel);
 
 #endif

@@ -9,13 +9,17 @@ void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
     while (len < TF_BRIDGE_REASON_MAX && report->reason[len] != '\0') {
         len++;
     }
-    tf_mp_wr_map(w, (report->stalled > 0 ? 3u : 1u) + (report->store != TF_REPORTED_NOTHING) + (report->time_s != 0));
+    const bool has_reason = report->stalled > 0 || len > 0;
+    tf_mp_wr_map(w, 1u + (report->stalled > 0) + has_reason + (report->store != TF_REPORTED_NOTHING) +
+                        (report->time_s != 0));
     tf_calls_write_uint(w, LIT("backlog"), report->backlog);
     if (report->time_s != 0) {
         tf_calls_write_uint(w, LIT("time"), report->time_s);
     }
     if (report->stalled > 0) {
         tf_calls_write_uint(w, LIT("stalled"), report->stalled);
+    }
+    if (has_reason) {
         tf_calls_write_str(w, LIT("reason"), tf_slice_of(report->reason, len));
     }
     if (report->store != TF_REPORTED_NOTHING) {

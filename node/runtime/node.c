@@ -2,6 +2,7 @@
 #include <openssl/ssl.h>
 #include <stdio.h>
 
+#include "node/hub/hub_room.h"
 #include "node/hub/hub_table.h"
 #include "node/mesh/mirror.h"
 #include "node/rpc/hub_objects.h"
@@ -401,6 +402,9 @@ void tf_node_get_store_stats(const tf_node *node, tf_store_stats *out)
         return;
     }
     node->store.table->get_stats(node->store.ctx, out);
+    if (out->state == TF_STORE_WRITABLE && node->hub != NULL && tf_hub_is_holding_back(node->hub)) {
+        out->state = TF_STORE_FULL;
+    }
 }
 
 bool tf_node_is_reachable(const tf_node *node)

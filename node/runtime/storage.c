@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <xxhash.h>
 
+#include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/node_internal.h"
@@ -20,6 +21,7 @@ typedef struct tf_storage {
     tf_disk_store *disk;
     struct event *news;
     tf_store_state state; /* that was logged last */
+    bool holds_back;      /* tf_hub_is_holding_back at the last run */
     uint64_t turns;
     size_t damage;         /* ranges that were logged */
     uint64_t old_losses;   /* messages that the index already lacked when the store was opened */
@@ -75,7 +77,7 @@ static void log_unreadable(tf_node *node, const char *reason)
 static void log_state(tf_node *node)
 {
     tf_store_stats stats;
-    node->store.table->get_stats(node->store.ctx, &stats);
+    tf_node_get_store_stats(node, &stats);
     if (stats.state == node->storage->state) {
         return;
     }
@@ -88,6 +90,9 @@ static void log_state(tf_node *node)
     bool good = stats.state == TF_STORE_WRITABLE;
     const char *reason = node->storage->disk != NULL ? strerror(tf_disk_store_errno(node->storage->disk))
                                                      : node->store.table->sharing->problem(node->store.ctx);
+    if (node->storage->holds_back) {
+        reason = tf_hub_shortage_reason(node->hub);
+    }
     TF_LOG(node->config.log, good ? TF_LOG_INFO : TF_LOG_ERROR, good ? "store_writable" : "store_not_writable", NULL,
            tf_log_str("state", state_name(stats.state)), tf_log_str("reason", good ? "" : reason),
            tf_log_uint("failures", stats.commits_failed));
@@ -371,7 +376,11 @@ tf_disk_space tf_storage_space(const tf_node *node, bool measures)
     if (measures && node->storage->disk != NULL) {
         tf_disk_store_measure(node->storage->disk);
     }
-    return node->storage->disk != NULL ? tf_disk_store_space(node->storage->disk) : (tf_disk_space){0};
+    if (node->storage->disk != NULL) {
+        return tf_disk_store_space(node->storage->disk);
+    }
+    const tf_store_space space = tf_store_get_space(&node->store);
+    return (tf_disk_space){space.size, space.free, 0};
 }
 
 const char *tf_node_store_damage(const tf_node *node)
@@ -381,7 +390,9 @@ const char *tf_node_store_damage(const tf_node *node)
 
 void tf_storage_run(tf_node *node, tf_time now)
 {
-    if (node->store.table->sharing != NULL) {
+    const bool held_back = node->storage->holds_back;
+    node->storage->holds_back = node->storage->disk != NULL && tf_hub_is_holding_back(node->hub);
+    if (node->store.table->sharing != NULL || node->storage->holds_back != held_back) {
         log_state(node);
     }
     save_clock(node, now, false);

@@ -131,6 +131,7 @@ def test_pattern_that_begins_on_a_full_disk_reads_and_skips_nothing(world):
     with machine.small_disk(world, "8m"):
         relay = world.relay(data="disk/relay")
         publish(world, relay, "z/1", "one")
+        machine.fill_disk(world)
         world.pub(relay.uri, "filler", stdin=(b"x" * 100000 + b"\n") * 100).err.wait_for("store_full")
         assert start(world, relay, "z/*", "--from", "first", "-n", "1").succeeds() == b"one\n"
         watch(world, relay, "y/*").kill()

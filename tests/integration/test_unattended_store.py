@@ -96,18 +96,11 @@ def test_full_disk_deletes_only_sent_messages(world):
         assert fleet.admin.metrics()["store_sent_deleted_total"] > 0
 
 
-def test_oldest_go_first_whatever_the_clock_says(world):
-    clock = machine.control(world)
+def test_largest_channel_gives_way_first(world):
     fleet = Fleet(world, ONE_MEGABYTE)
-    fleet.pub("up/new", 1).succeeds()
-    clock.stepped_s = machine.HOUR
-    fleet.pub("up/old", 30).succeeds()
-    fleet.wait_sent(31)
-    clock.stepped_s = 0
-    clock.passed_s = 5
-    while fleet.first("up/old") == 1:
-        fleet.pub("up/new", 4).ends(lib.OK)
-    assert fleet.first("up/new") == 2 and fleet.first("up/old") < 25
+    fleet.pub("up/gps", 2).succeeds()
+    fleet.pub("up/img", 120).ends(lib.OK)
+    assert fleet.first("up/gps") == 1 < fleet.first("up/img")
 
 
 def test_keys_of_deleted_messages_do_not_stay_for_ever(world):

@@ -31,8 +31,8 @@
  * @property {{reload_failed: boolean, needs_restart: boolean}} config
  * @property {Record<"up" | "degraded" | "down" | "offline", number>} peer_states
  * @property {Record<"accepted" | "delivered", number>} totals
- * @property {{kind: string} & Record<"channels" | "messages" | "bytes" | "free_bytes" | "write_errors"
- *   | "damaged_ranges", number>} store
+ * @property {{kind: string, short_of_room?: string} & Record<"channels" | "messages" | "bytes" | "free_bytes"
+ *   | "write_errors" | "damaged_ranges", number>} store
  * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
  * @property {Record<"connections" | "connections_max" | "user_count", number> & {problem?: string,
  *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
@@ -404,6 +404,7 @@ function drawNotices(status) {
       + names(only(peers, "degraded"), degraded),
     conflicts && (!fleet?.key_conflicts || status.peers.some((peer) => peer.key_conflict && !peer.enrolled))
       && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
+    store.short_of_room && `The store is short of room: ${store.short_of_room}.`,
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
     ...fleetWarnings(status),

@@ -1,0 +1,110 @@
+#include "node/relay/room.h"
+
+#include <stdlib.h>
+
+#include "node/mqtt/bridge/front.h"
+#include "node/mqtt/bridge/push.h"
+#include "node/mqtt/front.h"
+#include "node/relay/bridging.h"
+#include "node/relay/policy.h"
+#include "node/runtime/inspect.h"
+
+_Static_assert(TF_CONFIG_BRIDGES_MAX <= TF_ROOM_BRIDGES_MAX, "a survey must see every bridge");
+
+typedef struct room_front {
+    const tf_front_host *host;
+    tf_room *room;
+} room_front;
+
+static bool bridge_at(const void *host, size_t at, tf_bridge_view *out)
+{
+    return tf_bridging_view(host, at, out);
+}
+
+static bool broker_at(const void *host, size_t at, tf_bridge_view *out)
+{
+    return tf_mqtt_bridges_view(host, at, out);
+}
+
+static uint64_t first_owed(const void *host, tf_slice channel)
+{
+    return tf_mqtt_front_first_owed(host, channel);
+}
+
+static tf_room_defaults defaults_of(const void *host, const char *channel)
+{
+    return tf_relay_mqtt_defaults(((const tf_front_host *)host)->config, channel);
+}
+
+static bool deletes_sent(const void *host)
+{
+    return ((const tf_front_host *)host)->config->store.deletes_sent;
+}
+
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
+{
+    if (tf_node_inspect(host->node).store->table->sharing != NULL) {
+        *front = NULL;
+        return TF_OK;
+    }
+    room_front *f = *front = malloc(sizeof(*f));
+    if (f == NULL) {
+        return tf_why_failed(TF_ERR_NOMEM, "store", why);
+    }
+    f->host = host;
+    f->room = tf_room_new(&(tf_room_config){.node = host->node,
+                                            .ctx = host,
+                                            .broker_owner = &tf_mqtt_push_cursor_owner,
+                                            .set_aside_least = TF_MQTT_REFUSED_LEAST_BYTES,
+                                            .bridge_at = bridge_at,
+                                            .broker_at = broker_at,
+                                            .first_owed = first_owed,
+                                            .defaults_of = defaults_of,
+                                            .deletes_sent = deletes_sent});
+    return f->room != NULL ? TF_OK : tf_why_failed(TF_ERR_NOMEM, "store", why);
+}
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    const room_front *f = front;
+    if (is_accepted) {
+        tf_room_reload(f->room);
+    }
+    return TF_OK;
+}
+
+static void free_front(void *front)
+{
+    room_front *f = front;
+    if (f->room != NULL) {
+        tf_room_free(f->room);
+    }
+    free(f);
+}
+
+static json_t *status(const void *front, tf_slice match, uint64_t limit)
+{
+    (void)match, (void)limit;
+    const room_front *f = front;
+    if (!deletes_sent(f->host)) {
+        return json_null();
+    }
+    const tf_room_status s = tf_room_get_status(f->room);
+    return json_pack("{sI ss}", "deleted", (json_int_t)s.sent_deleted, "reason", s.obstacle);
+}
+
+static bool metrics(const void *front, struct evbuffer *out)
+{
+    const room_front *f = front;
+    const bool is_on = f != NULL && deletes_sent(f->host);
+    return tf_metrics_put(out, "twofold_store_sent_deleted_total", "Pushed messages that were deleted to make room.",
+                          is_on, is_on ? (int64_t)tf_room_get_status(f->room).sent_deleted : 0);
+}
+
+const tf_front_kind tf_room_front = {.name = "delete_sent",
+                                     .needs = &tf_bridging_front,
+                                     .start = start,
+                                     .reload = reload,
+                                     .status = status,
+                                     .metrics = metrics,
+                                     .free = free_front};

@@ -1,0 +1,9 @@
+/* The front end that runs node/room for a relay. Its member of the status is that of `[store] when_full = delete_sent`. */
+#ifndef TF_NODE_RELAY_ROOM_H
+#define TF_NODE_RELAY_ROOM_H
+
+#include "node/front/front.h"
+
+extern const tf_front_kind tf_room_front;
+
+#endif

@@ -1,0 +1,166 @@
+#include "node/room/claims.h"
+
+#include <stdio.h>
+
+#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_retention.h"
+#include "node/hub/pattern_cursor.h"
+#include "node/hub/pull_cursor.h"
+#include "node/runtime/grants.h"
+
+static uint64_t value_of(const tf_map *map, uint64_t channel)
+{
+    uint64_t value = 0;
+    return tf_map_get(map, channel, &value) ? value : 0;
+}
+
+/* False: out of memory. */
+static bool add_lane(tf_claims *claims, const tf_bridge_channel *lane, uint64_t bit)
+{
+    const bool is_push = lane->direction == TF_BRIDGE_PUSH;
+    tf_store_channel stored;
+    if (tf_hub_find_stored(claims->view.hub, tf_slice_str(is_push ? lane->source : lane->target), &stored) != TF_OK) {
+        return true;
+    }
+    if (!is_push) {
+        return tf_map_put(&claims->pulls, stored.number, 1) == TF_OK;
+    }
+    if (tf_map_put(&claims->pushes, stored.number, value_of(&claims->pushes, stored.number) | bit) != TF_OK) {
+        return false;
+    }
+    return lane->backlog <= value_of(&claims->backlogs, stored.number) ||
+           tf_map_put(&claims->backlogs, stored.number, lane->backlog) == TF_OK;
+}
+
+bool tf_claims_init(tf_claims *claims, const tf_room_config *config)
+{
+    tf_bridge_view bridge;
+    tf_bridge_channel lane;
+    *claims = (tf_claims){.config = config, .view = tf_node_inspect(config->node)};
+    tf_map_init(&claims->pushes, claims->view.mem, claims->view.instance);
+    tf_map_init(&claims->backlogs, claims->view.mem, claims->view.instance);
+    tf_map_init(&claims->pulls, claims->view.mem, claims->view.instance);
+    for (size_t i = 0; config->bridge_at(config->ctx, i, &bridge); i++) {
+        for (const void *position = NULL; bridge.next_channel(bridge.bridge, &position, &lane);) {
+            if (!add_lane(claims, &lane, (uint64_t)1 << i)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+void tf_claims_clear(tf_claims *claims)
+{
+    tf_map_clear(&claims->pushes);
+    tf_map_clear(&claims->backlogs);
+    tf_map_clear(&claims->pulls);
+}
+
+bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
+{
+    return value_of(&claims->pushes, channel) != 0;
+}
+
+bool tf_claims_is_pulled_into(const tf_claims *claims, uint64_t channel)
+{
+    return value_of(&claims->pulls, channel) != 0;
+}
+
+/* -- cursors ------------------------------------------------------------------------------------------------------- */
+
+static bool starts_with(tf_slice name, const char *prefix)
+{
+    const size_t len = strlen(prefix);
+    return name.len >= len && memcmp(name.data, prefix, len) == 0;
+}
+
+/* A peer's pull has a cursor of the same form. Only a push has a hidden cursor beside it, which also identifies one
+ * that this node made under a former key. */
+static bool is_of_own_push(const tf_room_config *config, const tf_node_view *view, const tf_store_cursor *cursor)
+{
+    const tf_node_id hidden = {{0}};
+    tf_store_cursor record;
+    if (!starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
+        return false;
+    }
+    if (tf_node_id_eq(&cursor->owner, &view->id) || tf_node_id_eq(&cursor->owner, config->broker_owner)) {
+        return true;
+    }
+    const tf_roster *peers = tf_node_roster(config->node);
+    const bool is_peer = peers != NULL && tf_roster_find(peers, &cursor->owner) != NULL;
+    return !is_peer &&
+           view->store->table->cursor_find(view->store->ctx, cursor->channel, &hidden, cursor->name, &record) == TF_OK;
+}
+
+/* Its section exists, but may not have opened the channel yet. */
+static bool is_of_unopened_push(const tf_claims *claims, uint64_t pushes, tf_slice cursor)
+{
+    char prefix[TF_CURSOR_NAME_MAX + 1];
+    tf_bridge_view bridge;
+    for (size_t i = 0; claims->config->bridge_at(claims->config->ctx, i, &bridge); i++) {
+        const size_t len = (size_t)snprintf(prefix, sizeof(prefix), TF_PULL_CURSOR_PREFIX "%s", bridge.name);
+        if (starts_with(cursor, prefix) && (cursor.len == len || cursor.data[len] == ':')) {
+            return (pushes >> i & 1) == 0;
+        }
+    }
+    return false;
+}
+
+/* A running push knows its progress better than its cursor, which a full store may have refused to move. The cursors
+ * of former pushes are ignored beside it, but not deleted, because their sections may return. */
+static bool is_claim(const tf_claims *claims, uint64_t pushes, const tf_store_cursor *cursor)
+{
+    if (tf_hub_is_head_cursor(&cursor->owner)) {
+        return false;
+    }
+    if (pushes == 0 || !is_of_own_push(claims->config, &claims->view, cursor)) {
+        return true;
+    }
+    return is_of_unopened_push(claims, pushes, cursor->name);
+}
+
+static void add_claim(tf_claim *oldest, const tf_store_channel *channel, uint64_t seq, const char *reader)
+{
+    const uint64_t first_stored = seq > channel->first ? seq : channel->first;
+    if (first_stored < oldest->seq) {
+        oldest->seq = first_stored;
+        (void)tf_why(oldest->reader, "%s", reader);
+    }
+}
+
+tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel)
+{
+    const tf_store *store = claims->view.store;
+    const uint64_t pushes = value_of(&claims->pushes, channel->number);
+    const uint64_t backlog = value_of(&claims->backlogs, channel->number);
+    tf_store_cursor cursor;
+    char reader[TF_WHY_MAX];
+    tf_claim oldest = {.seq = channel->head + 1};
+    add_claim(&oldest, channel, backlog <= channel->head ? channel->head + 1 - backlog : 1, "its bridge");
+    for (size_t position = 0; store->table->cursor_next(store->ctx, channel->number, &position, &cursor);) {
+        if (is_claim(claims, pushes, &cursor)) {
+            (void)tf_why(reader, "the cursor %s", tf_quote(cursor.name).text);
+            add_claim(&oldest, channel, cursor.epoch == channel->epoch ? cursor.next : 1, reader);
+        }
+    }
+    if (oldest.seq > channel->first && tf_pattern_cursors_await(claims->view.hub, channel->number, channel->name)) {
+        add_claim(&oldest, channel, 1, "a durable pattern subscription");
+    }
+    if (pushes != 0 && claims->config->deletes_sent(claims->config->ctx)) {
+        add_claim(&oldest, channel, claims->config->first_owed(claims->config->ctx, channel->name), "an MQTT session");
+    }
+    return oldest;
+}
+
+bool tf_claims_has_reader(const tf_room_config *config, const tf_store_channel *channel)
+{
+    const tf_node_view view = tf_node_inspect(config->node);
+    tf_store_cursor cursor;
+    for (size_t position = 0; view.store->table->cursor_next(view.store->ctx, channel->number, &position, &cursor);) {
+        if (!tf_hub_is_head_cursor(&cursor.owner) && !is_of_own_push(config, &view, &cursor)) {
+            return true;
+        }
+    }
+    return false;
+}

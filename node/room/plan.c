@@ -1,0 +1,176 @@
+#include "node/room/plan.h"
+
+/* With less than 18 default segments free, a disk store writes each message three times. */
+#define HEADROOM_SHARE 6u
+#define HEADROOM_MAX ((uint64_t)160 << 20)
+#define LEFT_TO_OTHERS 10u            /* delete_sent leaves a tenth of what the store could take to other programs */
+#define SEGMENTS_KEPT 6u              /* so much may still be in the commit log, where a trim frees nothing, */
+#define KEPT_MAX ((uint64_t)32 << 20) /* but no more than the log holds ahead of the index */
+#define SEGMENTS_ALLOCATED 4u         /* three that the log writes out in advance, and the spare */
+#define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
+#define SMALLEST_TRIM 64u             /* of the headroom; less is not worth a flush */
+
+typedef struct channels {
+    tf_room_share *list;
+    size_t count;
+    bool offers_only_sent;
+} channels;
+
+typedef uint64_t sum_at_level(const channels *all, uint64_t level);
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t most(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint64_t above(uint64_t value, uint64_t level)
+{
+    return value > level ? value - level : 0;
+}
+
+uint64_t tf_room_headroom(uint64_t size)
+{
+    return least(size / HEADROOM_SHARE, HEADROOM_MAX);
+}
+
+uint64_t tf_room_ample(uint64_t size, bool deletes_sent)
+{
+    return most(tf_room_headroom(size), deletes_sent ? size / LEFT_TO_OTHERS : 0);
+}
+
+/* The lowest level up to `high` at which a sum that rises with the level reaches `wanted`. */
+static uint64_t find_level(const channels *all, sum_at_level *sum, uint64_t wanted, uint64_t high)
+{
+    uint64_t low = 0;
+    while (low < high) {
+        const uint64_t middle = low + (high - low) / 2;
+        if (sum(all, middle) < wanted) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* -- what is deleted ----------------------------------------------------------------------------------------------- */
+
+static uint64_t offer_of(const channels *all, const tf_room_share *share)
+{
+    return share->is_sent || !all->offers_only_sent ? share->unclaimed : 0;
+}
+
+static uint64_t offered_up_to(const channels *all, uint64_t level)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        sum += least(offer_of(all, &all->list[i]), level);
+    }
+    return sum;
+}
+
+/* Cuts the largest offers down to one level, so that a quiet channel keeps its messages. */
+static void take(const channels *all, uint64_t offered, uint64_t amount)
+{
+    const uint64_t level = find_level(all, offered_up_to, offered - amount, offered);
+    for (size_t i = 0; i < all->count; i++) {
+        all->list[i].taken = above(offer_of(all, &all->list[i]), level);
+    }
+}
+
+/* The newest messages stay, unless delete_sent can prevent a refusal with them. */
+static uint64_t bytes_kept(const tf_room_facts *facts)
+{
+    const bool is_tight = facts->was_refused || facts->free < tf_room_headroom(facts->size) / 2;
+    if (facts->deletes_sent && is_tight) {
+        return 0;
+    }
+    return least(least(SEGMENTS_KEPT * facts->segment_size, KEPT_MAX), facts->size / 8 * 3);
+}
+
+/* A round frees half the headroom more than is lacking, so that rounds are rare. */
+static uint64_t bytes_wanted(const tf_room_facts *facts, const channels *all, uint64_t offered)
+{
+    const uint64_t headroom = tf_room_headroom(facts->size);
+    const uint64_t for_refusal = facts->was_refused ? least(offered / REFUSED_SHARE + 1, headroom) : 0;
+    if (facts->free < headroom) {
+        return most(headroom - facts->free + headroom / 2, for_refusal);
+    }
+    uint64_t usable = facts->free;
+    for (size_t i = 0; i < all->count; i++) {
+        usable += all->list[i].size;
+    }
+    /* A slow card may still be freeing what earlier rounds have deleted. */
+    const bool crowds_others = facts->deletes_sent && facts->free < usable / LEFT_TO_OTHERS && !facts->is_rising;
+    return most(crowds_others ? headroom / 2 : 0, for_refusal);
+}
+
+/* Returns what it has taken. */
+static uint64_t take_excess(const channels *all, uint64_t wanted)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        tf_room_share *share = &all->list[i];
+        const uint64_t cut = least(above(share->excess, share->unclaimed), wanted - sum);
+        if (cut > 0) {
+            share->taken = share->unclaimed + cut;
+            sum += cut;
+        }
+    }
+    return sum;
+}
+
+/* -- what is large ------------------------------------------------------------------------------------------------- */
+
+static uint64_t held_by_those_up_to(const channels *all, uint64_t level)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        const uint64_t held = tf_room_held(&all->list[i]);
+        sum += held <= level && !all->list[i].is_bounded ? held : 0;
+    }
+    return sum;
+}
+
+/* A channel is large if it holds more than the room. So are many smaller ones that exceed it together. The limit is
+ * half their size, because otherwise they would take turns as the smallest, and fill the store.
+ *
+ * The log's segments take their space in any case. So no channel is to blame while all would fit into them, and a small
+ * one can go on when another program has left no room at all. */
+static uint64_t find_large(const channels *all, uint64_t room, uint64_t segment_size)
+{
+    if (held_by_those_up_to(all, UINT64_MAX) <= SEGMENTS_ALLOCATED * segment_size) {
+        return UINT64_MAX;
+    }
+    const uint64_t fits = most(room, segment_size);
+    return find_level(all, held_by_those_up_to, fits + 1, 2 * fits) / 2;
+}
+
+tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares, size_t count)
+{
+    const uint64_t headroom = tf_room_headroom(facts->size);
+    const bool is_pressed = facts->free < headroom || facts->was_refused;
+    const channels all = {shares, count, .offers_only_sent = !is_pressed};
+    const uint64_t offered = offered_up_to(&all, UINT64_MAX);
+    const uint64_t deletable = above(offered, bytes_kept(facts));
+    const uint64_t wanted = bytes_wanted(facts, &all, offered);
+    const bool is_worth_it = facts->was_refused || deletable >= headroom / SMALLEST_TRIM;
+    tf_room_plan plan = {.room = facts->free + facts->freeing + deletable, .wants_space = wanted > 0};
+    take(&all, offered, is_worth_it ? least(wanted, deletable) : 0);
+    /* The last resort comes after QoS 0 has given way, at the headroom, and before sends are refused, at half of it. */
+    if (plan.room < headroom / 4 * 3) {
+        plan.room += take_excess(&all, headroom + headroom / 4 - plan.room);
+    }
+    for (size_t i = 0; i < count; i++) {
+        plan.taken += shares[i].taken;
+    }
+    /* The keys of tiny messages outgrow what a trim frees. */
+    plan.is_exhausted = facts->free < headroom / 2 || (facts->free < headroom && deletable < wanted / 2);
+    plan.large_above = find_large(&all, plan.room, facts->segment_size);
+    return plan;
+}

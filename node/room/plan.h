@@ -1,0 +1,49 @@
+/* Decides what gives way when a store is short of space, and which channels count as large. Pure.
+ *
+ * The headroom is the free space that a relay tries to keep. Room is the free space plus what may be deleted. */
+#ifndef TF_NODE_ROOM_PLAN_H
+#define TF_NODE_ROOM_PLAN_H
+
+#include "proto/types.h"
+
+/* A channel. Sizes are estimates of the space in the store. */
+typedef struct tf_room_share {
+    uint64_t size;
+    uint64_t arriving;  /* being committed, and not in `size` yet */
+    uint64_t unclaimed; /* the part of it that may be deleted */
+    uint64_t excess;    /* the part that may be deleted as a last resort, although it is claimed */
+    uint64_t taken;     /* out: to be deleted. Only a last resort exceeds `unclaimed`. */
+    bool is_sent;       /* when_full = delete_sent applies */
+    bool is_bounded;    /* its retention lets it grow no further */
+} tf_room_share;
+
+/* What cannot be deleted. */
+static inline uint64_t tf_room_held(const tf_room_share *share)
+{
+    return share->size - share->unclaimed + share->arriving;
+}
+
+typedef struct tf_room_facts {
+    uint64_t size;         /* of the file system, or store_bytes */
+    uint64_t free;         /* less the bytes that are being committed */
+    uint64_t freeing;      /* deleted recently, and not free yet */
+    uint64_t segment_size; /* 0 in a memory store */
+    bool deletes_sent;
+    bool was_refused; /* by the store, whatever its free space; a quota has this effect */
+    bool is_rising;   /* the free space has grown since the last plan */
+} tf_room_facts;
+
+typedef struct tf_room_plan {
+    uint64_t room;
+    uint64_t large_above; /* a channel with more bytes that cannot be deleted is large */
+    uint64_t taken;       /* from all channels */
+    bool wants_space;
+    bool is_exhausted; /* deleting messages is not enough, so keys should go too */
+} tf_room_plan;
+
+uint64_t tf_room_headroom(uint64_t size);
+/* No plan deletes anything while this much is free, unless the store refuses. */
+uint64_t tf_room_ample(uint64_t size, bool deletes_sent);
+tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares, size_t count);
+
+#endif

@@ -1,0 +1,260 @@
+/* Decides when a round is due, and keeps the hub's view of the room current between rounds. */
+#include "node/room/room.h"
+
+#include <stdlib.h>
+
+#include "node/room/lag.h"
+#include "node/room/round.h"
+#include "node/runtime/inspect.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/local_inbox.h"
+#include "node/runtime/loop.h"
+#include "node/runtime/node_api.h"
+#include "node/runtime/storage.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/log.h"
+
+#define ROUND_PAUSE (2 * TF_SECOND) /* a disk store starts to free space within a quarter of this */
+#define LOOKUP_POLL (2 * TF_MS)     /* about one read from a card */
+
+struct tf_room {
+    tf_local_task task;
+    tf_timer timer;
+    tf_room_config config;
+    tf_node_view view;
+    tf_shortage shortage;    /* the hub reads it */
+    char reason[TF_WHY_MAX]; /* of the shortage */
+    tf_lags lags;
+    tf_round *round;        /* NULL: none is running */
+    uint64_t free;          /* at the last run */
+    uint64_t surveyed_free; /* when the last round began */
+    uint64_t most_free;     /* since then */
+    uint64_t refusals;      /* tf_hub_shortages at that time */
+    uint64_t freeing;       /* deleted, but not seen as free space yet; it counts until `freeing_end` */
+    tf_time freeing_end;
+    tf_time pause_end;
+    uint64_t sent_deleted;
+    bool has_trimmed; /* in the last round */
+};
+
+static uint64_t less(uint64_t value, uint64_t part)
+{
+    return value > part ? value - part : 0;
+}
+
+static uint64_t committing(const tf_room *room)
+{
+    return tf_hub_load_of(room->view.hub).committing_bytes;
+}
+
+/* Without delete_sent, a disk store that only waits for its index must not cost any messages. */
+static bool was_refused(const tf_room *room, const tf_disk_space *space)
+{
+    const bool may_be_waiting = space->segment_size != 0 && !room->config.deletes_sent(room->config.ctx);
+    if (may_be_waiting) {
+        return false;
+    }
+    return room->refusals != tf_hub_load_of(room->view.hub).shortages || tf_storage_is_nearly_full(room->config.node);
+}
+
+/* -- rounds -------------------------------------------------------------------------------------------------------- */
+
+static void end_round(tf_room *room)
+{
+    tf_round_free(room->round);
+    room->round = NULL;
+}
+
+/* The warning outlasts the shortage a little, so that a store at the limit does not repeat it. */
+static uint64_t warns_below(const tf_room *room, uint64_t size)
+{
+    const uint64_t headroom = tf_room_headroom(size);
+    return room->reason[0] != '\0' ? headroom + headroom / 4 : headroom;
+}
+
+static void update_reason(tf_room *room, const tf_room_facts *facts)
+{
+    const tf_room_plan *plan = tf_round_plan(room->round);
+    const bool is_short = plan->room < warns_below(room, facts->size) || (facts->was_refused && plan->taken == 0);
+    const char *reason = is_short ? tf_round_obstacle(room->round) : "";
+    if (is_short && strcmp(reason, room->reason) != 0) {
+        TF_LOG(room->view.log, TF_LOG_WARN, "nothing_to_delete", NULL, tf_log_str("why", reason));
+    }
+    (void)tf_why(room->reason, "%s", reason);
+}
+
+static void adopt_plan(tf_room *room, const tf_room_facts *facts, tf_time now)
+{
+    const tf_room_plan *plan = tf_round_plan(room->round);
+    const bool is_described = tf_round_describe(room->round, &room->shortage);
+    room->shortage.headroom = is_described ? tf_room_headroom(facts->size) : 0;
+    room->shortage.room = plan->room + committing(room);
+    room->has_trimmed = plan->taken > 0;
+    if (plan->taken > room->freeing) {
+        room->freeing = plan->taken;
+        room->freeing_end = now + ROUND_PAUSE;
+    }
+    update_reason(room, facts);
+}
+
+static void begin_round(tf_room *room, const tf_disk_space *space)
+{
+    const tf_time now = tf_edge_now();
+    if (now >= room->freeing_end) {
+        room->freeing = 0;
+    }
+    const tf_room_facts facts = {.size = space->size,
+                                 .free = less(space->free, committing(room)),
+                                 .freeing = room->freeing,
+                                 .segment_size = space->segment_size,
+                                 .deletes_sent = room->config.deletes_sent(room->config.ctx),
+                                 .was_refused = was_refused(room, space),
+                                 .is_rising = space->free > room->surveyed_free};
+    room->surveyed_free = space->free;
+    room->most_free = facts.free;
+    room->refusals = tf_hub_load_of(room->view.hub).shortages;
+    room->pause_end = now + ROUND_PAUSE;
+    room->round = tf_round_new(&room->config, &facts);
+    if (room->round == NULL) {
+        return;
+    }
+    adopt_plan(room, &facts, now);
+    if (tf_round_plan(room->round)->wants_space) {
+        tf_timer_set(&room->timer, now);
+    } else {
+        end_round(room);
+    }
+}
+
+/* The timer also ends a pause, since the turn that follows runs the task. */
+static void on_timer(void *ctx)
+{
+    tf_room *room = ctx;
+    (void)tf_local_hub_enter(room->config.node);
+    if (room->round == NULL) {
+        return;
+    }
+    if (!tf_round_finish(room->round, &room->sent_deleted)) {
+        tf_timer_set(&room->timer, tf_edge_now() + LOOKUP_POLL);
+        return;
+    }
+    end_round(room);
+    if (room->has_trimmed) {
+        tf_timer_set(&room->timer, room->pause_end);
+    }
+}
+
+/* -- between rounds ------------------------------------------------------------------------------------------------ */
+
+/* Used space is lost room. New free space is no gain if it comes from a trim, since that was room already. */
+static tf_disk_space follow_space(tf_room *room, bool measures)
+{
+    const tf_disk_space space = tf_storage_space(room->config.node, measures);
+    room->shortage.room = less(room->shortage.room, less(room->free, space.free));
+    room->freeing = less(room->freeing, less(space.free, room->free));
+    if (room->shortage.room < space.free) {
+        room->shortage.room = space.free;
+    }
+    room->free = space.free;
+    return space;
+}
+
+static bool is_ample(const tf_room *room, const tf_disk_space *space)
+{
+    const uint64_t free_bytes = less(space->free, committing(room));
+    return free_bytes >= tf_room_ample(space->size, room->config.deletes_sent(room->config.ctx)) &&
+           free_bytes >= warns_below(room, space->size) && !was_refused(room, space);
+}
+
+/* Freed space appears late. So a round follows after a pause, or as soon as a quarter of the headroom, or of what
+ * was left of it, has been used. */
+static bool is_due(tf_room *room, const tf_disk_space *space)
+{
+    const uint64_t free_bytes = less(space->free, committing(room));
+    if (free_bytes > room->most_free) {
+        room->most_free = free_bytes;
+    }
+    const uint64_t headroom = tf_room_headroom(space->size);
+    const uint64_t step = (room->most_free < headroom ? room->most_free : headroom) / 4;
+    return free_bytes + step < room->most_free || tf_edge_now() >= room->pause_end;
+}
+
+/* The hub judges only by a survey, because free space alone says nothing about what could be deleted. */
+static void end_shortage(tf_room *room, const tf_disk_space *space)
+{
+    room->shortage.headroom = 0;
+    room->reason[0] = '\0';
+    room->most_free = space->free;
+}
+
+static bool run(tf_local_task *task)
+{
+    tf_room *room = TF_CONTAINER(task, tf_room, task);
+    const bool was_short = room->reason[0] != '\0';
+    tf_lags_update(&room->lags, tf_hub_load_of(room->view.hub).accepted);
+    tf_disk_space space = follow_space(room, false);
+    if (room->round != NULL) {
+        return false;
+    }
+    if (is_ample(room, &space)) {
+        end_shortage(room, &space);
+    } else if (is_due(room, &space)) {
+        space = follow_space(room, true); /* another program may have made room */
+        begin_round(room, &space);
+    }
+    return was_short != (room->reason[0] != '\0'); /* bridges report that */
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void stop_task(tf_local_task *task)
+{
+    tf_list_remove(&task->in_node);
+}
+
+tf_room *tf_room_new(const tf_room_config *config)
+{
+    tf_room *room = malloc(sizeof(*room));
+    if (room == NULL) {
+        return NULL;
+    }
+    *room =
+        (tf_room){.task = {.run = run, .free = stop_task}, .config = *config, .view = tf_node_inspect(config->node)};
+    room->refusals = tf_hub_load_of(room->view.hub).shortages;
+    room->shortage.reason = room->reason;
+    tf_map_init(&room->shortage.released, room->view.mem, room->view.instance);
+    tf_map_init(&room->shortage.classes, room->view.mem, room->view.instance);
+    tf_map_init(&room->shortage.lagging, room->view.mem, room->view.instance);
+    tf_lags_init(&room->lags, &room->config, &room->shortage.lagging);
+    tf_hub_watch_shortage(room->view.hub, &room->shortage);
+    tf_timer_init(&room->timer, config->node, on_timer, room);
+    tf_local_task_start(config->node, &room->task);
+    return room;
+}
+
+void tf_room_reload(tf_room *room)
+{
+    end_round(room);
+    tf_lags_clear(&room->lags);
+    room->pause_end = 0;
+}
+
+void tf_room_free(tf_room *room)
+{
+    stop_task(&room->task);
+    tf_timer_stop(&room->timer);
+    tf_hub_watch_shortage(room->view.hub, NULL);
+    end_round(room);
+    tf_lags_clear(&room->lags);
+    tf_map_clear(&room->shortage.released);
+    tf_map_clear(&room->shortage.classes);
+    free(room);
+}
+
+tf_room_status tf_room_get_status(const tf_room *room)
+{
+    tf_store_stats stats;
+    tf_node_get_store_stats(room->config.node, &stats);
+    const bool is_stuck = stats.state == TF_STORE_FULL && !room->has_trimmed;
+    return (tf_room_status){room->sent_deleted, is_stuck ? room->reason : ""};
+}

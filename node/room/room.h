@@ -1,0 +1,47 @@
+/* The one owner of a store's space. It deletes what nobody waits for, and tells the hub which channels must give way
+ * when that is not enough. It runs with its node. Not for a shared store, whose other readers it cannot see. */
+#ifndef TF_NODE_ROOM_ROOM_H
+#define TF_NODE_ROOM_ROOM_H
+
+#include "node/bridge/view.h"
+
+#define TF_ROOM_BRIDGES_MAX 64u /* the bits of a word */
+
+typedef struct tf_room tf_room;
+
+/* Which of a channel's limits are MQTT's defaults. Those give way, while configured ones do not. */
+typedef struct tf_room_defaults {
+    bool max_bytes;
+    bool dedup_age;    /* the short one */
+    bool is_set_aside; /* it holds the messages that a broker has refused */
+} tf_room_defaults;
+
+/* A node, and what only its relay knows. The functions get `ctx`. */
+typedef struct tf_room_config {
+    tf_node *node;
+    const void *ctx;
+    const tf_node_id *broker_owner; /* of the cursors of bridges to brokers */
+    uint64_t set_aside_least;       /* bytes that such a channel may always keep */
+    /* Each bridge, or each bridge to a broker, by an index from 0. False: there are no more. */
+    bool (*bridge_at)(const void *ctx, size_t at, tf_bridge_view *out);
+    bool (*broker_at)(const void *ctx, size_t at, tf_bridge_view *out);
+    /* The first seq of a channel that an MQTT session may still need, or UINT64_MAX. */
+    uint64_t (*first_owed)(const void *ctx, tf_slice channel);
+    tf_room_defaults (*defaults_of)(const void *ctx, const char *channel);
+    bool (*deletes_sent)(const void *ctx);
+} tf_room_config;
+
+typedef struct tf_room_status {
+    uint64_t sent_deleted; /* messages */
+    const char *obstacle;  /* empty unless the store is full and nothing can be deleted; valid until the node runs */
+} tf_room_status;
+
+/* NULL: out of memory. */
+tf_room *tf_room_new(const tf_room_config *config);
+/* Call it before the node is freed. */
+void tf_room_free(tf_room *room);
+/* The limits or the bridges may have changed. */
+void tf_room_reload(tf_room *room);
+tf_room_status tf_room_get_status(const tf_room *room);
+
+#endif

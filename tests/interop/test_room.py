@@ -1,0 +1,367 @@
+"""What gives way when a store is short of room, on a small disk and in a small memory store."""
+import contextlib
+import os
+import threading
+
+from mqtt import clients, wire
+
+import admin
+import lib
+import machine
+import manual
+from lib import until
+
+MIB = 1 << 20
+SIZE = 24 * MIB  # so the headroom is 4 MiB
+FRAME = 100_000
+KEPT = {"version": 4, "clean": False}
+DEPOT = """\
+[store]
+kind = memory
+[channel "cars/{peer}/*"]
+write = {peer}
+read = group:ops
+manage = group:ops
+max_bytes = 1MiB
+[channel "cmd/{peer}"]
+read = {peer}
+write = group:ops
+"""
+VEHICLE = """\
+[node]
+accept = local
+name = {name}
+[store]
+when_full = delete_sent
+{store}
+[peer "depot"]
+ticket = {ticket}
+[mqtt]
+anonymous = yes
+[topic "#"]
+channel = up/data
+[bridge "{section}"]
+peer = depot
+push = up/* cars/{{self}}/*
+pull = cmd/{{self}} cmd
+{more}
+"""
+
+
+class Relay(clients.Relay):
+    """It has the default segment size."""
+
+    def __init__(self, world, config):
+        super().__init__(world, config, data="disk/relay", allow=())
+        self.admin = admin.Admin(world, "disk/relay")
+
+    def configure(self, config):
+        self.config = self.world.write("relay.conf", config + "\n")
+
+    @property
+    def uri(self):
+        return self.relay.uri.partition("?")[0]
+
+    def send(self, channel, count=1, size=100, *options):
+        return self.world.pub(self.uri, channel, "--count", str(count), "--size", str(size), *options)
+
+    def fill(self, channel, size=FRAME):
+        """Leaves the publisher waiting. A disk store also refuses for a moment while its index is behind."""
+        pub = self.send(channel, 2 * SIZE // size, size)
+        until(self.admin.status, lambda status: "short_of_room" in status["store"] and not status["ready"])
+        return pub
+
+    def info(self, channel):
+        return machine.info(self.world, self, channel)
+
+    def not_stored(self):
+        return self.admin.metrics()["mqtt_not_stored_total"]
+
+
+def gateway(world, store, more=""):
+    return Relay(world, f"[node]\naccept = local\n[store]\n{store}\n{clients.ANONYMOUS}{more}")
+
+
+class Fleet:
+    def __init__(self, world, store, more=""):
+        self.world, self.store, self.more = world, store, more
+        self.depot = world.relay("-c", world.write("depot.conf", DEPOT), allow=(), data="depot")
+        self.admin = admin.Admin(world, "depot")
+        world.twofold("enroll", self.invite("alice", "--group", "ops"), "--as", "depot").ends(lib.OK)
+        self.ticket = self.invite("car7")
+        self.car = Relay(world, self.config())
+        self.car.relay.err.wait_for("event=session_started")
+
+    def invite(self, *arguments):
+        return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
+
+    def config(self, section="fleet", name="car7"):
+        return VEHICLE.format(store=self.store, ticket=self.ticket, section=section, name=name, more=self.more)
+
+    def wait_sent(self):
+        until(lambda: self.car.admin.status()["bridges"][0]["push"], lambda push: push["sent"] > push["backlog"] == 0)
+
+    def wait_row(self, reason):
+        def row():
+            return next(row for row in self.admin.status()["fleet"]["peers"] if row["name"] == "car7")
+        return until(row, lambda row: reason in row["stall_reason"])
+
+    def close(self, channel):
+        """The depot refuses this channel from now on."""
+        self.car.send("up/" + channel).ends(lib.OK)
+        self.wait_sent()
+        self.world.twofold("channel", "close", "depot", "cars/car7/" + channel).ends(lib.OK)
+
+    def check_quiet_channels(self):
+        self.world.pub(self.car.uri, "up/gps", "here").ends(lib.OK)
+        self.world.twofold("pub", "depot", "cmd/car7", "stop").succeeds()
+        for uri, channel, body in ("depot", "cars/car7/gps", b"here\n"), (self.car.uri, "cmd", b"stop\n"):
+            sub = self.world.twofold("sub", uri, channel, "--from", "first", "--wait-for-channel", "-n", "1")
+            assert sub.ends(lib.OK)[0] == body
+
+
+def frames(relay, topic, count, size=FRAME):
+    """Publishes at QoS 0, and waits until a subscriber has each."""
+    client, watcher = relay.raw(version=4), relay.raw().subscribe(topic)
+    for _ in range(count):
+        client.send(wire.publish(4, topic, bytes(size)))
+        watcher.receive(topic)
+    client.disconnect()
+    watcher.disconnect()
+
+
+# -- delete_sent -------------------------------------------------------------------------------------------------------
+
+
+def check_renamed_bridge_goes_on_deleting(world, store):
+    fleet = Fleet(world, store)
+    fleet.car.send("up/cam", 40).ends(lib.OK)
+    until(lambda: fleet.car.info("up/cam")["cursors"])
+    fleet.car.reload(fleet.config(section="depot"))
+    fleet.car.send("up/cam", 2 * SIZE // FRAME, FRAME).ends(lib.OK)
+    assert any(cursor["name"].startswith("bridge:fleet:") for cursor in fleet.car.info("up/cam")["cursors"])
+
+
+def test_vehicle_with_a_new_key_goes_on_deleting(world):
+    with machine.small_disk(world, str(SIZE)):
+        fleet = Fleet(world, "")
+        fleet.car.send("up/cam", 40).ends(lib.OK)
+        fleet.wait_sent()
+        fleet.car.stop()
+        os.unlink(world.path("disk/relay/key"))
+        fleet.ticket = fleet.invite("car8")
+        fleet.car.configure(fleet.config(name="car8"))
+        fleet.car.start()
+        fleet.car.send("up/cam", 2 * SIZE // FRAME, FRAME).ends(lib.OK)
+
+
+def check_pull_of_a_peer_keeps_its_messages_and_the_depot_is_told(world, store):
+    fleet = Fleet(world, store)
+    car, key = fleet.car, fleet.car.uri.removeprefix("twofold://").partition("@")[0]
+    car.send("up/cam").ends(lib.OK)
+    config = f'[peer "car"]\nkey = {key}\nuri = {car.uri}\n[bridge "fleet"]\npeer = car\npull = up/cam copy\n'
+    logger = world.relay("-c", world.write("logger.conf", config), data="logger")
+    until(lambda: [cursor["next"] for cursor in car.info("up/cam")["cursors"]].count(2) == 2)
+    machine.stop(logger)
+    pub = car.fill("up/cam")
+    row = fleet.wait_row('short of room: up/cam waits for the cursor "bridge:fleet:')
+    assert not row["stalled"] and car.info("up/cam")["first"] <= 2
+    world.relay("-c", world.path("logger.conf"), data="logger")
+    pub.ends(lib.OK)
+
+
+def check_connected_vehicle_stores_all_qos_0(world, store):
+    fleet = Fleet(world, store)
+    for _ in range(3 * SIZE // (2 * MIB)):  # each batch is a backlog of half the headroom
+        frames(fleet.car, "cam", 2 * MIB // FRAME)
+        fleet.wait_sent()
+    assert fleet.car.not_stored() == 0 and fleet.car.info("up/data")["first"] > 1
+
+
+# -- large channels ----------------------------------------------------------------------------------------------------
+
+
+def check_refused_channel_stops_no_other(world, store, size=FRAME):
+    fleet = Fleet(world, store)
+    fleet.close("cam")
+    fleet.car.fill("up/cam", size)
+    fleet.check_quiet_channels()
+    row = fleet.wait_row("; short of room: up/cam waits for its bridge")
+    assert row["stall_reason"].startswith("up/cam: channel_closed")
+    assert fleet.car.admin.metrics()["store_short_of_room"] == 1
+    assert fleet.car.info("up/cam")["first"] <= 2
+
+
+def check_burst_of_the_largest_messages_stops_no_other_channel(world, store):
+    check_refused_channel_stops_no_other(world, store, 1_000_000)
+
+
+def test_burst_on_a_slow_disk_leaves_room_for_another_channel(world):
+    disk = machine.control(world)
+    with machine.small_disk(world, str(SIZE)):
+        relay = gateway(world, "")
+        relay.send("cam").ends(lib.OK)
+        disk.holds_syncs = 1
+        for _ in range(6):
+            relay.send("cam", 8, 1_000_000)
+        relay.relay.err.wait_match("event=store_not_writable .*cam is the largest")
+        disk.holds_syncs = 0
+        relay.send("gps", 100).ends(lib.OK)
+
+
+def check_many_channels_leave_room_for_a_quiet_one(world, store):
+    names = [f"cam{number}" for number in range(100)]
+    relay = gateway(world, store, '[channel "*"]\nread = any\nwrite = any\nmax_bytes = 1GiB\n' +
+                    "".join(f'[topic "{name}"]\nchannel = {name}\n' for name in names))
+    client = relay.raw(version=4)
+    for _ in range(3 * SIZE // 2 // len(names) // 20_000):
+        client.send(*(wire.publish(4, name, bytes(20_000)) for name in names))
+    client.publish("alarm", "fire")
+    assert relay.not_stored() > 0
+    relay.send("gps", 1000).ends(lib.OK)
+
+
+def check_high_priority_has_a_reserve(world, store):
+    relay = gateway(world, store, '[channel "alarms"]\nread = any\nwrite = any\npriority = high\n'
+                                  '[channel "*"]\nread = any\nwrite = any\n')
+    for name in "alarms", "log":
+        relay.send(name, 5 * MIB // FRAME, FRAME).ends(lib.OK)
+    relay.fill("cam")
+    until(lambda: relay.send("log", 1, 100, "--retry-limit", "100ms").wait() == lib.NEGATIVE)
+    relay.send("alarms", 10).ends(lib.OK)
+
+
+def check_channel_at_its_retention_limit_is_not_refused(world, store):
+    relay = gateway(world, store, '[channel "ring"]\nread = any\nwrite = any\nmax_count = 50\n'
+                                  '[channel "*"]\nread = any\nwrite = any\n')
+    relay.send("ring", 50, FRAME).ends(lib.OK)
+    relay.fill("cam")
+    relay.send("ring", 10, FRAME).ends(lib.OK)
+
+
+def check_qos_0_gives_way_to_an_alarm_without_a_link(world, store):
+    fleet = Fleet(world, store)
+    fleet.depot.kill()
+    frames(fleet.car, "cam", 3 * SIZE // 2 // FRAME)
+    siren = fleet.car.raw().subscribe("alarm/#", qos=1)
+    fleet.car.raw().publish("alarm/fire", "on").publish("alarm/door", "open", qos=0, retain=True).publish("end")
+    siren.receive("alarm/fire", "on")
+    assert fleet.car.not_stored() > 0 and fleet.car.info("up/data")["first"] == 1
+    tail = world.twofold("sub", fleet.car.uri, "up/data", "--from", str(fleet.car.info("up/data")["head"] - 2), "-n", "2")
+    assert tail.ends(lib.OK)[0] == b"on\nopen\n"
+
+
+def check_default_retention_fits(world, store):
+    relay = gateway(world, store)
+    for _ in range(6):
+        frames(relay, "cam", SIZE // 3 // FRAME)
+        relay.raw().publish("meter", "1")
+    assert relay.info("mqtt")["first"] > 1
+
+
+# -- a push to a broker that is down -----------------------------------------------------------------------------------
+
+
+def check_backlog_survives(world, store, limit="", noise=(3 * SIZE // 2 // FRAME, FRAME), before=0):
+    cloud = clients.Mosquitto(world)
+    cloud.stop()
+    relay = gateway(world, store, f'[channel "mqtt"]\nread = any\nwrite = any\n{limit}\n'
+                                  f'[bridge "cloud"]\npush = meter/#\nbroker = mqtt://127.0.0.1:{cloud.port}\n')
+    client = relay.raw(version=4)
+    client.send(wire.publish(4, "tiny", "x") * before)
+    for number in range(20):
+        client.publish("meter/a", str(number))
+        frames(relay, "cam", noise[0] // 20, noise[1])
+    assert relay.not_stored() > 0
+    cloud.start()
+    push = until(lambda: relay.admin.status()["bridges"][0]["push"], lambda push: push["backlog"] == 0)
+    assert (push["sent"], push["lost"]) == (20, 0)
+    until(lambda: (relay.not_stored(), frames(relay, "cam", 1, 10), relay.not_stored()), lambda n: n[0] == n[2])
+
+
+def check_qos_0_does_not_fill_the_store_behind_a_backlog(world, store):
+    check_backlog_survives(world, store)
+
+
+def check_qos_0_does_not_evict_a_backlog_by_size(world, store):
+    check_backlog_survives(world, store, "max_bytes = 4MiB", (100, FRAME), before=5000)
+
+
+def check_qos_0_does_not_evict_a_backlog_by_count(world, store):
+    check_backlog_survives(world, store, "max_count = 200", (400, 10))
+
+
+def test_qos_0_for_a_durable_reader_is_stored_behind_a_backlog(world):
+    cloud = clients.Mosquitto(world)
+    cloud.stop()
+    os.mkdir(world.path("disk"))
+    relay = gateway(world, "", '[channel "mqtt"]\nread = any\nwrite = any\nmax_count = 200\n'
+                               f'[bridge "cloud"]\npush = meter/#\nbroker = mqtt://127.0.0.1:{cloud.port}\n')
+    relay.raw().publish("meter/a", "1")
+    world.twofold("sub", relay.uri, "mqtt", "--durable", "logger", "--from", "first", "-n", "1").ends(lib.OK)
+    frames(relay, "cam", 180, 10)
+    assert relay.not_stored() == 0
+
+
+# -- the manual's vehicle ----------------------------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def least_free(path):
+    """Yields a list, whose only item is the smallest share of the file system that was seen to be free."""
+    least, ended = [1.0], threading.Event()
+
+    def watch():
+        while not ended.wait(0.005):
+            space = os.statvfs(path)
+            least[0] = min(least[0], space.f_bavail / space.f_blocks)
+
+    thread = threading.Thread(target=watch)
+    thread.start()
+    try:
+        yield least
+    finally:
+        ended.set()
+        thread.join()
+
+
+@lib.long
+def test_vehicle_of_the_manual_leaves_a_tenth_of_its_card_free(world):
+    os.truncate(world.write("image", ""), 64 * MIB)
+    clients.run(world, "mkfs.ext4", "-q", "-m", "0", world.path("image")).ends(lib.OK)
+    with machine.mounted(world, "-o", "loop", world.path("image")):
+        fleet = Fleet(world, "")
+        fleet.car.stop()
+        text = manual.block("fleet.md", "cat > vehicle.conf").split("<<EOF\n")[1].split("EOF\n")[0]
+        lines = [line for line in text.splitlines() if not line.startswith("options")]  # it has no such uplinks
+        fleet.car.configure("\n".join(lines).replace("TICKET", fleet.ticket).replace("[node]", "[node]\nname = car7"))
+        fleet.car.start()
+        with least_free(world.path("disk")) as least:
+            for _ in range(640 * MIB // (10 * FRAME)):
+                fleet.car.send("up/cam", 10, FRAME).ends(lib.OK)
+                fleet.wait_sent()
+        print(f"        at least {least[0]:.1%} was free")
+        assert least[0] >= 0.1
+        fleet.check_quiet_channels()
+
+
+def on_a_disk(check):
+    def test(world):
+        with machine.small_disk(world, str(SIZE)):
+            check(world, "")
+    return test
+
+
+def in_memory(check):
+    def test(world):
+        os.mkdir(world.path("disk"))
+        check(world, f"kind = memory\n[limits]\nstore_bytes = {SIZE}")
+    return test
+
+
+HELPERS = {"check_backlog_survives"}
+for name in [name for name in globals() if name.startswith("check_") and name not in HELPERS]:
+    for store in on_a_disk, in_memory:
+        globals()[f"test_{name.removeprefix('check_')}_{store.__name__}"] = store(globals()[name])
+
+lib.main(globals())
