@@ -247,7 +247,8 @@ def check_qos_0_gives_way_to_an_alarm_without_a_link(world, store):
     fleet.car.raw().publish("alarm/fire", "on").publish("alarm/door", "open", qos=0, retain=True).publish("end")
     siren.receive("alarm/fire", "on")
     assert fleet.car.not_stored() > 0 and fleet.car.info("up/data")["first"] == 1
-    tail = world.twofold("sub", fleet.car.uri, "up/data", "--from", str(fleet.car.info("up/data")["head"] - 2), "-n", "2")
+    head = fleet.car.info("up/data")["head"]
+    tail = world.twofold("sub", fleet.car.uri, "up/data", "--from", str(head - 2), "-n", "2")
     assert tail.ends(lib.OK)[0] == b"on\nopen\n"
 
 

@@ -1,0 +1,106 @@
+/* What a store that is short of space deletes, and which of its channels are large. */
+#include "node/lab/sim/support.h"
+#include "node/room/plan.h"
+#include "tests/support/check_main.h"
+
+#define MIB ((uint64_t)1 << 20)
+#define CHANNELS_MAX 201u
+
+static uint64_t below(tf_test_random *random, uint64_t bound)
+{
+    return tf_test_random_below(random, bound + 1);
+}
+
+static size_t make_shares(tf_test_random *random, const tf_room_facts *facts, tf_room_share *shares)
+{
+    const size_t count = (size_t)below(random, 12);
+    for (size_t i = 0; i < count; i++) {
+        const uint64_t size = below(random, (facts->size - facts->free) / count) >> below(random, 12);
+        shares[i] = (tf_room_share){.size = size,
+                                    .unclaimed = tf_test_random_chance(random, 1, 3) ? 0 : below(random, size),
+                                    .excess = tf_test_random_chance(random, 1, 8) ? below(random, size) : 0,
+                                    .is_sent = facts->deletes_sent && tf_test_random_chance(random, 1, 2)};
+    }
+    return count;
+}
+
+static void check_share(const tf_room_facts *facts, const tf_room_share *share, uint64_t most_left)
+{
+    const uint64_t headroom = tf_room_headroom(facts->size);
+    if (share->taken > share->unclaimed) {
+        ck_assert_uint_le(share->taken, share->excess);
+        ck_assert_uint_lt(facts->free, headroom);
+    } else if (share->taken > 0) {
+        ck_assert(share->is_sent || facts->free < headroom || facts->was_refused);
+        ck_assert_uint_eq(share->unclaimed - share->taken, most_left);
+    }
+}
+
+START_TEST(plan_takes_only_unclaimed_bytes_and_from_the_largest_channels)
+{
+    tf_test_random random;
+    tf_test_random_init(&random, 1);
+    for (unsigned round = 0; round < 2000; round++) {
+        tf_room_share shares[CHANNELS_MAX];
+        tf_room_facts facts = {.size = MIB << below(&random, 16),
+                               .deletes_sent = tf_test_random_chance(&random, 1, 2),
+                               .was_refused = tf_test_random_chance(&random, 1, 8)};
+        facts.free = below(&random, facts.size) >> below(&random, 8);
+        facts.segment_size = tf_test_random_chance(&random, 1, 2) ? facts.size / 128 : 0;
+        const size_t count = make_shares(&random, &facts, shares);
+        const tf_room_plan plan = tf_room_make_plan(&facts, shares, count);
+        uint64_t most_left = 0;
+        for (size_t i = 0; i < count; i++) {
+            const bool is_offered = shares[i].is_sent || facts.free < tf_room_headroom(facts.size) || facts.was_refused;
+            if (is_offered && shares[i].taken <= shares[i].unclaimed &&
+                shares[i].unclaimed - shares[i].taken > most_left) {
+                most_left = shares[i].unclaimed - shares[i].taken;
+            }
+        }
+        for (size_t i = 0; i < count; i++) {
+            check_share(&facts, &shares[i], most_left);
+        }
+        ck_assert_uint_ge(plan.room, facts.free);
+        ck_assert(plan.taken == 0 || plan.wants_space);
+        ck_assert(plan.taken == 0 || facts.was_refused || facts.free < tf_room_ample(facts.size, facts.deletes_sent));
+    }
+}
+
+START_TEST(plan_leaves_a_tenth_of_a_large_card_to_other_programs)
+{
+    tf_room_share shares[] = {{.size = 20000 * MIB, .unclaimed = 20000 * MIB, .is_sent = true},
+                              {.size = 1000 * MIB, .unclaimed = 1000 * MIB}};
+    tf_room_facts facts = {.size = 32000 * MIB, .free = 200 * MIB, .segment_size = 8 * MIB, .deletes_sent = true};
+    for (tf_room_plan plan; (plan = tf_room_make_plan(&facts, shares, 2)).taken > 0;) {
+        ck_assert_uint_eq(shares[1].taken, 0);
+        ck_assert_uint_ge(plan.room, tf_room_headroom(facts.size));
+        shares[0].size = shares[0].unclaimed -= plan.taken;
+        facts.free += plan.taken;
+    }
+    ck_assert_uint_ge(facts.free, 2120 * MIB);
+    ck_assert_uint_le(facts.free, 2200 * MIB);
+}
+
+START_TEST(plan_blames_many_equal_channels_but_no_quiet_one)
+{
+    tf_room_share shares[CHANNELS_MAX] = {{.size = 20000}};
+    for (size_t i = 1; i < CHANNELS_MAX; i++) {
+        shares[i].size = 170000 + i;
+    }
+    tf_room_facts facts = {.size = 40 * MIB, .free = 3 * MIB, .segment_size = MIB / 4};
+    tf_room_plan plan = tf_room_make_plan(&facts, shares, CHANNELS_MAX);
+    ck_assert(plan.large_above >= shares[0].size && plan.large_above < shares[1].size);
+
+    shares[1].size = 30 * MIB;
+    ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 2).large_above, facts.free);
+    facts.free = 0;
+    ck_assert_uint_gt(tf_room_make_plan(&facts, shares, 2).large_above, shares[0].size);
+}
+
+int main(void)
+{
+    const TTest *const tests[] = {plan_takes_only_unclaimed_bytes_and_from_the_largest_channels,
+                                  plan_leaves_a_tenth_of_a_large_card_to_other_programs,
+                                  plan_blames_many_equal_channels_but_no_quiet_one, NULL};
+    return tf_test_run("node/room/plan", tests);
+}
