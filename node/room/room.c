@@ -33,6 +33,7 @@ struct tf_room {
     uint64_t freeing;       /* deleted, but not seen as free space yet; it counts until `freeing_end` */
     tf_time freeing_end;
     tf_time pause_end;
+    tf_time measure_at;
     uint64_t sent_deleted;
     bool has_trimmed; /* in the last round */
 };
@@ -159,6 +160,16 @@ static tf_disk_space follow_space(tf_room *room, bool measures)
     return space;
 }
 
+/* A store measures only after its own work. Under quiet traffic, that is too rare to give way to another program. */
+static bool must_measure(tf_room *room)
+{
+    if (!room->config.deletes_sent(room->config.ctx) || tf_edge_now() < room->measure_at) {
+        return false;
+    }
+    room->measure_at = tf_edge_now() + ROUND_PAUSE;
+    return true;
+}
+
 static bool is_ample(const tf_room *room, const tf_disk_space *space)
 {
     const uint64_t free_bytes = less(space->free, committing(room));
@@ -192,7 +203,7 @@ static bool run(tf_local_task *task)
     tf_room *room = TF_CONTAINER(task, tf_room, task);
     const bool was_short = room->reason[0] != '\0';
     tf_lags_update(&room->lags, tf_hub_load_of(room->view.hub).accepted);
-    tf_disk_space space = follow_space(room, false);
+    tf_disk_space space = follow_space(room, must_measure(room));
     if (room->round != NULL) {
         return false;
     }

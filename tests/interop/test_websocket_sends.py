@@ -151,10 +151,15 @@ def test_rate_counts_per_user(world):
     second.is_closed("unavailable", 4503)
     third = gateway.native(channel="e")
     third.send(text(None, "x" * 1000), text("after")).settle()
-    clock.passed_s = 2000
-    third.send({"type": "ping"})
-    while (event := third.next())["type"] == "heartbeat":
-        pass
+    events = []
+    for seconds in range(50, 2001, 50):  # a longer step would end the connection as idle, unless the ping came first
+        clock.passed_s = seconds
+        third.send({"type": "ping", "nonce": seconds})
+        while (event := third.next()).get("nonce") != seconds:
+            events += [event] * (event["type"] != "heartbeat")
+    event = events[0] if events else third.next()
+    while event["type"] == "heartbeat":
+        event = third.next()
     assert (event["clientId"], event["seq"]) == ("after", 2)
     gateway.stop()
 
