@@ -65,7 +65,10 @@ groups:
 
       # Add space, set retention or trim channels.
       - alert: TwofoldStoreFilling
-        expr: twofold_store_free_bytes < 0.1 * twofold_store_bytes or predict_linear(twofold_store_free_bytes[1h], 4 * 3600) < 0
+        expr: >-
+          twofold_store_short_of_room == 1
+          or twofold_store_free_bytes < 0.1 * twofold_store_bytes
+          or predict_linear(twofold_store_free_bytes[1h], 4 * 3600) < 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "The store is running out of space"}

@@ -121,6 +121,16 @@ tests:
           - {labels: '{alertname="TwofoldStoreFilling"}', value: 1}
           - {labels: '{alertname="TwofoldNotReady"}', value: 1}
           - {labels: '{alertname="TwofoldStoreErrors"}', value: 1}
+  - name: a store that holds its free space by shedding messages
+    interval: 1m
+    input_series:
+      - {series: 'twofold_store_free_bytes', values: 3000x20}
+      - {series: 'twofold_store_short_of_room', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TwofoldStoreFilling"}', value: 1}
   - name: a slow subscriber and a bad configuration
     interval: 1m
     input_series:

@@ -1,4 +1,5 @@
 """What gives way when a store is short of room, on a small disk and in a small memory store."""
+# takes long
 import contextlib
 import os
 import threading
@@ -14,7 +15,6 @@ from lib import until
 MIB = 1 << 20
 SIZE = 24 * MIB  # so the headroom is 4 MiB
 FRAME = 100_000
-KEPT = {"version": 4, "clean": False}
 DEPOT = """\
 [store]
 kind = memory
