@@ -12,6 +12,8 @@ tf_program(sim_fleet
         mqtt.c
         operator.c
         plan.c
+        retained.c
+        room.c
         shell.c
         sim_fleet.c
         traffic.c
@@ -30,7 +32,7 @@ if(quick) # one relay and two, with most kinds of incident between them
     set(seeds --seeds 653..654)
 endif()
 tf_test(sim_fleet sim 1800 ${seeds})
-tf_sim_case(sim_fleet_replays sim_fleet --seeds 653 --with restore --twice)
+tf_sim_case(sim_fleet_replays sim_fleet --seeds 2746 --shift 2 --twice)
 tf_long_sim_case(sim_fleet_refused_clone_waits_cheaply sim_fleet --seeds 33 --shift 3)
 tf_sim_case(sim_fleet_first_messages_have_the_senders_name sim_fleet --seeds 530 --shift 0)
 tf_sim_case(sim_fleet_delayed_hello_is_no_conflict sim_fleet --seeds 355 --shift 0)
@@ -42,3 +44,11 @@ tf_sim_case(sim_fleet_unread_topic_leaves_room_on_a_small_card sim_fleet --seeds
 tf_sim_case(sim_fleet_unread_topic_evicts_no_queued_message sim_fleet --seeds 36 --shift 4)
 tf_long_sim_case(sim_fleet_blocked_udp_is_cheap sim_fleet --seeds 3686)
 tf_long_sim_case(sim_fleet_route_throttled_from_its_start_holds_no_backlog sim_fleet --seeds 2746)
+tf_sim_case(sim_fleet_closed_channel_leaves_room_for_quiet_ones sim_fleet --seeds 76 --shift 3)
+tf_sim_case(sim_fleet_sent_messages_give_way_after_a_rename sim_fleet --seeds 45 --shift 2)
+tf_long_sim_case(sim_fleet_sent_messages_give_way_after_a_new_key sim_fleet --seeds 38 --shift 2)
+tf_sim_case(sim_fleet_resets_are_no_refusal_by_the_broker sim_fleet --seeds 23 --shift 4)
+tf_sim_case(sim_fleet_retained_values_cross_a_gap_to_the_broker sim_fleet --seeds 82 --shift 1)
+tf_long_sim_case(sim_fleet_retained_values_cross_a_gap_to_the_depot sim_fleet --seeds 7 --shift 2)
+tf_long_sim_case(sim_fleet_retained_values_cross_a_gap_to_a_parked_vehicle sim_fleet --seeds 47 --shift 4)
+tf_long_sim_case(sim_fleet_quiet_vehicle_notices_another_writer sim_fleet --seeds 56)

@@ -2,9 +2,7 @@
 #include "tests/sim/fleet/fleet.h"
 
 #define DEPOT_AGE (30 * DAY)     /* max_age in the manual's file */
-#define COMMAND_AGE (7 * DAY)    /* the default for channels that MQTT publishes to */
 #define CLONE_ALTERNATIONS 3u    /* fewer could be a rollback */
-#define PROMPT (3 * TF_SECOND)   /* on fast links, including a failover between routes */
 #define DETOUR (15 * TF_SECOND)  /* enough to move to another relay, or to give up on a refused message */
 #define PATIENT (90 * TF_SECOND) /* on poor links */
 
@@ -36,6 +34,15 @@ static bool is_of_this_shift(const fleet *f, const message *m)
 
 /* -- what the stores have ------------------------------------------------------------------------------------------ */
 
+static bool has_had_key(const vehicle *v, const char *id)
+{
+    bool has_had = strcmp(v->machine.id, id) == 0;
+    for (unsigned i = 0; i < v->former_id_count; i++) {
+        has_had |= strcmp(v->former_ids[i], id) == 0;
+    }
+    return has_had;
+}
+
 static void check_at_depot(reading *r, message *m, const tf_event *event)
 {
     char channel[64];
@@ -43,12 +50,12 @@ static void check_at_depot(reading *r, message *m, const tf_event *event)
     const vehicle *from = &f->vehicles[m->vehicle];
     const char *topic = streams[m->stream].topic;
     FORMAT(channel, "cars/car%u/%.*s", m->name, (int)strcspn(topic, "/"), topic);
-    if (strcmp(tf_event_text(event, "channel"), channel) != 0 ||
-        strcmp(tf_event_text(event, "sender"), from->machine.id) != 0 || m->sent_at >= from->cut_off_at) {
+    if (strcmp(tf_event_text(event, "channel"), channel) != 0 || !has_had_key(from, tf_event_text(event, "sender")) ||
+        m->sent_at >= from->cut_off_at) {
         report(f, UNAUTHORIZED, BIT(AT_DEPOT), m);
     }
     const int64_t time_ms = (int64_t)tf_event_number(event, "source_time") - SIM_EPOCH_MS;
-    if (m->stored_in == 0 && m->acked_at != 0 && !m->had_wrong_clock &&
+    if (m->stored_in == 0 && m->acked_at != 0 && !m->had_wrong_clock && !IS_RETAINED(m->stream) &&
         (time_ms < (int64_t)(m->sent_at / TF_MS) - 1000 || time_ms > (int64_t)(m->acked_at / TF_MS) + 1000)) {
         report(f, WRONG_TIME, BIT(AT_DEPOT), m);
     }
@@ -71,10 +78,21 @@ static void check_on_vehicle(const reading *r, message *m)
     if (m->name != v->name || m->sent_at >= v->cut_off_at) {
         report(f, UNAUTHORIZED, BIT(AT_VEHICLE), m);
     }
-    if (!is_of_this_shift(f, m) && m->store != 0 && m->store != v->store) {
+    if (!is_of_this_shift(f, m) && m->store != 0 && m->store != v->store && !IS_RETAINED(m->stream)) {
         report(f, OLD_COMMAND, 0, m);
     }
     m->store = v->store;
+}
+
+static void check_order(const reading *r, const message *m, uint32_t number)
+{
+    const fleet *f = r->fleet;
+    const circumstances place = r->vehicle != NULL ? BIT(AT_VEHICLE) : BIT(AT_DEPOT);
+    if (m->seen_in == f->readings) {
+        report(f, REPEATED, place, m);
+    } else if (number < r->newest[m->vehicle][m->stream] && (r->vehicle != NULL || !traffic_may_come_from_copy(f, m))) {
+        report(f, REORDERED, place, m);
+    }
 }
 
 static void on_stored(void *ctx, const tf_event *event)
@@ -83,13 +101,13 @@ static void on_stored(void *ctx, const tf_event *event)
     const fleet *f = r->fleet;
     tf_slice body;
     body.data = tf_event_bytes(event, "body", &body.len);
+    if (body.len == 0) { /* retained.c checks the effect of a clearing */
+        return;
+    }
     const uint32_t number = ledger_identify(&f->ledger, body);
     message *m = &f->ledger.messages[number];
-    const circumstances place = r->vehicle != NULL ? BIT(AT_VEHICLE) : BIT(AT_DEPOT);
-    if (m->seen_in == f->readings) {
-        report(f, REPEATED, place, m);
-    } else if (number < r->newest[m->vehicle][m->stream] && (r->vehicle != NULL || !traffic_may_come_from_copy(f, m))) {
-        report(f, REORDERED, place, m);
+    if (!IS_RETAINED(m->stream)) { /* a relay appends those again, with a new time, to get them across a gap */
+        check_order(r, m, number);
     }
     m->seen_in = f->readings;
     r->newest[m->vehicle][m->stream] = number;
@@ -120,9 +138,12 @@ static tf_time allowed_delay(const message *m, circumstances given)
     const bool passes_broker = HAS(given, AT_BROKER) || m->stream == ORDER;
     circumstances excuses = INTERRUPTS | (way == UP ? BIT(MAY_NOT_WRITE) : BIT(AGENT_SLEEPS));
     if (passes_broker) {
-        excuses |= BIT(BROKER_DOWN);
+        excuses |= BIT(BROKER_DOWN) | BIT(BROKER_RESETS);
     } else if (HAS(given, TWO_RELAYS) && (given & (BIT(RELAY_UNLISTED) | BIT(DEAD_ROUTE) | BIT(SLOW_ROUTE))) == 0) {
         excuses &= ~BIT(DEPOT_RESTART);
+    }
+    if (m->stream == PHOTO) { /* it waits behind the video of the same client */
+        excuses |= BIT(CLOSED_CHANNEL);
     }
     if ((given & excuses) != 0) {
         return TF_NEVER;
@@ -137,7 +158,7 @@ static void check_delay(const fleet *f, const message *m, circumstances place, t
 {
     const circumstances given = traffic_circumstances(f, m) | place;
     for (EACH_VEHICLE(v, f)) {
-        if (v->name == m->name && v->was_full) {
+        if (v->name == m->name && v->was_full && !HAS(given, SHARED_CARDS)) {
             return;
         }
     }
@@ -161,6 +182,34 @@ static tf_time check_delivery(const device *d, const message *m, circumstances f
     return arrived_at != 0 ? arrived_at : TF_NEVER;
 }
 
+/* True if the vehicle may have deleted the message although the depot lacks it. */
+static bool may_be_trimmed(const fleet *f, const message *m, newer after)
+{
+    const circumstances given = traffic_circumstances(f, m);
+    if (HAS(given, SHORT_QUEUES) && after.count + RETAINED_TOPICS > SHORT_QUEUE) { /* their copies count too */
+        return true;
+    }
+    if (HAS(given, LONG_OUTAGE) && world_now() > m->sent_at + MQTT_AGE) {
+        return true;
+    }
+    return m->is_before_restore && f->vehicles[m->vehicle].has_deleted_sent;
+}
+
+/* The depot's retention has deleted the message. */
+static void check_loss_to_broker(const fleet *f, const message *m)
+{
+    bool has_reached_depot = false;
+    const size_t number = (size_t)(m - f->ledger.messages);
+    for (unsigned i = 0; i < f->depot_count; i++) {
+        has_reached_depot |= f->depots[i].backend.arrivals[number] != 0;
+    }
+    const bool is_owed =
+        has_reached_depot && traffic_is_for(&f->broker, m) && m->stream != DEBUG && !m->is_before_restore;
+    if (is_owed && f->broker.arrivals[number] == 0 && is_of_this_shift(f, m) && !f->shift.has_logged_loss) {
+        report(f, LOSS_NOT_REPORTED, BIT(AT_BROKER), m);
+    }
+}
+
 static void account_for_push(fleet *f, message *m, newer after)
 {
     const circumstances setup = f->plan->setup;
@@ -170,11 +219,10 @@ static void account_for_push(fleet *f, message *m, newer after)
         m->is_written_off = true;
         if (world_now() > m->sent_at + DEPOT_AGE || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
             (m->stored_in == 0 && f->vehicles[m->vehicle].role != MEMBER)) {
+            check_loss_to_broker(f, m);
             return;
         }
-        const bool may_be_trimmed = (HAS(setup, SHORT_QUEUES) && after.count > SHORT_QUEUE) ||
-                                    (HAS(setup, SMALL_CARDS) && m->is_before_restore); /* by delete_sent */
-        if (m->stored_in == 0 && m->held_in != f->audits && may_be_trimmed) {
+        if (m->stored_in == 0 && m->held_in != f->audits && may_be_trimmed(f, m, after)) {
             f->losses[m->name]++;
         } else {
             report(f, NOT_STORED, BIT(AT_DEPOT), m);
@@ -189,12 +237,20 @@ static void account_for_push(fleet *f, message *m, newer after)
     }
 }
 
+/* A card that is short of space may delete a command, which must reach the agent all the same. */
+static bool may_have_trimmed(const vehicle *v, const message *m)
+{
+    const bool has_arrived = v->agent.arrivals[m - v->fleet->ledger.messages] != 0;
+    const bool is_due = v->role == MEMBER && world_now() < m->sent_at + MQTT_AGE;
+    return v->has_trimmed_commands && v->name == m->name && (has_arrived || is_due);
+}
+
 static void account_for_command(const vehicle *v, const message *m)
 {
     const fleet *f = v->fleet;
     if (m->store == v->store) {
         check_delay(f, m, BIT(AT_VEHICLE), check_delivery(&v->agent, m, 0));
-    } else if (m->store == 0 && world_now() < m->sent_at + COMMAND_AGE) {
+    } else if (m->store == 0 && world_now() < m->sent_at + MQTT_AGE) {
         report(f, NOT_STORED, BIT(AT_VEHICLE), m);
     } else if (m->store == 0 && !v->has_logged_loss) {
         report(f, LOSS_NOT_REPORTED, BIT(AT_VEHICLE), m);
@@ -205,7 +261,7 @@ static void account_for(fleet *f, message *m, newer after)
 {
     const stream *s = &streams[m->stream];
     m->is_written_off |= s->expires && fleet_may_misjudge_age(f, m, m->sent_at);
-    if (m->acked_at == 0 || m->is_written_off || (s->expires && world_now() > m->sent_at + LIFETIME)) {
+    if (m->acked_at == 0 || m->size == 0 || m->is_written_off || (s->expires && world_now() > m->sent_at + LIFETIME)) {
         return;
     }
     if (s->direction == UP) {
@@ -214,6 +270,9 @@ static void account_for(fleet *f, message *m, newer after)
     }
     const bool is_evictable = HAS(f->plan->setup, SMALL_MQTT) && after.bytes >= (uint64_t)LOCAL_SHARE;
     for (EACH_VEHICLE(v, f)) {
+        if (s->direction == DOWN && m->store == 0 && may_have_trimmed(v, m)) {
+            m->store = v->store;
+        }
         if (v->role != MEMBER || v->name != m->name || !is_of_this_shift(f, m)) {
             continue;
         }

@@ -121,11 +121,16 @@ void card_free(card *c)
     }
 }
 
-void card_set_weather(card *c, const disk_weather *weather, uint64_t capacity)
+uint64_t card_store_bytes(card *c)
 {
     tf_lossy_counts counts;
     tf_lossy_files_get_counts(c->files.lossy, &counts);
-    tf_lossy_files_set_capacity(c->files.lossy, weather->full ? counts.bytes : capacity);
+    return counts.bytes;
+}
+
+void card_set_weather(card *c, const disk_weather *weather, uint64_t capacity, uint64_t taken)
+{
+    tf_lossy_files_set_capacity(c->files.lossy, weather->full ? card_store_bytes(c) : capacity - taken);
     c->disk.weather = *weather;
     c->capacity = capacity;
 }

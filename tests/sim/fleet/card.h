@@ -12,7 +12,9 @@ card *card_new(const char *name, const char *image);
 void card_free(card *c);
 /* Writes its files into a new real directory, as a snapshot of the file system would. */
 void card_save(card *c, const char *image);
-void card_set_weather(card *c, const disk_weather *weather, uint64_t capacity);
+/* Other programs have `taken` bytes of the capacity. */
+void card_set_weather(card *c, const disk_weather *weather, uint64_t capacity, uint64_t taken);
+uint64_t card_store_bytes(card *c);
 
 /* The next store that a relay opens is on this card. */
 void card_mount(card *c);

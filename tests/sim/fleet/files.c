@@ -84,11 +84,11 @@ static void finish(file *out, const fleet *f, const machine *m)
 {
     set(out, "node", "data = %s", m->data);
     set(out, "mqtt", "address = 127.0.0.1:%u", MQTT_PORT);
-    if (m->config.database == NULL) {
-        set(out, "store", "segment_size = 256KiB");
-    } else { /* the machine supplies the store, so nothing dials this */
+    if (m->config.database != NULL) { /* the machine supplies the store, so nothing dials this */
         set(out, "store", "kind = postgres");
         set(out, "store", "url = postgresql:///twofold?host=%s", m->data);
+    } else if (!HAS(f->plan->setup, SHARED_CARDS) || m->config.capacity == LARGE_DISK) {
+        set(out, "store", "segment_size = 256KiB");
     }
     if (HAS(f->shift.active, RELOAD)) {
         set(out, "topic \"unused/#\"", "channel = unused");
@@ -123,6 +123,12 @@ void files_write_vehicle(const vehicle *v)
     }
     if (HAS(setup, SMALL_MQTT)) {
         set(&out, "channel \"mqtt\"", "max_bytes = %u", LOCAL_SHARE);
+    }
+    if (HAS(setup, SHARED_CARDS)) {
+        set(&out, "topic \"video/#\"", "channel = up/video");
+    }
+    if (v->fleet->is_renamed[v->name]) {
+        splice_text(&out, find_section(&out, "bridge \"fleet\"") - strlen("fleet\"]"), strlen("fleet"), "depot");
     }
     finish(&out, v->fleet, &v->machine);
 }
@@ -166,6 +172,14 @@ static void add_mqtt(file *out, const fleet *f)
     add(out, cloud, "pull = cars/+/agent/# orders/");
 }
 
+/* Takes a vehicle's right to write to some of its channels. The first matching section applies. */
+static void close_channels(file *out, unsigned name, const char *level)
+{
+    char section[64];
+    FORMAT(section, "[channel \"cars/car%u/%s\"]\nread = group:ops\n", name, level);
+    splice_text(out, out->text, 0, section);
+}
+
 void files_write_depot(const depot *d)
 {
     static file out;
@@ -180,10 +194,10 @@ void files_write_depot(const depot *d)
     if (HAS(f->plan->setup, SMALL_DEPOT)) {
         set(&out, "channel \"cars/{peer}/*\"", "max_bytes = %u", DEPOT_SHARE);
     }
-    if (HAS(f->shift.active, MAY_NOT_WRITE)) { /* the first matching section applies */
-        char section[64];
-        FORMAT(section, "[channel \"cars/car%u/*\"]\nread = group:ops\n", f->shift.focus->name);
-        splice_text(&out, out.text, 0, section);
+    if (HAS(f->shift.active, MAY_NOT_WRITE)) {
+        close_channels(&out, f->shift.focus->name, "*");
+    } else if (HAS(f->shift.active, CLOSED_CHANNEL)) {
+        close_channels(&out, f->shift.focus->name, "video");
     }
     add_mqtt(&out, f);
     finish(&out, f, &d->machine);

@@ -23,6 +23,10 @@ static const char *const texts[] = {
     [CLONE_UNNOTICED] = "two machines use one key without a warning",
     [FALSE_CONFLICT] = "a key conflict is reported without a clone",
     [STAYS_FULL] = "a store stays full",
+    [QUIET_REFUSED] = "a vehicle does not store a quiet channel's message",
+    [CONNECTED_REFUSES] = "a connected vehicle refuses a message instead of deleting sent ones",
+    [CARD_TAKEN] = "a connected vehicle's store leaves no room for another program",
+    [WRONG_VALUE] = "a retained value is wrong after the faults have ended",
     [NOT_CONVERGED] = "the fleet does not recover by itself",
 };
 

@@ -25,6 +25,10 @@ typedef enum symptom {
     CLONE_UNNOTICED,
     FALSE_CONFLICT,
     STAYS_FULL,
+    QUIET_REFUSED,
+    CONNECTED_REFUSES,
+    CARD_TAKEN,
+    WRONG_VALUE,
     NOT_CONVERGED
 } symptom;
 

@@ -2,9 +2,10 @@
 
 #include <stdlib.h>
 
-#define DEPOT_ADDRESS 0xc0000201u         /* 192.0.2.1, as in the manual */
-#define BROKER_ADDRESS 0xc0000264u        /* 192.0.2.100 */
-#define SMALL_DISK (UINT64_C(4096) * KIB) /* the least that the manual allows */
+#define DEPOT_ADDRESS 0xc0000201u           /* 192.0.2.1, as in the manual */
+#define BROKER_ADDRESS 0xc0000264u          /* 192.0.2.100 */
+#define SMALL_DISK (UINT64_C(4096) * KIB)   /* the least that the manual allows */
+#define SHARED_DISK (UINT64_C(12288) * KIB) /* a shift's video is nearly twice as much */
 /* A third is for the relays' MQTT records, whose beats keep their keys for ten minutes and until the next snapshot. */
 #define SMALL_DATABASE (UINT64_C(2304) * KIB)
 #define REMOVAL_TIME (2 * TF_SECOND) /* the manual's promise */
@@ -78,6 +79,7 @@ static void on_depot_log(void *ctx, const char *line)
     const depot *d = ctx;
     fleet *f = d->fleet;
     check_line(line);
+    f->shift.has_logged_loss |= has(line, "=bridge_lost ");
     if (d->machine.is_full) {
         f->shift.so_far |= BIT(DEPOT_WAS_FULL);
     }
@@ -106,6 +108,8 @@ static void on_vehicle_log(void *ctx, const char *line)
     check_line(line);
     v->was_full |= v->machine.is_full;
     v->has_logged_loss |= has(line, "=bridge_lost ");
+    v->has_deleted_sent |= has(line, "=sent_deleted ");
+    v->has_trimmed_commands |= has(line, "=trimmed_for_space channel=cmd ");
     v->sessions += has(line, "=session_started peer=depot");
 }
 
@@ -123,18 +127,28 @@ static void switch_vehicle_devices(void *ctx)
 {
     vehicle *v = ctx;
     mqtt_switch(&v->sensors.mqtt, v->machine.relay != NULL);
+    mqtt_switch(&v->recorder.mqtt, v->machine.relay != NULL && HAS(v->fleet->plan->setup, SHARED_CARDS));
     mqtt_switch(&v->agent.mqtt, v->machine.relay != NULL && fleet_incident(v->fleet, AGENT_SLEEPS, v->name) == NULL);
 }
 
 void fleet_switch_devices(fleet *f)
 {
     mqtt_switch(&f->broker.mqtt, !HAS(f->shift.active, BROKER_DOWN));
+    mqtt_cut_packets_at(&f->broker.mqtt, HAS(f->shift.active, BROKER_RESETS) ? streams[SCAN].size / 2 : 0);
     for (EACH_VEHICLE(v, f)) {
         switch_vehicle_devices(v);
     }
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static uint64_t card_capacity(circumstances setup)
+{
+    if (HAS(setup, SHARED_CARDS)) {
+        return SHARED_DISK;
+    }
+    return HAS(setup, SMALL_CARDS) ? SMALL_DISK : LARGE_DISK;
+}
 
 vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
 {
@@ -149,13 +163,14 @@ vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
     FORMAT(v->ticket, "%s", ticket);
     FORMAT(v->group, "cars");
     FORMAT(label, "car%u.%u", name, v->index);
-    const uint64_t capacity = HAS(f->plan->setup, SMALL_CARDS) ? SMALL_DISK : LARGE_DISK;
+    const uint64_t capacity = card_capacity(f->plan->setup);
     machine_init(&v->machine, &(machine_config){label, NULL, capacity, on_vehicle_log, switch_vehicle_devices, v});
     uplinks_add(v);
     shell_init(&v->shell, &v->machine);
     sim_host *host = world_add_event_host(&v->programs);
     machine_attach(&v->machine, host);
     device_init(&v->sensors, f, v, (mqtt_config){host, .name = "sensors"});
+    device_init(&v->recorder, f, v, (mqtt_config){host, .name = "recorder"});
     device_init(&v->agent, f, v, (mqtt_config){host, .name = "agent", .filter = "agent/#"});
     files_write_vehicle(v);
     return v;
@@ -165,6 +180,7 @@ void fleet_scrap(vehicle *v)
 {
     machine_scrap(&v->machine);
     device_clear(&v->sensors);
+    device_clear(&v->recorder);
     device_clear(&v->agent);
     v->role = SCRAPPED;
 }

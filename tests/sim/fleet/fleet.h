@@ -13,6 +13,8 @@
 #define SHORT_QUEUE 50u                       /* max_count with SHORT_QUEUES */
 #define DEPOT_SHARE (32u * KIB)               /* max_bytes with SMALL_DEPOT */
 #define LOCAL_SHARE (256u * KIB)              /* max_bytes with SMALL_MQTT */
+#define MQTT_AGE (7 * DAY)                    /* the default max_age of channels that MQTT publishes to */
+#define PROMPT (3 * TF_SECOND)                /* a message's delay on fast links, including a failover between routes */
 
 typedef struct fleet fleet;
 typedef struct vehicle vehicle;
@@ -26,6 +28,11 @@ typedef struct device {
     tf_time reset_at;  /* when its session last went back in time, so that it may get earlier messages again */
     uint32_t newest[VEHICLES_MAX][STREAM_COUNT];
 } device;
+
+/* The retained messages at one place, as message numbers. 0: none. */
+typedef struct values {
+    uint32_t of[NAMES_MAX][STREAM_COUNT];
+} values;
 
 typedef struct depot {
     fleet *fleet;
@@ -54,6 +61,8 @@ struct vehicle {
     unsigned store; /* identifies its store, until a wipe */
     char ticket[TF_TICKET_TEXT_MAX];
     char group[LABEL_LEN]; /* that ticket's */
+    char former_ids[SHIFTS_MAX][TF_NODE_ID_TEXT_LEN + 1];
+    unsigned former_id_count;
     machine machine;
     sim_interface *uplinks[UPLINKS];
     sim_wire *wires[UPLINKS][RELAYS_MAX];
@@ -61,14 +70,17 @@ struct vehicle {
     process programs;
     shell shell;
     device sensors;
+    device recorder; /* with SHARED_CARDS: of video and photos, whose refusal must not hold up the sensors */
     device agent;
     tf_time cut_off_at; /* from then on its key has no rights; TF_NEVER */
-    bool was_full;      /* this and the next two: from its log, in this shift */
+    bool was_full;      /* this and the next four: from its log, in this shift */
     bool has_logged_loss;
+    bool has_deleted_sent;
+    bool has_trimmed_commands;
     unsigned sessions;
 };
 
-typedef enum order { ORDER_REMOVE, ORDER_INVITE, ORDER_REPLACE, ORDER_REINVITE } order;
+typedef enum order { ORDER_REMOVE, ORDER_INVITE, ORDER_REPLACE, ORDER_REINVITE, ORDER_NEW_KEY } order;
 
 struct fleet {
     const plan *plan;
@@ -86,6 +98,9 @@ struct fleet {
     unsigned audits;
     unsigned readings;
     unsigned losses[NAMES_MAX]; /* messages that retention has deleted before they were pushed */
+    bool is_renamed[NAMES_MAX]; /* its bridge's section */
+    values at_broker;
+    uint32_t values_after[NAMES_MAX][LOCAL]; /* by direction: see retained_write_off */
 
     struct {
         const shift *plan;
@@ -95,7 +110,10 @@ struct fleet {
         circumstances active;
         circumstances so_far;
         bool has_key_conflict;
-        vehicle *newcomer; /* the depot has just enrolled it, and it has no answer yet */
+        bool has_logged_loss;    /* a relay of the depot */
+        bool broker_knows_scans; /* it has taken one in this shift, before its resets began */
+        tf_time write_at;        /* of the other program on the cards */
+        vehicle *newcomer;       /* the depot has just enrolled it, and it has no answer yet */
         vehicle *clone;
         unsigned orders; /* bits by order: those that the operator repeats until they succeed */
         machine *asked;  /* for the first of them; NULL: no answer is due */
@@ -153,12 +171,28 @@ circumstances device_place(const device *d);
 void traffic_tick(fleet *f);
 /* Publishes a short message in each regular stream of each member. A final round has none that expires. False: a publisher is not connected. */
 bool traffic_round(fleet *f, bool is_final);
+/* Changes or clears each of the vehicle's retained topics, in both directions. */
+void traffic_change_values(vehicle *v);
+/* True if the bridge may take the broker's resets for a refusal of the message, which it then sends late. */
+bool traffic_may_be_set_aside(const fleet *f, const message *m);
 /* Whether the device's subscription matches the message. */
 bool traffic_is_for(const device *d, const message *m);
 /* True if a copy of a card has the message, and retention may have deleted it from the original or the depot. The copy
  * then rightly sends it, after newer messages of the original. */
 bool traffic_may_come_from_copy(const fleet *f, const message *m);
 circumstances traffic_circumstances(const fleet *f, const message *m);
+
+/* retained.c: the check of retained values */
+/* Applies a publish, if it has the retain flag. `prefix` precedes "cars/"; on a vehicle, give its name instead. */
+void retained_take(const fleet *f, values *into, const tf_mqtt_packet *publish, const char *prefix, unsigned name);
+/* A store that had the name's values is gone, so each of its topics may be wrong until it is next published. */
+void retained_write_off(fleet *f, unsigned name, direction way);
+void retained_check(fleet *f);
+
+/* room.c: the other program on SHARED_CARDS, and the checks of what the relay beside it accepts */
+void room_tick(fleet *f);
+/* Call it when the traffic ends. */
+void room_check_acks(const fleet *f);
 
 /* incidents.c */
 void incident_begin(fleet *f, circumstance kind);

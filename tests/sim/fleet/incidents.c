@@ -3,7 +3,7 @@
 
 #define DAY_MS ((int64_t)(DAY / TF_MS))
 #define CLONE_TURN (4 * TF_SECOND)
-#define CHANGES_FILES (BIT(RELOAD) | BIT(MAY_NOT_WRITE) | BIT(GUEST_BARRED) | BIT(RELAY_UNLISTED))
+#define CHANGES_FILES (BIT(RELOAD) | BIT(MAY_NOT_WRITE) | BIT(CLOSED_CHANNEL) | BIT(GUEST_BARRED) | BIT(RELAY_UNLISTED))
 
 static unsigned variant_of(const fleet *f, circumstance kind)
 {
@@ -29,7 +29,9 @@ static const char *image(void)
 /* Of this shift's messages, those that may have been only in the vehicle's store. */
 static void write_off(const vehicle *v, tf_time since)
 {
-    const fleet *f = v->fleet;
+    fleet *f = v->fleet;
+    retained_write_off(f, v->name, UP);
+    retained_write_off(f, v->name, DOWN);
     for (uint32_t number = f->shift.first_message; number <= f->ledger.last; number++) {
         message *m = &f->ledger.messages[number];
         const bool is_newer = m->acked_at == 0 || m->acked_at >= since;
@@ -81,6 +83,15 @@ static void restore(fleet *f)
         const tf_time seen_at = streams[m->stream].direction == DOWN ? m->acked_at : d->backend.arrivals[number];
         m->is_before_restore = seen_at == 0 || seen_at >= backup_at;
         m->is_written_off |= m->is_before_restore && streams[m->stream].direction == DOWN;
+    }
+    /* The vehicles refill the depot only with what they still have. */
+    const circumstances trims =
+        BIT(SHORT_QUEUES) | BIT(SMALL_CARDS) | BIT(SHARED_CARDS) | BIT(STORM) | BIT(PARKED_WEEKS);
+    for (EACH_VEHICLE(v, f)) {
+        retained_write_off(f, v->name, DOWN);
+        if (((f->plan->setup | f->shift.plan->incidents) & trims) != 0) {
+            retained_write_off(f, v->name, UP);
+        }
     }
     reset_session(&d->backend);
     reset_session(&d->guest);
@@ -213,7 +224,7 @@ static void apply(fleet *f, circumstance changed)
         machine_set_weather(&v->machine, &calm);
         memset(v->is_dark, 0, sizeof(v->is_dark));
         uplinks_update(v);
-        if (changed == RELOAD) {
+        if (changed == RELOAD || (changed == RENAME && v->name == f->shift.focus->name)) {
             files_write_vehicle(v);
             machine_reload(&v->machine);
         }
@@ -231,6 +242,7 @@ void incident_begin(fleet *f, circumstance kind)
     world_log("== %s begins (variant %u)", plan_describe(BIT(kind)), variant_of(f, kind));
     f->shift.active |= BIT(kind);
     f->shift.so_far |= BIT(kind);
+    f->is_renamed[f->shift.focus->name] ^= kind == RENAME;
     apply(f, kind);
     if (kind == RESTART || kind == DEPOT_RESTART) {
         machine_hold(subject_of(f, kind), (disk_end)(variant_of(f, kind) % 3));
@@ -257,6 +269,10 @@ void incident_begin(fleet *f, circumstance kind)
         f->shift.orders |= BIT(ORDER_REPLACE);
     } else if (kind == REINVITE) {
         f->shift.orders |= BIT(ORDER_REINVITE);
+    } else if (kind == NEW_KEY) {
+        f->shift.orders |= BIT(ORDER_NEW_KEY);
+    } else if (kind == LONG_OUTAGE) {
+        traffic_change_values(f->shift.focus);
     }
 }
 

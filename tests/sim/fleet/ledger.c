@@ -19,6 +19,15 @@ const stream streams[STREAM_COUNT] = {
     [ORDER] = {"agent/cmd/order", DOWN, COMMANDS, 1, .size = 200, .period = 10 * TF_SECOND},
     [CABIN] = {"agent/cabin", LOCAL, LOCAL_TOPICS, 1, .size = 16, .period = 5 * TF_SECOND},
     [FRAME] = {"camera", LOCAL, LOCAL_TOPICS, 0, .size = 100000, .period = TF_SECOND, .only_in = BIT(CAMERA)},
+    [VIDEO] = {"video/rear", UP, VIDEOS, 1, .size = 64000, .period = 150 * TF_MS, .only_in = WITH_VIDEO,
+               .fills_shift = true},
+    [SCAN] = {"data/scan", UP, DATA, 1, .size = 40000, .period = 4 * TF_SECOND, .only_in = BIT(BROKER_RESETS),
+              .fills_shift = true},
+    [TRACE] = {"data/trace", UP, DATA, 1, .size = 300, .period = TF_SECOND, .only_in = BIT(LONG_OUTAGE)},
+    [DOOR] = {"data/door", UP, DATA, 1, .size = 16, .period = 15 * TF_SECOND},
+    [TRUNK] = {"data/trunk", UP, DATA, 1, .size = 16, .period = 60 * TF_SECOND},
+    [LIMIT] = {"agent/cmd/limit", DOWN, COMMANDS, 1, .size = 16, .period = 15 * TF_SECOND},
+    [UNLOCK] = {"agent/cmd/unlock", DOWN, COMMANDS, 1, .size = 16, .period = 60 * TF_SECOND},
 };
 
 /* What follows the number in a body. It compresses to about a half. */
@@ -41,8 +50,10 @@ tf_slice ledger_add(ledger *l, const message *m)
     const uint32_t number = ++l->last;
     REQUIRE(number < MESSAGES_MAX);
     l->messages[number] = *m;
-    memcpy(body, &number, sizeof(number));
-    memcpy(body + sizeof(number), filler(number), m->size - sizeof(number));
+    if (m->size > 0) {
+        memcpy(body, &number, sizeof(number));
+        memcpy(body + sizeof(number), filler(number), m->size - sizeof(number));
+    }
     return tf_slice_of(body, m->size);
 }
 
@@ -63,7 +74,7 @@ const char *ledger_describe(const ledger *l, uint32_t number)
 {
     static char text[128];
     const message *m = &l->messages[number];
-    FORMAT(text, "message %u (car%u, %s, sent at %.3f)", number, m->name, streams[m->stream].topic,
-           (double)m->sent_at / TF_SECOND);
+    FORMAT(text, "%s %u (car%u, %s, sent at %.3f)", m->size > 0 ? "message" : "clearing", number, m->name,
+           streams[m->stream].topic, (double)m->sent_at / TF_SECOND);
     return text;
 }

@@ -1,4 +1,5 @@
-/* The kinds of traffic, and a record of every message that was published. A body starts with its message's number. */
+/* The kinds of traffic, and a record of every message that was published. A body starts with its message's number,
+ * except that a clearing of a retained value is empty. */
 #ifndef TF_TESTS_SIM_FLEET_LEDGER_H
 #define TF_TESTS_SIM_FLEET_LEDGER_H
 
@@ -24,10 +25,30 @@ typedef enum stream_id {
     ORDER, /* the broker publishes it */
     CABIN,
     FRAME,
+    VIDEO,
+    SCAN,
+    TRACE,
+    DOOR, /* this and the rest are retained */
+    TRUNK,
+    LIMIT,
+    UNLOCK,
     STREAM_COUNT
 } stream_id;
 
-typedef enum channel_id { ALARMS, DATA, MERGED, IMAGES, COUNTERS, COMMANDS, LOCAL_TOPICS, CHANNEL_COUNT } channel_id;
+#define IS_RETAINED(id) ((id) >= DOOR)
+#define RETAINED_TOPICS 2u /* in one channel */
+
+typedef enum channel_id {
+    ALARMS,
+    DATA,
+    MERGED,
+    IMAGES,
+    VIDEOS,
+    COUNTERS,
+    COMMANDS,
+    LOCAL_TOPICS,
+    CHANNEL_COUNT
+} channel_id;
 
 typedef struct stream {
     const char *topic; /* on the vehicle; going up, its first level is the last one of the depot's channel */
@@ -35,6 +56,7 @@ typedef struct stream {
     channel_id channel;
     uint8_t qos;
     bool expires;
+    bool fills_shift; /* it also flows before and after its incident */
     uint32_t size;
     tf_time period;
     circumstances only_in; /* 0: always, for every vehicle */
@@ -46,7 +68,7 @@ typedef struct message {
     stream_id stream;
     unsigned name;    /* of the vehicle that it is from or for */
     unsigned vehicle; /* the index of the one that published it; 0 if it goes down */
-    uint32_t size;
+    uint32_t size;    /* 0: a clearing */
     tf_time sent_at;
     tf_time acked_at; /* 0: it was not */
     bool had_wrong_clock;

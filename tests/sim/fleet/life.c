@@ -7,6 +7,7 @@
 #define WAIT_SAMPLE (20 * MINUTE)  /* several of the longest pauses between retries */
 #define IDLE_SAMPLE (4 * MINUTE)
 #define RECOVERY_TIME (6 * MINUTE) /* a refused key is tried again within five minutes */
+#define RESEND_TIME (2 * HOUR)     /* a broker bridge retries what it has set aside within an hour */
 #define POLL_TIME (5 * TF_SECOND)
 #define CALM_ENROLLMENT_TIME (5 * TF_SECOND)
 
@@ -109,7 +110,7 @@ static bool enlarge_full_disks(fleet *f)
     for (EACH_VEHICLE(v, f)) {
         if (v->was_full && v->machine.config.capacity < LARGE_DISK) {
             const circumstances given = fleet_circumstances(f, v->name) | BIT(AT_VEHICLE);
-            if (!HAS(given, HAD_FLOOD)) {
+            if (!HAS(given, HAD_FLOOD) || HAS(given, SHARED_CARDS)) {
                 found(STAYS_FULL, given, "%s", v->machine.label);
             }
             machine_enlarge_disk(&v->machine);
@@ -117,6 +118,19 @@ static bool enlarge_full_disks(fleet *f)
         }
     }
     return has_enlarged;
+}
+
+/* The audit reports those that are still missing afterwards. */
+static void await_set_aside(const fleet *f)
+{
+    const tf_time limit = world_now() + RESEND_TIME;
+    for (uint32_t number = f->shift.first_message; number <= f->ledger.last; number++) {
+        const bool is_due =
+            traffic_may_be_set_aside(f, &f->ledger.messages[number]) && !is_awaited(&f->depots[0].backend, number);
+        while (is_due && is_awaited(&f->broker, number) && world_now() < limit) {
+            world_run(POLL_TIME);
+        }
+    }
 }
 
 static void settle(fleet *f)
@@ -127,6 +141,7 @@ static void settle(fleet *f)
             found(NOT_CONVERGED, fleet_circumstances(f, f->shift.focus->name), "%s", problem);
         }
     }
+    await_set_aside(f);
 }
 
 /* -- a shift ------------------------------------------------------------------------------------------------------- */
@@ -144,6 +159,8 @@ static void begin_shift(fleet *f, const shift *s)
     for (EACH_VEHICLE(v, f)) {
         v->was_full = v->machine.is_full;
         v->has_logged_loss = false;
+        v->has_deleted_sent = false;
+        v->has_trimmed_commands = false;
         v->sessions = 0;
         if (place++ == s->focus % f->plan->vehicles) {
             f->shift.focus = v;
@@ -168,6 +185,7 @@ static void drive(fleet *f, const shift *s)
         incidents_tick(f);
         operator_tick(f);
         traffic_tick(f);
+        room_tick(f);
         world_run((1 + world_draw(HAS(f->shift.active, STORM) ? 20 : 100)) * TF_MS);
     }
 }
@@ -182,6 +200,11 @@ static void park(fleet *f, tf_time span)
     world_run(TF_RELAY_DRAIN_LIMIT + TF_SECOND);
     for (EACH_VEHICLE(v, f)) {
         machine_restart(&v->machine, DISK_CRASH, 0);
+    }
+    for (EACH_VEHICLE(v, f)) {
+        if (v->role == MEMBER) {
+            traffic_change_values(v);
+        }
     }
     for (unsigned part = 0; part < 3; part++) {
         (void)traffic_round(f, false);
@@ -211,26 +234,37 @@ static void await_slow_routes(const fleet *f)
     }
 }
 
+static void end_incidents(fleet *f, bool has_parked)
+{
+    for (circumstance kind = 0; kind < INCIDENT_COUNT; kind++) {
+        if (HAS(f->shift.active, kind) && (has_parked || f->shift.plan->details[kind].to != TF_NEVER)) {
+            incident_end(f, kind);
+        }
+    }
+}
+
 static void run_shift(fleet *f, const shift *s)
 {
     begin_shift(f, s);
     drive(f, s);
+    room_check_acks(f);
     if (HAS(s->incidents, LINGERING)) {
         world_run(BACKOFF_TIME);
         check_cost(f, WAIT_SAMPLE, COSTLY_WAIT);
     }
-    for (circumstance kind = 0; kind < INCIDENT_COUNT; kind++) {
-        if (HAS(f->shift.active, kind)) {
-            incident_end(f, kind);
-        }
-    }
+    end_incidents(f, false);
     if (s->parking > 0) {
         park(f, s->parking);
+    }
+    if (f->shift.active != 0) { /* retention acts before the vehicle can send */
+        world_run(BUSY_TIME);
+        end_incidents(f, true);
     }
     settle(f);
     check_sessions(f);
     operator_check_registry(f);
     audit(f);
+    retained_check(f);
     operator_check_ticket_expiry(f);
     for (EACH_VEHICLE(v, f)) {
         if (v->role != MEMBER) {

@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "node/runtime/inspect.h"
 #include "node/runtime/node_api.h"
@@ -19,7 +20,7 @@ static void apply_weather(machine *m)
 {
     disk_weather weather = m->weather;
     if (m->card != NULL) {
-        card_set_weather(m->card, &weather, m->config.capacity);
+        card_set_weather(m->card, &weather, m->config.capacity, m->taken);
         return;
     }
     if (m->relay != NULL) {
@@ -41,6 +42,18 @@ void machine_enlarge_disk(machine *m)
 {
     m->config.capacity = LARGE_DISK;
     machine_set_weather(m, &m->weather);
+}
+
+uint64_t machine_free_bytes(const machine *m)
+{
+    const uint64_t used = card_store_bytes(m->card) + m->taken;
+    return used < m->config.capacity ? m->config.capacity - used : 0;
+}
+
+void machine_set_taken(machine *m, uint64_t bytes)
+{
+    m->taken = bytes;
+    apply_weather(m);
 }
 
 static void close_database(void *ctx)
@@ -219,6 +232,14 @@ void machine_reload(machine *m)
     }
 }
 
+void machine_delete_key(machine *m)
+{
+    char path[PATH_LEN];
+    FORMAT(path, "%s/key", m->data);
+    machine_restart(m, DISK_KILL, TF_SECOND);
+    REQUIRE(unlink(path) == 0);
+}
+
 void machine_set_clock_error(machine *m, int64_t error_ms)
 {
     m->clock_error_ms = error_ms;
@@ -292,6 +313,7 @@ static void change_card(machine *m, const char *store)
 {
     machine_restart(m, DISK_CRASH, TF_SECOND);
     card_free(m->card);
+    m->taken = 0;
     m->card = card_new(m->label, store);
     apply_weather(m);
 }

@@ -36,6 +36,7 @@ struct machine {
     unsigned neighbors; /* on the loopback */
     tf_test_heap heap;
     card *card;
+    uint64_t taken; /* bytes of the card, by other programs */
     disk_weather weather;
     tf_store store;
     tf_node_env env;
@@ -67,6 +68,12 @@ void machine_reload(machine *m);
 void machine_set_clock_error(machine *m, int64_t error_ms);
 void machine_set_weather(machine *m, const disk_weather *weather);
 void machine_enlarge_disk(machine *m);
+/* As `df` shows them for its card. */
+uint64_t machine_free_bytes(const machine *m);
+/* Other programs now have this much of its card. The relay is not told. */
+void machine_set_taken(machine *m, uint64_t bytes);
+/* Kills the relay and deletes its key, so that it starts with a new one. */
+void machine_delete_key(machine *m);
 
 /* Copies the data directory, with the store, to the real directory `image`, which it replaces. */
 void machine_save(machine *m, const char *image);

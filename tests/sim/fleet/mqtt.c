@@ -142,6 +142,9 @@ static bool take_all(mqtt *m)
     tf_mqtt_packet packet;
     for (ssize_t len; (len = evbuffer_copyout(m->in, head, sizeof(head))) > 0;) {
         REQUIRE(tf_mqtt_header_read(tf_slice_of(head, (size_t)len), &header).why == NULL);
+        if (m->cuts_at != 0 && header.size > m->cuts_at && evbuffer_get_length(m->in) >= m->cuts_at) {
+            return false;
+        }
         if (header.size == 0 || header.size > evbuffer_get_length(m->in)) {
             break;
         }
@@ -219,9 +222,10 @@ static void dial(evutil_socket_t fd, short what, void *ctx)
     adopt(m, tf_os->socket(AF_INET, SOCK_STREAM, 0));
     REQUIRE(tf_address_parse(&relay, tf_slice_str("127.0.0.1"), MQTT_PORT) == TF_OK);
     (void)tf_os->connect(event_get_fd(m->readable), &relay);
-    const bool is_clean = c->filter == NULL || (m->subscribed_at == TF_NEVER && c->version == TF_MQTT_V5);
+    const bool persists = c->filter != NULL && !c->is_transient;
+    const bool is_clean = !persists || (m->subscribed_at == TF_NEVER && c->version == TF_MQTT_V5);
     put(m, &(tf_mqtt_packet){.type = TF_MQTT_CONNECT,
-                             .properties = tf_slice_of(never_expires, c->filter != NULL ? sizeof(never_expires) : 0),
+                             .properties = tf_slice_of(never_expires, persists ? sizeof(never_expires) : 0),
                              .connect = {.version = c->version,
                                          .clean_start = is_clean,
                                          .client_id = tf_slice_str(c->name),
@@ -269,6 +273,20 @@ void mqtt_forget_session(mqtt *m)
 {
     m->subscribed_at = TF_NEVER;
     memset(m->is_unreleased, 0, sizeof(m->is_unreleased));
+}
+
+void mqtt_cut_packets_at(mqtt *m, size_t bytes)
+{
+    m->cuts_at = bytes;
+}
+
+unsigned mqtt_count_unacked(const mqtt *m)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < MQTT_WINDOW; i++) {
+        count += m->cookies[i] != 0;
+    }
+    return count;
 }
 
 bool mqtt_can_publish(const mqtt *m)

@@ -17,7 +17,8 @@ typedef struct mqtt_config {
     tf_mqtt_version version;
     const char *name;   /* the client identifier; NULL for the broker */
     const char *user;   /* logs in with MQTT_PASSWORD; NULL for an anonymous client */
-    const char *filter; /* of a client with a persistent session; otherwise NULL */
+    const char *filter; /* of a subscriber; otherwise NULL */
+    bool is_transient;  /* a subscriber without a persistent session */
     /* False: the broker refuses the message. */
     bool (*on_message)(void *ctx, const tf_mqtt_packet *publish);
     void (*on_ack)(void *ctx, uint32_t cookie);
@@ -36,6 +37,7 @@ typedef struct mqtt {
     bool is_on;
     bool is_connected;
     tf_time subscribed_at; /* when the session's subscription was acknowledged; TF_NEVER */
+    size_t cuts_at;        /* see mqtt_cut_packets_at */
     unsigned published;
     uint32_t cookies[MQTT_WINDOW]; /* by packet id, less one; 0: free */
     bool is_unreleased[UINT16_MAX + 1];
@@ -48,7 +50,10 @@ void mqtt_clear(mqtt *m);
 void mqtt_switch(mqtt *m, bool is_on);
 /* The relay's store was replaced, so the next connection starts a new session. */
 void mqtt_forget_session(mqtt *m);
+/* From now on the connection ends once this much of a longer packet has arrived. 0: it does not. */
+void mqtt_cut_packets_at(mqtt *m, size_t bytes);
 bool mqtt_can_publish(const mqtt *m);
+unsigned mqtt_count_unacked(const mqtt *m);
 /* The cookie is not 0. */
 void mqtt_publish(mqtt *m, tf_mqtt_packet publish, uint32_t cookie);
 

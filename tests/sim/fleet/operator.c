@@ -108,6 +108,11 @@ static void complete(fleet *f, order what, const char *ticket)
         FORMAT(v->ticket, "%s", ticket);
         files_write_vehicle(v);
         incident_wipe(v);
+    } else if (what == ORDER_NEW_KEY) {
+        FORMAT(v->ticket, "%s", ticket);
+        files_write_vehicle(v);
+        memcpy(v->former_ids[v->former_id_count++], v->machine.id, sizeof(v->machine.id));
+        machine_delete_key(&v->machine);
     } else {
         v->role = OUTSIDER;
     }

@@ -6,6 +6,9 @@
 #define SHIFTS 5u
 #define SHORTEST_INCIDENT (10 * TF_SECOND)
 
+/* These are drawn after all others, so that the registered seeds keep the rest of their plans. Add new kinds here. */
+#define DRAWN_LAST (WITH_VIDEO | BIT(LONG_OUTAGE) | BIT(BROKER_RESETS) | BIT(SHARED_CARDS))
+
 #define AS_ROW(name, percent) {#name, percent},
 static const struct {
     const char *name;
@@ -14,22 +17,28 @@ static const struct {
 
 static bool fits(circumstance kind, circumstances chosen)
 {
-    static const circumstances needs[CIRCUMSTANCE_COUNT] = {
-        [RELAY_UNLISTED] = BIT(TWO_RELAYS), [BOND] = BIT(UNMETERED)};
+    static const circumstances needs_one_of[CIRCUMSTANCE_COUNT] = {
+        [CLOSED_CHANNEL] = BIT(SHARED_CARDS),
+        [LONG_OUTAGE] = BIT(SHORT_QUEUES) | BIT(SMALL_DEPOT) | BIT(PARKED_WEEKS),
+        [RELAY_UNLISTED] = BIT(TWO_RELAYS),
+        [BOND] = BIT(UNMETERED),
+    };
     static const circumstances excludes[CIRCUMSTANCE_COUNT] = {
         [PHOTOS] = POOR_LINKS | BIT(SMALL_DEPOT),
         [SLOW_ROUTE] = POOR_LINKS | BIT(DEAD_ROUTE),
         [CLOCK_BEHIND] = BIT(CLOCK_AHEAD),
         [DEPOT_CLOCK_BEHIND] = BIT(DEPOT_CLOCK_AHEAD),
         [RESTORE] = BIT(TWO_RELAYS), /* the model of a shared store has no backups */
+        [BROKER_RESETS] = POOR_LINKS | BIT(SMALL_DEPOT) | BIT(LINGERING),
         [LINGERING] = BIT(STORM),
         [PARKED_WEEKS] = BIT(PARKED_HOURS) | BIT(TWO_RELAYS), /* the bridge's lease is a commit every few seconds */
+        [SHARED_CARDS] = POOR_LINKS | BIT(SMALL_DEPOT) | BIT(SMALL_CARDS),
         [UNMETERED] = BIT(ONE_UPLINK),
         [CELLULAR] = POOR_LINKS,
         [SATELLITE] = POOR_LINKS,
     };
-    return (chosen & needs[kind]) == needs[kind] && (chosen & excludes[kind]) == 0 &&
-           !(HAS(CHANGES_STORE, kind) && (chosen & CHANGES_STORE) != 0);
+    const bool has_need = needs_one_of[kind] == 0 || (chosen & needs_one_of[kind]) != 0;
+    return has_need && (chosen & excludes[kind]) == 0 && !(HAS(CHANGES_STORE, kind) && (chosen & CHANGES_STORE) != 0);
 }
 
 static circumstances choose(tf_test_random *random, circumstances among, circumstances given)
@@ -42,15 +51,23 @@ static circumstances choose(tf_test_random *random, circumstances among, circums
     return given & among;
 }
 
-static void make_shift(shift *s, tf_test_random *random, circumstances incidents)
+static void draw_details(shift *s, tf_test_random *random, circumstances among)
 {
-    *s = (shift){.incidents = incidents, .focus = (unsigned)tf_test_random_below(random, 1000)};
     for (circumstance kind = 0; kind < INCIDENT_COUNT; kind++) {
+        if (!HAS(among, kind)) {
+            continue;
+        }
         incident *i = &s->details[kind];
-        i->from = HAS(incidents, ENROLLMENT) ? 0 : tf_test_random_below(random, BUSY_TIME / 3);
+        i->from = HAS(s->incidents, ENROLLMENT) ? 0 : tf_test_random_below(random, BUSY_TIME / 3);
         i->to = i->from + SHORTEST_INCIDENT + tf_test_random_below(random, BUSY_TIME / 2);
         i->variant = (unsigned)tf_test_random_below(random, 1000000);
     }
+}
+
+static void make_shift(shift *s, tf_test_random *random, circumstances incidents)
+{
+    *s = (shift){.incidents = incidents, .focus = (unsigned)tf_test_random_below(random, 1000)};
+    draw_details(s, random, ~DRAWN_LAST);
     if (HAS(incidents, PARKED_WEEKS)) {
         s->parking = 8 * DAY + tf_test_random_below(random, 13 * DAY);
     } else if (HAS(incidents, PARKED_HOURS)) {
@@ -58,23 +75,66 @@ static void make_shift(shift *s, tf_test_random *random, circumstances incidents
     }
 }
 
+static void add_to_long_outage(shift *s, circumstance kind, tf_time to)
+{
+    s->incidents |= BIT(kind);
+    s->details[kind].from = s->details[LONG_OUTAGE].from;
+    s->details[kind].to = to;
+}
+
+/* Cuts each link behind which a limit can be reached. */
+static void arrange_long_outage(shift *s, circumstances setup)
+{
+    if (HAS(s->incidents, PARKED_WEEKS)) {
+        add_to_long_outage(s, OUTAGE, TF_NEVER);
+    } else if (HAS(setup, SHORT_QUEUES)) {
+        add_to_long_outage(s, OUTAGE, s->details[LONG_OUTAGE].to);
+    }
+    if (HAS(setup, SMALL_DEPOT)) {
+        const tf_time to = s->details[LONG_OUTAGE].to;
+        add_to_long_outage(s, BROKER_DOWN, to);
+        s->incidents |= BIT(DEPOT_RESTART); /* or the bridge still has the first messages in memory */
+        s->details[DEPOT_RESTART].from = to - 2 * TF_SECOND;
+        s->details[DEPOT_RESTART].to = to - TF_SECOND;
+    }
+}
+
+static void extend_shift(shift *s, tf_test_random *random, circumstances setup, bool is_spared)
+{
+    const circumstances spared = is_spared ? INTERRUPTS | BIT(LONG_OUTAGE) : 0;
+    s->incidents |= choose(random, ANY_INCIDENT & DRAWN_LAST & ~spared, setup | s->incidents);
+    draw_details(s, random, DRAWN_LAST);
+    s->details[CLOSED_CHANNEL].to = BUSY_TIME; /* long enough to fill the card */
+    if (HAS(s->incidents, LONG_OUTAGE)) {
+        arrange_long_outage(s, setup);
+    }
+}
+
 void plan_make(plan *p, uint64_t seed, bool is_month)
 {
+    bool is_spared[SHIFTS_MAX] = {false};
     tf_test_random random;
     tf_test_random_init(&random, seed);
     *p = (plan){.seed = seed, .shift_count = is_month ? SHIFTS_MAX : SHIFTS};
-    p->setup = choose(&random, ~ANY_INCIDENT & ~(is_month ? BIT(TWO_RELAYS) : 0), 0);
+    p->setup = choose(&random, ~ANY_INCIDENT & ~DRAWN_LAST & ~(is_month ? BIT(TWO_RELAYS) : 0), 0);
     p->vehicles = is_month ? 10 : 2 + (unsigned)tf_test_random_below(&random, 2);
     p->surplus = (unsigned)tf_test_random_below(&random, 3);
     make_shift(p->shifts, &random, BIT(ENROLLMENT) | (tf_test_random_chance(&random, 1, 2) ? BIT(STORM) : 0));
     for (shift *s = p->shifts + 1; s < p->shifts + p->shift_count; s++) {
         /* Delays can be judged only without interruptions, which few shifts would escape by chance. */
-        const circumstances spared = tf_test_random_chance(&random, 1, 3) ? INTERRUPTS : 0;
-        make_shift(s, &random, choose(&random, ANY_INCIDENT & ~spared, p->setup));
+        is_spared[s - p->shifts] = tf_test_random_chance(&random, 1, 3);
+        const circumstances spared = is_spared[s - p->shifts] ? INTERRUPTS : 0;
+        make_shift(s, &random, choose(&random, ANY_INCIDENT & ~DRAWN_LAST & ~spared, p->setup));
         if (is_month) {
             s->incidents = (s->incidents & ~PARKED) | BIT(PARKED_HOURS);
             s->parking = 30 * DAY / (SHIFTS_MAX - 1);
         }
+    }
+    if (!is_month) { /* each of its many audits would read all video again */
+        p->setup |= choose(&random, BIT(SHARED_CARDS), p->setup);
+    }
+    for (unsigned i = 1; i < p->shift_count; i++) {
+        extend_shift(&p->shifts[i], &random, p->setup, is_spared[i]);
     }
 }
 

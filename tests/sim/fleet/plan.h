@@ -22,13 +22,17 @@
     X(SLOW_ROUTE, 25)   /* the same, throttled */                                                                      \
     X(CLOCK_AHEAD, 7)                                                                                                  \
     X(CLOCK_BEHIND, 7)                                                                                                 \
-    X(MAY_NOT_WRITE, 8) /* a reload of the depot withdraws its right */                                                \
-    X(ROLLBACK, 6)      /* to an image of its card */                                                                  \
-    X(WIPE, 5)          /* of its store; the key stays */                                                              \
-    X(REINVITE, 5)      /* the same, with a ticket for another group */                                                \
-    X(REPLACE, 6)       /* by a new computer */                                                                        \
-    X(REMOVE, 6)        /* and later a new computer with its name */                                                   \
-    X(CLONE, 6)         /* a copy of its card runs too */
+    X(MAY_NOT_WRITE, 8)   /* a reload of the depot withdraws its right */                                              \
+    X(CLOSED_CHANNEL, 35) /* the same for its video alone, until the traffic ends */                                   \
+    X(LONG_OUTAGE, 30)    /* of its uplinks or the broker, during which retention deletes what waits */                \
+    X(RENAME, 15)         /* of its bridge's section, or back */                                                       \
+    X(NEW_KEY, 20)        /* with a ticket that replaces the old one; the store stays */                               \
+    X(ROLLBACK, 6)        /* to an image of its card */                                                                \
+    X(WIPE, 5)            /* of its store; the key stays */                                                            \
+    X(REINVITE, 5)        /* the same, with a ticket for another group */                                              \
+    X(REPLACE, 6)         /* by a new computer */                                                                      \
+    X(REMOVE, 6)          /* and later a new computer with its name */                                                 \
+    X(CLONE, 6)           /* a copy of its card runs too */
 #define FLEET_INCIDENTS(X)                                                                                             \
     X(RESTORE, 12)       /* of the depot, from a backup */                                                             \
     X(ENROLLMENT, 0)     /* the first shift */                                                                         \
@@ -37,6 +41,7 @@
     X(FLOOD, 10)         /* of short messages from one vehicle */                                                      \
     X(REFUSED_TOPIC, 10) /* the broker refuses a topic of one vehicle */                                               \
     X(BROKER_DOWN, 8)                                                                                                  \
+    X(BROKER_RESETS, 15) /* its connections end in the middle of each large message */                                 \
     X(DEPOT_RESTART, 12) /* of one relay */                                                                            \
     X(DEPOT_REFUSES, 10) /* its store is full or unavailable */                                                        \
     X(DEPOT_CLOCK_AHEAD, 4)                                                                                            \
@@ -51,6 +56,7 @@
     X(TWO_RELAYS, 40)  /* on a shared store */                                                                         \
     X(SMALL_DEPOT, 20) /* a small disk, with max_bytes for each vehicle */                                             \
     X(SMALL_CARDS, 15)                                                                                                 \
+    X(SHARED_CARDS, 35) /* less small, but another program writes to them */                                           \
     X(SHORT_QUEUES, 20) /* max_count for what vehicles push */                                                         \
     X(SMALL_MQTT, 40)   /* max_bytes for their local topics */                                                         \
     X(OLD_MQTT, 40)     /* subscribers and the broker speak 3.1.1 */                                                   \
@@ -94,7 +100,9 @@ _Static_assert(CIRCUMSTANCE_COUNT <= 64, "a set is one word");
 #define WRONG_CLOCK (BIT(CLOCK_AHEAD) | BIT(CLOCK_BEHIND) | BIT(DEPOT_CLOCK_AHEAD) | BIT(DEPOT_CLOCK_BEHIND))
 /* A shift has at most one of these. */
 #define CHANGES_STORE                                                                                                  \
-    (BIT(ROLLBACK) | BIT(WIPE) | BIT(REINVITE) | BIT(REPLACE) | BIT(REMOVE) | BIT(CLONE) | BIT(RESTORE))
+    (BIT(ROLLBACK) | BIT(WIPE) | BIT(REINVITE) | BIT(REPLACE) | BIT(REMOVE) | BIT(CLONE) | BIT(RESTORE) | BIT(NEW_KEY))
+/* On a shared card, a vehicle records video throughout a shift with one of these. */
+#define WITH_VIDEO (BIT(CLOSED_CHANNEL) | BIT(RENAME) | BIT(NEW_KEY))
 
 /* After one of these, a vehicle may have been unable to reach the depot. */
 #define INTERRUPTS                                                                                                     \
@@ -102,8 +110,8 @@ _Static_assert(CIRCUMSTANCE_COUNT <= 64, "a set is one word");
      BIT(DEPOT_REFUSES))
 
 typedef struct incident {
-    tf_time from; /* since the start of the shift */
-    tf_time to;
+    tf_time from;     /* since the start of the shift */
+    tf_time to;       /* TF_NEVER: it outlasts the parking */
     unsigned variant; /* a random number */
 } incident;
 

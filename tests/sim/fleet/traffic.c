@@ -6,6 +6,8 @@
 #define SHORT_BODY 16u
 #define STORM_PACE 8u /* so that most faults meet a message in flight */
 #define FLOOD_BURST 100u
+#define TRACE_BURST 15u    /* exceeds SHORT_QUEUE and DEPOT_SHARE within the shortest incident */
+#define RECORDER_WINDOW 4u /* with so many unacknowledged, it skips frames */
 
 circumstances traffic_circumstances(const fleet *f, const message *m)
 {
@@ -27,8 +29,15 @@ bool traffic_may_come_from_copy(const fleet *f, const message *m)
             bytes += n->size + OVERHEAD;
         }
     }
-    return (HAS(f->plan->setup, SHORT_QUEUES) && count > SHORT_QUEUE) ||
+    return (HAS(f->plan->setup, SHORT_QUEUES) && count + RETAINED_TOPICS > SHORT_QUEUE) ||
            (HAS(f->plan->setup, SMALL_DEPOT) && bytes >= (uint64_t)DEPOT_SHARE);
+}
+
+bool traffic_may_be_set_aside(const fleet *f, const message *m)
+{
+    /* After these, a bridge may have started anew, and then does not know that the broker takes this size. */
+    const circumstances restarts = BIT(DEPOT_RESTART) | BIT(DEPOT_REFUSES) | BIT(STORM) | BIT(RESTORE);
+    return m->stream == SCAN && (!f->shift.broker_knows_scans || (f->shift.so_far & restarts) != 0);
 }
 
 /* -- receiving ----------------------------------------------------------------------------------------------------- */
@@ -79,10 +88,21 @@ static bool is_authorized(const device *d, const message *m, tf_slice topic)
            !(is_guest(d) && is_within(f, GUEST_BARRED, m->name, world_now()));
 }
 
-static bool on_message(void *ctx, const tf_mqtt_packet *publish)
+static bool may_be_late(const device *d, const message *m)
 {
-    device *d = ctx;
     const fleet *f = d->fleet;
+    if (IS_RETAINED(m->stream)) { /* a copy can pass a newer value, which is then copied too */
+        return true;
+    }
+    if (m->sent_at <= d->reset_at || (is_broker(d) && traffic_may_be_set_aside(f, m))) {
+        return true;
+    }
+    return d->vehicle == NULL && traffic_may_come_from_copy(f, m);
+}
+
+static bool take_message(device *d, const tf_mqtt_packet *publish)
+{
+    fleet *f = d->fleet;
     const uint32_t number = ledger_identify(&f->ledger, publish->payload);
     const message *m = &f->ledger.messages[number];
     const circumstances given = traffic_circumstances(f, m) | device_place(d);
@@ -107,13 +127,23 @@ static bool on_message(void *ctx, const tf_mqtt_packet *publish)
         !fleet_may_misjudge_age(d->fleet, m, set_after)) {
         found(EXPIRED_DELIVERED, given, "%s gets %s", name, text);
     }
-    if (number < d->newest[m->vehicle][m->stream] && m->sent_at > d->reset_at &&
-        (d->vehicle != NULL || !traffic_may_come_from_copy(f, m))) {
+    if (number < d->newest[m->vehicle][m->stream] && !may_be_late(d, m)) {
         found(REORDERED, given, "%s gets %s", name, text);
     }
     d->newest[m->vehicle][m->stream] = number;
     d->arrivals[number] = world_now();
+    f->shift.broker_knows_scans |= is_broker(d) && m->stream == SCAN && !HAS(f->shift.so_far, BROKER_RESETS);
     return true;
+}
+
+static bool on_message(void *ctx, const tf_mqtt_packet *publish)
+{
+    device *d = ctx;
+    if (is_broker(d)) {
+        retained_take(d->fleet, &d->fleet->at_broker, publish, "fleet/", NAMES_MAX);
+    }
+    const bool is_clearing = publish->payload.len == 0;
+    return is_clearing || take_message(d, publish);
 }
 
 static void on_ack(void *ctx, uint32_t number)
@@ -156,6 +186,9 @@ void device_clear(device *d)
 static mqtt *publisher_of(vehicle *v, stream_id id)
 {
     fleet *f = v->fleet;
+    if (HAS(f->plan->setup, SHARED_CARDS) && (id == VIDEO || id == PHOTO)) {
+        return &v->recorder.mqtt;
+    }
     if (streams[id].direction != DOWN) {
         return &v->sensors.mqtt;
     }
@@ -169,7 +202,8 @@ static bool publish(vehicle *v, stream_id id, uint32_t size)
     tf_writer properties;
     const stream *s = &streams[id];
     ledger *l = &v->fleet->ledger;
-    if (!mqtt_can_publish(publisher_of(v, id))) {
+    if (!mqtt_can_publish(publisher_of(v, id)) ||
+        (id == VIDEO && mqtt_count_unacked(&v->recorder.mqtt) >= RECORDER_WINDOW)) {
         return false;
     }
     FORMAT(topic, "%scars/car%u/%s", id == ORDER ? "orders/" : "", v->name, s->topic);
@@ -184,6 +218,7 @@ static bool publish(vehicle *v, stream_id id, uint32_t size)
                        .sent_at = world_now(),
                        .had_wrong_clock = v->machine.clock_error_ms != 0};
     const tf_mqtt_packet packet = {.qos = s->qos,
+                                   .retain = IS_RETAINED(id),
                                    .topic = tf_slice_str(s->direction == DOWN ? topic : s->topic),
                                    .properties = tf_slice_of(expiry, tf_wr_len(&properties)),
                                    .payload = ledger_add(l, &m)};
@@ -194,11 +229,32 @@ static bool publish(vehicle *v, stream_id id, uint32_t size)
 static bool is_flowing(const vehicle *v, stream_id id)
 {
     const fleet *f = v->fleet;
+    if (id == VIDEO && !HAS(f->plan->setup, SHARED_CARDS)) {
+        return false;
+    }
     if (streams[id].only_in != 0) {
-        return v == f->shift.focus && (f->shift.active & streams[id].only_in) != 0;
+        const circumstances present = streams[id].fills_shift ? f->shift.plan->incidents : f->shift.active;
+        return v == f->shift.focus && (present & streams[id].only_in) != 0;
+    }
+    if (IS_RETAINED(id)) { /* a later value would hide the loss of one in a long outage */
+        return !HAS(f->shift.plan->incidents, ENROLLMENT) && !HAS(fleet_circumstances(f, v->name), LONG_OUTAGE);
     }
     /* The broker gets an ack even if the name is not enrolled. */
     return id != ORDER || (f->shift.plan->incidents & (BIT(ENROLLMENT) | BIT(REMOVE))) == 0;
+}
+
+static uint32_t draw_size(stream_id id)
+{
+    const bool clears = IS_RETAINED(id) && world_draw(3) == 0;
+    return clears ? 0 : streams[id].size;
+}
+
+static unsigned burst_of(const fleet *f, stream_id id)
+{
+    if (id == COUNTER) {
+        return HAS(f->plan->setup, SMALL_DEPOT) ? MQTT_WINDOW : FLOOD_BURST;
+    }
+    return id == TRACE ? TRACE_BURST : 1;
 }
 
 static void publish_if_due(vehicle *v, stream_id id)
@@ -209,9 +265,8 @@ static void publish_if_due(vehicle *v, stream_id id)
     if (world_now() < *next_at || !is_flowing(v, id)) {
         return;
     }
-    const unsigned burst = HAS(f->plan->setup, SMALL_DEPOT) ? MQTT_WINDOW : FLOOD_BURST;
-    for (unsigned count = id == COUNTER ? burst : 1; count > 0; count--) {
-        (void)publish(v, id, s->size);
+    for (unsigned count = burst_of(f, id); count > 0; count--) {
+        (void)publish(v, id, draw_size(id));
     }
     const tf_time pause = world_draw(2 * (unsigned)s->period) / (HAS(f->shift.active, STORM) ? STORM_PACE : 1);
     *next_at = world_now() + (s->only_in != 0 ? s->period : pause);
@@ -226,14 +281,24 @@ void traffic_tick(fleet *f)
     }
 }
 
+void traffic_change_values(vehicle *v)
+{
+    for (stream_id id = DOOR; id < STREAM_COUNT; id++) {
+        (void)publish(v, id, draw_size(id));
+    }
+}
+
 bool traffic_round(fleet *f, bool is_final)
 {
     bool is_complete = true;
     for (EACH_VEHICLE(v, f)) {
         for (stream_id id = 0; v->role == MEMBER && id < STREAM_COUNT; id++) {
-            if (streams[id].only_in == 0 && (is_final ? !streams[id].expires : is_flowing(v, id))) {
+            if (streams[id].only_in == 0 && !IS_RETAINED(id) && (is_final ? !streams[id].expires : is_flowing(v, id))) {
                 is_complete &= publish(v, id, SHORT_BODY);
             }
+        }
+        if (is_final && v->role == MEMBER && is_flowing(v, VIDEO)) {
+            is_complete &= publish(v, VIDEO, streams[VIDEO].size);
         }
     }
     return is_complete;
