@@ -30,6 +30,7 @@ tf_library(tf_mqtt
         mqtt/bridge/pull.c
         mqtt/bridge/push.c
         mqtt/bridge/receipts.c
+        mqtt/bridge/resend.c
         mqtt/bridge/settings.c
         mqtt/bridge/socket.c
         mqtt/bridge/suspects.c
@@ -64,6 +65,7 @@ tf_library(tf_mqtt
         mqtt/publish_queue.c
         mqtt/publisher.c
         mqtt/pulse.c
+        mqtt/reappend.c
         mqtt/receipt.c
         mqtt/records.c
         mqtt/records_node.c
@@ -88,6 +90,7 @@ tf_library(tf_mqtt
         mqtt/tap.c
         mqtt/tasks.c
         mqtt/topic_order.c
+        mqtt/trim_keeper.c
         mqtt/will.c
     LINK
         tf_app

@@ -1,7 +1,5 @@
-/* The front end that appends a topic's last retained message to its channel again, for a reader that would miss it:
- *
- * - The successor of a replaced peer inherits the cursors in its {peer} channels, so it starts after the messages.
- * - Retention is about to delete the message, and no bridge has passed it. The trim waits for the copy. */
+/* The successor of a replaced peer inherits the cursors in its {peer} channels, so it starts after their retained messages.
+ * This front end has them appended again (reappend.h). It also runs the trim keeper, whose jobs share its routes. */
 #ifndef TF_NODE_MQTT_SUCCESSORS_H
 #define TF_NODE_MQTT_SUCCESSORS_H
 

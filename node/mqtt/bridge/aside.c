@@ -4,7 +4,6 @@
 
 #include "node/base/backoff.h"
 #include "node/mqtt/bridge/problem.h"
-#include "node/mqtt/bridge/push.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/runtime/local_inbox.h"
 

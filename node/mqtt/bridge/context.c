@@ -1,5 +1,8 @@
 #include "node/mqtt/bridge/context.h"
 
+/* Nobody's key, so that the cursors survive a new key and a copy of the store. */
+const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
+
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message)
 {
     uint64_t instance = 0;
@@ -18,4 +21,25 @@ const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t ro
                                   .meta = event->meta,
                                   .expires_ms = (uint64_t)event->expires_ms};
     return tf_mqtt_message_read(context->routes, route, &activity, room, out);
+}
+
+tf_mqtt_outgoing tf_mqtt_bridge_outgoing(const tf_mqtt_bridge_context *context, const tf_mqtt_bridge_rule *rule,
+                                         const tf_mqtt_message *message, uint8_t parts[TF_MQTT_BRIDGE_PARTS_MAX])
+{
+    tf_writer w;
+    tf_wr_init(&w, parts, TF_MQTT_BRIDGE_PARTS_MAX);
+    tf_wr_bytes(&w, tf_slice_str(rule->prefix));
+    tf_wr_bytes(&w, message->topic);
+    size_t topic_len = tf_wr_len(&w);
+    tf_wr_bytes(&w, message->properties);
+    tf_mqtt_message_write_time(message, &w);
+    TF_ASSERT(tf_wr_ok(&w));
+    return (tf_mqtt_outgoing){.seq = message->seq,
+                              .prefix_len = topic_len - message->topic.len,
+                              .expires_ms = message->expires_ms,
+                              .qos = message->qos,
+                              .retain = message->retain && context->settings->retain,
+                              .topic = tf_slice_of(parts, topic_len),
+                              .properties = tf_slice_of(parts + topic_len, tf_wr_len(&w) - topic_len),
+                              .payload = message->body};
 }

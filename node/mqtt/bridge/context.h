@@ -18,6 +18,11 @@ typedef struct tf_mqtt_bridge_context {
     const tf_mqtt_bridge_settings *settings;
 } tf_mqtt_bridge_context;
 
+/* Owns the cursors of pushes, and sends the messages that are set aside. */
+extern const tf_node_id tf_mqtt_push_cursor_owner;
+
+#define TF_MQTT_BRIDGE_PARTS_MAX (TF_MQTT_BRIDGE_FILTER_MAX + TF_MQTT_SHOWN_TOPIC_MAX + TF_META_MAX + 64)
+
 #define TF_MQTT_BRIDGE_LOG(context, level, event, ...)                                                                 \
     TF_LOG((context)->host->log, level, event, NULL, tf_log_str("bridge", (context)->settings->name), __VA_ARGS__)
 
@@ -32,5 +37,8 @@ bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_n
 /* Like tf_mqtt_message_read, for the event of a local channel. */
 const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t route, const tf_node_event *event,
                                 tf_mqtt_message_room *room, tf_mqtt_message *out);
+/* A message as a push rule sends it. Its topic and properties are written to `parts`. */
+tf_mqtt_outgoing tf_mqtt_bridge_outgoing(const tf_mqtt_bridge_context *context, const tf_mqtt_bridge_rule *rule,
+                                         const tf_mqtt_message *message, uint8_t parts[TF_MQTT_BRIDGE_PARTS_MAX]);
 
 #endif

@@ -1,14 +1,12 @@
 /* Reads the channels whose topics a bridge pushes, each with a durable cursor, and fills its outflow. A cursor passes a
- * message only when the outflow has finished with it. The channel of refused messages is one of them, but it is sent only
- * in timed retries, or when a message there asks for that. */
+ * message only when the outflow has finished with it. The channel of refused messages is one of them, but resend.h
+ * decides what is sent from it. */
 #ifndef TF_NODE_MQTT_BRIDGE_PUSH_H
 #define TF_NODE_MQTT_BRIDGE_PUSH_H
 
 #include "node/mqtt/bridge/context.h"
 
 typedef struct tf_mqtt_push tf_mqtt_push;
-
-extern const tf_node_id tf_mqtt_push_cursor_owner;
 
 /* NULL: out of memory. */
 tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow);

@@ -1,5 +1,4 @@
-/* A receipt's body is a value and its key in the form of a generated client id. An even key names a word of `settled`, and
- * an odd one a topic of `outdated`. */
+/* An even key names a word of `settled`, and an odd one a topic of `outdated`. node/mqtt/README.md has the stored form. */
 #include "node/mqtt/bridge/receipts.h"
 
 #include "node/base/name.h"

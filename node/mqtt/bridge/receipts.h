@@ -2,7 +2,7 @@
  * were delivered or counted, and the retained ones that a newer value has outdated at the broker.
  *
  * These facts are appended to that channel as receipts, so they last as long as the messages that they describe, on any
- * store. Release 0.4 skips a receipt, because its metadata has an invalid topic. */
+ * store. */
 #ifndef TF_NODE_MQTT_BRIDGE_RECEIPTS_H
 #define TF_NODE_MQTT_BRIDGE_RECEIPTS_H
 
