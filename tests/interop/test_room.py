@@ -2,6 +2,7 @@
 # takes long
 import contextlib
 import os
+import subprocess
 import threading
 
 from mqtt import clients, wire
@@ -337,12 +338,14 @@ def test_vehicle_of_the_manual_leaves_a_tenth_of_its_card_free(world):
         lines = [line for line in text.splitlines() if not line.startswith("options")]  # it has no such uplinks
         fleet.car.configure("\n".join(lines).replace("TICKET", fleet.ticket).replace("[node]", "[node]\nname = car7"))
         fleet.car.start()
+        camera = world.pub(fleet.car.uri, "up/cam", stdin=subprocess.PIPE).process.stdin
         with least_free(world.path("disk")) as least:
-            for _ in range(640 * MIB // (10 * FRAME)):
-                fleet.car.send("up/cam", 10, FRAME).ends(lib.OK)
-                fleet.wait_sent()
-        print(f"        at least {least[0]:.1%} was free")
-        assert least[0] >= 0.1
+            for count in range(10, 640 * MIB // FRAME, 10):
+                camera.write((b"x" * FRAME + b"\n") * 10)
+                camera.flush()
+                until(lambda: fleet.car.admin.status()["bridges"][0]["push"]["sent"] == count)
+        print(f"at least {least[0]:.1%} of the card was free")
+        assert least[0] >= 0.1, least
         fleet.check_quiet_channels()
 
 
