@@ -50,7 +50,7 @@ struct tf_bridge {
     uint64_t clock_version;
     int64_t stepped_ms;    /* of the own clock, at the last run */
     bool knows_peer_clock; /* in this session */
-    bool reports_shortage;
+    bool reports_shortage; /* of room */
     tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
     tf_deletion_listener deletions;

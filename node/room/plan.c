@@ -38,9 +38,16 @@ uint64_t tf_room_headroom(uint64_t size)
     return least(size / HEADROOM_SHARE, HEADROOM_MAX);
 }
 
-uint64_t tf_room_ample(uint64_t size, bool deletes_sent)
+/* The headroom comes on top of the tenth, because the store goes on growing until a trim has freed its space. */
+static uint64_t free_to_keep(const tf_room_facts *facts, uint64_t usable)
 {
-    return most(tf_room_headroom(size), deletes_sent ? size / LEFT_TO_OTHERS : 0);
+    const bool shares_a_disk = facts->deletes_sent && facts->segment_size != 0;
+    return tf_room_headroom(facts->size) + (shares_a_disk ? usable / LEFT_TO_OTHERS : 0);
+}
+
+bool tf_room_is_ample(const tf_room_facts *facts)
+{
+    return !facts->was_refused && facts->free >= free_to_keep(facts, facts->size);
 }
 
 /* The lowest level up to `high` at which a sum that rises with the level reaches `wanted`. */
@@ -106,7 +113,7 @@ static uint64_t bytes_wanted(const tf_room_facts *facts, const channels *all, ui
         usable += all->list[i].size;
     }
     /* A slow card may still be freeing what earlier rounds have deleted. */
-    const bool crowds_others = facts->deletes_sent && facts->free < usable / LEFT_TO_OTHERS && !facts->is_rising;
+    const bool crowds_others = facts->free < free_to_keep(facts, usable) && !facts->is_rising;
     return most(crowds_others ? headroom / 2 : 0, for_refusal);
 }
 

@@ -42,8 +42,8 @@ typedef struct tf_room_plan {
 } tf_room_plan;
 
 uint64_t tf_room_headroom(uint64_t size);
-/* No plan deletes anything while this much is free, unless the store refuses. */
-uint64_t tf_room_ample(uint64_t size, bool deletes_sent);
+/* True if no plan would delete anything, whatever the channels hold. */
+bool tf_room_is_ample(const tf_room_facts *facts);
 tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares, size_t count);
 
 #endif

@@ -98,28 +98,18 @@ static void adopt_plan(tf_room *room, const tf_room_facts *facts, tf_time now)
     update_reason(room, facts);
 }
 
-static void begin_round(tf_room *room, const tf_disk_space *space)
+static void begin_round(tf_room *room, const tf_room_facts *facts)
 {
     const tf_time now = tf_edge_now();
-    if (now >= room->freeing_end) {
-        room->freeing = 0;
-    }
-    const tf_room_facts facts = {.size = space->size,
-                                 .free = less(space->free, committing(room)),
-                                 .freeing = room->freeing,
-                                 .segment_size = space->segment_size,
-                                 .deletes_sent = room->config.deletes_sent(room->config.ctx),
-                                 .was_refused = was_refused(room, space),
-                                 .is_rising = space->free > room->surveyed_free};
-    room->surveyed_free = space->free;
-    room->most_free = facts.free;
+    room->surveyed_free = room->free;
+    room->most_free = facts->free;
     room->refusals = tf_hub_load_of(room->view.hub).shortages;
     room->pause_end = now + ROUND_PAUSE;
-    room->round = tf_round_new(&room->config, &facts);
+    room->round = tf_round_new(&room->config, facts);
     if (room->round == NULL) {
         return;
     }
-    adopt_plan(room, &facts, now);
+    adopt_plan(room, facts, now);
     if (tf_round_plan(room->round)->wants_space) {
         tf_timer_set(&room->timer, now);
     } else {
@@ -148,7 +138,7 @@ static void on_timer(void *ctx)
 /* -- between rounds ------------------------------------------------------------------------------------------------ */
 
 /* Used space is lost room. New free space is no gain if it comes from a trim, since that was room already. */
-static tf_disk_space follow_space(tf_room *room, bool measures)
+static tf_room_facts follow_space(tf_room *room, bool measures)
 {
     const tf_disk_space space = tf_storage_space(room->config.node, measures);
     room->shortage.room = less(room->shortage.room, less(room->free, space.free));
@@ -156,8 +146,17 @@ static tf_disk_space follow_space(tf_room *room, bool measures)
     if (room->shortage.room < space.free) {
         room->shortage.room = space.free;
     }
+    if (room->freeing > 0 && tf_edge_now() >= room->freeing_end) {
+        room->freeing = 0;
+    }
     room->free = space.free;
-    return space;
+    return (tf_room_facts){.size = space.size,
+                           .free = less(space.free, committing(room)),
+                           .freeing = room->freeing,
+                           .segment_size = space.segment_size,
+                           .deletes_sent = room->config.deletes_sent(room->config.ctx),
+                           .was_refused = was_refused(room, &space),
+                           .is_rising = space.free > room->surveyed_free};
 }
 
 /* A store measures only after its own work. Under quiet traffic, that is too rare to give way to another program. */
@@ -170,32 +169,25 @@ static bool must_measure(tf_room *room)
     return true;
 }
 
-static bool is_ample(const tf_room *room, const tf_disk_space *space)
-{
-    const uint64_t free_bytes = less(space->free, committing(room));
-    return free_bytes >= tf_room_ample(space->size, room->config.deletes_sent(room->config.ctx)) &&
-           free_bytes >= warns_below(room, space->size) && !was_refused(room, space);
-}
-
 /* Freed space appears late. So a round follows after a pause, or as soon as a quarter of the headroom, or of what
  * was left of it, has been used. */
-static bool is_due(tf_room *room, const tf_disk_space *space)
+static bool is_due(tf_room *room, const tf_room_facts *facts)
 {
-    const uint64_t free_bytes = less(space->free, committing(room));
-    if (free_bytes > room->most_free) {
-        room->most_free = free_bytes;
+    if (facts->free > room->most_free) {
+        room->most_free = facts->free;
     }
-    const uint64_t headroom = tf_room_headroom(space->size);
+    const uint64_t headroom = tf_room_headroom(facts->size);
     const uint64_t step = (room->most_free < headroom ? room->most_free : headroom) / 4;
-    return free_bytes + step < room->most_free || tf_edge_now() >= room->pause_end;
+    return facts->free + step < room->most_free || tf_edge_now() >= room->pause_end;
 }
 
 /* The hub judges only by a survey, because free space alone says nothing about what could be deleted. */
-static void end_shortage(tf_room *room, const tf_disk_space *space)
+static void end_shortage(tf_room *room)
 {
     room->shortage.headroom = 0;
     room->reason[0] = '\0';
-    room->most_free = space->free;
+    room->surveyed_free = room->free;
+    room->most_free = room->free;
 }
 
 static bool run(tf_local_task *task)
@@ -203,15 +195,15 @@ static bool run(tf_local_task *task)
     tf_room *room = TF_CONTAINER(task, tf_room, task);
     const bool was_short = room->reason[0] != '\0';
     tf_lags_update(&room->lags, tf_hub_load_of(room->view.hub).accepted);
-    tf_disk_space space = follow_space(room, must_measure(room));
+    tf_room_facts facts = follow_space(room, must_measure(room));
     if (room->round != NULL) {
         return false;
     }
-    if (is_ample(room, &space)) {
-        end_shortage(room, &space);
-    } else if (is_due(room, &space)) {
-        space = follow_space(room, true); /* another program may have made room */
-        begin_round(room, &space);
+    if (tf_room_is_ample(&facts) && facts.free >= warns_below(room, facts.size)) {
+        end_shortage(room);
+    } else if (is_due(room, &facts)) {
+        facts = follow_space(room, true); /* another program may have made room */
+        begin_round(room, &facts);
     }
     return was_short != (room->reason[0] != '\0'); /* bridges report that */
 }

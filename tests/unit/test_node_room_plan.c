@@ -62,7 +62,7 @@ START_TEST(plan_takes_only_unclaimed_bytes_and_from_the_largest_channels)
         }
         ck_assert_uint_ge(plan.room, facts.free);
         ck_assert(plan.taken == 0 || plan.wants_space);
-        ck_assert(plan.taken == 0 || facts.was_refused || facts.free < tf_room_ample(facts.size, facts.deletes_sent));
+        ck_assert(plan.taken == 0 || !tf_room_is_ample(&facts));
     }
 }
 
@@ -77,8 +77,8 @@ START_TEST(plan_leaves_a_tenth_of_a_large_card_to_other_programs)
         shares[0].size = shares[0].unclaimed -= plan.taken;
         facts.free += plan.taken;
     }
-    ck_assert_uint_ge(facts.free, 2120 * MIB);
-    ck_assert_uint_le(facts.free, 2200 * MIB);
+    ck_assert_uint_ge(facts.free, (2120 + 160) * MIB);
+    ck_assert_uint_le(facts.free, (2200 + 160) * MIB);
 }
 
 START_TEST(plan_blames_many_equal_channels_but_no_quiet_one)
