@@ -1,5 +1,5 @@
 /* The client id of a retained MQTT message that was appended to its channel again, so that retention does not take it from
- * a bridge (node/mqtt/successors.h). It names the message that was copied, and the time of the first publish. Pure. */
+ * a bridge (node/mqtt/trim_keeper.h). It names the message that was copied, and the time of the first publish. Pure. */
 #ifndef TF_NODE_BASE_COPY_ID_H
 #define TF_NODE_BASE_COPY_ID_H
 
@@ -8,11 +8,13 @@
 
 #define TF_COPY_ID_PREFIX "twofold-retained~"
 #define TF_COPY_ID_PREFIX_LEN (sizeof(TF_COPY_ID_PREFIX) - 1)
+#define TF_COPY_ID_CORRECTS ((uint64_t)1 << 63) /* in the time */
 
-static inline size_t tf_copy_id_make(tf_bridge_source source, uint8_t out[TF_CLIENT_ID_MAX])
+/* `corrects`: it follows the copy of an older value of its topic, so even a reader that has the original needs it. */
+static inline size_t tf_copy_id_make(tf_bridge_source source, bool corrects, uint8_t out[TF_CLIENT_ID_MAX])
 {
     uint8_t numbers[TF_CLIENT_ID_MAX];
-    const size_t len = tf_client_id_make(source.time_ms, source.seq, numbers);
+    const size_t len = tf_client_id_make(source.time_ms | (corrects ? TF_COPY_ID_CORRECTS : 0), source.seq, numbers);
     memcpy(out, TF_COPY_ID_PREFIX, TF_COPY_ID_PREFIX_LEN);
     memcpy(out + TF_COPY_ID_PREFIX_LEN, numbers, len);
     return TF_COPY_ID_PREFIX_LEN + len;
@@ -26,15 +28,21 @@ static inline tf_bridge_source tf_copy_id_read(tf_slice id)
         return source;
     }
     const tf_slice numbers = tf_slice_of(id.data + TF_COPY_ID_PREFIX_LEN, id.len - TF_COPY_ID_PREFIX_LEN);
-    const bool is_valid = tf_client_id_split(numbers, &source.time_ms, &source.seq) && source.time_ms <= INT64_MAX;
-    return is_valid ? source : (tf_bridge_source){0};
+    return tf_client_id_split(numbers, &source.time_ms, &source.seq) ? source : (tf_bridge_source){0};
+}
+
+/* The seq of the message that makes this one needless. 0: there is none. */
+static inline uint64_t tf_copy_id_original(tf_slice id)
+{
+    const tf_bridge_source source = tf_copy_id_read(id);
+    return (source.time_ms & TF_COPY_ID_CORRECTS) == 0 ? source.seq : 0;
 }
 
 /* The time of the first publish if the message is a copy, or else `time_ms`. */
 static inline uint64_t tf_copy_id_time(tf_slice id, uint64_t time_ms)
 {
     const tf_bridge_source source = tf_copy_id_read(id);
-    return source.seq != 0 ? source.time_ms : time_ms;
+    return source.seq != 0 ? source.time_ms & ~TF_COPY_ID_CORRECTS : time_ms;
 }
 
 #endif

@@ -7,6 +7,11 @@ static uint64_t larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
+static void forget_taken(tf_follower *follower, uint64_t before)
+{
+    follower->earlier = follower->gap = follower->unbroken = before;
+}
+
 void tf_follower_subscribed(tf_follower *follower, uint64_t next, uint64_t head)
 {
     follower->known = head + 1;
@@ -17,6 +22,7 @@ void tf_follower_subscribed(tf_follower *follower, uint64_t next, uint64_t head)
     follower->is_subscribed = true;
     follower->counted = has_shrunk ? 0 : larger(follower->counted, follower->done); /* the cursor may lag behind */
     follower->read = follower->done = next;
+    forget_taken(follower, next);
 }
 
 void tf_follower_closed(tf_follower *follower)
@@ -35,9 +41,23 @@ void tf_follower_took(tf_follower *follower, uint64_t seq)
     follower->read = seq + 1;
 }
 
+bool tf_follower_has_taken(const tf_follower *follower, uint64_t seq)
+{
+    const bool is_before_gap = seq >= follower->earlier && seq < follower->gap;
+    const bool is_after_gap = seq >= follower->unbroken && seq < follower->read;
+    return seq != 0 && (is_before_gap || is_after_gap);
+}
+
 uint64_t tf_follower_skip(tf_follower *follower, uint64_t first, uint64_t end)
 {
     follower->read = larger(follower->read, end);
+    if (first > follower->unbroken) {
+        follower->earlier = follower->unbroken;
+        follower->gap = first;
+    } else if (first < follower->gap) {
+        follower->gap = first;
+    }
+    follower->unbroken = larger(follower->unbroken, end);
     first = larger(first, follower->counted);
     if (first >= end) {
         return 0;
@@ -49,6 +69,7 @@ uint64_t tf_follower_skip(tf_follower *follower, uint64_t first, uint64_t end)
 void tf_follower_rewind(tf_follower *follower, uint64_t next)
 {
     follower->read = follower->done = next;
+    forget_taken(follower, next);
     follower->counted = follower->stall_at = 0;
 }
 

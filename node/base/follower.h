@@ -19,6 +19,9 @@ typedef struct tf_follower {
     uint64_t counted;  /* skipped messages before it were reported */
     uint64_t known;    /* after the last message that the source is known to have */
     uint64_t stall_at; /* a stall is over when `done` has passed it */
+    uint64_t unbroken; /* it has taken every message from here to `read`, */
+    uint64_t earlier;  /* and before the last gap those from here */
+    uint64_t gap;      /* to here */
 } tf_follower;
 
 /* The subscription begins at `next`. A repeat, as in a new session, only updates the head. */
@@ -30,6 +33,8 @@ void tf_follower_closed(tf_follower *follower);
 void tf_follower_offered(tf_follower *follower, uint64_t seq);
 /* The message is on its way to the target, or is not meant for it. */
 void tf_follower_took(tf_follower *follower, uint64_t seq);
+/* True if it remembers that it took this message, which makes a copy of it needless. */
+bool tf_follower_has_taken(const tf_follower *follower, uint64_t seq);
 /* The messages from `first` to before `end` will not arrive. Returns how many, counted back from `end`, are news.
  * Earlier messages count as settled, so take a gap only when none of them can still be refused. */
 uint64_t tf_follower_skip(tf_follower *follower, uint64_t first, uint64_t end);

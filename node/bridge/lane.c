@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <xxhash.h>
 
+#include "node/base/copy_id.h"
 #include "node/base/follower.h"
 #include "node/base/send_queue.h"
 #include "node/bridge/end.h"
@@ -595,6 +596,10 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     }
     if (tf_pull_start_excludes(&lane->began, message)) {
         (void)tf_follower_skip(&lane->progress, message->seq, message->seq + 1);
+        return true;
+    }
+    if (tf_follower_has_taken(&lane->progress, tf_copy_id_original(message->client_id))) {
+        tf_follower_took(&lane->progress, message->seq);
         return true;
     }
     bool expires = message->expires_ms != 0 && lane->direction == TF_BRIDGE_PUSH;

@@ -123,14 +123,11 @@ static uint64_t value_of(const tf_map *map, uint64_t channel)
     return tf_map_get(map, channel, &value) ? value : 0;
 }
 
-/* The class of a large channel while room is below this part of the headroom. Any other is exempt. */
-static tf_shortage_class class_below(const tf_hub *hub, tf_slice name, unsigned part)
+/* The class of a large channel. Any other is exempt. */
+static tf_shortage_class class_of(const tf_hub *hub, tf_slice name)
 {
     const tf_shortage *shortage = hub->room.shortage;
     tf_store_channel stored;
-    if (!is_surveyed(hub) || room_now(hub) >= shortage->headroom / part) {
-        return TF_SHORTAGE_EXEMPT;
-    }
     if (tf_name_is_internal(name) || tf_hub_find_stored(hub, name, &stored) != TF_OK || tf_store_is_mirror(&stored)) {
         return TF_SHORTAGE_EXEMPT;
     }
@@ -141,35 +138,50 @@ static tf_shortage_class class_below(const tf_hub *hub, tf_slice name, unsigned 
     return (tf_shortage_class)value_of(&shortage->classes, stored.number);
 }
 
-static bool must_refuse(const tf_hub *hub, tf_slice name)
+/* The last message that a channel stores may take half of what it must leave to the others. */
+static bool would_take(const tf_hub *hub, uint64_t size, uint64_t reserve)
 {
-    const tf_shortage_class standing = class_below(hub, name, 2);
+    const uint64_t room = room_now(hub);
+    return room < reserve || size > (room - reserve / 2) / hub->room.shortage->copies;
+}
+
+static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size)
+{
+    if (!is_surveyed(hub) || !would_take(hub, size, hub->room.shortage->headroom / 2)) {
+        return false;
+    }
+    const tf_shortage_class standing = class_of(hub, name);
     if (standing == TF_SHORTAGE_EXEMPT) {
         return false;
     }
-    const bool is_favored =
-        standing == TF_SHORTAGE_FAVORED || tf_hub_traffic_of(hub, name).priority == TF_PRIORITY_HIGH;
-    return !is_favored || room_now(hub) < hub->room.shortage->headroom / 4;
+    if (standing == TF_SHORTAGE_FAVORED) {
+        return would_take(hub, size, hub->room.shortage->headroom / 8);
+    }
+    const bool is_urgent = tf_hub_traffic_of(hub, name).priority == TF_PRIORITY_HIGH;
+    return !is_urgent || would_take(hub, size, hub->room.shortage->headroom / 4);
 }
 
-bool tf_hub_holds_back(tf_hub *hub, tf_slice channel)
+bool tf_hub_holds_back(tf_hub *hub, tf_slice channel, uint64_t size)
 {
-    if (!must_refuse(hub, channel)) {
+    if (!must_refuse(hub, channel, size)) {
         return false;
     }
     memcpy(hub->room.held_back, channel.data, channel.len);
     hub->room.held_back[channel.len] = '\0';
+    hub->room.held_back_size = size;
     return true;
 }
 
 bool tf_hub_is_holding_back(const tf_hub *hub)
 {
-    return hub->room.held_back[0] != '\0' && must_refuse(hub, TF_TEXT_IN(hub->room.held_back));
+    const tf_hub_room *room = &hub->room;
+    return room->held_back[0] != '\0' && must_refuse(hub, TF_TEXT_IN(room->held_back), room->held_back_size);
 }
 
-bool tf_hub_sheds(const tf_hub *hub, tf_slice channel)
+bool tf_hub_sheds(const tf_hub *hub, tf_slice channel, uint64_t size)
 {
-    return class_below(hub, channel, 1) != TF_SHORTAGE_EXEMPT;
+    return is_surveyed(hub) && would_take(hub, size, hub->room.shortage->headroom) &&
+           class_of(hub, channel) != TF_SHORTAGE_EXEMPT;
 }
 
 bool tf_hub_push_lags(const tf_hub *hub, tf_slice channel)

@@ -12,7 +12,7 @@
 
 typedef enum tf_shortage_class {
     TF_SHORTAGE_ORDINARY, /* if it is large, it refuses below half the headroom, or a quarter with high priority */
-    TF_SHORTAGE_FAVORED,  /* below a quarter */
+    TF_SHORTAGE_FAVORED,  /* below an eighth, so that no stalled channel of any priority stops commands */
     TF_SHORTAGE_EXEMPT
 } tf_shortage_class;
 
@@ -20,6 +20,7 @@ typedef enum tf_shortage_class {
 typedef struct tf_shortage {
     uint64_t headroom;    /* 0: space is ample; only the last two members apply */
     uint64_t room;        /* free space plus what may be deleted */
+    unsigned copies;      /* how many times its size a message may take until it has settled in the store */
     uint64_t large_above; /* bytes of a channel that cannot be deleted */
     tf_map released;      /* the part of tf_shortage_written that is deleted, or may be */
     tf_map classes;       /* unless ordinary */
@@ -34,7 +35,8 @@ static inline uint64_t tf_shortage_written(const tf_store_channel *channel)
 }
 
 typedef struct tf_hub_room {
-    const tf_shortage *shortage;             /* NULL: nobody watches the space */
+    const tf_shortage *shortage; /* NULL: nobody watches the space */
+    uint64_t held_back_size;
     char held_back[TF_CHANNEL_NAME_MAX + 1]; /* the large channel that has refused last */
     tf_refusal refusal;                      /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */
     uint64_t refused_from;                   /* smaller sizes are expected to fit */
@@ -71,12 +73,12 @@ void tf_hub_watch_shortage(struct tf_hub *hub, const tf_shortage *shortage);
 const char *tf_hub_shortage_reason(const struct tf_hub *hub);
 /* The free space, and during a shortage also what may be deleted. Its size is 0 if the store cannot tell. */
 tf_store_space tf_hub_room_left(const struct tf_hub *hub);
-/* True if the channel is large and must refuse a send, with store_full. */
-bool tf_hub_holds_back(struct tf_hub *hub, tf_slice channel);
+/* True if the channel is large and must refuse a send of so many bytes, with store_full. */
+bool tf_hub_holds_back(struct tf_hub *hub, tf_slice channel, uint64_t size);
 /* A channel has refused for that reason, and would do so again. */
 bool tf_hub_is_holding_back(const struct tf_hub *hub);
-/* True if the channel is large, and should not get messages that need not be stored. */
-bool tf_hub_sheds(const struct tf_hub *hub, tf_slice channel);
+/* True if the channel is large, and should not get a message of this size that need not be stored. */
+bool tf_hub_sheds(const struct tf_hub *hub, tf_slice channel, uint64_t size);
 /* True if such messages could evict some that a push to a broker still owes. */
 bool tf_hub_push_lags(const struct tf_hub *hub, tf_slice channel);
 

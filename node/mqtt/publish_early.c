@@ -42,7 +42,7 @@ bool tf_mqtt_early_gives_way(const tf_mqtt_broker *broker, const tf_mqtt_publica
     if (publication->retain || publication->is_will) {
         return false;
     }
-    if (tf_hub_sheds(broker->hub, channel)) {
+    if (tf_hub_sheds(broker->hub, channel, publication->body.len)) {
         return true;
     }
     return tf_hub_push_lags(broker->hub, channel) &&
@@ -380,7 +380,7 @@ tf_time tf_mqtt_early_give_up(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
     const bool keeps_trying = tf_mqtt_publish_queue_is_unsaved(queue) && !broker->is_draining;
     const tf_refusal cause = keeps_trying ? TF_REFUSAL_NONE : failure_of(queue, lane);
     lane->must_retry = false;
-    const bool sheds = cause != TF_REFUSAL_NONE && tf_hub_sheds(broker->hub, tf_mqtt_lane_name(lane));
+    const bool sheds = cause != TF_REFUSAL_NONE && tf_hub_sheds(broker->hub, tf_mqtt_lane_name(lane), 0);
     tf_queued *at = cause == TF_REFUSAL_NONE ? NULL : tf_send_queue_next(&lane->sends, NULL);
     while (at != NULL) {
         tf_mqtt_publish *publish = TF_CONTAINER(at, tf_mqtt_publish, send.queued);

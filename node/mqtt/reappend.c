@@ -228,7 +228,8 @@ static const char *check_room(const tf_mqtt_reappend *j, const value *v, size_t 
     return j->cause->check_room(j, j->copies + (v->copy_bytes == 0), j->copy_bytes - v->copy_bytes + bytes);
 }
 
-static tf_slice make_id(const tf_mqtt_reappend *j, const tf_stored *stored, uint8_t id[TF_CLIENT_ID_MAX])
+static tf_slice make_id(const tf_mqtt_reappend *j, const value *v, const tf_stored *stored,
+                        uint8_t id[TF_CLIENT_ID_MAX])
 {
     if (j->is_for_key) {
         return tf_slice_of(id, tf_client_id_make(j->key_hash, stored->seq, id));
@@ -237,7 +238,8 @@ static tf_slice make_id(const tf_mqtt_reappend *j, const tf_stored *stored, uint
     if (time_ms == 0 || time_ms > INT64_MAX) {
         time_ms = tf_copy_id_time(stored->client_id, (uint64_t)tf_stored_clock(stored));
     }
-    return tf_slice_of(id, tf_copy_id_make((tf_bridge_source){.seq = stored->seq, .time_ms = time_ms}, id));
+    return tf_slice_of(
+        id, tf_copy_id_make((tf_bridge_source){.seq = stored->seq, .time_ms = time_ms}, v->is_overtaken, id));
 }
 
 /* A handle has one sender. TF_ERR_AGAIN: answers have to come first. */
@@ -283,7 +285,7 @@ static tf_err settle_value(tf_mqtt_reappend *j, value *v)
         free_value(j, v);
         return TF_OK;
     }
-    const tf_slice id = make_id(j, &stored, room);
+    const tf_slice id = make_id(j, v, &stored, room);
     const char *problem = check_room(j, v, size_of(id, &stored));
     if (problem != NULL) {
         j->problem = problem;

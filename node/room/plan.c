@@ -8,6 +8,7 @@
 #define KEPT_MAX ((uint64_t)32 << 20) /* but no more than the log holds ahead of the index */
 #define SEGMENTS_ALLOCATED 4u         /* three that the log writes out in advance, and the spare */
 #define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
+#define LIMIT_SLACK 16u               /* retention leaves a channel a little below its limit */
 #define SMALLEST_TRIM 64u             /* of the headroom; less is not worth a flush */
 
 typedef struct channels {
@@ -139,7 +140,7 @@ static uint64_t held_by_those_up_to(const channels *all, uint64_t level)
     uint64_t sum = 0;
     for (size_t i = 0; i < all->count; i++) {
         const uint64_t held = tf_room_held(&all->list[i]);
-        sum += held <= level && !all->list[i].is_bounded ? held : 0;
+        sum += held <= level ? held : 0;
     }
     return sum;
 }
@@ -156,6 +157,22 @@ static uint64_t find_large(const channels *all, uint64_t room, uint64_t segment_
     }
     const uint64_t fits = most(room, segment_size);
     return find_level(all, held_by_those_up_to, fits + 1, 2 * fits) / 2;
+}
+
+/* A refusal would keep a ring buffer from its limit, where it makes its own room, and so would last for ever. */
+static void find_bounded(const channels *all, const tf_room_plan *plan, uint64_t headroom)
+{
+    uint64_t growth = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        const tf_room_share *share = &all->list[i];
+        growth += tf_room_held(share) > plan->large_above && share->growth <= plan->room ? share->growth : 0;
+    }
+    const uint64_t allowed = growth <= plan->room ? plan->room : 0;
+    for (size_t i = 0; i < all->count; i++) {
+        tf_room_share *share = &all->list[i];
+        const bool is_at_limit = share->growth <= least(share->size, headroom) / LIMIT_SLACK;
+        share->is_bounded = is_at_limit || (tf_room_held(share) > plan->large_above && share->growth <= allowed);
+    }
 }
 
 tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares, size_t count)
@@ -179,5 +196,6 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     /* The keys of tiny messages outgrow what a trim frees. */
     plan.is_exhausted = facts->free < headroom / 2 || (facts->free < headroom && deletable < wanted / 2);
     plan.large_above = find_large(&all, plan.room, facts->segment_size);
+    find_bounded(&all, &plan, headroom);
     return plan;
 }

@@ -10,17 +10,19 @@
 typedef struct tf_room_share {
     uint64_t size;
     uint64_t arriving;  /* being committed, and not in `size` yet */
-    uint64_t unclaimed; /* the part of it that may be deleted */
+    uint64_t keys;      /* for deduplication, as far as they are known */
+    uint64_t growth;    /* until it reaches the limit of its retention; UINT64_MAX: it has none */
+    uint64_t unclaimed; /* the part of `size` that may be deleted */
     uint64_t excess;    /* the part that may be deleted as a last resort, although it is claimed */
     uint64_t taken;     /* out: to be deleted. Only a last resort exceeds `unclaimed`. */
     bool is_sent;       /* when_full = delete_sent applies */
-    bool is_bounded;    /* its retention lets it grow no further */
+    bool is_bounded;    /* out: it reaches that limit before the store is full, so it need not refuse */
 } tf_room_share;
 
 /* What cannot be deleted. */
 static inline uint64_t tf_room_held(const tf_room_share *share)
 {
-    return share->size - share->unclaimed + share->arriving;
+    return share->size - share->unclaimed + share->arriving + share->keys;
 }
 
 typedef struct tf_room_facts {

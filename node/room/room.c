@@ -16,6 +16,7 @@
 
 #define ROUND_PAUSE (2 * TF_SECOND) /* a disk store starts to free space within a quarter of this */
 #define LOOKUP_POLL (2 * TF_MS)     /* about one read from a card */
+#define COPIES_ON_DISK 4u /* on a tight disk: the log, the index and its journal, and one that is not measured yet */
 
 struct tf_room {
     tf_local_task task;
@@ -25,6 +26,7 @@ struct tf_room {
     tf_shortage shortage;    /* the hub reads it */
     char reason[TF_WHY_MAX]; /* of the shortage */
     tf_lags lags;
+    tf_key_sizes keys;
     tf_round *round;        /* NULL: none is running */
     uint64_t free;          /* at the last run */
     uint64_t surveyed_free; /* when the last round began */
@@ -76,7 +78,8 @@ static uint64_t warns_below(const tf_room *room, uint64_t size)
 static void update_reason(tf_room *room, const tf_room_facts *facts)
 {
     const tf_room_plan *plan = tf_round_plan(room->round);
-    const bool is_short = plan->room < warns_below(room, facts->size) || (facts->was_refused && plan->taken == 0);
+    const bool is_short = plan->room < warns_below(room, facts->size) || (facts->was_refused && plan->taken == 0) ||
+                          tf_hub_is_holding_back(room->view.hub);
     const char *reason = is_short ? tf_round_obstacle(room->round) : "";
     if (is_short && strcmp(reason, room->reason) != 0) {
         TF_LOG(room->view.log, TF_LOG_WARN, "nothing_to_delete", NULL, tf_log_str("why", reason));
@@ -89,6 +92,7 @@ static void adopt_plan(tf_room *room, const tf_room_facts *facts, tf_time now)
     const tf_room_plan *plan = tf_round_plan(room->round);
     const bool is_described = tf_round_describe(room->round, &room->shortage);
     room->shortage.headroom = is_described ? tf_room_headroom(facts->size) : 0;
+    room->shortage.copies = facts->segment_size != 0 ? COPIES_ON_DISK : 1;
     room->shortage.room = plan->room + committing(room);
     room->has_trimmed = plan->taken > 0;
     if (plan->taken > room->freeing) {
@@ -105,7 +109,10 @@ static void begin_round(tf_room *room, const tf_room_facts *facts)
     room->most_free = facts->free;
     room->refusals = tf_hub_load_of(room->view.hub).shortages;
     room->pause_end = now + ROUND_PAUSE;
-    room->round = tf_round_new(&room->config, facts);
+    if (facts->free >= tf_room_headroom(facts->size)) {
+        tf_map_clear(&room->keys.bytes); /* no round keeps them current */
+    }
+    room->round = tf_round_new(&room->config, &room->keys, facts);
     if (room->round == NULL) {
         return;
     }
@@ -199,7 +206,8 @@ static bool run(tf_local_task *task)
     if (room->round != NULL) {
         return false;
     }
-    if (tf_room_is_ample(&facts) && facts.free >= warns_below(room, facts.size)) {
+    if (tf_room_is_ample(&facts) && facts.free >= warns_below(room, facts.size) &&
+        !tf_hub_is_holding_back(room->view.hub)) {
         end_shortage(room);
     } else if (is_due(room, &facts)) {
         facts = follow_space(room, true); /* another program may have made room */
@@ -228,6 +236,7 @@ tf_room *tf_room_new(const tf_room_config *config)
     tf_map_init(&room->shortage.released, room->view.mem, room->view.instance);
     tf_map_init(&room->shortage.classes, room->view.mem, room->view.instance);
     tf_map_init(&room->shortage.lagging, room->view.mem, room->view.instance);
+    tf_map_init(&room->keys.bytes, room->view.mem, room->view.instance);
     tf_lags_init(&room->lags, &room->config, &room->shortage.lagging);
     tf_hub_watch_shortage(room->view.hub, &room->shortage);
     tf_timer_init(&room->timer, config->node, on_timer, room);
@@ -251,6 +260,7 @@ void tf_room_free(tf_room *room)
     tf_lags_clear(&room->lags);
     tf_map_clear(&room->shortage.released);
     tf_map_clear(&room->shortage.classes);
+    tf_map_clear(&room->keys.bytes);
     free(room);
 }
 

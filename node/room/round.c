@@ -7,7 +7,7 @@
 #include "node/sys/log.h"
 
 #define KEYS_KEPT_MS ((uint64_t)7 * 24 * 3600 * 1000) /* the default dedup_age of a channel with other limits */
-#define BOUNDED_SHARE 16u /* of the headroom: a channel that can grow by less does no harm to the last quarter */
+#define KEY_COST_MAX 256u                             /* in any store */
 
 /* A channel at the time of the survey. */
 typedef struct surveyed {
@@ -18,7 +18,7 @@ typedef struct surveyed {
     uint64_t bytes;   /* as max_bytes counts */
     uint64_t written; /* tf_shortage_written */
     uint64_t before;  /* where the trim ends; 0: there is none */
-    tf_shortage_class standing;
+    bool is_favored;
     bool gives_way;
     bool has_short_keys;
 } surveyed;
@@ -27,10 +27,13 @@ struct tf_round {
     const tf_room_config *config;
     tf_node_view view;
     tf_room_plan plan;
+    tf_key_sizes *keys;
+    const surveyed *measured; /* whose keys it has yet to look up, or NULL */
     surveyed *channels;
     tf_room_share *shares; /* one for each of these */
     size_t count;
     size_t prepared; /* channels whose lookups are done */
+    bool has_trimmed;
     char obstacle[TF_WHY_MAX];
 };
 
@@ -53,16 +56,18 @@ static uint64_t first_kept(const tf_claims *claims, const tf_store_channel *stor
 
 /* -- the survey ---------------------------------------------------------------------------------------------------- */
 
-/* Refusing such a channel would save nothing, and would last for ever. */
-static bool is_at_its_limit(const tf_retention *keeps, const surveyed *channel, uint64_t headroom)
+static uint64_t growth_of(const tf_retention *keeps, const surveyed *channel)
 {
-    if (keeps == NULL) {
-        return false;
+    uint64_t growth = UINT64_MAX;
+    if (keeps != NULL && keeps->max_bytes != 0) {
+        growth = keeps->max_bytes > channel->bytes ? keeps->max_bytes - channel->bytes : 0;
     }
-    if (keeps->max_count != 0 && channel->count >= keeps->max_count) {
-        return true;
+    if (keeps == NULL || keeps->max_count == 0 || channel->count == 0) {
+        return growth;
     }
-    return keeps->max_bytes != 0 && channel->bytes + headroom / BOUNDED_SHARE >= keeps->max_bytes;
+    const uint64_t messages = keeps->max_count > channel->count ? keeps->max_count - channel->count : 0;
+    const uint64_t each = channel->bytes / channel->count + TF_SHORTAGE_OVERHEAD;
+    return messages < growth / each ? messages * each : growth;
 }
 
 static void survey_channel(tf_round *round, const tf_claims *claims, const tf_room_facts *facts,
@@ -84,14 +89,11 @@ static void survey_channel(tf_round *round, const tf_claims *claims, const tf_ro
                                   (keeps->max_bytes != 0 || defaults.is_set_aside);
     share->is_sent = facts->deletes_sent && tf_claims_is_pushed(claims, stored->number) && !defaults.is_set_aside;
     share->arriving = tf_hub_committing_bytes_of(round->view.hub, stored->name);
-    share->is_bounded = is_at_its_limit(keeps, channel, tf_room_headroom(facts->size));
+    share->growth = growth_of(keeps, channel);
+    (void)tf_map_get(&round->keys->bytes, channel->number, &share->keys);
     channel->gives_way = share->is_sent || has_default_size;
     channel->has_short_keys = has_default_size && defaults.dedup_age;
-    if (share->is_bounded) {
-        channel->standing = TF_SHORTAGE_EXEMPT;
-    } else if (defaults.is_set_aside || tf_claims_is_pulled_into(claims, stored->number)) {
-        channel->standing = TF_SHORTAGE_FAVORED;
-    }
+    channel->is_favored = defaults.is_set_aside || tf_claims_is_pulled_into(claims, stored->number);
     if (channel->count == 0) {
         return;
     }
@@ -107,27 +109,46 @@ static void survey_channel(tf_round *round, const tf_claims *claims, const tf_ro
 
 static void name_obstacle(tf_round *round, const tf_claims *claims, const tf_room_facts *facts)
 {
-    const surveyed *largest = NULL;
-    uint64_t most_held = facts->was_refused ? 0 : round->plan.large_above;
-    for (size_t i = 0; i < round->count; i++) {
-        const uint64_t held = tf_room_held(&round->shares[i]);
-        if (held > most_held) {
-            most_held = held;
-            largest = &round->channels[i];
-        }
+    size_t at = 0;
+    for (size_t i = 1; i < round->count; i++) {
+        at = tf_room_held(&round->shares[i]) > tf_room_held(&round->shares[at]) ? i : at;
     }
+    const surveyed *largest = &round->channels[at];
+    const uint64_t held = tf_room_held(&round->shares[at]);
+    const bool matters = held > round->plan.large_above || held > tf_room_headroom(facts->size) / 4;
     tf_store_channel stored;
-    if (largest == NULL || !find_again(round, largest, &stored)) {
+    if (!matters || !find_again(round, largest, &stored)) {
         (void)tf_why(round->obstacle, "the space is taken by deduplication keys or other files");
         return;
     }
     const tf_claim claim = tf_claims_oldest(claims, &stored);
     const bool is_held_by_claim = claim.reader[0] != '\0' && (largest->gives_way || claim.seq == stored.first);
-    if (is_held_by_claim) {
+    if (round->shares[at].keys > held / 2) {
+        (void)tf_why(round->obstacle, "%s has too many deduplication keys; lower its dedup_age", largest->name);
+    } else if (is_held_by_claim) {
         (void)tf_why(round->obstacle, "%s waits for %s", largest->name, claim.reader);
     } else {
         (void)tf_why(round->obstacle, "%s is the largest channel, and only its retention deletes from it",
                      largest->name);
+    }
+}
+
+/* Keys cost a lookup, so each round measures those of one channel that has deleted many messages. */
+static void choose_keys(tf_round *round, const tf_room_facts *facts)
+{
+    const uint64_t headroom = tf_room_headroom(facts->size);
+    for (size_t i = 0; i < round->count && facts->free < headroom; i++) {
+        const surveyed *channel = &round->channels[i];
+        if (channel->has_short_keys || channel->first - 1 <= headroom / 8 / KEY_COST_MAX) {
+            continue;
+        }
+        const bool is_next = channel->number > round->keys->last;
+        if (round->measured == NULL || is_next) {
+            round->measured = channel;
+        }
+        if (is_next) {
+            return;
+        }
     }
 }
 
@@ -144,18 +165,19 @@ static bool survey(tf_round *round, const tf_room_facts *facts, size_t capacity)
         }
         round->plan = tf_room_make_plan(facts, round->shares, round->count);
         name_obstacle(round, &claims, facts);
+        choose_keys(round, facts);
     }
     tf_claims_clear(&claims);
     return has_claims;
 }
 
-tf_round *tf_round_new(const tf_room_config *config, const tf_room_facts *facts)
+tf_round *tf_round_new(const tf_room_config *config, tf_key_sizes *keys, const tf_room_facts *facts)
 {
     tf_round *round = malloc(sizeof(*round));
     if (round == NULL) {
         return NULL;
     }
-    *round = (tf_round){.config = config, .view = tf_node_inspect(config->node)};
+    *round = (tf_round){.config = config, .keys = keys, .view = tf_node_inspect(config->node)};
     tf_store_stats stats;
     round->view.store->table->get_stats(round->view.store->ctx, &stats);
     round->channels = calloc((size_t)stats.channels + 1, sizeof(*round->channels));
@@ -193,12 +215,14 @@ bool tf_round_describe(const tf_round *round, tf_shortage *shortage)
     shortage->large_above = round->plan.large_above;
     for (size_t i = 0; i < round->count; i++) {
         const surveyed *channel = &round->channels[i];
-        const uint64_t held = round->shares[i].size - round->shares[i].unclaimed;
+        const tf_room_share *share = &round->shares[i];
+        const uint64_t held = tf_room_held(share) - share->arriving;
+        const tf_shortage_class standing = share->is_bounded ? TF_SHORTAGE_EXEMPT : TF_SHORTAGE_FAVORED;
         if (tf_map_put(&shortage->released, channel->number, channel->written - held) != TF_OK) {
             return false;
         }
-        if (channel->standing != TF_SHORTAGE_ORDINARY &&
-            tf_map_put(&shortage->classes, channel->number, channel->standing) != TF_OK) {
+        if ((share->is_bounded || channel->is_favored) &&
+            tf_map_put(&shortage->classes, channel->number, standing) != TF_OK) {
             return false;
         }
     }
@@ -318,6 +342,22 @@ static uint64_t trim_all(const tf_round *round)
     return sent;
 }
 
+/* False: the store has to look them up first. */
+static bool measure_keys(tf_round *round)
+{
+    const tf_store *store = round->view.store;
+    tf_store_channel stored;
+    tf_store_key_usage usage;
+    if (round->measured == NULL || !find_again(round, round->measured, &stored)) {
+        return true;
+    }
+    const tf_err err = store->table->key_usage(store->ctx, stored.number, &usage);
+    if (err == TF_OK && tf_map_put(&round->keys->bytes, stored.number, usage.bytes) == TF_OK) {
+        round->keys->last = stored.number;
+    }
+    return err != TF_ERR_AGAIN;
+}
+
 bool tf_round_finish(tf_round *round, uint64_t *sent_deleted)
 {
     for (; round->prepared < round->count; round->prepared++) {
@@ -325,6 +365,7 @@ bool tf_round_finish(tf_round *round, uint64_t *sent_deleted)
             return false;
         }
     }
-    *sent_deleted += round->plan.taken > 0 ? trim_all(round) : 0;
-    return true;
+    *sent_deleted += round->plan.taken > 0 && !round->has_trimmed ? trim_all(round) : 0;
+    round->has_trimmed = true;
+    return measure_keys(round);
 }

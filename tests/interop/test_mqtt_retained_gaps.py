@@ -231,6 +231,21 @@ def test_pushed_values_are_not_copied(world: lib.World) -> None:
     assert fleet.stored("head") == 4
 
 
+def test_bridge_that_has_a_value_in_memory_skips_its_copy(world: lib.World) -> None:
+    fleet = Fleet(world, "up")
+    login = {"version": 4, "clean": False, "username": "backend", "password": "pw"}
+    fleet.values()
+    fleet.depot.raw("logger", **login).subscribe("cars/car7/limit", qos=1).disconnect()
+    fleet.depot.stop()
+    fleet.trim(COUNT, fleet.change())
+    fleet.publish([("limit", "end")], retain=False)
+    fleet.depot.start()
+    logger, bodies = fleet.depot.raw("logger", **login), []
+    while (body := logger.receive().payload) != b"end":
+        bodies.append(body)
+    assert bodies.count(b"30") == 1, bodies
+
+
 def test_requested_trim_keeps_nothing(world: lib.World) -> None:
     car = bridged.Relay(world, clients.ANONYMOUS + bridged.section(NO_BROKER, PUSH), listeners=("mqtt",))
     car.raw().publish("door", "open", retain=True)
@@ -304,7 +319,7 @@ def test_outdated_copy_that_a_crash_has_left_is_corrected(world: lib.World) -> N
 
 
 def test_full_store_is_trimmed_without_the_copy(world: lib.World) -> None:
-    store = "kind = memory\n[limits]\nstore_bytes = 16MiB\n"
+    store = "kind = memory\n[limits]\nstore_bytes = 6MiB\n"  # what it leaves free is less than the copy
     config = store + clients.ANONYMOUS + bridged.section(NO_BROKER, PUSH)
     relay = bridged.Relay(world, config, listeners=("mqtt",))
     relay.raw().publish("map", "x" * 900000, retain=True)

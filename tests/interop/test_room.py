@@ -66,9 +66,9 @@ class Relay(clients.Relay):
     def send(self, channel, count=1, size=100, *options):
         return self.world.pub(self.uri, channel, "--count", str(count), "--size", str(size), *options)
 
-    def fill(self, channel, size=FRAME):
+    def fill(self, channel, size=FRAME, *options):
         """Leaves the publisher waiting. A disk store also refuses for a moment while its index is behind."""
-        pub = self.send(channel, 2 * SIZE // size, size)
+        pub = self.send(channel, 2 * SIZE // size, size, *options)
         until(self.admin.status, lambda status: "short_of_room" in status["store"] and not status["ready"])
         return pub
 
@@ -227,7 +227,7 @@ def check_high_priority_has_a_reserve(world, store):
                                   '[channel "*"]\nread = any\nwrite = any\n')
     for name in "alarms", "log":
         relay.send(name, 5 * MIB // FRAME, FRAME).ends(lib.OK)
-    relay.fill("cam")
+    relay.fill("cam", FRAME, "--max-in-flight", "1")
     until(lambda: relay.send("log", 1, 100, "--retry-limit", "100ms").wait() == lib.NEGATIVE)
     relay.send("alarms", 10).ends(lib.OK)
 
@@ -238,6 +238,37 @@ def check_channel_at_its_retention_limit_is_not_refused(world, store):
     relay.send("ring", 50, FRAME).ends(lib.OK)
     relay.fill("cam")
     relay.send("ring", 10, FRAME).ends(lib.OK)
+
+
+def test_ring_buffer_that_fits_reaches_its_limit(world):
+    os.mkdir(world.path("disk"))
+    relay = gateway(world, f"kind = memory\n[limits]\nstore_bytes = {SIZE}",
+                    '[channel "ring"]\nread = any\nwrite = any\nmax_bytes = 23MiB\n')
+    relay.send("ring", 24 * MIB // FRAME, FRAME, "--max-in-flight", "1").ends(lib.OK)
+
+
+def check_old_commands_do_not_keep_out_new_ones(world, store, size=FRAME, priority="high"):
+    fleet = Fleet(world, store, f'[channel "up/cam"]\npriority = {priority}\n')
+    world.twofold("pub", "depot", "cmd/car7", "--count", "20", "--size", str(FRAME)).succeeds()
+    until(lambda: fleet.car.admin.status()["bridges"][0]["pull"]["sent"] == 20)
+    fleet.close("cam")
+    fleet.car.fill("up/cam", size, "--max-in-flight", "1")
+    world.twofold("pub", "depot", "cmd/car7", "stop").succeeds()
+    assert world.twofold("sub", fleet.car.uri, "cmd", "--from", "21", "-n", "1").ends(lib.OK)[0] == b"stop\n"
+
+
+def check_largest_messages_leave_room_for_commands(world, store):
+    check_old_commands_do_not_keep_out_new_ones(world, store, 1_000_000, "normal")
+
+
+def test_channel_with_too_many_keys_stops_no_other(world):
+    os.mkdir(world.path("disk"))
+    fleet = Fleet(world, "kind = memory\n[limits]\nstore_bytes = 1MiB")
+    world.pub(fleet.car.uri, "up/can", "--id-from", "sha256", "--max-in-flight", "50",
+              stdin=b"\n".join(lib.numbered_lines(20000, 10)))
+    fleet.wait_row("up/can has too many deduplication keys")
+    until(lambda: not fleet.car.admin.status()["ready"])
+    fleet.check_quiet_channels()
 
 
 def check_qos_0_gives_way_to_an_alarm_without_a_link(world, store):

@@ -138,10 +138,27 @@ START_TEST(follower_pause_doubles_with_jitter_until_it_recovers)
 }
 END_TEST
 
+START_TEST(follower_remembers_what_it_took_around_its_last_gap)
+{
+    tf_follower follower = {0};
+    tf_follower_subscribed(&follower, 10, 50);
+    tf_follower_took(&follower, 19);
+    (void)tf_follower_skip(&follower, 20, 30);
+    tf_follower_took(&follower, 39);
+    for (uint64_t seq = 0; seq <= 50; seq++) {
+        ck_assert(tf_follower_has_taken(&follower, seq) == ((seq >= 10 && seq < 20) || (seq >= 30 && seq < 40)));
+    }
+    tf_follower_closed(&follower);
+    tf_follower_subscribed(&follower, 35, 50);
+    ck_assert(!tf_follower_has_taken(&follower, 10) && !tf_follower_has_taken(&follower, 30));
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {follower_confirms_only_what_was_delivered_or_reported_once,
                                   follower_counts_again_in_a_new_epoch,
+                                  follower_remembers_what_it_took_around_its_last_gap,
                                   follower_pause_doubles_with_jitter_until_it_recovers, NULL};
     return tf_test_run("node/follower", tests);
 }

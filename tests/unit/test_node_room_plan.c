@@ -97,10 +97,25 @@ START_TEST(plan_blames_many_equal_channels_but_no_quiet_one)
     ck_assert_uint_gt(tf_room_make_plan(&facts, shares, 2).large_above, shares[0].size);
 }
 
+START_TEST(plan_lets_ring_buffers_reach_their_limits_if_all_fit)
+{
+    tf_room_share shares[] = {{.size = 12 * MIB, .growth = MIB},
+                              {.size = 12 * MIB, .growth = UINT64_MAX},
+                              {.size = 6 * MIB, .growth = 0},
+                              {.size = 100, .growth = 2 * MIB}};
+    const tf_room_facts facts = {.size = 40 * MIB, .free = 5 * MIB / 2};
+    (void)tf_room_make_plan(&facts, shares, 4);
+    ck_assert(shares[0].is_bounded && !shares[1].is_bounded && shares[2].is_bounded && !shares[3].is_bounded);
+    shares[1].growth = 2 * MIB;
+    (void)tf_room_make_plan(&facts, shares, 4);
+    ck_assert(!shares[0].is_bounded && !shares[1].is_bounded && shares[2].is_bounded);
+}
+
 int main(void)
 {
     const TTest *const tests[] = {plan_takes_only_unclaimed_bytes_and_from_the_largest_channels,
                                   plan_leaves_a_tenth_of_a_large_card_to_other_programs,
-                                  plan_blames_many_equal_channels_but_no_quiet_one, NULL};
+                                  plan_blames_many_equal_channels_but_no_quiet_one,
+                                  plan_lets_ring_buffers_reach_their_limits_if_all_fit, NULL};
     return tf_test_run("node/room/plan", tests);
 }

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "node/base/copy_id.h"
 #include "node/base/follower.h"
 #include "node/hub/hub_defer.h"
 #include "node/hub/lazy_cursor.h"
@@ -318,6 +319,9 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
 {
     const tf_mqtt_bridge_context *context = push->context;
     tf_mqtt_message message;
+    if (tf_follower_has_taken(&l->progress, tf_copy_id_original(event->client_id))) {
+        return TF_OK;
+    }
     const char *problem = tf_mqtt_bridge_read(context, l->route, event, &push->room, &message);
     if (problem != NULL) {
         push->counts.lost += !tf_mqtt_bridge_has_pulled(context, event);
