@@ -114,8 +114,8 @@ static uint64_t bytes_wanted(const tf_room_facts *facts, const channels *all, ui
         usable += all->list[i].size;
     }
     /* A slow card may still be freeing what earlier rounds have deleted. */
-    const bool crowds_others = facts->free < free_to_keep(facts, usable) && !facts->is_rising;
-    return most(crowds_others ? headroom / 2 : 0, for_refusal);
+    const uint64_t lacking = facts->is_rising ? 0 : above(free_to_keep(facts, usable), facts->free);
+    return most(lacking > 0 ? least(lacking, headroom) + headroom / 2 : 0, for_refusal);
 }
 
 /* Returns what it has taken. */

@@ -32,7 +32,7 @@ typedef struct tf_room_facts {
     uint64_t segment_size; /* 0 in a memory store */
     bool deletes_sent;
     bool was_refused; /* by the store, whatever its free space; a quota has this effect */
-    bool is_rising;   /* the free space has grown since the last plan */
+    bool is_rising;   /* the free space has grown since the last plan, and little of that was used again */
 } tf_room_facts;
 
 typedef struct tf_room_plan {

@@ -14,7 +14,7 @@
 #include "node/sys/edge_mem.h"
 #include "node/sys/log.h"
 
-#define ROUND_PAUSE (2 * TF_SECOND) /* a disk store starts to free space within a quarter of this */
+#define ROUND_PAUSE (2 * TF_SECOND) /* freed space appears late; a disk store starts within a quarter of this */
 #define LOOKUP_POLL (2 * TF_MS)     /* about one read from a card */
 #define COPIES_ON_DISK 4u /* on a tight disk: the log, the index and its journal, and one that is not measured yet */
 
@@ -144,6 +144,14 @@ static void on_timer(void *ctx)
 
 /* -- between rounds ------------------------------------------------------------------------------------------------ */
 
+/* Since the last round, a quarter of the headroom was used, or of what was left of it. */
+static bool has_fallen(const tf_room *room, uint64_t size, uint64_t free_bytes)
+{
+    const uint64_t headroom = tf_room_headroom(size);
+    const uint64_t step = (room->most_free < headroom ? room->most_free : headroom) / 4;
+    return free_bytes + step < room->most_free;
+}
+
 /* Used space is lost room. New free space is no gain if it comes from a trim, since that was room already. */
 static tf_room_facts follow_space(tf_room *room, bool measures)
 {
@@ -157,13 +165,17 @@ static tf_room_facts follow_space(tf_room *room, bool measures)
         room->freeing = 0;
     }
     room->free = space.free;
+    const uint64_t free_bytes = less(space.free, committing(room));
+    if (free_bytes > room->most_free) {
+        room->most_free = free_bytes;
+    }
     return (tf_room_facts){.size = space.size,
-                           .free = less(space.free, committing(room)),
+                           .free = free_bytes,
                            .freeing = room->freeing,
                            .segment_size = space.segment_size,
                            .deletes_sent = room->config.deletes_sent(room->config.ctx),
                            .was_refused = was_refused(room, &space),
-                           .is_rising = space.free > room->surveyed_free};
+                           .is_rising = space.free > room->surveyed_free && !has_fallen(room, space.size, free_bytes)};
 }
 
 /* A store measures only after its own work. Under quiet traffic, that is too rare to give way to another program. */
@@ -174,18 +186,6 @@ static bool must_measure(tf_room *room)
     }
     room->measure_at = tf_edge_now() + ROUND_PAUSE;
     return true;
-}
-
-/* Freed space appears late. So a round follows after a pause, or as soon as a quarter of the headroom, or of what
- * was left of it, has been used. */
-static bool is_due(tf_room *room, const tf_room_facts *facts)
-{
-    if (facts->free > room->most_free) {
-        room->most_free = facts->free;
-    }
-    const uint64_t headroom = tf_room_headroom(facts->size);
-    const uint64_t step = (room->most_free < headroom ? room->most_free : headroom) / 4;
-    return facts->free + step < room->most_free || tf_edge_now() >= room->pause_end;
 }
 
 /* The hub judges only by a survey, because free space alone says nothing about what could be deleted. */
@@ -206,10 +206,10 @@ static bool run(tf_local_task *task)
     if (room->round != NULL) {
         return false;
     }
-    if (tf_room_is_ample(&facts) && facts.free >= warns_below(room, facts.size) &&
-        !tf_hub_is_holding_back(room->view.hub)) {
+    const bool is_over = facts.free >= warns_below(room, facts.size) && !tf_hub_is_holding_back(room->view.hub);
+    if (is_over && tf_room_is_ample(&facts)) {
         end_shortage(room);
-    } else if (is_due(room, &facts)) {
+    } else if (has_fallen(room, facts.size, facts.free) || tf_edge_now() >= room->pause_end) {
         facts = follow_space(room, true); /* another program may have made room */
         begin_round(room, &facts);
     }

@@ -78,7 +78,7 @@ START_TEST(plan_leaves_a_tenth_of_a_large_card_to_other_programs)
         facts.free += plan.taken;
     }
     ck_assert_uint_ge(facts.free, (2120 + 160) * MIB);
-    ck_assert_uint_le(facts.free, (2200 + 160) * MIB);
+    ck_assert_uint_le(facts.free, (2120 + 160 + 80) * MIB);
 }
 
 START_TEST(plan_blames_many_equal_channels_but_no_quiet_one)
