@@ -14,6 +14,55 @@ static uint64_t value_of(const tf_map *map, uint64_t channel)
     return tf_map_get(map, channel, &value) ? value : 0;
 }
 
+static bool starts_with(tf_slice name, const char *prefix)
+{
+    const size_t len = strlen(prefix);
+    return name.len >= len && memcmp(name.data, prefix, len) == 0;
+}
+
+static uint64_t digest_of(const tf_node_id *key)
+{
+    return tf_store_digest(tf_slice_of(key->bytes, sizeof(key->bytes)));
+}
+
+static bool has_namesake(const tf_node_view *view, const tf_store_cursor *cursor, const tf_node_id *owner)
+{
+    tf_store_cursor found;
+    return view->store->table->cursor_find(view->store->ctx, cursor->channel, owner, cursor->name, &found) == TF_OK;
+}
+
+/* A peer's pull has a cursor of the same form as a push. But only a push has a namesake: its hidden cursor, once it has
+ * sent something, or the cursor that has replaced it under this node's present key. */
+static bool is_of_own_push(const tf_room_config *config, const tf_node_view *view, const tf_store_cursor *cursor)
+{
+    const tf_node_id hidden = {{0}};
+    if (!starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
+        return false;
+    }
+    if (tf_node_id_eq(&cursor->owner, &view->id) || tf_node_id_eq(&cursor->owner, config->broker_owner)) {
+        return true;
+    }
+    const tf_roster *peers = tf_node_roster(config->node);
+    if (peers != NULL && tf_roster_find(peers, &cursor->owner) != NULL) {
+        return false;
+    }
+    return has_namesake(view, cursor, &hidden) || has_namesake(view, cursor, &view->id);
+}
+
+/* One such cursor identifies a former key in all channels. False: out of memory. */
+static bool add_own_keys(tf_claims *claims, uint64_t channel)
+{
+    const tf_store *store = claims->view.store;
+    tf_store_cursor cursor;
+    for (size_t position = 0; store->table->cursor_next(store->ctx, channel, &position, &cursor);) {
+        if (is_of_own_push(claims->config, &claims->view, &cursor) &&
+            tf_map_put(&claims->own_keys, digest_of(&cursor.owner), 1) != TF_OK) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* False: out of memory. */
 static bool add_lane(tf_claims *claims, const tf_bridge_channel *lane, uint64_t bit)
 {
@@ -25,7 +74,8 @@ static bool add_lane(tf_claims *claims, const tf_bridge_channel *lane, uint64_t 
     if (!is_push) {
         return tf_map_put(&claims->pulls, stored.number, 1) == TF_OK;
     }
-    if (tf_map_put(&claims->pushes, stored.number, value_of(&claims->pushes, stored.number) | bit) != TF_OK) {
+    if (!add_own_keys(claims, stored.number) ||
+        tf_map_put(&claims->pushes, stored.number, value_of(&claims->pushes, stored.number) | bit) != TF_OK) {
         return false;
     }
     return lane->backlog <= value_of(&claims->backlogs, stored.number) ||
@@ -39,6 +89,7 @@ bool tf_claims_init(tf_claims *claims, const tf_room_config *config)
     *claims = (tf_claims){.config = config, .view = tf_node_inspect(config->node)};
     tf_map_init(&claims->pushes, claims->view.mem, claims->view.instance);
     tf_map_init(&claims->backlogs, claims->view.mem, claims->view.instance);
+    tf_map_init(&claims->own_keys, claims->view.mem, claims->view.instance);
     tf_map_init(&claims->pulls, claims->view.mem, claims->view.instance);
     for (size_t i = 0; config->bridge_at(config->ctx, i, &bridge); i++) {
         for (const void *position = NULL; bridge.next_channel(bridge.bridge, &position, &lane);) {
@@ -54,6 +105,7 @@ void tf_claims_clear(tf_claims *claims)
 {
     tf_map_clear(&claims->pushes);
     tf_map_clear(&claims->backlogs);
+    tf_map_clear(&claims->own_keys);
     tf_map_clear(&claims->pulls);
 }
 
@@ -65,32 +117,6 @@ bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
 bool tf_claims_is_pulled_into(const tf_claims *claims, uint64_t channel)
 {
     return value_of(&claims->pulls, channel) != 0;
-}
-
-/* -- cursors ------------------------------------------------------------------------------------------------------- */
-
-static bool starts_with(tf_slice name, const char *prefix)
-{
-    const size_t len = strlen(prefix);
-    return name.len >= len && memcmp(name.data, prefix, len) == 0;
-}
-
-/* A peer's pull has a cursor of the same form. Only a push has a hidden cursor beside it, which also identifies one
- * that this node made under a former key. */
-static bool is_of_own_push(const tf_room_config *config, const tf_node_view *view, const tf_store_cursor *cursor)
-{
-    const tf_node_id hidden = {{0}};
-    tf_store_cursor record;
-    if (!starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
-        return false;
-    }
-    if (tf_node_id_eq(&cursor->owner, &view->id) || tf_node_id_eq(&cursor->owner, config->broker_owner)) {
-        return true;
-    }
-    const tf_roster *peers = tf_node_roster(config->node);
-    const bool is_peer = peers != NULL && tf_roster_find(peers, &cursor->owner) != NULL;
-    return !is_peer &&
-           view->store->table->cursor_find(view->store->ctx, cursor->channel, &hidden, cursor->name, &record) == TF_OK;
 }
 
 /* Its section exists, but may not have opened the channel yet. */
@@ -114,7 +140,8 @@ static bool is_claim(const tf_claims *claims, uint64_t pushes, const tf_store_cu
     if (tf_hub_is_head_cursor(&cursor->owner)) {
         return false;
     }
-    if (pushes == 0 || !is_of_own_push(claims->config, &claims->view, cursor)) {
+    const bool is_own = value_of(&claims->own_keys, digest_of(&cursor->owner)) != 0;
+    if (pushes == 0 || !is_own || !starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
         return true;
     }
     return is_of_unopened_push(claims, pushes, cursor->name);

@@ -12,6 +12,7 @@ typedef struct tf_claims {
     tf_node_view view;
     tf_map pushes;   /* a bit for each bridge */
     tf_map backlogs; /* the largest of its pushes */
+    tf_map own_keys; /* not by channel: the digests of the keys under which this node has pushed */
     tf_map pulls;    /* the targets */
 } tf_claims;
 

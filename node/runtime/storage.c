@@ -391,8 +391,8 @@ const char *tf_node_store_damage(const tf_node *node)
 void tf_storage_run(tf_node *node, tf_time now)
 {
     const bool held_back = node->storage->holds_back;
-    node->storage->holds_back = node->storage->disk != NULL && tf_hub_is_holding_back(node->hub);
-    if (node->store.table->sharing != NULL || node->storage->holds_back != held_back) {
+    node->storage->holds_back = tf_hub_is_holding_back(node->hub);
+    if (node->store.table->sharing != NULL || (node->storage->disk != NULL && node->storage->holds_back != held_back)) {
         log_state(node);
     }
     save_clock(node, now, false);
