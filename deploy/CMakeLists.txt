@@ -2,7 +2,8 @@
 install(FILES man/twofold.1 man/twofold-lab.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 
 set(manual DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT manual)
-install(FILES ../README.md ../proto/PROTOCOL.md ../proto/WEBSOCKET.md relay.conf.example ${manual})
+install(FILES ../README.md ../proto/PROTOCOL.md ../proto/CALLS.md ../proto/REFERENCES.md ../proto/EXTENSIONS.md
+              ../proto/EXAMPLES.md ../proto/WEBSOCKET.md relay.conf.example ${manual})
 install(FILES python/API.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/python COMPONENT manual)
 install(DIRECTORY prometheus ${manual} FILES_MATCHING PATTERN alerts.yml)
 install(DIRECTORY docs examples ${manual} USE_SOURCE_PERMISSIONS)

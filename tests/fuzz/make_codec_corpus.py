@@ -57,6 +57,8 @@ def examples(kind):
     """The hex blocks of PROTOCOL.md whose name starts with that word: (name, bytes)."""
     with open(PROTOCOL, encoding="utf-8") as file:
         text = file.read()
+    with open(PROTOCOL.replace("PROTOCOL", "EXAMPLES"), encoding="utf-8") as file:
+        text += file.read()
     for name, body in re.findall(r"^```hex (.*)\n((?:.*\n)*?)```$", text, re.MULTILINE):
         if name.split()[0] == kind:
             digits = re.sub(r"#.*", "", body)

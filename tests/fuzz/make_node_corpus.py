@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Writes the seeds of corpus/calls, config, values, pub_input, output, stored, log, spool, store and compression: the
-examples of proto/PROTOCOL.md, the sample configuration, and what stands at a border. Run it after a change of a
+examples of proto/EXAMPLES.md, the sample configuration, and what stands at a border. Run it after a change of a
 format and commit what changes; inputs that libFuzzer found stay as they are.
 
     tests/fuzz/make_node_corpus.py
@@ -31,7 +31,7 @@ def call_of(name):
 
 
 def calls():
-    with open(os.path.join(ROOT, "proto", "PROTOCOL.md"), encoding="utf-8") as file:
+    with open(os.path.join(ROOT, "proto", "EXAMPLES.md"), encoding="utf-8") as file:
         text = file.read()
     for name, body in re.findall(r"^```hex map (.*)\n((?:.*\n)*?)```$", text, re.MULTILINE):
         kind = call_of(name)

@@ -19,7 +19,8 @@ tf_library(tf_support
     LINK
         tf_sim_support
 )
-target_compile_definitions(tf_support PUBLIC TF_PROTOCOL_MD="${PROJECT_SOURCE_DIR}/proto/PROTOCOL.md")
+target_compile_definitions(tf_support PUBLIC TF_PROTOCOL_MD="${PROJECT_SOURCE_DIR}/proto/PROTOCOL.md"
+                                             TF_EXAMPLES_MD="${PROJECT_SOURCE_DIR}/proto/EXAMPLES.md")
 if(TF_SANITIZE)
     target_link_options(tf_support INTERFACE LINKER:--wrap=_mark_point)
 endif()

@@ -11,17 +11,19 @@ typedef struct doc_reader {
     FILE *file;
     char line[1024]; /* without its newline */
     unsigned number;
+    const char *path;
+    bool is_last;
 } doc_reader;
 
 _Noreturn static void fail(const doc_reader *doc, const char *what)
 {
-    (void)fprintf(stderr, "%s:%u: %s\n", TF_PROTOCOL_MD, doc->number, what);
+    (void)fprintf(stderr, "%s:%u: %s\n", doc->path, doc->number, what);
     abort();
 }
 
-static void doc_open(doc_reader *doc)
+static void doc_open(doc_reader *doc, const char *path)
 {
-    *doc = (doc_reader){.file = fopen(TF_PROTOCOL_MD, "r")};
+    *doc = (doc_reader){.file = fopen(path, "r"), .path = path};
     if (doc->file == NULL) {
         fail(doc, "cannot be opened");
     }
@@ -29,8 +31,13 @@ static void doc_open(doc_reader *doc)
 
 static bool doc_line(doc_reader *doc)
 {
-    if (fgets(doc->line, sizeof(doc->line), doc->file) == NULL) {
-        return false;
+    while (fgets(doc->line, sizeof(doc->line), doc->file) == NULL) {
+        if (doc->is_last) {
+            return false;
+        }
+        (void)fclose(doc->file);
+        doc_open(doc, TF_EXAMPLES_MD);
+        doc->is_last = true;
     }
     doc->number++;
     size_t len = strlen(doc->line);
@@ -106,7 +113,7 @@ bool tf_doc_block(const char *name, uint8_t *buf, size_t cap, size_t *len)
     char found[TF_DOC_NAME_MAX];
     bool seen = false;
     bool fits = false;
-    doc_open(&doc);
+    doc_open(&doc, TF_PROTOCOL_MD);
     while (doc_next_block(&doc, found)) {
         if (strcmp(found, name) != 0) {
             continue;
@@ -125,7 +132,7 @@ bool tf_doc_block_name(size_t index, char name[TF_DOC_NAME_MAX])
 {
     doc_reader doc;
     bool found = false;
-    doc_open(&doc);
+    doc_open(&doc, TF_PROTOCOL_MD);
     for (size_t i = 0; i <= index; i++) {
         found = doc_next_block(&doc, name);
     }

@@ -1,4 +1,4 @@
-/* proto/PROTOCOL.md, section Crossings: two routers, A the dialler and B the acceptor, go through every account of it. What
+/* proto/EXAMPLES.md, section Crossings: two routers, A the dialler and B the acceptor, go through every account of it. What
  * they do is taken from the text; what they say (each byte), see and have in their tables is compared with it. The notation
  * is explained there. */
 #include <inttypes.h>
@@ -57,7 +57,7 @@ static size_t word_count;
 
 /* -- the text ------------------------------------------------------------------------------------------------------ */
 
-#define REQUIRE(condition, ...) ck_assert_msg(condition, "PROTOCOL.md:%u: " __VA_ARGS__)
+#define REQUIRE(condition, ...) ck_assert_msg(condition, "EXAMPLES.md:%u: " __VA_ARGS__)
 
 /* Puts the next line at `at`, less its comment. */
 static bool read_line(char *at)
@@ -157,7 +157,7 @@ static tf_local local_of(int side, tf_ref ref)
             return ends[side].known[i - 1].local;
         }
     }
-    ck_abort_msg("PROTOCOL.md:%u: nobody knows %" PRIu64, line_number, ref);
+    ck_abort_msg("EXAMPLES.md:%u: nobody knows %" PRIu64, line_number, ref);
 }
 
 /* What it has, or had. False: it has had none. */
@@ -542,7 +542,7 @@ static void act(void)
             return;
         }
     }
-    ck_abort_msg("PROTOCOL.md:%u: an unknown verb", line_number);
+    ck_abort_msg("EXAMPLES.md:%u: an unknown verb", line_number);
 }
 
 /* -- accounts ------------------------------------------------------------------------------------------------------ */
@@ -578,7 +578,7 @@ static void run_account(void)
 START_TEST(protocol_md_every_crossing_is_what_two_nodes_do)
 {
     unsigned count = 0;
-    doc = fopen(TF_PROTOCOL_MD, "r");
+    doc = fopen(TF_EXAMPLES_MD, "r");
     ck_assert_ptr_nonnull(doc);
     line_number = 0;
     while (read_line(text)) {
@@ -595,5 +595,5 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {protocol_md_every_crossing_is_what_two_nodes_do, NULL};
-    return tf_test_run("PROTOCOL.md, crossings", tests);
+    return tf_test_run("EXAMPLES.md, crossings", tests);
 }
