@@ -638,6 +638,11 @@ void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
     }
 }
 
+void tf_hub_retention_hurry(tf_hub *hub)
+{
+    due(hub->retention, hub->rpc.now);
+}
+
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
 {
     const tf_retention *keeps = tf_hub_keeps(hub, channel);

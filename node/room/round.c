@@ -286,6 +286,10 @@ static bool find_trim(const tf_round *round, surveyed *channel, const tf_room_sh
 static bool prepare(const tf_round *round, surveyed *channel, const tf_room_share *share)
 {
     tf_store_channel stored;
+    const bool is_large = tf_room_held(share) > round->plan.large_above;
+    if (is_large && share->growth == 0) { /* it is never refused, and retention alone would let it overshoot */
+        tf_hub_retention_hurry(round->view.hub);
+    }
     if (!channel->gives_way || !find_again(round, channel, &stored)) {
         return true;
     }
