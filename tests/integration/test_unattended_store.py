@@ -99,7 +99,9 @@ def test_full_disk_deletes_only_sent_messages(world):
 def test_largest_channel_gives_way_first(world):
     fleet = Fleet(world, ONE_MEGABYTE)
     fleet.pub("up/gps", 2).succeeds()
-    fleet.pub("up/img", 120).ends(lib.OK)
+    for count in range(4, 81, 4):  # a backlog that filled the store would leave only up/gps to delete
+        fleet.pub("up/img", 4).ends(lib.OK)
+        fleet.wait_sent(2 + count)
     assert fleet.first("up/gps") == 1 < fleet.first("up/img")
 
 
