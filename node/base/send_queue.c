@@ -123,6 +123,19 @@ bool tf_send_queue_may_join(const tf_send_queue *queue, const tf_queued *send, s
     return send != NULL && before < tf_send_queue_allowance(queue) && fate_of(queue, send, now) == TF_SEND_KEPT;
 }
 
+static void pause_until(tf_send_queue *queue, tf_time due)
+{
+    queue->resend_at = queue->resend_at == TF_NEVER ? due : tf_time_max(queue->resend_at, due);
+}
+
+/* A caller may stop at the retry limit. So no later send goes in the same turn, or it could be stored unreported. */
+static void let_caller_stop(tf_send_queue *queue, tf_send_fate fate, tf_time now)
+{
+    if (fate == TF_SEND_RETRIED_OUT) {
+        pause_until(queue, now + 1);
+    }
+}
+
 tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time now, tf_refusal cause,
                                  uint64_t after_ms)
 {
@@ -131,9 +144,9 @@ tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time 
     send->refused_for = cause != TF_REFUSAL_NONE ? cause : TF_REFUSAL_UNAVAILABLE;
     tf_send_fate fate = fate_of(queue, send, now);
     if (fate == TF_SEND_KEPT || fate == TF_SEND_EXPIRED) { /* later sends would meet the same refusal */
-        tf_time due = tf_time_add(now, (after_ms < RETRY_AFTER_MAX_MS ? after_ms : RETRY_AFTER_MAX_MS) * TF_MS);
-        queue->resend_at = queue->resend_at == TF_NEVER ? due : tf_time_max(queue->resend_at, due);
+        pause_until(queue, tf_time_add(now, (after_ms < RETRY_AFTER_MAX_MS ? after_ms : RETRY_AFTER_MAX_MS) * TF_MS));
     }
+    let_caller_stop(queue, fate, now);
     return fate;
 }
 
@@ -175,7 +188,9 @@ tf_err tf_send_queue_tick(tf_send_queue *queue, tf_time now)
         restart(queue, queue->transit != 0 ? 1 : SIZE_MAX);
     }
     while (err == TF_OK && now >= first_overdue(queue, &send)) {
-        err = queue->handlers->give_up(send, fate_of(queue, send, now));
+        const tf_send_fate fate = fate_of(queue, send, now);
+        let_caller_stop(queue, fate, now);
+        err = queue->handlers->give_up(send, fate);
     }
     return err;
 }
@@ -188,5 +203,9 @@ tf_err tf_send_queue_step(tf_send_queue *queue, tf_time now)
         return err != TF_OK ? err : TF_ERR_AGAIN;
     }
     tf_send_fate fate = fate_of(queue, send, now);
+    if (fate == TF_SEND_RETRIED_OUT) { /* a tick reports it after the answers to earlier sends */
+        let_caller_stop(queue, fate, now);
+        return TF_ERR_AGAIN;
+    }
     return fate == TF_SEND_KEPT ? queue->handlers->submit(queue, send) : queue->handlers->give_up(send, fate);
 }
