@@ -196,6 +196,17 @@ bool tf_hub_has_waiting_reader(const tf_channel *channel)
     return at != &channel->live.head;
 }
 
+bool tf_hub_has_follower(const tf_channel *channel)
+{
+    for (const tf_list_node *at = channel->subscribers.head.next; at != &channel->subscribers.head; at = at->next) {
+        const tf_subscription *subscription = TF_CONST_CONTAINER(at, tf_subscription, in_subscribers);
+        if (subscription->durable == NULL && !subscription->outlet.port->config.is_patient) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_reason reason)
 {
     tf_port *port = subscription->outlet.port;

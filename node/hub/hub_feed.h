@@ -44,6 +44,8 @@ void tf_hub_end_subscriptions(const tf_channel *channel, tf_slice reason);
 void tf_hub_set_all_lagging(tf_channel *channel);
 /* A subscription of a port that is not patient has read all of the channel, and waits for its deferred sends. */
 bool tf_hub_has_waiting_reader(const tf_channel *channel);
+/* A program subscribes to it without a cursor. The subscriptions of the MQTT listener, which are patient, do not count. */
+bool tf_hub_has_follower(const tf_channel *channel);
 /* Delivers the messages among these committed changes to their live subscribers. Entries may be NULL. */
 void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count);
 /* Feeds the lagging subscriptions of the port while its queue has room; about `budget` messages. False: the budget ended

@@ -2,6 +2,7 @@
 
 #include "node/base/name.h"
 #include "node/base/text_in.h"
+#include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
 
@@ -187,9 +188,9 @@ bool tf_hub_sheds(const tf_hub *hub, tf_slice channel, uint64_t size)
 bool tf_hub_push_lags(const tf_hub *hub, tf_slice channel)
 {
     const tf_shortage *shortage = hub->room.shortage;
-    tf_store_channel stored;
-    if (shortage == NULL || shortage->lagging.count == 0 || tf_hub_find_stored(hub, channel, &stored) != TF_OK) {
+    if (shortage == NULL || shortage->lagging.count == 0) {
         return false;
     }
-    return value_of(&shortage->lagging, stored.number) != 0;
+    const tf_channel *open = tf_channels_find(&hub->channels, channel);
+    return open != NULL && value_of(&shortage->lagging, open->number) != 0 && !tf_hub_has_follower(open);
 }

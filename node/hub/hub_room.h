@@ -79,7 +79,7 @@ bool tf_hub_holds_back(struct tf_hub *hub, tf_slice channel, uint64_t size);
 bool tf_hub_is_holding_back(const struct tf_hub *hub);
 /* True if the channel is large, and should not get a message of this size that need not be stored. */
 bool tf_hub_sheds(const struct tf_hub *hub, tf_slice channel, uint64_t size);
-/* True if such messages could evict some that a push to a broker still owes. */
+/* True if such messages could evict some that a push to a broker still owes, and no program reads the open channel. */
 bool tf_hub_push_lags(const struct tf_hub *hub, tf_slice channel);
 
 /* The latest refusal for lack of room, until a test shows that the message would fit. Otherwise TF_REFUSAL_NONE. */

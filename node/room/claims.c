@@ -189,5 +189,5 @@ bool tf_claims_has_reader(const tf_room_config *config, const tf_store_channel *
             return true;
         }
     }
-    return false;
+    return tf_pattern_cursors_await(view.hub, channel->number, channel->name);
 }

@@ -29,7 +29,7 @@ bool tf_claims_is_pulled_into(const tf_claims *claims, uint64_t channel);
 /* The channel's name must outlast calls on the store. */
 tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel);
 
-/* True if a cursor of a durable reader or of a peer's pull is in the channel. */
+/* True if a durable reader or a peer's pull reads the channel. */
 bool tf_claims_has_reader(const tf_room_config *config, const tf_store_channel *channel);
 
 #endif

@@ -9,6 +9,7 @@
 #define SEGMENTS_ALLOCATED 4u         /* three that the log writes out in advance, and the spare */
 #define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
 #define LIMIT_SLACK 16u               /* retention leaves a channel a little below its limit */
+#define CROWDED_SHARE 5u              /* more than HEADROOM_SHARE gives, since the channels' sizes are underestimated */
 #define SMALLEST_TRIM 64u             /* of the headroom; less is not worth a flush */
 
 typedef struct channels {
@@ -37,6 +38,26 @@ static uint64_t above(uint64_t value, uint64_t level)
 uint64_t tf_room_headroom(uint64_t size)
 {
     return least(size / HEADROOM_SHARE, HEADROOM_MAX);
+}
+
+/* What the store could take. */
+static uint64_t usable_by(const tf_room_facts *facts, const channels *all)
+{
+    uint64_t usable = facts->free;
+    for (size_t i = 0; i < all->count; i++) {
+        usable += all->list[i].size;
+    }
+    return usable;
+}
+
+/* Where other files fill most of a disk, the whole headroom would leave little to the channels. */
+static uint64_t room_to_keep(const tf_room_facts *facts, const channels *all)
+{
+    uint64_t usable = usable_by(facts, all);
+    for (size_t i = 0; i < all->count; i++) {
+        usable += all->list[i].arriving + all->list[i].keys;
+    }
+    return least(tf_room_headroom(facts->size), most(usable / CROWDED_SHARE, SEGMENTS_ALLOCATED * facts->segment_size));
 }
 
 /* The headroom comes on top of the tenth, because the store goes on growing until a trim has freed its space. */
@@ -109,12 +130,8 @@ static uint64_t bytes_wanted(const tf_room_facts *facts, const channels *all, ui
     if (facts->free < headroom) {
         return most(headroom - facts->free + headroom / 2, for_refusal);
     }
-    uint64_t usable = facts->free;
-    for (size_t i = 0; i < all->count; i++) {
-        usable += all->list[i].size;
-    }
     /* A slow card may still be freeing what earlier rounds have deleted. */
-    const uint64_t lacking = facts->is_rising ? 0 : above(free_to_keep(facts, usable), facts->free);
+    const uint64_t lacking = facts->is_rising ? 0 : above(free_to_keep(facts, usable_by(facts, all)), facts->free);
     return most(lacking > 0 ? least(lacking, headroom) + headroom / 2 : 0, for_refusal);
 }
 
@@ -184,11 +201,13 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     const uint64_t deletable = above(offered, bytes_kept(facts));
     const uint64_t wanted = bytes_wanted(facts, &all, offered);
     const bool is_worth_it = facts->was_refused || deletable >= headroom / SMALLEST_TRIM;
-    tf_room_plan plan = {.room = facts->free + facts->freeing + deletable, .wants_space = wanted > 0};
+    tf_room_plan plan = {.room = facts->free + facts->freeing + deletable,
+                         .headroom = room_to_keep(facts, &all),
+                         .wants_space = wanted > 0};
     take(&all, offered, is_worth_it ? least(wanted, deletable) : 0);
     /* The last resort comes after QoS 0 has given way, at the headroom, and before sends are refused, at half of it. */
-    if (plan.room < headroom / 4 * 3) {
-        plan.room += take_excess(&all, headroom + headroom / 4 - plan.room);
+    if (plan.room < plan.headroom / 4 * 3) {
+        plan.room += take_excess(&all, plan.headroom + plan.headroom / 4 - plan.room);
     }
     for (size_t i = 0; i < count; i++) {
         plan.taken += shares[i].taken;

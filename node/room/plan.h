@@ -37,6 +37,7 @@ typedef struct tf_room_facts {
 
 typedef struct tf_room_plan {
     uint64_t room;
+    uint64_t headroom;    /* that the room is compared with; less than tf_room_headroom on a disk full of other files */
     uint64_t large_above; /* a channel with more bytes that cannot be deleted is large */
     uint64_t taken;       /* from all channels */
     bool wants_space;

@@ -69,16 +69,15 @@ static void end_round(tf_room *room)
 }
 
 /* The warning outlasts the shortage a little, so that a store at the limit does not repeat it. */
-static uint64_t warns_below(const tf_room *room, uint64_t size)
+static uint64_t warns_below(const tf_room *room, uint64_t headroom)
 {
-    const uint64_t headroom = tf_room_headroom(size);
     return room->reason[0] != '\0' ? headroom + headroom / 4 : headroom;
 }
 
 static void update_reason(tf_room *room, const tf_room_facts *facts)
 {
     const tf_room_plan *plan = tf_round_plan(room->round);
-    const bool is_short = plan->room < warns_below(room, facts->size) || (facts->was_refused && plan->taken == 0) ||
+    const bool is_short = plan->room < warns_below(room, plan->headroom) || (facts->was_refused && plan->taken == 0) ||
                           tf_hub_is_holding_back(room->view.hub);
     const char *reason = is_short ? tf_round_obstacle(room->round) : "";
     if (is_short && strcmp(reason, room->reason) != 0) {
@@ -91,7 +90,7 @@ static void adopt_plan(tf_room *room, const tf_room_facts *facts, tf_time now)
 {
     const tf_room_plan *plan = tf_round_plan(room->round);
     const bool is_described = tf_round_describe(room->round, &room->shortage);
-    room->shortage.headroom = is_described ? tf_room_headroom(facts->size) : 0;
+    room->shortage.headroom = is_described ? plan->headroom : 0;
     room->shortage.copies = facts->segment_size != 0 ? COPIES_ON_DISK : 1;
     room->shortage.room = plan->room + committing(room);
     room->has_trimmed = plan->taken > 0;
@@ -206,8 +205,8 @@ static bool run(tf_local_task *task)
     if (room->round != NULL) {
         return false;
     }
-    const bool is_over = facts.free >= warns_below(room, facts.size) && !tf_hub_is_holding_back(room->view.hub);
-    if (is_over && tf_room_is_ample(&facts)) {
+    const bool has_headroom = facts.free >= warns_below(room, tf_room_headroom(facts.size));
+    if (has_headroom && !tf_hub_is_holding_back(room->view.hub) && tf_room_is_ample(&facts)) {
         end_shortage(room);
     } else if (has_fallen(room, facts.size, facts.free) || tf_edge_now() >= room->pause_end) {
         facts = follow_space(room, true); /* another program may have made room */

@@ -107,7 +107,7 @@ static void survey_channel(tf_round *round, const tf_claims *claims, const tf_ro
     }
 }
 
-static void name_obstacle(tf_round *round, const tf_claims *claims, const tf_room_facts *facts)
+static void name_obstacle(tf_round *round, const tf_claims *claims)
 {
     size_t at = 0;
     for (size_t i = 1; i < round->count; i++) {
@@ -115,7 +115,7 @@ static void name_obstacle(tf_round *round, const tf_claims *claims, const tf_roo
     }
     const surveyed *largest = &round->channels[at];
     const uint64_t held = tf_room_held(&round->shares[at]);
-    const bool matters = held > round->plan.large_above || held > tf_room_headroom(facts->size) / 4;
+    const bool matters = held > round->plan.large_above || held > round->plan.headroom / 4;
     tf_store_channel stored;
     if (!matters || !find_again(round, largest, &stored)) {
         (void)tf_why(round->obstacle, "the space is taken by deduplication keys or other files");
@@ -164,7 +164,7 @@ static bool survey(tf_round *round, const tf_room_facts *facts, size_t capacity)
             survey_channel(round, &claims, facts, &stored);
         }
         round->plan = tf_room_make_plan(facts, round->shares, round->count);
-        name_obstacle(round, &claims, facts);
+        name_obstacle(round, &claims);
         choose_keys(round, facts);
     }
     tf_claims_clear(&claims);
@@ -266,6 +266,10 @@ static bool forget_trimmed_keys(const tf_round *round, const surveyed *channel, 
 static bool find_trim(const tf_round *round, surveyed *channel, const tf_room_share *share)
 {
     const tf_store *store = round->view.store;
+    if (share->taken == share->unclaimed) {
+        channel->before = channel->first + channel->count; /* up to its claim */
+        return true;
+    }
     const double part = (double)share->taken / (double)share->size;
     channel->before =
         store->table->find_bytes(store->ctx, channel->number, (uint64_t)((double)channel->bytes * (1 - part)));
@@ -274,9 +278,7 @@ static bool find_trim(const tf_round *round, surveyed *channel, const tf_room_sh
     }
     /* `bytes` includes trimmed messages until the index has the trim, so that answer can be too low. */
     const uint64_t by_count = channel->first + (uint64_t)((double)channel->count * part);
-    if (share->taken == share->unclaimed) {
-        channel->before = channel->first + channel->count; /* up to its claim */
-    } else if (share->taken < share->unclaimed && by_count > channel->before) {
+    if (share->taken < share->unclaimed && by_count > channel->before) {
         channel->before = by_count;
     }
     return true;

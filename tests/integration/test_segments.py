@@ -101,7 +101,7 @@ def test_l32_trimming_one_channel_frees_shared_segments(world: lib.World) -> Non
 def test_l32_shared_segments_are_freed_on_a_full_disk(world: lib.World) -> None:
     with small_disk(world, "16m"):
         relay = start(world, "disk/relay")
-        content = interleave(world, relay, 32)  # half of it must hold the next 400 and the room for other channels
+        content = interleave(world, relay, 20)
         fill_disk(world)
         flood = world.pub(relay.uri, "short", "--count", "9999", "--size", "4000", "--retry-limit", "1s")
         flood.ends(lib.NEGATIVE)

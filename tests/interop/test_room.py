@@ -324,13 +324,26 @@ def check_qos_0_does_not_evict_a_backlog_by_count(world, store):
     check_backlog_survives(world, store, "max_count = 200", (400, 10))
 
 
-def test_qos_0_for_a_durable_reader_is_stored_behind_a_backlog(world):
+def gateway_with_a_backlog(world):
     cloud = clients.Mosquitto(world)
     cloud.stop()
     os.mkdir(world.path("disk"))
     relay = gateway(world, "", '[channel "mqtt"]\nread = any\nwrite = any\nmax_count = 200\n'
                                f'[bridge "cloud"]\npush = meter/#\nbroker = mqtt://127.0.0.1:{cloud.port}\n')
     relay.raw().publish("meter/a", "1")
+    return relay
+
+
+def test_qos_0_for_a_subscribed_program_is_stored_behind_a_backlog(world):
+    relay = gateway_with_a_backlog(world)
+    follower = world.twofold("sub", relay.uri, "mqtt", "--from", "first")
+    follower.out.wait_for("1")
+    frames(relay, "cam", 180, 10)
+    assert relay.not_stored() == 0
+
+
+def test_qos_0_for_a_durable_reader_is_stored_behind_a_backlog(world):
+    relay = gateway_with_a_backlog(world)
     world.twofold("sub", relay.uri, "mqtt", "--durable", "logger", "--from", "first", "-n", "1").ends(lib.OK)
     frames(relay, "cam", 180, 10)
     assert relay.not_stored() == 0

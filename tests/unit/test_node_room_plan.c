@@ -81,6 +81,15 @@ START_TEST(plan_leaves_a_tenth_of_a_large_card_to_other_programs)
     ck_assert_uint_le(facts.free, (2120 + 160 + 80) * MIB);
 }
 
+START_TEST(plan_keeps_less_room_on_a_disk_full_of_other_files)
+{
+    tf_room_share shares[] = {{.size = 150 * MIB}};
+    tf_room_facts facts = {.size = 8000 * MIB, .free = 50 * MIB, .segment_size = 8 * MIB};
+    ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).headroom, 40 * MIB);
+    shares[0].size = 7000 * MIB;
+    ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).headroom, tf_room_headroom(facts.size));
+}
+
 START_TEST(plan_blames_many_equal_channels_but_no_quiet_one)
 {
     tf_room_share shares[CHANNELS_MAX] = {{.size = 20000}};
@@ -115,6 +124,7 @@ int main(void)
 {
     const TTest *const tests[] = {plan_takes_only_unclaimed_bytes_and_from_the_largest_channels,
                                   plan_leaves_a_tenth_of_a_large_card_to_other_programs,
+                                  plan_keeps_less_room_on_a_disk_full_of_other_files,
                                   plan_blames_many_equal_channels_but_no_quiet_one,
                                   plan_lets_ring_buffers_reach_their_limits_if_all_fit, NULL};
     return tf_test_run("node/room/plan", tests);
