@@ -9,7 +9,7 @@
 #define SEGMENTS_ALLOCATED 4u         /* three that the log writes out in advance, and the spare */
 #define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
 #define LIMIT_SLACK 16u               /* retention leaves a channel a little below its limit */
-#define CROWDED_SHARE 5u              /* more than HEADROOM_SHARE gives, since the channels' sizes are underestimated */
+#define CROWDED_LEAST 3u              /* of the headroom; half of that still holds three default segments */
 #define SMALLEST_TRIM 64u             /* of the headroom; less is not worth a flush */
 
 typedef struct channels {
@@ -57,7 +57,11 @@ static uint64_t room_to_keep(const tf_room_facts *facts, const channels *all)
     for (size_t i = 0; i < all->count; i++) {
         usable += all->list[i].arriving + all->list[i].keys;
     }
-    return least(tf_room_headroom(facts->size), most(usable / CROWDED_SHARE, SEGMENTS_ALLOCATED * facts->segment_size));
+    const uint64_t headroom = tf_room_headroom(facts->size);
+    if (facts->segment_size == 0 || usable >= facts->size / 2) {
+        return headroom;
+    }
+    return most(tf_room_headroom(usable), headroom / CROWDED_LEAST);
 }
 
 /* The headroom comes on top of the tenth, because the store goes on growing until a trim has freed its space. */

@@ -210,6 +210,15 @@ def test_burst_on_a_slow_disk_leaves_room_for_another_channel(world):
         relay.send("gps", 100).ends(lib.OK)
 
 
+def test_disk_full_of_other_files_serves_a_large_and_a_quiet_channel(world):
+    with machine.small_disk(world, str(5 * SIZE)):  # whose headroom is nearly all that is left
+        world.write("disk/filler", bytes(4 * SIZE))
+        relay = gateway(world, "")
+        relay.send("cam", SIZE // 3 // FRAME, FRAME).ends(lib.OK)
+        relay.fill("cam")
+        relay.send("gps", 100).ends(lib.OK)
+
+
 def check_many_channels_leave_room_for_a_quiet_one(world, store):
     names = [f"cam{number}" for number in range(100)]
     relay = gateway(world, store, '[channel "*"]\nread = any\nwrite = any\nmax_bytes = 1GiB\n' +

@@ -83,9 +83,9 @@ START_TEST(plan_leaves_a_tenth_of_a_large_card_to_other_programs)
 
 START_TEST(plan_keeps_less_room_on_a_disk_full_of_other_files)
 {
-    tf_room_share shares[] = {{.size = 150 * MIB}};
+    tf_room_share shares[] = {{.size = 550 * MIB}};
     tf_room_facts facts = {.size = 8000 * MIB, .free = 50 * MIB, .segment_size = 8 * MIB};
-    ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).headroom, 40 * MIB);
+    ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).headroom, 100 * MIB);
     shares[0].size = 7000 * MIB;
     ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).headroom, tf_room_headroom(facts.size));
 }
