@@ -45,6 +45,11 @@ struct tf_port {
         bool has_claimed;
         uint64_t rewinds; /* of its sender, at its last claim */
     } pushes;
+    struct { /* hub_send.c */
+        bool is_known;
+        bool exists;
+        tf_node_id id;
+    } former_key;
     struct tf_port_search *search; /* hub_search.c */
     /* Its share of the pending changes */
     tf_list waiting; /* tf_waiter */

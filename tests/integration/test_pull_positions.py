@@ -1,5 +1,6 @@
 """A vehicle fetches each command once, whatever happens to the vehicle, and is told of those that it has missed."""
 import json
+import os
 import shutil
 
 import fleet_life
@@ -50,6 +51,14 @@ def test_position_stays_with_the_name_when_its_key_gets_another(world):
     world.twofold("enroll", fleet.first.ticket("spare"), "--as", "spare", "-i", car.data + "/key").ends(lib.OK)
     fleet.send("cmd/car1", "wash")
     car.wipe().configure(ticket=fleet.first.ticket("car1")).start().expect("wash")
+
+
+def test_vehicle_with_a_new_key_stores_no_command_again(world):
+    fleet = fleet_life.Fleet(world)
+    car = fetch_two(fleet, "all", rules=EVERYBODY)
+    os.unlink(world.path(car.data + "/key"))
+    fleet.send("all", "wash")
+    car.configure(ticket=fleet.first.ticket("car2")).start().expect("unlock", "reboot", "wash")
 
 
 def test_another_target_has_its_own_position(world):
