@@ -8,6 +8,8 @@
 #define SHARED_DISK (UINT64_C(12288) * KIB) /* a shift's video is nearly twice as much */
 /* A third is for the relays' MQTT records, whose beats keep their keys for ten minutes and until the next snapshot. */
 #define SMALL_DATABASE (UINT64_C(2304) * KIB)
+/* A backlog that arrives at once exceeds DEPOT_SHARE, so the MQTT sessions' queues hold it, and a snapshot repeats it. */
+#define QUEUED_BACKLOG (UINT64_C(1024) * KIB)
 #define REMOVAL_TIME (2 * TF_SECOND) /* the manual's promise */
 
 vehicle *fleet_next(const fleet *f, const vehicle *after)
@@ -150,6 +152,16 @@ static uint64_t card_capacity(circumstances setup)
     return HAS(setup, SMALL_CARDS) ? SMALL_DISK : LARGE_DISK;
 }
 
+static uint64_t database_capacity(const plan *p)
+{
+    for (unsigned i = 0; i < p->shift_count; i++) {
+        if (HAS(p->shifts[i].incidents, LONG_OUTAGE)) {
+            return SMALL_DATABASE + QUEUED_BACKLOG;
+        }
+    }
+    return SMALL_DATABASE;
+}
+
 vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
 {
     char label[LABEL_LEN];
@@ -201,7 +213,7 @@ static void add_depot(fleet *f, sim_interface *broker)
         disk_share(config.database, f->depots[0].machine.config.database);
     }
     if (HAS(f->plan->setup, SMALL_DEPOT)) {
-        config.capacity = config.database != NULL ? SMALL_DATABASE : SMALL_DISK;
+        config.capacity = config.database != NULL ? database_capacity(f->plan) : SMALL_DISK;
     }
     d->fleet = f;
     machine_init(&d->machine, &config);
