@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the seeds of corpus/negotiate and corpus/open: the maps of proto/PROTOCOL.md, what stands at a border, and
+"""Writes the seeds of corpus/negotiate and corpus/open: the maps of proto/EXAMPLES.md, what stands at a border, and
 programs of packets. Run it after a change of the format and commit what changes; inputs that libFuzzer found stay.
 
     tests/fuzz/make_handshake_corpus.py
@@ -8,7 +8,7 @@ import os
 import re
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PROTOCOL = os.path.join(HERE, "..", "..", "proto", "PROTOCOL.md")
+EXAMPLES = os.path.join(HERE, "..", "..", "proto", "EXAMPLES.md")
 
 # Sets (all), version 1, session, last generation, receive_next, send_floor, window, room for output.
 NO_SESSION = bytes([0xBF, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0])
@@ -39,9 +39,9 @@ SEAL, DELIVER, DAMAGE, RAW, BACK, ACK = 0, 2, 4, 5, 6, 7
 
 
 def examples():
-    with open(PROTOCOL, encoding="utf-8") as file:
+    with open(EXAMPLES, encoding="utf-8") as file:
         text = file.read()
-    for name, body in re.findall(r"^```hex map (.*)\n((?:.*\n)*?)```$", text, re.MULTILINE):
+    for name, body in re.findall(r"^```hex map ((?:hello|welcome).*)\n((?:.*\n)*?)```$", text, re.MULTILINE):
         yield "doc_" + name.replace(" ", "_"), bytes.fromhex(re.sub(r"#.*", "", body))
 
 

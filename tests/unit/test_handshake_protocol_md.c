@@ -1,4 +1,4 @@
-/* The examples of the sections "Handshake" and "Datagram packets and keys" of proto/PROTOCOL.md. */
+/* The examples of the handshake and of datagram packets in proto/EXAMPLES.md. */
 #include <openssl/evp.h>
 #include <string.h>
 
