@@ -24,6 +24,12 @@ void tf_map_init(tf_map *map, const tf_mem *mem, uint64_t hash_key);
 void tf_map_clear(tf_map *map); /* frees; the map can be used again */
 /* False when key is absent; *value is then untouched. value may be NULL. */
 bool tf_map_get(const tf_map *map, uint64_t key, uint64_t *value);
+/* 0 when key is absent. */
+static inline uint64_t tf_map_value(const tf_map *map, uint64_t key)
+{
+    uint64_t value = 0;
+    return tf_map_get(map, key, &value) ? value : 0;
+}
 /* Makes sure that the next `extra` puts of new keys cannot fail, whatever is removed in between. A later call replaces
  * an earlier one, it does not add to it. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_map_reserve(tf_map *map, size_t extra);

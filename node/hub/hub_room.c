@@ -118,12 +118,6 @@ tf_store_space tf_hub_room_left(const tf_hub *hub)
     return space;
 }
 
-static uint64_t value_of(const tf_map *map, uint64_t channel)
-{
-    uint64_t value = 0;
-    return tf_map_get(map, channel, &value) ? value : 0;
-}
-
 /* The class of a large channel. Any other is exempt. */
 static tf_shortage_class class_of(const tf_hub *hub, tf_slice name)
 {
@@ -132,11 +126,11 @@ static tf_shortage_class class_of(const tf_hub *hub, tf_slice name)
     if (tf_name_is_internal(name) || tf_hub_find_stored(hub, name, &stored) != TF_OK || tf_store_is_mirror(&stored)) {
         return TF_SHORTAGE_EXEMPT;
     }
-    const uint64_t held = tf_shortage_written(&stored) - value_of(&shortage->released, stored.number);
+    const uint64_t held = tf_shortage_written(&stored) - tf_map_value(&shortage->released, stored.number);
     if (held + tf_hub_committing_bytes_of(hub, name) <= shortage->large_above) {
         return TF_SHORTAGE_EXEMPT;
     }
-    return (tf_shortage_class)value_of(&shortage->classes, stored.number);
+    return (tf_shortage_class)tf_map_value(&shortage->classes, stored.number);
 }
 
 /* The last message that a channel stores may take half of what it must leave to the others. */
@@ -192,5 +186,5 @@ bool tf_hub_push_lags(const tf_hub *hub, tf_slice channel)
         return false;
     }
     const tf_channel *open = tf_channels_find(&hub->channels, channel);
-    return open != NULL && value_of(&shortage->lagging, open->number) != 0 && !tf_hub_has_follower(open);
+    return open != NULL && tf_map_value(&shortage->lagging, open->number) != 0 && !tf_hub_has_follower(open);
 }

@@ -7,7 +7,6 @@
 #include "node/hub/hub_retention.h"
 
 #define SHARE_LEAST ((uint64_t)64 << 10) /* so that a channel that keeps only its latest messages stays usable */
-#define KEY_COST_MAX 256u                /* in any store */
 #define SENDS_BETWEEN_LOOKS 64u          /* at least; a look delays the sender by one query */
 #define SENDS_WHILE_OVER 1024u
 #define BRIDGED_KEYS_LEAST 8192u      /* twice the sends that a bridge leaves unanswered */
@@ -54,7 +53,7 @@ static tf_err look(const tf_port *port, tf_channel *channel, uint64_t size)
     const tf_hub *hub = port->hub;
     tf_sender sender = tf_hub_sender(hub, &port->config.id);
     uint64_t used = cost_of_positions(hub, &sender, tf_store_digest(tf_channel_name(channel)));
-    tf_store_key_usage keys = {channel->head, channel->head * KEY_COST_MAX};
+    tf_store_key_usage keys = {channel->head, channel->head * TF_KEY_COST_MAX};
     tf_err err = used + keys.bytes < size ? TF_OK : hub->store.table->key_usage(hub->store.ctx, channel->number, &keys);
     if (err == TF_ERR_AGAIN) {
         return err;
@@ -64,7 +63,7 @@ static tf_err look(const tf_port *port, tf_channel *channel, uint64_t size)
         (tf_share){.size = size, .sends_left = SENDS_WHILE_OVER, .looked_at = hub->rpc.now, .refused = share->refused};
     share->refuses[TF_ID_BRIDGED] = used >= size;
     if (err == TF_OK && used + keys.bytes < size) {
-        share->sends_left = (size - used - keys.bytes) / KEY_COST_MAX + SENDS_BETWEEN_LOOKS;
+        share->sends_left = (size - used - keys.bytes) / TF_KEY_COST_MAX + SENDS_BETWEEN_LOOKS;
     } else if (err == TF_OK) {
         const tf_store_space space = tf_hub_room_left(hub);
         share->is_over = true;
@@ -86,7 +85,7 @@ static void forget_early(tf_hub *hub, tf_channel *channel)
     tf_store_cursor noted;
     tf_store_channel stored;
     if (hub->store.table->cursor_find(hub->store.ctx, channel->number, &head.owner, head.name, &noted) == TF_OK &&
-        (head.next < noted.next + BRIDGED_KEYS_LEAST + channel->share.size / KEY_COST_MAX / 2 ||
+        (head.next < noted.next + BRIDGED_KEYS_LEAST + channel->share.size / TF_KEY_COST_MAX / 2 ||
          !tf_hub_forget_keys(hub, channel, noted.moved_ms))) {
         return;
     }

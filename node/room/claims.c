@@ -8,12 +8,6 @@
 #include "node/hub/pull_cursor.h"
 #include "node/runtime/grants.h"
 
-static uint64_t value_of(const tf_map *map, uint64_t channel)
-{
-    uint64_t value = 0;
-    return tf_map_get(map, channel, &value) ? value : 0;
-}
-
 static bool starts_with(tf_slice name, const char *prefix)
 {
     const size_t len = strlen(prefix);
@@ -75,10 +69,10 @@ static bool add_lane(tf_claims *claims, const tf_bridge_channel *lane, uint64_t 
         return tf_map_put(&claims->pulls, stored.number, 1) == TF_OK;
     }
     if (!add_own_keys(claims, stored.number) ||
-        tf_map_put(&claims->pushes, stored.number, value_of(&claims->pushes, stored.number) | bit) != TF_OK) {
+        tf_map_put(&claims->pushes, stored.number, tf_map_value(&claims->pushes, stored.number) | bit) != TF_OK) {
         return false;
     }
-    return lane->backlog <= value_of(&claims->backlogs, stored.number) ||
+    return lane->backlog <= tf_map_value(&claims->backlogs, stored.number) ||
            tf_map_put(&claims->backlogs, stored.number, lane->backlog) == TF_OK;
 }
 
@@ -111,12 +105,12 @@ void tf_claims_clear(tf_claims *claims)
 
 bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
 {
-    return value_of(&claims->pushes, channel) != 0;
+    return tf_map_value(&claims->pushes, channel) != 0;
 }
 
 bool tf_claims_is_pulled_into(const tf_claims *claims, uint64_t channel)
 {
-    return value_of(&claims->pulls, channel) != 0;
+    return tf_map_value(&claims->pulls, channel) != 0;
 }
 
 /* Its section exists, but may not have opened the channel yet. */
@@ -140,7 +134,7 @@ static bool is_claim(const tf_claims *claims, uint64_t pushes, const tf_store_cu
     if (tf_hub_is_head_cursor(&cursor->owner)) {
         return false;
     }
-    const bool is_own = value_of(&claims->own_keys, digest_of(&cursor->owner)) != 0;
+    const bool is_own = tf_map_value(&claims->own_keys, digest_of(&cursor->owner)) != 0;
     if (pushes == 0 || !is_own || !starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
         return true;
     }
@@ -159,8 +153,8 @@ static void add_claim(tf_claim *oldest, const tf_store_channel *channel, uint64_
 tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel)
 {
     const tf_store *store = claims->view.store;
-    const uint64_t pushes = value_of(&claims->pushes, channel->number);
-    const uint64_t backlog = value_of(&claims->backlogs, channel->number);
+    const uint64_t pushes = tf_map_value(&claims->pushes, channel->number);
+    const uint64_t backlog = tf_map_value(&claims->backlogs, channel->number);
     tf_store_cursor cursor;
     char reader[TF_WHY_MAX];
     tf_claim oldest = {.seq = channel->head + 1};

@@ -7,7 +7,6 @@
 #include "node/sys/log.h"
 
 #define KEYS_KEPT_MS ((uint64_t)7 * 24 * 3600 * 1000) /* the default dedup_age of a channel with other limits */
-#define KEY_COST_MAX 256u                             /* in any store */
 
 /* A channel at the time of the survey. */
 typedef struct surveyed {
@@ -139,7 +138,7 @@ static void choose_keys(tf_round *round, const tf_room_facts *facts)
     const uint64_t headroom = tf_room_headroom(facts->size);
     for (size_t i = 0; i < round->count && facts->free < headroom; i++) {
         const surveyed *channel = &round->channels[i];
-        if (channel->has_short_keys || channel->first - 1 <= headroom / 8 / KEY_COST_MAX) {
+        if (channel->has_short_keys || channel->first - 1 <= headroom / 8 / TF_KEY_COST_MAX) {
             continue;
         }
         const bool is_next = channel->number > round->keys->last;

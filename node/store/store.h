@@ -62,6 +62,8 @@ typedef struct tf_store_channel {
     tf_gaps gaps;      /* borrowed like the name */
 } tf_store_channel;
 
+#define TF_KEY_COST_MAX 256u /* bytes, in any store */
+
 /* An estimate of a channel's stored keys. */
 typedef struct tf_store_key_usage {
     uint64_t count;

@@ -1,5 +1,6 @@
 """Compares twofold with Mosquitto under random actions of clients. TF_SEED=N starts the seeds at N, and TF_SEEDS=N
 sets how many each test runs."""
+# takes long
 import collections
 import os
 import re
