@@ -126,6 +126,7 @@ int main(void)
                                   plan_leaves_a_tenth_of_a_large_card_to_other_programs,
                                   plan_keeps_less_room_on_a_disk_full_of_other_files,
                                   plan_blames_many_equal_channels_but_no_quiet_one,
-                                  plan_lets_ring_buffers_reach_their_limits_if_all_fit, NULL};
+                                  plan_lets_ring_buffers_reach_their_limits_if_all_fit,
+                                  NULL};
     return tf_test_run("node/room/plan", tests);
 }
