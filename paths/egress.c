@@ -171,7 +171,7 @@ static bool is_routed_by_mark(const tf_bind *bind, const tf_address *to)
     bool found = false;
     for (ssize_t got = tf_os->send(fd, &rule, HEAD); got > 0 && !found;) {
         got = tf_os->recv(fd, part, sizeof(part));
-        for (ssize_t at = 0; !found && got - at > (ssize_t)HEAD; at += NLMSG_ALIGN(rule.header.nlmsg_len)) {
+        for (ssize_t at = 0; !found && got - at > (ssize_t)HEAD; at += (ssize_t)NLMSG_ALIGN(rule.header.nlmsg_len)) {
             const size_t left = (size_t)(got - at);
             memcpy(&rule, part + at, left < sizeof(rule) ? left : sizeof(rule));
             const bool is_rule = rule.header.nlmsg_type == RTM_NEWRULE && rule.header.nlmsg_len <= sizeof(rule);
