@@ -131,7 +131,8 @@ static void pause_until(tf_send_queue *queue, tf_time due)
 /* A caller may stop at the retry limit. So no later send goes in the same turn, or it could be stored unreported. */
 static void let_caller_stop(tf_send_queue *queue, tf_send_fate fate, tf_time now)
 {
-    if (fate == TF_SEND_RETRIED_OUT) {
+    const bool has_several = queue->sends.head.next != queue->sends.head.prev;
+    if (fate == TF_SEND_RETRIED_OUT && has_several) {
         pause_until(queue, now + 1);
     }
 }

@@ -93,10 +93,10 @@ static tf_err give_up(tf_queued *queued, tf_send_fate fate)
     ck_assert(fate != TF_SEND_RETRIED_OUT || m.now >= send->first_refused_at + m.queue.retry_limit);
     ck_assert(send->stored_at == 0 || queued->was_sent);
     m.fates[fate]++;
-    if (fate == TF_SEND_RETRIED_OUT) { /* the caller may stop now, so it gets its turn before another send goes */
-        m.not_before = tf_time_max(m.not_before, m.now + 1);
-    }
     finish(send);
+    if (fate == TF_SEND_RETRIED_OUT && tf_send_queue_next(&m.queue, NULL) != NULL) {
+        m.not_before = tf_time_max(m.not_before, m.now + 1); /* the caller may stop before another send goes */
+    }
     return TF_OK;
 }
 
