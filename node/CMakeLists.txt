@@ -254,6 +254,7 @@ tf_library(tf_node
         runtime/storage.c
         runtime/store_watch.c
         runtime/vias.c
+        runtime/warnings.c
         runtime/watch.c
         bridge/bridge.c
         bridge/end.c

@@ -125,6 +125,17 @@ static json_t *uplinks_json(const tf_presence_session *session)
     return list;
 }
 
+static json_t *warnings_json(unsigned warnings)
+{
+    json_t *list = json_array();
+    for (tf_warning warning = 0; warning < TF_WARNINGS; warning++) {
+        if (tf_warnings_have(warnings, warning)) {
+            (void)json_array_append_new(list, json_string(tf_warning_name(warning)));
+        }
+    }
+    return list;
+}
+
 json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row)
 {
     static const char *const stores[TF_REPORTED_STORES] = {NULL, "ok", "full", "damaged"};
@@ -147,6 +158,7 @@ json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row)
                           "waiting", (json_int_t)row->waiting, "lost", (json_int_t)row->lost, "lost_recently",
                           row->has_lost_recently, "store", stores[report->store], "clock_offset_seconds",
                           row->facts.clock_s != 0 ? json_integer(row->facts.clock_s) : NULL));
+    (void)json_object_set_new(object, "warnings", warnings_json(report->warnings));
     tf_status_add_report(object, (tf_peer_report){report->backlog, row->facts.has_report, report->stalled > 0},
                          report->reason);
     return object;

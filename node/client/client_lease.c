@@ -76,7 +76,7 @@ bool tf_lease_peer_clock(const tf_lease *lease, int64_t *ahead_ms)
 
 static tf_bridge_report sum_reports(const tf_client *client)
 {
-    tf_bridge_report sum = {0};
+    tf_bridge_report sum = {.warnings = client->rpc->warnings};
     for (tf_list_node *node = client->leases.head.next; node != &client->leases.head; node = node->next) {
         const tf_bridge_report *report = TF_CONTAINER(node, tf_lease, in_client)->report;
         if (report != NULL && sum.stalled == 0) {
@@ -93,8 +93,8 @@ static tf_bridge_report sum_reports(const tf_client *client)
 
 tf_err tf_client_report_push(tf_client *client)
 {
-    if (!client->is_report_due || client->peer_order == TF_ORDER_UNGUARDED ||
-        tf_list_has(&client->report_request.in_requests)) {
+    const bool is_due = client->is_report_due || client->conn->reported_warnings != client->rpc->warnings;
+    if (!is_due || client->peer_order == TF_ORDER_UNGUARDED || tf_list_has(&client->report_request.in_requests)) {
         return TF_OK;
     }
     uint8_t bytes[TF_RESULT_SMALL_MAX];
@@ -122,6 +122,7 @@ tf_err tf_client_report_push(tf_client *client)
     }
     if (err == TF_OK) {
         client->conn->reported_store = store;
+        client->conn->reported_warnings = sum.warnings;
     }
     if (err == TF_OK && sum.time_s != 0) {
         tf_peer_clock_reported(&client->clock, client->rpc->clock);

@@ -8,6 +8,7 @@
 #define CLOCK_ERROR_MS 100
 #define TIME_MAX ((int64_t)1 << 60)                   /* so that differences cannot overflow */
 #define RELAY_LIFE_MS ((int64_t)7 * 24 * 3600 * 1000) /* as long as the registry lists its address */
+#define WARNINGS_SHIFT 3                              /* in the flags of the facts, where release 0.4 ignores them */
 
 enum { ITEM_RELAY = 1, ITEM_NOTE, ITEM_REMOVAL, ITEM_REFUSAL };
 
@@ -121,7 +122,8 @@ static void read_session(tf_reader *r, tf_presence_session *out)
 /* The backlog is limited so that no peer can make the fleet's sum overflow. */
 static void write_facts(tf_writer *w, const tf_presence_facts *facts)
 {
-    tf_wr_u8(w, (uint8_t)(facts->has_report | facts->has_left << 1 | (facts->clock_s < 0) << 2));
+    const unsigned flags = (unsigned)(facts->has_report | facts->has_left << 1 | (facts->clock_s < 0) << 2);
+    tf_wr_u8(w, (uint8_t)(flags | facts->report.warnings << WARNINGS_SHIFT));
     write_time(w, facts->heard_ms);
     write_time(w, facts->conflict_ms);
     write_time(w, facts->clock_s < 0 ? -facts->clock_s : facts->clock_s);
@@ -138,6 +140,7 @@ static void read_facts(tf_reader *r, tf_presence_facts *out)
     out->heard_ms = read_time(r);
     out->conflict_ms = read_time(r);
     out->clock_s = read_time(r) * ((flags & 4u) != 0 ? -1 : 1);
+    out->report.warnings = flags >> WARNINGS_SHIFT & TF_WARNINGS_KNOWN;
     out->report.backlog = tf_rd_len(r, UINT32_MAX);
     out->report.stalled = tf_rd_len(r, UINT32_MAX);
     out->report.store = (tf_reported_store)tf_rd_len(r, TF_REPORTED_DAMAGED);
@@ -265,6 +268,7 @@ void tf_presence_merge_facts(tf_presence_facts *facts, const tf_presence_facts *
     facts->heard_ms = news->heard_ms;
     facts->clock_s = news->clock_s;
     facts->has_left = news->has_left;
+    facts->report.warnings = news->report.warnings; /* a peer without bridges reports only while it has some */
     if (news->has_report) {
         facts->has_report = true;
         facts->report = news->report;

@@ -158,7 +158,7 @@ static bool corrects_report(const tf_presence_facts *own, const tf_presence_fact
     const tf_bridge_report *a = &own->report;
     const tf_bridge_report *b = &stored->report;
     return own->has_report && tf_presence_is_earlier(stored->heard_ms, own->heard_ms) &&
-           (a->backlog != b->backlog || a->stalled != b->stalled || a->store != b->store);
+           (a->backlog != b->backlog || a->stalled != b->stalled || a->store != b->store || a->warnings != b->warnings);
 }
 
 static bool is_news(const tf_presence_node *p, const tf_presence_note *note)

@@ -14,13 +14,6 @@ static uint64_t hash_of(const tf_waiting *waiting, const tf_node_id *key)
     return XXH3_64bits_withSeed(key->bytes, TF_NODE_ID_LEN, waiting->hash_key);
 }
 
-static uint64_t value_of(const tf_map *map, uint64_t key)
-{
-    uint64_t value = 0;
-    (void)tf_map_get(map, key, &value);
-    return value;
-}
-
 /* Of a peer's cursors the furthest counts, because one that it has stopped using stays behind for ever. A channel that
  * is addressed to a peer counts before that peer has a cursor. */
 static tf_err find_positions(const tf_waiting *waiting, const tf_node_view *view, const tf_store_channel *channel,
@@ -42,7 +35,7 @@ static tf_err find_positions(const tf_waiting *waiting, const tf_node_view *view
             continue;
         }
         const uint64_t next = cursor.next > channel->first ? cursor.next : channel->first;
-        if (next > value_of(positions, hash_of(waiting, reader))) {
+        if (next > tf_map_value(positions, hash_of(waiting, reader))) {
             err = tf_map_put(positions, hash_of(waiting, reader), next);
         }
     }
@@ -81,7 +74,7 @@ static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_ex
     for (size_t at = 0; err == TF_OK && tf_map_next(&positions, &at, &key, &next);) {
         if (next <= channel.head) {
             const uint64_t count = channel.head + 1 - next - tf_expiries_count(expiries, &channel, next);
-            err = tf_map_put(&waiting->by_key, key, value_of(&waiting->by_key, key) + count);
+            err = tf_map_put(&waiting->by_key, key, tf_map_value(&waiting->by_key, key) + count);
         }
     }
     tf_map_clear(&positions);
@@ -113,7 +106,7 @@ tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expir
 
 uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key)
 {
-    return value_of(&waiting->by_key, hash_of(waiting, key));
+    return tf_map_value(&waiting->by_key, hash_of(waiting, key));
 }
 
 void tf_waiting_clear(tf_waiting *waiting)

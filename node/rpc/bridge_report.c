@@ -3,6 +3,12 @@
 #include "node/rpc/calls_map.h"
 #include "node/rpc/service.h"
 
+const char *tf_warning_name(tf_warning warning)
+{
+    static const char *const names[TF_WARNINGS] = {"reload_failed", "fallback", "renamed", "durable_key_changed"};
+    return names[warning];
+}
+
 void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
 {
     size_t len = 0;
@@ -11,7 +17,7 @@ void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
     }
     const bool has_reason = report->stalled > 0 || len > 0;
     tf_mp_wr_map(w, 1u + (report->stalled > 0) + has_reason + (report->store != TF_REPORTED_NOTHING) +
-                        (report->time_s != 0));
+                        (report->time_s != 0) + (report->warnings != 0));
     tf_calls_write_uint(w, LIT("backlog"), report->backlog);
     if (report->time_s != 0) {
         tf_calls_write_uint(w, LIT("time"), report->time_s);
@@ -24,6 +30,9 @@ void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report)
     }
     if (report->store != TF_REPORTED_NOTHING) {
         tf_calls_write_uint(w, LIT("store"), report->store);
+    }
+    if (report->warnings != 0) {
+        tf_calls_write_uint(w, LIT("warnings"), report->warnings);
     }
 }
 
@@ -43,12 +52,14 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
         uint64_t time_s;
         uint64_t stalled;
         uint64_t store;
+        uint64_t warnings;
         tf_slice reason;
     } report_map;
     static const tf_field fields[] = {{NAME("backlog"), UINT, false, offsetof(report_map, backlog)},
                                       {NAME("time"), UINT, true, offsetof(report_map, time_s)},
                                       {NAME("stalled"), UINT, true, offsetof(report_map, stalled)},
                                       {NAME("store"), UINT, true, offsetof(report_map, store)},
+                                      {NAME("warnings"), UINT, true, offsetof(report_map, warnings)},
                                       {NAME("reason"), STR, true, offsetof(report_map, reason)}};
     report_map map = {0};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, &map, NULL);
@@ -58,6 +69,7 @@ tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out)
     *out = (tf_bridge_report){.backlog = map.backlog,
                               .stalled = map.stalled,
                               .time_s = map.time_s,
+                              .warnings = (unsigned)(map.warnings & TF_WARNINGS_KNOWN),
                               .store =
                                   map.store < TF_REPORTED_STORES ? (tf_reported_store)map.store : TF_REPORTED_DAMAGED};
     tf_bridge_reason_set(out->reason, map.reason);

@@ -19,12 +19,32 @@ typedef enum tf_reported_store {
 
 #define TF_REPORTED_STORES (TF_REPORTED_DAMAGED + 1)
 
+/* Faults of the reporting node that need its operator. They have no text, because an error message can quote a secret.
+ * The values are bit numbers, which are sent and stored. */
+typedef enum tf_warning {
+    TF_WARNING_RELOAD_FAILED,
+    TF_WARNING_FALLBACK,
+    TF_WARNING_RENAMED,
+    TF_WARNING_DURABLE_KEY_CHANGED,
+    TF_WARNINGS
+} tf_warning;
+
+#define TF_WARNINGS_KNOWN ((1u << TF_WARNINGS) - 1)
+
+static inline bool tf_warnings_have(unsigned warnings, tf_warning warning)
+{
+    return (warnings & 1u << warning) != 0;
+}
+
+const char *tf_warning_name(tf_warning warning);
+
 typedef struct tf_bridge_report {
     uint64_t backlog;                      /* messages that it has yet to push */
     uint64_t stalled;                      /* channels */
     uint64_t time_s;                       /* its clock, since 1970; 0: not stated */
     char reason[TF_BRIDGE_REASON_MAX + 1]; /* of one of them, and of a shortage of room; printable ASCII */
     tf_reported_store store;               /* on the wire, NOTHING means unchanged */
+    unsigned warnings;                     /* a bit for each tf_warning */
 } tf_bridge_report;
 
 void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report);

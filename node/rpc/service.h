@@ -52,6 +52,7 @@ struct tf_conn {
     bool has_bridges;       /* the peer has reported them */
     bool has_new_report;
     tf_reported_store reported_store; /* ours, as the peer knows it */
+    unsigned reported_warnings;       /* likewise */
     tf_bridge_report bridges;
     tf_peer_clock clock; /* as the callee of those reports */
 };
@@ -66,6 +67,7 @@ struct tf_rpc {
 
     tf_time now;
     tf_own_clock clock; /* set by the hub */
+    unsigned warnings;  /* of this node; each client reports them */
     tf_router *router;
     tf_pipe_service *pipes;
     tf_map objects;  /* local -> tf_object */
