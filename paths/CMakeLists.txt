@@ -51,6 +51,7 @@ tf_library(tf_paths
         stream_buffers.c
         stream_dial.c
         stream_end.c
+        stream_wire.c
         stream_tcp.c
         system.c
         tls_io.c

@@ -23,6 +23,12 @@ typedef struct tf_bind {
  * found out, and of addresses that are not set or 0.0.0.0 or ::. */
 bool tf_address_is_here(const tf_address *address);
 
+/* The size of the IP header in packets to this address. */
+static inline unsigned tf_address_ip_header(const tf_address *address)
+{
+    return address->u.any.sa_family == AF_INET6 ? 40 : 20;
+}
+
 bool tf_address_is_among(const tf_address *address, const tf_address *list, size_t count);
 
 /* Copies count addresses so that families take turns, beginning with that of the first; else the order stays. */

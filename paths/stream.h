@@ -210,5 +210,7 @@ typedef struct tf_stream_stats {
 } tf_stream_stats;
 
 void tf_stream_get_stats(const tf_stream *stream, tf_stream_stats *out);
+/* The size of its IP packets in both directions, without retransmitted data. 0 if its socket is not TCP. */
+uint64_t tf_stream_wire_bytes(const tf_stream *stream);
 
 #endif

@@ -96,6 +96,7 @@ void tf_stream_drop_socket(tf_stream *stream)
     if (stream->io.fd >= 0) {
         tf_os->event_del(&stream->readable);
         tf_os->event_del(&stream->writable);
+        stream->final_wire_bytes = tf_stream_wire_bytes(stream);
         tf_stream_close_socket(stream->io.fd);
     }
     stream->io = (tf_tls_io){.fd = -1};

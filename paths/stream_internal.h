@@ -117,6 +117,7 @@ struct tf_stream {
     tf_address local;
     tf_address remote;
     tf_stream_stats stats;
+    uint64_t final_wire_bytes; /* when its socket was closed */
 };
 
 /* Which readiness matters now, by the state. */

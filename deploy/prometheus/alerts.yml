@@ -262,11 +262,41 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} enrolled peers lost their connection within 10 minutes"}
 
-      # Wipe the copy, and replace the key.
+      # Wipe the copy. Delete the key file of the original, and restart it with a ticket from `invite NAME --replace`.
       - alert: TwofoldFleetKeyConflict
         expr: max without (instance) (twofold_fleet_key_conflicts) > 0
         labels: {severity: warning}
         annotations: {summary: "Two nodes use the key of an enrolled peer"}
+
+      # `twofold status` names the vehicle, and its own log has the details. For reload_failed and fallback, correct
+      # its file and reload. For durable_key_changed, keep its programs' key files on lasting storage.
+      - alert: TwofoldFleetMisconfigured
+        expr: max without (instance) (twofold_fleet_warning_peers{warning!="renamed"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} enrolled peers report {{ $labels.warning }}"}
+
+      # It lasts for a day, because the original hides a clone when it returns. The event peer_warning in the depot's
+      # log names the vehicle. Wipe a copy. Otherwise set [node] name to the enrolled name.
+      - alert: TwofoldFleetRenamed
+        expr: max without (instance) (max_over_time(twofold_fleet_warning_peers{warning="renamed"}[1d])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "An enrolled peer has a new name, and may be a clone"}
+
+      # Check the vehicle's power and SIM card. If it is out of service, use `twofold peer rm`.
+      - alert: TwofoldFleetAbsent
+        expr: max without (instance) (twofold_fleet_absent_peers) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} enrolled peers were not seen for two weeks"}
+
+      # `twofold status` lists each key with the reason, for a day after its last attempt. If it is a wiped vehicle
+      # of yours, admit it with `twofold invite NAME --replace --key NODE_ID`.
+      - alert: TwofoldEnrollmentRefused
+        expr: max without (instance) (twofold_fleet_refused_peers) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} nodes could not enroll or return"}
 
       # `twofold status` gives the reason, usually an unreachable store.
       - alert: TwofoldRegistryStalled

@@ -305,6 +305,35 @@ tests:
       - expr: *firing
         eval_time: 80m
         exp_samples: []
+  - name: refused, absent, misconfigured and renamed vehicles alert once for both relays
+    interval: 5m
+    input_series:
+      - {series: 'twofold_fleet_refused_peers{instance="a"}', values: 0 1x19 0x320}
+      - {series: 'twofold_fleet_refused_peers{instance="b"}', values: 0 1x19 0x320}
+      - {series: 'twofold_fleet_absent_peers{instance="a"}', values: 0 2x19 0x320}
+      - {series: 'twofold_fleet_absent_peers{instance="b"}', values: 0 2x19 0x320}
+      - {series: 'twofold_fleet_warning_peers{warning="fallback",instance="a"}', values: 0 1x19 0x320}
+      - {series: 'twofold_fleet_warning_peers{warning="fallback",instance="b"}', values: 0 1x19 0x320}
+      - {series: 'twofold_fleet_warning_peers{warning="renamed",instance="a"}', values: 0 1 0x328}
+      - {series: 'twofold_fleet_warning_peers{warning="renamed",instance="b"}', values: 0 1 0x328}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="TwofoldEnrollmentRefused"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetAbsent"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetMisconfigured"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetRenamed"}', value: 1}
+      - expr: *firing
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="TwofoldFleetRenamed"}', value: 1}
+      - expr: *firing
+        eval_time: 25h
+        exp_samples: []
   - name: a restart of the relay is no new loss
     interval: 1m
     input_series:

@@ -158,6 +158,14 @@ static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
         {"twofold_fleet_key_conflicts", "Enrolled keys that two nodes use.", fleet->key_conflicts},
         {"twofold_fleet_waiting_messages", "Messages that enrolled peers have yet to pull.", fleet->waiting},
         {"twofold_fleet_lost_messages", "Messages that peers deleted before they could push them.", fleet->lost},
+        {"twofold_fleet_missed_messages", "Messages that expired or were deleted before a pull.", fleet->missed},
+        {"twofold_fleet_absent_peers", "Enrolled peers with a bridge that were not seen for 14 days.", fleet->absent},
+        {"twofold_fleet_warning_peers{warning=\"reload_failed\"}", "Enrolled peers, by the warnings that they report.",
+         fleet->warnings[TF_WARNING_RELOAD_FAILED]},
+        {"twofold_fleet_warning_peers{warning=\"fallback\"}", NULL, fleet->warnings[TF_WARNING_FALLBACK]},
+        {"twofold_fleet_warning_peers{warning=\"renamed\"}", NULL, fleet->warnings[TF_WARNING_RENAMED]},
+        {"twofold_fleet_warning_peers{warning=\"durable_key_changed\"}", NULL,
+         fleet->warnings[TF_WARNING_DURABLE_KEY_CHANGED]},
     };
     const bool is_known =
         fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;

@@ -72,6 +72,8 @@ json_t *tf_status_fleet(const tf_fleet *fleet, const tf_status_query *query)
         {"enrolled", fleet->enrolled},
         {"backlog", fleet->backlog},
         {"waiting", fleet->waiting},
+        {"missed", fleet->missed},
+        {"absent", fleet->absent},
         {"lost", fleet->lost},
         {"lost_recently", fleet->losing},
         {"full", fleet->stores[TF_REPORTED_FULL]},
@@ -93,8 +95,13 @@ json_t *tf_status_fleet(const tf_fleet *fleet, const tf_status_query *query)
         (void)json_object_set_new(sessions, tf_health_name((tf_health_state)i),
                                   json_integer((json_int_t)fleet->session_states[i]));
     }
-    json_t *object = json_pack("{so so so so ss*}", "states", states, "session_states", sessions, "relays",
-                               relays_json(fleet), "refused", refusals_json(fleet, query), "problem", fleet->problem);
+    json_t *warnings = json_object();
+    for (tf_warning i = 0; i < TF_WARNINGS; i++) {
+        (void)json_object_set_new(warnings, tf_warning_name(i), json_integer((json_int_t)fleet->warnings[i]));
+    }
+    json_t *object =
+        json_pack("{so so so so so ss*}", "states", states, "warnings", warnings, "session_states", sessions, "relays",
+                  relays_json(fleet), "refused", refusals_json(fleet, query), "problem", fleet->problem);
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
         (void)json_object_set_new(object, numbers[i].name, json_integer((json_int_t)numbers[i].value));
     }
@@ -158,7 +165,11 @@ json_t *tf_status_fleet_row(const tf_monitor *monitor, const tf_fleet_row *row)
                           "waiting", (json_int_t)row->waiting, "lost", (json_int_t)row->lost, "lost_recently",
                           row->has_lost_recently, "store", stores[report->store], "clock_offset_seconds",
                           row->facts.clock_s != 0 ? json_integer(row->facts.clock_s) : NULL));
-    (void)json_object_set_new(object, "warnings", warnings_json(report->warnings));
+    (void)json_object_update_new(
+        object, json_pack("{sI sI sI so? sb so}", "bytes", (json_int_t)row->totals.bytes, "metered_bytes",
+                          (json_int_t)row->totals.metered_bytes, "missed", (json_int_t)row->totals.missed,
+                          "last_push_ms", row->last_push_ms != 0 ? json_integer(row->last_push_ms) : NULL, "absent",
+                          row->is_absent, "warnings", warnings_json(report->warnings)));
     tf_status_add_report(object, (tf_peer_report){report->backlog, row->facts.has_report, report->stalled > 0},
                          report->reason);
     return object;

@@ -198,12 +198,12 @@ static void print_count(const json_t *object, const char *key, const char *words
     }
 }
 
-static void print_last_seen(const json_t *peer, const json_t *fleet, FILE *out)
+static void print_age(const json_t *peer, const char *key, const char *words, const json_t *fleet, FILE *out)
 {
     cell age;
-    double unseen_ms = number(fleet, "time_ms") - number(peer, "last_seen_ms");
-    (void)tf_time_text(unseen_ms > 0 ? (tf_time)(unseen_ms / 1000) * TF_SECOND : 0, age.text);
-    (void)fprintf(out, ", last seen %s ago", age.text);
+    double age_ms = number(fleet, "time_ms") - number(peer, key);
+    (void)tf_time_text(age_ms > 0 ? (tf_time)(age_ms / 1000) * TF_SECOND : 0, age.text);
+    (void)fprintf(out, ", %s %s ago", words, age.text);
 }
 
 static void print_faults(const json_t *peer, FILE *out)
@@ -218,6 +218,24 @@ static void print_faults(const json_t *peer, FILE *out)
     if (seconds != 0) {
         (void)tf_time_text((tf_time)(seconds < 0 ? -seconds : seconds) * TF_SECOND, offset.text);
         (void)fprintf(out, ", clock %s %s", offset.text, seconds < 0 ? "behind" : "ahead");
+    }
+    const json_t *warnings = json_object_get(peer, "warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        const char *warning = json_string_value(json_array_get(warnings, i));
+        (void)fputs(", warning ", out);
+        tf_put_escaped(out, tf_slice_str(warning != NULL ? warning : ""), false);
+    }
+}
+
+static void print_activity(const json_t *peer, const json_t *fleet, FILE *out)
+{
+    if (number(peer, "last_push_ms") > 0) {
+        print_age(peer, "last_push_ms", "last push", fleet, out);
+    } else if (json_is_null(json_object_get(peer, "last_push_ms")) && text(peer, "store")[0] != '\0') {
+        (void)fputs(", no push yet", out);
+    }
+    if (number(peer, "bytes") > 0) {
+        (void)fprintf(out, ", used %s (%s metered)", size(peer, "bytes").text, size(peer, "metered_bytes").text);
     }
 }
 
@@ -243,11 +261,12 @@ static void print_vehicle(const json_t *peer, const json_t *fleet, bool color, F
         (void)fprintf(out, ", backlog %.0f", number(peer, "backlog"));
     }
     print_count(peer, "waiting", "waiting", out);
+    print_count(peer, "missed", "missed", out);
     if (has_several_relays(fleet)) {
         print_text(", on ", peer, "relay", out);
     }
     if (strcmp(text(peer, "state"), "down") == 0 || strcmp(text(peer, "state"), "offline") == 0) {
-        print_last_seen(peer, fleet, out);
+        print_age(peer, "last_seen_ms", "last seen", fleet, out);
     }
     for (size_t i = 0; i < json_array_size(groups); i++) {
         const char *group = json_string_value(json_array_get(groups, i));
@@ -255,6 +274,7 @@ static void print_vehicle(const json_t *peer, const json_t *fleet, bool color, F
         tf_put_escaped(out, tf_slice_str(group != NULL ? group : ""), false);
     }
     print_text(", ", peer, "software", out);
+    print_activity(peer, fleet, out);
     print_text("\n    ", peer, "stall_reason", out);
     (void)fputc('\n', out);
 }
@@ -279,7 +299,7 @@ static void print_refused(const json_t *peer, const json_t *fleet, bool color, F
         print_text(", key ", peer, "id", out);
     }
     print_text(", from ", peer, "address", out);
-    print_last_seen(peer, fleet, out);
+    print_age(peer, "last_seen_ms", "last seen", fleet, out);
     print_text("\n    ", peer, "reason", out);
     (void)fputc('\n', out);
 }
@@ -298,6 +318,7 @@ static void print_fault_counts(const json_t *fleet, FILE *out)
                                             {"full", "full"},
                                             {"lost_recently", "with losses in the last day"},
                                             {"wrong_clocks", "with a wrong clock"},
+                                            {"absent", "absent for two weeks"},
                                             {"refused_count", "refused"}};
     const char *before = "\n  problems: ";
     for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++) {
@@ -322,6 +343,7 @@ static void print_fleet(const json_t *fleet, bool color, FILE *out)
         number(states, "down"), number(states, "offline"), number(fleet, "backlog"));
     print_count(fleet, "waiting", "waiting", out);
     print_count(fleet, "lost", "lost", out);
+    print_count(fleet, "missed", "missed", out);
     print_fault_counts(fleet, out);
     print_text("\n  these rows may be out of date: ", fleet, "problem", out);
     (void)fputc('\n', out);

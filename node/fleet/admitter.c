@@ -438,7 +438,12 @@ static void submit(attempt *a, tf_slice name, tf_slice software)
         finish(a, TF_REGISTRY_KEY_REMOVED);
         return;
     }
-    a->is_redemption = is_enrolled && a->is_known && !replaces_itself(a);
+    const bool keeps_key = is_enrolled && replaces_itself(a);
+    if (keeps_key) {
+        TF_LOG(admitter->view.log, TF_LOG_WARN, "key_kept", NULL, tf_log_str("name", own.name),
+               tf_log_str("reason", TF_KEY_KEPT_WARNING));
+    }
+    a->is_redemption = is_enrolled && a->is_known && !keeps_key;
     if (a->is_redemption) {
         request.verb = TF_REGISTRY_REDEEM;
         request.name = tf_slice_str(a->is_optional ? own.name : "");

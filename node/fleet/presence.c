@@ -8,9 +8,11 @@
 #define CLOCK_ERROR_MS 100
 #define TIME_MAX ((int64_t)1 << 60)                   /* so that differences cannot overflow */
 #define RELAY_LIFE_MS ((int64_t)7 * 24 * 3600 * 1000) /* as long as the registry lists its address */
+#define TOTAL_MAX ((uint64_t)1 << 53)                 /* exact in JavaScript */
+#define REVISION 1                                    /* release 0.4 skips the totals */
 #define WARNINGS_SHIFT 3                              /* in the flags of the facts, where release 0.4 ignores them */
 
-enum { ITEM_RELAY = 1, ITEM_NOTE, ITEM_REMOVAL, ITEM_REFUSAL };
+enum { ITEM_RELAY = 1, ITEM_NOTE, ITEM_REMOVAL, ITEM_REFUSAL, ITEM_TOTALS };
 
 /* -- fields -------------------------------------------------------------------------------------------------------- */
 
@@ -159,17 +161,40 @@ static bool read_refusal(tf_slice bytes, tf_presence_refusal *out)
     return tf_rd_ok(&r);
 }
 
+static void write_totals(tf_writer *w, tf_presence_totals totals)
+{
+    tf_wr_var(w, totals.bytes < TOTAL_MAX ? totals.bytes : TOTAL_MAX);
+    tf_wr_var(w, totals.metered_bytes < TOTAL_MAX ? totals.metered_bytes : TOTAL_MAX);
+    tf_wr_var(w, totals.missed < TOTAL_MAX ? totals.missed : TOTAL_MAX);
+}
+
+static tf_presence_totals read_totals(tf_reader *r)
+{
+    tf_presence_totals totals;
+    totals.bytes = tf_rd_var(r);
+    totals.metered_bytes = tf_rd_var(r);
+    totals.missed = tf_rd_var(r);
+    return totals;
+}
+
 /* -- queries ------------------------------------------------------------------------------------------------------- */
 
 typedef struct key_room {
-    uint8_t bytes[1 + TF_NODE_ID_LEN];
+    uint8_t bytes[1 + TF_PEER_NAME_MAX]; /* a name can be longer than a node id */
 } key_room;
 
 static tf_slice row_key(tf_presence_kind kind, const tf_node_id *key, key_room *room)
 {
     room->bytes[0] = (uint8_t)kind;
     memcpy(room->bytes + 1, key->bytes, TF_NODE_ID_LEN);
-    return tf_slice_of(room->bytes, sizeof(room->bytes));
+    return tf_slice_of(room->bytes, 1 + TF_NODE_ID_LEN);
+}
+
+static tf_slice totals_key(tf_slice name, key_room *room)
+{
+    room->bytes[0] = TF_PRESENCE_TOTALS;
+    memcpy(room->bytes + 1, name.data, name.len);
+    return tf_slice_of(room->bytes, 1 + name.len);
 }
 
 static tf_slice run_key(uint64_t run, key_room *room)
@@ -238,6 +263,15 @@ bool tf_presence_next_refusal(const tf_rows *rows, const tf_row **at, tf_presenc
     return *at != NULL;
 }
 
+tf_presence_totals tf_presence_find_totals(const tf_rows *rows, tf_slice name)
+{
+    key_room room;
+    tf_reader r;
+    const tf_row *row = tf_rows_find(rows, totals_key(name, &room));
+    tf_rd_init(&r, row != NULL ? tf_row_value(row) : tf_slice_of(NULL, 0));
+    return read_totals(&r);
+}
+
 /* -- merging ------------------------------------------------------------------------------------------------------- */
 
 const tf_presence_session *tf_presence_session_of(const tf_presence_peer *peer, uint64_t run)
@@ -289,6 +323,18 @@ void tf_presence_merge(tf_presence_peer *peer, const tf_presence_note *note, int
     if (peer->facts.heard_ms == note->facts.heard_ms) {
         peer->last_run = note->session.run;
     }
+}
+
+tf_presence_totals tf_presence_totals_max(tf_presence_totals a, tf_presence_totals b)
+{
+    return (tf_presence_totals){.bytes = a.bytes > b.bytes ? a.bytes : b.bytes,
+                                .metered_bytes = a.metered_bytes > b.metered_bytes ? a.metered_bytes : b.metered_bytes,
+                                .missed = a.missed > b.missed ? a.missed : b.missed};
+}
+
+tf_presence_totals tf_presence_totals_sum(tf_presence_totals a, tf_presence_totals b)
+{
+    return (tf_presence_totals){a.bytes + b.bytes, a.metered_bytes + b.metered_bytes, a.missed + b.missed};
 }
 
 uint64_t tf_presence_digest(const tf_presence_note *note)
@@ -362,6 +408,14 @@ void tf_presence_write_refusal(tf_writer *w, const tf_presence_refusal *refusal)
     end_item(w, ITEM_REFUSAL, &it);
 }
 
+void tf_presence_write_totals(tf_writer *w, tf_slice name, tf_presence_totals totals)
+{
+    item it;
+    write_text(begin_item(&it), name);
+    write_totals(&it.w, totals);
+    end_item(w, ITEM_TOTALS, &it);
+}
+
 /* -- the rules ----------------------------------------------------------------------------------------------------- */
 
 static void put_bounded(tf_rows *rows, tf_slice key, tf_slice value, size_t most)
@@ -430,6 +484,20 @@ static bool apply_note(tf_rows *rows, tf_reader *r, const tf_presence_relay *wri
     return true;
 }
 
+static bool apply_totals(tf_rows *rows, tf_reader *r)
+{
+    item value;
+    key_room room;
+    const tf_slice name = tf_rd_bytes(r, tf_rd_len(r, TF_PEER_NAME_MAX));
+    const tf_presence_totals totals = read_totals(r);
+    if (!tf_rd_ok(r) || name.len == 0) {
+        return false;
+    }
+    write_totals(begin_item(&value), tf_presence_totals_max(totals, tf_presence_find_totals(rows, name)));
+    tf_rows_put(rows, totals_key(name, &room), tf_slice_of(value.bytes, tf_wr_len(&value.w)));
+    return true;
+}
+
 static bool apply_item(tf_rows *rows, unsigned type, tf_slice bytes, const tf_presence_relay *writer)
 {
     key_room room;
@@ -439,6 +507,9 @@ static bool apply_item(tf_rows *rows, unsigned type, tf_slice bytes, const tf_pr
     tf_rd_init(&r, bytes);
     if (type == ITEM_NOTE) {
         return apply_note(rows, &r, writer);
+    }
+    if (type == ITEM_TOTALS) {
+        return apply_totals(rows, &r);
     }
     if (type == ITEM_REMOVAL) {
         read_key(&r, &key);
@@ -480,5 +551,5 @@ static uint32_t apply(tf_rows *rows, tf_slice request, int64_t time_ms)
 
 tf_table_rules tf_presence_rules(void)
 {
-    return (tf_table_rules){.apply = apply, .watched = 1u << TF_PRESENCE_PEER};
+    return (tf_table_rules){.apply = apply, .watched = 1u << TF_PRESENCE_PEER, .revision = REVISION};
 }

@@ -1,5 +1,6 @@
 /* What the relays of a store tell each other, as the rows and requests of a table (table.h): which relays run, the
- * sessions and last report of each enrolled peer, and recent refusals. presence_node.h runs it on a node. Pure.
+ * sessions and last report of each enrolled peer, the totals of each name, and recent refusals. presence_node.h runs it
+ * on a node. Pure.
  *
  * Times are milliseconds since 1970 UTC by the store's clock. Texts are printable ASCII. */
 #ifndef TF_NODE_FLEET_PRESENCE_H
@@ -12,9 +13,15 @@
 #define TF_PRESENCE_RELAYS_MAX 64u
 #define TF_PRESENCE_SESSIONS_MAX 8u /* of one key; as many as the relays in a ticket */
 #define TF_PRESENCE_REFUSALS_MAX 256u
-#define TF_PRESENCE_ITEM_MAX 512u /* bytes that one tf_presence_write_ call adds */
+#define TF_PRESENCE_ITEM_MAX 512u       /* bytes that one tf_presence_write_ call adds */
+#define TF_PRESENCE_TOTALS_ITEM_MAX 96u /* the same for totals */
 
-typedef enum tf_presence_kind { TF_PRESENCE_RELAY, TF_PRESENCE_PEER, TF_PRESENCE_REFUSAL } tf_presence_kind;
+typedef enum tf_presence_kind {
+    TF_PRESENCE_RELAY,
+    TF_PRESENCE_PEER,
+    TF_PRESENCE_REFUSAL,
+    TF_PRESENCE_TOTALS
+} tf_presence_kind;
 
 /* One run of a relay. */
 typedef struct tf_presence_relay {
@@ -97,6 +104,13 @@ typedef struct tf_presence_refusal {
     char reason[128];
 } tf_presence_refusal;
 
+/* Of an enrolled name, so they continue when its key is replaced. They only grow. */
+typedef struct tf_presence_totals {
+    uint64_t bytes;
+    uint64_t metered_bytes;
+    uint64_t missed; /* messages that its pulls have passed without getting them */
+} tf_presence_totals;
+
 /* Queries take constant time. Iterators start with *at = NULL, and begin with the oldest row. */
 bool tf_presence_find_relay(const tf_rows *rows, uint64_t run, tf_presence_relay *out);
 bool tf_presence_next_relay(const tf_rows *rows, const tf_row **at, tf_presence_relay *out);
@@ -104,6 +118,7 @@ bool tf_presence_next_relay(const tf_rows *rows, const tf_row **at, tf_presence_
 void tf_presence_find_peer(const tf_rows *rows, const tf_node_id *key, tf_presence_peer *out);
 bool tf_presence_find_refusal(const tf_rows *rows, const tf_node_id *key, tf_presence_refusal *out);
 bool tf_presence_next_refusal(const tf_rows *rows, const tf_row **at, tf_presence_refusal *out);
+tf_presence_totals tf_presence_find_totals(const tf_rows *rows, tf_slice name);
 /* The key in the row of a peer or a refusal. */
 bool tf_presence_key_of(const tf_row *row, tf_node_id *out);
 
@@ -115,6 +130,9 @@ bool tf_presence_is_earlier(int64_t first_ms, int64_t second_ms);
 void tf_presence_merge_facts(tf_presence_facts *facts, const tf_presence_facts *news, int64_t now_ms);
 /* Applies a note as the table does. */
 void tf_presence_merge(tf_presence_peer *peer, const tf_presence_note *note, int64_t now_ms);
+/* Both work field by field. */
+tf_presence_totals tf_presence_totals_max(tf_presence_totals a, tf_presence_totals b);
+tf_presence_totals tf_presence_totals_sum(tf_presence_totals a, tf_presence_totals b);
 /* A hash of the note without its times and round trips. While it stays the same, there is nothing to write. */
 uint64_t tf_presence_digest(const tf_presence_note *note);
 
@@ -123,6 +141,8 @@ void tf_presence_write_relay(tf_writer *w, const tf_presence_relay *relay);
 void tf_presence_write_note(tf_writer *w, const tf_presence_note *note);
 void tf_presence_write_removal(tf_writer *w, const tf_node_id *key);
 void tf_presence_write_refusal(tf_writer *w, const tf_presence_refusal *refusal);
+/* The table keeps the maximum, so a repeated request is harmless. */
+void tf_presence_write_totals(tf_writer *w, tf_slice name, tf_presence_totals totals);
 /* The outcome of a request is 0 unless it is malformed. */
 tf_table_rules tf_presence_rules(void);
 

@@ -18,8 +18,9 @@
 #define UNSHARED_DELAY (5 * TF_SECOND) /* only the relay's next run reads these notes */
 #define RETRY (2 * TF_SECOND)
 #define DRAIN_PATIENCE TF_SECOND
-#define BATCH_REQUESTS_MAX 64u /* about 900 notes, which delay other commits little */
-#define REFRESH_MS 240000      /* a round trip, a lasting conflict or a refusal is written at most this often */
+#define BATCH_REQUESTS_MAX 64u         /* about 750 notes, which delay other commits little */
+#define REFRESH_MS 240000              /* a round trip, a lasting conflict or a refusal is written at most this often */
+#define UNWRITTEN_BYTES_MAX (1u << 20) /* an idle peer then causes a few writes a day */
 
 /* Anybody can be refused, so this bounds the writes that strangers cause. */
 static const tf_rate_limit refusal_limit = {.per_second = 1, .burst = TF_PRESENCE_REFUSALS_MAX};
@@ -30,6 +31,9 @@ typedef struct entry {
     tf_list_node in_list; /* idle, due or writing */
     tf_list *list;
     tf_presence_note note;
+    tf_presence_totals written;      /* by the last request, which may have failed */
+    tf_presence_totals growth;       /* since then */
+    char name[TF_PEER_NAME_MAX + 1]; /* of the totals; "": there are none */
     bool is_forgotten;
 } entry;
 
@@ -210,6 +214,52 @@ void tf_presence_node_forget(tf_presence_node *p, const tf_node_id *key)
     }
 }
 
+/* -- totals -------------------------------------------------------------------------------------------------------- */
+
+/* Another relay may have raised them since this one wrote. */
+static tf_presence_totals totals_of(const tf_presence_node *p, const entry *e)
+{
+    const tf_presence_totals stored = tf_presence_find_totals(tf_presence_node_rows(p), tf_slice_str(e->name));
+    return tf_presence_totals_sum(tf_presence_totals_max(stored, e->written), e->growth);
+}
+
+void tf_presence_node_count(tf_presence_node *p, const tf_node_id *key, const char *name, tf_presence_totals more)
+{
+    entry *e = get_entry(p, key);
+    if (e == NULL) {
+        return;
+    }
+    if (strcmp(e->name, name) != 0) {
+        (void)snprintf(e->name, sizeof(e->name), "%s", name);
+        e->written = (tf_presence_totals){0};
+    }
+    e->growth = tf_presence_totals_sum(e->growth, more);
+    if (more.missed > 0 || e->growth.bytes >= UNWRITTEN_BYTES_MAX) {
+        make_due(p, e);
+    }
+    if (more.missed > 0) { /* the cursor has moved, so a crash would erase the last trace */
+        write_within(p, 0);
+    }
+}
+
+tf_presence_totals tf_presence_node_totals(const tf_presence_node *p, const tf_node_id *key, const char *name)
+{
+    const entry *e = tf_hub_is_shared(p->view.hub) ? NULL : find_entry(p, key);
+    if (e != NULL && strcmp(e->name, name) == 0) {
+        return totals_of(p, e);
+    }
+    return tf_presence_find_totals(tf_presence_node_rows(p), tf_slice_str(name));
+}
+
+static void write_totals(const tf_presence_node *p, entry *e, tf_writer *w)
+{
+    if (e->name[0] != '\0' && p->is_loaded) {
+        e->written = totals_of(p, e);
+        e->growth = (tf_presence_totals){0};
+        tf_presence_write_totals(w, tf_slice_str(e->name), e->written);
+    }
+}
+
 /* -- refusals ------------------------------------------------------------------------------------------------------ */
 
 static bool has_room_for(const tf_presence_node *p, const tf_node_id *key)
@@ -276,13 +326,16 @@ static void write_item(tf_presence_node *p, tf_writer *w)
     entry *e = first_entry(&p->due);
     if (take_refusal(p, &refusal)) {
         tf_presence_write_refusal(w, &refusal);
-    } else if (e != NULL && e->is_forgotten) {
-        tf_presence_write_removal(w, &e->note.key);
-        move_to(&p->writing, e);
-    } else if (e != NULL) {
-        tf_presence_write_note(w, &e->note);
-        move_to(&p->writing, e);
+        return;
     }
+    TF_ASSERT(e != NULL);
+    if (e->is_forgotten) {
+        tf_presence_write_removal(w, &e->note.key);
+    } else {
+        tf_presence_write_note(w, &e->note);
+    }
+    write_totals(p, e, w);
+    move_to(&p->writing, e);
 }
 
 static void end_batch(tf_presence_node *p)
@@ -332,7 +385,7 @@ static void write_batch(void *ctx)
         tf_writer w;
         tf_wr_init(&w, bytes, sizeof(bytes));
         tf_presence_write_relay(&w, &p->self);
-        while (has_items(p) && tf_wr_left(&w) >= TF_PRESENCE_ITEM_MAX) {
+        while (has_items(p) && tf_wr_left(&w) >= TF_PRESENCE_ITEM_MAX + TF_PRESENCE_TOTALS_ITEM_MAX) {
             write_item(p, &w);
         }
         p->has_failed = tf_table_node_request(p->table, tf_slice_of(bytes, tf_wr_len(&w)), true, NULL) != TF_OK;
@@ -448,6 +501,9 @@ void tf_presence_node_drain(tf_presence_node *p)
 {
     p->drain_until = tf_edge_now() + DRAIN_PATIENCE;
     p->not_before = 0;
+    for (entry *e; (e = first_entry(&p->idle)) != NULL || (e = first_entry(&p->writing)) != NULL;) {
+        make_due(p, e); /* for its totals */
+    }
     if (p->write_at != TF_NEVER) {
         write_within(p, 0);
     }

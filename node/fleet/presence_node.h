@@ -15,12 +15,14 @@ TF_MUST_CHECK tf_err tf_presence_node_open(tf_presence_node **out, tf_node *node
 void tf_presence_node_close(tf_presence_node *presence);
 /* Sets the relay's public HOST:PORT, or "". */
 void tf_presence_node_set_name(tf_presence_node *presence, const char *name);
-/* Writes the remaining notes, and then that this relay has stopped. It gives up after a second. */
+/* Writes the remaining notes and totals, and then that this relay has stopped. It gives up after a second. */
 void tf_presence_node_drain(tf_presence_node *presence);
 bool tf_presence_node_is_drained(const tf_presence_node *presence);
 
-/* These three only queue work. Without memory the news is dropped. The session's run and digest are filled in. */
+/* These four only queue work. Without memory the news is dropped. The session's run and digest are filled in. */
 void tf_presence_node_note(tf_presence_node *presence, const tf_presence_note *note);
+void tf_presence_node_count(tf_presence_node *presence, const tf_node_id *key, const char *name,
+                            tf_presence_totals more);
 void tf_presence_node_forget(tf_presence_node *presence, const tf_node_id *key);
 void tf_presence_node_refused(tf_presence_node *presence, const tf_presence_refusal *refusal);
 
@@ -30,6 +32,8 @@ bool tf_presence_node_is_loaded(const tf_presence_node *presence);
 const tf_rows *tf_presence_node_rows(const tf_presence_node *presence);
 /* The row of a key, including this relay's unwritten note. */
 void tf_presence_node_find_peer(const tf_presence_node *presence, const tf_node_id *key, tf_presence_peer *out);
+/* In a shared store they leave out what is unwritten, so that all relays show the same. */
+tf_presence_totals tf_presence_node_totals(const tf_presence_node *presence, const tf_node_id *key, const char *name);
 const tf_presence_relay *tf_presence_node_self(const tf_presence_node *presence);
 /* Sets `is_live`, and leaves out relays that have stopped. One that has fallen silent stays for a week. */
 bool tf_presence_node_next_relay(const tf_presence_node *presence, const tf_row **at, tf_presence_relay *out);

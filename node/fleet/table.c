@@ -274,6 +274,10 @@ static void note_snapshot(tf_table *table, const record *found, int64_t time_ms)
     if (found->as_of >= table->owed_seq) {
         table->owed_seq = 0;
     }
+    const uint8_t revision = found->rest.len > 0 ? found->rest.data[0] : 0;
+    if (revision < table->config.rules.revision) {
+        table->owed_seq = table->next - 1;
+    }
     if (found->as_of >= table->log.first && found->as_of >= table->trim.before) {
         table->trim = (tf_table_trim){table->log.epoch, found->as_of + 1, time_ms};
     }
@@ -394,6 +398,9 @@ tf_slice tf_table_compact(tf_table *table, size_t window, uint8_t room[TF_TABLE_
     tf_wr_u64(&w, next->as_of);
     tf_wr_u32(&w, next->index++);
     write_rows(table, &w);
+    if (next->type == END && table->config.rules.revision != 0) {
+        tf_wr_u8(&w, table->config.rules.revision);
+    }
     return tf_slice_of(room, tf_wr_len(&w));
 }
 

@@ -34,6 +34,9 @@ typedef struct tf_table_rules {
     /* Only for the sole replica of a log. Its owner may remove rows whose content it keeps elsewhere, and puts them again
      * for each snapshot: see tf_table_begin_rewrite. */
     bool is_partial;
+    /* For skipped requests that are too frequent for `needs_snapshot`. A snapshot states the revision of its writer's
+     * rules. One with a lower revision lacks those requests, so another is owed. */
+    uint8_t revision;
 } tf_table_rules;
 
 typedef struct tf_table_config {

@@ -285,6 +285,13 @@ bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
     return true;
 }
 
+static void log_trim(const tf_port_call *call, uint64_t before)
+{
+    uint8_t digits[20];
+    const tf_slice parts[] = {tf_slice_str("on request, before seq "), tf_slice_of(digits, tf_decimal(before, digits))};
+    tf_hub_report(call->hub, "channel_trimmed", &call->port->config.id, tf_channel_name(call->channel), parts, 2);
+}
+
 static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
 {
     tf_channel *channel = call->channel;
@@ -322,6 +329,10 @@ tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event)
     tf_args_trim args;
     if (tf_args_trim_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    const uint64_t existing = args.before <= call->channel->head ? args.before : call->channel->head + 1;
+    if (existing > call->channel->first) { /* here, because an attempt can be repeated */
+        log_trim(call, existing);
     }
     tf_hub_request request = {.attempt = attempt_trim, .range.from = args.before};
     if (call->channel->is_mirror) {

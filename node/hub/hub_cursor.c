@@ -7,6 +7,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/pull_cursor.h"
+#include "node/hub/pull_gaps.h"
 
 #define EVICTIONS_MAX 1024u /* of one search: one group of the store */
 #define CURSORS_PER_PAUSE 16384u /* a second between searches for each so many keeps them below 1% of the time */
@@ -23,6 +24,7 @@ struct tf_durable {
     tf_pending *gathered;   /* sets it to `next`, not with the store yet */
     tf_pending *committing; /* with the store */
     struct tf_subscription *subscription;
+    tf_pull_gaps *gaps;
     size_t name_len;
     uint8_t name[TF_CURSOR_NAME_MAX];
 };
@@ -168,6 +170,25 @@ static bool has_all_its_cursors(const tf_port_call *call)
 
 /* -- their use ----------------------------------------------------------------------------------------------------- */
 
+/* A local program that has lost its key file makes a new key, and so reads its old messages again. */
+static void check_for_changed_key(const tf_port_call *call, tf_slice name)
+{
+    const tf_store *store = &call->hub->store;
+    const tf_port *port = call->port;
+    const bool is_local_program = port->conn != NULL && port->conn->config.is_local && !tf_cursor_is_of_pull(name) &&
+                                  !tf_hub_rights_knows_as(call->hub->rights, &port->config.id, TF_KNOWN_ENROLLED);
+    tf_store_cursor other;
+    for (size_t at = 0; is_local_program && store->table->cursor_next(store->ctx, call->channel->number, &at, &other);) {
+        if (tf_slice_eq(other.name, name)) {
+            const tf_slice parts[] = {tf_slice_str("another key has the durable name '"), name,
+                                      tf_slice_str("', so this one starts again; keep the key file on lasting storage")};
+            tf_hub_report(call->hub, tf_warning_name(TF_WARNING_DURABLE_KEY_CHANGED), &port->config.id,
+                          tf_channel_name(call->channel), parts, sizeof(parts) / sizeof(parts[0]));
+            return;
+        }
+    }
+}
+
 tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal)
 {
     const tf_hub *hub = call->hub;
@@ -191,6 +212,9 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     if (*refusal != TF_REFUSAL_OVERLOADED) {
         return NULL;
     }
+    if (err != TF_OK) {
+        check_for_changed_key(call, name);
+    }
     durable = make(call, name, err != TF_OK);
     if (durable == NULL || err != TF_OK) {
         return durable;
@@ -209,6 +233,7 @@ void tf_hub_durable_release(tf_hub *hub, tf_durable *durable)
         set_new(durable, false);
         tf_chain_remove(&hub->durables, hash_of(hub, durable->channel, &durable->owner), &durable->same_owner);
         tf_list_remove(&durable->in_channel);
+        tf_pull_gaps_clear(hub, &durable->gaps);
         tf_free(hub->config.mem, durable, sizeof(*durable));
     }
 }
@@ -223,6 +248,11 @@ tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *sub
 tf_durable_state tf_hub_durable_state(const tf_durable *durable)
 {
     return (tf_durable_state){tf_slice_of(durable->name, durable->name_len), durable->next, durable->committed};
+}
+
+void tf_hub_durable_note_gap(tf_hub *hub, tf_durable *durable, uint64_t first, uint64_t next)
+{
+    tf_pull_gaps_add(hub, &durable->gaps, first, next);
 }
 
 void tf_hub_durable_rewind(tf_durable *durable)
@@ -291,6 +321,7 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
     }
     if (pending->done) {
         durable->committed = pending->seq;
+        tf_pull_gaps_pass(hub, &durable->gaps, pending);
         set_new(durable, false);
     } else if (durable->gathered == NULL) {
         durable->next = durable->committed; /* so that it may be confirmed again */
@@ -337,6 +368,7 @@ void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel)
         tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
         node = node->next;
         disown(durable);
+        tf_pull_gaps_clear(hub, &durable->gaps);
         tf_hub_durable_release(hub, durable);
     }
 }

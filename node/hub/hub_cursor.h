@@ -28,6 +28,8 @@ tf_durable_state tf_hub_durable_state(const tf_durable *durable);
 /* Gives it to a subscription, or to none. Returns the one that had it. */
 tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *subscription);
 TF_MUST_CHECK tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next);
+/* Its pull was told that the seqs from `first` to before `next` are gone (pull_gaps.h). */
+void tf_hub_durable_note_gap(tf_hub *hub, tf_durable *durable, uint64_t first, uint64_t next);
 /* Its channel is numbered afresh. */
 void tf_hub_durable_rewind(tf_durable *durable);
 /* Frees it if nothing needs it. */

@@ -207,6 +207,14 @@ bool tf_hub_has_follower(const tf_channel *channel)
     return false;
 }
 
+static void note_missed(const tf_subscription *subscription, uint64_t first, uint64_t next)
+{
+    const tf_port *port = subscription->outlet.port;
+    if (port->conn != NULL && tf_cursor_is_of_pull(tf_subscription_durable(subscription))) {
+        tf_hub_durable_note_gap(port->hub, subscription->durable, first, next);
+    }
+}
+
 static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_reason reason)
 {
     tf_port *port = subscription->outlet.port;
@@ -219,6 +227,9 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
         gap.timestamp_ms = (uint64_t)subscription->ahead_ms;
     }
     tf_err err = port->binding->gap(port, subscription, &gap, &cost);
+    if (err == TF_OK && reason != TF_GAP_TOO_LARGE) { /* a pull stalls at such a message */
+        note_missed(subscription, gap.first, next);
+    }
     if (err == TF_OK) {
         subscription->next = next;
         subscription->sent += cost;
@@ -939,6 +950,9 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     }
     subscription->durable = durable;
     subscription->renumbered = renumbered;
+    if (!subscription->asked_other_epoch) { /* the answer implies this gap */
+        note_missed(subscription, subscription->asked_next, start->next);
+    }
     return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->promise);
 }
 

@@ -73,6 +73,8 @@ struct tf_hub {
     uint64_t rights_changes;
     const struct tf_hub_succession *succession; /* see pull_cursor.h; may be NULL */
     void *succession_ctx;
+    void (*observe_misses)(void *ctx, const tf_node_id *peer, uint64_t messages); /* see pull_gaps.h; may be NULL */
+    void *miss_observer;
     uint32_t burst;                      /* sends that a rate limit always admits at once */
     tf_rate_limit rates[TF_RATES];       /* of an origin */
     tf_rate_limit relay_rates[TF_RATES]; /* of all origins of a relay together */

@@ -94,6 +94,20 @@ tf_push_totals tf_hub_push_totals(const tf_hub *hub, const tf_node_id *key)
     return totals;
 }
 
+int64_t tf_hub_last_push(const tf_hub *hub, const tf_node_id *key)
+{
+    const tf_positions *positions = tf_hub_positions(hub);
+    const tf_sender sender = tf_hub_sender(hub, key);
+    const int64_t limit_ms = tf_hub_store_time(hub, hub->wall_ms) + CLOCK_SLACK_MS;
+    int64_t latest_ms = 0;
+    for (const tf_position *at = NULL; positions != NULL && (at = tf_positions_next(positions, &sender, at)) != NULL;) {
+        if (at->last.seq > 0 || at->generation > 1) { /* otherwise it has only opened the channel */
+            keep_latest(&latest_ms, at->moved_ms, limit_ms);
+        }
+    }
+    return latest_ms;
+}
+
 bool tf_hub_has_older_relays(const tf_hub *hub)
 {
     return hub->sharing != NULL && hub->sharing->has_older_relays(hub->store.ctx);

@@ -12,6 +12,7 @@
 #define CONFLICT_SHOWN_MS 3600000    /* a second node that runs is refused again much sooner */
 #define LOST_MAX ((uint64_t)1 << 36) /* the sum of 100,000 stays exact in Prometheus, whatever a peer claims */
 #define DAY_MS 86400000              /* for signs that recur only when a vehicle is driven again */
+#define ABSENT_AFTER_MS ((int64_t)14 * DAY_MS) /* longer than most holidays */
 
 const char *tf_fleet_state_name(tf_fleet_state state)
 {
@@ -184,6 +185,7 @@ static tf_fleet_row make_row(const tf_sightings *s, const tf_fleet *fleet, const
         return row;
     }
     row.is_missing = !peer->facts.has_left;
+    row.is_absent = row.facts.has_report && fleet->now_ms - row.seen_ms > ABSENT_AFTER_MS;
     return row;
 }
 
@@ -199,6 +201,11 @@ static void count_row(tf_fleet *fleet, const tf_fleet_row *row)
     fleet->waiting += row->waiting;
     fleet->lost += row->lost;
     fleet->losing += row->has_lost_recently;
+    fleet->absent += row->is_absent;
+    fleet->missed += row->totals.missed;
+    for (tf_warning warning = 0; warning < TF_WARNINGS; warning++) {
+        fleet->warnings[warning] += tf_warnings_have(row->facts.report.warnings, warning);
+    }
     if (row->relay != NULL && row->state != TF_FLEET_DOWN) {
         fleet->connected++;
         row->relay->connected++;
@@ -213,7 +220,9 @@ static int rank(const tf_fleet_row *row)
         row->has_key_conflict,
         report->store > TF_REPORTED_OK,
         row->state == TF_FLEET_STALLED,
+        report->warnings != 0,
         row->has_lost_recently,
+        row->is_absent,
         row->state == TF_FLEET_DOWN,
         row->state == TF_FLEET_DEGRADED,
         row->facts.clock_s != 0,
@@ -253,6 +262,8 @@ static void add_peer(const tf_sightings *s, const tf_registry_peer *peer, tf_fle
     tf_presence_node_find_peer(s->presence, &peer->key, &shared);
     tf_fleet_row row = make_row(s, out, peer, &shared);
     row.waiting = tf_waiting_for(&out->walk.waiting, &peer->key);
+    row.totals = tf_presence_node_totals(s->presence, &peer->key, peer->name);
+    row.totals.missed += tf_waiting_missed_by(&out->walk.waiting, &peer->key);
     row.rank = rank(&row);
     count_row(out, &row);
     out->states_here[state_of(tf_presence_session_of(&shared, run), &shared.facts)]++;
@@ -260,6 +271,7 @@ static void add_peer(const tf_sightings *s, const tf_registry_peer *peer, tf_fle
         out->backlog_here += row.facts.report.backlog;
     }
     if (select != NULL && select(ctx, peer, row.state)) {
+        row.last_push_ms = tf_hub_last_push(tf_node_inspect(s->node).hub, &peer->key);
         out->rows[out->row_count++] = row;
     }
 }

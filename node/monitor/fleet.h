@@ -31,8 +31,10 @@ typedef struct tf_fleet_row {
     tf_node_id id;
     tf_presence_session session; /* the best one; of an offline peer, only its `reason` is set */
     tf_presence_facts facts;
-    tf_fleet_relay *relay; /* NULL: it is offline */
+    tf_presence_totals totals; /* `missed` includes the messages ahead of its cursors */
+    tf_fleet_relay *relay;     /* NULL: it is offline */
     int64_t seen_ms;
+    int64_t last_push_ms; /* 0: never */
     uint64_t waiting;
     uint64_t lost;
     tf_fleet_state state;
@@ -41,6 +43,7 @@ typedef struct tf_fleet_row {
     bool has_key_conflict;
     bool has_lost_recently;
     bool is_missing; /* it is not connected, and did not close its last session */
+    bool is_absent;  /* it has a bridge, and was not seen for two weeks */
 } tf_fleet_row;
 
 /* A copy that stays valid while the node runs. */
@@ -55,6 +58,9 @@ typedef struct tf_fleet {
     uint64_t key_conflicts;
     uint64_t wrong_clocks;
     uint64_t losing;
+    uint64_t absent;
+    uint64_t warnings[TF_WARNINGS];
+    uint64_t missed;
     uint64_t backlog;
     uint64_t waiting;
     uint64_t lost;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/fleet/registry_node.h"
+#include "node/hub/pull_gaps.h"
 #include "node/monitor/channels.h"
 #include "node/monitor/waiting.h"
 #include "node/rpc/bridge_report.h"
@@ -26,6 +27,8 @@ typedef struct session {
     uint64_t metered_sent;                   /* likewise */
     uint64_t metered_received;
     uint64_t dropped;
+    tf_usage_bytes usage; /* already added to the totals of its name */
+    unsigned warnings;    /* already logged */
     tf_time began_at;
     tf_time seen_at;
     tf_time since;
@@ -174,6 +177,31 @@ static void count_metered(session *s, const tf_connection_view *c, tf_account *a
     s->metered_received = capacity.metered_received;
 }
 
+static void count_usage(const tf_monitor *m, session *s, const tf_connection_view *c)
+{
+    const tf_usage_bytes usage = tf_connection_usage(c->connection);
+    if (usage.all > s->usage.all && usage.metered >= s->usage.metered) { /* TCP's count of packets can wrap */
+        const tf_presence_totals more = {.bytes = usage.all - s->usage.all,
+                                         .metered_bytes = usage.metered - s->usage.metered};
+        tf_sightings_count(&m->sightings, &c->peer_id, more);
+    }
+    s->usage = usage;
+}
+
+/* The row has only the last report, which hides a clone once the original is back. */
+static void log_warnings(const tf_node *node, session *s, const tf_connection_view *c)
+{
+    const tf_bridge_report *report = tf_conn_bridge_report(c->conn);
+    const unsigned warnings = report != NULL ? report->warnings : 0;
+    for (tf_warning warning = 0; warning < TF_WARNINGS; warning++) {
+        if (tf_warnings_have(warnings & ~s->warnings, warning)) {
+            TF_LOG_ABOUT(node, &c->peer_id, TF_LOG_WARN, "peer_warning",
+                         tf_log_str("warning", tf_warning_name(warning)));
+        }
+    }
+    s->warnings = warnings;
+}
+
 /* Brings a session and the totals of its account up to date. NULL: out of memory. */
 static session *update(tf_monitor *m, const tf_connection_view *c, tf_account *account, tf_peer_stats *stats)
 {
@@ -186,6 +214,7 @@ static session *update(tf_monitor *m, const tf_connection_view *c, tf_account *a
     tf_connection_add_stats(c->connection, false, stats);
     count_routes(s, stats, account);
     count_metered(s, c, account);
+    log_warnings(m->node, s, c);
     account->conflict_at = tf_time_max(account->conflict_at, c->contested_at);
     m->dropped += tf_link_flow_dropped(tf_conn_link(c->conn)) - s->dropped;
     s->dropped = tf_link_flow_dropped(tf_conn_link(c->conn));
@@ -211,7 +240,7 @@ static unsigned merit_of(const tf_connection_view *c, const session *s)
            4u * (tf_conn_bridge_report(c->conn) != NULL) + s->health.state;
 }
 
-/* Records the best session of a key, if it is enrolled and has one besides `ending`. */
+/* Records the bytes and the best session of a key, if it is enrolled and has a session besides `ending`. */
 static void note_key(const tf_monitor *m, const tf_node_id *key, const tf_connection *ending)
 {
     tf_connection_view best = {0};
@@ -221,8 +250,12 @@ static void note_key(const tf_monitor *m, const tf_node_id *key, const tf_connec
     }
     for (const tf_connection *at = NULL; (at = tf_connection_next_of(m->node, key, at)) != NULL;) {
         const tf_connection_view view = tf_connection_inspect(at);
-        const session *s = at != ending ? find_session(m, view.session) : NULL;
-        if (s != NULL && (chosen == NULL || merit_of(&view, s) > merit_of(&best, chosen))) {
+        session *s = at != ending ? find_session(m, view.session) : NULL;
+        if (s == NULL) {
+            continue;
+        }
+        count_usage(m, s, &view);
+        if (chosen == NULL || merit_of(&view, s) > merit_of(&best, chosen)) {
             best = view;
             chosen = s;
         }
@@ -260,6 +293,12 @@ static void observe_refusal(void *observer, const tf_refused_peer *peer)
     tf_sightings_refused(&m->sightings, peer);
 }
 
+static void observe_misses(void *observer, const tf_node_id *peer, uint64_t messages)
+{
+    const tf_monitor *m = observer;
+    tf_sightings_count(&m->sightings, peer, (tf_presence_totals){.missed = messages});
+}
+
 static void observe(void *observer, const tf_connection *connection, tf_change change)
 {
     tf_monitor *m = observer;
@@ -277,6 +316,7 @@ static void observe(void *observer, const tf_connection *connection, tf_change c
     session *s = update(m, c, account, &stats);
     if (change == TF_CHANGE_ENDED && s != NULL &&
         (s->was_enrolled || tf_sightings_is_enrolled(&m->sightings, &c->peer_id))) {
+        count_usage(m, s, c);
         tf_sightings_note(&m->sightings, c, NULL, NULL);
     }
     note_key(m, &c->peer_id, change == TF_CHANGE_ENDED ? connection : NULL);
@@ -310,6 +350,7 @@ tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry, str
     tf_timer_init(&m->grace, node, end_graces, m);
     tf_node_observe_refusals(node, observe_refusal, m);
     tf_node_observe(node, observe, m);
+    tf_hub_observe_misses(tf_node_inspect(node).hub, observe_misses, m);
     return m;
 }
 
@@ -321,6 +362,7 @@ void tf_monitor_free(tf_monitor *m)
         return;
     }
     tf_node_observe(m->node, NULL, NULL);
+    tf_hub_observe_misses(tf_node_inspect(m->node).hub, NULL, NULL);
     tf_node_observe_refusals(m->node, NULL, NULL);
     for (size_t at = 0; tf_map_next(&m->sessions, &at, &key, &value);) {
         tf_free(m->sessions.mem, (session *)(uintptr_t)value, sizeof(session));
@@ -411,6 +453,14 @@ tf_time tf_monitor_note_connected(tf_monitor *m)
     free(m->noting.numbers);
     m->noting = (tf_session_walk){0};
     return TF_MONITOR_SEEN_PERIOD;
+}
+
+void tf_monitor_drain(const tf_monitor *m)
+{
+    for (const tf_connection *at = NULL; (at = tf_connection_next(m->node, at)) != NULL;) {
+        const tf_connection_view view = tf_connection_inspect(at);
+        note_key(m, &view.peer_id, NULL);
+    }
 }
 
 const tf_sightings *tf_monitor_sightings(const tf_monitor *m)

@@ -110,6 +110,8 @@ void tf_monitor_free(tf_monitor *monitor);
 TF_MUST_CHECK tf_err tf_monitor_configure(tf_monitor *monitor);
 /* Notes the enrolled peers that are connected as seen. Returns the time until the next call. */
 tf_time tf_monitor_note_connected(tf_monitor *monitor);
+/* Notes all sessions at once. Call it before the presence is drained, because they end too late to be counted. */
+void tf_monitor_drain(const tf_monitor *monitor);
 const tf_sightings *tf_monitor_sightings(const tf_monitor *monitor);
 /* The name of a configured or enrolled peer, else "". Valid until the node runs. */
 const char *tf_monitor_name(const tf_monitor *monitor, const tf_node_id *id);

@@ -102,6 +102,15 @@ void tf_sightings_note(const tf_sightings *s, const tf_connection_view *c, const
     tf_presence_node_note(s->presence, &note);
 }
 
+void tf_sightings_count(const tf_sightings *s, const tf_node_id *key, tf_presence_totals more)
+{
+    const tf_rows *rows = tf_registry_node_rows(s->registry);
+    tf_registry_peer peer;
+    if (tf_registry_find_peer(rows, key, &peer) || tf_registry_find_former(rows, key, &peer)) {
+        tf_presence_node_count(s->presence, key, peer.name, more);
+    }
+}
+
 void tf_sightings_refused(const tf_sightings *s, const tf_refused_peer *peer)
 {
     char address[TF_ADDRESS_TEXT_MAX];

@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MONITOR_SIGHTINGS_H
 #define TF_NODE_MONITOR_SIGHTINGS_H
 
+#include "node/fleet/presence.h"
 #include "node/monitor/health.h"
 
 struct tf_connection_view;
@@ -30,6 +31,8 @@ void tf_sightings_saw(const tf_sightings *sightings, const struct tf_connection_
 /* Records the session as the best one of its enrolled key. `health` NULL: it ends. */
 void tf_sightings_note(const tf_sightings *sightings, const struct tf_connection_view *c, const tf_health *health,
                        const tf_peer_stats *stats);
+/* Adds to the totals of the name that the key has, or had. Other keys are ignored. */
+void tf_sightings_count(const tf_sightings *sightings, const tf_node_id *key, tf_presence_totals more);
 void tf_sightings_refused(const tf_sightings *sightings, const struct tf_refused_peer *peer);
 /* Forgets the keys that were removed. */
 void tf_sightings_prune(const tf_sightings *sightings);

@@ -21,7 +21,7 @@ static tf_err find_positions(const tf_waiting *waiting, const tf_node_view *view
 {
     const tf_hub_rights *rights = tf_hub_get_rights(view->hub);
     const tf_node_id *addressee = tf_hub_rights_addressee(rights, channel->name);
-    tf_err err = addressee != NULL ? tf_map_put(positions, hash_of(waiting, addressee), channel->first) : TF_OK;
+    tf_err err = addressee != NULL ? tf_map_put(positions, hash_of(waiting, addressee), 1) : TF_OK;
     tf_store_cursor cursor;
     for (size_t at = 0;
          err == TF_OK && view->store->table->cursor_next(view->store->ctx, channel->number, &at, &cursor);) {
@@ -34,9 +34,8 @@ static tf_err find_positions(const tf_waiting *waiting, const tf_node_view *view
                    (rights != NULL && (tf_hub_rights_of(rights, reader, channel->name) & TF_RIGHT_READ) == 0)) {
             continue;
         }
-        const uint64_t next = cursor.next > channel->first ? cursor.next : channel->first;
-        if (next > tf_map_value(positions, hash_of(waiting, reader))) {
-            err = tf_map_put(positions, hash_of(waiting, reader), next);
+        if (cursor.next > tf_map_value(positions, hash_of(waiting, reader))) {
+            err = tf_map_put(positions, hash_of(waiting, reader), cursor.next);
         }
     }
     return err;
@@ -52,9 +51,17 @@ static void follow_expiries(tf_expiries *expiries, const tf_store_channel *chann
             earliest = next;
         }
     }
+    if (earliest < channel->first) {
+        earliest = channel->first;
+    }
     if (earliest <= channel->head) {
         tf_expiries_follow(expiries, channel, earliest);
     }
+}
+
+static tf_err add(tf_map *counts, uint64_t key, uint64_t more)
+{
+    return more == 0 ? TF_OK : tf_map_put(counts, key, tf_map_value(counts, key) + more);
 }
 
 static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_expiries *expiries,
@@ -64,7 +71,7 @@ static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_ex
     tf_map positions;
     uint64_t key = 0;
     uint64_t next = 0;
-    if (channel.first > channel.head || channel.name.len > sizeof(name)) {
+    if (channel.head == 0 || channel.name.len > sizeof(name)) {
         return TF_OK;
     }
     channel.name.data = memcpy(name, channel.name.data, channel.name.len);
@@ -73,8 +80,10 @@ static tf_err count_channel(tf_waiting *waiting, const tf_node_view *view, tf_ex
     follow_expiries(expiries, &channel, &positions);
     for (size_t at = 0; err == TF_OK && tf_map_next(&positions, &at, &key, &next);) {
         if (next <= channel.head) {
-            const uint64_t count = channel.head + 1 - next - tf_expiries_count(expiries, &channel, next);
-            err = tf_map_put(&waiting->by_key, key, tf_map_value(&waiting->by_key, key) + count);
+            const uint64_t deleted = next < channel.first ? channel.first - next : 0;
+            const uint64_t missed = deleted + tf_expiries_count(expiries, &channel, next + deleted);
+            err = add(&waiting->by_key, key, channel.head + 1 - next - missed);
+            err = err != TF_OK ? err : add(&waiting->missed_by_key, key, missed);
         }
     }
     tf_map_clear(&positions);
@@ -89,6 +98,7 @@ tf_err tf_waiting_count(tf_waiting *out, const tf_node *node, tf_expiries *expir
         out->round = tf_expiries_begin_round(expiries);
         out->hash_key = tf_rand_u64(tf_edge_rand());
         tf_map_init(&out->by_key, view.mem, ~out->hash_key);
+        tf_map_init(&out->missed_by_key, view.mem, ~out->hash_key);
     }
     for (unsigned i = 0; !out->is_complete; i++) {
         if (i == CHANNELS_PER_STEP) {
@@ -109,10 +119,16 @@ uint64_t tf_waiting_for(const tf_waiting *waiting, const tf_node_id *key)
     return tf_map_value(&waiting->by_key, hash_of(waiting, key));
 }
 
+uint64_t tf_waiting_missed_by(const tf_waiting *waiting, const tf_node_id *key)
+{
+    return tf_map_value(&waiting->missed_by_key, hash_of(waiting, key));
+}
+
 void tf_waiting_clear(tf_waiting *waiting)
 {
     if (waiting->round != 0) {
         tf_map_clear(&waiting->by_key);
+        tf_map_clear(&waiting->missed_by_key);
     }
     *waiting = (tf_waiting){0};
 }

@@ -9,6 +9,7 @@
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
+#include "node/runtime/warnings.h"
 #include "node/sys/secret_file.h"
 #include "proto/wire.h"
 
@@ -186,6 +187,44 @@ static void on_answered(void *ctx, tf_enrollment *enrollment)
     }
 }
 
+/* -- a changed name ------------------------------------------------------------------------------------------------ */
+
+/* Compares the node's own name with the one that it had when this key got its enrolled name. The first call saves it. */
+static bool was_renamed(const tf_front_host *host, const char *enrolled, const char *own)
+{
+    char path[TF_PATH_MAX];
+    char why[TF_WHY_MAX];
+    uint8_t bytes[MEMO_MAX];
+    const uint64_t key = XXH3_64bits(tf_node_get_id(host->node), sizeof(tf_node_id));
+    const uint64_t hash = XXH3_64bits_withSeed(enrolled, strlen(enrolled), key);
+    (void)snprintf(path, sizeof(path), "%.4000s/name-%016" PRIx64, host->data, hash);
+    const tf_slice saved = read_memo(path, bytes);
+    if (saved.len == 0 && tf_secret_file_replace(path, tf_slice_str(own), why) != TF_OK) {
+        TF_LOG(host->log, TF_LOG_WARN, "name_not_saved", NULL, tf_log_str("reason", why));
+    }
+    return saved.len > 0 && !tf_slice_eq(saved, tf_slice_str(own)) && strcmp(own, enrolled) != 0;
+}
+
+/* A new name suggests a copied data directory. The node keeps running, because host names also change innocently. */
+static void review_name(const tf_front_host *host)
+{
+    char own[TF_PEER_NAME_MAX + 1];
+    bool is_renamed = false;
+    const bool has_name = tf_config_own_name(host->config, NULL, own);
+    for (size_t i = 0; has_name && i < host->config->peer_count; i++) {
+        const char *enrolled = host->config->peers[i].enrolled_name;
+        if (enrolled[0] != '\0' && was_renamed(host, enrolled, own)) {
+            is_renamed = true;
+            TF_LOG(host->log, TF_LOG_WARN, "renamed", NULL, tf_log_str("name", own),
+                   tf_log_str("enrolled_as", enrolled),
+                   tf_log_str(
+                       "reason",
+                       "if the data directory is a copy, delete it; otherwise set [node] name to the enrolled name"));
+        }
+    }
+    tf_node_set_warning(host->node, TF_WARNING_RENAMED, is_renamed);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 /* Of all that an enrollment is made from. */
@@ -248,18 +287,33 @@ static tf_err reload(void *front, bool is_accepted)
     close_sections(all);
     all->sections = sections;
     all->count = sections != NULL ? config->peer_count : 0;
+    review_name(all->host);
     return err;
+}
+
+static bool has_ticket(const tf_config *config, const tf_ticket *ticket)
+{
+    size_t at = 0;
+    while (at < config->peer_count &&
+           memcmp(config->peers[at].ticket.secret, ticket->secret, TF_TICKET_SECRET_LEN) != 0) {
+        at++;
+    }
+    return at < config->peer_count;
 }
 
 static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX])
 {
-    (void)front;
+    const tf_front_host *host = ((const enrollments *)front)->host;
     char name[TF_PEER_NAME_MAX + 1];
     for (size_t n = 0; n < config->peer_count; n++) {
         const tf_config_peer *peer = &config->peers[n];
         if (peer->has_ticket && !tf_config_own_name(config, peer, name)) {
             return tf_why(why, "peer \"%s\": the host name cannot be this node's name; set [node] name or --name",
                           peer->name);
+        }
+        if (peer->enrolled_name[0] != '\0' && !has_ticket(host->config, &peer->ticket)) {
+            TF_LOG(host->log, TF_LOG_WARN, "key_kept", NULL, tf_log_str("name", peer->enrolled_name),
+                   tf_log_str("reason", TF_KEY_KEPT_WARNING));
         }
     }
     return TF_OK;

@@ -419,6 +419,7 @@ void tf_daemon_drain(tf_daemon *relay)
     tf_log_event(relay->log, TF_LOG_INFO, "draining", NULL);
     tf_node_drain(relay->node);
     tf_fronts_drain(&relay->host);
+    tf_monitor_drain(relay->host.monitor);
     tf_presence_node_drain(relay->host.presence);
 }
 

@@ -151,6 +151,15 @@ tf_routes tf_connection_live_routes(const tf_connection *c)
     return live;
 }
 
+tf_usage_bytes tf_connection_usage(const tf_connection *c)
+{
+    tf_usage_bytes sum = {0};
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        tf_leg_add_usage(leg, &sum);
+    }
+    return sum;
+}
+
 bool tf_connection_has_stream(const tf_connection *c)
 {
     const tf_leg *leg = c->legs;
@@ -561,8 +570,10 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         c->closed_by_peer = true;
         c->close_code = event->code;
         (void)snprintf(c->why, sizeof(c->why), "%.*s", (int)event->reason.len, (const char *)event->reason.data);
+        const tf_usage_bytes usage = tf_connection_usage(c);
         TF_LOG_SESSION(c, TF_LOG_INFO, "session_closed", tf_log_str("code", tf_close_text(event->code)),
-                       tf_log_bytes("reason", event->reason));
+                       tf_log_bytes("reason", event->reason), tf_log_uint("bytes", usage.all),
+                       tf_log_uint("metered_bytes", usage.metered));
         return;
     }
     TF_UNREACHABLE();

@@ -71,6 +71,15 @@ tf_connection_view tf_connection_inspect(const tf_connection *c);
 void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out);
 tf_traffic_stats tf_connection_traffic(const tf_connection *c);
 
+/* The size of a session's IP packets in both directions. A circuit counts in the session that carries it. */
+typedef struct tf_usage_bytes {
+    uint64_t all;
+    uint64_t metered;
+} tf_usage_bytes;
+
+/* It makes one system call for each stream. */
+tf_usage_bytes tf_connection_usage(const tf_connection *c);
+
 typedef enum tf_change {
     TF_CHANGE_OPENED,  /* the first handshake is complete, and the peer's client is bound */
     TF_CHANGE_RESUMED, /* a later handshake of a leg */

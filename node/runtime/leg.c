@@ -6,6 +6,35 @@
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
 
+/* -- bytes on the network ------------------------------------------------------------------------------------------ */
+
+#define UDP_HEADER 8u
+
+static void add_bytes(tf_usage_bytes *sum, uint64_t bytes, bool is_metered)
+{
+    sum->all += bytes;
+    sum->metered += is_metered ? bytes : 0;
+}
+
+static void count_packet(tf_leg *leg, const tf_address *peer, size_t len)
+{
+    add_bytes(&leg->usage, tf_address_ip_header(peer) + UDP_HEADER + len, leg->offer.metered);
+}
+
+static void count_stream(const tf_leg *leg, tf_usage_bytes *sum)
+{
+    if (leg->stream != NULL) {
+        add_bytes(sum, tf_stream_wire_bytes(leg->stream), leg->is_stream_metered);
+    }
+}
+
+void tf_leg_add_usage(const tf_leg *leg, tf_usage_bytes *sum)
+{
+    sum->all += leg->usage.all;
+    sum->metered += leg->usage.metered;
+    count_stream(leg, sum);
+}
+
 /* -- the datagram route -------------------------------------------------------------------------------------------- */
 
 #define PACKETS_TURN 1024u /* packets pulled in one flush; the rest comes in the next turn */
@@ -130,6 +159,7 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
         }
         return;
     }
+    count_packet(leg, &from->peer, packet.len);
     if (generation > leg->heard_generation) {
         leg->heard_generation = generation;
     }
@@ -172,6 +202,7 @@ static bool send_packet(tf_leg *leg, const tf_link_packet *packet, uint8_t *buf,
         tf_datagram_path to = {.peer = leg->to, .local = leg->from};
         sent = tf_datagram_send(leg->socket, &to, tf_slice_of(buf, len));
     }
+    count_packet(leg, &leg->to, len);
     return sent != TF_ERR_AGAIN;
 }
 
@@ -344,6 +375,7 @@ void tf_leg_erase_keys(tf_leg *leg, uint64_t generation)
 
 void tf_leg_close_stream(tf_leg *leg)
 {
+    count_stream(leg, &leg->usage);
     tf_stream_free(leg->stream);
     leg->stream = NULL;
     tf_link_stream_down(leg->link, tf_edge_now());
@@ -455,6 +487,8 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
     bool is_first = leg->generation == 0;
     leg->tcp.checked_at = leg->tcp.crawls_until = 0;
     leg->generation = agreed->generation;
+    count_stream(leg, &leg->usage);
+    leg->is_stream_metered = leg->offer.metered;
     tf_stream_free(leg->stream); /* the newer stream replaces it */
     leg->stream = *stream;
     *stream = NULL;

@@ -42,6 +42,8 @@ struct tf_leg {
     } candidate;
     uint64_t heard_generation; /* the newest that the peer has used; it lacks later ones if their WELCOME was lost */
     tf_direct_leg direct;
+    tf_usage_bytes usage;   /* of its datagrams and earlier streams */
+    bool is_stream_metered; /* `offer` changes before the stream is replaced */
 };
 
 /* NULL if c is NULL or has no such leg. */
@@ -57,6 +59,7 @@ void tf_leg_free(tf_leg *leg);
 void tf_leg_flush(tf_leg *leg);
 /* The link's live routes, and a crawling stream. */
 tf_routes tf_leg_live_routes(const tf_leg *leg);
+void tf_leg_add_usage(const tf_leg *leg, tf_usage_bytes *sum);
 /* Records the way out of a route. True: it differs from the one recorded before. */
 bool tf_leg_note_route(tf_leg *leg, tf_route route);
 

@@ -17,6 +17,7 @@
 #include "node/runtime/sockets.h"
 #include "node/runtime/storage.h"
 #include "node/runtime/vias.h"
+#include "node/runtime/warnings.h"
 #include "node/sys/compat.h"
 #include "proto/version.h"
 
@@ -270,6 +271,9 @@ static bool run_hub(tf_node *node)
                                  tf_log_bytes("name", tf_slice_of(notice->name, notice->name_len))};
         tf_log_write(node->config.log, TF_LOG_WARN, notice->event, notice->has_peer ? &peer : NULL, fields,
                      notice->name_len > 0 ? 2 : 1);
+        if (strcmp(notice->event, tf_warning_name(TF_WARNING_DURABLE_KEY_CHANGED)) == 0) {
+            tf_node_set_warning(node, TF_WARNING_DURABLE_KEY_CHANGED, true);
+        }
     }
     tf_storage_run(node, now);
     if (node->store.table->sharing != NULL) {

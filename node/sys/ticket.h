@@ -69,6 +69,9 @@ typedef enum tf_ticket_use {
 
 /* Why the ticket was not used; NULL for TF_TICKET_USED. */
 const char *tf_ticket_use_text(tf_ticket_use use);
+#define TF_KEY_KEPT_WARNING                                                                                            \
+    "a new ticket does not change the node's key; for that, delete its key file, and restart it with an unused "       \
+    "ticket from `invite NAME --replace`"
 
 typedef struct tf_enroll_answer {
     char name[TF_PEER_NAME_MAX + 1]; /* of the dialler; "": the relay admits its key without enrollment */

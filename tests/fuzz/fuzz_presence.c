@@ -30,10 +30,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tf_presence_refusal refusal;
     tf_rows *rows = tf_rows_new(tf_edge_mem(), 1, 0);
     memset(row_key, 'k', sizeof(row_key));
-    for (row_key[0] = 0; size <= TF_ROW_VALUE_MAX && row_key[0] <= TF_PRESENCE_REFUSAL; row_key[0]++) {
+    for (row_key[0] = 0; size <= TF_ROW_VALUE_MAX && row_key[0] <= TF_PRESENCE_TOTALS; row_key[0]++) {
         tf_rows_put(rows, tf_slice_of(row_key, sizeof(row_key)), tf_slice_of(data, size));
     }
+    const tf_slice name = tf_slice_of(row_key + 1, TF_NODE_ID_LEN);
+    const bool had_bytes = tf_presence_find_totals(rows, name).bytes > 0;
     (void)tf_presence_rules().apply(rows, tf_slice_of(data, size), 0);
+    TF_ASSERT(!had_bytes || tf_presence_find_totals(rows, name).bytes > 0);
     for (const tf_row *at = NULL; tf_presence_next_relay(rows, &at, &relay);) {
         check_text(relay.name);
     }

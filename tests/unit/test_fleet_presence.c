@@ -100,6 +100,29 @@ START_TEST(largest_notes_from_too_many_relays_fit)
 }
 END_TEST
 
+START_TEST(totals_keep_their_maximum_in_any_order)
+{
+    const tf_slice name = tf_slice_str("a-name-of-the-greatest-length-0123456789");
+    tf_rows *rows = tf_rows_new(tf_edge_mem(), 1, 0);
+    uint64_t highest = 0;
+    for (uint32_t step = 0, seed = 1; step < 200; step++) {
+        uint8_t bytes[TF_TABLE_REQUEST_MAX];
+        tf_writer w;
+        const uint64_t value = (uint64_t)draw(&seed, step + 1) << 40;
+        tf_wr_init(&w, bytes, sizeof(bytes));
+        tf_presence_write_relay(&w, &(tf_presence_relay){.run = step % RELAYS});
+        const size_t before = tf_wr_len(&w);
+        tf_presence_write_totals(&w, name, (tf_presence_totals){value, value / 2, UINT64_MAX});
+        TF_ASSERT(tf_wr_len(&w) - before <= TF_PRESENCE_TOTALS_ITEM_MAX);
+        TF_ASSERT(tf_presence_rules().apply(rows, tf_slice_of(bytes, tf_wr_len(&w)), 0) == 0);
+        highest = value > highest ? value : highest;
+        const tf_presence_totals found = tf_presence_find_totals(rows, name);
+        TF_ASSERT(found.bytes == highest && found.metered_bytes == highest / 2 && found.missed == (uint64_t)1 << 53);
+    }
+    tf_rows_free(rows);
+}
+END_TEST
+
 static size_t changes;
 
 static void count_change(void *ctx, const tf_node_id *key)
@@ -145,7 +168,8 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {latest_contact_decides_in_any_order, report_follows_a_corrected_clock,
-                                  largest_notes_from_too_many_relays_fit, only_changed_rows_are_written, NULL};
+    const TTest *const tests[] = {latest_contact_decides_in_any_order,    report_follows_a_corrected_clock,
+                                  largest_notes_from_too_many_relays_fit, totals_keep_their_maximum_in_any_order,
+                                  only_changed_rows_are_written,          NULL};
     return tf_test_run_waiting("fleet/presence", tests);
 }

@@ -14,9 +14,11 @@
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
  *   & {groups: string[], joined: boolean, key_conflict: boolean, backlog: number | null, last_seen_ms: number,
  *   relay: string | null, store: string | null, waiting: number, lost: number, clock_offset_seconds: number | null,
+ *   bytes: number, metered_bytes: number, missed: number, last_push_ms: number | null, warnings: string[], absent: boolean,
  *   lost_recently: boolean, uplinks: {leg: number, state: string, metered: boolean, rtt_seconds: number | null}[]}} Vehicle
  * @typedef {Record<"enrolled" | "backlog" | "sessions" | "time_ms" | "matched" | "waiting" | "lost" | "full" | "damaged"
- *   | "key_conflicts" | "wrong_clocks" | "refused_count" | "lost_recently", number>
+ *   | "key_conflicts" | "wrong_clocks" | "refused_count" | "lost_recently" | "missed" | "absent", number>
+ *   & {warnings: Record<string, number>}
  *   & {states: Record<string, number>, session_states: Record<string, number>, peers: Vehicle[], problem?: string,
  *   relays: (Record<"id" | "name" | "state", string> & {connected: number})[],
  *   refused: (Record<"id" | "name" | "reason" | "address", string> & {last_seen_ms: number})[]}} Fleet
@@ -59,6 +61,13 @@ const PERIOD_MS = 1000;
 const SAMPLES = 60;
 const PAGE = 20;
 const FLEET_PAGE = 25;
+/** @type {Record<string, {fault: string, advice: string}>} by the name of a peer's warning */
+const WARNINGS = {
+  reload_failed: { fault: "a refused configuration", advice: "reload failed: correct its file" },
+  fallback: { fault: "fallen back to an earlier configuration", advice: "runs an earlier configuration: correct its file" },
+  renamed: { fault: "a changed name", advice: "name changed since enrollment: possibly a cloned card" },
+  durable_key_changed: { fault: "a reader with a new key", advice: "a durable reader has a new key, and may repeat commands" },
+};
 
 const filter = /** @type {HTMLInputElement} */ (document.getElementById("filter"));
 /** @type {Map<string, {at: number, total: number, values: number[]}>} */
@@ -171,7 +180,7 @@ function table(rows) {
 /** @param {Record<string, Content>[]} rows */
 const card = (rows, empty = "") => rows.length ? element("div.card", table(rows)) : element("div.card.muted", empty);
 
-/** @param {string} name @param {(string | false)[]} notes */
+/** @param {Content} name @param {(string | false)[]} notes */
 const annotated = (name, ...notes) => element("span", name, " ", element("small.muted", notes.filter(Boolean).join(" · ")));
 
 /** @param {Peer} peer @param {Route} route */
@@ -213,15 +222,16 @@ function peerCard(peer) {
   const name = element("b", peer.name || peer.id.slice(0, 8));
   name.title = peer.id;
   const reason = peer.state !== "offline" && peer.reason ? `: ${peer.reason}` : "";
-  const heading = [name, badge(peer.state), peer.key_conflict ? colored("warn", "span.state", "key used twice") : "",
+  const heading = [name, badge(peer.state), peer.key_conflict ? colored("error", "span.state", "key used twice") : "",
     peer.traffic?.held_bytes ? colored("warn", "span.state", `${bytes(peer.traffic.held_bytes)} held`) : "",
-    peer.stalled ? colored("warn", "span.state", `bridge stalled: ${peer.stall_reason}`) : "",
+    peer.stalled ? colored("error", "span.state", `bridge stalled: ${peer.stall_reason}`) : "",
     element("span.muted", `for ${duration(peer.state_seconds)}`, reason),
     element("span.muted", [peer.backlog && `backlog ${count(peer.backlog)}`, peer.joined && "joined",
       peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · "))];
   const rows = peer.routes.map((route) => routeRow(peer, route));
   const body = [rows.length ? table(rows) : "", peer.traffic ? trafficLine(peer.traffic) : ""];
-  if (peer.state !== "up") return colored(peer.state, "div.card.peer", element("div.heading", ...heading), ...body);
+  const kind = peer.enrolled ? "div.card.peer.enrolled" : "div.card.peer";
+  if (peer.state !== "up") return colored(peer.state, kind, element("div.heading", ...heading), ...body);
   const row = colored(peer.state, "details.card.peer", element("summary.heading", ...heading), ...body);
   const key = `${peer.id} ${peer.session}`;
   row.dataset.key = key;
@@ -244,8 +254,19 @@ function chooser(selector, choice, ...children) {
   return button;
 }
 
-/** @param {{last_seen_ms: number}} peer @param {Fleet} fleet */
-const ago = (peer, fleet) => `${duration(Math.max(0, fleet.time_ms - peer.last_seen_ms) / 1000)} ago`;
+/** @param {number} time in milliseconds @param {Fleet} fleet */
+const ago = (time, fleet) => `${duration(Math.max(0, fleet.time_ms - time) / 1000)} ago`;
+
+/** @param {Vehicle} vehicle */
+const needsPerson = ({ key_conflict: conflict, store, state, warnings, lost_recently: losing }) =>
+  conflict || (store ?? "ok") !== "ok" || state === "stalled" || warnings.length > 0 || losing;
+
+/** Release 0.3 reports no store, and its pushes have no recorded time.
+ * @param {Vehicle} vehicle @param {Fleet} fleet */
+function lastPush({ last_push_ms: time, store }, fleet) {
+  if (time !== null) return ago(time, fleet);
+  return store === null ? "–" : colored("warn", "span.notable", "never");
+}
 
 /** @param {Vehicle} vehicle @param {Fleet} fleet */
 function vehicleRow(vehicle, fleet) {
@@ -255,22 +276,28 @@ function vehicleRow(vehicle, fleet) {
   const state = badge(vehicle.state);
   name.title = vehicle.id;
   state.title = vehicle.reason;
+  state.classList.toggle("urgent", needsPerson(vehicle));
   const faults = [vehicle.key_conflict && "key used twice",
+    ...vehicle.warnings.map((warning) => WARNINGS[warning]?.advice ?? warning)].filter(Boolean);
+  const remarks = [vehicle.absent && "absent for over two weeks",
     offset && `clock ${duration(Math.abs(offset))} ${offset < 0 ? "behind" : "ahead"}`].filter(Boolean);
   const uplinks = vehicle.uplinks.map(({ state, metered, rtt_seconds: rtt }) => colored(state, "span.state.uplink",
     state === "up" && rtt !== null ? milliseconds(rtt) : state, metered ? " (metered)" : ""));
   return {
-    Name: element("span", name, " ", element("small.muted", vehicle.groups.join(", "))),
+    Name: annotated(name, vehicle.groups.join(", "), vehicle.software),
     State: state,
     Uplinks: element("span", ...(uplinks.length ? uplinks : ["–"])),
     ...fleet.relays.length > 1 && { Relay: vehicle.relay ?? "–" },
     Store: store && store !== "ok" ? colored("error", "span.state", store) : store ?? "–",
     Backlog: vehicle.backlog === null ? "–" : count(vehicle.backlog),
     Waiting: count(vehicle.waiting),
+    Missed: count(vehicle.missed),
     Lost: vehicle.lost_recently ? colored("error", "span.notable", count(lost)) : count(lost),
-    "Last seen": away ? ago(vehicle, fleet) : "now",
-    Software: element("span.muted", vehicle.software),
-    Problems: element("span", ...faults.map((fault) => colored("warn", "span.state.fault", String(fault))),
+    Data: annotated(bytes(vehicle.bytes), vehicle.metered_bytes > 0 && `${bytes(vehicle.metered_bytes)} metered`),
+    "Last push": lastPush(vehicle, fleet),
+    "Last seen": away ? ago(vehicle.last_seen_ms, fleet) : "now",
+    Problems: element("span", ...faults.map((fault) => colored("error", "span.state.fault", String(fault))),
+      ...remarks.map((remark) => colored("warn", "span.state.fault", String(remark))),
       ...vehicle.stall_reason ? [element("span.muted", vehicle.stall_reason)] : []),
   };
 }
@@ -290,7 +317,7 @@ function drawRefused(fleet) {
   fill("refused", element("h2", refused.length < total ? `Refused (${refused.length} of ${count(total)})` : "Refused"),
     card(refused.map((peer) => ({
       Name: annotated(peer.name || "unknown", `key ${peer.id.slice(0, 8)}`),
-      Reason: peer.reason, Address: peer.address, "Last seen": ago(peer, fleet),
+      Reason: peer.reason, Address: peer.address, "Last seen": ago(peer.last_seen_ms, fleet),
     }))));
 }
 
@@ -329,34 +356,43 @@ function drawBridges(bridges) {
   fill("bridges", ...(rows.length ? [element("h2", "Bridges"), card(rows)] : []));
 }
 
-/** @param {Fleet} fleet */
-function vehicleWarnings(fleet) {
+/** Errors need a person. Warnings may pass by themselves.
+ * @param {Fleet} [fleet] */
+function fleetNotices(fleet) {
+  if (!fleet) return { errors: [], warnings: [] };
   /** @param {number} total @param {string} fault @param {(vehicle: Vehicle) => unknown} has */
   const warn = (total, fault, has) =>
     total && `${count(total)} ${total > 1 ? "peers have" : "peer has"} ${fault}${names(fleet.peers.filter(has), total)}`;
   const refused = fleet.refused_count;
-  return [
+  const warnings = [
     fleet.problem && "The fleet's rows may be out of date.",
     ...fleet.relays.map(({ name, state }) => state !== "up" && !fleet.problem
       && `Relay ${name} ${state === "older" ? "runs an older release" : "has stopped reporting"}, so its peers show as offline.`),
+    warn(fleet.wrong_clocks, "a wrong clock", (vehicle) => vehicle.clock_offset_seconds),
+    warn(fleet.absent, "been absent for over two weeks", (vehicle) => vehicle.absent),
+  ];
+  const errors = [
     warn(fleet.key_conflicts, "a key that two nodes use", (vehicle) => vehicle.key_conflict),
     warn(fleet.damaged, "a damaged store", (vehicle) => vehicle.store === "damaged"),
     warn(fleet.full, "a full store", (vehicle) => vehicle.store === "full"),
     warn(fleet.states.stalled, "a stalled bridge", (vehicle) => vehicle.state === "stalled"),
-    warn(fleet.wrong_clocks, "a wrong clock", (vehicle) => vehicle.clock_offset_seconds),
+    ...Object.entries(WARNINGS).map(([name, { fault }]) =>
+      warn(fleet.warnings[name], fault, (vehicle) => vehicle.warnings.includes(name))),
     warn(fleet.lost_recently, "lost messages in the last day", (vehicle) => vehicle.lost_recently),
     refused && `${count(refused)} ${refused > 1 ? "nodes were" : "node was"} refused${names(fleet.refused, refused)}`,
   ];
+  return { errors, warnings };
 }
 
+/** @param {{name: string, reason: string | null}} enrollment */
+const notEnrolled = ({ name, reason }) => `Not enrolled with ${name}${reason ? `: ${reason}` : ""}.`;
+
 /** @param {Status} status */
-function fleetWarnings({ fleet, bridges = [], enrollments = [], enrollment }) {
+function enrollmentAndBridgeErrors({ bridges = [], enrollments = [], enrollment }) {
   return [
     enrollment?.problem && `Peers cannot enroll: ${enrollment.problem}.`,
-    ...enrollments.map(({ name, state, reason }) =>
-      state !== "enrolled" && `Not enrolled with ${name}${reason ? `: ${reason}` : ""}.`),
+    ...enrollments.filter(({ state }) => state === "stalled").map(notEnrolled),
     ...bridges.map(({ name, state, reason }) => state === "stalled" && `Bridge ${name} is stalled: ${reason}.`),
-    ...fleet ? vehicleWarnings(fleet) : [],
   ];
 }
 
@@ -388,7 +424,10 @@ function peerStates({ peer_states: here, fleet }) {
 function drawNotices(status) {
   const { checks, config, store, mirrors, websocket, mqtt, fleet, key_conflicts: conflicts } = status;
   const peers = [...status.peers, ...(filter.value.trim() ? [] : status.fleet?.peers ?? [])];
-  const { degraded, down } = peerStates(status);
+  const { degraded } = peerStates(status);
+  const down = status.peer_states.down - (fleet?.session_states.down ?? 0); // a vehicle is down whenever its power is cut
+  const configured = status.peers.filter((peer) => !peer.enrolled);
+  const ofFleet = fleetNotices(fleet);
   /** @template {{state: string}} T @param {T[]} items @param {string} state */
   const only = (items, state) => items.filter((item) => item.state === state);
   const [away, stalled] = [only(mirrors, "down"), only(mirrors, "stalled")];
@@ -397,33 +436,36 @@ function drawNotices(status) {
     store.damaged_ranges && "The store is damaged.",
     websocket?.problem && `WebSocket clients cannot connect: ${websocket.problem}.`,
     mqtt?.problem && `New MQTT clients cannot connect: ${mqtt.problem}.`,
-    down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down${names(only(peers, "down"), down)}`,
+    down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down${names(only(configured, "down"), down)}`,
+    conflicts && (!fleet?.key_conflicts || configured.some((peer) => peer.key_conflict))
+      && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
+    config.reload_failed && "The last reload failed.",
+    ...enrollmentAndBridgeErrors(status),
+    ...ofFleet.errors,
   ].filter(Boolean).join("\n");
   const warnings = [
     degraded && `${count(degraded)} ${degraded > 1 ? "peers have lost their" : "peer has lost its"} redundancy`
       + names(only(peers, "degraded"), degraded),
-    conflicts && (!fleet?.key_conflicts || status.peers.some((peer) => peer.key_conflict && !peer.enrolled))
-      && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
     store.short_of_room && `The store is short of room: ${store.short_of_room}.`,
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
-    ...fleetWarnings(status),
+    ...only(status.enrollments ?? [], "waiting").map(notEnrolled),
+    ...ofFleet.warnings,
     mqtt?.stalled_clients && `MQTT publishes are held up for ${count(mqtt.stalled_clients)} of the clients.`,
     mqtt?.records_stalled && "Changes to MQTT sessions wait for the store.",
     mqtt?.channels_unavailable && "A channel cannot be read for MQTT subscribers.",
     status.held_bytes && `${bytes(status.held_bytes)} are held until an unmetered uplink works`
       + names(status.peers.filter((peer) => peer.traffic?.held_bytes)),
-    config.reload_failed && "The last reload failed.",
     config.needs_restart && "Changed settings need a restart.",
   ].filter(Boolean).join("\n");
   fill("notices", errors && colored("error", "p.notice", errors), warnings && colored("warn", "p.notice", warnings),
-    errors || warnings ? "" : colored("up", "p.notice", "Ready. No peer is degraded or down."));
+    errors || warnings ? "" : colored("up", "p.notice", `Ready. No peer ${fleet ? "reports a problem" : "is degraded or down"}.`));
   document.title = errors || warnings ? `twofold: ${errors || warnings}` : "twofold";
 }
 
 /** @param {Record<string, string>} entry */
 function eventRow({ time, level, event, ...fields }) {
-  const state = { peer_degraded: "degraded", peer_down: "down", peer_recovered: "up" }[event] ?? level;
+  const state = { peer_degraded: "degraded", peer_down: "warn", peer_recovered: "up" }[event] ?? level;
   delete fields.instance; // too large for a JavaScript number
   return element("div.event", element("span.muted", new Date(time).toLocaleString()), colored(state, "span.state", event),
     element("span", Object.entries(fields).map((field) => field.join("=")).join(" ")));

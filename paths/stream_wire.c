@@ -1,0 +1,21 @@
+/* What a stream has cost on the network. It needs the kernel's struct tcp_info, which conflicts with the shorter one
+ * that stream.c gets from the C library. */
+#include <linux/tcp.h>
+
+#include "paths/stream_internal.h"
+
+#define TCP_HEADER 20u
+#define TCP_TIMESTAMP_OPTION 12u
+
+uint64_t tf_stream_wire_bytes(const tf_stream *stream)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    if (stream->io.fd < 0 || tf_os->getsockopt(stream->io.fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+        return stream->final_wire_bytes;
+    }
+    const unsigned options = (info.tcpi_options & TCPI_OPT_TIMESTAMPS) != 0 ? TCP_TIMESTAMP_OPTION : 0;
+    const unsigned headers = tf_address_ip_header(tf_stream_remote(stream)) + TCP_HEADER + options;
+    const uint64_t packets = (uint64_t)info.tcpi_segs_in + info.tcpi_segs_out;
+    return info.tcpi_bytes_received + info.tcpi_bytes_acked + packets * headers;
+}
