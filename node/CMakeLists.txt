@@ -26,6 +26,7 @@ tf_library(tf_node
         base/traffic.c
         base/uplinks.c
         sys/compat.c
+        sys/config_text.c
         sys/edge_mem.c
         sys/endpoint.c
         sys/json_text.c

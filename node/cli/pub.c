@@ -13,6 +13,7 @@
 #include "node/runtime/network.h"
 #include "node/runtime/peer_send.h"
 #include "node/runtime/watch.h"
+#include "node/sys/config_text.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
@@ -278,10 +279,30 @@ static tf_slice client_id(const pub *p, tf_slice body, char hash[2 * SHA256_DIGE
     TF_UNREACHABLE();
 }
 
+/* Names a mistake that the quoted line does not show. */
+static const char *hidden_fault(tf_slice line)
+{
+    if (line.len == 0) {
+        return " (the line is blank)";
+    }
+    return memchr(line.data, '\r', line.len) != NULL ? " (it has a carriage return; end lines with LF or CRLF)" : "";
+}
+
+/* A line that is its own id can contain neither a byte order mark nor the CR of CRLF, so they are the editor's. */
+static tf_slice without_editor_marks(tf_slice line)
+{
+    line = tf_config_text_of(line).rest;
+    if (line.len > 0 && line.data[line.len - 1] == '\r') {
+        line.len--;
+    }
+    return line;
+}
+
 static void bad_id(pub *p, tf_slice id)
 {
-    p->input.code = tf_usage("pub", "invalid client id '%.*s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
-                       (int)(id.len < 200 ? id.len : 200), (const char *)id.data, TF_CLIENT_ID_MAX);
+    p->input.code = tf_usage("pub", "invalid client id '%.*s'%s: expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
+                       (int)(id.len < 200 ? id.len : 200), (const char *)id.data,
+                       p->ids == PUB_IDS_LINE ? hidden_fault(id) : "", TF_CLIENT_ID_MAX);
 }
 
 static void too_long(pub *p)
@@ -339,6 +360,9 @@ static bool take(pub *p, tf_slice body)
     if (p->ids == PUB_IDS_GIVEN && p->input.taken > 0) {
         p->code = tf_usage("pub", "--id applies to a single message, but the input has more; use --id-from");
         return false;
+    }
+    if (p->ids == PUB_IDS_LINE) {
+        body = without_editor_marks(body);
     }
     tf_remote_send_args send = {.client_id = client_id(p, body, hash),
                                 .meta = tf_slice_str(p->meta),

@@ -4,6 +4,7 @@
 #define TF_NODE_CONFIG_INTERNAL_H
 
 #include "node/config/config_keys.h"
+#include "node/sys/config_text.h"
 
 #define CONFIG_NUMBER_MAX 64u /* room for a number with its unit and a NUL */
 #define CONFIG_HEAD_MAX 256u  /* of a section, between its brackets */
@@ -22,7 +23,7 @@ typedef struct config_parser {
     const tf_ticket *enroll; /* of --enroll, or NULL */
     bool no_memory;
 
-    tf_slice text; /* not read yet */
+    tf_config_text text; /* not read yet */
     unsigned line;
     tf_slice rest;              /* of a line that is longer than what inih takes at once */
     bool continued;             /* what inih has now is such a rest */
@@ -104,13 +105,9 @@ void tf_config_add_enrolling_peer(config_parser *p);
 /* Gives a peer with a ticket its key and URI. False: an error was reported. */
 bool tf_config_check_ticket(config_parser *p, size_t at);
 
-/* Without the blanks around it. */
-tf_slice tf_config_trim(tf_slice text);
 /* One more error. */
 void tf_config_complain(config_parser *p, unsigned line, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void tf_config_warn(config_parser *p, unsigned line, const char *format, ...) __attribute__((format(printf, 3, 4)));
-/* Compares without regard to case. */
-bool tf_config_is_word(tf_slice text, const char *word);
 
 /* Reports a path of the current pair that was probably not meant literally. */
 void tf_config_check_path(config_parser *p, const char *path, bool quoted);

@@ -13,33 +13,6 @@ static bool take_verbatim(config_parser *p, tf_slice line);
 
 /* -- lines --------------------------------------------------------------------------------------------------------- */
 
-static bool is_blank(uint8_t c)
-{
-    return c == ' ' || c == '\t' || c == '\r' || c == '\f' || c == '\v';
-}
-
-tf_slice tf_config_trim(tf_slice text)
-{
-    while (text.len > 0 && is_blank(text.data[0])) {
-        text = tf_slice_of(text.data + 1, text.len - 1);
-    }
-    while (text.len > 0 && is_blank(text.data[text.len - 1])) {
-        text.len--;
-    }
-    return text;
-}
-
-/* inih's rule for comments behind a value: a blank and a semicolon. */
-static tf_slice without_comment(tf_slice line)
-{
-    for (size_t i = 1; i < line.len; i++) {
-        if (line.data[i] == ';' && is_blank(line.data[i - 1])) {
-            return tf_config_trim(tf_slice_of(line.data, i));
-        }
-    }
-    return line;
-}
-
 /* The bracket that closes a head, or NULL. The quotes of a topic filter may hold brackets. */
 static const uint8_t *head_end(tf_slice line)
 {
@@ -104,7 +77,7 @@ static const char *mosquitto_hint(const config_parser *p, tf_slice name)
 static bool refuse_mosquitto_line(config_parser *p, tf_slice line)
 {
     tf_slice name = tf_slice_of(line.data, 0);
-    while (name.len < line.len && !is_blank(line.data[name.len])) {
+    while (name.len < line.len && !tf_config_is_blank(line.data[name.len])) {
         name.len++;
     }
     tf_slice value = tf_config_trim(tf_slice_of(line.data + name.len, line.len - name.len));
@@ -119,7 +92,7 @@ static bool refuse_mosquitto_line(config_parser *p, tf_slice line)
 static tf_slice check_line(config_parser *p, tf_slice line)
 {
     static const tf_slice empty = {NULL, 0};
-    bool indented = line.len > 0 && is_blank(line.data[0]);
+    bool indented = line.len > 0 && tf_config_is_blank(line.data[0]);
     line = tf_config_trim(line);
     if (memchr(line.data, '\r', line.len) != NULL) {
         tf_config_warn(p, p->line, "a carriage return alone does not end a line; save the file with LF or CRLF");
@@ -134,7 +107,7 @@ static tf_slice check_line(config_parser *p, tf_slice line)
     if (take_verbatim(p, line)) {
         return empty;
     }
-    line = without_comment(line);
+    line = tf_config_without_comment(line);
     if (memmem(line.data, line.len, "\u00a0", 2) != NULL) {
         tf_config_warn(p, p->line, "the line contains a no-break space, which does not count as a space");
     }
@@ -148,16 +121,6 @@ static tf_slice check_line(config_parser *p, tf_slice line)
     return line;
 }
 
-static tf_slice take_line(tf_slice *text)
-{
-    const uint8_t *end = memchr(text->data, '\n', text->len);
-    size_t len = end == NULL ? text->len : (size_t)(end - text->data);
-    tf_slice line = tf_slice_of(text->data, len);
-    size_t taken = end == NULL ? len : len + 1;
-    *text = tf_slice_of(text->data + taken, text->len - taken);
-    return line;
-}
-
 /* Where a long line can be cut so that inih takes both parts as they are: not at a blank, nor before what begins a
  * comment. */
 static size_t cut_at(tf_slice line, size_t cap)
@@ -166,7 +129,7 @@ static size_t cut_at(tf_slice line, size_t cap)
     if (n > cap) {
         for (n = cap; n > 0; n--) {
             uint8_t next = line.data[n];
-            if (!is_blank(line.data[n - 1]) && !is_blank(next) && next != ';' && next != '#') {
+            if (!tf_config_is_blank(line.data[n - 1]) && !tf_config_is_blank(next) && next != ';' && next != '#') {
                 break;
             }
         }
@@ -190,11 +153,11 @@ static char *next_line(char *out, int size, void *stream)
     p->continued = p->rest.len > 0;
     if (p->continued) {
         *at++ = ' ';
-    } else if (p->text.len == 0) {
+    } else if (p->text.rest.len == 0) {
         return NULL;
     } else {
         p->line++;
-        p->rest = check_line(p, take_line(&p->text));
+        p->rest = check_line(p, tf_config_take_line(&p->text));
     }
     size_t n = cut_at(p->rest, cap);
     n = n < p->rest.len ? n : p->rest.len;
@@ -342,25 +305,15 @@ static bool continue_list(config_parser *p, tf_slice line, bool indented)
     return true;
 }
 
-/* The text before the first = or :, or all of it. */
-static tf_slice before_separator(tf_slice line)
-{
-    size_t len = 0;
-    while (len < line.len && line.data[len] != '=' && line.data[len] != ':') {
-        len++;
-    }
-    return tf_slice_of(line.data, len);
-}
-
 /* Looks ahead, because this key decides how the section's push and pull are read. */
-static bool section_has_broker(tf_slice text)
+static bool section_has_broker(tf_config_text text)
 {
-    while (text.len > 0) {
-        tf_slice line = tf_config_trim(take_line(&text));
+    while (text.rest.len > 0) {
+        tf_slice line = tf_config_trim(tf_config_take_line(&text));
         if (line.len > 0 && line.data[0] == '[') {
             return false;
         }
-        if (tf_config_is_word(tf_config_trim(before_separator(line)), "broker")) {
+        if (tf_config_is_word(tf_config_trim(tf_config_before_separator(line)), "broker")) {
             return true;
         }
     }
@@ -370,7 +323,7 @@ static bool section_has_broker(tf_slice text)
 /* Takes a value with topics or a literal name past inih, which would end it at " ;" even in quotes. */
 static bool take_verbatim(config_parser *p, tf_slice line)
 {
-    tf_slice name = before_separator(line);
+    tf_slice name = tf_config_before_separator(line);
     const config_key *key = p->in_section && name.len < line.len ? find_key(p, tf_config_trim(name)) : NULL;
     if (key == NULL ||
         !((p->has_broker && key->type == CONFIG_TYPE_BRIDGE_RULE) || tf_config_is_list_of(key, TF_LIST_DENIED_NAMES))) {
@@ -452,13 +405,6 @@ static tf_err parse(config_parser *p)
     return p->errors->count == 0 ? TF_OK : TF_ERR_USAGE;
 }
 
-/* Less the byte order mark that some editors put in front. */
-static tf_slice without_mark(const char *text)
-{
-    static const char mark[] = "\xef\xbb\xbf";
-    return tf_slice_str(strncmp(text, mark, sizeof(mark) - 1) == 0 ? text + sizeof(mark) - 1 : text);
-}
-
 tf_err tf_config_parse(tf_config **out, const char *path, const char *text, tf_config_errors *errors)
 {
     return tf_config_parse_enrolling(out, path, text, NULL, errors);
@@ -485,7 +431,10 @@ tf_err tf_config_parse_enrolling(tf_config **out, const char *path, const char *
     p->config = config;
     p->errors = errors;
     p->enroll = ticket;
-    p->text = without_mark(text);
+    p->text = tf_config_text_of(tf_slice_str(text));
+    if (p->text.has_cr_ends && strchr(text, '\n') != NULL) {
+        tf_config_warn(p, 1, "some lines end with a carriage return alone, and others with a line feed");
+    }
     err = parse(p);
     if (err != TF_OK) {
         goto out;

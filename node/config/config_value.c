@@ -2,7 +2,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "handshake/node_id.h"
 #include "node/config/config_internal.h"
@@ -14,11 +13,6 @@
 #define TIB (KIB * KIB * KIB * KIB)
 #define DAY (86400 * TF_SECOND)
 #define KEYWORD_VALUES 6u
-
-bool tf_config_is_word(tf_slice text, const char *word)
-{
-    return text.len == strlen(word) && (text.len == 0 || strncasecmp((const char *)text.data, word, text.len) == 0);
-}
 
 void tf_config_store_value(const config_key *key, void *record, uint64_t value)
 {
@@ -238,34 +232,10 @@ static tf_err set_number(const config_key *key, void *record, tf_slice value, ch
     return err;
 }
 
-/* Removes the quotes around a value and a # comment after it. */
-static tf_err unwrap(tf_slice *value, char why[TF_WHY_MAX])
-{
-    const uint8_t *text = value->data;
-    if (value->len == 0 || (text[0] != '"' && text[0] != '\'')) {
-        size_t len = 0;
-        while (len < value->len && !(text[len] == '#' && (len == 0 || text[len - 1] <= ' '))) {
-            len++;
-        }
-        *value = tf_config_trim(tf_slice_of(text, len));
-        return TF_OK;
-    }
-    const uint8_t *end = memchr(text + 1, text[0], value->len - 1);
-    if (end == NULL) {
-        return tf_why(why, "the closing quote is missing, or follows \" ;\", which starts a comment");
-    }
-    size_t len = (size_t)(end - text) - 1;
-    tf_slice rest = tf_config_trim(tf_slice_of(end + 1, value->len - len - 2));
-    *value = tf_config_trim(tf_slice_of(text + 1, len));
-    return rest.len == 0 || rest.data[0] == '#' || rest.data[0] == ';'
-               ? TF_OK
-               : tf_why(why, "unexpected %s after the closing quote", tf_quote(rest).text);
-}
-
 /* The value may hold a password, so no error quotes it. */
 static tf_err set_url(char out[TF_CONFIG_URL_MAX], tf_slice value, char why[TF_WHY_MAX])
 {
-    if (unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= TF_CONFIG_URL_MAX) {
+    if (tf_config_unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= TF_CONFIG_URL_MAX) {
         return tf_why(why, "expected a URL of 1 to %u bytes, with or without quotes", TF_CONFIG_URL_MAX - 1);
     }
     memcpy(out, value.data, value.len);
@@ -276,7 +246,7 @@ static tf_err set_url(char out[TF_CONFIG_URL_MAX], tf_slice value, char why[TF_W
 /* A user name may hold a credential, so no error quotes it. */
 static tf_err set_mqtt_text(char *out, size_t size, tf_slice value, char why[TF_WHY_MAX])
 {
-    if (unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= size || !tf_mqtt_string_is_valid(value)) {
+    if (tf_config_unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= size || !tf_mqtt_string_is_valid(value)) {
         return tf_why(why, "expected 1 to %zu bytes of UTF-8, with or without quotes", size - 1);
     }
     memcpy(out, value.data, value.len);
@@ -293,7 +263,7 @@ static tf_err add_rule(const config_key *key, config_parser *p, tf_config_bridge
         return tf_config_add_broker_rule(is_push ? &bridge->broker.push : &bridge->broker.pull, value, p->pair_line,
                                          why);
     }
-    if (unwrap(&value, why) != TF_OK) {
+    if (tf_config_unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
     return tf_config_add_bridge_rule(is_push ? &bridge->push : &bridge->pull, value, p->pair_line, why);
@@ -306,7 +276,7 @@ static tf_err add_to_list(const config_key *key, config_parser *p, tf_config_lis
     if (tf_config_is_list_of(key, TF_LIST_DENIED_NAMES)) {
         return tf_config_add_denied_name(p, list, value, why);
     }
-    if (p != NULL && unwrap(&value, why) != TF_OK) {
+    if (p != NULL && tf_config_unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
     if (tf_config_is_list_of(key, TF_LIST_DENIED)) {
@@ -323,7 +293,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     bool literal = p == NULL || key->type == CONFIG_TYPE_ACCESS || key->type == CONFIG_TYPE_URL ||
                    key->type == CONFIG_TYPE_BRIDGE_RULE || key->type == CONFIG_TYPE_MQTT_TEXT ||
                    key->type == CONFIG_TYPE_LIST || (is_path && !quoted); /* may hold # and ' */
-    if (!literal && unwrap(&value, why) != TF_OK) {
+    if (!literal && tf_config_unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
     switch (key->type) {

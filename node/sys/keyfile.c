@@ -32,7 +32,7 @@ static tf_err join(char out[TF_PATH_MAX], const char *directory, size_t len, con
 }
 
 static tf_err below_home(char out[TF_PATH_MAX], const char *variable, const char *home_rest, const char *rest,
-                         char why[TF_WHY_MAX])
+                         const char *remedy, char why[TF_WHY_MAX])
 {
     const char *directory = directory_of(variable);
     const char *home = directory_of("HOME");
@@ -41,8 +41,7 @@ static tf_err below_home(char out[TF_PATH_MAX], const char *variable, const char
         return join(out, directory, strlen(directory), rest, why);
     }
     if (home == NULL) {
-        return tf_why(why, "neither $%s nor $HOME is set to an absolute path: give the location on the command line",
-                      variable);
+        return tf_why(why, "neither $%s nor $HOME is set to an absolute path: %s", variable, remedy);
     }
     (void)snprintf(both, sizeof(both), "%s%s", home_rest, rest);
     return join(out, home, strlen(home), both, why);
@@ -53,7 +52,8 @@ tf_err tf_keyfile_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
     if (out == NULL) {
         return tf_why(why, "a required argument is NULL");
     }
-    return below_home(out, "XDG_CONFIG_HOME", "/.config", "/twofold/key", why);
+    return below_home(out, "XDG_CONFIG_HOME", "/.config", "/twofold/key",
+                      "name the key file with -i, or with the option identity in a program", why);
 }
 
 tf_err tf_data_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
@@ -65,7 +65,7 @@ tf_err tf_data_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
     if (state != NULL) {
         return join(out, state, strcspn(state, ":"), "", why); /* systemd separates several with colons */
     }
-    return below_home(out, "XDG_STATE_HOME", "/.local/state", "/twofold", why);
+    return below_home(out, "XDG_STATE_HOME", "/.local/state", "/twofold", "name the data directory with --data", why);
 }
 
 static tf_err failed(char why[TF_WHY_MAX], const char *what, const char *path)

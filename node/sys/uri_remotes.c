@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "node/base/name.h"
+#include "node/sys/config_text.h"
 #include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/secret_file.h"
@@ -46,42 +47,52 @@ static tf_err checked_path_of(char out[TF_PATH_MAX], const char *name, char why[
     return path_of(out, name, strlen(name), why);
 }
 
-static tf_slice trim(const uint8_t *start, const uint8_t *end)
+/* Paths are saved without quotes, so the name of an existing file stays whole even if it seems to have a comment. */
+static bool names_a_file(tf_slice value)
 {
-    while (start < end && isspace(*start)) {
-        start++;
+    char path[TF_PATH_MAX] = "";
+    if (value.len == 0 || value.len >= sizeof(path) || value.data[0] != '/') {
+        return false;
     }
-    while (start < end && isspace(end[-1])) {
-        end--;
-    }
-    return tf_slice_of(start, (size_t)(end - start));
+    memcpy(path, value.data, value.len);
+    return access(path, F_OK) == 0;
 }
 
 /* Returns what is wrong with the line, or NULL. It never quotes the line, which may contain a password. */
 static const char *parse_line(tf_saved_remote *out, tf_slice line)
 {
+    static const char expected[] = "expected uri = URI or identity = PATH, in UTF-8";
     if (line.len > strlen(FORMER) && memcmp(line.data, FORMER, strlen(FORMER)) == 0) {
-        out->has_former =
-            tf_node_id_parse(&out->former, trim(line.data + strlen(FORMER), line.data + line.len)) == TF_OK;
+        const tf_slice id = tf_slice_of(line.data + strlen(FORMER), line.len - strlen(FORMER));
+        out->has_former = tf_node_id_parse(&out->former, tf_config_trim(id)) == TF_OK;
     }
-    if (line.len == 0 || line.data[0] == '#') {
+    if (line.len == 0 || line.data[0] == '#' || line.data[0] == ';') {
         return NULL;
     }
-    const uint8_t *equals = memchr(line.data, '=', line.len);
-    tf_slice key = trim(line.data, equals != NULL ? equals : line.data);
-    bool is_uri = tf_slice_eq(key, tf_slice_str("uri"));
-    if (equals != NULL && tf_slice_eq(key, tf_slice_str("enrolled"))) {
-        const tf_slice name = trim(equals + 1, line.data + line.len);
-        if (!tf_peer_name_is_valid(name) || out->enrolled[0] != '\0') {
+    const tf_slice before = tf_config_before_separator(line);
+    if (before.len == line.len) {
+        return expected;
+    }
+    const tf_slice key = tf_config_trim(before);
+    const tf_slice whole = tf_config_trim(tf_slice_of(line.data + before.len + 1, line.len - before.len - 1));
+    tf_slice value = tf_config_without_comment(whole);
+    if (tf_config_unwrap(&value, NULL) != TF_OK) {
+        return "the closing quote is missing, or text follows it";
+    }
+    if (value.len < whole.len && names_a_file(whole)) {
+        value = whole;
+    }
+    if (tf_config_is_word(key, "enrolled")) {
+        if (!tf_peer_name_is_valid(value) || out->enrolled[0] != '\0') {
             return "enrolled must be given once, and be a name of " TF_PEER_NAME_RULE;
         }
-        memcpy(out->enrolled, name.data, name.len);
+        memcpy(out->enrolled, value.data, value.len);
         return NULL;
     }
-    if (equals == NULL || (!is_uri && !tf_slice_eq(key, tf_slice_str("identity")))) {
-        return "expected uri = URI or identity = PATH, in UTF-8";
+    const bool is_uri = tf_config_is_word(key, "uri");
+    if (!is_uri && !tf_config_is_word(key, "identity")) {
+        return expected;
     }
-    tf_slice value = trim(equals + 1, line.data + line.len);
     char *field = is_uri ? out->uri : out->identity;
     if (field[0] != '\0') {
         return "the setting is given twice";
@@ -100,15 +111,12 @@ tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX
 {
     tf_target uri;
     memset(out, 0, sizeof(*out));
-    size_t at = text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
-    for (unsigned number = 1; at < text.len; number++) {
-        const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
-        end = end != NULL ? end : text.data + text.len;
-        const char *problem = parse_line(out, trim(text.data + at, end));
+    tf_config_text lines = tf_config_text_of(text);
+    for (unsigned number = 1; lines.rest.len > 0; number++) {
+        const char *problem = parse_line(out, tf_config_trim(tf_config_take_line(&lines)));
         if (problem != NULL) {
             return tf_why(why, "line %u: %s", number, problem);
         }
-        at = (size_t)(end - text.data) + 1;
     }
     return out->uri[0] == '\0' ? tf_why(why, "it has no line uri = URI") : tf_target_parse_literal(&uri, out->uri, why);
 }

@@ -47,7 +47,7 @@ TF_MUST_CHECK tf_err tf_saved_remote_set_relays(tf_saved_remote *remote, const t
                                                 char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const char *path, char why[TF_WHY_MAX]);
 
-/* Parses the contents of a remote's file. Comments, CRLF and a UTF-8 byte order mark are allowed. */
+/* Parses the contents of a remote's file, which has the syntax of a configuration. */
 TF_MUST_CHECK tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX]);
 /* The length of the first option. After a relay, "?" also ends it, because scripts append "?NAME=VALUE" to a printed URI
  * that may have via= already. Elsewhere "?" can be part of a glob or a password. */
