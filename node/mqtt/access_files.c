@@ -127,26 +127,36 @@ static void check_crls(tf_mqtt_files *files, const tf_config_mqtt_listener *list
     }
 }
 
+bool tf_mqtt_files_admit_nobody(const tf_mqtt_files *files, const tf_config *config,
+                                const tf_config_mqtt_listener *listener, char why[TF_WHY_MAX])
+{
+    bool needs_password =
+        listener->tls_ca[0] != '\0' ? listener->require_password : !tf_config_mqtt_admits_anonymous(config, listener);
+    bool has_logins = !needs_password || config->gateway.token_secrets.count + config->gateway.token_keys.count > 0;
+    (void)tf_why(why, "nobody can log in except with a token from `twofold token`; add users to a password_file, or %s",
+                 listener->require_password ? "remove require_password" : "set tls_ca or anonymous = yes");
+    return listener->addresses.count > 0 && !has_logins && tf_mqtt_passwords_decoy(files->passwords) == NULL;
+}
+
+bool tf_mqtt_files_have_doubtful_rule(const tf_mqtt_files *files, char why[TF_WHY_MAX])
+{
+    const unsigned line = tf_mqtt_acl_doubtful_line(files->acl);
+    (void)tf_why(why, "line %u: a no-break space or a trailing comment is part of the topic or name", line);
+    return line != 0;
+}
+
 void tf_mqtt_files_check(const tf_config *config, const tf_config_mqtt_listener *listener, tf_findings *findings)
 {
     char why[TF_WHY_MAX];
     tf_mqtt_files files = {0};
-    bool needs_password =
-        listener->tls_ca[0] != '\0' ? listener->require_password : !tf_config_mqtt_admits_anonymous(config, listener);
-    bool has_logins = !needs_password || config->gateway.token_secrets.count + config->gateway.token_keys.count > 0;
     if (load(&files, PASSWORDS, listener->password_file, why) != TF_OK) {
         tf_findings_error(findings, tf_config_mqtt_label_of(listener->name, "password_file").text, why);
-    } else if (listener->addresses.count > 0 && !has_logins && tf_mqtt_passwords_decoy(files.passwords) == NULL) {
-        (void)tf_why(why,
-                     "nobody can log in except with a token from `twofold token`; add users to a password_file, or %s",
-                     listener->require_password ? "remove require_password" : "set tls_ca or anonymous = yes");
+    } else if (tf_mqtt_files_admit_nobody(&files, config, listener, why)) {
         tf_findings_warn(findings, tf_config_mqtt_label_of(listener->name, "").text, why);
     }
     if (load(&files, ACL, listener->acl_file, why) != TF_OK) {
         tf_findings_error(findings, tf_config_mqtt_label_of(listener->name, "acl_file").text, why);
-    } else if (tf_mqtt_acl_doubtful_line(files.acl) != 0) {
-        (void)tf_why(why, "line %u: a no-break space or a trailing comment is part of the topic or name",
-                     tf_mqtt_acl_doubtful_line(files.acl));
+    } else if (tf_mqtt_files_have_doubtful_rule(&files, why)) {
         tf_findings_warn(findings, tf_config_mqtt_label_of(listener->name, "acl_file").text, why);
     }
     check_crls(&files, listener, findings);

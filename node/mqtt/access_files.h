@@ -25,6 +25,10 @@ typedef struct tf_mqtt_files {
 TF_MUST_CHECK tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt_listener *config,
                                         char why[TF_WHY_MAX]);
 void tf_mqtt_files_clear(tf_mqtt_files *files);
+/* Likely mistakes in files that have loaded. If the result is true, `why` has the warning. */
+bool tf_mqtt_files_admit_nobody(const tf_mqtt_files *files, const tf_config *config,
+                                const tf_config_mqtt_listener *listener, char why[TF_WHY_MAX]);
+bool tf_mqtt_files_have_doubtful_rule(const tf_mqtt_files *files, char why[TF_WHY_MAX]);
 /* For `twofold check`. It also warns if nobody, or more clients than intended, can log in. */
 void tf_mqtt_files_check(const tf_config *config, const tf_config_mqtt_listener *listener, tf_findings *findings);
 

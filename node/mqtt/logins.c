@@ -98,6 +98,26 @@ tf_mqtt_logins *tf_mqtt_logins_new(const tf_front_host *host, tf_hub *hub)
     return logins;
 }
 
+/* The same as those of `twofold check`. */
+static void log_warnings(tf_log *log, const tf_mqtt_files *files, const tf_config *config,
+                         const tf_config_mqtt_listener *listener)
+{
+    char why[TF_WHY_MAX];
+    const char *warning = tf_mqtt_authorities_warning(files->authorities, tf_edge_wall_ms());
+    if (warning != NULL) {
+        TF_LOG(log, TF_LOG_WARN, "mqtt_crl_warning", NULL, tf_log_str("why", warning),
+               tf_log_str("file", listener->tls_crl[0] != '\0' ? listener->tls_crl : listener->tls_ca));
+    }
+    if (tf_mqtt_files_admit_nobody(files, config, listener, why)) {
+        TF_LOG(log, TF_LOG_WARN, "config_warning", NULL, tf_log_str("why", why),
+               tf_log_str("section", tf_config_mqtt_label_of(listener->name, "").text));
+    }
+    if (tf_mqtt_files_have_doubtful_rule(files, why)) {
+        TF_LOG(log, TF_LOG_WARN, "config_warning", NULL, tf_log_str("why", why),
+               tf_log_str("file", listener->acl_file));
+    }
+}
+
 static tf_err load_policy(policy *out, const tf_mqtt_logins *logins, const tf_config *config,
                           const tf_config_mqtt_listener *listener, char why[TF_WHY_MAX])
 {
@@ -107,10 +127,8 @@ static tf_err load_policy(policy *out, const tf_mqtt_logins *logins, const tf_co
                     .requires_password = listener->require_password};
     memcpy(out->name, listener->name, sizeof(out->name));
     tf_err err = tf_mqtt_files_load(&out->files, listener, why);
-    const char *warning = err == TF_OK ? tf_mqtt_authorities_warning(out->files.authorities, tf_edge_wall_ms()) : NULL;
-    if (warning != NULL) {
-        TF_LOG(logins->host->log, TF_LOG_WARN, "mqtt_crl_warning", NULL, tf_log_str("why", warning),
-               tf_log_str("file", listener->tls_crl[0] != '\0' ? listener->tls_crl : listener->tls_ca));
+    if (err == TF_OK) {
+        log_warnings(logins->host->log, &out->files, config, listener);
     }
     return err;
 }
