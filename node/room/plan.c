@@ -7,6 +7,7 @@
 #define SEGMENTS_KEPT 6u              /* so much may still be in the commit log, where a trim frees nothing, */
 #define KEPT_MAX ((uint64_t)32 << 20) /* but no more than the log holds ahead of the index */
 #define SEGMENTS_ALLOCATED 4u         /* three that the log writes out in advance, and the spare */
+#define SMALL_MAX ((uint64_t)4 << 20) /* a quarter of a default segment, which the log has even on a full disk */
 #define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
 #define LIMIT_SLACK 16u               /* retention leaves a channel a little below its limit */
 #define CROWDED_LEAST 3u              /* of the headroom; half of that still holds three default segments */
@@ -40,23 +41,20 @@ uint64_t tf_room_headroom(uint64_t size)
     return least(size / HEADROOM_SHARE, HEADROOM_MAX);
 }
 
-/* What the store could take. */
+/* What the store could take. Sizes are estimates, so their sum can exceed the disk. */
 static uint64_t usable_by(const tf_room_facts *facts, const channels *all)
 {
     uint64_t usable = facts->free;
     for (size_t i = 0; i < all->count; i++) {
-        usable += all->list[i].size;
+        usable += all->list[i].size + all->list[i].arriving + all->list[i].keys;
     }
-    return usable;
+    return least(usable, facts->size);
 }
 
 /* Where other files fill most of a disk, the whole headroom would leave little to the channels. */
 static uint64_t room_to_keep(const tf_room_facts *facts, const channels *all)
 {
-    uint64_t usable = usable_by(facts, all);
-    for (size_t i = 0; i < all->count; i++) {
-        usable += all->list[i].arriving + all->list[i].keys;
-    }
+    const uint64_t usable = usable_by(facts, all);
     const uint64_t headroom = tf_room_headroom(facts->size);
     if (facts->segment_size == 0 || usable >= facts->size / 2) {
         return headroom;
@@ -169,14 +167,15 @@ static uint64_t held_by_those_up_to(const channels *all, uint64_t level)
 /* A channel is large if it holds more than the room. So are many smaller ones that exceed it together. The limit is
  * half their size, because otherwise they would take turns as the smallest, and fill the store.
  *
- * The log's segments take their space in any case. So no channel is to blame while all would fit into them, and a small
- * one can go on when another program has left no room at all. */
+ * The log's segments take their space in any case. So no channel is to blame while all are small beside them, and a
+ * small one can go on when another program has left no room at all. */
 static uint64_t find_large(const channels *all, uint64_t room, uint64_t segment_size)
 {
-    if (held_by_those_up_to(all, UINT64_MAX) <= SEGMENTS_ALLOCATED * segment_size) {
-        return UINT64_MAX;
+    const uint64_t blameless = least(SEGMENTS_ALLOCATED * segment_size, SMALL_MAX);
+    if (held_by_those_up_to(all, UINT64_MAX) <= blameless) {
+        return most(room, blameless);
     }
-    const uint64_t fits = most(room, segment_size);
+    const uint64_t fits = most(room, least(segment_size, SMALL_MAX));
     return find_level(all, held_by_those_up_to, fits + 1, 2 * fits) / 2;
 }
 

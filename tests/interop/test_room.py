@@ -219,6 +219,31 @@ def test_disk_full_of_other_files_serves_a_large_and_a_quiet_channel(world):
         relay.send("gps", 100).ends(lib.OK)
 
 
+def crowd(world, left):
+    disk = os.statvfs(world.path("disk"))
+    with open(world.path("disk/filler"), "wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, disk.f_bavail * disk.f_frsize - left)
+
+
+def test_large_disk_that_is_crowded_at_the_start_has_room_for_both_kinds_of_channel(world):
+    with machine.small_disk(world, "1100m"):  # its usual segments would take all that is left
+        crowd(world, SIZE)
+        relay = gateway(world, "")
+        relay.send("cam", SIZE // 4 // FRAME, FRAME).ends(lib.OK)
+        relay.fill("cam")
+        relay.send("gps", 5000).ends(lib.OK)
+
+
+def test_large_disk_that_another_program_fills_later_keeps_room_for_a_quiet_channel(world):
+    with machine.small_disk(world, "1100m"):
+        relay = gateway(world, "")
+        relay.send("gps").ends(lib.OK)
+        until(lambda: len(os.listdir(world.path("disk/relay/log"))), lambda files: files >= 3)
+        crowd(world, SIZE // 2)
+        relay.fill("cam")
+        relay.send("gps", 5000).ends(lib.OK)
+
+
 def check_many_channels_leave_room_for_a_quiet_one(world, store):
     names = [f"cam{number}" for number in range(100)]
     relay = gateway(world, store, '[channel "*"]\nread = any\nwrite = any\nmax_bytes = 1GiB\n' +

@@ -139,9 +139,21 @@ void tf_disk_store_measure(tf_disk_store *store)
     }
 }
 
-tf_disk_space tf_disk_store_space(const tf_disk_store *store)
+/* The log's current and next segment are allocated already, so their records take free space only later. */
+static uint64_t bytes_to_copy(tf_disk_store *store)
 {
-    return (tf_disk_space){atomic_load(&store->disk_size), atomic_load(&store->disk_free), store->config.segment_size};
+    (void)pthread_mutex_lock(&store->mutex);
+    const uint64_t unapplied = store->to_apply_bytes;
+    (void)pthread_mutex_unlock(&store->mutex);
+    return unapplied < 2 * store->config.segment_size ? unapplied : 2 * store->config.segment_size;
+}
+
+tf_disk_space tf_disk_store_space(tf_disk_store *store)
+{
+    const uint64_t measured = atomic_load(&store->disk_free);
+    const uint64_t promised = measured < tf_disk_backlog_reserve(store) ? bytes_to_copy(store) : 0;
+    return (tf_disk_space){atomic_load(&store->disk_size), measured > promised ? measured - promised : 0,
+                           store->config.segment_size};
 }
 
 bool tf_disk_store_has_news(const tf_disk_store *store)
@@ -263,24 +275,62 @@ static tf_err start_threads(tf_disk_store *store, char why[TF_WHY_MAX])
 #define SMALL_LOG_SEGMENTS 12u
 /* To apply the largest message on a full disk takes three times its size. The spare has that if the disk can afford it. */
 #define LARGEST_APPLY_BYTES ((uint64_t)3584 << 10)
+/* Where other files fill most of the disk, the log and the spare take about a sixth of the rest. */
+#define SEGMENTS_PER_REST 32u
 
-static uint64_t default_segment_size(uint64_t disk_size)
+/* False: the size is unknown, or the folder has so many files that the store is large in any case. */
+static bool add_folder_size(const tf_files *files, const char *folder, uint64_t *sum)
 {
-    uint64_t size = disk_size / SEGMENTS_PER_DISK / TF_LOG_SEGMENT_SIZE_MIN * TF_LOG_SEGMENT_SIZE_MIN;
-    if (disk_size == 0 || size > TF_LOG_SEGMENT_SIZE) {
+    tf_file_name names[2 * SEGMENTS_PER_REST];
+    const size_t capacity = sizeof(names) / sizeof(names[0]);
+    size_t count = 0;
+    const tf_err err = files->table->list(files->ctx, folder, names, capacity, &count);
+    if (err != TF_OK || count > capacity) {
+        return err == TF_ERR_CLOSED;
+    }
+    for (size_t i = 0; i < count; i++) {
+        char path[2 * sizeof(tf_file_name)];
+        tf_file *file = NULL;
+        uint64_t size = 0;
+        (void)snprintf(path, sizeof(path), "%s%s%.*s", folder, folder[0] != '\0' ? "/" : "", (int)TF_FILE_NAME_MAX,
+                       names[i].text);
+        if (tf_files_open(files, path, TF_FILE_READ, &file) == TF_OK &&
+            files->table->size(files->ctx, file, &size) == TF_OK) {
+            *sum += size;
+        }
+        tf_files_close(files, file);
+    }
+    return true;
+}
+
+static uint64_t default_segment_size(const tf_disk_store *store)
+{
+    uint64_t size = store->disk_size / SEGMENTS_PER_DISK;
+    uint64_t rest = store->disk_free;
+    if (store->disk_size == 0) {
         return TF_LOG_SEGMENT_SIZE;
     }
+    if (size > TF_LOG_SEGMENT_SIZE) {
+        size = TF_LOG_SEGMENT_SIZE;
+    }
+    const bool may_be_crowded = rest / SEGMENTS_PER_REST < size && add_folder_size(&store->files, "", &rest) &&
+                                add_folder_size(&store->files, TF_LOG_FOLDER, &rest);
+    if (may_be_crowded && rest / SEGMENTS_PER_REST < size) {
+        size = rest / SEGMENTS_PER_REST;
+    }
+    size -= size % TF_LOG_SEGMENT_SIZE_MIN;
     return size < TF_LOG_SEGMENT_SIZE_MIN ? TF_LOG_SEGMENT_SIZE_MIN : size;
 }
 
+/* Call it before SQLite has the index open, because closing a file drops the process's locks on it. */
 static void fit_to_disk(tf_disk_store *store)
 {
     tf_disk_store_measure(store);
-    atomic_store(&store->disk_free, atomic_load(&store->disk_size));
     const bool is_chosen = store->config.segment_size == 0;
     if (is_chosen) {
-        store->config.segment_size = default_segment_size(store->disk_size);
+        store->config.segment_size = default_segment_size(store);
     }
+    atomic_store(&store->disk_free, atomic_load(&store->disk_size));
     store->apply_unit =
         store->config.segment_size < TF_DISK_APPLY_UNIT ? (size_t)store->config.segment_size : TF_DISK_APPLY_UNIT;
     store->spare_min = 2 * (uint64_t)store->apply_unit;

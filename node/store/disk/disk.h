@@ -73,7 +73,7 @@ int tf_disk_store_fd(const tf_disk_store *store);
 uint64_t tf_disk_store_turns(const tf_disk_store *store);
 /* The index has no room for what is committed. Appends succeed until the log is used up too. */
 bool tf_disk_store_is_index_full(tf_disk_store *store);
-tf_disk_space tf_disk_store_space(const tf_disk_store *store);
+tf_disk_space tf_disk_store_space(tf_disk_store *store);
 /* Updates that now. It may wait for a network file system. Any thread. */
 void tf_disk_store_measure(tf_disk_store *store);
 /* poll would have a group to give. */

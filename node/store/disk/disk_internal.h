@@ -198,6 +198,14 @@ static inline size_t tf_disk_batch_bytes(const tf_disk_store *store)
     return store->wide_bytes > store->apply_unit ? store->wide_bytes : store->apply_unit;
 }
 
+/* On a tight disk, the index copies what the log holds. With large segments, that backlog could take all the room of the
+ * quiet channels. So with less than this free, the log stops growing, and its backlog counts as used. Six default
+ * segments exceed the room at which large channels refuse. */
+static inline uint64_t tf_disk_backlog_reserve(const tf_disk_store *store)
+{
+    return store->config.segment_size > TF_DISK_APPLY_UNIT ? 6 * (uint64_t)TF_LOG_SEGMENT_SIZE : 0;
+}
+
 /* -- disk.c -- */
 /* The path of SQLite's file. */
 const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH_MAX]);

@@ -292,7 +292,7 @@ static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
                                    .find_held = find_held,
                                    .labels = tf_disk_labels_write,
                                    .ctx = store,
-                                   .keep_free = 2 * store->apply_unit,
+                                   .keep_free = 2 * store->apply_unit + tf_disk_backlog_reserve(store),
                                    .keep_free_from = 3 * store->config.segment_size}; /* current, next, reserve */
     tf_err err = tf_db_applied(store->apply_db, &applied);
     if (err != TF_OK) {
