@@ -97,7 +97,7 @@ static tf_err load_identity(attachment *state, const char *path, const tf_named_
     char why[TF_WHY_MAX] = "";
     bool made = false;
     tf_target parsed;
-    tf_err err = path == NULL && uri != NULL ? tf_target_read(&parsed, uri, found) : TF_OK;
+    tf_err err = path == NULL && uri != NULL ? tf_target_read(&parsed, uri, true, found) : TF_OK;
     if (err != TF_OK) {
         return err;
     }

@@ -74,7 +74,7 @@ static const tf_named follow_table[FOLLOW_OPTIONS + 1] = {
 
 /* -- peers --------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX])
+tf_err tf_target_read(tf_target *out, const char *uri, bool waits, char key[TF_PATH_MAX])
 {
     char why[TF_WHY_MAX];
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
@@ -88,7 +88,7 @@ tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX])
     }
     tf_err err = tf_target_resolve(out, uri, key, why);
     if (err == TF_ERR_AGAIN) {
-        return tf_fail_code(TF_ERR_IO, "unreachable", "%s", why);
+        return waits ? TF_OK : tf_fail_code(TF_ERR_IO, "unreachable", "%s", why);
     }
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
@@ -150,6 +150,13 @@ tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_options_list o
     return err == TF_OK ? err : tf_fail(err, "spool %s: %s", dir, why);
 }
 
+static bool asks_to_wait(tf_options_list options)
+{
+    tf_named_value values[PEER_OPTIONS];
+    return tf_named_read(options, tf_peer_option_table, values) == TF_OK &&
+           (values[PEER_TIMEOUT].text != NULL || values[PEER_SPOOL].text != NULL);
+}
+
 tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out)
 {
     char key[TF_PATH_MAX];
@@ -162,7 +169,7 @@ tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options,
     }
     tf_err err = tf_named_check(options, (const tf_named *const[]){tf_peer_option_table, NULL});
     err = err != TF_OK ? err : tf_peer_options_read(options, &connect, &name);
-    err = err != TF_OK ? err : tf_target_read(&parsed, uri, key);
+    err = err != TF_OK ? err : tf_target_read(&parsed, uri, asks_to_wait(options), key);
     err = err != TF_OK ? err : tf_target_follow(node, uri, name);
     const bool is_new = err == TF_OK && tf_peer_find(node, &parsed.node) == NULL;
     err = err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);

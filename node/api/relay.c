@@ -1,6 +1,5 @@
 /* The blocking client. Each call runs the node until its own result arrives, and a thread runs it in between.
  * So every public function does its work between `enter` and `leave`. */
-#include <poll.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,9 +16,9 @@
 #include "node/runtime/peer.h"
 #include "node/runtime/remote.h"
 #include "node/runtime/spools.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/log_copy.h"
 
-#define LOCAL_PAUSE_MS 100            /* between two searches for a local relay that has not started yet */
 #define DIAL_PATIENCE (2 * TF_SECOND) /* a relay that still refuses the key has usually said so by then */
 #define RUN_EVERY (10 * TF_MS)        /* even while events are waiting, so that acks and keepalives leave */
 
@@ -254,6 +253,9 @@ static tf_err begin(tf_relay *relay, int timeout_ms, bool takes_messages)
         while (tf_node_next_event(relay->node, &event)) {
             (void)note(relay, &event);
         }
+        if (relay->peer != NULL && tf_local_relay_is_awaited(&relay->uri)) { /* the peer may have found it since */
+            relay->uri = *tf_peer_target(relay->peer);
+        }
         err = tf_peer_dial(relay->node, &relay->uri, &relay->options, &relay->peer);
         relay->is_stopped = err != TF_OK;
         relay->dialled_at = tf_edge_now();
@@ -338,24 +340,9 @@ static void free_relay(tf_relay *relay)
     free(relay);
 }
 
-/* Only `local` can be unreachable already here, since its key is not known before that relay runs. */
-static tf_err find_relay(tf_relay *relay, const char *uri, int *timeout_ms)
+static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
 {
     char key[TF_PATH_MAX];
-    tf_err err = tf_target_read(&relay->uri, uri, key);
-    while (err != TF_OK && strcmp(tf_error_code(), "unreachable") == 0 &&
-           (*timeout_ms < 0 || *timeout_ms > LOCAL_PAUSE_MS)) {
-        if (poll(NULL, 0, LOCAL_PAUSE_MS) < 0) {
-            return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted by a signal");
-        }
-        *timeout_ms -= *timeout_ms > 0 ? LOCAL_PAUSE_MS : 0;
-        err = tf_target_read(&relay->uri, uri, key);
-    }
-    return err;
-}
-
-static tf_err start(tf_relay *relay, const char *uri, tf_options_list options, int *timeout_ms)
-{
     static const tf_named *const tables[] = {tf_node_option_table, tf_peer_option_table, tf_limit_option_table, NULL};
     const char *name = NULL;
     tf_outbox_init(&relay->outbox);
@@ -373,7 +360,7 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options, i
     err = err != TF_OK ? err : tf_named_check(options, tables);
     relay->log_level = err != TF_OK ? TF_LOG_WARN : tf_node_log_level(options);
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
-    err = err != TF_OK ? err : find_relay(relay, uri, timeout_ms);
+    err = err != TF_OK ? err : tf_target_read(&relay->uri, uri, true, key);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
     err = err != TF_OK ? err : tf_fail_if(tf_relay_thread_new(&relay->thread, relay->node, run_between_calls, relay));
     return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
@@ -390,11 +377,14 @@ tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options
     if (relay == NULL) {
         return tf_fail_if(TF_ERR_NOMEM);
     }
-    tf_err err = start(relay, uri, options, &timeout_ms);
+    tf_err err = start(relay, uri, options);
     err = err != TF_OK ? err : begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : tf_peer_open_spool(relay->peer, &relay->uri, options);
     while (err == TF_OK && timeout_ms != 0 && !has_spool(relay) && event.type != TF_EVENT_CONNECTED) {
         err = pull(relay, &event);
+    }
+    if (err == TF_ERR_TIMEOUT && tf_local_relay_is_awaited(tf_peer_target(relay->peer))) {
+        err = tf_fail_code(TF_ERR_IO, "unreachable", TF_LOCAL_RELAY_ABSENT, relay->uri.local_port);
     }
     if (err != TF_OK) {
         free_relay(relay);

@@ -22,8 +22,9 @@ TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf
 TF_MUST_CHECK tf_err tf_peer_call_message(tf_peer *peer, const char *name, const tf_peer_message *message,
                                           tf_local *promise);
 
-/* NULL stands for $TWOFOLD_URI. `key` receives the path of a remote's key, or "". */
-TF_MUST_CHECK tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX]);
+/* NULL stands for $TWOFOLD_URI. `key` receives the path of a remote's key, or "". Unless the caller `waits`, a local
+ * relay that does not run is an error. */
+TF_MUST_CHECK tf_err tf_target_read(tf_target *out, const char *uri, bool waits, char key[TF_PATH_MAX]);
 /* Reads TICKET[?OPTIONS]. */
 TF_MUST_CHECK tf_err tf_target_read_ticket(tf_ticket *ticket, tf_target *uri, const char *text);
 /* Lets the node present the ticket in the text, or follow the relays of an enrolled remote. `name` may be NULL. */

@@ -166,6 +166,9 @@ typedef struct tf_cli_from {
     uint64_t value;
 } tf_cli_from;
 
+/* A default connect_timeout that never expires. TF_NEVER would also select the slow redials of an idle client. */
+#define TF_CLI_NO_CONNECT_LIMIT (TF_NEVER - 1)
+
 #define TF_CLI_FROM_FORMS                                                                                              \
     "last, a sequence number (1 or more), a duration ago such as 1h, or a date such as 2026-12-26T06:00:00Z"
 /* Also takes new and first. */

@@ -237,11 +237,12 @@ static int take_uri(tf_cli *cli, const char *uri)
     char why[TF_WHY_MAX];
     char *key = cli->remote_key[0] == '\0' ? cli->remote_key : NULL; /* doctor has resolved its remote already */
     const tf_err err = tf_target_resolve(&cli->uri, uri, key, why);
-    if (err == TF_ERR_AGAIN) {
+    const bool has_connect_timeout = cli->connect_timeout != 0 && cli->connect_timeout != TF_CLI_NO_CONNECT_LIMIT;
+    if (err == TF_ERR_AGAIN && !has_connect_timeout && cli->timeout == 0) {
         tf_complain(cli->command, "%s", why);
         return TF_EXIT_UNREACHABLE;
     }
-    if (err != TF_OK) {
+    if (err != TF_OK && err != TF_ERR_AGAIN) {
         return tf_usage(cli->command, "%s", why);
     }
     if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||

@@ -16,9 +16,6 @@
 #include "node/tunnel/udp.h"
 #include "paths/listener.h"
 
-/* A timeout that never expires. TF_NEVER would also select the slow redials of an idle client. */
-#define NO_CONNECT_LIMIT (TF_NEVER - 1)
-
 typedef struct forward {
     tf_cli cli;
     tf_bridges bridges;
@@ -129,7 +126,7 @@ static void on_answer(void *user, tf_pipe *pipe)
         tf_bridge_start(&f->bridges, pipe, f->in, f->out);
         return;
     }
-    if (f->cli.connect_timeout == NO_CONNECT_LIMIT) { /* local clients do not wait without limit */
+    if (f->cli.connect_timeout == TF_CLI_NO_CONNECT_LIMIT) { /* local clients do not wait without limit */
         tf_node_set_pipe_patience(f->cli.node, TF_CONNECT_TIMEOUT);
         f->cli.waiting_hint = NULL;
     }
@@ -302,7 +299,7 @@ int tf_cmd_forward(int argc, char **argv)
     int code = tf_options_parse(&o, tf_forward_flags, argc, argv, &f) ? check(&f, &o) : TF_EXIT_USAGE;
     bool listens = tf_address_is_set(&f.address);
     if (listens && f.cli.connect_timeout == 0 && !tf_compat_is_0_2()) {
-        f.cli.connect_timeout = NO_CONNECT_LIMIT;
+        f.cli.connect_timeout = TF_CLI_NO_CONNECT_LIMIT;
         f.cli.waiting_hint = "; --connect-timeout limits this wait";
     }
     if (code == TF_EXIT_OK && !listens) {

@@ -22,7 +22,7 @@ bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
     const char *preset = getenv("TWOFOLD_URI");
     int count = o->operand_count - at;
     bool uses_preset = preset != NULL && preset[0] != '\0' && (count == 0 || !is_uri(o->operands[at], count, min, max));
-    if (uses_preset && tf_target_parse(&uri, preset, why) != TF_OK) {
+    if (uses_preset && tf_target_parse(&uri, preset, why) == TF_ERR_USAGE) {
         (void)tf_usage(o->command, "$TWOFOLD_URI: %s", why);
         return false;
     }

@@ -14,12 +14,14 @@
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/target.h"
 
 #define REJOIN_SPAN (10 * TF_SECOND)        /* after a relay returns, the member may need a moment to join it again */
 #define RENEW_SOON (6 * TF_SECOND)          /* Linux 6.5 and later repeat a SYN each second for this long */
 #define RETRY_SOON (750 * TF_MS)            /* a contact of 3 s then has room for 3.5 round trips of 600 ms */
 #define RETRY_UNMEASURED (950 * TF_MS)      /* just before the kernel would repeat the SYN */
+#define LOCAL_PAUSE (200 * TF_MS) /* asking for a local relay sends no packet, so it needs no backoff */
 #define OCCUPIED_PAUSE_MAX (85 * TF_SECOND) /* at 5 kB each, these handshakes then cost 1.4 times an idle uplink */
 
 typedef enum dial_state {
@@ -852,6 +854,23 @@ static void on_datagram_host_changed(const tf_peer *peer, const char *error)
     }
 }
 
+/* True: the dial has ended, and the next is planned. Only the first failure is reported. */
+static bool waits_for_local_relay(tf_dialler *d)
+{
+    char why[TF_WHY_MAX];
+    if (!tf_local_relay_is_awaited(&d->peer->uri) || tf_peer_find_local_relay(d->peer, why) == TF_OK) {
+        return false;
+    }
+    if (tf_peer_last_failure(d->peer)->cause == TF_WAIT_NONE) {
+        dial_failed(d, why);
+    } else {
+        cancel(d);
+    }
+    d->policy.at = tf_edge_now() + LOCAL_PAUSE;
+    follow_policy(d, NULL);
+    return true;
+}
+
 static void start_dial(tf_dialler *d)
 {
     tf_dial_view view = view_of(d);
@@ -862,6 +881,9 @@ static void start_dial(tf_dialler *d)
     }
     tf_peer_count_dial(d->peer);
     d->state = RESOLVING;
+    if (waits_for_local_relay(d)) {
+        return;
+    }
     (void)scan_uplinks(d->set);
     bool is_known = d->policy.returning || (d->set->shares && tf_peer_is_online(d->peer));
     if (!is_known && !tf_host_refresh(&d->set->hosts[TF_ROUTE_STREAM], &d->peer->uri.node)) {

@@ -12,6 +12,7 @@
 #include "node/runtime/spools.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/target.h"
 
@@ -756,6 +757,38 @@ const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
     tf_diallers_hurry(peer->diallers);
     adopt_session(peer);
     return NULL;
+}
+
+tf_err tf_peer_find_local_relay(tf_peer *peer, char why[TF_WHY_MAX])
+{
+    char text[TF_URI_TEXT_MAX];
+    tf_target found;
+    tf_err err = tf_local_relay_find(peer->uri.local_port, text, why);
+    err = err != TF_OK ? err : tf_target_parse_literal(&found, text, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (is_taken(peer->node, peer, &found.node)) {
+        return tf_why(why, "the local relay has this node's own key, or one that it dials already");
+    }
+    peer->first = (tf_uri_via){found.node, found.stream};
+    for (tf_peer *member = peer->node->peers->first; member != NULL; member = member->next) {
+        if (member->uri.via_count > 0 && tf_node_id_eq(&member->uri.via[0].node, &peer->uri.node)) {
+            member->uri.via[0] = peer->first;
+        }
+    }
+    tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, &found.node);
+    peer->uri.node = found.node;
+    peer->uri.stream = found.stream;
+    if (!peer->uri.has_datagram) {
+        peer->uri.datagram = found.datagram;
+    }
+    return TF_OK;
+}
+
+const tf_target *tf_peer_target(const tf_peer *peer)
+{
+    return &peer->uri;
 }
 
 tf_err tf_node_connect_target(tf_node *node, const tf_target *uri, const tf_connect_options *options, tf_peer **out)

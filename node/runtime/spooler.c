@@ -8,6 +8,7 @@
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
 #include "node/sys/json_text.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/secret_file.h"
 
@@ -21,6 +22,10 @@ static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_nod
                                 : uri->alternatives[i].node;
     }
     const tf_node_id *former = tf_node_former_relay(node, member != NULL ? &uri->via[0].node : &uri->node);
+    const tf_node_id placeholder = tf_local_relay_placeholder(uri->local_port);
+    if (uri->local_port != 0) { /* the next run may start before that relay */
+        former = &placeholder;
+    }
     if (former != NULL) {
         out[count++] = member != NULL ? tf_named_member_id(tf_slice_str(member), former) : *former;
     }

@@ -45,7 +45,7 @@ static ssize_t ask(uint16_t port, char uri[TF_URI_TEXT_MAX])
     return got;
 }
 
-tf_err tf_local_relay_find(const char *text, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX])
+tf_err tf_local_relay_port(uint16_t *out, const char *text, char why[TF_WHY_MAX])
 {
     const char *rest = text + strlen(NAME);
     uint64_t port = DEFAULT_PORT;
@@ -53,10 +53,34 @@ tf_err tf_local_relay_find(const char *text, char uri[TF_URI_TEXT_MAX], char why
                          port > UINT16_MAX)) {
         return tf_why(why, "invalid port: expected local or local:PORT");
     }
-    const ssize_t len = ask((uint16_t)port, uri);
+    *out = (uint16_t)port;
+    return TF_OK;
+}
+
+tf_node_id tf_local_relay_placeholder(uint16_t port)
+{
+    tf_node_id id = {{0}};
+    (void)snprintf((char *)id.bytes, sizeof(id.bytes), NAME ":%u", port);
+    return id;
+}
+
+bool tf_local_relay_is_awaited(const tf_target *uri)
+{
+    if (uri->local_port == 0) {
+        return false;
+    }
+    const tf_node_id placeholder = tf_local_relay_placeholder(uri->local_port);
+    return tf_node_id_eq(uri->via_count > 0 ? &uri->via[0].node : &uri->node, &placeholder);
+}
+
+tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX])
+{
+    const ssize_t len = ask(port, uri);
     if (len <= 0) {
-        (void)tf_why(why, "no relay on this machine answers for port %u; start it, or name its port as local:PORT",
-                     (unsigned)port);
+        const tf_endpoint address = {.host = "127.0.0.1", .port = port};
+        const tf_target awaited = {.node = tf_local_relay_placeholder(port), .stream = address, .datagram = address};
+        (void)tf_target_format(&awaited, uri);
+        (void)tf_why(why, TF_LOCAL_RELAY_ABSENT, port);
         return TF_ERR_AGAIN;
     }
     uri[len] = '\0';

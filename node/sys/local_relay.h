@@ -5,10 +5,18 @@
 
 #include "node/sys/target.h"
 
+#define TF_LOCAL_RELAY_ABSENT "no relay on this machine answers for port %u; start it, or name its port as local:PORT"
+
 /* True for local or local:PORT, with or without ?OPTIONS. */
 bool tf_local_relay_is_meant(const char *text);
-/* Asks the relay that such a text names. TF_ERR_AGAIN: none answers. TF_ERR_USAGE. */
-TF_MUST_CHECK tf_err tf_local_relay_find(const char *text, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX]);
+/* The port that such a text names. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_local_relay_port(uint16_t *out, const char *text, char why[TF_WHY_MAX]);
+/* Asks for the relay's URI. TF_ERR_AGAIN: none answers, and the URI has the placeholder for its key. */
+TF_MUST_CHECK tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX]);
+/* Stands for the key of a relay that has not answered yet. It is never dialled. Spools store it. */
+tf_node_id tf_local_relay_placeholder(uint16_t port);
+/* True while the target has the placeholder, as its own key or as that of its relay. */
+bool tf_local_relay_is_awaited(const tf_target *uri);
 
 /* Returns a listening socket, or -1 and errno. */
 int tf_local_relay_listen(uint16_t port);

@@ -243,7 +243,7 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
     return list_former_key(out, false, why);
 }
 
-/* Fills *out only on success. */
+/* Fills *out only on success, and for a local relay that does not answer. */
 static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char *text, char why[TF_WHY_MAX])
 {
     size_t len = strcspn(text, "?");
@@ -252,9 +252,16 @@ static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char 
         (void)snprintf(remote->uri, sizeof(remote->uri), "%s", text);
         return tf_target_parse_literal(out, text, why);
     }
-    tf_err err = is_local ? tf_local_relay_find(text, remote->uri, why) : load(remote, text, len, why);
+    uint16_t port = 0;
+    tf_err err = is_local ? tf_local_relay_port(&port, text, why) : load(remote, text, len, why);
+    const tf_err answer = port != 0 ? tf_local_relay_find(port, remote->uri, why) : TF_OK;
     err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
-    return err != TF_OK ? err : tf_target_parse_literal(out, remote->uri, why);
+    err = err != TF_OK ? err : tf_target_parse_literal(out, remote->uri, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    out->local_port = port;
+    return answer;
 }
 
 /* The same, also for NAME@REMOTE. */
@@ -267,7 +274,7 @@ static tf_err expand(tf_saved_remote *remote, tf_target *out, const char *text, 
     }
     tf_target uri = {0};
     tf_err err = expand_remote(remote, &uri, rest, why);
-    if (err != TF_OK) {
+    if (err != TF_OK && err != TF_ERR_AGAIN) {
         return err;
     }
     if (uri.via_count > 0) {
@@ -277,7 +284,11 @@ static tf_err expand(tf_saved_remote *remote, tf_target *out, const char *text, 
     if (strlen(tf_target_format_secret(&uri, remote->uri)) == TF_URI_TEXT_MAX - 1) {
         return tf_why(why, "the URI has more than %u characters", TF_URI_TEXT_MAX - 2);
     }
-    return tf_target_parse_literal(out, remote->uri, why);
+    if (tf_target_parse_literal(out, remote->uri, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    out->local_port = uri.local_port;
+    return err;
 }
 
 tf_err tf_target_resolve(tf_target *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX])
@@ -287,7 +298,7 @@ tf_err tf_target_resolve(tf_target *out, const char *text, char identity[TF_PATH
     }
     tf_saved_remote remote = {.uri = ""};
     tf_err err = expand(&remote, out, text, why);
-    if (err == TF_OK && identity != NULL) {
+    if ((err == TF_OK || err == TF_ERR_AGAIN) && identity != NULL) {
         memcpy(identity, remote.identity, TF_PATH_MAX);
     }
     return err;

@@ -19,7 +19,8 @@ typedef struct tf_saved_remote {
 } tf_saved_remote;
 
 /* Like tf_target_parse, and also gives the key file of a remote: "" if it has none or the text is a URI.
- * TF_ERR_AGAIN: the text is `local`, no remote has that name, and no relay on this machine answers. */
+ * TF_ERR_AGAIN: the text is `local`, no remote has that name, and no relay on this machine answers. A peer
+ * for *out waits for it. */
 TF_MUST_CHECK tf_err tf_target_resolve(tf_target *out, const char *text, char identity[TF_PATH_MAX],
                                        char why[TF_WHY_MAX]);
 

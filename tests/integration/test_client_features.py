@@ -197,6 +197,52 @@ def test_programs_find_the_local_relay(world):
     assert world.twofold("cat", "local", "c").succeeds() == b"shell\npython\nc\n"
 
 
+def stopped_local_relay(world):
+    relay = world.relay("--accept", "local", allow=())
+    relay.kill()
+    return f"local:{relay.port}", relay
+
+
+def test_programs_that_ask_to_wait_can_start_before_the_local_relay(world):
+    local, relay = stopped_local_relay(world)
+    assert refusal(lambda: twofold.connect(local)).code == "unreachable"
+    assert refusal(lambda: twofold.connect(local, timeout=0.1)).code == "unreachable"
+    Client(world).do("connect", local, timeout=100, error="unreachable")
+    for options in (), ("--connect-timeout", "500ms"):
+        pub = world.twofold("pub", "c", "x", *options, env={"TWOFOLD_URI": local})
+        assert "no relay on this machine" in pub.ends(lib.UNREACHABLE)[1]
+
+    pubs = [world.twofold("pub", local, "c", "shell", "-i", world.key("pub"), *options)
+            for options in (("--connect-timeout", "never"), ("--spool", "shell"))]
+    client = connect(world, local, timeout=0)
+    client.do("publish", "c", "c", timeout=0)
+    with ThreadPoolExecutor() as pool, python(world, local, wait=False) as early:
+        patient = pool.submit(python, world, local, timeout=lib.HANG)
+        for pub in pubs:
+            pub.err.wait_for("no relay on this machine")
+        relay = world.relay("--accept", "local", allow=(), listen=f"127.0.0.2:{relay.port}")
+        early.publish("c", "python")
+        patient.result().close()
+    client.finish()
+    for pub in pubs:
+        pub.ends(lib.OK)
+    assert sorted(stored(world, relay, "c")) == ["c", "python", "shell", "shell"]
+
+
+def test_spool_for_the_local_relay_fills_while_it_is_down_and_survives_its_new_key(world):
+    local, relay = stopped_local_relay(world)
+    for data in "first", "wiped":
+        for body in "one", "two":
+            connection = python(world, local, spool=world.path("spool"))
+            connection.publish("c", body)
+            connection.close(0)
+        relay = world.relay("--accept", "local", allow=(), listen=relay.address, data=data)
+        with python(world, local, spool=world.path("spool")) as connection:
+            connection.flush()
+        assert stored(world, relay, "c") == ["one", "two"]
+        relay.kill()
+
+
 def test_new_key_at_a_named_path_is_reported(world):
     relay = world.relay("--accept", "any")
     client = Client(world)
@@ -223,6 +269,10 @@ def test_input_that_is_probably_misread_is_reported(world):
         program = world.twofold("check", "-c", config)
         program.wait()
         assert ("line 2" in program.out.text() + program.err.text()) == warns, program.err.text()
+        started = world.relay("-c", config, data=f"relay{len(world.programs)}")
+        started.signal(signal.SIGTERM)
+        log = started.ends(lib.OK)[1]
+        assert ("line 2" in log) == warns and "nobody can log in" in log, log
 
 
 def test_durable_message_can_be_pickled(world):

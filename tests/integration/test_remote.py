@@ -93,6 +93,19 @@ def test_edited_file_is_read_and_damaged_file_is_named(world):
     assert list(remotes(world)) == ["edited"]
 
 
+def test_file_has_the_syntax_of_a_configuration(world):
+    os.makedirs(world.path(".config/twofold/remotes"))
+    odd = world.write("a #1 ;b", "")
+    rows = [(f'; mine\nURI = "{URI}" # depot\nIdentity: \'/a key\' ; new\n\n', "/a key"),
+            (f"# mine\ruri = {URI} ; depot\ridentity = /a#key # new\r", "/a#key"),
+            (f"uri = {URI}\nidentity = {odd}\n", odd)]
+    for text, identity in rows:
+        world.write(".config/twofold/remotes/r.conf", text)
+        assert remotes(world) == {"r": {"v": 1, "name": "r", "uri": URI + ":7420", "identity": identity}}
+    world.write(".config/twofold/remotes/r.conf", f'\ruri = "{URI}\r#\r')
+    assert "line 2: the closing quote" in world.twofold("ping", "r").ends(USAGE)[1]
+
+
 def test_environment_supplies_a_missing_uri(world):
     relay = world.relay()
     world.twofold("remote", "add", "r", relay.uri, "-i", world.key("pub")).succeeds()

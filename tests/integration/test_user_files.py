@@ -58,6 +58,29 @@ def test_o11_ignored_text_causes_a_warning(world):
     assert 'f.conf:1: warning: the text "max_age = 1d" after ] is ignored' in json.loads(err)["why"]
 
 
+def test_line_ends_do_not_change_a_configuration(world):
+    for end in "\n", "\r\n", "\r", "\r\r\n":
+        lines = ["# comment", "[log]", "level = info", "", ""]
+        world.twofold("check", "-c", world.write("f.conf", end.join(lines))).succeeds()
+        world.write("f.conf", end.join(lines).replace("level", "levle"))
+        assert "f.conf:3: " in world.twofold("check", "-c", "f.conf").ends(BAD_CONFIG)[1]
+
+
+def test_ids_from_an_edited_file_are_those_of_a_clean_one(world):
+    uri = world.relay().uri
+    for text in b"\xef\xbb\xbfa\r\nb\r\n", b"a\nb\n":
+        world.pub(uri, "c", "--id-from", "line", stdin=text).succeeds()
+    for text, cause in (b"a\rb\r", "carriage return"), (b"a\r\n\r\n", "the line is blank"):
+        assert cause in world.pub(uri, "c", "--id-from", "line", stdin=text).ends(USAGE)[1]
+    assert world.twofold("cat", "-i", world.key("pub"), uri, "c").succeeds() == b"a\nb\n"
+
+
+def test_error_without_a_home_names_the_option(world):
+    homeless = dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME"), "")
+    for option, *command in ("-i", "ping", world.relay().uri), ("--data", "relay", "--listen", "127.0.0.1:0"):
+        assert f"with {option}" in world.twofold(*command, env=homeless).err.wait_end().decode()
+
+
 def test_o15_ordinary_spellings(world):
     relay = start(world, f'\ufeff[ Log ]\r\nLEVEL = INFO\r\n[peer "p"]\nkey = "{world.id("pub")}" # mine\n'
                   'relay = Off\n[channel "*"]\nmax_age = 1h30m # why not\nmax_bytes = 1.5GB\nmax_count = 10k\n'

@@ -334,7 +334,8 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
 
     So it does with a `spool`. It dials until it is closed or, without a spool, the relay refuses its key."""
     deadline = arguments.deadline(timeout)
-    connection = Connection(client := Client(uri, identity, options, _deliver, Reference))
+    client = Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait)
+    connection = Connection(client)
     try:
         if wait and not client.has_spool:
             _wait(client.engine, client.until_connected(deadline))

@@ -54,7 +54,8 @@ class Client:
     """The engine has no reference to this object, so a connection that the program drops is closed."""
 
     def __init__(self, uri: object, identity: object, options: dict[str, arguments.Option],
-                 deliver: Callable[[list[Request[Any]]], None], reference: Callable[["Client", Slot], Handle]) -> None:
+                 deliver: Callable[[list[Request[Any]]], None], reference: Callable[["Client", Slot], Handle],
+                 waits_for_local: bool) -> None:
         if uri is None and not (uri := os.environ.get("TWOFOLD_URI")):
             raise ValueError("no uri was given, and TWOFOLD_URI is not set")
         target = arguments.text("uri", uri)
@@ -68,7 +69,7 @@ class Client:
             owner[arguments.text("an option's name", name)] = convert(name, value)
         self.has_spool = b"spool" in peer
         self._reference = reference
-        self._new_engine: Callable[[], Engine] = lambda: Engine(target, node, peer, deliver)
+        self._new_engine: Callable[[], Engine] = lambda: Engine(target, node, peer, deliver, waits_for_local)
         self._open()
         self._new_key = "" if identity is None or "create_key" in options else self._engine.new_key
         if log.hasHandlers() or os.isatty(2):  # otherwise stderr stays empty, as programs of release 0.3 expect

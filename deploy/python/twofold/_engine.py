@@ -81,11 +81,12 @@ class Part(Protocol):
 
 class Engine:
     def __init__(self, uri: bytes, node_options: dict[bytes, bytes], peer_options: dict[bytes, bytes],
-                 deliver: Callable[[list[Request[Any]]], None]) -> None:
+                 deliver: Callable[[list[Request[Any]]], None], waits: bool) -> None:
         self.node, self.peer = c_void_p(), c_void_p()
+        self._awaits_local_relay = False
         tf.check(tf.node_open(self.node, tf.options(node_options)))
         try:
-            tf.check(tf.node_add_peer(self.node, uri, tf.options(peer_options), self.peer))
+            self._add_peer(uri, peer_options, waits)
             if tf.node_fd(self.node) < 0:
                 raise Error("io", "epoll is not available")
         except BaseException:
@@ -189,6 +190,7 @@ class Engine:
             tf.node_run(self.node, 0)
             if self.connected != (tf.peer_window(self.peer) > 0):
                 self.connected = not self.connected
+                self._awaits_local_relay = False
                 self.connecting_until = 0.0
                 self.waits.notify()
             self._run_commands()
@@ -265,6 +267,16 @@ class Engine:
                 handler(event)
         return True
 
+    def _add_peer(self, uri: bytes, options: dict[bytes, bytes], waits: bool) -> None:
+        """Only `local` can be unreachable already here. The library waits for it if it is given a connect_timeout."""
+        try:
+            tf.check(tf.node_add_peer(self.node, uri, tf.options(options), self.peer))
+        except Error as error:
+            if not waits or error.code != "unreachable":
+                raise
+            self._awaits_local_relay = True
+            self._add_peer(uri, {**options, b"connect_timeout": b"never"}, False)
+
     def _expire(self, now: float) -> float:
         """Returns the next deadline."""
         if len(self._deadlines) > 2 * len(self.requests) + 64:
@@ -274,7 +286,8 @@ class Engine:
             if request := self.requests.get(cookie):
                 if deadline > now:
                     return deadline
-                self._withdraw(request, Timeout("timeout", self.describe_wait() or request.timeout_text))
+                code = "unreachable" if self._awaits_local_relay else "timeout"
+                self._withdraw(request, Timeout(code, self.describe_wait() or request.timeout_text))
             heapq.heappop(self._deadlines)
         return math.inf
 

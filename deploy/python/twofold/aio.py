@@ -355,4 +355,5 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
     The connection dials until it is closed or, without a `spool`, the relay refuses its key. With a spool, or without
     `wait`, it is usable at once."""
     deadline = arguments.deadline(timeout)
-    return Connection(Client(uri, identity, options, _deliver, Reference), wait, deadline)
+    client = Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait)
+    return Connection(client, wait, deadline)
