@@ -238,7 +238,7 @@ def test_large_disk_that_another_program_fills_later_keeps_room_for_a_quiet_chan
     with machine.small_disk(world, "1100m"):
         relay = gateway(world, "")
         relay.send("gps").ends(lib.OK)
-        until(lambda: len(os.listdir(world.path("disk/relay/log"))), lambda files: files >= 3)
+        until(lambda: len(os.listdir(world.path("disk/relay/store/log"))), lambda files: files >= 3)
         crowd(world, SIZE // 2)
         relay.fill("cam")
         relay.send("gps", 5000).ends(lib.OK)
