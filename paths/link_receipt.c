@@ -17,6 +17,7 @@ _Static_assert(KEY_FRAME + TF_LEGS_MAX <= 1u << KEY_BITS, "each kind of key has 
 typedef struct copies {
     uint32_t delivered; /* segments */
     uint32_t flying;
+    bool had_joined;      /* when the receipt was opened, or in time to carry a segment */
     tf_copy_fate failure; /* the latest; TF_COPY_UNUSED: none */
 } copies;
 
@@ -97,6 +98,7 @@ void tf_link_receipts_sent(tf_link *link, tf_route route, tf_sequence sequence, 
         return;
     }
     r->routes[tf_link_route_id(link, route)].flying++;
+    r->routes[tf_link_route_id(link, route)].had_joined = true;
     if (route == TF_ROUTE_STREAM) {
         uint64_t frame = key_of(KEY_FRAME + link->leg.id, link->stream.written);
         r->is_incomplete |= tf_map_put(&all->map, frame, key_of(sequence, seq)) != TF_OK;
@@ -202,6 +204,11 @@ uint64_t tf_link_receipt_open(tf_link *link)
         tf_free(bond->config.mem, r, sizeof(*r));
         return 0;
     }
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            r->routes[tf_link_route_id(leg, route)].had_joined = tf_link_route_is_live(&leg->routes[route]);
+        }
+    }
     return ++all->last_id;
 }
 
@@ -231,7 +238,10 @@ static tf_copy_fate fate_of(const tf_link *leg, tf_route route, const receipt *r
     if (verdict == TF_VERDICT_DOWN || verdict == TF_VERDICT_JOINING) {
         return verdict == TF_VERDICT_DOWN ? TF_COPY_DOWN : TF_COPY_JOINING;
     }
-    return tf_link_standby_holds(leg, route) ? TF_COPY_STANDBY : TF_COPY_NOT_NEEDED;
+    if (tf_link_standby_holds(leg, route)) {
+        return TF_COPY_STANDBY;
+    }
+    return own->had_joined ? TF_COPY_NOT_NEEDED : TF_COPY_JOINING;
 }
 
 tf_time tf_link_receipt_ask(tf_link *link, tf_time now, uint64_t id)

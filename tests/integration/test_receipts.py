@@ -72,6 +72,13 @@ def test_text_names_the_route_that_is_not_used(world):
     assert out.startswith(b"refused: stream "), out
 
 
+def test_route_that_joins_after_the_first_message_is_reported_as_joining(world):
+    relay = world.relay()
+    for _ in range(5):
+        receipt = json.loads(world.pub(relay.uri, "c", "m", "--receipts", "--json").succeeds())["receipt"]
+        assert all(copy["reason"] == "joining" for copy in receipt if copy["state"] == "left_out"), receipt
+
+
 def test_python_gets_a_receipt_on_request(world):
     relay = world.relay()
     with twofold.connect(relay.uri, identity=world.key("pub"), routes="stream") as connection:
