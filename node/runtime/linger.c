@@ -8,11 +8,17 @@
 #define REVIEW_INTERVAL (50 * TF_MS) /* a link ack is no event, so it may not end a wait */
 #define SLOW_BYTES_PER_SECOND 8000u  /* a large message gets the additional time that it needs at 64 kbit/s */
 
+static bool is_out_of_reach(const tf_peer *peer)
+{
+    tf_wait wait;
+    return !tf_peer_is_online(peer) && tf_peer_get_wait(peer, &wait) && tf_edge_now() >= wait.since + SILENCE_MAX;
+}
+
 static tf_client_unanswered count_sendable(const tf_node *node)
 {
     tf_client_unanswered total = {0};
     for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
-        if (!peer->stopped && !peer->closed) {
+        if (!peer->stopped && !peer->closed && !is_out_of_reach(peer)) {
             tf_client_count_unanswered(peer->client, &total);
         }
     }
@@ -41,7 +47,7 @@ static void send_overtaken(tf_node *node, tf_time end)
         if (now >= deadline) {
             return;
         }
-        tf_node_run(node, deadline - now);
+        tf_node_run(node, tf_time_min(deadline - now, REVIEW_INTERVAL));
         discard_events(node);
     }
 }

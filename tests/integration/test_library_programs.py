@@ -1,5 +1,6 @@
 """C programs that end with queued messages, or that rely on the behavior of release 0.2."""
 import subprocess
+import time
 from pathlib import Path
 
 import lib
@@ -68,6 +69,23 @@ def test_free_gives_up_and_logs_what_it_discards(world):
     program = paused(world, "last-ack", relay)
     relay.kill()
     finish(program)
+    assert "sends_discarded" in program.err.text()
+
+
+@lib.timed
+def test_free_gives_a_large_send_no_extra_time_on_a_dead_link(world):
+    build(world, "overtaken_send")
+    relay = world.relay()
+    slow = world.forwarder(relay)
+    for route in "tcp", "udp":
+        slow.command(f"{route}-rate 64")
+    program = run(world, world.path("program"), world.key("pub"), relay.uri_via(slow), stdin=subprocess.PIPE)
+    program.out.wait_lines(1)
+    for command in "stream stall", "datagram cut":
+        slow.command(command)
+    began = time.monotonic()
+    finish(program)
+    lib.check_time(time.monotonic() - began < 10, "the node waited for the large message")
     assert "sends_discarded" in program.err.text()
 
 
