@@ -293,6 +293,8 @@ tf_time tf_link_heard(const tf_link *link);
 tf_time tf_link_alive_at(const tf_link *link);
 /* The shortest smoothed round trip of any route, up or not; 0: none was measured. */
 tf_time tf_link_least_srtt(const tf_link *link);
+/* The shortest of the newest samples of the routes that deliver data; TF_NEVER: there is none. */
+tf_time tf_link_latest_rtt(const tf_link *link);
 /* The highest packet number of a generation that the peer has acked. False: none yet, or the generation is gone. */
 bool tf_link_packet_acked(const tf_link *link, uint64_t generation, uint64_t *number);
 /* True once messages can flow to the peer: the stream is up where send_data has it, or the datagram challenge returned. */

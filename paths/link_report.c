@@ -163,6 +163,19 @@ tf_time tf_link_least_srtt(const tf_link *link)
     return least != TF_NEVER ? least : 0;
 }
 
+tf_time tf_link_latest_rtt(const tf_link *link)
+{
+    tf_time least = TF_NEVER;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            if (leg->routes[route].rtt.measured && tf_link_is_delivering(leg, route)) {
+                least = tf_time_min(least, leg->routes[route].rtt.latest);
+            }
+        }
+    }
+    return least;
+}
+
 tf_time tf_link_slots_srtt(const tf_link *link)
 {
     tf_time rtt = 0;

@@ -9,6 +9,9 @@
 #define SLOW_FIRST_EXCHANGE (20 * TF_MS)
 #define SLOW_EXCHANGE (500 * TF_MS)
 
+#define SMALL_ERROR (100 * TF_MS) /* too little of any timeout on a mobile link to pay for another exchange */
+#define PAUSE_MIN TF_SECOND       /* so that two requests cannot cause each other */
+
 static int64_t in_ms(tf_time time)
 {
     return (int64_t)(time / TF_MS);
@@ -39,10 +42,14 @@ void tf_call_clock_take_answer(tf_call_clock *clock, tf_time now, uint64_t time_
 {
     const int64_t most = (int64_t)time_ms + 1 - in_ms(clock->asked_at);
     const int64_t least = (int64_t)time_ms - 1 - in_ms(now);
-    const int64_t previous = clock->ahead_ms + in_ms((now - clock->measured_at) / DRIFT_PART);
+    const tf_time drift = (now - clock->measured_at) / DRIFT_PART;
+    const int64_t previous = clock->ahead_ms + in_ms(drift);
     const bool keeps_previous = clock->is_known && previous >= least && previous < most;
     const bool is_slow = now - clock->asked_at > (clock->is_known ? SLOW_EXCHANGE : SLOW_FIRST_EXCHANGE);
     clock->ahead_ms = keeps_previous ? previous : most;
+    const tf_time error = tf_time_min(now - clock->asked_at, keeps_previous ? clock->error + drift : TF_NEVER);
+    clock->pause = error < clock->error / 2 || error <= SMALL_ERROR ? 0 : clock->pause;
+    clock->error = error;
     clock->measured_at = now;
     clock->is_known = true;
     clock->is_asking = false;
@@ -50,8 +57,23 @@ void tf_call_clock_take_answer(tf_call_clock *clock, tf_time now, uint64_t time_
     clock->ask_at = clock->is_repeat ? now : tf_time_add(now, IDLE_REFRESH);
 }
 
+/* A queue above the link can keep exchanges slow, so the pause doubles until one of them helps. */
+void tf_call_clock_take_round_trip(tf_call_clock *clock, tf_time now, tf_time round_trip)
+{
+    const bool would_help = clock->error > SMALL_ERROR && round_trip < (clock->error - SMALL_ERROR) / 2;
+    const tf_time ask_at = tf_time_max(now, clock->measured_at + clock->pause);
+    if (would_help && ask_at < clock->ask_at) {
+        clock->ask_at = ask_at;
+        clock->pause = tf_time_max(2 * clock->pause, PAUSE_MIN);
+    }
+}
+
+/* On an idle link, only the side that sends the keepalives sees the round trip fall. The other side follows it. */
 void tf_call_clock_take_request(tf_call_clock *clock, tf_time now)
 {
+    if (clock->error > SMALL_ERROR && now - clock->measured_at >= PAUSE_MIN) {
+        clock->ask_at = now;
+    }
     tf_call_clock_start(clock, now);
     clock->owes_answer = true;
 }

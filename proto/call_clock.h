@@ -8,6 +8,8 @@
 /* Zero-initialize it. Only call_clock.c changes it. */
 typedef struct tf_call_clock {
     int64_t ahead_ms; /* an upper bound of the peer's clock minus ours */
+    tf_time error;    /* by which that bound may be too high */
+    tf_time pause;    /* between exchanges that try to reduce the error */
     tf_time measured_at;
     tf_time asked_at;
     tf_time ask_at;
@@ -30,6 +32,8 @@ void tf_call_clock_start(tf_call_clock *clock, tf_time now);
 tf_time tf_call_clock_due(const tf_call_clock *clock);
 void tf_call_clock_asked(tf_call_clock *clock, tf_time now);
 void tf_call_clock_take_answer(tf_call_clock *clock, tf_time now, uint64_t time_ms);
+/* The link's latest round trip, or TF_NEVER. A request becomes due if it would reduce the error by much. */
+void tf_call_clock_take_round_trip(tf_call_clock *clock, tf_time now, tf_time round_trip);
 
 void tf_call_clock_take_request(tf_call_clock *clock, tf_time now);
 void tf_call_clock_answered(tf_call_clock *clock);

@@ -301,6 +301,11 @@ tf_err tf_session_expect_calls(tf_session *s, tf_time now)
     return tf_session_flush_clock(s);
 }
 
+void tf_session_set_round_trip(tf_session *s, tf_time now, tf_time round_trip)
+{
+    tf_call_clock_take_round_trip(&s->call_clock, now, round_trip);
+}
+
 void tf_session_end(tf_session *s)
 {
     s->ended = true;

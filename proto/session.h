@@ -204,6 +204,8 @@ void tf_session_trim(tf_session *s);
 
 /* On a very slow path, the ack of a plain result waits longer for the next request (D10). */
 void tf_session_set_slow_path(tf_session *s, bool is_slow);
+/* The link's latest round trip, or TF_NEVER. When it falls, the peer's clock is measured again (D17). */
+void tf_session_set_round_trip(tf_session *s, tf_time now, tf_time round_trip);
 /* When tick has something to do (the `ack` message of D2, drops that found no room), TF_NEVER when nothing is pending. */
 tf_time tf_session_deadline(const tf_session *s);
 TF_MUST_CHECK tf_err tf_session_tick(tf_session *s, tf_time now);

@@ -316,6 +316,7 @@ static void visit(tf_rpc *rpc, tf_conn *conn)
     if (conn->failed) {
         return;
     }
+    tf_session_set_round_trip(conn->session, rpc->now, tf_link_latest_rtt(conn->link));
     tf_err err = visit_parts(rpc, conn, &more);
     if (conn->failed) {
         return;

@@ -72,6 +72,53 @@ START_TEST(slow_first_exchange_is_repeated_once)
 }
 END_TEST
 
+static tf_time start_congested(tf_call_clock *clock)
+{
+    return exchange(clock, exchange(clock, START, 3 * TF_SECOND, 0), 3 * TF_SECOND, 0);
+}
+
+START_TEST(clock_is_measured_again_when_the_round_trip_falls)
+{
+    tf_call_clock clock = {0};
+    tf_time now = start_congested(&clock);
+    tf_call_clock_take_round_trip(&clock, now, 2 * TF_SECOND);
+    tf_call_clock_take_round_trip(&clock, now, TF_NEVER);
+    ck_assert_uint_eq(tf_call_clock_due(&clock), now + 600 * TF_SECOND);
+    tf_call_clock_take_round_trip(&clock, now, 40 * TF_MS);
+    ck_assert_uint_eq(tf_call_clock_due(&clock), now);
+    now = exchange(&clock, now, 20 * TF_MS, 20 * TF_MS);
+    tf_call_clock_take_round_trip(&clock, now, TF_MS);
+    ck_assert(!tf_call_is_late(tf_call_clock_take_call(&clock, now, peer_ms(now), 100), now));
+    ck_assert_uint_eq(tf_call_clock_due(&clock), now + 600 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(uncertain_clock_follows_a_request_unless_it_has_caused_that)
+{
+    tf_call_clock clock = {0};
+    const tf_time now = start_congested(&clock);
+    tf_call_clock_take_request(&clock, now);
+    ck_assert_uint_eq(tf_call_clock_due(&clock), now + 600 * TF_SECOND);
+    tf_call_clock_take_request(&clock, now + 10 * TF_SECOND);
+    ck_assert_uint_eq(tf_call_clock_due(&clock), now + 10 * TF_SECOND);
+}
+END_TEST
+
+START_TEST(exchanges_that_stay_slow_on_a_fast_link_become_rare)
+{
+    tf_call_clock clock = {0};
+    size_t count = 0;
+    for (tf_time now = start_congested(&clock); now < START + 3600 * TF_SECOND; now += TF_SECOND) {
+        tf_call_clock_take_round_trip(&clock, now, TF_MS);
+        if (tf_call_clock_due(&clock) <= now) {
+            now = exchange(&clock, now, 3 * TF_SECOND, 0);
+            count++;
+        }
+    }
+    ck_assert_uint_le(count, 40);
+}
+END_TEST
+
 START_TEST(clock_that_stood_still_is_measured_again)
 {
     static const int64_t pauses_ms[] = {-100000, 100000}; /* of the peer's clock, or of ours */
@@ -122,6 +169,9 @@ int main(void)
         deadline_is_never_later_than_the_callers_and_early_by_at_most_the_last_request,
         exchange_that_waited_through_an_outage_does_not_shorten_timeouts,
         slow_first_exchange_is_repeated_once,
+        clock_is_measured_again_when_the_round_trip_falls,
+        uncertain_clock_follows_a_request_unless_it_has_caused_that,
+        exchanges_that_stay_slow_on_a_fast_link_become_rare,
         clock_that_stood_still_is_measured_again,
         examples_of_the_protocol_document_are_read,
         time_beyond_the_range_is_malformed,
