@@ -142,6 +142,8 @@ static tf_time look(const tf_peer *peer, tf_time now)
     tf_time long_at = tf_peer_get_wait(peer, &wait) ? wait.since + LONG_WAIT : TF_NEVER;
     if (wait.cause == TF_WAIT_NO_ANSWER) {
         long_at += 2 * tf_time_max(tf_link_slots_srtt(peer->connection->link), tf_peer_dialler(peer, 0).hello_rtt);
+    } else if (wait.cause == TF_WAIT_UNREACHABLE && !peer->connected && peer->failure.cause == TF_WAIT_NONE) {
+        long_at = tf_time_max(long_at, tf_peer_dialler(peer, 0).hello_at + LONG_WAIT); /* TLS has been answered */
     }
     if (now < long_at) {
         watch->report_at = TF_NEVER;

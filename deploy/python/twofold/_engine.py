@@ -25,6 +25,7 @@ T = TypeVar("T")
 log = logging.getLogger("twofold")
 EVENTS_PER_TURN = 512
 NOTICE_AFTER = 2.0  # seconds of waiting for the relay before a warning
+FIRST_DIAL_NOTICE_AFTER = 10.0  # while no dial has failed: a handshake takes three round trips, of up to 3 s each
 HURRIED_CLOSE = 1.0  # seconds for a close at exit or after Ctrl-C
 
 
@@ -303,8 +304,11 @@ class Engine:
         cause = tf.decode(tf.peer_text(self.peer, b"waiting"))
         if cause == "no_answer":  # normal with a backlog
             cause = ""
+        patience = NOTICE_AFTER
+        if not tf.peer_number(self.peer, b"sessions") and self.describe_wait().endswith(": no answer"):
+            cause, patience = "dialling", FIRST_DIAL_NOTICE_AFTER
         if cause != self._notice[0]:
-            self._notice = (cause, now + NOTICE_AFTER if cause else math.inf)
+            self._notice = (cause, now + patience if cause else math.inf)
         if now >= self._notice[1]:
             self._notice = (cause, math.inf)
             warn("waiting for the relay: %s", Error(self.describe_wait()))
