@@ -221,7 +221,8 @@ TF_MUST_CHECK tf_err tf_node_open(tf_node **out, tf_options_list options);
 TF_MUST_CHECK tf_err tf_node_set(tf_node *node, const char *name, const char *value);
 /* Closes all sessions and frees the node with its handles. It first waits up to 30 s for sends that were queued
  * before an acked one, and for large answers and calls without a result that were overtaken in the same way.
- * Other sends that are not acked yet may or may not be stored. */
+ * That wait ends once the peer has been unreachable for 5 s. Other sends that are not acked yet may or may not be
+ * stored. */
 void tf_node_free(tf_node *node);
 
 /* Starts to dial a URI or a remote's name; NULL stands for $TWOFOLD_URI. The node redials without limit.
@@ -316,6 +317,9 @@ void tf_sub_free(tf_sub *sub);
 void tf_sub_set_cookie(tf_sub *sub, uint64_t cookie);
 /* While it is paused, its messages, gaps and TF_EVENT_ENDED wait, first in the node and then at the peer. */
 void tf_sub_pause(tf_sub *sub, bool paused);
+/* Pauses it, and ends a pattern's search for channels for good. Use it to finish delivered messages before tf_sub_free
+ * without taking new channels from a successor. */
+void tf_sub_stop(tf_sub *sub);
 /* Moves the stored position past a message that was pulled. TF_EVENT_CONFIRMED reports when that is durable.
  * TF_ERR_CLOSED: the subscription to that channel has ended. */
 TF_MUST_CHECK tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq);
@@ -360,7 +364,8 @@ TF_MUST_CHECK tf_err tf_object_publish(tf_peer *peer, const char *name, tf_local
 /* TF_EVENT_WITHDRAWN follows. */
 void tf_object_withdraw(tf_peer *peer, const char *name);
 
-/* Each answers the promise of a TF_EVENT_CALLED, once, at any time. A code has 1 to 64 bytes. */
+/* Each answers the promise of a TF_EVENT_CALLED, once, at any time. A code has 1 to 64 bytes. If `object` is a promise,
+ * the caller gets its outcome when it settles. */
 TF_MUST_CHECK tf_err tf_promise_answer(tf_node *node, tf_local promise, const void *data, size_t len);
 TF_MUST_CHECK tf_err tf_promise_answer_object(tf_node *node, tf_local promise, tf_local object);
 TF_MUST_CHECK tf_err tf_promise_reject(tf_node *node, tf_local promise, const char *code, const char *text);
@@ -401,7 +406,7 @@ TF_MUST_CHECK tf_err tf_promise_answer_with(tf_node *node, tf_local promise, con
  * a missing name is rejected with "not_found". With a NULL method, the promise resolves to the object itself. */
 TF_MUST_CHECK tf_err tf_peer_call(tf_peer *peer, const char *name, const char *method, const tf_payload *args,
                                   int timeout_ms, tf_local *promise);
-/* Rejects such a call with "cancelled" if it has not been sent yet. False: it has. */
+/* Rejects such a call with "cancelled" and stops its transfer, unless it has been sent in full. False: it has. */
 bool tf_peer_cancel_call(tf_peer *peer, tf_local promise);
 /* The milliseconds that remain of the timeout of the call that was pulled last, or TF_FOREVER. A program that queues
  * calls should reject those that it cannot start in that time with TF_CALL_EXPIRED. */

@@ -141,6 +141,13 @@ void tf_client_follow_pause(tf_sub *sub, bool paused)
     }
 }
 
+void tf_client_follow_stop(tf_sub *sub)
+{
+    tf_client_follow_pause(sub, true);
+    tf_client_request_forget(&sub->request);
+    sub->retry_at = TF_NEVER;
+}
+
 bool tf_client_follow_has_parked(const tf_sub *sub)
 {
     return !tf_list_is_empty(&sub->parked);

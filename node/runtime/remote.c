@@ -209,6 +209,13 @@ void tf_sub_pause(tf_sub *sub, bool paused)
     }
 }
 
+void tf_sub_stop(tf_sub *sub)
+{
+    if (sub != NULL) {
+        tf_client_follow_stop(sub);
+    }
+}
+
 tf_err tf_sub_confirm(tf_sub *sub, tf_slice channel, uint64_t seq)
 {
     if (sub == NULL || !tf_slice_is_valid(channel)) {

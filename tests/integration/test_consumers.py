@@ -2,9 +2,11 @@
 import asyncio
 import json
 import signal
+import subprocess
 import time
 
 import lib
+import manual
 import python_package
 
 twofold = python_package.load()
@@ -87,6 +89,69 @@ def test_done_passes_skipped_messages_and_combines_with_confirm(world):
         messages[6].done()
         messages[2].confirm(wait=True)
     assert next_seq(world, relay) == 5
+
+
+def test_messages_can_be_finished_after_their_subscription_is_closed(world):
+    relay = with_jobs(world, 10)
+
+    async def main():
+        async with twofold.aio.connect(relay.uri, identity=world.key("sub")) as connection:
+            async with connection.subscribe("jobs", durable="w", start="first") as jobs:
+                messages = [await jobs.next() for _ in range(4)]
+            await messages[1].confirm(wait=True)
+            await messages[3].done(wait=True)
+            await messages[2].done(wait=True)
+            assert next_seq(world, relay) == 5
+
+    asyncio.run(main())
+
+
+def test_closed_subscription_does_not_disturb_its_successor(world):
+    relay = with_jobs(world, 1)
+    with twofold.connect(relay.uri, identity=world.key("sub")) as old, \
+            twofold.connect(relay.uri, identity=world.key("sub")) as new:
+        with old.subscribe("job*", durable="w", start="first") as jobs:
+            unfinished = jobs.next()
+        successor = new.subscribe("job*", durable="w")
+        assert successor.next().uid == unfinished.uid
+        for number in range(20):
+            old.publish(f"job{number // 2}", str(number))
+            assert successor.next().text == str(number)
+
+
+def start_pool(world, relay):
+    """The manual's pool. Each job reports its start, and ends when it has read a byte; an x makes it fail."""
+    source = manual.block("programs.md", "ThreadPoolExecutor")
+    source = source.replace('"local"', f"{relay.uri!r}, identity={world.key('sub')!r}")
+    source = source.replace("print(m.text)", "os.write(1, b'%d\\n' % m.seq); assert os.read(0, 1) != b'x'")
+    source = source.replace("lambda *_: jobs.close()", "lambda *_: (jobs.close(), os.write(2, b'closed'))")
+    return python_package.start(world, "-c", "import os\n" + source, stdin=subprocess.PIPE)
+
+
+def feed(pool, data):
+    pool.process.stdin.write(data)
+    pool.process.stdin.flush()
+
+
+def test_pool_of_the_manual_repeats_nothing_after_a_stop(world):
+    relay = with_jobs(world, 200)
+    pool = start_pool(world, relay)
+    pool.out.wait_lines(4)
+    pool.signal(signal.SIGTERM)
+    pool.err.wait_for("closed")
+    feed(pool, bytes(200))
+    finished = sorted(map(int, pool.ends(lib.OK)[0].split()))
+    assert finished == list(range(1, next_seq(world, relay))) and len(finished) <= 5, finished
+
+
+def test_pool_of_the_manual_keeps_its_jobs_after_a_kill_or_an_error(world):
+    relay = with_jobs(world, 1)
+    pool = start_pool(world, relay)
+    pool.out.wait_lines(1)
+    pool.kill()
+    pool = start_pool(world, relay)
+    feed(pool, b"x")
+    assert "AssertionError" in pool.ends(1)[1] and next_seq(world, relay) == 1
 
 
 def test_uid_tells_equal_client_ids_apart(world):

@@ -18,7 +18,7 @@ from ._engine import Engine, Request, log
 from ._handles import Handle
 from ._objects import Job, Service
 from ._references import BaseReference, Object
-from ._subscriber import Feed, History, log_gap
+from ._subscriber import Delivery, Feed, log_gap
 from ._values import Ack, Channel, Closed, Content, Gap, Route, Self
 
 T = TypeVar("T")
@@ -50,9 +50,9 @@ def _wait(engine: Engine, request: Request[T]) -> T:
 class Message(Content):
     """A received message."""
 
-    __slots__ = ("_subscription", "_history")
+    __slots__ = ("_subscription", "_delivery")
     _subscription: "Subscription | None"
-    _history: History
+    _delivery: Delivery
 
     def confirm(self, *, wait: bool = False, timeout: float | None = None) -> None:
         """Moves a durable subscription's position past this message, and so past the channel's earlier ones.
@@ -70,7 +70,7 @@ class Message(Content):
             raise Closed("closed", "this message is a pickled copy; confirm the one that was received")
         if self._subscription:
             feed = self._subscription._feed
-            feed.confirm(self.channel, self.seq, self._history, with_earlier)
+            feed.confirm(self.channel, self.seq, self._delivery, with_earlier)
             if wait:
                 _wait(feed.engine, feed.until_confirmed(deadline))
 
@@ -91,7 +91,7 @@ class Subscription:
         while not (item := self._feed.take(self._on_gap)):
             _wait(self._feed.engine, self._feed.until_readable(deadline))
         message = Message(*item[0])
-        message._subscription, message._history = self if self._feed.durable else None, item[1]
+        message._subscription, message._delivery = self if self._feed.durable else None, item[1]
         return message
 
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:

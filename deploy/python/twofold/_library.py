@@ -86,6 +86,7 @@ peer_send_to_spool = ctypes.CFUNCTYPE(*_SEND)(ctypes.cast(peer_send, c_void_p).v
 peer_ask_channels = _function("peer_ask_channels", c_int, c_void_p, c_uint64, c_uint64)
 remote_ask_trim = _function("remote_ask_trim", c_int, c_void_p, c_uint64, c_uint64)
 remote_free = _function("remote_free", None, c_void_p)
+sub_stop = _function("sub_stop", None, c_void_p)
 sub_pause = _function("sub_pause", None, c_void_p, c_bool)
 sub_confirm = _function("sub_confirm_name", c_int, c_void_p, c_char_p, c_uint64)
 sub_done = _function("sub_done", c_int, c_void_p, c_char_p, c_uint64)

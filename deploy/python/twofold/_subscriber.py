@@ -2,6 +2,7 @@
 from collections import deque
 from collections.abc import Callable
 from ctypes import Array, c_char_p, c_void_p
+from dataclasses import dataclass
 from typing import TypeAlias
 
 from . import _library as tf
@@ -19,12 +20,30 @@ def log_gap(gap: Gap) -> None:
     log.warning("%s", gap)
 
 
+class Claim:
+    """Keeps a feed's position at the relay. The open feed shares it with each message that is not finished yet."""
+
+    def __init__(self, feed: "Feed") -> None:
+        self._feed = feed
+
+    def __del__(self) -> None:
+        self._feed.engine.post(self._feed.unclaimed)
+
+
+@dataclass(slots=True)
+class Delivery:
+    """What the confirmation of one message needs."""
+
+    history: History
+    claim: Claim | None
+
+
 class Feed:
     """One subscription."""
 
     def __init__(self, subscriber: "Subscriber", name: bytes, durable: bytes | None,
                  options: "Array[c_char_p]") -> None:
-        self.engine = subscriber.engine
+        self.engine: Engine = subscriber.engine
         self.name = name
         self.durable = durable
         self.share: bytes | None = None
@@ -32,6 +51,7 @@ class Feed:
         self.cookie = 0
         self.handle = c_void_p()
         self.error: Error | None = None  # why no more items will be added
+        self.is_finishing = False  # the program has closed it, and may still finish the messages that it has taken
         self.waits = Waits()
         self._subscriber = subscriber
         self._items: deque[tuple[Fields, History] | Gap] = deque()
@@ -40,10 +60,13 @@ class Feed:
         self._subscribed = False
         self._closed: Error | None = None
         self._histories: dict[str, History] = {}
+        self._claim = Claim(self) if durable else None
+        self._taken: dict[str, tuple[History, int]] = {}  # the newest message of each channel, while there is a claim
+        self._confirmed: dict[str, tuple[History, int]] = {}  # with all earlier ones
 
     # The consumer's threads
 
-    def take(self, on_gap: Callable[[Gap], object]) -> tuple[Fields, History] | None:
+    def take(self, on_gap: Callable[[Gap], object]) -> tuple[Fields, Delivery] | None:
         while True:
             self.check_open()
             error = self.error or self.engine.error
@@ -54,8 +77,17 @@ class Feed:
                     raise fresh(error) from error.__cause__
                 return None
             if not isinstance(item, Gap):
-                return item
+                return item[0], self._deliver(*item)
             on_gap(item)
+
+    def _deliver(self, fields: Fields, history: History) -> Delivery:
+        if self.durable:
+            self._taken[fields[0]] = history, fields[1]
+        delivery = Delivery(history, self._claim)
+        if self._closed:  # just now, by another thread or a signal handler
+            delivery.claim = None
+            raise fresh(self._closed)
+        return delivery
 
     def check_open(self) -> None:
         error = self._closed or self.engine.error
@@ -73,32 +105,39 @@ class Feed:
         return Wait(self.engine, self.waits, self._is_readable, deadline)
 
     def until_confirmed(self, deadline: float) -> Wait:
-        return Wait(self.engine, self.waits, lambda: self._check() or not tf.sub_is_confirming(self.handle), deadline,
-                    sent=True)
+        return Wait(self.engine, self.waits, self._is_confirmed, deadline, sent=True)
 
     def until_closed(self, deadline: float) -> Wait:
-        return Wait(self.engine, self.waits, lambda: not self.handle or not self.engine.connected, deadline, True)
+        return Wait(self.engine, self.waits, lambda: not tf.sub_is_confirming(self.handle) or not self.engine.connected,
+                    deadline, True)
 
-    def confirm(self, channel: str, seq: int, history: History, with_earlier: bool) -> None:
-        self.check_open()
-        if self.durable:
-            self.engine.post(lambda: self._confirm(channel, seq, history, with_earlier))
+    def confirm(self, channel: str, seq: int, delivery: Delivery, with_earlier: bool) -> None:
+        if self.engine.error or (self.error and not self.is_finishing):
+            self.check_open()
+        self.engine.post(lambda: self._confirm(channel, seq, delivery.history, with_earlier))
+        delivery.claim = None
 
     def close(self) -> None:
         error = self._closed = Closed("closed", "the subscription is closed")
         self._items.clear()
-        self.engine.post(lambda: self.end(error))
+        self._claim = None
+        self.engine.post(lambda: self._stop(error))
 
     # The engine's thread
 
     def end(self, error: Error) -> None:
         """The handle is kept until the relay has stored the confirmations."""
         self.error = self.error or error
+        self.is_finishing = False
         self._pause(True)
         self.changed()
 
+    def unclaimed(self) -> None:
+        self._taken.clear()
+        self.changed()
+
     def changed(self) -> None:
-        if self.error and not tf.sub_is_confirming(self.handle):
+        if self.error and not self._has_unfinished() and not tf.sub_is_confirming(self.handle):
             self._subscriber.release(self)
         self.waits.notify()
 
@@ -130,6 +169,21 @@ class Feed:
             self._add(Gap(channel, None, code, text), 0)
             self.changed()
 
+    def _stop(self, error: Error) -> None:
+        if not self.error:
+            self.is_finishing = True
+            self.error = error
+            tf.sub_stop(self.handle)
+        self.changed()
+
+    def _has_unfinished(self) -> bool:
+        return self.is_finishing and bool(self._taken) and self._taken != self._confirmed
+
+    def _is_confirmed(self) -> bool:
+        if not self.is_finishing:
+            self._check()
+        return not tf.sub_is_confirming(self.handle)
+
     def _check(self) -> bool:
         if self.error:
             raise fresh(self.error)
@@ -155,10 +209,14 @@ class Feed:
             tf.sub_pause(self.handle, paused)
 
     def _confirm(self, channel: str, seq: int, history: History, with_earlier: bool) -> None:
+        if with_earlier:
+            self._confirmed[channel] = history, seq
         if self.handle and self._histories.get(channel) is history:
             confirm = tf.sub_confirm if with_earlier else tf.sub_done
-            if confirm(self.handle, channel.encode(), seq) and (error := tf.last_error()).code != "closed":
-                self.end(error)
+            if confirm(self.handle, channel.encode(), seq):
+                error = tf.last_error()
+                if error.code != "closed" or (self.is_finishing and channel.encode() == self.name):  # taken over
+                    self.end(error)
 
 
 class Subscriber:
@@ -168,13 +226,18 @@ class Subscriber:
         self._successors: dict[int, Feed] = {}  # by the cookie of the feed whose position they take over
         engine.handlers.update(subscribed=self._to(Feed.subscribed), activity=self._to(Feed.activity),
                                gap=self._to(Feed.gap), ended=self._to(Feed.ended), channel_refused=self._to(Feed.ended),
-                               confirmed=self._to(lambda feed, _: feed.changed()))
+                               confirmed=self._to(lambda feed, _: feed.changed()), disconnected=self._disconnected)
 
     def _to(self, method: Callable[[Feed, int], None]) -> Callable[[int], None]:
         def handle(event: int) -> None:
             if feed := self._feeds.get(tf.event_number(event, b"cookie")):
                 method(feed, event)
         return handle
+
+    def _disconnected(self, _event: int) -> None:
+        """In a new session, a closed feed could take its position back from a successor."""
+        for feed in [feed for feed in self._feeds.values() if feed.is_finishing]:
+            feed.end(Closed("closed", "the subscription is closed"))
 
     def open(self, feed: Feed) -> None:
         if feed.error or self.engine.error:
@@ -210,7 +273,7 @@ class Subscriber:
             feed.end(error)
 
     def is_busy(self) -> bool:
-        return bool(self._feeds)
+        return not all(feed.is_finishing for feed in self._feeds.values())
 
     def end(self) -> None:
         for feed in self._feeds.values():

@@ -18,7 +18,7 @@ from ._engine import Engine, Request
 from ._handles import Handle
 from ._objects import Job, Service, current_job
 from ._references import BaseReference, Object
-from ._subscriber import Feed, History, log_gap
+from ._subscriber import Delivery, Feed, log_gap
 from ._values import Ack, Channel, Closed, Content, Gap, Route, Self
 
 __all__ = ["Connection", "Handler", "Message", "Object", "Promise", "Reference", "Server", "Subscription", "connect"]
@@ -88,9 +88,9 @@ class _Done:
 class Message(Content):
     """A received message."""
 
-    __slots__ = ("_subscription", "_history")
+    __slots__ = ("_subscription", "_delivery")
     _subscription: "Subscription | None"
-    _history: History
+    _delivery: Delivery
 
     def confirm(self, *, wait: bool = False, timeout: float | None = None) -> Awaitable[None]:
         """Moves a durable subscription's position past this message, and so past the channel's earlier ones.
@@ -109,7 +109,7 @@ class Message(Content):
             raise Closed("closed", "this message is a pickled copy; confirm the one that was received")
         if self._subscription:
             feed = self._subscription._feed
-            feed.confirm(self.channel, self.seq, self._history, with_earlier)
+            feed.confirm(self.channel, self.seq, self._delivery, with_earlier)
             if wait:
                 return _wait(feed.engine, feed.until_confirmed(deadline))
         return _Done()
@@ -139,7 +139,7 @@ class Subscription(_Opening):
         while not (item := self._feed.take(self._on_gap)):
             await _wait(self._feed.engine, self._feed.until_readable(deadline))
         message = Message(*item[0])
-        message._subscription, message._history = self if self._feed.durable else None, item[1]
+        message._subscription, message._delivery = self if self._feed.durable else None, item[1]
         return message
 
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
