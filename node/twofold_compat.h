@@ -248,7 +248,8 @@ TF_MUST_CHECK tf_err tf_node_send(tf_node *node, const tf_node_message *message,
 TF_MUST_CHECK tf_err tf_node_send_within(tf_node *node, const tf_node_message *message, tf_time timeout,
                                          tf_local *result);
 /* Resolves this program's promises; the answers may refer to each other. TF_ERR_USAGE: a promise is another node's,
- * or already resolved. TF_ERR_LIMIT_BYTES: an answer is too large for its receiver. */
+ * or already resolved. TF_ERR_LIMIT_BYTES: an answer is too large for its receiver. The object of a single answer may be
+ * a promise, as in tf_promise_answer_object. */
 TF_MUST_CHECK tf_err tf_node_resolve(tf_node *node, const tf_answer *answers, size_t count);
 /* Rejects a promise. The code has 1 to TF_REFUSAL_CODE_MAX bytes. */
 TF_MUST_CHECK tf_err tf_node_reject(tf_node *node, tf_local promise, tf_slice code, tf_slice message);

@@ -17,6 +17,8 @@ tf_slice tf_code_rejection(tf_code code)
     static const char too_far[] = REJECTION("\xa7", "too_far", "\xb7", "hop count exceeds limit");
     static const char revoked[] = REJECTION("\xa7", "revoked", "\xb6", "the object was revoked");
     static const char expired[] = REJECTION("\xac", TF_CALL_EXPIRED, "\xbe", "the call did not start in time");
+    static const char cancelled[] = REJECTION("\xa9", "cancelled", "\xb6", "the call was cancelled");
+    static const char failed[] = REJECTION("\xa6", "failed", "\xbf", "the promised call did not start");
     switch (code) {
     case TF_CODE_CANNOT_SEND_TO_DATA:
         return tf_slice_of(no_target, sizeof(no_target) - 1);
@@ -32,6 +34,10 @@ tf_slice tf_code_rejection(tf_code code)
         return tf_slice_of(too_far, sizeof(too_far) - 1);
     case TF_CODE_CALL_EXPIRED:
         return tf_slice_of(expired, sizeof(expired) - 1);
+    case TF_CODE_CANCELLED:
+        return tf_slice_of(cancelled, sizeof(cancelled) - 1);
+    case TF_CODE_FAILED:
+        return tf_slice_of(failed, sizeof(failed) - 1);
     case TF_CODE_COUNT:
         break;
     }

@@ -61,6 +61,7 @@ struct tf_record {
     struct tf_held *first, *last; /* messages that wait for the resolution, in order */
     tf_record *forwards; /* a second name of a result (D8): when this promise is resolved, so is that one, */
     tf_record *source;   /* which counts as a reference to this one */
+    tf_record *next_forward, **forward_link; /* the other results with that source; what points to this one */
     struct tf_deferred *deferred; /* a result: its call, while that is deferred (D16) */
     tf_local callee;              /* a result: the target of its call, if its answer keeps an order */
     tf_record *settling_next;
@@ -80,9 +81,11 @@ typedef enum tf_code {
     TF_CODE_DISCONNECTED,
     TF_CODE_OVERLOADED,
     TF_CODE_MESSAGE_TOO_LARGE,
-    TF_CODE_REVOKED, /* an object was revoked with an error that could not be passed on */
-    TF_CODE_TOO_FAR, /* a resolution went over too many nodes: round a ring (D13) */
+    TF_CODE_REVOKED,      /* an object was revoked with an error that could not be passed on */
+    TF_CODE_TOO_FAR,      /* a resolution went over too many nodes: round a ring (D13) */
     TF_CODE_CALL_EXPIRED, /* its timeout passed before it started (D17) */
+    TF_CODE_CANCELLED,    /* its caller withdrew it before it entered a session */
+    TF_CODE_FAILED,       /* it was answered with the promise of a call that never started */
     TF_CODE_COUNT
 } tf_code;
 

@@ -221,11 +221,11 @@ tf_err tf_client_call(tf_client *client, tf_time now, const tf_named_call *named
 bool tf_client_cancel_call(tf_client *client, tf_time now, tf_local promise)
 {
     uint64_t value = 0;
-    if (client->calls == NULL || !tf_map_get(&client->calls->by_promise, promise, &value)) {
-        return false;
-    }
     tf_hub_clock(client->rpc, now);
-    reject(client, (waiting_call *)(uintptr_t)value, tf_slice_str("cancelled"), tf_slice_str("the call was cancelled"));
+    if (client->calls == NULL || !tf_map_get(&client->calls->by_promise, promise, &value)) {
+        return tf_router_recall(client->rpc->router, promise, tf_code_rejection(TF_CODE_CANCELLED));
+    }
+    abandon(client, (waiting_call *)(uintptr_t)value, TF_CODE_CANCELLED);
     tf_client_wake(client);
     return true;
 }

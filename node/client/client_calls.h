@@ -20,7 +20,7 @@ typedef struct tf_named_call {
 /* *promise is held for the application, unless it is NULL. AGAIN: TF_APP_ITEMS or TF_APP_BYTES are waiting. CLOSED: the
  * client has stopped. Otherwise as tf_hub_call. */
 TF_MUST_CHECK tf_err tf_client_call(tf_client *client, tf_time now, const tf_named_call *call, tf_local *promise);
-/* Rejects the call with that promise as "cancelled". False: it does not wait here. */
+/* Rejects the call with that promise as "cancelled". False: it neither waits here nor is deferred. */
 bool tf_client_cancel_call(tf_client *client, tf_time now, tf_local promise);
 
 /* -- for the other files of the client -- */

@@ -14,6 +14,7 @@ typedef struct queue {
 
 struct tf_deferred {
     tf_list_node in_queue;
+    tf_list_node in_expiring; /* if it has a deadline */
     queue *queue;
     void *state;
     tf_record *record; /* held: the target of a call, or the promise of an answer */
@@ -77,6 +78,11 @@ bool tf_deferred_has_result(const tf_deferred *message)
     return message->call != NULL && message->call->parcel.result != NULL;
 }
 
+tf_time tf_deferred_deadline(const tf_deferred *message)
+{
+    return message->call != NULL ? message->call->parcel.deadline : 0;
+}
+
 size_t tf_deferred_queue_bytes(const tf_deferred *message)
 {
     return message->queue->bytes;
@@ -136,6 +142,7 @@ static void unlink_message(tf_deferred *message)
     tf_router_peer *peer = q->peer;
     q->bytes -= tf_deferred_body(message).len;
     tf_list_remove(&message->in_queue);
+    tf_list_remove(&message->in_expiring);
     if (tf_list_is_empty(&q->messages)) {
         (void)tf_map_remove(&peer->deferred.by_key, q->key);
         tf_list_remove(&q->in_peer);
@@ -196,11 +203,45 @@ static void reject(tf_router *r, tf_deferred *message, tf_value *value)
     }
 }
 
+/* -- deadlines (D17) ----------------------------------------------------------------------------------------------- */
+
+static tf_deferred *expiring_at(tf_list_node *node)
+{
+    return TF_CONTAINER(node, tf_deferred, in_expiring);
+}
+
+/* Calls mostly come in the order of their deadlines, so the search starts at the end. */
+static void schedule_expiry(tf_router *r, tf_deferred *message)
+{
+    const tf_time deadline = tf_deferred_deadline(message);
+    tf_list_node *earlier = r->expiring.head.prev;
+    while (earlier != &r->expiring.head && tf_deferred_deadline(expiring_at(earlier)) > deadline) {
+        earlier = earlier->prev;
+    }
+    tf_list_insert(earlier->next, &message->in_expiring);
+}
+
+tf_time tf_router_next_expiry(const tf_router *r)
+{
+    return tf_list_is_empty(&r->expiring) ? TF_NEVER : tf_deferred_deadline(expiring_at(r->expiring.head.next));
+}
+
+void tf_router_expire_deferred(tf_router *r)
+{
+    while (tf_router_next_expiry(r) <= r->now) {
+        reject(r, expiring_at(r->expiring.head.next), tf_refs_standard(&r->refs, TF_CODE_CALL_EXPIRED));
+    }
+}
+
 /* -- entering the session ------------------------------------------------------------------------------------------ */
 
 /* A call has booked its room, so only memory can run out. The session then ends, and no later call overtakes it. */
 static void admit(tf_router *r, tf_deferred *message)
 {
+    if (tf_call_is_late(tf_deferred_deadline(message), r->now)) {
+        reject(r, message, tf_refs_standard(&r->refs, TF_CODE_CALL_EXPIRED));
+        return;
+    }
     tf_router_peer *peer = message->queue->peer;
     tf_record *record = message->record;
     tf_booking booking = message->booking;
@@ -255,6 +296,9 @@ static tf_err defer_call(tf_router_peer *to, const tf_parcel *parcel, tf_record 
         return TF_ERR_NOMEM;
     }
     message->booking = booking;
+    if (parcel->deadline != 0) {
+        schedule_expiry(r, message);
+    }
     if (parcel->result != NULL) {
         parcel->result->deferred = message;
     }
@@ -264,7 +308,7 @@ static tf_err defer_call(tf_router_peer *to, const tf_parcel *parcel, tf_record 
 tf_err tf_router_send_or_defer(tf_router_peer *to, const tf_parcel *parcel, tf_record *target)
 {
     const tf_pacer *pacer = to->deferred.pacer;
-    tf_pace pace = pacer == NULL ? TF_PACE_NOW : pacer->pace(to->owner, parcel->args.len);
+    tf_pace pace = pacer == NULL ? TF_PACE_NOW : pacer->pace(to->owner, parcel->args.len, parcel->deadline);
     if (parcel->overtakes || (pace == TF_PACE_NOW && first_call(to, target->local) == NULL)) {
         return tf_router_send_over(to->router, parcel, target, NULL);
     }
@@ -285,7 +329,7 @@ static bool answer_waits(const tf_router_peer *peer, const tf_record *promise)
     }
     return find(peer, answers_key(promise)) != NULL ||
            (promise->value->kind == TF_RESOLUTION_DATA &&
-            peer->deferred.pacer->pace(peer->owner, promise->value->data.len) != TF_PACE_NOW);
+            peer->deferred.pacer->pace(peer->owner, promise->value->data.len, 0) != TF_PACE_NOW);
 }
 
 void tf_router_defer_answers(tf_router *r, tf_record *promise)
@@ -342,13 +386,13 @@ void tf_router_redirect_deferred(tf_router_peer *peer, tf_record *target)
     (void)tf_router_settle_all(r); /* before the application can make another call */
 }
 
-static bool is_overloaded(tf_slice rejection)
+bool tf_router_has_code(tf_slice rejection, const char *code)
 {
     tf_reader r;
     tf_rd_init(&r, rejection);
     for (size_t pairs = tf_mp_rd_map(&r, rejection.len); pairs > 0 && tf_rd_ok(&r); pairs--) {
         if (tf_slice_eq(tf_mp_rd_str(&r, rejection.len), tf_slice_str("code"))) {
-            return tf_slice_eq(tf_mp_rd_str(&r, rejection.len), tf_slice_str("overloaded"));
+            return tf_slice_eq(tf_mp_rd_str(&r, rejection.len), tf_slice_str(code));
         }
         tf_mp_skip(&r);
     }
@@ -365,7 +409,7 @@ static void reject_with(tf_router *r, tf_deferred *message, tf_slice rejection)
 void tf_router_guard_deferred(tf_router_peer *peer, const tf_record *result, tf_slice rejection)
 {
     tf_deferred *message = first_call(peer, result->callee);
-    if (message == NULL || !is_overloaded(rejection)) {
+    if (message == NULL || !tf_router_has_code(rejection, "overloaded")) {
         return;
     }
     for (tf_deferred *next = NULL; message != NULL; message = next) {
@@ -376,12 +420,14 @@ void tf_router_guard_deferred(tf_router_peer *peer, const tf_record *result, tf_
     }
 }
 
-void tf_router_recall(tf_router *r, tf_local result, tf_slice rejection)
+bool tf_router_recall(tf_router *r, tf_local result, tf_slice rejection)
 {
     const tf_record *promise = tf_refs_find(&r->refs, result);
-    if (promise != NULL && promise->deferred != NULL) {
-        reject_with(r, promise->deferred, rejection);
+    if (promise == NULL || promise->deferred == NULL) {
+        return false;
     }
+    reject_with(r, promise->deferred, rejection);
+    return true;
 }
 
 void tf_router_recall_notices(tf_session *session, tf_local target)

@@ -14,6 +14,7 @@ tf_err tf_router_new(tf_router **out, const tf_mem *mem, uint64_t hash_key)
         return TF_ERR_NOMEM;
     }
     *r = (tf_router){.mem = mem, .hash_key = hash_key, .collect_at = TF_NEVER};
+    tf_list_init(&r->expiring);
     tf_list_init(&r->peers);
     tf_list_init(&r->failed);
     tf_err err = tf_refs_init(&r->refs, mem, hash_key);
@@ -485,12 +486,13 @@ void tf_router_ack_soon(tf_router *r)
 
 tf_time tf_router_deadline(const tf_router *r)
 {
-    return r->collect_at;
+    return tf_time_min(r->collect_at, tf_router_next_expiry(r));
 }
 
 void tf_router_tick(tf_router *r, tf_time now)
 {
     tf_router_clock(r, now);
+    tf_router_expire_deferred(r);
     if (now >= r->collect_at) {
         r->stats.cycles += tf_refs_collect_cycles(&r->refs);
         arm_collector(r);

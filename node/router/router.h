@@ -81,7 +81,7 @@ bool tf_router_has_events(const tf_router *router);
 void tf_router_ack_soon(tf_router *router);
 
 /* When tick has something to do: dead cycles of promises are looked for once more when nothing was resolved for a while (D13).
- * TF_NEVER: nothing. After tick, events may be due. */
+ * Deferred calls expire (D17). TF_NEVER: nothing. After tick, events may be due. */
 tf_time tf_router_deadline(const tf_router *router);
 void tf_router_tick(tf_router *router, tf_time now);
 
@@ -126,6 +126,9 @@ TF_MUST_CHECK tf_err tf_router_resolve(tf_router *router, tf_time now, const tf_
 /* Resolves one promise to data that mentions one object. Messages to the promise go to that object, instead of being
  * rejected. */
 TF_MUST_CHECK tf_err tf_router_resolve_callable(tf_router *router, tf_time now, const tf_answer *answer);
+/* Resolves one of the application's promises like the promise `source`, as soon as that is resolved. Errors are those of
+ * tf_router_resolve; USAGE also if `source` is no promise, or waits for this one. */
+TF_MUST_CHECK tf_err tf_router_resolve_like(tf_router *router, tf_time now, tf_local promise, tf_local source);
 
 typedef struct tf_revocation {
     tf_local object; /* of the application */

@@ -397,6 +397,38 @@ tf_err tf_router_resolve_callable(tf_router *r, tf_time now, const tf_answer *an
     return err;
 }
 
+static bool waits_for(const tf_record *source, const tf_record *promise)
+{
+    while (source != NULL && source != promise) {
+        source = source->source;
+    }
+    return source != NULL;
+}
+
+tf_err tf_router_resolve_like(tf_router *r, tf_time now, tf_local promise, tf_local source)
+{
+    tf_router_clock(r, now);
+    tf_record *result = tf_refs_find(&r->refs, promise);
+    tf_record *model = tf_refs_find(&r->refs, source);
+    if (model == NULL || model->kind != TF_REF_PROMISE) {
+        return TF_ERR_USAGE;
+    }
+    if (result == NULL) {
+        return TF_OK;
+    }
+    result->found = NULL;
+    if (!result->is_own || check_promise(result) != TF_OK || waits_for(model, result)) {
+        return TF_ERR_USAGE;
+    }
+    tf_router_join_names(result, model);
+    if (model->state == TF_RECORD_RESOLVED) {
+        tf_router_pass_on(r, model);
+    }
+    (void)tf_router_settle_all(r);
+    tf_router_flush(r);
+    return TF_OK;
+}
+
 /* Peers have it from the start: it cannot be revoked (D11). */
 static bool is_root(const tf_record *object)
 {

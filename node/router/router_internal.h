@@ -79,6 +79,7 @@ struct tf_router {
     tf_refs refs;
     tf_time now;
     tf_time collect_at; /* TF_NEVER: nothing to be looked for */
+    tf_list expiring;   /* deferred calls, by deadline */
     tf_list peers;
     tf_list failed;
     uint32_t last_share;
@@ -131,7 +132,9 @@ TF_MUST_CHECK tf_err tf_router_send_over(tf_router *r, const tf_parcel *parcel, 
                                          const tf_booking *booking);
 void tf_router_held_free(tf_router *r, tf_held *held);
 void tf_router_ready(tf_router *r, tf_held *held);
-/* A result and its second name (D8), its source, have nothing to do with each other any more. */
+/* The result will be resolved like `source`: its second name (D8), or a promise that the application answers with. */
+void tf_router_join_names(tf_record *result, tf_record *source);
+/* A result and its source have nothing to do with each other any more. */
 void tf_router_part_names(tf_router *r, tf_record *result);
 /* The peer is gone: what it sent and waits is nobody's. */
 void tf_router_disown_held(tf_router *r, tf_router_peer *peer);
@@ -150,6 +153,10 @@ void tf_router_redirect_deferred(tf_router_peer *peer, tf_record *target);
 /* The peer has rejected a call. Deferred calls would ack an `overloaded` and pass its guard (D15), so they share it. */
 void tf_router_guard_deferred(tf_router_peer *peer, const tf_record *result, tf_slice rejection);
 void tf_router_end_deferred(tf_router_peer *peer);
+/* The earliest deadline of a deferred call, or TF_NEVER. */
+tf_time tf_router_next_expiry(const tf_router *r);
+void tf_router_expire_deferred(tf_router *r);
+bool tf_router_has_code(tf_slice rejection, const char *code);
 
 /* -- router_settle.c -- */
 
@@ -158,6 +165,8 @@ void tf_router_settle(tf_router *r, tf_record *record, tf_value *value);
 /* What waits for the record can go on, or it was settled: settle_all sees to it. */
 void tf_router_follow_later(tf_router *r, tf_record *record);
 void tf_router_reject(tf_router *r, tf_record *result, tf_value *value); /* result NULL: nothing to do */
+/* Settles the results whose source is this resolved promise. */
+void tf_router_pass_on(tf_router *r, tf_record *source);
 /* Everything that follows from settled records. False: there was nothing. */
 bool tf_router_settle_all(tf_router *r);
 /* Events of a session. True: *out is one for the application. */

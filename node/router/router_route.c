@@ -204,18 +204,30 @@ static tf_record *second_name(tf_router *r, tf_record *result)
         return NULL;
     }
     tf_record *second = tf_refs_add(&r->refs, TF_REF_PROMISE);
-    second->forwards = result;
-    result->source = second;
-    tf_refs_hold(second);
+    tf_router_join_names(result, second);
     return second;
+}
+
+void tf_router_join_names(tf_record *result, tf_record *source)
+{
+    result->source = source;
+    result->next_forward = source->forwards;
+    result->forward_link = &source->forwards;
+    if (source->forwards != NULL) {
+        source->forwards->forward_link = &result->next_forward;
+    }
+    source->forwards = result;
+    tf_refs_hold(source);
 }
 
 void tf_router_part_names(tf_router *r, tf_record *result)
 {
-    tf_record *second = result->source;
+    *result->forward_link = result->next_forward;
+    if (result->next_forward != NULL) {
+        result->next_forward->forward_link = result->forward_link;
+    }
+    tf_refs_release(&r->refs, result->source);
     result->source = NULL;
-    second->forwards = NULL;
-    tf_refs_release(&r->refs, second);
 }
 
 tf_delivery tf_router_delivery_of(const tf_parcel *parcel, tf_record *target)

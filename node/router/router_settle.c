@@ -42,16 +42,23 @@ static void release_held(tf_router *r, tf_record *promise)
     }
 }
 
-/* The result that this promise stands for at a next hop (D8). */
-static void pass_on(tf_router *r, tf_record *second)
+/* A call that the application has answered did start, so it must not inherit a code that invites a safe retry. */
+static tf_value *inherited_value(const tf_router *r, const tf_record *result, tf_value *value)
 {
-    tf_record *result = second->forwards;
-    if (result == NULL) {
-        return;
-    }
-    tf_router_part_names(r, result);
-    if (result->state == TF_RECORD_LIVE) {
-        tf_router_settle(r, result, second->value); /* idle at most, and there until somebody takes the idle ones */
+    const bool denies_start =
+        value->kind == TF_RESOLUTION_REJECTION &&
+        (tf_router_has_code(value->data, TF_CALL_EXPIRED) || tf_router_has_code(value->data, "cancelled"));
+    return result->is_own && denies_start ? tf_refs_standard(&r->refs, TF_CODE_FAILED) : value;
+}
+
+/* The source is idle at most, and stays until somebody takes the idle records. */
+void tf_router_pass_on(tf_router *r, tf_record *source)
+{
+    for (tf_record *result; (result = source->forwards) != NULL;) {
+        tf_router_part_names(r, result);
+        if (result->state == TF_RECORD_LIVE) {
+            tf_router_settle(r, result, inherited_value(r, result, source->value));
+        }
     }
 }
 
@@ -69,7 +76,7 @@ static void follow(tf_router *r, tf_record *record)
         return;
     }
     if (record->kind == TF_REF_PROMISE) {
-        pass_on(r, record);
+        tf_router_pass_on(r, record);
     }
     if (record->holds > 0) {
         tf_router_note(r, record);

@@ -87,6 +87,22 @@ static void tell_revoked(tf_rpc *rpc, tf_app_held *held)
     }
 }
 
+/* An event names a promise whose SETTLED was pulled before it, so the router reports the resolution again. Answers that
+ * name each other are refused, because a program that holds all it receives would hear them for ever. */
+static bool settle_again(tf_rpc *rpc, tf_app_held *held)
+{
+    const bool is_in_call = rpc->app->current != NULL && rpc->app->current->event.type == TF_APP_CALL;
+    if (held->kept == NULL || (held->kept->value->ref_count > 0 && !is_in_call)) {
+        return false;
+    }
+    tf_router_hold(rpc->router, held->local);
+    tf_refs_release(tf_router_refs(rpc->router), held->kept);
+    held->kept = NULL;
+    held->settled = false;
+    held->told = false;
+    return true;
+}
+
 tf_err tf_hub_hold(tf_rpc *rpc, tf_local local, void *user)
 {
     tf_app_held *held = tf_hub_app_find(rpc, local);
@@ -101,7 +117,7 @@ tf_err tf_hub_hold(tf_rpc *rpc, tf_local local, void *user)
         add_held(rpc, held, local);
         tf_router_hold(rpc->router, local);
     }
-    if (held->told) {
+    if (held->told && !settle_again(rpc, held)) {
         return TF_ERR_USAGE;
     }
     if (held->holds == 0 && held->revoked == 0) {
@@ -254,10 +270,21 @@ tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *u
     return TF_OK;
 }
 
+static bool is_promise(const tf_rpc *rpc, const tf_answer *answer)
+{
+    if (answer->kind != TF_RESOLUTION_OBJECT) {
+        return false;
+    }
+    const tf_record *record = tf_refs_find(tf_router_refs(rpc->router), answer->object.local);
+    return record != NULL && record->kind == TF_REF_PROMISE;
+}
+
 tf_err tf_hub_resolve(tf_rpc *rpc, tf_time now, const tf_answer *answers, size_t count)
 {
     tf_hub_clock(rpc, now);
-    tf_err err = tf_router_resolve(rpc->router, now, answers, count);
+    tf_err err = count == 1 && is_promise(rpc, answers)
+                     ? tf_router_resolve_like(rpc->router, now, answers->promise, answers->object.local)
+                     : tf_router_resolve(rpc->router, now, answers, count);
     for (size_t i = 0; err == TF_OK && i < count; i++) {
         tf_app_held *held = tf_hub_app_find(rpc, answers[i].promise);
         if (held != NULL && held->decided) {

@@ -40,7 +40,8 @@ TF_MUST_CHECK tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out);
  * that is none; NOMEM: nothing was sent. A promise that is settled stays known until its event was pulled. */
 TF_MUST_CHECK tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result);
 
-/* As tf_router_resolve: `result` of a CALL, or promises of tf_hub_promise_new. */
+/* As tf_router_resolve: `result` of a CALL, or promises of tf_hub_promise_new. The object of a single answer may be a
+ * promise, as in tf_router_resolve_like. */
 TF_MUST_CHECK tf_err tf_hub_resolve(tf_rpc *rpc, tf_time now, const tf_answer *answers, size_t count);
 /* The same for one, with the map that refusals are (S9). USAGE also: longer than TF_REFUSAL_CODE_MAX or
  * TF_REFUSAL_MESSAGE_MAX, or no code. */
@@ -49,8 +50,8 @@ TF_MUST_CHECK tf_err tf_hub_reject(tf_rpc *rpc, tf_time now, tf_local promise, t
 TF_MUST_CHECK tf_err tf_hub_revoke(tf_rpc *rpc, tf_time now, tf_local object, bool hard, const tf_result_refusal *why);
 
 /* Keeps what an event named, or what else this node knows, until so many calls of release; `user` comes with its
- * events from now on. What is resolved or revoked already is told by the event for that. USAGE: unknown, or settled and
- * told; LIMIT_ITEMS; NOMEM. */
+ * events from now on. What is resolved or revoked already is told by the event for that. USAGE: unknown, or its
+ * resolution cannot be told again; LIMIT_ITEMS; NOMEM. */
 TF_MUST_CHECK tf_err tf_hub_hold(tf_rpc *rpc, tf_local local, void *user);
 /* Not held: no-op. */
 void tf_hub_release(tf_rpc *rpc, tf_time now, tf_local local);

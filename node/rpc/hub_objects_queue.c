@@ -253,12 +253,12 @@ static bool fill(tf_rpc *rpc, tf_app_event *event)
         return false;
     }
     held->revoked -= event->type == TF_APP_REVOKED && held->revoked > 0 ? 1u : 0u;
+    held->told = event->type == TF_APP_SETTLED && held->settled;
     if (held->holds == 0) {
         return false;
     }
     event->user = held->user;
     if (event->type == TF_APP_SETTLED) {
-        held->told = true;
         held->holds = 0;
         tf_hub_app_put(rpc, held);
     }

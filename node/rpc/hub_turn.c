@@ -72,7 +72,7 @@ void tf_rpc_recall_send(tf_rpc *rpc, tf_local promise, const tf_result_refusal *
         (tf_slice){NULL, 0}, tf_refusal_is_retryable(code) ? code : TF_REFUSAL_UNAVAILABLE, cause->retry_after_ms);
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_result_refusal_write(&w, &refusal);
-    tf_router_recall(rpc->router, promise, tf_slice_of(bytes, tf_wr_len(&w)));
+    (void)tf_router_recall(rpc->router, promise, tf_slice_of(bytes, tf_wr_len(&w)));
 }
 
 void tf_hub_abandon(tf_rpc *rpc, tf_local promise, tf_code code)

@@ -111,9 +111,9 @@ static uint64_t count_waiting(const tf_source *source)
 
 /* -- the router's handlers ----------------------------------------------------------------------------------------- */
 
-static tf_pace pace(void *owner, size_t len)
+static tf_pace pace(void *owner, size_t len, tf_time deadline)
 {
-    return tf_scheduler_pace(owner, len);
+    return tf_scheduler_waits_for_route(owner, deadline) ? TF_PACE_LATER : tf_scheduler_pace(owner, len);
 }
 
 static void *added(void *owner, tf_deferred *message)
@@ -128,7 +128,9 @@ static void *added(void *owner, tf_deferred *message)
     tf_list_append(&conn->pacing.all, &p->in_all);
     bool is_in_turn = conn->scheduler.turn.source != NULL;
     p->is_one_way = !is_in_turn && !tf_deferred_has_result(message);
-    if (may_prepare(p) && (is_in_turn || tf_deferred_body(message).len <= TF_BULK_MIN)) {
+    bool needs_turn = tf_deferred_body(message).len > TF_BULK_MIN ||
+                      tf_scheduler_waits_for_route(conn, tf_deferred_deadline(message));
+    if (may_prepare(p) && (is_in_turn || !needs_turn)) {
         prepare(conn, p);
     } else {
         review(conn, p);

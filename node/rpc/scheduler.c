@@ -431,6 +431,11 @@ tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len)
     return needs_turn(conn, len) ? TF_PACE_LATER : TF_PACE_NOW;
 }
 
+bool tf_scheduler_waits_for_route(const tf_conn *conn, tf_time deadline)
+{
+    return deadline != 0 && main_load(conn) > MAIN_LOAD_MIN && !tf_link_is_live(conn->link);
+}
+
 /* Waiting for the ack doubles the round trip that a window must cover, so a source that is short of window hurries. */
 static tf_join_time join_time(const tf_source *source, size_t len)
 {

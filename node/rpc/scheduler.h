@@ -48,6 +48,8 @@ TF_MUST_CHECK tf_err tf_scheduler_run(tf_conn *conn, bool *more);
 /* -- for pacing.c -- */
 void tf_scheduler_ask_for_run(tf_conn *conn);
 tf_pace tf_scheduler_pace(const tf_conn *conn, size_t len);
+/* Calls with a deadline do not pile up in the session during an outage, because nothing can be taken back from there. */
+bool tf_scheduler_waits_for_route(const tf_conn *conn, tf_time deadline);
 /* A message with a body of that size was deferred. The caller gets the transfer that the turn has offered for it. */
 tf_prepared tf_scheduler_hand_over(tf_conn *conn, size_t len);
 void tf_scheduler_cancel(tf_conn *conn, tf_transfer **transfer);

@@ -4,6 +4,7 @@ import contextlib
 import os
 import signal
 import threading
+import time
 
 import lib
 import machine
@@ -142,6 +143,43 @@ def test_late_call_does_not_start_in_a_blocked_event_loop(world):
     relay, calls = world.relay(), []
     asyncio.run(main())
     assert calls == ["patient"]
+
+
+def set_both(forwarder, setting):
+    for route in "tcp", "udp":
+        forwarder.command(f"{route}-{setting}")
+
+
+@lib.timed
+def test_expired_calls_do_not_cross_a_slow_link(world):
+    relay = world.relay()
+    for direction in "down", "up":
+        slow = world.forwarder(relay)
+        set_both(slow, "rate 256")
+        uris = relay.uri_via(slow), relay.uri
+        with connect(world, uris[direction == "up"], key="sub") as server, \
+                connect(world, uris[direction == "down"]) as caller:
+            server.serve(direction, lambda method, _body: method)
+            door = caller.lookup(direction)
+            for _ in range(3):
+                times_out(door.call, "load", os.urandom(300000))
+            began = time.monotonic()
+            assert door.call("unlock") == b"unlock"
+            waited = time.monotonic() - began
+            lib.check_time(waited <= 2, f"a call waited {waited:.1f} s for expired ones")
+        assert sum(slow.stats()[f"{route}_{direction}_bytes"] for route in ("stream", "datagram")) < 300000
+
+
+@lib.timed
+def test_slow_handshake_is_not_reported_as_unreachable(world):
+    relay = world.relay()
+    far = world.forwarder(relay)
+    set_both(far, "delay 600")
+    program = python_package.start(world, "-c", "import sys, twofold\n"
+                                   "twofold.connect(sys.argv[1], identity=sys.argv[2]).publish('c', 'm')",
+                                   relay.uri_via(far), world.key("pub"))
+    err = program.ends(lib.OK)[1]
+    lib.check_time("unreachable" not in err, err)
 
 
 def test_calls_wait_in_order_for_their_server_after_a_restart_of_the_relay(world):

@@ -75,6 +75,43 @@ def test_object_is_passed_in_calls_and_answers_and_its_drop_is_reported(world):
             owner.call("back", "m", references=["door"])
 
 
+def test_handler_answers_with_a_promise_that_it_received(world):
+    def slow(method, _body):
+        released.wait()
+        if method in ("no", "call_expired"):
+            raise twofold.Refused(method)
+        return {"object": door, "data": twofold.Data(b"text", [door])}[method]
+
+    def echo(method, body):
+        if method == "after_it_settles":
+            with contextlib.suppress(twofold.Error):
+                twofold.references(body)[0].call("open")
+        return twofold.references(body)[0] if method != "sync" else None
+
+    released = threading.Event()
+    with pair(world) as (owner, holder):
+        door = owner.export(lambda method, _: method)
+        owner.serve("slow", slow)
+        for name, server in ("remote", owner), ("own", holder):
+            released.clear()
+            server.serve(name, echo, concurrency=1)
+            promises = [holder.start_call("slow", method) for method in ("object", "data", "no", "call_expired")]
+            early = [holder.start_call(name, "at_once", references=[promise]) for promise in promises]
+            pipelined = early[0].start_call("pipelined")
+            holder.call(name, "sync")
+            late = [holder.start_call(name, "after_it_settles", references=[promise]) for promise in promises]
+            holder.routes()  # the library has those calls now
+            released.set()
+            assert pipelined.result() == b"pipelined"
+            for an_object, data, refused, expired in early, late:
+                assert an_object.result().call("open") == b"open"
+                assert data.result() == b"text" and twofold.references(data.result())[0].call("open") == b"open"
+                with raises(twofold.Refused, "no"):
+                    refused.result()
+                with raises(twofold.Refused, "failed"):  # the call to `echo` did start
+                    expired.result()
+
+
 def test_calls_and_passes_on_a_promise_do_not_wait_for_it(world):
     def factory(method, body):
         if method == "use":

@@ -214,6 +214,7 @@ static uint64_t run(uint64_t seed, bool verbose)
     c->on = true;
     plan p;
     plan_make(&p, seed, SHAPE_XY, false);
+    p.timed = 0; /* the deadlines of sim_refs are shorter than these links' delays */
     world_init(&c->world, &p, false);
     c->world.settle = settle;
     c->world.settle_ctx = c;

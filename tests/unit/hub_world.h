@@ -59,6 +59,7 @@ typedef struct world {
     uint32_t max_message;
     bool relay; /* the dialler has the relay right */
     uint32_t max_in_flight; /* told to clients; 0: the hub's */
+    bool timeouts;
     bool bulk;              /* the features "bulk", "parts" and "compact" */
     bool raw_batches; /* raw ends have the feature "batch" too */
     uint8_t raw_id; /* number of the node id of raw ends; 0: 99 */
@@ -144,6 +145,7 @@ static inline tf_conn *world_make(world *w, world_end *end, const world_end *pee
                                          .refs = tf_router_refs(end->router),
                                          .root = end->node != NULL ? tf_hub_root(end->node->hub)
                                                                    : tf_router_new_object(end->router),
+                                         .timeouts = w->timeouts,
                                          .hash_key = 5,
                                          .mem = &w->heap.mem};
     ck_assert_int_eq(tf_conn_new(&end->conn, &config, w->now), TF_OK);

@@ -523,16 +523,79 @@ START_TEST(objects_promise_can_be_called_until_its_event_is_pulled)
 }
 END_TEST
 
+/* Returns the client's promise for a call that the server has yet to answer. */
+static tf_local ask_unanswered(tf_local object, tf_local *at_server)
+{
+    const tf_local promise = ask(object, "keep", "");
+    settles_as_data(ask(object, "echo", "after"), "after");
+    *at_server = kept_result;
+    return promise;
+}
+
+START_TEST(objects_calls_can_be_answered_with_a_promise)
+{
+    tf_local own = TF_LOCAL_NONE;
+    tf_local asked[4];
+    tf_local results[4];
+    set_up();
+    tf_node *server = members[SERVER].node;
+    const tf_local object = publish_and_find("door", &own);
+    for (size_t i = 0; i < 4; i++) {
+        asked[i] = ask_unanswered(object, &results[i]);
+        ck_assert_int_eq(tf_promise_answer_object(server, results[i], results[0]), i == 0 ? TF_ERR_USAGE : TF_OK);
+    }
+    ck_assert_int_eq(tf_promise_answer_object(server, results[0], results[1]), TF_ERR_USAGE);
+    ck_assert_int_eq(tf_promise_answer(server, results[1], "", 0), TF_ERR_USAGE);
+    tf_node_drop(members[CLIENT].node, asked[0]);
+    tf_node_drop(members[CLIENT].node, asked[2]);
+    await_refs(10); /* four roots, and in both sessions the object and two results */
+    ck_assert_int_eq(tf_promise_answer(server, results[0], "shared", 6), TF_OK);
+    for (size_t i = 0; i < 2; i++) {
+        await(CLIENT, TF_EVENT_SETTLED);
+        ck_assert(tf_slice_eq(event.data, tf_slice_str("shared")));
+    }
+    await_refs(6);
+    tear_down();
+}
+END_TEST
+
+START_TEST(objects_promise_in_a_call_can_be_held_after_its_event_was_pulled)
+{
+    tf_local own = TF_LOCAL_NONE;
+    set_up();
+    tf_node *node = members[CLIENT].node;
+    ck_assert_int_eq(tf_object_new(node, &own), TF_OK);
+    ck_assert_int_eq(tf_object_publish(members[CLIENT].peer, "own", own), TF_OK);
+    await(CLIENT, TF_EVENT_PUBLISHED);
+    const tf_local promise = ask(own, "first", "");
+    await(CLIENT, (tf_node_event_type)TF_EVENT_CALLED);
+    ck_assert_int_eq(tf_promise_answer(node, event.local, "early", 5), TF_OK);
+    turn();
+    ck_assert_int_eq(tf_object_call_with(node, own, "use", &(tf_payload){"", 0, &promise, 1}, TF_FOREVER, NULL), TF_OK);
+    settles_as_data(promise, "early");
+    await(CLIENT, (tf_node_event_type)TF_EVENT_CALLED);
+    ck_assert_int_eq(tf_node_hold(node, event.refs[0].local), TF_OK);
+    settles_as_data(promise, "early");
+    tear_down();
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {objects_published_object_answers_calls,  objects_messages_to_a_promise_go_on,
-                                  objects_mentioned_object_can_be_used,    objects_revoked_object_rejects,
-                                  objects_host_that_ends_is_told,          objects_name_is_withdrawn,
-                                  objects_name_of_another_node_is_refused, objects_tables_are_back_after_many_calls,
+    const TTest *const tests[] = {objects_published_object_answers_calls,
+                                  objects_messages_to_a_promise_go_on,
+                                  objects_mentioned_object_can_be_used,
+                                  objects_revoked_object_rejects,
+                                  objects_host_that_ends_is_told,
+                                  objects_name_is_withdrawn,
+                                  objects_name_of_another_node_is_refused,
+                                  objects_tables_are_back_after_many_calls,
                                   objects_own_object_can_be_sent_to,
                                   objects_late_or_revoked_call_that_waits_to_be_pulled_does_not_start,
                                   objects_call_by_name_carries_references_and_can_be_pipelined_or_cancelled,
                                   objects_promise_can_be_called_until_its_event_is_pulled,
+                                  objects_calls_can_be_answered_with_a_promise,
+                                  objects_promise_in_a_call_can_be_held_after_its_event_was_pulled,
                                   NULL};
     return tf_test_run_waiting("node/objects", tests);
 }

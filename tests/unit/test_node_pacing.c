@@ -1,4 +1,5 @@
 /* Messages whose bodies go ahead in the bulk sequence. A vehicle has a slow link to a hub, and a depot a fast one. */
+#include "node/client/client_calls.h"
 #include "node/mesh/mirror.h"
 #include "proto/mp.h"
 #include "tests/support/check_main.h"
@@ -167,6 +168,7 @@ static void begin(const tf_hub_config *config)
 {
     memset(&s, 0, sizeof(s));
     cw_begin(&s.cw, 1, config);
+    s.cw.w.timeouts = true;
     for (size_t who = DEPOT; who <= VEHICLE; who++) {
         program *p = &s.programs[who];
         s.cw.w.bulk = who == VEHICLE;
@@ -283,6 +285,100 @@ START_TEST(revocation_rejects_waiting_calls_and_stops_their_bytes)
     tf_hub_object_free(s.programs[DEPOT].rpc, s.cw.w.now, s.programs[DEPOT].object);
     AWAIT(s.programs[VEHICLE].rejections == count);
     ck_assert(count > 8 && s.crossed[UP] < LARGE / 4);
+    end();
+}
+END_TEST
+
+static void call_within(size_t who, size_t len, tf_time timeout, bool want_result)
+{
+    tf_local result = TF_LOCAL_NONE;
+    const tf_router_send send = {.target = s.programs[who].other,
+                                 .method = tf_slice_str("0"),
+                                 .args = body_of(len),
+                                 .deadline = s.cw.w.now + timeout,
+                                 .want_result = want_result};
+    ck_assert_int_eq(tf_hub_call(s.programs[who].rpc, s.cw.w.now, &send, NULL, &result), TF_OK);
+}
+
+/* Only this call starts, and little else crosses the link before it. */
+static void expect_prompt_call(size_t who)
+{
+    const uint64_t crossed = s.crossed[UP] + s.crossed[DOWN];
+    call_within(who, 1, 2 * TF_SECOND, true);
+    pass((size_t)2 * SECOND);
+    ck_assert_uint_eq(s.programs[who].answer_count, 1);
+    ck_assert_uint_eq(s.programs[1 - who].call_count, 1);
+    ck_assert_uint_lt(s.crossed[UP] + s.crossed[DOWN] - crossed, 40000);
+}
+
+START_TEST(expired_calls_stop_their_bytes_at_the_caller_and_at_the_relay)
+{
+    for (size_t who = DEPOT; who <= VEHICLE; who++) {
+        begin(NULL);
+        call_within(who, LARGE, 3 * TF_SECOND, true);
+        call_within(who, LARGE, 2 * TF_SECOND, false);
+        call_within(who, LARGE, TF_SECOND, true);
+        pass((size_t)2 * SECOND);
+        ck_assert_uint_eq(s.programs[who].rejections, 1);
+        pass(SECOND);
+        expect_prompt_call(who);
+        ck_assert_uint_eq(s.programs[who].rejections, 2);
+        end();
+    }
+}
+END_TEST
+
+START_TEST(calls_of_any_size_that_expire_in_an_outage_are_not_sent_after_it)
+{
+    static const size_t sizes[] = {400, 1000, 2000, MEDIUM, 30000};
+    for (size_t i = 0; i < 2 * sizeof(sizes) / sizeof(sizes[0]); i++) {
+        const size_t who = i % 2;
+        begin(NULL);
+        call_within(who, 1, TF_SECOND, false); /* the nodes measure each other's clocks */
+        pass(SECOND);
+        s.programs[1 - who].call_count = 0;
+        s.is_cut[UP] = s.is_cut[DOWN] = true;
+        for (size_t count = 0; count < 100; count++) {
+            call_within(who, sizes[i / 2], TF_SECOND, true);
+            pass(SECOND / 5);
+        }
+        pass(SECOND);
+        s.is_cut[UP] = s.is_cut[DOWN] = false;
+        expect_prompt_call(who);
+        ck_assert_uint_eq(s.programs[who].rejections, 100);
+        end();
+    }
+}
+END_TEST
+
+START_TEST(congestion_at_the_start_does_not_shorten_later_timeouts)
+{
+    for (size_t who = DEPOT; who <= VEHICLE; who++) {
+        const size_t back = who == DEPOT ? UP : DOWN;
+        begin(NULL);
+        call_within(who, 1, 60 * TF_SECOND, false); /* the nodes measure each other's clocks */
+        for (size_t round = 0; round < 3; round++) {
+            s.is_cut[back] = true;
+            pass((size_t)3 * SECOND);
+            s.is_cut[back] = false;
+            step();
+        }
+        pass((size_t)12 * SECOND); /* a keepalive shows the new round trip */
+        s.programs[1 - who].call_count = 0;
+        expect_prompt_call(who);
+        end();
+    }
+}
+END_TEST
+
+START_TEST(cancelled_call_stops_its_bytes)
+{
+    begin(NULL);
+    const tf_local result = call(VEHICLE, LARGE, 0);
+    pass(SECOND);
+    ck_assert(tf_client_cancel_call(s.cw.clients[VEHICLE], s.cw.w.now, result));
+    expect_prompt_call(VEHICLE);
+    ck_assert_uint_eq(s.programs[VEHICLE].rejections, 1);
     end();
 }
 END_TEST
@@ -460,6 +556,10 @@ int main(void)
         alarms_overtake_large_calls_and_answers_which_keep_their_order,
         lone_message_does_not_wait_for_the_ack_of_its_body,
         revocation_rejects_waiting_calls_and_stops_their_bytes,
+        expired_calls_stop_their_bytes_at_the_caller_and_at_the_relay,
+        calls_of_any_size_that_expire_in_an_outage_are_not_sent_after_it,
+        congestion_at_the_start_does_not_shorten_later_timeouts,
+        cancelled_call_stops_its_bytes,
         answer_stops_when_its_caller_gives_up,
         waiting_call_does_not_overtake_one_that_was_refused_as_overloaded,
         waiting_calls_are_flushed_before_a_close,

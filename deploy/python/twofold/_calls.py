@@ -31,6 +31,7 @@ class Call(Request[Any]):
         self.caller = caller
         self.target = target
         self.queue = target.slot.queue if isinstance(target, Hold) else target
+        self.is_named = not isinstance(target, Hold)
         self.method = method
         self.body = body
         self.references = references
@@ -102,7 +103,8 @@ class Caller:
 
     def end(self) -> None:
         for call in self._sent.values():
-            self._recall(call)
+            if call.is_named:  # it may still wait for its lookup; the others leave with the node's last output
+                self._recall(call)
         for call in self._promised:
             assert call.slot
             call.slot.settle(fresh(self._engine.error or Closed("closed"), call.sent))

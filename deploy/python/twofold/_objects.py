@@ -10,7 +10,7 @@ from typing import NamedTuple
 from . import _arguments as arguments, _library as tf
 from ._engine import Engine, Wait, Waits, fresh, log
 from ._handles import CALL_EXPIRED, Handle, Hold, Imports, Slot, references, take_all
-from ._values import Closed, Error, Invalid, Refused
+from ._values import Closed, Error, Invalid, Refused, Timeout
 
 WAITING_CALLS = 1024  # per served object; more are rejected
 WAITING_BYTES = 16 * 1024 * 1024
@@ -38,6 +38,23 @@ class Answer(NamedTuple):
     holds: list[Hold]
 
 
+def _answer_of(engine: Engine, result: object) -> Answer:
+    if isinstance(result, Handle):
+        return Answer(None, take_all(engine, [result]))
+    data = b"" if result is None else arguments.data("the handler's result", result)
+    return Answer(data, take_all(engine, references(data)))
+
+
+def _outcome_of(promise: Slot) -> Answer | Error:
+    """The answer for a promise that has settled. The library gives the same for one that settles later."""
+    if promise.error and (isinstance(promise.error, Timeout) or promise.error.code == "cancelled"):
+        return Refused("failed", "the promised call did not start")
+    try:
+        return promise.error or _answer_of(promise.engine, promise.result)
+    except Error as error:  # the program has dropped a reference in it
+        return error
+
+
 class Job(NamedTuple):
     """An incoming call. The interface calls `begin`, the handler, and then `answer` or `fail`, from any thread."""
 
@@ -57,11 +74,7 @@ class Job(NamedTuple):
 
     def answer(self, result: object) -> None:
         service, promise = self.service, self.promise
-        if isinstance(result, Handle):
-            answer = Answer(None, take_all(service.engine, [result]))
-        else:
-            data = b"" if result is None else arguments.data("the handler's result", result)
-            answer = Answer(data, take_all(service.engine, references(data)))
+        answer = _answer_of(service.engine, result)
         service.engine.post(lambda: service.done(promise, answer))
 
     def fail(self, error: BaseException) -> None:
@@ -145,6 +158,8 @@ class Service(Slot):
         self._start_jobs()
 
     def done(self, promise: int, result: Answer | Error) -> None:
+        if isinstance(result, Answer) and result.data is None and result.holds[0].slot.is_settled:
+            result = _outcome_of(result.holds[0].slot)
         if isinstance(result, Error):
             self._reject(promise, result.code, result.message)
         elif promise:

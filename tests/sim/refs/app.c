@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #define OWN_MAX 64u
+#define TIMEOUT_MS_MAX 20u /* a few steps of time */
 
 /* -- what it has --------------------------------------------------------------------------------------------------- */
 
@@ -192,6 +193,9 @@ void app_send_to(world *w, node *n, handle target, const mentions *all)
     memcpy(m.refs, all->things, sizeof(m.refs));
     m.stamp = ++via->sent;
     bool want = world_chance(w, w->plan.want);
+    if (w->plan.timed > 0 && world_chance(w, w->plan.timed)) {
+        m.deadline = w->now + world_below(w, TIMEOUT_MS_MAX) * TF_MS;
+    }
     number at = observer_new_message(w, &m);
     if (want) {
         m.result = observer_new_thing(w, TF_REF_PROMISE, 0, TF_LOCAL_NONE);
@@ -209,6 +213,7 @@ void app_send_to(world *w, node *n, handle target, const mentions *all)
         .args = observer_message_body(w, at, buffer),
         .refs = all->items,
         .ref_count = all->count,
+        .deadline = m.deadline,
         .want_result = want,
     };
     note_mentions(w, all, n);

@@ -152,6 +152,7 @@ number observer_delivered(world *w, node *n, const tf_router_event *event)
     CHECK(w, !m->rejected, "a message arrives that was answered already", "node %u: m%u", n->index, at);
     CHECK(w, (event->result != TF_LOCAL_NONE) == (m->result != 0), "a result that is not wanted, or not there",
           "node %u: m%u", n->index, at);
+    CHECK(w, m->deadline == 0 || w->now < m->deadline, "an expired call starts", "node %u: m%u", n->index, at);
     check_order(w, m, at);
     m->delivered = true;
     if (m->result != 0) {
@@ -194,12 +195,26 @@ static bool is_fate(const world *w, number at, number given)
     }
 }
 
+/* D17: it has a deadline, or was sent to the result of a call that may have expired. */
+static bool may_expire(const world *w, number at)
+{
+    while (at != 0 && !w->messages[at].delivered && w->messages[at].deadline == 0) {
+        at = w->things[w->messages[at].target].asked;
+    }
+    return at != 0 && !w->messages[at].delivered;
+}
+
 /* The answer that a node gave to a message in place of the application. */
 static void check_rejected(world *w, node *n, const tf_router_event *event, number asked)
 {
     number given = read_body(w, 'o', event->data);
     CHECK(w, asked != 0, "a promise of an application has another outcome", "node %u", n->index);
     said_message *m = &w->messages[asked];
+    if (is_code(event->data, TF_CODE_CALL_EXPIRED)) {
+        CHECK(w, may_expire(w, asked), "a call expires that cannot", "node %u: m%u", n->index, asked);
+        m->rejected = true;
+        return;
+    }
     CHECK(w, given != 0 || is_code(event->data, TF_CODE_CANNOT_SEND_TO_DATA), "a rejection that is not allowed here",
           "node %u: m%u: %zu bytes", n->index, asked, event->data.len);
     CHECK(w, !m->delivered, "a message that arrived is rejected", "node %u: m%u", n->index, asked);
@@ -308,7 +323,15 @@ static bool was_dropped(const world *w, const node *n, tf_local local)
 void observer_sent(world *w, const conn_end *e, tf_slice bytes)
 {
     tf_message message;
-    if (tf_message_read(bytes, &message) != TF_OK || message.kind != TF_MESSAGE_REVOKE) {
+    if (tf_message_read(bytes, &message) != TF_OK) {
+        return;
+    }
+    if (message.kind == TF_MESSAGE_DELIVER) {
+        const number at = read_body(w, 'm', message.args);
+        const tf_time deadline = w->messages[at].deadline;
+        CHECK(w, deadline == 0 || w->now < deadline, "an expired call is sent", "node %u: m%u", e->node->index, at);
+    }
+    if (message.kind != TF_MESSAGE_REVOKE) {
         return;
     }
     uint64_t cursor = 0;
@@ -360,7 +383,7 @@ static bool is_excused(const world *w, number at)
 {
     const said_message *m = &w->messages[at];
     const thing *t = &w->things[m->target];
-    if (m->rejected || w->is_lean) {
+    if (m->rejected || w->is_lean || m->deadline != 0) {
         return true;
     }
     if (t->kind == TF_REF_PROMISE && t->outcome == 0) {

@@ -85,6 +85,7 @@ void plan_make(plan *p, uint64_t seed, shape s, bool order)
     p->releases_first = !order && draw(&r, 4) == 0;
     p->large = seed % 2 == 0 ? 1 + draw(&r, 5) : 0;
     p->admit = 1 + draw(&r, 6);
+    p->timed = seed % 4 == 0 && p->weights[OP_JOIN] == 0 ? 1 + draw(&r, 5) : 0; /* clocks are measured at the start */
 }
 
 void program_make(const plan *p, step *steps, size_t count)

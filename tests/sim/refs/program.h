@@ -63,6 +63,7 @@ typedef struct plan {
     unsigned object, rejection;                                /* of outcomes */
     unsigned max_message, max_refs, max_promises, max_results; /* what a node announces; 0: the most there is */
     unsigned large, admit; /* on a slow link: a message is deferred; one is admitted before another arrives */
+    unsigned timed;        /* a call has a deadline */
     bool drops_roots, releases_first;
     bool wild_errors; /* one node revokes, softly, with errors that mention anything; else any node, with plain ones */
 } plan;

@@ -18,6 +18,7 @@ static void connect_side(world *w, conn *c, tf_side side, unsigned at)
         .remote = limits,
         .refs = tf_router_refs(n->router),
         .root = n->root,
+        .timeouts = p->timed > 0,
         .hash_key = 0x5eed,
         .mem = &w->heap.mem,
     };

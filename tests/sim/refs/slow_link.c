@@ -8,9 +8,9 @@ typedef struct slow_message {
     conn_end *end;
 } slow_message;
 
-static tf_pace pace(void *owner, size_t body_len)
+static tf_pace pace(void *owner, size_t body_len, tf_time deadline)
 {
-    (void)body_len;
+    (void)body_len, (void)deadline;
     world *w = ((conn_end *)owner)->world;
     return w->settle == NULL && world_chance(w, w->plan.large) ? TF_PACE_LATER : TF_PACE_NOW;
 }
@@ -66,4 +66,16 @@ bool slow_link_admit(world *w)
     tf_router_admit(n->router, w->now, chosen->message);
     world_drain(w, n);
     return true;
+}
+
+void slow_link_check_deadlines(const world *w, const node *n)
+{
+    for (tf_list_node *at = w->slow.head.next; at != &w->slow.head; at = at->next) {
+        const slow_message *m = TF_CONTAINER(at, slow_message, in_world);
+        const tf_time deadline = tf_deferred_deadline(m->message);
+        if (m->end->node == n && deadline != 0) {
+            CHECK(w, deadline > w->now, "an expired call is still deferred", "node %u", n->index);
+            CHECK(w, tf_router_deadline(n->router) <= deadline, "no timer for a deferred call", "node %u", n->index);
+        }
+    }
 }

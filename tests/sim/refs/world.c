@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#define HORIZON (60 * TF_SECOND) /* only the next measurement of a clock is further away, and those never end */
 #define SETTLE_MAX 100000u
 #define RECOUNT_EVERY 16u
 #define BURST_MAX 64u
@@ -81,6 +82,16 @@ static bool is_leaf(const world *w, unsigned at)
     return count == 1;
 }
 
+static void measure_clocks(world *w)
+{
+    size_t cursor = 0;
+    for (conn_end *e = world_next_end(w, &cursor); e != NULL; e = world_next_end(w, &cursor)) {
+        CHECK(w, tf_session_expect_calls(e->session, w->now) == TF_OK, "no clock request", "node %u", e->node->index);
+        world_drain(w, e->node);
+    }
+    world_settle(w);
+}
+
 void world_init(world *w, const plan *p, bool verbose)
 {
     *w = (world){.plan = *p,
@@ -115,6 +126,9 @@ void world_init(world *w, const plan *p, bool verbose)
         world_take_roots(w, &w->conns[i]);
     }
     w->has_aliases = w->has_cycles;
+    if (p->timed > 0) {
+        measure_clocks(w);
+    }
 }
 
 conn_end *world_next_end(const world *w, size_t *cursor)
@@ -283,7 +297,7 @@ tf_time world_deadline(const world *w, const node *n)
             next = tf_time_min(next, tf_session_deadline(e->session));
         }
     }
-    return next;
+    return w->plan.timed > 0 && next > w->now + HORIZON ? TF_NEVER : next;
 }
 
 void world_tick(world *w, node *n, tf_time now)
@@ -291,6 +305,7 @@ void world_tick(world *w, node *n, tf_time now)
     w->now = tf_time_max(w->now, now);
     tf_router_tick(n->router, w->now);
     world_drain(w, n);
+    slow_link_check_deadlines(w, n);
     size_t cursor = 0;
     for (conn_end *e = world_next_end(w, &cursor); e != NULL; e = world_next_end(w, &cursor)) {
         if (e->node != n || e->conn->failed || tf_session_deadline(e->session) > w->now) {

@@ -43,6 +43,7 @@ typedef struct said_message {
     uint32_t stamp; /* the how many-eth that was */
     number target;
     number result;
+    tf_time deadline; /* 0: none */
     size_t ref_count;
     number refs[MENTIONS_MAX];
     bool delivered;
@@ -214,6 +215,8 @@ void world_end(world *w);
 void slow_link_attach(world *w, conn_end *e);
 /* A random deferred message enters its session. False: there is none. */
 bool slow_link_admit(world *w);
+/* D17: no call of this node is deferred beyond its deadline. Call it after a tick. */
+void slow_link_check_deadlines(const world *w, const node *n);
 
 /* -- app.c --------------------------------------------------------------------------------------------------------- */
 
