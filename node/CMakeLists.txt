@@ -83,6 +83,7 @@ tf_library(tf_node
         store/memory/memory_log.c
         store/log/async_write.c
         store/log/commit_log.c
+        store/log/file_lock.c
         store/log/files.c
         store/log/log_file.c
         store/log/log_reader.c
@@ -227,6 +228,7 @@ tf_library(tf_node
         runtime/enroller_gate.c
         runtime/enrollment.c
         runtime/failover.c
+        runtime/forked.c
         runtime/grants.c
         runtime/host.c
         runtime/keyring.c
@@ -250,6 +252,7 @@ tf_library(tf_node
         runtime/remote.c
         runtime/remote_event.c
         runtime/sockets.c
+        runtime/spool_dir.c
         runtime/spooler.c
         runtime/spools.c
         runtime/stats.c

@@ -121,7 +121,10 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 /* The client has a thread that reconnects without limit and sends what is queued. The program may pause for any time
  * between calls: subscriptions continue. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
  * signal handler has run or after tf_relay_interrupt. Since tf_relay_close and tf_relay_unsubscribe cannot be
- * repeated, a signal alone does not end their wait. The client stays usable after every failure. */
+ * repeated, a signal alone does not end their wait. The client stays usable after every failure.
+ *
+ * After a fork, the parent's thread pauses for at most two seconds. The child has no thread until its first call, which
+ * takes the client over. So after daemon(), call tf_relay_flush(relay, 0); its TF_ERR_TIMEOUT is harmless. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
  * tf_node_add_peer. With a timeout of 0, or with a spool, it returns at once, and later calls wait for the relay. */
@@ -236,7 +239,9 @@ void tf_node_free(tf_node *node);
  *   name               with a ticket that has no name: this node's name. Default: the host name
  *   spool              a directory that keeps each send from its call to its ack, also for the next process. After a
  *                      TF_EVENT_REFUSED with "retryable", the channel's sends stay there and are retried
- *   spool_size         its limit for each channel, from 4MiB to 4GiB. Default: 64MiB
+ *   spool_size         its limit for each channel, from 4MiB to 4GiB. Default: 64MiB. All together may use 64 times that
+ *   spool_move         yes: also send messages that were spooled for another key or relay. One that was in flight may
+ *                      be stored twice
  *
  * TICKET[?OPTIONS] may stand for the URI. The node then enrolls on first contact, and saves nothing.
  *

@@ -30,6 +30,7 @@ enum {
     PEER_NAME,
     PEER_SPOOL,
     PEER_SPOOL_SIZE,
+    PEER_SPOOL_MOVE,
     PEER_OPTIONS
 };
 
@@ -43,7 +44,8 @@ const tf_named tf_peer_option_table[PEER_OPTIONS + 1] = {
     [PEER_RELAY] = {.name = "relay", .kind = TF_NAMED_FLAG},
     [PEER_NAME] = {.name = "name"},
     [PEER_SPOOL] = {.name = "spool"},
-    [PEER_SPOOL_SIZE] = {"spool_size", TF_NAMED_SIZE, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX, 0, NULL}};
+    [PEER_SPOOL_SIZE] = {"spool_size", TF_NAMED_SIZE, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX, 0, NULL},
+    [PEER_SPOOL_MOVE] = {.name = "spool_move", .kind = TF_NAMED_FLAG}};
 
 enum { CHANNEL_CREATE, CHANNEL_PRIORITY, CHANNEL_METERED, CHANNEL_OPTIONS };
 
@@ -102,6 +104,9 @@ tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, co
     if (values[PEER_SPOOL].text == NULL && values[PEER_SPOOL_SIZE].text != NULL) {
         return tf_fail(TF_ERR_USAGE, "spool_size needs spool");
     }
+    if (values[PEER_SPOOL].text == NULL && values[PEER_SPOOL_MOVE].number != 0) {
+        return tf_fail(TF_ERR_USAGE, "spool_move needs spool");
+    }
     if (values[PEER_SPOOL].text != NULL && values[PEER_STOP].text == NULL) {
         values[PEER_STOP].number = 0; /* the program goes on publishing, and the key may be allowed again */
     }
@@ -146,7 +151,10 @@ tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_options_list o
     if (err != TF_OK || dir == NULL || tf_peer_spools(peer) != NULL) {
         return err;
     }
-    err = tf_spools_open(peer, uri, dir, values[PEER_SPOOL_SIZE].number, why);
+    err = tf_spools_open(peer, uri, dir, values[PEER_SPOOL_SIZE].number, values[PEER_SPOOL_MOVE].number != 0, why);
+    if (err == TF_ERR_PEER_REFUSED) {
+        return tf_fail(TF_ERR_USAGE, "spool %s: %s; set the option spool_move to send its messages anyway", dir, why);
+    }
     return err == TF_OK ? err : tf_fail(err, "spool %s: %s", dir, why);
 }
 

@@ -1,5 +1,6 @@
 /* The blocking client. Each call runs the node until its own result arrives, and a thread runs it in between.
  * So every public function does its work between `enter` and `leave`. */
+#include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -165,6 +166,12 @@ static bool run_between_calls(void *context)
            tf_inbox_is_confirming(&relay->inbox, NULL) || tf_peer_get_wait(relay->peer, &wait);
 }
 
+static void yield_to_other_process(void *context)
+{
+    const tf_relay *relay = context;
+    tf_spools_release(tf_peer_spools(relay->peer));
+}
+
 /* The thread may have begun a handshake, which can be neither finished nor freed after OPENSSL_cleanup. */
 static bool is_usable(void)
 {
@@ -185,7 +192,10 @@ static bool enter(tf_relay *relay)
     if (!is_usable()) {
         return false;
     }
-    tf_relay_thread_enter(relay->thread);
+    if (!tf_relay_thread_enter(relay->thread)) {
+        (void)tf_fail(TF_ERR_USAGE, "cannot take the client over after a fork: %s", strerror(errno));
+        return false;
+    }
     return true;
 }
 
@@ -247,7 +257,11 @@ static tf_err begin(tf_relay *relay, int timeout_ms, bool takes_messages)
     relay->deadline = timeout_ms < 0 ? TF_NEVER : tf_edge_now() + (tf_time)timeout_ms * TF_MS;
     relay->has_run = false;
     relay->cookies++;
-    tf_err err = TF_OK;
+    char why[TF_WHY_MAX];
+    tf_err err = relay->peer != NULL ? tf_spools_acquire(tf_peer_spools(relay->peer), why) : TF_OK;
+    if (err != TF_OK) {
+        return tf_fail(err, "spool: %s", why);
+    }
     if (relay->is_stopped) {
         tf_inbox_set_open(&relay->inbox, false);
         while (tf_node_next_event(relay->node, &event)) {
@@ -362,7 +376,10 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
     err = err != TF_OK ? err : tf_target_read(&relay->uri, uri, true, key);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
-    err = err != TF_OK ? err : tf_fail_if(tf_relay_thread_new(&relay->thread, relay->node, run_between_calls, relay));
+    if (err == TF_OK) {
+        err = tf_fail_if(
+            tf_relay_thread_new(&relay->thread, relay->node, run_between_calls, yield_to_other_process, relay));
+    }
     return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
 }
 

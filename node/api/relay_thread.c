@@ -8,18 +8,23 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "node/base/list.h"
+#include "node/runtime/forked.h"
 #include "node/runtime/guard.h"
+#include "node/sys/edge_mem.h"
 
-#define TAKE_OVER_MS 20 /* without a call; well below the time after which a peer resends or probes */
+#define TAKE_OVER_MS 20      /* without a call; well below the time after which a peer resends or probes */
+#define LOAN (2 * TF_SECOND) /* a child that continues the program has usually made its first call by then */
 
 struct tf_relay_thread {
     tf_list_node in_all;
     tf_node *node;
     bool (*turn)(void *context);
+    void (*yield)(void *context);
     void *context;
     atomic_uint calls; /* counted before the lock is taken, so that a busy thread gives way */
     pthread_t id;
@@ -29,10 +34,13 @@ struct tf_relay_thread {
     bool is_in_call;
     bool wants_wake; /* the thread may wait for long, so the end of a call must wake it */
     bool is_stopping;
-    bool is_lent;  /* a child may be using the node */
-    int child_fd;  /* gives EOF when that child has no copy any more, or a byte when it uses its copy; or -1 */
-    int parent_fd; /* the child's end of that socket; or -1 */
-    int pair[2];   /* the socket, during a fork */
+    atomic_uint *takeovers; /* after forks; in memory that all the processes share */
+    unsigned known;         /* that count, when this copy of the node was last current */
+    tf_time lent_until;     /* unless 0, another process may have a current copy too */
+    int child_fd;           /* gives EOF when the newest child has no copy any more; or -1 */
+    int parent_fd;          /* the child's end of that socket; or -1 */
+    int parent_wake_fd;     /* in a child, until its first call; or -1 */
+    int pair[2];            /* the socket, during a fork */
 };
 
 static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -65,13 +73,28 @@ static void init_lock(tf_relay_thread *thread)
 
 /* -- the thread ---------------------------------------------------------------------------------------------------- */
 
-static void check_child(tf_relay_thread *thread)
+static bool is_current(const tf_relay_thread *thread)
+{
+    return atomic_load(thread->takeovers) == thread->known;
+}
+
+/* Makes all other copies out of date, unless this one is. */
+static void end_loan(tf_relay_thread *thread)
+{
+    unsigned expected = thread->known;
+    if (atomic_compare_exchange_strong(thread->takeovers, &expected, expected + 1)) {
+        thread->known++;
+    }
+    thread->lent_until = 0;
+    close_fd(&thread->child_fd);
+}
+
+static void check_loan(tf_relay_thread *thread, tf_time now)
 {
     char byte = 0;
-    const ssize_t got = thread->child_fd >= 0 ? recv(thread->child_fd, &byte, 1, MSG_DONTWAIT) : -1;
-    if (got >= 0) {
-        thread->is_lent = got > 0;
-        close_fd(&thread->child_fd);
+    const bool is_child_gone = thread->child_fd >= 0 && recv(thread->child_fd, &byte, 1, MSG_DONTWAIT) == 0;
+    if (thread->lent_until != 0 && (is_child_gone || now >= thread->lent_until)) {
+        end_loan(thread);
     }
 }
 
@@ -84,9 +107,20 @@ static int step(tf_relay_thread *thread, unsigned *seen, int *fd)
         *seen = calls;
         return TAKE_OVER_MS;
     }
-    check_child(thread);
-    *fd = thread->child_fd;
-    if (thread->is_in_call || thread->is_lent || !thread->turn(thread->context)) {
+    if (thread->is_in_call) {
+        return -1;
+    }
+    const tf_time now = tf_edge_now();
+    check_loan(thread, now);
+    if (!is_current(thread)) {
+        thread->yield(thread->context);
+        return -1;
+    }
+    if (thread->lent_until != 0) {
+        *fd = thread->child_fd;
+        return (int)((thread->lent_until - now) / TF_MS) + 1;
+    }
+    if (!thread->turn(thread->context)) {
         return -1;
     }
     *fd = tf_node_fd(thread->node);
@@ -158,8 +192,10 @@ static void before_fork(void)
     EACH_THREAD(t)
     {
         (void)pthread_mutex_lock(&t->lock);
-        check_child(t);
-        const bool is_ours = t->wake_fd >= 0 && !t->is_in_call && (!t->is_lent || t->child_fd >= 0);
+        if (t->lent_until == 0) { /* further forks do not prolong it */
+            t->lent_until = tf_edge_now() + LOAN;
+        }
+        const bool is_ours = t->wake_fd >= 0 && !t->is_in_call;
         if (!is_ours || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, t->pair) != 0) {
             t->pair[0] = t->pair[1] = -1;
         }
@@ -176,7 +212,9 @@ static void after_fork_in_parent(void)
         close_fd(&t->child_fd);
         close_fd(&t->pair[1]);
         t->child_fd = t->pair[0];
-        t->is_lent = !t->is_in_call;
+        if (t->is_in_call) {
+            end_loan(t);
+        }
         wake(t);
         (void)pthread_mutex_unlock(&t->lock);
     }
@@ -189,7 +227,10 @@ static void after_fork_in_child(void)
 {
     EACH_THREAD(t)
     {
-        close_fd(&t->wake_fd);
+        if (t->wake_fd >= 0) {
+            t->parent_wake_fd = t->wake_fd;
+            t->wake_fd = -1;
+        }
         close_fd(&t->child_fd);
         close_fd(&t->pair[0]);
         if (t->pair[1] >= 0) {
@@ -224,15 +265,27 @@ static void watch_process(void)
 
 /* -- the program's calls ------------------------------------------------------------------------------------------- */
 
-tf_err tf_relay_thread_new(tf_relay_thread **out, tf_node *node, bool (*turn)(void *context), void *context)
+tf_err tf_relay_thread_new(tf_relay_thread **out, tf_node *node, bool (*turn)(void *context),
+                           void (*yield)(void *context), void *context)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     tf_relay_thread *thread = malloc(sizeof(*thread));
     if (thread == NULL) {
         return TF_ERR_NOMEM;
     }
-    *thread = (tf_relay_thread){
-        .node = node, .turn = turn, .context = context, .wake_fd = -1, .child_fd = -1, .parent_fd = -1};
+    *thread = (tf_relay_thread){.node = node,
+                                .turn = turn,
+                                .yield = yield,
+                                .context = context,
+                                .wake_fd = -1,
+                                .child_fd = -1,
+                                .parent_fd = -1,
+                                .parent_wake_fd = -1};
+    thread->takeovers = mmap(NULL, sizeof(atomic_uint), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (thread->takeovers == MAP_FAILED) {
+        free(thread);
+        return TF_ERR_NOMEM;
+    }
     init_lock(thread);
     tf_node_set_guard(node, &thread->lock);
     (void)pthread_once(&once, watch_process);
@@ -254,23 +307,39 @@ void tf_relay_thread_free(tf_relay_thread *thread)
     stop(thread);
     close_fd(&thread->child_fd);
     close_fd(&thread->parent_fd);
+    close_fd(&thread->parent_wake_fd);
+    (void)munmap(thread->takeovers, sizeof(atomic_uint));
     tf_node_set_guard(thread->node, NULL);
     (void)pthread_mutex_destroy(&thread->lock);
     free(thread);
 }
 
-void tf_relay_thread_enter(tf_relay_thread *thread)
+static bool take_over(tf_relay_thread *thread)
+{
+    end_loan(thread);
+    if (!is_current(thread)) {
+        const unsigned count = atomic_fetch_add(thread->takeovers, 1) + 1;
+        if (!tf_node_abandon_sessions(thread->node)) {
+            return false;
+        }
+        thread->known = count;
+    }
+    if (thread->parent_wake_fd >= 0) {
+        (void)eventfd_write(thread->parent_wake_fd, 1);
+    }
+    close_fd(&thread->parent_wake_fd);
+    close_fd(&thread->parent_fd);
+    return true;
+}
+
+bool tf_relay_thread_enter(tf_relay_thread *thread)
 {
     atomic_fetch_add(&thread->calls, 1);
     (void)pthread_mutex_lock(&thread->lock);
-    thread->is_in_call = true;
-    thread->is_lent = false;
-    close_fd(&thread->child_fd);
-    if (thread->parent_fd >= 0) {
-        (void)send(thread->parent_fd, "", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
-        close_fd(&thread->parent_fd);
-    }
+    const bool is_ours = (thread->lent_until == 0 && is_current(thread)) || take_over(thread);
+    thread->is_in_call = is_ours;
     (void)pthread_mutex_unlock(&thread->lock);
+    return is_ours;
 }
 
 int tf_relay_thread_leave(tf_relay_thread *thread)

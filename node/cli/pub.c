@@ -135,9 +135,9 @@ const tf_option tf_pub_flags[] = {
      TF_FIELD(pub, traffic, tf_pub_traffic, metered_value)},
     {0, "receipts", NULL, "print what became of each route's copy of each message", TF_FLAG(pub, receipts)},
     {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first",
-     TF_TEXT(pub, spool.sender.dir)},
+     TF_TEXT(pub, spool.path)},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)",
-     TF_SIZE(pub, spool.sender.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
+     TF_SIZE(pub, spool.config.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
     {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel",
      TF_FLAG(pub, spool.move)},
     TF_CLI_TIMEOUT_OPTIONS,
@@ -189,10 +189,10 @@ static int check(pub *p, tf_options *o)
     if (p->input.size != 0 && p->input.source != TF_PUB_MADE) {
         return tf_usage("pub", "--size requires --count");
     }
-    if ((p->spool.sender.bytes_max != 0 || p->spool.move) && p->spool.sender.dir == NULL) {
+    if ((p->spool.config.bytes_max != 0 || p->spool.move) && p->spool.path == NULL) {
         return tf_usage("pub", "%s requires --spool", p->spool.move ? "--spool-move" : "--spool-size");
     }
-    if (p->cli.drops_expired && p->expires == 0 && p->spool.sender.dir == NULL) {
+    if (p->cli.drops_expired && p->expires == 0 && p->spool.path == NULL) {
         return tf_usage("pub", "--drop-expired requires --expires or --spool");
     }
     if (p->ids == PUB_IDS_GIVEN && p->input.source == TF_PUB_MADE && p->input.count != 1) {
@@ -245,13 +245,13 @@ static tf_time drop_spooled(pub *p)
     tf_spool_message message;
     tf_time now = tf_edge_now();
     tf_time again = TF_NEVER;
-    while (p->cli.drops_expired && tf_spool_peek(p->spool.sender.spool, &message)) {
+    while (p->cli.drops_expired && tf_spool_peek(tf_spooler_out(&p->spool.sender), &message)) {
         tf_time drop_at = spooled_drop_at(p, &message);
         if (drop_at == 0 || drop_at > now) {
             return drop_at == 0 ? again : tf_time_min(again, drop_at);
         }
         count_expired(p, message.client_id, message.sent_ms != 0);
-        tf_spool_done(p->spool.sender.spool, message.number);
+        tf_spool_done(tf_spooler_out(&p->spool.sender), message.number);
         again = 0; /* a full spool may have room now */
     }
     return again;
@@ -374,7 +374,7 @@ static bool take(pub *p, tf_slice body)
         return false;
     }
     tf_time drop_at = p->cli.drops_expired && p->expires != 0 ? tf_time_add(tf_edge_now(), p->expires) : 0;
-    if (!(p->spool.sender.dir != NULL ? spool_one(p, &send, drop_at) : send_one(p, &send, drop_at))) {
+    if (!(p->spool.path != NULL ? spool_one(p, &send, drop_at) : send_one(p, &send, drop_at))) {
         return false;
     }
     tf_pub_input_take(&p->input);
@@ -390,7 +390,7 @@ static void send_spooled(pub *p)
         if (!send_one(p, &send, spooled_drop_at(p, &message))) {
             return;
         }
-        tf_spool_take(p->spool.sender.spool);
+        tf_spool_take(tf_spooler_out(&p->spool.sender));
     }
 }
 
@@ -406,7 +406,7 @@ static tf_time due(const pub *p)
 /* No more input is to be taken now. */
 static bool is_held(const pub *p)
 {
-    return p->spool.sender.dir != NULL ? p->spool.blocked : p->full;
+    return p->spool.path != NULL ? p->spool.blocked : p->full;
 }
 
 /* Takes what one read brings. Returns when there is more to do, if nothing happens before; TF_NEVER: nothing. */
@@ -429,11 +429,11 @@ static tf_time take_input(pub *p)
 
 static tf_time feed(pub *p)
 {
-    if (p->spool.sender.dir != NULL) {
+    if (p->spool.path != NULL) {
         p->online = tf_spooler_set_window(&p->spool.sender, p->cli.peer);
     }
     tf_time when = take_input(p);
-    if (p->spool.sender.dir != NULL) {
+    if (p->spool.path != NULL) {
         when = p->spool.blocked ? 0 : when; /* if the sync makes room, input continues at once */
         tf_pub_spool_sync(&p->spool);
         when = tf_time_min(p->spool.blocked ? p->spool.retry_at : when, drop_spooled(p));
@@ -452,17 +452,17 @@ static tf_time feed(pub *p)
 static uint64_t pending(const pub *p)
 {
     tf_spool_stats stats;
-    if (p->spool.sender.dir == NULL) {
+    if (p->spool.path == NULL) {
         return p->input.taken - p->answered;
     }
-    tf_spool_get_stats(p->spool.sender.spool, &stats);
+    stats = tf_spooler_get_stats(&p->spool.sender);
     return stats.waiting + stats.unsynced;
 }
 
 static void answered(pub *p, const tf_node_event *event)
 {
     p->answered++;
-    if (p->spool.sender.dir != NULL) {
+    if (p->spool.path != NULL) {
         tf_spooler_answered(&p->spool.sender, event->cookie, event);
     }
 }
@@ -485,7 +485,7 @@ static void refused(pub *p, const tf_node_event *event)
     }
     if (event->retryable) {
         p->code = TF_EXIT_NEGATIVE;
-    } else if (p->spool.sender.dir == NULL || tf_pub_spool_set_aside(&p->spool, event)) {
+    } else if (p->spool.path == NULL || tf_pub_spool_set_aside(&p->spool, event)) {
         answered(p, event);
     } else {
         p->code = TF_EXIT_REFUSED;
@@ -563,13 +563,13 @@ static int verdict(const pub *p)
 static void stop(pub *p, const char *cause, int code)
 {
     tf_spool_stats stats = {0};
-    if (p->spool.sender.dir != NULL) {
-        tf_spool_get_stats(p->spool.sender.spool, &stats);
+    if (p->spool.path != NULL) {
+        stats = tf_spooler_get_stats(&p->spool.sender);
     }
     bool kept = stats.waiting > 0;
     tf_complain("pub", "%s: %llu sends were not acked%s%s", cause,
                 (unsigned long long)(kept ? stats.waiting : pending(p)),
-                kept ? "; they are kept in " : "", kept ? p->spool.sender.dir : "");
+                kept ? "; they are kept in " : "", kept ? p->spool.path : "");
     p->code = code;
 }
 
@@ -621,7 +621,7 @@ static int run(pub *p)
         if (!flush(p)) {
             break;
         }
-        if (p->spool.sender.dir != NULL && p->code < 0) {
+        if (p->spool.path != NULL && p->code < 0) {
             tf_pub_spool_note(&p->spool, false);
         }
     }
@@ -629,7 +629,7 @@ static int run(pub *p)
         tf_complain("pub", "stopped at message %llu of the input: %llu acked before it, the rest not sent",
                     (unsigned long long)p->input.taken + 1, (unsigned long long)p->acked);
     }
-    if (p->spool.sender.dir != NULL) {
+    if (p->spool.path != NULL) {
         tf_pub_spool_save_rest(&p->spool, &p->input);
     }
     if (p->report_at != TF_NEVER) {
@@ -647,13 +647,13 @@ static int start(pub *p, tf_options *o)
     if (code == TF_EXIT_OK) {
         code = tf_pub_input_open(&p->input);
     }
-    if (p->spool.sender.dir != NULL && p->cli.connect_timeout == 0) {
+    if (p->spool.path != NULL && p->cli.connect_timeout == 0) {
         p->cli.connect_timeout = TF_NEVER;
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_start(&p->cli, o->operands[0], o->operands[1]);
     }
-    if (code == TF_EXIT_OK && p->spool.sender.dir != NULL) {
+    if (code == TF_EXIT_OK && p->spool.path != NULL) {
         code = tf_pub_spool_open(&p->spool, &p->cli, &p->traffic);
         p->shows_progress = isatty(STDERR_FILENO) && !p->cli.verbose && !p->cli.json;
     }

@@ -5,6 +5,7 @@
 #include "node/sys/edge_mem.h"
 
 #define RETRY (200 * TF_MS) /* how soon a full disk is tried again */
+#define NAMED_MAX 10u       /* other channels that are named; a program's spool can have thousands */
 
 static int exit_of(tf_err err)
 {
@@ -17,18 +18,18 @@ static int exit_of(tf_err err)
 static void warn_if_rebuilt(const tf_pub_spool *s, const tf_spool_stats *stats, tf_slice channel)
 {
     if (stats->lost_owner || stats->lost_progress) {
-        tf_complain("pub", "warning: spool %s: file %s was damaged or missing and has been rebuilt%s", s->sender.dir,
+        tf_complain("pub", "warning: spool %s: file %s was damaged or missing and has been rebuilt%s", s->path,
                     TF_SPOOL_STATE_FILE, stats->lost_progress ? "; acknowledged messages may be sent again" : "");
     }
     if (stats->lost_owner && stats->waiting > 0) {
         tf_complain("pub",
                     "warning: spool %s: its original destination is unknown; the %zu waiting messages will now go to "
                     "channel '%.*s' of the relay in this command",
-                    s->sender.dir, stats->waiting, (int)channel.len, (const char *)channel.data);
+                    s->path, stats->waiting, (int)channel.len, (const char *)channel.data);
     }
     if (stats->missing > 0) {
         tf_complain("pub", "warning: spool %s: assuming that the %llu messages no longer in it were acknowledged",
-                    s->sender.dir, (unsigned long long)stats->missing);
+                    s->path, (unsigned long long)stats->missing);
     }
 }
 
@@ -40,7 +41,7 @@ static int merge_traffic(const tf_pub_spool *s, tf_pub_traffic *traffic)
         traffic->value.priority = saved.priority;
     }
     if (!traffic->has_metered && saved.unmetered_only) {
-        tf_complain("pub", "spool %s: its messages have metered = no, and use only an unmetered uplink", s->sender.dir);
+        tf_complain("pub", "spool %s: its messages have metered = no, and use only an unmetered uplink", s->path);
         traffic->value.unmetered_only = true;
     }
     if (traffic->value.priority == saved.priority && traffic->value.unmetered_only == saved.unmetered_only) {
@@ -48,29 +49,55 @@ static int merge_traffic(const tf_pub_spool *s, tf_pub_traffic *traffic)
     }
     const tf_err err = tf_spooler_save_traffic(&s->sender, traffic->value, why);
     if (err != TF_OK) {
-        tf_complain("pub", "spool %s: %s", s->sender.dir, why);
+        tf_complain("pub", "spool %s: %s", s->path, why);
         return TF_EXIT_NEGATIVE;
     }
     return TF_EXIT_OK;
 }
 
+typedef struct others {
+    const char *path;
+    tf_slice own;
+    size_t count;
+} others;
+
+static tf_err name_other(void *ctx, tf_slice channel, const char *path, char why[TF_WHY_MAX])
+{
+    (void)why;
+    others *found = ctx;
+    if (tf_slice_eq(channel, found->own) || !tf_spool_dir_summarize(path).has_waiting) {
+        return TF_OK;
+    }
+    if (++found->count > NAMED_MAX) {
+        tf_complain("pub", "spool %s: messages also wait for more channels", found->path);
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    tf_complain("pub", "spool %s: messages also wait for channel '%.*s'; this command does not send them", found->path,
+                (int)channel.len, (const char *)channel.data);
+    return TF_OK;
+}
+
 int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffic)
 {
     char why[TF_WHY_MAX] = "";
-    tf_spool_stats stats;
-    tf_err err = tf_spooler_open(&s->sender, cli->node, &cli->uri, tf_remote_name(cli->channel), s->move, why);
+    const tf_slice channel = tf_remote_name(cli->channel);
+    s->config = (tf_spooler_config){
+        .dir = &s->dir, .node = cli->node, .uri = &cli->uri, .bytes_max = s->config.bytes_max, .takes_over = s->move};
+    tf_err err = tf_spool_dir_open(&s->dir, s->path, why);
+    err = err != TF_OK ? err : tf_spooler_open(&s->sender, &s->config, channel, why);
     if (err != TF_OK) {
         bool foreign = err == TF_ERR_PEER_REFUSED;
-        tf_complain("pub", "spool %s: %s%s", s->sender.dir, why, foreign ? "; add --spool-move to use it anyway" : "");
+        tf_complain("pub", "spool %s: %s%s", s->path, why, foreign ? "; add --spool-move to use it anyway" : "");
         return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
     tf_spooler_attach(&s->sender, cli->channel);
-    tf_spool_get_stats(s->sender.spool, &stats);
-    warn_if_rebuilt(s, &stats, tf_remote_name(cli->channel));
-    s->damaged = stats.damaged > 0;
+    const tf_spool_stats stats = tf_spooler_get_stats(&s->sender);
+    warn_if_rebuilt(s, &stats, channel);
+    (void)tf_spool_dir_each(&s->dir, name_other, &(others){.path = s->path, .own = channel}, why);
+    s->damaged = s->sender.damaged > 0;
     if (s->damaged) {
-        tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->sender.dir,
-                    (unsigned long long)stats.damaged);
+        tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->path,
+                    (unsigned long long)s->sender.damaged);
     }
     return merge_traffic(s, traffic);
 }
@@ -78,37 +105,38 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffi
 /* The disk fails: nothing that is not durable was sent. */
 static void fail(tf_pub_spool *s, tf_err err)
 {
-    tf_complain("pub", "cannot write to spool %s: %s", s->sender.dir,
-                err == TF_ERR_IO ? strerror(tf_spool_errno(s->sender.spool)) : tf_err_text(err));
+    tf_complain("pub", "cannot write to spool %s: %s", s->path,
+                err == TF_ERR_IO ? strerror(tf_spool_errno(tf_spooler_in(&s->sender))) : tf_err_text(err));
     s->code = exit_of(err);
 }
 
 void tf_pub_spool_note(tf_pub_spool *s, bool durably)
 {
-    tf_err err = tf_spool_note(s->sender.spool, durably);
+    tf_err err = tf_spooler_note(&s->sender, durably);
     if (err != TF_OK && !s->told_note) {
-        tf_complain("pub", "spool %s: cannot record acknowledgements: %s", s->sender.dir, strerror(errno));
+        tf_complain("pub", "spool %s: cannot record acknowledgements: %s", s->path, strerror(errno));
         s->told_note = true;
     }
 }
 
 void tf_pub_spool_close(tf_pub_spool *s)
 {
-    if (s->sender.spool != NULL && s->code < 0) {
+    if (s->sender.count > 0 && s->code < 0) {
         tf_pub_spool_note(s, true);
     }
     tf_spooler_close(&s->sender);
+    tf_spool_dir_unlock(&s->dir);
 }
 
 bool tf_pub_spool_put(tf_pub_spool *s, const tf_spool_message *message, bool at_once)
 {
-    tf_err err = tf_spool_put(s->sender.spool, message, tf_edge_wall_ms(), at_once);
+    tf_err err = tf_spooler_put(&s->sender, message, at_once);
     if (err == TF_ERR_AGAIN) {
         tf_pub_spool_sync(s);
         if (s->blocked || s->code >= 0) {
             return false;
         }
-        err = tf_spool_put(s->sender.spool, message, tf_edge_wall_ms(), at_once);
+        err = tf_spooler_put(&s->sender, message, at_once);
     }
     if (err != TF_OK) {
         fail(s, err);
@@ -121,7 +149,7 @@ static void full(tf_pub_spool *s)
     s->blocked = true;
     s->retry_at = tf_edge_now() + RETRY;
     if (!s->told_full) {
-        tf_complain("pub", "spool %s: the disk is full; input is paused until space is available", s->sender.dir);
+        tf_complain("pub", "spool %s: the disk is full; input is paused until space is available", s->path);
         s->told_full = true;
     }
 }
@@ -131,7 +159,7 @@ void tf_pub_spool_sync(tf_pub_spool *s)
     if (s->blocked && s->retry_at != TF_NEVER && tf_edge_now() < s->retry_at) {
         return;
     }
-    tf_err err = tf_spool_sync(s->sender.spool);
+    tf_err err = tf_spool_sync(tf_spooler_in(&s->sender));
     s->blocked = err != TF_OK;
     s->retry_at = TF_NEVER;
     if (err == TF_ERR_FULL) {
@@ -139,16 +167,16 @@ void tf_pub_spool_sync(tf_pub_spool *s)
     } else if (err != TF_OK && err != TF_ERR_AGAIN) {
         fail(s, err);
     } else if (s->told_full && err == TF_OK) {
-        tf_complain("pub", "spool %s: disk space is available again", s->sender.dir);
+        tf_complain("pub", "spool %s: disk space is available again", s->path);
         s->told_full = false;
     }
 }
 
 bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out)
 {
-    tf_err err = tf_spool_next(s->sender.spool, tf_edge_wall_ms(), out);
+    tf_err err = tf_spool_next(tf_spooler_out(&s->sender), tf_edge_wall_ms(), out);
     if (err != TF_OK && err != TF_ERR_CLOSED) {
-        tf_complain("pub", "cannot write to spool %s: %s", s->sender.dir, strerror(errno));
+        tf_complain("pub", "cannot write to spool %s: %s", s->path, strerror(errno));
         s->code = exit_of(err);
     }
     return err == TF_OK;

@@ -7,7 +7,10 @@
 #include "node/runtime/spooler.h"
 
 typedef struct tf_pub_spool {
-    tf_spooler sender; /* its dir is NULL if there is no spool */
+    const char *path; /* NULL: there is no spool */
+    tf_spool_dir dir;
+    tf_spooler_config config;
+    tf_spooler sender;
     bool move;         /* --spool-move */
     bool damaged;     /* messages in it are lost */
     bool blocked;     /* what was put is not durable yet: no more is read */

@@ -123,6 +123,9 @@ typedef struct tf_send {
 void tf_client_set_traffic(tf_client *client, tf_time now, size_t channel, tf_traffic traffic);
 
 tf_traffic tf_client_traffic(const tf_client *client, size_t channel);
+/* True while its sends wait for an unmetered uplink, or for the end of a temporary refusal of this channel. */
+bool tf_client_is_stalled(const tf_client *client, size_t channel);
+size_t tf_client_handle_count(const tf_client *client, size_t channel);
 
 /* See tf_remote_set_last_ack. */
 void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int64_t timestamp_ms);

@@ -70,6 +70,11 @@ tf_remote *tf_client_handle(const tf_client *client, size_t channel)
     return ch != NULL && has_handle(ch) ? &ch->handle : NULL;
 }
 
+size_t tf_client_handle_count(const tf_client *client, size_t channel)
+{
+    return tf_client_channel_at(client, channel)->opens;
+}
+
 /* -- limits -------------------------------------------------------------------------------------------------------- */
 
 static bool is_any_counted(const tf_client_channel *first)

@@ -137,6 +137,12 @@ tf_traffic tf_client_traffic(const tf_client *client, size_t channel)
     return tf_client_channel_at(client, channel)->source.traffic;
 }
 
+bool tf_client_is_stalled(const tf_client *client, size_t channel)
+{
+    const tf_client_channel *ch = tf_client_channel_at(client, channel);
+    return tf_retry_is_waiting(&ch->retry) || (client->conn != NULL && tf_source_is_held(&ch->source, client->conn));
+}
+
 /* -- out of the queue ---------------------------------------------------------------------------------------------- */
 
 /* Its answer came, or will not come in this session. Call this before the queue hears of it. */

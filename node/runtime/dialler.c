@@ -12,6 +12,7 @@
 #include "node/runtime/failover.h"
 #include "node/runtime/network.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/spools.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
 #include "node/sys/local_relay.h"
@@ -128,6 +129,7 @@ static tf_dial_view view_of(const tf_dialler *d)
     /* A node that serves its peer, such as a home or a mirror, cannot tell when the peer needs it. */
     bool serves = d->peer->node->config.exclusive || tf_node_grant_of(d->peer->node, &d->peer->uri.node) != NULL;
     bool in_use = serves || tf_peer_is_meshed(d->peer) || tf_client_is_in_use(d->peer->client) ||
+                  tf_spools_get_stats(tf_peer_spools(d->peer)).waiting > 0 ||
                   d->peer->options.connect_timeout != TF_NEVER;
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,

@@ -146,6 +146,12 @@ void tf_loop_free(tf_node *node)
     tf_free(node->mem, node->loop, sizeof(*node->loop));
 }
 
+bool tf_loop_renew(tf_node *node)
+{
+    node->loop->poll_fd = -1;
+    return has_descriptors(node->loop->wake_fd) && event_reinit(node->base) == 0;
+}
+
 void tf_node_wake(tf_node *node)
 {
     int saved = errno;

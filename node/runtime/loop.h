@@ -10,6 +10,8 @@
 /* Sets node->base. */
 TF_MUST_CHECK tf_err tf_loop_init(tf_node *node, char why[TF_WHY_MAX]);
 void tf_loop_free(tf_node *node);
+/* Replaces the epoll instance that a fork has shared with another process. False and errno: that failed. */
+bool tf_loop_renew(tf_node *node);
 /* Runs the callbacks that are due. waits: first block until there is one, or a signal handler has run. */
 void tf_loop_run(tf_node *node, bool waits);
 /* For callbacks of which each session has one. After a number of them, the turn ends. */

@@ -30,6 +30,7 @@ static tf_err open_remote(tf_peer *peer, tf_slice name, bool creates, tf_remote 
     tf_err err = (creates ? tf_client_open : tf_client_find)(client, tf_edge_now(), name, &index);
     if (err == TF_OK) {
         *out = tf_client_handle(client, index);
+        tf_spools_opened(tf_peer_spools(peer), *out);
     }
     return err;
 }

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "node/base/refusal.h"
@@ -32,61 +33,168 @@ static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_nod
     return count;
 }
 
-tf_err tf_spooler_open(tf_spooler *spooler, const tf_node *node, const tf_target *uri, tf_slice channel,
-                       bool takes_over, char why[TF_WHY_MAX])
+static tf_spool_stats stats_of(const tf_spool_part *part)
+{
+    tf_spool_stats stats;
+    tf_spool_get_stats(part->spool, &stats);
+    return stats;
+}
+
+static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel, char why[TF_WHY_MAX])
 {
     tf_node_id alternatives[TF_URI_OR_MAX + 1];
-    tf_err err = tf_directory_make(spooler->dir, why);
+    const tf_spooler_config *given = spooler->config;
+    tf_spool_part *part = &spooler->parts[spooler->count++];
+    part->path = strdup(path);
+    tf_err err = part->path != NULL ? tf_disk_files_new(&part->disk, path, tf_edge_mem()) : TF_ERR_NOMEM;
     if (err != TF_OK) {
-        return err;
+        return tf_why_failed(err == TF_ERR_NOMEM ? err : TF_ERR_IO, "cannot open", why);
     }
-    err = tf_disk_files_new(&spooler->disk, spooler->dir, tf_edge_mem());
-    if (err != TF_OK) {
-        (void)tf_why(why, "cannot open: %s", strerror(errno));
-        return err;
-    }
-    spooler->files = tf_disk_files_get(spooler->disk);
-    const tf_spool_config config = {.files = spooler->files,
+    const tf_spool_owner owner = {.identity = *tf_node_get_id(given->node),
+                                  .relay = given->uri->node,
+                                  .channel = channel,
+                                  .alternatives = alternatives,
+                                  .alternative_count = list_equivalents(given->node, given->uri, alternatives),
+                                  .takes_over = given->takes_over};
+    const tf_spool_config config = {.files = tf_disk_files_get(part->disk),
                                     .mem = tf_edge_mem(),
                                     .rand = tf_edge_rand(),
-                                    .bytes_max = spooler->bytes_max,
-                                    .owner = {.identity = *tf_node_get_id(node),
-                                              .relay = uri->node,
-                                              .channel = channel,
-                                              .alternatives = alternatives,
-                                              .alternative_count = list_equivalents(node, uri, alternatives),
-                                              .takes_over = takes_over}};
-    return tf_spool_open(&spooler->spool, &config, why);
+                                    .bytes_max = given->bytes_max,
+                                    .owner = owner,
+                                    .is_locked = given->is_borrowed || path == given->dir->path};
+    err = tf_spool_open(&part->spool, &config, why);
+    spooler->damaged += err == TF_OK ? stats_of(part).damaged : 0;
+    return err;
+}
+
+static void close_part(tf_spooler *spooler, size_t index)
+{
+    tf_spool_part *part = &spooler->parts[index];
+    tf_spool_close(part->spool);
+    tf_disk_files_free(part->disk);
+    free(part->path);
+    *part = spooler->parts[--spooler->count];
+}
+
+static tf_err open_parts(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_MAX])
+{
+    char below[TF_PATH_MAX];
+    const tf_spool_dir *dir = spooler->config->dir;
+    const tf_spool_summary top = tf_spool_dir_summarize(dir->path);
+    const bool is_at_top = tf_slice_eq(tf_slice_str(top.channel), channel);
+    if (access(tf_spool_dir_path_of(dir, channel, below), F_OK) == 0 || errno != ENOENT) {
+        const tf_err err = open_part(spooler, below, channel, why);
+        return err == TF_OK && is_at_top ? open_part(spooler, dir->path, channel, why) : err;
+    }
+    if (is_at_top || !spooler->config->makes_subdirectory) {
+        return open_part(spooler, dir->path, channel, why);
+    }
+    tf_err err = tf_directory_make(below, why);
+    err = err != TF_OK ? err : open_part(spooler, below, channel, why);
+    if (err != TF_OK) { /* on a full disk, half a spool would keep the program from starting again */
+        tf_spool_dir_remove(dir, channel);
+    }
+    return err;
+}
+
+tf_err tf_spooler_open(tf_spooler *spooler, const tf_spooler_config *config, tf_slice channel, char why[TF_WHY_MAX])
+{
+    *spooler = (tf_spooler){.config = config};
+    const tf_err err = open_parts(spooler, channel, why);
+    if (err != TF_OK) {
+        tf_spooler_close(spooler);
+    } else if (spooler->count == 2 && stats_of(&spooler->parts[1]).waiting == 0) {
+        close_part(spooler, 1);
+    } else if (spooler->count == 2 && stats_of(&spooler->parts[0]).waiting == 0) {
+        close_part(spooler, 0);
+    }
+    return err;
 }
 
 void tf_spooler_close(tf_spooler *spooler)
 {
-    tf_spool_close(spooler->spool);
-    tf_disk_files_free(spooler->disk);
-    spooler->spool = NULL;
-    spooler->disk = NULL;
+    while (spooler->count > 0) {
+        close_part(spooler, spooler->count - 1);
+    }
+}
+
+void tf_spooler_suspend(tf_spooler *spooler, bool is_stale)
+{
+    spooler->is_stale = is_stale;
+    for (size_t i = 0; i < spooler->count; i++) {
+        if (!is_stale) {
+            tf_spool_shrink(spooler->parts[i].spool);
+        }
+        tf_disk_files_suspend(spooler->parts[i].disk);
+    }
+}
+
+tf_err tf_spooler_resume(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_MAX])
+{
+    tf_spooler fresh;
+    for (size_t i = 0; i < spooler->count && !spooler->is_stale; i++) {
+        if (!tf_disk_files_resume(spooler->parts[i].disk, spooler->parts[i].path)) {
+            tf_spooler_suspend(spooler, true);
+        }
+    }
+    if (!spooler->is_stale) {
+        return TF_OK;
+    }
+    const tf_err err = tf_spooler_open(&fresh, spooler->config, channel, why);
+    if (err == TF_OK) {
+        tf_spool_continue(tf_spooler_out(&fresh), tf_spooler_out(spooler));
+        fresh.damaged = fresh.damaged > spooler->damaged ? fresh.damaged : spooler->damaged;
+        tf_spooler_close(spooler);
+        *spooler = fresh;
+    }
+    return err;
+}
+
+tf_spool_stats tf_spooler_get_stats(const tf_spooler *spooler)
+{
+    tf_spool_stats stats = stats_of(&spooler->parts[0]);
+    if (spooler->count == 2) {
+        const tf_spool_stats more = stats_of(&spooler->parts[1]);
+        stats.waiting += more.waiting;
+        stats.unsynced += more.unsynced;
+        stats.bytes += more.bytes;
+    }
+    return stats;
+}
+
+tf_err tf_spooler_put(const tf_spooler *spooler, const tf_spool_message *message, bool at_once)
+{
+    return tf_spool_put(tf_spooler_in(spooler), message, tf_edge_wall_ms(), at_once && spooler->count == 1);
+}
+
+tf_err tf_spooler_note(tf_spooler *spooler, bool durably)
+{
+    const bool is_first_done = spooler->count == 2 && stats_of(&spooler->parts[0]).waiting == 0;
+    const tf_err err = tf_spool_note(tf_spooler_out(spooler), durably || is_first_done);
+    if (err == TF_OK && is_first_done) {
+        close_part(spooler, 0);
+    }
+    return err;
 }
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
 
-static const char *traffic_path(const tf_spooler *spooler, char out[TF_PATH_MAX])
+static const char *traffic_path(const tf_spool_part *part, char out[TF_PATH_MAX])
 {
-    (void)snprintf(out, TF_PATH_MAX, "%s/traffic", spooler->dir);
+    (void)snprintf(out, TF_PATH_MAX, "%s/traffic", part->path);
     return out;
 }
 
-tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler)
+static tf_traffic load_traffic(const tf_spool_part *part)
 {
     char path[TF_PATH_MAX];
     char text[4] = "";
-    tf_spool_stats stats;
     tf_traffic traffic = {0};
-    tf_spool_get_stats(spooler->spool, &stats);
-    if (stats.waiting == 0) {
-        (void)unlink(traffic_path(spooler, path));
+    if (stats_of(part).waiting == 0) {
+        (void)unlink(traffic_path(part, path));
         return traffic;
     }
-    const int fd = open(traffic_path(spooler, path), O_RDONLY | O_CLOEXEC);
+    const int fd = open(traffic_path(part, path), O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return traffic;
     }
@@ -97,16 +205,29 @@ tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler)
     return traffic;
 }
 
+tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler)
+{
+    tf_traffic traffic = load_traffic(&spooler->parts[0]);
+    if (spooler->count == 2) {
+        traffic.unmetered_only |= load_traffic(&spooler->parts[1]).unmetered_only;
+    }
+    return traffic;
+}
+
 tf_err tf_spooler_save_traffic(const tf_spooler *spooler, tf_traffic traffic, char why[TF_WHY_MAX])
 {
     char path[TF_PATH_MAX];
     const char text[] = {(char)('0' + traffic.priority), ' ', traffic.unmetered_only ? '1' : '0', '\n'};
-    return tf_secret_file_replace(traffic_path(spooler, path), tf_slice_of(text, sizeof(text)), why);
+    tf_err err = TF_OK;
+    for (size_t i = 0; err == TF_OK && i < spooler->count; i++) {
+        err = tf_secret_file_replace(traffic_path(&spooler->parts[i], path), tf_slice_of(text, sizeof(text)), why);
+    }
+    return err;
 }
 
 void tf_spooler_attach(const tf_spooler *spooler, tf_remote *channel)
 {
-    const tf_spool_progress *progress = tf_spool_get_progress(spooler->spool);
+    const tf_spool_progress *progress = tf_spool_get_progress(tf_spooler_out(spooler));
     tf_remote_set_last_ack(channel, progress->ack_seq, progress->ack_ms);
 }
 
@@ -116,7 +237,7 @@ bool tf_spooler_set_window(const tf_spooler *spooler, const tf_peer *peer)
 {
     const uint64_t most = tf_peer_window(peer);
     const uint64_t wanted = TF_MAX_IN_FLIGHT + spooler->extra;
-    tf_spool_set_window(spooler->spool, wanted < most ? wanted : most);
+    tf_spool_set_window(tf_spooler_out(spooler), wanted < most ? wanted : most);
     return most > 0;
 }
 
@@ -135,14 +256,14 @@ tf_remote_send_args tf_spooler_args(const tf_spool_message *message, uint64_t co
 void tf_spooler_answered(tf_spooler *spooler, uint64_t number, const tf_node_event *event)
 {
     tf_spool_stats stats;
-    tf_spool_done(spooler->spool, number);
-    tf_spool_get_stats(spooler->spool, &stats);
+    tf_spool_done(tf_spooler_out(spooler), number);
+    tf_spool_get_stats(tf_spooler_out(spooler), &stats);
     const uint64_t backlog = stats.waiting + stats.unsynced;
     if (++spooler->extra > backlog) {
         spooler->extra = backlog;
     }
     if (event->type == TF_EVENT_ACK && !event->duplicate) {
-        tf_spool_set_last_ack(spooler->spool, event->seq, event->timestamp_ms);
+        tf_spool_set_last_ack(tf_spooler_out(spooler), event->seq, event->timestamp_ms);
     }
 }
 
@@ -173,10 +294,10 @@ static bool prepare(FILE *file, uint64_t limit)
 FILE *tf_spooler_open_refused(const tf_spooler *spooler)
 {
     char path[TF_PATH_MAX + sizeof(TF_SPOOL_REFUSED_FILE)];
-    (void)snprintf(path, sizeof(path), "%s/" TF_SPOOL_REFUSED_FILE, spooler->dir);
+    (void)snprintf(path, sizeof(path), "%s/" TF_SPOOL_REFUSED_FILE, spooler->parts[0].path);
     const int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
     FILE *file = fd < 0 ? NULL : fdopen(fd, "a");
-    if (file != NULL && prepare(file, spooler->bytes_max != 0 ? spooler->bytes_max : TF_SPOOL_BYTES)) {
+    if (file != NULL && prepare(file, spooler->config->bytes_max != 0 ? spooler->config->bytes_max : TF_SPOOL_BYTES)) {
         return file;
     }
     const int error = errno;
@@ -204,8 +325,9 @@ void tf_spooler_append_refused(FILE *file, const tf_spool_message *message, tf_s
 
 bool tf_spooler_close_refused(const tf_spooler *spooler, FILE *file)
 {
+    const tf_files files = tf_disk_files_get(spooler->parts[0].disk);
     const bool ok = file != NULL && fflush(file) == 0 && !ferror(file) && fdatasync(fileno(file)) == 0 &&
-                    spooler->files.table->sync_dir(spooler->files.ctx, "") == TF_OK;
+                    files.table->sync_dir(files.ctx, "") == TF_OK;
     const int error = errno;
     if (file != NULL) {
         (void)fclose(file);

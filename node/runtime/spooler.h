@@ -5,28 +5,64 @@
 
 #include <stdio.h>
 
+#include "node/runtime/spool_dir.h"
 #include "node/spool/spool.h"
 #include "node/sys/target.h"
 #include "node/twofold.h"
 
-#define TF_SPOOL_REFUSED_FILE "refused.jsonl"
+typedef struct tf_spooler_config {
+    const tf_spool_dir *dir; /* locked */
+    const tf_node *node;
+    const tf_target *uri;
+    uint64_t bytes_max;      /* see tf_spool_config */
+    bool takes_over;         /* see tf_spool_owner */
+    bool makes_subdirectory; /* for a channel that has no spool yet */
+    bool is_borrowed;        /* the parent of this process holds the locks */
+} tf_spooler_config;
 
-typedef struct tf_spooler {
-    const char *dir;    /* set by the caller, and borrowed */
-    uint64_t bytes_max; /* set by the caller; see tf_spool_config */
+typedef struct tf_spool_part {
+    char *path;
     tf_disk_files *disk;
-    tf_files files;
     tf_spool *spool;
-    uint64_t extra; /* by which the window has grown */
+} tf_spool_part;
+
+/* A channel has two parts while messages wait in both layouts. The subdirectory is then the first. */
+typedef struct tf_spooler {
+    const tf_spooler_config *config;
+    tf_spool_part parts[2];
+    size_t count;
+    uint64_t damaged; /* messages that were found to be lost */
+    uint64_t extra;   /* by which the window has grown */
+    bool is_stale;    /* the files may differ from the state in memory */
 } tf_spooler;
 
-/* Creates or opens the directory for this node's sends to a channel at `uri`. Fails like tf_spool_open; close it in any
- * case. */
-TF_MUST_CHECK tf_err tf_spooler_open(tf_spooler *spooler, const tf_node *node, const tf_target *uri, tf_slice channel,
-                                     bool takes_over, char why[TF_WHY_MAX]);
-void tf_spooler_close(tf_spooler *spooler);
+/* The spool to send from, and the one to append to. */
+static inline tf_spool *tf_spooler_out(const tf_spooler *spooler)
+{
+    return spooler->parts[0].spool;
+}
 
-/* The priority and metered setting of the messages that wait. An empty spool forgets them. */
+static inline tf_spool *tf_spooler_in(const tf_spooler *spooler)
+{
+    return spooler->parts[spooler->count - 1].spool;
+}
+
+/* Finds or creates the spool of a channel. The config must outlive it. Fails like tf_spool_open. */
+TF_MUST_CHECK tf_err tf_spooler_open(tf_spooler *spooler, const tf_spooler_config *config, tf_slice channel,
+                                     char why[TF_WHY_MAX]);
+void tf_spooler_close(tf_spooler *spooler);
+/* Gives up the descriptors. Until it is resumed, calls that need the disk fail without effect, and it takes no messages.
+ * is_stale: resuming must read the files again. */
+void tf_spooler_suspend(tf_spooler *spooler, bool is_stale);
+TF_MUST_CHECK tf_err tf_spooler_resume(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_MAX]);
+
+/* As for a spool, over both parts. */
+tf_spool_stats tf_spooler_get_stats(const tf_spooler *spooler);
+TF_MUST_CHECK tf_err tf_spooler_put(const tf_spooler *spooler, const tf_spool_message *message, bool at_once);
+TF_MUST_CHECK tf_err tf_spooler_note(tf_spooler *spooler, bool durably);
+
+/* The priority and metered setting of the messages that wait. An empty spool forgets them. The file `traffic` has the
+ * priority's number, a space, 1 if the sends avoid metered routes or else 0, and a newline. */
 tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler);
 TF_MUST_CHECK tf_err tf_spooler_save_traffic(const tf_spooler *spooler, tf_traffic traffic, char why[TF_WHY_MAX]);
 

@@ -1,75 +1,116 @@
 #include "node/runtime/spools.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <ftw.h>
 #include <stdlib.h>
-#include <sys/file.h>
+#include <time.h>
 #include <unistd.h>
+#include <xxhash.h>
 
-#include "node/base/list.h"
+#include "node/base/chain.h"
 #include "node/base/name.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/peer_send.h"
 #include "node/runtime/spooler.h"
-#include "node/sys/secret_file.h"
 
-#define SUFFIX ".spool"
-#define TRASH "removed"              /* a spool gets this name first, so that a crash leaves no part of one */
-#define DIR_MAX (TF_PATH_MAX - 256u) /* leaves room for a channel's directory and its files */
-#define PAUSE_MAX (60 * TF_SECOND)   /* between retries after a refusal; each sends at most one message */
+#define AWAKE_MAX 64u                           /* lanes with descriptors: four each, a quarter of the usual limit */
+#define TURNS_MAX (TF_CLIENT_CHANNELS_MAX / 4u) /* leaves most names to the program */
+#define TURN TF_SECOND                          /* after this, a lane sends no more if others wait for a turn */
+#define TOTAL_SIZES 64u                         /* all lanes together may use so many times the limit of one */
+#define EMPTY_MAX (600 * TF_SECOND)             /* a channel in regular use keeps its directory */
+#define PAUSE_MAX (60 * TF_SECOND)              /* between retries after a refusal; each sends at most one message */
+#define HANDOVER_MAX (5 * TF_SECOND)            /* for the other process of a fork to finish a write, and unlock */
+#define HANDOVER_POLL_NS 5000000
+#define RELOCK_PAUSE TF_SECOND /* between later attempts */
+#define RUN_SPAN (20 * TF_MS)  /* starting a turn can take a sync, and the connection needs its time too */
+
+typedef enum lane_state {
+    EMPTY,
+    QUEUED,  /* it waits for a turn */
+    SENDING, /* it has a turn */
+    HELD,    /* by a refusal or by the disk, until `due` */
+    STALLED, /* the client holds its sends back; their answers end that */
+    CROWDED, /* likewise, but the client had no room for any; an answer to another lane ends that */
+    LANE_STATES
+} lane_state;
 
 /* The spool of one channel. */
 typedef struct lane {
-    tf_list_node in_spools;
+    tf_chain same_hash;
+    tf_list_node in_state;
+    tf_list_node in_awake;
+    tf_list_node in_damaged; /* until that is reported */
+    lane_state state;
+    tf_time due; /* the end of EMPTY, SENDING or HELD */
     tf_spooler spooler;
-    tf_remote *channel; /* open while messages wait */
+    tf_remote *channel; /* open during its turn */
     tf_traffic traffic;
+    tf_spools_stats counted; /* its part of the total */
     size_t in_flight;
     tf_time pause;    /* before the last retry; 0: no refusal since the last answer */
-    tf_time retry_at; /* 0: it is not held up */
     int64_t since_ms; /* none of the sends in flight is older */
+    bool is_refused;  /* it is HELD, or will be at the end of its turn */
     bool is_in_doubt; /* those that were refused may be stored */
-    uint64_t damaged; /* messages that are lost, until that is reported */
     char name[TF_CHANNEL_NAME_MAX + 1];
-    char dir[TF_PATH_MAX];
 } lane;
 
 struct tf_spools {
     tf_peer *peer;
     tf_target uri;
-    uint64_t bytes_max;
-    int lock;
-    tf_list lanes; /* least recently used first */
-    size_t count;
+    tf_spool_dir dir;
+    tf_spooler_config config;
+    tf_map by_name;
+    tf_list lanes[LANE_STATES];
+    tf_list awake; /* least recently used first */
+    tf_list damaged;
+    size_t awake_count;
+    size_t turns;
+    tf_time retry_at; /* no HELD lane is due earlier */
+    tf_spools_stats total;
+    pid_t locker;    /* the process that took the lock */
+    bool has_thread; /* see tf_spools_acquire */
+    bool has_waited; /* for the lock, in vain */
     bool wants_room;
     bool has_room;
     bool is_locked_out; /* the peer refuses this node, or is another one; reported */
+    bool has_failure;   /* not reported yet */
+    char failure[TF_WHY_MAX];
     char text[TF_WHY_MAX];
-    char dir[DIR_MAX];
 };
 
-static lane *lane_at(const tf_spools *spools, tf_list_node *node)
+/* -- lanes --------------------------------------------------------------------------------------------------------- */
+
+static lane *first_in(const tf_spools *spools, lane_state state)
 {
-    return node == &spools->lanes.head ? NULL : TF_CONTAINER(node, lane, in_spools);
+    tf_list_node *node = tf_list_first(&spools->lanes[state]);
+    return node != NULL ? TF_CONTAINER(node, lane, in_state) : NULL;
 }
 
-#define EACH_LANE(l, spools)                                                                                           \
-    for (lane * (l) = lane_at(spools, (spools)->lanes.head.next); (l) != NULL;                                         \
-         (l) = lane_at(spools, (l)->in_spools.next))
-
-static size_t waiting_in(const lane *l)
+/* `visit` may move or close the lane that it is given. */
+static void each_in(tf_spools *spools, lane_state state, void (*visit)(tf_spools *spools, lane *l))
 {
-    tf_spool_stats stats;
-    tf_spool_get_stats(l->spooler.spool, &stats);
-    return stats.waiting;
+    tf_list_node *head = &spools->lanes[state].head;
+    for (tf_list_node *node = head->next, *next = NULL; node != head; node = next) {
+        next = node->next;
+        visit(spools, TF_CONTAINER(node, lane, in_state));
+    }
+}
+
+static void each_lane(tf_spools *spools, void (*visit)(tf_spools *spools, lane *l))
+{
+    for (lane_state state = EMPTY; state < LANE_STATES; state++) {
+        each_in(spools, state, visit);
+    }
+}
+
+static uint64_t hash_of(const tf_spools *spools, tf_slice name)
+{
+    return XXH3_64bits_withSeed(name.data, name.len, spools->by_name.hash_key);
 }
 
 static lane *find(const tf_spools *spools, tf_slice name)
 {
-    EACH_LANE(l, spools)
-    {
+    for (tf_chain *at = tf_chain_first(&spools->by_name, hash_of(spools, name)); at != NULL; at = at->next) {
+        lane *l = TF_CONTAINER(at, lane, same_hash);
         if (tf_slice_eq(tf_slice_str(l->name), name)) {
             return l;
         }
@@ -77,19 +118,173 @@ static lane *find(const tf_spools *spools, tf_slice name)
     return NULL;
 }
 
-/* -- directories --------------------------------------------------------------------------------------------------- */
-
-static const char *path_in(char out[TF_PATH_MAX], const char *dir, const char *name)
+/* An empty lane's bytes do not count, because no ack would end a wait for them. */
+static void recount(tf_spools *spools, lane *l)
 {
-    (void)snprintf(out, TF_PATH_MAX, "%.*s/%.32s", (int)TF_PATH_MAX - 64, dir, name);
-    return out;
+    const tf_spool_stats stats = tf_spooler_get_stats(&l->spooler);
+    const tf_spools_stats before = l->counted;
+    l->counted = (tf_spools_stats){.waiting = stats.waiting,
+                                   .unsent = stats.waiting > l->in_flight ? stats.waiting - l->in_flight : 0,
+                                   .refused = l->is_refused ? stats.waiting : 0,
+                                   .bytes = stats.waiting > 0 ? stats.bytes : 0};
+    spools->total.waiting += l->counted.waiting - before.waiting;
+    spools->total.unsent += l->counted.unsent - before.unsent;
+    spools->total.refused += l->counted.refused - before.refused;
+    spools->total.bytes += l->counted.bytes - before.bytes;
+    if (l->spooler.damaged > 0 && !tf_list_has(&l->in_damaged)) {
+        tf_list_append(&spools->damaged, &l->in_damaged);
+    }
 }
 
-static void replace_all(char *text, char from, char to)
+static void move(tf_spools *spools, lane *l, lane_state state)
 {
-    while ((text = strchr(text, from)) != NULL) {
-        *text++ = to;
+    tf_list *list = &spools->lanes[state];
+    const bool goes_first = state == QUEUED && l->state != SENDING && l->traffic.priority == TF_PRIORITY_HIGH;
+    spools->turns -= l->state == SENDING;
+    spools->turns += state == SENDING;
+    tf_remote_free(l->channel);
+    l->channel = NULL;
+    l->state = state;
+    tf_list_remove(&l->in_state);
+    tf_list_insert(goes_first ? list->head.next : &list->head, &l->in_state);
+}
+
+/* Call it after a lane's messages have changed. */
+static void review(tf_spools *spools, lane *l)
+{
+    recount(spools, l);
+    if (l->is_refused) {
+        move(spools, l, HELD);
+        spools->retry_at = tf_time_min(spools->retry_at, l->due);
+    } else if (l->counted.waiting == 0 && l->in_flight == 0) {
+        move(spools, l, EMPTY);
+        l->due = tf_edge_now() + EMPTY_MAX;
+    } else if (l->state != SENDING && l->state != QUEUED) {
+        move(spools, l, QUEUED);
     }
+}
+
+static void hold_up(lane *l)
+{
+    l->pause = tf_time_max(TF_SECOND, tf_time_min(2 * l->pause, PAUSE_MAX));
+    l->due = tf_edge_now() + l->pause;
+    l->is_refused = true;
+}
+
+/* -- files --------------------------------------------------------------------------------------------------------- */
+
+static bool is_awake(const lane *l)
+{
+    return tf_list_has(&l->in_awake);
+}
+
+static void suspend(tf_spools *spools, lane *l, bool is_stale)
+{
+    spools->awake_count -= is_awake(l);
+    tf_list_remove(&l->in_awake);
+    tf_spooler_suspend(&l->spooler, is_stale);
+}
+
+static void mark_stale(tf_spools *spools, lane *l)
+{
+    suspend(spools, l, true);
+}
+
+static bool may_write(const tf_spools *spools)
+{
+    return spools->config.is_borrowed || tf_file_lock_is_held(&spools->dir.lock);
+}
+
+/* Opens a lane's files, unless they are open. */
+static tf_err wake(tf_spools *spools, lane *l, char why[TF_WHY_MAX])
+{
+    if (!is_awake(l)) {
+        char reason[TF_WHY_MAX] = "in use by another process";
+        const tf_slice name = tf_slice_str(l->name);
+        if (spools->awake_count == AWAKE_MAX) {
+            suspend(spools, TF_CONTAINER(spools->awake.head.next, lane, in_awake), false);
+        }
+        const tf_err err = !may_write(spools)      ? TF_ERR_AGAIN
+                           : l->spooler.count == 0 ? tf_spooler_open(&l->spooler, &spools->config, name, reason)
+                                                   : tf_spooler_resume(&l->spooler, name, reason);
+        if (err != TF_OK) {
+            (void)tf_why(why, "channel %s: %s", l->name, reason);
+            return err == TF_ERR_AGAIN ? TF_ERR_USAGE : err;
+        }
+        spools->awake_count++;
+    }
+    tf_list_remove(&l->in_awake);
+    tf_list_append(&spools->awake, &l->in_awake);
+    return TF_OK;
+}
+
+/* Wakes the lane only if there is something to write. After a failure, the next process sends some messages again, and
+ * the relay discards the copies. */
+static void note_progress(tf_spools *spools, lane *l, bool durably)
+{
+    if (tf_spooler_note(&l->spooler, durably) != TF_OK && !is_awake(l) && wake(spools, l, NULL) == TF_OK) {
+        tf_err ignored = tf_spooler_note(&l->spooler, durably);
+        (void)ignored;
+    }
+}
+
+static tf_err open_lane(tf_spools *spools, tf_slice name, lane **out, char why[TF_WHY_MAX])
+{
+    *out = find(spools, name);
+    if (*out != NULL) {
+        return wake(spools, *out, why);
+    }
+    lane *l = tf_map_reserve(&spools->by_name, 1) == TF_OK ? calloc(1, sizeof(*l)) : NULL;
+    if (l == NULL) {
+        (void)tf_why(why, "out of memory");
+        return TF_ERR_NOMEM;
+    }
+    memcpy(l->name, name.data, name.len);
+    tf_err err = wake(spools, l, why);
+    if (err != TF_OK) {
+        free(l);
+        return err;
+    }
+    err = tf_chain_add(&spools->by_name, hash_of(spools, name), &l->same_hash);
+    TF_ASSERT(err == TF_OK); /* reserved */
+    l->traffic = tf_spooler_load_traffic(&l->spooler);
+    *out = l;
+    return TF_OK;
+}
+
+/* A suspended lane is not synced, since thousands of them would delay the program's exit. */
+static void close_lane(tf_spools *spools, lane *l)
+{
+    note_progress(spools, l, is_awake(l));
+    tf_spooler_close(&l->spooler);
+    tf_remote_free(l->channel);
+    spools->awake_count -= is_awake(l);
+    tf_list_remove(&l->in_awake);
+    tf_list_remove(&l->in_state);
+    tf_list_remove(&l->in_damaged);
+    tf_chain_remove(&spools->by_name, hash_of(spools, tf_slice_str(l->name)), &l->same_hash);
+    free(l);
+}
+
+static void remove_if_empty(tf_spools *spools, lane *l)
+{
+    const bool is_current = wake(spools, l, NULL) == TF_OK;
+    review(spools, l);
+    if (is_current && l->state == EMPTY && l->spooler.damaged == 0) {
+        tf_spool_dir_remove(&spools->dir, tf_slice_str(l->name));
+        close_lane(spools, l);
+    }
+}
+
+static tf_err load_lane(void *ctx, tf_slice name, const char *path, char why[TF_WHY_MAX])
+{
+    (void)path;
+    lane *l = NULL;
+    const tf_err err = open_lane(ctx, name, &l, why);
+    if (err == TF_OK) {
+        remove_if_empty(ctx, l);
+    }
+    return err;
 }
 
 static tf_err save_traffic(lane *l, tf_traffic traffic, char why[TF_WHY_MAX])
@@ -104,168 +299,70 @@ static tf_err save_traffic(lane *l, tf_traffic traffic, char why[TF_WHY_MAX])
     return err;
 }
 
-static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *walk)
-{
-    (void)status, (void)kind, (void)walk;
-    return remove(path);
-}
+/* -- forks --------------------------------------------------------------------------------------------------------- */
 
-static void remove_directory(const tf_spools *spools, const lane *l)
+void tf_spools_release(tf_spools *spools)
 {
-    char path[TF_PATH_MAX];
-    if (access(path_in(path, l->dir, TF_SPOOL_REFUSED_FILE), F_OK) == 0) {
-        return;
-    }
-    (void)nftw(path_in(path, spools->dir, TRASH), remove_entry, 2, FTW_DEPTH | FTW_PHYS);
-    if (rename(l->dir, path) == 0) {
-        tf_sync_parent(path);
-        (void)nftw(path, remove_entry, 2, FTW_DEPTH | FTW_PHYS);
+    if (spools != NULL) {
+        each_lane(spools, mark_stale);
+        tf_spool_dir_unlock(&spools->dir);
+        spools->config.is_borrowed = false;
     }
 }
 
-/* -- lanes --------------------------------------------------------------------------------------------------------- */
-
-/* After a failure, the next process sends some messages again, and the relay discards the copies. */
-static void note_progress(const lane *l, bool durably)
+static bool can_borrow(const tf_spools *spools)
 {
-    tf_err ignored = tf_spool_note(l->spooler.spool, durably);
-    (void)ignored;
+    return !spools->has_thread && spools->dir.lock.holder == spools->locker;
 }
 
-static void close_lane(tf_spools *spools, lane *l)
+static tf_err await_lock(tf_spools *spools, char why[TF_WHY_MAX])
 {
-    note_progress(l, true);
-    tf_spooler_close(&l->spooler);
-    tf_remote_free(l->channel);
-    tf_list_remove(&l->in_spools);
-    spools->count--;
-    free(l);
+    const tf_time end = spools->has_waited ? 0 : tf_edge_now() + HANDOVER_MAX;
+    tf_err err = tf_spool_dir_lock(&spools->dir, why);
+    while (err == TF_ERR_AGAIN && !can_borrow(spools) && tf_edge_now() < end) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = HANDOVER_POLL_NS}, NULL);
+        err = tf_spool_dir_lock(&spools->dir, why);
+    }
+    return err;
 }
 
-static bool make_room(tf_spools *spools)
+static tf_err ensure_locked(tf_spools *spools, char why[TF_WHY_MAX])
 {
-    if (spools->count < TF_SPOOLS_MAX) {
-        return true;
+    if (tf_file_lock_is_held(&spools->dir.lock)) {
+        return TF_OK;
     }
-    EACH_LANE(l, spools)
-    {
-        if (waiting_in(l) == 0 && l->damaged == 0) {
-            note_progress(l, true);
-            remove_directory(spools, l);
-            close_lane(spools, l);
-            return true;
-        }
+    tf_err err = await_lock(spools, why);
+    const bool borrows = err == TF_ERR_AGAIN && can_borrow(spools);
+    if (borrows && spools->config.is_borrowed) {
+        return TF_OK;
     }
-    return false;
-}
-
-static tf_err open_lane(tf_spools *spools, tf_slice name, lane **out, char why[TF_WHY_MAX])
-{
-    char reason[TF_WHY_MAX] = "out of memory";
-    tf_spool_stats stats;
-    if (!make_room(spools)) {
-        (void)tf_why(why, "%u channels have messages waiting, which is the limit", TF_SPOOLS_MAX);
-        return TF_ERR_LIMIT_ITEMS;
+    spools->config.is_borrowed = borrows;
+    spools->locker = err == TF_OK ? getpid() : spools->locker;
+    if (err == TF_OK || borrows) {
+        each_lane(spools, mark_stale);
+        err = tf_spool_dir_each(&spools->dir, load_lane, spools, why);
     }
-    lane *l = calloc(1, sizeof(*l));
-    tf_err err = TF_ERR_NOMEM;
-    if (l != NULL) {
-        memcpy(l->name, name.data, name.len);
-        (void)snprintf(l->dir, sizeof(l->dir), "%s/%s" SUFFIX, spools->dir, l->name);
-        replace_all(l->dir + strlen(spools->dir) + 1, '/', '+');
-        l->spooler = (tf_spooler){.dir = l->dir, .bytes_max = spools->bytes_max};
-        err = tf_spooler_open(&l->spooler, tf_peer_node(spools->peer), &spools->uri, name, false, reason);
-    }
+    spools->has_waited = err != TF_OK;
     if (err != TF_OK) {
-        (void)tf_why(why, "channel %.*s: %s", (int)name.len, (const char *)name.data, reason);
-        if (l != NULL) {
-            tf_spooler_close(&l->spooler);
-        }
-        free(l);
-        return err == TF_ERR_AGAIN || err == TF_ERR_PEER_REFUSED ? TF_ERR_USAGE : err;
+        tf_spools_release(spools);
     }
-    tf_spool_get_stats(l->spooler.spool, &stats);
-    l->damaged = stats.damaged;
-    l->traffic = tf_spooler_load_traffic(&l->spooler);
-    tf_list_append(&spools->lanes, &l->in_spools);
-    spools->count++;
-    *out = l;
-    return TF_OK;
+    return err == TF_ERR_AGAIN || err == TF_ERR_PEER_REFUSED ? TF_ERR_USAGE : err;
 }
 
-/* Opening a name again asks the peer again, if it has refused or deleted the channel. */
-static tf_err open_channel(const tf_spools *spools, lane *l)
+tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX])
 {
-    tf_remote *channel = NULL;
-    tf_err err = tf_remote_open(spools->peer, tf_slice_str(l->name), &channel);
-    if (err != TF_OK) {
-        return err;
+    if (spools == NULL) {
+        return TF_OK;
     }
-    tf_remote_free(l->channel);
-    l->channel = channel;
-    tf_spooler_attach(&l->spooler, channel);
-    return tf_remote_set_traffic(channel, &l->traffic);
-}
-
-static void hold_up(lane *l, tf_time now)
-{
-    l->pause = tf_time_max(TF_SECOND, tf_time_min(2 * l->pause, PAUSE_MAX));
-    l->retry_at = now + l->pause;
+    spools->has_thread = true;
+    return ensure_locked(spools, why);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-static tf_err take_lock(tf_spools *spools, char why[TF_WHY_MAX])
+tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint64_t bytes_max, bool takes_over,
+                      char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX];
-    if (access(path_in(path, spools->dir, TF_SPOOL_STATE_FILE), F_OK) == 0) {
-        return tf_why(why, "it is the spool of a single channel, which only `twofold pub --spool` can use");
-    }
-    spools->lock = open(path_in(path, spools->dir, "lock"), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    if (spools->lock >= 0 && flock(spools->lock, LOCK_EX | LOCK_NB) == 0) {
-        return TF_OK;
-    }
-    return errno == EWOULDBLOCK ? tf_why(why, "in use by another connection")
-                                : tf_why_failed(TF_ERR_IO, "cannot lock", why);
-}
-
-static tf_err open_lanes(tf_spools *spools, char why[TF_WHY_MAX])
-{
-    DIR *dir = opendir(spools->dir);
-    if (dir == NULL) {
-        return tf_why_failed(TF_ERR_IO, "cannot list", why);
-    }
-    tf_err err = TF_OK;
-    for (struct dirent *entry; err == TF_OK && (entry = readdir(dir)) != NULL;) {
-        const char *suffix = strrchr(entry->d_name, '.');
-        const tf_slice name = tf_slice_of(entry->d_name, suffix != NULL ? (size_t)(suffix - entry->d_name) : 0);
-        lane *l = NULL;
-        replace_all(entry->d_name, '+', '/');
-        if (suffix == NULL || strcmp(suffix, SUFFIX) != 0 || !tf_channel_name_is_valid(name)) {
-            continue;
-        }
-        err = open_lane(spools, name, &l, why);
-        if (err == TF_OK && waiting_in(l) > 0 && open_channel(spools, l) != TF_OK) {
-            hold_up(l, tf_edge_now());
-        } else if (err == TF_OK && waiting_in(l) == 0 && l->damaged == 0) {
-            remove_directory(spools, l);
-            close_lane(spools, l);
-        }
-    }
-    (void)closedir(dir);
-    return err;
-}
-
-tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint64_t bytes_max, char why[TF_WHY_MAX])
-{
-    char absolute[TF_PATH_MAX]; /* the program may change its working directory */
-    tf_err err = tf_directory_make(dir, why);
-    if (err != TF_OK) {
-        return err;
-    }
-    if (realpath(dir, absolute) == NULL || strlen(absolute) >= DIR_MAX) {
-        return tf_why(why, "the path is too long, or cannot be resolved");
-    }
     tf_spools *spools = calloc(1, sizeof(*spools));
     if (spools == NULL) {
         (void)tf_why(why, "out of memory");
@@ -273,17 +370,29 @@ tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint
     }
     spools->peer = peer;
     spools->uri = *uri;
-    spools->bytes_max = bytes_max;
-    spools->lock = -1;
-    memcpy(spools->dir, absolute, strlen(absolute) + 1);
-    tf_list_init(&spools->lanes);
+    spools->locker = getpid();
+    spools->config = (tf_spooler_config){.dir = &spools->dir,
+                                         .node = tf_peer_node(peer),
+                                         .uri = &spools->uri,
+                                         .bytes_max = bytes_max != 0 ? bytes_max : TF_SPOOL_BYTES,
+                                         .takes_over = takes_over,
+                                         .makes_subdirectory = true};
+    tf_map_init(&spools->by_name, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
+    for (size_t i = 0; i < LANE_STATES; i++) {
+        tf_list_init(&spools->lanes[i]);
+    }
+    tf_list_init(&spools->awake);
+    tf_list_init(&spools->damaged);
     tf_client_set_user(tf_peer_client(peer), spools);
-    err = take_lock(spools, why);
-    err = err != TF_OK ? err : open_lanes(spools, why);
+    tf_err err = tf_spool_dir_open(&spools->dir, dir, why);
+    err = err != TF_OK ? err : tf_spool_dir_each(&spools->dir, load_lane, spools, why);
     if (err != TF_OK) {
         tf_spools_close(spools);
+    } else if (tf_spool_dir_has_nameless(&spools->dir)) {
+        (void)tf_why(spools->failure, "the channel of a damaged spool is unknown; send it with `twofold pub --spool`");
+        spools->has_failure = true;
     }
-    return err;
+    return err == TF_ERR_AGAIN ? TF_ERR_USAGE : err;
 }
 
 tf_spools *tf_peer_spools(const tf_peer *peer)
@@ -301,13 +410,12 @@ void tf_spools_close(tf_spools *spools)
     if (spools == NULL) {
         return;
     }
-    for (lane *l = lane_at(spools, spools->lanes.head.next), *next = NULL; l != NULL; l = next) {
-        next = lane_at(spools, l->in_spools.next);
-        close_lane(spools, l);
+    if (!may_write(spools)) {
+        tf_spools_release(spools);
     }
-    if (spools->lock >= 0) {
-        (void)close(spools->lock);
-    }
+    each_lane(spools, close_lane);
+    tf_map_clear(&spools->by_name);
+    tf_spool_dir_unlock(&spools->dir);
     tf_client_set_user(tf_peer_client(spools->peer), NULL);
     tf_wipe(&spools->uri, sizeof(spools->uri)); /* a proxy's password */
     free(spools);
@@ -315,27 +423,31 @@ void tf_spools_close(tf_spools *spools)
 
 tf_spools_stats tf_spools_get_stats(const tf_spools *spools)
 {
-    tf_spools_stats stats = {0};
     if (spools == NULL) {
-        return stats;
+        return (tf_spools_stats){0};
     }
-    EACH_LANE(l, spools)
-    {
-        const size_t waiting = waiting_in(l);
-        stats.waiting += waiting;
-        stats.unsent += waiting - l->in_flight;
-        stats.refused += l->retry_at != 0 || spools->is_locked_out ? waiting : 0;
-    }
+    tf_spools_stats stats = spools->total;
+    stats.refused = spools->is_locked_out ? stats.waiting : stats.refused;
     return stats;
 }
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
 
-static tf_err write_message(const tf_spools *spools, lane *l, const tf_spool_message *message, char why[TF_WHY_MAX])
+void tf_spools_opened(const tf_spools *spools, tf_remote *channel)
 {
-    tf_spool *spool = l->spooler.spool;
-    const bool is_sent_at_once = tf_spooler_set_window(&l->spooler, spools->peer) && l->pause == 0;
-    tf_err err = tf_spool_put(spool, message, tf_edge_wall_ms(), is_sent_at_once);
+    const lane *l = spools != NULL ? find(spools, tf_remote_name(channel)) : NULL;
+    if (l != NULL && l->counted.waiting > 0 && tf_client_handle_count(channel->client, channel->index) == 1) {
+        tf_client_set_traffic(channel->client, tf_edge_now(), channel->index, l->traffic);
+        tf_spooler_attach(&l->spooler, channel);
+    }
+}
+
+static tf_err write_message(tf_spools *spools, lane *l, const tf_spool_message *message, char why[TF_WHY_MAX])
+{
+    tf_spool *spool = tf_spooler_in(&l->spooler);
+    const bool is_flowing = tf_spooler_set_window(&l->spooler, spools->peer) && l->pause == 0;
+    const bool gets_turn = l->state == SENDING || spools->turns < TURNS_MAX;
+    tf_err err = tf_spooler_put(&l->spooler, message, is_flowing && gets_turn);
     err = err != TF_OK ? err : tf_spool_sync(spool);
     if (err != TF_OK) {
         tf_spool_drop_unsynced(spool);
@@ -344,6 +456,27 @@ static tf_err write_message(const tf_spools *spools, lane *l, const tf_spool_mes
                      : err == TF_ERR_IO  ? strerror(tf_spool_errno(spool))
                                          : tf_err_text(err));
     }
+    if (err == TF_ERR_IO) { /* that log takes no more */
+        mark_stale(spools, l);
+    }
+    const bool expects_acks = is_flowing && (l->state == SENDING || l->state == QUEUED);
+    return err == TF_ERR_FULL && expects_acks ? TF_ERR_AGAIN : err; /* they free its segments */
+}
+
+static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_message *message, char why[TF_WHY_MAX])
+{
+    lane *l = NULL;
+    if (spools->total.bytes > TOTAL_SIZES * spools->config.bytes_max) {
+        (void)tf_why(why, "it is full");
+        return TF_ERR_AGAIN;
+    }
+    tf_err err = open_lane(spools, tf_remote_name(channel), &l, why);
+    if (err != TF_OK) {
+        return err == TF_ERR_PEER_REFUSED ? TF_ERR_USAGE : err;
+    }
+    err = save_traffic(l, tf_client_traffic(channel->client, channel->index), why);
+    err = err != TF_OK ? err : write_message(spools, l, message, why);
+    review(spools, l);
     return err;
 }
 
@@ -363,30 +496,55 @@ tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send
     if (!TF_SEND_FITS(send->body.len, send->meta.len, TF_BODY_MAX)) {
         return TF_ERR_LIMIT_BYTES;
     }
-    lane *l = find(spools, tf_remote_name(channel));
-    tf_err err = l != NULL ? TF_OK : open_lane(spools, tf_remote_name(channel), &l, why);
-    err = err != TF_OK ? err : save_traffic(l, tf_client_traffic(channel->client, channel->index), why);
-    err = err != TF_OK || l->channel != NULL ? err : open_channel(spools, l);
-    err = err != TF_OK ? err : write_message(spools, l, &message, why);
-    if (err == TF_OK) {
-        tf_list_remove(&l->in_spools);
-        tf_list_append(&spools->lanes, &l->in_spools);
-    } else if (err == TF_ERR_AGAIN) {
-        spools->wants_room = true;
-    }
+    tf_err err = ensure_locked(spools, why);
+    err = err != TF_OK ? err : put(spools, channel, &message, why);
+    spools->wants_room |= err == TF_ERR_AGAIN;
     return err;
 }
 
-/* Returns whether it has queued a send. Until a retry succeeds, only one message is in flight. */
-static bool send_due(const tf_spools *spools, lane *l, tf_time now)
+/* Opening a name again asks the peer again, if it has refused or deleted the channel. */
+static tf_err open_channel(const tf_spools *spools, lane *l)
+{
+    tf_remote *channel = NULL;
+    tf_err err = tf_remote_open(spools->peer, tf_slice_str(l->name), &channel);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_remote_free(l->channel);
+    l->channel = channel;
+    tf_spooler_attach(&l->spooler, channel);
+    return TF_OK;
+}
+
+/* Like tf_spool_next. Wakes the lane only if that has to write, or its messages may be out of date. */
+static tf_err next_message(tf_spools *spools, lane *l, tf_spool_message *out)
+{
+    tf_err err = l->spooler.is_stale ? TF_ERR_IO : tf_spool_next(tf_spooler_out(&l->spooler), tf_edge_wall_ms(), out);
+    if (err == TF_OK || err == TF_ERR_CLOSED) {
+        return err;
+    }
+    err = wake(spools, l, spools->failure);
+    if (err == TF_OK) {
+        (void)tf_spooler_set_window(&l->spooler, spools->peer);
+        err = tf_spool_next(tf_spooler_out(&l->spooler), tf_edge_wall_ms(), out);
+        if (err == TF_OK || err == TF_ERR_CLOSED) {
+            return err;
+        }
+        (void)tf_why(spools->failure, "channel %s: cannot write to the spool: %s", l->name, strerror(errno));
+    }
+    spools->has_failure = true;
+    return TF_ERR_IO;
+}
+
+/* Until a retry succeeds, only one message is in flight. */
+static void send_due(tf_spools *spools, lane *l)
 {
     tf_spool_message message;
-    const size_t before = l->in_flight;
-    tf_err err = TF_OK;
+    tf_err err = l->channel != NULL ? TF_OK : open_channel(spools, l);
     while (err == TF_OK && (l->pause == 0 || l->in_flight == 0)) {
-        err = tf_spool_next(l->spooler.spool, tf_edge_wall_ms(), &message);
+        err = next_message(spools, l, &message);
         if (err == TF_ERR_CLOSED) {
-            return l->in_flight > before;
+            return;
         }
         if (err == TF_OK) {
             const tf_remote_send_args send = tf_spooler_args(&message, message.cookie);
@@ -395,54 +553,92 @@ static bool send_due(const tf_spools *spools, lane *l, tf_time now)
         if (err == TF_ERR_CLOSED && l->in_flight == 0 && !tf_peer_is_stopped(spools->peer)) {
             err = open_channel(spools, l); /* so that the send is refused with the cause */
         } else if (err == TF_OK) {
-            tf_spool_take(l->spooler.spool);
+            tf_spool_take(tf_spooler_out(&l->spooler));
             if (l->in_flight++ == 0) {
                 l->since_ms = tf_edge_wall_ms();
             }
         }
     }
-    if (err != TF_OK && err != TF_ERR_AGAIN && l->in_flight == 0) {
-        hold_up(l, now);
+    const bool lacks_room = err == TF_ERR_AGAIN || err == TF_ERR_LIMIT_ITEMS; /* in the queue, or for one more name */
+    if (err != TF_OK && !lacks_room && l->in_flight == 0) {
+        hold_up(l);
     }
-    return l->in_flight > before;
 }
 
-static tf_time run_lane(const tf_spools *spools, lane *l, tf_time now)
+static void take_turn(tf_spools *spools, lane *l)
 {
-    note_progress(l, false);
-    if (waiting_in(l) == 0) {
-        tf_remote_free(l->channel);
-        l->channel = NULL;
-        return TF_NEVER;
+    const bool is_over = first_in(spools, QUEUED) != NULL && l->channel != NULL && tf_edge_now() >= l->due;
+    note_progress(spools, l, false);
+    const bool is_online = tf_spooler_set_window(&l->spooler, spools->peer);
+    if (is_online && !is_over && !l->is_refused) {
+        send_due(spools, l);
     }
-    if (!tf_spooler_set_window(&l->spooler, spools->peer) || (l->retry_at != 0 && l->in_flight > 0)) {
-        return TF_NEVER;
+    review(spools, l);
+    if (l->channel == NULL) {
+        return;
     }
-    if (l->retry_at != 0 && now >= l->retry_at) {
-        tf_spool_rewind(l->spooler.spool, l->is_in_doubt ? l->since_ms : 0);
-        l->is_in_doubt = false;
-        l->retry_at = 0;
-        if (open_channel(spools, l) != TF_OK) {
-            hold_up(l, now);
+    if (is_over && l->in_flight == 0) {
+        move(spools, l, QUEUED);
+    } else if (is_online && tf_client_is_stalled(l->channel->client, l->channel->index)) {
+        move(spools, l, l->in_flight > 0 ? STALLED : CROWDED);
+    }
+}
+
+static void retry_if_due(tf_spools *spools, lane *l)
+{
+    if (l->due > tf_edge_now()) {
+        spools->retry_at = tf_time_min(spools->retry_at, l->due);
+    } else if (l->in_flight == 0) {
+        tf_spool_rewind(tf_spooler_out(&l->spooler), l->is_in_doubt ? l->since_ms : 0);
+        l->is_in_doubt = l->is_refused = false;
+        review(spools, l);
+    }
+}
+
+static tf_time give_turns(tf_spools *spools, tf_time now)
+{
+    if (now >= spools->retry_at) {
+        spools->retry_at = TF_NEVER;
+        each_in(spools, HELD, retry_if_due);
+    }
+    for (lane *l; spools->turns < TURNS_MAX && (l = first_in(spools, QUEUED)) != NULL;) {
+        if (tf_edge_now() >= now + RUN_SPAN) {
+            return now;
         }
+        move(spools, l, SENDING);
+        l->due = now + TURN;
+        take_turn(spools, l);
     }
-    if (l->retry_at == 0 && send_due(spools, l, now)) {
-        return now;
+    return spools->retry_at;
+}
+
+/* One at a time, since each takes a sync. */
+static tf_time remove_idle(tf_spools *spools, tf_time now)
+{
+    lane *oldest = first_in(spools, EMPTY);
+    if (oldest == NULL || oldest->due > now) {
+        return oldest != NULL ? oldest->due : TF_NEVER;
     }
-    return l->retry_at != 0 ? l->retry_at : TF_NEVER;
+    remove_if_empty(spools, oldest);
+    return now;
 }
 
 tf_time tf_spools_run(tf_spools *spools, tf_time now)
 {
-    tf_time deadline = TF_NEVER;
     if (spools == NULL) {
-        return deadline;
+        return TF_NEVER;
     }
-    EACH_LANE(l, spools)
-    {
-        deadline = tf_time_min(deadline, run_lane(spools, l, now));
+    if (ensure_locked(spools, NULL) != TF_OK) {
+        return now + RELOCK_PAUSE;
     }
-    return deadline;
+    const size_t unsent = spools->total.unsent;
+    tf_time deadline = spools->config.is_borrowed ? now + RELOCK_PAUSE : TF_NEVER;
+    each_in(spools, SENDING, take_turn);
+    if (tf_peer_window(spools->peer) > 0) {
+        deadline = tf_time_min(deadline, give_turns(spools, tf_edge_now()));
+    }
+    deadline = tf_time_min(deadline, remove_idle(spools, now));
+    return spools->total.unsent != unsent ? now : deadline;
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
@@ -450,7 +646,7 @@ tf_time tf_spools_run(tf_spools *spools, tf_time now)
 static bool set_aside(const tf_spools *spools, const lane *l, const tf_spool_message *message,
                       const tf_node_event *refusal)
 {
-    if (tf_peer_is_stopped(spools->peer) || !tf_spooler_is_refusal_of_one(refusal->code)) {
+    if (tf_peer_is_stopped(spools->peer)) {
         return false;
     }
     FILE *file = tf_spooler_open_refused(&l->spooler);
@@ -458,16 +654,16 @@ static bool set_aside(const tf_spools *spools, const lane *l, const tf_spool_mes
     return tf_spooler_close_refused(&l->spooler, file);
 }
 
-/* Takes an ack or a refusal. False: the program is not told, since it has just heard of the same cause. */
-static bool take_answer(tf_spools *spools, tf_node_event *event)
+/* False: the program is not told, since it has just heard of the same cause. */
+static bool settle(tf_spools *spools, lane *l, tf_node_event *event)
 {
     tf_spool_message message;
-    lane *l = find(spools, event->channel != NULL ? tf_remote_name(event->channel) : event->name);
-    if (l == NULL || l->in_flight == 0 || !tf_spool_find_taken(l->spooler.spool, event->client_id, &message)) {
+    const bool is_ack = event->type == TF_EVENT_ACK;
+    const bool can_write = !is_ack && tf_spooler_is_refusal_of_one(event->code) && wake(spools, l, NULL) == TF_OK;
+    if (!tf_spool_find_taken(tf_spooler_out(&l->spooler), event->client_id, &message)) {
         return true;
     }
-    l->in_flight--;
-    if (event->type == TF_EVENT_ACK || set_aside(spools, l, &message, event)) {
+    if (is_ack || (can_write && set_aside(spools, l, &message, event))) {
         tf_spooler_answered(&l->spooler, message.number, event);
         l->pause = 0;
         spools->has_room = spools->wants_room;
@@ -475,12 +671,33 @@ static bool take_answer(tf_spools *spools, tf_node_event *event)
         return true;
     }
     l->is_in_doubt = l->is_in_doubt || tf_slice_eq(event->code, tf_slice_str("unknown"));
-    if (l->retry_at != 0) {
+    if (l->is_refused) {
         return false;
     }
-    hold_up(l, tf_edge_now());
+    hold_up(l);
     event->retryable = true;
     return true;
+}
+
+/* Takes an ack or a refusal, and returns whether the program is told. */
+static bool take_answer(tf_spools *spools, tf_node_event *event)
+{
+    lane *l = find(spools, event->channel != NULL ? tf_remote_name(event->channel) : event->name);
+    if (l == NULL) {
+        return true;
+    }
+    l->in_flight -= l->in_flight > 0;
+    const bool is_news = settle(spools, l, event);
+    if (l->state == SENDING) { /* the event may name its handle, so the rest is left to its turn */
+        recount(spools, l);
+    } else {
+        note_progress(spools, l, false);
+        review(spools, l);
+    }
+    if ((l = first_in(spools, CROWDED)) != NULL) {
+        review(spools, l);
+    }
+    return is_news;
 }
 
 /* Such a peer goes on dialling, so nothing else tells the program. */
@@ -504,25 +721,39 @@ static bool report_lockout(tf_spools *spools, tf_node_event *out)
 
 static bool report_damage(tf_spools *spools, tf_node_event *out)
 {
-    EACH_LANE(l, spools)
-    {
-        if (l->damaged > 0) {
-            (void)tf_why(spools->text, "%llu messages in the spool are damaged and lost",
-                         (unsigned long long)l->damaged);
-            l->damaged = 0;
-            *out = (tf_node_event){.type = TF_EVENT_REFUSED,
-                                   .peer = spools->peer,
-                                   .name = tf_slice_str(l->name),
-                                   .code = tf_slice_str("damaged"),
-                                   .text = tf_slice_str(spools->text)};
-            return true;
-        }
+    if (tf_list_is_empty(&spools->damaged)) {
+        return false;
     }
-    return false;
+    lane *l = TF_CONTAINER(spools->damaged.head.next, lane, in_damaged);
+    (void)tf_why(spools->text, "%llu messages in the spool are damaged and lost",
+                 (unsigned long long)l->spooler.damaged);
+    l->spooler.damaged = 0;
+    tf_list_remove(&l->in_damaged);
+    *out = (tf_node_event){.type = TF_EVENT_REFUSED,
+                           .peer = spools->peer,
+                           .name = tf_slice_str(l->name),
+                           .code = tf_slice_str("damaged"),
+                           .text = tf_slice_str(spools->text)};
+    return true;
+}
+
+static bool report_failure(tf_spools *spools, tf_node_event *out)
+{
+    if (!spools->has_failure) {
+        return false;
+    }
+    spools->has_failure = false;
+    *out = (tf_node_event){.type = TF_EVENT_REFUSED,
+                           .peer = spools->peer,
+                           .code = tf_slice_str("io"),
+                           .text = tf_slice_str(spools->failure),
+                           .retryable = true};
+    return true;
 }
 
 bool tf_spools_next_event(tf_spools *spools, tf_node_event *out)
 {
+    (void)ensure_locked(spools, NULL); /* an answer can write */
     while (tf_remote_next_event(spools->peer, out)) {
         if ((out->type != TF_EVENT_ACK && out->type != TF_EVENT_REFUSED) || take_answer(spools, out)) {
             return true;
@@ -533,5 +764,5 @@ bool tf_spools_next_event(tf_spools *spools, tf_node_event *out)
         *out = (tf_node_event){.type = TF_EVENT_ROOM, .peer = spools->peer};
         return true;
     }
-    return report_damage(spools, out) || report_lockout(spools, out);
+    return report_damage(spools, out) || report_failure(spools, out) || report_lockout(spools, out);
 }

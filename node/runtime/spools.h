@@ -1,25 +1,31 @@
 /* The spools of a peer that has the option `spool`. All its sends go through them.
  *
- * Each channel has the directory NAME.spool, with "+" for "/" in the name. That is a spool like that of `pub`. It may
- * also hold the file `traffic`, so that the next process sends with the same settings: the priority's number, a space,
- * 1 if the sends avoid metered routes or else 0, and a newline. */
+ * A channel costs little: only those that were used recently have descriptors, and only those whose turn it is to send
+ * are open at the peer. */
 #ifndef TF_NODE_RUNTIME_SPOOLS_H
 #define TF_NODE_RUNTIME_SPOOLS_H
 
 #include "node/sys/target.h"
 #include "node/twofold.h"
 
-#define TF_SPOOLS_MAX 64u /* channels with waiting messages; each takes a few descriptors */
-
 typedef struct tf_spools tf_spools;
 
-/* Gives the peer its spools, and opens those that an earlier process has left. `why` explains a failure. */
+/* Gives the peer its spools, and opens those that an earlier process has left. `why` explains a failure.
+ * TF_ERR_PEER_REFUSED: messages wait for another key or relay, and `takes_over` is false. */
 TF_MUST_CHECK tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint64_t bytes_max,
-                                    char why[TF_WHY_MAX]);
+                                    bool takes_over, char why[TF_WHY_MAX]);
 /* NULL: the peer has none. The functions below accept that, except tf_spools_put and tf_spools_next_event. */
 tf_spools *tf_peer_spools(const tf_peer *peer);
 tf_spools *tf_remote_spools(const tf_remote *channel);
 void tf_spools_close(tf_spools *spools);
+/* Gives a channel that was not open the traffic settings of its waiting messages. */
+void tf_spools_opened(const tf_spools *spools, tf_remote *channel);
+
+/* The child of a fork locks the spools when it first uses them, and reads them again. A parent with a thread releases
+ * them for it. Any other parent cannot, so the child works under that parent's lock for as long as it lasts. */
+void tf_spools_release(tf_spools *spools);
+/* For a client with such a thread, before each use. TF_ERR_USAGE: another process has them. */
+TF_MUST_CHECK tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX]);
 
 /* Takes a valid send, and returns when it is on the disk. After a failure it is not queued. TF_ERR_AGAIN: its spool is
  * full; TF_EVENT_ROOM follows. */
@@ -34,6 +40,7 @@ typedef struct tf_spools_stats {
     size_t waiting;
     size_t unsent;  /* of those, the ones that are not in the peer's send queues */
     size_t refused; /* of those that wait, the ones that a refusal holds up */
+    uint64_t bytes; /* on the disk, for the channels with waiting messages */
 } tf_spools_stats;
 
 tf_spools_stats tf_spools_get_stats(const tf_spools *spools);

@@ -7,6 +7,7 @@
 
 #define SEGMENTS 256u                      /* that bytes_max is cut into, */
 #define SEGMENT_MAX ((uint64_t)1024 * 1024) /* unless they were larger: one is prepared while all else waits */
+#define SEGMENT_FIRST ((uint64_t)16 * 1024) /* holds 24 small messages; most channels never have more waiting */
 #define CHANNEL 1u                         /* the channel number in records: there is one */
 
 typedef struct entry {
@@ -37,6 +38,7 @@ struct tf_spool {
     uint64_t durable;
     uint64_t segment_size;
     uint64_t done_bytes; /* since the last release */
+    uint64_t shrunk_bytes; /* of the log, after tf_spool_shrink */
     uint64_t damaged;
     uint64_t missing; /* see tf_spool_stats */
     bool was_used;    /* before this open */
@@ -89,6 +91,11 @@ static void entry_append(tf_spool *spool, entry *e)
     }
 }
 
+static bool is_same(const entry *a, const entry *b)
+{
+    return a->number == b->number && a->size == b->size && memcmp(a->bytes, b->bytes, a->client_id_len) == 0;
+}
+
 static void entry_free(tf_spool *spool, entry *e)
 {
     if (spool->next == &e->in_spool) {
@@ -127,6 +134,7 @@ static tf_err open_log(tf_spool *spool, const tf_spool_config *config, char why[
                                 .mem = config->mem,
                                 .rand = config->rand,
                                 .segment_size = spool->segment_size,
+                                .first_size = SEGMENT_FIRST,
                                 .segments_max = bytes / spool->segment_size};
     (void)tf_why(why, "cannot open the log");
     tf_err err = tf_commit_log_open(&spool->log, &log, spool->state.progress.answered, why);
@@ -233,18 +241,38 @@ static uint64_t log_bytes(const tf_spool *spool)
     return log.bytes;
 }
 
-/* Segments that are wanted soon; one that cannot be had now is made when it is needed, or that fails. The log removes the
- * oversized segment of a large message out of turn. The other free segments then go too, so that no hole remains. */
+/* Segments that are wanted soon; one that cannot be had now is made when it is needed, or that fails. The log removes a
+ * segment of another size out of turn. The other free segments then go too, so that no hole remains. */
 static void prepare(tf_spool *spool)
 {
     tf_err err = TF_OK;
     while (err == TF_OK && tf_commit_log_wants_prepare(spool->log)) {
         uint64_t before = log_bytes(spool);
         err = tf_commit_log_prepare(spool->log);
-        if (log_bytes(spool) + spool->segment_size < before) {
+        if (log_bytes(spool) < before && before - log_bytes(spool) != spool->segment_size) {
             tf_commit_log_shrink(spool->log, false);
         }
     }
+}
+
+/* If that is durable, the log may reuse the segments of the answered messages. */
+static tf_err note_answered(tf_spool *spool, bool durably)
+{
+    tf_list_node *first = tf_list_first(&spool->entries);
+    uint64_t answered = first == NULL ? spool->durable : entry_at(first)->number - 1;
+    uint64_t before = spool->state.progress.answered;
+    tf_err err = TF_OK;
+    if (answered > before || (durably && spool->state.dirty)) {
+        spool->state.progress.answered = answered;
+        err = tf_spool_state_keep(&spool->state, durably);
+    }
+    if (err != TF_OK) {
+        spool->state.progress.answered = before;
+    } else if (durably) {
+        spool->done_bytes = 0;
+        tf_commit_log_release(spool->log, spool->state.progress.answered);
+    }
+    return err;
 }
 
 tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX])
@@ -254,12 +282,12 @@ tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_
         (void)tf_why(why, "out of memory");
         return TF_ERR_NOMEM;
     }
-    *spool = (tf_spool){.files = config->files, .mem = config->mem};
+    *spool = (tf_spool){.files = config->files, .mem = config->mem, .shrunk_bytes = SEGMENT_FIRST};
     tf_list_init(&spool->entries);
     spool->next = &spool->entries.head;
-    tf_err err = take_lock(spool, why);
+    tf_err err = config->is_locked ? TF_OK : take_lock(spool, why);
     if (err == TF_OK) {
-        err = tf_spool_state_open(&spool->state, &spool->files, &config->owner, why);
+        err = tf_spool_state_open(&spool->state, &spool->files, why);
     }
     if (err == TF_OK) {
         err = open_log(spool, config, why);
@@ -275,7 +303,6 @@ tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_
         return err;
     }
     check_end(spool);
-    prepare(spool);
     *out = spool;
     return TF_OK;
 }
@@ -296,6 +323,32 @@ void tf_spool_close(tf_spool *spool)
     tf_free(spool->mem, spool, sizeof(*spool));
 }
 
+void tf_spool_shrink(tf_spool *spool)
+{
+    TF_ASSERT(spool->batch_count == 0);
+    tf_free(spool->mem, spool->batch, spool->batch_cap);
+    spool->batch = NULL;
+    spool->batch_cap = 0;
+    if (spool->waiting == 0 && log_bytes(spool) > spool->shrunk_bytes && note_answered(spool, true) == TF_OK) {
+        tf_commit_log_shrink(spool->log, true);
+        spool->shrunk_bytes = log_bytes(spool);
+    }
+}
+
+void tf_spool_continue(tf_spool *spool, const tf_spool *earlier)
+{
+    tf_list_node *node = spool->entries.head.next;
+    bool is_taken = true;
+    for (tf_list_node *old = earlier->entries.head.next; old != &earlier->entries.head; old = old->next) {
+        is_taken = is_taken && old != earlier->next;
+        if (node != &spool->entries.head && is_same(entry_at(node), entry_at(old))) {
+            entry_at(node)->cookie = entry_at(old)->cookie;
+            node = node->next;
+            spool->next = is_taken ? node : spool->next;
+        }
+    }
+}
+
 /* -- in ------------------------------------------------------------------------------------------------------------ */
 
 /* Room for a record in the batch. */
@@ -304,14 +357,19 @@ static tf_err reserve(tf_spool *spool, size_t need)
     if (spool->batch_len + need <= spool->batch_cap) {
         return TF_OK;
     }
-    if (spool->batch_count > 0) {
+    size_t usual = tf_commit_log_group_usual(spool->log);
+    size_t wanted = spool->batch_len + need;
+    if (spool->batch_count > 0 && wanted > usual) {
         return TF_ERR_AGAIN;
     }
-    size_t usual = tf_commit_log_group_usual(spool->log);
-    size_t cap = need > usual ? need : usual;
+    size_t most = need > usual ? need : usual;
+    size_t cap = 2 * wanted < most ? 2 * wanted : most;
     uint8_t *batch = tf_alloc(spool->mem, cap);
     if (batch == NULL) {
         return TF_ERR_NOMEM;
+    }
+    if (spool->batch_len > 0) {
+        memcpy(batch, spool->batch, spool->batch_len);
     }
     tf_free(spool->mem, spool->batch, spool->batch_cap);
     spool->batch = batch;
@@ -366,7 +424,7 @@ tf_err tf_spool_sync(tf_spool *spool)
     tf_commit_group group = {.records = tf_slice_of(spool->batch, spool->batch_len), .count = spool->batch_count};
     tf_err err = tf_commit_log_append(spool->log, &group);
     bool frees = spool->done_bytes >= spool->segment_size || spool->waiting == 0;
-    if (err == TF_ERR_AGAIN && frees && tf_spool_note(spool, true) == TF_OK) {
+    if ((err == TF_ERR_AGAIN || err == TF_ERR_FULL) && frees && note_answered(spool, true) == TF_OK) {
         err = tf_commit_log_append(spool->log, &group);
     }
     if (err != TF_OK) {
@@ -534,20 +592,10 @@ void tf_spool_done(tf_spool *spool, uint64_t number)
 
 tf_err tf_spool_note(tf_spool *spool, bool durably)
 {
-    tf_list_node *first = tf_list_first(&spool->entries);
-    uint64_t answered = first == NULL ? spool->durable : entry_at(first)->number - 1;
+    bool frees = spool->done_bytes > 0;
     durably = durably || spool->done_bytes >= spool->segment_size;
-    if (answered <= spool->state.progress.answered && !(durably && spool->state.dirty)) {
-        return TF_OK;
-    }
-    tf_spool_progress before = spool->state.progress;
-    spool->state.progress.answered = answered;
-    tf_err err = tf_spool_state_keep(&spool->state, durably);
-    if (err != TF_OK) {
-        spool->state.progress = before;
-    } else if (durably) {
-        spool->done_bytes = 0;
-        tf_commit_log_release(spool->log, spool->state.progress.answered);
+    tf_err err = note_answered(spool, durably);
+    if (err == TF_OK && durably && frees) {
         prepare(spool);
     }
     return err;

@@ -28,6 +28,7 @@ typedef struct tf_spool_config {
     const tf_rand *rand; /* used by open only */
     uint64_t bytes_max;  /* of the log's files; 0: TF_SPOOL_BYTES; from TF_SPOOL_BYTES_MIN to TF_SPOOL_BYTES_MAX */
     tf_spool_owner owner;
+    bool is_locked; /* the caller keeps other processes out */
 } tf_spool_config;
 
 typedef struct tf_spool_message {
@@ -43,10 +44,14 @@ typedef struct tf_spool_message {
 
 /* TF_ERR_AGAIN: another process has it open; TF_ERR_PEER_REFUSED: it has another owner; TF_ERR_USAGE: it has a later
  * version; TF_ERR_NOMEM, IO, FULL. why says what was wrong.
- * An empty spool accepts another relay. A missing or damaged state file is rebuilt. */
+ * An empty spool accepts another owner. A missing or damaged state file is rebuilt. */
 TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX]);
 /* What was put and not synced is lost. NULL is fine. */
 void tf_spool_close(tf_spool *spool);
+/* Frees the write buffer and, if nothing waits, the spare segments. Nothing may be unsynced. */
+void tf_spool_shrink(tf_spool *spool);
+/* For a spool that was opened again: copies the cookies of its messages, and which of them were taken. */
+void tf_spool_continue(tf_spool *spool, const tf_spool *earlier);
 
 /* Takes a message (bytes are copied); durable after the next sync that says so. now_ms: the time; at_once: it is sent as
  * soon as it is durable, so that next need not note it. TF_ERR_AGAIN: sync first; TF_ERR_NOMEM: not taken. Client id, meta

@@ -124,8 +124,7 @@ static tf_err not_ours(const char *what, const tf_node_id *found, const tf_node_
     return TF_ERR_PEER_REFUSED;
 }
 
-static tf_err check_owner(tf_spool_state *state, const uint8_t block[BLOCK], const tf_spool_owner *owner,
-                          char why[TF_WHY_MAX])
+static tf_err load_owner(tf_spool_state *state, const uint8_t block[BLOCK], char why[TF_WHY_MAX])
 {
     tf_spool_owner found;
     uint32_t version = 0;
@@ -136,22 +135,14 @@ static tf_err check_owner(tf_spool_state *state, const uint8_t block[BLOCK], con
     if (err != TF_OK) {
         return TF_OK;
     }
-    bool same_channel = tf_slice_eq(found.channel, owner->channel);
     state->has_owner = true;
-    state->is_ours = same_channel && tf_node_id_eq(&found.identity, &owner->identity);
+    state->identity = found.identity;
+    memcpy(state->channel, found.channel.data, found.channel.len);
     relays_read(block, &found.relay, state);
-    if (state->is_ours || owner->takes_over) {
-        return TF_OK;
-    }
-    if (same_channel) {
-        return not_ours("the identity", &found.identity, &owner->identity, why);
-    }
-    (void)tf_why(why, "belongs to channel '%.*s', not '%.*s'", (int)found.channel.len, (const char *)found.channel.data,
-                 (int)owner->channel.len, (const char *)owner->channel.data);
-    return TF_ERR_PEER_REFUSED;
+    return TF_OK;
 }
 
-static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char why[TF_WHY_MAX])
+static tf_err read_all(tf_spool_state *state, char why[TF_WHY_MAX])
 {
     uint8_t blocks[3][BLOCK];
     size_t got = 0;
@@ -171,18 +162,29 @@ static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char 
             state->progress = progress;
         }
     }
-    /* A killed process may have left the progress unsynced, and segments are about to be freed because of it. */
-    state->dirty = state->has_progress && tf_files_sync(&state->files, state->file) != TF_OK;
-    return check_owner(state, blocks[0], owner, why);
+    return load_owner(state, blocks[0], why);
 }
 
-tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, const tf_spool_owner *owner, char why[TF_WHY_MAX])
+tf_spool_summary tf_spool_state_summarize(const tf_files *files)
+{
+    tf_spool_state state = {.files = *files};
+    tf_spool_summary summary = {0};
+    if (tf_files_open(files, TF_SPOOL_STATE_FILE, TF_FILE_READ, &state.file) == TF_OK && read_all(&state, NULL) == TF_OK) {
+        memcpy(summary.channel, state.channel, sizeof(summary.channel));
+        summary.has_waiting = state.progress.spooled > state.progress.answered;
+    }
+    tf_spool_state_close(&state);
+    return summary;
+}
+
+tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, char why[TF_WHY_MAX])
 {
     *state = (tf_spool_state){.files = *files};
-    TF_ASSERT(owner->channel.len <= TF_CHANNEL_NAME_MAX);
     tf_err err = tf_files_open(files, TF_SPOOL_STATE_FILE, TF_FILE_ANY, &state->file);
     if (err == TF_OK) {
-        err = read_all(state, owner, why);
+        err = read_all(state, why);
+        /* A killed process may have left the progress unsynced, and segments are about to be freed because of it. */
+        state->dirty = state->has_progress && tf_files_sync(&state->files, state->file) != TF_OK;
     } else {
         (void)tf_why(why, "cannot open file %s: %s", TF_SPOOL_STATE_FILE, strerror(errno));
     }
@@ -231,17 +233,32 @@ static tf_err write_owner(tf_spool_state *state, const tf_spool_owner *owner)
     return err == TF_OK ? state->files.table->sync_dir(state->files.ctx, "") : err;
 }
 
-tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty, char why[TF_WHY_MAX])
+static tf_err check_owner(const tf_spool_state *state, const tf_spool_owner *owner, char why[TF_WHY_MAX])
 {
-    tf_err err = TF_OK;
+    if (!tf_slice_eq(tf_slice_str(state->channel), owner->channel)) {
+        (void)tf_why(why, "belongs to channel '%s', not '%.*s'", state->channel, (int)owner->channel.len,
+                     (const char *)owner->channel.data);
+        return TF_ERR_PEER_REFUSED;
+    }
+    if (!tf_node_id_eq(&state->identity, &owner->identity)) {
+        return not_ours("the identity", &state->identity, &owner->identity, why);
+    }
     bool known = has_relay(state, &owner->relay);
     for (size_t i = 0; i < owner->alternative_count; i++) {
         known = known || has_relay(state, &owner->alternatives[i]);
     }
-    if (state->has_owner && !known && !is_empty && !owner->takes_over) {
-        return not_ours("the relay", &state->relays[0], &owner->relay, why);
+    return known ? TF_OK : not_ours("the relay", &state->relays[0], &owner->relay, why);
+}
+
+tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    TF_ASSERT(owner->channel.len <= TF_CHANNEL_NAME_MAX);
+    const bool is_foreign = state->has_owner && check_owner(state, owner, why) != TF_OK;
+    if (is_foreign && !is_empty && !owner->takes_over) {
+        return TF_ERR_PEER_REFUSED;
     }
-    if (state->has_owner && !(known && state->is_ours)) { /* the last ack says nothing about another store or channel */
+    if (is_foreign) { /* the last ack says nothing about another store or channel */
         state->relay_count = 0;
         state->progress.ack_seq = 0;
         state->progress.ack_ms = 0;

@@ -47,18 +47,25 @@ typedef struct tf_spool_state {
     tf_spool_progress progress;
     bool has_owner;    /* the file had a valid owner when it was opened */
     bool has_progress; /* likewise */
-    bool is_ours;      /* it had the same identity and channel */
+    tf_node_id identity; /* of that owner */
+    char channel[TF_CHANNEL_NAME_MAX + 1];
     tf_node_id relays[TF_SPOOL_RELAYS_MAX];
     size_t relay_count;
 } tf_spool_state;
 
-/* Opens or creates the file, and reads the parts that are valid. TF_ERR_PEER_REFUSED: it belongs to another identity or
- * channel; TF_ERR_USAGE: it has a later version; TF_ERR_NOMEM, IO, FULL. why says what was wrong.
- * The caller holds the spool's lock. */
-TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, const tf_spool_owner *owner,
-                                         char why[TF_WHY_MAX]);
-/* Call it after open, with the same owner. Records that owner, and rewrites the parts that were not valid.
- * TF_ERR_PEER_REFUSED: the spool has messages for another relay; TF_ERR_NOMEM, IO, FULL. */
+typedef struct tf_spool_summary {
+    char channel[TF_CHANNEL_NAME_MAX + 1]; /* empty: there is no valid file */
+    bool has_waiting;                      /* only a hint, since the log decides */
+} tf_spool_summary;
+
+/* Changes nothing. */
+tf_spool_summary tf_spool_state_summarize(const tf_files *files);
+
+/* Opens or creates the file, and reads the parts that are valid. TF_ERR_USAGE: it has a later version; TF_ERR_NOMEM, IO,
+ * FULL. why says what was wrong. The caller holds the spool's lock. */
+TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, char why[TF_WHY_MAX]);
+/* Call it after open. Records the owner, and rewrites the parts that were not valid. An empty spool belongs to nobody.
+ * TF_ERR_PEER_REFUSED: it has messages for another identity, channel or relay; TF_ERR_NOMEM, IO, FULL. */
 TF_MUST_CHECK tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty,
                                           char why[TF_WHY_MAX]);
 void tf_spool_state_close(tf_spool_state *state);

@@ -19,7 +19,7 @@ from ._subscriber import Feed, Subscriber
 from ._values import Invalid, Route
 
 CLOSE_TIMEOUT = 5.0
-PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size")  # not of the node
+PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size", "spool_move")
 
 _reopening: dict[int, threading.RLock] = {}  # by process, because a fork may copy a lock that is held
 
@@ -68,6 +68,8 @@ class Client:
             convert = arguments.path if name == "spool" else arguments.option
             owner[arguments.text("an option's name", name)] = convert(name, value)
         self.has_spool = b"spool" in peer
+        if peer.get(b"spool") and not os.path.isabs(peer[b"spool"]):  # the child of a fork may have changed directory
+            peer[b"spool"] = os.path.join(os.getcwdb(), peer[b"spool"])
         self._reference = reference
         self._new_engine: Callable[[], Engine] = lambda: Engine(target, node, peer, deliver, waits_for_local)
         self._open()
@@ -99,7 +101,7 @@ class Client:
         engine.parts += [self._publisher, self._subscriber, self._caller, self._host]
         self._queries = Queries(engine)
         engine.parts.append(self._queries)
-        weakref.finalize(self, lambda: engine.close(time.monotonic() + CLOSE_TIMEOUT)).atexit = False
+        weakref.finalize(self, lambda: engine.close(time.monotonic() + CLOSE_TIMEOUT, is_dropped=True)).atexit = False
         engine.start()
         self._engine = engine
 

@@ -101,6 +101,7 @@ class Engine:
         self.cookies = itertools.count(1)
         self.connected = False  # a route works
         self.connecting_until = 0.0  # until then, closing also waits for the first connection
+        self.left_in_spool = 0  # messages, once it has ended
         self.must_drain = False  # it has taken a call or revoked an object; only the link acks answers and revocations
         self.waits = Waits()  # for changes of `connected`
         self.error: Error | None = None  # why it accepts no more requests
@@ -113,6 +114,7 @@ class Engine:
         self._deadlines: list[tuple[float, int]] = []
         self._types: dict[int, str] = {}
         self._close_by = math.inf
+        self._awaits_route = False  # closing waits for one while messages are spooled
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
         self._next_look = 0.0
         self._asleep = False
@@ -139,8 +141,9 @@ class Engine:
         request.cancelled = True
         self.post(lambda: self._withdraw(request, Closed("closed", "the request was cancelled")))
 
-    def close(self, deadline: float) -> None:
-        self.post(lambda: self._begin_close(deadline))
+    def close(self, deadline: float, is_dropped: bool = False) -> None:
+        """A dropped connection does not wait for a route, since the program may soon open its spool again."""
+        self.post(lambda: self._begin_close(deadline, awaits_route=not is_dropped))
 
     def _refuse_commands(self) -> None:
         while True:
@@ -173,6 +176,7 @@ class Engine:
         assert self.error is not None
         for part in self.parts:
             part.end()
+        self.left_in_spool = tf.peer_number(self.peer, b"spooled")
         with self._node_lock:
             node, self.node = self.node, c_void_p()
         tf.peer_free(self.peer)  # so that freeing the node does not wait beyond the timeout of close
@@ -216,7 +220,8 @@ class Engine:
             self._asleep = False
 
     def _may_end(self, now: float) -> bool:
-        can_send = self.connected or now < self.connecting_until
+        awaits_route = self._awaits_route and tf.peer_number(self.peer, b"spooled") > 0
+        can_send = self.connected or awaits_route or now < self.connecting_until
         if now >= self._close_by or not can_send:
             return True
         return self._is_idle() and (not self.must_drain or bool(tf.node_is_drained(self.node)))
@@ -324,7 +329,8 @@ class Engine:
         while self._dispatch():  # the events that follow tell which messages may be stored
             pass
 
-    def _begin_close(self, deadline: float) -> None:
+    def _begin_close(self, deadline: float, awaits_route: bool) -> None:
+        self._awaits_route |= awaits_route
         self._close_by = min(self._close_by, deadline)
         if not self.error:
             self.error = Closed("closed", "the connection is closed")
@@ -376,10 +382,12 @@ def _sleeper(fd: int) -> Callable[[float], object]:
     return poll.poll
 
 
-def warn(message: str, *arguments: object) -> None:
+def warn(message: str, *arguments: object, wait: float = 0) -> None:
     """Logs from another thread, because a log handler may block or use the connection."""
     try:
-        threading.Thread(target=log.warning, args=(message, *arguments), daemon=True).start()
+        thread = threading.Thread(target=log.warning, args=(message, *arguments), daemon=True)
+        thread.start()
+        thread.join(wait)
     except RuntimeError:  # the interpreter is exiting
         os.write(2, f"twofold: {message % arguments}\n".encode())
 
@@ -395,6 +403,9 @@ def _close_all() -> None:
     for engine in engines:
         if engine.thread.is_alive():
             engine.thread.join(2 * HURRIED_CLOSE)
+    if left := sum(engine.left_in_spool for engine in engines):
+        warn("unsent messages stay in the spool for the next run: %d; call flush() or close() to wait for them", left,
+             wait=HURRIED_CLOSE)
 
 
 def _disown_all() -> None:

@@ -27,6 +27,8 @@ typedef struct tf_commit_log_config {
     const tf_mem *mem; /* used by any thread */
     const tf_rand *rand; /* used by open only: the key of a new log */
     uint64_t segment_size; /* 0: TF_LOG_SEGMENT_SIZE; from TF_LOG_SEGMENT_SIZE_MIN to .._MAX, a multiple of 4096 */
+    uint64_t first_size;   /* unless 0, new segments grow from this size to segment_size, and none is prepared until then.
+                              Such a log needs no reserve, and is for one thread */
     uint64_t segments_max; /* bound of the log's files, in segments of segment_size, but never less than the reserve and
                               one largest group need; 0: TF_LOG_SEGMENTS; TF_LOG_SEGMENTS_MIN at least */
     uint64_t ahead;        /* segments that prepare keeps ready, besides one in reserve for groups that free room; 0: 1;
@@ -125,7 +127,8 @@ bool tf_commit_log_wants_prepare(tf_commit_log *log);
  * too many. Call it while wants_prepare. TF_OK; TF_ERR_AGAIN: the bound is met, something must be released first;
  * TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM: nothing was made; try again later. */
 TF_MUST_CHECK tf_err tf_commit_log_prepare(tf_commit_log *log);
-/* Removes the free segments, and with reserve_too also the prepared ones. In the thread of prepare. */
+/* Removes the free segments, and with reserve_too also the prepared ones; growth then starts again at first_size. In the
+ * thread of prepare. */
 void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too);
 
 typedef struct tf_commit_log_stats {

@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fs.h>
+#include <pthread.h>
 #include <stdio.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/statvfs.h>
@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "node/store/log/async_write.h"
+#include "node/store/log/file_lock.h"
 #include "node/sys/edge_mem.h"
 #include "proto/wire.h"
 
@@ -23,7 +24,13 @@
 #define DIRECT_MAX TF_ASYNC_WRITE_MAX /* larger commits gain little, and are likely to be read again from the cache */
 
 struct tf_file {
-    int fd;
+    tf_list_node in_disk;
+    tf_file_name name;
+    int fd; /* -1 for a lock, and while it is suspended */
+    int access;
+    struct timespec modified; /* when it was suspended */
+    tf_file_lock lock;
+    bool is_lock;
     bool may_be_direct;
     bool may_be_async;
     bool is_direct; /* O_DIRECT is set */
@@ -31,8 +38,10 @@ struct tf_file {
 
 struct tf_disk_files {
     const tf_mem *mem;
-    int dir;
+    int dir; /* -1: suspended */
     tf_async_writer *async;
+    pthread_mutex_t mutex; /* for the list */
+    tf_list files;
 };
 
 tf_err tf_files_err(int error)
@@ -72,7 +81,9 @@ static tf_err outcome(int result)
 static void close_fd(int fd)
 {
     int error = errno;
-    (void)close(fd);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
     errno = error;
 }
 
@@ -94,18 +105,44 @@ static int flags_of(tf_file_how how)
     TF_UNREACHABLE();
 }
 
-static tf_err disk_open(void *ctx, const char *name, tf_file_how how, tf_file **out)
+static tf_file *file_new(tf_disk_files *disk, const char *name)
 {
-    const tf_disk_files *disk = ctx;
     tf_file *file = tf_alloc(disk->mem, sizeof(*file));
     if (file == NULL) {
         errno = ENOMEM;
+        return NULL;
+    }
+    file->fd = -1;
+    (void)snprintf(file->name.text, sizeof(file->name.text), "%s", name);
+    (void)pthread_mutex_lock(&disk->mutex);
+    tf_list_append(&disk->files, &file->in_disk);
+    (void)pthread_mutex_unlock(&disk->mutex);
+    return file;
+}
+
+static void disk_close(void *ctx, tf_file *file)
+{
+    tf_disk_files *disk = ctx;
+    (void)pthread_mutex_lock(&disk->mutex);
+    tf_list_remove(&file->in_disk);
+    (void)pthread_mutex_unlock(&disk->mutex);
+    tf_file_lock_release(&file->lock);
+    close_fd(file->fd);
+    tf_free(disk->mem, file, sizeof(*file));
+}
+
+static tf_err disk_open(void *ctx, const char *name, tf_file_how how, tf_file **out)
+{
+    tf_disk_files *disk = ctx;
+    tf_file *file = file_new(disk, name);
+    if (file == NULL) {
         return TF_ERR_NOMEM;
     }
+    file->access = flags_of(how) & O_ACCMODE;
     file->fd = openat(disk->dir, name, flags_of(how) | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (file->fd < 0) {
         tf_err err = failed();
-        tf_free(disk->mem, file, sizeof(*file));
+        disk_close(disk, file);
         return err;
     }
     file->may_be_direct = how == TF_FILE_COMMITS;
@@ -115,13 +152,6 @@ static tf_err disk_open(void *ctx, const char *name, tf_file_how how, tf_file **
     }
     *out = file;
     return TF_OK;
-}
-
-static void disk_close(void *ctx, tf_file *file)
-{
-    const tf_disk_files *disk = ctx;
-    close_fd(file->fd);
-    tf_free(disk->mem, file, sizeof(*file));
 }
 
 static tf_err disk_read_at(void *ctx, tf_file *file, uint64_t offset, void *out, size_t len, size_t *got)
@@ -434,13 +464,14 @@ static bool disk_measure(void *ctx, uint64_t *size, uint64_t *free_bytes)
 
 static tf_err disk_lock(void *ctx, const char *name, tf_file **out)
 {
-    tf_file *file = NULL;
-    tf_err err = disk_open(ctx, name, TF_FILE_ANY, &file);
-    if (err != TF_OK) {
-        return err;
+    tf_disk_files *disk = ctx;
+    tf_file *file = file_new(disk, name);
+    if (file == NULL) {
+        return TF_ERR_NOMEM;
     }
-    err = outcome(flock(file->fd, LOCK_EX | LOCK_NB));
-    if (err != TF_OK) {
+    file->is_lock = true;
+    if (!tf_file_lock_take(&file->lock, disk->dir, name, false)) {
+        tf_err err = failed();
         disk_close(ctx, file);
         return err;
     }
@@ -463,6 +494,8 @@ tf_err tf_disk_files_new(tf_disk_files **out, const char *path, const tf_mem *me
         tf_free(mem, disk, sizeof(*disk));
         return err;
     }
+    (void)pthread_mutex_init(&disk->mutex, NULL);
+    tf_list_init(&disk->files);
     disk->async = tf_async_writer_new();
     if (disk->async == NULL) {
         tf_disk_files_free(disk);
@@ -479,7 +512,48 @@ void tf_disk_files_free(tf_disk_files *disk)
     }
     tf_async_writer_free(disk->async);
     close_fd(disk->dir);
+    (void)pthread_mutex_destroy(&disk->mutex);
     tf_free(disk->mem, disk, sizeof(*disk));
+}
+
+void tf_disk_files_suspend(tf_disk_files *disk)
+{
+    for (tf_list_node *node = disk->files.head.next; node != &disk->files.head; node = node->next) {
+        tf_file *file = TF_CONTAINER(node, tf_file, in_disk);
+        struct stat st;
+        if (file->fd >= 0 && fstat(file->fd, &st) == 0) {
+            file->modified = st.st_mtim;
+        }
+        tf_file_lock_release(&file->lock);
+        close_fd(file->fd);
+        file->fd = -1;
+        file->is_direct = false;
+    }
+    close_fd(disk->dir);
+    disk->dir = -1;
+}
+
+static bool reopen(const tf_disk_files *disk, tf_file *file)
+{
+    struct stat st;
+    if (file->is_lock) {
+        return tf_file_lock_take(&file->lock, disk->dir, file->name.text, false);
+    }
+    file->fd = openat(disk->dir, file->name.text, file->access | O_CLOEXEC | O_NOFOLLOW);
+    if (file->fd < 0 || fstat(file->fd, &st) != 0) {
+        return false;
+    }
+    return st.st_mtim.tv_sec == file->modified.tv_sec && st.st_mtim.tv_nsec == file->modified.tv_nsec;
+}
+
+bool tf_disk_files_resume(tf_disk_files *disk, const char *path)
+{
+    disk->dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    bool is_open = disk->dir >= 0;
+    for (tf_list_node *node = disk->files.head.next; is_open && node != &disk->files.head; node = node->next) {
+        is_open = reopen(disk, TF_CONTAINER(node, tf_file, in_disk));
+    }
+    return is_open;
 }
 
 void tf_disk_files_overwrite_in_place(const tf_disk_files *disk, const char *folder)

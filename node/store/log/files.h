@@ -120,6 +120,10 @@ typedef struct tf_disk_files tf_disk_files;
 TF_MUST_CHECK tf_err tf_disk_files_new(tf_disk_files **out, const char *path, const tf_mem *mem);
 /* After all its files were closed. NULL is fine. */
 void tf_disk_files_free(tf_disk_files *disk);
+/* Gives up all descriptors and locks. Until it is resumed, every call but `close` fails. For use by one thread. */
+void tf_disk_files_suspend(tf_disk_files *disk);
+/* Reopens the files by name. False: that failed, or another process has written to one; suspend it for good. */
+bool tf_disk_files_resume(tf_disk_files *disk, const char *path);
 /* Turns off copy-on-write for new files in a folder, where the file system has that switch (btrfs). Otherwise
  * overwriting a pre-written file needs free space. */
 void tf_disk_files_overwrite_in_place(const tf_disk_files *disk, const char *folder);

@@ -2,6 +2,8 @@
 
 #include <errno.h>
 
+#define SMALL_FILES 4096u /* a new segment is at least this part of its log, to stay below TF_LOG_FILES_MAX */
+
 typedef enum state {
     READY,      /* for the writer to take */
     USED,       /* it holds records that are not released, or groups to erase */
@@ -256,7 +258,8 @@ tf_err tf_log_room_admit(tf_commit_log *log, bool frees_room)
     while (err == TF_OK && log->torn_erased < log->torn_count) {
         err = erase_next_torn(log);
     }
-    return err != TF_OK || frees_room ? err : ensure_ready(log, TF_LOG_RESERVE);
+    const bool needs_reserve = !frees_room && log->config.first_size == 0;
+    return err != TF_OK || !needs_reserve ? err : ensure_ready(log, TF_LOG_RESERVE);
 }
 
 bool tf_log_room_is_ready(tf_commit_log *log)
@@ -273,10 +276,42 @@ static tf_err open_taken(tf_commit_log *log, tf_log_segment *segment)
 {
     tf_err err = tf_log_file_open(&log->files, segment->number, TF_FILE_COMMITS, &segment->file);
     if (err != TF_OK) {
+        segment->is_ready = segment->size >= log->config.segment_size; /* a ready one must fit any usual group */
         put(log, segment);
         return tf_log_room_failed(log, err);
     }
     return TF_OK;
+}
+
+/* Recycles the oldest free segment in that state, if it is large enough. */
+static bool reuse(tf_commit_log *log, state wanted, uint64_t size, tf_log_segment *out)
+{
+    if (!take(log, wanted, 0, out)) {
+        return false;
+    }
+    if (out->bad || out->is_held || out->size < size) {
+        put(log, out);
+        return false;
+    }
+    return recycle(log, *out) == TF_OK && take(log, READY, 0, out);
+}
+
+/* For a log with first_size. It prefers the files that it has, so that it goes on while the disk is full. */
+static tf_err take_growing(tf_commit_log *log, uint64_t needed, tf_log_segment *out)
+{
+    if (take(log, READY, 0, out) || reuse(log, REMOVABLE, needed, out) || reuse(log, RECYCLABLE, needed, out)) {
+        return TF_OK;
+    }
+    uint64_t size = log->config.first_size;
+    while (size < needed || size < log->grown || size < log->bytes / SMALL_FILES) {
+        size *= 2;
+    }
+    tf_err err = make_new(log, size < log->config.segment_size ? size : log->config.segment_size, out);
+    if (err == TF_ERR_FULL) {
+        err = make_new(log, needed, out);
+    }
+    log->grown += err == TF_OK ? out->size : 0;
+    return err;
 }
 
 tf_err tf_log_room_take(tf_commit_log *log, uint64_t span, bool frees_room, tf_log_segment *out)
@@ -286,6 +321,8 @@ tf_err tf_log_room_take(tf_commit_log *log, uint64_t span, bool frees_room, tf_l
         (void)pthread_mutex_lock(&log->making);
         err = make_new(log, size_for(span), out);
         (void)pthread_mutex_unlock(&log->making);
+    } else if (log->config.first_size != 0) {
+        err = take_growing(log, size_for(span), out);
     } else {
         size_t leave = frees_room ? 0 : TF_LOG_RESERVE;
         while (err == TF_OK && !take(log, READY, leave, out)) {
@@ -347,7 +384,8 @@ void tf_commit_log_set_bulk(tf_commit_log *log, bool is_bulk)
 
 static bool lacks_ready(tf_commit_log *log)
 {
-    return count(log, READY) < TF_LOG_RESERVE + log->config.ahead;
+    const bool is_small = log->config.first_size != 0 && log->grown <= log->config.segment_size;
+    return !is_small && count(log, READY) < TF_LOG_RESERVE + log->config.ahead;
 }
 
 static bool has_excess(tf_commit_log *log)
@@ -378,6 +416,7 @@ void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too)
     tf_log_segment segment;
     tf_err err = TF_OK;
     (void)pthread_mutex_lock(&log->making);
+    log->grown = reserve_too ? 0 : log->grown;
     while (err == TF_OK) {
         err = reserve_too && take(log, READY, 0, &segment) ? remove_segment(log, segment) : remove_one(log);
     }

@@ -59,6 +59,7 @@ struct tf_commit_log {
 
     pthread_mutex_t making; /* held while one makes, recycles or removes a file; taken before lock */
     uint64_t next_number;
+    uint64_t grown;       /* with first_size: bytes of the segments that the writer has made */
     pthread_mutex_t lock; /* over what follows; never held over a call on the disk */
     tf_log_segment *segments;
     size_t count;

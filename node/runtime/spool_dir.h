@@ -1,0 +1,37 @@
+/* The directory that `--spool` or the option `spool` names. It can hold spools of two layouts, and all programs use
+ * both. `pub` creates one in the directory itself, whose state file names the channel. The library creates the
+ * subdirectory NAME.spool for each channel, with "+" for "/" in the name. The file `lock` guards them all. */
+#ifndef TF_NODE_RUNTIME_SPOOL_DIR_H
+#define TF_NODE_RUNTIME_SPOOL_DIR_H
+
+#include "node/spool/spool_state.h"
+#include "node/store/log/file_lock.h"
+#include "node/twofold.h"
+
+#define TF_SPOOL_REFUSED_FILE "refused.jsonl"
+
+typedef struct tf_spool_dir {
+    tf_file_lock lock;
+    tf_file_lock outer_lock;       /* of the directory above, if this is a NAME.spool in it */
+    char path[TF_PATH_MAX - 256u]; /* absolute; leaves room for a channel's directory and its files */
+} tf_spool_dir;
+
+/* Creates the directory if need be, and locks it. TF_ERR_AGAIN: it is in use. */
+TF_MUST_CHECK tf_err tf_spool_dir_open(tf_spool_dir *dir, const char *path, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_spool_dir_lock(tf_spool_dir *dir, char why[TF_WHY_MAX]);
+void tf_spool_dir_unlock(tf_spool_dir *dir);
+
+/* Returns `out`, with the path of a channel's subdirectory. */
+const char *tf_spool_dir_path_of(const tf_spool_dir *dir, tf_slice channel, char out[TF_PATH_MAX]);
+/* Removes that subdirectory, unless it has refused messages. */
+void tf_spool_dir_remove(const tf_spool_dir *dir, tf_slice channel);
+/* Of the spool at this path, without opening it. */
+tf_spool_summary tf_spool_dir_summarize(const char *path);
+/* True if the directory itself has a state file that names no channel. */
+bool tf_spool_dir_has_nameless(const tf_spool_dir *dir);
+
+/* Visits each spool whose channel is known, until a visit fails. A channel can have two. */
+typedef tf_err (*tf_spool_visit)(void *ctx, tf_slice channel, const char *path, char why[TF_WHY_MAX]);
+tf_err tf_spool_dir_each(const tf_spool_dir *dir, tf_spool_visit visit, void *ctx, char why[TF_WHY_MAX]);
+
+#endif
