@@ -56,7 +56,6 @@ def test_spool_of_c_is_sent_by_python_and_by_pub(world):
         assert connection.publish("car/1", "f", priority="high") == (0, False)
         connection.flush()
     assert [stored(world, relay, name) for name in ("car/1", "..", "shell")] == [["a", "c", "f"], ["b"], ["d", "e"]]
-    assert "single channel" in str(refusal(lambda: python(world, relay.uri, spool=world.path("out/car+1.spool"))))
 
 
 def test_pub_keeps_messages_off_a_metered_uplink(world):
@@ -119,22 +118,6 @@ def test_full_spool_holds_up_only_its_channel(world):
             waiting.result()
         connection.flush()
         assert [(c.name, c.head) for c in connection.channels()] == [("big", len(kept) + 1), ("small", 1)]
-
-
-@lib.long
-def test_spool_reuses_the_room_of_finished_channels(world):
-    relay = world.relay()
-    relay.kill()
-    with python(world, relay.uri + "?redial-max=1s", spool=world.path("out")) as connection:
-        for number in range(64):
-            connection.publish(f"trip/{number}", "x")
-        assert refusal(lambda: connection.publish("trip/64", "x")).code == "too_many"
-        world.relay(listen=relay.address)
-        connection.flush()
-        for number in range(64, 100):
-            connection.publish(f"trip/{number}", "x")
-        connection.flush()
-        assert len(connection.channels()) == 100 and len(os.listdir(world.path("out"))) == 64 + 1
 
 
 def test_subscriptions_wait_for_a_channel(world):

@@ -9,6 +9,8 @@ from pathlib import Path
 import lab
 import lib
 import python_package
+import releases
+import spool_cases
 
 PROGRAMS = Path(__file__).resolve().with_name("programs")
 BUILD = Path(os.environ["TF_BUILD"]).resolve()
@@ -54,11 +56,17 @@ def install_c(world, build, *flags):
     return install(world, "c", "./publish_lines")
 
 
+def python_command(**changes):
+    """It keeps a library that the test has preloaded."""
+    env = {**python_package.environment(), **changes}
+    preload = f'env LD_PRELOAD="{env.pop("LD_PRELOAD")} $LD_PRELOAD" '
+    return preload + shlex.join([*map("=".join, env.items()), sys.executable, str(PROGRAMS / "publish_lines.py")])
+
+
 def install_all(world):
     is_sanitized = "TF_SANITIZE:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text()
-    python = shlex.join(["env", *map("=".join, python_package.environment().items()), sys.executable,
-                         str(PROGRAMS / "publish_lines.py")])
-    return [install(world, "shell", "twofold pub --connect-timeout never"),
+    python = python_command()
+    return [install(world, "shell", lib.TWOFOLD + " pub --connect-timeout never"),
             install_c(world, BUILD, *["-fsanitize=address,undefined"] * is_sanitized),
             install(world, "python", python + " blocking"), install(world, "asyncio", python + " asyncio")]
 
@@ -77,6 +85,25 @@ def case(timeline, script):
     return lambda world: run(world, install_all(world), timeline, script)
 
 
+def spool_case(check):
+    return lambda world: check(world, install_all(world))
+
+
+@lib.long
+def test_spool_of_every_release_is_drained(world):
+    spool_cases.of_every_release_is_drained(world, install_all(world))
+
+
+def test_spool_passes_to_and_from_the_last_release(world):
+    binary = Path(releases.binary(world, releases.LAST))
+    python = python_command(TWOFOLD_LIBRARY=str(binary.parents[1] / "libtwofold.so"),
+                            PYTHONPATH=str(binary.parents[2] / "deploy/python"))
+    old_shell, old_python = install(world, "old_shell", f"{binary} pub"), install(world, "old", python + " blocking")
+    names = install_all(world)
+    spool_cases.hand_over(world, [("shell", old_shell), ("c", old_python), (old_shell, "c"),
+                                  *((old_python, name) for name in names)])
+
+
 @lib.long
 def test_c_client_has_no_data_race(world):
     build = Path(os.environ.get("TF_THREAD_BUILD", BUILD.with_name("gcc-thread")))
@@ -87,7 +114,16 @@ def test_c_client_has_no_data_race(world):
     names = [install_c(world, build, "-fsanitize=thread")]
     for timeline, script in CASES.values():
         run(world, names, timeline, script)
+    for check in spool_cases.EVENTS:
+        inner = lib.World()
+        inner.env["TSAN_OPTIONS"] = "halt_on_error=1"
+        try:
+            check(inner, [install_c(inner, build, "-fsanitize=thread")])
+        finally:
+            inner.close(False)
 
 
 test_c_client_has_no_data_race.hang = 3600
-lib.main({**globals(), **{"test_" + name: case(*row) for name, row in CASES.items()}})
+test_spool_passes_to_and_from_the_last_release.hang = releases.BUILD_SECONDS + lib.HANG
+lib.main({**globals(), **{"test_" + name: case(*row) for name, row in CASES.items()},
+          **{"test_spool_" + check.__name__: spool_case(check) for check in spool_cases.EVENTS + spool_cases.LAYOUTS}})

@@ -25,7 +25,7 @@ def compile_program(world, source):
 
 
 def test_programs_of_the_manual(world):
-    programs = [manual.block("programs.md", "tf_relay_connect("), manual.block("programs.md", "tf_node_open(")]
+    programs = [manual.block("programs.md", "/* app.c */"), manual.block("programs.md", "tf_node_open(")]
     assert len(set(re.findall(r"\btf_relay_\w+", programs[0]))) == 5
     relay, closed = world.relay(allow=("alice",)), world.relay(data="closed")
     for text in programs:

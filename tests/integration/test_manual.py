@@ -174,7 +174,7 @@ def stop_all(programs):
 def test_readme_and_everyday_commands(world):
     machine = Machine(world, "server")
     follow("README.md", machine)
-    follow("programs.md", machine, stop="Pass a reference", skip=("billing.py",))
+    follow("programs.md", machine, stop="Pass a reference", skip=("billing.py", "level.py"))
 
 
 @lib.long

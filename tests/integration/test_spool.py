@@ -110,6 +110,8 @@ def test_a_spool_has_one_user_and_one_destination(world):
     assert "in use by another process" in err, err
     first.process.stdin.close()
     first.ends(OK)
+    relay.kill()
+    drain(world, relay.uri, "c", "waits", "--connect-timeout", "300ms").ends(UNREACHABLE)
     _, err = drain(world, relay.uri, "other").ends(USAGE)
     assert "belongs to channel 'c', not 'other'" in err, err
     _, err = world.pub(relay.uri, "c", "--spool", world.path("spool"), key="sub").ends(USAGE)
@@ -235,7 +237,7 @@ def test_a_full_disk_is_said_once_and_loses_nothing(world):
 def test_message_that_does_not_fit_the_disk_is_not_reported_as_kept(world):
     relay = world.relay()
     relay.kill()
-    unmount = mount_small_disk(world.path("spool"), "1200k")
+    unmount = mount_small_disk(world.path("spool"), "600k")
     try:
         world.pub(relay.uri, "c", "small", "--spool", world.path("spool"), "--connect-timeout", "50ms").wait()
         pub = world.pub(relay.uri, "c", "--spool", world.path("spool"), "--count", "1", "--size", "1000000")

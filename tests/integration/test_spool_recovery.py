@@ -108,7 +108,7 @@ def test_spool_moves_to_another_key_and_channel(world):
     fill(world, unreachable(relay.node), [b"one"])
     pub(world, relay.uri, "--spool-move", channel="d", key="sub").succeeds()
     pub(world, relay.uri, "two", channel="d", key="sub").succeeds()
-    pub(world, relay.uri).ends(lib.USAGE)
+    pub(world, relay.uri).succeeds()  # an empty spool belongs to nobody
     assert stored(world, relay, "d") == b"one\ntwo\n"
 
 

@@ -34,7 +34,8 @@ START_TEST(spool_group_of_messages_costs_one_sync)
     tf_lossy_counts after;
     world_begin(&w);
     ck_assert_int_eq(world_open(&w), TF_OK);
-    put_range(&w, 1, 2, true);
+    put_range(&w, 1, 1, true);
+    ck_assert_int_eq(put(&w, 2, 128000, true), TF_OK); /* so that the segment has its full size */
     ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK); /* the first one may prepare segments */
     tf_lossy_files_get_counts(w.lossy, &before);
     put_range(&w, 3, 1000, true);
@@ -377,11 +378,11 @@ START_TEST(spool_without_state_reports_damage_at_any_position)
         w.bytes_max = TF_SPOOL_BYTES_MIN;
         ck_assert_int_eq(world_open(&w), TF_OK);
         for (unsigned i = 1; i <= 5; i++) {
-            ck_assert_int_eq(put(&w, i, 2000, true), TF_OK);
+            ck_assert_int_eq(put(&w, i, 1500, true), TF_OK);
             ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
         }
         world_close(&w);
-        ck_assert(tf_lossy_files_flip(w.lossy, "log/0000000000000001.log", 4096 + 2560 * damaged + 1000, 0x10));
+        ck_assert(tf_lossy_files_flip(w.lossy, "log/0000000000000001.log", 4096 + 2048 * damaged + 1000, 0x10));
         lose_state(&w);
         tf_spool_stats stats = stats_of(&w);
         ck_assert(stats.damaged == 1 && stats.missing == 0 && stats.waiting == 4);

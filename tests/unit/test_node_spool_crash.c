@@ -37,10 +37,14 @@ static void history_answer(world *w, promise *p, unsigned to, bool durably)
     }
 }
 
+/* The larger size makes the log grow by a segment at almost every message. */
+static size_t body_size = 300;
+#define GROWING_SIZE 11000u
+
 /* Only as long as nothing failed: what comes after a failed sync is not this history any more. */
 static void history_put(world *w, promise *p, bool at_once)
 {
-    if (p->durable == p->put && put(w, p->put + 1, 300, at_once) == TF_OK) {
+    if (p->durable == p->put && put(w, p->put + 1, body_size, at_once) == TF_OK) {
         p->put++;
         history_sync(w, p);
     }
@@ -65,6 +69,12 @@ static void history(world *w, promise *p)
     history_put(w, p, false);
     history_answer(w, p, 4, true);
     history_put(w, p, false);
+    if (p->durable == p->put) {
+        history_send(w, p);
+        history_answer(w, p, 6, false);
+        tf_spool_shrink(w->spool);
+        history_put(w, p, false);
+    }
 }
 
 /* The next process finds a run from not behind what was noted as answered to not before what was durable. */
@@ -95,8 +105,9 @@ static void check_promise(world *w, const promise *p)
     ck_assert_uint_eq(check_message(&message), 77);
 }
 
-START_TEST(spool_power_cut_at_every_operation_keeps_its_promises)
+static void cut_power_at_every_operation(size_t size)
 {
+    body_size = size;
     for (uint64_t n = 0;; n++) {
         bool was_off = false;
         for (uint64_t seed = 0; seed < 4; seed++) {
@@ -116,6 +127,12 @@ START_TEST(spool_power_cut_at_every_operation_keeps_its_promises)
             break;
         }
     }
+}
+
+START_TEST(spool_power_cut_at_every_operation_keeps_its_promises)
+{
+    cut_power_at_every_operation(GROWING_SIZE);
+    cut_power_at_every_operation(300);
 }
 END_TEST
 

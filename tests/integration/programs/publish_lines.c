@@ -1,4 +1,4 @@
-/* publish_lines CHANNEL [--spool DIR]: `twofold pub` with the blocking client. It reads state between its calls, so
+/* publish_lines CHANNEL [--spool DIR [--spool-move]]: `twofold pub` with the blocking client. It reads state between its calls, so
  * that ThreadSanitizer sees that too. */
 #include <signal.h>
 #include <stdio.h>
@@ -15,12 +15,12 @@ static void on_interrupt(int number)
 int main(int argc, char **argv)
 {
     tf_relay *relay = NULL;
-    const char *const spool[] = {"spool", argv[argc - 1], NULL};
+    const char *const spool[] = {"spool", argc > 3 ? argv[3] : "", argc > 4 ? "spool_move" : NULL, "yes", NULL};
     (void)sigaction(SIGINT, &(struct sigaction){.sa_handler = on_interrupt}, NULL);
     tf_err err = tf_relay_connect(&relay, NULL, argc > 2 ? spool : NULL, 0);
     for (char line[256]; err == TF_OK && !is_interrupted && fgets(line, sizeof(line), stdin) != NULL;) {
         (void)tf_peer_text(tf_relay_peer(relay), "waiting");
-        err = tf_relay_publish(relay, argv[1], line, strcspn(line, "\n"), NULL, 0);
+        err = tf_relay_publish(relay, argv[1], line, strcspn(line, "\n"), NULL, argc > 2 ? TF_FOREVER : 0);
     }
     const tf_err closed = tf_relay_close(relay, err == TF_OK && !is_interrupted ? TF_FOREVER : 0);
     if (is_interrupted) {
@@ -28,7 +28,7 @@ int main(int argc, char **argv)
     }
     if (err != TF_OK || closed != TF_OK) {
         (void)fprintf(stderr, "%s\n", tf_error_text());
-        return err == TF_ERR_PEER_REFUSED || closed == TF_ERR_PEER_REFUSED ? 4 : 1;
+        return err == TF_ERR_PEER_REFUSED || closed == TF_ERR_PEER_REFUSED ? 4 : err == TF_ERR_USAGE ? 2 : 1;
     }
     return 0;
 }

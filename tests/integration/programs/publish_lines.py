@@ -1,4 +1,4 @@
-"""publish_lines.py blocking|asyncio CHANNEL [--spool DIR]: `twofold pub` in Python."""
+"""publish_lines.py blocking|asyncio CHANNEL [--spool DIR [--spool-move]]: `twofold pub` in Python."""
 import asyncio
 import sys
 
@@ -6,6 +6,8 @@ import twofold
 
 interface, channel = sys.argv[1:3]
 options = {"spool": sys.argv[4]} if sys.argv[3:] else {}
+if sys.argv[5:]:
+    options["spool_move"] = True
 
 
 def blocking():
@@ -26,8 +28,8 @@ async def asynchronous():
 
 try:
     blocking() if interface == "blocking" else asyncio.run(asynchronous())
-except twofold.Refused as error:
+except twofold.Error as error:
     print(error, file=sys.stderr)
-    sys.exit(4)
+    sys.exit(4 if isinstance(error, twofold.Refused) else 2 if error.code == "usage" else 1)
 except KeyboardInterrupt:
     sys.exit(130)

@@ -1,0 +1,106 @@
+/* forking helper|late|daemon|node [SPOOL]: queues the message "1" for channel c, and forks. Each line of input lets the
+ * child take its next step, and the end of the input ends it.
+ *
+ *   helper  neither process makes another call
+ *   late    the child publishes "2" and reads both messages while the parent waits; the parent then publishes "3"
+ *   daemon  the parent exits, and the child only starts its thread
+ *   node    with a tf_node: the child publishes "2" while the parent waits, and prints the cookies of both acks */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <twofold.h>
+#include <unistd.h>
+
+static void must(tf_err err)
+{
+    if (err != TF_OK) {
+        (void)fprintf(stderr, "%s\n", tf_error_text());
+        _exit(1);
+    }
+}
+
+static void await_line(void)
+{
+    (void)puts("waiting");
+    if (getchar() == EOF) {
+        _exit(0);
+    }
+}
+
+static void await_child(void)
+{
+    int status = 0;
+    if (wait(&status) < 0 || status != 0) {
+        _exit(1);
+    }
+}
+
+static void use_node(tf_options_list options)
+{
+    tf_node *node = NULL;
+    tf_peer *peer = NULL;
+    must(tf_node_open(&node, NULL));
+    must(tf_node_add_peer(node, NULL, options, &peer));
+    must(tf_peer_send(peer, "c", "1", 1, NULL, 1));
+    if (fork() != 0) {
+        await_child();
+        return;
+    }
+    must(tf_peer_send(peer, "c", "2", 1, NULL, 2));
+    await_line();
+    while (tf_peer_unacked(peer) > 0) {
+        const tf_event *event = tf_node_pull(node);
+        if (event == NULL) {
+            must(tf_node_wait(node, TF_FOREVER));
+        } else if (tf_event_type(event) == TF_EVENT_ACK) {
+            (void)printf("%u\n", (unsigned)tf_event_number(event, "cookie"));
+        }
+    }
+    tf_node_free(node);
+}
+
+static void publish_and_read(tf_relay *relay)
+{
+    must(tf_relay_publish(relay, "c", "2", 1, NULL, TF_FOREVER));
+    for (int i = 0; i < 2; i++) {
+        const tf_event *message = NULL;
+        must(tf_relay_next(relay, &message, TF_FOREVER));
+        (void)puts(tf_event_text(message, "body"));
+    }
+    must(tf_relay_close(relay, TF_FOREVER));
+}
+
+static void use_client(const char *kind, tf_options_list options)
+{
+    tf_relay *relay = NULL;
+    const bool is_daemon = strcmp(kind, "daemon") == 0;
+    must(tf_relay_connect(&relay, NULL, options, 0));
+    if (strcmp(kind, "late") == 0) {
+        must(tf_relay_subscribe(relay, "c", TF_OPTIONS("start", "first"), TF_FOREVER));
+        await_line();
+    }
+    must(tf_relay_publish(relay, "c", "1", 1, NULL, 0));
+    if (fork() == 0) {
+        const tf_err err = is_daemon ? tf_relay_flush(relay, 0) : TF_OK;
+        must(err == TF_ERR_TIMEOUT ? TF_OK : err);
+        await_line();
+        publish_and_read(relay);
+    } else if (!is_daemon) {
+        await_child();
+        must(tf_relay_publish(relay, "c", "3", 1, NULL, TF_FOREVER));
+        must(tf_relay_close(relay, TF_FOREVER));
+    }
+}
+
+int main(int argc, char **argv)
+{
+    const char *const options[] = {argc > 2 ? "spool" : NULL, argv[argc - 1], NULL};
+    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    if (strcmp(argv[1], "node") == 0) {
+        use_node(options);
+    } else {
+        use_client(argv[1], options);
+    }
+    _exit(0);
+}

@@ -1,0 +1,248 @@
+"""The spool of Python and C: many channels, short jobs, forks, and the manual's sensors."""
+import os
+import subprocess
+from pathlib import Path
+
+import lib
+import machine
+import manual
+import python_package
+import reloading
+from blocking import connect, stored
+from spool_cases import feed
+
+BUILD = Path(os.environ["TF_BUILD"]).resolve()
+SPOOLS = (), ("out",)
+
+
+def start_relay(world, earlier=None):
+    relay = world.relay("--accept", "any", allow=(), listen=earlier.address if earlier else "127.0.0.1:0")
+    world.env["TWOFOLD_URI"] = relay.uri + "?redial-max=1s"
+    return relay
+
+
+def stopped_relay(world):
+    relay = start_relay(world)
+    relay.kill()
+    return relay
+
+
+def python(world, text):
+    return python_package.start(world, "-uc", "import os, twofold\n" + text, stdin=subprocess.PIPE)
+
+
+def start_c(world, source, *arguments):
+    binary = world.path(Path(source).stem)
+    if not os.path.exists(binary):
+        cache = (BUILD / "CMakeCache.txt").read_text()
+        flags = ["-fsanitize=address,undefined"] * ("TF_SANITIZE:BOOL=ON" in cache)
+        subprocess.run(["cc", *flags, source, "-o", binary, f"-I{BUILD}/include", f"-L{BUILD}", f"-Wl,-rpath,{BUILD}",
+                        "-ltwofold"], check=True)
+    world.programs.append(lib.Program([binary, *arguments], subprocess.PIPE, world.env, world.folder))
+    return world.programs[-1]
+
+
+def forking(world, *arguments):
+    program = start_c(world, Path(__file__).with_name("programs") / "forking.c", *arguments)
+    program.out.wait_for("waiting")
+    return program
+
+
+def await_stored(world, relay, count, channel="c"):
+    world.sub(relay.uri, channel, "--from", "first", "-n", str(count)).ends(lib.OK)
+
+
+def test_many_channels_outlast_an_outage_beside_refused_ones(world):
+    count = 340 if lib.QUICK else 2000
+    rights = reloading.OPEN + '[channel "no/*"]\nread = any\n{}[channel "*"]\nread = any\nwrite = any\n'
+    relay = reloading.Relay(world, "relay", rights.format(""))
+    relay.program.kill()
+    world.env["TWOFOLD_URI"] = relay.uri + "?redial-max=1s"
+    start = f"""import resource
+resource.setrlimit(resource.RLIMIT_NOFILE, (512, 512))
+relay = twofold.connect(spool="out")
+names = [f"{{'no' if n < 300 else 'yes'}}/{{n}}" for n in range({count})]
+"""
+    program = python(world, start + "[relay.publish(name, body) for body in 'ab' for name in names]\ninput('done')")
+    program.out.wait_for("done")
+    for name in "no/0", f"yes/{count - 1}":  # without descriptors, and with them
+        for spool in "out", f"out/{name.replace('/', '+')}.spool":
+            assert "in use" in world.twofold("pub", name, "--spool", spool).ends(lib.NEGATIVE)[1]
+    assert sum(path.stat().st_size for path in Path(world.path("out")).rglob("*")) < count * 50000
+    relay.start()
+    await_stored(world, relay, 2 * (count - 300), "yes/*")
+    program.kill()
+    relay.reload(rights.format("write = any\n"))
+    python(world, start + "relay.flush()").ends(lib.OK)
+    rows = world.twofold("cat", "*/*", "-H").succeeds().decode().splitlines()
+    assert sorted(rows, key=lambda row: int(row.split("/")[1].split()[0])) == [
+        f"{'no' if n < 300 else 'yes'}/{n}\t{body}" for n in range(count) for body in "ab"]
+
+
+def test_channels_that_avoid_a_metered_uplink_give_up_their_turns_and_stay_off_it(world):
+    relay = stopped_relay(world)
+    client = connect(world, relay.uri + "?uplinks=lo&metered=lo&redial-max=1s", "spool", "out")
+    for number in range(260 if lib.QUICK else 1100):
+        client.do("publish", f"bulk/{number}", "a", "metered", "no")
+    client.do("publish", "bulk/0", "b")
+    client.do("publish", "c", "alarm")
+    relay = start_relay(world, relay)
+    await_stored(world, relay, 1)
+    assert world.twofold("cat", "bulk/*").ends(lib.OK)[0] == b""
+    assert Path(world.path("out/bulk+0.spool/traffic")).read_text() == "0 1\n"
+
+
+@lib.long
+def test_publishes_wait_while_all_channels_together_are_full(world):
+    relay = stopped_relay(world)
+    client = connect(world, world.env["TWOFOLD_URI"], "spool", "out", "spool_size", "4MiB")
+    errors = [client.do("publish", f"c/{n}", "@1000000", timeout=0, error=None)["error"] for n in range(280)]
+    assert set(errors[:256]) == {""} and set(errors[270:]) == {"timeout"}
+    client.start("publish", "c", "waits")
+    start_relay(world, relay)
+    client.outcome()
+
+
+def test_directory_of_an_idle_channel_is_removed(world):
+    relay = start_relay(world)
+    clock = machine.control(world)
+    client = connect(world, relay.uri, "spool", "out")
+    for channel, body in ("c", "a"), ("refused", "a"), ("refused", "conflict"):
+        client.do("publish", channel, body, "id", "same")
+    client.do("flush", error="client_id_conflict")
+    client.do("list")
+    assert os.path.exists(world.path("out/c.spool"))
+    clock.passed_s += 601
+    client.do("publish", "other", "x")
+    lib.until(lambda: sorted(os.listdir(world.path("out"))) == ["lock", "other.spool", "refused.spool"])
+    client.do("publish", "c", "b")
+    client.finish()
+    assert stored(world, relay, "c") == ["a", "b"]
+
+
+def test_client_goes_on_after_its_disk_has_failed(world):
+    relay = stopped_relay(world)
+    program = python(world, """import resource
+relay = twofold.connect(spool="out")
+relay.publish("c", "a")
+limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
+for action in [lambda: relay.publish("c", "failed")] * 2 + [relay.flush]:
+    try:
+        action()
+    except twofold.Error as error:
+        print(error)
+resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+relay.publish("c", "b")
+input()""")
+    program.out.wait_lines(2)
+    relay = start_relay(world, relay)
+    program.out.wait_for("cannot write to the spool")
+    await_stored(world, relay, 2)
+    assert stored(world, relay, "c") == ["a", "b"]
+
+
+def test_sensors_of_the_manual_send_what_a_killed_run_has_left(world):
+    relay = stopped_relay(world)
+    world.twofold("remote", "add", "local", world.env["TWOFOLD_URI"]).ends(lib.OK)
+    script = manual.block("programs.md", "# level.py")
+    sensor = start_c(world, world.write("level.c", manual.block("programs.md", "/* level.c */")))
+    lib.until(lambda: any(b"-172" in path.read_bytes()  # the end of its id, and its body
+                          for path in Path(world.folder).glob("outbox/*/log/*")))
+    sensor.kill()
+    sensor = python(world, script)
+    sensor.err.wait_for("waiting for the relay")  # so connecting takes over two seconds
+    relay = start_relay(world, relay)
+    sensor.ends(lib.OK)
+    assert stored(world, relay, "tank/level") == ["72", "71"]
+
+
+def test_exit_warns_of_unsent_messages_and_a_run_that_only_drains_keeps_dialling(world):
+    relay = stopped_relay(world)
+    job = python(world, "relay = twofold.connect(spool='out')\nrelay.publish('c', 'a')")
+    assert "stay in the spool for the next run: 1" in job.ends(lib.OK)[1]
+    job = python(world, "twofold.connect(spool='out').close(timeout=None)")
+    job.err.wait_for("waiting for the relay")
+    relay = start_relay(world, relay)
+    job.ends(lib.OK)
+    assert stored(world, relay, "c") == ["a"]
+
+
+def test_python_workers_hold_no_lock_and_a_child_finds_a_relative_spool(world):
+    relay = stopped_relay(world)
+    os.mkdir(world.path("elsewhere"))
+    program = python(world, """import multiprocessing
+relay = twofold.connect(spool="out")
+relay.publish("c", "a")
+with multiprocessing.get_context("fork").Pool(2):
+    relay.close(timeout=0)
+    relay = twofold.connect(spool="out")
+if os.fork():
+    os._exit(0)
+os.chdir("elsewhere")
+input("waiting")
+relay.publish("c", "b")
+relay.flush()
+print("flushed")""")
+    program.out.wait_for("waiting")
+    program.process.wait()
+    relay = start_relay(world, relay)
+    feed(program, b"\n")
+    program.out.wait_for("flushed")
+    assert stored(world, relay, "c") == ["a", "b"] and os.listdir(world.path("elsewhere")) == []
+
+
+def test_c_client_keeps_sending_beside_a_helper_and_as_a_daemon(world):
+    relay = start_relay(world)
+    for count, arguments in enumerate([("helper",), ("daemon",), ("helper", "out"), ("daemon", "out")], 1):
+        relay.kill()
+        program = forking(world, *arguments)
+        relay = start_relay(world, relay)
+        await_stored(world, relay, count)
+        program.process.kill()  # the child lives on, and a helper must not hold the lock
+        program.process.wait()
+    assert "in use" in world.twofold("pub", "c", "--spool", "out").ends(lib.NEGATIVE)[1]
+    assert stored(world, relay, "c") == ["1"] * 4
+
+
+def test_child_takes_over_after_its_parent_has_resumed(world):
+    for spool in SPOOLS:
+        relay = world.relay("--accept", "any", allow=(), data=f"relay{len(spool)}")
+        link = world.forwarder(relay)
+        world.env["TWOFOLD_URI"] = relay.uri_via(link) + "?redial-max=1s"
+        program = forking(world, "late", *spool)
+        for route in "stream", "datagram":
+            link.command(route + " cut")
+        feed(program, b"\n")
+        program.out.wait_for("waiting", 2)
+        for route in "stream", "datagram":
+            link.command(route + " heal")
+        await_stored(world, relay, 1)
+        feed(program, b"\n")
+        assert program.succeeds().split()[2:] == [b"1", b"2"]
+        assert stored(world, relay, "c") == ["1", "2", "3"]
+
+
+def test_child_fails_while_another_process_has_its_spool(world):
+    relay = start_relay(world)
+    program = forking(world, "helper", "out")
+    program.process.kill()
+    program.process.wait()
+    other = world.twofold("pub", "c", "--spool", "out", stdin=subprocess.PIPE)
+    feed(other, b"other\n")
+    await_stored(world, relay, 2)
+    feed(program, b"\n")
+    program.err.wait_for("in use")
+    assert stored(world, relay, "c") == ["1", "other"]
+
+
+def test_child_continues_a_node_with_a_spool_while_its_parent_waits(world):
+    relay = start_relay(world)
+    program = forking(world, "node", "out")
+    assert "in use" in world.twofold("pub", "c", "--spool", "out").ends(lib.NEGATIVE)[1]
+    feed(program, b"\n")
+    assert program.succeeds().split() == [b"waiting", b"1", b"2"]
+    assert stored(world, relay, "c") == ["1", "2"]
+
+
+lib.main(globals())
