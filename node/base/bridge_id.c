@@ -6,6 +6,7 @@
 
 #define HASH_DIGITS 16u
 #define NUMBER_DIGITS_MAX 19u /* so that a number cannot overflow */
+#define CORRECTION_STEP_MS 1000u /* a correction keeps the milliseconds, which the fingerprint uses */
 
 uint64_t tf_bridge_id_hash(const tf_slice *parts, size_t count)
 {
@@ -21,6 +22,9 @@ tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_
     size_t len = 0;
     out[len++] = 'b';
     out[len++] = '~';
+    if (source.is_corrected) {
+        out[len++] = '0';
+    }
     len += tf_decimal(source.time_ms, out + len);
     out[len++] = '~';
     len += tf_decimal(source.seq, out + len);
@@ -48,6 +52,7 @@ tf_bridge_source tf_bridge_id_read(tf_slice id)
     for (; is_valid && at < id.len; at++) {
         is_valid = (id.data[at] >= '0' && id.data[at] <= '9') || (id.data[at] >= 'a' && id.data[at] <= 'f');
     }
+    source.is_corrected = is_valid && id.data[2] == '0' && source.time_ms != 0;
     return is_valid ? source : (tf_bridge_source){0};
 }
 
@@ -61,4 +66,19 @@ tf_bridge_mark tf_bridge_id_mark(tf_slice id)
         mark.hash = mark.hash << 4 | ((id.data[at] & 15u) + 9u * (id.data[at] >= 'a'));
     }
     return mark;
+}
+
+void tf_bridge_source_correct(tf_bridge_source *source, int64_t actual_ms)
+{
+    if (source->time_ms < TF_CLOCK_SET_MS && actual_ms >= TF_CLOCK_SET_MS) {
+        const uint64_t steps = ((uint64_t)actual_ms - source->time_ms + CORRECTION_STEP_MS / 2) / CORRECTION_STEP_MS;
+        source->time_ms += steps * CORRECTION_STEP_MS;
+        source->is_corrected = true;
+    }
+}
+
+uint64_t tf_bridge_source_fixed_time(tf_bridge_source source)
+{
+    const bool may_change = source.is_corrected || source.time_ms < TF_CLOCK_SET_MS;
+    return may_change ? source.time_ms % CORRECTION_STEP_MS : source.time_ms;
 }

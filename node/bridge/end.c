@@ -1,6 +1,5 @@
 #include "node/bridge/end.h"
 
-#include "node/base/copy_id.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/remote.h"
 #include "node/sys/edge_mem.h"
@@ -82,12 +81,11 @@ void tf_end_confirm(const tf_end *end, uint64_t seq)
     (void)err;
 }
 
-tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_time drop_at)
+tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source, tf_time drop_at)
 {
     uint8_t room[TF_CLIENT_ID_MAX];
     const tf_slice parts[] = {message->id, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), message->client_id,
                               message->meta, message->body};
-    tf_bridge_source source = {message->seq, tf_copy_id_time(message->client_id, (uint64_t)message->timestamp_ms)};
     tf_slice id = tf_bridge_id_make(source, parts, sizeof(parts) / sizeof(parts[0]), room);
     if (end->local != NULL) {
         return tf_local_send(end->local, &(tf_remote_send_args){.client_id = id,

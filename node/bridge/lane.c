@@ -611,14 +611,21 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     }
     lane->has_expiries |= expires;
     lane->size = message->body.len + message->meta.len;
+    tf_bridge_source source = {.seq = message->seq,
+                               .time_ms = tf_copy_id_time(message->client_id, (uint64_t)message->timestamp_ms)};
+    const bool needs_time = lane->push != NULL && source.time_ms < TF_CLOCK_SET_MS;
     if (!target->is_open) {
         open_target(lane);
-        if (!may_send_early(lane, message->seq)) {
+        if (needs_time || !may_send_early(lane, message->seq)) {
             return false;
         }
     }
+    if (needs_time && !tf_push_correct_time(lane->push, &source)) {
+        return false;
+    }
     uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - unstepped_ms) : TF_NEVER;
-    tf_err err = tf_end_send(&lane->to, message, left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0);
+    const tf_time drop_at = left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0;
+    tf_err err = tf_end_send(&lane->to, message, source, drop_at);
     if (err != TF_OK) {
         if (err != TF_ERR_AGAIN && !has_sends(lane)) {
             fail_here(lane, err);

@@ -2,6 +2,7 @@
 
 #include "node/bridge/push_record.h"
 #include "node/client/client_position.h"
+#include "node/hub/hub_time.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
@@ -63,18 +64,44 @@ static bool find_source(const tf_push *push, tf_store_channel *out)
     return store->table->channel_find(store->ctx, tf_slice_str(push->source), out) == TF_OK;
 }
 
+/* After TF_STORE_LATER, the lane will run again. */
+static tf_store_presence read_message(tf_push *push, const tf_store_channel *source, uint64_t seq, tf_stored *out)
+{
+    const tf_store *store = push->lanes->view.store;
+    if (seq < source->first || seq > source->head) {
+        return TF_STORE_GONE;
+    }
+    const tf_store_presence presence = store->table->read(store->ctx, source->number, seq, out);
+    if (presence == TF_STORE_LATER) {
+        tf_timer_set(&push->poll, tf_edge_now() + READ_POLL);
+    }
+    return presence;
+}
+
+/* A target without a position recognizes a resend by its whole id, which therefore must not change. */
+bool tf_push_correct_time(tf_push *push, tf_bridge_source *message)
+{
+    tf_store_channel source;
+    tf_stored stored;
+    if (!tf_push_has_position(push) || !find_source(push, &source)) {
+        return true;
+    }
+    const tf_store_presence presence = read_message(push, &source, message->seq, &stored);
+    if (presence == TF_STORE_HERE) {
+        const int64_t latest_ms = tf_timeline_stored_by(source.timeline, stored.timestamp_ms);
+        const int64_t actual_ms = tf_hub_actual_time(push->lanes->view.hub, (int64_t)message->time_ms, latest_ms);
+        tf_bridge_source_correct(message, actual_ms);
+    }
+    return presence != TF_STORE_LATER;
+}
+
 /* Sets the hash, which is 0 if the source does not have the message. False: not yet; the lane will run again. */
 static bool read_hash(tf_push *push, const tf_store_channel *source, tf_bridge_mark *mark)
 {
-    const tf_store *store = push->lanes->view.store;
     tf_stored m;
-    bool is_kept = mark->seq >= source->first && mark->seq <= source->head;
-    tf_store_presence presence =
-        is_kept ? store->table->read(store->ctx, source->number, mark->seq, &m) : TF_STORE_GONE;
+    const tf_store_presence presence = read_message(push, source, mark->seq, &m);
     mark->hash = 0;
-    if (presence == TF_STORE_LATER) {
-        tf_timer_set(&push->poll, tf_edge_now() + READ_POLL);
-    } else if (presence == TF_STORE_HERE) {
+    if (presence == TF_STORE_HERE) {
         uint8_t id[TF_ACTIVITY_ID_MAX];
         const tf_slice parts[] = {tf_slice_of(id, tf_stored_id(m.epoch, m.seq, id)),
                                   tf_slice_of(m.origin.bytes, TF_NODE_ID_LEN), m.client_id, m.meta, m.body};

@@ -232,6 +232,14 @@ int64_t tf_hub_clock_shift(const tf_hub *hub, int64_t reading_ms, int64_t latest
     return tf_clock_differs(shift_ms, 0) ? shift_ms : 0;
 }
 
+int64_t tf_hub_actual_time(const tf_hub *hub, int64_t reading_ms, int64_t latest_ms)
+{
+    const tf_clock_period *now = tf_clock_history_last(&hub->clock->history);
+    const int64_t own_ms = reading_ms + tf_hub_clock_shift(hub, reading_ms, latest_ms);
+    const bool follows_peer = hub->wall_ms < TF_CLOCK_SET_MS && now->has_peer;
+    return follows_peer ? own_ms + now->peer_skew_ms - hub->clock->skew_ms : own_ms;
+}
+
 bool tf_hub_clock_age(const tf_hub *hub, int64_t reading_ms, int64_t *age_ms)
 {
     const tf_hub_clocks *clock = hub->clock;

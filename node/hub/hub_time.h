@@ -30,6 +30,8 @@ bool tf_hub_awaits_peer_clock(const tf_hub *hub);
 /* What converts a time by the store's clock, as it was set when it showed `reading_ms`, to the present wall clock. It
  * showed that by `latest_ms` on the steady clock. */
 int64_t tf_hub_clock_shift(const tf_hub *hub, int64_t reading_ms, int64_t latest_ms);
+/* The reading after that conversion. While the wall clock is not set, that of a bridge's peer takes its place. */
+int64_t tf_hub_actual_time(const tf_hub *hub, int64_t reading_ms, int64_t latest_ms);
 /* How long ago the store's clock showed the reading. False: it never did, as far as the hub knows. */
 bool tf_hub_clock_age(const tf_hub *hub, int64_t reading_ms, int64_t *age_ms);
 /* These return an expiry by the present wall clock: of a date, which ignores a forward step for 10 minutes, and of a
