@@ -29,6 +29,7 @@ tf_library(tf_node
         sys/config_text.c
         sys/edge_mem.c
         sys/endpoint.c
+        sys/fingerprint.c
         sys/json_text.c
         sys/keyfile.c
         sys/local_relay.c

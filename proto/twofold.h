@@ -428,7 +428,8 @@ typedef enum tf_node_event_type {
     TF_EVENT_ACK,             /* cookie, client_id, id, seq, timestamp_ms, duplicate, route */
     TF_EVENT_REFUSED,         /* cookie, client_id, code, text, retryable, retry_after_ms */
     TF_EVENT_SUBSCRIBED,      /* cookie, epoch, first, head, seq (of the next message); also for a pattern */
-    TF_EVENT_ACTIVITY,        /* a message: cookie, seq, body, meta, id, client_id, sender, timestamp_ms, expires_ms;
+    TF_EVENT_ACTIVITY,        /* a message: cookie, seq, body, meta, id, client_id, sender, timestamp_ms, expires_ms,
+                               * fingerprint (unlike id, it stays the same when a bridge refills the channel);
                                * from a bridge also source_seq and source_time (ms), as its source has them */
     TF_EVENT_GAP,             /* messages first to seq - 1 are skipped. cookie, text; code: "trimmed", "damaged",
                                * "too_large", "expired", or "epoch" (a new history; delivery restarts at seq) */

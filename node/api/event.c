@@ -4,10 +4,12 @@
 
 #include "node/base/bridge_id.h"
 #include "node/rpc/calls.h"
+#include "node/sys/fingerprint.h"
 #include "paths/link_receipt.h"
 
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
+    X(fingerprint)                                                                                                     \
     X(channel) X(client_id) X(code) X(data) X(id) X(meta) X(method) X(name) X(route) X(sender) X(state) X(text) X(type)
 
 enum {
@@ -21,6 +23,7 @@ enum {
 typedef struct texts {
     char *copies[FIELD_COUNT]; /* with a NUL; NULL: not made yet */
     char sender[TF_NODE_ID_TEXT_LEN + 1];
+    tf_fingerprint fingerprint;
     bool is_listing;
     tf_items channels; /* of a listing: those that tf_event_next_channel has not returned */
     tf_event *item;    /* the one that it has */
@@ -196,6 +199,11 @@ static tf_slice bytes_of(const tf_event *event, size_t field)
     if (field == FIELD_sender && !tf_node_id_eq(&event->of.sender, &nobody)) {
         tf_node_id_format(&event->of.sender, event->texts->sender);
         return tf_slice_of(event->texts->sender, TF_NODE_ID_TEXT_LEN);
+    }
+    if (field == FIELD_fingerprint && event->of.type == TF_EVENT_ACTIVITY) {
+        event->texts->fingerprint = tf_fingerprint_of(event->bytes[FIELD_channel], &event->of.sender,
+                                                      (uint64_t)event->of.timestamp_ms, event->bytes[FIELD_client_id]);
+        return tf_slice_str(event->texts->fingerprint.text);
     }
     return event->bytes[field].len > 0 ? event->bytes[field] : tf_slice_str("");
 }

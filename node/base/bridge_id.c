@@ -4,7 +4,6 @@
 
 #include "node/base/name.h"
 
-#define HASH_DIGITS 16u
 #define NUMBER_DIGITS_MAX 19u /* so that a number cannot overflow */
 #define CORRECTION_STEP_MS 1000u /* a correction keeps the milliseconds, which the fingerprint uses */
 
@@ -30,7 +29,7 @@ tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_
     len += tf_decimal(source.seq, out + len);
     out[len++] = '~';
     tf_hex16(tf_bridge_id_hash(parts, count), out + len);
-    return tf_slice_of(out, len + HASH_DIGITS);
+    return tf_slice_of(out, len + TF_BRIDGE_HASH_DIGITS);
 }
 
 /* Reads digits and the "~" after them. */
@@ -48,7 +47,7 @@ tf_bridge_source tf_bridge_id_read(tf_slice id)
     tf_bridge_source source = {0};
     size_t at = 2;
     bool is_valid = id.len > at && id.data[0] == 'b' && id.data[1] == '~' && read_number(id, &at, &source.time_ms) &&
-                    read_number(id, &at, &source.seq) && source.seq > 0 && id.len - at == HASH_DIGITS;
+                    read_number(id, &at, &source.seq) && source.seq > 0 && id.len - at == TF_BRIDGE_HASH_DIGITS;
     for (; is_valid && at < id.len; at++) {
         is_valid = (id.data[at] >= '0' && id.data[at] <= '9') || (id.data[at] >= 'a' && id.data[at] <= 'f');
     }
@@ -62,7 +61,7 @@ tf_bridge_mark tf_bridge_id_mark(tf_slice id)
     if (mark.seq == 0 || mark.seq >= TF_BRIDGE_SEQ_END) {
         return (tf_bridge_mark){0};
     }
-    for (size_t at = id.len - HASH_DIGITS; at < id.len; at++) {
+    for (size_t at = id.len - TF_BRIDGE_HASH_DIGITS; at < id.len; at++) {
         mark.hash = mark.hash << 4 | ((id.data[at] & 15u) + 9u * (id.data[at] >= 'a'));
     }
     return mark;

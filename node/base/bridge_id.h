@@ -14,6 +14,7 @@ typedef struct tf_bridge_source {
 
 /* 2020-01-01. A clock that shows less was never set: boards without a battery start in 1970, 2000 or 2010. */
 #define TF_CLOCK_SET_MS INT64_C(1577836800000)
+#define TF_BRIDGE_HASH_DIGITS 16u
 #define TF_BRIDGE_SEQ_END ((uint64_t)1 << 61)
 #define TF_BRIDGE_COUNT_MAX ((uint64_t)1 << 40) /* of skipped messages, so that no sender can overflow a sum */
 

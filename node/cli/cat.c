@@ -332,6 +332,9 @@ static int start(cat *c, tf_options *o)
         return tf_usage("cat", "--from %llu is greater than --to %llu", (unsigned long long)c->from.value,
                         (unsigned long long)c->to);
     }
+    if (c->cli.with_fingerprint && !c->cli.json) {
+        return tf_usage("cat", "--fingerprint needs --json");
+    }
     c->pattern = tf_cli_is_pattern(o->operands[1]) ? o->operands[1] : NULL;
     if (!tf_cli_check_channel_or_pattern("cat", o->operands[1])) {
         return TF_EXIT_USAGE;

@@ -194,6 +194,7 @@ typedef struct tf_cli {
     bool raw; /* these four: how messages are printed */
     bool null;
     bool with_channel;
+    bool with_fingerprint;
     bool is_terminal;
     bool drops_expired; /* pub --drop-expired */
     uint64_t expired;   /* messages that it has dropped */
@@ -240,6 +241,8 @@ tf_option_type tf_option_routes;
 #define TF_CLI_FORMAT_OPTIONS                                                                                          \
     {'H', "with-channel", NULL, "print the channel's name and a tab before each message",                              \
      TF_FLAG(tf_cli, with_channel)},                                                                                   \
+        {0, "fingerprint", NULL, "add the fingerprint to every message in JSON, not only to those from a bridge",      \
+         TF_FLAG(tf_cli, with_fingerprint)},                                                                           \
         {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(tf_cli, null)},           \
     {                                                                                                                  \
         0, "raw", NULL, "print bodies without a separator; on a terminal, one per line but not escaped",               \

@@ -6,6 +6,7 @@
 #include "node/base/bridge_id.h"
 #include "node/cli/cli.h"
 #include "node/sys/compat.h"
+#include "node/sys/fingerprint.h"
 #include "node/sys/unsafe_text.h"
 #include "paths/link_receipt.h"
 #include "proto/mp.h"
@@ -89,7 +90,7 @@ void tf_out_refusal(const tf_node_event *event)
     (void)fputs("}\n", tf_out());
 }
 
-void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
+static void put_activity(const tf_activity *activity, tf_slice channel, bool with_fingerprint)
 {
     char sender[TF_NODE_ID_TEXT_LEN + 1];
     tf_node_id_format(&activity->sender, sender);
@@ -104,6 +105,11 @@ void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
     if (source.seq != 0) {
         (void)fprintf(tf_out(), ",\"source_seq\":%" PRIu64 ",\"source_time\":%" PRIu64, source.seq, source.time_ms);
     }
+    if (with_fingerprint) {
+        const tf_fingerprint fingerprint =
+            tf_fingerprint_of(channel, &activity->sender, activity->timestamp_ms, activity->client_id);
+        put_field("fingerprint", tf_slice_str(fingerprint.text));
+    }
     if (activity->expires_ms != 0) {
         (void)fprintf(tf_out(), ",\"expires\":%" PRIu64, activity->expires_ms);
     }
@@ -112,6 +118,12 @@ void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
     }
     tf_put_bytes_field(tf_out(), "body", activity->body);
     (void)fputs("}\n", tf_out());
+}
+
+/* A message that no bridge has moved keeps exactly the fields of release 0.1. */
+void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
+{
+    put_activity(activity, channel, tf_bridge_id_read(activity->client_id).seq != 0);
 }
 
 void tf_put_json_document(FILE *out, tf_slice json)
@@ -188,6 +200,10 @@ static void note_joined(tf_cli *cli, tf_slice body)
 
 void tf_cli_print_message(tf_cli *cli, const tf_activity *activity, tf_slice channel)
 {
+    if (cli->with_fingerprint) {
+        put_activity(activity, channel, true);
+        return;
+    }
     if (cli->json) {
         tf_out_activity_json(activity, channel);
         return;

@@ -430,6 +430,9 @@ static int check(sub *s, tf_options *o)
     if (s->forget && s->durable == NULL) {
         return tf_usage("sub", "--forget requires --durable");
     }
+    if (s->cli.with_fingerprint && !s->cli.json && s->command == NULL) {
+        return tf_usage("sub", "--fingerprint needs --json or --exec");
+    }
     if (s->command != NULL && (s->forget || s->cli.json || s->cli.raw || s->cli.null || s->cli.with_channel)) {
         return tf_usage("sub", "--exec cannot be combined with --forget, --json, --raw, --null or --with-channel");
     }

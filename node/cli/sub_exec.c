@@ -5,6 +5,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/serve_child.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/fingerprint.h"
 
 #define STOP_WAIT (10 * TF_SECOND) /* for a command that was asked to stop, as long as `serve` waits for its own */
 
@@ -48,6 +49,12 @@ static int supervise(const tf_cli *cli, tf_child *child, const char *what)
     return TF_EXIT_NEGATIVE;
 }
 
+/* A command such as `load "$@"` may have been written for exactly three arguments. */
+static bool wants_fingerprint(const tf_cli *cli, const char *command)
+{
+    return cli->with_fingerprint || strstr(command, "$4") != NULL || strstr(command, "${4") != NULL;
+}
+
 int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *message)
 {
     char shell[] = "/bin/sh";
@@ -62,7 +69,10 @@ int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *mes
     (void)snprintf(seq, sizeof(seq), "%llu", (unsigned long long)message->seq);
     (void)snprintf(id, sizeof(id), "%.*s", (int)message->id.len, (const char *)message->id.data);
     (void)snprintf(what, sizeof(what), "%s: seq %s", channel, seq);
-    char *const argv[] = {shell, option, (char *)(uintptr_t)command, shell, channel, seq, id, NULL};
+    tf_fingerprint fingerprint =
+        tf_fingerprint_of(name, &message->sender, (uint64_t)message->timestamp_ms, message->client_id);
+    char *const fourth = wants_fingerprint(cli, command) ? fingerprint.text : NULL;
+    char *const argv[] = {shell, option, (char *)(uintptr_t)command, shell, channel, seq, id, fourth, NULL};
     const tf_child_config config = {.argv = argv, .body = message->body, .shares_output = true};
     struct event *ended = evsignal_new(tf_node_loop(cli->node), SIGCHLD, on_child, cli->node);
     tf_child *child = NULL;

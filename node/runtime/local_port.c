@@ -155,7 +155,8 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
         local->next = message->seq + 1;
         return TF_OK;
     }
-    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, *cost);
+    const tf_slice name = local->inbox == NULL ? tf_channel_name(local->channel) : tf_slice_of(NULL, 0);
+    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, *cost + name.len);
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -168,6 +169,7 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
         item->event.timestamp_ms = delivery->clock_ms;
         item->event.expires_ms = tf_expiry_shift(item->event.expires_ms, -tf_hub_stepped(local->node->hub));
     }
+    item->event.name = tf_keep(&item->spare, name); /* for the fingerprint */
     item->event.id = tf_keep(&item->spare, message->id);
     item->event.client_id = tf_keep(&item->spare, message->client_id);
     item->event.body = tf_keep(&item->spare, message->body);

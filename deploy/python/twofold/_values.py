@@ -1,4 +1,5 @@
 """Exceptions and results."""
+import hashlib
 import re
 import sys
 from dataclasses import dataclass, fields
@@ -12,7 +13,8 @@ elif TYPE_CHECKING:
 else:
     Self = Any
 
-BRIDGE_ID = re.compile(r"b~([0-9]{1,19})~(?!0+~)([0-9]{1,19})~[0-9a-f]{16}")
+BRIDGE_ID = re.compile(r"b~([0-9]{1,19})~(?!0+~)([0-9]{1,19})~([0-9a-f]{16})")
+CLOCK_SET_MS = 1577836800000  # a bridge may correct the seconds of an earlier time, and then writes a leading zero
 EPOCH = datetime.fromtimestamp(0, timezone.utc)
 
 
@@ -139,7 +141,7 @@ class Content:
     sender: str
     timestamp_ms: int
     uid: str = ""
-    """Unique among all messages of a relay. Use it to recognize a message that is delivered again."""
+    """Unique among all messages of a relay. A message that a bridge sends again after a restore gets a new one."""
 
     def __reduce__(self) -> tuple[type[Self], tuple[Any, ...]]:
         """A pickled message leaves its subscription behind."""
@@ -157,6 +159,18 @@ class Content:
     def client_id(self) -> str:
         """The id that its sender gave it, which other senders and channels may use too. The same as `id`."""
         return self.id
+
+    @property
+    def fingerprint(self) -> str:
+        """32 hex digits that name the message, also after a restore. Use it to recognize one that is delivered again."""
+        if match := BRIDGE_ID.fullmatch(self.id):
+            time_ms = int(match[1])
+            if time_ms < CLOCK_SET_MS or match[1].startswith("0"):
+                time_ms %= 1000
+            lines = f"{self.channel}\n{time_ms}\n{int(match[2])}\n{match[3]}\n"
+        else:
+            lines = f"{self.channel}\n{self.sender}\n{self.timestamp_ms}\n{self.id}\n"
+        return hashlib.sha256(lines.encode()).hexdigest()[:32]
 
     @property
     def text(self) -> str:
