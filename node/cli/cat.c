@@ -27,7 +27,7 @@ typedef struct source {
 typedef struct cat {
     tf_cli cli;
     tf_cli_from from;
-    uint64_t to;    /* 0: the last that is stored when it begins */
+    tf_cli_from to; /* TF_START_LAST: the last that is stored when it begins */
     uint64_t count; /* 0: without end */
     uint64_t seen;
     const char *pattern; /* NULL: one channel */
@@ -45,15 +45,16 @@ static bool from_value(const tf_options *o, void *field)
 
 static bool to_value(const tf_options *o, void *field)
 {
-    *(uint64_t *)field = 0;
-    return strcmp(o->value, "last") == 0 || tf_seq_parse(field, o->value) ||
-           tf_option_error(o, "invalid value '%s': expected last or a sequence number (1 or more)", o->value);
+    tf_cli_from *to = field;
+    const bool is_valid = tf_cli_from_parse(to, o->value) && to->start != TF_START_NEW && to->start != TF_START_FIRST;
+    return is_valid || tf_option_error(o, "invalid value '%s': expected " TF_CLI_FROM_FORMS, o->value);
 }
 
 const tf_option tf_cat_flags[] = {
     {0, "from", "WHERE", "start at first, last, a sequence number, a duration ago or a date (default: first)",
      TF_FIELD(cat, from, tf_cli_from, from_value)},
-    {0, "to", "WHERE", "stop after a sequence number, or last (default: last)", TF_FIELD(cat, to, uint64_t, to_value)},
+    {0, "to", "WHERE", "stop at last, a sequence number, a duration ago or a date (default: last)",
+     TF_FIELD(cat, to, tf_cli_from, to_value)},
     {'n', "count", "COUNT", "exit after COUNT messages", TF_COUNT(cat, count, 1, UINT64_MAX)},
     TF_CLI_FORMAT_OPTIONS,
     TF_CLI_TIMEOUT_OPTIONS,
@@ -90,6 +91,19 @@ static bool is_too_old(const cat *c, const tf_activity *activity)
     return c->from.start == TF_START_TIME && activity->timestamp_ms < c->from.value;
 }
 
+/* Ends the range before the page's first message that is newer than --to. */
+static void limit_to_time(const cat *c, source *s, tf_items items)
+{
+    tf_activity activity;
+    tf_slice bytes;
+    while (c->to.start == TF_START_TIME && tf_items_next(&items, &bytes) && tf_activity_read(bytes, &activity) == TF_OK) {
+        if (activity.timestamp_ms > c->to.value) {
+            s->last = activity.seq - 1;
+            return;
+        }
+    }
+}
+
 /* One step of a binary search, which works because timestamps never decrease. A missing message counts as recent. */
 static void narrow(const cat *c, source *s, tf_result_read *page)
 {
@@ -115,7 +129,7 @@ static void report_holes(cat *c, const source *s, tf_result_read page)
         old = activity.seq;
     }
     while (tf_items_next(&page.gaps, &bytes) && tf_hole_read(bytes, &hole) == TF_OK) {
-        if (hole.last > old) {
+        if (hole.last > old && hole.first <= s->last) {
             tf_complain(label(c, s, name), "gap: %.*s: seq %llu to %llu", (int)hole.reason.len,
                         (const char *)hole.reason.data, (unsigned long long)hole.first, (unsigned long long)hole.last);
             c->holes = true;
@@ -144,9 +158,10 @@ static int take_page(cat *c, source *s, tf_slice data)
         narrow(c, s, &page);
         return -1;
     }
+    limit_to_time(c, s, page.items);
     report_holes(c, s, page);
     while (tf_items_next(&page.items, &bytes) && tf_activity_read(bytes, &activity) == TF_OK) {
-        if (is_too_old(c, &activity)) {
+        if (is_too_old(c, &activity) || activity.seq > s->last) {
             continue;
         }
         tf_cli_print_message(&c->cli, &activity, tf_slice_str(s->name));
@@ -241,7 +256,7 @@ static int add_source(cat *c, const tf_channel_state *state, tf_slice name)
     source *s = &c->sources[c->source_count++];
     *s = (source){.handle = c->cli.channel, .epoch = state->epoch, .next = state->first > 0 ? state->first : 1};
     (void)snprintf(s->name, sizeof(s->name), "%.*s", (int)name.len, (const char *)name.data);
-    s->last = c->to != 0 && c->to < state->head ? c->to : state->head;
+    s->last = c->to.start == TF_START_SEQ && c->to.value < state->head ? c->to.value : state->head;
     if (c->from.start == TF_START_SEQ) {
         s->next = c->from.value;
     } else if (c->from.start == TF_START_LAST && state->head > s->next) {
@@ -328,9 +343,13 @@ static int start(cat *c, tf_options *o)
     if (!tf_cli_operands(o, 0, 1, 1, "needs a URI and a channel: twofold cat twofold://NODEID@HOST:PORT CHANNEL")) {
         return TF_EXIT_USAGE;
     }
-    if (c->from.start == TF_START_SEQ && c->to != 0 && c->from.value > c->to) {
+    const bool is_reversed = c->from.start == c->to.start && c->from.value > c->to.value;
+    if (is_reversed && c->to.start == TF_START_TIME) {
+        return tf_usage("cat", "--from is later than --to");
+    }
+    if (is_reversed) {
         return tf_usage("cat", "--from %llu is greater than --to %llu", (unsigned long long)c->from.value,
-                        (unsigned long long)c->to);
+                        (unsigned long long)c->to.value);
     }
     if (c->cli.with_fingerprint && !c->cli.json) {
         return tf_usage("cat", "--fingerprint needs --json");
@@ -351,7 +370,7 @@ static int start(cat *c, tf_options *o)
 int tf_cmd_cat(int argc, char **argv)
 {
     tf_options o;
-    cat c = {.cli = {.command = "cat", .existing_only = true}, .from.start = TF_START_FIRST};
+    cat c = {.cli = {.command = "cat", .existing_only = true}, .from.start = TF_START_FIRST, .to.start = TF_START_LAST};
     int code = tf_options_parse(&o, tf_cat_flags, argc, argv, &c) ? start(&c, &o) : TF_EXIT_USAGE;
     if (code == TF_EXIT_OK) {
         code = tf_cli_run(&c.cli, take, &c);
