@@ -265,6 +265,7 @@ tf_library(tf_node
         bridge/bridge.c
         bridge/end.c
         bridge/lane.c
+        bridge/peer_note.c
         bridge/pull_start.c
         bridge/push.c
         bridge/push_record.c

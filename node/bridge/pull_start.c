@@ -1,29 +1,21 @@
 #include "node/bridge/pull_start.h"
 
-#include <xxhash.h>
-
+#include "node/bridge/peer_note.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/runtime/local_hub.h"
 
 typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH } note_kind; /* part of the stored keys */
 
-static uint64_t key_of(const tf_lanes *lanes, note_kind kind, const char *source, const char *target)
-{
-    uint64_t key = XXH3_64bits_withSeed(&lanes->config->peer, sizeof(tf_node_id), kind);
-    key = XXH3_64bits_withSeed(source, strlen(source), key);
-    return XXH3_64bits_withSeed(target, strlen(target), key);
-}
-
 int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule)
 {
     tf_store_cursor note;
-    const uint64_t key = key_of(lanes, FIRST_CONTACT, rule->source, rule->target);
+    const uint64_t key = tf_peer_note_key(lanes, FIRST_CONTACT, rule->source, rule->target);
     return tf_hub_note_find(lanes->view.hub, key, &note) ? note.moved_ms : 0;
 }
 
 void tf_first_contact_record(const tf_lanes *lanes, const tf_bridge_rule *rule, int64_t time_ms)
 {
-    tf_hub_note_add(tf_local_hub_enter(lanes->node), key_of(lanes, FIRST_CONTACT, rule->source, rule->target),
+    tf_hub_note_add(tf_local_hub_enter(lanes->node), tf_peer_note_key(lanes, FIRST_CONTACT, rule->source, rule->target),
                     (tf_store_cursor){.next = 1, .moved_ms = time_ms});
 }
 
@@ -33,8 +25,8 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
     tf_store_channel local;
     const bool is_empty =
         store->table->channel_find(store->ctx, tf_slice_str(target), &local) != TF_OK || local.head == 0;
-    *start = (tf_pull_start){.key = key_of(lanes, FIRST_POSITION, source, target),
-                             .refetch_key = key_of(lanes, REFETCH, source, target),
+    *start = (tf_pull_start){.key = tf_peer_note_key(lanes, FIRST_POSITION, source, target),
+                             .refetch_key = tf_peer_note_key(lanes, REFETCH, source, target),
                              .is_target_empty = is_empty,
                              .is_wanted = is_empty || lanes->config->starts_new};
 }

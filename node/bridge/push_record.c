@@ -5,6 +5,7 @@
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_mirror.h"
 #include "node/rpc/push.h"
+#include "node/runtime/enrollment.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
 
@@ -84,15 +85,21 @@ void tf_push_record_move(tf_push_record *record, uint64_t next, bool is_urgent)
 }
 
 /* The upper half of the hidden cursor's epoch. The generation is the lower half. */
-static uint64_t peer_tag(const tf_push_record *record)
+static uint64_t peer_tag(const tf_node_id *peer)
 {
-    return XXH3_64bits(&record->lanes->config->peer, sizeof(tf_node_id)) & ~(uint64_t)TF_PUSH_GENERATION_MAX;
+    return XXH3_64bits(peer, sizeof(*peer)) & ~(uint64_t)TF_PUSH_GENERATION_MAX;
 }
 
 uint64_t tf_push_record_generation(const tf_push_record *record)
 {
-    uint64_t generation = record->generation.value.epoch ^ peer_tag(record);
-    return generation <= TF_PUSH_GENERATION_MAX ? generation : 0;
+    const tf_relay_keys peer = tf_node_relay_keys(record->lanes->node, &record->lanes->config->peer);
+    for (size_t i = 0; i < peer.count; i++) {
+        const uint64_t generation = record->generation.value.epoch ^ peer_tag(&peer.ids[i]);
+        if (generation <= TF_PUSH_GENERATION_MAX) {
+            return generation;
+        }
+    }
+    return 0;
 }
 
 uint64_t tf_push_record_start(const tf_push_record *record)
@@ -103,10 +110,15 @@ uint64_t tf_push_record_start(const tf_push_record *record)
 void tf_push_record_set_generation(tf_push_record *record, uint64_t generation, uint64_t start)
 {
     tf_store_cursor *value = &record->generation.value;
-    uint64_t epoch = generation != 0 ? peer_tag(record) | generation : 0;
-    if (value->epoch != epoch) {
-        value->epoch = epoch;
-        value->next = generation != 0 ? start : 0;
-        moved(record, &record->generation, true);
+    uint64_t epoch = generation != 0 ? peer_tag(&record->lanes->config->peer) | generation : 0;
+    if (value->epoch == epoch) {
+        return;
     }
+    if (generation == 0) {
+        value->next = 0;
+    } else if (generation != tf_push_record_generation(record)) { /* otherwise only the peer's key is new */
+        value->next = start;
+    }
+    value->epoch = epoch;
+    moved(record, &record->generation, true);
 }

@@ -25,7 +25,7 @@ void tf_push_record_load(tf_push_record *record, const tf_store_channel *source,
 bool tf_push_record_is_of(const tf_push_record *record, const tf_store_channel *source);
 
 void tf_push_record_move(tf_push_record *record, uint64_t next, bool is_urgent);
-/* At the bridge's present peer. 0: none. */
+/* At the bridge's present peer, under any of its keys. 0: none. */
 uint64_t tf_push_record_generation(const tf_push_record *record);
 /* The first seq of that generation, at whichever peer. 0: the push is new, or has last used keys. */
 uint64_t tf_push_record_start(const tf_push_record *record);

@@ -1,8 +1,6 @@
 #include "node/bridge/unsent.h"
 
-#include <xxhash.h>
-
-#include "node/bridge/lane.h"
+#include "node/bridge/peer_note.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/sys/edge_mem.h"
@@ -12,7 +10,7 @@
 /* The bridges to one peer share a total. */
 static uint64_t key_of(const tf_lanes *lanes)
 {
-    return XXH3_64bits_withSeed(&lanes->config->peer, sizeof(tf_node_id), NOTE_KIND);
+    return tf_peer_note_key(lanes, NOTE_KIND, NULL, NULL);
 }
 
 void tf_unsent_init(tf_unsent *unsent, tf_lanes *lanes)

@@ -406,3 +406,33 @@ const tf_node_id *tf_node_former_relay(const tf_node *node, const tf_node_id *re
     const tf_enrollment *e = find(node, relay);
     return e != NULL && e->has_former ? &e->former : NULL;
 }
+
+static void add_keys(tf_relay_keys *keys, const tf_relay_list *relays)
+{
+    for (size_t i = 0; i < relays->count; i++) {
+        keys->ids[keys->count++] = relays->items[i].node;
+    }
+}
+
+tf_relay_keys tf_node_relay_keys(const tf_node *node, const tf_node_id *relay)
+{
+    tf_relay_keys keys = {.count = 1, .ids = {*relay}};
+    const tf_peer *peer = tf_peer_find(node, relay);
+    if (peer != NULL) {
+        const tf_relay_list dialled = tf_target_get_relays(&peer->uri);
+        add_keys(&keys, &dialled);
+    }
+    const tf_enrollment *e = find(node, relay);
+    if (e == NULL) {
+        return keys;
+    }
+    add_keys(&keys, &e->view.relays);
+    add_keys(&keys, &e->ticket.relays);
+    for (size_t i = 0; i < e->view.changes.count; i++) {
+        keys.ids[keys.count++] = e->view.changes.items[i].previous;
+    }
+    if (e->has_former) {
+        keys.ids[keys.count++] = e->former;
+    }
+    return keys;
+}

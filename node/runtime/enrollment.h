@@ -53,6 +53,15 @@ TF_MUST_CHECK tf_err tf_node_follow_remote(tf_node *node, const char *text);
 /* A key that one of the relays of that remote had before. NULL: none. */
 const tf_node_id *tf_node_former_relay(const tf_node *node, const tf_node_id *relay);
 
+typedef struct tf_relay_keys {
+    size_t count;
+    tf_node_id ids[4 * TF_TICKET_RELAYS_MAX + 2]; /* the lists of tf_node_relay_keys, and two single keys */
+} tf_relay_keys;
+
+/* Every key under which this node knows the store of a relay: `relay` itself, then the store's other relays, and the
+ * keys that they have replaced. A key can occur more than once. */
+tf_relay_keys tf_node_relay_keys(const tf_node *node, const tf_node_id *relay);
+
 /* The name that `{self}` stands for towards a relay: the one that it has enrolled this node under, else the ticket's,
  * else the one that was given with the ticket, else the host name. False: the host name is not a valid name. */
 bool tf_node_own_name(const tf_node *node, const tf_node_id *relay, char out[TF_PEER_NAME_MAX + 1]);
