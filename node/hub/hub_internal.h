@@ -45,11 +45,6 @@ struct tf_port {
         bool has_claimed;
         uint64_t rewinds; /* of its sender, at its last claim */
     } pushes;
-    struct { /* hub_send.c */
-        bool is_known;
-        bool exists;
-        tf_node_id id;
-    } former_key;
     struct tf_port_search *search; /* hub_search.c */
     /* Its share of the pending changes */
     tf_list waiting; /* tf_waiter */
@@ -91,6 +86,10 @@ struct tf_hub {
     struct tf_hub_deferral *deferral;
     struct tf_hub_ready *ready;
     struct tf_hub_pushes *pushes;
+    struct { /* hub_send.c */
+        const tf_node_id *ids;
+        size_t count;
+    } former_keys;
     struct { /* hub_table.c */
         tf_slice table;
         uint64_t next; /* 0: no table names the senders */

@@ -52,4 +52,7 @@ void tf_hub_rate_take(tf_port *port, tf_origin *origin, uint64_t bytes);
 /* Buckets are full under the new limits. */
 void tf_hub_rates_changed(tf_port *port);
 
+/* The keys under which this node may have stored its own sends before. They are borrowed. */
+void tf_hub_set_former_keys(tf_hub *hub, const tf_node_id *ids, size_t count);
+
 #endif

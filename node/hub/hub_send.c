@@ -156,41 +156,24 @@ static tf_err answer_by_position(const judged *send, tf_intake_verdict verdict)
     return call->port->binding->refused(call->port, call->promise, &refusal);
 }
 
-/* False: the store has to read the channel's newest message first. */
-static bool learn_former_key(const judged *send)
+void tf_hub_set_former_keys(tf_hub *hub, const tf_node_id *ids, size_t count)
 {
-    const tf_store *store = &send->call->hub->store;
-    const tf_channel *channel = send->call->channel;
-    tf_port *port = send->call->port;
-    tf_stored newest;
-    const tf_store_presence presence =
-        channel->head == 0 ? TF_STORE_GONE : store->table->read(store->ctx, channel->number, channel->head, &newest);
-    if (presence == TF_STORE_HERE && tf_bridge_id_read(newest.client_id).seq != 0) {
-        port->former_key.id = newest.origin;
-        port->former_key.exists = !tf_node_id_eq(&newest.origin, &send->origin->node);
-    }
-    port->former_key.is_known = presence != TF_STORE_LATER;
-    return port->former_key.is_known;
+    hub->former_keys.ids = ids;
+    hub->former_keys.count = count;
 }
 
-/* A pull repeats what it has not confirmed. If this node has got a new key since, that is stored under the former one. */
+/* A pull repeats what it has not confirmed. If this node has got a new key since, that is stored under a former one. */
 static tf_err find_key(const judged *send, tf_store_key *out)
 {
-    const tf_store *store = &send->call->hub->store;
-    const tf_port *port = send->call->port;
+    const tf_hub *hub = send->call->hub;
+    const tf_store *store = &hub->store;
     const uint64_t channel = send->call->channel->number;
-    const tf_err err = store->table->find(store->ctx, channel, &send->origin->node, send->args.client_id, out);
-    const bool is_pulled = port->config.all_rights && tf_bridge_id_read(send->args.client_id).seq != 0;
-    if (err != TF_ERR_CLOSED || !is_pulled) {
-        return err;
+    const bool is_pulled = send->call->port->config.all_rights && tf_bridge_id_read(send->args.client_id).seq != 0;
+    tf_err err = store->table->find(store->ctx, channel, &send->origin->node, send->args.client_id, out);
+    for (size_t i = 0; is_pulled && err == TF_ERR_CLOSED && i < hub->former_keys.count; i++) {
+        err = store->table->find(store->ctx, channel, &hub->former_keys.ids[i], send->args.client_id, out);
     }
-    if (!port->former_key.is_known && !learn_former_key(send)) {
-        return TF_ERR_AGAIN;
-    }
-    if (!port->former_key.exists) {
-        return TF_ERR_CLOSED;
-    }
-    return store->table->find(store->ctx, channel, &port->former_key.id, send->args.client_id, out);
+    return err;
 }
 
 /* -- may it be accepted? ------------------------------------------------------------------------------------------- */

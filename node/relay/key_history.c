@@ -20,34 +20,42 @@ tf_err tf_previous_key_load(tf_identity **out, const char *path, const tf_identi
     return err;
 }
 
+/* Reads up to `most` ids, and closes the file. Returns the number before the first invalid line. */
+static size_t take_ids(FILE *file, tf_node_id *ids, size_t most)
+{
+    line text;
+    size_t count = 0;
+    while (count < most && fread(text, sizeof(text), 1, file) == 1 &&
+           tf_node_id_parse(&ids[count], tf_slice_of(text, TF_NODE_ID_TEXT_LEN)) == TF_OK) {
+        count++;
+    }
+    (void)fclose(file);
+    return count;
+}
+
 /* A missing file leaves the ids as they are. */
 static tf_err read_ids(const char *path, tf_node_id ids[IDS], char why[TF_WHY_MAX])
 {
-    line lines[IDS];
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         return errno == ENOENT ? TF_OK : tf_why(why, "cannot read %s: %s", path, strerror(errno));
     }
-    bool is_valid = fread(lines, sizeof(line), IDS, file) == IDS;
-    (void)fclose(file);
-    for (size_t i = 0; is_valid && i < IDS; i++) {
-        is_valid = tf_node_id_parse(&ids[i], tf_slice_of(lines[i], TF_NODE_ID_TEXT_LEN)) == TF_OK;
-    }
-    return is_valid
+    return take_ids(file, ids, IDS) == IDS
                ? TF_OK
                : tf_why(why,
                         "%s is damaged; it must have the relay's first, previous and current node id, one on each line",
                         path);
 }
 
-static tf_err write_ids(const char *path, const tf_node_id ids[IDS], char why[TF_WHY_MAX])
+static tf_err write_ids(const char *path, const tf_node_id *ids, size_t count, char why[TF_WHY_MAX])
 {
-    line lines[IDS];
-    for (size_t i = 0; i < IDS; i++) {
+    _Static_assert(IDS <= TF_USED_KEYS_MAX, "both files fit");
+    line lines[TF_USED_KEYS_MAX];
+    for (size_t i = 0; i < count; i++) {
         tf_node_id_format(&ids[i], lines[i]);
         lines[i][TF_NODE_ID_TEXT_LEN] = '\n';
     }
-    return tf_secret_file_replace(path, tf_slice_of(lines, sizeof(lines)), why);
+    return tf_secret_file_replace(path, tf_slice_of(lines, count * sizeof(line)), why);
 }
 
 tf_err tf_key_history_copy(const char *from, const char *to, char why[TF_WHY_MAX])
@@ -61,7 +69,7 @@ tf_err tf_key_history_copy(const char *from, const char *to, char why[TF_WHY_MAX
         return TF_OK;
     }
     tf_err err = read_ids(source, ids, why);
-    return err == TF_OK ? write_ids(target, ids, why) : err;
+    return err == TF_OK ? write_ids(target, ids, IDS, why) : err;
 }
 
 tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, const char *data, tf_log *log,
@@ -87,9 +95,42 @@ tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, con
             ids[FIRST] = saved[FIRST];
         }
     }
-    if (previous != NULL && memcmp(ids, saved, sizeof(ids)) != 0 && write_ids(path, ids, cause) != TF_OK) {
+    if (previous != NULL && memcmp(ids, saved, sizeof(ids)) != 0 && write_ids(path, ids, IDS, cause) != TF_OK) {
         TF_LOG(log, TF_LOG_WARN, "key_history_not_saved", NULL, tf_log_str("reason", cause));
     }
     tf_identity_set_history(identity, &previous, &ids[FIRST]);
     return TF_OK;
+}
+
+static void add_used(tf_used_keys *keys, const tf_node_id *id)
+{
+    for (size_t i = 0; i < keys->count; i++) {
+        if (tf_node_id_eq(&keys->ids[i], id)) {
+            return;
+        }
+    }
+    if (keys->count < TF_USED_KEYS_MAX) {
+        keys->ids[keys->count++] = *id;
+    }
+}
+
+tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *store, tf_log *log)
+{
+    char path[TF_PATH_MAX + 16];
+    char cause[TF_WHY_MAX];
+    tf_node_id saved[TF_USED_KEYS_MAX] = {{{0}}};
+    (void)snprintf(path, sizeof(path), "%s.node-ids", store);
+    FILE *file = fopen(path, "re");
+    const size_t count = file != NULL ? take_ids(file, saved, TF_USED_KEYS_MAX) : 0;
+
+    tf_used_keys keys = {0};
+    add_used(&keys, tf_identity_node_id(identity));
+    add_used(&keys, tf_identity_previous_id(identity));
+    for (size_t i = 0; i < count; i++) {
+        add_used(&keys, &saved[i]);
+    }
+    if (memcmp(keys.ids, saved, sizeof(saved)) != 0 && write_ids(path, keys.ids, keys.count, cause) != TF_OK) {
+        TF_LOG(log, TF_LOG_WARN, "key_history_not_saved", NULL, tf_log_str("reason", cause));
+    }
+    return keys;
 }

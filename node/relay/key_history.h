@@ -18,4 +18,16 @@ TF_MUST_CHECK tf_err tf_key_history_load(tf_identity *identity, const char *prev
 /* Copies the file between two directories, if `from` has one and `to` has none. */
 TF_MUST_CHECK tf_err tf_key_history_copy(const char *from, const char *to, char why[TF_WHY_MAX]);
 
+#define TF_USED_KEYS_MAX 4u /* each one costs a pulled message a lookup */
+
+/* The latest keys with which a relay has served its store. The current one is first. */
+typedef struct tf_used_keys {
+    size_t count;
+    tf_node_id ids[TF_USED_KEYS_MAX];
+} tf_used_keys;
+
+/* Reads and updates the list, which is the file STORE.node-ids. Unlike `key-history`, it also covers a key that was
+ * replaced without previous_key, so it grants nothing. A failure to save it is logged. */
+tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *store, tf_log *log);
+
 #endif

@@ -35,6 +35,8 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         tf_err err = tf_node_new_on(out, settings, &env, why);
         if (err == TF_OK && settings->store.directory != NULL && tf_node_store_damage(*out) == NULL) {
             tf_moved_unmark(settings->store.directory, settings->log);
+            store->keys = tf_key_history_note_use(settings->identity, settings->store.directory, settings->log);
+            tf_node_set_former_keys(*out, store->keys.ids + 1, store->keys.count - 1);
         }
         return err;
     }

@@ -4,6 +4,7 @@
 
 #include "node/config/config.h"
 #include "node/front/front.h"
+#include "node/relay/key_history.h"
 #include "node/runtime/node_env.h"
 #include "node/store/postgres/postgres.h"
 #include "node/sys/keyfile.h"
@@ -13,6 +14,7 @@ typedef struct tf_relay_store {
     const tf_node_env *env; /* optional; its store replaces the configured one */
     tf_store shared;        /* zero unless it is open */
     char clock_file[TF_PATH_MAX];
+    tf_used_keys keys;
 } tf_relay_store;
 
 /* Applies --store to the configuration and checks the result. TF_ERR_USAGE. */

@@ -2,6 +2,7 @@
 #include <openssl/ssl.h>
 #include <stdio.h>
 
+#include "node/hub/hub_origin.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_table.h"
 #include "node/mesh/mirror.h"
@@ -242,6 +243,11 @@ const tf_node_id *tf_node_get_id(const tf_node *node)
 const tf_node_id *tf_node_previous_id(const tf_node *node)
 {
     return tf_identity_previous_id(node->config.identity);
+}
+
+void tf_node_set_former_keys(tf_node *node, const tf_node_id *ids, size_t count)
+{
+    tf_hub_set_former_keys(node->hub, ids, count);
 }
 
 const tf_node_id *tf_node_first_id(const tf_node *node)

@@ -10,5 +10,7 @@ const tf_node_id *tf_node_previous_id(const tf_node *node);
 const tf_node_id *tf_node_first_id(const tf_node *node);
 /* True while another relay of a shared store holds that key. */
 bool tf_node_key_is_elsewhere(const tf_node *node);
+/* Lets pulls recognize the messages that they have stored under these keys, which are borrowed. */
+void tf_node_set_former_keys(tf_node *node, const tf_node_id *ids, size_t count);
 
 #endif
