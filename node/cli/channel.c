@@ -29,6 +29,8 @@ typedef struct channel {
     verb verb;
     uint64_t before; /* trim; 0: not said */
     tf_time older_than;
+    bool refills;
+    const char *name; /* the operand after the URI */
     const char *pattern; /* ls, forget-cursor */
     tf_slice cursor;
     tf_node_id owner;
@@ -45,6 +47,8 @@ static bool owner_value(const tf_options *o, void *command)
 
 const tf_option tf_channel_flags[] = {
     {0, "before", "SEQ", "trim: delete messages before SEQ", TF_COUNT(channel, before, 1, INT64_MAX)},
+    {0, "refill", NULL, "delete: have bridges push their messages again, also if the channel is already deleted",
+     TF_FLAG(channel, refills)},
     {0, "older-than", "DURATION", "forget-keys: keep newer deduplication keys (default: forget all)",
      TF_DURATION(channel, older_than)},
     {0, "owner", "NODEID", "forget-cursor: the cursor's owner (default: your own key)", .type = owner_value},
@@ -71,8 +75,7 @@ static json_t *state_report(const tf_channel_state *state)
 /* A report that starts with the name of the command's channel. */
 static json_t *named_report(const channel *c)
 {
-    return TF_REPORT(
-        tf_field_text("channel", c->pattern != NULL ? tf_slice_str(c->pattern) : tf_remote_name(c->cli.channel)));
+    return TF_REPORT(tf_field_str("channel", c->name));
 }
 
 static void put_row(channel *c, json_t *row, const char *header, const char *layout)
@@ -163,7 +166,7 @@ static tf_err ask(channel *c)
     case VERB_GAPS:
         return tf_remote_ask_gaps(c->cli.channel, 1, 0);
     case VERB_DELETE:
-        return tf_remote_ask_delete(c->cli.channel, 0);
+        return c->refills ? tf_peer_ask_refill(c->cli.peer, tf_slice_str(c->name)) : tf_remote_ask_delete(c->cli.channel, 0);
     case VERB_FORGET_KEYS:
         return tf_remote_ask_forget_keys(c->cli.channel, c->older_than / TF_MS, 0);
     case VERB_FORGET_CURSOR:
@@ -258,6 +261,9 @@ static int answered(channel *c, const tf_node_event *event)
         if (c->pattern != NULL && tf_refusal_find(event->code) == TF_REFUSAL_BAD_REQUEST) {
             tf_complain("channel", "a pattern needs a relay of release 0.4; name each channel instead");
         }
+        if (c->refills && tf_refusal_find(event->code) == TF_REFUSAL_BAD_REQUEST) {
+            tf_complain("channel", "--refill needs a relay of release 0.5, and a channel that is not an archive");
+        }
         if (c->cli.json) {
             tf_out_refusal(event);
         }
@@ -351,6 +357,13 @@ static int check(channel *c, tf_options *o)
     if ((c->older_than != 0 && c->verb != VERB_FORGET_KEYS) || (c->has_owner && c->verb != VERB_FORGET_CURSOR)) {
         return tf_usage("channel", "--older-than applies only to forget-keys, and --owner only to forget-cursor");
     }
+    if (c->refills && c->verb != VERB_DELETE) {
+        return tf_usage("channel", "--refill applies only to delete");
+    }
+    c->name = o->operands[2];
+    if (c->refills && !tf_cli_check_channel("channel", c->name)) {
+        return TF_EXIT_USAGE;
+    }
     c->cli.existing_only = c->verb != VERB_CREATE;
     return TF_EXIT_OK;
 }
@@ -364,7 +377,8 @@ int tf_cmd_channel(int argc, char **argv)
     }
     int code = check(&c, &o);
     if (code == TF_EXIT_OK) {
-        code = tf_cli_start(&c.cli, o.operands[1], c.verb == VERB_LS || c.pattern != NULL ? NULL : o.operands[2]);
+        const bool opens_channel = c.verb != VERB_LS && c.pattern == NULL && !c.refills;
+        code = tf_cli_start(&c.cli, o.operands[1], opens_channel ? c.name : NULL);
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_error(&c.cli, ask(&c));

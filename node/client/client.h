@@ -201,6 +201,7 @@ typedef enum tf_ask_kind {
     TF_ASK_FORGET_PATTERN, /* this node's cursors `name` of `pattern` and of its channels */
     TF_ASK_FORGET_KEYS,    /* those older than `from` milliseconds */
     TF_ASK_DELETE,
+    TF_ASK_REFILL, /* of the peer: deletes the channel `name` and the positions of its pushes */
     TF_ASK_LOOKUP, /* what `name` stands for at the peer: `object` of the answer */
     TF_ASK_REFS    /* a page of its c-list of this connection: after `from`, at most `to` (as CHANNELS) */
 } tf_ask_kind;

@@ -49,6 +49,7 @@ static bool is_valid(const tf_ask *ask)
         return tf_cursor_name_is_valid(ask->name);
     case TF_ASK_FORGET_PATTERN:
         return tf_cursor_name_is_valid(ask->name) && tf_pattern_is_valid(ask->pattern);
+    case TF_ASK_REFILL:
     case TF_ASK_LOOKUP:
         return tf_channel_name_is_valid(ask->name);
     }
@@ -84,6 +85,7 @@ static void write_args(tf_writer *w, const tf_ask *ask)
     case TF_ASK_FORGET_PATTERN:
         tf_args_watch_write(w, &(tf_args_watch){.pattern = ask->pattern, .durable = ask->name});
         return;
+    case TF_ASK_REFILL:
     case TF_ASK_LOOKUP:
         tf_args_name_write(w, &(tf_args_name){ask->name});
         return;
@@ -115,6 +117,8 @@ static tf_slice method_of(tf_ask_kind kind)
         return tf_slice_str("forget_keys");
     case TF_ASK_DELETE:
         return tf_slice_str("delete");
+    case TF_ASK_REFILL:
+        return tf_slice_str("refill");
     case TF_ASK_LOOKUP:
         return tf_slice_str("lookup");
     case TF_ASK_REFS:
@@ -125,7 +129,8 @@ static tf_slice method_of(tf_ask_kind kind)
 
 static bool is_of_root(tf_ask_kind kind)
 {
-    return kind == TF_ASK_CHANNELS || kind == TF_ASK_LOOKUP || kind == TF_ASK_REFS || kind == TF_ASK_FORGET_PATTERN;
+    return kind == TF_ASK_CHANNELS || kind == TF_ASK_LOOKUP || kind == TF_ASK_REFS || kind == TF_ASK_FORGET_PATTERN ||
+           kind == TF_ASK_REFILL;
 }
 
 tf_err tf_client_ask(tf_client *client, tf_time now, size_t channel, const tf_ask *ask)
@@ -261,6 +266,7 @@ static bool is_valid_answer(tf_ask_kind kind, tf_slice data)
     case TF_ASK_FORGET_PATTERN:
     case TF_ASK_FORGET_KEYS:
     case TF_ASK_DELETE:
+    case TF_ASK_REFILL:
     case TF_ASK_LOOKUP:
         return true; /* a map, of which nothing is used */
     }

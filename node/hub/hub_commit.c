@@ -410,7 +410,6 @@ static void shared_follow(tf_hub *hub)
         }
         tf_hub_retention_changed(hub, name);
     }
-    tf_hub_pushes_follow(hub);
 }
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
@@ -688,6 +687,7 @@ bool tf_hub_poll_store(tf_hub *hub)
         if (hub->sharing != NULL) {
             shared_follow(hub);
         }
+        tf_hub_pushes_follow(hub);
         if (!wakes_ports) {
             continue;
         }

@@ -12,12 +12,14 @@
 #include "node/hub/port_peer.h"
 
 #define INTAKES_PER_PORT 16384u /* or two for each position: a bridge may open one again before it drops the last */
-#define COMMITS_MAX 3u          /* for one claim; another relay may change the position meanwhile */
+#define COMMITS_MAX 3u          /* for one request; another relay may change the position meanwhile */
 #define CLOCK_SLACK_MS 3600000  /* the hub's reading of the clock can be stale */
 
 struct tf_hub_pushes {
     tf_map newest; /* hash of a position's key -> tf_intake, chained */
     uint64_t rewinds;
+    size_t refill_changes; /* pending deletions of positions */
+    uint64_t refill_failures;
 };
 
 typedef enum intake_state {
@@ -229,20 +231,30 @@ static bool queue_change(tf_intake *intake, const tf_position *position)
     return true;
 }
 
-/* Every pending change needs a channel in memory, but this one need not be stored. False: no memory. */
-static bool store_position(tf_hub *hub, tf_slice name, const tf_position *before, const tf_position *after)
+/* The channel need not be stored. The caller releases it. NULL: no memory. */
+static tf_channel *hold_channel(tf_hub *hub, tf_slice name)
 {
     tf_store_channel stored;
     tf_channel *channel = tf_hub_channel_find(hub, name);
     if (channel == NULL) {
         if (tf_hub_channel_bring(hub, name, &channel) != TF_OK) {
-            return false;
+            return NULL;
         }
         if (tf_hub_find_stored(hub, name, &stored) == TF_OK) {
             tf_channel_load(channel, &stored);
         }
     }
     channel->uses++;
+    return channel;
+}
+
+/* Every pending change needs a channel in memory, but this one need not be stored. False: no memory. */
+static bool store_position(tf_hub *hub, tf_slice name, const tf_position *before, const tf_position *after)
+{
+    tf_channel *channel = hold_channel(hub, name);
+    if (channel == NULL) {
+        return false;
+    }
     tf_intake *intake = make_intake(hub, channel, before);
     tf_hub_channel_release(hub, channel);
     if (intake == NULL) {
@@ -288,6 +300,10 @@ void tf_intake_left(const tf_pending *pending)
     tf_intake *intake = pending->intake;
     if (pending->done && pending->kind == TF_STORE_APPEND) {
         tf_position_advance(&intake->position, pending->mark, pending->timestamp_ms);
+    }
+    if (tf_position_asks_refill(&intake->position)) {
+        intake->hub->pushes->refill_changes--;
+        intake->hub->pushes->refill_failures += !pending->done;
     }
     if (--intake->pending == 0 && intake->is_awaited) {
         tf_hub_wake_waiting(intake->hub);
@@ -519,6 +535,100 @@ tf_err tf_hub_serve_position(const tf_port_call *call, const tf_router_event *ev
     tf_hub_request request = {
         .attempt = attempt_position, .open = {.channel = args.channel, .push = args.claim}, .search = args.search};
     return call->promise == TF_LOCAL_NONE ? TF_OK : tf_hub_request_synced(call, &request);
+}
+
+/* -- refills ------------------------------------------------------------------------------------------------------- */
+
+/* The change names a channel that never exists, because no change may follow the deletion of its own. */
+static void delete_position(void *ctx, const tf_position *position)
+{
+    tf_hub *hub = ctx;
+    const tf_position deleted = {
+        .key = position->key, .target = position->target, .moved_ms = (uint64_t)tf_hub_store_time(hub, hub->wall_ms)};
+    (void)supersede(hub, &position->key);
+    if (store_position(hub, tf_slice_str(TF_PUSH_UNSENT), position, &deleted)) {
+        hub->pushes->refill_changes++;
+    } else {
+        hub->pushes->refill_failures++;
+    }
+}
+
+/* NULL: no room. */
+static tf_pending *delete_channel(const tf_port_call *call, tf_slice name)
+{
+    tf_channel *channel = hold_channel(call->hub, name);
+    if (channel == NULL) {
+        return NULL;
+    }
+    tf_pending *deletion = tf_hub_change(call, TF_STORE_DELETE, channel);
+    tf_hub_channel_release(call->hub, channel);
+    return deletion;
+}
+
+/* The deletion of a channel starts a group, and those of its positions follow in it as far as they fit. */
+static tf_err commit_refill(const tf_port_call *call, tf_hub_request *request)
+{
+    tf_hub *hub = call->hub;
+    const tf_slice name = request->open.channel;
+    tf_pending *deletion = NULL;
+    if (request->refill.channel != 0 && (deletion = delete_channel(call, name)) == NULL) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
+    }
+    request->refill.failures = hub->pushes->refill_failures;
+    tf_positions_visit_target(tf_hub_positions(hub), tf_store_digest(name), delete_position, hub);
+    if (request->refill.failures != hub->pushes->refill_failures) {
+        return TF_ERR_NOMEM; /* the caller asks again in its next session */
+    }
+    request->is_waiting = hub->pushes->refill_changes > 0;
+    if (request->is_waiting && deletion != NULL) {
+        deletion->first.promise = TF_LOCAL_NONE;
+    }
+    if (request->is_waiting || deletion != NULL) {
+        return TF_OK;
+    }
+    return request->commits > 1 ? tf_hub_answer_done(call->port, call->promise)
+                                : tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND);
+}
+
+/* If a part fails, as when another relay has moved a position meanwhile, all is deleted again: that sender may have
+ * stored newer messages by now. */
+static tf_err attempt_refill(const tf_port_call *call, tf_hub_request *request)
+{
+    tf_hub *hub = call->hub;
+    const tf_slice name = request->open.channel;
+    if (!tf_hub_may_by_name(call->port, name, TF_RIGHT_MANAGE)) {
+        return tf_hub_forbid_name(call, name, TF_RIGHT_MANAGE, (tf_slice){NULL, 0});
+    }
+    if (!keeps_position(hub, name)) {
+        return tf_hub_refuse_with(call, (tf_slice){NULL, 0}, TF_REFUSAL_FORBIDDEN,
+                                  tf_slice_str("a mirror, or a store without positions, cannot be refilled"));
+    }
+    if (hub->pushes->refill_changes > 0) {
+        request->is_waiting = true;
+        return TF_OK;
+    }
+    tf_store_channel stored;
+    const uint64_t channel = tf_hub_find_stored(hub, name, &stored) == TF_OK ? stored.number : 0;
+    const bool is_deleted = channel == 0 || channel != request->refill.channel;
+    if (request->commits > 0 && is_deleted && request->refill.failures == hub->pushes->refill_failures) {
+        return tf_hub_answer_done(call->port, call->promise);
+    }
+    if (request->commits++ == COMMITS_MAX) {
+        return tf_hub_refuse_call(call, tf_hub_commit_failure(hub));
+    }
+    request->refill.channel = channel;
+    return commit_refill(call, request);
+}
+
+tf_err tf_hub_serve_refill(const tf_port_call *call, const tf_router_event *event)
+{
+    tf_args_name args;
+    if (tf_args_name_read(event->args, &args) != TF_OK || event->ref_count != 0 ||
+        !tf_channel_name_is_valid(args.name) || tf_name_is_internal(args.name) || tf_name_is_archive(args.name)) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    tf_hub_request request = {.attempt = attempt_refill, .open.channel = args.name};
+    return tf_hub_request_synced(call, &request);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */

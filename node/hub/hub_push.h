@@ -21,13 +21,14 @@ bool tf_hub_has_older_relays(const tf_hub *hub);
 bool tf_hub_pushes_init(tf_hub *hub);
 void tf_hub_pushes_free(tf_hub *hub);
 void tf_hub_pushes_clear(tf_port *port);
-/* Ends the sessions of senders whose positions a shared store has taken back, so that they check them. */
+/* Ends the sessions of senders whose positions have gone back, so that they check them. */
 void tf_hub_pushes_follow(tf_hub *hub);
 /* NULL: the store keeps none. */
 const tf_positions *tf_hub_positions(const tf_hub *hub);
 tf_sender tf_hub_sender(const tf_hub *hub, const tf_node_id *key);
 
 TF_MUST_CHECK tf_err tf_hub_serve_position(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_serve_refill(const tf_port_call *call, const tf_router_event *event);
 /* Continues the attempt of an `open` with a claim, for a stored channel. */
 TF_MUST_CHECK tf_err tf_hub_push_open(const tf_port_call *call, tf_hub_request *request, tf_channel *channel);
 

@@ -21,8 +21,12 @@ typedef struct tf_hub_request {
     tf_args_channels listing;
     tf_args_watch watch;
     tf_push_search search;
+    struct {
+        uint64_t channel;  /* the number of the one that it has asked to delete; 0: there was none */
+        uint64_t failures; /* of all refills before that */
+    } refill;
     bool has_begun;   /* a search; a claim: it has asked for its channel's creation */
-    unsigned commits; /* a watch or a claim: how many it has asked for */
+    unsigned commits; /* a watch, claim or refill: how many it has asked for */
 } tf_hub_request;
 
 /* call->channel may be NULL. */

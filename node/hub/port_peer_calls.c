@@ -50,6 +50,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
                    {METHOD("channels"), tf_hub_serve_channels},
                    {METHOD("bridges"), serve_bridges},
                    {METHOD("position"), tf_hub_serve_position},
+                   {METHOD("refill"), tf_hub_serve_refill},
                    {METHOD("ready"), tf_hub_serve_ready},
                    {METHOD("refs"), tf_hub_serve_refs}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {

@@ -272,6 +272,11 @@ tf_err tf_peer_ask_forget_pattern(tf_peer *peer, tf_slice pattern, tf_slice name
     return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &question);
 }
 
+tf_err tf_peer_ask_refill(tf_peer *peer, tf_slice channel)
+{
+    return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &(tf_ask){.kind = TF_ASK_REFILL, .name = channel});
+}
+
 tf_err tf_peer_lookup(tf_peer *peer, tf_slice name, uint64_t cookie)
 {
     if (peer == NULL || !tf_slice_is_valid(name)) {

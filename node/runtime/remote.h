@@ -26,6 +26,8 @@ TF_MUST_CHECK tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_o
 
 /* Deletes this node's cursors of that name, of the pattern and of its channels. The answer is TF_ASKED_FORGET. */
 TF_MUST_CHECK tf_err tf_peer_ask_forget_pattern(tf_peer *peer, tf_slice pattern, tf_slice name);
+/* Deletes a channel, if it exists, and has its pushes start again. The answer is TF_ASKED_DELETE. */
+TF_MUST_CHECK tf_err tf_peer_ask_refill(tf_peer *peer, tf_slice channel);
 
 /* False: invalid arguments. */
 bool tf_subscribe_convert(tf_start start, uint64_t value, tf_slice durable, tf_subscribe *out);

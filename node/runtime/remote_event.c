@@ -41,6 +41,7 @@ static tf_asked asked_of(tf_ask_kind kind)
                                      [TF_ASK_FORGET] = TF_ASKED_FORGET,
                                      [TF_ASK_REFS] = TF_ASKED_REFS,
                                      [TF_ASK_DELETE] = TF_ASKED_DELETE,
+                                     [TF_ASK_REFILL] = TF_ASKED_DELETE,
                                      [TF_ASK_FORGET_PATTERN] = TF_ASKED_FORGET,
                                      [TF_ASK_FORGET_KEYS] = TF_ASKED_FORGET_KEYS};
     return asked[kind];

@@ -45,6 +45,12 @@ tf_slice tf_sender_bytes(const tf_sender *sender);
 TF_MUST_CHECK bool tf_sender_set(tf_sender *sender, tf_slice bytes);
 bool tf_position_key_eq(const tf_position_key *a, const tf_position_key *b);
 
+/* A deletion that keeps the target makes the sender start again. Any other only drops an unused position. */
+static inline bool tf_position_asks_refill(const tf_position *position)
+{
+    return position->generation == 0 && position->target != 0;
+}
+
 /* Takes a message. The seqs that it passes over count as expired, because a sender announces all other losses. */
 void tf_position_advance(tf_position *position, tf_bridge_mark message, int64_t now_ms);
 /* Changes whenever the position does. 0: there is no position. positions.sql has the same formula. */

@@ -106,6 +106,18 @@ const tf_position *tf_positions_next(const tf_positions *positions, const tf_sen
     return at != &a->entries.head ? &TF_CONTAINER(at, entry, in_account)->position : NULL;
 }
 
+void tf_positions_visit_target(const tf_positions *positions, uint64_t target,
+                               void (*visit)(void *ctx, const tf_position *position), void *ctx)
+{
+    tf_chain *at = NULL;
+    for (walk w = {0}; (at = step(&positions->by_key, &w)) != NULL;) {
+        const tf_position *position = &TF_CONTAINER(at, entry, same_hash)->position;
+        if (position->target == target) {
+            visit(ctx, position);
+        }
+    }
+}
+
 uint64_t tf_positions_count(const tf_positions *positions, const tf_sender *sender, uint64_t target)
 {
     uint64_t count = 0;
@@ -196,6 +208,10 @@ tf_err tf_positions_put(tf_positions *positions, const tf_position *position)
         count_target(positions, position, 1);
         set(positions, e, position);
     } else if (e != NULL) {
+        if (tf_position_asks_refill(position)) {
+            e->account->totals.rewinds++;
+            positions->totals.rewinds++;
+        }
         count_target(positions, &e->position, -1);
         tf_chain_remove(&positions->by_key, hash_key(positions, &position->key), &e->same_hash);
         tf_list_remove(&e->in_account);

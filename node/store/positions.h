@@ -14,7 +14,7 @@ typedef struct tf_push_totals {
     uint64_t conflicts;
     int64_t conflict_ms; /* of the last one; 0: there was none */
     int64_t lost_ms;     /* likewise for a loss */
-    uint64_t rewinds;    /* positions that a shared store has lost or taken back since it was opened */
+    uint64_t rewinds;    /* positions that were lost, taken back or deleted for a refill since the store was opened */
 } tf_push_totals;
 
 typedef struct tf_positions {
@@ -40,6 +40,9 @@ TF_MUST_CHECK tf_err tf_positions_count_rewinds(tf_positions *positions, const t
 tf_position tf_positions_get(const tf_positions *positions, const tf_position_key *key);
 /* Iterates over the positions of a sender, starting with NULL. */
 const tf_position *tf_positions_next(const tf_positions *positions, const tf_sender *sender, const tf_position *after);
+/* Takes time in proportion to all positions. `visit` must not change them. */
+void tf_positions_visit_target(const tf_positions *positions, uint64_t target,
+                               void (*visit)(void *ctx, const tf_position *position), void *ctx);
 uint64_t tf_positions_count(const tf_positions *positions, const tf_sender *sender, uint64_t target);
 tf_push_totals tf_positions_totals(const tf_positions *positions, const tf_sender *sender);
 
