@@ -14,6 +14,12 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
     return tf_postgres_check_url(url, why);
 }
 
+tf_err tf_postgres_detect_restore(const tf_store *store, const char *path, char why[TF_WHY_MAX])
+{
+    (void)store, (void)path;
+    return tf_postgres_check_url("", why);
+}
+
 void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory)
 {
     (void)store, (void)key, (void)directory;

@@ -7,6 +7,8 @@
 #include "node/store/postgres/schema_text.h"
 
 #define SCHEMA_LOCK "32782417525894244" /* "twofold" */
+#define BEGIN_EXCLUSIVE \
+    "BEGIN; SET LOCAL lock_timeout = '60s'; " TF_PG_DURABLE_SQL "; SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")"
 #define BEGIN_ADDITION                                                                                                 \
     "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '5s'; "                                       \
     "SET LOCAL synchronous_commit = local; SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")"
@@ -168,17 +170,38 @@ tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why
         return tf_why(why, "the server is older than PostgreSQL 14");
     }
     err = run_script(*conn, TF_PG_SESSION_SQL, why);
-    err = err == TF_OK ? run_script(*conn,
-                                    "BEGIN; SET LOCAL lock_timeout = '60s'; " TF_PG_DURABLE_SQL "; "
-                                    "SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")",
-                                    why)
-                       : err;
+    err = err == TF_OK ? run_script(*conn, BEGIN_EXCLUSIVE, why) : err;
     err = err == TF_OK ? create_if_missing(*conn, why) : err;
     err = err == TF_OK ? read_schema(*conn, out, why) : err;
     err = err == TF_OK ? run_script(*conn, "COMMIT", why) : err;
     if (err == TF_OK) {
         improve_schema(*conn);
     }
+    return err;
+}
+
+tf_err tf_pg_renew_if_missing(const char *url, const tf_pg_commit *commit, uint64_t *channels, char why[TF_WHY_MAX])
+{
+    PGconn *conn = tf_pg_connect(url, why);
+    if (conn == NULL) {
+        return TF_ERR_IO;
+    }
+    PGresult *result = NULL;
+    tf_pg_args args = {0};
+    tf_pg_args_begin(&args, "iiiii");
+    tf_pg_put(&args, commit->channel);
+    tf_pg_put(&args, commit->epoch);
+    tf_pg_put(&args, commit->head);
+    tf_pg_put(&args, commit->head_ms);
+    tf_pg_put(&args, commit->seen_ms);
+    tf_err err = run_script(conn, TF_PG_SESSION_SQL, why);
+    err = err == TF_OK ? run_script(conn, BEGIN_EXCLUSIVE, why) : err;
+    err = err == TF_OK ? tf_pg_run(conn, (const char *)restore_sql, &args, &result, why) : err;
+    err = err == TF_OK ? run_script(conn, "COMMIT", why) : err;
+    *channels = tf_pg_scalar(result);
+    PQclear(result);
+    tf_pg_args_clear(&args);
+    PQfinish(conn);
     return err;
 }
 

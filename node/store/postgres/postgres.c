@@ -318,6 +318,26 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
     return TF_OK;
 }
 
+tf_err tf_postgres_detect_restore(const tf_store *store, const char *path, char why[TF_WHY_MAX])
+{
+    tf_pg_session *s = store->ctx;
+    const tf_pg_commit *seen = &s->commit_file.saved;
+    uint64_t channels = 0;
+    tf_pg_commit_file_open(&s->commit_file, path, &s->schema, s->log);
+    if (seen->channel != 0 && tf_pg_renew_if_missing(s->dial.url, seen, &channels, why) != TF_OK) {
+        return TF_ERR_IO;
+    }
+    if (channels > 0) {
+        TF_LOG(s->log, TF_LOG_ERROR, "commits_lost", NULL, tf_log_uint("channels", channels),
+               tf_log_str("reason", "the database has gone back, as after a restore; all channels start a new epoch"));
+    }
+    const uint64_t ticket = start_sync(s); /* for the new epochs, which another relay may have set too */
+    while (s->phase == TF_PG_UP && s->syncs_done < ticket) {
+        tf_pg_session_work(s, -1);
+    }
+    return TF_OK;
+}
+
 void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory)
 {
     tf_pg_session *s = store->ctx;

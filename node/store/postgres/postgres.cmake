@@ -12,8 +12,9 @@ endif()
 tf_embed(schema schema_sql ${CMAKE_CURRENT_LIST_DIR}/schema.sql)
 tf_embed(positions positions_sql ${CMAKE_CURRENT_LIST_DIR}/positions.sql)
 tf_embed(cursors cursors_sql ${CMAKE_CURRENT_LIST_DIR}/cursors.sql)
+tf_embed(restore restore_sql ${CMAKE_CURRENT_LIST_DIR}/restore.sql)
 file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h
-     CONTENT "${schema}${positions}${cursors}")
+     CONTENT "${schema}${positions}${cursors}${restore}")
 tf_library(tf_postgres
     SOURCES
         store/postgres/connect.c
@@ -21,6 +22,7 @@ tf_library(tf_postgres
         store/postgres/group.c
         store/postgres/health.c
         store/postgres/key_lock.c
+        store/postgres/last_commit.c
         store/postgres/link.c
         store/postgres/postgres.c
         store/postgres/reads.c

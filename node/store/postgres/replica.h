@@ -29,6 +29,7 @@ typedef struct tf_pg_replica {
     int64_t clock_ms;         /* of the database at the last changes, */
     tf_time clock_at;         /* and when they arrived */
     int64_t latest_ms;        /* of that clock and of the timestamps of tables */
+    tf_pg_commit last_commit; /* that has created a channel, appended to it or set its epoch */
     bool has_garbage;
 } tf_pg_replica;
 

@@ -249,6 +249,7 @@ static bool take_changes(tf_pg_session *s)
         (void)tf_why_failed(err, "PostgreSQL: cannot update the list of channels", s->problem);
         return false;
     }
+    tf_pg_commit_file_save(&s->commit_file, &s->replica.last_commit);
     if (s->phase == TF_PG_RESUMING) {
         resumed(s);
     } else {
@@ -421,6 +422,7 @@ void tf_pg_session_stop(tf_pg_session *s)
     tf_pg_link_close(&s->writer);
     tf_pg_link_close(&s->reader);
     tf_pg_reads_clear(&s->reads);
+    tf_pg_commit_file_close(&s->commit_file);
     tf_pg_replica_clear(&s->replica);
     tf_pg_args_clear(&s->args);
     free(s->dial.url);

@@ -7,6 +7,7 @@
 
 #include <pthread.h>
 
+#include "node/store/postgres/last_commit.h"
 #include "node/store/postgres/reads.h"
 #include "node/store/postgres/replica.h"
 #include "node/store/postgres/upkeep.h"
@@ -45,6 +46,7 @@ typedef struct tf_pg_session {
     tf_pg_upkeep upkeep;
     tf_pg_health health;
     tf_pg_key_lock key;
+    tf_pg_commit_file commit_file;
     tf_store_group *group;
     uint64_t batch;
     bool is_committing; /* the writer's job holds the group */
