@@ -32,7 +32,8 @@ void tf_end_confirm(const tf_end *end, uint64_t seq);
 
 /* Of a target: sends a message of the source, with its seq as the cookie. drop_at: see tf_send. TF_ERR_AGAIN: an answer
  * must be popped first. */
-TF_MUST_CHECK tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source, tf_time drop_at);
+TF_MUST_CHECK tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source,
+                                 tf_time drop_at);
 /* No further send leaves. No-op if it is closed. */
 void tf_end_halt(const tf_end *end);
 /* The seq of the oldest unanswered send. False: there is none. */

@@ -96,7 +96,8 @@ static void limit_to_time(const cat *c, source *s, tf_items items)
 {
     tf_activity activity;
     tf_slice bytes;
-    while (c->to.start == TF_START_TIME && tf_items_next(&items, &bytes) && tf_activity_read(bytes, &activity) == TF_OK) {
+    while (c->to.start == TF_START_TIME && tf_items_next(&items, &bytes) &&
+           tf_activity_read(bytes, &activity) == TF_OK) {
         if (activity.timestamp_ms > c->to.value) {
             s->last = activity.seq - 1;
             return;

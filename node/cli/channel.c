@@ -30,7 +30,7 @@ typedef struct channel {
     uint64_t before; /* trim; 0: not said */
     tf_time older_than;
     bool refills;
-    const char *name; /* the operand after the URI */
+    const char *name;    /* the operand after the URI */
     const char *pattern; /* ls, forget-cursor */
     tf_slice cursor;
     tf_node_id owner;
@@ -166,7 +166,8 @@ static tf_err ask(channel *c)
     case VERB_GAPS:
         return tf_remote_ask_gaps(c->cli.channel, 1, 0);
     case VERB_DELETE:
-        return c->refills ? tf_peer_ask_refill(c->cli.peer, tf_slice_str(c->name)) : tf_remote_ask_delete(c->cli.channel, 0);
+        return c->refills ? tf_peer_ask_refill(c->cli.peer, tf_slice_str(c->name))
+                          : tf_remote_ask_delete(c->cli.channel, 0);
     case VERB_FORGET_KEYS:
         return tf_remote_ask_forget_keys(c->cli.channel, c->older_than / TF_MS, 0);
     case VERB_FORGET_CURSOR:

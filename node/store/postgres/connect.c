@@ -7,7 +7,7 @@
 #include "node/store/postgres/schema_text.h"
 
 #define SCHEMA_LOCK "32782417525894244" /* "twofold" */
-#define BEGIN_EXCLUSIVE \
+#define BEGIN_EXCLUSIVE                                                                                                \
     "BEGIN; SET LOCAL lock_timeout = '60s'; " TF_PG_DURABLE_SQL "; SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")"
 #define BEGIN_ADDITION                                                                                                 \
     "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '5s'; "                                       \

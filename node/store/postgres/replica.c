@@ -151,7 +151,8 @@ static void keep_newest(const tf_pg_replica *replica, const change *c, tf_pg_com
     const tf_catalog_channel *known = tf_catalog_by_number(&replica->catalog, state->number);
     const bool is_news = known == NULL || known->state.head != state->head || known->state.epoch != state->epoch;
     if (is_news && (uint64_t)state->timestamp_ms >= newest->head_ms) {
-        *newest = (tf_pg_commit){state->number, state->epoch, state->head, (uint64_t)state->timestamp_ms, newest->seen_ms};
+        *newest =
+            (tf_pg_commit){state->number, state->epoch, state->head, (uint64_t)state->timestamp_ms, newest->seen_ms};
     }
 }
 
