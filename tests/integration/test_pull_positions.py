@@ -61,6 +61,18 @@ def test_vehicle_with_a_new_key_stores_no_command_again(world):
     car.configure(ticket=fleet.first.ticket("car2")).start().expect("unlock", "reboot", "wash")
 
 
+def test_commands_of_several_former_keys_are_recognized_behind_a_local_message(world):
+    fleet = fleet_life.Fleet(world)
+    car = fetch_two(fleet, "all", rules=EVERYBODY).start()
+    expected = ["unlock", "reboot"]
+    for name in "car2", "car3":
+        world.pub(car.uri, "cmd", "local").succeeds()
+        os.unlink(world.path(car.stop().data + "/key"))
+        fleet.send("all", name)
+        expected += ["local", name]
+        car.configure(ticket=fleet.first.ticket(name)).start().expect(*expected)
+
+
 def test_another_target_has_its_own_position(world):
     fleet = fleet_life.Fleet(world)
     car = fleet.vehicle("car1", rules="pull = cmd/{self} other\n").start()

@@ -237,6 +237,50 @@ def test_bridge_converts_expiry_between_clocks(world, database):
             assert all(55 < target.minutes_left(message) < 61 for message in messages), (count, messages)
 
 
+def test_push_corrects_the_time_of_a_clock_that_was_not_set(world):
+    car, depot = pair(world, None)
+    times = []
+
+    def publish():
+        before = time.time()
+        car.pub("up", "early")
+        times.append((before - 3, time.time() + 3))  # clocks that differ by less count as equal
+
+    def check():
+        messages = depot.take("up", len(times))
+        assert all(low < m["source_time"] / 1000 < high for m, (low, high) in zip(messages, times)), (times, messages)
+        return [m["fingerprint"] for m in messages]
+
+    depot.stop()
+    car.restart(TO_1970)
+    publish()
+    car.set_clock(0)
+    publish()
+    depot.start()
+    check()
+    car.restart(TO_1970)  # now only the depot knows the time
+    publish()
+    fingerprints = check()
+    car.set_clock(0)
+    depot.run("channel delete", "up", "--refill").ends(lib.OK)
+    assert check() == fingerprints
+
+
+def test_cat_stops_at_a_time(world):
+    relay = Host(world, "relay")
+    for days in 3, 2, 1:
+        relay.set_clock(-days * DAY)
+        for channel in "a", "b":
+            relay.pub(channel, f"{channel}{days}")
+    relay.set_clock(0)
+    seconds, ms = divmod(relay.take("a", 2)[1]["timestamp"], 1000)
+    second = time.strftime(f"%Y-%m-%dT%H:%M:%S.{ms:03}Z", time.gmtime(seconds))
+    for arguments, bodies in ((["a", "--to", second], "a3 a2"), (["*", "--from", "60h", "--to", "36h"], "a2 b2"),
+                              (["a", "--to", "2020-01-01"], ""), (["a", "--from", "2", "--to", "2200-01-01"], "a2 a1")):
+        assert relay.run("cat", *arguments).ends(lib.OK)[0].decode().split() == bodies.split(), arguments
+    assert "later" in relay.run("cat", "a", "--from", "1h", "--to", "2h").ends(lib.USAGE)[1]
+
+
 def test_push_asks_the_depot_before_it_trusts_a_long_time_off(world):
     car, depot = pair(world, None)
     depot.stop()
