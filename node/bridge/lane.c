@@ -491,6 +491,7 @@ static void confirm_prefix(tf_lane *lane)
     if (lane->push != NULL) {
         tf_push_advanced(lane->push, lane->progress.done);
     } else {
+        tf_pull_start_confirmed(&lane->began, lane->lanes, lane->progress.done);
         tf_end_confirm(&lane->from, lane->progress.done - 1);
     }
 }
@@ -524,6 +525,7 @@ static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice 
     }
     if (is_code(cause, "expired")) {
         counts->expired += end - first;
+        lane->began.expired_end = end;
         return;
     }
     counts->lost += end - first;

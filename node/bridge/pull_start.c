@@ -4,7 +4,7 @@
 #include "node/hub/pattern_cursor.h"
 #include "node/runtime/local_hub.h"
 
-typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH } note_kind; /* part of the stored keys */
+typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH, EXPIRED } note_kind; /* part of the stored keys */
 
 int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule)
 {
@@ -27,6 +27,7 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
         store->table->channel_find(store->ctx, tf_slice_str(target), &local) != TF_OK || local.head == 0;
     *start = (tf_pull_start){.key = tf_peer_note_key(lanes, FIRST_POSITION, source, target),
                              .refetch_key = tf_peer_note_key(lanes, REFETCH, source, target),
+                             .expired_key = tf_peer_note_key(lanes, EXPIRED, source, target),
                              .is_target_empty = is_empty,
                              .is_wanted = is_empty || lanes->config->starts_new};
 }
@@ -53,7 +54,15 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
     if (has_begun && is_refetch(start, &began, subscribed)) {
         tf_hub_note_add(hub, start->refetch_key, began);
     }
-    *start = (tf_pull_start){.key = start->key, .refetch_key = start->refetch_key};
+    *start = (tf_pull_start){.key = start->key,
+                             .refetch_key = start->refetch_key,
+                             .expired_key = start->expired_key,
+                             .epoch = subscribed->epoch};
+    tf_store_cursor expired;
+    if (tf_hub_note_find(hub, start->expired_key, &expired) && expired.epoch != subscribed->epoch) {
+        start->passed_epoch = expired.epoch;
+        start->passed_end = (uint64_t)expired.moved_ms;
+    }
     if (has_begun && !tf_hub_note_find(hub, start->refetch_key, &refetch)) {
         start->seq = began.next;
         start->time_ms = began.moved_ms;
@@ -63,10 +72,33 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
     }
 }
 
+/* A message that a wrong clock made expire is alive again in a backup, and must not follow newer ones. The note has the
+ * seq in `moved_ms`, because its `next` may only rise. */
+void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done)
+{
+    if (start->expired_end == 0 || done < start->expired_end || done >= TF_STORE_SEQ_END) {
+        return;
+    }
+    tf_hub *hub = tf_local_hub_enter(lanes->node);
+    tf_store_cursor before;
+    const uint64_t version = tf_hub_note_find(hub, start->expired_key, &before) ? before.next + 1 : 1;
+    tf_hub_note_raise(hub, start->expired_key,
+                      (tf_store_cursor){.epoch = start->epoch, .next = version, .moved_ms = (int64_t)done});
+    start->expired_end = 0;
+}
+
+static bool is_of_epoch(const tf_node_event *message, uint64_t epoch)
+{
+    uint8_t id[TF_ACTIVITY_ID_MAX];
+    return tf_slice_eq(message->id, tf_slice_of(id, tf_stored_id(epoch, message->seq, id)));
+}
+
 /* A restored source uses its seqs again. In a later epoch, the id shows such a message even if the clock is wrong. */
 bool tf_pull_start_excludes(const tf_pull_start *start, const tf_node_event *message)
 {
-    uint8_t id[TF_ACTIVITY_ID_MAX];
+    if (message->expires_ms != 0 && message->seq < start->passed_end && is_of_epoch(message, start->passed_epoch)) {
+        return true;
+    }
     return message->seq < start->seq && message->timestamp_ms <= start->time_ms &&
-           !tf_slice_eq(message->id, tf_slice_of(id, tf_stored_id(start->later_epoch, message->seq, id)));
+           !is_of_epoch(message, start->later_epoch);
 }

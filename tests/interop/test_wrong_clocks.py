@@ -1,5 +1,6 @@
 """Sessions, tickets, leases, times and expiry under clocks that start wrong or step, on both durable stores."""
 import contextlib
+import shutil
 import time
 
 from mqtt import bridged, clients
@@ -264,6 +265,26 @@ def test_push_corrects_the_time_of_a_clock_that_was_not_set(world):
     car.set_clock(0)
     depot.run("channel delete", "up", "--refill").ends(lib.OK)
     assert check() == fingerprints
+
+
+def test_command_that_a_wrong_clock_expired_stays_away_after_a_restore(world):
+    car, depot = pair(world, None)
+    car.stop()
+    depot.pub("cmd", "unlock", "1h")
+    depot.pub("cmd", "lock")
+    depot.admin.command("backup", world.path("backup")).ends(lib.OK)
+    depot.restart(3 * HOUR)
+    depot.elapse(HOUR // 2)  # it has stopped doubting its clock
+    car.start()
+    assert car.first_alive("cmd") == "lock"
+    depot.stop()
+    shutil.rmtree(world.path("depot/store"))
+    depot.admin.command("restore", world.path("backup")).ends(lib.OK)
+    depot.set_clock(-HOUR // 2)
+    depot.start()
+    assert depot.first_alive("cmd") == "unlock"
+    depot.pub("cmd", "wash", "1h")
+    assert [m["body"] for m in car.take("cmd", 2)] == ["lock", "wash"]
 
 
 def test_cat_stops_at_a_time(world):
