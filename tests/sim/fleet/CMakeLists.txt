@@ -1,7 +1,9 @@
 tf_program(sim_fleet
     SOURCES
         audit.c
+        billing.c
         card.c
+        database.c
         files.c
         findings.c
         fleet.c
@@ -33,6 +35,8 @@ if(quick) # one relay and two, with most kinds of incident between them
 endif()
 tf_test(sim_fleet sim 1800 ${seeds})
 tf_sim_case(sim_fleet_replays sim_fleet --seeds 2746 --shift 2 --twice)
+tf_sim_case(sim_fleet_restore_revives_no_skipped_command sim_fleet --seeds 31 --shift 3)
+tf_sim_case(sim_fleet_backend_survives_a_restore_of_a_shared_store sim_fleet --seeds 26 --shift 2)
 tf_long_sim_case(sim_fleet_refused_clone_waits_cheaply sim_fleet --seeds 33 --shift 3)
 tf_sim_case(sim_fleet_first_messages_have_the_senders_name sim_fleet --seeds 530 --shift 0)
 tf_sim_case(sim_fleet_delayed_hello_is_no_conflict sim_fleet --seeds 355 --shift 0)

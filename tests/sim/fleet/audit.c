@@ -115,6 +115,7 @@ static void on_stored(void *ctx, const tf_event *event)
         check_on_vehicle(r, m);
     } else {
         check_at_depot(r, m, event);
+        billing_check_row(f->billing, event, number);
     }
 }
 
@@ -289,6 +290,7 @@ void audit(fleet *f)
     newer after[NAMES_MAX][CHANNEL_COUNT] = {0};
     world_log("== the operator audits");
     f->audits++;
+    billing_catch_up(f->billing);
     read_store(f, &f->depots[f->audits % f->depot_count].shell, NULL);
     for (EACH_VEHICLE(v, f)) {
         read_store(f, &v->shell, v);

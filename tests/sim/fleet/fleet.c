@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "tests/sim/fleet/database.h"
+
 #define DEPOT_ADDRESS 0xc0000201u           /* 192.0.2.1, as in the manual */
 #define BROKER_ADDRESS 0xc0000264u          /* 192.0.2.100 */
 #define SMALL_DISK (UINT64_C(4096) * KIB)   /* the least that the manual allows */
@@ -152,14 +154,19 @@ static uint64_t card_capacity(circumstances setup)
     return HAS(setup, SMALL_CARDS) ? SMALL_DISK : LARGE_DISK;
 }
 
-static uint64_t database_capacity(const plan *p)
+static bool is_planned(const plan *p, circumstance kind)
 {
     for (unsigned i = 0; i < p->shift_count; i++) {
-        if (HAS(p->shifts[i].incidents, LONG_OUTAGE)) {
-            return SMALL_DATABASE + QUEUED_BACKLOG;
+        if (HAS(p->shifts[i].incidents, kind)) {
+            return true;
         }
     }
-    return SMALL_DATABASE;
+    return false;
+}
+
+static uint64_t database_capacity(const plan *p)
+{
+    return is_planned(p, LONG_OUTAGE) ? SMALL_DATABASE + QUEUED_BACKLOG : SMALL_DATABASE;
 }
 
 vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
@@ -245,6 +252,12 @@ fleet *fleet_new(const plan *p)
     if (HAS(p->setup, TWO_RELAYS)) {
         add_depot(f, broker);
     }
+    if (is_planned(p, RESTORE)) {
+        f->billing = billing_new(f);
+    }
+    if (is_planned(p, RESTORE) && HAS(p->setup, TWO_RELAYS)) {
+        database_begin_journal(f->depots[0].machine.config.database);
+    }
     return f;
 }
 
@@ -264,6 +277,8 @@ uint64_t fleet_free(fleet *f)
     }
     device_clear(&f->broker);
     const uint64_t trace = world_end();
+    database_end_journal();
+    billing_free(f->billing);
     free(f->ledger.messages);
     free(f->vehicles);
     free(f);

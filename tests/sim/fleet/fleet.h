@@ -16,6 +16,7 @@
 #define MQTT_AGE (7 * DAY)                    /* the default max_age of channels that MQTT publishes to */
 #define PROMPT (3 * TF_SECOND)                /* a message's delay on fast links, including a failover between routes */
 
+typedef struct billing billing;
 typedef struct fleet fleet;
 typedef struct vehicle vehicle;
 
@@ -89,6 +90,7 @@ struct fleet {
     unsigned depot_count;
     process cloud;
     device broker;
+    billing *billing;  /* NULL in a life without a restore */
     vehicle *vehicles; /* VEHICLES_MAX */
     unsigned vehicle_count;
     unsigned stores;
@@ -188,6 +190,17 @@ void retained_take(const fleet *f, values *into, const tf_mqtt_packet *publish, 
 /* A store that had the name's values is gone, so each of its topics may be wrong until it is next published. */
 void retained_write_off(fleet *f, unsigned name, direction way);
 void retained_check(fleet *f);
+
+/* billing.c: a backend with a table by fingerprint. The last four accept NULL. */
+billing *billing_new(fleet *f);
+void billing_start(billing *b);
+void billing_stop(billing *b);
+/* Runs it, and the world, until nothing more arrives. */
+void billing_catch_up(billing *b);
+/* For a message that the depot has. */
+void billing_check_row(const billing *b, const tf_event *event, uint32_t number);
+/* After the world has ended. */
+void billing_free(billing *b);
 
 /* room.c: the other program on SHARED_CARDS, and the checks of what the relay beside it accepts */
 void room_tick(fleet *f);

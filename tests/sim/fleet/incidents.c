@@ -1,4 +1,5 @@
 /* Carries out the incidents of a plan. */
+#include "tests/sim/fleet/database.h"
 #include "tests/sim/fleet/fleet.h"
 
 #define DAY_MS ((int64_t)(DAY / TF_MS))
@@ -73,14 +74,36 @@ static void roll_back(fleet *f)
     reset_session(&v->agent);
 }
 
+static void back_up(fleet *f)
+{
+    if (HAS(f->plan->setup, TWO_RELAYS)) {
+        database_back_up();
+    } else {
+        machine_save(&f->depots[0].machine, image());
+    }
+    billing_start(f->billing);
+}
+
+static void restore_store(fleet *f)
+{
+    if (!HAS(f->plan->setup, TWO_RELAYS)) {
+        machine_restore(&f->depots[0].machine, image());
+        return;
+    }
+    for (EACH_DEPOT(d, f)) {
+        machine_restart(&d->machine, DISK_KILL, (1 + world_draw(5)) * TF_SECOND);
+    }
+    database_restore();
+}
+
 static void restore(fleet *f)
 {
-    depot *d = &f->depots[0];
+    const device *backend = &f->depots[0].backend;
     const tf_time backup_at = f->shift.began_at + f->shift.plan->details[RESTORE].from;
-    machine_restore(&d->machine, image());
+    restore_store(f);
     for (uint32_t number = f->shift.first_message; number <= f->ledger.last; number++) {
         message *m = &f->ledger.messages[number];
-        const tf_time seen_at = streams[m->stream].direction == DOWN ? m->acked_at : d->backend.arrivals[number];
+        const tf_time seen_at = streams[m->stream].direction == DOWN ? m->acked_at : backend->arrivals[number];
         m->is_before_restore = seen_at == 0 || seen_at >= backup_at;
         m->is_written_off |= m->is_before_restore && streams[m->stream].direction == DOWN;
     }
@@ -93,8 +116,10 @@ static void restore(fleet *f)
             retained_write_off(f, v->name, UP);
         }
     }
-    reset_session(&d->backend);
-    reset_session(&d->guest);
+    for (EACH_DEPOT(d, f)) {
+        reset_session(&d->backend);
+        reset_session(&d->guest);
+    }
     f->broker.reset_at = world_now();
 }
 
@@ -254,7 +279,7 @@ void incident_begin(fleet *f, circumstance kind)
     } else if (kind == ROLLBACK) {
         copy_card(f->shift.focus);
     } else if (kind == RESTORE) {
-        machine_save(subject_of(f, kind), image());
+        back_up(f);
     } else if (kind == CLONE) {
         begin_clone(f);
     } else if (kind == FLOOD) {

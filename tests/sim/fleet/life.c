@@ -253,6 +253,7 @@ static void run_shift(fleet *f, const shift *s)
         check_cost(f, WAIT_SAMPLE, COSTLY_WAIT);
     }
     end_incidents(f, false);
+    billing_stop(f->billing);
     if (s->parking > 0) {
         park(f, s->parking);
     }

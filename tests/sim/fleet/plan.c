@@ -28,7 +28,7 @@ static bool fits(circumstance kind, circumstances chosen)
         [SLOW_ROUTE] = POOR_LINKS | BIT(DEAD_ROUTE),
         [CLOCK_BEHIND] = BIT(CLOCK_AHEAD),
         [DEPOT_CLOCK_BEHIND] = BIT(DEPOT_CLOCK_AHEAD),
-        [RESTORE] = BIT(TWO_RELAYS), /* the model of a shared store has no backups */
+        [RESTORE] = BIT(TWO_RELAYS), /* plan_make draws those last */
         [BROKER_RESETS] = POOR_LINKS | BIT(SMALL_DEPOT) | BIT(LINGERING),
         [LINGERING] = BIT(STORM),
         [PARKED_WEEKS] = BIT(PARKED_HOURS) | BIT(TWO_RELAYS), /* the bridge's lease is a commit every few seconds */
@@ -135,6 +135,9 @@ void plan_make(plan *p, uint64_t seed, bool is_month)
     }
     for (unsigned i = 1; i < p->shift_count; i++) {
         extend_shift(&p->shifts[i], &random, p->setup, is_spared[i]);
+    }
+    for (unsigned i = 1; HAS(p->setup, TWO_RELAYS) && i < p->shift_count; i++) {
+        p->shifts[i].incidents |= choose(&random, is_spared[i] ? 0 : BIT(RESTORE), p->shifts[i].incidents);
     }
 }
 
