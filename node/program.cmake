@@ -87,12 +87,15 @@ tf_library(tf_daemon
         relay/enrollment/roll_call.c
         relay/enrollment/rollback.c
         relay/enrollment/shedding.c
+        relay/fallback.c
         relay/fronts.c
         relay/key_history.c
+        relay/lifeline.c
         relay/load.c
         relay/moved.c
         relay/policy.c
         relay/relay.c
+        relay/retries.c
         relay/room.c
         relay/store.c
         room/claims.c

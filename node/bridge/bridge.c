@@ -44,6 +44,7 @@ struct tf_bridge {
     tf_lanes lanes;
     tf_map by_key;    /* tf_lane */
     tf_peer *peer;    /* valid while the report's lease has a client */
+    const char *held; /* see tf_bridge_hold */
     tf_list ready;    /* the inboxes of the finders and of the report */
     uint64_t scanned; /* the number of the last local channel that was examined */
     uint64_t traffic_version;
@@ -68,7 +69,7 @@ struct tf_bridge {
 
 static bool is_online(const tf_bridge *bridge)
 {
-    return bridge->reporter.client != NULL && tf_peer_is_online(bridge->peer);
+    return bridge->held == NULL && bridge->reporter.client != NULL && tf_peer_is_online(bridge->peer);
 }
 
 /* -- finding channels ---------------------------------------------------------------------------------------------- */
@@ -224,10 +225,10 @@ static bool follow_peer(tf_bridge *bridge)
     }
     bool had_peer = bridge->peer != NULL;
     bridge->peer = tf_peer_find(bridge->lanes.node, &bridge->config.peer);
-    bridge->lanes.client = bridge->peer != NULL ? tf_peer_client(bridge->peer) : NULL;
     if (bridge->peer != NULL) {
-        tf_lease_report(&bridge->reporter, bridge->lanes.client, &bridge->report);
+        tf_lease_report(&bridge->reporter, tf_peer_client(bridge->peer), &bridge->report);
     }
+    bridge->lanes.client = bridge->held == NULL ? bridge->reporter.client : NULL;
     return had_peer || bridge->peer != NULL;
 }
 
@@ -515,6 +516,18 @@ const tf_bridge_config *tf_bridge_get_config(const tf_bridge *bridge)
     return &bridge->config;
 }
 
+void tf_bridge_hold(tf_bridge *bridge, const char *reason)
+{
+    if (reason == bridge->held) {
+        return;
+    }
+    (void)tf_local_hub_enter(bridge->lanes.node);
+    bridge->held = reason;
+    bridge->lanes.client = reason == NULL ? bridge->reporter.client : NULL;
+    start_over(bridge);
+    tf_timer_set(&bridge->sample, tf_edge_now());
+}
+
 void tf_bridge_drain(tf_bridge *bridge)
 {
     bridge->lanes.is_draining = true;
@@ -597,6 +610,9 @@ void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out)
 {
     *out = (tf_bridge_status){.state = is_online(bridge) ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING};
     memcpy(out->counts, bridge->lanes.counts, sizeof(out->counts));
+    if (bridge->held != NULL) {
+        count_stall(out, bridge->config.rules[0].source, bridge->held, "");
+    }
     tf_bridge_channel channel;
     for (const void *position = NULL; tf_bridge_next_channel(bridge, &position, &channel); out->channels++) {
         add_backlog(&out->counts[channel.direction], channel.backlog);

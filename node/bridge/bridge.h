@@ -25,6 +25,8 @@ void tf_bridge_free(tf_bridge *bridge);
 tf_bridge *tf_bridge_next(const tf_peer *peer, const tf_bridge *bridge);
 const tf_bridge_config *tf_bridge_get_config(const tf_bridge *bridge);
 
+/* With a reason, which is static, it moves nothing and reports a stall. NULL lets it continue. */
+void tf_bridge_hold(tf_bridge *bridge, const char *reason);
 /* It sends nothing more. */
 void tf_bridge_drain(tf_bridge *bridge);
 /* No answer is due that could still move a cursor. */

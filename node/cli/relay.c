@@ -1,5 +1,6 @@
 /* relay: runs node/relay in the foreground, with the process's signals, streams and service manager. */
 #include <signal.h>
+#include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -193,10 +194,25 @@ static int serve(const process *p, tf_daemon *relay)
     return p->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_OK;
 }
 
+/* A wrong value is no reason to exit, which would leave a vehicle unreachable. */
+static bool wants_fallback(tf_log *log)
+{
+    const char *value = getenv("TWOFOLD_FALLBACK");
+    if (value == NULL || value[0] == '\0' || strcmp(value, "no") == 0) {
+        return false;
+    }
+    if (strcmp(value, "yes") != 0) {
+        tf_log_line(log, "warning: TWOFOLD_FALLBACK is ignored: expected yes or no");
+        return false;
+    }
+    return true;
+}
+
 static int open_and_serve(const tf_relay_flags *flags, bool prints_uri, tf_log *log)
 {
     process p = {.log = log};
-    const tf_daemon_options options = {.flags = *flags, .log = log, .on_step = on_step, .ctx = &p};
+    const tf_daemon_options options = {
+        .flags = *flags, .log = log, .falls_back = wants_fallback(log), .on_step = on_step, .ctx = &p};
     tf_daemon_failure failure;
     tf_daemon *relay = NULL;
     tf_err err = tf_daemon_open(&relay, &options, &failure);

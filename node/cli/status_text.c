@@ -490,6 +490,10 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     } else {
         print_text("; short of room: ", store, "short_of_room", out);
     }
+    const json_t *fallback = json_object_get(status, "fallback");
+    print_text("; falling back to ", fallback, "using", out);
+    print_text(": ", fallback, "reason", out);
+    (void)fputs(when(fallback, "unsaved", "; the fallback cannot be saved"), out);
     (void)fprintf(out, "%s%s%s\n", when(config, "reload_failed", "; the last reload failed"),
                   when(config, "needs_restart", "; changed settings need a restart"),
                   number(store, "damaged_ranges") > 0 ? "; the store is damaged" : "");

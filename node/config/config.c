@@ -128,6 +128,7 @@ static tf_err find_or_add(tf_config *config, const tf_node_id *key, tf_config_pe
         return TF_ERR_NOMEM;
     }
     (*out)->key = *key;
+    (*out)->from_flag = (*out)->from_flag || found == NULL;
     return TF_OK;
 }
 
@@ -178,6 +179,9 @@ const tf_config_peer *tf_config_peer_named(const tf_config *config, tf_slice nam
 
 static tf_err cannot_read(tf_config_errors *errors, const char *path, const char *what)
 {
+    if (errors == NULL) {
+        return TF_ERR_USAGE;
+    }
     *errors = (tf_config_errors){.count = 1};
     (void)snprintf(errors->list[0].text, sizeof(errors->list[0].text), "%.300s: %s", path, what);
     (void)tf_withhold_secrets(errors->list[0].text, false);
@@ -209,25 +213,23 @@ static tf_err read_file(char **out, FILE *file, const char *path, tf_config_erro
     return TF_OK;
 }
 
-tf_err tf_config_load(tf_config **out, const char *path, tf_config_errors *errors)
+tf_err tf_config_read_text(char **out, const char *path, tf_config_errors *errors)
 {
-    return tf_config_load_enrolling(out, path, NULL, errors);
-}
-
-tf_err tf_config_load_enrolling(tf_config **out, const char *path, const tf_ticket *ticket, tf_config_errors *errors)
-{
-    if (path == NULL) {
-        return tf_config_parse_enrolling(out, "the command line", "", ticket, errors);
-    }
-    char *text = NULL;
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         return cannot_read(errors, path, strerror(errno));
     }
-    tf_err err = read_file(&text, file, path, errors);
+    tf_err err = read_file(out, file, path, errors);
     (void)fclose(file);
+    return err;
+}
+
+tf_err tf_config_load(tf_config **out, const char *path, tf_config_errors *errors)
+{
+    char *text = NULL;
+    tf_err err = tf_config_read_text(&text, path, errors);
     if (err == TF_OK) {
-        err = tf_config_parse_enrolling(out, path, text, ticket, errors);
+        err = tf_config_parse(out, path, text, errors);
     }
     free(text);
     return err;

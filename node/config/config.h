@@ -39,7 +39,8 @@ typedef struct tf_config_peer {
     tf_routes always;  /* routes set to `always` explicitly, which overrides the peer's request for standby */
     bool join;
     bool transit;
-    bool allowed; /* by --allow */
+    bool allowed;   /* by --allow */
+    bool from_flag; /* the file has no section for it */
     tf_config_list groups;
     bool has_ticket; /* `key` and `uri` then follow from the ticket, or from the relays that were learned since */
     tf_ticket ticket;
@@ -178,10 +179,11 @@ TF_MUST_CHECK tf_err tf_config_allow_group(tf_config *config, tf_slice group, ch
 /* Joins a relay, with or without a section (--join). The same errors. */
 TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_target *uri);
 
-/* Like tf_config_load, as if the file ended with [peer "relay"], this ticket and join = yes (--enroll). With `path`
- * NULL, the file is empty. */
-TF_MUST_CHECK tf_err tf_config_load_enrolling(tf_config **out, const char *path, const tf_ticket *ticket,
-                                              tf_config_errors *errors);
+/* Reads a file's text, which the caller frees. TF_ERR_USAGE: *errors, which may be NULL, says why. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_config_read_text(char **out, const char *path, tf_config_errors *errors);
+/* tf_config_parse, as if the text ended with [peer "relay"], this ticket and join = yes (--enroll). It may be NULL. */
+TF_MUST_CHECK tf_err tf_config_parse_enrolling(tf_config **out, const char *path, const char *text,
+                                               const tf_ticket *ticket, tf_config_errors *errors);
 /* Sets the key and the URI of a peer that has a ticket. TF_ERR_USAGE: its options are invalid. */
 TF_MUST_CHECK tf_err tf_config_set_relays(tf_config_peer *peer, const tf_relay_list *relays, char why[TF_WHY_MAX]);
 /* The name that {self} stands for towards a peer, which may be NULL: the one that it has enrolled this node under, else

@@ -97,9 +97,6 @@ unsigned tf_config_line_of(config_section section, const char *name, const confi
 /* Sets ticket, ticket_file or options. */
 TF_MUST_CHECK tf_err tf_config_set_ticket_key(tf_config_peer *peer, config_type type, tf_slice value,
                                               char why[TF_WHY_MAX]);
-/* tf_config_parse, with the ticket of --enroll or NULL. */
-TF_MUST_CHECK tf_err tf_config_parse_enrolling(tf_config **out, const char *path, const char *text,
-                                               const tf_ticket *ticket, tf_config_errors *errors);
 /* Adds the section of p->enroll. */
 void tf_config_add_enrolling_peer(config_parser *p);
 /* Gives a peer with a ticket its key and URI. False: an error was reported. */

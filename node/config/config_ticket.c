@@ -101,7 +101,7 @@ void tf_config_add_enrolling_peer(config_parser *p)
     if (p->in_section) {
         tf_config_peer *peer = &config->peers[config->peer_count - 1];
         peer->ticket = *p->enroll;
-        peer->has_ticket = peer->join = true;
+        peer->has_ticket = peer->join = peer->from_flag = true;
     }
 }
 

@@ -5,6 +5,7 @@
 
 #include "node/bridge/view.h"
 #include "node/mqtt/bridge/front.h"
+#include "node/relay/retries.h"
 
 /* One section, with {self} replaced. */
 typedef struct section {
@@ -142,11 +143,23 @@ static tf_err adopt(bridging *b)
     return err;
 }
 
+void tf_bridging_update_holds(const tf_front_host *host)
+{
+    static const char reason[] = "fallback: the peer's changed address or options have not connected";
+    const bridging *b = tf_fronts_find(host, &tf_bridging_front);
+    for (size_t i = 0; !b->is_draining && i < b->count; i++) {
+        tf_target kept;
+        const tf_config_peer *peer = tf_config_peer_named(host->config, tf_slice_str(b->list[i].peer));
+        tf_bridge_hold(b->list[i].bridge, tf_retries_use_kept_uri(host, host->config, peer, &kept) ? reason : NULL);
+    }
+}
+
 static tf_err reload(void *front, bool is_accepted)
 {
     bridging *b = front;
     tf_err err = is_accepted && !b->is_draining ? adopt(b) : TF_OK;
     clear_plan(&b->prepared);
+    tf_bridging_update_holds(b->host);
     return err;
 }
 

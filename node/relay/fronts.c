@@ -11,6 +11,7 @@
 #include "node/relay/bridging.h"
 #include "node/relay/enrollment/enrollment.h"
 #include "node/relay/internal.h"
+#include "node/relay/retries.h"
 #include "node/relay/room.h"
 #include "node/relay/store.h"
 #include "node/tunnel/tcp_service.h"
@@ -30,6 +31,7 @@ static const tf_front_kind *const kinds[] = {
     &tf_room_front,
     &tf_key_in_use_front,
     &tf_admin_front,
+    &tf_retries_front,
 };
 
 #define KIND_COUNT (sizeof(kinds) / sizeof(kinds[0]))

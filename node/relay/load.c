@@ -49,19 +49,49 @@ static void note_error(tf_relay_load *load, const char *text)
     (void)snprintf(load->first_error, sizeof(load->first_error), "%s", text);
 }
 
+const tf_ticket *tf_relay_flag_ticket(const tf_relay_flags *flags)
+{
+    return flags->ticket.relays.count > 0 ? &flags->ticket : NULL;
+}
+
+tf_err tf_relay_make_data_directory(char out[TF_PATH_MAX], const tf_config *config, const tf_relay_flags *flags,
+                                    char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    const tf_config *chosen = TF_CONFIG_CHOOSE(config, &flags->settings, data);
+    if (chosen != NULL && (chosen != config || chosen->data[0] != '\0')) {
+        (void)snprintf(out, TF_PATH_MAX, "%s", chosen->data);
+    } else {
+        err = tf_data_default_path(out, why);
+    }
+    return err != TF_OK ? err : tf_directory_make(out, why);
+}
+
+static tf_err parse(tf_config **out, tf_relay_load *load, tf_config_errors *errors)
+{
+    const tf_ticket *ticket = tf_relay_flag_ticket(load->flags);
+    if (load->path == NULL) {
+        return tf_config_parse_enrolling(out, "the command line", "", ticket, errors);
+    }
+    if (load->given != NULL) {
+        return tf_config_parse_enrolling(out, load->path, load->given, ticket, errors);
+    }
+    tf_err err = tf_config_read_text(&load->text, load->path, errors);
+    return err != TF_OK ? err : tf_config_parse_enrolling(out, load->path, load->text, ticket, errors);
+}
+
 static tf_err read_config(tf_config **out, tf_relay_load *load)
 {
     tf_config_errors *errors = calloc(1, sizeof(*errors));
     if (errors == NULL) {
         return TF_ERR_NOMEM;
     }
-    const tf_ticket *ticket = load->flags->ticket.relays.count > 0 ? &load->flags->ticket : NULL;
-    tf_err err = tf_config_load_enrolling(out, load->flags->config_path, ticket, errors);
+    tf_err err = parse(out, load, errors);
     if (err == TF_OK) {
         tf_config *config = *out;
         TF_ASSERT(config != NULL);
         tf_config_override(config, &load->flags->settings);
-        tf_config_mqtt_warn_if_open(config, &load->flags->settings, load->flags->config_path, errors);
+        tf_config_mqtt_warn_if_open(config, &load->flags->settings, load->path, errors);
         const tf_config *current = load->current != NULL ? load->current : config;
         load->is_json = load->is_json || config->log_format == TF_LOG_JSON;
         tf_log_set(load->log, TF_LOG_WARN, load->is_json ? TF_LOG_JSON : TF_LOG_LOGFMT);
@@ -119,6 +149,8 @@ tf_err tf_relay_load_config(tf_config **out, tf_relay_load *load)
     }
     tf_config_free(*out);
     *out = NULL;
+    free(load->text);
+    load->text = NULL;
     if (load->is_valid) {
         note_error(load, why[0] != '\0' ? why : tf_err_text(err));
         if (!load->has_bad_flag || load->current != NULL) {

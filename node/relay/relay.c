@@ -7,16 +7,19 @@
 #include "node/admin/admin.h"
 #include "node/config/secret.h"
 #include "node/fleet/presence_node.h"
+#include "node/relay/bridging.h"
 #include "node/relay/enrollment/enrollment.h"
 #include "node/relay/fronts.h"
 #include "node/relay/internal.h"
 #include "node/relay/key_history.h"
 #include "node/relay/load.h"
 #include "node/relay/policy.h"
+#include "node/relay/retries.h"
 #include "node/relay/store.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/node_dials.h"
 #include "node/runtime/storage.h"
+#include "node/runtime/warnings.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/keyfile.h"
 
@@ -25,6 +28,8 @@
 
 struct tf_daemon {
     tf_daemon_options options;
+    tf_relay_origin origin;
+    bool can_leave_lifeline;
     char data[TF_PATH_MAX];
     char store[TF_PATH_MAX + 8]; /* its directory */
     tf_config *config;
@@ -39,6 +44,8 @@ struct tf_daemon {
     tf_time drain_ends; /* TF_NEVER: it is not draining */
 };
 
+static tf_err try_start(const tf_daemon *r, tf_relay_source source, char why[TF_WHY_MAX]);
+
 static void announce(tf_daemon *r, tf_daemon_step step)
 {
     if (r->options.on_step != NULL) {
@@ -51,26 +58,100 @@ static bool is_draining(const tf_daemon *r)
     return r->drain_ends != TF_NEVER;
 }
 
+/* -- the fallback -------------------------------------------------------------------------------------------------- */
+
+static tf_relay_load load_from(const tf_daemon *r, tf_relay_source source)
+{
+    tf_relay_load load = {
+        .flags = &r->options.flags, .path = r->options.flags.config_path, .current = r->config, .log = r->log};
+    if (source == TF_FROM_COPY) {
+        load.path = r->origin.fallback->copy_path;
+    } else if (source == TF_FROM_LIFELINE) {
+        load.path = r->origin.fallback->lifeline_path;
+        load.given = r->origin.fallback->lifeline.text;
+    }
+    return load;
+}
+
+/* The lifeline's peers follow the same learned relays and keys as the file's. */
+static void recall_kept_enrollments(const tf_daemon *r)
+{
+    const tf_fallback *fallback = r->origin.fallback;
+    if (fallback != NULL && fallback->lifeline.config != NULL) {
+        tf_relay_recall_enrollments(fallback->lifeline.config, r->data, tf_identity_node_id(r->identity));
+    }
+}
+
+static tf_err check_identity(const tf_daemon *r, const tf_config *config, char why[TF_WHY_MAX])
+{
+    return r->origin.fallback != NULL ? tf_fallback_check_identity(r->origin.fallback, config, why) : TF_OK;
+}
+
+/* Adds what the enrollments have learned, and checks that operators keep a way in. */
+static tf_err recall_and_check(const tf_daemon *r, tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_relay_recall_enrollments(config, r->data, tf_identity_node_id(r->identity));
+    recall_kept_enrollments(r);
+    return r->origin.fallback != NULL ? tf_lifeline_check(&r->origin.fallback->lifeline, config, why) : TF_OK;
+}
+
+/* The last step before a configuration takes effect. `text` is NULL unless it was just read from a file. */
+static tf_err keep(const tf_daemon *r, const tf_config *config, const char *text, char why[TF_WHY_MAX])
+{
+    if (r->origin.fallback == NULL || text == NULL) {
+        return TF_OK;
+    }
+    return tf_fallback_accept(r->origin.fallback, config, text, why);
+}
+
+const tf_relay_origin *tf_relay_get_origin(const void *running)
+{
+    return &((const tf_daemon *)running)->origin;
+}
+
+void tf_relay_restart_if_possible(void *running)
+{
+    tf_daemon *r = running;
+    r->can_leave_lifeline =
+        try_start(r, TF_FROM_FILE, r->origin.why) == TF_OK || try_start(r, TF_FROM_COPY, NULL) == TF_OK;
+    tf_node_wake(r->node);
+}
+
 /* -- reloading ----------------------------------------------------------------------------------------------------- */
 
-/* The peers that have a URI; the caller frees out->list. TF_ERR_USAGE: one cannot be dialled. */
-static tf_err dials_of(const tf_daemon *r, const tf_config *config, tf_node_dials *out, char why[TF_WHY_MAX])
+typedef struct dial_plan {
+    tf_node_dials dials;
+    tf_target *kept; /* for the URIs that stand in for those of the file */
+} dial_plan;
+
+static void dial_plan_clear(const dial_plan *plan)
 {
+    free(plan->dials.list);
+    free(plan->kept);
+}
+
+/* The peers that have a URI. The caller clears the plan. TF_ERR_USAGE: one cannot be dialled. */
+static tf_err dials_of(const tf_daemon *r, const tf_config *config, dial_plan *plan, char why[TF_WHY_MAX])
+{
+    tf_node_dials *out = &plan->dials;
     *out = (tf_node_dials){.list = calloc(config->peer_count + 1, sizeof(*out->list))};
-    if (out->list == NULL) {
+    plan->kept = malloc((config->peer_count + 1) * sizeof(*plan->kept));
+    if (out->list == NULL || plan->kept == NULL) {
         return TF_ERR_NOMEM;
     }
     for (size_t i = 0; i < config->peer_count; i++) {
-        if (config->peers[i].has_uri) {
-            out->list[out->count++] = (tf_node_dial){&config->peers[i].uri, config->peers[i].join};
+        const tf_config_peer *peer = &config->peers[i];
+        if (peer->has_uri) {
+            const bool uses_kept = tf_retries_use_kept_uri(&r->host, config, peer, &plan->kept[i]);
+            out->list[out->count++] = (tf_node_dial){uses_kept ? &plan->kept[i] : &peer->uri, peer->join};
         }
     }
-    for (size_t i = 0; i < config->peer_count; i++) {
+    for (size_t i = 0, at = 0; i < config->peer_count; i++) {
         const tf_config_peer *peer = &config->peers[i];
         if (peer->join && tf_node_id_eq(&peer->key, tf_identity_node_id(r->identity))) {
             return tf_why(why, "cannot join a relay that has this node's own key; use another --data directory");
         }
-        const char *reason = peer->has_uri ? tf_node_check_dial(r->node, out, &peer->uri) : NULL;
+        const char *reason = peer->has_uri ? tf_node_check_dial(r->node, out, out->list[at++].uri) : NULL;
         if (reason != NULL) {
             return tf_why(why, "peer \"%s\": cannot use its uri: %s", peer->name, reason);
         }
@@ -87,17 +168,18 @@ static void replace_config(tf_daemon *r, tf_config *config)
 }
 
 /* Takes the configuration. All that can be wrong with it is found before anything changes. */
-static tf_err apply_config(tf_daemon *r, tf_config *config, char why[TF_WHY_MAX])
+static tf_err apply_config(tf_daemon *r, tf_config *config, const char *text, char why[TF_WHY_MAX])
 {
-    tf_node_dials dials = {0};
+    dial_plan plan;
     memmove(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
-    tf_err err = dials_of(r, config, &dials, why);
+    tf_err err = dials_of(r, config, &plan, why);
     err = err == TF_OK ? tf_fronts_prepare(&r->host, config, why) : err;
+    err = err == TF_OK ? keep(r, config, text, why) : err;
     tf_node_hold_reviews(r->node, true);
     err = err == TF_OK ? tf_relay_set_grants(r->node, config) : err;
     err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
-    err = err == TF_OK ? tf_node_set_dials(r->node, &dials) : err;
-    free(dials.list);
+    err = err == TF_OK ? tf_node_set_dials(r->node, &plan.dials) : err;
+    dial_plan_clear(&plan);
     if (err == TF_OK) {
         replace_config(r, config);
     } else if (config != r->config) {
@@ -121,32 +203,47 @@ void tf_relay_reapply_config(void *running)
 {
     tf_daemon *r = running;
     char why[TF_WHY_MAX] = "out of memory";
-    if (!is_draining(r) && apply_config(r, r->config, why) != TF_OK) {
+    recall_kept_enrollments(r);
+    if (!is_draining(r) && apply_config(r, r->config, NULL, why) != TF_OK) {
         TF_LOG(r->log, TF_LOG_ERROR, "relays_not_applied", NULL, tf_log_str("reason", why));
     }
+    tf_retries_review(&r->host);
+}
+
+static bool refuse_reload(const tf_daemon *r, json_t *messages, const char *why)
+{
+    TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", why));
+    tf_relay_collect_line(messages, why);
+    return false;
 }
 
 /* What a reload cannot change is said; everything else is applied, or (a bad file) nothing. */
-static bool try_reload(tf_daemon *r, json_t *messages, json_t *pending)
+static bool try_reload(tf_daemon *r, tf_relay_source source, json_t *messages, json_t *pending)
 {
     char why[TF_WHY_MAX] = "out of memory";
     tf_config *config = NULL;
-    tf_relay_load load = {.flags = &r->options.flags, .current = r->config, .log = r->log, .messages = messages};
+    tf_relay_load load = load_from(r, source);
+    load.messages = messages;
     if (tf_relay_load_config(&config, &load) != TF_OK) {
-        TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", load.first_error));
-        return false;
+        return refuse_reload(r, NULL, load.first_error);
     }
     TF_ASSERT(config != NULL && r->config != NULL);
     tf_relay_default_realm(config, r->node);
-    tf_relay_recall_enrollments(config, r->data, tf_identity_node_id(r->identity));
     bool restart = tf_config_needs_restart(config, r->config, tf_relay_collect_line, NULL);
     bool is_restart_pending = tf_config_needs_restart(config, r->first_config, tf_relay_collect_line, pending);
-    if (apply_config(r, config, why) != TF_OK) {
-        TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", why));
-        tf_relay_collect_line(messages, why);
-        (void)json_array_clear(pending);
-        return false;
+    tf_err err = check_identity(r, config, why);
+    err = err == TF_OK ? recall_and_check(r, config, why) : err;
+    if (err == TF_OK) {
+        err = apply_config(r, config, load.text, why);
+    } else {
+        tf_config_free(config);
     }
+    free(load.text);
+    if (err != TF_OK) {
+        (void)json_array_clear(pending);
+        return refuse_reload(r, messages, why);
+    }
+    r->origin.source = source;
     r->host.reloads.needs_restart = is_restart_pending;
     tf_log_set(r->log, config->log_level, config->log_format);
     TF_LOG(r->log, TF_LOG_INFO, "reloaded", NULL, tf_log_uint("peers", config->peer_count),
@@ -154,11 +251,25 @@ static bool try_reload(tf_daemon *r, json_t *messages, json_t *pending)
     return true;
 }
 
+/* The file's rights apply at once, through its own lifeline. The rest must not cut off the operator who has asked. */
+static bool try_reload_on_lifeline(tf_daemon *r, json_t *messages)
+{
+    if (try_start(r, TF_FROM_FILE, r->origin.why) != TF_OK) {
+        return refuse_reload(r, messages, r->origin.why);
+    }
+    (void)tf_why(r->origin.why, "the relay restarts with the file once no forwarded connection is open");
+    tf_relay_collect_line(messages, r->origin.why);
+    return try_reload(r, TF_FROM_LIFELINE, messages, NULL);
+}
+
 static bool reload(tf_daemon *r, json_t *messages, json_t *pending)
 {
     tf_reloads *reloads = &r->host.reloads;
     announce(r, TF_DAEMON_RELOADING);
-    bool ok = try_reload(r, messages, pending);
+    bool ok = r->origin.source == TF_FROM_LIFELINE ? try_reload_on_lifeline(r, messages)
+                                                   : try_reload(r, TF_FROM_FILE, messages, pending);
+    tf_retries_review(&r->host);
+    tf_node_set_warning(r->node, TF_WARNING_RELOAD_FAILED, !ok);
     reloads->last_failed = !ok;
     if (ok) {
         reloads->succeeded++;
@@ -206,17 +317,8 @@ static tf_err load_identity(tf_daemon *r, char why[TF_WHY_MAX])
     char *data = r->data;
     char path[TF_PATH_MAX + 8];
     bool made = false;
-    tf_err err = TF_OK;
     TF_ASSERT(r->config != NULL);
-    const tf_config *chosen = TF_CONFIG_CHOOSE(r->config, &r->options.flags.settings, data);
-    if (chosen != r->config || chosen->data[0] != '\0') {
-        (void)snprintf(data, sizeof(r->data), "%s", chosen->data);
-    } else {
-        err = tf_data_default_path(data, why);
-    }
-    if (err == TF_OK) {
-        err = tf_directory_make(data, why);
-    }
+    tf_err err = tf_relay_make_data_directory(data, r->config, &r->options.flags, why);
     (void)snprintf(path, sizeof(path), "%s/key", data);
     (void)snprintf(r->store, sizeof(r->store), "%s/store", data);
     r->database.directory = r->store;
@@ -233,7 +335,25 @@ static tf_err load_identity(tf_daemon *r, char why[TF_WHY_MAX])
     if (made && r->config->previous_key[0] == '\0') {
         warn_if_store_exists(r, key_path);
     }
-    return err != TF_OK ? err : tf_key_history_load(r->identity, r->config->previous_key, data, r->log, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = tf_key_history_load(r->identity, r->config->previous_key, data, r->log, why);
+    return r->origin.source == TF_FROM_LIFELINE ? TF_OK : err; /* the current key is enough to join */
+}
+
+static tf_err check_first_identity(tf_daemon *r, char why[TF_WHY_MAX])
+{
+    return check_identity(r, r->config, why);
+}
+
+static tf_err check_first_peers(tf_daemon *r, char why[TF_WHY_MAX])
+{
+    bool is_reachable = r->origin.source != TF_FROM_LIFELINE;
+    for (size_t i = 0; i < r->config->peer_count; i++) {
+        is_reachable = is_reachable || r->config->peers[i].join;
+    }
+    return is_reachable ? recall_and_check(r, r->config, why) : tf_why(why, "the lifeline joins no relay");
 }
 
 static tf_err make_node(tf_daemon *r, char why[TF_WHY_MAX])
@@ -244,7 +364,6 @@ static tf_err make_node(tf_daemon *r, char why[TF_WHY_MAX])
                                        .segment_size = r->config->has_log_sizes ? r->config->store.segment_size : 0,
                                        .log_bytes = r->config->store.log_size},
                              .log = r->log};
-    tf_relay_recall_enrollments(r->config, r->data, tf_identity_node_id(r->identity));
     announce(r, TF_DAEMON_OPENING_STORE);
     tf_err err = tf_relay_store_make_node(&r->database, r->config, &config, &r->node, why);
     if (err != TF_OK) {
@@ -273,13 +392,24 @@ static tf_err open_listeners(tf_daemon *r, char why[TF_WHY_MAX])
 
 static tf_err dial_peers(tf_daemon *r, char why[TF_WHY_MAX])
 {
-    tf_node_dials dials;
-    tf_err err = dials_of(r, r->config, &dials, why);
-    if (err == TF_OK) {
-        err = tf_node_set_dials(r->node, &dials);
+    dial_plan plan;
+    tf_err err = dials_of(r, r->config, &plan, why);
+    if (err == TF_OK && !r->origin.is_trial) {
+        err = tf_node_set_dials(r->node, &plan.dials);
     }
-    free(dials.list);
+    dial_plan_clear(&plan);
     return err;
+}
+
+void tf_relay_redial(void *running)
+{
+    tf_daemon *r = running;
+    char why[TF_WHY_MAX] = "out of memory";
+    const tf_err err = dial_peers(r, why);
+    tf_bridging_update_holds(&r->host);
+    if (tf_monitor_configure(r->host.monitor) != TF_OK || err != TF_OK) {
+        TF_LOG(r->log, TF_LOG_ERROR, "relays_not_applied", NULL, tf_log_str("reason", why));
+    }
 }
 
 static void note_connected(evutil_socket_t fd, short what, void *ctx)
@@ -327,11 +457,12 @@ static tf_err start_fronts(tf_daemon *r, char why[TF_WHY_MAX])
     return err != TF_OK ? err : tf_fronts_start(&r->host, why);
 }
 
-static tf_err load_first_config(tf_daemon *r, tf_daemon_failure *failure)
+static tf_err load_first_config(tf_daemon *r, char **text, tf_daemon_failure *failure)
 {
-    tf_relay_load load = {.flags = &r->options.flags, .log = r->log};
+    tf_relay_load load = load_from(r, r->origin.source);
     tf_err err = tf_relay_load_config(&r->config, &load);
     r->first_config = r->config;
+    *text = load.text;
     if (err != TF_OK) {
         failure->stage = load.has_bad_flag ? TF_DAEMON_FLAGS : TF_DAEMON_CONFIG;
         failure->is_logged = !load.has_bad_flag;
@@ -340,20 +471,23 @@ static tf_err load_first_config(tf_daemon *r, tf_daemon_failure *failure)
     return err;
 }
 
-static tf_err start(tf_daemon *r, tf_daemon_failure *failure)
+static tf_err start(tf_daemon *r, const char *text, tf_daemon_failure *failure)
 {
     static const struct {
         tf_daemon_stage stage;
         tf_err (*run)(tf_daemon *r, char why[TF_WHY_MAX]);
     } stages[] = {
-        {TF_DAEMON_IDENTITY, load_identity}, {TF_DAEMON_STORE, make_node},     {TF_DAEMON_LISTENERS, open_listeners},
-        {TF_DAEMON_PEERS, dial_peers},       {TF_DAEMON_FRONTS, start_fronts},
+        {TF_DAEMON_CONFIG, check_first_identity}, {TF_DAEMON_IDENTITY, load_identity},
+        {TF_DAEMON_CONFIG, check_first_peers},    {TF_DAEMON_STORE, make_node},
+        {TF_DAEMON_LISTENERS, open_listeners},    {TF_DAEMON_PEERS, dial_peers},
+        {TF_DAEMON_FRONTS, start_fronts},
     };
     tf_err err = TF_OK;
     for (size_t i = 0; err == TF_OK && i < sizeof(stages) / sizeof(stages[0]); i++) {
         *failure = (tf_daemon_failure){.stage = stages[i].stage};
         err = stages[i].run(r, failure->why);
     }
+    err = err == TF_OK ? keep(r, r->config, text, failure->why) : err;
     if (err == TF_OK) {
         return TF_OK;
     }
@@ -368,27 +502,107 @@ static tf_err start(tf_daemon *r, tf_daemon_failure *failure)
     return err;
 }
 
-tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *options, tf_daemon_failure *failure)
+/* Frees the relay, but not the fallback, which several attempts to start share. */
+static void free_attempt(tf_daemon *r)
+{
+    r->origin.fallback = NULL;
+    tf_daemon_free(r);
+}
+
+static tf_err open_from(tf_daemon **out, const tf_daemon_options *options, const tf_relay_origin *origin,
+                        tf_daemon_failure *failure)
 {
     *failure = (tf_daemon_failure){.stage = TF_DAEMON_CONFIG, .why = "out of memory"};
+    char *text = NULL;
     tf_daemon *r = malloc(sizeof(*r));
     if (r == NULL) {
         return TF_ERR_NOMEM;
     }
     *r = (tf_daemon){.options = *options, .log = options->log, .database.env = options->env, .drain_ends = TF_NEVER};
+    r->origin = *origin;
+    if (origin->source == TF_FROM_LIFELINE) {
+        r->options.flags = tf_lifeline_flags(&options->flags);
+    }
     tf_err err = tf_events_open(&r->events, r->log);
     if (err == TF_OK) {
-        err = load_first_config(r, failure);
+        err = load_first_config(r, &text, failure);
     }
     if (err == TF_OK) {
-        err = start(r, failure);
+        err = start(r, text, failure);
     }
+    free(text);
     if (err != TF_OK) {
-        tf_daemon_free(r);
+        free_attempt(r);
         return err;
     }
+    tf_retries_review(&r->host);
     *out = r;
     return TF_OK;
+}
+
+static void discard_line(void *ctx, tf_log_level level, const char *line)
+{
+    (void)ctx, (void)level, (void)line;
+}
+
+/* Opens and closes a second relay beside the lifeline, which thus keeps its sessions. Success accepts the source. */
+static tf_err try_start(const tf_daemon *r, tf_relay_source source, char why[TF_WHY_MAX])
+{
+    const tf_relay_origin origin = {.fallback = r->origin.fallback, .source = source, .is_trial = true};
+    tf_daemon_options options = {.flags = origin.fallback->flags, .env = r->options.env, .no_admin_socket = true};
+    tf_daemon_failure failure = {.why = "out of memory"};
+    tf_daemon *trial = NULL;
+    tf_err err = tf_log_new_callback(&options.log, TF_LOG_ERROR, discard_line, NULL);
+    err = err == TF_OK ? open_from(&trial, &options, &origin, &failure) : err;
+    if (err == TF_OK) {
+        free_attempt(trial);
+    } else {
+        (void)tf_withhold_secrets(failure.why, false);
+        (void)tf_why(why, "%s", failure.why);
+    }
+    tf_log_free(options.log);
+    return err;
+}
+
+/* If nothing starts, the failure is that of the file. */
+static tf_err open_or_fall_back(tf_daemon **out, const tf_daemon_options *options, tf_fallback *fallback,
+                                tf_daemon_failure *failure)
+{
+    static const tf_relay_source kept[] = {TF_FROM_COPY, TF_FROM_LIFELINE};
+    tf_relay_origin origin = {.fallback = fallback, .source = TF_FROM_FILE};
+    const tf_err err = open_from(out, options, &origin, failure);
+    if (err == TF_OK || fallback->lifeline.text == NULL) {
+        return err;
+    }
+    (void)tf_why(origin.why, "%s", failure->why);
+    (void)tf_withhold_secrets(origin.why, false);
+    for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
+        tf_daemon_failure ignored;
+        origin.source = kept[i];
+        if (open_from(out, options, &origin, &ignored) == TF_OK) {
+            return TF_OK;
+        }
+    }
+    return err;
+}
+
+tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *options, tf_daemon_failure *failure)
+{
+    if (!options->falls_back || options->flags.config_path == NULL) {
+        const tf_err err = open_from(out, options, &(tf_relay_origin){.source = TF_FROM_FILE}, failure);
+        if (err == TF_OK) {
+            tf_fallback_delete((*out)->data, options->log);
+        }
+        return err;
+    }
+    tf_fallback *fallback = NULL;
+    *failure = (tf_daemon_failure){.stage = TF_DAEMON_IDENTITY, .why = "out of memory"};
+    tf_err err = tf_fallback_open(&fallback, &options->flags, options->log, failure->why);
+    err = err == TF_OK ? open_or_fall_back(out, options, fallback, failure) : err;
+    if (err != TF_OK) {
+        tf_fallback_free(fallback);
+    }
+    return err;
 }
 
 /* -- running and ending -------------------------------------------------------------------------------------------- */
@@ -401,13 +615,13 @@ void tf_daemon_run(tf_daemon *relay, tf_time timeout)
     }
     tf_node_run(relay->node, timeout);
     while (tf_node_next_event(relay->node, &event)) {
-        continue;
+        tf_retries_review(&relay->host);
     }
 }
 
 bool tf_daemon_needs_restart(const tf_daemon *relay)
 {
-    return tf_node_needs_restart(relay->node);
+    return relay->can_leave_lifeline || tf_node_needs_restart(relay->node);
 }
 
 void tf_daemon_drain(tf_daemon *relay)
@@ -452,6 +666,7 @@ void tf_daemon_free(tf_daemon *relay)
     tf_identity_free(relay->identity);
     replace_config(relay, NULL);
     tf_config_free(relay->first_config);
+    tf_fallback_free(relay->origin.fallback);
     free(relay);
 }
 

@@ -47,6 +47,7 @@ typedef struct tf_daemon_options {
     tf_log *log; /* required, and not shared; the configuration sets its level and format */
     /* Optional parts of the node. Its store replaces the one of [store]. Its limits are ignored. */
     const struct tf_node_env *env;
+    bool falls_back;                                                   /* TWOFOLD_FALLBACK=yes */
     bool no_admin_socket;                                              /* admin.sock needs the real system */
     void (*on_step)(void *ctx, tf_daemon *relay, tf_daemon_step step); /* optional */
     void *ctx;
@@ -74,7 +75,7 @@ TF_MUST_CHECK tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *op
 void tf_daemon_run(tf_daemon *relay, tf_time timeout);
 /* Reads the configuration again. False: the previous one stays in force, and the log says why. */
 bool tf_daemon_reload(tf_daemon *relay);
-/* True if the relay runs without its store, and would have it if it were opened again. */
+/* True if the relay runs without its store or on the lifeline, and would not if it were opened again. */
 bool tf_daemon_needs_restart(const tf_daemon *relay);
 /* Takes no new work. Keep running the relay until it is drained. A second call does nothing. */
 void tf_daemon_drain(tf_daemon *relay);

@@ -161,6 +161,13 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     return offer(services);
 }
 
+bool tf_services_are_in_use(const tf_front_host *host)
+{
+    const tf_tcp_services *services = tf_fronts_find(host, &tf_services_front);
+    return !tf_list_is_empty(&services->attempts) || !tf_list_is_empty(&services->bridges.list) ||
+           !tf_list_is_empty(&services->udp_bridges);
+}
+
 /* Resets all connections. */
 static void services_free(void *front)
 {

@@ -6,5 +6,7 @@
 
 /* Serves the [service] sections. */
 extern const tf_front_kind tf_services_front;
+/* True while a connection or flow is being forwarded to a service. */
+bool tf_services_are_in_use(const tf_front_host *host);
 
 #endif

@@ -10,6 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -30,6 +31,7 @@ static struct {
     _Atomic int64_t syncs;           /* calls of fdatasync and fsync so far */
     _Atomic int64_t refuses_devices; /* as Linux before 5.7 does without CAP_NET_RAW */
     _Atomic int64_t thread_error;    /* unless 0: the result of pthread_create */
+    _Atomic int64_t moves_timers;    /* passed_s also applies to the timers of libevent */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -57,11 +59,22 @@ __attribute__((constructor)) static void attach(void)
     refuse_io_uring();
 }
 
+/* Other users of the monotonic clock pass its times to the kernel. */
+static int is_in_libevent(const void *code)
+{
+    Dl_info info;
+    return dladdr(code, &info) != 0 && strstr(info.dli_fname, "libevent") != NULL;
+}
+
 static int moved_clock(clockid_t clock, struct timespec *out)
 {
     int result = (int)syscall(SYS_clock_gettime, clock, out);
     out->tv_sec += clock == CLOCK_REALTIME ? control->stepped_s : 0;
     out->tv_sec += clock == CLOCK_REALTIME || clock == CLOCK_BOOTTIME ? control->passed_s : 0;
+    const int is_monotonic = clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE;
+    if (is_monotonic && control->moves_timers && is_in_libevent(__builtin_return_address(0))) {
+        out->tv_sec += control->passed_s;
+    }
     return result;
 }
 

@@ -1,0 +1,175 @@
+#include "node/relay/fallback.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "node/relay/load.h"
+#include "node/store/tools/check.h"
+#include "node/sys/secret_file.h"
+
+static const char *path_in(char out[TF_KEPT_PATH_MAX], const char *data, const char *name)
+{
+    (void)snprintf(out, TF_KEPT_PATH_MAX, "%s/%s", data, name);
+    return out;
+}
+
+/* Spares the card a write if the file has this text already. */
+static bool write_file(const char *path, const char *text, char why[TF_WHY_MAX])
+{
+    char *old = NULL;
+    const bool is_same = tf_config_read_text(&old, path, NULL) == TF_OK && strcmp(old, text) == 0;
+    free(old);
+    return is_same || tf_secret_file_replace(path, tf_slice_str(text), why) == TF_OK;
+}
+
+static bool delete_file(const char *path)
+{
+    if (access(path, F_OK) != 0 && errno == ENOENT) { /* on a read-only mount, unlink does not tell */
+        return true;
+    }
+    if (unlink(path) != 0) {
+        return false;
+    }
+    tf_sync_parent(path);
+    return true;
+}
+
+void tf_fallback_delete(const char *data, tf_log *log)
+{
+    char path[TF_KEPT_PATH_MAX];
+    if (!delete_file(path_in(path, data, TF_LIFELINE_FILE)) || !delete_file(path_in(path, data, TF_FALLBACK_FILE))) {
+        TF_LOG(log, TF_LOG_WARN, "fallback_not_deleted", NULL, tf_log_str("path", path),
+               tf_log_str("reason", strerror(errno)));
+    }
+}
+
+void tf_fallback_save(tf_fallback *f)
+{
+    char why[TF_WHY_MAX];
+    const bool has_lifeline = write_file(f->lifeline_path, f->lifeline.text, why);
+    const bool is_saved = has_lifeline && write_file(f->copy_path, f->accepted, why);
+    if (!is_saved && !f->is_unsaved) {
+        TF_LOG(f->log, TF_LOG_WARN, "fallback_not_saved", NULL, tf_log_str("reason", why));
+    }
+    f->is_unsaved = !is_saved;
+}
+
+/* False: a file may still hold other rights. */
+static bool supersede_files(const tf_fallback *f, const char *lifeline, const char *copy)
+{
+    const bool is_for_other_path = f->lifeline.text == NULL;
+    if (is_for_other_path && !delete_file(f->copy_path)) {
+        return false;
+    }
+    if (!write_file(f->lifeline_path, lifeline, NULL) && !delete_file(f->lifeline_path)) {
+        return false;
+    }
+    return write_file(f->copy_path, copy, NULL) || delete_file(f->copy_path);
+}
+
+tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text, char why[TF_WHY_MAX])
+{
+    tf_lifeline lifeline = {0};
+    char *copy = strdup(text);
+    tf_err err = copy != NULL ? tf_lifeline_make(&lifeline, config, &f->flags, &f->lifeline, NULL) : TF_ERR_NOMEM;
+    if (err != TF_OK) {
+        (void)tf_why_failed(err, "TWOFOLD_FALLBACK: cannot generate " TF_LIFELINE_FILE, why);
+    } else if (!supersede_files(f, lifeline.text, copy)) {
+        err = tf_why_failed(TF_ERR_IO,
+                            "TWOFOLD_FALLBACK: the file is not accepted, because the previous one can be neither "
+                            "replaced nor deleted in the data directory",
+                            why);
+    }
+    if (err != TF_OK) {
+        tf_lifeline_clear(&lifeline);
+        free(copy);
+        return err;
+    }
+    tf_lifeline_clear(&f->lifeline);
+    free(f->accepted);
+    f->lifeline = lifeline;
+    f->accepted = copy;
+    tf_fallback_save(f); /* on a full disk, a deletion may have made room */
+    return TF_OK;
+}
+
+void tf_fallback_note_connected(tf_fallback *f, const tf_config *config, const tf_config_peer *peer)
+{
+    tf_lifeline lifeline;
+    if (tf_lifeline_make(&lifeline, config, &f->flags, &f->lifeline, peer) == TF_OK) {
+        tf_lifeline_clear(&f->lifeline);
+        f->lifeline = lifeline;
+        tf_fallback_save(f);
+    }
+}
+
+/* An empty path stands for `otherwise`. */
+static bool is_same_file(const char *a, const char *b, const char *otherwise)
+{
+    struct stat files[2];
+    a = a[0] != '\0' ? a : otherwise;
+    b = b[0] != '\0' ? b : otherwise;
+    if (stat(a, &files[0]) != 0 || stat(b, &files[1]) != 0) {
+        return strcmp(a, b) == 0;
+    }
+    return files[0].st_dev == files[1].st_dev && files[0].st_ino == files[1].st_ino;
+}
+
+tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX])
+{
+    char default_key[TF_KEPT_PATH_MAX];
+    const tf_config *old = f->lifeline.config;
+    if (!is_same_file(config->data, f->data, f->data)) {
+        return tf_why(why, "TWOFOLD_FALLBACK: [node] data is not %s; remove it, or give the same directory with --data",
+                      tf_quote(tf_slice_str(f->data)).text);
+    }
+    if (old != NULL && !is_same_file(config->key, old->key, path_in(default_key, f->data, "key"))) {
+        return tf_why(why, "TWOFOLD_FALLBACK: the file changes [node] key, so peers would not know this node");
+    }
+    return TF_OK;
+}
+
+static tf_err lock_directory(tf_fallback *f, char why[TF_WHY_MAX])
+{
+    char store[TF_KEPT_PATH_MAX];
+    f->lock = open(f->data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const bool is_locked = f->lock >= 0 && flock(f->lock, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+    if (is_locked || tf_check_unlocked(path_in(store, f->data, "store")) != TF_OK) {
+        return tf_why(why, "%s is in use by another relay; each relay needs its own data directory", f->data);
+    }
+    return TF_OK;
+}
+
+tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *log, char why[TF_WHY_MAX])
+{
+    tf_fallback *f = *out = malloc(sizeof(*f));
+    if (f == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *f = (tf_fallback){.flags = *flags, .log = log, .lock = -1};
+    tf_err err = tf_relay_make_data_directory(f->data, NULL, flags, why);
+    err = err != TF_OK ? err : lock_directory(f, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    (void)path_in(f->copy_path, f->data, TF_FALLBACK_FILE);
+    err = tf_lifeline_read(&f->lifeline, path_in(f->lifeline_path, f->data, TF_LIFELINE_FILE), flags);
+    return err == TF_ERR_USAGE ? TF_OK : err;
+}
+
+void tf_fallback_free(tf_fallback *f)
+{
+    if (f == NULL) {
+        return;
+    }
+    if (f->lock >= 0) {
+        (void)close(f->lock);
+    }
+    tf_lifeline_clear(&f->lifeline);
+    free(f->accepted);
+    free(f);
+}

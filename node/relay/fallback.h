@@ -1,0 +1,42 @@
+/* The two files that TWOFOLD_FALLBACK keeps in the data directory: a copy of the last accepted configuration, and its
+ * lifeline. Neither outlasts the acceptance of another configuration, so a withdrawn right cannot return. */
+#ifndef TF_NODE_RELAY_FALLBACK_H
+#define TF_NODE_RELAY_FALLBACK_H
+
+#include "node/relay/lifeline.h"
+#include "node/sys/keyfile.h"
+
+#define TF_FALLBACK_FILE "fallback.conf"
+#define TF_LIFELINE_FILE "lifeline.conf"
+#define TF_KEPT_PATH_MAX (TF_PATH_MAX + sizeof(TF_FALLBACK_FILE))
+
+typedef struct tf_fallback {
+    tf_relay_flags flags;
+    tf_log *log;
+    int lock; /* on the data directory, since the lifeline has no store to keep a second relay out */
+    char data[TF_PATH_MAX];
+    char copy_path[TF_KEPT_PATH_MAX];
+    char lifeline_path[TF_KEPT_PATH_MAX];
+    tf_lifeline lifeline; /* without one, the copy does not apply either */
+    char *accepted;       /* the text of the copy; NULL before tf_fallback_accept */
+    bool is_unsaved;      /* tf_fallback_save should be repeated */
+} tf_fallback;
+
+/* The caller frees *out after an error, too. */
+TF_MUST_CHECK tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *log,
+                                      char why[TF_WHY_MAX]);
+/* NULL is fine. */
+void tf_fallback_free(tf_fallback *f);
+/* For a relay that runs without the fallback, and would leave the files outdated. */
+void tf_fallback_delete(const char *data, tf_log *log);
+
+/* TF_ERR_USAGE: the configuration names another data directory or key. */
+TF_MUST_CHECK tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX]);
+/* Replaces both files, or else deletes them. After an error, the configuration must not take effect. */
+TF_MUST_CHECK tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text,
+                                        char why[TF_WHY_MAX]);
+/* Records that a joined peer of the accepted configuration has connected with its own URI. */
+void tf_fallback_note_connected(tf_fallback *f, const tf_config *config, const tf_config_peer *peer);
+void tf_fallback_save(tf_fallback *f);
+
+#endif

@@ -1,0 +1,388 @@
+"""TWOFOLD_FALLBACK: after a mistake in the manual's vehicle.conf, an operator still logs in through a real sshd."""
+import contextlib
+import getpass
+import http.client
+import os
+import pathlib
+import re
+import signal
+import socket
+import subprocess
+
+import admin
+import field
+import lib
+import machine
+import manual
+import releases
+from lib import until
+
+TYPO = "[limits]\npeerz = 5\n"
+KEPT_URI = "the kept address and options"
+KEPT_FILES = ("fallback.conf", "lifeline.conf")
+MINUTE = 60
+
+
+def manual_file(name):
+    return manual.block("fleet.md", "cat > " + name).split("<<EOF\n")[1].split("EOF\n")[0]
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        return unused.getsockname()[1]
+
+
+@contextlib.contextmanager
+def busy_port():
+    """Yields a section that cannot start until the block ends."""
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        yield f"[mqtt]\naddress = 127.0.0.1:{taken.getsockname()[1]}\nanonymous = yes\n"
+
+
+class Depot:
+    def __init__(self, world, name):
+        text = re.sub("public_address.*", "", manual_file("depot.conf")) + "[store]\nkind = memory\n"
+        self.relay = world.relay("-c", world.write(name + ".conf", text), allow=(), data=name)
+        self.admin = admin.Admin(world, name)
+        world.twofold("enroll", self.invite("alice", "--group", "ops"), "--as", name).ends(lib.OK)
+        self.ticket = self.invite("car7")
+
+    def invite(self, *arguments):
+        return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
+
+    def wait_row(self, **fields):
+        until(lambda: self.admin.status("?match=car7")["fleet"]["peers"],
+              lambda rows: rows and rows[0] == {**rows[0], **fields})
+
+
+class Vehicle:
+    """It starts with `text`, and with the service `camera`, which a later file withdraws."""
+
+    def __init__(self, world):
+        self.world, self.depot, self.admin = world, Depot(world, "depot"), admin.Admin(world, "disk/car")
+        self.data, self.relay, self.port = pathlib.Path(self.admin.data), None, free_port()
+        sshd = self.start_sshd()
+        plain = dict(world.env)
+        self.clock = machine.control(world)
+        self.clock.moves_timers = True
+        self.env, world.env = world.env, plain
+        text = re.sub("options = .*", "options = uplinks=lo", manual_file("vehicle.conf"))
+        text = text.replace("127.0.0.1:22", sshd).replace("[store]", "[store]\nsegment_size = 256KiB")
+        self.text = text.replace("TICKET", self.depot.ticket) + f"[listen]\naddress = 127.0.0.1:{self.port}\n"
+        self.camera = f'[service "camera"]\naddress = tcp:{sshd}\nallow = group:ops@depot\n'
+        self.boot(self.text + self.camera)
+
+    def start_sshd(self):
+        key, address = self.world.path("ssh"), f"127.0.0.1:{free_port()}"
+        sshd = field.tool("sshd")
+        field.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+        text = f"ListenAddress {address}\nHostKey {key}\nPidFile none\nAuthorizedKeysFile {key}.pub\nStrictModes no"
+        os.makedirs("/run/sshd", 0o755, exist_ok=True)  # sshd's empty chroot
+        releases.run(self.world, sshd, "-D", "-e", "-f", self.world.write("sshd.conf", text)).err.wait_for("listening")
+        return address
+
+    def launch(self, text, *flags, file="vehicle.conf", variable="yes", binary=lib.TWOFOLD):
+        command = [binary, "relay", "-c", self.world.write(file, text), "--data", self.data, "--print-uri", *flags]
+        self.world.programs.append(lib.Program(command, env={**self.env, "TWOFOLD_FALLBACK": variable}))
+        return self.world.programs[-1]
+
+    def boot(self, text, *flags, connects=True, **how):
+        """Returns what stands in for the file."""
+        if self.relay:
+            self.relay.kill()
+        self.relay = self.launch(text, *flags, **how)
+        self.relay.out.wait_lines(1)
+        if connects:
+            self.relay.err.wait_for("event=session_started")
+        return self.using()
+
+    def using(self):
+        try:
+            return self.admin.status().get("fallback", {}).get("using")
+        except (OSError, http.client.HTTPException):
+            return "restarting"
+
+    def reload(self, text, status=lib.OK):
+        self.world.write("vehicle.conf", text)
+        out, err = self.admin.command("reload").ends(status)
+        return out.decode() + err
+
+    def pass_time(self, seconds):
+        self.clock.passed_s += seconds
+        self.using()  # wakes the relay, whose timers then fire
+        return self.using()
+
+    def wait_using(self, wanted):
+        until(lambda: self.pass_time(5), lambda using: using == wanted)
+
+    def ssh(self, command, depot="depot", stdin=None):
+        return releases.run(self.world, "ssh", "-F", "none", "-i", self.world.path("ssh"), "-l", getpass.getuser(),
+                            "-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null",
+                            "-oKexAlgorithms=curve25519-sha256",
+                            f"-oProxyCommand={lib.TWOFOLD} forward car7@{depot} ssh", "car7", command, stdin=stdin)
+
+    def log_in(self, depot="depot"):
+        assert self.ssh("echo in", depot).ends(lib.OK)[0] == b"in\n"
+
+    @contextlib.contextmanager
+    def session(self):
+        """Yields a function that checks that the login still works."""
+        ssh = self.ssh("cat", stdin=subprocess.PIPE)
+
+        def echo():
+            lines = ssh.out.lines
+            ssh.process.stdin.write(b"line\n")
+            ssh.process.stdin.flush()
+            ssh.out.wait_lines(lines + 1)
+        echo()
+        yield echo
+        echo()
+        ssh.process.stdin.close()
+        ssh.ends(lib.OK)
+
+    def has_camera(self):
+        forward = self.world.twofold("forward", "car7@depot", "camera", stdin=b"")
+        return forward.wait() != lib.REFUSED
+
+    def uri(self):
+        return self.relay.out.text().partition("?")[0].strip()
+
+
+def test_invalid_file_is_refused_and_a_start_runs_the_copy(world):
+    car = Vehicle(world)
+    car.reload(car.text)
+    assert (car.data / "fallback.conf").read_text() == car.text
+    assert [(car.data / name).stat().st_mode & 0o777 for name in KEPT_FILES] == [0o600, 0o600]
+    alone = car.text.replace("join = yes", "").replace("@depot", "")
+    for text, cause in ((car.text + TYPO, "peerz"), ("", "drops all services"), (alone, "drops all joined peers"),
+                        (car.text + f"[node]\nkey = {world.path('other')}\n", "changes [node] key"),
+                        (car.text + f"[node]\ndata = {world.path('other')}\n", "[node] data is not")):
+        assert cause in car.reload(text, lib.BAD_CONFIG)
+        assert car.boot(text) == "fallback.conf"
+        assert cause in car.admin.status()["fallback"]["reason"]
+        car.log_in()
+    assert not os.path.exists(world.path("other")) and not car.has_camera()
+    assert b"falling back to fallback.conf" in car.admin.command("status").out.wait_end()
+    assert car.admin.metrics()["config_fallback"] == 1
+    car.depot.wait_row(warnings=["fallback"])
+    car.reload(car.text)
+    car.depot.wait_row(warnings=[])
+    with busy_port() as mqtt:
+        assert car.boot(car.text + mqtt) == "fallback.conf"
+
+
+def test_lifeline_serves_logins_until_a_busy_port_is_free(world):
+    car = Vehicle(world)
+    with contextlib.ExitStack() as port:
+        text = car.text + port.enter_context(busy_port()) + f'[peer "bob"]\nkey = {world.id("bob")}\n'
+        car.reload(text)
+        assert car.boot(text + TYPO) == "lifeline.conf"
+        car.depot.wait_row(warnings=["fallback"])
+        assert not car.has_camera()
+        world.twofold("enroll", "-i", world.key("bob"), car.depot.invite("bob"), "--as", "bob").ends(lib.OK)
+        assert "forbidden" in world.pub("car7@bob", "up/gps", "lost", key="bob").ends(lib.REFUSED)[1]
+        assert "in use by another relay" in car.launch(text + TYPO).ends(lib.NEGATIVE)[1]
+        assert car.pass_time(MINUTE) == "lifeline.conf" and len(re.findall("=fallback ", car.relay.err.text())) == 1
+        with car.session():
+            port.close()
+            assert car.pass_time(MINUTE + 1) == "lifeline.conf"
+    car.wait_using("fallback.conf")
+
+
+def test_reload_on_the_lifeline_withdraws_at_once_and_restarts_after_the_logout(world):
+    car = Vehicle(world)
+    ticket = world.write("ticket", car.depot.ticket)
+    text = car.text.replace("ticket = " + car.depot.ticket, "ticket_file = " + ticket) + car.camera
+    text += f"[node]\nprevious_key = {world.path('missing')}\n"
+    car.reload(text)
+    os.remove(ticket)
+    assert car.boot(text) == "lifeline.conf"
+    with car.session():
+        assert "ticket_file" in car.reload(text, lib.BAD_CONFIG) and car.has_camera()
+        assert "no forwarded connection" in car.reload(car.text) and not car.has_camera()
+    car.wait_using(None)
+    car.depot.wait_row(warnings=[])
+
+
+def test_listen_address_that_appears_late(world):
+    ip, address = field.tool("ip"), "192.0.2.77"
+    if [name for _, name in socket.if_nameindex()] != ["lo"] or os.geteuid() != 0:
+        raise lib.Skip("it needs a network namespace of its own")
+    car = Vehicle(world)
+    assert car.boot(car.text, "--listen", f"{address}:{car.port}") == "lifeline.conf"
+    car.log_in()
+    field.run(ip, "address", "add", address, "dev", "lo")
+    try:
+        car.wait_using(None)
+        socket.create_connection((address, car.port)).close()
+    finally:
+        field.run(ip, "address", "del", address + "/32", "dev", "lo")
+
+
+def test_wrong_uplink_alternates_with_the_kept_one_and_holds_the_bridges(world):
+    car = Vehicle(world)
+    wrong = car.text.replace("uplinks=lo", "uplinks=wlan9")
+    car.reload(wrong)
+    world.pub(car.uri(), "up/gps", "waits").ends(lib.OK)
+    world.twofold("pub", "depot", "cmd/car7", "too").ends(lib.OK)
+    assert car.pass_time(2 * MINUTE) == KEPT_URI
+    car.depot.wait_row(warnings=["fallback"], stalled=1, backlog=1)
+    assert not car.has_camera()
+    with car.session() as echo:
+        car.reload(wrong + "# another change\n")
+        for _ in range(4):
+            assert car.pass_time(4 * MINUTE) == KEPT_URI
+            echo()
+    bridge = car.admin.status()["bridges"][0]
+    assert (bridge["state"], bridge["push"]["sent"], bridge["pull"]["sent"]) == ("stalled", 0, 0)
+    car.wait_using(None)
+    assert car.pass_time(2 * MINUTE) == KEPT_URI
+    with car.session():
+        car.reload(car.text)
+    assert world.twofold("sub", "depot", "cars/*", "--from", "first", "-n", "1").ends(lib.OK)[0] == b"waits\n"
+    assert world.sub(car.uri(), "cmd", "--from", "first", "-n", "1", "--wait-for-channel").ends(lib.OK)[0] == b"too\n"
+    car.depot.wait_row(warnings=[], stalled=0)
+
+
+def test_wrong_address_is_replaced_after_a_boot_and_on_the_lifeline(world):
+    car = Vehicle(world)
+    node = car.depot.relay.node
+    wrong = re.sub("ticket = .*\noptions = .*", f"key = {node}\nuri = twofold://{node}@127.0.0.1:1", car.text)
+    assert car.boot(wrong, connects=False) is None
+    assert car.pass_time(2 * MINUTE) == KEPT_URI
+    car.depot.wait_row(warnings=["fallback"])
+    car.log_in()
+    with busy_port() as mqtt:
+        car.reload(wrong + mqtt)
+        assert car.boot(wrong + mqtt) == "lifeline.conf"
+        car.log_in()
+
+
+def test_removed_relay_is_not_kept(world):
+    car = Vehicle(world)
+    node, removed = car.depot.relay.node, world.id("removed")
+    text = re.sub("ticket = .*\noptions = .*", f"key = {node}\nuri = URI", car.text)
+    car.boot(text.replace("URI", f"{car.depot.relay.uri}?or={removed}@127.0.0.1:1"))
+    until(lambda: removed in (car.data / "lifeline.conf").read_text())
+    car.reload(text.replace("URI", f"twofold://{node}@127.0.0.1:1"))
+    kept = (car.data / "lifeline.conf").read_text()
+    assert car.depot.relay.uri in kept and removed not in kept
+
+
+def test_new_depot_must_connect_before_the_old_one_goes(world):
+    car, new = Vehicle(world), Depot(world, "new")
+    moved = car.text.replace(car.depot.ticket, new.ticket)
+    both = car.text + f'[peer "new"]\nticket = {new.ticket}\njoin = yes\n'
+    car.reload(both + "options = uplinks=wlan9\n")
+    assert 'keep "depot" until' in car.reload(moved, lib.BAD_CONFIG)
+    car.reload(both)
+    car.relay.err.wait_for("event=session_started peer=new")
+    car.reload(moved)
+    assert car.boot(TYPO) == "fallback.conf"
+    car.log_in("new")
+
+
+def test_copy_that_cannot_be_saved_is_deleted_and_saved_later(world):
+    with machine.small_disk(world, "6m"):
+        car = Vehicle(world)
+        machine.fill_disk(world)
+        large = car.text + "# comment\n" * 50000
+        car.reload(large)
+        assert car.admin.status()["fallback"]["unsaved"] and not (car.data / "fallback.conf").exists()
+        assert car.boot(TYPO) == "lifeline.conf" and not car.has_camera()
+        assert car.boot(large) is None
+        os.remove(world.path("disk/filler"))
+        until(lambda: car.pass_time(MINUTE) is None and (car.data / "fallback.conf").exists())
+        assert car.boot(TYPO) == "fallback.conf"
+
+
+def test_read_only_directory_accepts_no_file_that_it_could_not_remember(world):
+    with machine.small_disk(world, "6m"):
+        car = Vehicle(world)
+        car.relay.kill()
+        field.run("mount", "-o", "remount,ro", world.path("disk"))
+        car.boot(car.text + car.camera)
+        assert "event=fallback" not in car.relay.err.text()
+        world.write("vehicle.conf", car.text)
+        car.relay.signal(signal.SIGHUP)
+        car.relay.err.wait_match("event=reload_failed .*Read-only")
+        car.depot.wait_row(warnings=["reload_failed"])
+        car.boot(car.text)
+        car.depot.wait_row(warnings=["fallback"])
+        car.log_in()
+        field.run("mount", "-o", "remount,rw", world.path("disk"))
+        car.relay.signal(signal.SIGHUP)
+        car.depot.wait_row(warnings=[])
+        assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
+
+
+def test_kept_files_need_the_same_path_and_the_variable(world):
+    car = Vehicle(world)
+    car.launch(car.text, variable="").ends(lib.NEGATIVE)  # a second relay leaves the files alone
+    car.admin.command("backup", world.path("backup")).ends(lib.OK)
+    assert not list(pathlib.Path(world.path("backup")).rglob("*.conf"))
+    car.relay.kill()
+    car.launch(TYPO, file="other.conf").ends(lib.BAD_CONFIG)
+    assert car.boot(TYPO) == "fallback.conf"
+    car.boot(car.text, variable="")
+    assert not any((car.data / name).exists() for name in KEPT_FILES)
+    car.reload(TYPO, lib.BAD_CONFIG)
+    car.depot.wait_row(warnings=["reload_failed"])
+    car.relay.kill()
+    car.launch(TYPO).ends(lib.BAD_CONFIG)
+
+
+def test_relay_that_joins_none_exits_instead_of_running_a_lifeline(world):
+    world.env["TWOFOLD_FALLBACK"] = "yes"
+    relay = world.relay("-c", world.write("relay.conf", "[store]\nkind = memory\n"))
+    machine.stop(relay)
+    with socket.create_server(("127.0.0.1", relay.port)):
+        again = world.twofold("relay", "-c", "relay.conf", "--data", "relay", "--listen", relay.address)
+        assert "in use" in again.ends(lib.NEGATIVE)[1]
+
+
+def test_lifeline_can_be_generated_for_unusual_peers_and_leaves_out_flags(world):
+    a, b, c, d = (world.id(name) for name in "abcd")
+    world.env["TWOFOLD_FALLBACK"] = "yes"
+    world.relay("--accept", "any", "--service", "flag=tcp:127.0.0.1:1", "-c", world.write("relay.conf", f"""
+        [node]
+        key = "{world.path("a #key")}"
+        [store]
+        kind = memory
+        [peer "#odd"]
+        key = {a}
+        groups = x, y
+        [peer "proxied"]
+        key = {c}
+        uri = twofold://{b}@[::1]:1?or={c}@127.0.0.1:1&proxy=user:p%20w@127.0.0.1:1&keepalive=90s
+        join = yes
+        [peer "named"]
+        uri = twofold://~car1?via={d}@127.0.0.1:1
+        [service "dns"]
+        address = udp:[::1]:53
+        allow = #odd, \\
+            group:x # a comment
+
+        allow = group:ops@proxied
+        """))
+    kept = pathlib.Path(world.path("relay/lifeline.conf"))
+    world.twofold("check", "-c", kept).ends(lib.OK)
+    assert all(word in kept.read_text() for word in ("a #key", "p%20w", "~car1", "group:x", "group:ops@proxied"))
+    assert not any(word in kept.read_text() for word in ("accept", '"flag"', world.id("pub")))
+
+
+def test_release_0_4_runs_with_the_same_file_directory_and_variable(world):
+    old = releases.binary(world, releases.RELEASE_0_4)
+    car = Vehicle(world)
+    car.reload(car.text.replace("uplinks=lo", "uplinks=wlan9"))
+    world.pub(car.uri(), "up/gps", "unsent").ends(lib.OK)
+    machine.stop(car.relay)
+    car.env = world.env
+    car.boot(car.text, binary=old)
+    car.log_in()
+    assert world.twofold("sub", "depot", "cars/*", "--from", "first", "-n", "1").ends(lib.OK)[0] == b"unsent\n"
+    assert car.boot(car.text) is None
+
+
+test_release_0_4_runs_with_the_same_file_directory_and_variable.hang = releases.BUILD_SECONDS + lib.HANG
+lib.main(globals())
