@@ -91,9 +91,10 @@ static sim_watch *find_watch(const sim_host *host, const struct event *event)
     return NULL;
 }
 
+/* A callback may open a second node, as a relay does to try a start. It must be gone when the loop ends. */
 static void check_host(const sim_host *host, const struct event *event)
 {
-    if (host->watch_count > 0 && event_get_base(host->watches[0].event) != event_get_base(event)) {
+    if (!host->is_in_loop && host->watch_count > 0 && event_get_base(host->watches[0].event) != event_get_base(event)) {
         net_fail("a node was called without sim_host_enter");
     }
 }
@@ -169,8 +170,13 @@ static void host_event_loop(struct event_base *base, bool wait)
     (void)base, (void)wait;
     sim_host *host = sim_current_host();
     uint64_t limit = host->watches_added;
+    host->is_in_loop = true;
     run_watches(host, limit, false);
     run_watches(host, limit, true);
+    host->is_in_loop = false;
+    for (size_t i = 0; host->watches_added != limit && i < host->watch_count; i++) {
+        check_host(host, host->watches[i].event);
+    }
     sim_host_touch(host);
 }
 

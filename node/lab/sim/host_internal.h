@@ -102,6 +102,7 @@ struct sim_host {
     size_t watch_count;
     size_t watch_room;
     uint64_t watches_added;
+    bool is_in_loop;
     tf_time wake_at;
     tf_time timer_at; /* of its soonest NET_TIMER */
     tf_time turn_at;  /* of its last turn */

@@ -11,6 +11,7 @@ tf_program(sim_fleet
         ledger.c
         life.c
         machine.c
+        mistakes.c
         mqtt.c
         operator.c
         plan.c
@@ -28,7 +29,7 @@ tf_program(sim_fleet
 )
 set_target_properties(sim_fleet PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/..)
 target_compile_definitions(sim_fleet PRIVATE TF_FLEET_MD="${PROJECT_SOURCE_DIR}/deploy/docs/fleet.md")
-target_link_options(sim_fleet PRIVATE LINKER:--wrap=tf_disk_store_open) # card.c
+target_link_options(sim_fleet PRIVATE LINKER:--wrap=tf_disk_store_open,--wrap=tf_disk_store_close) # card.c
 set(seeds --seeds 1..30)
 if(quick) # one relay and two, with most kinds of incident between them
     set(seeds --seeds 653..654)

@@ -114,6 +114,9 @@ card *card_new(const char *name, const char *image)
 
 void card_free(card *c)
 {
+    if (c == mounted) {
+        mounted = NULL;
+    }
     if (c != NULL) {
         tf_files_vfs_free(c->vfs);
         disk_files_clear(&c->files);
@@ -152,6 +155,18 @@ tf_err open_on_card(tf_disk_store **out, const tf_disk_store_config *config, cha
         mounted->store = *out;
     }
     return err;
+}
+
+/* A start that fails, or is only tried, closes the store while the card stays mounted. */
+void close_store(tf_disk_store *store) __asm__("__real_tf_disk_store_close");
+void close_on_card(tf_disk_store *store) __asm__("__wrap_tf_disk_store_close");
+
+void close_on_card(tf_disk_store *store)
+{
+    if (mounted != NULL && mounted->store == store) {
+        mounted->store = NULL;
+    }
+    close_store(store);
 }
 
 void card_mount(card *c)

@@ -183,7 +183,8 @@ vehicle *fleet_add_vehicle(fleet *f, unsigned name, role as, const char *ticket)
     FORMAT(v->group, "cars");
     FORMAT(label, "car%u.%u", name, v->index);
     const uint64_t capacity = card_capacity(f->plan->setup);
-    machine_init(&v->machine, &(machine_config){label, NULL, capacity, on_vehicle_log, switch_vehicle_devices, v});
+    machine_init(&v->machine,
+                 &(machine_config){label, NULL, capacity, on_vehicle_log, switch_vehicle_devices, v, true});
     uplinks_add(v);
     shell_init(&v->shell, &v->machine);
     sim_host *host = world_add_event_host(&v->programs);
@@ -212,7 +213,7 @@ static void add_depot(fleet *f, sim_interface *broker)
                                                    {"backend.b", "dispatcher.b", "guest.b"}};
     const unsigned index = f->depot_count++;
     depot *d = &f->depots[index];
-    machine_config config = {labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d};
+    machine_config config = {labels[index], NULL, LARGE_DISK, on_depot_log, switch_depot_devices, d, false};
     if (HAS(f->plan->setup, TWO_RELAYS)) {
         config.database = disk_new(DISK_SLOW, config.label, f->plan->seed + index, tf_test_mem());
     }

@@ -207,6 +207,9 @@ void room_tick(fleet *f);
 /* Call it when the traffic ends. */
 void room_check_acks(const fleet *f);
 
+/* mistakes.c: mistakes in a vehicle's file, and their correction. Call it on a settled fleet. */
+void mistakes_run(fleet *f);
+
 /* incidents.c */
 void incident_begin(fleet *f, circumstance kind);
 void incident_end(fleet *f, circumstance kind);
@@ -222,6 +225,7 @@ const char *operator_find_backlog(fleet *f);
 void operator_check_registry(fleet *f);
 void operator_check_ticket_expiry(fleet *f);
 void operator_check_relay_lists(fleet *f, const machine *unlisted);
+bool operator_sees_warning(fleet *f, unsigned name);
 /* The messages that the depot's status counts as lost for a name. */
 uint64_t operator_reported_losses(fleet *f, unsigned name);
 

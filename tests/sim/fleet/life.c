@@ -286,5 +286,9 @@ uint64_t life_run(const plan *p)
         await_slow_routes(f);
         check_cost(f, IDLE_SAMPLE, COSTLY_AFTERWARDS);
     }
+    if (p->shift_count != 2) { /* not in the replay of one later shift */
+        mistakes_run(f);
+        settle(f);
+    }
     return fleet_free(f);
 }

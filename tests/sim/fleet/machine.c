@@ -92,8 +92,11 @@ static void on_log(void *ctx, tf_log_level level, const char *line)
 static void start(machine *m)
 {
     tf_daemon_failure failure;
-    const tf_daemon_options options = {
-        .flags.config_path = m->file, .log = m->log, .env = &m->env, .no_admin_socket = true};
+    const tf_daemon_options options = {.flags = {.config_path = m->file, .settings = m->flags},
+                                       .falls_back = m->config.falls_back,
+                                       .log = m->log,
+                                       .env = &m->env,
+                                       .no_admin_socket = true};
     m->start_at = world_now() + RESTART_DELAY;
     if (!mount(m)) {
         return;
@@ -249,12 +252,23 @@ void machine_set_clock_error(machine *m, int64_t error_ms)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
+static void set_data_flag(machine *m)
+{
+    size_t count = 0;
+    const config_key *key = tf_config_keys(&count);
+    while (strcmp(key->name, "data") != 0) {
+        key++;
+    }
+    REQUIRE(tf_config_new(&m->flags.values) == TF_OK && tf_config_set_flag(&m->flags, key, m->data, NULL) == TF_OK);
+}
+
 void machine_init(machine *m, const machine_config *config)
 {
     *m = (machine){.config = *config, .process = {.run = run, .deadline = deadline, .ctx = m}, .admin = -1};
     FORMAT(m->label, "%s", config->label);
     FORMAT(m->data, "%s/%s", world_directory(), config->label);
     FORMAT(m->file, "%s/%s.conf", world_directory(), config->label);
+    set_data_flag(m);
     tf_test_heap_init(&m->heap);
     world_add(&m->process, &m->heap.mem);
     sim_host_enter(m->process.host);
@@ -271,6 +285,7 @@ void machine_scrap(machine *m)
 {
     machine_hold(m, DISK_CRASH);
     card_free(m->card);
+    tf_config_free(m->flags.values);
     tf_log_free(m->log);
     evbuffer_free(m->reply);
 }

@@ -23,6 +23,7 @@ typedef struct machine_config {
     void (*on_log)(void *ctx, const char *line);
     void (*on_change)(void *ctx); /* the relay has started or ended */
     void *ctx;
+    bool falls_back;
 } machine_config;
 
 struct machine {
@@ -40,6 +41,7 @@ struct machine {
     disk_weather weather;
     tf_store store;
     tf_node_env env;
+    tf_config_flags flags; /* --data */
     tf_log *log;
     tf_daemon *relay; /* NULL: it does not run */
     bool is_draining;

@@ -200,6 +200,14 @@ static const char *find_problem(vehicle *v)
     return problem;
 }
 
+bool operator_sees_warning(fleet *f, unsigned name)
+{
+    json_t *status = machine_ask(&f->depots[0].machine, STATUS);
+    const bool sees = json_array_size(json_object_get(fleet_row(status, name), "warnings")) > 0;
+    json_decref(status);
+    return sees;
+}
+
 const char *operator_find_backlog(fleet *f)
 {
     static char false_row[2048];
