@@ -244,7 +244,7 @@ static bool put_process(struct evbuffer *out)
 bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_survey *survey, const tf_fleet *fleet)
 {
     tf_summary summary;
-    tf_monitor_summarize(view->node, &summary);
+    tf_admin_summarize(view, &summary);
     return put_relay(out, view, &summary) && put_network(out, survey, &summary) &&
            put_messages(out, view->node, &summary) && put_mirrors(out, view->node) && put_fleet(out, fleet) &&
            put_channels(out, view, false) && put_channels(out, view, true) && put_process(out) &&

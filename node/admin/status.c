@@ -84,6 +84,16 @@ bool tf_status_matches(const tf_status_query *query, tf_slice text)
 
 /* -- the relay -- */
 
+void tf_admin_summarize(const tf_admin_view *view, tf_summary *out)
+{
+    tf_monitor_summarize(view->node, out);
+    if (view->host->is_lifeline) {
+        out->store.state = TF_STORE_UNAVAILABLE;
+        out->store_problem = "the lifeline takes no messages";
+        out->ready = false;
+    }
+}
+
 static json_t *check_json(const char *name, bool ok, const char *reason)
 {
     return json_pack("{ss sb ss*}", "name", name, "ok", ok, "reason", ok ? NULL : reason);
@@ -99,7 +109,7 @@ static json_t *checks_json(const tf_summary *s)
 json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized)
 {
     tf_summary s;
-    tf_monitor_summarize(view->node, &s);
+    tf_admin_summarize(view, &s);
     if ((s.is_shared || s.lacks_store) && !is_authorized) { /* it may name hosts or paths */
         s.store_problem = "the store cannot be written";
     }
@@ -126,7 +136,7 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
 {
     tf_summary s;
     char uri[TF_URI_TEXT_MAX];
-    tf_monitor_summarize(view->node, &s);
+    tf_admin_summarize(view, &s);
     json_t *states = json_object();
     for (int i = 0; i < TF_HEALTH_STATES; i++) {
         (void)json_object_set_new(states, tf_health_name((tf_health_state)i), json_integer(INT(survey->states[i])));

@@ -8,6 +8,7 @@
 #include "node/http/server.h"
 #include "node/monitor/events.h"
 #include "node/monitor/peers.h"
+#include "node/monitor/summary.h"
 
 typedef struct tf_admin_view {
     const tf_front_host *host;
@@ -23,6 +24,7 @@ typedef struct tf_admin_view {
 bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, bool needs_token,
                      tf_http_reply *refusal);
 
+void tf_admin_summarize(const tf_admin_view *view, tf_summary *out);
 tf_http_body tf_admin_metrics(const tf_admin_view *view);
 tf_http_reply tf_admin_status(const tf_admin_view *view, const tf_http_request *request);
 json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized);

@@ -90,6 +90,7 @@ struct tf_front_host {
     const tf_config *config;        /* in force; a reload replaces it */
     const tf_config_flags *flags;
     bool no_admin_socket;
+    bool is_lifeline;               /* the relay serves no channels */
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
     void *relay;
     tf_reloads reloads;

@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "node/relay/load.h"
-#include "node/store/tools/check.h"
 #include "node/sys/secret_file.h"
 
 static const char *path_in(char out[TF_KEPT_PATH_MAX], const char *data, const char *name)
@@ -133,12 +132,23 @@ tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config,
     return TF_OK;
 }
 
+/* Takes the lock if it is free. A file system without locks is no reason to stop. */
+static bool is_locked_elsewhere(int fd)
+{
+    return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+}
+
+/* A relay without the fallback locks only its store. */
 static tf_err lock_directory(tf_fallback *f, char why[TF_WHY_MAX])
 {
-    char store[TF_KEPT_PATH_MAX];
+    char path[TF_KEPT_PATH_MAX];
+    const int store = open(path_in(path, f->data, "store/lock"), O_RDONLY | O_CLOEXEC);
     f->lock = open(f->data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const bool is_locked = f->lock >= 0 && flock(f->lock, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-    if (is_locked || tf_check_unlocked(path_in(store, f->data, "store")) != TF_OK) {
+    const bool is_in_use = is_locked_elsewhere(f->lock) || is_locked_elsewhere(store);
+    if (store >= 0) {
+        (void)close(store);
+    }
+    if (is_in_use) {
         return tf_why(why, "%s is in use by another relay; each relay needs its own data directory", f->data);
     }
     return TF_OK;

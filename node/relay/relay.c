@@ -451,6 +451,7 @@ static tf_err start_fronts(tf_daemon *r, char why[TF_WHY_MAX])
                               .config = r->config,
                               .flags = &r->options.flags.settings,
                               .no_admin_socket = r->options.no_admin_socket,
+                              .is_lifeline = r->origin.source == TF_FROM_LIFELINE,
                               .reload = reload_and_report,
                               .relay = r};
     tf_err err = open_shared_parts(r, why);

@@ -23,8 +23,8 @@ KEPT_FILES = ("fallback.conf", "lifeline.conf")
 MINUTE = 60
 
 
-def manual_file(name):
-    return manual.block("fleet.md", "cat > " + name).split("<<EOF\n")[1].split("EOF\n")[0]
+def file_in(script):
+    return script.split("<<EOF\n")[1].split("EOF\n")[0]
 
 
 def free_port():
@@ -41,7 +41,8 @@ def busy_port():
 
 class Depot:
     def __init__(self, world, name):
-        text = re.sub("public_address.*", "", manual_file("depot.conf")) + "[store]\nkind = memory\n"
+        text = re.sub("public_address.*", "", file_in(manual.block("fleet.md", "cat > depot.conf")))
+        text += "[store]\nkind = memory\n"
         self.relay = world.relay("-c", world.write(name + ".conf", text), allow=(), data=name)
         self.admin = admin.Admin(world, name)
         world.twofold("enroll", self.invite("alice", "--group", "ops"), "--as", name).ends(lib.OK)
@@ -66,7 +67,7 @@ class Vehicle:
         self.clock = machine.control(world)
         self.clock.moves_timers = True
         self.env, world.env = world.env, plain
-        text = re.sub("options = .*", "options = uplinks=lo", manual_file("vehicle.conf"))
+        text = re.sub("options = .*", "options = uplinks=lo", file_in(manual.block("fleet.md", "cat > vehicle.conf")))
         text = text.replace("127.0.0.1:22", sshd).replace("[store]", "[store]\nsegment_size = 256KiB")
         self.text = text.replace("TICKET", self.depot.ticket) + f"[listen]\naddress = 127.0.0.1:{self.port}\n"
         self.camera = f'[service "camera"]\naddress = tcp:{sshd}\nallow = group:ops@depot\n'
@@ -179,6 +180,7 @@ def test_lifeline_serves_logins_until_a_busy_port_is_free(world):
         assert car.boot(text + TYPO) == "lifeline.conf"
         car.depot.wait_row(warnings=["fallback"])
         assert not car.has_camera()
+        assert admin.request(car.admin.socket, "/readyz")[0] == 503
         world.twofold("enroll", "-i", world.key("bob"), car.depot.invite("bob"), "--as", "bob").ends(lib.OK)
         assert "forbidden" in world.pub("car7@bob", "up/gps", "lost", key="bob").ends(lib.REFUSED)[1]
         assert "in use by another relay" in car.launch(text + TYPO).ends(lib.NEGATIVE)[1]
@@ -338,7 +340,7 @@ def test_relay_that_joins_none_exits_instead_of_running_a_lifeline(world):
     machine.stop(relay)
     with socket.create_server(("127.0.0.1", relay.port)):
         again = world.twofold("relay", "-c", "relay.conf", "--data", "relay", "--listen", relay.address)
-        assert "in use" in again.ends(lib.NEGATIVE)[1]
+        assert "port is taken" in again.ends(lib.NEGATIVE)[1]
 
 
 def test_lifeline_can_be_generated_for_unusual_peers_and_leaves_out_flags(world):
@@ -379,6 +381,7 @@ def test_release_0_4_runs_with_the_same_file_directory_and_variable(world):
     machine.stop(car.relay)
     car.env = world.env
     car.boot(car.text, binary=old)
+    assert "in use by another relay" in car.launch(car.text).ends(lib.NEGATIVE)[1]
     car.log_in()
     assert world.twofold("sub", "depot", "cars/*", "--from", "first", "-n", "1").ends(lib.OK)[0] == b"unsent\n"
     assert car.boot(car.text) is None

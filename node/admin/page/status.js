@@ -31,6 +31,7 @@
  * @property {number} uptime_seconds
  * @property {{ok: boolean, reason?: string}[]} checks
  * @property {{reload_failed: boolean, needs_restart: boolean}} config
+ * @property {{using: ?string, reason: ?string}} [fallback]
  * @property {Record<"up" | "degraded" | "down" | "offline", number>} peer_states
  * @property {Record<"accepted" | "delivered", number>} totals
  * @property {{kind: string, short_of_room?: string} & Record<"channels" | "messages" | "bytes" | "free_bytes"
@@ -440,6 +441,7 @@ function drawNotices(status) {
     conflicts && (!fleet?.key_conflicts || configured.some((peer) => peer.key_conflict))
       && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
     config.reload_failed && "The last reload failed.",
+    status.fallback?.using && `Falling back to ${status.fallback.using}: ${status.fallback.reason}`,
     ...enrollmentAndBridgeErrors(status),
     ...ofFleet.errors,
   ].filter(Boolean).join("\n");

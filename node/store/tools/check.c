@@ -18,7 +18,7 @@ const char *tf_check_kind_name(tf_check_kind kind)
 }
 
 /* No relay can start on a read-only file system, but one may be running on another mount of it. */
-tf_err tf_check_unlocked(const char *directory)
+static tf_err check_unlocked(const char *directory)
 {
     char path[TF_FOLDER_PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/" TF_FOLDER_LOCK, directory);
@@ -46,7 +46,7 @@ tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem,
     }
     err = store->files.table->lock(store->files.ctx, TF_FOLDER_LOCK, &store->lock);
     if (err == TF_ERR_IO && errno == EROFS) {
-        err = tf_check_unlocked(directory);
+        err = check_unlocked(directory);
     }
     if (err == TF_ERR_USAGE) {
         return tf_why(why,

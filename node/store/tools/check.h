@@ -26,7 +26,4 @@ TF_MUST_CHECK tf_err tf_check_open(tf_folder *store, const char *directory, cons
 TF_MUST_CHECK tf_err tf_check_parts(const tf_folder *store, const tf_mem *mem, tf_check_report *report,
                                     char why[TF_WHY_MAX]);
 
-/* TF_ERR_USAGE: a relay has the store in this directory open. */
-TF_MUST_CHECK tf_err tf_check_unlocked(const char *directory);
-
 #endif
