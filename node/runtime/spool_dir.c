@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "node/base/name.h"
+#include "node/store/log/log_file.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/secret_file.h"
 
@@ -104,6 +105,14 @@ void tf_spool_dir_remove(const tf_spool_dir *dir, tf_slice channel)
     if (rename(spool, path) == 0) {
         tf_sync_parent(path);
         (void)nftw(path, remove_entry, 2, FTW_DEPTH | FTW_PHYS);
+    }
+}
+
+void tf_spool_dir_remove_unused(const tf_spool_dir *dir)
+{
+    char path[TF_PATH_MAX];
+    if (!tf_spool_dir_summarize(dir->path).was_used && rmdir(path_in(path, dir->path, TF_LOG_FOLDER)) == 0) {
+        (void)unlink(path_in(path, dir->path, TF_SPOOL_STATE_FILE));
     }
 }
 

@@ -25,6 +25,9 @@ void tf_spool_dir_unlock(tf_spool_dir *dir);
 const char *tf_spool_dir_path_of(const tf_spool_dir *dir, tf_slice channel, char out[TF_PATH_MAX]);
 /* Removes that subdirectory, unless it has refused messages. */
 void tf_spool_dir_remove(const tf_spool_dir *dir, tf_slice channel);
+/* Removes the spool in the directory itself if it never had a message. The library of release 0.4 refuses a directory with
+ * such a spool, so a command that only drains must not leave one. */
+void tf_spool_dir_remove_unused(const tf_spool_dir *dir);
 /* Of the spool at this path, without opening it. */
 tf_spool_summary tf_spool_dir_summarize(const char *path);
 /* True if the directory itself has a state file that names no channel. */

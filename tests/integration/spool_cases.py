@@ -235,3 +235,4 @@ EVENTS = [outlasts_a_week_offline_and_a_wrong_clock, follows_a_replaced_key_and_
           crosses_a_slow_link_with_resets, excludes_a_second_run_and_outlasts_a_signal,
           follows_a_cluster_through_restarts]
 LAYOUTS = [is_drained_by_every_other_program, keeps_the_order_of_a_channel_in_both_layouts]
+LONG = [crosses_a_slow_link_with_resets, follows_a_cluster_through_restarts]

@@ -86,7 +86,10 @@ def case(timeline, script):
 
 
 def spool_case(check):
-    return lambda world: check(world, install_all(world))
+    """The quick run leaves out asyncio, which shares its engine with the blocking interface."""
+    def test(world):
+        check(world, [name for name in install_all(world) if name != "asyncio" or not lib.QUICK])
+    return lib.long(test) if check in spool_cases.LONG else test
 
 
 @lib.long

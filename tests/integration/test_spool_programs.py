@@ -120,6 +120,18 @@ def test_directory_of_an_idle_channel_is_removed(world):
     assert stored(world, relay, "c") == ["a", "b"]
 
 
+def test_draining_the_wrong_channel_names_the_right_one_and_changes_nothing(world):
+    relay = stopped_relay(world)
+    client = connect(world, relay.uri, "spool", "out")
+    client.do("publish", "car/1", "a")
+    client.kill()
+    relay = start_relay(world, relay)
+    assert "also wait for channel 'car/1'" in world.pub(relay.uri, "typo", "--spool", "out").ends(lib.OK)[1]
+    assert sorted(os.listdir(world.path("out"))) == ["car+1.spool", "lock"]
+    world.pub(relay.uri, "car/1", "--spool", "out").succeeds()
+    assert stored(world, relay, "car/1") == ["a"]
+
+
 def test_client_goes_on_after_its_disk_has_failed(world):
     relay = stopped_relay(world)
     program = python(world, """import resource

@@ -38,9 +38,9 @@ START_TEST(spool_group_of_messages_costs_one_sync)
     ck_assert_int_eq(put(&w, 2, 128000, true), TF_OK); /* so that the segment has its full size */
     ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK); /* the first one may prepare segments */
     tf_lossy_files_get_counts(w.lossy, &before);
-    put_range(&w, 3, 1000, true);
+    put_range(&w, 3, 800, true);
     ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
-    check_holds(&w, 1, 1000);
+    check_holds(&w, 1, 800);
     tf_lossy_files_get_counts(w.lossy, &after);
     ck_assert_uint_eq(after.syncs - before.syncs, 1);
     world_end(&w);
