@@ -14,7 +14,7 @@ int main(int argc, char **argv)
 {
     tf_node *node = NULL;
     tf_peer *peer = NULL;
-    if (argc != 3 || tf_node_open(&node, TF_OPTIONS("identity", argv[1])) != TF_OK ||
+    if (argc != 3 || tf_node_open(&node, TF_OPTIONS("identity", argv[1], "log", "warn")) != TF_OK ||
         tf_node_add_peer(node, argv[2], NULL, &peer) != TF_OK || publish(peer, "large", 1000000) != TF_OK ||
         publish(peer, "small", 1) != TF_OK) {
         return 1;
