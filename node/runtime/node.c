@@ -265,6 +265,19 @@ bool tf_node_key_is_elsewhere(const tf_node *node)
 #define SETTLE_SPAN (10 * TF_MS) /* after this, a busy hub lets the sockets have their turn */
 #define FLUSHES_MAX 192u /* connections that send in one pass: about 10 ms with cold caches; a turn has two passes */
 
+static void handle_notice(tf_node *node, const tf_hub_notice *notice)
+{
+    const tf_log_level level = strcmp(notice->event, "channel_trimmed") == 0 ? TF_LOG_INFO : TF_LOG_WARN;
+    tf_log_peer peer = tf_node_log_peer(node, &notice->peer);
+    tf_log_field fields[] = {tf_log_bytes("reason", tf_slice_of(notice->reason, notice->reason_len)),
+                             tf_log_bytes("name", tf_slice_of(notice->name, notice->name_len))};
+    tf_log_write(node->config.log, level, notice->event, notice->has_peer ? &peer : NULL, fields,
+                 notice->name_len > 0 ? 2 : 1);
+    if (strcmp(notice->event, tf_warning_name(TF_WARNING_DURABLE_KEY_CHANGED)) == 0) {
+        tf_node_set_warning(node, TF_WARNING_DURABLE_KEY_CHANGED, true);
+    }
+}
+
 /* True: there is more to do. */
 static bool run_hub(tf_node *node)
 {
@@ -272,14 +285,7 @@ static bool run_hub(tf_node *node)
     tf_time now = tf_edge_now();
     bool more = tf_hub_run(node->hub, now, tf_edge_wall_ms());
     for (size_t count = tf_hub_take_notices(node->hub, &notice); count > 0; count--, notice++) {
-        tf_log_peer peer = tf_node_log_peer(node, &notice->peer);
-        tf_log_field fields[] = {tf_log_bytes("reason", tf_slice_of(notice->reason, notice->reason_len)),
-                                 tf_log_bytes("name", tf_slice_of(notice->name, notice->name_len))};
-        tf_log_write(node->config.log, TF_LOG_WARN, notice->event, notice->has_peer ? &peer : NULL, fields,
-                     notice->name_len > 0 ? 2 : 1);
-        if (strcmp(notice->event, tf_warning_name(TF_WARNING_DURABLE_KEY_CHANGED)) == 0) {
-            tf_node_set_warning(node, TF_WARNING_DURABLE_KEY_CHANGED, true);
-        }
+        handle_notice(node, notice);
     }
     tf_storage_run(node, now);
     if (node->store.table->sharing != NULL) {

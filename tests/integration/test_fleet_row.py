@@ -23,7 +23,7 @@ def check_missed_commands_count_once(fleet):
     park(fleet, car)
     fleet.send("cmd/car1", "trimmed", "trimmed")
     fleet.operate("channel", "trim", fleet.first.uri, "cmd/car1", "--before", "3")
-    fleet.first.relay.err.wait_match("event=channel_trimmed peer=alice.*before seq 3.*cmd/car1")
+    fleet.first.relay.err.wait_match("info event=channel_trimmed peer=alice.*before seq 3.*cmd/car1")
     fleet.wait_row("car1", missed=2, waiting=0)
     for command, lifetime in ("first", "1h"), ("expired", "2s"), ("second", "1h"), ("expired", "2s"):
         fleet.operate("pub", fleet.first.uri, "cmd/car1", "--expires", lifetime, command)

@@ -285,7 +285,7 @@ function vehicleRow(vehicle, fleet) {
   const uplinks = vehicle.uplinks.map(({ state, metered, rtt_seconds: rtt }) => colored(state, "span.state.uplink",
     state === "up" && rtt !== null ? milliseconds(rtt) : state, metered ? " (metered)" : ""));
   return {
-    Name: annotated(name, vehicle.groups.join(", "), vehicle.software),
+    Name: annotated(name, vehicle.groups.join(", "), vehicle.software.replace(/^twofold\//, "")),
     State: state,
     Uplinks: element("span", ...(uplinks.length ? uplinks : ["–"])),
     ...fleet.relays.length > 1 && { Relay: vehicle.relay ?? "–" },
