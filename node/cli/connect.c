@@ -16,6 +16,7 @@
 #include "node/sys/uri_remotes.h"
 #include "paths/egress.h"
 
+#define LOCAL_LEAD (100 * TF_MS) /* more than it takes to make the node */
 #define VERBOSE_BURST 1000u /* -v shows every change of a route */
 
 bool tf_option_routes(const tf_options *o, void *field)
@@ -241,6 +242,9 @@ static int take_uri(tf_cli *cli, const char *uri)
     if (err == TF_ERR_AGAIN && !has_connect_timeout && cli->timeout == 0) {
         tf_complain(cli->command, "%s", why);
         return TF_EXIT_UNREACHABLE;
+    }
+    if (err == TF_ERR_AGAIN && cli->connect_timeout == 0) { /* just ahead of --timeout, so that the cause sets the exit code */
+        cli->connect_timeout = cli->timeout - tf_time_min(cli->timeout / 2, LOCAL_LEAD);
     }
     if (err != TF_OK && err != TF_ERR_AGAIN) {
         return tf_usage(cli->command, "%s", why);

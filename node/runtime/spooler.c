@@ -8,19 +8,25 @@
 #include "node/base/refusal.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/peer.h"
 #include "node/sys/json_text.h"
 #include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/secret_file.h"
 
 /* A spool for a named member belongs to the name, whichever key has it. */
+static tf_node_id owner_at(const tf_target *uri, const tf_node_id *relay)
+{
+    const char *member = tf_target_member_name(uri);
+    return member != NULL ? tf_named_member_id(tf_slice_str(member), relay) : *relay;
+}
+
 static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_node_id out[TF_URI_OR_MAX + 1])
 {
     const char *member = tf_target_member_name(uri);
     size_t count = member != NULL ? uri->via_count - 1 : uri->alternative_count;
     for (size_t i = 0; i < count; i++) {
-        out[i] = member != NULL ? tf_named_member_id(tf_slice_str(member), &uri->via[i + 1].node)
-                                : uri->alternatives[i].node;
+        out[i] = owner_at(uri, member != NULL ? &uri->via[i + 1].node : &uri->alternatives[i].node);
     }
     const tf_node_id *former = tf_node_former_relay(node, member != NULL ? &uri->via[0].node : &uri->node);
     const tf_node_id placeholder = tf_local_relay_placeholder(uri->local_port);
@@ -28,7 +34,7 @@ static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_nod
         former = &placeholder;
     }
     if (former != NULL) {
-        out[count++] = member != NULL ? tf_named_member_id(tf_slice_str(member), former) : *former;
+        out[count++] = owner_at(uri, former);
     }
     return count;
 }
@@ -63,6 +69,9 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                                     .owner = owner,
                                     .is_locked = given->is_borrowed || path == given->dir->path};
     err = tf_spool_open(&part->spool, &config, why);
+    if (err == TF_ERR_PEER_REFUSED && tf_local_relay_is_awaited(given->uri)) {
+        (void)tf_why(why, "may belong to another relay, key or channel; start the local relay first");
+    }
     spooler->damaged += err == TF_OK ? stats_of(part).damaged : 0;
     return err;
 }
@@ -238,6 +247,12 @@ bool tf_spooler_set_window(const tf_spooler *spooler, const tf_peer *peer)
     const uint64_t most = tf_peer_window(peer);
     const uint64_t wanted = TF_MAX_IN_FLIGHT + spooler->extra;
     tf_spool_set_window(tf_spooler_out(spooler), wanted < most ? wanted : most);
+    const tf_target *found = tf_peer_target(peer);
+    if (tf_local_relay_is_awaited(spooler->config->uri) &&
+        !spooler->is_stale) { /* release 0.4 knows only the real key */
+        const tf_node_id owner = owner_at(found, found->via_count > 0 ? &found->via[0].node : &found->node);
+        tf_spool_add_relay(tf_spooler_in(spooler), &owner);
+    }
     return most > 0;
 }
 

@@ -323,6 +323,11 @@ void tf_spool_close(tf_spool *spool)
     tf_free(spool->mem, spool, sizeof(*spool));
 }
 
+void tf_spool_add_relay(tf_spool *spool, const tf_node_id *relay)
+{
+    tf_spool_state_add_relay(&spool->state, relay);
+}
+
 void tf_spool_shrink(tf_spool *spool)
 {
     TF_ASSERT(spool->batch_count == 0);

@@ -48,6 +48,8 @@ typedef struct tf_spool_message {
 TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX]);
 /* What was put and not synced is lost. NULL is fine. */
 void tf_spool_close(tf_spool *spool);
+/* Records another key of the owner's relay, without a sync. After a failure, the next call tries again. */
+void tf_spool_add_relay(tf_spool *spool, const tf_node_id *relay);
 /* Frees the write buffer and, if nothing waits, the spare segments. Nothing may be unsynced. */
 void tf_spool_shrink(tf_spool *spool);
 /* For a spool that was opened again: copies the cookies of its messages, and which of them were taken. */

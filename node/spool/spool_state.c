@@ -265,6 +265,9 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
         state->progress.ack_ms = 0;
         err = state->has_progress ? tf_spool_state_keep(state, true) : TF_OK;
     }
+    state->identity = owner->identity;
+    memcpy(state->channel, owner->channel.data, owner->channel.len);
+    state->channel[owner->channel.len] = '\0';
     bool changed = add_relay(state, &owner->relay) || !state->has_progress;
     for (size_t i = 0; i < owner->alternative_count; i++) {
         changed = add_relay(state, &owner->alternatives[i]) || changed;
@@ -274,6 +277,18 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
         (void)tf_why(why, "cannot write: %s", strerror(errno));
     }
     return err;
+}
+
+void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay)
+{
+    uint8_t block[BLOCK];
+    if (!add_relay(state, relay)) {
+        return;
+    }
+    owner_write(block, &(tf_spool_owner){.identity = state->identity, .channel = tf_slice_str(state->channel)}, state);
+    if (tf_files_write(&state->files, state->file, 0, tf_slice_of(block, BLOCK)) != TF_OK) {
+        state->relay_count--;
+    }
 }
 
 void tf_spool_state_close(tf_spool_state *state)

@@ -69,6 +69,8 @@ TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *
  * TF_ERR_PEER_REFUSED: it has messages for another identity, channel or relay; TF_ERR_NOMEM, IO, FULL. */
 TF_MUST_CHECK tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty,
                                           char why[TF_WHY_MAX]);
+/* See tf_spool_add_relay. */
+void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay);
 void tf_spool_state_close(tf_spool_state *state);
 
 /* Writes state->progress, and syncs it if it is to be durable. TF_ERR_IO, FULL, NOMEM: nothing that was synced before is

@@ -269,7 +269,8 @@ static tf_err expand(tf_saved_remote *remote, tf_target *out, const char *text, 
 {
     const tf_slice name = tf_slice_of(text, strcspn(text, "@?"));
     const char *rest = text + name.len + 1;
-    if (text[name.len] != '@' || !tf_peer_name_is_valid(name) || !is_name(rest, strcspn(rest, "?"))) {
+    const bool has_name = text[name.len] == '@' && tf_peer_name_is_valid(name);
+    if (!has_name || !(is_name(rest, strcspn(rest, "?")) || tf_local_relay_is_meant(rest))) {
         return expand_remote(remote, out, text, why);
     }
     tf_target uri = {0};

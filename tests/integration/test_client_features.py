@@ -193,9 +193,10 @@ def test_programs_that_ask_to_wait_can_start_before_the_local_relay(world):
     for options in (), ("--connect-timeout", "500ms"):
         pub = world.twofold("pub", "c", "x", *options, env={"TWOFOLD_URI": local})
         assert "no relay on this machine" in pub.ends(lib.UNREACHABLE)[1]
+    assert "no relay on this machine" in world.twofold("ping", "car7@" + local).ends(lib.UNREACHABLE)[1]
 
     pubs = [world.twofold("pub", local, "c", "shell", "-i", world.key("pub"), *options)
-            for options in (("--connect-timeout", "never"), ("--spool", "shell"))]
+            for options in (("--connect-timeout", "never"), ("--timeout", "1h"), ("--spool", "shell"))]
     client = connect(world, local, timeout=0)
     client.do("publish", "c", "c", timeout=0)
     with ThreadPoolExecutor() as pool, python(world, local, wait=False) as early:
@@ -208,7 +209,7 @@ def test_programs_that_ask_to_wait_can_start_before_the_local_relay(world):
     client.finish()
     for pub in pubs:
         pub.ends(lib.OK)
-    assert sorted(stored(world, relay, "c")) == ["c", "python", "shell", "shell"]
+    assert sorted(stored(world, relay, "c")) == ["c", "python", "shell", "shell", "shell"]
 
 
 def test_spool_for_the_local_relay_fills_while_it_is_down_and_survives_its_new_key(world):
@@ -223,6 +224,21 @@ def test_spool_for_the_local_relay_fills_while_it_is_down_and_survives_its_new_k
             connection.flush()
         assert stored(world, relay, "c") == ["one", "two"]
         relay.kill()
+
+
+def test_spool_that_began_before_the_local_relay_learns_its_key(world):
+    local, relay = stopped_local_relay(world)
+    connection = python(world, local, spool=world.path("spool"))
+    connection.publish("c", "one")
+    relay = world.relay("--accept", "local", allow=(), listen=relay.address)
+    connection.flush()
+    relay.kill()
+    connection.publish("c", "two")
+    connection.close(0)
+    relay = world.relay("--accept", "local", allow=())
+    with python(world, relay.uri, spool=world.path("spool")) as connection:
+        connection.flush()
+    assert stored(world, relay, "c") == ["one", "two"]
 
 
 def test_new_key_at_a_named_path_is_reported(world):

@@ -293,7 +293,8 @@ class Engine:
                 if deadline > now:
                     return deadline
                 code = "unreachable" if self._awaits_local_relay else "timeout"
-                self._withdraw(request, Timeout(code, self.describe_wait() or request.timeout_text))
+                text = self.describe_wait().removeprefix(code + ": ")
+                self._withdraw(request, Timeout(code, text or request.timeout_text))
             heapq.heappop(self._deadlines)
         return math.inf
 
