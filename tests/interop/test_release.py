@@ -143,7 +143,7 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
         relays.append(vehicles[name].keep_running(script))
         # The emulator translates the code of the first handshake, and meanwhile the relay answers nobody.
         relays[-1].err.wait_for("route=datagram verdict=up")
-        vehicles[name].run(manual.block("fleet.md", "remote add local"))
+        vehicles[name].run(manual.block("fleet.md", "pub local up/gps"))
 
     enroll("car7")
     follow("fleet.md", depot, vehicles["car7"], start="Read data and send commands", stop="Replace or remove a vehicle",
