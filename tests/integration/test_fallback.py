@@ -69,6 +69,7 @@ class Vehicle:
         self.env, world.env = world.env, plain
         text = re.sub("options = .*", "options = uplinks=lo", file_in(manual.block("fleet.md", "cat > vehicle.conf")))
         text = text.replace("127.0.0.1:22", sshd).replace("[store]", "[store]\nsegment_size = 256KiB")
+        text += "[limits]\nsession_timeout = 1d\n"  # each jump of the clock counts as an outage
         self.text = text.replace("TICKET", self.depot.ticket) + f"[listen]\naddress = 127.0.0.1:{self.port}\n"
         self.camera = f'[service "camera"]\naddress = tcp:{sshd}\nallow = group:ops@depot\n'
         self.boot(self.text + self.camera)
