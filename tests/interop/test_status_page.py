@@ -190,6 +190,39 @@ def test_pages_and_alerts_of_two_relays_show_the_same_troubles(world, start):
     wait_alerts("Disconnected", "StoreFull", "KeyConflict", "LostMessages")
 
 
+def test_only_vehicles_that_need_a_person_are_red_and_alert(world):
+    """The manual's picture is one of its screenshots."""
+    fleet = fleet_life.Fleet(world, options=admin.LISTEN)
+    port = admin.port_of(fleet.first.relay)
+    world.write("token", "not required")
+    query, page = start_prometheus(world, port, list), open_page(world, port)
+    cloned, misconfigured, parked = (fleet.vehicle(name).start() for name in ("car1", "car2", "car3"))
+    silent = fleet.vehicle("car4", rules="push = upp/* cars/{self}/*\n").start()
+    for number, car in enumerate((cloned, misconfigured, parked, silent), 1):
+        car.pub("up/gps", 100 * number, "--size", "1000").succeeds()
+        car.wait(lambda status: status["bridges"][0]["push"]["backlog"] == 0)
+        fleet.wait_row(f"car{number}", state="up", backlog=0)
+    parked.relay.kill()
+    fleet.operate("pub", fleet.first.uri, "cmd/car3", "--expires", "2s", "unlock")
+    fleet.send("cmd/car3", "update")
+    page("wait", "#fleet tr:has-text('car3'):has([data-state=down]) [data-label=Missed]", "1")
+    page("wait", "#fleet tr:has-text('car4') [data-label='Last push']", "never")
+    page("wait", "#notices", "No peer reports a problem")
+    assert page("red") == []
+
+    clone = fleet_life.Vehicle(world, "clone", **{**cloned.settings, "name": "car9"})
+    cloned.stop().copy_to(clone.data)
+    clone.start()
+    assert misconfigured.configure(more="[stroe]\n").command("reload").wait() != lib.OK
+    page("wait", "#notices [data-state=error]", "a refused configuration: car2. 1 peer has a changed name: car1.")
+    assert page("red").count("up") == 2 and "down" not in page("red")
+    page("screenshots", "needs")
+    page("close")
+    fleet_life.Vehicle(world, "twin", name="car4", ticket=fleet.first.ticket()).start()
+    expected = {"TwofoldFleetMisconfigured", "TwofoldFleetRenamed", "TwofoldEnrollmentRefused"}
+    lib.until(lambda: {found["metric"]["alertname"] for found in query("ALERTS")}, expected.issubset)
+
+
 def test_page_shows_mqtt_clients_as_text(world):
     relay = mqtt.Relay(world, mqtt.ANONYMOUS, *admin.LISTEN)
     client = relay.raw(MARKUP * 20)

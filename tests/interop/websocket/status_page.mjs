@@ -16,6 +16,11 @@ await page.goto(url);
 const commands = {
   wait: (selector, hasText) => page.locator(selector, { hasText }).first().waitFor(),
   count: (selector) => page.locator(selector).count(),
+  // The texts that have the color of errors.
+  red: () => page.locator(".state, .notice, .notable").evaluateAll((all) => all.filter((element) => {
+    const style = element.ownerDocument.defaultView.getComputedStyle(element);
+    return style.getPropertyValue("--state") === style.getPropertyValue("--bad");
+  }).map((element) => element.textContent)),
   click: (selector) => page.click(selector),
   filter: (text) => page.fill("#filter", text),
   // Appends the text to every string of the status document.
