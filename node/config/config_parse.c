@@ -432,9 +432,6 @@ tf_err tf_config_parse_enrolling(tf_config **out, const char *path, const char *
     p->errors = errors;
     p->enroll = ticket;
     p->text = tf_config_text_of(tf_slice_str(text));
-    if (p->text.has_cr_ends && strchr(text, '\n') != NULL) {
-        tf_config_warn(p, 1, "some lines end with a carriage return alone, and others with a line feed");
-    }
     err = parse(p);
     if (err != TF_OK) {
         goto out;

@@ -23,12 +23,11 @@ static bool skip(tf_slice *text, const char *prefix)
     return true;
 }
 
-/* The first line decides, so that a stray CR further down does not turn a part of a comment into a setting. */
+/* In a file whose lines end with LF, a stray CR must not turn a part of a comment into a setting. */
 tf_config_text tf_config_text_of(tf_slice file)
 {
     (void)skip(&file, BYTE_ORDER_MARK);
-    const tf_slice first = tf_config_trim(tf_slice_of(file.data, line_length(file, false)));
-    return (tf_config_text){.rest = file, .has_cr_ends = line_length(first, true) < first.len};
+    return (tf_config_text){.rest = file, .has_cr_ends = line_length(file, false) + 1 >= file.len};
 }
 
 tf_slice tf_config_take_line(tf_config_text *text)

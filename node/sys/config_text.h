@@ -6,7 +6,7 @@
 
 typedef struct tf_config_text {
     tf_slice rest;
-    bool has_cr_ends; /* CR ends a line too, besides LF and CRLF */
+    bool has_cr_ends; /* CR ends a line, because the file has no LF before its last byte */
 } tf_config_text;
 
 /* Skips a UTF-8 byte order mark. */

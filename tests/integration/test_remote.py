@@ -98,7 +98,7 @@ def test_file_has_the_syntax_of_a_configuration(world):
     odd = world.write("a #1 ;b", "")
     rows = [(f'; mine\nURI = "{URI}" # depot\nIdentity: \'/a key\' ; new\n\n', "/a key"),
             (f"# mine\ruri = {URI} ; depot\ridentity = /a#key # new\r", "/a#key"),
-            (f"uri = {URI}\nidentity = {odd}\n", odd)]
+            (f"# a\rb\nuri = {URI}\nidentity = {odd}\n", odd)]
     for text, identity in rows:
         world.write(".config/twofold/remotes/r.conf", text)
         assert remotes(world) == {"r": {"v": 1, "name": "r", "uri": URI + ":7420", "identity": identity}}
