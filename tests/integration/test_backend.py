@@ -275,6 +275,7 @@ def test_only_the_first_relay_starts_new_epochs_after_a_point_in_time_recovery(w
         bill(third, "orders", 10, key)
 
 
+@lib.long
 @postgres.with_servers
 def test_deletion_and_bad_commit_file_are_no_restore(world, start):
     server = start("fsync = off")
