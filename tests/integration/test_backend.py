@@ -51,7 +51,8 @@ def test_fingerprint_is_the_same_in_python_json_and_commands(world):
     assert stored(depot, "orders") == fingerprints
     assert [m.get("fingerprint") for m in objects(depot.run("cat", "orders", "--json"))] == [None, *fingerprints[1:]]
     for command in (['echo "$4"'], ['echo "${4}"'], ['shift 3; echo "$@"', "--fingerprint"]):
-        assert depot.run("sub", "ord*", "--from", "first", "-n", "5", "--exec", *command).decode().split() == fingerprints
+        out = depot.run("sub", "ord*", "--from", "first", "-n", "5", "--exec", *command)
+        assert out.decode().split() == fingerprints
     for command in "sub", "cat":
         assert "--json" in world.twofold(command, depot.uri, "orders", "--fingerprint").ends(lib.USAGE)[1]
 
@@ -160,7 +161,8 @@ def test_refill_reaches_a_busy_vehicle_on_another_relay(world, start):
 def test_refill_of_more_positions_than_fit_one_commit(world):
     site = Site(world)
     car = site.vehicle(rules=f"push = up/* {GPS}\n")
-    source = f"import twofold\nwith twofold.connect({car.uri!r}) as r:\n for n in range(600): r.publish(f'up/{{n}}', 'x')"
+    source = (f"import twofold\nwith twofold.connect({car.uri!r}) as relay:\n"
+              "    for n in range(600): relay.publish(f'up/{n}', 'x')")
     python_package.start(world, "-c", source).ends(OK)
     car.drain()
     before = sorted(stored(site.depot, GPS))
@@ -187,8 +189,8 @@ def test_release_0_4_refuses_a_refill_and_its_vehicle_follows_one(world):
 
 
 def base_backup(server):
-    postgres.run(postgres.program("pg_basebackup"), "-h", server.folder, "-U", "postgres", "-D", server.folder + "/backup",
-                 "-c", "fast", "--no-sync")
+    postgres.run(postgres.program("pg_basebackup"), "-h", server.folder, "-U", "postgres",
+                 "-D", server.folder + "/backup", "-c", "fast", "--no-sync")
 
 
 def recover(server, point=None):

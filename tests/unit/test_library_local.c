@@ -1,4 +1,5 @@
 /* A node's own channels. Local sends meet the same de-duplication, rights and limits as a peer's (S4). */
+#include "node/api/event.h"
 #include "node/runtime/node_internal.h"
 #include "tests/unit/library_world.h"
 
@@ -33,6 +34,29 @@ START_TEST(local_and_remote_see_each_other)
     ck_assert(event.first == 1 && event.seq == 2);
     say(local, "b", "late");
     ck_assert(has_code(TF_EVENT_REFUSED, "channel_closed"));
+    finish();
+}
+END_TEST
+
+START_TEST(local_and_remote_readers_get_the_same_fingerprint)
+{
+    start(HOST, (tf_node_config){.accept_any = true, .store = disk()});
+    start(GUEST, (tf_node_config){0});
+    OK(tf_remote_subscribe(open_remote(dial_host(NULL)), TF_START_FIRST, 0));
+    tf_local_channel *local = open_local(HOST, NULL);
+    OK(tf_local_subscribe(local, TF_START_FIRST, 0));
+    say(local, "a", "inside");
+    tf_event *inside = tf_fields_new();
+    tf_event *outside = tf_fields_new();
+    tf_node_event event = await(HOST, TF_EVENT_ACTIVITY);
+    tf_fields_set(inside, &event);
+    OK(tf_fields_keep(inside));
+    event = await(GUEST, TF_EVENT_ACTIVITY);
+    tf_fields_set(outside, &event);
+    ck_assert_uint_eq(strlen(tf_event_text(inside, "fingerprint")), 32);
+    ck_assert_str_eq(tf_event_text(inside, "fingerprint"), tf_event_text(outside, "fingerprint"));
+    tf_fields_free(inside);
+    tf_fields_free(outside);
     finish();
 }
 END_TEST
@@ -220,6 +244,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {local_and_remote_see_each_other,
+                                  local_and_remote_readers_get_the_same_fingerprint,
                                   o9_deleted_channel_can_be_opened_again,
                                   local_keys_and_cursor_survive_a_restart,
                                   local_origin_is_subject_to_access_rules,

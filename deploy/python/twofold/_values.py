@@ -162,7 +162,7 @@ class Content:
 
     @property
     def fingerprint(self) -> str:
-        """32 hex digits that name the message, also after a restore. Use it to recognize one that is delivered again."""
+        """32 hex digits that name the message, also after a restore. Use it to recognize one that comes again."""
         if match := BRIDGE_ID.fullmatch(self.id):
             time_ms = int(match[1])
             if time_ms < CLOCK_SET_MS or match[1].startswith("0"):
