@@ -488,7 +488,11 @@ static tf_err start(tf_daemon *r, const char *text, tf_daemon_failure *failure)
         *failure = (tf_daemon_failure){.stage = stages[i].stage};
         err = stages[i].run(r, failure->why);
     }
-    err = err == TF_OK ? keep(r, r->config, text, failure->why) : err;
+    if (err == TF_OK) {
+        err = keep(r, r->config, text, failure->why);
+    } else if (r->origin.is_blameless && strcmp(failure->why, r->origin.why) == 0) {
+        (void)keep(r, r->config, text, NULL);
+    }
     if (err == TF_OK) {
         return TF_OK;
     }
@@ -569,7 +573,7 @@ static tf_err try_start(const tf_daemon *r, tf_relay_source source, char why[TF_
 static tf_err open_or_fall_back(tf_daemon **out, const tf_daemon_options *options, tf_fallback *fallback,
                                 tf_daemon_failure *failure)
 {
-    static const tf_relay_source kept[] = {TF_FROM_COPY, TF_FROM_LIFELINE};
+    tf_daemon_failure later;
     tf_relay_origin origin = {.fallback = fallback, .source = TF_FROM_FILE};
     const tf_err err = open_from(out, options, &origin, failure);
     if (err == TF_OK || fallback->lifeline.text == NULL) {
@@ -577,14 +581,17 @@ static tf_err open_or_fall_back(tf_daemon **out, const tf_daemon_options *option
     }
     (void)tf_why(origin.why, "%s", failure->why);
     (void)tf_withhold_secrets(origin.why, false);
-    for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
-        tf_daemon_failure ignored;
-        origin.source = kept[i];
-        if (open_from(out, options, &origin, &ignored) == TF_OK) {
-            return TF_OK;
-        }
+    origin.source = TF_FROM_COPY;
+    if (open_from(out, options, &origin, &later) == TF_OK) {
+        return TF_OK;
     }
-    return err;
+    origin.is_blameless = failure->stage >= TF_DAEMON_STORE && strcmp(later.why, failure->why) == 0;
+    origin.source = TF_FROM_FILE;
+    if (origin.is_blameless && open_from(out, options, &origin, &later) == TF_OK) {
+        return TF_OK;
+    }
+    origin.source = TF_FROM_LIFELINE;
+    return open_from(out, options, &origin, &later) == TF_OK ? TF_OK : err;
 }
 
 tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *options, tf_daemon_failure *failure)

@@ -192,6 +192,15 @@ def test_lifeline_serves_logins_until_a_busy_port_is_free(world):
     car.wait_using("fallback.conf")
 
 
+def test_busy_port_at_a_boot_does_not_keep_a_withdrawn_right(world):
+    car = Vehicle(world)
+    with busy_port() as mqtt:
+        car.reload(car.text + mqtt + car.camera)
+        assert car.boot(car.text + mqtt) == "lifeline.conf"
+        car.log_in()
+        assert not car.has_camera()
+
+
 def test_reload_on_the_lifeline_withdraws_at_once_and_restarts_after_the_logout(world):
     car = Vehicle(world)
     ticket = world.write("ticket", car.depot.ticket)
