@@ -48,6 +48,7 @@ typedef struct desk {
     unsigned accepted;
     unsigned withdrawn;
     const char *cause;
+    const mistake *kept; /* in the last accepted file, or NULL */
 } desk;
 
 static void fail(const desk *d, symptom what, const char *text)
@@ -237,6 +238,11 @@ static void reboot(const desk *d)
     world_run(2 * TF_SECOND);
 }
 
+static bool fails_to_listen_like_the_copy(const desk *d, const mistake *wrong)
+{
+    return wrong == d->kept && strstr(wrong->new, "address =") != NULL;
+}
+
 /* Returns whether the depot should show a warning. */
 static bool make_mistake(desk *d, bool may_reload)
 {
@@ -248,7 +254,8 @@ static bool make_mistake(desk *d, bool may_reload)
     write_file(d, wrong);
     if (reloads) {
         reload(d, wrong->passes_reload);
-    } else if (wrong->passes_start) {
+        d->kept = wrong->passes_reload ? wrong : NULL;
+    } else if (wrong->passes_start || fails_to_listen_like_the_copy(d, wrong)) {
         note_accepted(d);
     }
     if (reboots) {
@@ -284,6 +291,7 @@ static void run_round(desk *d)
     world_log("== the operator corrects the file");
     write_file(d, NULL);
     reload(d, true);
+    d->kept = NULL;
     check_rights(d);
     log_out(d);
     await_warning(d, false);
