@@ -99,6 +99,9 @@ static tf_err open_parts(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_
         return open_part(spooler, dir->path, channel, why);
     }
     tf_err err = tf_directory_make(below, why);
+    if (err != TF_OK && tf_files_err(errno) == TF_ERR_FULL) {
+        return TF_ERR_FULL;
+    }
     err = err != TF_OK ? err : open_part(spooler, below, channel, why);
     if (err != TF_OK) { /* on a full disk, half a spool would keep the program from starting again */
         tf_spool_dir_remove(dir, channel);

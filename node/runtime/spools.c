@@ -46,10 +46,11 @@ typedef struct lane {
     tf_traffic traffic;
     tf_spools_stats counted; /* its part of the total */
     size_t in_flight;
-    tf_time pause;    /* before the last retry; 0: no refusal since the last answer */
-    int64_t since_ms; /* none of the sends in flight is older */
-    bool is_refused;  /* it is HELD, or will be at the end of its turn */
-    bool is_in_doubt; /* those that were refused may be stored */
+    tf_time pause;      /* before the last retry; 0: no refusal since the last answer */
+    int64_t since_ms;   /* none of the sends in flight is older */
+    bool is_refused;    /* it is HELD, or will be at the end of its turn */
+    bool has_published; /* in this process */
+    bool is_in_doubt;   /* those that were refused may be stored */
     char name[TF_CHANNEL_NAME_MAX + 1];
 } lane;
 
@@ -266,14 +267,16 @@ static void close_lane(tf_spools *spools, lane *l)
     free(l);
 }
 
-static void remove_if_empty(tf_spools *spools, lane *l)
+static bool remove_if_empty(tf_spools *spools, lane *l)
 {
     const bool is_current = wake(spools, l, NULL) == TF_OK;
     review(spools, l);
-    if (is_current && l->state == EMPTY && l->spooler.damaged == 0) {
+    const bool is_unused = is_current && l->state == EMPTY && l->spooler.damaged == 0;
+    if (is_unused) {
         tf_spool_dir_remove(&spools->dir, tf_slice_str(l->name));
         close_lane(spools, l);
     }
+    return is_unused;
 }
 
 static tf_err load_lane(void *ctx, tf_slice name, const char *path, char why[TF_WHY_MAX])
@@ -282,7 +285,7 @@ static tf_err load_lane(void *ctx, tf_slice name, const char *path, char why[TF_
     lane *l = NULL;
     const tf_err err = open_lane(ctx, name, &l, why);
     if (err == TF_OK) {
-        remove_if_empty(ctx, l);
+        (void)remove_if_empty(ctx, l);
     }
     return err;
 }
@@ -463,6 +466,35 @@ static tf_err write_message(tf_spools *spools, lane *l, const tf_spool_message *
     return err == TF_ERR_FULL && expects_acks ? TF_ERR_AGAIN : err; /* they free its segments */
 }
 
+static bool is_left_over(const tf_list_node *node)
+{
+    const lane *l = TF_CONST_CONTAINER(node, lane, in_state);
+    return !l->has_published && l->traffic.priority != TF_PRIORITY_HIGH;
+}
+
+/* A short job's own channels must not wait for all that earlier runs have left. Once only, so that those get turns too. */
+static void promote(tf_spools *spools, lane *l)
+{
+    tf_list_node *head = &spools->lanes[QUEUED].head;
+    const bool is_behind = l->state == QUEUED && l->in_state.prev != head && is_left_over(l->in_state.prev);
+    if (is_behind && !l->has_published) {
+        tf_list_node *place = head->next;
+        while (!is_left_over(place)) {
+            place = place->next;
+        }
+        tf_list_remove(&l->in_state);
+        tf_list_insert(place, &l->in_state);
+    }
+    l->has_published = true;
+}
+
+/* False: no other channel could give up its directory. */
+static bool make_room_for(tf_spools *spools, tf_slice name)
+{
+    lane *oldest = first_in(spools, EMPTY);
+    return oldest != NULL && oldest != find(spools, name) && remove_if_empty(spools, oldest);
+}
+
 static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_message *message, char why[TF_WHY_MAX])
 {
     lane *l = NULL;
@@ -477,6 +509,7 @@ static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_me
     err = save_traffic(l, tf_client_traffic(channel->client, channel->index), why);
     err = err != TF_OK ? err : write_message(spools, l, message, why);
     review(spools, l);
+    promote(spools, l);
     return err;
 }
 
@@ -498,6 +531,9 @@ tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send
     }
     tf_err err = ensure_locked(spools, why);
     err = err != TF_OK ? err : put(spools, channel, &message, why);
+    while (err == TF_ERR_FULL && make_room_for(spools, tf_remote_name(channel))) {
+        err = put(spools, channel, &message, why);
+    }
     spools->wants_room |= err == TF_ERR_AGAIN;
     return err;
 }
@@ -619,7 +655,7 @@ static tf_time remove_idle(tf_spools *spools, tf_time now)
     if (oldest == NULL || oldest->due > now) {
         return oldest != NULL ? oldest->due : TF_NEVER;
     }
-    remove_if_empty(spools, oldest);
+    (void)remove_if_empty(spools, oldest);
     return now;
 }
 

@@ -120,6 +120,44 @@ def test_directory_of_an_idle_channel_is_removed(world):
     assert stored(world, relay, "c") == ["a", "b"]
 
 
+def test_empty_channels_give_way_on_a_small_disk(world):
+    relay = start_relay(world)
+    with machine.small_disk(world, "128k"):
+        client = connect(world, relay.uri, "spool", "disk/out")
+        for number in range(12):
+            client.do("publish", f"c/{number}", "x")
+            client.do("flush")
+        client.finish()
+    assert stored(world, relay, "c/*") == ["x"] * 12
+
+
+def test_own_channel_of_a_job_goes_before_those_of_earlier_runs(world):
+    relay = stopped_relay(world)
+    client = connect(world, relay.uri, "spool", "out")
+    for number in range(20):
+        client.do("publish", f"old/{number}", "x")
+    client.kill()
+    client = connect(world, world.env["TWOFOLD_URI"], "spool", "out")
+    client.do("publish", "new", "x")
+    start_relay(world, relay)
+    client.do("flush")
+    assert client.do("list")["channel"] == "new"  # in the order of their creation
+
+
+def test_python_child_waits_for_the_spool_of_its_exiting_parent(world):
+    relay = stopped_relay(world)
+    program = python(world, """relay = twofold.connect(spool="out")
+relay.publish("c", "a")
+if os.fork():
+    raise SystemExit
+print(relay.publish("c", "b").seq)
+relay.flush()""")
+    program.out.wait_lines(1)
+    relay = start_relay(world, relay)
+    program.ends(lib.OK)
+    assert stored(world, relay, "c") == ["a", "b"]
+
+
 def test_draining_the_wrong_channel_names_the_right_one_and_changes_nothing(world):
     relay = stopped_relay(world)
     client = connect(world, relay.uri, "spool", "out")

@@ -19,6 +19,7 @@ from ._subscriber import Feed, Subscriber
 from ._values import Invalid, Route
 
 CLOSE_TIMEOUT = 5.0
+REOPEN_PAUSE = 0.1  # each attempt makes a node
 PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size", "spool_move")
 
 _reopening: dict[int, threading.RLock] = {}  # by process, because a fork may copy a lock that is held
@@ -71,6 +72,7 @@ class Client:
         if peer.get(b"spool") and not os.path.isabs(peer[b"spool"]):  # the child of a fork may have changed directory
             peer[b"spool"] = os.path.join(os.getcwdb(), peer[b"spool"])
         self._reference = reference
+        self._reopen_by = math.inf
         self._new_engine: Callable[[], Engine] = lambda: Engine(target, node, peer, deliver, waits_for_local)
         self._open()
         self._new_key = "" if identity is None or "create_key" in options else self._engine.new_key
@@ -83,8 +85,21 @@ class Client:
         if self._engine.was_open:
             with _reopening.setdefault(os.getpid(), threading.RLock()):
                 if self._engine.was_open and not self._subscriber.is_busy() and not self._host.named:
-                    self._open()
+                    self._reopen()
         return self._engine
+
+    def _reopen(self) -> None:
+        """A parent that is exiting keeps the spool until its close ends. Only the first use waits for that."""
+        self._reopen_by = min(self._reopen_by, time.monotonic() + CLOSE_TIMEOUT + HURRIED_CLOSE)
+        while True:
+            try:
+                self._open()
+                self._reopen_by = math.inf
+                return
+            except Invalid as error:
+                if "in use by another" not in str(error) or time.monotonic() >= self._reopen_by:
+                    raise
+            time.sleep(REOPEN_PAUSE)
 
     def _warn_of_new_key(self) -> None:
         if self._new_key:
