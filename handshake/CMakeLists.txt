@@ -8,6 +8,7 @@ tf_library(tf_handshake
         negotiate.c
         aead.c
         keys.c
+        udp_exchange.c
         openssl_exit.c
     LINK
         tf_dedup

@@ -219,10 +219,12 @@ tf_library(tf_node
         mesh/pipe_out.c
         mesh/pipe_set.c
         runtime/acceptor.c
+        runtime/acceptor_udp.c
         runtime/arguments.c
         runtime/binding.c
         runtime/callers.c
         runtime/connection.c
+        runtime/cookie_search.c
         runtime/dialler.c
         runtime/dialler_datagram.c
         runtime/direct.c

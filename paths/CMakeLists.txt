@@ -53,6 +53,7 @@ tf_library(tf_paths
         stream_end.c
         stream_wire.c
         stream_tcp.c
+        stream_udp.c
         system.c
         tls_io.c
     LINK

@@ -130,6 +130,8 @@ void tf_stream_free(tf_stream *stream)
     }
     tf_stream_dial_stop(stream);
     tf_stream_drop_socket(stream);
+    tf_udp_dial_free(stream->udp);
+    stream->udp = NULL;
     tf_os->event_del(&stream->again);
     tf_os->event_del(&stream->limit);
     stream->state = STREAM_ENDED;
@@ -571,7 +573,7 @@ tf_time tf_stream_socket_rtt(int fd)
 
 tf_time tf_stream_rtt(const tf_stream *stream)
 {
-    return tf_stream_socket_rtt(stream->io.fd);
+    return stream->udp != NULL ? tf_udp_dial_rtt(stream->udp) : tf_stream_socket_rtt(stream->io.fd);
 }
 
 void tf_stream_get_stats(const tf_stream *stream, tf_stream_stats *out)

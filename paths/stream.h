@@ -32,6 +32,7 @@ struct ssl_ctx_st;
 _Static_assert(TF_STREAM_IN >= TF_FRAME_HEADER + TF_FRAME_PAYLOAD_MAX + TF_STREAM_RECORD, "a whole frame always fits");
 
 typedef struct tf_stream tf_stream;
+typedef struct tf_udp_dial tf_udp_dial;
 
 typedef enum tf_stream_reason {
     TF_STREAM_CLOSED,      /* the peer closed it in an orderly way */
@@ -128,6 +129,16 @@ TF_MUST_CHECK tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, c
 void tf_stream_add_last_resort(tf_stream *stream, const tf_bind *bind);
 /* True if the stream left by that binding. Its tf_stream_bind_index is then 0. */
 bool tf_stream_is_last_resort(const tf_stream *stream);
+
+/* True while a dial has no attempt over UDP, and no TCP connection that may just be slow. */
+bool tf_stream_needs_udp(const tf_stream *stream);
+/* Adds an attempt to such a dial, and extends its limit. It takes over `udp`, which has a cookie (stream_udp.h).
+ * bind_index: what tf_stream_bind_index returns if this attempt wins. */
+void tf_stream_add_udp(tf_stream *stream, tf_udp_dial *udp, size_t bind_index);
+/* Marks an accepted stream whose bytes come in UDP packets from this address. */
+void tf_stream_set_udp(tf_stream *stream, const tf_address *remote);
+/* True if the stream runs over UDP. It is then good only for a handshake. */
+bool tf_stream_is_udp(const tf_stream *stream);
 
 /* Takes over a connected socket and starts the server's handshake, which must be over within `limit`. The fd is the
  * stream's from here on, on errors too (it is then closed). TF_ERR_NOMEM, TF_ERR_CRYPTO, TF_ERR_IO. */

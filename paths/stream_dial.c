@@ -12,6 +12,8 @@
 #define SLOW_TLS_MAX (10 * TF_SECOND)
 #define SILENT_MAX (18 * TF_SECOND) /* a round trip of 15 s, also if the first SYN is lost */
 #define STEP_TRIPS 4u               /* a step of the handshake takes one round trip, and a retransmission three */
+#define TLS_PER_CONNECT 12u         /* on a narrow path, TLS takes this many times as long as TCP's handshake */
+#define BUSY_RELAY (2 * TF_SECOND)  /* a second handshake would only add to its load */
 
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
 
@@ -124,6 +126,8 @@ static void stop_attempt(dial_attempt *attempt)
     tf_os->event_del(&attempt->ready);
     SSL_free(attempt->ssl);
     tf_stream_close_socket(attempt->io.fd);
+    tf_udp_dial_free(attempt->udp);
+    attempt->udp = NULL;
     attempt->ssl = NULL;
     attempt->io = (tf_tls_io){.fd = -1};
     attempt->stream->dial->running--;
@@ -144,11 +148,26 @@ static bool has_met_other_nodes(const stream_dial *dial)
     return all;
 }
 
+/* The error stays that of TCP, except for a wrong key. That is never final, because UDP may lead to another host. */
+static void udp_failed(dial_attempt *attempt, const tf_tls_result *result)
+{
+    if (result->reason == TF_STREAM_AUTH) {
+        note_failure(attempt->stream, &attempt->remote, TF_STAGE_TLS, result);
+        attempt->stream->rejected = attempt->rejected;
+    }
+    stop_attempt(attempt);
+    tf_stream_again(attempt->stream);
+}
+
 /* There is another address, or another attempt that may still get there, or this is the end. */
 static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
 {
     tf_stream *stream = attempt->stream;
     stream_dial *dial = stream->dial;
+    if (attempt->udp != NULL) {
+        udp_failed(attempt, result);
+        return;
+    }
     note_failure(stream, &attempt->remote, stage_of(attempt), result);
     if (!tf_node_id_eq(&attempt->rejected, &(tf_node_id){{0}})) {
         stream->rejected = attempt->rejected;
@@ -171,8 +190,14 @@ static void attempt_won(dial_attempt *attempt)
     stream->ssl = attempt->ssl;
     tf_tls_io_move(&stream->io, stream->ssl);
     stream->remote = attempt->remote;
-    stream->is_last_resort = is_last_resort(stream->dial, attempt->number);
-    stream->bind_index = (uint8_t)(stream->is_last_resort ? 0 : attempt->number / stream->dial->count);
+    stream->udp = attempt->udp;
+    stream->is_udp = attempt->udp != NULL;
+    if (stream->is_udp) {
+        stream->bind_index = (uint8_t)stream->dial->udp_bind;
+    } else {
+        stream->is_last_resort = is_last_resort(stream->dial, attempt->number);
+        stream->bind_index = (uint8_t)(stream->is_last_resort ? 0 : attempt->number / stream->dial->count);
+    }
     (void)tf_os->getsockname(stream->io.fd, &stream->local);
     attempt->io.fd = -1;
     attempt->ssl = NULL;
@@ -230,6 +255,7 @@ static void extend_limit(const dial_attempt *attempt)
     }
     allow_time(attempt->stream, tf_time_max(wanted, STEP_TRIPS * tf_time_min(rtt, SILENT_MAX)));
     dial->last_resort_at = now + wanted + dial->head_start;
+    dial->udp_at = now + TLS_PER_CONNECT * (now - attempt->began_at) + BUSY_RELAY;
 }
 
 static void begin_tls(dial_attempt *attempt)
@@ -346,7 +372,9 @@ static void give_up(dial_attempt *attempt)
     const char *before_tls = attempt->tunnelling ? "no reply to CONNECT in time" : "connection timed out";
     const tf_tls_result result = {TF_TLS_ENDED, TF_STREAM_TIMEOUT, 0,
                                   attempt->ssl == NULL ? before_tls : "the TLS handshake timed out"};
-    note_failure(attempt->stream, &attempt->remote, stage_of(attempt), &result);
+    if (attempt->udp == NULL) {
+        note_failure(attempt->stream, &attempt->remote, stage_of(attempt), &result);
+    }
     stop_attempt(attempt);
 }
 
@@ -622,6 +650,47 @@ void tf_stream_add_last_resort(tf_stream *stream, const tf_bind *bind)
 bool tf_stream_is_last_resort(const tf_stream *stream)
 {
     return stream->is_last_resort;
+}
+
+/* -- over UDP ------------------------------------------------------------------------------------------------------ */
+
+bool tf_stream_needs_udp(const tf_stream *stream)
+{
+    bool needs = stream->state == STREAM_DIALLING;
+    for (size_t i = 0; needs && i < TF_STREAM_ATTEMPTS_MAX; i++) {
+        const dial_attempt *attempt = &stream->dial->attempts[i];
+        const bool has_head_start = is_connected(attempt) && tf_os->now() < stream->dial->udp_at;
+        needs = attempt->udp == NULL && !has_head_start;
+    }
+    return needs;
+}
+
+void tf_stream_add_udp(tf_stream *stream, tf_udp_dial *udp, size_t bind_index)
+{
+    const int fd = tf_udp_dial_open(udp);
+    if (fd < 0) {
+        tf_udp_dial_free(udp);
+        return;
+    }
+    dial_attempt *attempt = place_for_attempt(stream->dial);
+    *attempt = (dial_attempt){.stream = stream, .io = {.fd = fd}, .number = SIZE_MAX, .udp = udp};
+    attempt->remote = *tf_udp_dial_remote(udp);
+    attempt->began_at = tf_os->now();
+    stream->dial->udp_bind = bind_index;
+    stream->dial->running++;
+    allow_time(stream, TF_DIAL_LIMIT + STEP_TRIPS * tf_udp_dial_rtt(udp));
+    begin_tls(attempt);
+}
+
+void tf_stream_set_udp(tf_stream *stream, const tf_address *remote)
+{
+    stream->is_udp = true;
+    stream->remote = *remote;
+}
+
+bool tf_stream_is_udp(const tf_stream *stream)
+{
+    return stream->is_udp;
 }
 
 /* -- accepting ----------------------------------------------------------------------------------------------------- */

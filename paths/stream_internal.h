@@ -8,6 +8,7 @@
 #include <openssl/ssl.h>
 
 #include "paths/stream.h"
+#include "paths/stream_udp.h"
 #include "paths/tls_io.h"
 
 typedef enum stream_state {
@@ -40,6 +41,7 @@ typedef struct dial_attempt {
     bool is_brief;   /* see tf_stream_dial */
     bool tunnelling; /* CONNECT was sent */
     tf_proxy_reply reply;
+    tf_udp_dial *udp; /* NULL: TCP. Otherwise `number` is above that of every address */
 } dial_attempt;
 
 /* Where a dialler goes, until it has got there. */
@@ -62,6 +64,8 @@ typedef struct stream_dial {
     tf_time head_start;
     tf_time fallback_at;
     tf_time last_resort_at;
+    tf_time udp_at; /* the end of the head start of a TCP connection */
+    size_t udp_bind;
     unsigned max_segment;
     tf_time deadline;
     tf_time renew;
@@ -85,6 +89,8 @@ struct tf_stream {
     bool has_opened;
     uint8_t bind_index;
     bool is_last_resort;
+    bool is_udp;
+    tf_udp_dial *udp; /* of such a stream, if it was dialled */
     bool other_node;
     int timeout_ms;
     stream_dial *dial; /* NULL: accepted, or open */

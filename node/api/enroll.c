@@ -4,11 +4,14 @@
 #include "node/api/error.h"
 #include "node/api/text_calls.h"
 #include "node/runtime/enrollment.h"
+#include "node/runtime/network.h"
+#include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/target.h"
 #include "node/sys/uri_remotes.h"
 
 #define OTHER_RELAYS_GRACE (2 * TF_SECOND) /* after a refusal, another relay of the ticket may still accept */
+#define ROUTE_GRACE (3 * TF_SECOND)        /* for one round trip, or a few with loss */
 
 enum { ENROLL_AS, ENROLL_NAME, ENROLL_IDENTITY, ENROLL_OPTIONS };
 
@@ -108,7 +111,7 @@ static tf_err plan_remote(job *j, const char *options, const char *identity)
 static tf_err start(job *j, const char *name)
 {
     const tf_connect_options options = {
-        .routes = TF_ROUTES_STREAM, .connect_timeout = TF_NEVER, .stop_when_refused = true};
+        .routes = TF_ROUTES_BOTH, .connect_timeout = TF_NEVER, .stop_when_refused = true};
     const char *const key[] = {"identity", j->saved.identity, NULL};
     tf_err err = tf_node_open_checked(&j->node, NULL, j->saved.identity[0] != '\0' ? key : NULL);
     const tf_enrollment_config config = {.relays = &j->ticket.relays,
@@ -118,7 +121,11 @@ static tf_err start(job *j, const char *name)
                                          .ctx = j->node,
                                          .must_apply = true};
     err = err != TF_OK ? err : tf_fail_if(tf_node_add_enrollment(j->node, &config, &j->enrollment));
-    return err != TF_OK ? err : tf_peer_dial(j->node, &j->uri, &options, &j->peer);
+    err = err != TF_OK ? err : tf_peer_dial(j->node, &j->uri, &options, &j->peer);
+    if (err == TF_OK) {
+        tf_network_expect_brief_session(j->peer);
+    }
+    return err;
 }
 
 static tf_err explain_failure(const job *j, bool is_stopped)
@@ -180,6 +187,15 @@ static tf_err save(job *j)
     return err == TF_OK ? err : tf_fail(err, "the key is enrolled, but the remote was not saved; try again: %s", why);
 }
 
+/* After a handshake over UDP, the CLOSE needs the datagram route. Without it the relay would keep the session. */
+static void await_route(const job *j)
+{
+    const tf_time deadline = tf_edge_now() + ROUTE_GRACE;
+    for (tf_time now = tf_edge_now(); !tf_peer_is_online(j->peer) && now < deadline; now = tf_edge_now()) {
+        tf_node_run(j->node, deadline - now);
+    }
+}
+
 tf_err tf_enroll(const char *ticket, tf_options_list options, int timeout_ms)
 {
     tf_named_value values[ENROLL_OPTIONS];
@@ -197,6 +213,9 @@ tf_err tf_enroll(const char *ticket, tf_options_list options, int timeout_ms)
     err = err != TF_OK ? err : start(&j, values[ENROLL_NAME].text);
     err = err != TF_OK ? err : await_answer(&j, timeout_ms);
     err = err != TF_OK ? err : save(&j);
+    if (err == TF_OK) {
+        await_route(&j);
+    }
     tf_node_free(j.node);
     tf_wipe(&j, sizeof(j));
     return err;

@@ -3,6 +3,8 @@
 #define LIMIT_GROWN_MAX (5 * TF_SECOND)   /* covers a round trip of 4 s, and keeps the gaps between SYNs short */
 #define CLOSED_FOR_LONG (540 * TF_SECOND) /* more than a restart or an upgrade takes */
 #define CLOSED_PAUSE_MAX (20 * TF_SECOND) /* with several uplinks and relays, still less than idle traffic */
+#define UDP_PAUSE_FIRST (5 * TF_SECOND)
+#define UDP_TRIPS 4u                      /* from a cookie to confirmed keys, and one to spare */
 #define SEGMENT_SMALL 1200u               /* fits the smallest MTU of IPv6 */
 #define SEGMENT_SMALLEST 536u
 #define STUCK_SMALLEST 2u /* stuck streams before SEGMENT_SMALLEST is used */
@@ -97,8 +99,9 @@ bool tf_dial_soon(tf_dial *dial, tf_time now)
 
 bool tf_dial_renew(tf_dial *dial, tf_time now)
 {
+    const bool ends_pause = dial->is_sparing && !dial->renewing;
     dial->renewing = true;
-    return (dial->at == TF_NEVER || dial->displaced) && tf_dial_soon(dial, now);
+    return (dial->at == TF_NEVER || dial->displaced || ends_pause) && tf_dial_soon(dial, now);
 }
 
 void tf_dial_begin(tf_dial *dial, const tf_dial_view *view)
@@ -141,6 +144,30 @@ void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view)
     }
 }
 
+/* A handshake over UDP has already shown that this is more than a short fault. */
+bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view)
+{
+    if (!datagram_is_up(view->link) || stream_is_live(view->link)) {
+        return false;
+    }
+    if (dial->blocked_at == 0) {
+        dial->blocked_at = view->now;
+    }
+    const tf_time age = view->now - dial->blocked_at;
+    dial->is_sparing = dial->by_udp || age >= CLOSED_FOR_LONG;
+    if (dial->is_sparing && dial->max_wait == 0) {
+        const tf_time pause = tf_backoff_handshake(CLOSED_FOR_LONG, CLOSED_PAUSE_MAX, tf_rand_u64(view->rand));
+        dial->at = tf_time_max(dial->at, view->now + tf_time_min(pause, age));
+    }
+    return true;
+}
+
+static void forget_block(tf_dial *dial)
+{
+    dial->blocked_at = 0;
+    dial->is_sparing = false;
+}
+
 void tf_dial_unanswered(tf_dial *dial)
 {
     if (dial->counted) {
@@ -154,14 +181,37 @@ void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback)
     tf_backoff_up(&dial->backoff, now);
     dial->joined_at = now;
     dial->closed_at = 0;
+    dial->by_udp = false;
+    forget_block(dial);
     dial->timeouts = 0;
     dial->dialling = dial->returning = dial->renewing = dial->counted = dial->unwelcomed = false;
     dial->displaced = by_fallback;
     dial->at = by_fallback ? now + doubled(TF_DIAL_SPACING, dial->stuck, TF_BACKOFF_MAX) : TF_NEVER;
 }
 
+void tf_dial_joined_by_udp(tf_dial *dial, tf_time now)
+{
+    tf_dial_joined(dial, now, false);
+    dial->by_udp = true;
+}
+
+bool tf_dial_wants_udp(const tf_dial *dial, const tf_link *link)
+{
+    if (link == NULL || dial->renewing) {
+        return !stream_is_live(link);
+    }
+    return tf_link_live_routes(link) == 0 && tf_link_verdict(link, TF_ROUTE_DATAGRAM) != TF_VERDICT_JOINING;
+}
+
+void tf_udp_pause_extend(tf_udp_pause *pause, tf_time now, tf_time rtt)
+{
+    pause->span = tf_time_min(tf_time_max(2 * pause->span, UDP_PAUSE_FIRST), TF_COSTLY_PAUSE_MAX);
+    pause->until = now + UDP_TRIPS * rtt + pause->span;
+}
+
 void tf_dial_lost(tf_dial *dial, const tf_dial_view *view)
 {
+    forget_block(dial);
     dial->lost_at = view->now;
     dial->displaced = false;
     tf_backoff_down(&dial->backoff, view->now);
@@ -193,6 +243,9 @@ const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_li
         bool revived = event->verdict == TF_VERDICT_UP &&
                        (event->before == TF_VERDICT_DOWN || event->before == TF_VERDICT_JOINING);
         bool lost = event->verdict == TF_VERDICT_DOWN;
+        if (lost) {
+            forget_block(dial);
+        }
         if ((!revived && !lost) || stream_is_live(view->link) || !tf_dial_soon(dial, view->now)) {
             return NULL;
         }
@@ -203,6 +256,7 @@ const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_li
     }
     if (stream_is_live(view->link)) {
         tf_backoff_up(&dial->backoff, view->now);
+        forget_block(dial);
         dial->stuck -= dial->counted ? 1 : 0; /* the old socket has recovered */
         dial->counted = false;
         dial->at = dial->renewing || dial->displaced ? dial->at : TF_NEVER;

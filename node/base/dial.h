@@ -18,10 +18,13 @@ typedef struct tf_dial {
     tf_time joined_at;
     tf_time lost_at;
     tf_time closed_at; /* the first dial to a closed port since the last handshake; 0: none */
+    tf_time blocked_at; /* the first dial that failed beside the working datagram route; 0: none */
     unsigned timeouts; /* dials that ran out of time since the last handshake */
     unsigned stuck;    /* streams that stopped answering right after their handshake */
     bool counted;      /* the current stream is one of them */
     bool unwelcomed;   /* the last HELLO has had no WELCOME */
+    bool by_udp;       /* the last handshake ran over UDP */
+    bool is_sparing;   /* TCP is known to be blocked, so dials are rare and their failures are no news */
     bool dialling;
     bool renewing;  /* a handshake is wanted even if the stream works */
     bool displaced; /* the stream is not on the uplink where it belongs */
@@ -51,10 +54,15 @@ void tf_dial_failed(tf_dial *dial, const tf_dial_view *view);
 void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap);
 /* Follows tf_dial_failed if the host has refused the TCP connection: the link works, and its bytes are paid for. */
 void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view);
+/* Follows tf_dial_failed if no TLS handshake succeeded. False: the datagram route does not work either, or the old
+ * stream does, so TCP is not known to be blocked. */
+bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view);
 /* No SYN was answered, so the last stream has met an outage and not a small MTU. */
 void tf_dial_unanswered(tf_dial *dial);
 /* The dial was welcomed. */
 void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback);
+/* The same over UDP, which brings keys and no stream. */
+void tf_dial_joined_by_udp(tf_dial *dial, tf_time now);
 /* The stream's socket or the session has ended. */
 void tf_dial_lost(tf_dial *dial, const tf_dial_view *view);
 /* Takes a TF_LINK_EVENT_VERDICT. Returns a reason for the log if it causes a dial, otherwise NULL. */
@@ -63,6 +71,18 @@ const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_li
 bool tf_dial_soon(tf_dial *dial, tf_time now);
 /* Asks for a new handshake, like tf_dial_soon, unless the stream is already waiting for one. */
 bool tf_dial_renew(tf_dial *dial, tf_time now);
+
+/* True if a handshake over UDP would help: no route works or is joining, or keys are due and the stream is dead. */
+bool tf_dial_wants_udp(const tf_dial *dial, const tf_link *link);
+
+/* Spaces handshakes over UDP that lead to no route. The owner zeroes it when keys are confirmed. */
+typedef struct tf_udp_pause {
+    tf_time span;
+    tf_time until;
+} tf_udp_pause;
+
+/* Such a handshake begins. */
+void tf_udp_pause_extend(tf_udp_pause *pause, tf_time now, tf_time rtt);
 
 /* For a list of uplinks: takes tf_uplinks_improve_at of the stream, and returns the time to use in place of `at`. */
 tf_time tf_dial_seek(tf_dial *dial, const tf_dial_view *view, tf_time improve_at);

@@ -11,7 +11,7 @@
 #include "paths/tls_io.h"
 
 #define ROUND_PAUSE (200 * TF_MS)
-#define JOIN_ROUNDS 20u    /* for the datagram route to come up */
+#define JOIN_ROUNDS 20u    /* for the second route to come up */
 #define MTU_ROUNDS 30u     /* after that, for MTU discovery to try every size */
 #define FULL_PAYLOAD 1452u /* of a 1500-byte IPv6 packet */
 #define IPV4_UDP_HEADERS 28u
@@ -82,7 +82,7 @@ static void report_dial(const probe *p, const char *text)
     } else if (!report_local_fault(p, TF_ROUTE_STREAM)) {
         bool closed = fault.system_error == ECONNREFUSED;
         tf_doctor_report(d, closed ? TF_FINDING_PORT_CLOSED : TF_FINDING_TCP_UNREACHABLE, uplink,
-                         "TCP to %s failed, so UDP is untested (%s)", d->target, text);
+                         "TCP to %s failed (%s)", d->target, text);
     }
 }
 
@@ -131,6 +131,19 @@ static void report_route(const probe *p, tf_route kind, tf_finding finding, cons
     if (!is_circuit(p)) {
         d->several_interfaces |= d->interface[0] != '\0' && strcmp(d->interface, route->interface) != 0;
         memcpy(d->interface, route->interface, IFNAMSIZ);
+    }
+}
+
+static void report_stream(const probe *p)
+{
+    if (is_circuit(p)) {
+        report_route(p, TF_ROUTE_STREAM, TF_FINDING_CIRCUIT_OK, "the circuit through");
+    } else if (works(&p->routes[TF_ROUTE_STREAM])) {
+        report_route(p, TF_ROUTE_STREAM, TF_FINDING_STREAM_OK,
+                     tf_target_has_proxy(&p->cli.uri) ? "TCP through the proxy" : "TCP to");
+    } else if (!report_local_fault(p, TF_ROUTE_STREAM)) {
+        tf_doctor_report(p->doctor, TF_FINDING_TCP_UNREACHABLE, uplink_of(p, TF_ROUTE_STREAM),
+                         "TCP to %s fails, although UDP works", p->doctor->target);
     }
 }
 
@@ -273,6 +286,9 @@ static bool measure(probe *p)
     for (unsigned i = 0; answered && i < JOIN_ROUNDS && wants_datagrams(p) && !works(datagram); i++) {
         answered = query(p);
     }
+    for (unsigned i = 0; answered && i < JOIN_ROUNDS && !works(&p->routes[TF_ROUTE_STREAM]); i++) {
+        answered = query(p); /* the session has started over UDP */
+    }
     bool sizing = works(datagram) && !is_circuit(p);
     for (unsigned i = 0; answered && sizing && i < MTU_ROUNDS && datagram->stats.mtu <= TF_PACKET_BASE; i++) {
         tf_network_discover_mtu(p->cli.peer);
@@ -299,9 +315,7 @@ bool tf_doctor_probe(tf_doctor *d, const tf_target *uri)
     }
     bool answered = d->abort_code == TF_EXIT_OK && measure(&p);
     if (answered) {
-        const char *tcp = tf_target_has_proxy(uri) ? "TCP through the proxy" : "TCP to";
-        report_route(&p, TF_ROUTE_STREAM, is_circuit(&p) ? TF_FINDING_CIRCUIT_OK : TF_FINDING_STREAM_OK,
-                     is_circuit(&p) ? "the circuit through" : tcp);
+        report_stream(&p);
         if (wants_datagrams(&p)) {
             report_datagrams(&p);
         }

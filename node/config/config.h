@@ -125,6 +125,7 @@ typedef struct tf_config {
     tf_endpoint listen[TF_CONFIG_LISTEN_MAX];
     size_t listen_count;
     bool listen_none;
+    bool udp_handshake;
     bool direct;
     uint32_t circuits;
     uint32_t circuit_rate;

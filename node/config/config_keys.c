@@ -41,6 +41,7 @@ static const config_key keys[] = {
     {"address", CONFIG_LISTEN, CONFIG_TYPE_LISTEN, IN_CONFIG(listen), RESTART,
      .flag = {2, "listen", "HOST:PORT",
               "TCP and UDP address, or none; port 0 picks a free port (default: 127.0.0.1:7420)"}},
+    {"udp_handshake", CONFIG_LISTEN, CONFIG_TYPE_BOOL, IN_CONFIG(udp_handshake), RESTART},
     {"key", CONFIG_PEER, CONFIG_TYPE_NODE_ID, IN_PEER(key)},
     {"uri", CONFIG_PEER, CONFIG_TYPE_URI, IN_PEER(uri)},
     {"ticket", CONFIG_PEER, CONFIG_TYPE_TICKET, IN_PEER(ticket)},

@@ -16,6 +16,7 @@
 #include "node/relay/policy.h"
 #include "node/relay/retries.h"
 #include "node/relay/store.h"
+#include "node/runtime/acceptor.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/node_dials.h"
 #include "node/runtime/storage.h"
@@ -387,7 +388,7 @@ static tf_err open_listeners(tf_daemon *r, char why[TF_WHY_MAX])
             return err;
         }
     }
-    return TF_OK;
+    return r->config->udp_handshake ? tf_acceptor_allow_udp(r->node) : TF_OK;
 }
 
 static tf_err dial_peers(tf_daemon *r, char why[TF_WHY_MAX])

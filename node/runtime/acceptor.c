@@ -6,6 +6,7 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 
+#include "node/runtime/acceptor_udp.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/enroller_gate.h"
 #include "node/runtime/other_relays.h"
@@ -28,6 +29,7 @@ typedef struct tf_listen {
 
 typedef struct tf_acceptor {
     tf_listen *listens;
+    tf_udp_acceptor *udp; /* NULL: sessions start only over TCP */
     tf_list handshakes; /* tf_pending, the oldest first */
     size_t handshake_count;
     uint64_t shaking_turn;
@@ -401,7 +403,9 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         return;
     }
-    tf_link_expect_rtt(leg->link, tf_time_min(tf_edge_now() - p->accepted_at, TF_LINK_RTT_MAX));
+    if (!tf_stream_is_udp(p->stream)) { /* there, the time includes repeats */
+        tf_link_expect_rtt(leg->link, tf_time_min(tf_edge_now() - p->accepted_at, TF_LINK_RTT_MAX));
+    }
     tf_stream *stream = p->stream;
     p->stream = NULL;
     tf_node *node = p->node;
@@ -537,7 +541,7 @@ static bool start_watch(tf_pending *p, tf_slice payload)
     tf_node_id id;
     tf_time interval = 0;
     if (!tf_store_watch_read_request(payload, &interval) || !tf_store_id_is_set(node->store_id) || p->via != NULL ||
-        tf_stream_peer_id(p->stream, &id) != TF_OK ||
+        tf_stream_is_udp(p->stream) || tf_stream_peer_id(p->stream, &id) != TF_OK ||
         !(tf_node_admits(node, &id, p->is_local) || tf_node_is_other_relay(node, &id))) {
         return false;
     }
@@ -771,14 +775,15 @@ static bool has_gone(int fd)
            (info.tcpi_state == TCP_CLOSE_WAIT || info.tcpi_state == TCP_CLOSE);
 }
 
-static void accept_stream(tf_node *node, int fd, const tf_peer *via, uint64_t circuit, bool is_local)
+/* NULL: it has failed. */
+static tf_stream *accept_stream(tf_node *node, int fd, const tf_peer *via, uint64_t circuit, bool is_local)
 {
     node->stats.accepted++;
     tf_pending *p = has_gone(fd) ? NULL : tf_alloc(node->mem, sizeof(*p));
     if (p == NULL) {
         node->stats.handshakes_failed++;
         (void)tf_os->close(fd);
-        return;
+        return NULL;
     }
     *p = (tf_pending){.node = node, .via = via, .circuit = circuit, .is_local = is_local};
     begin_handshake(p);
@@ -787,24 +792,48 @@ static void accept_stream(tf_node *node, int fd, const tf_peer *via, uint64_t ci
     if (tf_stream_accept(&p->stream, server, fd, HANDSHAKE_MAX, &pending_ops, p) != TF_OK) {
         node->stats.handshakes_failed++;
         pending_free(p);
-        return;
+        return NULL;
     }
     if (via == NULL) {
         tf_gate_prepare(&node->acceptor->gate, p->stream);
     }
     tf_timer_set(&p->timer, tf_time_add(tf_edge_now(), TF_HANDSHAKE_LIMIT));
+    return p->stream;
 }
 
 void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit)
 {
-    accept_stream(node, fd, via, circuit, false);
+    (void)accept_stream(node, fd, via, circuit, false);
 }
 
 /* -- listeners ----------------------------------------------------------------------------------------------------- */
 
 static void on_accepted(void *ctx, int fd, const tf_address *peer)
 {
-    accept_stream(ctx, fd, NULL, 0, tf_address_is_loopback(peer));
+    (void)accept_stream(ctx, fd, NULL, 0, tf_address_is_loopback(peer));
+}
+
+static void on_accepted_udp(tf_node *node, int fd, const tf_address *peer)
+{
+    tf_stream *stream = accept_stream(node, fd, NULL, 0, false);
+    if (stream != NULL) {
+        tf_stream_set_udp(stream, peer);
+    }
+}
+
+tf_err tf_acceptor_allow_udp(tf_node *node)
+{
+    node->acceptor->udp = tf_udp_acceptor_new(node, on_accepted_udp);
+    return node->acceptor->udp != NULL ? TF_OK : TF_ERR_NOMEM;
+}
+
+bool tf_acceptor_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet)
+{
+    const tf_listen *listen = node->acceptor->udp != NULL ? node->acceptor->listens : NULL;
+    while (listen != NULL && listen->socket != socket) {
+        listen = listen->next;
+    }
+    return listen != NULL && tf_udp_acceptor_take(node->acceptor->udp, socket, from, packet);
 }
 
 static void on_turned_away(void *ctx)
@@ -912,6 +941,7 @@ void tf_acceptor_free(tf_node *node)
     }
     tf_outage_free(node->acceptor->outage);
     tf_acceptor_drop_all(node);
+    tf_udp_acceptor_free(node->acceptor->udp);
     for (tf_listen *listen; (listen = node->acceptor->listens) != NULL;) {
         node->acceptor->listens = listen->next;
         listen_free(node, listen);

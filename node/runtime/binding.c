@@ -129,7 +129,7 @@ void tf_binding_place_stream(tf_binding *b, const tf_stream *stream, bool return
         b->binds[TF_ROUTE_STREAM] = b->planned[index];
         tf_uplinks_joined(&b->listed, tf_edge_now(), b->planned[index].interface, returning);
     } else {
-        b->fallback[TF_ROUTE_STREAM] = index > 0;
+        b->fallback[TF_ROUTE_STREAM] = index > 0 && !tf_stream_is_udp(stream);
     }
     tf_binding_note(b, TF_ROUTE_STREAM, tf_stream_remote(stream));
 }

@@ -11,6 +11,8 @@
 #include "proto/version.h"
 
 #define CONNECTIONS_GONE 256u /* fewer leave little behind */
+#define JOIN_DIALLED (2 * TF_SECOND)        /* beyond the round trips, for a few lost challenges */
+#define JOIN_ACCEPTED (2 * TF_LINK_RTT_MAX) /* the round trip is unknown, and the WELCOME may have to be repeated */
 
 typedef struct tf_connections {
     tf_connection *first;
@@ -412,11 +414,32 @@ tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *agreed, const t
 
 tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
 {
-    leg->connection->agreed = *agreed;
-    leg->connection->is_local =
-        leg->connection->is_local && !leg->connection->relayed && tf_address_is_loopback(tf_stream_remote(*stream));
-    leg->connection->silent_since = TF_NEVER;
+    tf_connection *c = leg->connection;
+    c->agreed = *agreed;
+    c->by_udp = tf_stream_is_udp(*stream);
+    c->is_local = c->is_local && !c->relayed && !c->by_udp && tf_address_is_loopback(tf_stream_remote(*stream));
+    c->silent_since = TF_NEVER;
+    if (c->by_udp) {
+        c->lost_since = TF_NEVER;
+        c->joins_until = tf_edge_now() + (agreed->dialler ? JOIN_DIALLED + 4 * tf_stream_rtt(*stream) : JOIN_ACCEPTED);
+    }
     return tf_leg_adopt(leg, stream, agreed);
+}
+
+void tf_connection_request_handshake(tf_connection *c)
+{
+    if (c->by_udp && !c->failed && !tf_connection_has_stream(c)) {
+        c->failed = true;
+        c->close_code = TF_CLOSE_NORMAL;
+        (void)snprintf(c->why, sizeof(c->why), "the relay asks for a new handshake");
+        tf_link_close(c->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(c->why));
+        tf_connection_touch(c);
+    }
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        if (leg->stream != NULL && leg->via == NULL) {
+            tf_leg_close_stream(leg);
+        }
+    }
 }
 
 void tf_connection_contest(tf_connection *c)
@@ -458,7 +481,7 @@ void tf_connection_fail(tf_connection *c, tf_err err)
 /* TF_NEVER while a route is live. */
 static tf_time evictable_at(const tf_connection *c)
 {
-    return tf_time_add(c->silent_since, tf_connection_has_stream(c) ? STREAM_GRACE : 0);
+    return tf_time_max(tf_time_add(c->silent_since, tf_connection_has_stream(c) ? STREAM_GRACE : 0), c->joins_until);
 }
 
 static tf_connection *next_of(const tf_node *node, const tf_node_id *key, const tf_connection *after)
@@ -550,6 +573,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         return;
     case TF_LINK_EVENT_CONFIRMED:
         TF_LOG_SESSION(c, TF_LOG_DEBUG, "datagram_keys", tf_log_uint("generation", event->generation));
+        tf_dialler_keys_confirmed(tf_dialler_of(leg));
         return;
     case TF_LINK_EVENT_RETIRED:
         tf_leg_erase_keys(leg, event->generation);
@@ -559,7 +583,9 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         tf_connection_notify(c, TF_CHANGE_ROUTE);
         return;
     case TF_LINK_EVENT_UNREACHABLE:
-        tf_node_log(c->node, &c->peer_id, TF_LOG_WARN, "peer_unreachable", NULL, 0);
+        if (tf_edge_now() >= c->joins_until) {
+            tf_node_log(c->node, &c->peer_id, TF_LOG_WARN, "peer_unreachable", NULL, 0);
+        }
         return;
     case TF_LINK_EVENT_REDUNDANCY_LOST:
         TF_LOG_SESSION(c, TF_LOG_WARN, "redundancy_lost", tf_log_str("route", tf_route_name(event->route)));
@@ -594,8 +620,18 @@ static void watch_loss(tf_connection *c, tf_time now)
 {
     tf_routes live = tf_connection_live_routes(c);
     tf_circuits_set_live(tf_mesh_circuits(c->node), now, c->conn, live != 0);
+    c->joins_until = live != 0 ? 0 : c->joins_until;
     c->silent_since = live != 0 ? TF_NEVER : tf_time_min(c->silent_since, now);
     c->lost_since = live != 0 || tf_connection_has_stream(c) ? TF_NEVER : tf_time_min(c->lost_since, now);
+}
+
+/* A dialler that declines a WELCOME over UDP has no route for its CLOSE, and that session has nothing to resume. */
+static tf_time timeout_at(const tf_connection *c)
+{
+    if (c->joins_until != 0 && !c->announced && !c->agreed.dialler) {
+        return c->joins_until;
+    }
+    return tf_time_max(tf_time_add(c->lost_since, c->node->limits.session_timeout), c->joins_until);
 }
 
 static void set_timer(tf_connection *c)
@@ -604,10 +640,7 @@ static void set_timer(tf_connection *c)
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         deadline = tf_time_min(deadline, leg->keyring != NULL ? tf_keyring_deadline(leg->keyring) : TF_NEVER);
     }
-    if (c->lost_since != TF_NEVER) {
-        deadline = tf_time_min(deadline, tf_time_add(c->lost_since, c->node->limits.session_timeout));
-    }
-    tf_timer_set(&c->timer, deadline);
+    tf_timer_set(&c->timer, tf_time_min(deadline, timeout_at(c)));
 }
 
 static void over(tf_connection *c)
@@ -651,7 +684,7 @@ void tf_connection_flush(tf_connection *c)
         tf_connection_notify(c, TF_CHANGE_ROUTE);
     }
     watch_loss(c, now);
-    if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->limits.session_timeout)) {
+    if (now >= timeout_at(c)) {
         tf_node_log(c->node, &c->peer_id, TF_LOG_WARN, "session_timeout", NULL, 0);
         (void)snprintf(c->why, sizeof(c->why), "session timeout");
         over(c);

@@ -7,6 +7,7 @@
 #include "handshake/node_id.h"
 #include "node/runtime/acceptor.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/cookie_search.h"
 #include "node/runtime/dialler_datagram.h"
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/failover.h"
@@ -43,6 +44,7 @@ struct tf_dialler {
     size_t via;                    /* the relay of the current or last dial */
     const tf_candidate *candidate; /* the current dial goes to this relay instead of the current one; or NULL */
     tf_stream *dial;
+    tf_cookie_search cookies;
     bool restarted;    /* the current dial replaces one that a change of the network has ended */
     unsigned overruns; /* dials in a row that connected and then ran out of time */
     uint64_t hellos;
@@ -100,6 +102,11 @@ tf_dialler_view tf_dialler_inspect(const tf_dialler *d)
         return (tf_dialler_view){0};
     }
     return (tf_dialler_view){&d->binding, &d->policy, has_sent_hello(d) ? d->dial : NULL, d->hello_at, d->hello_rtt};
+}
+
+const char *tf_diallers_udp_note(const tf_diallers *set)
+{
+    return tf_cookie_search_note(&set->list[0].cookies);
 }
 
 bool tf_diallers_share(const tf_diallers *set)
@@ -262,6 +269,7 @@ void tf_diallers_hurry(tf_diallers *set)
 void tf_diallers_cancel(tf_diallers *set)
 {
     for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        tf_cookie_search_stop(&d->cookies);
         cancel(d);
     }
     if (set->peer->stopped) {
@@ -341,6 +349,7 @@ void tf_diallers_use_one_leg(tf_diallers *set)
     set->shares = false;
     for (tf_dialler *d = set->list; d < set->list + set->capacity; d++) {
         d->binding.listed.count = 0;
+        tf_cookie_search_stop(&d->cookies);
         tf_udp_route_close_socket(d->udp);
         cancel(d);
     }
@@ -435,6 +444,8 @@ static void warn_of_uplinks(tf_diallers *set)
 static void end_dial(tf_dialler *d, tf_dial_failure failure)
 {
     char relay[TF_ENDPOINT_TEXT_MAX];
+    const bool lacks_tcp = failure.fault.stage == TF_STAGE_CONNECT || (d->policy.by_udp && failure.pause_cap == 0);
+    failure.is_expected = lacks_tcp && d->policy.is_sparing;
     failure.leg = d->id;
     failure.candidate = d->candidate;
     const tf_log_field way = d->binding.is_via
@@ -455,8 +466,12 @@ static void end_dial(tf_dialler *d, tf_dial_failure failure)
         tf_failover_back_off(d->peer->failover, failure.candidate, failure.pause_cap);
     } else if (failure.pause_cap != 0) {
         tf_dial_refused(&d->policy, &view, failure.pause_cap);
-    } else if (failure.fault.system_error == ECONNREFUSED && failure.candidate == NULL) {
-        tf_dial_port_closed(&d->policy, &view);
+        d->cookies.pause = (tf_udp_pause){0}; /* the pause after a refusal applies to both routes */
+    } else if (failure.candidate == NULL) {
+        const bool is_blocked = lacks_tcp && tf_dial_blocked(&d->policy, &view);
+        if (!is_blocked && failure.fault.system_error == ECONNREFUSED) {
+            tf_dial_port_closed(&d->policy, &view);
+        }
     }
     follow_policy(d, NULL);
 }
@@ -525,7 +540,9 @@ static void dial_opened(void *ctx, tf_stream *stream)
     uint8_t payload[TF_GREETING_MAX];
     uint8_t buf[TF_ENROLL_REQUEST_MAX];
     size_t len = 0;
-    if (should_keep_stream(d)) {
+    tf_cookie_search_stop(&d->cookies);
+    const bool has_stream = d->candidate == NULL && (live_routes(d) & TF_ROUTES_STREAM) != 0;
+    if (should_keep_stream(d) || (has_stream && tf_stream_is_udp(stream))) {
         cancel(d);
         return;
     }
@@ -558,7 +575,7 @@ static void close_borrowed_stream(tf_dialler *d)
 /* A route on an uplink of its own does not wait, since that uplink may be the better one. */
 static void open_datagram_route(const tf_dialler *d, const tf_agreed *agreed)
 {
-    bool may_wait = d->set->is_brief && d->hellos == 1 && agreed->send_routes == TF_ROUTES_BOTH &&
+    bool may_wait = d->set->is_brief && d->hellos == 1 && agreed->send_routes == TF_ROUTES_BOTH && !d->policy.by_udp &&
                     !tf_peer_has_list(d->peer) && !tf_binding_has_fallback(&d->binding);
     if (may_wait) {
         tf_udp_route_find_later(d->udp);
@@ -578,16 +595,23 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     }
     tf_stream *stream = d->dial;
     bool borrowed = tf_stream_is_last_resort(stream);
+    const bool by_udp = tf_stream_is_udp(stream);
     d->dial = NULL;
     d->state = WAITING;
     d->restarted = false;
     if (!d->binding.is_via) {
-        tf_host_confirm(&d->set->hosts[TF_ROUTE_STREAM], tf_stream_remote(stream));
+        const tf_route host = by_udp && d->peer->uri.has_datagram ? TF_ROUTE_DATAGRAM : TF_ROUTE_STREAM;
+        tf_host_confirm(&d->set->hosts[host], tf_stream_remote(stream));
         tf_binding_place_stream(&d->binding, stream, d->policy.returning);
     }
-    tf_dial_joined(&d->policy, tf_edge_now(), d->binding.fallback[TF_ROUTE_STREAM]);
-    d->hello_rtt = tf_edge_now() - d->hello_at;
+    d->hello_rtt = by_udp ? tf_stream_rtt(stream) : tf_edge_now() - d->hello_at; /* without the time of repeats */
     tf_udp_route_set_leg(d->udp, d->leg, d->hello_rtt);
+    if (by_udp) {
+        tf_dial_joined_by_udp(&d->policy, tf_edge_now());
+        tf_udp_route_follow_handshake(d->udp, tf_stream_bind_index(stream));
+    } else {
+        tf_dial_joined(&d->policy, tf_edge_now(), d->binding.fallback[TF_ROUTE_STREAM]);
+    }
     if (borrowed) { /* other routes repeat the messages that came with the WELCOME */
         tf_stream_consume(stream, tf_stream_in(stream).len);
     } else {
@@ -605,6 +629,8 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     }
     if (borrowed) {
         close_borrowed_stream(d);
+    } else if (by_udp) {
+        tf_dialler_stream_lost(d);
     }
     follow_policy(d, NULL);
     if (err == TF_OK && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
@@ -695,6 +721,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     tf_dialler *d = ctx;
     char key[TF_NODE_ID_TEXT_LEN + 1];
     char text[TF_STREAM_TEXT_MAX] = "another host answered, without the key in the URI (a captive portal?)";
+    tf_cookie_search_dial_ended(&d->cookies, end);
     if (end->reason == TF_STREAM_TIMEOUT && end->stage != TF_STAGE_CONNECT) {
         d->overruns++;
     } else {
@@ -703,14 +730,16 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     if (end->reason == TF_STREAM_TIMEOUT && end->stage == TF_STAGE_CONNECT) {
         tf_dial_unanswered(&d->policy);
     }
-    if (end->system_error == ECONNREFUSED && d->candidate == NULL && d->peer->failover != NULL) {
+    if (end->system_error == ECONNREFUSED && d->candidate == NULL && d->peer->failover != NULL && !d->policy.by_udp) {
         tf_failover_port_closed(d->peer->failover);
     }
     if (end->reason != TF_STREAM_REFUSED && end->reason != TF_STREAM_AUTH) {
         bool names_proxy =
             tf_target_has_proxy(&d->peer->uri) && !d->binding.is_via && !end->opened && end->stage != TF_STAGE_NONE;
+        (void)snprintf(text, sizeof(text), "%s%s", tf_enrollment_failed(d->peer->node, dialled_key(d), end),
+                       tf_cookie_search_note(&d->cookies));
         end_dial(d, (tf_dial_failure){.cause = TF_WAIT_UNREACHABLE,
-                                      .text = tf_enrollment_failed(d->peer->node, dialled_key(d), end),
+                                      .text = text,
                                       .pause_cap = end->opened && end->alert != 0 ? TF_COSTLY_PAUSE_MAX : 0,
                                       .fault = {end->stage, end->system_error, names_proxy}});
         return;
@@ -820,6 +849,8 @@ static void dial_addresses(tf_dialler *d)
                                      .fallback_count = binds - 1,
                                      .max_segment = tf_dial_max_segment(&d->policy)};
     d->state = DIALLING;
+    tf_cookie_search_begin(&d->cookies, &d->binding, &target,
+                           d->peer->uri.has_datagram ? &d->peer->uri.datagram : NULL);
     tf_err err = tf_host_dial(&d->set->hosts[TF_ROUTE_STREAM], target, &d->dial, &dial_ops, d);
     if (err != TF_OK) {
         dial_failed(d, tf_err_text(err));
@@ -906,6 +937,23 @@ static void on_redial(void *ctx)
     }
 }
 
+/* Beside another leg's stream, the session is alive and lend_uplink brings the keys, from a relay of any release. */
+static bool wants_udp(void *ctx)
+{
+    const tf_dialler *d = ctx;
+    const bool can_borrow = d->set->shares && find_lender(d->set) != NULL;
+    const bool is_slow = d->leg != NULL &&
+                         (tf_leg_is_crawling(d->leg, tf_edge_now()) || tf_edge_now() < d->leg->connection->joins_until);
+    return is_needed(d) && !can_borrow && !is_slow && tf_dial_wants_udp(&d->policy, view_of(d).link);
+}
+
+static void dial_now(void *ctx)
+{
+    tf_dialler *d = ctx;
+    tf_timer_stop(&d->redial);
+    start_dial(d);
+}
+
 /* -- what a connection tells --------------------------------------------------------------------------------------- */
 
 /* The fallback stream is lost, so a dial by the stream's own uplink alone is no longer enough. */
@@ -936,6 +984,17 @@ void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict)
     lend_uplink(d->set);
     tf_dial_view view = view_of(d);
     follow_policy(d, tf_dial_verdict(&d->policy, &view, verdict));
+}
+
+void tf_dialler_keys_confirmed(tf_dialler *d)
+{
+    if (d == NULL) {
+        return;
+    }
+    d->cookies.pause = (tf_udp_pause){0};
+    if (d->peer->failover != NULL) {
+        tf_failover_keys_confirmed(d->peer->failover);
+    }
 }
 
 void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route)
@@ -1092,6 +1151,8 @@ tf_err tf_diallers_new(tf_diallers **out, tf_peer *peer)
         tf_timer_init(&d->redial, peer->node, on_redial, d);
         tf_timer_init(&d->rehandshake, peer->node, on_rehandshake, d);
         tf_timer_init(&d->improve, peer->node, on_improve, d);
+        tf_cookie_search_init(&d->cookies,
+                              &(tf_cookie_owner){&set->hosts[TF_ROUTE_STREAM], &d->dial, wants_udp, dial_now, d});
         tf_err err = tf_binding_init(&d->binding, peer, id);
         d->udp = tf_udp_route_new(&d->binding, set->hosts);
         if (err != TF_OK || d->udp == NULL) {
@@ -1112,6 +1173,7 @@ void tf_diallers_free(tf_diallers *set)
     tf_host_stop(&set->hosts[TF_ROUTE_DATAGRAM]);
     for (tf_dialler *d = set->list; d < set->list + set->capacity; d++) {
         tf_stream_free(d->dial);
+        tf_cookie_search_stop(&d->cookies);
         tf_udp_route_free(d->udp);
         tf_timer_stop(&d->redial);
         tf_timer_stop(&d->rehandshake);

@@ -36,6 +36,8 @@ void tf_diallers_session_over(tf_diallers *set);
 void tf_diallers_network_changed(tf_diallers *set);
 /* True if there is a list of uplinks, and the peer supports a leg on each. */
 bool tf_diallers_share(const tf_diallers *set);
+/* tf_cookie_search_note of the first leg. */
+const char *tf_diallers_udp_note(const tf_diallers *set);
 /* Fills a zeroed array with the uplinks for a name lookup. */
 void tf_diallers_get_lookup_binds(const tf_diallers *set, tf_bind out[TF_UPLINKS_MAX]);
 
@@ -65,6 +67,7 @@ void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict);
 void tf_dialler_new_generation(tf_dialler *d, const char *reason);
 /* Everything comes by the other route while this one claims to be up. */
 void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route);
+void tf_dialler_keys_confirmed(tf_dialler *d);
 
 /* A dial may outlast TF_DIAL_LIMIT, and still report its failure before the connect timeout. */
 bool tf_dialler_may_wait_long(const tf_peer *peer);

@@ -85,6 +85,9 @@ static void use_address(tf_udp_route *r)
 static int rank_of(const tf_udp_route *r, const tf_address *address)
 {
     const tf_stream *stream = r->leg->stream;
+    if (tf_address_eq(address, &r->leg->udp_remote)) { /* in place of a stream */
+        return 0;
+    }
     if (stream != NULL && tf_address_same_host(address, tf_stream_remote(stream))) {
         return tf_address_eq(address, tf_stream_remote(stream)) ? 0 : 1;
     }
@@ -128,7 +131,7 @@ void tf_udp_route_host_changed(tf_udp_route *r)
 
 static void look_up(tf_udp_route *r, const tf_endpoint *endpoint)
 {
-    if (tf_host_refresh_datagram(r->host, endpoint) && r->host->count > 0) {
+    if (tf_host_refresh_datagram(r->host, &r->peer->uri.node, endpoint) && r->host->count > 0) {
         take_addresses(r, r->host->addresses, r->host->count);
     }
 }
@@ -276,6 +279,16 @@ void tf_udp_route_find(tf_udp_route *r)
         tf_timer_set(&r->reopen, tf_time_add(tf_edge_now(), first_wait(r)));
     }
     find_address(r);
+}
+
+void tf_udp_route_follow_handshake(tf_udp_route *r, size_t bind_index)
+{
+    if (!is_live(r)) {
+        r->count = 0;
+        r->reopens = 0;
+        tf_timer_stop(&r->reopen);
+        tf_binding_set_datagram_fallback(r->binding, !tf_peer_has_list(r->peer) && bind_index > 0);
+    }
 }
 
 void tf_udp_route_find_later(tf_udp_route *r)

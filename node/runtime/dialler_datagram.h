@@ -15,6 +15,8 @@ void tf_udp_route_free(tf_udp_route *r); /* NULL is fine */
 void tf_udp_route_set_leg(tf_udp_route *r, tf_leg *leg, tf_time hello_rtt);
 /* Looks for an address, unless the route works. */
 void tf_udp_route_find(tf_udp_route *r);
+/* After a handshake over UDP: the next search starts with its address and binding. */
+void tf_udp_route_follow_handshake(tf_udp_route *r, size_t bind_index);
 /* The same, after the time of one request and its answer. */
 void tf_udp_route_find_later(tf_udp_route *r);
 /* Takes another socket and the next address at once. */

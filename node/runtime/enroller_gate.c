@@ -143,10 +143,9 @@ void tf_gate_announce(tf_gate *gate, const tf_node *node)
     }
     gate->announced = hash_relays(&answer);
     TF_LOG(node->config.log, TF_LOG_INFO, "relays_announced", NULL, tf_log_uint("relays", answer.relays.count));
-    for (tf_leg *leg = NULL; (leg = tf_leg_next(node, leg)) != NULL;) {
-        const tf_connection *c = leg->connection;
-        if (leg->stream != NULL && leg->via == NULL && c->peer == NULL && find_enrolled(node, &c->peer_id) != NULL) {
-            tf_leg_close_stream(leg);
+    for (tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
+        if (c->peer == NULL && find_enrolled(node, &c->peer_id) != NULL) {
+            tf_connection_request_handshake(c);
         }
     }
 }

@@ -5,6 +5,7 @@
 
 #include "node/base/refusal.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/cookie_search.h"
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/store_watch.h"
@@ -21,6 +22,7 @@ typedef struct alternative {
     tf_peer *peer;
     tf_host host;
     tf_dial policy;
+    tf_cookie_search cookies;
     tf_time paused_until;     /* after a handshake in vain; it outlasts a search for a store */
     tf_stream *dial;          /* until its TLS handshake ends */
     tf_store_watch watch;     /* while it runs, the relay is not dialled */
@@ -29,6 +31,7 @@ typedef struct alternative {
     bool refused;             /* that failure would happen again */
     bool reported;            /* the program knows that it has another store */
     bool lacks_store;         /* it has said so in this search */
+    bool by_udp;              /* its last TLS handshake; a watch needs TCP */
 } alternative;
 
 struct tf_failover {
@@ -134,6 +137,7 @@ void tf_failover_back_off(tf_failover *f, const tf_candidate *candidate, tf_time
     alternative *relay = relay_of(f, candidate);
     tf_dial_view view = view_of(relay);
     tf_dial_refused(&relay->policy, &view, shared_cap(f, cap));
+    relay->cookies.pause = (tf_udp_pause){0};
     relay->paused_until = relay->policy.dialling ? 0 : relay->policy.at;
 }
 
@@ -184,7 +188,7 @@ static tf_time needed_at(const tf_peer *peer)
     }
     bool refuses = peer->failover->draining || peer->failover->unavailable;
     if (c != NULL && !refuses) {
-        at = peer->failover->resumes_by;
+        at = tf_time_max(peer->failover->resumes_by, c->joins_until);
     }
     for (const tf_leg *leg = c != NULL && !refuses ? c->legs : NULL; leg != NULL; leg = leg->next) {
         if (tf_link_live_routes(leg->link) != 0) {
@@ -209,6 +213,8 @@ static void on_opened(void *ctx, tf_stream *stream)
     alternative *relay = ctx;
     tf_peer *peer = relay->peer;
     tf_failover *f = peer->failover;
+    tf_cookie_search_stop(&relay->cookies);
+    relay->by_udp = tf_stream_is_udp(stream);
     tf_time held = held_until(peer);
     if (!f->searching || !needs_relay(peer) || tf_edge_now() < held) {
         end_dial(relay);
@@ -239,10 +245,13 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     alternative *relay = ctx;
     bool is_other_node = end->other_node;
     bool is_closed = end->system_error == ECONNREFUSED;
+    tf_cookie_search_dial_ended(&relay->cookies, end);
     if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {
         dial_failed(relay, "it does not have the node id in the URI", is_other_node && !relay->peer->welcomed);
     } else {
-        dial_failed(relay, end->text, false);
+        char text[TF_STREAM_TEXT_MAX];
+        (void)snprintf(text, sizeof(text), "%s%s", end->text, tf_cookie_search_note(&relay->cookies));
+        dial_failed(relay, text, false);
     }
     if (is_other_node) {
         tf_failover_back_off(relay->peer->failover, &relay->candidate, TF_COSTLY_PAUSE_MAX);
@@ -268,10 +277,26 @@ static void dial_addresses(alternative *relay)
                                      .fallback_count = binds - 1,
                                      .max_segment = tf_dial_max_segment(first.policy)};
     relay->address_count = relay->host.count;
+    tf_cookie_search_begin(&relay->cookies, first.binding, &target,
+                           relay->candidate.has_datagram ? &relay->candidate.datagram : NULL);
     tf_err err = tf_host_dial(&relay->host, target, &relay->dial, &ops, relay);
     if (err != TF_OK) {
         dial_failed(relay, tf_err_text(err), false);
     }
+}
+
+static bool wants_udp(void *ctx)
+{
+    const alternative *relay = ctx;
+    return !relay->lacks_store && tf_edge_now() >= held_until(relay->peer);
+}
+
+static void dial_now(void *ctx)
+{
+    alternative *relay = ctx;
+    tf_dial_view view = view_of(relay);
+    tf_dial_begin(&relay->policy, &view);
+    dial_addresses(relay);
 }
 
 static void end_watch(alternative *relay, tf_time now)
@@ -340,6 +365,7 @@ static void stop_search(tf_failover *f)
         tf_stream_free(relay->dial);
         relay->dial = NULL;
         tf_host_stop(&relay->host);
+        tf_cookie_search_stop(&relay->cookies);
         tf_store_watch_stop(&relay->watch);
         relay->lacks_store = false;
     }
@@ -434,7 +460,11 @@ const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, con
         return "the client uses another store";
     }
     if (f->seeks_store && welcome->is_store_down) {
-        relay_of(f, candidate)->lacks_store = true;
+        alternative *relay = relay_of(f, candidate);
+        relay->lacks_store = !relay->by_udp;
+        if (relay->by_udp) {
+            tf_failover_back_off(f, candidate, TF_COSTLY_PAUSE_MAX);
+        }
         return "this relay cannot reach the store either";
     }
     if (welcome->is_store_down && f->peer->connection != NULL && tf_edge_now() < f->searching_since + RESUME_WAIT) {
@@ -469,13 +499,25 @@ void tf_failover_welcomed(tf_failover *f)
     }
 }
 
+void tf_failover_keys_confirmed(tf_failover *f)
+{
+    for (size_t i = 0; i < f->count; i++) {
+        f->relays[i].cookies.pause = (tf_udp_pause){0};
+    }
+}
+
 /* -- the list ------------------------------------------------------------------------------------------------------ */
 
 const char *tf_failover_summarize(tf_failover *f)
 {
     f->summary[0] = '\0';
     for (const alternative *relay = f->relays; relay < f->relays + f->count; relay++) {
-        tf_watch_add_reason(f->summary, sizeof(f->summary), "", &relay->candidate.where.address, relay->failure);
+        char silence[TF_STREAM_TEXT_MAX];
+        const bool is_current = relay == &f->relays[f->current];
+        (void)snprintf(silence, sizeof(silence), "no answer%s",
+                       is_current ? tf_diallers_udp_note(f->peer->diallers) : tf_cookie_search_note(&relay->cookies));
+        tf_watch_add_reason(f->summary, sizeof(f->summary), "", &relay->candidate.where.address,
+                            relay->failure[0] != '\0' ? relay->failure : silence);
     }
     for (char *at = f->summary; *at != '\0'; at++) { /* some of the text comes from the relays */
         if (*at < ' ' || *at > '~') {
@@ -511,6 +553,8 @@ tf_failover *tf_failover_new(tf_peer *peer, const tf_target *uri)
             relay->candidate.datagram = i == 0 ? uri->datagram : where.address;
             relay->candidate.has_datagram = i == 0 && uri->has_datagram;
             tf_host_init(&relay->host, peer, NULL);
+            tf_cookie_search_init(&relay->cookies,
+                                  &(tf_cookie_owner){&relay->host, &relay->dial, wants_udp, dial_now, relay});
         }
     }
     return f;

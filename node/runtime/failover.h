@@ -22,6 +22,8 @@ const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, con
 void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *host);
 /* Takes each WELCOME that is accepted. */
 void tf_failover_welcomed(tf_failover *f);
+/* The datagram route works, which ends the pauses of handshakes over UDP. */
+void tf_failover_keys_confirmed(tf_failover *f);
 /* Records a failed dial of a candidate, or with NULL of the current relay. Stops the peer if all relays refuse it. */
 void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, const char *text, bool refused);
 /* The candidate has answered a handshake in vain: see tf_dial_refused. */

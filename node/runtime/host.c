@@ -211,10 +211,10 @@ bool tf_host_refresh(tf_host *host, const tf_node_id *relay)
     return refresh(host, &hops);
 }
 
-bool tf_host_refresh_datagram(tf_host *host, const tf_endpoint *first)
+bool tf_host_refresh_datagram(tf_host *host, const tf_node_id *relay, const tf_endpoint *first)
 {
     const tf_peer *peer = host->peer;
-    endpoints all = endpoints_of(peer, &peer->uri.node);
+    endpoints all = endpoints_of(peer, relay);
     all.items[0] = *first;
     all.count = tf_target_has_proxy(&peer->uri) ? 1 : all.count;
     return refresh(host, &all);

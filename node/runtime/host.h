@@ -42,8 +42,8 @@ void tf_host_confirm(tf_host *host, const tf_address *good);
 /* For each endpoint of the relay, or for the proxy: takes a literal, or starts a lookup unless one is running.
  * False: there is neither an address nor a lookup. */
 bool tf_host_refresh(tf_host *host, const tf_node_id *relay);
-/* The same for a datagram route, with `first` in place of the current relay's first endpoint. */
-bool tf_host_refresh_datagram(tf_host *host, const tf_endpoint *first);
+/* The same for a datagram route, with `first` in place of the relay's first endpoint. */
+bool tf_host_refresh_datagram(tf_host *host, const tf_node_id *relay, const tf_endpoint *first);
 bool tf_host_is_resolving(const tf_host *host);
 /* Replaces *stream with a dial of the addresses. target: the pin, the limit, max_segment, and in `bind` an array of
  * 1 + fallback_count bindings. */

@@ -485,6 +485,8 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
     char relay[TF_ENDPOINT_TEXT_MAX];
     tf_err err = TF_OK;
     bool is_first = leg->generation == 0;
+    const bool by_udp = tf_stream_is_udp(*stream);
+    leg->udp_remote = by_udp ? *tf_stream_remote(*stream) : (tf_address){0};
     leg->tcp.checked_at = leg->tcp.crawls_until = 0;
     leg->generation = agreed->generation;
     count_stream(leg, &leg->usage);
@@ -493,8 +495,8 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
     leg->stream = *stream;
     *stream = NULL;
     tf_stream_set_owner(leg->stream, &connection_stream_ops, leg);
-    TF_LOG_SESSION(leg->connection, TF_LOG_INFO, "stream_up", tf_log_uint("generation", agreed->generation),
-                   tf_log_bool("resumed", agreed->resumed),
+    TF_LOG_SESSION(leg->connection, TF_LOG_INFO, by_udp ? "udp_handshake" : "stream_up",
+                   tf_log_uint("generation", agreed->generation), tf_log_bool("resumed", agreed->resumed),
                    leg->via != NULL ? tf_log_str("via", tf_endpoint_format(&leg->via->uri.stream, relay))
                                     : tf_log_address("address", tf_stream_remote(leg->stream)));
     tf_link_stream_up(leg->link, tf_edge_now(), agreed->generation);
@@ -511,6 +513,9 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
     tf_mesh_set_roles(leg->connection);
     if (!is_first || leg->connection->legs->next == NULL) {
         tf_connection_notify(leg->connection, is_first ? TF_CHANGE_OPENED : TF_CHANGE_RESUMED);
+    }
+    if (by_udp) {
+        tf_leg_close_stream(leg);
     }
     take_stream_bytes(leg);
     tf_connection_touch(leg->connection);

@@ -19,6 +19,7 @@ struct tf_leg {
     uint64_t remote_connection_id;
     uint64_t ways[TF_ROUTE_COUNT]; /* see tf_leg_note_route */
     tf_stream *stream;
+    tf_address udp_remote;         /* of its last handshake, if that ran over UDP */
     const tf_peer *via;            /* the relay, if the stream is a circuit */
     uint64_t circuit;              /* the number of that circuit, if it was accepted; otherwise 0 */
     uint64_t withdrawn_generation; /* see tf_leg_withdraw; 0: none */

@@ -148,14 +148,14 @@ void tf_outage_set_shedding(tf_outage *outage, bool is_on)
     node->awake = true;
 }
 
-/* The sessions continue, and the WELCOME of the next stream has the news. */
+/* The next WELCOME has the news. */
 static void close_outdated_streams(const tf_outage *outage)
 {
-    for (tf_leg *leg = NULL; (leg = tf_leg_next(outage->node, leg)) != NULL;) {
-        const tf_agreed *agreed = &leg->connection->agreed;
-        if (leg->stream != NULL && !agreed->dialler && (agreed->features & TF_FEATURE_FAILOVER) != 0 &&
+    for (tf_connection *c = NULL; (c = tf_connection_next(outage->node, c)) != NULL;) {
+        const tf_agreed *agreed = &c->agreed;
+        if (!agreed->dialler && (agreed->features & TF_FEATURE_FAILOVER) != 0 &&
             agreed->is_store_down != outage->is_down) {
-            tf_leg_close_stream(leg);
+            tf_connection_request_handshake(c);
         }
     }
 }

@@ -196,8 +196,12 @@ const tf_peer_failure *tf_peer_last_failure(const tf_peer *peer)
 static const char *describe_failure(const tf_peer *peer, char out[TF_WHY_MAX])
 {
     const tf_peer_failure *failure = &peer->failure;
+    if (failure->cause == TF_WAIT_NONE) {
+        (void)snprintf(out, TF_WHY_MAX, "no answer in time%s", tf_diallers_udp_note(peer->diallers));
+        return out;
+    }
     if (failure->code == NULL || strcmp(failure->code, tf_close_text(TF_CLOSE_REFUSED)) == 0) {
-        return failure->cause == TF_WAIT_NONE ? "no answer in time" : failure->text;
+        return failure->text;
     }
     (void)snprintf(out, TF_WHY_MAX, "%.32s: %s", failure->code, failure->text);
     return out;
@@ -274,8 +278,8 @@ void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure)
     const char *reason = describe_failure(peer, text);
     const tf_log_field fields[] = {tf_log_bool("refused", refused), tf_log_str("reason", reason),
                                    failure->way != NULL ? *failure->way : (tf_log_field){0}};
-    tf_node_log(peer->node, failure->candidate != NULL ? &failure->candidate->where.node : &peer->uri.node, TF_LOG_WARN,
-                "dial_failed", fields, failure->way != NULL ? 3 : 2);
+    tf_node_log(peer->node, failure->candidate != NULL ? &failure->candidate->where.node : &peer->uri.node,
+                failure->is_expected ? TF_LOG_DEBUG : TF_LOG_WARN, "dial_failed", fields, failure->way != NULL ? 3 : 2);
     if (peer->failover != NULL) {
         tf_failover_dial_failed(peer->failover, failure->candidate, reason, refused);
     } else if (peer->vias != NULL) {

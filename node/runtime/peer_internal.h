@@ -111,6 +111,7 @@ typedef struct tf_dial_failure {
     tf_time pause_cap;       /* for tf_dial_refused; 0: no node has answered */
     const tf_log_field *way; /* the uplink or relay, if there are several */
     tf_dial_fault fault;
+    bool is_expected; /* it is logged only for debugging */
 } tf_dial_failure;
 
 void tf_peer_count_dial(tf_peer *peer);

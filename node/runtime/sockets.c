@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "node/runtime/acceptor.h"
 #include "node/runtime/connection.h"
 
 typedef struct tf_socket {
@@ -37,7 +38,8 @@ tf_leg *tf_sockets_find_leg(const tf_node *node, uint64_t id)
 static void on_packet(void *ctx, const tf_datagram_path *from, tf_slice packet)
 {
     const tf_socket *socket = ctx;
-    if (!tf_direct_take_probe(socket->node, socket->datagram, from, packet)) {
+    if (!tf_direct_take_probe(socket->node, socket->datagram, from, packet) &&
+        !tf_acceptor_take_packet(socket->node, socket->datagram, from, packet)) {
         tf_legs_take_packet(socket->node, socket->datagram, from, packet);
     }
 }

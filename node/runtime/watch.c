@@ -22,6 +22,7 @@ struct tf_watch {
     tf_time forget_at;
     uint64_t reported[CAUSES_MAX]; /* hashes of cause and code */
     size_t reported_count;
+    char silence[TF_STREAM_TEXT_MAX]; /* the text of a wait during the first dial */
 };
 
 static bool is_transferring(const tf_connection *c)
@@ -54,7 +55,9 @@ static tf_wait offline_wait(const tf_peer *peer)
     } else if (peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
         wait.text = tf_slice_str(tf_vias_summarize(peer->vias));
     } else if (peer->failure.cause == TF_WAIT_NONE) {
-        wait.text = tf_slice_str("no answer");
+        (void)snprintf(peer->watch->silence, sizeof(peer->watch->silence), "no answer%s",
+                       tf_diallers_udp_note(peer->diallers));
+        wait.text = tf_slice_str(peer->watch->silence);
     } else {
         wait.cause = peer->failure.cause;
         wait.code = tf_slice_str(peer->failure.code);

@@ -109,6 +109,8 @@ tf_program(sim_small_messages SOURCES nodes/sim_small_messages.c LINK tf_sim_nod
 tf_test(sim_small_messages sim 600)
 tf_program(sim_dials SOURCES nodes/sim_dials.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_dials sim 600)
+tf_program(sim_without_tcp SOURCES nodes/sim_without_tcp.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)
+tf_test(sim_without_tcp sim 600)
 tf_program(sim_cluster_net SOURCES nodes/sim_cluster_net.c LINK tf_sim_net PkgConfig::CHECK)
 tf_test(sim_cluster_net sim 600)
 tf_program(sim_mirror SOURCES nodes/sim_mirror.c LINK tf_sim_nodes)

@@ -15,6 +15,7 @@ from concurrent import futures
 # Simulations that are registered with `--seeds A..B` are found automatically. These take their seed in another way.
 OTHERS = {
     "sim_dials": lambda seed, command: [f"TF_DIAL_SEED={seed}", "TF_DIAL_SEEDS=1", *command],
+    "sim_without_tcp": lambda seed, command: [f"TF_DIAL_SEED={seed}", "TF_DIAL_SEEDS=1", *command],
     "sim_uplinks": lambda seed, command: [f"TF_UPLINK_SEED={seed}", "TF_UPLINK_SEEDS=1", *command],
     "sim_narrow": lambda seed, command: [command[-1], "--delivery", f"--seed={seed % 100000 + 1}"],  # no figures.py
 }

@@ -52,6 +52,7 @@ typedef struct sim_node_config {
     tf_routes routes;                    /* of a client's dials */
     tf_routes standby;                   /* in the URIs of its dials */
     const char *interfaces[TF_LEGS_MAX]; /* their names; the default is eth0, eth1 and so on */
+    bool udp_handshake;                  /* as in [listen] */
     sim_nat nat;                         /* in front of each interface */
     void *user;
 } sim_node_config;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "node/lab/sim/cluster_internal.h"
+#include "node/runtime/acceptor.h"
 #include "node/runtime/node_dials.h"
 #include "node/runtime/node_env.h"
 #include "node/runtime/peer.h"
@@ -227,6 +228,9 @@ static void create(cluster_member *m)
     if (tf_node_new_on(&node->node, &config, &env, why) != TF_OK ||
         (m->listens && tf_node_listen(node->node, "0.0.0.0:" CLUSTER_PORT_TEXT, why, sizeof(why)) != TF_OK)) {
         cluster_fail(node, why);
+    }
+    if (own->udp_handshake) {
+        require_ok(node, tf_acceptor_allow_udp(node->node));
     }
     tf_node_observe(node->node, cluster_observe, node);
     node->side.hub = tf_node_inspect(node->node).hub;

@@ -315,11 +315,24 @@ static size_t room_of(const sim_socket *socket)
     return socket->kind >= SOCKET_TCP ? SIZE_MAX : 0;
 }
 
+static ssize_t send_connected(const sim_socket *socket, tf_slice packet)
+{
+    sim_interface *by = sim_route(socket->host, &socket->local, socket->device, &socket->remote);
+    if (by == NULL) {
+        return failure(ENETUNREACH);
+    }
+    sim_send_datagram(socket, by, &socket->remote, packet);
+    return (ssize_t)packet.len;
+}
+
 static ssize_t host_send(int fd, const void *bytes, size_t len)
 {
     sim_socket *socket = use_socket(fd);
     if (socket == NULL) {
         return -1;
+    }
+    if (socket->kind == SOCKET_UDP) {
+        return send_connected(socket, tf_slice_of(bytes, len));
     }
     const tf_slice taken = tf_slice_of(bytes, len < room_of(socket) ? len : room_of(socket));
     if (socket->kind == SOCKET_NETLINK) {
@@ -341,6 +354,12 @@ static ssize_t host_recv(int fd, void *out, size_t cap)
     sim_socket *socket = use_socket(fd);
     if (socket == NULL) {
         return -1;
+    }
+    if (unread(socket) > 0 && socket->kind == SOCKET_UDP) {
+        sim_datagram head;
+        (void)take(socket, &head, sizeof(head));
+        TF_ASSERT(head.len <= cap);
+        return (ssize_t)take(socket, out, head.len);
     }
     if (unread(socket) > 0) {
         return (ssize_t)take(socket, out, cap);

@@ -157,6 +157,8 @@ void files_write_vehicle(const vehicle *v);
 
 /* uplinks.c */
 void uplinks_add(vehicle *v);
+/* True for every second vehicle of every fifth life. */
+bool uplinks_block_tcp(const vehicle *v);
 /* Applies the active incidents. */
 void uplinks_update(const vehicle *v);
 void uplinks_cut(const vehicle *v, unsigned uplink);

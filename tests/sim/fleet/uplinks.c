@@ -38,6 +38,11 @@ void uplinks_add(vehicle *v)
     uplinks_update(v);
 }
 
+bool uplinks_block_tcp(const vehicle *v)
+{
+    return v->fleet->plan->seed % 5 == 4 && v->name % 2 == 0;
+}
+
 /* Those of the uplink that a DEAD_ROUTE or SLOW_ROUTE affects. At least one route that the vehicle may use stays healthy. */
 static tf_routes affected_routes(const vehicle *v, circumstance kind, unsigned uplink)
 {
@@ -50,7 +55,7 @@ static tf_routes affected_routes(const vehicle *v, circumstance kind, unsigned u
     if (has_other_uplink && i->variant % 3 == 0) {
         return uplink == i->variant % UPLINKS ? TF_ROUTES_BOTH : 0;
     }
-    return i->variant % 3 == 1 ? TF_ROUTES_DATAGRAM : TF_ROUTES_STREAM;
+    return i->variant % 3 == 1 && !uplinks_block_tcp(v) ? TF_ROUTES_DATAGRAM : TF_ROUTES_STREAM;
 }
 
 static void update_net(const vehicle *v, net *n, tf_routes dead, tf_routes slow)
@@ -59,7 +64,7 @@ static void update_net(const vehicle *v, net *n, tf_routes dead, tf_routes slow)
     const uint64_t rate = slow != 0 ? rates[v->fleet->shift.plan->details[SLOW_ROUTE].variant % COUNT(rates)] : 0;
     for (unsigned end = 0; end < NET_ENDS; end++) {
         net_path_of(n, end)->hole = (dead & TF_ROUTES_DATAGRAM) != 0;
-        if ((dead & TF_ROUTES_STREAM) != 0) {
+        if ((dead & TF_ROUTES_STREAM) != 0 || uplinks_block_tcp(v)) {
             net_pipe_of(n, end)->hole = true;
         } else if (net_pipe_of(n, end)->hole) {
             net_heal_stream(n, end);

@@ -129,6 +129,8 @@ void plan_make(plan *p, uint64_t seed, world_size size)
     p->commit_bytes = one_in(&r, 8) && !p->healthy ? 200 + draw(&r, 4000) : 0;
     p->longest = one_in(&r, 4) ? 100 * TF_MS : 10 * TF_MS;
     p->loss = p->healthy && p->well == TF_ROUTE_DATAGRAM && one_in(&r, 2) ? 1 + draw(&r, LOSS_MAX) : 0;
+    p->udp_handshake = one_in(&r, 2);
+    p->without_tcp = p->udp_handshake && one_in(&r, 2) && !p->healthy;
 }
 
 void plan_set_disk(plan *p, const disk_kind *kind)

@@ -78,6 +78,8 @@ typedef struct plan {
     bool tiny_queues;
     bool short_sessions; /* a session does not survive a longer hole */
     bool slow_commits;
+    bool udp_handshake;
+    bool without_tcp; /* from the start until all messages have arrived */
     filter_kind filter;
     unsigned window;       /* sends in flight that a relay allows; 0: the default */
     unsigned rate;         /* sends a second of a client; 0: no limit */

@@ -126,10 +126,13 @@ static void session(void *ctx, bearer *b, unsigned end, bearer_event_type type, 
     }
 }
 
-static void print_line(void *ctx, const sim_node *node, const char *line)
+static void take_line(void *ctx, const sim_node *node, const char *line)
 {
-    (void)ctx;
-    (void)fprintf(stderr, "%s %s\n", node->config.name, line);
+    world *w = ctx;
+    w->unreachable_warnings += strstr(line, "event=peer_unreachable") != NULL ? 1 : 0;
+    if (getenv("TF_SIM_LOG") != NULL) {
+        (void)fprintf(stderr, "%s %s\n", node->config.name, line);
+    }
 }
 
 /* -- the world ----------------------------------------------------------------------------------------------------- */
@@ -152,13 +155,8 @@ sim_node *world_add_relay(world *w, const char *name)
 void world_cast(world *w, uint64_t seed, const sim_node_config *config)
 {
     static const char *const names[APPS] = {"A", "B"};
-    const cluster_handlers handlers = {.ctx = w,
-                                       .started = started,
-                                       .turn = turn,
-                                       .act = act,
-                                       .session = session,
-                                       .failed = failed,
-                                       .log = getenv("TF_SIM_LOG") != NULL ? print_line : NULL};
+    const cluster_handlers handlers = {
+        .ctx = w, .started = started, .turn = turn, .act = act, .session = session, .failed = failed, .log = take_line};
     memset(w, 0, sizeof(*w));
     the_world = w;
     w->step = FLOW_STEP;

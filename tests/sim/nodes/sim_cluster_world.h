@@ -33,6 +33,7 @@ typedef struct world {
     app apps[APPS];
     bool flows;   /* every client sends once per step */
     tf_time step; /* FLOW_STEP unless it is changed */
+    unsigned unreachable_warnings; /* in all logs */
 } world;
 
 #define FLOW_STEP (10 * TF_MS)

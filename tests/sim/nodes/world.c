@@ -567,6 +567,9 @@ uint64_t world_run(world *w, const plan *p, const step *steps, size_t count, boo
     lose(w, 0);
     world_heal(w);
     converge(w);
+    for (size_t i = 0; i < cluster_bearer_count(w->cluster); i++) {
+        bearer_set_closed(cluster_bearer(w->cluster, i), false);
+    }
     w->objects_rest = true;
     settle(w);
     end_objects(w);

@@ -54,6 +54,7 @@ static void make_relay(world *w, unsigned index)
     r->disk = disk_new(w->plan.disk, r->name, tf_test_random_u64(&w->random), &r->heap.mem);
     sim_node_config config = {.name = r->name, .disk = r->disk, .small_store = w->plan.small_store, .user = r};
     config.hub.max_in_flight = w->plan.window;
+    config.udp_handshake = w->plan.udp_handshake;
     config.hub.rate = w->plan.rate;
     config.hub.commit_bytes_per_peer = w->plan.commit_bytes;
     if (w->plan.tiny_queues) {
@@ -116,6 +117,7 @@ static void join(world *w, member *m, unsigned home)
     route_base *base = w->base[cluster_bearer_count(w->cluster) - 1];
     net *n = bearer_net(m->bearers[home]);
     m->bases[home] = base;
+    bearer_set_closed(m->bearers[home], w->plan.without_tcp);
     for (unsigned end = 0; end < NET_ENDS; end++) {
         tf_time delay = 200 + draw(w, w->plan.longest);
         base[end].path = (net_path){.delay = delay, .queue = SIZE_MAX};

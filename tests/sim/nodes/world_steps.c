@@ -179,7 +179,7 @@ static void cut(world *w, const step *s)
 static void set_closed(world *w, const step *s, bool on)
 {
     if (is_free(w, TF_ROUTE_STREAM)) {
-        bearer_set_closed(bearer_at(w, s), on);
+        bearer_set_closed(bearer_at(w, s), on || w->plan.without_tcp);
     }
 }
 
@@ -462,7 +462,7 @@ static void heal_routes(world *w)
 {
     for (size_t i = 0; i < cluster_bearer_count(w->cluster); i++) {
         bearer *b = cluster_bearer(w->cluster, i);
-        bearer_set_closed(b, false);
+        bearer_set_closed(b, w->plan.without_tcp);
         for (unsigned end = 0; end < NET_ENDS; end++) {
             net *n = bearer_net(b);
             net_heal_stream(n, end);
