@@ -104,6 +104,7 @@ def short(run: Run) -> None:
     quick_c_tests(run, *C_TESTS)
     run.report.leave("ci", "C tests under the sanitizers", len(QUICK.c_tests(*C_TESTS)))
     run.report.leave("ci", "linters", len(LINTS) + 1)
+    run.report.leave("ci", "scenarios of the link", len(QUICK.c_tests("scenarios")))
     for script in catalog.scripts():
         run.report.leave("all", "tests of packages and of older releases", script.tests if script.is_only_in_all else 0)
     run.report.leave("all", "builds with clang and for other platforms", 2)
@@ -177,6 +178,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "sim": lambda run: quick_c_tests(run, "sim"),
     "fuzz": lambda run: quick_c_tests(run, "fuzz"),
     "lint": lint,
+    "scenarios": lambda run: c_tests(run, QUICK, "scenarios"),
     "C tests with sanitizers": sanitized_c_tests,
     "scripts with sanitizers": sanitized_scripts,
     "integration": lambda run: sanitized_scripts(run, "integration"),
@@ -186,7 +188,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "alone": alone,
     "explore": explore,
 }
-CI = ["short", "lint", "C tests with sanitizers", "scripts with sanitizers"]
+CI = ["short", "lint", "scenarios", "C tests with sanitizers", "scripts with sanitizers"]
 SUITES = {"ci": CI, "all": [*CI, "full size", "other compilers", "alone"]}
 
 

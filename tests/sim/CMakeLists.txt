@@ -130,33 +130,31 @@ set_tests_properties(sim_waiting_all PROPERTIES LABELS long)
 tf_program(sim_bridge_cases SOURCES nodes/sim_bridge_cases.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_bridge_cases sim 600)
 add_subdirectory(fleet)
-tf_program(sim_narrow
-    SOURCES narrow/cases.c narrow/sim_narrow.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
+tf_library(tf_sim_narrow
+    SOURCES narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_impair tf_sim_nodes
 )
-set(figures python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/figures.py $<TARGET_FILE:sim_narrow>)
-tf_sim_case(sim_narrow ${figures})
+target_link_options(tf_sim_narrow PUBLIC LINKER:--wrap=tf_connection_hello)
+tf_program(sim_scenario SOURCES narrow/sim_scenario.c LINK tf_sim_narrow)
+# `tests/run ci` runs these without sanitizers, which would take four times as long.
+tf_sim_case(sim_scenarios python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>)
+set_tests_properties(sim_scenarios PROPERTIES LABELS scenarios TIMEOUT 1800)
+tf_program(sim_narrow SOURCES narrow/cases.c narrow/sim_narrow.c LINK tf_sim_narrow)
+tf_test(sim_narrow sim 600)
 foreach(control cubic bbr)
-    tf_long_sim_case(sim_narrow_${control} ${figures} --delivery ${control} ^50M)
-    tf_long_sim_case(sim_narrow_${control}_fast ${figures} --delivery ${control} 50M)
+    tf_long_sim_case(sim_narrow_${control} sim_narrow --misses --delivery ${control} ^50M)
+    tf_long_sim_case(sim_narrow_${control}_fast sim_narrow --misses --delivery ${control} 50M)
 endforeach()
 tf_long_sim_case(sim_narrow_targets sim_narrow --misses matrix deep cubic ^256k ^forward)
 tf_long_sim_case(sim_narrow_rates sim_narrow --misses lte,3g,leo,policer,policer-udp,neighbor)
 tf_long_sim_case(sim_narrow_cost sim_narrow --misses cost,bond,bond-cut-first,bond-cut-second deep cubic)
 tf_long_sim_case(sim_narrow_changes sim_narrow --misses flow,fast-dies,outage,equal,slow-and-fast cubic)
-tf_program(sim_throttle
-    SOURCES narrow/sim_throttle.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
-    LINK tf_impair tf_sim_nodes
-)
-target_link_options(sim_throttle PRIVATE LINKER:--wrap=tf_connection_hello)
+tf_program(sim_throttle SOURCES narrow/sim_throttle.c LINK tf_sim_narrow)
 tf_test(sim_throttle sim 600)
 foreach(setup one released two bond)
     tf_long_sim_case(sim_throttle_${setup} sim_throttle ${setup} 1 20)
 endforeach()
-tf_program(sim_two_uplinks
-    SOURCES narrow/sim_two_uplinks.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
-    LINK tf_impair tf_sim_nodes
-)
+tf_program(sim_two_uplinks SOURCES narrow/sim_two_uplinks.c LINK tf_sim_narrow)
 tf_test(sim_two_uplinks sim 600)
 tf_long_sim_case(sim_two_uplinks_cut sim_two_uplinks cut 1 16)
 tf_program(sim_bottleneck SOURCES narrow/sim_bottleneck.c LINK tf_sim_net PkgConfig::CHECK)

@@ -17,7 +17,7 @@ OTHERS = {
     "sim_dials": lambda seed, command: [f"TF_DIAL_SEED={seed}", "TF_DIAL_SEEDS=1", *command],
     "sim_without_tcp": lambda seed, command: [f"TF_DIAL_SEED={seed}", "TF_DIAL_SEEDS=1", *command],
     "sim_uplinks": lambda seed, command: [f"TF_UPLINK_SEED={seed}", "TF_UPLINK_SEEDS=1", *command],
-    "sim_narrow": lambda seed, command: [command[-1], "--delivery", f"--seed={seed % 100000 + 1}"],  # no figures.py
+    "sim_narrow": lambda seed, command: [*command, "--delivery", f"--seed={seed % 100000 + 1}"],
 }
 HANG = "600"  # seconds for one seed
 FIRST_SEEDS = 1 << 28  # some simulations have seeds of 32 bits

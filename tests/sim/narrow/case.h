@@ -4,8 +4,9 @@
 
 #include "node/lab/sim/net.h"
 
-#define NARROW_UPLINKS 2u
-#define NARROW_CHANGES 2u
+#define NARROW_UPLINKS 2u /* of a pair */
+#define NARROW_UPLINKS_MAX 3u
+#define NARROW_CHANGES 6u
 #define NARROW_CHANNELS_MAX 200u
 
 typedef enum narrow_load {
@@ -35,7 +36,7 @@ typedef enum narrow_action {
     ACTION_CUT,
     ACTION_CUT_TCP,
     ACTION_RESTORE,
-    ACTION_SLOW_TENFOLD,
+    ACTION_RATE,
     ACTION_DOWNLOAD,
     ACTION_THROTTLE
 } narrow_action;
@@ -44,6 +45,7 @@ typedef struct narrow_change {
     narrow_action action;
     int second; /* from the start of the backlog */
     unsigned uplink;
+    uint64_t kbits; /* of ACTION_RATE */
 } narrow_change;
 
 typedef struct narrow_throttle {
@@ -76,11 +78,14 @@ typedef struct narrow_case {
     unsigned copies; /* 0: the default */
     bool alone;      /* without small messages */
     bool bond;
+    bool released;  /* only the features of release 0.3 are agreed */
+    bool endless;   /* the backlog is refilled, and the run ends with the last small message */
     bool is_sample; /* it runs by default */
-    narrow_uplink uplinks[NARROW_UPLINKS];
+    narrow_uplink uplinks[NARROW_UPLINKS_MAX];
     narrow_change changes[NARROW_CHANGES]; /* in order of time */
     narrow_throttle throttle;
     congestion_kind congestion;
+    tf_time head_start; /* the nodes connect this much earlier */
     unsigned seconds;
     unsigned settled; /* seconds */
     unsigned base_uplink;

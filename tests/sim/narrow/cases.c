@@ -117,7 +117,7 @@ static void add_bond(const backlog *b, narrow_uplink u, congestion_kind congesti
         c->bond = true;
         c->targets = (narrow_targets){.goodput = 1.7};
         if (i < NARROW_UPLINKS) {
-            c->changes[0] = (narrow_change){ACTION_CUT, 10, i};
+            c->changes[0] = (narrow_change){.action = ACTION_CUT, .second = 10, .uplink = i};
             c->settled = 15;
             c->base_uplink = 1 - i;
             c->targets.goodput = 0.85;
@@ -157,7 +157,7 @@ static void add_changes(const backlog *b, tf_time queue, congestion_kind congest
     expect_recovery(c, fast, slow);
 
     c = add("rate-falls", b, fast, congestion);
-    c->changes[0] = (narrow_change){.action = ACTION_SLOW_TENFOLD, .second = 10};
+    c->changes[0] = (narrow_change){.action = ACTION_RATE, .second = 10, .kbits = slow.kbits};
     expect_recovery(c, fast, slow);
 
     c = add("outage", b, uplink(1000, 50, queue), congestion);

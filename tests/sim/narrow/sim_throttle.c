@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/runtime/connection.h"
 #include "tests/sim/narrow/timeline.h"
 #include "tests/sim/narrow/world.h"
 
@@ -35,19 +34,6 @@ static const setup setups[] = {{"one", 50 * TF_MS, .uplinks = 1},
                                {"bond", 50 * TF_MS, .uplinks = 2, .bond = true},
                                {"jitter", 50 * TF_MS, .jitter = 20 * TF_MS, .uplinks = 1},
                                {"far", 200 * TF_MS, .uplinks = 1}};
-
-static tf_features allowed_features;
-
-/* NOLINTBEGIN(bugprone-reserved-identifier): the linker's names */
-void __real_tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);
-void __wrap_tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);
-
-void __wrap_tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data)
-{
-    __real_tf_connection_hello(node, to, hello, routes, data);
-    hello->offer.features &= allowed_features;
-}
-/* NOLINTEND(bugprone-reserved-identifier) */
 
 /* From 8 kbit/s to 8 Mbit/s, with the same odds for each doubling. */
 static uint64_t draw_rate(tf_test_random *random)
@@ -90,13 +76,13 @@ static narrow_case draw_case(const setup *s, uint64_t seed)
                    seed, c.size / 1000, way_names[c.ways], c.throttle.route == TF_ROUTE_STREAM ? "tcp" : "udp",
                    way_names[c.throttle.ways], c.throttle.limit.rate / KBIT, c.throttle.limit.queue / 1000,
                    c.changes[0].second);
+    c.released = s->released;
     return c;
 }
 
 static bool run(const setup *s, const narrow_options *options)
 {
     narrow_case c = draw_case(s, options->seed);
-    allowed_features = s->released ? TF_FEATURE_BULK - 1u : UINT32_MAX;
     narrow_result slow = narrow_run(&c, options);
     c.throttle.limit.rate = 0;
     narrow_result cut = narrow_run(&c, options);

@@ -51,7 +51,7 @@ static bool run_cut(const narrow_options *options)
     unsigned second = 4 - (unsigned)(options->seed / 4 % 4);
     c.uplinks[fast] = (narrow_uplink){.kbits = 20000, .rtt = 50 * TF_MS, .queue = 500000};
     c.uplinks[1 - fast] = (narrow_uplink){.kbits = 500, .rtt = 80 * TF_MS, .queue = 60000};
-    c.changes[0] = (narrow_change){ACTION_CUT, (int)second, fast};
+    c.changes[0] = (narrow_change){.action = ACTION_CUT, .second = (int)second, .uplink = fast};
     c.base_uplink = 1 - fast;
     c.seconds = second + 10;
     return compare_with_idle(c, options, true);

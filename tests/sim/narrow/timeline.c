@@ -54,7 +54,7 @@ void timeline_print(timeline *t, double second, uint64_t delivered, tf_time dela
         (void)printf(" | rate %5" PRIu64 " budget %6" PRIu64 " qd %4" PRIu64 " ring %6" PRIu64, capacity.rate / 125,
                      capacity.budget, capacity.queue_delay / TF_MS, stats.ring_bytes);
     }
-    for (unsigned i = 0; i < NARROW_UPLINKS && bearer_uplink(t->bearer, i) != NULL; i++) {
+    for (unsigned i = 0; i < NARROW_UPLINKS_MAX && bearer_uplink(t->bearer, i) != NULL; i++) {
         print_uplink(t, bearer_uplink(t->bearer, i), &t->stats[i]);
     }
     (void)putchar('\n');

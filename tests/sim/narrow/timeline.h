@@ -10,7 +10,7 @@ typedef struct timeline {
     unsigned end;
     tf_time interval;
     uint64_t delivered; /* this and the next: at the last line */
-    net_bottleneck_stats stats[NARROW_UPLINKS];
+    net_bottleneck_stats stats[NARROW_UPLINKS_MAX];
 } timeline;
 
 void timeline_print_legend(void);

@@ -82,6 +82,9 @@ static tf_err write_next(transfer *t, tf_time now, size_t *len)
 void transfer_write(transfer *t, tf_time now)
 {
     while (t->written < t->count * t->size && t->start + t->written / t->size * t->period <= now) {
+        if (t->ahead != 0 && t->written >= t->read + t->ahead) {
+            return;
+        }
         size_t len = 0;
         tf_err err = write_next(t, now, &len);
         if (err == TF_ERR_AGAIN) {

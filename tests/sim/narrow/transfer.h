@@ -15,6 +15,7 @@ typedef struct transfer {
     sim_node *reader;
     size_t size;
     uint64_t count;
+    uint64_t ahead;    /* the writer stays within this many bytes of the reader; 0: no limit */
     unsigned channels; /* the messages go to them in turn */
     tf_time start;     /* when the first message is due */
     tf_time period;    /* 0: all are due at once */

@@ -3,6 +3,9 @@
 void narrow_shape(net *n, const narrow_case *c, unsigned uplink)
 {
     const narrow_uplink *u = &c->uplinks[uplink];
+    if (u->traces != NULL) {
+        net_use_replay(n);
+    }
     net_use_bottleneck(n, c->congestion);
     for (unsigned end = 0; end < NET_ENDS; end++) {
         *net_bottleneck_of(n, end) = (net_bottleneck){.rate = u->kbits * 125, .queue = u->queue, .jitter = u->jitter};
@@ -10,7 +13,6 @@ void narrow_shape(net *n, const narrow_case *c, unsigned uplink)
         net_path_of(n, end)->loss = net_pipe_of(n, end)->loss = u->loss;
         net_bottleneck_of(n, end)->polices = u->polices;
         if (u->traces != NULL) {
-            net_use_replay(n);
             net_path_of(n, end)->queue = net_pipe_of(n, end)->queue = u->queue;
             net_replay(n, end, &u->traces[end ^ (c->ways == WAY_DOWN)]);
         }
@@ -56,8 +58,8 @@ void narrow_apply(net *n, const narrow_case *c, const narrow_change *change)
         } else if (change->action == ACTION_RESTORE) {
             net_path_of(n, end)->hole = false;
             net_heal_stream(n, end);
-        } else if (change->action == ACTION_SLOW_TENFOLD) {
-            net_bottleneck_of(n, end)->rate /= 10;
+        } else if (change->action == ACTION_RATE) {
+            net_bottleneck_of(n, end)->rate = change->kbits * 125;
         } else if (change->action == ACTION_THROTTLE && (c->throttle.ways >> end & 1u) != 0) {
             throttle_route(n, end, c->throttle.route, c->throttle.limit);
         }
@@ -77,7 +79,7 @@ uint64_t narrow_plain_tcp(const narrow_case *c, uint64_t seed)
     narrow_shape(n, c, c->base_uplink);
     (void)download_until(n, 0);
     start_downloads(n, c, c->congestion);
-    if (c->changes[0].action == ACTION_SLOW_TENFOLD) { /* it has no outage and no rival, which would lower the bar */
+    if (c->changes[0].action == ACTION_RATE) { /* it has no outage and no rival, which would lower the bar */
         (void)download_until(n, c->changes[0].second);
         narrow_apply(n, c, &c->changes[0]);
     }
@@ -85,4 +87,42 @@ uint64_t narrow_plain_tcp(const narrow_case *c, uint64_t seed)
     uint64_t bytes = download_until(n, (int)c->seconds) - before;
     net_free(n);
     return bytes;
+}
+
+static uint64_t trace_capacity(const tf_trace *trace, int second)
+{
+    uint64_t from = trace->offset_ms + narrow_time(second - 1) / TF_MS; /* the clock of a net starts at 1 s */
+    uint64_t bytes = 0;
+    for (tf_slot slot = {.ms = from - 1}; slot.ms < from + 1000;) {
+        bytes += slot.bytes;
+        slot = trace->recording != NULL ? tf_recording_next(trace->recording, slot.ms + 1)
+                                        : tf_profile_next(trace->profile, trace->seed, trace->way, slot.ms + 1);
+    }
+    return bytes;
+}
+
+static uint64_t capacity_at(const narrow_case *c, unsigned uplink, int second)
+{
+    const narrow_uplink *u = &c->uplinks[uplink];
+    uint64_t kbits = u->kbits;
+    bool is_cut = false;
+    for (const narrow_change *change = c->changes; change < c->changes + NARROW_CHANGES; change++) {
+        if (change->uplink == uplink && change->second <= second) {
+            kbits = change->action == ACTION_RATE ? change->kbits : kbits;
+            is_cut = change->action == ACTION_CUT || (is_cut && change->action != ACTION_RESTORE);
+        }
+    }
+    if (is_cut) {
+        return 0;
+    }
+    return u->traces != NULL ? trace_capacity(u->traces, second) : kbits * 125;
+}
+
+uint64_t narrow_capacity(const narrow_case *c, unsigned uplink)
+{
+    uint64_t bytes = 0;
+    for (unsigned second = c->settled; second < c->seconds; second++) {
+        bytes += capacity_at(c, uplink, (int)second);
+    }
+    return c->ways == WAY_BOTH ? 2 * bytes : bytes;
 }

@@ -11,5 +11,7 @@ tf_time narrow_time(int second);
 void narrow_apply(net *n, const narrow_case *c, const narrow_change *change);
 /* The bytes that plain TCP in place of the backlog delivers from `settled` to the end, in all directions of the case. */
 uint64_t narrow_plain_tcp(const narrow_case *c, uint64_t seed);
+/* The IP bytes that the uplink could carry in the same time. */
+uint64_t narrow_capacity(const narrow_case *c, unsigned uplink);
 
 #endif

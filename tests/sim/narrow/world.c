@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/runtime/connection.h"
 #include "tests/sim/narrow/timeline.h"
 #include "tests/sim/narrow/transfer.h"
 #include "tests/sim/narrow/uplinks.h"
@@ -10,7 +11,8 @@
 #define TRANSFERS (2 * NET_ENDS)
 #define SMALL_SIZE 32u
 #define SMALL_PERIOD (100 * TF_MS)
-#define FLOW_RATE 250000u /* bytes a second */
+#define FLOW_RATE 250000u     /* bytes a second */
+#define ENDLESS_AHEAD 600000u /* bytes; more than a queue and a window of any scenario */
 #define CONNECT_AT (NARROW_START - 20 * TF_SECOND)
 #define OPEN_AT (NARROW_START - 12 * TF_SECOND)
 #define PATIENCE (120 * TF_SECOND) /* without any progress, once the time of the case is over */
@@ -33,6 +35,19 @@ typedef struct world {
 
 static const char *const homes[NET_ENDS] = {"vehicle/*", "relay/*"};
 
+static tf_features allowed_features;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier): the linker's names */
+void __real_tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);
+void __wrap_tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);
+
+void __wrap_tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data)
+{
+    __real_tf_connection_hello(node, to, hello, routes, data);
+    hello->offer.features &= allowed_features;
+}
+/* NOLINTEND(bugprone-reserved-identifier) */
+
 static bool has_mirrors(const narrow_case *c)
 {
     return c->load == LOAD_MIRROR || c->load == LOAD_FORWARD;
@@ -51,7 +66,7 @@ static uint64_t delivered(const world *w)
 static bool is_complete(const world *w)
 {
     bool complete = true;
-    for (size_t i = 0; i < w->count; i++) {
+    for (size_t i = w->c->endless ? w->backlogs : 0; i < w->count; i++) {
         complete = complete && transfer_is_complete(&w->transfers[i]);
     }
     return complete;
@@ -192,8 +207,8 @@ static uint64_t backlog_bytes(const narrow_case *c)
     uint64_t first = c->uplinks[0].kbits * 125;
     uint64_t second = c->uplinks[1].metered ? 0 : c->uplinks[1].kbits * 125;
     uint64_t rate = c->bond ? first + second : first > second ? first : second;
-    if (change->action == ACTION_SLOW_TENFOLD || (change->action == ACTION_CUT && second != 0)) {
-        uint64_t later = change->action == ACTION_CUT ? c->uplinks[c->base_uplink].kbits * 125 : rate / 10;
+    if (change->action == ACTION_RATE || (change->action == ACTION_CUT && second != 0)) {
+        uint64_t later = change->action == ACTION_CUT ? c->uplinks[c->base_uplink].kbits * 125 : change->kbits * 125;
         return rate * (unsigned)change->second + later * (c->seconds - (unsigned)change->second);
     }
     return rate * c->seconds * (c->uplinks[0].traces != NULL ? 3 : 2) / 2; /* a trace may exceed its mean */
@@ -205,6 +220,10 @@ static void add_transfers(world *w)
     transfer backlog = {.size = c->size, .count = backlog_bytes(c) / c->size + 1, .channels = c->channels};
     backlog.kind = c->load == LOAD_PIPE ? TRANSFER_PIPE : c->load == LOAD_FLOW ? TRANSFER_FLOW : TRANSFER_CHANNELS;
     backlog.period = c->load == LOAD_FLOW ? c->size * TF_SECOND / FLOW_RATE : c->period;
+    if (c->endless) {
+        backlog.count = UINT32_MAX;
+        backlog.ahead = ENDLESS_AHEAD + 2 * c->size;
+    }
     for (unsigned from = 0; from < NET_ENDS; from++) {
         if ((c->ways >> from & 1u) != 0) {
             add_transfer(w, from, "bulk", &backlog);
@@ -229,12 +248,14 @@ static void add_nodes(world *w, uint64_t seed)
         w->ends[end] = (config.disk != NULL ? cluster_relay : cluster_client)(w->cluster, &config);
     }
     w->bearer = cluster_join(w->cluster, w->ends[0], w->ends[1]);
-    if (c->uplinks[1].kbits != 0) {
-        bearer_uplinks two = {
-            .count = 2, .metered = c->uplinks[1].metered ? 2 : 0, .copies = c->copies, .bond = c->bond};
-        bearer_set_uplinks(w->bearer, &two);
+    bearer_uplinks uplinks = {.copies = c->copies, .bond = c->bond};
+    for (; uplinks.count < NARROW_UPLINKS_MAX && c->uplinks[uplinks.count].kbits != 0; uplinks.count++) {
+        uplinks.metered |= c->uplinks[uplinks.count].metered ? 1u << uplinks.count : 0;
     }
-    for (unsigned i = 0; i < NARROW_UPLINKS && c->uplinks[i].kbits != 0; i++) {
+    if (uplinks.count > 1) {
+        bearer_set_uplinks(w->bearer, &uplinks);
+    }
+    for (unsigned i = 0; i < uplinks.count; i++) {
         narrow_shape(bearer_net(bearer_uplink(w->bearer, i)), c, i);
     }
 }
@@ -271,7 +292,7 @@ static void open_transfer(world *w, transfer *t)
 
 static void prepare(world *w)
 {
-    run_until(w, CONNECT_AT);
+    run_until(w, CONNECT_AT - w->c->head_start);
     for (size_t i = 0; i < cluster_node_count(w->cluster); i++) {
         cluster_start(w->cluster, cluster_node(w->cluster, i));
     }
@@ -292,7 +313,7 @@ static narrow_result count_traffic(const world *w)
 {
     narrow_result r = {0};
     bearer_stats connection;
-    for (unsigned i = 0; i < NARROW_UPLINKS * NET_ENDS && w->c->uplinks[i / NET_ENDS].kbits != 0; i++) {
+    for (unsigned i = 0; i < NARROW_UPLINKS_MAX * NET_ENDS && w->c->uplinks[i / NET_ENDS].kbits != 0; i++) {
         net_bottleneck_stats stats =
             net_get_bottleneck_stats(bearer_net(bearer_uplink(w->bearer, i / NET_ENDS)), i % NET_ENDS);
         r.ip_bytes[i % NET_ENDS] += stats.stream_bytes + stats.datagram_bytes;
@@ -336,6 +357,9 @@ static void drain(world *w)
     for (uint64_t before = UINT64_MAX; !is_complete(w) && delivered(w) != before;) {
         before = delivered(w);
         run_until(w, cluster_now(w->cluster) + PATIENCE);
+        if (w->c->endless) {
+            return; /* its progress never ends */
+        }
     }
 }
 
@@ -360,7 +384,7 @@ static narrow_result measure(world *w)
     for (size_t i = 0; i < w->count; i++) {
         transfer *t = &w->transfers[i];
         r.payload += t->read;
-        r.missing += t->count * t->size - t->read;
+        r.missing += t->ahead != 0 ? 0 : t->count * t->size - t->read;
         r.refused += t->refused;
         if (t->delays != NULL) {
             add_delays(&r, t, c->settled * TF_SECOND);
@@ -376,6 +400,7 @@ narrow_result narrow_run(const narrow_case *c, const narrow_options *options)
 {
     world w = {.c = c, .line_at = options->timeline == 0 ? TF_NEVER : NARROW_START};
     cluster_handlers handlers = {&w, .started = started, .turn = turn, .act = act, .failed = failed};
+    allowed_features = c->released ? TF_FEATURE_BULK - 1u : UINT32_MAX;
     w.cluster = cluster_new(options->seed, &handlers);
     add_nodes(&w, options->seed);
     add_transfers(&w);
