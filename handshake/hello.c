@@ -166,7 +166,7 @@ static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
 {
     pack_text(pk, LITERAL("leg"));
     (void)msgpack_pack_map(pk, 6 + (size_t)leg->multipath + (size_t)(leg->relays.len > 0) + (size_t)leg->bond +
-                                   (size_t)(leg->max_delay_ms != 0));
+                                   (size_t)(leg->max_delay_ms != 0) + (size_t)leg->shared);
     if (leg->bond) {
         pack_text(pk, LITERAL("bond"));
         (void)msgpack_pack_true(pk);
@@ -180,6 +180,10 @@ static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
     }
     if (leg->multipath) {
         pack_text(pk, LITERAL("multipath"));
+        (void)msgpack_pack_true(pk);
+    }
+    if (leg->shared) {
+        pack_text(pk, LITERAL("shared"));
         (void)msgpack_pack_true(pk);
     }
     pack_uint(pk, LITERAL("id"), leg->id);
@@ -552,6 +556,7 @@ static void take_leg(map_reader *m, tf_leg_offer *out)
     take_flag(&leg, LITERAL("bond"), &out->bond);
     take_flag(&leg, LITERAL("metered"), &out->metered);
     take_flag(&leg, LITERAL("multipath"), &out->multipath);
+    take_flag(&leg, LITERAL("shared"), &out->shared);
     value = take(&leg, LITERAL("relays"), MSGPACK_OBJECT_BIN);
     if (value != NULL && !tf_relay_tags_read(tf_slice_of(value->via.bin.ptr, value->via.bin.size), &out->relays)) {
         leg.bad = true;

@@ -112,6 +112,7 @@ typedef struct tf_leg_offer {
     bool bond;             /* as in tf_link_config */
     bool metered;
     bool multipath; /* the dialler wants more than one leg */
+    bool shared;    /* both routes leave the dialler by one uplink, whatever their addresses */
     bool present;
     tf_relay_tags relays;
 } tf_leg_offer;

@@ -159,6 +159,24 @@ bool tf_binding_coincides(const tf_binding *b)
            strcmp(b->interfaces[0], "lo") != 0 && strcmp(b->interfaces[0], b->interfaces[1]) == 0;
 }
 
+/* A host name for datagrams is not resolved yet. It is assumed to have the stream's route. */
+bool tf_binding_is_shared(const tf_binding *b, const tf_stream *stream)
+{
+    const tf_target *uri = &b->peer->uri;
+    if (b->is_via || strcmp(uri->stream_bind, uri->datagram_bind) != 0) {
+        return false;
+    }
+    const tf_bind *bind = &b->planned[tf_stream_bind_index(stream)];
+    char of_stream[IFNAMSIZ] = "";
+    char of_datagrams[IFNAMSIZ] = "";
+    tf_address literal;
+    bool has_literal = uri->has_datagram && tf_endpoint_literal(&uri->datagram, &literal) == TF_OK;
+    tf_egress_find(bind, tf_stream_remote(stream), of_stream);
+    tf_egress_find(bind, has_literal ? &literal : tf_stream_remote(stream), of_datagrams);
+    bool is_uplink = of_stream[0] != '\0' && strcmp(of_stream, "lo") != 0; /* a local tunnel may lead anywhere */
+    return is_uplink && strcmp(of_stream, of_datagrams) == 0;
+}
+
 void tf_binding_note(tf_binding *b, tf_route route, const tf_address *to)
 {
     char interface[IFNAMSIZ] = "";

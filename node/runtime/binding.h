@@ -45,6 +45,8 @@ bool tf_binding_has_fallback(const tf_binding *b);
 bool tf_binding_is_on_fallback(const tf_binding *b, tf_route route);
 /* True if two different bindings lead to the same interface. */
 bool tf_binding_coincides(const tf_binding *b);
+/* True if the datagram route will leave by the same uplink as this newly dialled stream. */
+bool tf_binding_is_shared(const tf_binding *b, const tf_stream *stream);
 /* True if all its uplinks are metered and the session works without it. */
 bool tf_binding_is_costly(const tf_binding *b);
 

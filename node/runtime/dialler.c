@@ -519,6 +519,7 @@ static void make_hello(tf_dialler *d)
     tf_target_link_options link = d->peer->uri.link;
     leg->bond = link.bond && vias == NULL; /* circuits are not uplinks: the connections to their relays bond */
     leg->max_delay_ms = link.max_delay_ms;
+    leg->shared = offered == TF_ROUTES_BOTH && tf_binding_is_shared(&d->binding, d->dial);
     d->hello.offer.features |= link.compress ? TF_FEATURE_ZSTD : 0u;
     d->hello.offer.features |= d->peer->uri.copies > 1 ? TF_FEATURE_BULK_COPIES : 0u;
     if (vias != NULL) {

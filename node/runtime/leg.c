@@ -239,10 +239,14 @@ void tf_leg_mute(tf_leg *leg)
 #define CHECK_OTHERWISE (100 * TF_MS)
 #define CRAWL_PAUSE (3 * TF_SECOND) /* plus two round trips: the longest gap between two signs of progress */
 
+/* A NAT pool or a proxy gives the routes different addresses. Then only the dialler knows that they share an uplink. */
 static bool has_one_path(const tf_leg *leg)
 {
-    return leg->has_to && tf_address_same_host(&leg->to, tf_stream_remote(leg->stream)) &&
-           strcmp(tf_dialler_interface(leg, TF_ROUTE_STREAM), tf_dialler_interface(leg, TF_ROUTE_DATAGRAM)) == 0;
+    if (!leg->has_to ||
+        strcmp(tf_dialler_interface(leg, TF_ROUTE_STREAM), tf_dialler_interface(leg, TF_ROUTE_DATAGRAM)) != 0) {
+        return false;
+    }
+    return leg->offer.shared || tf_address_same_host(&leg->to, tf_stream_remote(leg->stream));
 }
 
 void tf_leg_check_tcp(tf_leg *leg, tf_time now)
