@@ -45,6 +45,7 @@ tf_library(tf_paths
         link_stream.c
         link_watch.c
         listener.c
+        nat64.c
         netwatch.c
         proxy.c
         stream.c

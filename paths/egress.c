@@ -441,3 +441,31 @@ bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, 
     tf_os->freeifaddrs(entries);
     return true;
 }
+
+static bool has_ipv4(const struct ifaddrs *entries, const char *name)
+{
+    static const uint8_t link_local[] = {169, 254}; /* some DHCP clients assign one when they get no answer */
+    bool found = false;
+    for (const struct ifaddrs *entry = entries; entry != NULL && !found; entry = entry->ifa_next) {
+        if (is_usable(entry) && entry->ifa_addr->sa_family == AF_INET && strcmp(entry->ifa_name, name) == 0) {
+            struct sockaddr_in v4;
+            memcpy(&v4, entry->ifa_addr, sizeof(v4));
+            found = memcmp(&v4.sin_addr, link_local, sizeof(link_local)) != 0;
+        }
+    }
+    return found;
+}
+
+bool tf_egress_has_ipv6_only(void)
+{
+    struct ifaddrs *entries = NULL;
+    bool found = false;
+    if (tf_os->getifaddrs(&entries) != 0) {
+        return false;
+    }
+    for (const struct ifaddrs *entry = entries; entry != NULL && !found; entry = entry->ifa_next) {
+        found = is_usable(entry) && entry->ifa_addr->sa_family == AF_INET6 && !has_ipv4(entries, entry->ifa_name);
+    }
+    tf_os->freeifaddrs(entries);
+    return found;
+}

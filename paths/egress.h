@@ -51,5 +51,7 @@ typedef struct tf_egress_set {
 /* Finds the interfaces that match the list, are running and have an address. "auto" matches those with a route to one
  * of `to` (a default route if count is 0), in the routing table's order. False: the system gave no answer. */
 bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, size_t count);
+/* True if a running interface has an IPv6 address and no IPv4 address, apart from link-local ones. */
+bool tf_egress_has_ipv6_only(void);
 
 #endif

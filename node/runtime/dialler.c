@@ -1091,6 +1091,7 @@ static void close_misrouted(tf_dialler *d)
 void tf_diallers_network_changed(tf_diallers *set)
 {
     unsigned gained = scan_uplinks(set);
+    tf_host_network_changed(&set->hosts[TF_ROUTE_STREAM]);
     for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
         close_misrouted(d);
         if (note_ways(d) || (gained >> d->id & 1u) != 0) {

@@ -5,6 +5,8 @@
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
 #include "node/sys/target.h"
+#include "paths/egress.h"
+#include "paths/nat64.h"
 
 _Static_assert(TF_HOST_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
 _Static_assert(TF_ENDPOINT_TEXT_MAX == TF_PROXY_TARGET_MAX, "holds an endpoint");
@@ -102,12 +104,20 @@ static void update(tf_host *host, size_t source, const tf_resolved *result, cons
     }
 }
 
+static bool needs_nat64(const tf_address *literal)
+{
+    return literal->u.any.sa_family == AF_INET && !tf_address_is_loopback(literal) && tf_egress_has_ipv6_only();
+}
+
 static bool take_literal(tf_host *host, size_t source, const tf_endpoint *endpoint)
 {
-    tf_resolved result = {.count = 1, .complete = true};
+    tf_resolved result = {.count = 1};
     if (tf_endpoint_literal(endpoint, &result.addresses[0]) != TF_OK) {
+        host->lookups[source].literal = (tf_address){0};
         return false;
     }
+    host->lookups[source].literal = result.addresses[0];
+    result.complete = !needs_nat64(&result.addresses[0]); /* otherwise its translations stay */
     update(host, source, &result, &(tf_address){0});
     return true;
 }
@@ -144,6 +154,9 @@ void tf_host_copy(tf_host *to, const tf_host *from)
     to->count = from->count;
     memcpy(to->addresses, from->addresses, sizeof(to->addresses));
     memcpy(to->sources, from->sources, sizeof(to->sources));
+    for (size_t i = 0; i < TF_HOST_ENDPOINTS_MAX; i++) {
+        to->lookups[i].literal = from->lookups[i].literal;
+    }
 }
 
 /* -- lookups ------------------------------------------------------------------------------------------------------- */
@@ -187,17 +200,58 @@ static void on_resolved(void *ctx, const tf_resolved *result)
     }
 }
 
-static bool refresh(tf_host *host, const endpoints *all)
+/* The literal stays usable, so a network without NAT64 is no error. */
+static void on_nat64_resolved(void *ctx, const tf_resolved *answers)
+{
+    const struct tf_host_lookup *lookup = ctx;
+    tf_resolved result = {.addresses = {lookup->literal}, .count = 1, .complete = answers->complete};
+    for (size_t i = 0; i < answers->count && result.count < TF_RESOLVE_ADDRESSES_MAX; i++) {
+        result.addresses[result.count++] = tf_nat64_translate(&answers->addresses[i], &lookup->literal);
+    }
+    on_resolved(ctx, &result);
+}
+
+/* False: there is no memory for it. */
+static bool start_lookup(tf_host *host, size_t source, const tf_endpoint *endpoint, tf_resolve_callback *callback)
 {
     const tf_peer *peer = host->peer;
+    struct tf_host_lookup *lookup = &host->lookups[source];
     tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
     tf_diallers_get_lookup_binds(peer->diallers, config.uplinks);
+    lookup->host = host;
+    return lookup->resolve != NULL || tf_resolve_start(&lookup->resolve, &config, endpoint, callback, lookup) == TF_OK;
+}
+
+static void look_for_nat64(tf_host *host, size_t source)
+{
+    if (needs_nat64(&host->lookups[source].literal)) {
+        (void)start_lookup(host, source, &(tf_endpoint){.host = TF_NAT64_NAME}, on_nat64_resolved);
+    }
+}
+
+static bool has_ipv6(const tf_host *host)
+{
+    bool any = false;
+    for (size_t i = 0; i < host->count; i++) {
+        any = any || host->addresses[i].u.any.sa_family == AF_INET6;
+    }
+    return any;
+}
+
+void tf_host_network_changed(tf_host *host)
+{
+    for (size_t i = 0; i < host->source_count && !has_ipv6(host); i++) {
+        look_for_nat64(host, i);
+    }
+}
+
+static bool refresh(tf_host *host, const endpoints *all)
+{
     host->source_count = all->count;
     for (size_t i = 0; i < all->count; i++) {
-        struct tf_host_lookup *lookup = &host->lookups[i];
-        lookup->host = host;
-        if (!take_literal(host, i, &all->items[i]) && lookup->resolve == NULL &&
-            tf_resolve_start(&lookup->resolve, &config, &all->items[i], on_resolved, lookup) != TF_OK) {
+        if (take_literal(host, i, &all->items[i])) {
+            look_for_nat64(host, i);
+        } else if (!start_lookup(host, i, &all->items[i], on_resolved)) {
             break;
         }
     }

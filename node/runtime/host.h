@@ -22,6 +22,7 @@ typedef struct tf_host {
     struct tf_host_lookup {
         struct tf_host *host;
         tf_resolve *resolve;
+        tf_address literal; /* of the endpoint, if it has no name. A lookup is then for the prefix of NAT64. */
     } lookups[TF_HOST_ENDPOINTS_MAX];
     size_t source_count; /* of endpoints */
     tf_address good;     /* worked last; kept whatever a lookup says */
@@ -44,6 +45,8 @@ void tf_host_confirm(tf_host *host, const tf_address *good);
 bool tf_host_refresh(tf_host *host, const tf_node_id *relay);
 /* The same for a datagram route, with `first` in place of the relay's first endpoint. */
 bool tf_host_refresh_datagram(tf_host *host, const tf_node_id *relay, const tf_endpoint *first);
+/* Looks for a NAT64 prefix if a literal now needs one. */
+void tf_host_network_changed(tf_host *host);
 bool tf_host_is_resolving(const tf_host *host);
 /* Replaces *stream with a dial of the addresses. target: the pin, the limit, max_segment, and in `bind` an array of
  * 1 + fallback_count bindings. */

@@ -4,8 +4,8 @@ import re
 
 import field
 import lib
-from ethernet_site import ip
-from uplink_site import DNS, on_site
+from ethernet_site import ip, make_lte_ipv6_only, on_ethernet
+from uplink_site import DNS, RELAY, on_site, send
 
 on_one_uplink = functools.partial(on_site, paths=1)
 
@@ -48,6 +48,37 @@ def test_backlog_crosses_once_if_a_nat_gives_udp_another_address(site):
 def test_backlog_crosses_once_if_udp_goes_to_another_address(site):
     site.restart_relay(listen="0.0.0.0:7420")
     check_backlog_crosses_once(site, f"datagram={DNS}:7420")
+
+
+def add_nat64(site):
+    """The relay itself listens on the translated address, so no translator is needed."""
+    make_lte_ipv6_only(site)
+    ip(site, "b", f"addr add fd64::{RELAY} dev lo nodad")
+    site.relay.kill()
+    site.relay = lib.Relay([*site.relay.command, "--listen", f"[fd64::{RELAY}]:7420"], site.world.env)
+    site.world.programs.append(site.relay)
+    site.name_server(listen="fd99::53", answer="fd64::192.0.0.170")
+    site.world.write("resolv.conf", "nameserver fd99::53\n")
+
+
+@on_ethernet
+def test_ipv4_address_is_reached_through_nat64(site):
+    add_nat64(site)
+    ip(site, "a", "link set wlan0 down")
+    for options in ("", "uplinks=auto", "uplinks=wlan0,wwan0", f"datagram={RELAY}:7420"):
+        wait_for_routes(site.publisher(options), "wwan0")
+    site.client("doctor", "", timeout="40s").ends(lib.OK)
+
+
+@on_ethernet
+def test_nat64_uplink_joins_a_running_session(site):
+    add_nat64(site)
+    ip(site, "a", "-6 route del default", "addr del fd02::2/64 dev wwan0")
+    pub = site.publisher("uplinks=auto")
+    ip(site, "a", "addr add fd02::2/64 dev wwan0 nodad", "-6 route add default via fd02::1")
+    wait_for_routes(pub, "wwan0")
+    ip(site, "a", "link set wlan0 down")
+    send(pub)
 
 
 lib.main(globals())

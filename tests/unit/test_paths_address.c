@@ -4,6 +4,7 @@
 
 #include "node/lab/sim/support.h"
 #include "paths/address.h"
+#include "paths/nat64.h"
 #include "tests/support/check_main.h"
 
 static tf_address literal(const char *text, uint16_t port)
@@ -184,6 +185,31 @@ START_TEST(bind_applies_to_sockets_of_its_family)
 }
 END_TEST
 
+START_TEST(nat64_prefixes_of_every_length_are_found)
+{
+    static const char *const cases[][2] = {{"64:ff9b::192.0.0.170", "64:ff9b::10.11.12.13"},
+                                           {"64:ff9b::192.0.0.171", "64:ff9b::10.11.12.13"},
+                                           {"fd00:1:c000:aa::192.0.0.170", "fd00:1:c000:aa::10.11.12.13"},
+                                           {"fd00:1:2:3:c0:0:aa00:0", "fd00:1:2:3:a:b0c:d00:0"},
+                                           {"fd00:1:2:3c0:0:aa::", "fd00:1:2:30a:b:c0d::"},
+                                           {"fd00:1:2:c000:0:aa00::", "fd00:1:2:a0b:c:d00::"},
+                                           {"fd00:1:2c0:0:aa::", "fd00:1:20a:b0c:d::"},
+                                           {"fd00:1:c000:aa::", "fd00:1:a0b:c0d::"},
+                                           {"64:ff9b::192.0.0.172", NULL},
+                                           {"192.0.0.170", NULL}};
+    const tf_address to = literal("10.11.12.13", 7420);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const tf_address answer = literal(cases[i][0], 0);
+        const tf_address found = tf_nat64_translate(&answer, &to);
+        ck_assert(tf_address_is_set(&found) == (cases[i][1] != NULL));
+        if (cases[i][1] != NULL) {
+            const tf_address expected = literal(cases[i][1], 7420);
+            ck_assert_msg(tf_address_eq(&found, &expected), "%s", cases[i][0]);
+        }
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {address_literals_are_read_and_printed,
@@ -194,6 +220,7 @@ int main(void)
                                   address_families_take_turns_and_keep_their_order,
                                   bind_text_is_an_address_or_an_interface,
                                   bind_applies_to_sockets_of_its_family,
+                                  nat64_prefixes_of_every_length_are_found,
                                   NULL};
     return tf_test_run("paths/address", tests);
 }
