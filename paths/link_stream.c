@@ -2,6 +2,7 @@
  * acked meanwhile. A new generation starts at the first unacked segment. */
 #include "paths/link_private.h"
 
+#define RECORD_GROWTH 8u /* so an incomplete record wastes about an eighth of what its stream has carried */
 #define CROSSING_MAX (1 * TF_SECOND)
 
 void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
@@ -20,6 +21,8 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     stream->caught_up = 0;
     stream->bulk_flight = 0;
     stream->bulk_told = 0;
+    /* Some filters freeze each connection after a few kilobytes. A full record would then never be complete. */
+    stream->record_max = link->stats[TF_ROUTE_STREAM].lost > 0 ? TF_SEGMENT_DATA_MAX : TF_STREAM_RECORD;
     stream->marks = (tf_link_marks){0};
     stream->base_in = stream->base_out = (tf_frame_base){0};
     route->reachable = true;
@@ -244,6 +247,7 @@ static void write_segments(tf_link *link, const tf_link_ring *ring, bool reply, 
     const tf_route_flight *flight = &link->routes[TF_ROUTE_STREAM].flight;
     size_t most = flight->base == 0 && !tf_link_has_backlog(link->bond) ? SIZE_MAX : tf_route_flight_piece(flight);
     bool fits = true;
+    most = (size_t)tf_time_min(most, tf_time_max(link->stream.record_max, tf_wr_len(w) + 1));
     if (ring->sequence == TF_SEQUENCE_BULK) {
         most = (size_t)tf_time_min(most, tf_time_max(tf_link_carrier_limit(link, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
     }
@@ -297,6 +301,7 @@ static void write_data(tf_link *link, tf_time now, const tf_link_ring *ring, boo
     if (stream->written > written) {
         tf_link_marks_add(&stream->marks, now, (size_t)(stream->written - written), tf_wr_len(w) - start, reply);
         tf_route_flight_sent(&link->routes[TF_ROUTE_STREAM].flight, now, tf_wr_len(w) - start);
+        stream->record_max = (size_t)tf_time_min(stream->record_max + tf_wr_len(w) / RECORD_GROWTH, TF_STREAM_RECORD);
         ask_for_ack(link, now, w);
     }
 }

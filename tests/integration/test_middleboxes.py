@@ -16,6 +16,11 @@ def wait_for_routes(client, interface):
         client.err.wait(lambda: pattern.search(client.err.text()), pattern.pattern)
 
 
+def publish_at_relay(site, lines):
+    site.start("b", lib.TWOFOLD, "pub", "-i", site.world.key("depot"), f"twofold://{site.relay.node}@{RELAY}:7420", "c",
+               "--connect-timeout", "1h", stdin=b"\n".join(lines) + b"\n").succeeds()
+
+
 def ip_bytes(site):
     files = (f"/sys/class/net/pa0/statistics/{way}_bytes" for way in ("rx", "tx"))
     return sum(map(int, field.run(*site.lab.command("a", ["cat", *files])).split()))
@@ -79,6 +84,25 @@ def test_nat64_uplink_joins_a_running_session(site):
     wait_for_routes(pub, "wwan0")
     ip(site, "a", "link set wlan0 down")
     send(pub)
+
+
+@on_one_uplink
+def test_subscriber_advances_if_each_connection_freezes_after_16_kb(site):
+    early = 1000  # they show a fast path, on which records are long
+    backlog = lib.numbered_lines(early + 100, 4000)
+    site.paths[0].set("delay 1")
+    site.lab.nft("n0", "add table ip f; add chain ip f pass { type filter hook forward priority 0; }\n"
+                       "add rule ip f pass meta l4proto udp drop\n"
+                       "add rule ip f pass ct reply bytes > 16000 counter")
+    publish_at_relay(site, backlog[:early])
+    sub = site.client("sub", "keepalive=1s", "c", "--from", "first")
+    sub.out.wait_lines(early)
+    site.lab.nft("n0", "add rule ip f pass ct reply bytes > 16000 drop")
+    publish_at_relay(site, backlog[early:])
+    sub.out.wait_lines(early + 5)  # more than one connection can carry
+    site.lab.nft("n0", "delete table ip f")
+    sub.out.wait_lines(len(backlog))
+    lib.same_lines(bytes(sub.out.data), backlog, "the subscriber")
 
 
 lib.main(globals())
