@@ -311,7 +311,7 @@ class Engine:
         if cause == "no_answer":  # normal with a backlog
             cause = ""
         patience = NOTICE_AFTER
-        if not tf.peer_number(self.peer, b"sessions") and self.describe_wait().endswith(": no answer"):
+        if not tf.peer_number(self.peer, b"sessions") and self.describe_wait().split(";")[0].endswith(": no answer"):
             cause, patience = "dialling", FIRST_DIAL_NOTICE_AFTER
         if cause != self._notice[0]:
             self._notice = (cause, now + patience if cause else math.inf)
