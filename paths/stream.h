@@ -135,6 +135,8 @@ bool tf_stream_needs_udp(const tf_stream *stream);
 /* Adds an attempt to such a dial, and extends its limit. It takes over `udp`, which has a cookie (stream_udp.h).
  * bind_index: what tf_stream_bind_index returns if this attempt wins. */
 void tf_stream_add_udp(tf_stream *stream, tf_udp_dial *udp, size_t bind_index);
+/* True if one of a dial's attempts has met another key than the expected one. */
+bool tf_stream_has_met_other_key(const tf_stream *stream);
 /* Marks an accepted stream whose bytes come in UDP packets from this address. */
 void tf_stream_set_udp(tf_stream *stream, const tf_address *remote);
 /* True if the stream runs over UDP. It is then good only for a handshake. */

@@ -682,6 +682,11 @@ void tf_stream_add_udp(tf_stream *stream, tf_udp_dial *udp, size_t bind_index)
     begin_tls(attempt);
 }
 
+bool tf_stream_has_met_other_key(const tf_stream *stream)
+{
+    return !tf_node_id_eq(&stream->rejected, &(tf_node_id){{0}});
+}
+
 void tf_stream_set_udp(tf_stream *stream, const tf_address *remote)
 {
     stream->is_udp = true;

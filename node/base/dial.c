@@ -4,8 +4,8 @@
 #define CLOSED_FOR_LONG (540 * TF_SECOND) /* more than a restart or an upgrade takes */
 #define CLOSED_PAUSE_MAX (20 * TF_SECOND) /* with several uplinks and relays, still less than idle traffic */
 #define UDP_PAUSE_FIRST (5 * TF_SECOND)
-#define UDP_TRIPS 4u                      /* from a cookie to confirmed keys, and one to spare */
-#define SEGMENT_SMALL 1200u               /* fits the smallest MTU of IPv6 */
+#define UDP_TRIPS 4u        /* from a cookie to confirmed keys, and one to spare */
+#define SEGMENT_SMALL 1200u /* fits the smallest MTU of IPv6 */
 #define SEGMENT_SMALLEST 536u
 #define STUCK_SMALLEST 2u /* stuck streams before SEGMENT_SMALLEST is used */
 
@@ -156,7 +156,8 @@ bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view)
     const tf_time age = view->now - dial->blocked_at;
     dial->is_sparing = dial->by_udp || age >= CLOSED_FOR_LONG;
     if (dial->is_sparing && dial->max_wait == 0) {
-        const tf_time pause = tf_backoff_handshake(CLOSED_FOR_LONG, CLOSED_PAUSE_MAX, tf_rand_u64(view->rand));
+        const tf_time cap = tf_time_max(CLOSED_PAUSE_MAX, 2 * view->keepalive); /* costs about as much as a stream */
+        const tf_time pause = tf_backoff_handshake(CLOSED_FOR_LONG, cap, tf_rand_u64(view->rand));
         dial->at = tf_time_max(dial->at, view->now + tf_time_min(pause, age));
     }
     return true;

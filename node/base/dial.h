@@ -17,14 +17,14 @@ typedef struct tf_dial {
     tf_time began_at;
     tf_time joined_at;
     tf_time lost_at;
-    tf_time closed_at; /* the first dial to a closed port since the last handshake; 0: none */
+    tf_time closed_at;  /* the first dial to a closed port since the last handshake; 0: none */
     tf_time blocked_at; /* the first dial that failed beside the working datagram route; 0: none */
-    unsigned timeouts; /* dials that ran out of time since the last handshake */
-    unsigned stuck;    /* streams that stopped answering right after their handshake */
-    bool counted;      /* the current stream is one of them */
-    bool unwelcomed;   /* the last HELLO has had no WELCOME */
-    bool by_udp;       /* the last handshake ran over UDP */
-    bool is_sparing;   /* TCP is known to be blocked, so dials are rare and their failures are no news */
+    unsigned timeouts;  /* dials that ran out of time since the last handshake */
+    unsigned stuck;     /* streams that stopped answering right after their handshake */
+    bool counted;       /* the current stream is one of them */
+    bool unwelcomed;    /* the last HELLO has had no WELCOME */
+    bool by_udp;        /* the last handshake ran over UDP */
+    bool is_sparing;    /* TCP is known to be blocked, so dials are rare and their failures are no news */
     bool dialling;
     bool renewing;  /* a handshake is wanted even if the stream works */
     bool displaced; /* the stream is not on the uplink where it belongs */
@@ -36,8 +36,9 @@ typedef struct tf_dial_view {
     tf_time now;
     const tf_rand *rand;
     const tf_link *link; /* NULL: no session */
-    bool in_use;         /* the program has channels, names or queries at the peer */
-    bool refused;        /* the peer itself refused the last dial */
+    tf_time keepalive;
+    bool in_use;  /* the program has channels, names or queries at the peer */
+    bool refused; /* the peer itself refused the last dial */
 } tf_dial_view;
 
 void tf_dial_begin(tf_dial *dial, const tf_dial_view *view);

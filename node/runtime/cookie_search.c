@@ -5,6 +5,7 @@
 
 #define FIRST_ROUND (1100 * TF_MS) /* just after TCP has repeated a lost SYN */
 #define SILENT_AFTER (750 * TF_MS) /* an earlier error does not blame UDP, whose answer may be on its way */
+#define OTHER_KEY "; a node with another key answered"
 
 typedef struct tf_cookie_request request;
 
@@ -59,6 +60,7 @@ static void on_answered(void *ctx, bool has_cookie)
     s->has_asked = s->has_cookie = true;
     s->failure = "; the handshake over UDP did not finish";
     tf_udp_pause_extend(&s->pause, tf_edge_now(), tf_udp_dial_rtt(udp));
+    tf_timer_set(&s->timer, tf_edge_now() + FIRST_ROUND);
     tf_stream_add_udp(*s->owner.dial, udp, bind);
 }
 
@@ -88,11 +90,28 @@ static tf_time ask_next_path(tf_cookie_search *s)
     return s->next_path < paths ? tf_time_min(TF_DIAL_STAGGER, TF_SECOND / paths) : 0;
 }
 
+/* After a wrong key over UDP, the dial goes on waiting for TCP, possibly beyond the connect timeout. */
+static void watch_handshake(tf_cookie_search *s, tf_time now)
+{
+    if (*s->owner.dial == NULL) {
+        return;
+    }
+    if (tf_stream_has_met_other_key(*s->owner.dial)) {
+        s->failure = OTHER_KEY;
+    } else {
+        tf_timer_set(&s->timer, now + FIRST_ROUND);
+    }
+}
+
 /* Each round begins when the dial has become twice as old. */
 static void on_timer(void *ctx)
 {
     tf_cookie_search *s = ctx;
     const tf_time now = tf_edge_now();
+    if (s->has_cookie) {
+        watch_handshake(s, now);
+        return;
+    }
     const tf_time stagger = may_use_udp(s) ? ask_next_path(s) : 0;
     s->is_in_round = stagger != 0;
     if (s->is_in_round) {
@@ -144,7 +163,7 @@ void tf_cookie_search_begin(tf_cookie_search *s, const tf_binding *binding, cons
 void tf_cookie_search_dial_ended(tf_cookie_search *s, const tf_stream_end *end)
 {
     if (s->has_cookie && end->key != NULL) {
-        s->failure = "; a node with another key answered";
+        s->failure = OTHER_KEY;
     }
     if (s->bind_count == 0 || end->other_node) {
         tf_cookie_search_stop(s);

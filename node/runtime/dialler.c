@@ -141,6 +141,7 @@ static tf_dial_view view_of(const tf_dialler *d)
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,
                           .link = d->leg != NULL ? d->leg->link : NULL,
+                          .keepalive = tf_time_max(d->peer->uri.keepalive, d->peer->node->limits.keepalive),
                           .in_use = in_use && !tf_binding_is_costly(&d->binding),
                           .refused = d->peer->failure.cause == TF_WAIT_REFUSED};
 }

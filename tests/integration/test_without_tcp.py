@@ -157,6 +157,13 @@ def relay_without_the_key_stays_silent(world):
 
 
 @without_tcp
+def relay_with_another_key_is_named(world):
+    start_relay(world)
+    pub = world.pub(f"twofold://{world.id('other')}@{ADDRESS}", "c", "x")
+    assert "another key" in pub.ends(lib.UNREACHABLE)[1]
+
+
+@without_tcp
 def earlier_releases_stay_silent(world):
     for commit in releases.RELEASE_0_3, releases.RELEASE_0_4:
         world.programs.append(lib.Relay([releases.binary(world, commit), "relay", "--listen", ADDRESS, "--print-uri",

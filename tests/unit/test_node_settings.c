@@ -102,8 +102,9 @@ START_TEST(settings_example_file_has_each_key_and_its_default)
         } else if (strncmp(name + len, " = ", 3) == 0) {
             const config_key *key = key_named(section, name, len);
             seen[key - first_key()] = true;
+            const bool is_turned_on = strcmp(key->name, "udp_handshake") == 0;
             if (has_default(key)) {
-                check_value(key, name + len + 3, "", key->initial);
+                check_value(key, name + len + 3, "", is_turned_on ? 1 : key->initial);
             }
         }
     }

@@ -119,6 +119,16 @@ SEEDED_TEST(a_start_takes_four_round_trips_and_a_handshake_of_5_kb)
     REQUIRE(world_bearer_stats(a).sessions == 1);
 }
 
+SEEDED_TEST(tcp_is_retried_less_often_with_a_longer_keepalive)
+{
+    a->node->dials[0]->uri.keepalive = MINUTE;
+    start_all();
+    world_run(&w, 5 * MINUTE);
+    const uint64_t dials = world_bearer_stats(a).dials;
+    world_run(&w, 20 * MINUTE);
+    REQUIRE(world_bearer_stats(a).dials - dials <= 14);
+}
+
 SEEDED_TEST(working_tcp_needs_one_handshake_on_any_path)
 {
     block_tcp(a->bearer, false);
@@ -347,6 +357,7 @@ SEEDED_TEST(records_are_bounded_and_a_full_relay_is_silent)
 int main(void)
 {
     const TTest *const tests[] = {a_start_takes_four_round_trips_and_a_handshake_of_5_kb,
+                                  tcp_is_retried_less_often_with_a_longer_keepalive,
                                   working_tcp_needs_one_handshake_on_any_path,
                                   a_long_round_trip_needs_one_handshake,
                                   restarts_are_survived_with_loss_repeats_and_reordering,
