@@ -4,7 +4,7 @@
 
 #include "node/base/name.h"
 
-#define NUMBER_DIGITS_MAX 19u /* so that a number cannot overflow */
+#define NUMBER_DIGITS_MAX 19u    /* so that a number cannot overflow */
 #define CORRECTION_STEP_MS 1000u /* a correction keeps the milliseconds, which the fingerprint uses */
 
 uint64_t tf_bridge_id_hash(const tf_slice *parts, size_t count)

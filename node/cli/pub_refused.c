@@ -8,7 +8,8 @@ static bool finish(const tf_pub_spool *s, FILE *file)
 {
     bool ok = tf_spooler_close_refused(&s->sender, file);
     if (!ok) {
-        tf_complain("pub", "cannot append to %s/" TF_SPOOL_REFUSED_FILE ": %s", s->sender.parts[0].path, strerror(errno));
+        tf_complain("pub", "cannot append to %s/" TF_SPOOL_REFUSED_FILE ": %s", s->sender.parts[0].path,
+                    strerror(errno));
     }
     return ok;
 }

@@ -386,13 +386,13 @@ void tf_router_redirect_deferred(tf_router_peer *peer, tf_record *target)
     (void)tf_router_settle_all(r); /* before the application can make another call */
 }
 
-bool tf_router_has_code(tf_slice rejection, const char *code)
+bool tf_router_has_code(tf_slice rejection, tf_slice code)
 {
     tf_reader r;
     tf_rd_init(&r, rejection);
     for (size_t pairs = tf_mp_rd_map(&r, rejection.len); pairs > 0 && tf_rd_ok(&r); pairs--) {
         if (tf_slice_eq(tf_mp_rd_str(&r, rejection.len), tf_slice_str("code"))) {
-            return tf_slice_eq(tf_mp_rd_str(&r, rejection.len), tf_slice_str(code));
+            return tf_slice_eq(tf_mp_rd_str(&r, rejection.len), code);
         }
         tf_mp_skip(&r);
     }
@@ -409,7 +409,7 @@ static void reject_with(tf_router *r, tf_deferred *message, tf_slice rejection)
 void tf_router_guard_deferred(tf_router_peer *peer, const tf_record *result, tf_slice rejection)
 {
     tf_deferred *message = first_call(peer, result->callee);
-    if (message == NULL || !tf_router_has_code(rejection, "overloaded")) {
+    if (message == NULL || !tf_router_has_code(rejection, tf_slice_str("overloaded"))) {
         return;
     }
     for (tf_deferred *next = NULL; message != NULL; message = next) {

@@ -156,7 +156,7 @@ void tf_router_end_deferred(tf_router_peer *peer);
 /* The earliest deadline of a deferred call, or TF_NEVER. */
 tf_time tf_router_next_expiry(const tf_router *r);
 void tf_router_expire_deferred(tf_router *r);
-bool tf_router_has_code(tf_slice rejection, const char *code);
+bool tf_router_has_code(tf_slice rejection, tf_slice code);
 
 /* -- router_settle.c -- */
 

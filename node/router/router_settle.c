@@ -47,7 +47,8 @@ static tf_value *inherited_value(const tf_router *r, const tf_record *result, tf
 {
     const bool denies_start =
         value->kind == TF_RESOLUTION_REJECTION &&
-        (tf_router_has_code(value->data, TF_CALL_EXPIRED) || tf_router_has_code(value->data, "cancelled"));
+        (tf_router_has_code(value->data, tf_slice_str(TF_CALL_EXPIRED)) ||
+         tf_router_has_code(value->data, tf_slice_str("cancelled")));
     return result->is_own && denies_start ? tf_refs_standard(&r->refs, TF_CODE_FAILED) : value;
 }
 

@@ -84,8 +84,8 @@ typedef struct narrow_case {
     narrow_uplink uplinks[NARROW_UPLINKS_MAX];
     narrow_change changes[NARROW_CHANGES]; /* in order of time */
     narrow_throttle throttle;
-    congestion_kind congestion;
     tf_time head_start; /* the nodes connect this much earlier */
+    congestion_kind congestion;
     unsigned seconds;
     unsigned settled; /* seconds */
     unsigned base_uplink;

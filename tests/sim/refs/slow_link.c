@@ -73,9 +73,10 @@ void slow_link_check_deadlines(const world *w, const node *n)
     for (tf_list_node *at = w->slow.head.next; at != &w->slow.head; at = at->next) {
         const slow_message *m = TF_CONTAINER(at, slow_message, in_world);
         const tf_time deadline = tf_deferred_deadline(m->message);
-        if (m->end->node == n && deadline != 0) {
-            CHECK(w, deadline > w->now, "an expired call is still deferred", "node %u", n->index);
-            CHECK(w, tf_router_deadline(n->router) <= deadline, "no timer for a deferred call", "node %u", n->index);
+        if (m->end->node != n || deadline == 0) {
+            continue;
         }
+        CHECK(w, deadline > w->now, "an expired call is still deferred", "node %u", n->index);
+        CHECK(w, tf_router_deadline(n->router) <= deadline, "no timer for a deferred call", "node %u", n->index);
     }
 }
