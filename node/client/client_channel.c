@@ -72,7 +72,7 @@ tf_remote *tf_client_handle(const tf_client *client, size_t channel)
 
 size_t tf_client_handle_count(const tf_client *client, size_t channel)
 {
-    return tf_client_channel_at(client, channel)->opens;
+    return (size_t)tf_client_channel_at(client, channel)->opens;
 }
 
 /* -- limits -------------------------------------------------------------------------------------------------------- */
