@@ -121,14 +121,14 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 /* The client has a thread that reconnects without limit and sends what is queued. The program may pause for any time
  * between calls: subscriptions continue. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
  * signal handler has run or after tf_relay_interrupt. Since tf_relay_close and tf_relay_unsubscribe cannot be
- * repeated, a signal alone does not end their wait. The client stays usable after every failure.
- *
- * After a fork, the parent's thread pauses for at most two seconds. The child has no thread until its first call, which
- * takes the client over. So after daemon(), call tf_relay_flush(relay, 0); its TF_ERR_TIMEOUT is harmless. */
+ * repeated, a signal alone does not end their wait. The client stays usable after every failure. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
  * tf_node_add_peer. With a timeout of 0, or with a spool, it returns at once, and later calls wait for the relay. */
 TF_MUST_CHECK tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms);
+
+/* After a fork, the parent's thread pauses for at most two seconds. The child has no thread until its first call, which
+ * takes the client over. So after daemon(), call tf_relay_flush(relay, 0); its TF_ERR_TIMEOUT is harmless. */
 
 /* Publishes a message and waits until the relay has stored it. Takes the options of tf_remote_publish and
  * tf_peer_channel. The result has "seq" and "duplicate".

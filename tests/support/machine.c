@@ -18,6 +18,7 @@
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
+#include <unwind.h>
 
 /* The file named by TF_MACHINE. */
 static struct {
@@ -59,11 +60,33 @@ __attribute__((constructor)) static void attach(void)
     refuse_io_uring();
 }
 
-/* Other users of the monotonic clock pass its times to the kernel. */
-static int is_in_libevent(const void *code)
+typedef struct caller_search {
+    const void *own_base;
+    int frames_left;
+    int is_libevent;
+} caller_search;
+
+static _Unwind_Reason_Code examine_frame(struct _Unwind_Context *frame, void *ctx)
 {
+    caller_search *search = ctx;
     Dl_info info;
-    return dladdr(code, &info) != 0 && strstr(info.dli_fname, "libevent") != NULL;
+    if (dladdr((const void *)_Unwind_GetIP(frame), &info) == 0) {
+        return _URC_END_OF_STACK;
+    }
+    if (search->own_base == NULL || search->own_base == info.dli_fbase) {
+        search->own_base = info.dli_fbase;
+        return _URC_NO_REASON;
+    }
+    search->is_libevent = strstr(info.dli_fname, "libevent") != NULL;
+    return search->is_libevent || --search->frames_left == 0 ? _URC_END_OF_STACK : _URC_NO_REASON;
+}
+
+/* Other users of the monotonic clock pass its times to the kernel. A sanitizer's interceptor may stand in between. */
+static int is_called_by_libevent(void)
+{
+    caller_search search = {.frames_left = 2};
+    (void)_Unwind_Backtrace(examine_frame, &search);
+    return search.is_libevent;
 }
 
 static int moved_clock(clockid_t clock, struct timespec *out)
@@ -72,7 +95,7 @@ static int moved_clock(clockid_t clock, struct timespec *out)
     out->tv_sec += clock == CLOCK_REALTIME ? control->stepped_s : 0;
     out->tv_sec += clock == CLOCK_REALTIME || clock == CLOCK_BOOTTIME ? control->passed_s : 0;
     const int is_monotonic = clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE;
-    if (is_monotonic && control->moves_timers && is_in_libevent(__builtin_return_address(0))) {
+    if (is_monotonic && control->moves_timers && is_called_by_libevent()) {
         out->tv_sec += control->passed_s;
     }
     return result;
