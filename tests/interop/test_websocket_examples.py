@@ -73,6 +73,7 @@ def test_python_client_of_the_manual(world):
 
 def test_javascript_passes_eslint_and_tsc(world):
     shutil.copytree(CHAT, world.path("chat"))
+    shutil.copytree(ROOT / "tests/interop/second_client", world.path("second_client"))
     example(world, "js", "client.mjs")
     shutil.copy(ROOT / "node/admin/page/status.js", world.folder)
     shutil.copy(ROOT / "tests/interop/mqtt/load.mjs", world.folder)
