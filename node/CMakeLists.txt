@@ -254,6 +254,7 @@ tf_library(tf_node
         runtime/place.c
         runtime/remote.c
         runtime/remote_event.c
+        runtime/roles.c
         runtime/sockets.c
         runtime/spool_dir.c
         runtime/spooler.c

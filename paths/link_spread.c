@@ -2,6 +2,7 @@
  * unmetered. During a backlog a slot leaves out what a trusted mate has sent, and sends it after all when that trust ends.
  * Sets of routes are bits by route id. */
 #include "paths/link_private.h"
+#include "paths/plan/reason.h"
 
 #define BACKLOG_LINGER (100 * TF_MS) /* plus a round trip, after the budget was last used up */
 #define QUEUE_LEAST (8 * TF_MS)
@@ -108,31 +109,96 @@ static bool circuit_yields(const tf_link *link, tf_route route)
     return leader != &own->flight && !has_room;
 }
 
-bool tf_link_spread_yields(const tf_link *link, tf_route route)
+/* Why the route leaves a backlog to others. TF_REASON_FULL: it does not. */
+static tf_reason reason_to_rest(const tf_link *link, tf_route route)
 {
     const tf_link_bond *bond = link->bond;
-    if (!tf_link_has_backlog(bond)) {
-        return false;
-    }
     if (link->leg.metered && link->standby[route].back_at != TF_NEVER) {
-        return true; /* it is no longer needed */
+        return TF_REASON_SAVING;
     }
     if (tf_link_carrier_rests(link)) {
-        return true;
+        uint64_t own = link->carried.rate;
+        return bond->carrier.leg->carried.rate > own + own / 4 ? TF_REASON_SLOWER : TF_REASON_NOT_FASTER;
     }
-    unsigned beside = same_uplink(link, route) & bond->spread.trusted;
+    if ((same_uplink(link, route) & bond->spread.trusted) == 0) {
+        return TF_REASON_FULL;
+    }
     if ((bond->spread.trusted & tf_link_route_bit(link, route)) == 0) {
-        return beside != 0;
+        return TF_REASON_BEHIND;
     }
     if (link->uplink != 0) {
-        return circuit_yields(link, route);
+        return circuit_yields(link, route) ? TF_REASON_SHARED : TF_REASON_FULL;
     }
     uint64_t policed = tf_link_policer_rate(&link->datagram.cc.policer, bond->now);
-    if (policed != 0 && beside != 0) { /* each route would cause losses for the other, so the faster one sends */
-        return (route == TF_ROUTE_STREAM) == (policed >= link->routes[TF_ROUTE_STREAM].flight.rate / 2);
+    if (policed != 0) { /* each route would cause losses for the other */
+        bool is_stream_faster = link->routes[TF_ROUTE_STREAM].flight.rate / 2 > policed;
+        tf_route sender = is_stream_faster ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+        return route == sender ? TF_REASON_FULL : TF_REASON_ONE_PER_POLICER;
     }
-    return route == TF_ROUTE_DATAGRAM && (beside & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0 &&
-           !tf_link_lag_is_throttled(link) && !stream_leaves_room(link);
+    if (route == TF_ROUTE_STREAM || tf_link_lag_is_throttled(link) || stream_leaves_room(link)) {
+        return TF_REASON_FULL;
+    }
+    return TF_REASON_SHARED;
+}
+
+bool tf_link_spread_yields(const tf_link *link, tf_route route)
+{
+    return tf_link_has_backlog(link->bond) && reason_to_rest(link, route) != TF_REASON_FULL;
+}
+
+/* What limits a route that sends a backlog. */
+static tf_reason reason_for_rate(const tf_link *link, tf_route route)
+{
+    if (link->routes[route].verdict == TF_VERDICT_STALLED) {
+        return TF_REASON_STALLED;
+    }
+    if (tf_link_carrier_spares(link)) {
+        return TF_REASON_TRIAL;
+    }
+    if (tf_link_policer_rate(&link->datagram.cc.policer, link->bond->now) != 0) {
+        return TF_REASON_POLICED;
+    }
+    if (tf_link_lag_is_throttled(link)) {
+        return TF_REASON_THROTTLED;
+    }
+    if (tf_route_flight_is_contested(&link->routes[route].flight)) {
+        return TF_REASON_CONTESTED;
+    }
+    if (tf_link_congestion_is_noisy(&link->datagram.cc, link->bond->now)) {
+        return TF_REASON_LOSSY;
+    }
+    return link->bond->carrier.leg == link ? TF_REASON_CARRIER : TF_REASON_FULL;
+}
+
+static tf_reason reason_for_standby(const tf_link *link)
+{
+    if (link->leg.metered && !tf_link_is_metered(link)) {
+        return TF_REASON_METERED;
+    }
+    return tf_link_poor_reason(link) != NULL ? TF_REASON_POOR : TF_REASON_SPARE;
+}
+
+tf_reason tf_link_reason(const tf_link *link, tf_route route)
+{
+    if (!tf_link_may_send_data(link, route)) {
+        return TF_REASON_EXCLUDED;
+    }
+    if (!tf_link_route_is_live(&link->routes[route])) {
+        return TF_REASON_DOWN;
+    }
+    if (!tf_link_has_slot(link, route)) {
+        return reason_for_standby(link);
+    }
+    if (!tf_link_has_backlog(link->bond)) {
+        return TF_REASON_NO_BACKLOG;
+    }
+    tf_reason reason = reason_to_rest(link, route);
+    return reason != TF_REASON_FULL ? reason : reason_for_rate(link, route);
+}
+
+unsigned tf_link_carrier_id(const tf_link *link)
+{
+    return link->bond->carrier.leg->leg.id;
 }
 
 /* Beside another flow's long queue, TCP's window grows slowly. A join would wait seconds for it, and the backlog too. */

@@ -181,7 +181,7 @@ static const char *route_state(const tf_peer_route *route)
     return route->stats.verdict == TF_VERDICT_ABSENT ? "down" : tf_verdict_name(route->stats.verdict);
 }
 
-static json_t *route_json(const tf_peer_route *route, size_t id, const char *poor)
+static json_t *route_json(const tf_peer_route *route, size_t id, const char *poor, const tf_route_role *role)
 {
     const tf_route_stats *stats = &route->stats;
     const char *via = route->circuit ? "relay" : route->direct ? "direct" : "uplink";
@@ -194,6 +194,8 @@ static json_t *route_json(const tf_peer_route *route, size_t id, const char *poo
                   INT(id / TF_ROUTE_COUNT), "via", via, "interface", tf_admin_string(route->interface), "address",
                   tf_admin_string(strcmp(route->remote, "-") != 0 ? route->remote : ""), "metered", route->metered,
                   "poor", poor, "state", route_state(route), "rtt_seconds", rtt, "loss", loss);
+    (void)json_object_set_new(object, "role", json_string(role->role));
+    (void)json_object_set_new(object, "reason", tf_admin_string(role->reason));
 #define TF_X(field, name, help) (void)json_object_set_new(object, name, json_integer(INT(stats->field)));
     TF_ROUTE_COUNTERS(TF_X)
 #undef TF_X
@@ -230,7 +232,8 @@ static json_t *peer_json(const tf_monitor *monitor, const listed *peer)
     json_t *routes = json_array();
     for (size_t id = 0; id < stats.route_count; id++) {
         if (stats.all_routes[id].agreed) {
-            (void)json_array_append_new(routes, route_json(&stats.all_routes[id], id, row->traffic.poor[id]));
+            const tf_route_role role = tf_monitor_role(monitor, row, id);
+            (void)json_array_append_new(routes, route_json(&stats.all_routes[id], id, row->traffic.poor[id], &role));
         }
     }
     (void)snprintf(session, sizeof(session), "%016" PRIx64, row->session);

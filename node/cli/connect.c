@@ -44,6 +44,7 @@ static void print_stats(const tf_cli *cli)
                                tf_field_uint("span_us", stats.now - cli->started),
                                tf_field_if(cli->drops_expired, tf_field_uint("expired", cli->expired)));
     tf_stats_add_traffic(tf_stats_add(report, &stats), &stats, &traffic);
+    tf_stats_add_roles(report, cli->peer);
     if (!cli->json) {
         tf_report_render(err, report, "twofold {command}, after {span_us:t}\n");
         tf_stats_print(report, err);

@@ -2,6 +2,8 @@
 
 #include <inttypes.h>
 
+#include "node/runtime/roles.h"
+
 #define CELL TF_ADDRESS_TEXT_MAX
 
 /* -- the report ---------------------------------------------------------------------------------------------------- */
@@ -194,6 +196,15 @@ json_t *tf_stats_add_traffic(json_t *report, const tf_peer_stats *stats, const t
     return TF_REPORT_ADD(report, tf_field_json("traffic", object));
 }
 
+void tf_stats_add_roles(json_t *report, const tf_peer *peer)
+{
+    const json_t *routes = json_object_get(report, "_all_routes");
+    for (size_t id = 0; id < json_array_size(routes); id++) {
+        const tf_route_role role = tf_peer_role(peer, id);
+        TF_REPORT_ADD(json_array_get(routes, id), tf_field_str("role", role.role), ascii_field("reason", role.reason));
+    }
+}
+
 /* -- text ---------------------------------------------------------------------------------------------------------- */
 
 #define STATE "[_no_session?no session|agreed?{verdict} for {verdict_age_us:t}|not negotiated]"
@@ -296,6 +307,7 @@ void tf_stats_print(const json_t *report, FILE *out)
                      "[_has_sent?sends: {_first_sends}, acked: {acks} ({duplicates} duplicates), refused: {refusals}, "
                      "sent again: {resends}\n]"
                      "[_has_received?messages: {activities}, gaps: {gaps}, repeats (dropped): {repeats}\n]");
+    tf_report_render(out, json_object_get(report, "routes"), "[role?backlog by {_name}: {role}, {reason}\n]");
     tf_stats_print_sessions(report, out);
     print_traffic(json_object_get(report, "traffic"), out);
 }

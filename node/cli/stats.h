@@ -18,6 +18,8 @@ json_t *tf_stats_route(const tf_peer_stats *stats, size_t id);
 /* These add fields to a report and return it: sessions, routes and keys; rate, queue, metered bytes and poor uplinks. */
 json_t *tf_stats_add(json_t *report, const tf_peer_stats *stats);
 json_t *tf_stats_add_traffic(json_t *report, const tf_peer_stats *stats, const tf_traffic_stats *traffic);
+/* Adds the role and its reason to each route of the report. */
+void tf_stats_add_roles(json_t *report, const tf_peer *peer);
 
 /* One line without its newline, from tf_stats_route: state, address, round trip, loss and packet size. */
 void tf_stats_print_route(const json_t *route, FILE *out);

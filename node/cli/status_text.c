@@ -75,8 +75,11 @@ static void print_route(const json_t *route, bool color, FILE *out)
     if (json_is_number(json_object_get(route, "loss"))) {
         (void)fprintf(out, ", loss %.1f%%", 100 * number(route, "loss"));
     }
-    (void)fprintf(out, "\n    %s received, %s sent, wins %.0f, rescues %.0f\n", size(route, "received_bytes").text,
+    (void)fprintf(out, "\n    %s received, %s sent, wins %.0f, rescues %.0f", size(route, "received_bytes").text,
                   size(route, "sent_bytes").text, number(route, "first_arrivals"), number(route, "rescues"));
+    print_text("\n    backlog: ", route, "role", out);
+    print_text(", ", route, "reason", out);
+    (void)fputc('\n', out);
 }
 
 static void print_each(const json_t *list, void (*print)(const json_t *, bool, FILE *), bool color, FILE *out)

@@ -647,6 +647,11 @@ const char *tf_monitor_describe(const tf_monitor *m, const tf_peer_row *row, tf_
     return tf_connection_inspect(c).agreed->peer_software;
 }
 
+tf_route_role tf_monitor_role(const tf_monitor *m, const tf_peer_row *row, size_t id)
+{
+    return tf_connection_role(tf_connection_by_session(m->node, row->session), id);
+}
+
 tf_slice tf_monitor_reason(const tf_monitor *m, const tf_peer_row *row)
 {
     tf_wait wait;

@@ -4,6 +4,7 @@
 
 #include "node/monitor/health.h"
 #include "node/monitor/sightings.h"
+#include "node/runtime/roles.h"
 
 #define TF_MONITOR_OTHER "(other keys)" /* the account of all keys that are not configured */
 #define TF_MONITOR_SEEN_PERIOD (300 * TF_SECOND)
@@ -132,6 +133,7 @@ TF_MUST_CHECK tf_err tf_monitor_survey(tf_monitor *monitor, tf_survey *out);
 void tf_survey_clear(tf_survey *survey);
 /* Fills in the current routes of a row, and returns the peer's software: "" if there is no session. */
 const char *tf_monitor_describe(const tf_monitor *monitor, const tf_peer_row *row, tf_peer_stats *out);
+tf_route_role tf_monitor_role(const tf_monitor *monitor, const tf_peer_row *row, size_t id);
 /* Why the row's state is not up; for a dialled peer, why the last dial failed. This and the next are valid until the
  * node runs, and may hold any bytes. */
 tf_slice tf_monitor_reason(const tf_monitor *monitor, const tf_peer_row *row);

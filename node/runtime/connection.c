@@ -7,6 +7,7 @@
 #include "node/runtime/sockets.h"
 #include "node/sys/target.h"
 #include "node/sys/zstd_codec.h"
+#include "node/runtime/roles.h"
 #include "paths/link_quality.h"
 #include "proto/version.h"
 
@@ -675,6 +676,7 @@ void tf_connection_flush(tf_connection *c)
     tf_time now = tf_edge_now();
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         tf_leg_check_tcp(leg, now);
+        tf_leg_log_roles(leg);
         if (tf_link_take_quality_change(leg->link)) {
             log_quality(leg);
             tf_connection_notify(c, TF_CHANGE_ROUTE);

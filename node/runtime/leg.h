@@ -34,7 +34,8 @@ struct tf_leg {
     tf_address to;       /* the peer's datagram address */
     tf_address from;     /* ours, as the peer addressed it */
     bool has_to;
-    uint64_t moves; /* how often the address changed */
+    uint8_t logged_reasons[TF_ROUTE_COUNT]; /* tf_reason */
+    uint64_t moves;                         /* how often the address changed */
     struct {
         tf_datagram_path path; /* of an authenticated packet, while its source is challenged; otherwise not set */
         tf_datagram *socket;

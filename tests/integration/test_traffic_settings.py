@@ -281,6 +281,26 @@ def test_poor_uplink_shows_in_status_metrics_and_stats(site):
     assert json.loads(stats)["traffic"]["poor"] == [{"reason": "delay", "interface": "pa0", "id": 0}]
 
 
+@on_site
+def test_roles_show_in_status_stats_and_log(site):
+    site.restart_relay(settings="[log]\nlevel = debug\n")
+    pub = site.publisher("uplinks=pa0,pa1&metered=pa1")
+    depot = admin.Admin(site.world)
+    expected = [("ready", "the link keeps up")] * 2 + [("standby", "an unmetered uplink works")] * 2
+    until(lambda: [(route["role"], route["reason"]) for route in depot.status()["peers"][0]["routes"]] == expected)
+    until(lambda: b"backlog: standby, an unmetered uplink works\n" in depot.command("status").succeeds())
+    site.relay.err.wait_match('event=backlog_role .*role=standby reason="an unmetered uplink works" .*leg=1')
+    pub.kill()
+
+    site.paths[0].set("rate 200")
+    site.paths[1].set("rate 2000")
+    backlog = b"\n".join(lib.numbered_lines(4000, 4000))
+    pub = site.client("pub", "uplinks=pa0,pa1", "c", "-v", "--stats", stdin=backlog)
+    pub.err.wait_match("verdict=up")
+    until(lambda: pub.process.send_signal(signal.SIGUSR1) or ": resting, pa1 is faster\n" in pub.err.text())
+    pub.kill()
+
+
 def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
     recipe = manual.block("uplinks.md", "sensor | tee")
     relay = reloading.Relay(world, "relay", ALLOW_ALL)

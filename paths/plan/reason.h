@@ -1,0 +1,40 @@
+/* What a route does with a backlog, and why. Each end decides this for its own sending. */
+#ifndef TF_PATHS_PLAN_REASON_H
+#define TF_PATHS_PLAN_REASON_H
+
+#include "paths/link.h"
+
+/* The name, the role and the words of each reason. A "%s" stands for the uplink that carries the backlog. */
+#define TF_REASONS(X)                                                                                                  \
+    X(DOWN, "unused", "the route is not up")                                                                           \
+    X(EXCLUDED, "unused", "the settings exclude this route")                                                           \
+    X(SPARE, "standby", "other routes have the slots")                                                                 \
+    X(METERED, "standby", "an unmetered uplink works")                                                                 \
+    X(POOR, "standby", "the uplink is poor")                                                                           \
+    X(NO_BACKLOG, "ready", "the link keeps up")                                                                        \
+    X(SAVING, "resting", "an unmetered uplink works")                                                                  \
+    X(SLOWER, "resting", "%s is faster")                                                                               \
+    X(NOT_FASTER, "resting", "%s is about as fast")                                                                    \
+    X(BEHIND, "resting", "the route has fallen behind")                                                                \
+    X(SHARED, "resting", "another route fills this uplink")                                                            \
+    X(ONE_PER_POLICER, "resting", "the uplink drops packets above a fixed rate")                                       \
+    X(TRIAL, "trial", "comparing this uplink with %s")                                                                 \
+    X(STALLED, "sending", "the route has stalled")                                                                     \
+    X(POLICED, "sending", "the uplink drops packets above a fixed rate")                                               \
+    X(THROTTLED, "sending", "TCP is slower than UDP on this uplink")                                                   \
+    X(CONTESTED, "sending", "other traffic or a recent pause delays this uplink")                                      \
+    X(LOSSY, "sending", "the uplink loses packets")                                                                    \
+    X(CARRIER, "sending", "no other uplink is clearly faster")                                                         \
+    X(FULL, "sending", "as fast as the route delivers")
+
+typedef enum tf_reason {
+#define TF_X(name, role, words) TF_REASON_##name,
+    TF_REASONS(TF_X)
+#undef TF_X
+} tf_reason;
+
+tf_reason tf_link_reason(const tf_link *link, tf_route route);
+/* The id of the leg that carries the backlog, if a reason names one. */
+unsigned tf_link_carrier_id(const tf_link *link);
+
+#endif
