@@ -268,6 +268,8 @@ def test_first_programs_in_python_and_c(world):
     follow("README.md", machine, stop="How it works")
     machine.save("first.py", manual.block("README.md", "import twofold"))
     assert machine.run("python3 first.py") == "hello\n"
+    source, output = manual.program("README.md", "on_drop=")
+    assert machine.run("python3 -c " + shlex.quote(source)) == output
     follow("programs.md", machine, start="C", stop="Events")
 
 

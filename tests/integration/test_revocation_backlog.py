@@ -1,4 +1,4 @@
-"""Withdrawing a right discards the output that is queued for its holder: see node/relay/README.md."""
+"""Withdrawing a right discards the output that is queued for its holder: see "Queued output" in twofold.1."""
 import contextlib
 import threading
 

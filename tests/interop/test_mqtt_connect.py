@@ -1,4 +1,4 @@
-"""MQTT connections: CONNACK, keepalive, takeover, wills, and "Bad input and limits" of node/mqtt/README.md."""
+"""MQTT connections: CONNACK, keepalive, takeover, wills, and "Bad input and limits" of the man page."""
 import pathlib
 import re
 import signal

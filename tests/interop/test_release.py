@@ -22,6 +22,7 @@ from test_manual import Machine, follow, require
 
 DIST = Path(os.environ.get("TF_OUT", ROOT / "build"), "dist").resolve()
 EMULATORS: dict[str, list[str]] = {"amd64": [], "arm64": ["qemu-aarch64"], "armhf": ["qemu-arm"]}
+TRIPLETS = {"amd64": "x86_64-linux-gnu", "arm64": "aarch64-linux-gnu", "armhf": "arm-linux-gnueabihf"}
 WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64", "armhf": "armv7l"}
 # Python's own OpenSSL and SQLite must work before and after twofold has used its copies.
 OWN_LIBRARIES = """import sqlite3, ssl
@@ -86,6 +87,17 @@ def test_programs_and_libraries_for_arm_allow_large_pages(world: lib.World) -> N
         for path in unpack(world, architecture) / "twofold", wheel.extract("twofold/libtwofold.so.0", world.folder):
             segments = finish(start(world, "readelf", "--wide", "--segments", path))
             assert set(re.findall(r"(?m)^ +LOAD .* (0x\w+)$", segments)) == {"0x10000"}, segments
+
+
+def test_c_program_builds_with_the_archive_alone(world: lib.World) -> None:
+    for architecture, triplet in TRIPLETS.items():
+        folder = unpack(world, architecture)
+        (folder / "app.c").write_text(manual.block("programs.md", "/* app.c */"))
+        host = provide(Machine(world, architecture), "twofold", static_program(world, "amd64"))
+        host.run(f"cd {folder}\n" + manual.block("install.md", "gcc app.c").replace(TRIPLETS["arm64"], triplet))
+        follow("README.md", host, stop="How it works")
+        command = ["env", f"QEMU_LD_PREFIX=/usr/{triplet}", *EMULATORS[architecture], str(folder / "app"), "local"]
+        assert host.run(shlex.join(command)) == "hello\n"
 
 
 def test_static_program_says_that_it_lacks_postgresql(world: lib.World) -> None:
@@ -213,8 +225,9 @@ def test_armhf_works_after_2038(world: lib.World) -> None:
 def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) -> None:
     build()
     finish(bootstrap(world, "--include=python3-venv"))
-    shutil.copytree(DIST, world.path("root/root/dist"))
+    shutil.copytree(DIST, world.path("root/root/build/dist"))
     shell_in_root(world)(manual.block("install.md", "--find-links"))
+    assert os.path.exists(world.path("root/root/venv/share/man/man1/twofold.1"))
     twofold, python = (["chroot", world.path("root"), "/root/venv/bin/" + name] for name in ("twofold", "python"))
     check_readme_in_python(Machine(world, "server"), twofold, python)
 

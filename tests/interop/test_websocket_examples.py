@@ -4,11 +4,13 @@ import os
 import shutil
 import signal
 
+from mqtt import clients as mqtt
 from websocket import ROOT
 from websocket.clients import PYTHON, Gateway, example, node, node_modules, run, text, type_lines
 
 import lib
 import machine
+import manual
 
 CHAT = ROOT / "deploy" / "examples" / "chat"
 
@@ -71,14 +73,30 @@ def test_python_client_of_the_manual(world):
     assert "different body" in run(world, PYTHON, script, "order-1", "other").ends(1)[1]
 
 
+def mqtt_example(world, port=1883):
+    """Writes the manual's program to a folder that has npm's mqtt."""
+    os.mkdir(world.path("mqtt"))
+    os.symlink(mqtt.node_modules(), world.path("mqtt/node_modules"))
+    return world.write("mqtt/alarm.mjs", manual.block("programs.md", 'from "mqtt"').replace("1883", str(port)))
+
+
+def test_node_example_stores_and_receives_its_message_by_mqtt(world):
+    broker = mqtt.Relay(world)
+    _, output = manual.program("programs.md", 'from "mqtt"')
+    assert run(world, "node", mqtt_example(world, broker.port)).succeeds().decode() == output
+    assert world.sub(broker.relay.uri, "mqtt", "--from", "first", "-n", "1").succeeds() == b"open\n"
+
+
 def test_javascript_passes_eslint_and_tsc(world):
     shutil.copytree(CHAT, world.path("chat"))
     shutil.copytree(ROOT / "tests/interop/second_client", world.path("second_client"))
     example(world, "js", "client.mjs")
     shutil.copy(ROOT / "node/admin/page/status.js", world.folder)
     shutil.copy(ROOT / "tests/interop/mqtt/load.mjs", world.folder)
-    tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022 chat/chat.js"
-    for command in "eslint .", tsc + " --moduleDetection force status.js":
+    tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022"
+    for_browser = tsc + " --moduleDetection force chat/chat.js status.js"
+    for_node = tsc + " --moduleResolution bundler " + mqtt_example(world)
+    for command in "eslint .", for_browser, for_node:
         check = node(world, *f"node_modules/.bin/{command}".split())
         assert check.wait() == 0, check.out.text()
 
