@@ -202,7 +202,6 @@ static void batch_applied(tf_disk_store *store, tf_tail_block *last)
         store->to_apply_count -= block->count;
     }
     store->to_apply_since_ms = tf_disk_now_ms();
-    store->is_urgent = store->is_urgent && store->to_apply != NULL;
     store->db_state = TF_STORE_WRITABLE;
     store->freed++;
     atomic_store(&store->applied_lsn, lsn); /* from here on the blocks may be freed */
@@ -216,6 +215,7 @@ static void batch_failed(applier *a, tf_err err)
     a->full = err == TF_ERR_FULL;
     a->prepare_ms = a->rescued ? INT64_MAX : a->prepare_ms; /* the spare takes back what is left, at once */
     a->rescued = false;
+    store->is_urgent = true; /* the retry may take only a part of the queue */
     a->retry_ms = tf_disk_now_ms() + TF_DISK_RETRY_MS;
     store->db_state = a->full ? TF_STORE_FULL : TF_STORE_UNAVAILABLE;
     store->last_errno = a->full ? ENOSPC : EIO;
@@ -230,6 +230,9 @@ static void apply_batch(applier *a, size_t most)
     tf_tail_block *first = store->to_apply;
     size_t bytes = 0;
     tf_tail_block *last = last_of_batch(store, most, &bytes);
+    if (last->next_to_apply == NULL) { /* not after the batch: under load, the queue is never empty then */
+        store->is_urgent = false;
+    }
     bytes -= a->part_bytes;
     unsigned step = 0;
     uint64_t lsn = 0;
@@ -556,7 +559,8 @@ static int64_t apply_when(const applier *a)
         return a->retry_ms;
     }
     bool now = store->stop || store->writer_waits || store->to_apply_bytes >= tf_disk_batch_bytes(store);
-    return now ? 0 : store->to_apply_since_ms + (store->is_urgent ? TF_DISK_APPLY_DELAY_MS : TF_DISK_LAZY_DELAY_MS);
+    bool soon = store->is_urgent || store->to_apply_bytes >= tf_disk_small_batch_bytes(store);
+    return now ? 0 : store->to_apply_since_ms + (soon ? TF_DISK_APPLY_DELAY_MS : TF_DISK_LAZY_DELAY_MS);
 }
 
 static int64_t prepare_when(const applier *a)

@@ -140,6 +140,7 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
     const size_t wide = wide_bytes(store, count_channels(store, block));
     (void)pthread_mutex_lock(&store->mutex);
     const bool was_low = store->to_apply_bytes < tf_disk_batch_bytes(store);
+    const bool was_small = store->to_apply_bytes < tf_disk_small_batch_bytes(store);
     store->wide_bytes = wide;
     block->next_to_apply = NULL;
     if (store->to_apply == NULL) {
@@ -153,9 +154,7 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
     store->to_apply_bytes += block->len;
     store->to_apply_count += block->count;
     bool wakes = was_empty || (was_low && store->to_apply_bytes >= tf_disk_batch_bytes(store));
-    if (!store->is_urgent && store->to_apply_bytes >= larger(store->apply_unit / 4, wide)) {
-        store->is_urgent = wakes = true;
-    }
+    wakes = wakes || (was_small && store->to_apply_bytes >= tf_disk_small_batch_bytes(store));
     (void)pthread_mutex_unlock(&store->mutex);
     if (wakes) {
         (void)pthread_cond_signal(&store->to_applier);

@@ -192,6 +192,12 @@ struct tf_disk_store {
 
 #define TF_DISK_PATH_MAX 4200u
 
+/* So many queued bytes are applied after the shorter delay. The mutex is held. */
+static inline size_t tf_disk_small_batch_bytes(const tf_disk_store *store)
+{
+    return store->wide_bytes > store->apply_unit / 4 ? store->wide_bytes : store->apply_unit / 4;
+}
+
 /* So many queued bytes are applied without delay. The mutex is held. */
 static inline size_t tf_disk_batch_bytes(const tf_disk_store *store)
 {
