@@ -399,12 +399,14 @@ bool tf_link_is_busy(const tf_link *link)
 
 /* --- time --- */
 
+#define TRIM_SLACK (60 * TF_SECOND) /* a trim waits so long for a tick with another cause, such as a keepalive */
+
 tf_time tf_link_deadline(const tf_link *link)
 {
     if (link->bond->state != TF_LINK_OPEN) {
         return TF_NEVER;
     }
-    tf_time due = tf_time_min(link->bond->failure_at, link->bond->trim_at);
+    tf_time due = tf_time_min(link->bond->failure_at, tf_time_add(link->bond->trim_at, TRIM_SLACK));
     due = tf_time_min(due, tf_link_recv_deadline(&link->bond->recv));
     if (link->bond->bulk_recv != NULL) {
         due = tf_time_min(due, tf_link_recv_deadline(link->bond->bulk_recv));

@@ -3,6 +3,7 @@
 #include "node/rpc/batch.h"
 #include "node/rpc/service.h"
 
+#define TRIM_SLACK (60 * TF_SECOND) /* a trim waits so long for a tick with another cause */
 #define SAMPLE_SPAN (10 * TF_MS)
 #define FAST_SEGMENT_TIME (TF_MS / 2)
 #define FAST_DISTANCE (2 * TF_MS)
@@ -120,7 +121,8 @@ tf_time tf_conn_deadline(const tf_conn *conn)
 {
     tf_time link = tf_link_deadline(conn->link);
     bool over = conn->failed || conn->error != TF_OK;
-    return over ? link : tf_time_min(conn->trim_at, tf_time_min(link, tf_session_deadline(conn->session)));
+    tf_time trim_by = tf_time_add(conn->trim_at, TRIM_SLACK);
+    return over ? link : tf_time_min(trim_by, tf_time_min(link, tf_session_deadline(conn->session)));
 }
 
 static uint64_t traffic(const tf_conn *conn)
