@@ -1,4 +1,4 @@
-/* Long backlogs are read whole from the disk store, and a lone reader does not fill its cache. */
+/* Long backlogs are read whole from the disk store, a lone reader does not fill its cache, and the index rests. */
 #include <sched.h>
 #include <stdlib.h>
 
@@ -91,8 +91,33 @@ START_TEST(only_a_lone_reader_gives_up_the_blocks_that_it_has_passed)
 }
 END_TEST
 
+START_TEST(index_rests_after_an_urgent_batch_under_steady_load)
+{
+    char path[] = "/tmp/twofold-scan-XXXXXX";
+    open_store(mkdtemp(path));
+    tf_disk_hurry(disk);
+    commit(&(tf_store_op){.kind = TF_STORE_CREATE, .name = tf_slice_str("c")}, 1);
+    for (uint64_t seq = 1; seq <= GROUP && atomic_load(&disk->applied_lsn) == 0; seq++) {
+        uint8_t id[TF_CLIENT_ID_MAX];
+        const tf_stored message = {.seq = seq, .client_id = tf_slice_of(id, tf_client_id_make(1, seq, id))};
+        commit(&(tf_store_op){.kind = TF_STORE_APPEND, .channel = 1, .message = message}, 1);
+        (void)pthread_mutex_lock(&disk->mutex);
+        disk->to_apply_since_ms -= seq == 1 ? TF_DISK_APPLY_DELAY_MS : 0; /* the batch starts amid these commits */
+        (void)pthread_cond_signal(&disk->to_applier);
+        (void)pthread_mutex_unlock(&disk->mutex);
+    }
+    while (atomic_load(&disk->applied_lsn) == 0) {
+        (void)sched_yield();
+    }
+    ck_assert(!disk->is_urgent);
+    tf_disk_store_close(disk);
+    ck_assert(tf_test_remove_tree(path) == 0);
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {only_a_lone_reader_gives_up_the_blocks_that_it_has_passed, NULL};
+    const TTest *const tests[] = {only_a_lone_reader_gives_up_the_blocks_that_it_has_passed,
+                                  index_rests_after_an_urgent_batch_under_steady_load, NULL};
     return tf_test_run_waiting("node/store/disk_scan", tests);
 }
