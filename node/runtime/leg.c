@@ -206,6 +206,8 @@ static bool send_packet(tf_leg *leg, const tf_link_packet *packet, uint8_t *buf,
     return sent != TF_ERR_AGAIN;
 }
 
+#define SHARED_FLUSH_CONNECTIONS 100u /* with so many, a turn often answers several, and one call sends all packets */
+
 static void flush_datagrams(tf_leg *leg)
 {
     uint8_t buf[TF_PACKET_MAX];
@@ -215,7 +217,8 @@ static void flush_datagrams(tf_leg *leg)
     }
     for (unsigned i = 0; i < PACKETS_TURN; i++) {
         if (!tf_link_pull_packet(leg->link, tf_edge_now(), buf + TF_PACKET_HEADER, TF_PACKET_PLAIN_MAX, &packet)) {
-            if (i > 0) { /* right behind the stream's copies, so that the peer wakes only once for both */
+            bool shares_flush = tf_connections_count(leg->connection->node) >= SHARED_FLUSH_CONNECTIONS;
+            if (i > 0 && !shares_flush) { /* right behind the stream's copies, so the peer wakes once for both */
                 (void)tf_datagram_flush(leg->socket);
             }
             return;
@@ -258,7 +261,8 @@ void tf_leg_check_tcp(tf_leg *leg, tf_time now)
     if (leg->stream == NULL || now < leg->tcp.checked_at + (up ? CHECK_WHILE_UP : CHECK_OTHERWISE)) {
         return;
     }
-    tf_time rtt = tf_stream_rtt(leg->stream);
+    /* While the stream is up, the link's own estimate will do, and costs no system call. */
+    tf_time rtt = up && leg->tcp.checked_at != 0 ? 0 : tf_stream_rtt(leg->stream);
     leg->tcp.checked_at = now;
     if (!up && tf_stream_has_crawled(leg->stream, &leg->tcp.mark)) {
         leg->tcp.crawled_at = now;
