@@ -154,6 +154,7 @@ tf_library(tf_node
         hub/hub_names.c
         hub/hub_notice.c
         hub/hub_origin.c
+        hub/hub_pace.c
         hub/hub_pending.c
         hub/hub_push.c
         hub/hub_queue.c

@@ -53,6 +53,7 @@ typedef struct tf_channel {
     uint64_t bytes; /* of what was kept when it was looked at last (S12), */
     uint64_t grown; /* and what came since */
     uint64_t committing_bytes;
+    tf_time paced_until; /* hub_pace.c: so long its cursors may wait */
     uint64_t sampled_bytes; /* of so many messages, for estimates */
     uint64_t sampled_count;
     uint64_t last_bytes; /* of the newest message; 0: unknown */

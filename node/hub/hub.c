@@ -99,7 +99,8 @@ static void tick(tf_service *service)
 static tf_time deadline(const tf_service *service)
 {
     const tf_hub *hub = TF_CONST_CONTAINER(service, tf_hub, service);
-    return tf_time_min(tf_time_min(tf_hub_retention_deadline(hub), tf_hub_defer_deadline(hub)),
+    const tf_time commit_at = tf_time_min(tf_hub_defer_deadline(hub), tf_hub_pace_deadline(hub));
+    return tf_time_min(tf_time_min(tf_hub_retention_deadline(hub), commit_at),
                        tf_time_min(tf_hub_ready_deadline(hub), tf_pattern_cursors_deadline(hub)));
 }
 

@@ -186,7 +186,7 @@ bool tf_hub_hand_over(tf_hub *hub)
     size_t bytes = 0;
     size_t timelines = 0;
     bool refused = false;
-    if (hub->commit->is_open || tf_hub_defer_holds(hub)) {
+    if (hub->commit->is_open || tf_hub_pace_holds(hub) || tf_hub_defer_holds(hub)) {
         return false;
     }
     if (tf_hub_committing(hub) > TF_HUB_GROUP_OPS && hub->commit->capacity == TF_HUB_GROUP_OPS &&
@@ -230,6 +230,7 @@ bool tf_hub_hand_over(tf_hub *hub)
         return refused;
     }
     hub->commit->is_open = true;
+    tf_hub_pace_commit_started(hub);
     hub->store.table->submit(hub->store.ctx, &hub->commit->group);
     return true;
 }
@@ -646,6 +647,7 @@ static void complete(tf_hub *hub)
 {
     TF_ASSERT(hub->commit->is_open);
     hub->commit->is_open = false;
+    tf_hub_pace_commit_ended(hub);
     refuse_group(hub);
     for (size_t first = 0; first < hub->commit->group.count;) {
         size_t end = run_end(hub, first);

@@ -283,6 +283,7 @@ static bool move(tf_hub *hub, tf_durable *durable, uint64_t next)
             return false;
         }
         pending->durable = durable;
+        pending->seq = next;
         durable->gathered = pending;
         tf_hub_gather(hub, pending);
     }

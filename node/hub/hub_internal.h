@@ -6,6 +6,7 @@
 
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_origin.h"
+#include "node/hub/hub_pace.h"
 #include "node/hub/hub_queue.h"
 #include "node/hub/hub_room.h"
 #include "node/rpc/service.h"
@@ -32,6 +33,7 @@ struct tf_port {
     bool has_watched;
     bool is_large; /* it has made a large watch (C22) */
     int64_t first_pattern_ms; /* pattern_cursor.c: when it first created a pattern cursor; 0: never */
+    tf_time sent_at;          /* hub_pace.c: of its latest accepted send */
     tf_list ready_calls; /* hub_ready.c */
     size_t ready_count;
     tf_list reads;    /* hub_read.c */
@@ -58,6 +60,7 @@ struct tf_hub {
     tf_rpc rpc;
     tf_hub_config config;
     tf_store store;
+    tf_hub_pace pace;
     const tf_store_sharing *sharing; /* the store's */
     bool has_store;
     bool draining;

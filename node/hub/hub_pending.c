@@ -147,6 +147,7 @@ void tf_hub_gather(tf_hub *hub, tf_pending *pending)
     hub->changes->bytes += weight(pending);
     pending->channel->committing_bytes += weight(pending);
     tf_hub_defer_gathered(hub, pending);
+    tf_hub_pace_gathered(hub, pending);
     if (pending->first.port != NULL) {
         pending->first.port->committing_bytes += weight(pending);
     }

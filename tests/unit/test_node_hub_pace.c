@@ -1,0 +1,132 @@
+/* Which changes wait for the next commit at a hub with many connections. */
+#include "node/base/bridge_id.h"
+#include "tests/support/check_main.h"
+#include "tests/unit/raw_room.h"
+
+enum { PAUSE_MS = 300, SPAN_MS = TF_HUB_PACE_SPAN / TF_MS };
+
+static tf_local push(setup *s, uint64_t seq)
+{
+    char id[TF_CLIENT_ID_MAX + 1] = "";
+    (void)tf_bridge_id_make((tf_bridge_source){.seq = seq, .time_ms = 1}, NULL, 0, (uint8_t *)id);
+    const tf_local promise = raw_send(s->raw, id, "reading");
+    raw_settle(s->raw);
+    return promise;
+}
+
+/* `raw` is a bridge, and `other` is a program. The other connections are only counted. */
+static void begin_crowd(setup *s, const tf_hub_config *config)
+{
+    begin_with(s, config);
+    s->other = in_room(s, 12);
+    raw_pair(s->raw)->end[1].conn->has_bridges = true;
+    s->node->hub->rpc.conn_count = TF_HUB_PACE_CONNECTIONS;
+    world_pass(&s->w, PAUSE_MS);
+}
+
+static void end_crowd(setup *s)
+{
+    s->node->hub->rpc.conn_count = 2;
+    end(s);
+}
+
+static unsigned wait_ms(raw_peer *raw, tf_local promise)
+{
+    unsigned ms = 0;
+    for (raw_settle(raw); raw_find(raw, promise) == NULL && ms < PAUSE_MS; raw_settle(raw)) {
+        world_pass(raw->w, 1);
+        ms++;
+    }
+    ck_assert_str_eq(raw_outcome(raw, promise), "acked");
+    return ms;
+}
+
+static void commit_at_once(setup *s, unsigned number)
+{
+    ck_assert_uint_eq(wait_ms(s->other, raw_send_numbered(s->other, number)), 0);
+}
+
+START_TEST(lone_push_waits_only_after_a_recent_commit)
+{
+    setup s;
+    begin_crowd(&s, NULL);
+    ck_assert_uint_eq(wait_ms(s.raw, push(&s, 1)), 0);
+    world_pass(&s.w, PAUSE_MS);
+    commit_at_once(&s, 1);
+    const tf_local promise = push(&s, 2);
+    ck_assert_uint_eq(tf_hub_deadline(s.node->hub), s.w.now + TF_HUB_PACE_SPAN);
+    ck_assert_uint_eq(wait_ms(s.raw, promise), SPAN_MS);
+    ck_assert_uint_gt(tf_hub_deadline(s.node->hub), s.w.now);
+    end_crowd(&s);
+}
+END_TEST
+
+START_TEST(sender_at_window_one_never_waits)
+{
+    setup s;
+    begin_crowd(&s, NULL);
+    for (unsigned seq = 1; seq <= 3; seq++) {
+        ck_assert_uint_eq(wait_ms(s.raw, push(&s, seq)), 0);
+    }
+    commit_at_once(&s, 1);
+    world_pass(&s.w, PAUSE_MS);
+    commit_at_once(&s, 2);
+    const tf_local held = push(&s, 4);
+    ck_assert_str_eq(raw_outcome(s.raw, held), "waiting");
+    commit_at_once(&s, 3);
+    ck_assert_uint_eq(wait_ms(s.raw, held), 0);
+    end_crowd(&s);
+}
+END_TEST
+
+START_TEST(wait_depends_on_priority_crowd_and_store)
+{
+    const struct {
+        tf_priority priority;
+        size_t connections;
+        unsigned commit_ms;
+        unsigned wait_ms;
+    } rows[] = {{TF_PRIORITY_HIGH, TF_HUB_PACE_CONNECTIONS, 0, 0},
+                {TF_PRIORITY_NORMAL, TF_HUB_PACE_CONNECTIONS - 1, 0, 0},
+                {TF_PRIORITY_NORMAL, TF_HUB_PACE_CONNECTIONS, 2, SPAN_MS - 4},
+                {TF_PRIORITY_NORMAL, TF_HUB_PACE_CONNECTIONS, 30, 0}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        setup s;
+        tf_traffic_rule rule = {tf_slice_str("room"), {.priority = rows[i].priority}, .has_priority = true};
+        const tf_traffic_rules rules = {.list = &rule, .count = 1};
+        begin_crowd(&s, &(tf_hub_config){.traffic = &rules});
+        s.node->hub->rpc.conn_count = rows[i].connections;
+        s.node->stub.hold = true;
+        const tf_local first = raw_send_numbered(s.other, 1);
+        raw_settle(s.other);
+        world_pass(&s.w, rows[i].commit_ms);
+        s.node->stub.hold = false;
+        stub_release(&s.node->stub);
+        ck_assert_uint_eq(wait_ms(s.other, first), 0);
+        ck_assert_uint_eq(wait_ms(s.raw, push(&s, 1)), rows[i].wait_ms);
+        end_crowd(&s);
+    }
+}
+END_TEST
+
+START_TEST(cursor_waits_only_if_its_subscriber_keeps_up)
+{
+    setup s;
+    begin_crowd(&s, NULL);
+    const tf_args_subscribe args = {.from = {TF_FROM_FIRST, 0}, .echo = true, .durable = tf_slice_str("backend")};
+    raw_sub sub = raw_subscribe(s.other, &args);
+    commit_at_once(&s, 1);
+    ck_assert_uint_eq(wait_ms(s.raw, push(&s, 1)), SPAN_MS);
+    ck_assert_uint_eq(wait_ms(s.other, raw_confirm(&sub, sub.start.epoch, 2)), 0);
+    ck_assert_uint_eq(wait_ms(s.other, raw_confirm(&sub, sub.start.epoch, 3)), SPAN_MS);
+    end_crowd(&s);
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {lone_push_waits_only_after_a_recent_commit, sender_at_window_one_never_waits,
+                                  wait_depends_on_priority_crowd_and_store,
+                                  cursor_waits_only_if_its_subscriber_keeps_up, NULL};
+    return tf_test_run("node/hub pace", tests);
+}
