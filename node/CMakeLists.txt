@@ -25,6 +25,7 @@ tf_library(tf_node
         base/send_queue.c
         base/traffic.c
         base/uplinks.c
+        sys/clocks.c
         sys/compat.c
         sys/config_text.c
         sys/edge_mem.c

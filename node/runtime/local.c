@@ -6,12 +6,13 @@
 #include "node/runtime/local_internal.h"
 #include "node/runtime/own_keys.h"
 #include "node/runtime/remote.h"
+#include "node/sys/clocks.h"
 
 tf_hub *tf_local_hub_enter(tf_node *node)
 {
-    const tf_time now = tf_edge_now();
-    tf_port_set_clock(node->hub, now);
-    tf_hub_set_wall(node->hub, now, tf_edge_wall_ms());
+    const tf_clocks clocks = tf_clocks_read();
+    tf_port_set_clock(node->hub, clocks.now);
+    tf_hub_set_wall(node->hub, clocks.now, clocks.wall_ms);
     node->awake = true;
     return node->hub;
 }

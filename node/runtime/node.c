@@ -19,6 +19,7 @@
 #include "node/runtime/storage.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/warnings.h"
+#include "node/sys/clocks.h"
 #include "node/sys/compat.h"
 #include "proto/version.h"
 
@@ -282,12 +283,12 @@ static void handle_notice(tf_node *node, const tf_hub_notice *notice)
 static bool run_hub(tf_node *node)
 {
     const tf_hub_notice *notice = NULL;
-    tf_time now = tf_edge_now();
-    bool more = tf_hub_run(node->hub, now, tf_edge_wall_ms());
+    const tf_clocks clocks = tf_clocks_read();
+    bool more = tf_hub_run(node->hub, clocks.now, clocks.wall_ms);
     for (size_t count = tf_hub_take_notices(node->hub, &notice); count > 0; count--, notice++) {
         handle_notice(node, notice);
     }
-    tf_storage_run(node, now);
+    tf_storage_run(node, clocks.now);
     if (node->store.table->sharing != NULL) {
         tf_outage_review(tf_acceptor_outage(node));
     }

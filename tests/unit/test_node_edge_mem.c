@@ -1,5 +1,7 @@
 /* What the edges hand to the cores. */
+#include "node/sys/clocks.h"
 #include "node/sys/edge_mem.h"
+#include "paths/system.h"
 #include "tests/support/check_main.h"
 
 START_TEST(edge_mem_is_zeroed_and_freed)
@@ -49,9 +51,37 @@ START_TEST(edge_now_never_goes_back)
 }
 END_TEST
 
+static unsigned pauses; /* one bit for each reading of a clock: a minute passes before it */
+static tf_time elapsed;
+
+static tf_time paused_now(void)
+{
+    elapsed += (pauses & 1) != 0 ? 60 * TF_SECOND : 0;
+    pauses >>= 1;
+    return elapsed;
+}
+
+static int64_t paused_wall_ms(void)
+{
+    return (int64_t)(paused_now() / TF_MS);
+}
+
+START_TEST(pause_between_two_readings_is_not_a_step)
+{
+    static const tf_system paused = {.now = paused_now, .wall_ms = paused_wall_ms};
+    tf_os = &paused;
+    for (unsigned pattern = 0; pattern < 128; pattern++) {
+        pauses = pattern;
+        const tf_clocks clocks = tf_clocks_read();
+        ck_assert_int_eq(clocks.wall_ms, (int64_t)(clocks.now / TF_MS));
+    }
+    tf_os = &tf_real_system;
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {edge_mem_is_zeroed_and_freed, edge_rand_fills_every_byte_and_no_more,
-                                  edge_now_never_goes_back, NULL};
+                                  edge_now_never_goes_back, pause_between_two_readings_is_not_a_step, NULL};
     return tf_test_run("node/edge_mem", tests);
 }
