@@ -122,7 +122,7 @@ def check_damaged_store_shows_at_the_depot(fleet):
 def test_repaired_store_is_no_longer_damaged(world):
     fleet = Fleet(world)
     car = fleet.vehicle("car1", rules="push = none\n").start()
-    car.pub("up/img", 100, "--size", "10000").succeeds()
+    car.pub("up/img", 100, "--size", "10000", "--max-in-flight", "8").succeeds()  # one commit would be one segment
     sorted(pathlib.Path(car.stop().data, "store", "log").glob("*.seg"))[1].unlink()
     car.configure(rules=fleet_life.RULES).start()
     fleet.wait_row("car1", store="damaged")

@@ -33,17 +33,32 @@ def test_stats_tell_what_each_route_did(world):
     assert table(err)["state"] == ("no session", "no session"), err
 
 
+def last_stats(err):
+    return json.loads(next(line for line in reversed(err.splitlines()) if line.startswith("{")))
+
+
 def stats_of(program, status=OK):
     """The object that --stats --json writes to stderr at the end."""
     _, err = program.ends(status)
-    stats = json.loads(next(line for line in reversed(err.splitlines()) if line.startswith("{")))
+    stats = last_stats(err)
     assert stats["v"] == 1 and stats["type"] == "stats", stats
     return stats, {route["route"]: route for route in stats["routes"]}
 
 
 def test_stats_as_json_stand_on_stderr(world):
+    def verdicts():
+        reports = pub.err.text().count('"stats"')
+        pub.signal(signal.SIGUSR1)
+        pub.err.wait(lambda: pub.err.data.count(b'"stats"') > reports and pub.err.data.endswith(b"\n"), "statistics")
+        return [route["verdict"] for route in last_stats(pub.err.text())["routes"]]
+
     relay = world.relay()
-    pub = world.pub(relay.uri, "c", "--count", "100", "--stats", "--json")
+    pub = world.pub(relay.uri, "c", "--stats", "--json", stdin=subprocess.PIPE)
+    pub.process.stdin.write(b"m\n" * 100)
+    pub.process.stdin.flush()
+    pub.out.wait_lines(100)
+    lib.until(verdicts, lambda seen: seen == ["up", "up"])  # the stream can finish before the datagram route has joined
+    pub.process.stdin.close()
     stats, routes = stats_of(pub)
     assert len(pub.out.data.splitlines()) == 100, "the statistics are no data"
     assert stats["command"] == "pub" and stats["acks"] == stats["sends"] == 100 and stats["span_us"] > 0, stats

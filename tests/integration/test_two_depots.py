@@ -9,7 +9,7 @@ import lib
 import postgres
 import releases
 import reloading
-from depots import Car, Depot, enroll, shared
+from depots import MEMORY, Car, Depot, Node, enroll, shared
 from lib import until
 from postgres import with_servers
 
@@ -82,13 +82,22 @@ def test_clone_is_refused_by_a_relay_that_shares_the_key_of_the_first(
 
 @with_servers
 def test_later_of_two_admitted_holders_is_closed(world, start):
+    def connect(name, depot):
+        """It knows only this relay. With a ticket, it would try the other one if the outage lasted a few seconds."""
+        os.mkdir(world.path(name), 0o700)
+        shutil.copy(world.key("car1"), world.path(name + "/key"))
+        peer = f'[peer "depot"]\nkey = {depot.relay.node}\nuri = {depot.relay.uri}\njoin = yes\n'
+        node = Node(world, name, MEMORY + peer)
+        node.relay.err.wait_for("event=session_started")
+        return node
+
     pair = Pair(world, start)
-    other_ticket = pair.second.invite()
-    car = pair.on_first(lambda: Car(world, "car1", pair.ticket).connected())
+    enroll(world, pair.ticket, "car1").succeeds()
+    car = connect("car1", pair.first)
     wait_connected(pair.second, "car1")
     pair.server.stop()
     pair.second.relay.err.wait_for("event=store_not_writable")
-    clone = car.clone("clone", other_ticket).connected()
+    clone = connect("clone", pair.second)
     pair.server.start()
     clone.relay.err.wait_match("event=session_closed .*key_in_use")
     until(pair.conflicts)
