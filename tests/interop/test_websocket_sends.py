@@ -3,6 +3,7 @@ import datetime
 import json
 import random
 import signal
+import time
 
 from websocket import raw
 from websocket.clients import TOPIC, Gateway, text
@@ -143,6 +144,7 @@ def test_rate_counts_per_user(world):
     gateway = Gateway(world, "[limits]\nrate_bytes = 1\nmax_in_flight = 1\nmax_message = 4KiB")
     first = gateway.native().send(text("a", "x" * 2000), text("b", "x" * 2000))
     assert [first.expect("ack")["seq"] for _ in "ab"] == [1, 2]
+    emptied = time.monotonic()
     first.program.kill()
     gateway.native("bob", "d").send(text("c", "x" * 2000)).expect("ack")
     second = gateway.native(channel="e").send(*(text(name, "x" * 2000) for name in ids(5)))
@@ -152,7 +154,10 @@ def test_rate_counts_per_user(world):
     third = gateway.native(channel="e")
     third.send(text(None, "x" * 1000), text("after")).settle()
     events = []
-    for seconds in range(50, 2001, 50):  # a longer step would end the connection as idle, unless the ping came first
+    # The rate allows the first send after 952 s, and both after 973 s. In between, the relay rightly refuses the
+    # second. So one step leads from 925 s to 975 s, including the real time that has passed.
+    phase = (925 - int(time.monotonic() - emptied)) % 50
+    for seconds in range(phase, 2001, 50):  # a longer step would end the connection as idle, unless the ping came first
         clock.passed_s = seconds
         third.send({"type": "ping", "nonce": seconds})
         while (event := third.next()).get("nonce") != seconds:
