@@ -18,7 +18,7 @@
  *   6  Events and state
  *   7  Serving           access rules, local channels, pipes and flows
  *
- * Parts 1 to 6 pass only numbers, strings and pointers. For a foreign function interface such as cffi,
+ * The only struct to fill in before part 7 is tf_payload. For a foreign function interface such as cffi,
  * `cc -E -P -DTF_FFI twofold.h` prints plain declarations. The rest of the API of releases 0.1 and 0.2 is in
  * twofold_compat.h, which is included unless TF_NO_COMPAT is defined. Both work on the same nodes and handles.
  *
@@ -482,7 +482,7 @@ tf_local_channel *tf_event_local_channel(const tf_event *event);
 const char *tf_node_text(const tf_node *node, const char *name);
 /* connected, routes (their number), unacked, sessions, resends, metered, rate (bytes per second), waiting_ms;
  * spooled (messages), spool_refused (those of them that wait because of a refusal);
- * held (bytes that wait for an unmetered uplink) */
+ * held (bytes that wait for an unmetered uplink), first_dial (1 until a dial has succeeded or failed) */
 uint64_t tf_peer_number(const tf_peer *peer, const char *name);
 /* id; waiting, the reason for a lack of progress: "unreachable", "wrong_host", "refused", "no_answer" or empty;
  * waiting_code; waiting_text */

@@ -4,6 +4,7 @@
 #include "node/api/new_key.h"
 #include "node/runtime/guard.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/peer.h"
 #include "node/runtime/spools.h"
 #include "node/runtime/watch.h"
 
@@ -70,7 +71,9 @@ static field peer_field(const tf_peer *peer, const char *name)
     tf_peer_get_traffic_stats(peer, &traffic);
     const tf_spools_stats spools = tf_spools_get_stats(tf_peer_spools(peer));
     tf_node_id_format(tf_peer_id(peer), id);
+    const bool is_first_dial = stats.sessions == 0 && tf_peer_last_failure(peer)->cause == TF_WAIT_NONE;
     const field fields[] = {{"connected", .number = stats.connected},
+                            {"first_dial", .number = is_first_dial},
                             {"routes", .number = stats.route_count},
                             {"unacked", .number = tf_peer_unacked(peer)},
                             {"spooled", .number = spools.waiting},

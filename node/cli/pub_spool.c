@@ -91,6 +91,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffi
         return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
     tf_spooler_attach(&s->sender, cli->channel);
+    tf_spool_keep_reserve(tf_spooler_in(&s->sender));
     const tf_spool_stats stats = tf_spooler_get_stats(&s->sender);
     warn_if_rebuilt(s, &stats, channel);
     (void)tf_spool_dir_each(&s->dir, name_other, &(others){.path = s->path, .own = channel}, why);

@@ -234,7 +234,7 @@ tf_err tf_spooler_save_traffic(const tf_spooler *spooler, tf_traffic traffic, ch
     for (size_t i = 0; err == TF_OK && i < spooler->count; i++) {
         err = tf_secret_file_replace(traffic_path(&spooler->parts[i], path), tf_slice_of(text, sizeof(text)), why);
     }
-    return err;
+    return err == TF_ERR_IO && tf_files_err(errno) == TF_ERR_FULL ? TF_ERR_FULL : err;
 }
 
 void tf_spooler_attach(const tf_spooler *spooler, tf_remote *channel)

@@ -14,11 +14,12 @@
 
 #define AWAKE_MAX 64u                           /* lanes with descriptors: four each, a quarter of the usual limit */
 #define TURNS_MAX (TF_CLIENT_CHANNELS_MAX / 4u) /* leaves most names to the program */
-#define TURN TF_SECOND                          /* after this, a lane sends no more if others wait for a turn */
-#define TOTAL_SIZES 64u                         /* all lanes together may use so many times the limit of one */
-#define EMPTY_MAX (600 * TF_SECOND)             /* a channel in regular use keeps its directory */
-#define PAUSE_MAX (60 * TF_SECOND)              /* between retries after a refusal; each sends at most one message */
-#define HANDOVER_MAX (5 * TF_SECOND)            /* for the other process of a fork to finish a write, and unlock */
+#define RESERVES_MAX 8u              /* lanes that start with a reserve: 4 MiB to write, at the default size */
+#define TURN TF_SECOND               /* after this, a lane sends no more if others wait for a turn */
+#define TOTAL_SIZES 64u              /* all lanes together may use so many times the limit of one */
+#define EMPTY_MAX (600 * TF_SECOND)  /* a channel in regular use keeps its directory */
+#define PAUSE_MAX (60 * TF_SECOND)   /* between retries after a refusal; each sends at most one message */
+#define HANDOVER_MAX (5 * TF_SECOND) /* for the other process of a fork to finish a write, and unlock */
 #define HANDOVER_POLL_NS 5000000
 #define RELOCK_PAUSE TF_SECOND /* between later attempts */
 #define RUN_SPAN (20 * TF_MS)  /* starting a turn can take a sync, and the connection needs its time too */
@@ -50,6 +51,7 @@ typedef struct lane {
     int64_t since_ms;   /* none of the sends in flight is older */
     bool is_refused;    /* it is HELD, or will be at the end of its turn */
     bool has_published; /* in this process */
+    bool has_reserve;   /* see tf_spool_keep_reserve */
     bool is_in_doubt;   /* those that were refused may be stored */
     char name[TF_CHANNEL_NAME_MAX + 1];
 } lane;
@@ -179,8 +181,19 @@ static bool is_awake(const lane *l)
     return tf_list_has(&l->in_awake);
 }
 
+/* The lane is awake. */
+static void free_reserve(tf_spools *spools, lane *l)
+{
+    l->has_reserve = false;
+    tf_spool_free_reserve(tf_spooler_in(&l->spooler));
+    recount(spools, l);
+}
+
 static void suspend(tf_spools *spools, lane *l, bool is_stale)
 {
+    if (l->has_reserve && !is_stale) {
+        free_reserve(spools, l);
+    }
     spools->awake_count -= is_awake(l);
     tf_list_remove(&l->in_awake);
     tf_spooler_suspend(&l->spooler, is_stale);
@@ -248,6 +261,7 @@ static tf_err open_lane(tf_spools *spools, tf_slice name, lane **out, char why[T
     }
     err = tf_chain_add(&spools->by_name, hash_of(spools, name), &l->same_hash);
     TF_ASSERT(err == TF_OK); /* reserved */
+    l->has_reserve = spools->by_name.count <= RESERVES_MAX;
     l->traffic = tf_spooler_load_traffic(&l->spooler);
     *out = l;
     return TF_OK;
@@ -445,12 +459,20 @@ void tf_spools_opened(const tf_spools *spools, tf_remote *channel)
     }
 }
 
+static bool is_flowing(const tf_spools *spools, const lane *l)
+{
+    return tf_peer_window(spools->peer) > 0 && l->pause == 0;
+}
+
 static tf_err write_message(tf_spools *spools, lane *l, const tf_spool_message *message, char why[TF_WHY_MAX])
 {
     tf_spool *spool = tf_spooler_in(&l->spooler);
-    const bool is_flowing = tf_spooler_set_window(&l->spooler, spools->peer) && l->pause == 0;
+    if (l->has_reserve) {
+        tf_spool_keep_reserve(spool);
+    }
+    (void)tf_spooler_set_window(&l->spooler, spools->peer);
     const bool gets_turn = l->state == SENDING || spools->turns < TURNS_MAX;
-    tf_err err = tf_spooler_put(&l->spooler, message, is_flowing && gets_turn);
+    tf_err err = tf_spooler_put(&l->spooler, message, is_flowing(spools, l) && gets_turn);
     err = err != TF_OK ? err : tf_spool_sync(spool);
     if (err != TF_OK) {
         tf_spool_drop_unsynced(spool);
@@ -462,8 +484,7 @@ static tf_err write_message(tf_spools *spools, lane *l, const tf_spool_message *
     if (err == TF_ERR_IO) { /* that log takes no more */
         mark_stale(spools, l);
     }
-    const bool expects_acks = is_flowing && (l->state == SENDING || l->state == QUEUED);
-    return err == TF_ERR_FULL && expects_acks ? TF_ERR_AGAIN : err; /* they free its segments */
+    return err;
 }
 
 static bool is_left_over(const tf_list_node *node)
@@ -488,11 +509,33 @@ static void promote(tf_spools *spools, lane *l)
     l->has_published = true;
 }
 
-/* False: no other channel could give up its directory. */
-static bool make_room_for(tf_spools *spools, tf_slice name)
+static bool free_another_reserve(tf_spools *spools, const lane *needy)
 {
+    for (tf_list_node *node = spools->awake.head.next; node != &spools->awake.head; node = node->next) {
+        TF_ASSERT(node != NULL);
+        lane *l = TF_CONTAINER(node, lane, in_awake);
+        if (l != needy && l->has_reserve) {
+            free_reserve(spools, l);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* For a channel that has found the disk full. TF_OK: try again. TF_ERR_AGAIN: acks will soon free its few segments. */
+static tf_err make_room_for(tf_spools *spools, tf_slice name)
+{
+    const lane *l = find(spools, name);
+    const bool is_small = l == NULL || tf_spool_is_small(tf_spooler_in(&l->spooler));
+    if (is_small && free_another_reserve(spools, l)) {
+        return TF_OK;
+    }
+    const bool expects_acks = l != NULL && is_flowing(spools, l) && (l->state == SENDING || l->state == QUEUED);
+    if (is_small && expects_acks) {
+        return TF_ERR_AGAIN;
+    }
     lane *oldest = first_in(spools, EMPTY);
-    return oldest != NULL && oldest != find(spools, name) && remove_if_empty(spools, oldest);
+    return oldest != NULL && oldest != l && remove_if_empty(spools, oldest) ? TF_OK : TF_ERR_FULL;
 }
 
 static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_message *message, char why[TF_WHY_MAX])
@@ -531,7 +574,7 @@ tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send
     }
     tf_err err = ensure_locked(spools, why);
     err = err != TF_OK ? err : put(spools, channel, &message, why);
-    while (err == TF_ERR_FULL && make_room_for(spools, tf_remote_name(channel))) {
+    while (err == TF_ERR_FULL && (err = make_room_for(spools, tf_remote_name(channel))) == TF_OK) {
         err = put(spools, channel, &message, why);
     }
     spools->wants_room |= err == TF_ERR_AGAIN;

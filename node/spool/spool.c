@@ -328,6 +328,21 @@ void tf_spool_add_relay(tf_spool *spool, const tf_node_id *relay)
     tf_spool_state_add_relay(&spool->state, relay);
 }
 
+void tf_spool_keep_reserve(tf_spool *spool)
+{
+    tf_commit_log_prepare_early(spool->log);
+}
+
+void tf_spool_free_reserve(tf_spool *spool)
+{
+    tf_commit_log_shrink(spool->log, true);
+}
+
+bool tf_spool_is_small(const tf_spool *spool)
+{
+    return log_bytes(spool) < 2 * spool->segment_size;
+}
+
 void tf_spool_shrink(tf_spool *spool)
 {
     TF_ASSERT(spool->batch_count == 0);
@@ -335,7 +350,7 @@ void tf_spool_shrink(tf_spool *spool)
     spool->batch = NULL;
     spool->batch_cap = 0;
     if (spool->waiting == 0 && log_bytes(spool) > spool->shrunk_bytes && note_answered(spool, true) == TF_OK) {
-        tf_commit_log_shrink(spool->log, true);
+        tf_spool_free_reserve(spool);
         spool->shrunk_bytes = log_bytes(spool);
     }
 }
@@ -428,7 +443,8 @@ tf_err tf_spool_sync(tf_spool *spool)
     }
     tf_commit_group group = {.records = tf_slice_of(spool->batch, spool->batch_len), .count = spool->batch_count};
     tf_err err = tf_commit_log_append(spool->log, &group);
-    bool frees = spool->done_bytes >= spool->segment_size || spool->waiting == 0;
+    uint64_t worth_a_sync = err == TF_ERR_FULL ? 1 : spool->segment_size; /* bytes of answered messages */
+    bool frees = spool->done_bytes >= worth_a_sync || spool->waiting == 0;
     if ((err == TF_ERR_AGAIN || err == TF_ERR_FULL) && frees && note_answered(spool, true) == TF_OK) {
         err = tf_commit_log_append(spool->log, &group);
     }

@@ -50,6 +50,12 @@ TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config
 void tf_spool_close(tf_spool *spool);
 /* Records another key of the owner's relay, without a sync. After a failure, the next call tries again. */
 void tf_spool_add_relay(tf_spool *spool, const tf_node_id *relay);
+/* The reserve is two spare segments, which take about 1,000 small messages after another program has filled the disk. A
+ * spool makes it once it has grown, or after this call at its next sync, as far as the disk has room. */
+void tf_spool_keep_reserve(tf_spool *spool);
+void tf_spool_free_reserve(tf_spool *spool);
+/* True if all its segments together are smaller than a reserve. */
+bool tf_spool_is_small(const tf_spool *spool);
 /* Frees the write buffer and, if nothing waits, the spare segments. Nothing may be unsynced. */
 void tf_spool_shrink(tf_spool *spool);
 /* For a spool that was opened again: copies the cookies of its messages, and which of them were taken. */

@@ -126,17 +126,23 @@ def is_not_held_up_by_a_refused_neighbor(world, names):
 
 def goes_on_when_another_program_fills_the_disk(world, names):
     relay = world.relay()
-    with machine.small_disk(world, "256k"):
+    with machine.small_disk(world, "4m"):
         sensors = Sensors(world, names, relay.uri, "disk")
         running = sensors.start_all(1, 1)
         sensors.await_stored(relay, 1)
         machine.fill_disk(world)
+        relay.kill()
+        for name, sensor in zip(names, running):
+            feed(sensor, lines(2, 900))  # one by one, they take most of the reserve
+            sensors.await_spooled(name, 900)
+        relay = world.relay(listen=relay.address)
+        sensors.await_stored(relay, 900)
         for sensor in running:
-            feed(sensor, lines(2, 80))  # one by one, they fill the first segment three times
+            feed(sensor, lines(901, 1300))  # these need the room of acked ones
         finish(running)
         subprocess.run(["mount", "-o", "remount,ro", world.path("disk")], check=True)
         assert all("Read-only" in err for err in finish(sensors.start_all(1, 0), lib.NEGATIVE))
-    sensors.check(relay, 80)
+    sensors.check(relay, 1300)
 
 
 def crosses_a_slow_link_with_resets(world, names):

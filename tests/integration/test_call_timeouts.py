@@ -171,6 +171,24 @@ def test_expired_calls_do_not_cross_a_slow_link(world):
 
 
 @lib.timed
+@lib.long
+def test_call_is_on_time_after_a_congested_start_of_its_server(world):
+    relay = world.relay()
+    uplink = world.forwarder(relay)
+    set_both(uplink, "delay 1500 up")
+    with connect(world, relay.uri_via(uplink), key="sub") as server, connect(world, relay.uri) as caller:
+        server.serve("door", lambda method, _body: method)
+        for delay in 1500, 20:
+            set_both(uplink, f"delay {delay} up")
+            for _ in range(3):  # these round trips outlast the exchanges that measure the clock
+                server.channels()
+        try:
+            assert caller.call("door", "unlock", timeout=1) == b"unlock"
+        except twofold.Timeout as error:
+            lib.check_time(False, f"a call on a healthy link failed: {error}")
+
+
+@lib.timed
 def test_slow_handshake_is_not_reported_as_unreachable(world):
     relay = world.relay()
     far = world.forwarder(relay)

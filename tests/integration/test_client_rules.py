@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import blocking
 import lab
 import lib
 import python_package
@@ -63,6 +64,12 @@ def python_command(**changes):
     return preload + shlex.join([*map("=".join, env.items()), sys.executable, str(PROGRAMS / "publish_lines.py")])
 
 
+def install_old_python(world, binary):
+    python = python_command(TWOFOLD_LIBRARY=str(binary.parents[1] / "libtwofold.so"),
+                            PYTHONPATH=str(binary.parents[2] / "deploy/python"))
+    return install(world, "old", python + " blocking")
+
+
 def install_all(world):
     is_sanitized = "TF_SANITIZE:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text()
     python = python_command()
@@ -99,12 +106,26 @@ def test_spool_of_every_release_is_drained(world):
 
 def test_spool_passes_to_and_from_the_last_release(world):
     binary = Path(releases.binary(world, releases.LAST))
-    python = python_command(TWOFOLD_LIBRARY=str(binary.parents[1] / "libtwofold.so"),
-                            PYTHONPATH=str(binary.parents[2] / "deploy/python"))
-    old_shell, old_python = install(world, "old_shell", f"{binary} pub"), install(world, "old", python + " blocking")
+    old_shell, old_python = install(world, "old_shell", f"{binary} pub"), install_old_python(world, binary)
     names = install_all(world)
     spool_cases.hand_over(world, [("shell", old_shell), ("c", old_python), (old_shell, "c"),
                                   *((old_python, name) for name in names)])
+
+
+def test_release_0_4_drains_more_channels_than_its_library_opens(world):
+    old_shell = install(world, "old_shell", f"{releases.binary(world, releases.RELEASE_0_4)} pub")
+    old_python = install_old_python(world, Path(releases.binary(world, releases.RELEASE_0_4)))
+    sensors, start_relay = spool_cases.offline(world, [])
+    client = blocking.connect(world, sensors.uri, "spool", sensors.spool("many"))
+    for number in range(70):
+        client.do("publish", f"meter/{number}", number)
+    client.kill()
+    relay = start_relay()
+    for number in range(7):  # the library needs a free place even to remove an empty directory
+        command = ["./" + old_shell, sensors.remote, f"meter/{number}", "--spool", f"many.out/meter+{number}.spool"]
+        subprocess.run(command, stdin=subprocess.DEVNULL, env=world.env, cwd=world.folder, check=True)
+    spool_cases.finish([sensors.start("many", b"", program=old_python)])
+    assert sorted(map(int, blocking.stored(world, relay, "meter/*"))) == list(range(70))
 
 
 @lib.long
@@ -128,5 +149,6 @@ def test_c_client_has_no_data_race(world):
 
 test_c_client_has_no_data_race.hang = 3600
 test_spool_passes_to_and_from_the_last_release.hang = releases.BUILD_SECONDS + lib.HANG
+test_release_0_4_drains_more_channels_than_its_library_opens.hang = releases.BUILD_SECONDS + lib.HANG
 lib.main({**globals(), **{"test_" + name: case(*row) for name, row in CASES.items()},
           **{"test_spool_" + check.__name__: spool_case(check) for check in spool_cases.EVENTS + spool_cases.LAYOUTS}})

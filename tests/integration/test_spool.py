@@ -237,7 +237,7 @@ def test_a_full_disk_is_said_once_and_loses_nothing(world):
 def test_message_that_does_not_fit_the_disk_is_not_reported_as_kept(world):
     relay = world.relay()
     relay.kill()
-    unmount = mount_small_disk(world.path("spool"), "600k")
+    unmount = mount_small_disk(world.path("spool"), "1200k")
     try:
         world.pub(relay.uri, "c", "small", "--spool", world.path("spool"), "--connect-timeout", "50ms").wait()
         pub = world.pub(relay.uri, "c", "--spool", world.path("spool"), "--count", "1", "--size", "1000000")

@@ -131,6 +131,43 @@ def test_empty_channels_give_way_on_a_small_disk(world):
     assert stored(world, relay, "c/*") == ["x"] * 12
 
 
+def test_reserves_give_way_to_more_channels_on_a_small_disk(world):
+    relay = stopped_relay(world)
+    with machine.small_disk(world, "1200k"):
+        client = connect(world, world.env["TWOFOLD_URI"], "spool", "disk/out")
+        for number in range(30):
+            client.do("publish", f"c/{number}", "x", "priority", "low", timeout=0)
+        relay = start_relay(world, relay)
+        client.finish()
+    assert stored(world, relay, "c/*") == ["x"] * 30
+
+
+def test_channel_without_a_reserve_waits_for_acks_on_a_full_disk(world):
+    relay = start_relay(world)
+    with machine.small_disk(world, "128k"):
+        client = connect(world, relay.uri, "spool", "disk/out")
+        client.do("publish", "c", "x")
+        client.do("flush")
+        machine.fill_disk(world)
+        for _ in range(79):  # they fill the first segment three times
+            client.do("publish", "c", "x")
+        client.finish()
+    assert stored(world, relay, "c") == ["x"] * 80
+
+
+def test_next_run_uses_the_reserve_and_then_reports_the_full_disk(world):
+    relay = stopped_relay(world)
+    with machine.small_disk(world, "1m"):
+        client = connect(world, relay.uri, "spool", "disk/out")
+        client.do("publish", "c", "x")
+        client.kill()
+        machine.fill_disk(world)
+        client = connect(world, relay.uri, "spool", "disk/out")
+        errors = [client.do("publish", "c", "@100000", timeout=0, error=None)["error"] for _ in range(5)]
+        client.kill()
+    assert errors == [""] * 4 + ["store_full"]
+
+
 def test_own_channel_of_a_job_goes_before_those_of_earlier_runs(world):
     relay = stopped_relay(world)
     client = connect(world, relay.uri, "spool", "out")
@@ -148,14 +185,34 @@ def test_python_child_waits_for_the_spool_of_its_exiting_parent(world):
     relay = stopped_relay(world)
     program = python(world, """relay = twofold.connect(spool="out")
 relay.publish("c", "a")
+import atexit
+exiting, announce = os.pipe()
 if os.fork():
+    atexit.register(os.write, announce, b"x")
     raise SystemExit
+os.read(exiting, 1)
 print(relay.publish("c", "b").seq)
 relay.flush()""")
     program.out.wait_lines(1)
     relay = start_relay(world, relay)
     program.ends(lib.OK)
     assert stored(world, relay, "c") == ["a", "b"]
+
+
+def test_python_worker_does_not_wait_for_the_spool_of_a_running_parent(world):
+    start_relay(world)
+    program = python(world, """import time
+relay = twofold.connect(spool="out")
+if os.fork():
+    raise SystemExit(os.wait()[1])
+pauses, sleep = [], time.sleep
+time.sleep = lambda seconds: (pauses.append(seconds), sleep(seconds))
+try:
+    relay.publish("c", "a")
+except twofold.Invalid as error:
+    print(sum(pauses), error)""")
+    waited, error = program.ends(lib.OK)[0].split(maxsplit=1)
+    assert float(waited) < 1 and b"in use" in error
 
 
 def test_draining_the_wrong_channel_names_the_right_one_and_changes_nothing(world):
@@ -211,11 +268,20 @@ def test_exit_warns_of_unsent_messages_and_a_run_that_only_drains_keeps_dialling
     relay = stopped_relay(world)
     job = python(world, "relay = twofold.connect(spool='out')\nrelay.publish('c', 'a')")
     assert "stay in the spool for the next run: 1" in job.ends(lib.OK)[1]
-    job = python(world, "twofold.connect(spool='out').close(timeout=None)")
+    job = python(world, "twofold.connect(spool='out').close(timeout=3600)")
     job.err.wait_for("waiting for the relay")
     relay = start_relay(world, relay)
     job.ends(lib.OK)
     assert stored(world, relay, "c") == ["a"]
+
+
+def test_close_without_a_timeout_ends_in_an_outage_and_sends_otherwise(world):
+    relay = stopped_relay(world)
+    job = "relay = twofold.connect(spool='out')\nrelay.publish('c', 'a')\nrelay.close(timeout=None)"
+    python(world, "twofold._engine.CLOSE_TIMEOUT = twofold._engine.SLOWEST_DIAL = 0.1\n" + job).ends(lib.OK)
+    relay = start_relay(world, relay)
+    python(world, job).ends(lib.OK)
+    assert stored(world, relay, "c") == ["a", "a"]
 
 
 def test_python_workers_hold_no_lock_and_a_child_finds_a_relative_spool(world):

@@ -13,8 +13,8 @@ from typing import Any, TypeAlias, TypeVar
 from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
 from ._calls import Call
-from ._client import CLOSE_TIMEOUT, Client, Routes, close_timeout
-from ._engine import Engine, Request, log
+from ._client import Client, Routes, close_timeout
+from ._engine import CLOSE_TIMEOUT, Engine, Request, log
 from ._handles import Handle
 from ._objects import Job, Service
 from ._references import BaseReference, Object

@@ -10,7 +10,7 @@ from typing import Any
 from . import _arguments as arguments, _library as tf
 from ._calls import Call, Caller
 from ._channels import Listing, Queries, Trim
-from ._engine import HURRIED_CLOSE, Engine, Request, Wait, Waits, log
+from ._engine import CLOSE_TIMEOUT, HURRIED_CLOSE, Engine, Request, Wait, Waits, log
 from ._handles import Handle, Imports, Slot, references, take_all
 from ._objects import Host, Job, Service
 from ._publisher import Publish, Publisher
@@ -18,7 +18,7 @@ from ._references import Object
 from ._subscriber import Feed, Subscriber
 from ._values import Invalid, Route
 
-CLOSE_TIMEOUT = 5.0
+PARENT_GRACE = 0.5  # seconds for the parent of a daemon to begin its exit
 REOPEN_PAUSE = 0.1  # each attempt makes a node
 PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size", "spool_move")
 
@@ -72,7 +72,7 @@ class Client:
         if peer.get(b"spool") and not os.path.isabs(peer[b"spool"]):  # the child of a fork may have changed directory
             peer[b"spool"] = os.path.join(os.getcwdb(), peer[b"spool"])
         self._reference = reference
-        self._reopen_by = math.inf
+        self._reopening_since = math.inf
         self._new_engine: Callable[[], Engine] = lambda: Engine(target, node, peer, deliver, waits_for_local)
         self._open()
         self._new_key = "" if identity is None or "create_key" in options else self._engine.new_key
@@ -90,14 +90,15 @@ class Client:
 
     def _reopen(self) -> None:
         """A parent that is exiting keeps the spool until its close ends. Only the first use waits for that."""
-        self._reopen_by = min(self._reopen_by, time.monotonic() + CLOSE_TIMEOUT + HURRIED_CLOSE)
+        self._reopening_since = min(self._reopening_since, time.monotonic())
         while True:
             try:
                 self._open()
-                self._reopen_by = math.inf
+                self._reopening_since = math.inf
                 return
-            except Invalid as error:
-                if "in use by another" not in str(error) or time.monotonic() >= self._reopen_by:
+            except Invalid:  # the parent had the same arguments, so the spool is the likely cause
+                patience = CLOSE_TIMEOUT + HURRIED_CLOSE if self._engine.is_closing_in_parent() else PARENT_GRACE
+                if not self.has_spool or time.monotonic() >= self._reopening_since + patience:
                     raise
             time.sleep(REOPEN_PAUSE)
 

@@ -8,6 +8,7 @@ import heapq
 import itertools
 import logging
 import math
+import mmap
 import os
 import select
 import threading
@@ -25,7 +26,8 @@ T = TypeVar("T")
 log = logging.getLogger("twofold")
 EVENTS_PER_TURN = 512
 NOTICE_AFTER = 2.0  # seconds of waiting for the relay before a warning
-FIRST_DIAL_NOTICE_AFTER = 10.0  # while no dial has failed: a handshake takes three round trips, of up to 3 s each
+SLOWEST_DIAL = 10.0  # seconds: a handshake takes three round trips, of up to 3 s each
+CLOSE_TIMEOUT = 5.0
 HURRIED_CLOSE = 1.0  # seconds for a close at exit or after Ctrl-C
 
 
@@ -114,7 +116,8 @@ class Engine:
         self._deadlines: list[tuple[float, int]] = []
         self._types: dict[int, str] = {}
         self._close_by = math.inf
-        self._awaits_route = False  # closing waits for one while messages are spooled
+        self._route_by = 0.0  # until then, closing waits for a route while messages are spooled
+        self._closing_flag = mmap.mmap(-1, 1)  # shared with the children of a fork
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
         self._next_look = 0.0
         self._asleep = False
@@ -142,8 +145,12 @@ class Engine:
         self.post(lambda: self._withdraw(request, Closed("closed", "the request was cancelled")))
 
     def close(self, deadline: float, is_dropped: bool = False) -> None:
-        """A dropped connection does not wait for a route, since the program may soon open its spool again."""
-        self.post(lambda: self._begin_close(deadline, awaits_route=not is_dropped))
+        if not self.inherited:
+            self._closing_flag[0] = 1
+        self.post(lambda: self._begin_close(deadline, is_dropped))
+
+    def is_closing_in_parent(self) -> bool:
+        return self._closing_flag[0] == 1
 
     def _refuse_commands(self) -> None:
         while True:
@@ -204,6 +211,8 @@ class Engine:
                 part.step()
             now, finished = time.monotonic(), len(self._finished)
             due = min(self._expire(now), self._report_wait(now), self._close_by)
+            if now < self._route_by:
+                due = min(due, self._route_by)
             if len(self._finished) > finished:  # requests that timed out have made room
                 more = True
             self._drain_when_idle()
@@ -220,7 +229,7 @@ class Engine:
             self._asleep = False
 
     def _may_end(self, now: float) -> bool:
-        awaits_route = self._awaits_route and tf.peer_number(self.peer, b"spooled") > 0
+        awaits_route = now < self._route_by and tf.peer_number(self.peer, b"spooled") > 0
         can_send = self.connected or awaits_route or now < self.connecting_until
         if now >= self._close_by or not can_send:
             return True
@@ -311,8 +320,8 @@ class Engine:
         if cause == "no_answer":  # normal with a backlog
             cause = ""
         patience = NOTICE_AFTER
-        if not tf.peer_number(self.peer, b"sessions") and self.describe_wait().split(";")[0].endswith(": no answer"):
-            cause, patience = "dialling", FIRST_DIAL_NOTICE_AFTER
+        if tf.peer_number(self.peer, b"first_dial"):
+            cause, patience = "dialling", SLOWEST_DIAL
         if cause != self._notice[0]:
             self._notice = (cause, now + patience if cause else math.inf)
         if now >= self._notice[1]:
@@ -330,8 +339,15 @@ class Engine:
         while self._dispatch():  # the events that follow tell which messages may be stored
             pass
 
-    def _begin_close(self, deadline: float, awaits_route: bool) -> None:
-        self._awaits_route |= awaits_route
+    def _route_deadline(self, deadline: float) -> float:
+        """A close without a timeout must still end during an outage."""
+        if deadline != math.inf:
+            return deadline
+        return time.monotonic() + (SLOWEST_DIAL if tf.peer_number(self.peer, b"first_dial") else CLOSE_TIMEOUT)
+
+    def _begin_close(self, deadline: float, is_dropped: bool) -> None:
+        if not is_dropped:  # otherwise the program may soon open its spool again
+            self._route_by = self._route_deadline(deadline)
         self._close_by = min(self._close_by, deadline)
         if not self.error:
             self.error = Closed("closed", "the connection is closed")

@@ -127,6 +127,8 @@ bool tf_commit_log_wants_prepare(tf_commit_log *log);
  * too many. Call it while wants_prepare. TF_OK; TF_ERR_AGAIN: the bound is met, something must be released first;
  * TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM: nothing was made; try again later. */
 TF_MUST_CHECK tf_err tf_commit_log_prepare(tf_commit_log *log);
+/* Lets a log with first_size prepare segments before it has grown, until it is shrunk with reserve_too. */
+void tf_commit_log_prepare_early(tf_commit_log *log);
 /* Removes the free segments, and with reserve_too also the prepared ones; growth then starts again at first_size. In the
  * thread of prepare. */
 void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too);

@@ -382,10 +382,16 @@ void tf_commit_log_set_bulk(tf_commit_log *log, bool is_bulk)
     log->is_bulk = is_bulk;
 }
 
+void tf_commit_log_prepare_early(tf_commit_log *log)
+{
+    log->prepares_early = true;
+}
+
 static bool lacks_ready(tf_commit_log *log)
 {
     const bool is_small = log->config.first_size != 0 && log->grown <= log->config.segment_size;
-    return !is_small && count(log, READY) < TF_LOG_RESERVE + log->config.ahead;
+    const bool prepares = !is_small || log->prepares_early;
+    return prepares && count(log, READY) < TF_LOG_RESERVE + log->config.ahead;
 }
 
 static bool has_excess(tf_commit_log *log)
@@ -416,7 +422,10 @@ void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too)
     tf_log_segment segment;
     tf_err err = TF_OK;
     (void)pthread_mutex_lock(&log->making);
-    log->grown = reserve_too ? 0 : log->grown;
+    if (reserve_too) {
+        log->grown = 0;
+        log->prepares_early = false;
+    }
     while (err == TF_OK) {
         err = reserve_too && take(log, READY, 0, &segment) ? remove_segment(log, segment) : remove_one(log);
     }

@@ -20,7 +20,7 @@ typedef struct tf_log_segment {
     tf_file *file; /* open while the writer has the segment */
     size_t torn;   /* unless 0: it has groups to erase (L19), and this is its position among such segments */
     bool is_ready;
-    bool bad; /* it is not to be written again, but removed when it is free */
+    bool bad;     /* it is not to be written again, but removed when it is free */
     bool is_held; /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
 } tf_log_segment;
 
@@ -40,7 +40,7 @@ struct tf_commit_log {
     /* The writer's. */
     tf_log_reader *reader; /* NULL: the recovery is over */
     tf_log_report report;
-    size_t torn_count; /* segments */
+    size_t torn_count;       /* segments */
     tf_log_segment current;  /* number 0: none yet */
     uint64_t offset;         /* of the next group in current */
     tf_commit_group pending; /* the group whose outcome is unknown; count 0: none */
@@ -60,6 +60,7 @@ struct tf_commit_log {
     pthread_mutex_t making; /* held while one makes, recycles or removes a file; taken before lock */
     uint64_t next_number;
     uint64_t grown;       /* with first_size: bytes of the segments that the writer has made */
+    bool prepares_early;  /* see tf_commit_log_prepare_early */
     pthread_mutex_t lock; /* over what follows; never held over a call on the disk */
     tf_log_segment *segments;
     size_t count;

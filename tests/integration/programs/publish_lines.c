@@ -20,7 +20,7 @@ int main(int argc, char **argv)
     tf_err err = tf_relay_connect(&relay, NULL, argc > 2 ? spool : NULL, 0);
     for (char line[256]; err == TF_OK && !is_interrupted && fgets(line, sizeof(line), stdin) != NULL;) {
         (void)tf_peer_text(tf_relay_peer(relay), "waiting");
-        err = tf_relay_publish(relay, argv[1], line, strcspn(line, "\n"), NULL, argc > 2 ? TF_FOREVER : 0);
+        err = tf_relay_publish(relay, argv[1], line, strcspn(line, "\n"), NULL, 0);
     }
     const tf_err closed = tf_relay_close(relay, err == TF_OK && !is_interrupted ? TF_FOREVER : 0);
     if (is_interrupted) {
