@@ -8,6 +8,8 @@
 #include "paths/egress.h"
 
 #define REOPEN_METERED (900 * TF_SECOND)
+#define PROMPT_REOPENS 5u /* until the backoff has reached TF_REOPEN_MAX */
+#define REOPEN_KEEPALIVES (TF_REOPEN_MAX / TF_KEEPALIVE)
 #define COMMIT_TIME (100 * TF_MS) /* a disk creates a channel and stores a message */
 
 struct tf_udp_route {
@@ -234,13 +236,12 @@ static tf_time next_wait(const tf_udp_route *r)
     return round_trips(r) + wait - tf_rand_u64(r->peer->node->rand) % (wait / 2 + 1);
 }
 
-/* Every so often, and ever more seldom, what is new is a whole generation. */
+/* The peer may have lost its keys. One handshake in each outage rules that out, after every path has been tried. */
 static bool is_generations_turn(const tf_udp_route *r)
 {
-    uint32_t n = r->reopens;
     bool blocked = tf_diallers_share(r->peer->diallers) && tf_link_srtt(r->leg->link, TF_ROUTE_DATAGRAM) == 0;
     bool costly = r->peer->uri.metered[0] != '\0'; /* the metered uplink would carry while the stream is replaced */
-    return !blocked && !costly && n > path_count(r) && (n & (n - 1)) == 0 && r->leg->stream != NULL;
+    return !blocked && !costly && r->reopens == path_count(r) + 1 && r->leg->stream != NULL;
 }
 
 static void reopen(tf_udp_route *r)
@@ -262,10 +263,23 @@ static void reopen(tf_udp_route *r)
     }
 }
 
+/* Each new socket probes both routes. Beside a working stream, that must not undo the savings of a long keepalive. */
+static bool is_too_soon(const tf_udp_route *r)
+{
+    const tf_time keepalive = tf_time_max(r->peer->uri.keepalive, r->peer->node->limits.keepalive);
+    const bool is_blocked = r->reopens > path_count(r) + PROMPT_REOPENS && tf_link_live_routes(r->leg->link) != 0;
+    return is_blocked && keepalive > TF_KEEPALIVE && tf_edge_now() - r->reopened_at < REOPEN_KEEPALIVES * keepalive;
+}
+
 static void on_reopen(void *ctx)
 {
     tf_udp_route *r = ctx;
-    if (is_ours(r) && !is_live(r)) {
+    if (!is_ours(r) || is_live(r)) {
+        return;
+    }
+    if (is_too_soon(r)) {
+        tf_timer_set(&r->reopen, tf_edge_now() + TF_REOPEN_MAX);
+    } else {
         reopen(r);
     }
 }
