@@ -1,9 +1,12 @@
 /* The generations of datagram keys as the link sees them: which one packets go out under, which are challenged, and when
  * the keys of an old one can be erased. RTT and congestion state belong to the slot, not to them. */
+#include "paths/link_keys.h"
+
 #include "paths/link_private.h"
 
 #define NARROW_CHALLENGE (400 * TF_MS) /* a padded challenge takes longer at 24 kbit/s or less */
 #define CHALLENGE_SPACINGS 3u          /* both ends send challenges, and each is answered */
+#define HANDSHAKE_TOKEN 0u             /* in a RESPONSE; earlier releases ignore a token that they do not await (W8) */
 
 size_t tf_link_datagram_find(const tf_link *link, uint64_t number)
 {
@@ -121,8 +124,26 @@ void tf_link_datagram_opened(tf_link *link, tf_time now, size_t index)
     consider_retiring(link, now);
 }
 
+void tf_link_request_handshake(tf_link *link, tf_time now)
+{
+    tf_link_enter(link, now);
+    if (link->response_count < TF_LINK_RESPONSES) {
+        link->responses[link->response_count++] = HANDSHAKE_TOKEN;
+    }
+}
+
+bool tf_link_take_handshake_request(tf_link *link)
+{
+    const bool requested = link->events.handshake_requested;
+    link->events.handshake_requested = false;
+    return requested;
+}
+
 void tf_link_datagram_response(tf_link *link, tf_time now, uint64_t token)
 {
+    if (token == HANDSHAKE_TOKEN) {
+        link->events.handshake_requested = true;
+    }
     for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
         const tf_link_generation *generation = &link->datagram.generations[i];
         if (generation->keys == TF_LINK_KEYS_UNCONFIRMED && generation->challenge == token) {

@@ -3,6 +3,8 @@
 #define LIMIT_GROWN_MAX (5 * TF_SECOND)   /* covers a round trip of 4 s, and keeps the gaps between SYNs short */
 #define CLOSED_FOR_LONG (540 * TF_SECOND) /* more than a restart or an upgrade takes */
 #define CLOSED_PAUSE_MAX (20 * TF_SECOND) /* with several uplinks and relays, still less than idle traffic */
+#define FULL_DIAL_EVERY 8u                /* finds a new address or a slower path for blocked TCP within minutes */
+#define CUT_OFF_COST 16u                  /* a firewall's certificate takes the bytes of this many unanswered dials */
 #define UDP_PAUSE_FIRST (5 * TF_SECOND)
 #define UDP_TRIPS 4u        /* from a cookie to confirmed keys, and one to spare */
 #define SEGMENT_SMALL 1200u /* fits the smallest MTU of IPv6 */
@@ -35,7 +37,8 @@ tf_time tf_dial_limit(const tf_dial *dial, const tf_dial_view *view)
     if (!datagram_is_up(view->link)) {
         return tf_time_max(TF_DIAL_LIMIT, trips);
     }
-    return doubled(TF_DIAL_LIMIT_REDUNDANT, dial->timeouts, LIMIT_GROWN_MAX) + trips;
+    const unsigned doublings = tf_dial_is_light(dial) ? 0 : dial->timeouts;
+    return doubled(TF_DIAL_LIMIT_REDUNDANT, doublings, LIMIT_GROWN_MAX) + trips;
 }
 
 tf_time tf_dial_hello(tf_dial *dial, const tf_dial_view *view, tf_time rtt, bool has_list)
@@ -101,6 +104,7 @@ bool tf_dial_renew(tf_dial *dial, tf_time now)
 {
     const bool ends_pause = dial->is_sparing && !dial->renewing;
     dial->renewing = true;
+    dial->spared = 0; /* a full dial comes next */
     return (dial->at == TF_NEVER || dial->displaced || ends_pause) && tf_dial_soon(dial, now);
 }
 
@@ -145,7 +149,7 @@ void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view)
 }
 
 /* A handshake over UDP has already shown that this is more than a short fault. */
-bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view)
+bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view, bool connected)
 {
     if (!datagram_is_up(view->link) || stream_is_live(view->link)) {
         return false;
@@ -156,17 +160,26 @@ bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view)
     const tf_time age = view->now - dial->blocked_at;
     dial->is_sparing = dial->by_udp || age >= CLOSED_FOR_LONG;
     if (dial->is_sparing && dial->max_wait == 0) {
-        const tf_time cap = tf_time_max(CLOSED_PAUSE_MAX, 2 * view->keepalive); /* costs about as much as a stream */
-        const tf_time pause = tf_backoff_handshake(CLOSED_FOR_LONG, cap, tf_rand_u64(view->rand));
+        dial->spared++;
+        dial->cut_off = connected ? dial->cut_off + 1 : 0;
+        const tf_time usual = tf_time_max(CLOSED_PAUSE_MAX, 2 * view->keepalive); /* costs less than an idle stream */
+        const tf_time cap = doubled(usual, dial->cut_off, CUT_OFF_COST * usual);
+        const tf_time pause = tf_backoff_handshake(TF_NEVER, cap, tf_rand_u64(view->rand));
         dial->at = tf_time_max(dial->at, view->now + tf_time_min(pause, age));
     }
     return true;
+}
+
+bool tf_dial_is_light(const tf_dial *dial)
+{
+    return dial->spared % FULL_DIAL_EVERY != 0;
 }
 
 static void forget_block(tf_dial *dial)
 {
     dial->blocked_at = 0;
     dial->is_sparing = false;
+    dial->spared = dial->cut_off = 0;
 }
 
 void tf_dial_unanswered(tf_dial *dial)

@@ -21,6 +21,8 @@ typedef struct tf_dial {
     tf_time blocked_at; /* the first dial that failed beside the working datagram route; 0: none */
     unsigned timeouts;  /* dials that ran out of time since the last handshake */
     unsigned stuck;     /* streams that stopped answering right after their handshake */
+    unsigned spared;    /* dials that failed while is_sparing */
+    unsigned cut_off;   /* the latest of them in a row that had connected */
     bool counted;       /* the current stream is one of them */
     bool unwelcomed;    /* the last HELLO has had no WELCOME */
     bool by_udp;        /* the last handshake ran over UDP */
@@ -56,8 +58,10 @@ void tf_dial_refused(tf_dial *dial, const tf_dial_view *view, tf_time cap);
 /* Follows tf_dial_failed if the host has refused the TCP connection: the link works, and its bytes are paid for. */
 void tf_dial_port_closed(tf_dial *dial, const tf_dial_view *view);
 /* Follows tf_dial_failed if no TLS handshake succeeded. False: the datagram route does not work either, or the old
- * stream does, so TCP is not known to be blocked. */
-bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view);
+ * stream does, so TCP is not known to be blocked. connected: a host has answered the SYN, which makes dials costlier. */
+bool tf_dial_blocked(tf_dial *dial, const tf_dial_view *view, bool connected);
+/* True if the dial only tests whether TCP is still blocked. It is short, and needs no name lookup. */
+bool tf_dial_is_light(const tf_dial *dial);
 /* No SYN was answered, so the last stream has met an outage and not a small MTU. */
 void tf_dial_unanswered(tf_dial *dial);
 /* The dial was welcomed. */

@@ -30,7 +30,7 @@ typedef struct tf_listen {
 typedef struct tf_acceptor {
     tf_listen *listens;
     tf_udp_acceptor *udp; /* NULL: sessions start only over TCP */
-    tf_list handshakes; /* tf_pending, the oldest first */
+    tf_list handshakes;   /* tf_pending, the oldest first */
     size_t handshake_count;
     uint64_t shaking_turn;
     tf_time shaking_until; /* in that turn */
@@ -55,8 +55,8 @@ typedef struct tf_pending {
     tf_time accepted_at;
     uint64_t turn;     /* of the loop, at that time */
     tf_time opened_at; /* the end of the TLS handshake; 0: not yet */
-    bool is_local; /* see tf_node_admits */
-    bool lingers;  /* nothing is read any more */
+    bool is_local;     /* see tf_node_admits */
+    bool lingers;      /* nothing is read any more */
     /* a HELLO that waits for the holder of its exclusive place to answer a probe */
     bool waits;
     tf_hello hello;
@@ -825,6 +825,11 @@ tf_err tf_acceptor_allow_udp(tf_node *node)
 {
     node->acceptor->udp = tf_udp_acceptor_new(node, on_accepted_udp);
     return node->acceptor->udp != NULL ? TF_OK : TF_ERR_NOMEM;
+}
+
+bool tf_acceptor_allows_udp(const tf_node *node)
+{
+    return node->acceptor->udp != NULL;
 }
 
 bool tf_acceptor_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet)

@@ -13,6 +13,7 @@ TF_MUST_CHECK tf_err tf_acceptor_init(tf_node *node);
 void tf_acceptor_free(tf_node *node);
 /* Lets sessions start on the UDP sockets of its listeners. Call it at most once. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_acceptor_allow_udp(tf_node *node);
+bool tf_acceptor_allows_udp(const tf_node *node);
 /* False: the packet is not part of such a handshake. */
 bool tf_acceptor_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet);
 /* Reads the UDP sockets on which it listens. */

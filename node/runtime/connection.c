@@ -3,17 +3,20 @@
 #include <stdio.h>
 
 #include "node/rpc/bridge_report.h"
+#include "node/runtime/acceptor.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/roles.h"
 #include "node/runtime/sockets.h"
 #include "node/sys/target.h"
 #include "node/sys/zstd_codec.h"
-#include "node/runtime/roles.h"
+#include "paths/link_keys.h"
 #include "paths/link_quality.h"
 #include "proto/version.h"
 
-#define CONNECTIONS_GONE 256u /* fewer leave little behind */
+#define CONNECTIONS_GONE 256u               /* fewer leave little behind */
 #define JOIN_DIALLED (2 * TF_SECOND)        /* beyond the round trips, for a few lost challenges */
 #define JOIN_ACCEPTED (2 * TF_LINK_RTT_MAX) /* the round trip is unknown, and the WELCOME may have to be repeated */
+#define REQUEST_PAUSE (2 * TF_SECOND)       /* most diallers have finished the handshake by then */
 
 typedef struct tf_connections {
     tf_connection *first;
@@ -417,10 +420,11 @@ tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agr
 {
     tf_connection *c = leg->connection;
     c->agreed = *agreed;
-    c->by_udp = tf_stream_is_udp(*stream);
-    c->is_local = c->is_local && !c->relayed && !c->by_udp && tf_address_is_loopback(tf_stream_remote(*stream));
+    c->request_pause = 0;
+    const bool by_udp = tf_stream_is_udp(*stream);
+    c->is_local = c->is_local && !c->relayed && !by_udp && tf_address_is_loopback(tf_stream_remote(*stream));
     c->silent_since = TF_NEVER;
-    if (c->by_udp) {
+    if (by_udp) {
         c->lost_since = TF_NEVER;
         c->joins_until = tf_edge_now() + (agreed->dialler ? JOIN_DIALLED + 4 * tf_stream_rtt(*stream) : JOIN_ACCEPTED);
     }
@@ -429,11 +433,9 @@ tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agr
 
 void tf_connection_request_handshake(tf_connection *c)
 {
-    if (c->by_udp && !c->failed && !tf_connection_has_stream(c)) {
-        c->failed = true;
-        c->close_code = TF_CLOSE_NORMAL;
-        (void)snprintf(c->why, sizeof(c->why), "the relay asks for a new handshake");
-        tf_link_close(c->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(c->why));
+    if (tf_acceptor_allows_udp(c->node)) {
+        c->request_at = tf_edge_now() + (tf_connection_has_stream(c) ? REQUEST_PAUSE : 0);
+        c->request_pause = REQUEST_PAUSE;
         tf_connection_touch(c);
     }
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
@@ -441,6 +443,33 @@ void tf_connection_request_handshake(tf_connection *c)
             tf_leg_close_stream(leg);
         }
     }
+}
+
+static bool can_carry_request(const tf_leg *leg)
+{
+    return leg->via == NULL && tf_link_live_routes(leg->link) == TF_ROUTES_DATAGRAM;
+}
+
+static tf_time request_deadline(const tf_connection *c)
+{
+    for (const tf_leg *leg = c->legs; leg != NULL && c->request_pause != 0; leg = leg->next) {
+        if (can_carry_request(leg)) {
+            return c->request_at;
+        }
+    }
+    return TF_NEVER;
+}
+
+static void send_request(tf_connection *c, tf_time now)
+{
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        if (can_carry_request(leg)) {
+            tf_link_request_handshake(leg->link, now);
+        }
+    }
+    c->request_at = now + c->request_pause;
+    c->request_pause = tf_time_min(2 * c->request_pause, TF_COSTLY_PAUSE_MAX);
+    tf_connection_touch(c);
 }
 
 void tf_connection_contest(tf_connection *c)
@@ -641,6 +670,7 @@ static void set_timer(tf_connection *c)
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         deadline = tf_time_min(deadline, leg->keyring != NULL ? tf_keyring_deadline(leg->keyring) : TF_NEVER);
     }
+    deadline = tf_time_min(deadline, request_deadline(c));
     tf_timer_set(&c->timer, tf_time_min(deadline, timeout_at(c)));
 }
 
@@ -677,6 +707,9 @@ void tf_connection_flush(tf_connection *c)
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         tf_leg_check_tcp(leg, now);
         tf_leg_log_roles(leg);
+        if (tf_link_take_handshake_request(leg->link)) {
+            tf_dialler_handshake_requested(tf_dialler_of(leg));
+        }
         if (tf_link_take_quality_change(leg->link)) {
             log_quality(leg);
             tf_connection_notify(c, TF_CHANGE_ROUTE);
@@ -684,6 +717,9 @@ void tf_connection_flush(tf_connection *c)
     }
     if (tf_conn_take_new_report(c->conn)) {
         tf_connection_notify(c, TF_CHANGE_ROUTE);
+    }
+    if (now >= request_deadline(c)) {
+        send_request(c, now);
     }
     watch_loss(c, now);
     if (now >= timeout_at(c)) {

@@ -25,13 +25,14 @@ struct tf_connection {
     tf_time lost_since;       /* no route carries; TF_NEVER: one does */
     tf_time silent_since;     /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
     tf_time joins_until;      /* after a handshake over UDP, no route is expected earlier; 0 once one is live */
+    tf_time request_at;       /* of the next request for a handshake */
+    tf_time request_pause;    /* after that request; 0: no handshake is wanted */
     tf_time probe_allowed_at; /* on behalf of a refused client */
     tf_time contested_at;     /* when another instance with its key was last refused; 0: never */
     struct tf_direct *direct; /* direct.c */
     tf_carrier carrier;       /* node_mesh.c */
     bool relayed;             /* it has had a circuit */
     bool is_local;            /* accepted, and all its handshakes came from loopback without a circuit */
-    bool by_udp;              /* its last handshake ran over UDP */
     bool limited;             /* tf_node_limits_rights, at its start */
     bool had_rival;           /* at the last flush */
     bool announced;           /* peer was told that messages flow */
@@ -75,7 +76,7 @@ TF_MUST_CHECK tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *a
 /* Gives the leg a stream whose handshake is over, sets *stream to NULL, and makes the datagram keys. On an error the
  * leg has no new keys. */
 TF_MUST_CHECK tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed);
-/* Makes the dialler fetch a new WELCOME (H18, H20): closes its TCP streams, or a session that only UDP has carried. */
+/* Makes the dialler fetch a new WELCOME (H18, H20): closes its TCP streams, and asks over UDP until it does. */
 void tf_connection_request_handshake(tf_connection *c);
 /* Another instance with its key was refused. */
 void tf_connection_contest(tf_connection *c);

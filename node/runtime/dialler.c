@@ -23,7 +23,7 @@
 #define RENEW_SOON (6 * TF_SECOND)          /* Linux 6.5 and later repeat a SYN each second for this long */
 #define RETRY_SOON (750 * TF_MS)            /* a contact of 3 s then has room for 3.5 round trips of 600 ms */
 #define RETRY_UNMEASURED (950 * TF_MS)      /* just before the kernel would repeat the SYN */
-#define LOCAL_PAUSE (200 * TF_MS) /* asking for a local relay sends no packet, so it needs no backoff */
+#define LOCAL_PAUSE (200 * TF_MS)           /* asking for a local relay sends no packet, so it needs no backoff */
 #define OCCUPIED_PAUSE_MAX (85 * TF_SECOND) /* at 5 kB each, these handshakes then cost 1.4 times an idle uplink */
 
 typedef enum dial_state {
@@ -248,6 +248,19 @@ void tf_dialler_new_generation(tf_dialler *d, const char *reason)
     }
 }
 
+void tf_dialler_handshake_requested(tf_dialler *d)
+{
+    if (d == NULL || d->leg == NULL) {
+        return;
+    }
+    if (d->leg->stream != NULL) { /* UDP is tried only once the stream is known to be dead */
+        tf_link_probe_route(d->leg->link, tf_edge_now(), TF_ROUTE_STREAM);
+        tf_connection_touch(d->leg->connection);
+    }
+    (void)tf_dial_renew(&d->policy, tf_edge_now());
+    dial_soon(d, "requested");
+}
+
 static void on_rehandshake(void *ctx)
 {
     tf_dialler_new_generation(ctx, "keys_age"); /* without a stream it is dialled anyway */
@@ -445,7 +458,7 @@ static void warn_of_uplinks(tf_diallers *set)
 static void end_dial(tf_dialler *d, tf_dial_failure failure)
 {
     char relay[TF_ENDPOINT_TEXT_MAX];
-    const bool lacks_tcp = failure.fault.stage == TF_STAGE_CONNECT || (d->policy.by_udp && failure.pause_cap == 0);
+    const bool lacks_tcp = failure.pause_cap == 0 && !d->binding.is_via;
     failure.is_expected = lacks_tcp && d->policy.is_sparing;
     failure.leg = d->id;
     failure.candidate = d->candidate;
@@ -469,7 +482,8 @@ static void end_dial(tf_dialler *d, tf_dial_failure failure)
         tf_dial_refused(&d->policy, &view, failure.pause_cap);
         d->cookies.pause = (tf_udp_pause){0}; /* the pause after a refusal applies to both routes */
     } else if (failure.candidate == NULL) {
-        const bool is_blocked = lacks_tcp && tf_dial_blocked(&d->policy, &view);
+        const bool connected = failure.fault.stage > TF_STAGE_CONNECT || failure.cause == TF_WAIT_WRONG_HOST;
+        const bool is_blocked = lacks_tcp && tf_dial_blocked(&d->policy, &view, connected);
         if (!is_blocked && failure.fault.system_error == ECONNREFUSED) {
             tf_dial_port_closed(&d->policy, &view);
         }
@@ -920,7 +934,8 @@ static void start_dial(tf_dialler *d)
         return;
     }
     (void)scan_uplinks(d->set);
-    bool is_known = d->policy.returning || (d->set->shares && tf_peer_is_online(d->peer));
+    bool is_known =
+        d->policy.returning || tf_dial_is_light(&d->policy) || (d->set->shares && tf_peer_is_online(d->peer));
     if (!is_known && !tf_host_refresh(&d->set->hosts[TF_ROUTE_STREAM], &d->peer->uri.node)) {
         dial_failed(d, "the host name could not be looked up");
     } else if (d->set->hosts[TF_ROUTE_STREAM].count > 0) {

@@ -1,5 +1,5 @@
 /* Keeps the legs of a peer connected. Each leg has a dialler, which makes one attempt at a time and retries with
- * backoff. The stream comes first, because it brings the session and the datagram keys. */
+ * backoff. A handshake brings the session and the datagram keys. It runs over TCP, or over UDP if TCP fails (H21). */
 #ifndef TF_NODE_RUNTIME_DIALLER_H
 #define TF_NODE_RUNTIME_DIALLER_H
 
@@ -63,8 +63,10 @@ void tf_dialler_hurry(tf_dialler *d, const char *reason);
 void tf_dialler_stream_lost(tf_dialler *d);
 void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict);
 /* Asks for a new handshake. The old stream is kept until the new one is authenticated. reason: static, for the log.
- * In this and the next, d may be NULL. */
+ * In this and the next three, d may be NULL. */
 void tf_dialler_new_generation(tf_dialler *d, const char *reason);
+/* The peer has no stream on this leg, and has news for its next WELCOME. */
+void tf_dialler_handshake_requested(tf_dialler *d);
 /* Everything comes by the other route while this one claims to be up. */
 void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route);
 void tf_dialler_keys_confirmed(tf_dialler *d);

@@ -106,7 +106,7 @@ def vehicle_learns_of_a_relay_and_fails_over(world, start):
     first = Depot(world, "first", shared(server.url) + ON, listen=ADDRESS)
     car = Car(world, "car1", first.invite()).connected()
     second = Depot(world, "second", shared(postgres.url(server, user="second")) + ON, listen=SECOND)
-    first.relay.err.wait_match("(?s)event=relays_announced.*event=udp_handshake")
+    first.relay.err.wait_match("(?s)event=relays_announced.*event=udp_handshake [^\n]*resumed=true")
     enroll(world, second.invite("--group", "ops"), "alice").succeeds()
     first.relay.kill()
     command_arrives(world, car, "one")

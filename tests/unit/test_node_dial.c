@@ -65,6 +65,39 @@ START_TEST(dial_r7_limit_grows_and_no_pause_follows_a_timeout)
 }
 END_TEST
 
+static unsigned blocked_dials_in_200_keepalives(tf_time keepalive, bool connected)
+{
+    link_peer p;
+    tf_dial dial = {0};
+    tf_dial_view view = join(&p, &dial, false);
+    const tf_time settled_at = view.now + 100 * keepalive;
+    unsigned dials = 0;
+    unsigned full = 0;
+    view.keepalive = keepalive;
+    tf_link_stream_down(p.link, p.now);
+    for (; view.now < settled_at + 200 * keepalive; view.now = dial.at) {
+        tf_dial_begin(&dial, &view);
+        const tf_time limit = tf_dial_limit(&dial, &view);
+        dials += view.now >= settled_at ? 1 : 0;
+        full += view.now >= settled_at && limit > 2 * TF_SECOND ? 1 : 0;
+        view.now += limit;
+        tf_dial_failed(&dial, &view);
+        ck_assert(tf_dial_blocked(&dial, &view, connected));
+    }
+    ck_assert(full >= dials / 8 && full <= dials / 8 + 1);
+    link_peer_free(&p);
+    return dials;
+}
+
+START_TEST(blocked_tcp_is_dialled_briefly_and_less_often_if_it_connects)
+{
+    for (tf_time keepalive = TF_KEEPALIVE; keepalive <= 3600 * TF_SECOND; keepalive *= 6) {
+        ck_assert_uint_le(blocked_dials_in_200_keepalives(keepalive, false), 120);
+        ck_assert_uint_le(blocked_dials_in_200_keepalives(keepalive, true), 9);
+    }
+}
+END_TEST
+
 START_TEST(dial_r1_displaced_stream_tries_to_return_until_it_has)
 {
     link_peer p;
@@ -377,6 +410,7 @@ int main(void)
     const TTest *const tests[] = {dial_r13_backoff_is_short_while_the_peer_is_in_use,
                                   dial_r13_cap_can_be_set,
                                   dial_r7_limit_grows_and_no_pause_follows_a_timeout,
+                                  blocked_tcp_is_dialled_briefly_and_less_often_if_it_connects,
                                   dial_r1_displaced_stream_tries_to_return_until_it_has,
                                   dial_r6_stuck_streams_get_smaller_segments_and_then_longer_pauses,
                                   dial_a8_user_timeout_is_short_only_beside_another_route,

@@ -219,8 +219,7 @@ static void check_sessions(const fleet *f)
 {
     for (EACH_VEHICLE(v, f)) {
         const circumstances given = fleet_circumstances(f, v->name);
-        const circumstances new_list = uplinks_block_tcp(v) ? BIT(RELAY_UNLISTED) : 0; /* H21 */
-        if (v->sessions > 0 && (given & (INTERRUPTS | POOR_LINKS | BIT(DEPOT_WAS_FULL) | new_list)) == 0) {
+        if (v->sessions > 0 && (given & (INTERRUPTS | POOR_LINKS | BIT(DEPOT_WAS_FULL))) == 0) {
             found(SESSION_ENDED, given, "%s", v->machine.label);
         }
     }

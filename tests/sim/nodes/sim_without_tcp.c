@@ -9,6 +9,7 @@
 #define RTT (100 * TF_MS)
 #define STEP (500 * TF_MS)
 #define MINUTE (60 * TF_SECOND)
+#define DIAL_BYTES 150u /* the SYNs of an average dial on Linux, which the simulator does not count */
 #define REQUIRE(condition)                                                                                             \
     ck_assert_msg(condition, "seed %u, at %.3f s: %s", seed, (double)cluster_now(w.cluster) / TF_SECOND, #condition)
 #define SEEDED_TEST(name)                                                                                              \
@@ -214,6 +215,76 @@ SEEDED_TEST(repeats_are_not_taken_for_a_long_round_trip)
     REQUIRE(flows_within(3 * TF_SECOND));
 }
 
+/* TCP is blocked from the start, for a while, or just now. Some requests are lost. */
+SEEDED_TEST(a_relay_gets_one_new_handshake_in_the_same_session)
+{
+    block_tcp(a->bearer, seed % 3 == 0);
+    start_all();
+    world_run(&w, MINUTE);
+    block_tcp(a->bearer, true);
+    world_run(&w, below(2) * below(15 * MINUTE));
+    for (unsigned round = 1; round <= 3; round++) {
+        world_datagram_hole(a, round == 2);
+        sim_host_enter(w.relay->host);
+        for (tf_connection *c = NULL; (c = tf_connection_next(w.relay->node, c)) != NULL;) {
+            tf_connection_request_handshake(c);
+        }
+        world_run(&w, RTT);
+        world_datagram_hole(a, false);
+        REQUIRE(flows_within(3 * STEP));
+        world_run(&w, 10 * TF_SECOND);
+        REQUIRE(stats_of(a->node).sessions_resumed == round);
+        world_run(&w, MINUTE);
+        REQUIRE(stats_of(a->node).sessions_resumed == round && stats_of(a->node).sessions == 1);
+    }
+}
+
+/* -- idle bytes ---------------------------------------------------------------------------------------------------- */
+
+/* Those of A in percent of those of B, whose routes both work. The block begins before the session or in it. */
+static uint64_t idle_percent(tf_route blocked, tf_time blocked_at)
+{
+    const tf_time keepalive = seed / 2 % 2 == 0 ? TF_KEEPALIVE : MINUTE;
+    uint64_t bytes[APPS];
+    block_tcp(a->bearer, false);
+    for (size_t i = 0; i < APPS; i++) {
+        w.apps[i].node->dials[0]->uri.keepalive = keepalive;
+    }
+    if (blocked_at != 0) {
+        start_all();
+        world_run(&w, blocked_at);
+    }
+    block_tcp(a->bearer, blocked == TF_ROUTE_STREAM);
+    world_datagram_hole(a, blocked == TF_ROUTE_DATAGRAM);
+    start_all();
+    world_run(&w, 3 * MINUTE);
+    for (size_t i = 0; i < APPS; i++) {
+        bytes[i] = net_ip_bytes(bearer_net(w.apps[i].bearer));
+    }
+    const uint64_t dials = world_bearer_stats(a).dials;
+    world_run(&w, 20 * keepalive);
+    for (size_t i = 0; i < APPS; i++) {
+        bytes[i] = net_ip_bytes(bearer_net(w.apps[i].bearer)) - bytes[i];
+    }
+    bytes[0] += DIAL_BYTES * (world_bearer_stats(a).dials - dials);
+    return 100 * bytes[0] / bytes[1];
+}
+
+SEEDED_TEST(blocked_tcp_adds_at_most_a_quarter_to_idle_bytes)
+{
+    REQUIRE(idle_percent(TF_ROUTE_STREAM, 0) <= 125);
+}
+
+SEEDED_TEST(blocked_udp_adds_at_most_a_quarter_to_idle_bytes)
+{
+    REQUIRE(idle_percent(TF_ROUTE_DATAGRAM, 0) <= 125);
+}
+
+SEEDED_TEST(udp_that_stops_working_at_most_doubles_idle_bytes)
+{
+    REQUIRE(idle_percent(TF_ROUTE_DATAGRAM, MINUTE) <= 200);
+}
+
 /* -- several paths ------------------------------------------------------------------------------------------------- */
 
 SEEDED_TEST(any_one_uplink_and_address_is_enough)
@@ -364,6 +435,10 @@ int main(void)
                                   a_small_mtu_gets_no_session_and_costs_little,
                                   a_joining_session_is_neither_evicted_nor_reported,
                                   repeats_are_not_taken_for_a_long_round_trip,
+                                  a_relay_gets_one_new_handshake_in_the_same_session,
+                                  blocked_tcp_adds_at_most_a_quarter_to_idle_bytes,
+                                  blocked_udp_adds_at_most_a_quarter_to_idle_bytes,
+                                  udp_that_stops_working_at_most_doubles_idle_bytes,
                                   any_one_uplink_and_address_is_enough,
                                   a_client_moves_once_when_its_relay_dies,
                                   a_cookie_starts_one_handshake_for_its_owner,
