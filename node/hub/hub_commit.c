@@ -15,6 +15,7 @@
 #include "node/hub/hub_watch.h"
 #include "node/hub/lazy_cursor.h"
 #include "node/hub/pattern_cursor.h"
+#include "node/hub/pull_gaps.h"
 
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
 #define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */
@@ -22,10 +23,11 @@
 struct tf_hub_commit {
     tf_store_group group;
     size_t capacity;
-    tf_pending **pending; /* [i] made group.ops[i] */
-    bool is_open;         /* the store has the group */
-    bool is_awaited;      /* it has changes for which queued requests may wait */
-    bool was_full;        /* the cause of the store's last refusal */
+    tf_pending **pending;   /* [i] made group.ops[i] */
+    bool is_open;           /* the store has the group */
+    bool is_awaited;        /* it has changes for which queued requests may wait */
+    bool was_full;          /* the cause of the store's last refusal */
+    tf_unfetched unfetched; /* of the channel that the group deletes */
     uint8_t timelines[TF_HUB_GROUP_TIMELINES];
 };
 
@@ -59,6 +61,7 @@ void tf_hub_commit_free(tf_hub *hub)
         tf_hub_pending_free(hub, hub->commit->pending[i]);
     }
     (void)resize(hub, 0);
+    tf_unfetched_clear(hub, &hub->commit->unfetched);
     tf_free(hub->config.mem, hub->commit, sizeof(*hub->commit));
 }
 
@@ -210,6 +213,9 @@ bool tf_hub_hand_over(tf_hub *hub)
             timelines + TF_STORE_TIMELINE_MAX > TF_HUB_GROUP_TIMELINES ||
             (goes_first && hub->commit->group.count > 0)) { /* earlier changes still ask the store */
             break;
+        }
+        if (pending->kind == TF_STORE_DELETE) {
+            tf_unfetched_find(hub, channel, &hub->commit->unfetched);
         }
         leave_gathered(pending);
         hub->commit->is_awaited |= channel->is_table && channel->change == pending;
@@ -577,6 +583,8 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         answer_changes(pending);
         return;
     case TF_STORE_DELETE:
+        tf_unfetched_report(hub, channel, &hub->commit->unfetched);
+        tf_unfetched_clear(hub, &hub->commit->unfetched);
         if (!channel->deleted) { /* a shared store may have reported it already */
             tf_channels_unlist(&hub->channels, channel);
         }

@@ -478,8 +478,7 @@ void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx)
 /* A push also has a hidden cursor of its name, which is no position. */
 static uint64_t further_bridge(uint64_t passed, const tf_store_cursor *cursor)
 {
-    const size_t len = sizeof(TF_PULL_CURSOR_PREFIX) - 1;
-    const bool is_of_bridge = cursor->name.len > len && memcmp(cursor->name.data, TF_PULL_CURSOR_PREFIX, len) == 0;
+    const bool is_of_bridge = tf_cursor_is_of_bridge(cursor->name);
     return is_of_bridge && !tf_hub_is_head_cursor(&cursor->owner) && cursor->next > passed ? cursor->next : passed;
 }
 

@@ -1,5 +1,7 @@
 #include "node/hub/pull_cursor.h"
 
+#include <xxhash.h>
+
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 
@@ -8,9 +10,14 @@
 #define COMMITS_MAX 4u    /* other commits and reads may end before the one that it waits for */
 #define FEW_CURSORS 1024u /* so many are visited in less time than a handshake takes */
 
+bool tf_cursor_is_of_bridge(tf_slice name)
+{
+    return name.len > PREFIX_LEN && memcmp(name.data, TF_PULL_CURSOR_PREFIX, PREFIX_LEN) == 0;
+}
+
 bool tf_cursor_is_of_pull(tf_slice name)
 {
-    if (name.len <= PREFIX_LEN + TARGET_LEN || memcmp(name.data, TF_PULL_CURSOR_PREFIX, PREFIX_LEN) != 0) {
+    if (name.len <= PREFIX_LEN + TARGET_LEN || !tf_cursor_is_of_bridge(name)) {
         return false;
     }
     const uint8_t *target = name.data + name.len - TARGET_LEN;
@@ -152,7 +159,9 @@ tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *a
 void tf_pull_cursor_include_losses(const tf_port_call *call, tf_slice name, tf_result_subscribe *start)
 {
     tf_store_cursor cursor;
-    if (!is_pull(call, name) || start->next != start->first || call->channel->is_mirror) {
+    const bool is_broker_push = call->port->conn == NULL && tf_cursor_is_of_bridge(name) && !tf_cursor_is_of_pull(name);
+    const bool counts_losses = is_pull(call, name) || is_broker_push;
+    if (!counts_losses || start->next != start->first || call->channel->is_mirror) {
         return;
     }
     uint64_t owed = start->next;
@@ -165,4 +174,34 @@ void tf_pull_cursor_include_losses(const tf_port_call *call, tf_slice name, tf_r
         start->next = owed;
         start->resumed = true;
     }
+}
+
+uint64_t tf_pull_hash(uint64_t seed, const tf_node_id *peer)
+{
+    return XXH3_64bits_withSeed(peer->bytes, TF_NODE_ID_LEN, seed);
+}
+
+/* Of a peer's cursors the furthest counts, because one that it has stopped using stays behind for ever. A channel that
+ * is addressed to a peer counts before that peer has a cursor. */
+tf_err tf_pull_positions_find(const tf_hub *hub, const tf_store_channel *channel, uint64_t seed, tf_map *positions)
+{
+    const tf_hub_rights *rights = hub->rights;
+    const tf_node_id *addressee = tf_hub_rights_addressee(rights, channel->name);
+    tf_err err = addressee != NULL ? tf_map_put(positions, tf_pull_hash(seed, addressee), 1) : TF_OK;
+    tf_store_cursor cursor;
+    for (size_t at = 0; err == TF_OK && hub->store.table->cursor_next(hub->store.ctx, channel->number, &at, &cursor);) {
+        const tf_node_id *reader = &cursor.owner;
+        const bool is_of_pull = tf_cursor_is_of_pull(cursor.name);
+        if (addressee != NULL && (tf_node_id_eq(reader, addressee) ||
+                                  (is_of_pull && tf_pull_cursor_passes(hub, channel->name, reader, addressee)))) {
+            reader = addressee;
+        } else if (!is_of_pull ||
+                   (rights != NULL && (tf_hub_rights_of(rights, reader, channel->name) & TF_RIGHT_READ) == 0)) {
+            continue;
+        }
+        if (cursor.next > tf_map_value(positions, tf_pull_hash(seed, reader))) {
+            err = tf_map_put(positions, tf_pull_hash(seed, reader), cursor.next);
+        }
+    }
+    return err;
 }

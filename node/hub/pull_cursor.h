@@ -9,6 +9,7 @@
 /* The durable name of the watch by which a bridge records its first contact (pattern_cursor.h). */
 #define TF_PULL_CURSOR_PREFIX "bridge:"
 
+bool tf_cursor_is_of_bridge(tf_slice name);
 bool tf_cursor_is_of_pull(tf_slice name);
 
 /* Queries about the registry. They must not call the hub. */
@@ -26,12 +27,17 @@ void tf_hub_set_succession(tf_hub *hub, const tf_hub_succession *succession, voi
 /* True if `key` inherits the pulls that `owner` made of this channel. */
 bool tf_pull_cursor_passes(const tf_hub *hub, tf_slice channel, const tf_node_id *owner, const tf_node_id *key);
 
-/* These two are steps of a subscription, and do nothing unless it is a pull.
+/* Adds the next seq of each peer that pulls the channel, under tf_pull_hash of its key. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_pull_positions_find(const tf_hub *hub, const tf_store_channel *channel, uint64_t seed,
+                                            tf_map *positions);
+uint64_t tf_pull_hash(uint64_t seed, const tf_node_id *peer);
+
+/* These two are steps of a subscription, and do nothing unless it is a bridge's.
  *
  * Moves the furthest earlier cursor of the pull to the requested one. TF_ERR_AGAIN: repeat the call after the next
  * commit, with the same *commits, which starts at 0. TF_ERR_IO: the store has not taken it. */
 TF_MUST_CHECK tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *args, unsigned *commits);
-/* Moves a start at the first stored message back over those that the pull has missed, so that it is told of them. */
+/* Moves a start at the first stored message back over those that a pull, or a push to a broker, has missed. */
 void tf_pull_cursor_include_losses(const tf_port_call *call, tf_slice name, tf_result_subscribe *start);
 
 #endif

@@ -19,4 +19,15 @@ void tf_pull_gaps_add(tf_hub *hub, tf_pull_gaps **gaps, uint64_t first, uint64_t
 void tf_pull_gaps_pass(tf_hub *hub, tf_pull_gaps **gaps, const tf_pending *cursor);
 void tf_pull_gaps_clear(tf_hub *hub, tf_pull_gaps **gaps);
 
+/* What each peer has yet to pull from a channel that is being deleted. It starts as zeros. */
+typedef struct tf_unfetched {
+    struct tf_unfetched_by *first;
+} tf_unfetched;
+
+/* Call it while the store still has the cursors. Without memory, some are not counted. */
+void tf_unfetched_find(tf_hub *hub, const tf_channel *channel, tf_unfetched *out);
+/* Logs and reports them, once the deletion is committed. */
+void tf_unfetched_report(tf_hub *hub, const tf_channel *channel, const tf_unfetched *unfetched);
+void tf_unfetched_clear(tf_hub *hub, tf_unfetched *unfetched);
+
 #endif

@@ -37,6 +37,10 @@ def check_missed_commands_count_once(fleet):
     fleet.wait_row("car1", missed=4, waiting=0)
     fleet.wait_metrics(missed_messages=4)
     assert ", 4 missed" in fleet.first.text()
+    for missed in 6, 8:  # with a cursor, and without one
+        fleet.send("cmd/car1", "deleted", "deleted")
+        fleet.operate("channel", "delete", fleet.first.uri, "cmd/car1")
+        fleet.wait_row("car1", missed=missed, waiting=0)
 
 
 def test_gap_that_is_sent_again_counts_once(world):

@@ -59,3 +59,4 @@ tf_long_sim_case(sim_fleet_retained_values_cross_a_gap_to_a_parked_vehicle sim_f
 tf_long_sim_case(sim_fleet_quiet_vehicle_notices_another_writer sim_fleet --seeds 56)
 tf_long_sim_case(sim_fleet_idle_cursor_of_a_former_key_and_section_holds_nothing sim_fleet --seeds 113)
 tf_long_sim_case(sim_fleet_ring_buffer_leaves_room_for_quiet_channels sim_fleet --seeds 377)
+tf_long_sim_case(sim_fleet_loss_to_the_broker_is_reported_after_a_restore sim_fleet --seeds 397)
