@@ -43,6 +43,41 @@ void room_tick(fleet *f)
     }
 }
 
+/* The journal leaves KEPT_FREE, so a channel that has taken over half of that holds more than the room. */
+static bool has_large_backlog(const fleet *f, const message *m)
+{
+    uint64_t backlog = 0;
+    for (uint32_t number = f->shift.first_message; &f->ledger.messages[number] < m; number++) {
+        const message *earlier = &f->ledger.messages[number];
+        bool is_waiting =
+            earlier->vehicle == m->vehicle && streams[earlier->stream].channel == streams[m->stream].channel;
+        for (unsigned i = 0; i < f->depot_count; i++) {
+            const tf_time arrived_at = f->depots[i].backend.arrivals[number];
+            is_waiting = is_waiting && (arrived_at == 0 || arrived_at > m->sent_at);
+        }
+        backlog += is_waiting ? earlier->size : 0;
+    }
+    return backlog > KEPT_FREE / 2;
+}
+
+static bool is_recorded(const message *m)
+{
+    return m->stream == VIDEO || m->stream == PHOTO;
+}
+
+/* MQTT keeps a client's order, so a message also waits for the sensors' earlier ones. */
+static bool waited_for_large_channel(const fleet *f, const message *m, tf_time until)
+{
+    for (const message *at = &f->ledger.messages[f->shift.first_message]; at <= m; at++) {
+        const bool is_of_sensors = at->vehicle == m->vehicle && streams[at->stream].direction == UP && !is_recorded(at);
+        const bool waited_as_long = at->acked_at == m->acked_at || at->acked_at + PROMPT >= until;
+        if (is_of_sensors && waited_as_long && has_large_backlog(f, at)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void check_ack(const fleet *f, uint32_t number)
 {
     const message *m = &f->ledger.messages[number];
@@ -54,8 +89,11 @@ static void check_ack(const fleet *f, uint32_t number)
         return;
     }
     const tf_time waited = (m->acked_at != 0 ? m->acked_at : world_now()) - m->sent_at;
-    const bool is_large = m->stream == VIDEO || m->stream == PHOTO;
-    if (waited > PROMPT && (!is_large || has_stayed_connected(v))) {
+    if (waited <= PROMPT) {
+        return;
+    }
+    const bool is_large = is_recorded(m) || waited_for_large_channel(f, m, m->sent_at + waited);
+    if (!is_large || has_stayed_connected(v)) {
         found(is_large ? CONNECTED_REFUSES : QUIET_REFUSED, traffic_circumstances(f, m) | BIT(AT_VEHICLE),
               "%s had no ack for %.1f s", ledger_describe(&f->ledger, number), (double)waited / TF_SECOND);
     }
