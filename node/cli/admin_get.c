@@ -12,6 +12,7 @@
 
 #define WAIT_SECONDS 10
 #define COMMIT_SECONDS 15 /* longer than the relay waits for its store */
+#define RELOAD_SECONDS 120 /* a relay on the lifeline first opens its store, which may need recovery */
 #define BUSY_PAUSE_US 50000u
 #define SERVICE_DATA "/var/lib/twofold"
 #define HEAD_LINES_MAX 64
@@ -156,11 +157,14 @@ int tf_admin_client_ask(const tf_admin_client *client, const char *method, const
     if (stream == NULL) {
         return code;
     }
+    const int seconds = strcmp(method, "POST") == 0 ? RELOAD_SECONDS : WAIT_SECONDS;
+    const struct timeval wait = {.tv_sec = seconds};
+    (void)setsockopt(fileno(stream), SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof(wait));
     if (read_head(stream, head) && getline(&text, &cap, stream) > 0) {
         *out = json_loads(text, JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL, NULL);
     }
     if (*out == NULL && ferror(stream) != 0 && errno == EAGAIN) {
-        tf_complain(client->command, "no response from %s within %d s", client->path, WAIT_SECONDS);
+        tf_complain(client->command, "no response from %s within %d s", client->path, seconds);
         code = TF_EXIT_TIMEOUT;
     } else if (*out == NULL) {
         tf_complain(client->command,
