@@ -16,6 +16,7 @@ tf_library(tf_app
         config/config_bridge.c
         config/config_broker.c
         config/config_check.c
+        config/config_compare.c
         config/config_deny.c
         config/config_gateway.c
         config/config_keys.c

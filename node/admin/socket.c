@@ -9,7 +9,7 @@
 #include "paths/system.h"
 
 #define BACKLOG 16
-#define NEW_NAME "admin.new" /* until it is whole; not longer than the name that it gets */
+#define NEW_NAME "admin.tmp" /* until it listens; no longer than its final name. The fallback owns admin.new. */
 
 bool tf_admin_socket_address(struct sockaddr_un *out, const char *directory, const char *name)
 {

@@ -171,7 +171,7 @@ bool tf_config_mqtt_admits_anonymous(const tf_config *config, const tf_config_mq
     return config->accept == TF_ACCEPT_ANY && (listener->name[0] == '\0' || !has_logins(listener));
 }
 
-static bool are_loopback(const tf_config_list *addresses)
+bool tf_config_are_loopback(const tf_config_list *addresses)
 {
     for (size_t i = 0; i < addresses->count; i++) {
         char why[TF_WHY_MAX];
@@ -199,8 +199,8 @@ static const char *unexpected_access(const tf_config *config, const tf_config_fl
         return "accept = any also admits anonymous MQTT clients; remove it (or --accept any), or set [mqtt] anonymous "
                "to no or yes";
     }
-    if (mqtt->anonymous && addresses->count > 0 && are_loopback(addresses) &&
-        !are_loopback(&TF_CONFIG_CHOOSE(config, flags, gateway.addresses)->gateway.addresses)) {
+    if (mqtt->anonymous && addresses->count > 0 && tf_config_are_loopback(addresses) &&
+        !tf_config_are_loopback(&TF_CONFIG_CHOOSE(config, flags, gateway.addresses)->gateway.addresses)) {
         return "anonymous = yes also admits clients at /mqtt of the [websocket] address, which is not on loopback";
     }
     for (size_t i = 0; config->accept == TF_ACCEPT_ANY && i < config->mqtt.named_count; i++) {

@@ -1,14 +1,16 @@
 #include "node/relay/fallback.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/config/config_compare.h"
 #include "node/relay/load.h"
 #include "node/sys/secret_file.h"
+
+/* Releases up to 0.4 do not update the kept files. They delete this empty file when they create their admin socket. */
+#define MARKER_FILE "admin.new"
 
 static const char *path_in(char out[TF_KEPT_PATH_MAX], const char *data, const char *name)
 {
@@ -39,22 +41,28 @@ static bool delete_file(const char *path)
 
 void tf_fallback_delete(const char *data, tf_log *log)
 {
+    static const char *const names[] = {TF_LIFELINE_FILE, TF_FALLBACK_FILE, MARKER_FILE};
     char path[TF_KEPT_PATH_MAX];
-    if (!delete_file(path_in(path, data, TF_LIFELINE_FILE)) || !delete_file(path_in(path, data, TF_FALLBACK_FILE))) {
-        TF_LOG(log, TF_LOG_WARN, "fallback_not_deleted", NULL, tf_log_str("path", path),
-               tf_log_str("reason", strerror(errno)));
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (!delete_file(path_in(path, data, names[i]))) {
+            TF_LOG(log, TF_LOG_WARN, "fallback_not_deleted", NULL, tf_log_str("path", path),
+                   tf_log_str("reason", strerror(errno)));
+        }
     }
 }
 
 void tf_fallback_save(tf_fallback *f)
 {
     char why[TF_WHY_MAX];
-    const bool has_lifeline = write_file(f->lifeline_path, f->lifeline.text, why);
-    const bool is_saved = has_lifeline && write_file(f->copy_path, f->accepted, why);
+    char marker[TF_KEPT_PATH_MAX];
+    const bool is_saved = write_file(f->lifeline_path, f->lifeline.text, why) &&
+                          write_file(f->copy_path, f->accepted, why) &&
+                          write_file(path_in(marker, f->data, MARKER_FILE), "", why);
     if (!is_saved && !f->is_unsaved) {
         TF_LOG(f->log, TF_LOG_WARN, "fallback_not_saved", NULL, tf_log_str("reason", why));
     }
     f->is_unsaved = !is_saved;
+    f->may_run_copy = f->may_run_copy || is_saved;
 }
 
 /* False: a file may still hold other rights. */
@@ -77,7 +85,7 @@ tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *t
     tf_err err = copy != NULL ? tf_lifeline_make(&lifeline, config, &f->flags, &f->lifeline, NULL) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         (void)tf_why_failed(err, "TWOFOLD_FALLBACK: cannot generate " TF_LIFELINE_FILE, why);
-    } else if (!supersede_files(f, lifeline.text, copy)) {
+    } else if (!supersede_files(f, lifeline.text, copy) && f->may_run_copy) {
         err = tf_why_failed(TF_ERR_IO,
                             "TWOFOLD_FALLBACK: the file is not accepted, because the previous one can be neither "
                             "replaced nor deleted in the data directory",
@@ -92,6 +100,7 @@ tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *t
     free(f->accepted);
     f->lifeline = lifeline;
     f->accepted = copy;
+    f->may_run_lifeline = true;
     tf_fallback_save(f); /* on a full disk, a deletion may have made room */
     return TF_OK;
 }
@@ -132,26 +141,41 @@ tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config,
     return TF_OK;
 }
 
-/* Takes the lock if it is free. A file system without locks is no reason to stop. */
-static bool is_locked_elsewhere(int fd)
-{
-    return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-}
-
-/* A relay without the fallback locks only its store. */
+/* A relay without the fallback locks only its store. A file system without locks is no reason to stop. */
 static tf_err lock_directory(tf_fallback *f, char why[TF_WHY_MAX])
 {
     char path[TF_KEPT_PATH_MAX];
-    const int store = open(path_in(path, f->data, "store/lock"), O_RDONLY | O_CLOEXEC);
-    f->lock = open(f->data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const bool is_in_use = is_locked_elsewhere(f->lock) || is_locked_elsewhere(store);
-    if (store >= 0) {
-        (void)close(store);
-    }
+    const bool is_in_use = (!tf_file_lock_take_directory(&f->lock, f->data) && errno == EWOULDBLOCK) ||
+                           tf_file_is_locked(path_in(path, f->data, "store/lock"));
     if (is_in_use) {
         return tf_why(why, "%s is in use by another relay; each relay needs its own data directory", f->data);
     }
     return TF_OK;
+}
+
+static bool file_admits_like_copy(const tf_fallback *f)
+{
+    char *file = NULL;
+    char *copy = NULL;
+    const bool are_read = tf_config_read_text(&file, f->flags.config_path, NULL) == TF_OK &&
+                          tf_config_read_text(&copy, f->copy_path, NULL) == TF_OK;
+    const bool is_alike = are_read && tf_config_texts_admit_alike(copy, file);
+    free(file);
+    free(copy);
+    return is_alike;
+}
+
+/* Another configuration may have run without updating the files. Even an invalid file can confirm the lifeline. */
+static void decide_what_may_run(tf_fallback *f)
+{
+    char path[TF_KEPT_PATH_MAX];
+    struct stat marker;
+    const bool has_marker = stat(path_in(path, f->data, MARKER_FILE), &marker) == 0 && S_ISREG(marker.st_mode);
+    f->may_run_copy = has_marker && access(f->data, W_OK) == 0;
+    f->may_run_lifeline = f->may_run_copy || file_admits_like_copy(f);
+    if (!has_marker && !f->may_run_lifeline) { /* the key or the depot may have been replaced */
+        tf_lifeline_clear(&f->lifeline);
+    }
 }
 
 tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *log, char why[TF_WHY_MAX])
@@ -160,7 +184,7 @@ tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *
     if (f == NULL) {
         return TF_ERR_NOMEM;
     }
-    *f = (tf_fallback){.flags = *flags, .log = log, .lock = -1};
+    *f = (tf_fallback){.flags = *flags, .log = log};
     tf_err err = tf_relay_make_data_directory(f->data, NULL, flags, why);
     err = err != TF_OK ? err : lock_directory(f, why);
     if (err != TF_OK) {
@@ -168,6 +192,9 @@ tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *
     }
     (void)path_in(f->copy_path, f->data, TF_FALLBACK_FILE);
     err = tf_lifeline_read(&f->lifeline, path_in(f->lifeline_path, f->data, TF_LIFELINE_FILE), flags);
+    if (err == TF_OK) {
+        decide_what_may_run(f);
+    }
     return err == TF_ERR_USAGE ? TF_OK : err;
 }
 
@@ -176,9 +203,7 @@ void tf_fallback_free(tf_fallback *f)
     if (f == NULL) {
         return;
     }
-    if (f->lock >= 0) {
-        (void)close(f->lock);
-    }
+    tf_file_lock_release(&f->lock);
     tf_lifeline_clear(&f->lifeline);
     free(f->accepted);
     free(f);

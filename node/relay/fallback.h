@@ -1,9 +1,11 @@
 /* The two files that TWOFOLD_FALLBACK keeps in the data directory: a copy of the last accepted configuration, and its
- * lifeline. Neither outlasts the acceptance of another configuration, so a withdrawn right cannot return. */
+ * lifeline. Neither outlasts the acceptance of another configuration, so a withdrawn right cannot return.
+ * After an older release has run, or in a read-only directory, they may be outdated and are not trusted. */
 #ifndef TF_NODE_RELAY_FALLBACK_H
 #define TF_NODE_RELAY_FALLBACK_H
 
 #include "node/relay/lifeline.h"
+#include "node/store/log/file_lock.h"
 #include "node/sys/keyfile.h"
 
 #define TF_FALLBACK_FILE "fallback.conf"
@@ -13,13 +15,15 @@
 typedef struct tf_fallback {
     tf_relay_flags flags;
     tf_log *log;
-    int lock; /* on the data directory, since the lifeline has no store to keep a second relay out */
+    tf_file_lock lock; /* on the data directory, since the lifeline has no store to keep a second relay out */
     char data[TF_PATH_MAX];
     char copy_path[TF_KEPT_PATH_MAX];
     char lifeline_path[TF_KEPT_PATH_MAX];
-    tf_lifeline lifeline; /* without one, the copy does not apply either */
+    tf_lifeline lifeline; /* also the record of connections, even if it may not run */
     char *accepted;       /* the text of the copy; NULL before tf_fallback_accept */
-    bool is_unsaved;      /* tf_fallback_save should be repeated */
+    bool may_run_copy;
+    bool may_run_lifeline;
+    bool is_unsaved; /* tf_fallback_save should be repeated */
 } tf_fallback;
 
 /* The caller frees *out after an error, too. */

@@ -17,9 +17,8 @@ typedef struct tf_relay_origin {
     tf_fallback *fallback; /* NULL: it is off */
     tf_relay_source source;
     char why[TF_WHY_MAX]; /* the file did not start */
-    bool
-        is_blameless; /* its copy fails for the same reason, so the file is accepted and gives the lifeline its rights */
-    bool is_trial;    /* the relay is opened only to see whether it starts, and dials nobody */
+    bool has_copy_failed;
+    bool is_trial; /* the relay is opened only to see whether it starts, and dials nobody */
 } tf_relay_origin;
 
 const tf_relay_origin *tf_relay_get_origin(const void *running);

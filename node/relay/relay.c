@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "node/admin/admin.h"
+#include "node/config/config_compare.h"
 #include "node/config/secret.h"
 #include "node/fleet/presence_node.h"
 #include "node/relay/bridging.h"
@@ -35,6 +36,7 @@ struct tf_daemon {
     char store[TF_PATH_MAX + 8]; /* its directory */
     tf_config *config;
     tf_config *first_config; /* holds the settings that need a restart */
+    char *first_text;        /* of that configuration; NULL unless it was read from a file */
     tf_identity *identity;
     tf_log *log;
     tf_node *node;
@@ -102,7 +104,14 @@ static tf_err keep(const tf_daemon *r, const tf_config *config, const char *text
     if (r->origin.fallback == NULL || text == NULL) {
         return TF_OK;
     }
-    return tf_fallback_accept(r->origin.fallback, config, text, why);
+    if (!tf_config_needs_restart(config, r->first_config, tf_relay_collect_line, NULL)) {
+        return tf_fallback_accept(r->origin.fallback, config, text, why);
+    }
+    char *startable = tf_config_text_in_force(r->first_text, r->first_config, text);
+    const tf_err err =
+        startable != NULL ? tf_fallback_accept(r->origin.fallback, config, startable, why) : TF_ERR_NOMEM;
+    free(startable);
+    return err;
 }
 
 const tf_relay_origin *tf_relay_get_origin(const void *running)
@@ -113,8 +122,8 @@ const tf_relay_origin *tf_relay_get_origin(const void *running)
 void tf_relay_restart_if_possible(void *running)
 {
     tf_daemon *r = running;
-    r->can_leave_lifeline =
-        try_start(r, TF_FROM_FILE, r->origin.why) == TF_OK || try_start(r, TF_FROM_COPY, NULL) == TF_OK;
+    r->can_leave_lifeline = try_start(r, TF_FROM_FILE, r->origin.why) == TF_OK ||
+                            (r->origin.fallback->may_run_copy && try_start(r, TF_FROM_COPY, NULL) == TF_OK);
     tf_node_wake(r->node);
 }
 
@@ -218,6 +227,33 @@ static bool refuse_reload(const tf_daemon *r, json_t *messages, const char *why)
     return false;
 }
 
+/* Takes the configuration. */
+static tf_err check_and_apply(tf_daemon *r, tf_config *config, const char *text, char why[TF_WHY_MAX])
+{
+    tf_err err = check_identity(r, config, why);
+    err = err == TF_OK ? recall_and_check(r, config, why) : err;
+    if (err != TF_OK) {
+        tf_config_free(config);
+        return err;
+    }
+    return apply_config(r, config, text, why);
+}
+
+/* On the copy: applies as much of a valid file as a reload would, so that the rights that it withdraws are gone.
+ * Access rules that were written for another address must not open an exposed one. */
+static void adopt_file(tf_daemon *r)
+{
+    char why[TF_WHY_MAX];
+    tf_config *config = NULL;
+    tf_relay_load load = load_from(r, TF_FROM_FILE);
+    if (tf_relay_load_config(&config, &load) != TF_OK || tf_config_moves_exposed_listener(r->config, config)) {
+        tf_config_free(config);
+    } else if (check_and_apply(r, config, load.text, why) == TF_OK) {
+        tf_retries_review(&r->host);
+    }
+    free(load.text);
+}
+
 /* What a reload cannot change is said; everything else is applied, or (a bad file) nothing. */
 static bool try_reload(tf_daemon *r, tf_relay_source source, json_t *messages, json_t *pending)
 {
@@ -232,13 +268,7 @@ static bool try_reload(tf_daemon *r, tf_relay_source source, json_t *messages, j
     tf_relay_default_realm(config, r->node);
     bool restart = tf_config_needs_restart(config, r->config, tf_relay_collect_line, NULL);
     bool is_restart_pending = tf_config_needs_restart(config, r->first_config, tf_relay_collect_line, pending);
-    tf_err err = check_identity(r, config, why);
-    err = err == TF_OK ? recall_and_check(r, config, why) : err;
-    if (err == TF_OK) {
-        err = apply_config(r, config, load.text, why);
-    } else {
-        tf_config_free(config);
-    }
+    const tf_err err = check_and_apply(r, config, load.text, why);
     free(load.text);
     if (err != TF_OK) {
         (void)json_array_clear(pending);
@@ -459,12 +489,12 @@ static tf_err start_fronts(tf_daemon *r, char why[TF_WHY_MAX])
     return err != TF_OK ? err : tf_fronts_start(&r->host, why);
 }
 
-static tf_err load_first_config(tf_daemon *r, char **text, tf_daemon_failure *failure)
+static tf_err load_first_config(tf_daemon *r, tf_daemon_failure *failure)
 {
     tf_relay_load load = load_from(r, r->origin.source);
     tf_err err = tf_relay_load_config(&r->config, &load);
     r->first_config = r->config;
-    *text = load.text;
+    r->first_text = load.text;
     if (err != TF_OK) {
         failure->stage = load.has_bad_flag ? TF_DAEMON_FLAGS : TF_DAEMON_CONFIG;
         failure->is_logged = !load.has_bad_flag;
@@ -473,7 +503,19 @@ static tf_err load_first_config(tf_daemon *r, char **text, tf_daemon_failure *fa
     return err;
 }
 
-static tf_err start(tf_daemon *r, const char *text, tf_daemon_failure *failure)
+/* True if the file has failed in a part that its lifeline leaves out. */
+static bool is_blameless(const tf_daemon *r, tf_daemon_stage stage)
+{
+    if (stage <= TF_DAEMON_STORE) {
+        return stage == TF_DAEMON_STORE;
+    }
+    dial_plan plan;
+    const bool can_dial = dials_of(r, r->config, &plan, NULL) == TF_OK;
+    dial_plan_clear(&plan);
+    return can_dial;
+}
+
+static tf_err start(tf_daemon *r, tf_daemon_failure *failure)
 {
     static const struct {
         tf_daemon_stage stage;
@@ -490,9 +532,9 @@ static tf_err start(tf_daemon *r, const char *text, tf_daemon_failure *failure)
         err = stages[i].run(r, failure->why);
     }
     if (err == TF_OK) {
-        err = keep(r, r->config, text, failure->why);
-    } else if (r->origin.is_blameless && strcmp(failure->why, r->origin.why) == 0) {
-        (void)keep(r, r->config, text, NULL);
+        err = keep(r, r->config, r->first_text, failure->why);
+    } else if (r->origin.has_copy_failed && is_blameless(r, failure->stage)) {
+        (void)keep(r, r->config, r->first_text, NULL); /* so the lifeline gets its rights */
     }
     if (err == TF_OK) {
         return TF_OK;
@@ -519,7 +561,6 @@ static tf_err open_from(tf_daemon **out, const tf_daemon_options *options, const
                         tf_daemon_failure *failure)
 {
     *failure = (tf_daemon_failure){.stage = TF_DAEMON_CONFIG, .why = "out of memory"};
-    char *text = NULL;
     tf_daemon *r = malloc(sizeof(*r));
     if (r == NULL) {
         return TF_ERR_NOMEM;
@@ -531,12 +572,11 @@ static tf_err open_from(tf_daemon **out, const tf_daemon_options *options, const
     }
     tf_err err = tf_events_open(&r->events, r->log);
     if (err == TF_OK) {
-        err = load_first_config(r, &text, failure);
+        err = load_first_config(r, failure);
     }
     if (err == TF_OK) {
-        err = start(r, text, failure);
+        err = start(r, failure);
     }
-    free(text);
     if (err != TF_OK) {
         free_attempt(r);
         return err;
@@ -583,16 +623,20 @@ static tf_err open_or_fall_back(tf_daemon **out, const tf_daemon_options *option
     (void)tf_why(origin.why, "%s", failure->why);
     (void)tf_withhold_secrets(origin.why, false);
     origin.source = TF_FROM_COPY;
-    if (open_from(out, options, &origin, &later) == TF_OK) {
+    const bool is_valid = failure->stage > TF_DAEMON_CONFIG;
+    if (fallback->may_run_copy && open_from(out, options, &origin, &later) == TF_OK) {
+        if (is_valid) {
+            adopt_file(*out);
+        }
         return TF_OK;
     }
-    origin.is_blameless = failure->stage >= TF_DAEMON_STORE && strcmp(later.why, failure->why) == 0;
+    origin.has_copy_failed = true;
     origin.source = TF_FROM_FILE;
-    if (origin.is_blameless && open_from(out, options, &origin, &later) == TF_OK) {
+    if (is_valid && open_from(out, options, &origin, &later) == TF_OK) {
         return TF_OK;
     }
     origin.source = TF_FROM_LIFELINE;
-    return open_from(out, options, &origin, &later) == TF_OK ? TF_OK : err;
+    return fallback->may_run_lifeline && open_from(out, options, &origin, &later) == TF_OK ? TF_OK : err;
 }
 
 tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *options, tf_daemon_failure *failure)
@@ -675,6 +719,7 @@ void tf_daemon_free(tf_daemon *relay)
     tf_identity_free(relay->identity);
     replace_config(relay, NULL);
     tf_config_free(relay->first_config);
+    free(relay->first_text);
     tf_fallback_free(relay->origin.fallback);
     free(relay);
 }

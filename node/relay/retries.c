@@ -108,7 +108,8 @@ static void review(retries *r)
         r->uses_kept = r->uses_kept && turn_ends != TF_NEVER;
         tf_timer_set(&r->timer, tf_time_min(turn_ends, save_at));
     }
-    tf_node_set_warning(r->host->node, TF_WARNING_FALLBACK, in_use(r) != NULL);
+    const bool may_be_outdated = !r->origin->fallback->may_run_copy;
+    tf_node_set_warning(r->host->node, TF_WARNING_FALLBACK, in_use(r) != NULL || may_be_outdated);
 }
 
 void tf_retries_review(const tf_front_host *host)

@@ -98,6 +98,14 @@ class Vehicle:
             self.relay.err.wait_for("event=session_started")
         return self.using()
 
+    @contextlib.contextmanager
+    def own_port_taken(self):
+        """Stops the relay. Neither its file nor the copy can start until the block ends."""
+        self.relay.kill()
+        with socket.socket(type=socket.SOCK_DGRAM) as taken:
+            taken.bind(("127.0.0.1", self.port))
+            yield
+
     def using(self):
         try:
             return self.admin.status().get("fallback", {}).get("using")
@@ -169,15 +177,34 @@ def test_invalid_file_is_refused_and_a_start_runs_the_copy(world):
     car.depot.wait_row(warnings=["fallback"])
     car.reload(car.text)
     car.depot.wait_row(warnings=[])
+
+
+def test_copy_has_the_rights_of_a_file_that_cannot_start_and_still_starts(world):
+    car = Vehicle(world)
     with busy_port() as mqtt:
-        assert car.boot(car.text + mqtt) == "fallback.conf"
+        assert car.boot(car.text + mqtt) == "fallback.conf" and not car.has_camera()
+        assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
+        for wrong in mqtt, mqtt.replace("[mqtt]", '[ MQTT "lan" ]'), "[Node] # moved\n Previous_Key: missing\n":
+            assert "restart the relay" in car.reload(car.text + wrong + car.camera)
+            assert car.boot(TYPO) == "fallback.conf" and car.has_camera()
+            assert car.uri().endswith(f":{car.port}")
+
+
+def test_rules_for_a_loopback_address_do_not_reach_the_exposed_one_of_the_copy(world):
+    car = Vehicle(world)
+    exposed = car.text + f"[mqtt]\naddress = 0.0.0.0:{free_port()}\npassword_file = {world.write('passwords', '')}\n"
+    assert car.boot(exposed) is None
+    with busy_port() as anonymous:
+        assert car.boot(car.text + anonymous) == "fallback.conf"
+    assert (car.data / "fallback.conf").read_text() == exposed
 
 
 def test_lifeline_serves_logins_until_a_busy_port_is_free(world):
     car = Vehicle(world)
     with contextlib.ExitStack() as port:
-        text = car.text + port.enter_context(busy_port()) + f'[peer "bob"]\nkey = {world.id("bob")}\n'
+        text = car.text + f'[peer "bob"]\nkey = {world.id("bob")}\n'
         car.reload(text)
+        port.enter_context(car.own_port_taken())
         assert car.boot(text + TYPO) == "lifeline.conf"
         car.depot.wait_row(warnings=["fallback"])
         assert not car.has_camera()
@@ -194,9 +221,8 @@ def test_lifeline_serves_logins_until_a_busy_port_is_free(world):
 
 def test_busy_port_at_a_boot_does_not_keep_a_withdrawn_right(world):
     car = Vehicle(world)
-    with busy_port() as mqtt:
-        car.reload(car.text + mqtt + car.camera)
-        assert car.boot(car.text + mqtt) == "lifeline.conf"
+    with car.own_port_taken():
+        assert car.boot(car.text) == "lifeline.conf"
         car.log_in()
         assert not car.has_camera()
 
@@ -264,9 +290,8 @@ def test_wrong_address_is_replaced_after_a_boot_and_on_the_lifeline(world):
     assert car.pass_time(2 * MINUTE) == KEPT_URI
     car.depot.wait_row(warnings=["fallback"])
     car.log_in()
-    with busy_port() as mqtt:
-        car.reload(wrong + mqtt)
-        assert car.boot(wrong + mqtt) == "lifeline.conf"
+    with car.own_port_taken():
+        assert car.boot(wrong) == "lifeline.conf"
         car.log_in()
 
 
@@ -308,7 +333,7 @@ def test_copy_that_cannot_be_saved_is_deleted_and_saved_later(world):
         assert car.boot(TYPO) == "fallback.conf"
 
 
-def test_read_only_directory_accepts_no_file_that_it_could_not_remember(world):
+def test_read_only_directory_brings_back_no_right(world):
     with machine.small_disk(world, "6m"):
         car = Vehicle(world)
         car.relay.kill()
@@ -319,9 +344,14 @@ def test_read_only_directory_accepts_no_file_that_it_could_not_remember(world):
         car.relay.signal(signal.SIGHUP)
         car.relay.err.wait_match("event=reload_failed .*Read-only")
         car.depot.wait_row(warnings=["reload_failed"])
+        car.boot(car.text + car.camera + TYPO)
+        car.log_in()
+        car.relay.kill()
+        car.launch(car.text + TYPO).ends(lib.BAD_CONFIG)
         car.boot(car.text)
         car.depot.wait_row(warnings=["fallback"])
         car.log_in()
+        assert not car.has_camera()
         field.run("mount", "-o", "remount,rw", world.path("disk"))
         car.relay.signal(signal.SIGHUP)
         car.depot.wait_row(warnings=[])
@@ -394,7 +424,14 @@ def test_release_0_4_runs_with_the_same_file_directory_and_variable(world):
     assert "in use by another relay" in car.launch(car.text).ends(lib.NEGATIVE)[1]
     car.log_in()
     assert world.twofold("sub", "depot", "cars/*", "--from", "first", "-n", "1").ends(lib.OK)[0] == b"unsent\n"
+    assert car.boot(car.text + car.camera) is None
+    car.boot(car.text + car.camera, binary=old)
+    assert car.boot(car.text + car.camera + TYPO) == "lifeline.conf"  # 0.4 may have had other channel rights
+    car.boot(car.text, binary=old)
+    car.relay.kill()
+    car.launch(car.text + TYPO).ends(lib.BAD_CONFIG)  # the kept files still have the camera
     assert car.boot(car.text) is None
+    assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
 
 
 test_release_0_4_runs_with_the_same_file_directory_and_variable.hang = releases.BUILD_SECONDS + lib.HANG

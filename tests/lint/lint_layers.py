@@ -55,7 +55,7 @@ NODE = {
     "mqtt/bridge": ["", "front", "config", "http", "bridge", "fleet", "runtime", "hub", "rpc", "mqtt", "mqtt/codec"],
     "relay/enrollment": ["", "front", "config", "http", "monitor", "fleet", "runtime", "hub"],
     "relay": ["", "front", *FRONTS, "mqtt/bridge", "relay/enrollment", "tunnel", "admin", "config", "monitor", "bridge",
-              "room", "fleet", "runtime", "store/postgres"],
+              "room", "fleet", "runtime", "store/log", "store/postgres"],
     "cli": ["", "relay", "relay/enrollment", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin",
             "store/tools", "store/log", "store/postgres", "bridge", "fleet", "runtime"],
     "lab/sim": ["", "runtime", *CORE],

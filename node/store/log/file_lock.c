@@ -40,13 +40,13 @@ __attribute__((constructor(101))) static void watch_forks(void)
 }
 
 /* The record lock excludes nobody. Unlike a flock, it tells other processes who holds it. */
-bool tf_file_lock_take(tf_file_lock *lock, int dir, const char *name, bool is_shared)
+static bool take(tf_file_lock *lock, int dir, const char *name, int flags, int kind)
 {
     struct flock record = {.l_type = F_WRLCK};
     enter();
     lock->holder = 0;
-    lock->fd = openat(dir, name, O_RDWR | O_CLOEXEC | O_NOFOLLOW | (is_shared ? 0 : O_CREAT), 0600);
-    const bool is_ours = lock->fd >= 0 && flock(lock->fd, (is_shared ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0;
+    lock->fd = openat(dir, name, flags | O_CLOEXEC, 0600);
+    const bool is_ours = lock->fd >= 0 && flock(lock->fd, kind | LOCK_NB) == 0;
     const int error = errno;
     if (is_ours) {
         (void)fcntl(lock->fd, F_SETLK, &record);
@@ -59,6 +59,24 @@ bool tf_file_lock_take(tf_file_lock *lock, int dir, const char *name, bool is_sh
     leave();
     errno = error;
     return is_ours;
+}
+
+bool tf_file_lock_take(tf_file_lock *lock, int dir, const char *name, bool is_shared)
+{
+    return take(lock, dir, name, O_RDWR | O_NOFOLLOW | (is_shared ? 0 : O_CREAT), is_shared ? LOCK_SH : LOCK_EX);
+}
+
+bool tf_file_lock_take_directory(tf_file_lock *lock, const char *path)
+{
+    return take(lock, AT_FDCWD, path, O_RDONLY | O_DIRECTORY, LOCK_EX);
+}
+
+bool tf_file_is_locked(const char *path)
+{
+    tf_file_lock probe = {0};
+    const bool is_locked = !take(&probe, AT_FDCWD, path, O_RDONLY | O_NOFOLLOW, LOCK_SH) && errno == EWOULDBLOCK;
+    tf_file_lock_release(&probe);
+    return is_locked;
 }
 
 bool tf_file_lock_is_held(const tf_file_lock *lock)

@@ -17,6 +17,10 @@ typedef struct tf_file_lock {
 /* `dir` and `name` are as for openat. An exclusive lock creates its file. False and errno: it failed, with EWOULDBLOCK
  * if the lock is taken. */
 bool tf_file_lock_take(tf_file_lock *lock, int dir, const char *name, bool is_shared);
+/* These two also work on a read-only file system. */
+bool tf_file_lock_take_directory(tf_file_lock *lock, const char *path);
+bool tf_file_is_locked(const char *path);
+
 bool tf_file_lock_is_held(const tf_file_lock *lock);
 /* Does nothing unless it is held. */
 void tf_file_lock_release(tf_file_lock *lock);

@@ -1,11 +1,10 @@
 #include "node/store/tools/check.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
-#include <sys/file.h>
 #include <unistd.h>
 
+#include "node/store/log/file_lock.h"
 #include "node/store/tools/log_apply.h"
 
 const char *tf_check_kind_name(tf_check_kind kind)
@@ -22,13 +21,7 @@ static tf_err check_unlocked(const char *directory)
 {
     char path[TF_FOLDER_PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/" TF_FOLDER_LOCK, directory);
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    if (fd < 0) {
-        return TF_OK;
-    }
-    bool is_locked = flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-    (void)close(fd);
-    return is_locked ? TF_ERR_USAGE : TF_OK;
+    return tf_file_is_locked(path) ? TF_ERR_USAGE : TF_OK;
 }
 
 tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem, char why[TF_WHY_MAX])

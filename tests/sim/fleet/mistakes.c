@@ -2,6 +2,7 @@
  *
  * Each version of the file offers a service of its own, "jobN", and so withdraws the previous one. */
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "node/runtime/inspect.h"
 #include "paths/address.h"
@@ -48,7 +49,7 @@ typedef struct desk {
     unsigned accepted;
     unsigned withdrawn;
     const char *cause;
-    const mistake *kept; /* in the last accepted file, or NULL */
+    bool lacks_copy; /* that could start */
 } desk;
 
 static void fail(const desk *d, symptom what, const char *text)
@@ -238,9 +239,19 @@ static void reboot(const desk *d)
     world_run(2 * TF_SECOND);
 }
 
-static bool fails_to_listen_like_the_copy(const desk *d, const mistake *wrong)
+/* A full card has this effect. */
+static void lose_copy(desk *d)
 {
-    return wrong == d->kept && strstr(wrong->new, "address =") != NULL;
+    char path[PATH_LEN];
+    FORMAT(path, "%s/fallback.conf", d->vehicle->machine.data);
+    REQUIRE(unlink(path) == 0);
+    d->lacks_copy = true;
+}
+
+static bool applies_at_boot(const desk *d, const mistake *wrong)
+{
+    const bool fails_before_checks = strstr(wrong->new, "previous_key") != NULL;
+    return wrong->passes_reload && !(d->lacks_copy && fails_before_checks);
 }
 
 /* Returns whether the depot should show a warning. */
@@ -254,8 +265,10 @@ static bool make_mistake(desk *d, bool may_reload)
     write_file(d, wrong);
     if (reloads) {
         reload(d, wrong->passes_reload);
-        d->kept = wrong->passes_reload ? wrong : NULL;
-    } else if (wrong->passes_start || fails_to_listen_like_the_copy(d, wrong)) {
+        if (reboots && !wrong->passes_start && world_draw(2) == 0) {
+            lose_copy(d);
+        }
+    } else if (applies_at_boot(d, wrong)) {
         note_accepted(d);
     }
     if (reboots) {
@@ -291,7 +304,7 @@ static void run_round(desk *d)
     world_log("== the operator corrects the file");
     write_file(d, NULL);
     reload(d, true);
-    d->kept = NULL;
+    d->lacks_copy = false;
     check_rights(d);
     log_out(d);
     await_warning(d, false);

@@ -1,0 +1,141 @@
+#include "node/config/config_compare.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "node/config/config_internal.h"
+
+typedef struct reader {
+    tf_config_text text;
+    tf_slice line;    /* as written */
+    tf_slice key;     /* the start of the line */
+    tf_slice head;    /* the line that began the section */
+    tf_slice section; /* its first word */
+    bool is_named;    /* a name follows that word */
+} reader;
+
+static reader reader_of(const char *text)
+{
+    return (reader){.text = tf_config_text_of(tf_slice_str(text))};
+}
+
+static void begin_section(reader *r, tf_slice head)
+{
+    const tf_slice inside = tf_config_trim(tf_slice_of(head.data + 1, head.len - 1));
+    size_t len = 0;
+    while (len < inside.len && isalpha(inside.data[len])) {
+        len++;
+    }
+    const tf_slice rest = tf_config_trim(tf_slice_of(inside.data + len, inside.len - len));
+    r->head = head;
+    r->section = tf_slice_of(inside.data, len);
+    r->is_named = rest.len > 0 && rest.data[0] != ']';
+}
+
+/* Skips comments and empty lines. False: the text has ended. */
+static bool next_line(reader *r)
+{
+    while (r->text.rest.len > 0) {
+        r->line = tf_config_take_line(&r->text);
+        const tf_slice content = tf_config_trim(r->line);
+        if (content.len == 0 || content.data[0] == '#' || content.data[0] == ';') {
+            continue;
+        }
+        if (content.data[0] == '[') {
+            begin_section(r, content);
+        }
+        r->key = tf_config_trim(tf_config_before_separator(content));
+        return true;
+    }
+    return false;
+}
+
+static bool is_in(const reader *r, config_section section)
+{
+    return tf_config_is_word(r->section, tf_config_section_name(section));
+}
+
+static bool needs_restart(const reader *r, const tf_config *running)
+{
+    if (r->is_named) {
+        const bool has_mqtt = running->mqtt.has_listener || running->gateway.has_listener;
+        return is_in(r, CONFIG_MQTT) && !has_mqtt;
+    }
+    size_t count = 0;
+    const config_key *keys = tf_config_keys(&count);
+    for (size_t i = 0; i < count; i++) {
+        if (is_in(r, keys[i].section) && tf_config_is_word(r->key, keys[i].name)) {
+            return keys[i].needs_restart;
+        }
+    }
+    return false;
+}
+
+static void put_line(FILE *out, tf_slice line)
+{
+    (void)fprintf(out, "%.*s\n", (int)line.len, (const char *)line.data);
+}
+
+char *tf_config_text_in_force(const char *started, const tf_config *running, const char *reloaded)
+{
+    char *text = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    if (out == NULL) {
+        return NULL;
+    }
+    for (reader r = reader_of(reloaded); next_line(&r);) {
+        if (!needs_restart(&r, running)) {
+            put_line(out, r.line);
+        }
+    }
+    for (reader r = reader_of(started); next_line(&r);) {
+        if (needs_restart(&r, running)) {
+            put_line(out, r.head);
+            put_line(out, r.line);
+        }
+    }
+    const bool is_whole = ferror(out) == 0;
+    if (fclose(out) != 0 || !is_whole) {
+        free(text);
+        return NULL;
+    }
+    return text;
+}
+
+static bool next_admitting_line(reader *r)
+{
+    while (next_line(r)) {
+        const bool is_of_node = tf_config_is_word(r->key, "accept") || tf_config_is_word(r->key, "key");
+        if (is_in(r, CONFIG_PEER) || is_in(r, CONFIG_SERVICE) || is_of_node) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_config_texts_admit_alike(const char *a, const char *b)
+{
+    reader first = reader_of(a);
+    reader second = reader_of(b);
+    while (next_admitting_line(&first)) {
+        const bool depends_on_file = tf_config_is_word(first.key, "ticket_file");
+        if (depends_on_file || !next_admitting_line(&second) || !tf_slice_eq(first.line, second.line)) {
+            return false;
+        }
+    }
+    return !next_admitting_line(&second);
+}
+
+static bool moves_exposed(const tf_config_list *running, const tf_config_list *next)
+{
+    return !tf_config_are_loopback(running) && !tf_config_list_eq(running, next);
+}
+
+bool tf_config_moves_exposed_listener(const tf_config *running, const tf_config *next)
+{
+    return moves_exposed(&running->mqtt.unnamed.addresses, &next->mqtt.unnamed.addresses) ||
+           moves_exposed(&running->gateway.addresses, &next->gateway.addresses) ||
+           moves_exposed(&running->admin.addresses, &next->admin.addresses);
+}
