@@ -132,7 +132,7 @@ def chart(results: Results) -> str:
              'font-family="sans-serif" font-size="13" fill="#222">',
              f"<title>{title}</title>", '<rect width="100%" height="100%" fill="#fff"/>',
              f'<text x="16" y="24" font-size="16" font-weight="bold">{title}</text>',
-             '<text x="16" y="44">Longer is better: the ratios for CPU and waiting time are inverted.</text>']
+             '<text x="16" y="44">Longer is better (CPU and waits are inverted). Window: messages in flight.</text>']
     for i, (label, ratio) in enumerate(bars):
         y = top + step * i
         parts += [f'<text x="{left - 8}" y="{y + 14}" text-anchor="end">{escape(label)}</text>',
