@@ -46,6 +46,7 @@
     X(BULK_COPIES, 13, "bulk-copies") /* the dialler asks for a copy of bulk on every uplink with a slot */            \
     X(FAILOVER, 16, "failover")       /* the dialler knows other relays, and is told of an outage of the store */      \
     X(TIMEOUTS, 18, "timeouts")       /* takes delivers with a timeout, and session messages of kind 6 */              \
+    X(RIDE, 19, "ride")               /* lets deferred acks wait for the next keepalive */                             \
     X(LARGE_META, 5, "large-meta")    /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {

@@ -12,6 +12,7 @@ tf_library(tf_paths
         link_congestion.c
         link_control.c
         link_datagram.c
+        link_defer.c
         link_flight.c
         link_flow_in.c
         link_flow_out.c
@@ -41,7 +42,6 @@ tf_library(tf_paths
         link_sparse.c
         link_spread.c
         link_standby.c
-        link_steady.c
         link_stream.c
         link_watch.c
         listener.c

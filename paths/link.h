@@ -49,6 +49,7 @@ typedef struct tf_link_config {
     bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
     bool ack_times;            /* both ends take ACK_TIME frames */
     bool flows;                /* both ends take FLOW frames */
+    bool ride;                     /* deferred acks may wait for the next keepalive (L13) */
     bool compact;                  /* both ends take short frames, and replies in packets (L13) */
     bool bulk;                     /* both ends take the bulk sequence (L22) */
     bool bulk_copies;              /* a standing backlog keeps its copies on other uplinks */
@@ -303,8 +304,11 @@ bool tf_link_is_carrying(const tf_link *link);
 bool tf_link_is_quiet(const tf_link *link);
 /* True when something sent is not acked and a route lives that may bring the ack: it is worth waiting for. */
 bool tf_link_is_busy(const tf_link *link);
-/* For an owner that waits until the link is not busy: the peer is asked for deferred acks, and may defer no more. */
-void tf_link_hurry(tf_link *link, tf_time now);
+/* For an owner that waits until the link is not busy: the peer is asked for deferred acks, and may defer no more.
+ * True: that request is now waiting to be sent. */
+bool tf_link_hurry(tf_link *link, tf_time now);
+/* How long a message that nobody waits for should wait for another to go with: until it can replace a keepalive. */
+tf_time tf_link_patience(const tf_link *link);
 /* Starts this leg's MTU discovery, which otherwise waits for traffic that needs it. */
 void tf_link_discover_mtu(tf_link *link, tf_time now);
 

@@ -181,7 +181,7 @@ void tf_link_ack_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
     }
     tf_link_ack_time_write(link, now, route, w);
     if (!tf_link_bulk_write_ack(link, route, w) ||
-        (!tf_link_steady_omits_link_ack(link, route) && !write_link_ack(link, route, w))) {
+        (!tf_link_sparse_omits_link_ack(link, route) && !write_link_ack(link, route, w))) {
         owed->now = true;
         return;
     }

@@ -71,7 +71,11 @@ bool tf_link_control_probe(tf_link *link, tf_time now, tf_route route, tf_writer
     if (tf_wr_left(w) < TF_FRAME_HEADER + sizeof(uint64_t)) {
         return false;
     }
+    bool needs_no_pong = route == TF_ROUTE_DATAGRAM && link->bond->config.ride && link->routes[route].is_keepalive;
     uint64_t token = tf_link_route_take_probe(&link->routes[route], now);
+    if (needs_no_pong) {
+        token = TF_KEEPALIVE_TOKEN; /* the packet's ack is the answer, and unlike a PONG is not acked in turn */
+    }
     if (route == TF_ROUTE_DATAGRAM && tf_link_datagram_is_silent(link, tf_link_datagram_sending(link))) {
         token = link->routes[route].token - 1; /* the PONG to a small probe must not revive the route */
     }

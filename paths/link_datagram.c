@@ -82,7 +82,7 @@ static void set_carrying(tf_link *link, tf_time now, bool carrying)
     }
     d->carrying = carrying;
     if (d->carrying) {
-        tf_link_sparse_doubt_reply(link, now);
+        tf_link_defer_doubt_reply(link, now);
         for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
             queue_all(link, ring);
         }
@@ -289,7 +289,7 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (is_urgent(link, ring)) {
         return true;
     }
-    if (!fragments && !tf_link_has_unacked_bulk(link->bond) && tf_link_sparse_holds_reply(link, TF_ROUTE_DATAGRAM)) {
+    if (!fragments && !tf_link_has_unacked_bulk(link->bond) && tf_link_defer_holds_reply(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
     if (!fragments && tf_link_datagram_narrow_until(link) > now) {
@@ -405,11 +405,12 @@ static void bound_unanswered(tf_link *link, tf_link_generation *generation)
     }
 }
 
-/* The probes would be a third of the bytes of a session with one short message. On a very slow path they
- * take seconds, so only a large message starts them. */
+/* The probes would be a third of the bytes of a session with one short message, and lone small messages never fill
+ * a packet. On a very slow path they take seconds, so only a large message starts them. */
 static bool is_worth_mtu_search(const tf_link *link, const tf_link_sent_packet *packet)
 {
-    bool is_used = link->datagram.carrying || link->datagram.with_data > BRIEF_SESSION;
+    bool is_busy = link->datagram.with_data > BRIEF_SESSION && tf_link_sends_steadily(link, TF_ROUTE_DATAGRAM);
+    bool is_used = link->datagram.carrying || is_busy;
     bool is_cheap = is_used && link->routes[TF_ROUTE_DATAGRAM].spacing == 0;
     return !link->bond->config.sparse || is_cheap || packet->size > TF_MTU_SMALL ||
            tf_link_unacked_bytes(link->bond) > TF_MTU_SMALL;
@@ -446,19 +447,19 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         }
         packet->flight = (uint32_t)d->cc.in_flight;
         tf_link_route_outstanding(route, now, true);
-        d->last_eliciting = packet->reply ? now + TF_REPLY_ACK_DELAY : now;
+        d->last_eliciting = packet->reply ? now + tf_link_defer_limit(link) : now;
         route->progress_at = tf_time_min(route->progress_at, now);
     }
     if (packet->data) {
         d->with_data++;
-        tf_link_steady_sent(link, now, TF_ROUTE_DATAGRAM, packet->reply);
         tf_route_flight_sent(&route->flight, now, packet->size);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
+        tf_link_sparse_sent(link, now, TF_ROUTE_DATAGRAM, packet->reply);
+        tf_link_defer_sent(link, now, TF_ROUTE_DATAGRAM, packet->reply);
     }
     if (packet->data && !packet->reply) {
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);
-        tf_link_sparse_sent(link, now, TF_ROUTE_DATAGRAM);
     }
     if (packet->runs_used > 0 && is_worth_mtu_search(link, packet)) {
         tf_link_mtu_used(&d->mtu, now);
@@ -603,7 +604,7 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
     tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, ring, generation));
     tf_link_sent_packet packet = {0};
     bool asks = false;
-    bool reply = data && !tf_link_has_unacked_bulk(link->bond) && tf_link_sparse_is_reply_packet(link) &&
+    bool reply = data && !tf_link_has_unacked_bulk(link->bond) && tf_link_defer_allows(link, TF_ROUTE_DATAGRAM) &&
                  !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
     packet.eliciting = tf_link_control_write(link, now, TF_ROUTE_DATAGRAM, &w);
     packet.reply = reply && !packet.eliciting;

@@ -150,6 +150,15 @@ static void challenged(tf_link *link, uint64_t token)
     link->responses[link->response_count++] = token;
 }
 
+static void pinged(tf_link *link, tf_time now, tf_route route, uint64_t token)
+{
+    bool needs_no_pong = route == TF_ROUTE_DATAGRAM && link->bond->config.ride && token == TF_KEEPALIVE_TOKEN;
+    if (!needs_no_pong) {
+        tf_link_route_pinged(&link->routes[route], token);
+        tf_link_sparse_pinged(link, now, route);
+    }
+}
+
 /* All but segments and fragments. */
 static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_frame *frame)
 {
@@ -164,8 +173,7 @@ static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_f
         tf_link_ack_time_apply(link, &frame->u.ack_time);
         return;
     case TF_FRAME_PING:
-        tf_link_route_pinged(&link->routes[route], frame->u.token);
-        tf_link_sparse_pinged(link, now, route);
+        pinged(link, now, route, frame->u.token);
         return;
     case TF_FRAME_PONG:
         if (tf_link_route_pong(&link->routes[route], now, frame->u.token)) {
@@ -272,13 +280,14 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame, bool bulk)
         if (frame->type == TF_FRAME_SEGMENT) {
             link->stream.brought_below[bulk ? TF_SEQUENCE_BULK : TF_SEQUENCE_MAIN] = frame->u.segment.seq + 1;
         }
-        tf_link_sparse_requested(link, now, TF_ROUTE_STREAM);
+        tf_link_sparse_received(link, now, TF_ROUTE_STREAM);
+        tf_link_defer_requested(link, now, TF_ROUTE_STREAM);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
-        tf_link_sparse_failed_over(link, now, TF_ROUTE_STREAM);
+        tf_link_defer_failed_over(link, now, TF_ROUTE_STREAM);
     }
     if (reply) {
-        tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + TF_REPLY_ACK_DELAY);
+        tf_link_defer_ack(link, now, TF_ROUTE_STREAM);
     } else if (seen.data || seen.asking) {
         tf_link_ack_owe(link, now, TF_ROUTE_STREAM, seen.data ? 1 : 0, seen.asking);
     }
@@ -384,11 +393,11 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
     if (index < TF_LINK_GENERATIONS) {
         tf_link_ack_owe_packet(link, index);
     }
-    if (!tf_link_steady_sends(link, TF_ROUTE_DATAGRAM)) { /* else packets cross all the time */
-        tf_link_sparse_doubt_reply(link, now);            /* unless this packet has acked it */
+    if (!tf_link_sends_steadily(link, TF_ROUTE_DATAGRAM)) { /* else packets cross all the time */
+        tf_link_defer_doubt_reply(link, now);            /* unless this packet has acked it */
     }
     if (!seen->prompt && !seen->asking && !out_of_order) {
-        tf_link_ack_owe_by(link, TF_ROUTE_DATAGRAM, now + TF_REPLY_ACK_DELAY);
+        tf_link_defer_ack(link, now, TF_ROUTE_DATAGRAM);
         return;
     }
     bool at_once = seen->asking;
@@ -416,10 +425,11 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     err = apply_packet(link, now, &arrival, plain, &seen);
     if (err == TF_OK && seen.data) {
         err = commit(link->bond, &j);
-        tf_link_sparse_requested(link, now, TF_ROUTE_DATAGRAM);
+        tf_link_sparse_received(link, now, TF_ROUTE_DATAGRAM);
+        tf_link_defer_requested(link, now, TF_ROUTE_DATAGRAM);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_watch_received(link, now, TF_ROUTE_DATAGRAM);
-        tf_link_sparse_failed_over(link, now, TF_ROUTE_DATAGRAM);
+        tf_link_defer_failed_over(link, now, TF_ROUTE_DATAGRAM);
     }
     packet_came(link, now, generation, number, &seen);
     tf_link_settle(link, now);

@@ -213,7 +213,7 @@ void tf_link_datagram_proved(tf_link *link, tf_time now)
         tf_link_route_set(route, now, TF_VERDICT_UP);
     }
     tf_link_route_progress(route, now);
-    tf_link_steady_acked(link, now, TF_ROUTE_DATAGRAM);
+    tf_link_defer_acked(link, now, TF_ROUTE_DATAGRAM);
 }
 
 void tf_link_datagram_lost(tf_link *link, tf_time now)

@@ -267,14 +267,20 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
 static void measure(tf_link *link, tf_time now, const tf_link_sent *sent, const tf_packet_ack *ack)
 {
     uint64_t largest = ack->ranges[0].last;
-    if (largest < sent->oldest || !tf_link_sent_at(sent, largest)->open || tf_link_sent_at(sent, largest)->reply) {
+    if (largest < sent->oldest || !tf_link_sent_at(sent, largest)->open) {
         return;
     }
     if (link->datagram.move.testing) {
         return; /* the ack may have come by a way that is not the route's */
     }
     tf_time sample = now - tf_link_sent_at(sent, largest)->at;
-    tf_link_rtt_add(&link->routes[TF_ROUTE_DATAGRAM].rtt, sample, ack->delay);
+    tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
+    if (!tf_link_sent_at(sent, largest)->reply) {
+        tf_link_rtt_add(rtt, sample, ack->delay);
+    } else if (link->bond->config.ride && rtt->measured) {
+        /* over seconds, the two clocks drift too far for a new minimum */
+        tf_link_rtt_add(rtt, tf_time_max(tf_excess(sample, ack->delay), rtt->least), 0);
+    }
 }
 
 void tf_link_loss_apply(tf_link *link, tf_time now, const tf_packet_ack *ack)

@@ -258,7 +258,9 @@ tf_time tf_link_receipt_ask(tf_link *link, tf_time now, uint64_t id)
             /* The answer to a probe brings the acks that the peer has deferred. One that is under way may be older
              * than the copy. */
             wait = tf_time_max(wait, tf_link_rtt_probe(&slot->rtt) + (slot->probing ? TF_REPLY_ACK_DELAY : 0));
-            if (!slot->probing) {
+            if (slot->probing) {
+                tf_link_route_traffic(slot); /* another one follows */
+            } else {
                 tf_link_route_probe(slot, now);
             }
         }

@@ -127,6 +127,7 @@ bool tf_link_route_proved(tf_link_route *route, tf_time now)
 void tf_link_route_probe(tf_link_route *route, tf_time now)
 {
     route->probe_wanted = true;
+    route->is_keepalive = false;
     route->probing = true;
     route->traffic = false;
     route->unprobed = false;
@@ -139,6 +140,7 @@ uint64_t tf_link_route_take_probe(tf_link_route *route, tf_time now)
 {
     uint64_t probe = route->probes++;
     route->probe_wanted = false;
+    route->is_keepalive = false;
     route->probe_times[probe % TF_LINK_PROBE_TIMES] = now;
     route->probe_rtts[probe % TF_LINK_PROBE_TIMES] = TF_NEVER;
     return route->token + probe;
@@ -270,7 +272,9 @@ static void tick_live(tf_link_route *route, tf_time now)
             return;
         }
     }
+    bool is_healthy = route->verdict == TF_VERDICT_UP && !route->probing;
     tf_link_route_probe(route, waiting && keepalive ? route->probe_at : now); /* the timeout keeps running */
+    route->is_keepalive = keepalive && is_healthy;
     if (keepalive) {
         route->last_sent = now; /* asked for: the next one is due a whole interval later, sent or not */
     }

@@ -19,15 +19,12 @@ typedef struct tf_link_cadence {
     tf_time gap; /* smoothed */
 } tf_link_cadence;
 
-/* Only link_steady.c changes it. */
-typedef struct tf_link_steady {
-    tf_link_cadence in;
-    tf_link_cadence out;
-    tf_time pinged_at;     /* by the peer */
+/* Only link_defer.c changes it. */
+typedef struct tf_link_deferral {
     tf_time unacked_since; /* the last ack, or the first data after all was acked; 0: all is acked */
     tf_time prompt_at;     /* the last data whose ack may not be deferred, */
     uint64_t prompt_count; /* and the stream's count of written frames after it */
-} tf_link_steady;
+} tf_link_deferral;
 
 typedef struct tf_link_route {
     tf_verdict verdict;
@@ -48,6 +45,7 @@ typedef struct tf_link_route {
     /* probes of ours */
     bool reachable;      /* probes can be sent: a socket, or confirmed keys */
     bool probe_wanted;   /* goes with the next pull */
+    bool is_keepalive;   /* that probe has no other reason */
     bool probing;        /* one is not answered */
     bool traffic;        /* segments went or came since the last probe */
     bool unprobed;       /* the same for sparse traffic, which causes no probe */
@@ -70,6 +68,7 @@ typedef struct tf_link_route {
     /* probes of the peer */
     uint64_t pongs[TF_LINK_PONGS];
     size_t pong_count;
+    tf_time pinged_at;
     /* data */
     tf_route_flight flight;
     bool outstanding;    /* the peer has not told that it received all that went here */
@@ -78,7 +77,9 @@ typedef struct tf_link_route {
     tf_time request_due; /* a reply waits until then for the copy of its request; 0: none is expected */
     tf_time request_at;  /* when another route brought that request; 0: its copy has come */
     tf_time copy_lag;    /* how much later the last copy came, if that is worth waiting for */
-    tf_link_steady steady;
+    tf_link_cadence data_in;
+    tf_link_cadence data_out;
+    tf_link_deferral deferral;
     uint64_t downs;
 } tf_link_route;
 

@@ -123,7 +123,7 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
     stream->bulk_flight = (size_t)tf_excess(stream->bulk_flight, unconfirmed - stream->marks.bytes);
     tf_link_watch_arrived(link, TF_ROUTE_STREAM);
     tf_link_route_progress(route, now);
-    tf_link_steady_acked(link, now, TF_ROUTE_STREAM);
+    tf_link_defer_acked(link, now, TF_ROUTE_STREAM);
     tf_link_stream_outstanding(link, now);
     tf_link_stream_proved(link, now);
 }
@@ -227,7 +227,7 @@ static bool has_segments(tf_link *link, const tf_link_ring *ring)
         tf_link_stream_outstanding(link, link->bond->now);
         return false;
     }
-    return ring->sequence == TF_SEQUENCE_BULK || !tf_link_sparse_holds_reply(link, TF_ROUTE_STREAM);
+    return ring->sequence == TF_SEQUENCE_BULK || !tf_link_defer_holds_reply(link, TF_ROUTE_STREAM);
 }
 
 /* The first ring from which the stream may send now, or NULL. */
@@ -318,8 +318,9 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
     bool fragments = tf_link_flow_has_turn(link, TF_ROUTE_STREAM, ring != NULL) &&
                      tf_link_is_within_limit(link, TF_ROUTE_STREAM, NULL);
     bool data = fragments || ring != NULL;
+    bool fits_ack_and_segment = tf_wr_left(&w) >= (size_t)2 * TF_PACKET_BASE;
     bool reply = data && !tf_link_has_unacked_bulk(link->bond) && !tf_link_flow_waits(link, TF_ROUTE_STREAM) &&
-                 tf_link_sparse_is_reply(link, tf_wr_left(&w));
+                 fits_ack_and_segment && tf_link_defer_allows(link, TF_ROUTE_STREAM);
     if (data || tf_link_control_waits(link, TF_ROUTE_STREAM)) {
         tf_link_control_write(link, now, TF_ROUTE_STREAM, &w);
     }
@@ -328,11 +329,11 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
         tf_link_stream_outstanding(link, now);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_standby_measure(link, now);
-        tf_link_steady_sent(link, now, TF_ROUTE_STREAM, reply);
+        tf_link_sparse_sent(link, now, TF_ROUTE_STREAM, reply);
+        tf_link_defer_sent(link, now, TF_ROUTE_STREAM, reply);
     }
     if (data && !reply) {
         tf_link_watch_sent(link, now, TF_ROUTE_STREAM);
-        tf_link_sparse_sent(link, now, TF_ROUTE_STREAM);
     }
     if (tf_wr_len(&w) > 0) {
         tf_link_route_sent(&link->routes[TF_ROUTE_STREAM], now);

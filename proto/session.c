@@ -37,6 +37,7 @@ static void init(tf_session *s, const tf_session_config *config)
         .remote = clamp(&config->remote),
         .without_revoke = config->without_revoke,
         .sparse = config->sparse,
+        .patience = TF_REPLY_ACK_DELAY,
         .timeouts = config->timeouts,
         .next_out = {[TF_REF_OBJECT] = 1},
         .next_in = {[TF_REF_OBJECT] = 1},

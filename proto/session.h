@@ -202,8 +202,8 @@ size_t tf_session_out_bytes(const tf_session *s);
 /* Gives back memory that only traffic needs; for a connection that has become idle. Between turns. */
 void tf_session_trim(tf_session *s);
 
-/* On a very slow path, the ack of a plain result waits longer for the next request (D10). */
-void tf_session_set_slow_path(tf_session *s, bool is_slow);
+/* How long the ack of a plain result waits for the next request (D10). At first, TF_REPLY_ACK_DELAY. */
+void tf_session_set_patience(tf_session *s, tf_time patience);
 /* The link's latest round trip, or TF_NEVER. When it falls, the peer's clock is measured again (D17). */
 void tf_session_set_round_trip(tf_session *s, tf_time now, tf_time round_trip);
 /* When tick has something to do (the `ack` message of D2, drops that found no room), TF_NEVER when nothing is pending. */

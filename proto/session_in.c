@@ -223,16 +223,9 @@ static void apply_drop(tf_session *s, const tf_judgement *j)
     }
 }
 
-#define SLOW_PATH_ACK_DELAY (12 * TF_SECOND) /* beside rarer requests, keepalives cost far more than this ack */
-
-void tf_session_set_slow_path(tf_session *s, bool is_slow)
+void tf_session_set_patience(tf_session *s, tf_time patience)
 {
-    s->is_path_slow = is_slow;
-}
-
-static tf_time deferred_ack_delay(const tf_session *s)
-{
-    return s->is_path_slow ? SLOW_PATH_ACK_DELAY : TF_REPLY_ACK_DELAY;
+    s->patience = patience;
 }
 
 /* D10: small results of our own calls, without references. The peer keeps only their bytes until the ack. */
@@ -258,7 +251,7 @@ static void apply(tf_session *s, const tf_judgement *j)
         return;
     case TF_MESSAGE_RESOLVE:
         apply_resolve(s, j);
-        tf_session_oblige_ack(s, may_defer_ack(s, j) ? deferred_ack_delay(s) : TF_SESSION_ACK_DELAY);
+        tf_session_oblige_ack(s, may_defer_ack(s, j) ? s->patience : TF_SESSION_ACK_DELAY);
         return;
     case TF_MESSAGE_DROP:
         apply_drop(s, j);

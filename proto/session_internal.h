@@ -88,7 +88,7 @@ struct tf_session {
     bool without_revoke;
     bool sparse;
     bool timeouts;
-    bool is_path_slow;
+    tf_time patience;
     bool ended;
     tf_err failed; /* memory ran out in the middle of an announcement: the connection must end */
     tf_time now;

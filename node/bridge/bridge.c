@@ -26,6 +26,7 @@
 #define LANE_BACKLOG_MAX (INT64_MAX / TF_LIMIT_CHANNELS_MAX) /* so that the sum cannot overflow */
 #define WIDENER_PATTERN "-"                                  /* any name would do */
 #define SAMPLE_EVERY TF_SECOND
+#define SMALL_CHANGE 8u               /* messages: as many as ordinary telemetry has in flight */
 #define REFUSAL_LASTS (5 * TF_SECOND) /* when_full = delete_sent makes room within two seconds */
 #define SMALL_CHANGES_EVERY (30 * TF_SECOND)
 #define STALLED_CHANGES_EVERY (120 * TF_SECOND) /* a report costs about as much as 15 s of an idle connection */
@@ -62,7 +63,8 @@ struct tf_bridge {
     tf_time reported_at;
     tf_time stalled_at; /* the first report of the current stall */
     uint64_t sampled_backlog;
-    tf_time backlog_since; /* the first of the current samples above 0 */
+    uint64_t sampled_sent;
+    tf_time backlog_since; /* the last sample by which the backlog of the one before had been sent */
     tf_time refused_since; /* by this node's store; TF_NEVER: it takes messages */
     finder finders[];      /* one for each rule; the rules follow */
 };
@@ -266,9 +268,12 @@ static void on_search(void *ctx)
     }
 }
 
-/* On a long path, each single message is a backlog until its ack arrives. */
-static bool may_be_in_flight(const tf_bridge *bridge, tf_time now)
+/* Each single message is a backlog until its ack arrives. On a long path, that takes several samples. */
+static bool may_be_in_flight(const tf_bridge *bridge, tf_time now, uint64_t backlog)
 {
+    if (bridge->backlog_since == now && backlog <= SMALL_CHANGE) {
+        return true;
+    }
     tf_peer_stats stats = {0};
     if (bridge->peer != NULL) {
         tf_peer_get_stats(bridge->peer, &stats);
@@ -336,12 +341,14 @@ static void on_sample(void *ctx)
     tf_time now = tf_edge_now();
     uint64_t backlog = status.counts[TF_BRIDGE_PUSH].backlog;
     uint64_t change = backlog > report->backlog ? backlog - report->backlog : report->backlog - backlog;
-    bool is_due = backlog == 0 || backlog == bridge->sampled_backlog || change > 8 + report->backlog / 8 ||
+    bool is_due = backlog == 0 || backlog == bridge->sampled_backlog || change > SMALL_CHANGE + report->backlog / 8 ||
                   now - bridge->reported_at >= SMALL_CHANGES_EVERY;
-    if (bridge->sampled_backlog == 0) {
+    const uint64_t sent = status.counts[TF_BRIDGE_PUSH].sent;
+    const bool has_kept_up = sent - bridge->sampled_sent >= bridge->sampled_backlog;
+    if (has_kept_up) {
         bridge->backlog_since = now;
     }
-    if (report->backlog == 0 && backlog > 0 && may_be_in_flight(bridge, now)) {
+    if (report->backlog == 0 && backlog > 0 && may_be_in_flight(bridge, now, backlog)) {
         is_due = false;
     }
     if (report->stalled == 0) {
@@ -365,6 +372,7 @@ static void on_sample(void *ctx)
         }
     }
     bridge->sampled_backlog = backlog;
+    bridge->sampled_sent = sent;
     const bool may_change = backlog > 0 || bridge->refused_since != TF_NEVER || bridge->reports_shortage;
     tf_timer_set(&bridge->sample, may_change ? now + SAMPLE_EVERY : TF_NEVER);
 }

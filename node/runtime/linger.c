@@ -59,6 +59,14 @@ bool tf_linger_is_needed(const tf_connection *c)
     return (was_freed || !c->node->draining) && tf_link_is_live(c->link) && tf_conn_has_overtaken(c->conn);
 }
 
+void tf_linger_hurry(tf_connection *c)
+{
+    if (tf_link_hurry(c->link, tf_edge_now())) {
+        tf_connection_touch(c);
+        c->node->awake = true;
+    }
+}
+
 static bool has_overtaken_calls(const tf_node *node)
 {
     for (const tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
@@ -72,6 +80,11 @@ static bool has_overtaken_calls(const tf_node *node)
 /* A program may take a later reply as proof that its call or answer has arrived. */
 static void send_overtaken_calls(tf_node *node, tf_time end)
 {
+    for (tf_connection *c = NULL; (c = tf_connection_next(node, c)) != NULL;) {
+        if (tf_linger_is_needed(c)) {
+            tf_linger_hurry(c);
+        }
+    }
     for (tf_time now; has_overtaken_calls(node) && (now = tf_edge_now()) < end;) {
         tf_node_run(node, tf_time_min(end - now, REVIEW_INTERVAL));
         discard_events(node);

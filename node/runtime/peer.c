@@ -980,6 +980,7 @@ bool tf_peers_reap(tf_node *node)
     for (tf_peer *peer = node->peers->needs_reaping ? node->peers->first : NULL; peer != NULL; peer = peer->next) {
         peer->closed = peer->closed || (peer->hidden && !is_used_as_relay(node, &peer->uri.node, false));
         if (lingers(peer)) {
+            tf_linger_hurry(peer->connection);
             any_lingers = true;
             continue;
         }

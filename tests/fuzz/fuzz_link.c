@@ -390,6 +390,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .peer_keepalive = TF_KEEPALIVE,
         .sparse = true,
         .ack_times = true,
+        .ride = true,
         .flows = true,
         .bulk = w->has_bulk,
         .compact = w->compact,

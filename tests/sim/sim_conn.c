@@ -223,6 +223,7 @@ static uint64_t run(uint64_t seed, bool verbose)
     redial_init(&c->redial, &c->ends, TIMER_DIAL);
     faults_draw(&c->faults, &c->ends, &c->redial);
     c->ends.config.compact = seed % 3 != 0;
+    c->ends.config.ride = seed % 3 == 1;
     ends_start(&c->ends, configure);
     ends_connect(&c->ends);
     for (unsigned at = 0; at < NET_ENDS; at++) {

@@ -151,6 +151,7 @@ static uint64_t run(uint64_t seed, bool verbose)
     redial_init(&w->redial, &w->traffic->ends, TIMER_DIAL);
     faults_draw(&w->faults, &w->traffic->ends, &w->redial);
     w->traffic->ends.config.compact = seed % 3 != 0;
+    w->traffic->ends.config.ride = seed % 3 == 1;
     w->traffic->ends.config.bulk = seed % 2 == 0;
     ends_start(&w->traffic->ends, configure);
     ends_connect(&w->traffic->ends);

@@ -17,6 +17,7 @@
 static const uint8_t zeroes[REPLY];
 static tf_time replied_at;
 static tf_time requested_at;
+static bool ride;    /* that feature, wherever `compact` is used */
 static bool compact; /* the feature, and the sizes of its messages; see with_compact */
 
 /* One bare TCP ack is assumed for each record from end 1; end 0's records are acked by the answers to them. */
@@ -52,6 +53,7 @@ static void begin(tf_routes standby, tf_time keepalive, bool sparse)
     t->ends.config.keepalive = t->ends.config.peer_keepalive = keepalive;
     t->ends.config.sparse = sparse;
     t->ends.config.compact = compact;
+    t->ends.config.ride = ride && compact;
     ends_start(&t->ends, NULL);
     ends_connect(&t->ends);
     ends_run_for(&t->ends, 2 * TF_SECOND);
@@ -415,6 +417,85 @@ static TCase *compact_cases(void)
     return tcase;
 }
 
+static void with_ride(void)
+{
+    compact = ride = true;
+}
+
+static void without_ride(void)
+{
+    compact = ride = false;
+}
+
+START_TEST(link_acks_that_wait_for_a_keepalive_cause_no_stall)
+{
+    begin((tf_routes)_i, TF_KEEPALIVE, true);
+    for (tf_time interval = 50 * TF_MS; interval < 3 * TF_KEEPALIVE; interval += interval / 37) {
+        (void)exchange(3, interval);
+    }
+    ck_assert(tf_link_is_quiet(t->ends.end[1].link));
+    end_without_a_stall();
+}
+END_TEST
+
+/* A route fails between two lone messages: out of end 0, out of end 1, or both. The other one carries too, or is on
+ * standby. */
+START_TEST(link_waiting_acks_delay_only_a_standby_route_and_by_one_round_trip)
+{
+    tf_route route = (tf_route)(_i % 2);
+    unsigned ways = (unsigned)_i / 2 % 3 + 1;
+    bool has_standby = _i >= 6;
+    tf_time waited[2];
+    for (unsigned i = 0; i < 2; i++) {
+        ride = i == 1;
+        begin((tf_routes)(has_standby ? 1u << other_than(route) : 0), TF_KEEPALIVE, true);
+        (void)exchange(35, 5 * TF_SECOND);
+        for (unsigned end = 0; end < NET_ENDS; end++) {
+            bool dead = (ways & 1u << end) != 0;
+            net_pipe_of(t->ends.net, end)->hole = dead && route == TF_ROUTE_STREAM;
+            net_path_of(t->ends.net, end)->hole = dead && route == TF_ROUTE_DATAGRAM;
+        }
+        waited[i] = exchange(1, 5 * TF_SECOND);
+        traffic_free(t);
+    }
+    ck_assert_uint_le(waited[1], waited[0] + (has_standby ? RTT : 0));
+}
+END_TEST
+
+/* A lost reply must not wait for the timer of its deferred ack. The stream is silent for a while, and packets are lost. */
+START_TEST(link_lone_replies_are_repaired_long_before_a_keepalive)
+{
+    begin((tf_routes)(_i % 3), TF_KEEPALIVE, true);
+    (void)exchange(35, TF_SECOND);
+    for (unsigned round = 0; round < 100; round++) {
+        net_path_of(t->ends.net, 0)->loss = net_path_of(t->ends.net, 1)->loss = 250;
+        net_pipe_of(t->ends.net, 0)->hole = _i / 3 == 1;
+        net_pipe_of(t->ends.net, 1)->hole = true;
+        (void)exchange(1, TF_KEEPALIVE / 2);
+        net_path_of(t->ends.net, 0)->loss = net_path_of(t->ends.net, 1)->loss = 0;
+        stream_hole(false);
+        (void)exchange(20, 5 * TF_SECOND);
+    }
+    traffic_free(t);
+}
+END_TEST
+
+static TCase *ride_cases(void)
+{
+    TCase *tcase = tcase_create("paths/link, ride");
+    tcase_add_checked_fixture(tcase, with_ride, without_ride);
+    tcase_add_loop_test(tcase, link_acks_that_wait_for_a_keepalive_cause_no_stall, 0, 3);
+    tcase_add_loop_test(tcase, link_waiting_acks_delay_only_a_standby_route_and_by_one_round_trip, 0, 12);
+    tcase_add_loop_test(tcase, link_lone_replies_are_repaired_long_before_a_keepalive, 0, 6);
+    tcase_add_loop_test(tcase, link_lost_reply_packet_is_repaired_no_later, 0, 3);
+    tcase_add_loop_test(tcase, link_u7_a_slower_route_costs_no_more, 0, 2);
+    tcase_add_loop_test(tcase, link_r9_failover_to_standby_is_no_slower, 0, 6);
+    tcase_add_test(tcase, link_that_hurries_waits_for_no_deferred_ack);
+    tcase_add_loop_test(tcase, link_failover_of_steady_requests_is_no_slower, 0, 24);
+    tcase_add_test(tcase, link_receiver_of_steady_messages_notices_an_outage);
+    return tcase;
+}
+
 int main(void)
 {
     Suite *suite = suite_create("paths/link, bytes");
@@ -428,6 +509,7 @@ int main(void)
     tcase_add_loop_test(tcase, link_r9_failover_to_standby_is_no_slower, 0, 6);
     tcase_add_loop_test(tcase, link_r11_rescues_are_counted_within_2_percent, 0, 6);
     suite_add_tcase(suite, compact_cases());
+    suite_add_tcase(suite, ride_cases());
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);

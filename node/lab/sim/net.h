@@ -145,6 +145,7 @@ typedef struct net_bottleneck {
 typedef struct net_bottleneck_stats {
     size_t queued;
     uint64_t dropped;      /* packets that found the queue full */
+    uint64_t packets;      /* of both routes, including lost ones */
     uint64_t stream_bytes; /* this and the next: IP bytes sent, including lost ones */
     uint64_t datagram_bytes;
     uint64_t policed_bytes;

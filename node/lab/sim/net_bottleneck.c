@@ -157,6 +157,7 @@ static void send_segment(const net_stream *s, unsigned end, const sim_tcp_packet
     net *n = s->net;
     const net_pipe *set = &n->pipes[end].set;
     net_queued event = {.kind = KIND_SEGMENT, .end = 1 - end, .generation = s->generation, .segment = *packet};
+    n->bottlenecks[end].stats.packets += s->is_download ? 0 : 1;
     n->bottlenecks[end].stats.stream_bytes += s->is_download ? 0 : TCP_HEADERS + packet->len;
     if (!set->hole && (set->loss == 0 || !net_happens(n, set->loss, set->of))) {
         net_enqueue(n, event, TCP_HEADERS + packet->len, set->delay);

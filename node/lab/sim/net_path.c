@@ -93,6 +93,7 @@ void net_send(net *n, unsigned end, uint64_t generation, uint64_t number, tf_sli
     size_t len = sealed_size(n, packet);
     path->sent += len;
     n->ip_bytes += UDP_HEADERS + len;
+    n->bottlenecks[end].stats.packets++;
     n->bottlenecks[end].stats.datagram_bytes += UDP_HEADERS + len;
     if (set->hole || lost || (set->mtu != 0 && len > set->mtu)) {
         return;

@@ -10,6 +10,8 @@
 
 #define COUNT(rows) (sizeof(rows) / sizeof((rows)[0]))
 #define CONTACTS 15u
+#define LONE_BODY 128
+#define MOSQUITTO 260u /* IP bytes for a message of 40 bytes, with TLS and QoS 1 */
 
 typedef enum role { PUB, BRIDGE, SUB, ROLES } role;
 
@@ -47,6 +49,7 @@ static struct {
     uint64_t sent;
     uint64_t received;
     uint64_t refused;
+    int body_size;
     role role;
 } w;
 
@@ -100,6 +103,7 @@ static void begin(role r, const site *s, tf_time session_timeout)
     const tf_slice name = tf_slice_str("c");
     memset(&w, 0, sizeof(w));
     w.role = r;
+    w.body_size = 40;
     w.c = cluster_new(1, &handlers);
     w.depot = cluster_relay(w.c, &(sim_node_config){.name = "depot",
                                                     .disk = disk_new(DISK_SLOW, "depot", 1, tf_test_mem()),
@@ -134,8 +138,8 @@ static void begin(role r, const site *s, tf_time session_timeout)
 static void send_messages(unsigned count, tf_time interval)
 {
     for (; count > 0; count--) {
-        char text[41];
-        (void)snprintf(text, sizeof(text), "%040llu", (unsigned long long)++w.sent);
+        char text[LONE_BODY + 1];
+        (void)snprintf(text, sizeof(text), "%0*llu", w.body_size, (unsigned long long)++w.sent);
         const tf_slice body = tf_slice_str(text);
         sim_host_enter((w.role == SUB ? w.depot : w.car)->host);
         tf_err err = w.role == PUB
@@ -210,6 +214,72 @@ START_TEST(a_message_costs_no_more_at_a_higher_rate)
     }
     finish("bytes at 1, 10, 14, 20, 33, 50 and 100 a second");
     ck_assert_uint_le(most, lone + (sites[_i / ROLES].loss > 0 ? lone / 20 : 0)); /* the number of losses varies */
+}
+END_TEST
+
+typedef struct cost {
+    uint64_t packets;
+    uint64_t bytes;
+} cost;
+
+static cost cost_since(unsigned uplink, cost before)
+{
+    const net *n = bearer_net(bearer_uplink(w.uplink, uplink));
+    uint64_t packets = net_get_bottleneck_stats(n, 0).packets + net_get_bottleneck_stats(n, 1).packets;
+    return (cost){packets - before.packets, net_ip_bytes(n) - before.bytes};
+}
+
+static cost cost_of_messages(unsigned uplink, unsigned count, tf_time interval)
+{
+    const cost before = cost_since(uplink, (cost){0});
+    send_messages(count, interval);
+    return cost_since(uplink, before);
+}
+
+/* A dialler's keepalives are 1/32 early, so 32 of them take 31 intervals. */
+static cost cost_of_keepalive(unsigned uplink)
+{
+    pass(2 * TF_KEEPALIVE + TF_KEEPALIVE / 2);
+    const cost before = cost_since(uplink, (cost){0});
+    pass(31 * TF_KEEPALIVE);
+    const cost all = cost_since(uplink, before);
+    return (cost){(all.packets + 31) / 32, all.bytes / 32};
+}
+
+static const unsigned lone_seconds[] = {1, 2, 5, 9, 30, 60};
+
+START_TEST(a_lone_message_and_a_keepalive_take_five_packets_each)
+{
+    const unsigned count = 20;
+    const tf_time interval = lone_seconds[_i / ROLES] * TF_SECOND;
+    begin((role)(_i % ROLES), &sites[0], 0);
+    w.body_size = LONE_BODY;
+    send_messages(5, interval);
+    const cost all = cost_of_messages(0, count, interval);
+    const cost keepalive = cost_of_keepalive(0);
+    const uint64_t keepalives = count * (interval / TF_KEEPALIVE);
+    const uint64_t packets = report(all.packets - keepalives * keepalive.packets);
+    const uint64_t bytes = report((all.bytes - keepalives * keepalive.bytes) / count);
+    (void)report(keepalive.bytes);
+    finish("packets of 20 messages, bytes of each, and bytes of a keepalive");
+    ck_assert_uint_le(keepalive.packets, 5);
+    ck_assert_uint_le(packets, (uint64_t)5 * count);
+    ck_assert_uint_le(bytes, 780);
+}
+END_TEST
+
+/* The figure is the cost of one more message, which leaves out the keepalives of the uplink's other route. */
+START_TEST(a_second_uplink_costs_little_more_than_mqtt)
+{
+    const unsigned count = 62;
+    begin(BRIDGE, &sites[_i == 0 ? 1 : 3], 0);
+    send_messages(20, 5 * TF_SECOND);
+    const cost once = cost_of_messages(1, count, 5 * TF_SECOND);
+    const cost twice = cost_of_messages(1, 2 * count, 5 * TF_SECOND / 2);
+    (void)report(once.bytes / count);
+    const uint64_t bytes = report((twice.bytes - once.bytes) / count);
+    finish("bytes on the second uplink, with and without keepalives");
+    ck_assert_uint_le(bytes, MOSQUITTO + MOSQUITTO / 4);
 }
 END_TEST
 
@@ -347,6 +417,9 @@ int main(void)
     tcase_set_timeout(rates, 600);
     tcase_set_timeout(cases, 600);
     tcase_add_loop_test(rates, a_message_costs_no_more_at_a_higher_rate, 0, ROLES * (is_quick ? 2 : (int)COUNT(sites)));
+    tcase_add_loop_test(rates, a_lone_message_and_a_keepalive_take_five_packets_each, 0,
+                        ROLES * (int)COUNT(lone_seconds));
+    tcase_add_loop_test(rates, a_second_uplink_costs_little_more_than_mqtt, 0, 2);
     tcase_add_loop_test(cases, a_message_every_ten_seconds_takes_6_kb_a_minute, 0, ROLES);
     tcase_add_loop_test(cases, one_message_takes_four_round_trips_and_7_kb, 0, 2);
     tcase_add_loop_test(cases, contacts_of_three_seconds_deliver_without_a_session, 0, is_quick ? 2 : 4);
