@@ -385,7 +385,7 @@ START_TEST(cluster_r9_sparse_sends_need_no_probes_or_session_acks)
     for (unsigned route = 0; route < TF_ROUTE_COUNT; route++) {
         ck_assert_uint_eq(after.routes[route].probes, before.routes[route].probes);
     }
-    world_run(&w, TF_REPLY_ACK_DELAY);
+    world_run(&w, TF_KEEPALIVE);
     ck_assert_uint_eq(world_link_stats(a(), 0).messages_sent, after.messages_sent + 1); /* the last ack */
     (void)world_finish(&w, TF_SECOND);
 }
