@@ -4,6 +4,7 @@
 
 #include "handshake/udp_exchange.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/network.h"
 #include "tests/sim/nodes/sim_cluster_world.h"
 
 #define RTT (100 * TF_MS)
@@ -102,6 +103,9 @@ static void run_until_welcome_is_sent(void)
 SEEDED_TEST(a_start_takes_four_round_trips_and_a_handshake_of_5_kb)
 {
     start_all();
+    if (seed / 2 % 2 == 0) { /* like a pub of one message, which postpones the route beside a stream */
+        tf_network_expect_brief_session(a->node->dials[0]->peer);
+    }
     while (udp_bytes() == 0) {
         REQUIRE(cluster_now(w.cluster) < 3 * TF_SECOND);
         world_run(&w, TF_MS);
