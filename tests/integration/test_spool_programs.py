@@ -275,6 +275,19 @@ def test_exit_warns_of_unsent_messages_and_a_run_that_only_drains_keeps_dialling
     assert stored(world, relay, "c") == ["a"]
 
 
+@lib.timed
+@lib.long
+def test_short_job_empties_its_spool_although_dialling_takes_most_of_the_close(world):
+    relay = start_relay(world)
+    link = world.forwarder(relay, "--tcp-delay", "900", "--udp-delay", "900")
+    world.env["TWOFOLD_URI"] = relay.uri_via(link)
+    job = python(world, "with twofold.connect(spool='out') as relay:\n    relay.publish('c', 'a')")
+    job.ends(lib.OK)
+    unacked = world.twofold("pub", relay.uri, "c", "--spool", "out", "--json").succeeds()
+    lib.check_time(not unacked, f"the job left a message: {unacked}")
+    assert stored(world, relay, "c") == ["a"]
+
+
 def test_close_without_a_timeout_ends_in_an_outage_and_sends_otherwise(world):
     relay = stopped_relay(world)
     job = "relay = twofold.connect(spool='out')\nrelay.publish('c', 'a')\nrelay.close(timeout=None)"

@@ -10,7 +10,7 @@ from typing import Any
 from . import _arguments as arguments, _library as tf
 from ._calls import Call, Caller
 from ._channels import Listing, Queries, Trim
-from ._engine import CLOSE_TIMEOUT, HURRIED_CLOSE, Engine, Request, Wait, Waits, log
+from ._engine import CLOSE_TIMEOUT, HURRIED_CLOSE, DefaultTimeout, Engine, Request, Wait, Waits, log
 from ._handles import Handle, Imports, Slot, references, take_all
 from ._objects import Host, Job, Service
 from ._publisher import Publish, Publisher
@@ -126,7 +126,7 @@ class Client:
         return Wait(engine, engine.waits, lambda: engine.connected, deadline)
 
     def close(self, timeout: object, in_handler: bool) -> Wait:
-        self._engine.close(arguments.deadline(timeout))
+        self._engine.close(arguments.deadline(timeout), is_default=isinstance(timeout, DefaultTimeout))
         return Wait(self._engine, self._host.closers if in_handler else Waits(), lambda: False, math.inf, closing=True)
 
     def publish(self, channel: object, body: object, id: object, meta: object, expires: object, priority: object,

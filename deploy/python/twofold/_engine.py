@@ -27,8 +27,15 @@ log = logging.getLogger("twofold")
 EVENTS_PER_TURN = 512
 NOTICE_AFTER = 2.0  # seconds of waiting for the relay before a warning
 SLOWEST_DIAL = 10.0  # seconds: a handshake takes three round trips, of up to 3 s each
-CLOSE_TIMEOUT = 5.0
 HURRIED_CLOSE = 1.0  # seconds for a close at exit or after Ctrl-C
+
+
+class DefaultTimeout(float):
+    """A timeout of `close` that the program did not choose. It starts again when spooled messages get a route, because
+    on a slow link the dial takes most of it."""
+
+
+CLOSE_TIMEOUT = DefaultTimeout(5)
 
 
 class Request(Generic[T]):
@@ -117,6 +124,7 @@ class Engine:
         self._types: dict[int, str] = {}
         self._close_by = math.inf
         self._route_by = 0.0  # until then, closing waits for a route while messages are spooled
+        self._may_extend_close = False
         self._closing_flag = mmap.mmap(-1, 1)  # shared with the children of a fork
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
         self._next_look = 0.0
@@ -144,10 +152,10 @@ class Engine:
         request.cancelled = True
         self.post(lambda: self._withdraw(request, Closed("closed", "the request was cancelled")))
 
-    def close(self, deadline: float, is_dropped: bool = False) -> None:
+    def close(self, deadline: float, is_dropped: bool = False, is_default: bool = False) -> None:
         if not self.inherited:
             self._closing_flag[0] = 1
-        self.post(lambda: self._begin_close(deadline, is_dropped))
+        self.post(lambda: self._begin_close(deadline, is_dropped, is_default))
 
     def is_closing_in_parent(self) -> bool:
         return self._closing_flag[0] == 1
@@ -204,6 +212,7 @@ class Engine:
                 self.connected = not self.connected
                 self._awaits_local_relay = False
                 self.connecting_until = 0.0
+                self._extend_close()
                 self.waits.notify()
             self._run_commands()
             more = self._dispatch()
@@ -227,6 +236,11 @@ class Engine:
                 wait = 0
             sleep(max(0, min(wait if wait >= 0 else 2**30, (due - now) * 1000)))
             self._asleep = False
+
+    def _extend_close(self) -> None:
+        if self._may_extend_close and tf.peer_number(self.peer, b"spooled"):
+            self._close_by = self._route_by = time.monotonic() + CLOSE_TIMEOUT
+        self._may_extend_close = False
 
     def _may_end(self, now: float) -> bool:
         awaits_route = now < self._route_by and tf.peer_number(self.peer, b"spooled") > 0
@@ -345,7 +359,8 @@ class Engine:
             return deadline
         return time.monotonic() + (SLOWEST_DIAL if tf.peer_number(self.peer, b"first_dial") else CLOSE_TIMEOUT)
 
-    def _begin_close(self, deadline: float, is_dropped: bool) -> None:
+    def _begin_close(self, deadline: float, is_dropped: bool, is_default: bool) -> None:
+        self._may_extend_close = is_default and not self.error and not self.connected
         if not is_dropped:  # otherwise the program may soon open its spool again
             self._route_by = self._route_deadline(deadline)
         self._close_by = min(self._close_by, deadline)
