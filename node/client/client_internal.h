@@ -193,6 +193,7 @@ typedef struct tf_client_channel {
     bool is_mirror;
     bool awaits_open;    /* the last `open` took no sends on its promise, so the next one gets none */
     tf_time resend_span; /* by the last `open`: how long after its first attempt a send may be repeated */
+    size_t pipelined; /* its part of that of the client */
     bool close_wanted;
     bool close_requested;
     /* Of a lease */
@@ -309,7 +310,7 @@ struct tf_client {
     tf_list events;
     tf_note *current; /* given out last */
     size_t in_flight;
-    size_t pipelined; /* bytes sent to promises of `open` in this session */
+    size_t pipelined; /* bytes sent in this session to promises of `open` that are pending or took none */
     size_t queued_items;
     tf_send_load loads[2]; /* of all channels; those that may be held (unmetered_only) share a room of their own */
     tf_send_load leased_loads[2];

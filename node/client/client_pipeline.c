@@ -1,4 +1,4 @@
-/* Sends the first messages of a session to the promise of `open`, which saves a round trip (PROTOCOL.md C3). */
+/* Sends the first messages of a channel to the promise of `open`, which saves a round trip (PROTOCOL.md C3). */
 #include "node/client/client_internal.h"
 
 #define PIPELINED_MAX ((size_t)24 * 1024) /* covers a link's first window; a refused `open` wastes no more */
@@ -11,6 +11,7 @@ void tf_client_pipeline_begin(tf_client_channel *channel)
 {
     tf_source_sleep(&channel->source);
     channel->source.avoids_bulk = true;
+    channel->pipelined = 0;
 }
 
 bool tf_client_pipeline_bounced(tf_client_channel *channel, const tf_result_refusal *refusal)
@@ -48,6 +49,7 @@ void tf_client_pipeline_sent(tf_item *item)
 {
     item->is_resend = item->queued.was_sent;
     if (item->request.channel->open == TF_OPEN_REQUESTED) {
+        item->request.channel->pipelined += item->queued.size + SEND_COST;
         item->request.client->pipelined += item->queued.size + SEND_COST;
     }
 }
@@ -81,6 +83,9 @@ void tf_client_pipeline_end(tf_client_channel *channel, const tf_result_open *re
     }
     if (channel->awaits_open) {
         tf_source_sleep(&channel->source);
+    } else { /* a program with many channels opens one for almost every message */
+        channel->client->pipelined -= channel->pipelined;
+        channel->pipelined = 0;
     }
     if (channel->awaits_open && channel->sends.in_flight > 0) {
         recall(channel);

@@ -103,6 +103,17 @@ def test_publishes_wait_while_all_channels_together_are_full(world):
     client.outcome()
 
 
+def test_first_message_of_a_channel_needs_no_round_trip_late_in_a_session(world):
+    relay = start_relay(world)
+    link = world.forwarder(relay)
+    client = connect(world, relay.uri_via(link), "routes", "stream")
+    for number in range(30):  # together more than may be pipelined at once
+        client.do("publish", f"early/{number}", "@1000")
+    link.command("stream stall down")
+    client.do("publish", "c", "@1000", timeout=0)
+    await_stored(world, relay, 1)
+
+
 def test_directory_of_an_idle_channel_is_removed(world):
     relay = start_relay(world)
     clock = machine.control(world)
