@@ -55,6 +55,13 @@ bool tf_link_lag_is_throttled(const tf_link *leg)
     return leg->throttle.route == TF_ROUTE_STREAM && leg->throttle.score > score_threshold(leg);
 }
 
+/* Retransmissions show in the stream's round trip. */
+bool tf_link_lag_polices_both(const tf_link *leg)
+{
+    bool is_stream_late = leg->routes[TF_ROUTE_STREAM].rtt.smoothed > 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
+    return is_stream_late && tf_link_policer_rate(&leg->datagram.cc.policer, leg->bond->now) != 0;
+}
+
 /* The user has not asked for a single route. */
 static bool may_use_both(const tf_link *leg)
 {
@@ -189,6 +196,9 @@ static void watch_route(tf_link *leg, tf_route route, const tf_link_ring *ring, 
         return;
     }
     unsigned mates = tf_link_spread_group(leg, route) & usable & ~(unsigned)oldest->given;
+    if (tf_link_lag_polices_both(leg)) { /* small packets lead, but bulk would not (scenario policer-bbr) */
+        mates &= ~tf_link_route_bit(leg, TF_ROUTE_STREAM);
+    }
     uint64_t now_ms = leg->bond->now / TF_MS;
     tf_time given_at = (now_ms - (uint16_t)(now_ms - oldest->given_ms)) * TF_MS;
     unsigned leaders = find_leaders(leg, route, given_at, mates);

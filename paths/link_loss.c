@@ -25,7 +25,7 @@ static void count_fate(tf_link *link, const tf_link_sent_packet *packet, bool lo
         return; /* a challenge, or sent while the route was down */
     }
     d->loss = d->loss - d->loss / LOSS_PARTS + (lost ? TF_LINK_LOSS_ALL / LOSS_PARTS : 0);
-    if (tf_link_has_backlog(link->bond) && packet->size > TF_PACKET_BASE / 2) {
+    if (tf_link_has_backlog(link->bond)) {
         tf_link_policer_count(&d->cc.policer, link->bond->now, packet->at, packet->bytes, lost);
     }
 }

@@ -5,9 +5,11 @@
 #define INTERVAL_ROUNDS 4u
 #define INTERVAL_BYTES (UINT64_C(64) * TF_PACKET_BASE) /* enough to estimate a loss rate, */
 #define INTERVAL_LOST (UINT64_C(12) * TF_PACKET_BASE)  /* and so is this */
-#define HEAVY_LOSS 60u    /* of 1000; a random loss of 2% rarely reaches it in an interval */
-#define LOSS_COUNTED 180u /* at most, so that one outage leaves the smoothed loss under 2% */
-#define TRIALS 4u         /* lossy intervals, of which at least two had a limit */
+#define CLEAN_SPAN (1 * TF_SECOND)                     /* without loss: a slow path need not wait for INTERVAL_BYTES */
+#define SMALL (TF_PACKET_BASE / 2) /* such packets slip through a policer, so they are neither counted nor paced */
+#define HEAVY_LOSS 60u             /* of 1000; a random loss of 2% rarely reaches it in an interval */
+#define LOSS_COUNTED 180u          /* at most, so that one outage leaves the smoothed loss under 2% */
+#define TRIALS 4u                  /* lossy intervals, of which at least two had a limit */
 #define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
 #define GROWTH_PARTS 64u
 #define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
@@ -26,7 +28,7 @@ tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes
     if (policer->pace_at + BURST_TIME < now) {
         policer->pace_at = now - BURST_TIME;
     }
-    if (policer->limit == 0) {
+    if (policer->limit == 0 || bytes <= SMALL) {
         return 0;
     }
     /* urgent packets do not wait, so the debt needs a bound */
@@ -37,6 +39,9 @@ tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes
 /* One lossy interval may be an outage or a handover, and so does not start a limit. */
 static void slow_down(tf_link_policer *policer, uint64_t delivered, uint16_t loss)
 {
+    if (policer->lossy > 1 && loss < policer->least_loss / 2) {
+        policer->lossy = 1; /* the limit works, so the trials start again (scenario policer-long) */
+    }
     if (policer->lossy++ == 0 || loss < policer->least_loss) {
         policer->least_loss = loss;
     }
@@ -63,7 +68,7 @@ static void speed_up(tf_link_policer *policer, uint64_t delivered, uint16_t loss
 
 void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost)
 {
-    if (sent_at <= policer->since) {
+    if (sent_at <= policer->since || bytes <= SMALL) {
         return;
     }
     if (policer->bytes == 0) {
@@ -72,9 +77,10 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     policer->bytes += bytes;
     policer->lost += lost ? bytes : 0;
     tf_time span = sent_at - policer->since;
-    bool is_searching = policer->limit != 0 && !policer->confirmed && policer->lost == 0;
+    bool is_searching = policer->limit != 0 && !policer->confirmed;
+    bool ends_early = policer->lost == 0 && (is_searching || span > CLEAN_SPAN);
     bool has_samples =
-        policer->bytes >= (is_searching ? INTERVAL_LOST : INTERVAL_BYTES) || policer->lost >= INTERVAL_LOST;
+        policer->bytes >= (ends_early ? INTERVAL_LOST : INTERVAL_BYTES) || policer->lost >= INTERVAL_LOST;
     if (span < INTERVAL_ROUNDS * (now - sent_at) || !has_samples) {
         return;
     }

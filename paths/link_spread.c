@@ -132,7 +132,7 @@ static tf_reason reason_to_rest(const tf_link *link, tf_route route)
     uint64_t policed = tf_link_policer_rate(&link->datagram.cc.policer, bond->now);
     if (policed != 0) { /* each route would cause losses for the other */
         bool is_stream_faster = link->routes[TF_ROUTE_STREAM].flight.rate / 2 > policed;
-        tf_route sender = is_stream_faster ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+        tf_route sender = is_stream_faster && !tf_link_lag_polices_both(link) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
         return route == sender ? TF_REASON_FULL : TF_REASON_ONE_PER_POLICER;
     }
     if (route == TF_ROUTE_STREAM || tf_link_lag_is_throttled(link) || stream_leaves_room(link)) {
