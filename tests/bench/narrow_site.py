@@ -180,9 +180,11 @@ class Site:
             return near, small, [far, self.start_sub(uris)]
         return far, self.start_pub(uris, SMALL), [near, small]
 
-    def open_tcp(self, protocol=0):
+    def open_tcp(self, protocol=0, device=b""):
         listener = self.listen(protocol)
         ends = {VEHICLE: self.make_socket(VEHICLE, protocol=protocol)}
+        if device:
+            ends[VEHICLE].setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
         ends[VEHICLE].connect(listener.getsockname())
         ends[DEPOT] = self.keep(listener.accept()[0])[0]
         return ends[self.source], None, [ends[self.sink]]

@@ -32,7 +32,7 @@ def draw(results: dict[str, Result], seconds: int, has_backlog: bool) -> str:
         parts.append(text(LEFT + second * scale, BOTTOM + 16, str(second), 'text-anchor="middle"'))
     shown = [name for name in SERIES if name in results]
     for place, name in enumerate(shown, 1):
-        (label, color), delays = SERIES[name], results[name].alarms or results[name].raw
+        (label, color), delays = SERIES[name], results[name].alarms
         points = " ".join(f"{LEFT + at * ALARM_INTERVAL * scale:.0f},{height_of(max(delays[at:at + STEP])):.0f}"
                           for at in range(0, len(delays), STEP))
         x = LEFT + (len(shown) - place) * (RIGHT - LEFT) // len(SERIES)

@@ -6,6 +6,7 @@ import math
 import os
 import socket
 import sys
+import threading
 import time
 
 import bench
@@ -40,12 +41,16 @@ while True:
 
 @dataclasses.dataclass(frozen=True)
 class Run:
-    system: str  # "tcp", "mptcp", "mosquitto", "idle" for the raw datagrams alone, or the path of twofold
+    system: str  # "tcp", "tcp-each", "mptcp", "mosquitto", "idle" for raw datagrams alone, or the path of twofold
     uplinks: tuple[tuple[str, ...], ...]  # for each, the commands of tf-path
     direction: str
     seconds: float
     load: str = "backlog"  # or "photos", "calls", "none"
-    cuts_first: bool = False
+    congestion: str = "cubic"
+    offset: int = 0  # the second of the recordings at which it starts
+    options: str = ""  # of a URI with two uplinks, each after a "&"
+    changes: tuple[tuple[int, int, str], ...] = ()  # a second from FAULT_AT on, an uplink and a command of tf-path
+    has_nat_pool: bool = False  # UDP gets another public address than TCP
     throttle: tuple[str, int] | None = None  # a protocol and kbit/s; 0 drops it
 
 
@@ -54,9 +59,10 @@ class Result:
     """The delays are in seconds, in the order of sending."""
     rate: float  # of the load's payload, in bit/s
     alarms: list[float]
-    raw: list[float]  # of a datagram that is copied to every uplink beside the load
     load: list[float]
     noise: float
+    arrivals: list[float]  # of the load, in seconds from the start
+    ip_rates: list[float]  # by uplink, in bit/s of both directions
 
 
 class RawCopies:
@@ -115,6 +121,39 @@ def open_sockets(site: Site, is_multipath: bool) -> tuple:
     return bulk, small, outputs + more
 
 
+class TcpCopies:
+    """Copies each alarm to a TCP connection on each uplink, and delivers the first copy."""
+
+    def __init__(self, meter: narrow_run.Meter) -> None:
+        site = meter.site
+        self.merged, self.output = site.keep(*socket.socketpair())
+        self.lock, self.delivered = threading.Lock(), 0
+        self.inputs = []
+        for number in range(site.run.uplinks):
+            source, _, (sink,) = site.open_tcp(device=b"pa%d" % number)
+            source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.inputs.append(source)
+            meter.start_thread(self.receive, sink)
+
+    def sendall(self, data: bytes) -> None:
+        for each in self.inputs:
+            each.sendall(data)
+
+    def receive(self, sink: socket.socket) -> None:
+        for number, line in enumerate(sink.makefile("rb")):
+            with self.lock:
+                if number == self.delivered:
+                    self.merged.sendall(line)
+                    self.delivered += 1
+
+
+def open_tcp_on_each(meter: narrow_run.Meter) -> tuple:
+    """The backlog has a connection of its own, on the first uplink."""
+    bulk, _, outputs = meter.site.open_tcp()
+    copies = TcpCopies(meter)
+    return bulk, copies, [*outputs, copies.output]
+
+
 def start_python(site: Site, end: str, program: str, uri: str, **options) -> None:
     library = os.path.join(os.path.dirname(os.path.dirname(site.programs.twofold)), "libtwofold.so")
     env = {**os.environ, "PYTHONPATH": os.path.join(bench.ROOT, "deploy", "python"), "TWOFOLD_LIBRARY": library}
@@ -143,13 +182,21 @@ def throttle(site: Site, protocol: str, rate: int) -> None:
                    f"filter add dev {device} parent 1: protocol ip u32 match ip protocol {number} 0xff flowid 1:1\n")
 
 
+def add_nat_pool(site: Site) -> None:
+    site.lab.ip("n0", "addr", "add", "10.90.0.3/24", "dev", "wan")
+    site.lab.nft("n0", "insert rule ip nat post oifname wan meta l4proto udp snat to 10.90.0.3")
+
+
 class Drive:
     def __init__(self, stack: contextlib.ExitStack, run: Run, is_verbose: bool) -> None:
         self.run, self.end = run, math.inf
-        shape = narrow_run.Run(narrow_run.Link(10e6, 0.05, "250kB", "cubic"), "", run.direction, run.seconds,
-                               uplinks=len(run.uplinks), options="?uplinks=pa0,pa1" * (len(run.uplinks) > 1))
+        options = "?uplinks=pa0,pa1" + run.options if len(run.uplinks) > 1 else ""
+        shape = narrow_run.Run(narrow_run.Link(10e6, 0.05, "250kB", run.congestion), "", run.direction, run.seconds,
+                               uplinks=len(run.uplinks), options=options)
         self.site = Site(stack, narrow_run.Programs(run.system, "", is_verbose), shape)
         self.meter = narrow_run.Meter(self.site)
+        if run.has_nat_pool:
+            add_nat_pool(self.site)
         self.raw = RawCopies(self.meter)
         self.tell_paths(lambda commands: ["rate 0", *commands])
         bulk, small, outputs = self.open_system()
@@ -175,6 +222,8 @@ class Drive:
             return open_mosquitto(self.site)
         if self.run.system in ("tcp", "mptcp"):
             return open_sockets(self.site, self.run.system == "mptcp")
+        if self.run.system == "tcp-each":
+            return open_tcp_on_each(self.meter)
         if self.run.load == "calls":
             self.uris = self.site.start_reachable_relay(DEPOT)
             return open_camera(self.site, self.uris)
@@ -198,32 +247,39 @@ class Drive:
         elif load == "calls":
             start_python(self.site, DEPOT, CALLER, self.uris[DEPOT])
             self.meter.start_thread(self.repeat, 4 * ALARM_INTERVAL, self.alarms.send)
-        else:
+        elif self.run.system == "idle":
             self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.raw.send)
-            if self.alarms.output:
-                self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.alarms.send)
-            if self.load.output and load == "backlog":
+        else:
+            self.meter.start_thread(self.repeat, ALARM_INTERVAL, self.alarms.send)
+            if load == "backlog":
                 self.meter.start_thread(self.repeat, 0.2, self.refill)
 
     def measure(self) -> Result:
         run, meter = self.run, self.meter
-        self.tell_paths(lambda commands: ["offset 0"] * commands[0].startswith(("trace", "profile")))
-        self.end = time.monotonic() + run.seconds
+        before = self.site.ip_bytes()
+        rewind = f"offset {run.offset * 1000}"
+        self.tell_paths(lambda commands: [rewind] * commands[0].startswith(("trace", "profile")))
+        start = time.monotonic()
+        self.end = start + run.seconds
         self.start_traffic()
         meter.pause(FAULT_AT)
-        if run.cuts_first:
-            self.site.lab.paths[0].set("hole 1")
         if run.throttle:
             throttle(self.site, *run.throttle)
-        meter.pause(self.end + 1 - time.monotonic())
+        for second, uplink, command in run.changes:
+            meter.pause(start + second - time.monotonic())
+            self.site.lab.paths[uplink].set(command)
+        meter.pause(self.end - time.monotonic())
+        ip_rates = [(after - earlier) * 8 / run.seconds for after, earlier in zip(self.site.ip_bytes(), before)]
+        meter.pause(1)
         timed = self.load if run.load == "photos" else self.alarms
         meter.wait(lambda: not timed.is_pending(), lambda: len(timed.arrived))
         if self.site.programs.verbose:
             by_second = itertools.groupby(zip(timed.sent[1:], delays_of(timed)), lambda pair: int(pair[0]))
             print(run, self.site.describe(), "\nworst delay by second, ms:",
                   *(round(1000 * max(delay for _, delay in pairs)) for _, pairs in by_second), file=sys.stderr)
-        rate = sum(when <= self.end for when in self.load.arrived[1:]) * self.load.size * 8 / run.seconds
-        return Result(rate, delays_of(self.alarms), self.raw.delays(), delays_of(self.load), meter.result.noise)
+        arrivals = [when - start for when in self.load.arrived[1:] if when <= self.end]
+        return Result(len(arrivals) * self.load.size * 8 / run.seconds, delays_of(self.alarms) or self.raw.delays(),
+                      delays_of(self.load), meter.result.noise, arrivals, ip_rates)
 
 
 def delays_of(lines: Lines) -> list[float]:
