@@ -104,11 +104,6 @@ static void note_loss(tf_link_congestion *cc, tf_time now, bool congested)
     }
 }
 
-void tf_link_congestion_catch_up(tf_link_congestion *cc)
-{
-    cc->growth = cc->window / 2;
-}
-
 void tf_link_congestion_gone(tf_link_congestion *cc, size_t bytes)
 {
     TF_ASSERT(bytes <= cc->in_flight);

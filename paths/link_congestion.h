@@ -44,8 +44,6 @@ void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
 void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes);
 /* The path keeps losing packets although its queue is far from full. */
 bool tf_link_congestion_is_noisy(const tf_link_congestion *cc, tf_time now);
-/* Until the next packet is sent, acks grow the window by half in each round trip. */
-void tf_link_congestion_catch_up(tf_link_congestion *cc);
 void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t bytes);
 /* One packet is lost; then, once for all that were found lost together, the answer. sent_at: of the latest of them. */
 void tf_link_congestion_missed(tf_link_congestion *cc, size_t bytes);

@@ -252,16 +252,6 @@ tf_time tf_link_datagram_narrow_until(const tf_link *link)
     return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 
-/* The stream has stalled during a backlog. If the cause is a queue on their shared uplink, copies only add to it. So they
- * wait until a probe has overtaken the stream. */
-static bool awaits_probe(const tf_link *link)
-{
-    const tf_link_route *stream = &link->routes[TF_ROUTE_STREAM];
-    return link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) && stream->verdict == TF_VERDICT_STALLED &&
-           stream->outstanding && link->datagram.acked_sent_at <= stream->progress_at &&
-           !tf_link_lag_is_throttled(link);
-}
-
 /* The main sequence has a window of its own beside bulk. */
 static bool is_urgent(const tf_link *link, const tf_link_ring *ring)
 {
@@ -294,12 +284,6 @@ static bool may_send_data(tf_link *link, tf_time now)
     }
     if (!fragments && tf_link_datagram_narrow_until(link) > now) {
         d->paced_at = tf_link_datagram_narrow_until(link);
-        return false;
-    }
-    if (!fragments && awaits_probe(link)) {
-        if (!link->routes[TF_ROUTE_DATAGRAM].probing) {
-            tf_link_route_probe(&link->routes[TF_ROUTE_DATAGRAM], now);
-        }
         return false;
     }
     if (d->probes > 0) {
@@ -440,10 +424,6 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         tf_link_congestion_sent(&d->cc, &route->rtt, now, packet->bytes);
         if (tf_link_has_backlog(link->bond)) {
             tf_link_congestion_sent_backlog(&d->cc, &route->rtt, now, packet->bytes);
-        }
-        /* In a rival's long queue, linear growth would take minutes. The stream shows what one TCP flow gets there. */
-        if (tf_route_flight_is_contested(&route->flight) && d->cc.window < 2 * link->stream.marks.bytes) {
-            tf_link_congestion_catch_up(&d->cc);
         }
         packet->flight = (uint32_t)d->cc.in_flight;
         tf_link_route_outstanding(route, now, true);

@@ -156,7 +156,7 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
     }
 }
 
-/* The first three windows of a long path exceed TCP's, so the end of each is a round trip late. */
+/* The first three windows of a long path exceed TCP's, so the end of each is a round trip late (scenario far-start). */
 static bool waits_for_slow_start(const tf_route_flight *flight, tf_time delay)
 {
     return flight->base > TF_FLIGHT_LONG_QUEUE && flight->rounds < 3 &&
@@ -187,6 +187,7 @@ static bool needs_drain(const tf_route_flight *flight, tf_time distance)
     tf_time delay = flight->round.least_delay;
     bool stays_high = flight->high_rounds >=
                       (delay > 2 * target(flight) + TF_FLIGHT_LONG_QUEUE ? 2 : DRAIN_SPACING << flight->backoff);
+    /* Our own data has replaced the queue of a rival (scenario rival-leaves). */
     bool rival_left = foreign_queue(flight) > SLACK && flight->rate > flight->old_rate / 2 * 3 &&
                       delay > flight->base + allowance(flight) / 4 * 3;
     bool elevated =
@@ -202,7 +203,6 @@ static void begin_drain(tf_route_flight *flight, tf_time now)
     flight->drained_at = 0;
     flight->new_base = TF_NEVER;
     flight->undrained = flight->window;
-    flight->old_base = flight->base;
     /* A quarter also drains if the base is far too high. What fits the shortest path cannot be in a queue. */
     size_t harmless = smaller(flight->window / 2, bytes_in(flight->rate, flight->best_base / 4 * 3));
     flight->window = larger(larger(flight->window / 4, EXTRA + 1) - EXTRA, harmless);
@@ -221,15 +221,13 @@ static bool is_drained(const tf_route_flight *flight, const tf_flight_sample *sa
 static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
 {
     bool risen = base > target(flight);
-    bool fallen = base < flight->old_base / 3 * 2; /* a rival's queue varies by less */
     flight->phase = risen && !peer_queue ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
     flight->backoff = risen ? 0 : (uint8_t)smaller(flight->backoff + 2u, BACKOFF_MAX);
-    flight->rounds = fallen ? DRAIN_OTHERWISE : 0; /* it may fall further */
+    flight->rounds = 0;
     /* Our drain lets the peer's backlog speed up, so one measurement overstates the peer's queue. */
     flight->base = peer_queue ? tf_time_min(base, flight->base + tf_time_max(flight->base / 4, SLACK)) : base;
     flight->peer_queue = peer_queue;
-    size_t measured = bytes_in(flight->rate, target(flight)) + EXTRA;
-    flight->window = fallen ? smaller(flight->undrained, measured) : flight->undrained;
+    flight->window = flight->undrained;
     flight->old_rate = flight->rate;
     flight->high_rounds = 0;
 }
@@ -379,6 +377,7 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
     /* The first sample may have waited in a queue already. */
     flight->base = tf_time_min(flight->base != 0 ? flight->base : 2 * sample->distance + SLACK, delay);
     flight->best_base = tf_time_min(flight->best_base, flight->base);
+    /* A repair is not jitter. Test: backlog_on_a_narrowing_uplink_does_not_make_it_poor. */
     if (delay > flight->last_delay + flight->base / 4 * 3 + TF_LINK_ACK_DELAY / 2) {
         flight->repair_rounds = 2;
     }
@@ -404,7 +403,7 @@ static uint64_t assumed_rate(const tf_route_flight *flight)
     return tf_time_min(flight->rate, rate_of(flight->window, target(flight)));
 }
 
-/* A queue far above the target keeps the path busy for a while without more data. */
+/* A queue far above the target keeps the path busy for a while without more data (scenario lte). */
 static tf_time assumed_from(const tf_route_flight *flight)
 {
     tf_time surplus = tf_excess(flight->last_delay, target(flight) + TF_FLIGHT_LONG_QUEUE);

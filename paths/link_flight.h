@@ -62,8 +62,7 @@ typedef struct tf_route_flight {
     tf_time drained_at; /* when it gave its first sample; 0: not yet */
     tf_time new_base;   /* the least of its samples */
     size_t undrained;   /* the window before it */
-    tf_time old_base;   /* this and the next: before it */
-    uint64_t old_rate;
+    uint64_t old_rate;  /* at its end */
 } tf_route_flight;
 
 typedef struct tf_flight_sample {

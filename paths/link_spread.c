@@ -201,22 +201,13 @@ unsigned tf_link_carrier_id(const tf_link *link)
     return link->bond->carrier.leg->leg.id;
 }
 
-/* Beside another flow's long queue, TCP's window grows slowly. A join would wait seconds for it, and the backlog too. */
-static bool stream_waits_in_long_queue(const tf_link *link)
-{
-    const tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
-    const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
-    return rtt->latest >= rtt->least + TF_FLIGHT_LONG_QUEUE &&
-           (stream->phase == TF_FLIGHT_STARTING || tf_route_flight_is_contested(stream));
-}
-
 /* A copy of each join would cost a packet and its ack, and speed up nothing but the backlog. With several legs, the copies
- * also show sooner that one has failed. */
+ * also show sooner that one has failed. Test: joins_of_a_backlog_are_copied_only_when_another_message_follows. */
 static bool has_only_joins_left(const tf_link *link, tf_route route, const tf_link_ring *ring)
 {
     const tf_link_bond *bond = link->bond;
     return ring == &bond->ring && bond->legs->next == NULL &&
-           tf_link_cursor(link, route, ring) >= bond->spread.joins_from && !stream_waits_in_long_queue(link);
+           tf_link_cursor(link, route, ring) >= bond->spread.joins_from;
 }
 
 bool tf_link_spread_withholds(const tf_link *link, tf_route route, const tf_link_ring *ring)
@@ -300,7 +291,7 @@ static unsigned find_trusted(tf_link_bond *bond)
     return trusted & ~tf_link_lag_update(bond, backlog_ring(bond), trusted);
 }
 
-/* A steady load above half of an uplink's rate leaves no room for second copies either. */
+/* A steady load above half of an uplink's rate leaves no room for second copies either (scenario steady-load). */
 static bool is_half_full(const tf_link_bond *bond)
 {
     bool any = false;
@@ -310,15 +301,6 @@ static bool is_half_full(const tf_link_bond *bond)
                       2 * tf_route_flight_time(flight, leg->stream.marks.bytes) > flight->base + TF_LINK_ACK_DELAY);
     }
     return any;
-}
-
-/* The user may have stopped at a limit of its own, while the window of a failed route is still being sent again. */
-static bool has_old_bulk(const tf_link_bond *bond)
-{
-    const tf_link_ring *ring = bond->bulk;
-    return ring != NULL && ring->bytes > TF_FLIGHT_INITIAL &&
-           bond->now > tf_link_ring_at(ring, ring->floor)->queued_at + BACKLOG_LINGER +
-                           slowest_delay(bond, bond->spread.trusted);
 }
 
 /* On a fast path the queue stands in the processors, long before the budget is used up. */
@@ -350,7 +332,7 @@ void tf_link_spread_note_backlog(tf_link *link)
     }
     bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || tf_link_budget_left(link) == 0
                                             : tf_link_is_nearly_full(bond) && tf_link_budget_left(link) == 0;
-    if (!stands && !is_busy(bond) && !has_old_bulk(bond)) {
+    if (!stands && !is_busy(bond)) {
         return;
     }
     if (!tf_link_has_backlog(bond)) {
@@ -359,7 +341,8 @@ void tf_link_spread_note_backlog(tf_link *link)
     bond->spread.backlog_until = bond->now + BACKLOG_LINGER + slowest_delay(bond, bond->spread.trusted);
 }
 
-/* The stream decides whether their shared uplink is contested. Each route would take the other for a rival. */
+/* The stream decides whether their shared uplink is contested. Each route would take the other for a rival
+ * (scenario rival-deep). */
 static void follow_stream(tf_link *link)
 {
     const tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
@@ -376,9 +359,6 @@ void tf_link_spread_update(tf_link *link)
     tf_link_bond *bond = link->bond;
     unsigned before = bond->spread.trusted;
     bond->spread.trusted = find_trusted(bond);
-    if (has_old_bulk(bond)) {
-        tf_link_spread_note_backlog(link);
-    }
     tf_link_carrier_update(bond);
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         if ((before & ~bond->spread.trusted) != 0) {

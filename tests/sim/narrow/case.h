@@ -38,6 +38,7 @@ typedef enum narrow_action {
     ACTION_RESTORE,
     ACTION_RATE,
     ACTION_DOWNLOAD,
+    ACTION_END_DOWNLOAD,
     ACTION_THROTTLE
 } narrow_action;
 

@@ -46,7 +46,7 @@ static bool has_flag(const char *word, const char *name, bool *out)
 
 static bool parse_traffic(narrow_case *c, const char *word)
 {
-    unsigned size = 0;
+    unsigned number = 0;
     if (strcmp(word, "down") == 0) {
         c->ways = WAY_DOWN;
     } else if (strcmp(word, "both") == 0) {
@@ -57,8 +57,11 @@ static bool parse_traffic(narrow_case *c, const char *word)
         c->load = LOAD_PIPE;
     } else if (strcmp(word, "bbr") == 0) {
         c->congestion = CONGESTION_BBR;
-    } else if (has_number(word, "size=", &size)) {
-        c->size = size;
+    } else if (has_number(word, "size=", &number)) {
+        c->size = number;
+    } else if (has_number(word, "period=", &number)) {
+        c->period = number * TF_MS;
+        c->endless = false;
     } else {
         return has_flag(word, "bond", &c->bond) || has_flag(word, "released", &c->released) ||
                has_number(word, "channels=", &c->channels) || has_number(word, "from=", &c->settled) ||
@@ -72,7 +75,8 @@ static bool parse_change(scenario *s, const char *word)
     static const char *const names[] = {[ACTION_CUT] = ":cut",
                                         [ACTION_CUT_TCP] = ":cut-tcp",
                                         [ACTION_RESTORE] = ":restore",
-                                        [ACTION_DOWNLOAD] = ":download"};
+                                        [ACTION_DOWNLOAD] = ":download",
+                                        [ACTION_END_DOWNLOAD] = ":end-download"};
     char *what = NULL;
     long second = strtol(word, &what, 10);
     unsigned kbits = 0;

@@ -1,5 +1,7 @@
 #include "tests/sim/narrow/uplinks.h"
 
+#include "node/lab/sim/net_internal.h"
+
 void narrow_shape(net *n, const narrow_case *c, unsigned uplink)
 {
     const narrow_uplink *u = &c->uplinks[uplink];
@@ -51,7 +53,10 @@ void narrow_apply(net *n, const narrow_case *c, const narrow_change *change)
         start_downloads(n, c, CONGESTION_CUBIC);
     }
     for (unsigned end = 0; end < NET_ENDS; end++) {
-        if (change->action == ACTION_CUT) {
+        if (change->action == ACTION_END_DOWNLOAD) {
+            net_stream_free(n->downloads[end]);
+            n->downloads[end] = NULL;
+        } else if (change->action == ACTION_CUT) {
             net_path_of(n, end)->hole = net_pipe_of(n, end)->hole = true;
         } else if (change->action == ACTION_CUT_TCP) {
             net_pipe_of(n, end)->hole = true;
