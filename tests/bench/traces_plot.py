@@ -20,7 +20,7 @@ def text(x: float, y: float, words: str, more: str = "") -> str:
 
 def draw(results: dict[str, Result], seconds: int, has_backlog: bool) -> str:
     scale = (RIGHT - LEFT) / seconds
-    title = "Delay of alarms" + " beside a backlog" * has_backlog + ", with two uplinks"
+    title = "Delay of alarms" + " beside a backlog" * has_backlog + ", with two uplinks and CUBIC"
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" '
              f'height="{HEIGHT}" font-family="sans-serif" font-size="13" fill="#222">',
              f'<rect width="{WIDTH}" height="{HEIGHT}" fill="#fff"/>', text(LEFT, 24, title, 'font-size="16"'),

@@ -13,13 +13,14 @@ import bench
 import narrow_run
 from hosts import SERVER, field
 from narrow_run import SMALL_SIZE, Lines
-from narrow_site import DEPOT, IPPROTO_MPTCP, SMALL, VEHICLE, Site
+from narrow_site import DEPOT, IPPROTO_MPTCP, RELAY_PORT, SMALL, VEHICLE, Site
 
 ALARM_INTERVAL = 0.05
 MESSAGE_SIZE = 4000
 BACKLOG = 750  # messages that always wait: more than any window, and fewer than Mosquitto's queue holds
 PHOTO_SIZE = 200_000
 FAULT_AT = 8  # seconds; rate control has settled by then
+SERVER_ALIAS = "10.99.0.77"
 CAMERA = f"""import asyncio, os, sys, twofold.aio
 async def snap(method, body):
     return b"" if body else os.urandom(500000)
@@ -48,9 +49,9 @@ class Run:
     load: str = "backlog"  # or "photos", "calls", "none"
     congestion: str = "cubic"
     offset: int = 0  # the second of the recordings at which it starts
-    options: str = ""  # of a URI with two uplinks, each after a "&"
+    options: tuple[str, ...] = ()  # of the URI
     changes: tuple[tuple[int, int, str], ...] = ()  # a second from FAULT_AT on, an uplink and a command of tf-path
-    has_nat_pool: bool = False  # UDP gets another public address than TCP
+    splits_addresses: bool = False  # each end sees different addresses for TCP and UDP
     throttle: tuple[str, int] | None = None  # a protocol and kbit/s; 0 drops it
 
 
@@ -182,21 +183,31 @@ def throttle(site: Site, protocol: str, rate: int) -> None:
                    f"filter add dev {device} parent 1: protocol ip u32 match ip protocol {number} 0xff flowid 1:1\n")
 
 
-def add_nat_pool(site: Site) -> None:
+def split_addresses(site: Site) -> None:
     site.lab.ip("n0", "addr", "add", "10.90.0.3/24", "dev", "wan")
     site.lab.nft("n0", "insert rule ip nat post oifname wan meta l4proto udp snat to 10.90.0.3")
+    site.lab.nft("n0", "add chain ip nat alias { type nat hook prerouting priority -100; }\n"
+                       f"add rule ip nat alias ip daddr {SERVER_ALIAS} dnat to {SERVER}")
+
+
+def query_of(run: Run) -> str:
+    options = list(run.options)
+    if len(run.uplinks) > 1:
+        options.append("uplinks=pa0,pa1")
+    if run.splits_addresses:
+        options.append(f"datagram={SERVER_ALIAS}:{RELAY_PORT}")
+    return "?" + "&".join(options) if options else ""
 
 
 class Drive:
     def __init__(self, stack: contextlib.ExitStack, run: Run, is_verbose: bool) -> None:
         self.run, self.end = run, math.inf
-        options = "?uplinks=pa0,pa1" + run.options if len(run.uplinks) > 1 else ""
         shape = narrow_run.Run(narrow_run.Link(10e6, 0.05, "250kB", run.congestion), "", run.direction, run.seconds,
-                               uplinks=len(run.uplinks), options=options)
+                               uplinks=len(run.uplinks), options=query_of(run))
         self.site = Site(stack, narrow_run.Programs(run.system, "", is_verbose), shape)
         self.meter = narrow_run.Meter(self.site)
-        if run.has_nat_pool:
-            add_nat_pool(self.site)
+        if run.splits_addresses:
+            split_addresses(self.site)
         self.raw = RawCopies(self.meter)
         self.tell_paths(lambda commands: ["rate 0", *commands])
         bulk, small, outputs = self.open_system()
