@@ -6,9 +6,7 @@ tf_library(tf_paths
         link.c
         link_ack.c
         link_ack_time.c
-        link_budget.c
         link_bulk.c
-        link_carrier.c
         link_congestion.c
         link_control.c
         link_datagram.c
@@ -19,7 +17,6 @@ tf_library(tf_paths
         link_flow_queue.c
         link_in.c
         link_keys.c
-        link_lag.c
         link_lateness.c
         link_leg.c
         link_loss.c
@@ -27,9 +24,10 @@ tf_library(tf_paths
         link_move.c
         link_mtu.c
         link_numbers.c
+        link_plan.c
         link_policer.c
         link_pool.c
-        link_quality.c
+        link_queues.c
         link_receipt.c
         link_recv.c
         link_report.c
@@ -37,16 +35,22 @@ tf_library(tf_paths
         link_route.c
         link_rtt.c
         link_sent.c
-        link_slots.c
         link_spacing.c
         link_sparse.c
-        link_spread.c
         link_standby.c
         link_stream.c
         link_watch.c
         listener.c
         nat64.c
         netwatch.c
+        plan/budget.c
+        plan/carrier.c
+        plan/lag.c
+        plan/plan.c
+        plan/quality.c
+        plan/reason.c
+        plan/slots.c
+        plan/spread.c
         proxy.c
         stream.c
         stream_buffers.c

@@ -55,7 +55,7 @@ tf_err tf_link_new(tf_link **out, const tf_link_config *config, tf_time now)
     bond->ring.max_bytes = config->send_window_bytes;
     bond->failure_at = TF_NEVER;
     bond->trim_at = TF_NEVER;
-    bond->lag.wake_at = TF_NEVER;
+    bond->plan = (tf_plan){.config = &bond->config, .ring = &bond->ring, .now = now, .lag.wake_at = TF_NEVER};
     const tf_link_recv_config recv = tf_link_recv_config_of(config);
     tf_err err = tf_link_recv_init(&bond->recv, &recv, config->mem, &bond->pool);
     tf_link *link = err == TF_OK ? tf_link_leg_new(bond, &(tf_leg_config){0}) : NULL;
@@ -123,7 +123,7 @@ tf_err tf_link_enqueue(tf_link *link, tf_time now, tf_link_ring *ring, tf_slice 
             tf_link_receipts_queued(link->bond, ring, first);
         }
         link->bond->messages_sent++;
-        tf_link_spread_note_backlog(link);
+        tf_plan_note_backlog(&link->bond->plan);
         ring_changed(link, now);
     }
     return err;
@@ -131,7 +131,7 @@ tf_err tf_link_enqueue(tf_link *link, tf_time now, tf_link_ring *ring, tf_slice 
 
 tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
 {
-    link->bond->spread.joins_from = UINT64_MAX;
+    link->bond->plan.spread.joins_from = UINT64_MAX;
     return tf_link_enqueue(link, now, &link->bond->ring, message);
 }
 
@@ -145,7 +145,7 @@ tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message)
 
 tf_err tf_link_send_join(tf_link *link, tf_time now, tf_slice message)
 {
-    tf_link_spread *spread = &link->bond->spread;
+    tf_plan_spread *spread = &link->bond->plan.spread;
     if (spread->joins_from == UINT64_MAX) {
         spread->joins_from = tf_link_ring_end(&link->bond->ring);
     }
@@ -156,7 +156,7 @@ void tf_link_acked(tf_link *link, tf_time now)
 {
     link->bond->failures = link->bond->dead ? 1 : 0;
     link->bond->unreachable = false;
-    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         tf_link_ring_feed(ring, now);
     }
     ring_changed(link, now);
@@ -195,10 +195,10 @@ void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reas
 
 static bool has_sent_all(const tf_link *leg, tf_route route, const tf_link_ring *ring)
 {
-    bool all = tf_link_cursor(leg, route, ring) == ring->next;
+    bool all = tf_plan_cursor(&leg->plan, route, ring) == ring->next;
     for (uint64_t seq = ring->floor; all && route == TF_ROUTE_STREAM && seq < ring->next; seq++) {
         const tf_link_entry *entry = tf_link_ring_at(ring, seq);
-        all = entry->data == NULL || (entry->given & tf_link_route_bit(leg, route)) != 0;
+        all = entry->data == NULL || (entry->given & tf_plan_route_bit(&leg->plan, route)) != 0;
     }
     return all;
 }
@@ -208,7 +208,7 @@ static unsigned legs_with_all_segments(const tf_link_bond *bond, tf_route route)
 {
     unsigned legs = 0;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        bool has_all = tf_link_is_delivering(leg, route) && has_sent_all(leg, route, &bond->ring) &&
+        bool has_all = tf_plan_is_delivering(&leg->plan, route) && has_sent_all(leg, route, &bond->ring) &&
                        (bond->bulk == NULL || has_sent_all(leg, route, bond->bulk));
         legs |= has_all ? 1u << leg->leg.id : 0;
     }
@@ -263,8 +263,8 @@ tf_err tf_link_resume(tf_link *link, tf_time now, uint64_t peer_next_expected)
 void tf_link_enter(tf_link *link, tf_time now)
 {
     TF_ASSERT(now >= link->bond->now);
-    tf_link_quality_elapse(link, now);
-    link->bond->now = now;
+    tf_plan_quality_elapse(&link->bond->plan, now);
+    link->bond->now = link->bond->plan.now = now;
 }
 
 static void failed(tf_link *link, tf_time now)
@@ -289,7 +289,7 @@ bool tf_link_is_live(const tf_link *link)
 
 void tf_link_settle(tf_link *link, tf_time now)
 {
-    tf_link_datagram_choose(link, now);
+    tf_link_replan(link, now);
     bool all = true;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         bool negotiated = (link->bond->config.routes & (1u << i)) != 0;
@@ -335,7 +335,7 @@ tf_routes tf_link_live_routes(const tf_link *link)
 bool tf_link_is_transferring(const tf_link *link)
 {
     const tf_link_bond *bond = link->bond;
-    return tf_link_unacked_bytes(bond) > TF_SEGMENT_DATA_MAX || bond->recv.open ||
+    return tf_plan_unacked_bytes(&bond->plan) > TF_SEGMENT_DATA_MAX || bond->recv.open ||
            (bond->bulk_recv != NULL && bond->bulk_recv->open);
 }
 
@@ -363,7 +363,7 @@ uint64_t tf_link_acked_below(const tf_link *link)
 
 size_t tf_link_unacked(const tf_link *link)
 {
-    return tf_link_unacked_bytes(link->bond);
+    return tf_plan_unacked_bytes(&link->bond->plan);
 }
 
 size_t tf_link_main_unacked(const tf_link *link)
@@ -380,8 +380,8 @@ bool tf_link_is_carrying(const tf_link *link)
 {
     bool any = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        any = any || (tf_link_may_send_data(leg, TF_ROUTE_STREAM) && leg->stream.up) ||
-              (tf_link_may_send_data(leg, TF_ROUTE_DATAGRAM) && leg->routes[TF_ROUTE_DATAGRAM].reachable);
+        any = any || (tf_plan_may_send_data(&leg->plan, TF_ROUTE_STREAM) && leg->stream.up) ||
+              (tf_plan_may_send_data(&leg->plan, TF_ROUTE_DATAGRAM) && leg->routes[TF_ROUTE_DATAGRAM].reachable);
     }
     return any;
 }
@@ -411,7 +411,7 @@ tf_time tf_link_deadline(const tf_link *link)
     if (link->bond->bulk_recv != NULL) {
         due = tf_time_min(due, tf_link_recv_deadline(link->bond->bulk_recv));
     }
-    due = tf_time_min(due, tf_link_spread_deadline(link->bond));
+    due = tf_time_min(due, tf_plan_deadline(&link->bond->plan, link->bond->ticked_at));
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         due = tf_time_min(due, tf_link_leg_deadline(leg));
     }

@@ -43,8 +43,8 @@ static bool is_usable(const tf_link *link, tf_route route)
 /* Our backlog goes by the stream alone, and little comes back. The next record can carry the acks of both routes. */
 static bool waits_for_record(const tf_link *link)
 {
-    return tf_link_spread_yields(link, TF_ROUTE_DATAGRAM) &&
-           (link->bond->spread.trusted & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0 &&
+    return tf_plan_yields(&link->plan, TF_ROUTE_DATAGRAM) &&
+           (link->bond->plan.spread.trusted & tf_plan_route_bit(&link->plan, TF_ROUTE_STREAM)) != 0 &&
            link->bond->now - link->bulk_at >= RESTING_ACK_DELAY;
 }
 
@@ -93,11 +93,11 @@ void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units,
     bool due = at_once || (own->units >= units_due(route) && !(route == TF_ROUTE_DATAGRAM && is_local(link)));
     bool elsewhere = due && !is_usable(link, route);
     /* a packet out of order or a probe soon after traffic, unlike a keepalive, suggests loss on this route */
-    bool doubted = at_once && now - link->bond->data_at < TF_REDUNDANCY_SPAN && !tf_link_standby_holds(link, route);
+    bool doubted = at_once && now - link->bond->data_at < TF_REDUNDANCY_SPAN && !tf_plan_holds(&link->plan, route);
     bool alone = tf_link_sparse_applies(link, route) && !doubted;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_owed *owed = &link->owed[i];
-        if (i != (size_t)route && !elsewhere && (alone || tf_link_standby_holds(link, (tf_route)i))) {
+        if (i != (size_t)route && !elsewhere && (alone || tf_plan_holds(&link->plan, (tf_route)i))) {
             continue; /* it is not to be used without need */
         }
         owed->full = owed->full || !alone || elsewhere;
@@ -232,7 +232,7 @@ void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack)
             }
         }
     }
-    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && !tf_link_has_unacked_bulk(link->bond) &&
+    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && !tf_plan_has_unacked_bulk(&link->bond->plan) &&
         ack->floor >= link->cursors[TF_SEQUENCE_MAIN].next[TF_ROUTE_STREAM] &&
         !tf_link_has_slot(link, TF_ROUTE_DATAGRAM)) { /* a peer that never counts: its floor confirms the stream */
         const tf_route_count all = {.generation = link->stream.generation, .first = link->stream.written};

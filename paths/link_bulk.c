@@ -56,6 +56,7 @@ tf_err tf_link_send_bulk(tf_link *link, tf_time now, tf_slice message)
         bond->bulk->sequence = TF_SEQUENCE_BULK;
         bond->bulk->max_segments = bond->ring.max_segments;
         bond->bulk->max_bytes = bond->ring.max_bytes;
+        bond->plan.bulk = bond->ring.after = bond->bulk;
     }
     return tf_link_enqueue(link, now, bond->bulk, message);
 }
@@ -119,7 +120,7 @@ bool tf_link_next_bulk(tf_link *link, tf_slice *message)
     /* The acks for these segments have gone without them, and the peer waits for the new floor. */
     for (tf_link *leg = bond->legs; bond->bulk_underacked && leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            if (!tf_link_standby_holds(leg, route)) {
+            if (!tf_plan_holds(&leg->plan, route)) {
                 tf_link_ack_owe_by(leg, route, bond->now + TF_GRANULARITY);
             }
         }

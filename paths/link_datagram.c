@@ -10,7 +10,6 @@
 #define QUEUE_TAIL 8u     /* the same during a backlog */
 #define URGENT_MAX ((size_t)TF_CWND_INITIAL) /* may go as one burst */
 #define BRIEF_SESSION 6u                     /* packets with data: enough to open a channel, send a message and leave */
-#define NARROW_RATE 16384u /* bytes a second */
 
 tf_link_generation *tf_link_datagram_sending(tf_link *link)
 {
@@ -29,7 +28,7 @@ tf_link_generation *tf_link_datagram_sending(tf_link *link)
 
 bool tf_link_datagram_can_send(const tf_link *link)
 {
-    return tf_link_may_send_data(link, TF_ROUTE_DATAGRAM) && link->bond->state == TF_LINK_OPEN &&
+    return tf_plan_may_send_data(&link->plan, TF_ROUTE_DATAGRAM) && link->bond->state == TF_LINK_OPEN &&
            link->routes[TF_ROUTE_DATAGRAM].reachable && tf_link_route_is_live(&link->routes[TF_ROUTE_DATAGRAM]);
 }
 
@@ -44,11 +43,11 @@ bool tf_link_datagram_is_silent(const tf_link *link, const tf_link_generation *g
 /* A short queue goes twice like any retransmission; a long one only where it was sent before. */
 static void queue_all(tf_link *link, tf_link_ring *ring)
 {
-    bool is_short = ring->next - ring->floor <= (tf_link_has_backlog(link->bond) ? QUEUE_TAIL : QUEUE_SHORT);
-    for (uint64_t seq = ring->floor; seq < tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring); seq++) {
+    bool is_short = ring->next - ring->floor <= (tf_plan_has_backlog(&link->bond->plan) ? QUEUE_TAIL : QUEUE_SHORT);
+    for (uint64_t seq = ring->floor; seq < tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring); seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
-            !tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring, entry)) {
+            !tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring, entry)) {
             tf_link_ring_queue(ring, link->leg.id, seq, entry->sent[link->leg.id] || is_short ? AGAIN_REPEATS : 1);
         }
     }
@@ -57,11 +56,11 @@ static void queue_all(tf_link *link, tf_link_ring *ring)
 static void take_over(tf_link *link, tf_link_ring *ring)
 {
     bool spreads =
-        link->bond->config.bond || link->uplink != 0 || link->datagram.carrying || link->bond->lag.routes != 0;
-    for (uint64_t seq = ring->floor; spreads && seq < tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring); seq++) {
+        link->bond->config.bond || link->plan.uplink != 0 || link->datagram.carrying || link->bond->plan.lag.routes != 0;
+    for (uint64_t seq = ring->floor; spreads && seq < tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring); seq++) {
         const tf_link_entry *entry = tf_link_ring_at(ring, seq);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
-            (entry->given & link->bond->spread.trusted) == 0) {
+            (entry->given & link->bond->plan.spread.trusted) == 0) {
             tf_link_ring_queue(ring, link->leg.id, seq, 1);
         }
     }
@@ -69,12 +68,12 @@ static void take_over(tf_link *link, tf_link_ring *ring)
 
 void tf_link_datagram_take_over(tf_link *link)
 {
-    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         take_over(link, ring);
     }
 }
 
-static void set_carrying(tf_link *link, tf_time now, bool carrying)
+void tf_link_datagram_set_carrying(tf_link *link, tf_time now, bool carrying)
 {
     tf_link_datagram *d = &link->datagram;
     if (d->carrying == carrying) {
@@ -83,25 +82,11 @@ static void set_carrying(tf_link *link, tf_time now, bool carrying)
     d->carrying = carrying;
     if (d->carrying) {
         tf_link_defer_doubt_reply(link, now);
-        for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+        for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
             queue_all(link, ring);
         }
         d->backoff = 0;
         tf_link_loss_tick(link, now);
-    }
-}
-
-void tf_link_datagram_choose(tf_link *link, tf_time now)
-{
-    bool flows = false;
-    tf_link_standby_update(link, now);
-    tf_link_spread_update(link);
-    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        flows = flows || tf_link_is_delivering(leg, TF_ROUTE_STREAM);
-    }
-    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        set_carrying(leg, now, !flows);
-        tf_link_move_resume(leg, now);
     }
 }
 
@@ -110,8 +95,8 @@ static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
 {
     bool any = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        any = any || ((entry->given & link->bond->spread.trusted & tf_link_route_bit(leg, TF_ROUTE_STREAM)) != 0 &&
-                      (leg == link || !tf_link_has_backlog(link->bond)));
+        any = any || ((entry->given & link->bond->plan.spread.trusted & tf_plan_route_bit(&leg->plan, TF_ROUTE_STREAM)) != 0 &&
+                      (leg == link || !tf_plan_has_backlog(&link->bond->plan)));
     }
     return any;
 }
@@ -120,7 +105,7 @@ static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
 static bool overtakes_bulk(const tf_link *link, const tf_link_ring *ring)
 {
     return ring == &link->bond->ring &&
-           (tf_link_has_unacked_bulk(link->bond) || link->datagram.bulk_flight > 0 || link->stream.bulk_flight > 0);
+           (tf_plan_has_unacked_bulk(&link->bond->plan) || link->datagram.bulk_flight > 0 || link->stream.bulk_flight > 0);
 }
 
 /* Moves the cursor over what is acked and, while it copies, over what waited too long and is with the stream. */
@@ -138,7 +123,7 @@ static void skip_and_shed(tf_link *link, tf_time now, const tf_link_ring *ring)
         tf_link_entry *entry = tf_link_ring_at(ring, *next);
         if (entry->data == NULL) {
             stats->retired++;
-        } else if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring, entry) ||
+        } else if (tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring, entry) ||
                    (may_shed && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
                     is_with_a_stream(link, entry))) {
             entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
@@ -171,7 +156,7 @@ static tf_time overdue_at(const tf_link *link, const tf_link_ring *ring)
     const tf_link_cursors *cursors = &link->cursors[ring->sequence];
     if (link->datagram.carrying || cursors->shed < ring->floor || cursors->shed >= cursors->next[TF_ROUTE_DATAGRAM] ||
         ring->queued[link->leg.id] >= QUEUE_SHORT || !tf_link_datagram_can_send(link) ||
-        tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
+        tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM)) {
         return TF_NEVER;
     }
     const tf_link_entry *entry = tf_link_ring_at(ring, cursors->shed);
@@ -180,10 +165,10 @@ static tf_time overdue_at(const tf_link *link, const tf_link_ring *ring)
     if (is_acked || entry->legs[link->leg.id].copy != TF_LINK_COPY_NONE) {
         return TF_NEVER;
     }
-    if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring,
+    if (tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring,
                               entry)) { /* a copy helps only if it can overtake this leg's stream */
-        bool is_own = (entry->given & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0;
-        if (!is_own || entry->once || tf_link_spread_yields(link, TF_ROUTE_DATAGRAM)) {
+        bool is_own = (entry->given & tf_plan_route_bit(&link->plan, TF_ROUTE_STREAM)) != 0;
+        if (!is_own || entry->once || tf_plan_yields(&link->plan, TF_ROUTE_DATAGRAM)) {
             return TF_NEVER;
         }
     }
@@ -193,7 +178,7 @@ static tf_time overdue_at(const tf_link *link, const tf_link_ring *ring)
 tf_time tf_link_datagram_overdue_at(const tf_link *link)
 {
     tf_time due = TF_NEVER;
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         due = tf_time_min(due, overdue_at(link, ring));
     }
     return due;
@@ -202,7 +187,7 @@ tf_time tf_link_datagram_overdue_at(const tf_link *link)
 /* A stream that is slow and makes progress is not stalled, but what it alone has holds up all that is behind it (P3). */
 void tf_link_datagram_overdue(tf_link *link, tf_time now)
 {
-    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         while (overdue_at(link, ring) <= now) {
             tf_link_ring_queue(ring, link->leg.id, link->cursors[ring->sequence].shed, 1);
             skip_to_shed(link, ring);
@@ -215,7 +200,7 @@ static bool next_repair(const tf_link *link, tf_link_ring *ring, uint64_t from, 
 {
     bool found = tf_link_ring_next_queued(ring, link->leg.id, from, seq);
     bool only_own =
-        found && ring->sequence == TF_SEQUENCE_BULK && tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring);
+        found && ring->sequence == TF_SEQUENCE_BULK && tf_plan_withholds(&link->plan, TF_ROUTE_DATAGRAM, ring);
     while (found && only_own && !tf_link_ring_at(ring, *seq)->sent[link->leg.id]) {
         found = tf_link_ring_next_queued(ring, link->leg.id, *seq + 1, seq);
     }
@@ -225,10 +210,10 @@ static bool next_repair(const tf_link *link, tf_link_ring *ring, uint64_t from, 
 /* The first ring with segments for this route, or NULL. */
 static tf_link_ring *next_ring(const tf_link *link)
 {
-    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         uint64_t seq = 0;
-        if (next_repair(link, ring, ring->floor, &seq) || (tf_link_cursor(link, TF_ROUTE_DATAGRAM, ring) < ring->next &&
-                                                           !tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring))) {
+        if (next_repair(link, ring, ring->floor, &seq) || (tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring) < ring->next &&
+                                                           !tf_plan_withholds(&link->plan, TF_ROUTE_DATAGRAM, ring))) {
             return ring;
         }
     }
@@ -238,18 +223,6 @@ static tf_link_ring *next_ring(const tf_link *link)
 static bool has_segments(const tf_link *link)
 {
     return next_ring(link) != NULL;
-}
-
-tf_time tf_link_datagram_narrow_until(const tf_link *link)
-{
-    tf_time rtt = tf_time_max(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, link->routes[TF_ROUTE_DATAGRAM].rtt.latest);
-    bool narrow = rtt > TF_SECOND && link->datagram.cc.window * TF_SECOND / rtt < NARROW_RATE &&
-                  link->routes[TF_ROUTE_STREAM].flight.best_rate < NARROW_RATE / 2;
-    /* a stream that has lost its slot fills the path until TCP has delivered what was written */
-    bool in_use = link->standby[TF_ROUTE_STREAM].released || link->routes[TF_ROUTE_STREAM].outstanding;
-    bool yields =
-        narrow && link->stream.shares_until != 0 && in_use && tf_link_unacked_bytes(link->bond) > (size_t)TF_CWND_MIN;
-    return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 
 /* The main sequence has a window of its own beside bulk. */
@@ -263,10 +236,10 @@ static bool is_urgent(const tf_link *link, const tf_link_ring *ring)
 static bool may_send_data(tf_link *link, tf_time now)
 {
     tf_link_datagram *d = &link->datagram;
-    if (!tf_link_datagram_can_send(link) || tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
+    if (!tf_link_datagram_can_send(link) || tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM)) {
         return false;
     }
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         skip_and_shed(link, now, ring);
         skip_to_shed(link, ring);
     }
@@ -279,17 +252,17 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (is_urgent(link, ring)) {
         return true;
     }
-    if (!fragments && !tf_link_has_unacked_bulk(link->bond) && tf_link_defer_holds_reply(link, TF_ROUTE_DATAGRAM)) {
+    if (!fragments && !tf_plan_has_unacked_bulk(&link->bond->plan) && tf_link_defer_holds_reply(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
-    if (!fragments && tf_link_datagram_narrow_until(link) > now) {
-        d->paced_at = tf_link_datagram_narrow_until(link);
+    if (!fragments && tf_plan_narrow_until(&link->plan) > now) {
+        d->paced_at = tf_plan_narrow_until(&link->plan);
         return false;
     }
     if (d->probes > 0) {
         return true;
     }
-    if (!tf_link_is_within_limit(link, TF_ROUTE_DATAGRAM, ring)) {
+    if (!tf_plan_is_within_limit(&link->plan, TF_ROUTE_DATAGRAM, ring)) {
         return false;
     }
     if (!tf_link_congestion_has_room(&d->cc)) {
@@ -327,11 +300,13 @@ static bool write_segment(tf_link *link, const tf_link_ring *ring, uint64_t seq,
         return false;
     }
     packet->bulk = ring->sequence == TF_SEQUENCE_BULK;
+    bool fits = false;
     if (packet->bulk) {
-        TF_ASSERT(tf_bulk_frame_write(w, &frame));
+        fits = tf_bulk_frame_write(w, &frame);
     } else {
-        TF_ASSERT(packet->data ? tf_frame_write(w, &frame) : tf_link_write_frame(link, TF_ROUTE_DATAGRAM, w, &frame));
+        fits = packet->data ? tf_frame_write(w, &frame) : tf_link_write_frame(link, TF_ROUTE_DATAGRAM, w, &frame);
     }
+    TF_ASSERT(fits);
     tf_link_entry *entry = tf_link_ring_at(ring, seq);
     tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
     stats->sent_segments++;
@@ -342,7 +317,7 @@ static bool write_segment(tf_link *link, const tf_link_ring *ring, uint64_t seq,
     if (link->bond->receipts != NULL) {
         tf_link_receipts_sent(link, TF_ROUTE_DATAGRAM, ring->sequence, seq);
     }
-    tf_link_spread_give(link, TF_ROUTE_DATAGRAM, entry);
+    tf_link_give(link, TF_ROUTE_DATAGRAM, entry);
     packet->data = true;
     tf_link_flow_give_turn(link, TF_ROUTE_DATAGRAM);
     return true;
@@ -359,9 +334,9 @@ static void write_segments(tf_link *link, tf_link_ring *ring, tf_writer *w, tf_l
         }
         tf_link_ring_queued_sent(ring, link->leg.id, seq);
     }
-    while (*next < ring->next && !tf_link_spread_withholds(link, TF_ROUTE_DATAGRAM, ring)) {
+    while (*next < ring->next && !tf_plan_withholds(&link->plan, TF_ROUTE_DATAGRAM, ring)) {
         tf_link_entry *entry = tf_link_ring_at(ring, *next);
-        if (entry->data != NULL && tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, ring, entry)) {
+        if (entry->data != NULL && tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring, entry)) {
             return;
         }
         if (entry->data != NULL) {
@@ -397,7 +372,7 @@ static bool is_worth_mtu_search(const tf_link *link, const tf_link_sent_packet *
     bool is_used = link->datagram.carrying || is_busy;
     bool is_cheap = is_used && link->routes[TF_ROUTE_DATAGRAM].spacing == 0;
     return !link->bond->config.sparse || is_cheap || packet->size > TF_MTU_SMALL ||
-           tf_link_unacked_bytes(link->bond) > TF_MTU_SMALL;
+           tf_plan_unacked_bytes(&link->bond->plan) > TF_MTU_SMALL;
 }
 
 /* Numbers the packet in w and keeps its record. */
@@ -422,7 +397,7 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
             tf_route_flight_resume(&route->flight, now);
         }
         tf_link_congestion_sent(&d->cc, &route->rtt, now, packet->bytes);
-        if (tf_link_has_backlog(link->bond)) {
+        if (tf_plan_has_backlog(&link->bond->plan)) {
             tf_link_congestion_sent_backlog(&d->cc, &route->rtt, now, packet->bytes);
         }
         packet->flight = (uint32_t)d->cc.in_flight;
@@ -501,7 +476,8 @@ static void pad(tf_writer *w)
     tf_frame frame;
     frame.type = TF_FRAME_PADDING;
     frame.u.payload = tf_slice_of(zeroes, tf_wr_left(w) - TF_FRAME_HEADER);
-    TF_ASSERT(tf_frame_write(w, &frame));
+    bool fits = tf_frame_write(w, &frame);
+    TF_ASSERT(fits);
 }
 
 static void pad_unless_silent(tf_link *link, tf_link_generation *generation, tf_writer *w, tf_link_sent_packet *packet)
@@ -531,7 +507,8 @@ static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_pac
     bool for_keys = !next.to_candidate && !next.to_current_only;
     /* the RESPONSE to a small challenge must not confirm the keys */
     frame.u.token = for_keys && tf_link_datagram_is_silent(link, next.generation) ? ~next.token : next.token;
-    TF_ASSERT(tf_frame_write(&w, &frame));
+    bool fits = tf_frame_write(&w, &frame);
+    TF_ASSERT(fits);
     tf_link_sent_packet packet = {.eliciting = true};
     if (for_keys) {
         pad_unless_silent(link, next.generation, &w, &packet);
@@ -584,7 +561,7 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
     tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, ring, generation));
     tf_link_sent_packet packet = {0};
     bool asks = false;
-    bool reply = data && !tf_link_has_unacked_bulk(link->bond) && tf_link_defer_allows(link, TF_ROUTE_DATAGRAM) &&
+    bool reply = data && !tf_plan_has_unacked_bulk(&link->bond->plan) && tf_link_defer_allows(link, TF_ROUTE_DATAGRAM) &&
                  !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
     packet.eliciting = tf_link_control_write(link, now, TF_ROUTE_DATAGRAM, &w);
     packet.reply = reply && !packet.eliciting;
@@ -640,7 +617,8 @@ static bool pull_mtu_probe(tf_link *link, tf_time now, tf_link_generation *gener
     tf_frame frame;
     frame.type = TF_FRAME_PING;
     frame.u.token = route->token - 1; /* of no probe of the route: the ack of the packet is the answer */
-    TF_ASSERT(tf_frame_write(&w, &frame));
+    bool fits = tf_frame_write(&w, &frame);
+    TF_ASSERT(fits);
     pad(&w);
     const tf_link_sent_packet packet = {.eliciting = true, .probe = true};
     tf_link_mtu_probed(&d->mtu, now, tf_link_rtt_pto(&route->rtt));

@@ -3,7 +3,7 @@
 #include "paths/link_private.h"
 
 #define ACK_SILENCE (400 * TF_MS)   /* without an ack for this long, the next segment asks for one */
-#define GRADED_REFRESH TF_SECOND    /* link_quality.c needs a round trip for each of its rounds */
+#define GRADED_REFRESH TF_SECOND    /* plan/quality.c needs a round trip for each of its rounds */
 #define CLEARLY_FASTER (10 * TF_MS) /* both ends should find the same route faster */
 #define RECENT_SEGMENTS 4u          /* a route that has brought one of the last so many still gets copies */
 #define RTT_SAMPLES_SETTLED 12u     /* the initial variation has then fallen to a twentieth */
@@ -18,7 +18,7 @@
 
 static bool has_standby(const tf_link *link, tf_route route)
 {
-    return link->bond->legs->next != NULL || !tf_link_is_delivering(link, (tf_route)(route ^ 1u));
+    return link->bond->legs->next != NULL || !tf_plan_is_delivering(&link->plan, (tf_route)(route ^ 1u));
 }
 
 /* The choice of slots depends on the delay of each leg. */
@@ -54,7 +54,7 @@ static bool is_ambiguous(const tf_link *link)
     bool any = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-            any = any || (tf_link_standby_holds(leg, (tf_route)i) &&
+            any = any || (tf_plan_holds(&leg->plan, (tf_route)i) &&
                           link->bond->recv.news - leg->received[i].lately <= RECENT_SEGMENTS);
         }
     }
@@ -64,7 +64,7 @@ static bool is_ambiguous(const tf_link *link)
 static bool has_little_to_send(const tf_link *link, tf_route route)
 {
     const tf_link_ring *ring = &link->bond->ring;
-    return tf_link_ring_bytes_from(ring, tf_link_cursor(link, route, ring)) <= TF_SEGMENT_DATA_MAX;
+    return tf_link_ring_bytes_from(ring, tf_plan_cursor(&link->plan, route, ring)) <= TF_SEGMENT_DATA_MAX;
 }
 
 /* Unacked segments must not block the next message. */
@@ -78,7 +78,7 @@ static bool has_spare_window(const tf_link *link, tf_route route)
     if (route == TF_ROUTE_DATAGRAM) {
         window = (size_t)tf_time_min(window, link->datagram.cc.window);
     }
-    return tf_link_unconfirmed(link, route) < window / 2;
+    return tf_plan_unconfirmed(&link->plan, route) < window / 2;
 }
 
 static bool has_waited_long(const tf_link_deferral *deferral, tf_time now)
@@ -106,7 +106,7 @@ static bool is_awaited(const tf_link *link, tf_route route)
 static bool covers(const tf_link *leg, tf_route by, const tf_link *link, tf_route route)
 {
     /* the first stall on a leg is what brings another leg into use */
-    if (!tf_link_is_delivering(leg, by) || !tf_link_sparse_applies(leg, by) ||
+    if (!tf_plan_is_delivering(&leg->plan, by) || !tf_link_sparse_applies(leg, by) ||
         (leg == link && link->bond->legs->next != NULL)) {
         return false;
     }
@@ -202,7 +202,7 @@ static void allow_for_deferral(tf_link *link, tf_route route)
 {
     tf_link_route *r = &link->routes[route];
     tf_time due = route == TF_ROUTE_STREAM ? r->data_out.at + tf_link_defer_limit(link) : link->datagram.last_eliciting;
-    if (!awaits_prompt_ack(link, route) && tf_link_unconfirmed(link, route) > 0) {
+    if (!awaits_prompt_ack(link, route) && tf_plan_unconfirmed(&link->plan, route) > 0) {
         r->progress_at = tf_time_max(r->progress_at, due);
     }
 }
@@ -226,7 +226,7 @@ void tf_link_defer_sent(tf_link *link, tf_time now, tf_route route, bool is_defe
 
 void tf_link_defer_acked(tf_link *link, tf_time now, tf_route route)
 {
-    link->routes[route].deferral.unacked_since = tf_link_unconfirmed(link, route) > 0 ? now : 0;
+    link->routes[route].deferral.unacked_since = tf_plan_unconfirmed(&link->plan, route) > 0 ? now : 0;
     allow_for_deferral(link, route);
 }
 
@@ -250,12 +250,12 @@ void tf_link_defer_failed_over(tf_link *link, tf_time now, tf_route route)
 {
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         tf_link_route *r = &leg->routes[TF_ROUTE_STREAM];
-        if (r->progress_at > now && r != &link->routes[route] && tf_link_standby_holds(link, route)) {
+        if (r->progress_at > now && r != &link->routes[route] && tf_plan_holds(&link->plan, route)) {
             resume_stall_timer(r, now);
             tf_link_route_probe(r, now);
             tf_link_stream_tick(leg, now);
         }
-        if (tf_link_standby_holds(link, route)) {
+        if (tf_plan_holds(&link->plan, route)) {
             tf_link_defer_doubt_reply(leg, now);
             tf_link_sparse_doubt(leg, now);
         }
@@ -281,7 +281,7 @@ void tf_link_defer_requested(tf_link *link, tf_time now, tf_route route)
     tf_link_route *own = &link->routes[route];
     own->copy_lag = own->request_at != 0 && now - own->request_at <= TF_LINK_ACK_DELAY ? now - own->request_at : 0;
     own->request_at = own->request_due = 0;
-    if (!tf_link_is_delivering(link, route) || !tf_link_is_sparse(link)) {
+    if (!tf_plan_is_delivering(&link->plan, route) || !tf_link_is_sparse(link)) {
         return;
     }
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {

@@ -30,24 +30,14 @@
 #define DRAIN_OTHERWISE 64u          /* and at most */
 #define BACKOFF_MAX 5u
 
-static size_t larger(size_t a, size_t b)
-{
-    return a > b ? a : b;
-}
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 static uint8_t count_if(bool condition, uint8_t count)
 {
-    return condition ? (uint8_t)smaller(count + 1u, UINT8_MAX) : 0;
+    return condition ? (uint8_t)tf_size_min(count + 1u, UINT8_MAX) : 0;
 }
 
 static size_t bytes_in(uint64_t rate, tf_time span)
 {
-    return (size_t)tf_time_min(rate * tf_time_min(span, 60 * TF_SECOND) / TF_SECOND, TF_WINDOW_BYTES_MAX);
+    return (size_t)tf_min(rate * tf_time_min(span, 60 * TF_SECOND) / TF_SECOND, TF_WINDOW_BYTES_MAX);
 }
 
 static uint64_t rate_of(size_t bytes, tf_time span)
@@ -102,11 +92,11 @@ size_t tf_route_flight_piece(const tf_route_flight *flight)
     if (tf_route_flight_is_fast(flight)) {
         return TF_PIECE_MAX;
     }
-    size_t piece = smaller(bytes_in(flight->rate, BURST_TIME), flight->window / 4);
+    size_t piece = tf_size_min(bytes_in(flight->rate, BURST_TIME), flight->window / 4);
     if (flight->phase != TF_FLIGHT_DRAINING) {
-        piece = larger(piece, smaller(bytes_in(flight->rate, SLOW_PIECE_TIME), SLOW_PIECE));
+        piece = tf_size_max(piece, tf_size_min(bytes_in(flight->rate, SLOW_PIECE_TIME), SLOW_PIECE));
     }
-    return smaller(larger(piece, TF_PIECE_MIN), TF_PIECE_MAX);
+    return tf_size_min(tf_size_max(piece, TF_PIECE_MIN), TF_PIECE_MAX);
 }
 
 /* --- starting --- */
@@ -119,12 +109,12 @@ static void begin_round(tf_route_flight *flight, tf_time now)
 
 static size_t initial_window(tf_time distance)
 {
-    return larger(TF_FLIGHT_INITIAL, bytes_in(INITIAL_RATE, tf_time_min(distance, BASE_PLAUSIBLE)));
+    return tf_size_max(TF_FLIGHT_INITIAL, bytes_in(INITIAL_RATE, tf_time_min(distance, BASE_PLAUSIBLE)));
 }
 
 static size_t within_narrow_start(size_t window, const tf_flight_sample *sample)
 {
-    return sample->most_window != 0 ? smaller(window, sample->most_window) : window;
+    return sample->most_window != 0 ? tf_size_min(window, sample->most_window) : window;
 }
 
 void tf_route_flight_init(tf_route_flight *flight)
@@ -138,7 +128,7 @@ void tf_route_flight_join(tf_route_flight *flight, const tf_route_flight *other)
     tf_route_flight_init(flight);
     flight->base = other->base;
     flight->best_base = other->best_base;
-    flight->window = larger(other->window, (size_t)TF_CWND_INITIAL);
+    flight->window = tf_size_max(other->window, (size_t)TF_CWND_INITIAL);
 }
 
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
@@ -148,7 +138,7 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
     if (now - flight->round.since >= PAUSE) {
         flight->phase = TF_FLIGHT_STARTING;
         flight->window = initial_window(flight->base == 0 ? 0 : flight->best_base);
-        flight->rate = tf_time_min(flight->rate, rate_of(flight->window, flight->base));
+        flight->rate = tf_min(flight->rate, rate_of(flight->window, flight->base));
         flight->rounds = 0;
         flight->max_rate[0] = flight->max_rate[1] = 0;
         flight->queue = 0;
@@ -168,11 +158,11 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
     if (delay <= flight->base + tf_time_max(flight->base / 2, SLACK)) {
         size_t most = bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK);
         size_t least = within_narrow_start(initial_window(tf_time_min(sample->distance, flight->base)), sample);
-        flight->window = larger(larger(flight->window, least), smaller(2 * sample->flight, most) + EXTRA);
+        flight->window = tf_size_max(tf_size_max(flight->window, least), tf_size_min(2 * sample->flight, most) + EXTRA);
     } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2 &&
                !waits_for_slow_start(flight, delay)) {
-        flight->rate = tf_time_max(flight->rate, flight->round.peak_rate);
-        flight->window = smaller(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
+        flight->rate = tf_max(flight->rate, flight->round.peak_rate);
+        flight->window = tf_size_min(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
         flight->phase = TF_FLIGHT_STEADY;
         flight->rounds = DRAIN_SPACING;
     }
@@ -204,8 +194,9 @@ static void begin_drain(tf_route_flight *flight, tf_time now)
     flight->new_base = TF_NEVER;
     flight->undrained = flight->window;
     /* A quarter also drains if the base is far too high. What fits the shortest path cannot be in a queue. */
-    size_t harmless = smaller(flight->window / 2, bytes_in(flight->rate, flight->best_base / 4 * 3));
-    flight->window = larger(larger(flight->window / 4, EXTRA + 1) - EXTRA, harmless);
+    size_t quarter = tf_size_max((size_t)tf_excess(flight->window / 4, EXTRA), 1);
+    size_t harmless = tf_size_min(flight->window / 2, bytes_in(flight->rate, flight->best_base / 4 * 3));
+    flight->window = tf_size_max(quarter, harmless);
     flight->rounds = 0;
 }
 
@@ -222,7 +213,7 @@ static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
 {
     bool risen = base > target(flight);
     flight->phase = risen && !peer_queue ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
-    flight->backoff = risen ? 0 : (uint8_t)smaller(flight->backoff + 2u, BACKOFF_MAX);
+    flight->backoff = risen ? 0 : (uint8_t)tf_size_min(flight->backoff + 2u, BACKOFF_MAX);
     flight->rounds = 0;
     /* Our drain lets the peer's backlog speed up, so one measurement overstates the peer's queue. */
     flight->base = peer_queue ? tf_time_min(base, flight->base + tf_time_max(flight->base / 4, SLACK)) : base;
@@ -244,7 +235,7 @@ static void end_draining_round(tf_route_flight *flight, tf_time now, const tf_fl
     if (flight->drained_at == 0) {
         flight->drained_at = now;
     }
-    tf_time own = smaller(last->flight, 2 * EXTRA) * TF_SECOND / tf_time_max(flight->best_rate, 1);
+    tf_time own = tf_size_min(last->flight, 2 * EXTRA) * TF_SECOND / tf_max(flight->best_rate, 1);
     flight->new_base = tf_time_min(flight->new_base, tf_excess(flight->last_delay, own));
     if (flight->new_base <= flight->base + SLACK / 3 || now - flight->drained_at >= DRAIN_TIME) {
         end_drain(flight, tf_time_max(flight->new_base, flight->best_base), last->peer_sends);
@@ -257,27 +248,27 @@ static void end_draining_round(tf_route_flight *flight, tf_time now, const tf_fl
 static void end_light_round(tf_route_flight *flight)
 {
     const tf_flight_round *round = &flight->round;
-    flight->rate = tf_time_max(flight->rate, round->peak_rate);
+    flight->rate = tf_max(flight->rate, round->peak_rate);
     if (flight->phase == TF_FLIGHT_STARTING && round->most_flight > flight->window / 2) {
         flight->rounds = count_if(true, flight->rounds);
     }
     if (round->most_flight <= EXTRA) {
         flight->base += (round->least_delay - flight->base) / 4;
     } else if (round->least_delay > target(flight) + flight->base / 4) {
-        flight->window = smaller(flight->window, round->most_flight + EXTRA);
+        flight->window = tf_size_min(flight->window, round->most_flight + EXTRA);
     }
 }
 
 static size_t window_for(const tf_route_flight *flight, uint64_t rate)
 {
-    size_t window = smaller(bytes_in(rate, target(flight)), 2 * flight->round.most_flight) + EXTRA;
+    size_t window = tf_size_min(bytes_in(rate, target(flight)), 2 * flight->round.most_flight) + EXTRA;
     /* A piece is confirmed only as a whole, and the next one must be on its way by then. */
-    return larger(window, smaller(bytes_in(rate, flight->base), window) + tf_route_flight_piece(flight));
+    return tf_size_max(window, tf_size_min(bytes_in(rate, flight->base), window) + tf_route_flight_piece(flight));
 }
 
 static uint64_t max_rate(const tf_route_flight *flight)
 {
-    return tf_time_max(flight->max_rate[0], flight->max_rate[1]);
+    return tf_max(flight->max_rate[0], flight->max_rate[1]);
 }
 
 static void measure_rate(tf_route_flight *flight, uint64_t rate)
@@ -288,9 +279,9 @@ static void measure_rate(tf_route_flight *flight, uint64_t rate)
         flight->max_rate[0] = 0;
         flight->period = 0;
     }
-    flight->max_rate[0] = tf_time_max(flight->max_rate[0], rate);
+    flight->max_rate[0] = tf_max(flight->max_rate[0], rate);
     flight->rate = (flight->rate + rate) / 2;
-    flight->best_rate = tf_time_max(flight->best_rate, flight->rate);
+    flight->best_rate = tf_max(flight->best_rate, flight->rate);
 }
 
 /* The least delay of the round shows the standing queue. Longer ones also come from jitter and from repairs. */
@@ -299,12 +290,12 @@ static size_t next_window(const tf_route_flight *flight, uint64_t rate)
     tf_time longest = tf_time_max(flight->base + QUEUE_MAX, target(flight) + flight->base / 2);
     uint64_t most = tf_route_flight_is_contested(flight) ? UINT64_MAX : rate * longest / target(flight);
     if (flight->round.least_delay >= flight->base + allowance(flight) / 3) {
-        return window_for(flight, tf_time_min(max_rate(flight), most));
+        return window_for(flight, tf_min(max_rate(flight), most));
     }
     /* Without a queue, the rate was limited by our own window, by losses or by a pause of TCP. */
     bool fills = flight->last_delay > flight->base + allowance(flight) / 2;
-    size_t window = window_for(flight, tf_time_min(fills ? max_rate(flight) : max_rate(flight) / 2 * 3, most));
-    return larger(window, smaller(flight->window, 2 * window));
+    size_t window = window_for(flight, tf_min(fills ? max_rate(flight) : max_rate(flight) / 2 * 3, most));
+    return tf_size_max(window, tf_size_min(flight->window, 2 * window));
 }
 
 /* The spread of the delays that neither delayed acks nor the size of a piece explain. */
@@ -322,7 +313,7 @@ static void measure_jitter(tf_route_flight *flight)
 static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distance)
 {
     const tf_flight_round *round = &flight->round;
-    uint64_t rate = tf_time_min(rate_of(round->delivered, round->span), round->peak_rate);
+    uint64_t rate = tf_min(rate_of(round->delivered, round->span), round->peak_rate);
     measure_jitter(flight);
     flight->high_rounds = count_if(round->least_delay > target(flight) + flight->base / 8, flight->high_rounds);
     measure_rate(flight, rate);
@@ -359,12 +350,12 @@ static tf_time prompt_arrival(tf_route_flight *flight, tf_time now, const tf_fli
 static void add_to_round(tf_route_flight *flight, tf_time at, const tf_flight_sample *sample)
 {
     tf_flight_round *round = &flight->round;
-    size_t arrived = smaller(sample->flight, round->delivered_before + round->delivered + sample->delivered);
+    size_t arrived = tf_size_min(sample->flight, round->delivered_before + round->delivered + sample->delivered);
     tf_time longest_gap = target(flight) + OUTAGE + tf_route_flight_time(flight, sample->delivered);
     round->least_delay = tf_time_min(round->least_delay, flight->last_delay);
     round->most_delay = tf_time_max(round->most_delay, flight->last_delay);
-    round->peak_rate = tf_time_max(round->peak_rate, rate_of(arrived, flight->last_delay));
-    round->most_flight = larger(round->most_flight, sample->flight);
+    round->peak_rate = tf_max(round->peak_rate, rate_of(arrived, flight->last_delay));
+    round->most_flight = tf_size_max(round->most_flight, sample->flight);
     round->span += tf_time_min(tf_excess(at, flight->reported_at), longest_gap);
     round->delivered += round->span > 0 ? sample->delivered : 0; /* or it came with the ack that ended the last */
     flight->reported_at = at;
@@ -400,7 +391,7 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
 /* The rate at which the path is assumed to deliver while no ack reports on it. */
 static uint64_t assumed_rate(const tf_route_flight *flight)
 {
-    return tf_time_min(flight->rate, rate_of(flight->window, target(flight)));
+    return tf_min(flight->rate, rate_of(flight->window, target(flight)));
 }
 
 /* A queue far above the target keeps the path busy for a while without more data (scenario lte). */
@@ -467,7 +458,7 @@ size_t tf_route_flight_limit(const tf_route_flight *flight, tf_time now, size_t 
     size_t limit = tf_route_flight_window(flight, now) + piece + TF_SEGMENT_DATA_MAX;
     switch (flight->phase) {
     case TF_FLIGHT_STARTING: /* the transport's own slow start applies */
-        return flight->base == 0 ? SIZE_MAX : larger(limit, (size_t)TF_CWND_INITIAL);
+        return flight->base == 0 ? SIZE_MAX : tf_size_max(limit, (size_t)TF_CWND_INITIAL);
     case TF_FLIGHT_STEADY:
         return limit;
     case TF_FLIGHT_DRAINING:

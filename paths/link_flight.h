@@ -5,16 +5,11 @@
 #define TF_PATHS_LINK_FLIGHT_H
 
 #include "paths/link_lateness.h"
+#include "proto/amounts.h"
 #include "proto/limits.h"
 
 #define TF_FLIGHT_INITIAL ((size_t)10240)
 #define TF_FLIGHT_LONG_QUEUE (200 * TF_MS) /* more than our own window keeps on a usual path */
-
-/* a - b, or 0 if b is larger. For times and bytes. */
-static inline uint64_t tf_excess(uint64_t a, uint64_t b)
-{
-    return a > b ? a - b : 0;
-}
 
 typedef enum tf_flight_phase {
     TF_FLIGHT_STARTING, /* no queue was seen yet: the window doubles in each round trip */

@@ -103,47 +103,49 @@ void tf_link_flow_send(tf_link *link, tf_time now, uint64_t flow, tf_flow_datagr
     tf_link_flow_out_expire(out, now);
 }
 
-/* True if every slot has made progress well after this time. */
-static bool is_covered(const tf_link_bond *bond, tf_time sent_at)
+/* True if every earlier slot has made progress well after this time. */
+static bool is_covered(const tf_link_bond *bond, tf_time sent_at, unsigned granted)
 {
     bool all = true;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
             const tf_link_route *r = &leg->routes[i];
-            bool rests = !leg->standby[i].released || (i == TF_ROUTE_STREAM && bond->flow_out->legs[leg->leg.id].alone);
+            bool had_slot = leg->plan.standby[i].released && (granted & tf_plan_route_bit(&leg->plan, i)) == 0;
+            bool rests = !had_slot || (i == TF_ROUTE_STREAM && bond->flow_out->legs[leg->leg.id].alone);
             all = all && (rests || sent_at + tf_link_rtt_stall(&r->rtt) < r->progress_at);
         }
     }
     return all;
 }
 
-void tf_link_flow_take_over(tf_link *link, tf_route route)
+void tf_link_flow_take_over(tf_link *link, tf_route route, unsigned granted)
 {
     tf_link_flow_out *out = link->bond->flow_out;
     if (out == NULL) {
         return;
     }
-    cursor *c = &out->cursors[tf_link_route_id(link, route)];
-    while (c->next != NULL && c->next->seq < out->unsent && is_covered(link->bond, c->next->at)) {
+    cursor *c = &out->cursors[tf_plan_route_id(&link->plan, route)];
+    while (c->next != NULL && c->next->seq < out->unsent && is_covered(link->bond, c->next->at, granted)) {
         c->next = c->next->next;
     }
 }
 
 /* The slot on the same uplink to which this leg's stream can leave the datagrams. Returns its leg, or NULL. */
-static const tf_link *find_mate(const tf_link *link, tf_route *route)
+static const tf_plan_leg *find_mate(const tf_link *link, tf_route *route)
 {
-    if (link->uplink == 0) {
-        return link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_DATAGRAM) ? link : NULL;
+    if (link->plan.uplink == 0) {
+        return link->stream.shares_until != 0 && tf_plan_is_delivering(&link->plan, TF_ROUTE_DATAGRAM) ? &link->plan
+                                                                                                       : NULL;
     }
-    const tf_link *leader = tf_link_spread_leader(link, route);
-    return leader == link && *route == TF_ROUTE_STREAM ? NULL : leader;
+    const tf_plan_leg *leader = tf_plan_leader(&link->plan, route);
+    return leader == &link->plan && *route == TF_ROUTE_STREAM ? NULL : leader;
 }
 
 /* A stream's delay includes that of its acks. */
-static bool sees_queue(const tf_link *link, tf_route route)
+static bool sees_queue(const tf_plan_leg *link, tf_route route)
 {
     return route == TF_ROUTE_STREAM ? link->routes[route].flight.queue > TF_LINK_ACK_DELAY
-                                    : tf_link_spread_sees_queue(link);
+                                    : tf_plan_shows_queue(&link->routes[route].rtt);
 }
 
 void tf_link_flow_update(tf_link *link)
@@ -155,9 +157,9 @@ void tf_link_flow_update(tf_link *link)
     }
     crowding *c = &out->legs[link->leg.id];
     tf_route kind = TF_ROUTE_DATAGRAM;
-    const tf_link *mate = find_mate(link, &kind);
+    const tf_plan_leg *mate = find_mate(link, &kind);
     bool shares = mate != NULL;
-    if (!shares || !sees_queue(mate, kind) || tf_link_unconfirmed(mate, kind) < CROWD_BYTES) {
+    if (!shares || !sees_queue(mate, kind) || tf_plan_unconfirmed(mate, kind) < CROWD_BYTES) {
         c->clear_at = now;
     }
     if (out->queue.first == NULL) {
@@ -166,11 +168,11 @@ void tf_link_flow_update(tf_link *link)
         c->span = now - c->until < ALONE_MAX ? tf_time_min(tf_time_max(2 * c->span, ALONE_MIN), ALONE_MAX) : ALONE_MIN;
         c->until = now + c->span;
     }
-    cursor *own = &out->cursors[tf_link_route_id(link, TF_ROUTE_STREAM)];
+    cursor *own = &out->cursors[tf_plan_route_id(&link->plan, TF_ROUTE_STREAM)];
     if (c->alone && !shares) {
-        tf_link_flow_take_over(link, TF_ROUTE_STREAM);
+        tf_link_flow_take_over(link, TF_ROUTE_STREAM, 0);
     } else if (c->alone && now >= c->until) {
-        own->next = out->cursors[tf_link_route_id(mate, kind)].next;
+        own->next = out->cursors[tf_plan_route_id(mate, kind)].next;
     }
     c->alone = shares && now < c->until;
 }
@@ -178,24 +180,24 @@ void tf_link_flow_update(tf_link *link)
 bool tf_link_flow_waits(tf_link *link, tf_route route)
 {
     tf_link_flow_out *out = link->bond->flow_out;
-    if (out == NULL || link->bond->state != TF_LINK_OPEN || !link->standby[route].released) {
+    if (out == NULL || link->bond->state != TF_LINK_OPEN || !link->plan.standby[route].released) {
         return false;
     }
     tf_link_flow_out_expire(out, link->bond->now);
-    const cursor *c = &out->cursors[tf_link_route_id(link, route)];
+    const cursor *c = &out->cursors[tf_plan_route_id(&link->plan, route)];
     return c->current != NULL || (c->next != NULL && !(route == TF_ROUTE_STREAM && out->legs[link->leg.id].alone));
 }
 
 bool tf_link_flow_has_turn(tf_link *link, tf_route route, bool segments)
 {
     return tf_link_flow_waits(link, route) &&
-           !(segments && link->bond->flow_out->cursors[tf_link_route_id(link, route)].yields);
+           !(segments && link->bond->flow_out->cursors[tf_plan_route_id(&link->plan, route)].yields);
 }
 
 void tf_link_flow_give_turn(tf_link *link, tf_route route)
 {
     if (link->bond->flow_out != NULL) {
-        link->bond->flow_out->cursors[tf_link_route_id(link, route)].yields = false;
+        link->bond->flow_out->cursors[tf_plan_route_id(&link->plan, route)].yields = false;
     }
 }
 
@@ -223,7 +225,7 @@ static bool write_fragment(tf_link *link, tf_route route, cursor *c, tf_writer *
     stats->sent_bytes += len;
     out->unsent = datagram->seq < out->unsent ? out->unsent : datagram->seq + 1;
     if (c->current == NULL) {
-        tf_link_quality_flow_started(link, route, datagram);
+        tf_plan_quality_flow_started(&link->plan, route, datagram);
         datagram->refs++;
         c->current = datagram;
         c->next = datagram->next;
@@ -237,7 +239,7 @@ static bool write_fragment(tf_link *link, tf_route route, cursor *c, tf_writer *
 size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w)
 {
     tf_link_sparse_burden(link->bond);
-    cursor *c = &link->bond->flow_out->cursors[tf_link_route_id(link, route)];
+    cursor *c = &link->bond->flow_out->cursors[tf_plan_route_id(&link->plan, route)];
     size_t count = 0;
     size_t most = tf_route_flight_piece(&link->routes[route].flight);
     while ((tf_wr_len(w) < most || c->current != NULL) && write_fragment(link, route, c, w)) {

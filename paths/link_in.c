@@ -234,10 +234,36 @@ static tf_err apply_bulk(tf_link *link, const tf_link_arrival *arrival, const tf
     return tf_link_recv_accept(bond->bulk_recv, arrival, &frame->u.segment, seen->judged++);
 }
 
+/* Sets where a second copy of the arriving segments is expected. */
+static void expect_copy(const tf_link *link, tf_link_arrival *arrival)
+{
+    const tf_link_config *config = &link->bond->config;
+    bool apart =
+        link->leg.relayed && tf_link_has_slot(link, TF_ROUTE_STREAM) && tf_link_has_slot(link, TF_ROUTE_DATAGRAM);
+    bool preferred = true;
+    bool live = false;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        preferred = preferred && leg != link;
+        bool meant = preferred || ((config->copies != 1 || config->bond) && !leg->leg.metered);
+        if (leg != link && leg->stream.generation != 0 && meant && !apart) {
+            arrival->across = true;
+            live = live || (tf_link_live_routes(leg) & config->recv_data) != 0;
+        }
+    }
+    unsigned other = arrival->route ^ 1u;
+    bool sole = (config->copies == 1 || link->leg.metered) && arrival->route == TF_ROUTE_STREAM;
+    if (arrival->across) {
+        arrival->other = live ? TF_VERDICT_UP : TF_VERDICT_DOWN;
+    } else {
+        arrival->other =
+            !sole && (config->recv_data >> other & 1u) != 0 ? link->routes[other].verdict : TF_VERDICT_ABSENT;
+    }
+}
+
 static tf_link_arrival arrival_by(const tf_link *link, tf_route route, uint64_t generation)
 {
     tf_link_arrival arrival = {.route = route, .leg = link->leg.id, .generation = generation, .now = link->bond->now};
-    tf_link_slots_expect(link, &arrival);
+    expect_copy(link, &arrival);
     return arrival;
 }
 
@@ -251,7 +277,7 @@ static void heard(tf_link *link, tf_time now, tf_route route)
     /* a route that only sheds copies, unlike one on standby, brings some in every round trip */
     bool sheds = !link->received[route].resting && now - link->received[route].last_at < 2 * r->rtt.smoothed;
     if (r->verdict == TF_VERDICT_UP && !sheds) {
-        tf_link_recv_heard(&link->bond->recv, tf_link_route_id(link, route));
+        tf_link_recv_heard(&link->bond->recv, tf_plan_route_id(&link->plan, route));
     }
     if (r->verdict == TF_VERDICT_DOWN && r->reachable &&
         now - r->probe_at >= tf_time_max(DOWN_PROBE_SPACING, r->spacing)) {

@@ -77,7 +77,7 @@ void tf_link_datagram_up(tf_link *link, tf_time now, uint64_t number)
     if (number > link->datagram.newest) {
         link->datagram.newest = number;
     }
-    tf_link_recv_generation(&link->bond->recv, tf_link_route_id(link, TF_ROUTE_DATAGRAM), number);
+    tf_link_recv_generation(&link->bond->recv, tf_plan_route_id(&link->plan, TF_ROUTE_DATAGRAM), number);
     if (link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_ABSENT) {
         tf_link_route_set(&link->routes[TF_ROUTE_DATAGRAM], now, TF_VERDICT_JOINING);
     }

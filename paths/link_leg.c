@@ -17,6 +17,10 @@ static void insert(tf_link *link)
     }
     link->next = *at;
     *at = link;
+    link->bond->plan.legs = &link->bond->legs->plan;
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        leg->plan.next = leg->next != NULL ? &leg->next->plan : NULL;
+    }
 }
 
 static tf_link_cursors cursors_at(uint64_t seq)
@@ -32,6 +36,14 @@ tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config)
     }
     link->bond = bond;
     link->leg = *config;
+    link->plan = (tf_plan_leg){.config = &link->leg,
+                               .stream = &link->stream,
+                               .datagram = &link->datagram,
+                               .cursors = link->cursors,
+                               .routes = link->routes,
+                               .stats = link->stats,
+                               .received = link->received,
+                               .plan = &bond->plan};
     tf_link_congestion_init(&link->datagram.cc);
     tf_link_mtu_init(&link->datagram.mtu);
     link->datagram.loss_at = link->datagram.paced_at = TF_NEVER;
@@ -41,9 +53,9 @@ tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config)
     tf_link_watch_init(link);
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_route_init(&link->routes[i], &bond->config, bond->now);
-        bond->recv.routes[tf_link_route_id(link, i)] = &link->received[i];
+        bond->recv.routes[tf_plan_route_id(&link->plan, i)] = &link->received[i];
         link->owed[i].due = TF_NEVER;
-        link->standby[i].back_at = TF_NEVER;
+        link->plan.standby[i].back_at = TF_NEVER;
     }
     insert(link);
     return link;
@@ -99,8 +111,6 @@ tf_time tf_link_leg_deadline(const tf_link *link)
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         due = tf_time_min(due, tf_link_route_deadline(&link->routes[i]));
     }
-    due = tf_time_min(due, tf_link_standby_deadline(link));
-    due = tf_time_min(due, tf_link_budget_deadline(link));
     due = tf_time_min(due, tf_link_watch_deadline(link));
     due = tf_time_min(due, tf_link_stream_deadline(link));
     due = tf_time_min(due, tf_link_datagram_deadline(link));

@@ -25,7 +25,7 @@ static void count_fate(tf_link *link, const tf_link_sent_packet *packet, bool lo
         return; /* a challenge, or sent while the route was down */
     }
     d->loss = d->loss - d->loss / LOSS_PARTS + (lost ? TF_LINK_LOSS_ALL / LOSS_PARTS : 0);
-    if (tf_link_has_backlog(link->bond)) {
+    if (tf_plan_has_backlog(&link->bond->plan)) {
         tf_link_policer_count(&d->cc.policer, link->bond->now, packet->at, packet->bytes, lost);
     }
 }
@@ -185,7 +185,7 @@ static void detect(tf_link *link, tf_time now, tf_link_generation *generation)
     }
     tf_link_sent_settle(sent);
     if (any) {
-        d->cc.beside = link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) ? link->stream.marks.bytes : 0;
+        d->cc.beside = link->stream.shares_until != 0 && tf_plan_has_backlog(&link->bond->plan) ? link->stream.marks.bytes : 0;
         tf_link_congestion_lost(&d->cc, &route->rtt, now, latest);
     }
 }

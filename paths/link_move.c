@@ -61,8 +61,8 @@ static void begin_test(tf_link *link, tf_time now, bool postponed)
 /* The route carries only keepalives, each byte is paid for, and a failover would use the stream. */
 static bool may_postpone(const tf_link *link)
 {
-    return link->leg.metered && tf_link_standby_holds(link, TF_ROUTE_DATAGRAM) &&
-           tf_link_is_flowing(link, TF_ROUTE_STREAM) && link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_UP;
+    return link->leg.metered && tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM) &&
+           tf_plan_is_flowing(&link->plan, TF_ROUTE_STREAM) && link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_UP;
 }
 
 /* Behind a NAT that forgets idle flows, each keepalive comes from a new address. Testing them all would triple the cost. */

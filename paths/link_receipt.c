@@ -97,8 +97,8 @@ void tf_link_receipts_sent(tf_link *link, tf_route route, tf_sequence sequence, 
     if (r == NULL) {
         return;
     }
-    r->routes[tf_link_route_id(link, route)].flying++;
-    r->routes[tf_link_route_id(link, route)].had_joined = true;
+    r->routes[tf_plan_route_id(&link->plan, route)].flying++;
+    r->routes[tf_plan_route_id(&link->plan, route)].had_joined = true;
     if (route == TF_ROUTE_STREAM) {
         uint64_t frame = key_of(KEY_FRAME + link->leg.id, link->stream.written);
         r->is_incomplete |= tf_map_put(&all->map, frame, key_of(sequence, seq)) != TF_OK;
@@ -113,12 +113,12 @@ static void land(tf_link *link, tf_route route, uint64_t segment, tf_copy_fate f
     if (r == NULL) {
         return;
     }
-    copies *own = &r->routes[tf_link_route_id(link, route)];
+    copies *own = &r->routes[tf_plan_route_id(&link->plan, route)];
     own->flying--;
     if (fate != TF_COPY_DELIVERED) {
         own->failure = fate;
-    } else if ((value & tf_link_route_bit(link, route)) == 0) {
-        bool is_noted = tf_map_put(&all->map, segment, value | tf_link_route_bit(link, route)) == TF_OK;
+    } else if ((value & tf_plan_route_bit(&link->plan, route)) == 0) {
+        bool is_noted = tf_map_put(&all->map, segment, value | tf_plan_route_bit(&link->plan, route)) == TF_OK;
         own->delivered += is_noted ? 1 : 0;
         r->is_incomplete |= !is_noted;
     }
@@ -206,7 +206,7 @@ uint64_t tf_link_receipt_open(tf_link *link)
     }
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            r->routes[tf_link_route_id(leg, route)].had_joined = tf_link_route_is_live(&leg->routes[route]);
+            r->routes[tf_plan_route_id(&leg->plan, route)].had_joined = tf_link_route_is_live(&leg->routes[route]);
         }
     }
     return ++all->last_id;
@@ -221,7 +221,7 @@ void tf_link_receipt_select(tf_link *link, uint64_t id)
 
 static tf_copy_fate fate_of(const tf_link *leg, tf_route route, const receipt *r)
 {
-    const copies *own = &r->routes[tf_link_route_id(leg, route)];
+    const copies *own = &r->routes[tf_plan_route_id(&leg->plan, route)];
     tf_verdict verdict = leg->routes[route].verdict;
     if (own->delivered == r->segments && r->segments > 0) {
         return TF_COPY_DELIVERED;
@@ -232,13 +232,13 @@ static tf_copy_fate fate_of(const tf_link *leg, tf_route route, const receipt *r
     if (own->failure != TF_COPY_UNUSED) {
         return own->failure;
     }
-    if (!tf_link_may_send_data(leg, route) || verdict == TF_VERDICT_ABSENT) {
+    if (!tf_plan_may_send_data(&leg->plan, route) || verdict == TF_VERDICT_ABSENT) {
         return TF_COPY_UNUSED;
     }
     if (verdict == TF_VERDICT_DOWN || verdict == TF_VERDICT_JOINING) {
         return verdict == TF_VERDICT_DOWN ? TF_COPY_DOWN : TF_COPY_JOINING;
     }
-    if (tf_link_standby_holds(leg, route)) {
+    if (tf_plan_holds(&leg->plan, route)) {
         return TF_COPY_STANDBY;
     }
     return own->had_joined ? TF_COPY_NOT_NEEDED : TF_COPY_JOINING;
@@ -301,9 +301,9 @@ tf_receipt tf_link_receipt_take(tf_link *link, uint64_t id)
     }
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            out.fates[tf_link_route_id(leg, route)] = (uint8_t)fate_of(leg, route, r);
+            out.fates[tf_plan_route_id(&leg->plan, route)] = (uint8_t)fate_of(leg, route, r);
         }
-        out.count = (uint8_t)tf_time_max(out.count, tf_link_route_id(leg, TF_ROUTE_COUNT));
+        out.count = (uint8_t)tf_time_max(out.count, tf_plan_route_id(&leg->plan, TF_ROUTE_COUNT));
     }
     for (unsigned sequence = 0; sequence < TF_SEQUENCES; sequence++) {
         for (uint64_t seq = r->first[sequence]; seq != r->end[sequence]; seq++) {

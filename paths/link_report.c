@@ -168,7 +168,7 @@ tf_time tf_link_latest_rtt(const tf_link *link)
     tf_time least = TF_NEVER;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            if (leg->routes[route].rtt.measured && tf_link_is_delivering(leg, route)) {
+            if (leg->routes[route].rtt.measured && tf_plan_is_delivering(&leg->plan, route)) {
                 least = tf_time_min(least, leg->routes[route].rtt.latest);
             }
         }
@@ -234,7 +234,7 @@ void tf_link_get_stats(const tf_link *link, tf_link_stats *out)
 {
     *out = (tf_link_stats){
         .ring_segments = link->bond->ring.next - link->bond->ring.floor,
-        .ring_bytes = tf_link_unacked_bytes(link->bond),
+        .ring_bytes = tf_plan_unacked_bytes(&link->bond->plan),
         .reorder_segments = link->bond->recv.held_segments,
         .reorder_bytes = link->bond->recv.held_bytes,
         .messages_sent = link->bond->messages_sent,

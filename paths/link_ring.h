@@ -41,6 +41,7 @@ typedef struct tf_link_entry {
 } tf_link_entry;
 
 typedef struct tf_link_ring {
+    struct tf_link_ring *after; /* of the main ring: the one for bulk, once that exists */
     tf_link_pool *pool;
     const tf_mem *mem;
     tf_link_entry *entries;

@@ -65,7 +65,7 @@ void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route)
 {
     const tf_link_ring *ring = &link->bond->ring;
     bool is_large = link->bulk_at == now || ring->bytes > (ring->next - ring->floor) * (TF_SEGMENT_DATA_MAX / 2) ||
-                    tf_link_has_backlog(link->bond) || tf_link_has_unacked_bulk(link->bond);
+                    tf_plan_has_backlog(&link->bond->plan) || tf_plan_has_unacked_bulk(&link->bond->plan);
     add_load(link->bond, is_large ? TF_SPARSE_SPACING : SMALL_SPACING);
     /* a receiver has only probes to measure by, and its timeouts depend on the result */
     bool needs_samples =

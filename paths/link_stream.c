@@ -12,7 +12,7 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     tf_link_stream_down(link, now);
     stream->up = true;
     stream->generation = generation;
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         link->cursors[ring->sequence].next[TF_ROUTE_STREAM] = ring->floor;
         link->cursors[ring->sequence].left = UINT64_MAX;
     }
@@ -29,8 +29,8 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     tf_link_route_start(route, now, TF_VERDICT_UP);
     route->pong_count = 0; /* the peer waits for no answer to what it asked by the socket before */
     tf_link_stream_outstanding(link, now);
-    tf_link_recv_generation(&link->bond->recv, tf_link_route_id(link, TF_ROUTE_STREAM), generation);
-    tf_link_datagram_choose(link, now);
+    tf_link_recv_generation(&link->bond->recv, tf_plan_route_id(&link->plan, TF_ROUTE_STREAM), generation);
+    tf_link_replan(link, now);
     tf_link_settle(link, now);
 }
 
@@ -53,11 +53,11 @@ void tf_link_stream_shares_path(tf_link *link, tf_time until)
 
 static void lose_written(tf_link *link, const tf_link_ring *ring)
 {
-    uint64_t end = tf_link_cursor(link, TF_ROUTE_STREAM, ring);
+    uint64_t end = tf_plan_cursor(&link->plan, TF_ROUTE_STREAM, ring);
     for (uint64_t seq = ring->floor; seq < ring->next; seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
         link->stats[TF_ROUTE_STREAM].lost += seq < end && entry->data != NULL ? 1 : 0;
-        entry->given &= (uint8_t)~tf_link_route_bit(link, TF_ROUTE_STREAM);
+        entry->given &= (uint8_t)~tf_plan_route_bit(&link->plan, TF_ROUTE_STREAM);
     }
 }
 
@@ -77,11 +77,11 @@ void tf_link_stream_down(tf_link *link, tf_time now)
     route->reachable = false;
     route->outstanding = false;
     tf_link_watch_reset(link, TF_ROUTE_STREAM);
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         lose_written(link, ring);
     }
     tf_link_route_set(route, now, TF_VERDICT_DOWN);
-    tf_link_datagram_choose(link, now);
+    tf_link_replan(link, now);
     tf_link_settle(link, now);
 }
 
@@ -90,11 +90,11 @@ void tf_link_stream_outstanding(tf_link *link, tf_time now)
 {
     const tf_link_stream *stream = &link->stream;
     bool waits = false;
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
-        waits = waits || (tf_link_cursor(link, TF_ROUTE_STREAM, ring) < ring->next &&
-                          !tf_link_spread_withholds(link, TF_ROUTE_STREAM, ring));
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
+        waits = waits || (tf_plan_cursor(&link->plan, TF_ROUTE_STREAM, ring) < ring->next &&
+                          !tf_plan_withholds(&link->plan, TF_ROUTE_STREAM, ring));
     }
-    waits = waits && tf_link_may_send_data(link, TF_ROUTE_STREAM) && !tf_link_standby_holds(link, TF_ROUTE_STREAM);
+    waits = waits && tf_plan_may_send_data(&link->plan, TF_ROUTE_STREAM) && !tf_plan_holds(&link->plan, TF_ROUTE_STREAM);
     bool outstanding = stream->up && (stream->counted < stream->written || waits);
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
     tf_link_route_outstanding(route, now, outstanding);
@@ -142,14 +142,14 @@ void tf_link_stream_proved(tf_link *link, tf_time now)
     } else if (route->verdict == TF_VERDICT_STALLED && stream->counted >= stream->caught_up) {
         tf_link_route_set(route, now, TF_VERDICT_UP);
     }
-    tf_link_datagram_choose(link, now);
+    tf_link_replan(link, now);
 }
 
 /* --- out --- */
 
 void tf_link_stream_take_over(tf_link *link)
 {
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         tf_link_cursors *cursors = &link->cursors[ring->sequence];
         if (cursors->left < cursors->next[TF_ROUTE_STREAM]) {
             cursors->next[TF_ROUTE_STREAM] = tf_time_max(cursors->left, ring->floor);
@@ -178,7 +178,7 @@ static bool write_segment(tf_link *link, const tf_link_ring *ring, bool reply, t
         tf_link_receipts_sent(link, TF_ROUTE_STREAM, ring->sequence, seq);
     }
     cursors->next[TF_ROUTE_STREAM]++;
-    tf_link_spread_give(link, TF_ROUTE_STREAM, tf_link_ring_at(ring, seq));
+    tf_link_give(link, TF_ROUTE_STREAM, tf_link_ring_at(ring, seq));
     tf_link_flow_give_turn(link, TF_ROUTE_STREAM);
     stats->sent_segments++;
     stats->sent_bytes += frame.u.segment.data.len;
@@ -201,12 +201,12 @@ static bool find_segment(tf_link *link, const tf_link_ring *ring)
     }
     for (; *next < ring->next; (*next)++) {
         const tf_link_entry *entry = tf_link_ring_at(ring, *next);
-        if ((entry->given & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0) {
+        if ((entry->given & tf_plan_route_bit(&link->plan, TF_ROUTE_STREAM)) != 0) {
             continue;
         }
         if (entry->data == NULL) {
             link->stats[TF_ROUTE_STREAM].retired++;
-        } else if (tf_link_spread_leaves(link, TF_ROUTE_STREAM, ring, entry)) {
+        } else if (tf_plan_leaves(&link->plan, TF_ROUTE_STREAM, ring, entry)) {
             link->stats[TF_ROUTE_STREAM].shed++;
             cursors->left = tf_time_min(cursors->left, *next);
         } else {
@@ -218,12 +218,12 @@ static bool find_segment(tf_link *link, const tf_link_ring *ring)
 
 static bool has_segments(tf_link *link, const tf_link_ring *ring)
 {
-    if (!tf_link_may_send_data(link, TF_ROUTE_STREAM) || link->bond->state != TF_LINK_OPEN ||
-        tf_link_standby_holds(link, TF_ROUTE_STREAM) ||
+    if (!tf_plan_may_send_data(&link->plan, TF_ROUTE_STREAM) || link->bond->state != TF_LINK_OPEN ||
+        tf_plan_holds(&link->plan, TF_ROUTE_STREAM) ||
         link->cursors[ring->sequence].next[TF_ROUTE_STREAM] >= ring->next) {
         return false;
     }
-    if (!find_segment(link, ring) || tf_link_spread_withholds(link, TF_ROUTE_STREAM, ring)) {
+    if (!find_segment(link, ring) || tf_plan_withholds(&link->plan, TF_ROUTE_STREAM, ring)) {
         tf_link_stream_outstanding(link, link->bond->now);
         return false;
     }
@@ -233,9 +233,9 @@ static bool has_segments(tf_link *link, const tf_link_ring *ring)
 /* The first ring from which the stream may send now, or NULL. */
 static const tf_link_ring *next_ring(tf_link *link)
 {
-    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = tf_link_ring_after(link->bond, ring)) {
+    for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         if (has_segments(link, ring)) {
-            return tf_link_is_within_limit(link, TF_ROUTE_STREAM, ring) ? ring : NULL;
+            return tf_plan_is_within_limit(&link->plan, TF_ROUTE_STREAM, ring) ? ring : NULL;
         }
     }
     return NULL;
@@ -245,11 +245,11 @@ static const tf_link_ring *next_ring(tf_link *link)
 static void write_segments(tf_link *link, const tf_link_ring *ring, bool reply, tf_writer *w)
 {
     const tf_route_flight *flight = &link->routes[TF_ROUTE_STREAM].flight;
-    size_t most = flight->base == 0 && !tf_link_has_backlog(link->bond) ? SIZE_MAX : tf_route_flight_piece(flight);
+    size_t most = flight->base == 0 && !tf_plan_has_backlog(&link->bond->plan) ? SIZE_MAX : tf_route_flight_piece(flight);
     bool fits = true;
     most = (size_t)tf_time_min(most, tf_time_max(link->stream.record_max, tf_wr_len(w) + 1));
     if (ring->sequence == TF_SEQUENCE_BULK) {
-        most = (size_t)tf_time_min(most, tf_time_max(tf_link_carrier_limit(link, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
+        most = (size_t)tf_time_min(most, tf_time_max(tf_plan_carrier_limit(&link->plan, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
     }
     while (fits && tf_wr_len(w) < most && find_segment(link, ring)) {
         fits = write_segment(link, ring, reply, w);
@@ -295,7 +295,7 @@ static void write_data(tf_link *link, tf_time now, const tf_link_ring *ring, boo
         ring = next_ring(link);
     }
     if (ring == NULL && tf_link_flow_waits(link, TF_ROUTE_STREAM) &&
-        tf_link_is_within_limit(link, TF_ROUTE_STREAM, NULL)) {
+        tf_plan_is_within_limit(&link->plan, TF_ROUTE_STREAM, NULL)) {
         write_fragments(link, now, w);
     }
     if (stream->written > written) {
@@ -316,10 +316,10 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
     tf_wr_init(&w, buf, cap < TF_STREAM_RECORD ? cap : TF_STREAM_RECORD);
     const tf_link_ring *ring = next_ring(link);
     bool fragments = tf_link_flow_has_turn(link, TF_ROUTE_STREAM, ring != NULL) &&
-                     tf_link_is_within_limit(link, TF_ROUTE_STREAM, NULL);
+                     tf_plan_is_within_limit(&link->plan, TF_ROUTE_STREAM, NULL);
     bool data = fragments || ring != NULL;
     bool fits_ack_and_segment = tf_wr_left(&w) >= (size_t)2 * TF_PACKET_BASE;
-    bool reply = data && !tf_link_has_unacked_bulk(link->bond) && !tf_link_flow_waits(link, TF_ROUTE_STREAM) &&
+    bool reply = data && !tf_plan_has_unacked_bulk(&link->bond->plan) && !tf_link_flow_waits(link, TF_ROUTE_STREAM) &&
                  fits_ack_and_segment && tf_link_defer_allows(link, TF_ROUTE_STREAM);
     if (data || tf_link_control_waits(link, TF_ROUTE_STREAM)) {
         tf_link_control_write(link, now, TF_ROUTE_STREAM, &w);
@@ -371,5 +371,5 @@ void tf_link_stream_tick(tf_link *link, tf_time now)
     if (!route->probing) {
         tf_link_route_probe(route, now);
     }
-    tf_link_datagram_choose(link, now);
+    tf_link_replan(link, now);
 }

@@ -57,7 +57,7 @@ static void expect_copies(tf_link *link, tf_time now, unsigned came_by)
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         bool expected = link->routes[i].reachable && (link->bond->config.recv_data & (1u << i)) != 0;
         bool brought_it = tf_link_is_sparse(link) && link->received[i].lately == link->bond->recv.news;
-        if (tf_link_route_id(link, i) != came_by && expected && !brought_it &&
+        if (tf_plan_route_id(&link->plan, i) != came_by && expected && !brought_it &&
             !tf_link_standby_is_idle(link, (tf_route)i)) {
             watch_begin(link, (tf_route)i, &link->watch_in[i], now, link->routes[i].probes);
             link->watch_in[i].fed_at = now;
@@ -68,7 +68,7 @@ static void expect_copies(tf_link *link, tf_time now, unsigned came_by)
 void tf_link_watch_received(tf_link *link, tf_time now, tf_route route)
 {
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        expect_copies(leg, now, tf_link_route_id(link, route));
+        expect_copies(leg, now, tf_plan_route_id(&link->plan, route));
     }
 }
 

@@ -1,11 +1,7 @@
 #include "node/base/follower.h"
 
 #include "node/base/backoff.h"
-
-static uint64_t larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
+#include "proto/amounts.h"
 
 static void forget_taken(tf_follower *follower, uint64_t before)
 {
@@ -20,7 +16,7 @@ void tf_follower_subscribed(tf_follower *follower, uint64_t next, uint64_t head)
     }
     bool has_shrunk = follower->counted > follower->known;
     follower->is_subscribed = true;
-    follower->counted = has_shrunk ? 0 : larger(follower->counted, follower->done); /* the cursor may lag behind */
+    follower->counted = has_shrunk ? 0 : tf_max(follower->counted, follower->done); /* the cursor may lag behind */
     follower->read = follower->done = next;
     forget_taken(follower, next);
 }
@@ -33,7 +29,7 @@ void tf_follower_closed(tf_follower *follower)
 
 void tf_follower_offered(tf_follower *follower, uint64_t seq)
 {
-    follower->known = larger(follower->known, seq + 1);
+    follower->known = tf_max(follower->known, seq + 1);
 }
 
 void tf_follower_took(tf_follower *follower, uint64_t seq)
@@ -50,15 +46,15 @@ bool tf_follower_has_taken(const tf_follower *follower, uint64_t seq)
 
 uint64_t tf_follower_skip(tf_follower *follower, uint64_t first, uint64_t end)
 {
-    follower->read = larger(follower->read, end);
+    follower->read = tf_max(follower->read, end);
     if (first > follower->unbroken) {
         follower->earlier = follower->unbroken;
         follower->gap = first;
     } else if (first < follower->gap) {
         follower->gap = first;
     }
-    follower->unbroken = larger(follower->unbroken, end);
-    first = larger(first, follower->counted);
+    follower->unbroken = tf_max(follower->unbroken, end);
+    first = tf_max(first, follower->counted);
     if (first >= end) {
         return 0;
     }
@@ -118,11 +114,11 @@ void tf_follower_recovered(tf_follower *follower)
 
 bool tf_follower_is_idle(const tf_follower *follower)
 {
-    return follower->is_subscribed && follower->done >= larger(follower->known, follower->read);
+    return follower->is_subscribed && follower->done >= tf_max(follower->known, follower->read);
 }
 
 uint64_t tf_follower_backlog(const tf_follower *follower, uint64_t first, uint64_t end)
 {
-    first = larger(first, follower->done);
+    first = tf_max(first, follower->done);
     return end > first ? end - first : 0;
 }

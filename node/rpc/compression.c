@@ -1,5 +1,6 @@
 #include "node/rpc/compression.h"
 
+#include "proto/amounts.h"
 #include "proto/wire.h"
 
 #define MARK 0xc1u /* as for parts, whose types are lower */
@@ -61,11 +62,6 @@ struct tf_compression {
     size_t unpacked_len;
 };
 
-static size_t min_size(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 tf_err tf_compression_new(tf_compression **out, tf_codec *codec, const tf_mem *mem, size_t max_message)
 {
     tf_compression *c = tf_alloc(mem, sizeof(*c));
@@ -112,8 +108,8 @@ static tf_slice history_for(const history *h, unsigned slot_byte)
 
 static void remember(history *h, unsigned slot_byte, tf_slice message)
 {
-    size_t added = min_size(message.len, TF_HISTORY_SIZE);
-    size_t kept = (slot_byte & RESTART) != 0 ? 0 : min_size(h->len, TF_HISTORY_SIZE - added);
+    size_t added = tf_size_min(message.len, TF_HISTORY_SIZE);
+    size_t kept = (slot_byte & RESTART) != 0 ? 0 : tf_size_min(h->len, TF_HISTORY_SIZE - added);
     memmove(h->bytes, h->bytes + h->len - kept, kept);
     memcpy(h->bytes + kept, message.data + message.len - added, added);
     h->len = kept + added;
@@ -217,7 +213,7 @@ tf_slice tf_compression_pack(tf_compression *c, uint64_t stream, tf_slice messag
     tf_slice packed = encode(c, stream, message);
     if (packed.len == 0) {
         t->pause = (uint32_t)message.len * (t->failures / 2u);
-        t->failures = (uint8_t)min_size(t->failures + 1u, FAILURES_MAX);
+        t->failures = (uint8_t)tf_size_min(t->failures + 1u, FAILURES_MAX);
         return none;
     }
     if (packed.len > max) {

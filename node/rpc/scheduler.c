@@ -3,6 +3,7 @@
 #include "node/rpc/batch.h"
 #include "node/rpc/service.h"
 #include "paths/link_receipt.h"
+#include "proto/amounts.h"
 
 #define QUANTUM_MAX ((size_t)64 * 1024)
 #define VISIT_TURNS 64u
@@ -22,11 +23,6 @@
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
 
-static size_t min_size(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 static tf_source *first_of(const tf_list *list)
 {
     return tf_list_is_empty(list) ? NULL : TF_CONTAINER(list->head.next, tf_source, in_state);
@@ -36,7 +32,7 @@ static tf_source *first_of(const tf_list *list)
 static size_t piece_size(const tf_conn *conn)
 {
     size_t piece = tf_link_piece_size(conn->link);
-    piece = conn->compression != NULL ? min_size(piece, COMPRESSED_PIECE_MAX) : piece;
+    piece = conn->compression != NULL ? tf_size_min(piece, COMPRESSED_PIECE_MAX) : piece;
     return (piece + TF_SEGMENT_DATA_MAX / 2) / TF_SEGMENT_DATA_MAX * TF_SEGMENT_DATA_MAX;
 }
 
@@ -55,7 +51,7 @@ static bool has_room(const tf_conn *conn)
 
 static bool may_be_bulk(const tf_conn *conn, size_t len)
 {
-    size_t most = min_size(conn->scheduler.transfers.pool_size, conn->config.session.remote.max_message);
+    size_t most = tf_size_min(conn->scheduler.transfers.pool_size, conn->config.session.remote.max_message);
     return len > TF_BULK_MIN && len + TF_BODY_OVERHEAD <= most && !conn->scheduler.is_closing &&
            tf_link_prefers_bulk(conn->link);
 }
@@ -478,14 +474,14 @@ size_t tf_source_batch_size(const tf_source *source)
     tf_conn *conn = source->conn;
     const tf_scheduler *s = &conn->scheduler;
     size_t size = tf_conn_batch_size(conn);
-    size_t largest = min_size(TF_BATCH_LARGE, conn->config.session.remote.max_message - BATCH_ENVELOPE_MAX);
+    size_t largest = tf_size_min(TF_BATCH_LARGE, conn->config.session.remote.max_message - BATCH_ENVELOPE_MAX);
     if (size == TF_BATCH_SMALL && !s->turn.is_fresh &&
         (conn->rpc->now - s->drained_at >= STANDING_SPAN || tf_conn_is_distant(conn))) {
         size = largest;
     }
-    size = min_size(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
+    size = tf_size_min(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
     size_t capacity = tf_conn_capacity(conn, s->stream, size);
-    return capacity > size ? min_size(capacity, largest) : size;
+    return capacity > size ? tf_size_min(capacity, largest) : size;
 }
 
 /* Such a batch must not wait for the reservation of a large message, nor delay a quiet channel. */
@@ -666,7 +662,7 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
     s->receipt = 0;
     s->stream = stream_of(source, conn);
     source->lacks_shared_room = false;
-    tf_err err = source->kind->turn(source, min_size(s->piece, QUANTUM_MAX));
+    tf_err err = source->kind->turn(source, tf_size_min(s->piece, QUANTUM_MAX));
     if (tf_session_sent(conn->session) > sent) {
         assign_output(conn, s->stream);
         assign_receipt(s, tf_session_sent(conn->session) - 1, s->receipt);
@@ -674,7 +670,7 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
     source = s->turn.source;
     *bytes = tf_session_out_bytes(conn->session);
     if (s->finishing != NULL) {
-        *bytes = min_size(*bytes, tf_transfer_left(s->finishing));
+        *bytes = tf_size_min(*bytes, tf_transfer_left(s->finishing));
     }
     *bytes += s->deferred;
     if (source != NULL && !s->has_offered) {
@@ -844,7 +840,7 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
     }
     size_t piece = s->order.count > 0 ? piece_size(conn) : 0;
     while (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
-        s->turn = next_turn(conn, min_size(piece, QUANTUM_MAX));
+        s->turn = next_turn(conn, tf_size_min(piece, QUANTUM_MAX));
         if (s->turn.source == NULL) {
             break;
         }
@@ -852,7 +848,7 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
             *more = true;
             break;
         }
-        s->piece = s->turn.is_overdraft ? min_size(piece, (size_t)2 * TF_SEGMENT_DATA_MAX) : piece;
+        s->piece = s->turn.is_overdraft ? tf_size_min(piece, (size_t)2 * TF_SEGMENT_DATA_MAX) : piece;
         const size_t lacking_room = s->lacking_room;
         err = take_turn(conn, &r);
         s->turn.source = NULL;

@@ -2,17 +2,14 @@
 
 #include <xxhash.h>
 
+#include "proto/amounts.h"
+
 /* The limits of AWS IoT Core, which are the lowest of the common brokers. */
 #define USUAL_LEVELS 8u
 #define USUAL_TOPIC_LEN 256u
 #define USUAL_SIZE 128000u
 #define CERTAIN_AFTER 2u             /* messages; one alone may be an accident of its size or content */
 #define CERTAIN_FOR (30 * TF_SECOND) /* so a topic costs two connections a minute, and a corrected rule is noticed */
-
-static size_t larger(size_t a, size_t b)
-{
-    return a > b ? a : b;
-}
 
 static tf_mqtt_shape shape_of(const tf_mqtt_outgoing *message)
 {
@@ -55,8 +52,9 @@ void tf_mqtt_suspects_accepted(tf_mqtt_suspects *suspects, const tf_mqtt_outgoin
 {
     const tf_mqtt_shape old = suspects->accepted;
     const tf_mqtt_shape shape = shape_of(message);
-    suspects->accepted = (tf_mqtt_shape){larger(old.levels, shape.levels), larger(old.topic_len, shape.topic_len),
-                                         larger(old.size, shape.size), old.retain || shape.retain};
+    suspects->accepted =
+        (tf_mqtt_shape){tf_size_max(old.levels, shape.levels), tf_size_max(old.topic_len, shape.topic_len),
+                        tf_size_max(old.size, shape.size), old.retain || shape.retain};
     size_t at = find(suspects, message);
     if (at < suspects->count && is_like(&suspects->list[at], message)) {
         forget(suspects, at);
@@ -101,9 +99,9 @@ bool tf_mqtt_suspects_is_unusual(const tf_mqtt_suspects *suspects, const tf_mqtt
     const tf_mqtt_shape *accepted = &suspects->accepted;
     const tf_mqtt_shape shape = shape_of(message);
     if (version != TF_MQTT_V5 &&
-        (shape.size > larger(accepted->size, USUAL_SIZE) || (shape.retain && !accepted->retain))) {
+        (shape.size > tf_size_max(accepted->size, USUAL_SIZE) || (shape.retain && !accepted->retain))) {
         return true;
     }
-    return shape.levels > larger(accepted->levels, USUAL_LEVELS) ||
-           shape.topic_len > larger(accepted->topic_len, USUAL_TOPIC_LEN);
+    return shape.levels > tf_size_max(accepted->levels, USUAL_LEVELS) ||
+           shape.topic_len > tf_size_max(accepted->topic_len, USUAL_TOPIC_LEN);
 }

@@ -1,6 +1,6 @@
 /* Grades each leg in rounds. A few bad rounds in a row make it poor, and it stays so until it has been good for a while.
  * A backlog fills any path, so nothing here holds a queue against a leg that this connection has built itself. */
-#include "paths/link_private.h"
+#include "paths/plan/private.h"
 
 #define ROUND (1 * TF_SECOND)
 #define STRIKES 12u /* make a leg poor; a bad round adds the more, the surer its evidence is */
@@ -16,45 +16,45 @@
 #define BULK_LINGER (2 * TF_SECOND)
 #define QUEUE_BYTES 8192u /* the peer's backlog may queue this much, plus half of the round trip */
 
-static void grade(tf_link_grade *g, tf_time now, bool bad, unsigned weight)
+static void grade(tf_plan_grade *g, tf_time now, bool bad, unsigned weight)
 {
     if (g->poor && bad) {
         g->at = now;
     } else if (g->poor && now - g->at >= HOLD << g->relapses) {
-        *g = (tf_link_grade){.relapses = g->relapses, .at = now};
+        *g = (tf_plan_grade){.relapses = g->relapses, .at = now};
     } else if (!bad) {
         g->strikes = 0;
     } else if (g->strikes + weight < STRIKES) {
         g->strikes = (uint8_t)(g->strikes + weight);
     } else {
         unsigned relapses = g->at != 0 && now - g->at < RELAPSE_SPAN ? g->relapses + 1u : 0;
-        *g = (tf_link_grade){true, 0, (uint8_t)(relapses < RELAPSES_MAX ? relapses : RELAPSES_MAX), now};
+        *g = (tf_plan_grade){true, 0, (uint8_t)(relapses < RELAPSES_MAX ? relapses : RELAPSES_MAX), now};
     }
 }
 
 /* Circuits are left to the connections that carry them. */
-static bool is_graded(const tf_link *leg)
+static bool is_graded(const tf_plan_leg *leg)
 {
-    return !leg->leg.metered && !leg->leg.relayed;
+    return !leg->config->metered && !leg->config->relayed;
 }
 
-static bool is_active(const tf_link_bond *bond)
+static bool is_active(const tf_plan *plan)
 {
-    return bond->legs->next != NULL && bond->config.copies != 0;
+    return plan->legs->next != NULL && plan->config->copies != 0;
 }
 
-static bool is_up(const tf_link *leg)
+static bool is_up(const tf_plan_leg *leg)
 {
     bool up = false;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        up = up || (tf_link_may_send_data(leg, (tf_route)i) && leg->routes[i].verdict == TF_VERDICT_UP);
+        up = up || (tf_plan_may_send_data(leg, (tf_route)i) && leg->routes[i].verdict == TF_VERDICT_UP);
     }
     return up;
 }
 
-static tf_time wait_limit(const tf_link_bond *bond)
+static tf_time wait_limit(const tf_plan *plan)
 {
-    return bond->config.max_delay != 0 ? bond->config.max_delay : WAIT_LIMIT;
+    return plan->config->max_delay != 0 ? plan->config->max_delay : WAIT_LIMIT;
 }
 
 /* The larger growth of two counters since `last`, which is then updated. */
@@ -69,28 +69,28 @@ static uint64_t take_growth(uint64_t last[TF_ROUTE_COUNT], uint64_t stream, uint
 
 /* -- delay --------------------------------------------------------------------------------------------------------- */
 
-static void probe(tf_link *leg, tf_time now, tf_time spacing)
+static void probe(tf_plan_leg *leg, tf_time now, tf_time spacing)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        tf_link_route *route = &leg->routes[i];
+        const tf_link_route *route = &leg->routes[i];
         if (route->verdict == TF_VERDICT_UP && !route->probing && now - route->probe_at >= spacing) {
-            tf_link_route_probe(route, now);
+            leg->plan->probes |= tf_plan_route_bit(leg, i);
         }
     }
 }
 
 /* The base of the route that sends most, less the transmission of the bytes with which it was measured. */
-static tf_time loaded_base(const tf_link *leg)
+static tf_time loaded_base(const tf_plan_leg *leg)
 {
-    bool by_stream = tf_link_unconfirmed(leg, TF_ROUTE_STREAM) >= tf_link_unconfirmed(leg, TF_ROUTE_DATAGRAM);
+    bool by_stream = tf_plan_unconfirmed(leg, TF_ROUTE_STREAM) >= tf_plan_unconfirmed(leg, TF_ROUTE_DATAGRAM);
     const tf_route_flight *flight = &leg->routes[by_stream ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM].flight;
     return tf_excess(flight->base, tf_route_flight_time(flight, (size_t)3 * TF_PIECE_MIN) + TF_LINK_ACK_DELAY);
 }
 
 /* How much of the round's least round trip can be the peer's queue. */
-static tf_time peer_queue(tf_link *leg, tf_time now)
+static tf_time peer_queue(tf_plan_leg *leg, tf_time now)
 {
-    tf_link_quality *q = &leg->quality;
+    tf_plan_quality *q = &leg->quality;
     const tf_link_received *in = leg->received;
     uint64_t bytes = take_growth(q->received, in[0].total_bytes, in[1].total_bytes);
     uint64_t segments = take_growth(q->segments, in[0].total_segments, in[1].total_segments);
@@ -99,14 +99,14 @@ static tf_time peer_queue(tf_link *leg, tf_time now)
     if (flight > QUEUE_BYTES || (rate >= BULK_RATE && bytes > segments * (TF_SEGMENT_DATA_MAX / 3))) {
         q->bulk_until = now + BULK_LINGER;
     }
-    if (q->least <= wait_limit(leg->bond) / 2) {
+    if (q->least <= wait_limit(leg->plan) / 2) {
         q->calm_rate = (q->calm_rate + rate) / 2;
     }
     if (now >= q->bulk_until) {
         return 0;
     }
     /* beside a backlog of ours, each end takes the other's queue for part of its base */
-    if (leg->bond->round.peer_floods || tf_link_has_backlog(leg->bond)) {
+    if (leg->plan->round.peer_floods || tf_plan_has_backlog(leg->plan)) {
         return q->least;
     }
     if (rate > q->calm_rate / 2 && rate < q->calm_rate + q->calm_rate / 4) {
@@ -116,11 +116,11 @@ static tf_time peer_queue(tf_link *leg, tf_time now)
 }
 
 /* The shortest round trip of the other legs that are up; TF_NEVER: there is none. */
-static tf_time best_other(const tf_link *leg, bool with_metered)
+static tf_time best_other(const tf_plan_leg *leg, bool with_metered)
 {
     tf_time best = TF_NEVER;
-    for (const tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
-        bool counts = other != leg && !other->leg.relayed && (with_metered || !other->leg.metered);
+    for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
+        bool counts = other != leg && !other->config->relayed && (with_metered || !other->config->metered);
         if (counts && other->quality.delay != 0 && is_up(other)) {
             best = tf_time_min(best, other->quality.delay);
         }
@@ -129,11 +129,11 @@ static tf_time best_other(const tf_link *leg, bool with_metered)
 }
 
 /* `delay` is a lower bound. A poor leg is compared more strictly, so that similar legs do not keep changing places. */
-static void grade_delay(tf_link *leg, tf_time now, tf_time delay, unsigned weight)
+static void grade_delay(tf_plan_leg *leg, tf_time now, tf_time delay, unsigned weight)
 {
-    tf_link_grade *late = &leg->quality.grades[TF_POOR_DELAY];
-    tf_link_grade *slower = &leg->quality.grades[TF_POOR_SLOWER];
-    tf_time limit = leg->bond->config.max_delay;
+    tf_plan_grade *late = &leg->quality.grades[TF_POOR_DELAY];
+    tf_plan_grade *slower = &leg->quality.grades[TF_POOR_SLOWER];
+    tf_time limit = leg->plan->config->max_delay;
     bool has_better = best_other(leg, true) < (late->poor ? delay : delay - delay / 4);
     tf_time margin = slower->poor ? MUCH_SLOWER / 2 : MUCH_SLOWER;
     grade(late, now, limit != 0 && delay > limit && has_better, weight);
@@ -145,15 +145,15 @@ static void grade_delay(tf_link *leg, tf_time now, tf_time delay, unsigned weigh
         leg->quality.inquiries = 0;
     } else if (limit != 0 && delay > limit && !has_better && leg->quality.inquiries < INQUIRIES) {
         leg->quality.inquiries++; /* an idle modem answers its first probe late */
-        for (tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
+        for (tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
             probe(other, now, 0);
         }
     }
 }
 
-static void end_delay_round(tf_link *leg, tf_time now)
+static void end_delay_round(tf_plan_leg *leg, tf_time now)
 {
-    tf_link_quality *q = &leg->quality;
+    tf_plan_quality *q = &leg->quality;
     bool loaded = q->loaded_at != 0 && q->loaded_at + q->least >= q->delay_at;
     tf_time theirs = peer_queue(leg, now);
     if (is_graded(leg)) {
@@ -168,63 +168,63 @@ static void end_delay_round(tf_link *leg, tf_time now)
 }
 
 /* A round lasts at least a round trip, so that it sees the traffic that can have delayed its samples. */
-static tf_time delay_round_ends(const tf_link_quality *q)
+static tf_time delay_round_ends(const tf_plan_quality *q)
 {
     return q->least == 0 ? TF_NEVER : q->delay_at + tf_time_max(ROUND / 2, q->least);
 }
 
-static void follow_delay(tf_link *leg, tf_time now)
+static void follow_delay(tf_plan_leg *leg, tf_time now)
 {
-    tf_link_quality *q = &leg->quality;
+    tf_plan_quality *q = &leg->quality;
     for (tf_route i = 0; i < TF_ROUTE_COUNT; i++) {
         const tf_link_route *route = &leg->routes[i];
         tf_time sample = tf_time_max(route->rtt.latest, 1);
         bool clean = route->verdict == TF_VERDICT_UP && sample <= now - route->since; /* it waited in no outage */
-        if (route->rtt.samples != q->samples[i] && clean && tf_link_may_send_data(leg, i)) {
+        if (route->rtt.samples != q->samples[i] && clean && tf_plan_may_send_data(leg, i)) {
             q->least = q->least == 0 ? sample : tf_time_min(q->least, sample);
         }
         q->samples[i] = route->rtt.samples;
-        q->loaded_at = tf_link_unconfirmed(leg, i) > LOADED_BYTES ? now : q->loaded_at;
+        q->loaded_at = tf_plan_unconfirmed(leg, i) > LOADED_BYTES ? now : q->loaded_at;
     }
     if (delay_round_ends(q) <= now) {
         end_delay_round(leg, now);
     }
 }
 
-void tf_link_quality_measure(tf_link *leg, tf_time now)
+void tf_plan_quality_measure(tf_plan_leg *leg, tf_time now)
 {
-    if (tf_link_quality_is(leg, TF_POOR_DELAY) || tf_link_quality_is(leg, TF_POOR_SLOWER)) {
+    if (tf_plan_quality_is(leg, TF_POOR_DELAY) || tf_plan_quality_is(leg, TF_POOR_SLOWER)) {
         probe(leg, now, TF_STANDBY_PROBE);
     }
 }
 
 /* -- flows --------------------------------------------------------------------------------------------------------- */
 
-void tf_link_quality_flow_started(tf_link *leg, tf_route route, const tf_flow_datagram *datagram)
+void tf_plan_quality_flow_started(tf_plan_leg *leg, tf_route route, const tf_flow_datagram *datagram)
 {
-    tf_link_quality *q = &leg->quality;
+    tf_plan_quality *q = &leg->quality;
     uint64_t next = q->flow_next[0] > q->flow_next[1] ? q->flow_next[0] : q->flow_next[1];
     if (datagram->seq >= next) {
         q->flow_started++;
         q->flow_skipped += next != 0 ? datagram->seq - next : 0;
-        q->flow_wait += leg->bond->now - datagram->at;
+        q->flow_wait += leg->plan->now - datagram->at;
     }
     q->flow_streamed += route == TF_ROUTE_STREAM ? 1 : 0;
     q->flow_next[route] = datagram->seq + 1;
 }
 
-static bool flows_suffer(const tf_link *leg)
+static bool flows_suffer(const tf_plan_leg *leg)
 {
-    const tf_link_quality *q = &leg->quality;
+    const tf_plan_quality *q = &leg->quality;
     uint64_t exposed = q->flow_started > q->flow_streamed ? q->flow_started - q->flow_streamed : 0;
-    uint64_t lost_tenths = 10 * q->flow_skipped + 10 * exposed * leg->datagram.loss / TF_LINK_LOSS_ALL;
-    return lost_tenths > q->flow_started + q->flow_skipped || q->flow_wait > q->flow_started * wait_limit(leg->bond);
+    uint64_t lost_tenths = 10 * q->flow_skipped + 10 * exposed * leg->datagram->loss / TF_LINK_LOSS_ALL;
+    return lost_tenths > q->flow_started + q->flow_skipped || q->flow_wait > q->flow_started * wait_limit(leg->plan);
 }
 
 /* -- rate ---------------------------------------------------------------------------------------------------------- */
 
 /* The median, which ignores a burst, and the round in which the path began to fail. */
-static uint64_t steady_rate(const tf_link_quality *q)
+static uint64_t steady_rate(const tf_plan_quality *q)
 {
     uint64_t median = 0;
     for (size_t i = 0; i < TF_QUALITY_RATES; i++) {
@@ -239,21 +239,20 @@ static uint64_t steady_rate(const tf_link_quality *q)
 
 /* A path that has kept its capacity delivers at least its earlier steady rate, whatever backlog is added. One that
  * delivers less lets that traffic fall behind. `demand` is what the link would send. */
-static bool falls_behind(tf_link *leg, uint64_t rate, uint64_t demand, tf_time span)
+static bool falls_behind(tf_plan_leg *leg, uint64_t rate, uint64_t demand, tf_time span)
 {
-    tf_link_quality *q = &leg->quality;
+    tf_plan_quality *q = &leg->quality;
     uint64_t steady = steady_rate(q);
     uint64_t needed = (steady < demand ? steady : demand) * 9 / 10;
     q->deficit = needed >= RATE_LEAST && rate < needed ? q->deficit + (needed - rate) * (span / TF_MS) / 1000 : 0;
     return q->deficit > 0 &&
-           (tf_link_quality_is(leg, TF_POOR_RATE) || q->deficit > steady * (wait_limit(leg->bond) / TF_MS) / 1000);
+           (tf_plan_quality_is(leg, TF_POOR_RATE) || q->deficit > steady * (wait_limit(leg->plan) / TF_MS) / 1000);
 }
 
-void tf_link_quality_elapse(tf_link *link, tf_time now)
+void tf_plan_quality_elapse(tf_plan *plan, tf_time now)
 {
-    tf_link_bond *bond = link->bond;
-    if (now > bond->now && is_active(bond) && tf_link_budget_left(link) == 0) {
-        bond->round.full += now - bond->now;
+    if (now > plan->now && is_active(plan) && tf_plan_budget_left(plan) == 0) {
+        plan->round.full += now - plan->now;
     }
 }
 
@@ -267,52 +266,52 @@ typedef struct load {
     tf_time span;
 } load;
 
-static uint64_t carried(const tf_link *leg, tf_route route)
+static uint64_t carried(const tf_plan_leg *leg, tf_route route)
 {
-    return tf_excess(leg->stats[route].sent_bytes, tf_link_unconfirmed(leg, route));
+    return tf_excess(leg->stats[route].sent_bytes, tf_plan_unconfirmed(leg, route));
 }
 
-static void grade_load(tf_link *leg, tf_time now, const load *l)
+static void grade_load(tf_plan_leg *leg, tf_time now, const load *l)
 {
-    tf_link_quality *q = &leg->quality;
-    uint64_t own = l->legs[leg->leg.id];
-    bool behind = falls_behind(leg, leg->bond->config.bond ? l->unmetered : own, l->demand, l->span);
-    tf_link_grade *flows = &q->grades[TF_POOR_FLOWS];
-    tf_link_grade *rate = &q->grades[TF_POOR_RATE];
+    tf_plan_quality *q = &leg->quality;
+    uint64_t own = l->legs[leg->config->id];
+    bool behind = falls_behind(leg, leg->plan->config->bond ? l->unmetered : own, l->demand, l->span);
+    tf_plan_grade *flows = &q->grades[TF_POOR_FLOWS];
+    tf_plan_grade *rate = &q->grades[TF_POOR_RATE];
     /* keeping up is no recovery while the round trip is too long */
-    bool late = leg->bond->config.max_delay != 0 && q->delay > leg->bond->config.max_delay;
+    bool late = leg->plan->config->max_delay != 0 && q->delay > leg->plan->config->max_delay;
     grade(flows, now, flows_suffer(leg) || (flows->poor && late && own >= RATE_LEAST), STRIKES / 2);
     grade(rate, now, behind || (rate->poor && late && own >= RATE_LEAST), STRIKES / 2);
-    if (leg->bond->round.full < l->span / 2 && q->deficit == 0 && !tf_link_quality_is(leg, TF_POOR_RATE)) {
+    if (leg->plan->round.full < l->span / 2 && q->deficit == 0 && !tf_plan_quality_is(leg, TF_POOR_RATE)) {
         memmove(&q->rates[1], &q->rates[0], sizeof(q->rates) - sizeof(q->rates[0]));
         q->rates[0] = own;
     }
 }
 
-static void end_round(tf_link_bond *bond, tf_time now)
+static void end_round(tf_plan *plan, tf_time now)
 {
-    load l = {.span = now - bond->round.began};
-    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+    load l = {.span = now - plan->round.began};
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         uint64_t bytes = take_growth(leg->quality.carried, carried(leg, 0), carried(leg, 1));
         uint64_t rate = bytes * 1000 / (l.span / TF_MS);
-        l.legs[leg->leg.id] = rate;
+        l.legs[leg->config->id] = rate;
         l.demand = rate > l.demand ? rate : l.demand;
-        l.unmetered += leg->leg.metered ? 0 : rate;
+        l.unmetered += leg->config->metered ? 0 : rate;
     }
-    l.demand = bond->round.full > l.span - l.span / 8 ? UINT64_MAX : l.demand;
-    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        tf_link_quality *q = &leg->quality;
+    l.demand = plan->round.full > l.span - l.span / 8 ? UINT64_MAX : l.demand;
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        tf_plan_quality *q = &leg->quality;
         if (q->steady && is_graded(leg)) {
             grade_load(leg, now, &l);
         }
         q->steady = true;
         q->flow_started = q->flow_skipped = q->flow_streamed = q->flow_wait = 0;
     }
-    bond->round = (tf_link_round){.began = now};
+    plan->round = (tf_plan_round){.began = now};
 }
 
 /* An outage is for the routes' verdicts to handle, and a leg without a slot shows nothing about its capacity. */
-static void skip_round(tf_link_quality *q)
+static void skip_round(tf_plan_quality *q)
 {
     q->steady = false;
     q->flow_next[TF_ROUTE_STREAM] = q->flow_next[TF_ROUTE_DATAGRAM] = 0;
@@ -321,7 +320,7 @@ static void skip_round(tf_link_quality *q)
 }
 
 /* What returns after all routes were down is likely another network. */
-static void forget(tf_link_quality *q)
+static void forget(tf_plan_quality *q)
 {
     for (size_t i = 0; i < TF_POOR_COUNT; i++) {
         q->grades[i].poor = false;
@@ -330,68 +329,51 @@ static void forget(tf_link_quality *q)
     q->delay = q->least = 0;
 }
 
-void tf_link_quality_update(tf_link_bond *bond, tf_time now)
+void tf_plan_quality_update(tf_plan *plan, tf_time now)
 {
-    if (!is_active(bond)) {
+    if (!is_active(plan)) {
         return;
     }
-    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        if (!is_up(leg) || tf_link_carrier_rests(leg) ||
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        if (!is_up(leg) || tf_plan_carrier_rests(leg) ||
             !(leg->standby[TF_ROUTE_STREAM].released || leg->standby[TF_ROUTE_DATAGRAM].released)) {
             skip_round(&leg->quality);
         }
-        if (tf_link_live_routes(leg) == 0) {
+        if (!tf_plan_is_live(leg)) {
             forget(&leg->quality);
         } else {
             follow_delay(leg, now);
         }
     }
-    if (now - bond->round.began >= ROUND) {
-        end_round(bond, now);
+    if (now - plan->round.began >= ROUND) {
+        end_round(plan, now);
     }
 }
 
 /* Traffic drives the rounds. A timer is needed only to confirm a suspicion, and to notice that a load has ended. */
-tf_time tf_link_quality_deadline(const tf_link *leg)
+tf_time tf_plan_quality_deadline(const tf_plan_leg *leg)
 {
-    const tf_link_quality *q = &leg->quality;
+    const tf_plan_quality *q = &leg->quality;
     bool suspected = q->grades[TF_POOR_DELAY].strikes + q->grades[TF_POOR_SLOWER].strikes > 0;
-    bool overloaded = tf_link_quality_is(leg, TF_POOR_FLOWS) || tf_link_quality_is(leg, TF_POOR_RATE);
+    bool overloaded = tf_plan_quality_is(leg, TF_POOR_FLOWS) || tf_plan_quality_is(leg, TF_POOR_RATE);
     return tf_time_min(suspected ? delay_round_ends(q) : TF_NEVER,
-                       overloaded ? leg->bond->round.began + ROUND : TF_NEVER);
+                       overloaded ? leg->plan->round.began + ROUND : TF_NEVER);
 }
 
 /* -- reports ------------------------------------------------------------------------------------------------------- */
 
-bool tf_link_quality_is(const tf_link *leg, tf_poor cause)
+bool tf_plan_quality_is(const tf_plan_leg *leg, tf_poor cause)
 {
     return leg->quality.grades[cause].poor && is_graded(leg);
 }
 
-const char *tf_link_poor_reason(const tf_link *leg)
+const char *tf_plan_poor_reason(const tf_plan_leg *leg)
 {
     static const char names[TF_POOR_COUNT][8] = {"delay", "flows", "rate", "slower"};
     for (size_t i = 0; i < TF_POOR_COUNT; i++) {
-        if (tf_link_quality_is(leg, (tf_poor)i)) {
+        if (tf_plan_quality_is(leg, (tf_poor)i)) {
             return names[i];
         }
     }
     return NULL;
-}
-
-tf_time tf_link_path_delay(const tf_link *leg)
-{
-    return leg->quality.delay;
-}
-
-void tf_link_expect_floods(tf_link *link)
-{
-    link->bond->round.peer_floods = true;
-}
-
-bool tf_link_take_quality_change(tf_link *leg)
-{
-    const char *before = leg->quality.reported;
-    leg->quality.reported = tf_link_poor_reason(leg);
-    return leg->quality.reported != before;
 }

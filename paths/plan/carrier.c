@@ -1,7 +1,7 @@
 /* Gives a standing backlog of bulk to one uplink, the *carrier* (PROTOCOL.md L19). The others rest, so their queues stay
  * empty for the main sequence. Only a loaded uplink shows its rate, so each sends copies in a short trial every few
  * seconds. The carrier never leaves a segment to another uplink. */
-#include "paths/link_private.h"
+#include "paths/plan/private.h"
 
 #define ROUND (200 * TF_MS)         /* evens out the bursts of a cellular uplink */
 #define ROUND_TRIPS 4u              /* are added to a round, so that it spans several windows */
@@ -13,18 +13,18 @@
 #define OUTAGE_MAX (15 * TF_SECOND) /* an uplink that is down for longer is not just in a tunnel */
 
 /* Circuits are left to the connections that carry them. */
-static bool takes_part(const tf_link *leg)
+static bool takes_part(const tf_plan_leg *leg)
 {
-    return !leg->leg.metered && !leg->leg.relayed;
+    return !leg->config->metered && !leg->config->relayed;
 }
 
-static bool is_candidate(const tf_link *leg)
+static bool is_candidate(const tf_plan_leg *leg)
 {
-    return takes_part(leg) && (leg->bond->spread.trusted & tf_link_route_bits(leg, TF_ROUTES_BOTH)) != 0;
+    return takes_part(leg) && (leg->plan->spread.trusted & tf_plan_route_bits(leg, TF_ROUTES_BOTH)) != 0;
 }
 
 /* The shorter round trip of the two routes. One that came up in a pause or behind a queue overstates it. */
-static tf_time distance(const tf_link *leg)
+static tf_time distance(const tf_plan_leg *leg)
 {
     const tf_link_rtt *stream = &leg->routes[TF_ROUTE_STREAM].rtt;
     const tf_link_rtt *datagram = &leg->routes[TF_ROUTE_DATAGRAM].rtt;
@@ -34,15 +34,15 @@ static tf_time distance(const tf_link *leg)
     return stream->measured ? stream->least : datagram->least;
 }
 
-bool tf_link_carrier_spares(const tf_link *leg)
+bool tf_plan_carrier_spares(const tf_plan_leg *leg)
 {
-    const tf_link *carrier = leg->bond->carrier.leg;
+    const tf_plan_leg *carrier = leg->plan->carrier.leg;
     return carrier != NULL && carrier != leg && takes_part(leg);
 }
 
-bool tf_link_carrier_rests(const tf_link *leg)
+bool tf_plan_carrier_rests(const tf_plan_leg *leg)
 {
-    return tf_link_carrier_spares(leg) && leg->carried.rounds % CYCLE_ROUNDS >= TRIAL_ROUNDS;
+    return tf_plan_carrier_spares(leg) && leg->carried.rounds % CYCLE_ROUNDS >= TRIAL_ROUNDS;
 }
 
 /* --- the limit --- */
@@ -50,17 +50,17 @@ bool tf_link_carrier_rests(const tf_link *leg)
 /* What the other uplinks offer to small messages. */
 typedef enum cover { COVER_NONE, COVER_PAUSED, COVER_WORKING } cover;
 
-static cover cover_of(const tf_link *leg)
+static cover cover_of(const tf_plan_leg *leg)
 {
     cover found = COVER_NONE;
-    for (const tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
+    for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
         if (other == leg || !takes_part(other)) {
             continue;
         }
         if (is_candidate(other)) {
             return COVER_WORKING;
         }
-        if (tf_link_live_routes(other) != 0 || leg->bond->now < other->routes[TF_ROUTE_STREAM].heard_at + OUTAGE_MAX) {
+        if (tf_plan_is_live(other) || leg->plan->now < other->routes[TF_ROUTE_STREAM].heard_at + OUTAGE_MAX) {
             found = COVER_PAUSED;
         }
     }
@@ -70,77 +70,77 @@ static cover cover_of(const tf_link *leg)
 /* Small messages wait in this leg's queue whenever the other uplinks pause. A rate can fall a hundredfold in a second, so
  * the limit rests only on what the route is delivering now. It is the present rate times the target delay when the oldest
  * data is that old. It is up to twice as much before, which opens it quickly, and nothing at twice that age. */
-size_t tf_link_carrier_limit(const tf_link *leg, tf_route route)
+size_t tf_plan_carrier_limit(const tf_plan_leg *leg, tf_route route)
 {
     const tf_route_flight *flight = &leg->routes[route].flight;
-    cover others = leg->bond->carrier.updated_at != 0 ? cover_of(leg) : COVER_NONE;
+    cover others = leg->plan->carrier.updated_at != 0 ? cover_of(leg) : COVER_NONE;
     /* A base above the distance may be a rival's queue, or just a past pause. */
-    bool trusts_base = others == COVER_WORKING && (leg->carried.has_rival || !tf_link_carrier_spares(leg));
+    bool trusts_base = others == COVER_WORKING && (leg->carried.has_rival || !tf_plan_carrier_spares(leg));
     if (others == COVER_NONE || (trusts_base && tf_route_flight_is_contested(flight))) {
         return SIZE_MAX;
     }
     tf_time base = tf_time_max(trusts_base ? flight->base : 0, distance(leg));
     tf_time target = base + tf_time_max(base / 4, QUEUE);
-    bool has_bulk = leg->stream.bulk_flight + leg->datagram.bulk_flight > 0; /* otherwise the ack may be deferred */
-    tf_time age = has_bulk ? tf_excess(leg->bond->now, tf_link_unconfirmed_since(leg, route)) : 0;
+    bool has_bulk = leg->stream->bulk_flight + leg->datagram->bulk_flight > 0; /* otherwise the ack may be deferred */
+    tf_time age = has_bulk ? tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route)) : 0;
     if (age >= 2 * target) {
         return 0;
     }
     uint64_t bytes = leg->carried.present[route] * (2 * target - age) / TF_SECOND;
-    if (tf_link_carrier_spares(leg)) { /* a trial needs only enough to beat the carrier, and its uplink may collapse */
-        bytes = tf_time_min(bytes, leg->bond->carrier.leg->carried.rate * (base + target / 2) / TF_SECOND);
+    if (tf_plan_carrier_spares(leg)) { /* a trial needs only enough to beat the carrier, and its uplink may collapse */
+        bytes = tf_min(bytes, leg->plan->carrier.leg->carried.rate * (base + target / 2) / TF_SECOND);
     }
-    return (size_t)tf_time_min(bytes, TF_WINDOW_BYTES_MAX) + TF_SEGMENT_DATA_MAX;
+    return (size_t)tf_min(bytes, TF_WINDOW_BYTES_MAX) + TF_SEGMENT_DATA_MAX;
 }
 
 /* --- measuring --- */
 
-static uint64_t confirmed_bytes(const tf_link *leg, tf_route route)
+static uint64_t confirmed_bytes(const tf_plan_leg *leg, tf_route route)
 {
-    return tf_excess(leg->stats[route].sent_bytes, tf_link_unconfirmed(leg, route));
+    return tf_excess(leg->stats[route].sent_bytes, tf_plan_unconfirmed(leg, route));
 }
 
 /* Each uplink has rounds of its own, so a distant one does not delay the trials of a near one. */
-static tf_time round_ends(const tf_link *leg)
+static tf_time round_ends(const tf_plan_leg *leg)
 {
     tf_time trip = distance(leg);
-    if (leg->carried.has_rival && !tf_link_carrier_rests(leg)) {
+    if (leg->carried.has_rival && !tf_plan_carrier_rests(leg)) {
         trip = tf_time_max(leg->routes[TF_ROUTE_STREAM].flight.base, leg->routes[TF_ROUTE_DATAGRAM].flight.base);
     }
     return leg->carried.began + ROUND + ROUND_TRIPS * trip;
 }
 
-static bool meets_long_queue(const tf_link *leg, tf_route route)
+static bool meets_long_queue(const tf_plan_leg *leg, tf_route route)
 {
     const tf_link_rtt *rtt = &leg->routes[route].rtt;
-    return tf_link_has_slot(leg, route) && rtt->latest >= rtt->least + TF_FLIGHT_LONG_QUEUE;
+    return tf_plan_has_slot(leg, route) && rtt->latest >= rtt->least + TF_FLIGHT_LONG_QUEUE;
 }
 
 /* A queue is a rival's if it never drains, although we have next to nothing in it. Without this rule, the scenario
  * pair-rival misses its rate. */
-static void watch_for_rival(tf_link *leg)
+static void watch_for_rival(tf_plan_leg *leg)
 {
-    tf_link_carried *carried = &leg->carried;
-    size_t own = tf_link_unconfirmed(leg, TF_ROUTE_STREAM) + tf_link_unconfirmed(leg, TF_ROUTE_DATAGRAM);
+    tf_plan_carried *carried = &leg->carried;
+    size_t own = tf_plan_unconfirmed(leg, TF_ROUTE_STREAM) + tf_plan_unconfirmed(leg, TF_ROUTE_DATAGRAM);
     bool has_queue = meets_long_queue(leg, TF_ROUTE_STREAM) || meets_long_queue(leg, TF_ROUTE_DATAGRAM);
     bool is_early = carried->rounds % CYCLE_ROUNDS < TRIAL_ROUNDS + DRAIN_ROUNDS;
     carried->has_rival = has_queue && own < TF_SEGMENT_DATA_MAX && (carried->has_rival || is_early);
 }
 
-static void begin_first_trial(tf_link *leg)
+static void begin_first_trial(tf_plan_leg *leg)
 {
-    leg->carried = (tf_link_carried){.began = leg->bond->now};
+    leg->carried = (tf_plan_carried){.began = leg->plan->now};
     for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
         leg->carried.confirmed[route] = confirmed_bytes(leg, route);
         leg->carried.present[route] = TF_FLIGHT_INITIAL * TF_SECOND / (distance(leg) + PRESENT);
     }
 }
 
-static void follow_rate(tf_link *leg, tf_route route)
+static void follow_rate(tf_plan_leg *leg, tf_route route)
 {
-    tf_link_carried *carried = &leg->carried;
+    tf_plan_carried *carried = &leg->carried;
     tf_time memory = distance(leg) + PRESENT;
-    tf_time passed = leg->bond->now - leg->bond->carrier.updated_at;
+    tf_time passed = leg->plan->now - leg->plan->carrier.updated_at;
     uint64_t fresh = tf_excess(confirmed_bytes(leg, route), carried->confirmed[route]);
     uint64_t kept = carried->present[route] * tf_excess(memory, passed);
     carried->present[route] = (kept + fresh * TF_SECOND) / tf_time_max(memory, passed);
@@ -149,31 +149,31 @@ static void follow_rate(tf_link *leg, tf_route route)
 }
 
 /* The rate of a carrier that pauses halves in each round. So the slower another uplink is, the longer it stays clear. */
-static void end_round(tf_link *leg)
+static void end_round(tf_plan_leg *leg)
 {
-    tf_link_carried *carried = &leg->carried;
-    uint64_t rate = carried->bytes * TF_SECOND / (leg->bond->now - carried->began);
-    if (!tf_link_carrier_rests(leg)) {
-        carried->rate = tf_time_max(rate, (carried->rate + rate) / 2);
+    tf_plan_carried *carried = &leg->carried;
+    uint64_t rate = carried->bytes * TF_SECOND / (leg->plan->now - carried->began);
+    if (!tf_plan_carrier_rests(leg)) {
+        carried->rate = tf_max(rate, (carried->rate + rate) / 2);
     }
     carried->rounds++;
-    carried->began = leg->bond->now;
+    carried->began = leg->plan->now;
     carried->bytes = 0;
 }
 
-static void measure(tf_link *leg)
+static void measure(tf_plan_leg *leg)
 {
-    bool is_new = leg->bond->carrier.updated_at == 0 || leg->carried.began == 0;
-    if (is_new || tf_link_live_routes(leg) == 0) {
+    bool is_new = leg->plan->carrier.updated_at == 0 || leg->carried.began == 0;
+    if (is_new || !tf_plan_is_live(leg)) {
         begin_first_trial(leg);
         return;
     }
     follow_rate(leg, TF_ROUTE_STREAM);
     follow_rate(leg, TF_ROUTE_DATAGRAM);
-    if (tf_link_carrier_rests(leg)) {
+    if (tf_plan_carrier_rests(leg)) {
         watch_for_rival(leg);
     }
-    if (leg->bond->now >= round_ends(leg)) {
+    if (leg->plan->now >= round_ends(leg)) {
         end_round(leg);
     }
 }
@@ -181,12 +181,12 @@ static void measure(tf_link *leg)
 /* --- choosing --- */
 
 /* An uplink must be clearly faster to replace the carrier or a preferred one. NULL: the first trials are not over. */
-static const tf_link *choose(const tf_link_bond *bond)
+static const tf_plan_leg *choose(const tf_plan *plan)
 {
-    const tf_link *best = bond->carrier.leg;
-    bool is_vacant = best == NULL || !takes_part(best) || tf_link_live_routes(best) == 0;
+    const tf_plan_leg *best = plan->carrier.leg;
+    bool is_vacant = best == NULL || !takes_part(best) || !tf_plan_is_live(best);
     best = is_vacant ? NULL : best;
-    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+    for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         if (!is_candidate(leg)) {
             continue;
         }
@@ -200,23 +200,23 @@ static const tf_link *choose(const tf_link_bond *bond)
     return best;
 }
 
-void tf_link_carrier_update(tf_link_bond *bond)
+void tf_plan_carrier_update(tf_plan *plan)
 {
-    if (bond->legs->next == NULL || bond->config.bond || bond->config.bulk_copies || bond->config.copies == 1 ||
-        !tf_link_has_backlog(bond) || bond->spread.sequence != TF_SEQUENCE_BULK) {
-        bond->carrier = (tf_link_carrier){0};
+    if (plan->legs->next == NULL || plan->config->bond || plan->config->bulk_copies || plan->config->copies == 1 ||
+        !tf_plan_has_backlog(plan) || plan->spread.sequence != TF_SEQUENCE_BULK) {
+        plan->carrier = (tf_plan_carrier){0};
         return;
     }
-    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         measure(leg);
     }
-    bond->carrier = (tf_link_carrier){.leg = choose(bond), .updated_at = bond->now};
+    plan->carrier = (tf_plan_carrier){.leg = choose(plan), .updated_at = plan->now};
 }
 
-tf_time tf_link_carrier_deadline(const tf_link_bond *bond)
+tf_time tf_plan_carrier_deadline(const tf_plan *plan)
 {
     tf_time due = TF_NEVER;
-    for (const tf_link *leg = bond->legs; bond->carrier.leg != NULL && leg != NULL; leg = leg->next) {
+    for (const tf_plan_leg *leg = plan->legs; plan->carrier.leg != NULL && leg != NULL; leg = leg->next) {
         due = tf_time_min(due, round_ends(leg));
     }
     return due;

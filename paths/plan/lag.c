@@ -3,7 +3,7 @@
  * A delay proves nothing, since the whole uplink may have paused. But a shared queue keeps the order of its routes. So the
  * evidence is a *lead*: the mate has delivered something that was sent this much later than a segment which is still
  * missing. RACK (RFC 8985) detects losses within one route in the same way. Sets of routes are bits by route id. */
-#include "paths/link_private.h"
+#include "paths/plan/private.h"
 
 #define LEAD_MIN (5 * TF_MS)       /* the peer may read its two sockets in either order */
 #define SLACK (50 * TF_MS)         /* for delayed acks and timers */
@@ -13,9 +13,9 @@
 #define SCORE_MAX (1 * TF_SECOND) /* above the threshold: so long a backlog must pass without a lead */
 
 /* When the latest data or probe that has arrived by the route was sent. */
-static tf_time arrived_until(const tf_link *leg, tf_route route)
+static tf_time arrived_until(const tf_plan_leg *leg, tf_route route)
 {
-    tf_time data = route == TF_ROUTE_STREAM ? leg->stream.timed_sent : leg->datagram.acked_sent_at;
+    tf_time data = route == TF_ROUTE_STREAM ? leg->stream->timed_sent : leg->datagram->acked_sent_at;
     return tf_time_max(data, leg->routes[route].alive_at);
 }
 
@@ -31,47 +31,47 @@ static tf_time next_probe(const tf_link_route *route)
                                                 : route->probe_at + tf_time_max(PROBE_SPACING, route->spacing);
 }
 
-static void probe_at(tf_link *leg, tf_route route, tf_time at)
+static void probe_at(tf_plan_leg *leg, tf_route route, tf_time at)
 {
-    tf_link_bond *bond = leg->bond;
+    tf_plan *plan = leg->plan;
     at = tf_time_max(at, next_probe(&leg->routes[route]));
-    if (at <= bond->now) {
-        tf_link_route_probe(&leg->routes[route], bond->now);
+    if (at <= plan->now) {
+        plan->probes |= tf_plan_route_bit(leg, route);
     } else {
-        bond->lag.wake_at = tf_time_min(bond->lag.wake_at, at);
+        plan->lag.wake_at = tf_time_min(plan->lag.wake_at, at);
     }
 }
 
 /* --- a route with a bottleneck of its own --- */
 
 /* TCP is also behind while it repairs a loss, which takes about two round trips. */
-static tf_time score_threshold(const tf_link *leg)
+static tf_time score_threshold(const tf_plan_leg *leg)
 {
     return 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.least + SLACK;
 }
 
-bool tf_link_lag_is_throttled(const tf_link *leg)
+bool tf_plan_is_throttled(const tf_plan_leg *leg)
 {
     return leg->throttle.route == TF_ROUTE_STREAM && leg->throttle.score > score_threshold(leg);
 }
 
 /* Retransmissions show in the stream's round trip. */
-bool tf_link_lag_polices_both(const tf_link *leg)
+bool tf_plan_lag_polices_both(const tf_plan_leg *leg)
 {
     bool is_stream_late = leg->routes[TF_ROUTE_STREAM].rtt.smoothed > 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
-    return is_stream_late && tf_link_policer_rate(&leg->datagram.cc.policer, leg->bond->now) != 0;
+    return is_stream_late && tf_link_policer_rate(&leg->datagram->cc.policer, leg->plan->now) != 0;
 }
 
 /* The user has not asked for a single route. */
-static bool may_use_both(const tf_link *leg)
+static bool may_use_both(const tf_plan_leg *leg)
 {
-    const tf_link_config *config = &leg->bond->config;
-    return config->copies > 1 && config->standby == 0 && config->send_data == TF_ROUTES_BOTH && !leg->leg.metered;
+    const tf_link_config *config = leg->plan->config;
+    return config->copies > 1 && config->standby == 0 && config->send_data == TF_ROUTES_BOTH && !leg->config->metered;
 }
 
-bool tf_link_lag_needs_both(const tf_link *leg)
+bool tf_plan_lag_needs_both(const tf_plan_leg *leg)
 {
-    return leg->bond->now < leg->throttle.both_until && may_use_both(leg);
+    return leg->plan->now < leg->throttle.both_until && may_use_both(leg);
 }
 
 static tf_time queue_of(const tf_link_route *route)
@@ -80,18 +80,18 @@ static tf_time queue_of(const tf_link_route *route)
 }
 
 /* Beside a much faster stream, datagrams would add little but losses. */
-static bool could_match_stream(const tf_link *leg)
+static bool could_match_stream(const tf_plan_leg *leg)
 {
     tf_time rtt = leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
     const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
-    tf_time wait = tf_excess(leg->bond->now, tf_link_marks_oldest_at(&leg->stream.marks, leg->bond->now));
+    tf_time wait = tf_excess(leg->plan->now, tf_link_marks_oldest_at(&leg->stream->marks, leg->plan->now));
     bool is_outdated = stream->verdict != TF_VERDICT_UP || wait > 3 * rtt + SLACK; /* its rate falls only by rounds */
-    return is_outdated || leg->datagram.cc.window > stream->flight.rate * rtt / TF_SECOND;
+    return is_outdated || leg->datagram->cc.window > stream->flight.rate * rtt / TF_SECOND;
 }
 
-static void score_route(tf_link *leg)
+static void score_route(tf_plan_leg *leg)
 {
-    tf_link_throttle *t = &leg->throttle;
+    tf_plan_throttle *t = &leg->throttle;
     const tf_link_route *other = &leg->routes[t->route ^ 1u];
     tf_time arrived = arrived_until(leg, t->route ^ 1u);
     if (arrived < t->compared_at + PROBE_SPACING) {
@@ -102,77 +102,77 @@ static void score_route(tf_link *leg)
     t->compared_at = arrived;
     /* If only its acks are throttled, the datagram route depends on the stream's probes to bring them. */
     bool is_behind =
-        tf_excess(arrived, tf_link_unconfirmed_since(leg, t->route)) > LEAD_MIN ||
+        tf_excess(arrived, tf_plan_unconfirmed_since(leg, t->route)) > LEAD_MIN ||
         (t->route == TF_ROUTE_DATAGRAM && leg->routes[t->route].rtt.smoothed > 2 * (round_trip(other) + SLACK));
     t->leads = is_behind && could_help && queue_of(other) <= JITTER_MAX; /* on a full uplink, losses explain a lead */
     if (t->leads) {
         t->score = tf_time_min(t->score + span, score_threshold(leg) + SCORE_MAX);
-    } else if (tf_link_spread_shows_queue(&other->rtt) || !could_help) {
+    } else if (tf_plan_shows_queue(&other->rtt) || !could_help) {
         t->score = tf_excess(t->score, span);
     } else {
         t->score = tf_excess(t->score, span / 4); /* a slow route with a small window is often empty for a moment */
     }
     if (t->score > score_threshold(leg)) {
-        t->both_until = leg->bond->now + BOTH_SPAN;
+        t->both_until = leg->plan->now + BOTH_SPAN;
     }
 }
 
 /* Compares the route that has the backlog with the other one on its uplink. */
-static void watch_leg(tf_link *leg, const tf_link_ring *ring, unsigned usable)
+static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usable)
 {
-    tf_link_throttle *t = &leg->throttle;
-    if (leg->stream.shares_until == 0 || !tf_link_has_backlog(leg->bond) || tf_link_carrier_rests(leg)) {
+    tf_plan_throttle *t = &leg->throttle;
+    if (leg->stream->shares_until == 0 || !tf_plan_has_backlog(leg->plan) || tf_plan_carrier_rests(leg)) {
         return;
     }
-    tf_route route = tf_link_has_slot(leg, TF_ROUTE_STREAM) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+    tf_route route = tf_plan_has_slot(leg, TF_ROUTE_STREAM) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
     tf_route other = route ^ 1u;
     bool has_other =
-        (usable & tf_link_route_bit(leg, other)) != 0 || (may_use_both(leg) && tf_link_is_flowing(leg, other));
-    if (!tf_link_has_slot(leg, route) || !has_other || tf_route_flight_is_fast(&leg->routes[route].flight)) {
+        (usable & tf_plan_route_bit(leg, other)) != 0 || (may_use_both(leg) && tf_plan_is_flowing(leg, other));
+    if (!tf_plan_has_slot(leg, route) || !has_other || tf_route_flight_is_fast(&leg->routes[route].flight)) {
         return;
     }
     if (t->route != route) {
-        *t = (tf_link_throttle){.route = route, .both_until = t->both_until};
+        *t = (tf_plan_throttle){.route = route, .both_until = t->both_until};
     }
     score_route(leg);
-    if (ring->floor != ring->next && (t->leads || !tf_link_spread_shows_queue(&leg->routes[other].rtt))) {
+    if (ring->floor != ring->next && (t->leads || !tf_plan_shows_queue(&leg->routes[other].rtt))) {
         probe_at(leg, other, 0);
-    } else if (queue_of(&leg->routes[other]) <= JITTER_MAX || !tf_link_has_slot(leg, other)) {
+    } else if (queue_of(&leg->routes[other]) <= JITTER_MAX || !tf_plan_has_slot(leg, other)) {
         /* the queue that the last probe met no longer explains the wait */
         probe_at(leg, other,
-                 tf_time_add(tf_link_unconfirmed_since(leg, route), leg->routes[other].rtt.latest + PROBE_SPACING));
+                 tf_time_add(tf_plan_unconfirmed_since(leg, route), leg->routes[other].rtt.latest + PROBE_SPACING));
     }
 }
 
 /* --- a slot that is far behind --- */
 
 /* A route that was throttled when it came up has never measured its path, but the other route of its uplink has. */
-static tf_time path_length(const tf_link *leg, tf_route route)
+static tf_time path_length(const tf_plan_leg *leg, tf_route route)
 {
     const tf_link_rtt *other = &leg->routes[route ^ 1u].rtt;
     tf_time own = leg->routes[route].rtt.least;
-    return leg->stream.shares_until != 0 && other->measured ? tf_time_min(own, other->least) : own;
+    return leg->stream->shares_until != 0 && other->measured ? tf_time_min(own, other->least) : own;
 }
 
 /* The lead that neither a repair nor the holder's longer path explains. */
-static tf_time excessive_lead(const tf_link *holder, tf_route held_by, const tf_link *mate, tf_route route)
+static tf_time excessive_lead(const tf_plan_leg *holder, tf_route held_by, const tf_plan_leg *mate, tf_route route)
 {
     tf_time rtt = round_trip(&mate->routes[route]);
     if (holder != mate) {
         return 2 * (tf_time_max(rtt, path_length(holder, held_by)) + SLACK);
     }
-    bool is_known = held_by == TF_ROUTE_STREAM && tf_link_lag_is_throttled(holder);
+    bool is_known = held_by == TF_ROUTE_STREAM && tf_plan_is_throttled(holder);
     tf_time queue = tf_excess(rtt, mate->routes[route].rtt.least + JITTER_MAX); /* a full one loses repairs too */
     return (is_known ? rtt : 2 * rtt) + 2 * queue + SLACK;
 }
 
 /* The mates that have a long lead over a segment which the holder sent at `sent_at`. */
-static unsigned find_leaders(const tf_link *holder, tf_route held_by, tf_time sent_at, unsigned mates)
+static unsigned find_leaders(const tf_plan_leg *holder, tf_route held_by, tf_time sent_at, unsigned mates)
 {
     unsigned leaders = 0;
-    for (tf_link *leg = holder->bond->legs; leg != NULL; leg = leg->next) {
+    for (tf_plan_leg *leg = holder->plan->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            unsigned bit = mates & tf_link_route_bit(leg, route);
+            unsigned bit = mates & tf_plan_route_bit(leg, route);
             tf_time overdue = bit != 0 ? sent_at + excessive_lead(holder, held_by, leg, route) : TF_NEVER;
             if (arrived_until(leg, route) >= overdue) {
                 leaders |= bit;
@@ -184,10 +184,10 @@ static unsigned find_leaders(const tf_link *holder, tf_route held_by, tf_time se
     return leaders;
 }
 
-static void watch_route(tf_link *leg, tf_route route, const tf_link_ring *ring, unsigned usable)
+static void watch_route(tf_plan_leg *leg, tf_route route, const tf_link_ring *ring, unsigned usable)
 {
-    tf_link_lag *lag = &leg->bond->lag;
-    unsigned bit = tf_link_route_bit(leg, route);
+    tf_plan_lag *lag = &leg->plan->lag;
+    unsigned bit = tf_plan_route_bit(leg, route);
     if (!leg->routes[route].outstanding || arrived_until(leg, route) >= lag->since) {
         lag->routes &= ~bit; /* it has caught up */
     }
@@ -195,31 +195,31 @@ static void watch_route(tf_link *leg, tf_route route, const tf_link_ring *ring, 
     if (oldest == NULL || (oldest->given & usable & ~lag->routes) != bit || !leg->routes[route].outstanding) {
         return;
     }
-    unsigned mates = tf_link_spread_group(leg, route) & usable & ~(unsigned)oldest->given;
-    if (tf_link_lag_polices_both(leg)) { /* small packets lead, but bulk would not (scenario policer-bbr) */
-        mates &= ~tf_link_route_bit(leg, TF_ROUTE_STREAM);
+    unsigned mates = tf_plan_spread_group(leg, route) & usable & ~(unsigned)oldest->given;
+    if (tf_plan_lag_polices_both(leg)) { /* small packets lead, but bulk would not (scenario policer-bbr) */
+        mates &= ~tf_plan_route_bit(leg, TF_ROUTE_STREAM);
     }
-    uint64_t now_ms = leg->bond->now / TF_MS;
+    uint64_t now_ms = leg->plan->now / TF_MS;
     tf_time given_at = (now_ms - (uint16_t)(now_ms - oldest->given_ms)) * TF_MS;
     unsigned leaders = find_leaders(leg, route, given_at, mates);
     if (leaders == 0) {
         return;
     }
     lag->routes = (lag->routes | bit) & ~leaders;
-    lag->since = leg->bond->now;
-    if (route == TF_ROUTE_STREAM && (leaders & tf_link_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0 &&
+    lag->since = leg->plan->now;
+    if (route == TF_ROUTE_STREAM && (leaders & tf_plan_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0 &&
         queue_of(&leg->routes[TF_ROUTE_DATAGRAM]) <= JITTER_MAX) {
         leg->throttle.score = tf_time_max(leg->throttle.score, score_threshold(leg) + SCORE_MAX / 4);
     }
 }
 
-unsigned tf_link_lag_update(tf_link_bond *bond, const tf_link_ring *ring, unsigned usable)
+unsigned tf_plan_lag_update(tf_plan *plan, const tf_link_ring *ring, unsigned usable)
 {
-    bond->lag.wake_at = TF_NEVER;
-    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+    plan->lag.wake_at = TF_NEVER;
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         watch_leg(leg, ring, usable);
         watch_route(leg, TF_ROUTE_STREAM, ring, usable);
         watch_route(leg, TF_ROUTE_DATAGRAM, ring, usable);
     }
-    return bond->lag.routes;
+    return plan->lag.routes;
 }

@@ -1,0 +1,61 @@
+/* One update of the plan: it grades the legs, assigns the slots, and then divides a backlog among them. */
+#include "paths/plan/private.h"
+
+bool tf_plan_holds(const tf_plan_leg *leg, tf_route route)
+{
+    if (!tf_plan_may_send_data(leg, route)) { /* it has only acks to carry, for the other route of its leg */
+        return leg->plan->config->copies != 0 && !leg->standby[route ^ 1u].released;
+    }
+    return !leg->standby[route].released;
+}
+
+/* A route gets a slot at once, and keeps it for a while after it is no longer wanted. */
+static void assign_slot(tf_plan_leg *leg, tf_route route, unsigned wanted, tf_plan_changes *changes)
+{
+    tf_plan_standby *standby = &leg->standby[route];
+    unsigned bit = tf_plan_route_bit(leg, route);
+    tf_time now = leg->plan->now;
+    if ((wanted & bit) != 0) {
+        standby->back_at = TF_NEVER;
+        if (!standby->released) {
+            standby->released = true;
+            standby->released_at = now;
+            changes->granted |= bit;
+        }
+    } else if (standby->released && standby->back_at == TF_NEVER) {
+        standby->back_at = now + TF_STANDBY_BACK;
+    } else if (standby->back_at <= now) {
+        standby->back_at = TF_NEVER;
+        standby->released = false;
+        changes->withdrawn |= bit;
+    }
+}
+
+tf_plan_changes tf_plan_update(tf_plan *plan)
+{
+    tf_plan_changes changes = {0};
+    tf_plan_quality_update(plan, plan->now);
+    unsigned wanted = tf_plan_slots_wanted(plan);
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        assign_slot(leg, TF_ROUTE_STREAM, wanted, &changes);
+        assign_slot(leg, TF_ROUTE_DATAGRAM, wanted, &changes);
+    }
+    unsigned trusted = plan->spread.trusted;
+    tf_plan_spread_update(plan);
+    changes.distrusted = trusted & ~plan->spread.trusted;
+    return changes;
+}
+
+tf_time tf_plan_deadline(const tf_plan *plan, tf_time ticked_at)
+{
+    tf_time due = tf_time_min(plan->lag.wake_at, tf_plan_carrier_deadline(plan));
+    for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        due = tf_time_min(due, tf_plan_quality_deadline(leg));
+        due = tf_time_min(due, tf_plan_budget_deadline(leg, ticked_at));
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            due = tf_time_min(due, leg->standby[route].back_at);
+            due = tf_time_min(due, tf_plan_slots_deadline(leg, route));
+        }
+    }
+    return due;
+}

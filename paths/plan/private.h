@@ -1,0 +1,56 @@
+/* What the files of the plan share. */
+#ifndef TF_PATHS_PLAN_PRIVATE_H
+#define TF_PATHS_PLAN_PRIVATE_H
+
+#include "paths/plan/plan.h"
+
+/* --- budget.c --- */
+
+/* When the oldest unconfirmed byte was sent. TF_NEVER: there is none. */
+tf_time tf_plan_unconfirmed_since(const tf_plan_leg *leg, tf_route route);
+/* Every slot has most of its window in use. */
+bool tf_plan_is_nearly_full(const tf_plan *plan);
+/* When pacing next makes room on this leg. */
+tf_time tf_plan_budget_deadline(const tf_plan_leg *leg, tf_time ticked_at);
+
+/* --- spread.c --- */
+
+/* The slots or their verdicts may have changed. */
+void tf_plan_spread_update(tf_plan *plan);
+/* The routes with which this one may share a backlog, as bits by route id. */
+unsigned tf_plan_spread_group(const tf_plan_leg *leg, tf_route route);
+/* Why the route leaves a backlog to others. TF_REASON_FULL: it does not. */
+tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route);
+
+/* --- lag.c --- */
+
+/* Compares the `usable` slots that share the backlog in `ring`, and returns those that are far behind. */
+unsigned tf_plan_lag_update(tf_plan *plan, const tf_link_ring *ring, unsigned usable);
+/* A policer limits both routes of the leg. Datagrams are paced to its rate, while TCP keeps overrunning it. */
+bool tf_plan_lag_polices_both(const tf_plan_leg *leg);
+/* One route of the leg is throttled, so the other needs a slot too. */
+bool tf_plan_lag_needs_both(const tf_plan_leg *leg);
+
+/* --- carrier.c --- */
+
+void tf_plan_carrier_update(tf_plan *plan);
+/* The leg takes no bulk now, because another uplink carries the backlog. */
+bool tf_plan_carrier_rests(const tf_plan_leg *leg);
+/* It rests, or is on trial. */
+bool tf_plan_carrier_spares(const tf_plan_leg *leg);
+tf_time tf_plan_carrier_deadline(const tf_plan *plan);
+
+/* --- slots.c --- */
+
+/* The routes that should carry our messages now, as bits by route id. */
+unsigned tf_plan_slots_wanted(const tf_plan *plan);
+tf_time tf_plan_slots_deadline(const tf_plan_leg *leg, tf_route kind);
+
+/* --- quality.c --- */
+
+bool tf_plan_quality_is(const tf_plan_leg *leg, tf_poor cause);
+/* Input has been applied, or time has passed. */
+void tf_plan_quality_update(tf_plan *plan, tf_time now);
+tf_time tf_plan_quality_deadline(const tf_plan_leg *leg);
+
+#endif

@@ -1,0 +1,271 @@
+/* One copy instead of two (PROTOCOL.md L19). Slots are mates if they share an uplink, or with `bond` if both are
+ * unmetered. During a backlog a slot leaves out what a trusted mate has sent, and sends it after all when that trust ends.
+ * Sets of routes are bits by route id. */
+#include "paths/plan/private.h"
+
+#define BACKLOG_LINGER (100 * TF_MS) /* plus a round trip, after the budget was last used up */
+#define QUEUE_LEAST (8 * TF_MS)
+#define EMPTY_SPAN (500 * TF_MS) /* plus six round trips: TCP itself empties the queue for a while after a loss */
+#define NARROW_RATE 16384u       /* bytes a second */
+#define BUSY_BYTES ((size_t)64 * 1024)
+
+static bool is_backlogged(const tf_plan *plan, const tf_link_ring *ring)
+{
+    return tf_plan_has_backlog(plan) && (ring == plan->bulk || plan->spread.sequence == TF_SEQUENCE_MAIN);
+}
+
+static const tf_link_ring *backlog_ring(const tf_plan *plan)
+{
+    return plan->spread.sequence == TF_SEQUENCE_BULK ? plan->bulk : plan->ring;
+}
+
+static unsigned same_uplink(const tf_plan_leg *leg, tf_route route)
+{
+    unsigned ids = leg->stream->shares_until != 0 ? tf_plan_route_bit(leg, route ^ 1u) : 0;
+    for (const tf_plan_leg *other = leg->plan->legs; leg->uplink != 0 && other != NULL; other = other->next) {
+        ids |= other->uplink == leg->uplink ? tf_plan_route_bits(other, TF_ROUTES_BOTH) : 0;
+    }
+    return ids & ~tf_plan_route_bit(leg, route);
+}
+
+unsigned tf_plan_spread_group(const tf_plan_leg *leg, tf_route route)
+{
+    const tf_plan *plan = leg->plan;
+    unsigned ids = same_uplink(leg, route);
+    for (const tf_plan_leg *other = plan->legs; plan->config->bond && !leg->config->metered && other != NULL;
+         other = other->next) {
+        ids |= other->config->metered ? 0 : tf_plan_route_bits(other, TF_ROUTES_BOTH);
+    }
+    return ids & ~tf_plan_route_bit(leg, route);
+}
+
+unsigned tf_plan_mates(const tf_plan_leg *leg, tf_route route)
+{
+    return tf_plan_spread_group(leg, route) & leg->plan->spread.trusted;
+}
+
+bool tf_plan_shows_queue(const tf_link_rtt *rtt)
+{
+    return rtt->latest > rtt->least + tf_time_max(rtt->least / 16, QUEUE_LEAST);
+}
+
+/* The stream is as fast as TCP allows, and yet the uplink has no queue. */
+static bool stream_leaves_room(const tf_plan_leg *leg)
+{
+    const tf_route_flight *stream = &leg->routes[TF_ROUTE_STREAM].flight;
+    if (tf_route_flight_is_contested(stream) ||
+        (tf_link_congestion_is_noisy(&leg->datagram->cc, leg->plan->now) && !tf_route_flight_is_fast(stream))) {
+        return stream->phase != TF_FLIGHT_DRAINING;
+    }
+    tf_time since = tf_time_max(leg->queued_at, leg->plan->spread.backlog_since);
+    return stream->phase != TF_FLIGHT_STARTING && !tf_route_flight_is_fast(stream) &&
+           leg->datagram->acked_sent_at > since + EMPTY_SPAN + 6 * leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
+}
+
+const tf_plan_leg *tf_plan_leader(const tf_plan_leg *leg, tf_route *route)
+{
+    static const tf_route kinds[] = {TF_ROUTE_DATAGRAM, TF_ROUTE_STREAM};
+    const tf_plan_leg *leader = NULL;
+    uint64_t rate = 0;
+    for (size_t i = 0; i < TF_ROUTE_COUNT && leg->uplink != 0; i++) {
+        for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
+            uint64_t own = other->routes[kinds[i]].flight.rate;
+            if (other->uplink == leg->uplink && (tf_plan_route_bit(other, kinds[i]) & leg->plan->spread.trusted) != 0 &&
+                (leader == NULL || own > rate + rate / 2)) {
+                leader = other;
+                *route = kinds[i];
+                rate = own;
+            }
+        }
+    }
+    return leader;
+}
+
+/* If the probes of another circuit meet no queue, the bottleneck is at the leader's relay, and that circuit sends too. */
+static bool circuit_yields(const tf_plan_leg *leg, tf_route route)
+{
+    const tf_link_route *own = &leg->routes[route];
+    tf_route kind = route;
+    const tf_plan_leg *other = tf_plan_leader(leg, &kind);
+    const tf_route_flight *leader = other != NULL ? &other->routes[kind].flight : &own->flight;
+    bool is_probed = !own->probing && own->probe_at > leg->plan->spread.backlog_since + TF_STANDBY_PROBE;
+    bool has_room = is_probed && leader->phase == TF_FLIGHT_STEADY &&
+                    own->rtt.latest - own->rtt.least < tf_time_min(leader->queue / 4, QUEUE_LEAST);
+    return leader != &own->flight && !has_room;
+}
+
+tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route)
+{
+    const tf_plan *plan = leg->plan;
+    if (leg->config->metered && leg->standby[route].back_at != TF_NEVER) {
+        return TF_REASON_SAVING;
+    }
+    if (tf_plan_carrier_rests(leg)) {
+        uint64_t own = leg->carried.rate;
+        return plan->carrier.leg->carried.rate > own + own / 4 ? TF_REASON_SLOWER : TF_REASON_NOT_FASTER;
+    }
+    if ((same_uplink(leg, route) & plan->spread.trusted) == 0) {
+        return TF_REASON_FULL;
+    }
+    if ((plan->spread.trusted & tf_plan_route_bit(leg, route)) == 0) {
+        return TF_REASON_BEHIND;
+    }
+    if (leg->uplink != 0) {
+        return circuit_yields(leg, route) ? TF_REASON_SHARED : TF_REASON_FULL;
+    }
+    uint64_t policed = tf_link_policer_rate(&leg->datagram->cc.policer, plan->now);
+    if (policed != 0) { /* each route would cause losses for the other */
+        bool is_stream_faster = leg->routes[TF_ROUTE_STREAM].flight.rate / 2 > policed;
+        tf_route sender = is_stream_faster && !tf_plan_lag_polices_both(leg) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+        return route == sender ? TF_REASON_FULL : TF_REASON_ONE_PER_POLICER;
+    }
+    if (route == TF_ROUTE_STREAM || tf_plan_is_throttled(leg) || stream_leaves_room(leg)) {
+        return TF_REASON_FULL;
+    }
+    return TF_REASON_SHARED;
+}
+
+bool tf_plan_yields(const tf_plan_leg *leg, tf_route route)
+{
+    return tf_plan_has_backlog(leg->plan) && tf_plan_reason_to_rest(leg, route) != TF_REASON_FULL;
+}
+
+/* A copy of each join would cost a packet and its ack, and speed up nothing but the backlog. With several legs, the copies
+ * also show sooner that one has failed. Test: joins_of_a_backlog_are_copied_only_when_another_message_follows. */
+static bool has_only_joins_left(const tf_plan_leg *leg, tf_route route, const tf_link_ring *ring)
+{
+    const tf_plan *plan = leg->plan;
+    return ring == plan->ring && plan->legs->next == NULL &&
+           tf_plan_cursor(leg, route, ring) >= plan->spread.joins_from;
+}
+
+bool tf_plan_withholds(const tf_plan_leg *leg, tf_route route, const tf_link_ring *ring)
+{
+    return (is_backlogged(leg->plan, ring) || has_only_joins_left(leg, route, ring)) && tf_plan_yields(leg, route);
+}
+
+bool tf_plan_leaves(const tf_plan_leg *leg, tf_route route, const tf_link_ring *ring, const tf_link_entry *entry)
+{
+    if ((entry->given & leg->plan->spread.trusted) == 0) {
+        return false;
+    }
+    if (is_backlogged(leg->plan, ring)) {
+        return (entry->given & tf_plan_mates(leg, route)) != 0;
+    }
+    return entry->once && (entry->given & leg->plan->spread.trusted & same_uplink(leg, route)) != 0;
+}
+
+tf_time tf_plan_slowest_delay(const tf_plan *plan)
+{
+    tf_time delay = 0;
+    for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            const tf_link_route *r = &leg->routes[route];
+            if ((plan->spread.trusted & tf_plan_route_bit(leg, route)) != 0) {
+                delay = tf_time_max(delay, tf_time_max(tf_route_flight_delay(&r->flight), r->rtt.smoothed));
+            }
+        }
+    }
+    return delay;
+}
+
+tf_time tf_plan_narrow_until(const tf_plan_leg *leg)
+{
+    tf_time rtt = tf_time_max(leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, leg->routes[TF_ROUTE_DATAGRAM].rtt.latest);
+    bool narrow = rtt > TF_SECOND && leg->datagram->cc.window * TF_SECOND / rtt < NARROW_RATE &&
+                  leg->routes[TF_ROUTE_STREAM].flight.best_rate < NARROW_RATE / 2;
+    /* a stream that has lost its slot fills the path until TCP has delivered what was written */
+    bool in_use = leg->standby[TF_ROUTE_STREAM].released || leg->routes[TF_ROUTE_STREAM].outstanding;
+    bool yields =
+        narrow && leg->stream->shares_until != 0 && in_use && tf_plan_unacked_bytes(leg->plan) > (size_t)TF_CWND_MIN;
+    return yields ? leg->stream->shares_until + 2 * rtt : 0;
+}
+
+/* A route that stalls often is shown as stalled for a while. A backlog does not wait for that, since its mate
+ * may be throttled. */
+static bool is_reliable(const tf_plan_leg *leg, tf_route route)
+{
+    const tf_link_route *r = &leg->routes[route];
+    if (!tf_plan_has_backlog(leg->plan)) {
+        return tf_plan_is_delivering(leg, route);
+    }
+    return tf_plan_has_slot(leg, route) && r->reachable && r->verdict == TF_VERDICT_UP;
+}
+
+static unsigned find_trusted(tf_plan *plan)
+{
+    unsigned trusted = 0;
+    for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            bool rests = route == TF_ROUTE_DATAGRAM && tf_plan_narrow_until(leg) > plan->now;
+            const tf_link_route *other = &leg->routes[route ^ 1u];
+            /* the other route's stall may mean that their uplink has failed */
+            bool suspect = plan->config->bond && other->verdict == TF_VERDICT_STALLED &&
+                           leg->routes[route].heard_at < other->since;
+            trusted |= is_reliable(leg, route) && !rests && !suspect ? tf_plan_route_bit(leg, route) : 0;
+        }
+    }
+    return trusted & ~tf_plan_lag_update(plan, backlog_ring(plan), trusted);
+}
+
+/* A steady load above half of an uplink's rate leaves no room for second copies either (scenario steady-load). */
+static bool is_half_full(const tf_plan *plan)
+{
+    bool any = false;
+    for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        const tf_route_flight *flight = &leg->routes[TF_ROUTE_STREAM].flight;
+        any = any || (flight->phase == TF_FLIGHT_STEADY && tf_plan_mates(leg, TF_ROUTE_STREAM) != 0 &&
+                      2 * tf_route_flight_time(flight, leg->stream->marks.bytes) > flight->base + TF_LINK_ACK_DELAY);
+    }
+    return any;
+}
+
+/* On a fast path the queue stands in the processors, long before the budget is used up. */
+static bool is_busy(const tf_plan *plan)
+{
+    return tf_plan_unacked_bytes(plan) >= BUSY_BYTES &&
+           tf_route_flight_is_fast(&plan->legs->routes[TF_ROUTE_STREAM].flight);
+}
+
+/* A backlog is in the main sequence if the peer has no other, or the user does not use it, as on a fast path. So is most
+ * of a first window, which the user fills before it knows of a backlog. */
+static void locate_backlog(tf_plan *plan)
+{
+    tf_plan_spread *spread = &plan->spread;
+    if (tf_plan_has_unacked_bulk(plan)) {
+        bool is_mostly_main = plan->ring->bytes > tf_max(plan->bulk->bytes, TF_FLIGHT_INITIAL / 2);
+        spread->sequence = is_mostly_main ? TF_SEQUENCE_MAIN : TF_SEQUENCE_BULK;
+    } else if (plan->ring->bytes > TF_FLIGHT_INITIAL) {
+        spread->sequence = TF_SEQUENCE_MAIN;
+    }
+}
+
+void tf_plan_note_backlog(tf_plan *plan)
+{
+    locate_backlog(plan);
+    if (tf_plan_unacked_bytes(plan) <= TF_PIECE_MIN) {
+        return;
+    }
+    bool stands = tf_plan_has_backlog(plan) ? is_half_full(plan) || tf_plan_budget_left(plan) == 0
+                                            : tf_plan_is_nearly_full(plan) && tf_plan_budget_left(plan) == 0;
+    if (!stands && !is_busy(plan)) {
+        return;
+    }
+    if (!tf_plan_has_backlog(plan)) {
+        plan->spread.backlog_since = plan->now;
+    }
+    plan->spread.backlog_until = plan->now + BACKLOG_LINGER + tf_plan_slowest_delay(plan);
+}
+
+void tf_plan_spread_update(tf_plan *plan)
+{
+    plan->spread.trusted = find_trusted(plan);
+    tf_plan_carrier_update(plan);
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        const tf_link_rtt *rtt = &leg->routes[TF_ROUTE_DATAGRAM].rtt;
+        bool stands = tf_plan_shows_queue(rtt) && rtt->smoothed > rtt->least + QUEUE_LEAST; /* unlike jitter */
+        if (stands || tf_plan_carrier_spares(leg)) {
+            leg->queued_at = plan->now; /* an uplink that we spare shows nothing about its stream */
+        }
+    }
+}
