@@ -9,6 +9,8 @@
 #define QUEUE_SHORT 128u  /* segments */
 #define QUEUE_TAIL 8u     /* the same during a backlog */
 #define URGENT_MAX ((size_t)TF_CWND_INITIAL) /* may go as one burst */
+#define LASTING_SESSION 12u /* packets with data; by then a peer that was busy has usually recovered */
+#define DOUBTED_SPACING (2 * TF_SECOND) /* the most that a busy peer causes at a round trip of 250 ms */
 #define BRIEF_SESSION 6u                     /* packets with data: enough to open a channel, send a message and leave */
 
 tf_link_generation *tf_link_datagram_sending(tf_link *link)
@@ -365,12 +367,15 @@ static void bound_unanswered(tf_link *link, tf_link_generation *generation)
 }
 
 /* The probes would be a third of the bytes of a session with one short message, and lone small messages never fill
- * a packet. On a very slow path they take seconds, so only a large message starts them. */
+ * a packet. On a very slow path they take seconds, so only a large message starts them. A busy peer can make a path
+ * seem slow, which a probe disproves. */
 static bool is_worth_mtu_search(const tf_link *link, const tf_link_sent_packet *packet)
 {
     bool is_busy = link->datagram.with_data > BRIEF_SESSION && tf_link_sends_steadily(link, TF_ROUTE_DATAGRAM);
     bool is_used = link->datagram.carrying || is_busy;
-    bool is_cheap = is_used && link->routes[TF_ROUTE_DATAGRAM].spacing == 0;
+    tf_time spacing = link->routes[TF_ROUTE_DATAGRAM].spacing;
+    bool is_doubted = spacing <= DOUBTED_SPACING && link->datagram.with_data > LASTING_SESSION;
+    bool is_cheap = spacing == 0 ? is_used : is_doubted;
     return !link->bond->config.sparse || is_cheap || packet->size > TF_MTU_SMALL ||
            tf_plan_unacked_bytes(&link->bond->plan) > TF_MTU_SMALL;
 }

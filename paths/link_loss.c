@@ -250,6 +250,10 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
             tf_link_congestion_acked(&link->datagram.cc, packet->at, packet->bytes);
             count_fate(link, packet, false);
             tf_link_mtu_acked(&link->datagram.mtu, now, packet->size, packet->at);
+            if (packet->size >= TF_PACKET_BASE) {
+                tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+                route->large_rtt = tf_time_min(route->large_rtt, now - packet->at);
+            }
             segments_landed(link, packet, false);
             any = any || !packet->small;
             if (packet->small) {

@@ -2,8 +2,9 @@
  * share a backlog, can send within its window. */
 #include "paths/plan/private.h"
 
-#define HANDOVER_MAX (400 * TF_MS) /* the datagram route may be throttled */
-#define SMALL_TRIPS 8u             /* a padded packet has the bytes of this many small probes with their answers */
+#define HANDOVER_MAX (400 * TF_MS)            /* the datagram route may be throttled */
+#define QUICK_CROSSING (TF_SLOW_CROSSING / 2) /* clearly not slow, although a handshake has more bytes */
+#define SMALL_TRIPS 8u /* a padded packet has the bytes of this many small probes with their answers */
 /* A little more than a stream writes in one turn. A longer queue would leave the processor's cache before it is sent. */
 #define UNSENT_MAX ((size_t)288 * 1024)
 
@@ -21,7 +22,8 @@ tf_time tf_plan_unconfirmed_since(const tf_plan_leg *leg, tf_route route)
     return TF_NEVER;
 }
 
-/* A handshake may also be slow because of a loss or a busy peer. Quick small probes then disprove a low rate. */
+/* A handshake may also be slow because of a loss or a busy peer. Quick small probes then disprove a low rate, and so
+ * does a quick large packet on the same path. */
 tf_time tf_plan_crossing(const tf_plan_leg *leg, tf_route route, tf_time *small)
 {
     const tf_link_rtt *rtt = &leg->routes[leg->routes[route].rtt.measured ? route : TF_ROUTE_STREAM].rtt;
@@ -30,6 +32,10 @@ tf_time tf_plan_crossing(const tf_plan_leg *leg, tf_route route, tf_time *small)
     const tf_link_rtt *stream = &leg->routes[TF_ROUTE_STREAM].rtt;
     if (leg->stream->shares_until != 0 && stream->measured) { /* the first sample of datagrams is a padded challenge */
         *small = tf_time_min(*small, stream->least);
+        const tf_time packet = leg->routes[TF_ROUTE_DATAGRAM].large_rtt;
+        if (packet <= *small + QUICK_CROSSING) {
+            large = tf_time_min(large, packet);
+        }
     }
     return tf_time_min(large - tf_time_min(large, *small), SMALL_TRIPS * *small);
 }

@@ -272,6 +272,49 @@ START_TEST(link_idle_under_any_keys_gives_memory_back)
 }
 END_TEST
 
+static void answer_after(link_peer *p, tf_time delay)
+{
+    link_peer_pull_stream(p);
+    const tf_frame *ping = link_peer_find(p, TF_FRAME_PING);
+    const tf_frame answer = ping != NULL ? link_peer_token(TF_FRAME_PONG, ping->u.token) : link_peer_ack(0);
+    uint64_t last = p->packet.number;
+    while (link_peer_pull_packet(p)) {
+        last = p->packet.number;
+    }
+    p->now += delay;
+    ck_assert_int_eq(link_peer_send_one(p, answer), TF_OK);
+    ck_assert_int_eq(link_peer_send_packet_one(p, 1, link_peer_packet_ack(1, 0, last)), TF_OK);
+    link_peer_wait(p, 0);
+}
+
+START_TEST(link_forgets_a_slow_handshake_with_a_busy_peer)
+{
+    const tf_time rtt = 100 * TF_MS;
+    const tf_time challenge_times[] = {rtt, 3 * TF_SECOND};
+    for (size_t i = 0; i < 2; i++) {
+        link_peer p;
+        link_peer_defaults(&p);
+        p.config.sparse = true;
+        link_peer_new(&p);
+        tf_link_expect_rtt(p.link, 3 * TF_SECOND);
+        tf_link_stream_up(p.link, p.now, 1);
+        tf_link_stream_shares_path(p.link, p.now);
+        tf_link_datagram_up(p.link, p.now, 1);
+        ck_assert_uint_gt(tf_link_spacing(p.link, TF_ROUTE_STREAM), 0);
+        answer_after(&p, challenge_times[i]);
+        for (uint64_t seq = 0; seq < 20; seq++) {
+            tf_link_probe(p.link, p.now);
+            ck_assert_int_eq(link_peer_say(&p, "x"), TF_OK);
+            answer_after(&p, rtt);
+            ck_assert_int_eq(link_peer_send_one(&p, link_peer_ack(seq + 1)), TF_OK);
+        }
+        ck_assert_uint_eq(tf_link_spacing(p.link, TF_ROUTE_STREAM), 0);
+        ck_assert_uint_eq(tf_link_spacing(p.link, TF_ROUTE_DATAGRAM), 0);
+        link_peer_free(&p);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -286,6 +329,7 @@ int main(void)
         link_challenges_go_more_and_more_rarely,
         link_probe_challenges_keys_that_are_not_confirmed,
         link_idle_under_any_keys_gives_memory_back,
+        link_forgets_a_slow_handshake_with_a_busy_peer,
         NULL,
     };
     return tf_test_run("paths/link, keys", tests);
