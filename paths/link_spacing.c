@@ -1,4 +1,4 @@
-/* Keeps the probes of a new or dead route from filling a slow path. Such a route has no
+/* Keeps the probes of a new or dead route from filling a slow path (paths/DESIGN.md). Such a route has no
  * estimate of its rate, so the time that a padded packet occupies the path is derived from round trips. */
 #include "paths/link_private.h"
 

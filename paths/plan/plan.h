@@ -1,4 +1,4 @@
-/* The plan decides what each route sends. It cannot change the link or call it. link_standby.c applies
+/* The plan decides what each route sends (paths/DESIGN.md). It cannot change the link or call it. link_standby.c applies
  * its changes, and the two writers ask it before they send. Pure. */
 #ifndef TF_PATHS_PLAN_PLAN_H
 #define TF_PATHS_PLAN_PLAN_H
