@@ -25,6 +25,11 @@ endif()
 
 if(TF_SANITIZE)
     set(sanitize -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer)
+    if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
+        # The descriptions for UBSan's messages are 11 MB of data, which each process would register at its start and
+        # search for leaks at its end. ASAN_OPTIONS=handle_sigill=1 prints the stack of a trap.
+        list(APPEND sanitize -fsanitize-undefined-trap-on-error)
+    endif()
     set(CMAKE_REQUIRED_FLAGS "-fsanitize=address,undefined")
     check_c_source_compiles("int main(void) { return 0; }" TF_HAS_SANITIZERS)
     unset(CMAKE_REQUIRED_FLAGS)

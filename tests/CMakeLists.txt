@@ -23,6 +23,6 @@ add_dependencies(script_programs twofold twofold-lab twofold_shared machine tf-b
 
 if(quick AND TF_SANITIZE) # the scripts start these programs thousands of times, and this saves a third of each start
     foreach(program twofold twofold-lab tf-forwarder tf-path)
-        target_link_options(${program} PRIVATE -no-pie -static-libasan -static-libubsan)
+        target_link_options(${program} PRIVATE -no-pie -static-libasan)
     endforeach()
 endif()
