@@ -1,5 +1,6 @@
 """PostgreSQL servers in temporary directories that end with the test, and relays that use them."""
 import atexit
+import fcntl
 import functools
 import glob
 import json
@@ -37,11 +38,23 @@ def make_folder():
 
 @functools.cache
 def template():
-    folder = make_folder()
-    atexit.register(shutil.rmtree, folder)
-    run(program("initdb"), "-D", folder + "/data", "-U", "postgres", "--auth-local=trust", "--auth-host=scram-sha-256",
-        "--no-sync", "--locale=C", "-E", "UTF8")
-    return folder + "/data"
+    """An archive of an empty cluster. The scripts of a build share it, until PostgreSQL or this file changes."""
+    cache = os.environ.get("TF_BUILD")
+    if not cache:  # a benchmark
+        cache = make_folder()
+        atexit.register(shutil.rmtree, cache)
+    version = "-".join(str(int(os.path.getmtime(path))) for path in (program("initdb"), __file__))
+    archive = os.path.join(cache, f"postgres-{version}.tar")
+    with open(archive + ".lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(archive):
+            folder = make_folder()
+            run(program("initdb"), "-D", folder + "/data", "-U", "postgres", "--auth-local=trust",
+                "--auth-host=scram-sha-256", "--no-sync", "--locale=C", "-E", "UTF8")
+            subprocess.run(["tar", "-cf", archive + ".new", "-C", folder, "data"], check=True)
+            os.rename(archive + ".new", archive)
+            shutil.rmtree(folder)
+    return archive
 
 
 class Server:
@@ -51,7 +64,7 @@ class Server:
         self.folder = make_folder()
         self.data, self.port, self.process = self.folder + "/data", port, None
         if primary is None:
-            run("cp", "-a", template(), self.data)
+            subprocess.run(["tar", "-xf", template(), "-C", self.folder], check=True)
         else:
             run(program("pg_basebackup"), "-h", primary.folder, "-U", "postgres", "-D", self.data, "-R", "-c", "fast",
                 "--no-sync")

@@ -38,7 +38,9 @@ def extract(commit, source, *paths):
 def build(world, commit, source):
     extract(commit, source)
     targets = ["twofold_shared", "twofold"] if commit == LAST else ["twofold"]
-    for arguments in (["-B", "build", "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
+    uses_ninja = shutil.which("ninja") and not os.path.exists(os.path.join(source, "build", "Makefile"))
+    generator = ["-G", "Ninja"] if uses_ninja else []
+    for arguments in (["-B", "build", *generator, "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
                       ["--build", "build", "-j2", "--target", *targets]):
         world.programs.append(lib.Program(["cmake", *arguments], cwd=source))
         world.programs[-1].ends(0)

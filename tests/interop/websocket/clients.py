@@ -54,7 +54,9 @@ def node(world, *arguments):
 
 def run(world, *command):
     """Starts a program that is not affected by machine.control."""
-    world.programs.append(lib.Program(command, subprocess.PIPE, {**world.env, "LD_PRELOAD": ""}, world.folder))
+    env = {**world.env, "LD_PRELOAD": ""}
+    env.pop("NODE_EXTRA_CA_CERTS", None)  # with it, Node.js parses every root certificate at each start
+    world.programs.append(lib.Program(command, subprocess.PIPE, env, world.folder))
     return world.programs[-1]
 
 
