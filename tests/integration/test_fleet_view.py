@@ -1,4 +1,5 @@
 """Every relay of a store shows the same fleet."""
+# sanitizers only in: all
 # takes long
 import pathlib
 import shutil

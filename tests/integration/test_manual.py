@@ -10,6 +10,7 @@ A comment on the first line of a block instructs both the reader and this test:
 
 A block of another kind is saved if its first line names a file. Otherwise an `ini` block must pass `twofold check`.
 """
+# sanitizers only in: all
 import ast
 import glob
 import json

@@ -1,4 +1,5 @@
 """The target of a push keeps its position: restores, rollbacks, clones and upgrades lose and repeat nothing."""
+# sanitizers only in: all
 # takes long
 import glob
 import os

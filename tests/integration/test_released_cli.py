@@ -1,4 +1,5 @@
 """The last release's own tests of the commands and libraries pass with this build (tests/compat/README.md)."""
+# sanitizers only in: all
 # takes long
 import lib
 import released_tests

@@ -23,6 +23,8 @@ endforeach()
 add_test(NAME seeded COMMAND sh -c "test ! -e $HOME/broken" --seeds 1..2)
 add_test(NAME lengthy COMMAND sh -c "echo lengthy >> $HOME/ran")
 add_test(NAME fuzzed COMMAND sh -c "echo $* >> $HOME/fuzzed" sh)
+add_test(NAME varied COMMAND sh -c "pwd >> $HOME/varied")
+set_tests_properties(varied PROPERTIES LABELS "sim;variant")
 set_tests_properties(seeded PROPERTIES LABELS sim)
 set_tests_properties(lengthy PROPERTIES LABELS long)
 set_tests_properties(fuzzed PROPERTIES LABELS fuzz)
@@ -40,8 +42,9 @@ TIMED = """lib.check_time(not (home / "late").exists(), "late")
     if lib.TIMING and (home / "stuck").exists():
         (home / "pid").write_text(str(os.getpid()))
         signal.pause()"""
-IN_CI = "plain:sanitize short:quick short:sanitize short_but_slower:sanitize small:sanitize timed:sanitize".split()
-IN_ALL = "large:release lengthy rare:release small:release timed:release:alone".split()
+IN_CI = """old:quick plain:sanitize short:quick short:sanitize short_but_slower:sanitize small:sanitize
+    timed:sanitize""".split()
+IN_ALL = "large:release lengthy old:sanitize rare:release small:release timed:release:alone".split()
 
 
 def make_project(world):
@@ -65,6 +68,7 @@ def make_project(world):
     script("interop/test_plain.py", case("plain"))
     script("integration/test_sized.py", case("large", "@lib.long"), case("small"))
     script("integration/test_slow.py", case("short"), case("short_but_slower"))
+    script("integration/test_old.py", "# sanitizers only in: all", case("old"))
     script("integration/test_rare.py", "# only in: all", case("rare"))
     script("integration/test_timed.py", case("timed", "@lib.timed", TIMED))
     world.env = {name: value for name, value in world.env.items() if not name.startswith("TF_")}
@@ -93,13 +97,15 @@ def test_each_suite_says_what_it_leaves_out(world):
     require_clang()
     make_project(world)
     out, passed, _ = run_suite(world, ["short:quick"])
-    assert passed == 3 and re.search(r"left out other tests of real programs.* \(5\): tests/run ci", out), out
+    assert passed == 4 and re.search(r"left out other tests of real programs.* \(6\): tests/run ci", out), out
     assert "left out long simulations (1): tests/run all" in out, out
     run_suite(world, ["short:quick"])
     out, _, _ = run_suite(world, set(IN_CI) - {"short:quick"}, "ci")
-    assert "reused   3 tests" in out and "left out long variants and time limits (2): tests/run all" in out, out
+    assert "reused   4 tests" in out and "left out long variants and time limits (2): tests/run all" in out, out
     assert "tests/run ci runs" not in out, out
+    assert "sanitize" not in Path(world.path("varied")).read_text("ascii")
     assert run_suite(world, IN_ALL, "all")[2] == 0
+    assert "sanitize" in Path(world.path("varied")).read_text("ascii")
 
 
 def test_interrupted_run_of_all_resumes_until_the_tree_changes(world):
@@ -124,6 +130,12 @@ def test_missed_time_limit_fails_only_all_and_is_not_recorded(world):
     run_suite(world, IN_CI, "ci")
     assert "test_timed: late" in run_suite(world, IN_ALL, "all", status=1)[0]
     run_suite(world, ["timed:release:alone"], "all", status=1)
+
+
+def test_failed_background_job_fails_the_run(world):
+    make_project(world)
+    world.write("project/tests/lint/lint_purity.py", "raise SystemExit(1)")
+    assert "failed   tests/lint/lint_purity.py: exit status 1" in run_suite(world, [], "lint", status=1)[0]
 
 
 def test_explore_shares_its_minutes(world):

@@ -1,4 +1,5 @@
 """Bridges to brokers that limit the rate, refuse some messages, or withhold features."""
+# takes long
 import contextlib
 import re
 import select
@@ -242,7 +243,7 @@ def on_all_stores(check: Callable[[lib.World, Callable[..., Gateway]], None]) ->
 
     name = "test_" + check.__name__
     globals()[name + "_embedded"] = lambda world: check(world, starter(world))
-    globals()[name + "_in_memory"] = lambda world: check(world, starter(world, MEMORY))
+    globals()[name + "_in_memory"] = lib.long(lambda world: check(world, starter(world, MEMORY)))
     globals()[name + "_on_postgres"] = postgres.with_servers(
         lambda world, start: check(world, starter(world, database=start("fsync = off"))))
 

@@ -1,4 +1,5 @@
 """The last release's own MQTT and WebSocket tests pass with this build (tests/compat/README.md)."""
+# sanitizers only in: all
 # takes long
 import websocket  # noqa: F401
 

@@ -1,5 +1,6 @@
 """The status page in Chromium, and the metrics and alerts in Prometheus.
 Screenshots go to tests/interop/websocket in the build folder."""
+# sanitizers only in: all
 # takes long
 import json
 import os

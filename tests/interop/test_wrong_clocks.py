@@ -1,4 +1,5 @@
 """Sessions, tickets, leases, times and expiry under clocks that start wrong or step, on both durable stores."""
+# sanitizers only in: all
 import contextlib
 import shutil
 import time

@@ -88,6 +88,10 @@ class Script:
         return self.has_line("# only in: all")
 
     @property
+    def is_sanitized_only_in_all(self) -> bool:
+        return self.has_line("# sanitizers only in: all")
+
+    @property
     def has_full_size(self) -> bool:
         return self.is_only_in_all or bool(re.search(r"TF_RELEASE_BUILD|QUICK|lib\.LONG|lib\.long", self.text))
 
@@ -108,11 +112,11 @@ class Script:
 
 
 def scripts(*folders: str) -> list[Script]:
-    """Those that take long come first."""
+    """Those that are marked as long come first, and then the larger files, so that a run ends with short scripts."""
     folders = folders or ("interop", "integration")
     paths = [path for folder in folders for path in (ROOT / "tests" / folder).glob("test_*")]
     found = [Script(str(path.relative_to(ROOT)), path.read_text("utf-8")) for path in sorted(paths)]
-    return sorted(found, key=lambda script: not script.has_line("# takes long"))
+    return sorted(found, key=lambda script: (not script.has_line("# takes long"), -len(script.text)))
 
 
 def short_cases() -> dict[str, tuple[str, ...]]:

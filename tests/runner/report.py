@@ -8,6 +8,10 @@ from jobs import Result
 LOG_LINES = 60  # of a job that has failed
 
 
+def took(seconds: float, processor_seconds: float) -> str:
+    return f"{seconds:.0f} s, processor {processor_seconds:.0f} s"
+
+
 class Report:
     def __init__(self, later_suites: list[str]) -> None:
         """later_suites: those that this run does not reach. Tests that are left to them count as skipped."""
@@ -54,7 +58,7 @@ class Report:
             tail = log.read_text("utf-8", "replace").splitlines()[-LOG_LINES:]
             lines = [f"---- last lines of {log}", *("    " + line for line in tail), "----"]
         numbers = f"{result.passed} passed, {result.failed} failed, {result.skipped + result.left} skipped"
-        lines.append(f"{word:8} {name}: {numbers} ({result.seconds:.0f} s, processor {result.processor_seconds:.0f} s)")
+        lines.append(f"{word:8} {name}: {numbers} ({took(result.seconds, result.processor_seconds)})")
         self.say("\n".join(lines))
 
     def end(self, records: Path) -> int:

@@ -14,16 +14,21 @@ import jobs
 from catalog import CLANG_FUZZ, CLANG_RELEASE, CLANG_SANITIZE, CORES, OUT, QUICK, RELEASE, ROOT, SANITIZE, Build
 from jobs import Job, Result
 from records import Records
-from report import Report
+from report import Report, took
 
 C_TESTS = ("unit", "sim", "fuzz")
 LINTS = ("layers", "banned", "python", "references", "scripts", "style", "selftest", "purity")
+# In gcc's build, undefined behavior raises one of these two signals, depending on the processor.
+ASAN_OPTIONS = "strict_string_checks=1:quarantine_size_mb=32:handle_sigill=1:handle_sigtrap=1"
 SMALL = {"TF_QUICK": "1"}
+# Such a job gets 3% of a core that another process wants. With less, it could hold a lock of the kernel for seconds.
+LOW_PRIORITY = ["nice", "-n", "15"]
 FULL_SIZE = {"TF_LONG": "1", "TF_RELEASE_BUILD": str(RELEASE.folder)}
 
 
 class Run:
-    """Jobs that compute and scripts that mostly wait have separate pools, and run beside each other."""
+    """Jobs that compute and scripts that mostly wait have separate pools, and run beside each other.
+    Background jobs outlast their part, and use the processor time that the later parts leave idle."""
 
     def __init__(self, later_suites: list[str], minutes: int) -> None:
         self.report = Report(later_suites)
@@ -33,6 +38,8 @@ class Run:
         self.computing = futures.ThreadPoolExecutor(CORES * 2)  # some unit tests wait for timers and disks
         self.waiting = futures.ThreadPoolExecutor(CORES * 4 if catalog.can_make_networks() else 1)
         self.started: list[futures.Future[None]] = []
+        self.background = futures.ThreadPoolExecutor(CORES)
+        self.started_in_background: list[futures.Future[None]] = []
         self.steps: dict[str, bool] = {}
 
     def execute(self, job: Job) -> None:
@@ -48,6 +55,16 @@ class Run:
     def start(self, pool: futures.Executor, chosen: list[Job]) -> None:
         self.started += [pool.submit(self.execute, job) for job in chosen]
 
+    def start_in_background(self, chosen: list[Job]) -> None:
+        """Only for jobs that do not depend on real time."""
+        for job in chosen:
+            slow = dataclasses.replace(job, command=LOW_PRIORITY + job.command, hang_seconds=catalog.LONG_HANG_SECONDS)
+            self.started_in_background.append(self.background.submit(self.execute, slow))
+
+    def wait_for_background(self) -> None:
+        while self.started_in_background:
+            self.started_in_background.pop().result()
+
     def wait(self) -> None:
         while self.started:
             self.started.pop().result()
@@ -61,7 +78,7 @@ class Run:
             self.steps[job.name] = result.failed == 0
             if result.failed > 0:
                 self.report.add(job.name, result, log)
-            self.report.times.append(f"  {job.name}: {result.seconds:.0f} s")
+            self.report.times.append(f"  {job.name}: {took(result.seconds, result.processor_seconds)}")
         return self.steps[job.name]
 
     def configure(self, build: Build) -> bool:
@@ -78,14 +95,11 @@ def file_name(job: Job) -> str:
     return re.sub(r"[^\w.]+", "-", job.name.removeprefix("tests/")).strip("-")
 
 
-def c_tests(run: Run, build: Build, *labels: str) -> None:
-    if run.build(build):
-        run.start(run.computing, build.c_tests(*labels))
-
-
 def quick_c_tests(run: Run, *labels: str) -> None:
-    c_tests(run, QUICK, *labels)
-    if "sim" in labels and run.build(QUICK):
+    if not run.build(QUICK):
+        return
+    run.start(run.computing, QUICK.c_tests(*labels))
+    if "sim" in labels:
         run.report.leave("all", "long simulations", len(QUICK.c_tests("long")))
 
 
@@ -111,19 +125,44 @@ def short(run: Run) -> None:
 
 
 def lint(run: Run) -> None:
-    run.start(run.computing, [catalog.lint(name) for name in LINTS])
+    run.start_in_background([catalog.lint(name) for name in LINTS])
     if run.configure(CLANG_RELEASE):  # clang-tidy rejects options that only gcc has
-        run.start(run.computing, [catalog.lint("tidy", CLANG_RELEASE, TF_TIDY="changed")])
+        run.start_in_background([catalog.lint("tidy", CLANG_RELEASE, TF_TIDY="changed")])
+
+
+def scenarios(run: Run) -> None:
+    if run.build(QUICK):
+        run.start_in_background(QUICK.c_tests("scenarios"))
 
 
 def sanitized_c_tests(run: Run) -> None:
-    c_tests(run, SANITIZE, *C_TESTS)
+    if not run.build(SANITIZE):
+        return
+    variants = SANITIZE.c_tests("variant")
+    run.report.leave("all", "variants of simulations under the sanitizers", len(variants))
+    simulations = [job for job in SANITIZE.c_tests("sim") if job not in variants]
+    with_alarm = [job for job in simulations if job.name.startswith("sim_nodes")]  # it limits each seed's real time
+    run.start(run.computing, with_alarm + SANITIZE.c_tests("unit", "fuzz"))
+    run.start_in_background([job for job in simulations if job not in with_alarm])
 
 
 def sanitized_scripts(run: Run, *folders: str) -> None:
+    if not run.build(SANITIZE) or not run.build(QUICK):
+        return
+    for script in catalog.scripts(*folders):
+        if script.is_sanitized_only_in_all:
+            run.start(run.waiting, [script.job(QUICK, "quick build", SMALL)])
+            run.report.leave("all", "repetitions of scripts under the sanitizers", script.tests)
+        elif not script.is_only_in_all:
+            run.start(run.waiting, [script.job(SANITIZE, "sanitizers", SMALL)])
+
+
+def sanitized_rest(run: Run) -> None:
+    """The tests that `ci` runs only without sanitizers."""
     if run.build(SANITIZE):
-        chosen = [script for script in catalog.scripts(*folders) if not script.is_only_in_all]
+        chosen = [script for script in catalog.scripts() if script.is_sanitized_only_in_all]
         run.start(run.waiting, [script.job(SANITIZE, "sanitizers", SMALL) for script in chosen])
+        run.start(run.computing, SANITIZE.c_tests("variant"))
 
 
 def full_size(run: Run) -> None:
@@ -178,18 +217,26 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "sim": lambda run: quick_c_tests(run, "sim"),
     "fuzz": lambda run: quick_c_tests(run, "fuzz"),
     "lint": lint,
-    "scenarios": lambda run: c_tests(run, QUICK, "scenarios"),
+    "scenarios": scenarios,
     "C tests with sanitizers": sanitized_c_tests,
     "scripts with sanitizers": sanitized_scripts,
     "integration": lambda run: sanitized_scripts(run, "integration"),
     "interop": lambda run: sanitized_scripts(run, "interop"),
+    "background jobs": Run.wait_for_background,
+    "more sanitizers": sanitized_rest,
     "full size": full_size,
     "other compilers": other_compilers,
     "alone": alone,
     "explore": explore,
 }
-CI = ["short", "lint", "scenarios", "C tests with sanitizers", "scripts with sanitizers"]
-SUITES = {"ci": CI, "all": [*CI, "full size", "other compilers", "alone"]}
+CI = ["short", "lint", "scenarios", "C tests with sanitizers", "scripts with sanitizers", "background jobs"]
+SUITES = {"ci": CI, "all": [*CI, "more sanitizers", "full size", "other compilers", "alone"]}
+
+
+def processor_seconds() -> float:
+    """Of the jobs that have ended."""
+    times = os.times()
+    return times.children_user + times.children_system
 
 
 def run_parts(run: Run, suites: list[str]) -> None:
@@ -197,18 +244,20 @@ def run_parts(run: Run, suites: list[str]) -> None:
     for part in parts:
         follows_readme_command = part == "short" and "ci" in suites
         run.resumes = part != "explore" and ("all" in suites or follows_readme_command)
-        began, place = time.monotonic(), len(run.report.times)
+        began, used, place = time.monotonic(), processor_seconds(), len(run.report.times)
         run.report.say(f"== {part}")
         PARTS[part](run)
         run.wait()
-        run.report.times.insert(place, f"{part}: {time.monotonic() - began:.0f} s")
+        if part == list(parts)[-1]:
+            run.wait_for_background()
+        run.report.times.insert(place, f"{part}: {took(time.monotonic() - began, processor_seconds() - used)}")
 
 
 def main(minutes: str, *suites: str) -> int:
     (OUT / "logs").mkdir(parents=True, exist_ok=True)
     for name in ("TF_QUICK", "TF_LONG", "TF_TIMING", "TF_RELEASE_BUILD"):  # each part sets its own
         os.environ.pop(name, None)
-    os.environ.setdefault("ASAN_OPTIONS", "strict_string_checks=1:quarantine_size_mb=32")
+    os.environ.setdefault("ASAN_OPTIONS", ASAN_OPTIONS)
     os.environ.setdefault("UBSAN_OPTIONS", "print_stacktrace=1")
     os.environ["PATH"] += ":/usr/sbin:/sbin"  # Debian leaves ip and nft off an ordinary user's path
     for number in (signal.SIGTERM, signal.SIGHUP):

@@ -1,8 +1,9 @@
 # Simulations of pure cores: everything from one seed, each seed run twice (README.md).
-# tf_sim_case(<name> <program> <argument>...): a program once more, otherwise.
+# tf_sim_case(<name> <program> <argument>...): runs a program with other arguments. Only `tests/run all` repeats
+# such a variant under the sanitizers.
 function(tf_sim_case name program)
     add_test(NAME ${name} COMMAND ${program} ${ARGN})
-    set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 600)
+    set_tests_properties(${name} PROPERTIES LABELS "sim;variant" TIMEOUT 600)
 endfunction()
 
 # The same for a case that is too slow for a quick build or for sanitizers. `tests/run all` runs it in a release build.
