@@ -232,7 +232,8 @@ void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack)
             }
         }
     }
-    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && !tf_plan_has_unacked_bulk(&link->bond->plan) &&
+    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 &&
+        !tf_plan_has_unacked_bulk(&link->bond->plan) &&
         ack->floor >= link->cursors[TF_SEQUENCE_MAIN].next[TF_ROUTE_STREAM] &&
         !tf_link_has_slot(link, TF_ROUTE_DATAGRAM)) { /* a peer that never counts: its floor confirms the stream */
         const tf_route_count all = {.generation = link->stream.generation, .first = link->stream.written};

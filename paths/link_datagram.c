@@ -57,8 +57,8 @@ static void queue_all(tf_link *link, tf_link_ring *ring)
 
 static void take_over(tf_link *link, tf_link_ring *ring)
 {
-    bool spreads =
-        link->bond->config.bond || link->plan.uplink != 0 || link->datagram.carrying || link->bond->plan.lag.routes != 0;
+    bool spreads = link->bond->config.bond || link->plan.uplink != 0 || link->datagram.carrying ||
+                   link->bond->plan.lag.routes != 0;
     for (uint64_t seq = ring->floor; spreads && seq < tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring); seq++) {
         const tf_link_entry *entry = tf_link_ring_at(ring, seq);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
@@ -97,8 +97,9 @@ static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
 {
     bool any = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        any = any || ((entry->given & link->bond->plan.spread.trusted & tf_plan_route_bit(&leg->plan, TF_ROUTE_STREAM)) != 0 &&
-                      (leg == link || !tf_plan_has_backlog(&link->bond->plan)));
+        any = any ||
+              ((entry->given & link->bond->plan.spread.trusted & tf_plan_route_bit(&leg->plan, TF_ROUTE_STREAM)) != 0 &&
+               (leg == link || !tf_plan_has_backlog(&link->bond->plan)));
     }
     return any;
 }
@@ -106,8 +107,8 @@ static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
 /* The stream's copy of these segments may wait behind bulk in the kernel, so the datagram copy is not held back. */
 static bool overtakes_bulk(const tf_link *link, const tf_link_ring *ring)
 {
-    return ring == &link->bond->ring &&
-           (tf_plan_has_unacked_bulk(&link->bond->plan) || link->datagram.bulk_flight > 0 || link->stream.bulk_flight > 0);
+    return ring == &link->bond->ring && (tf_plan_has_unacked_bulk(&link->bond->plan) ||
+                                         link->datagram.bulk_flight > 0 || link->stream.bulk_flight > 0);
 }
 
 /* Moves the cursor over what is acked and, while it copies, over what waited too long and is with the stream. */
@@ -214,8 +215,9 @@ static tf_link_ring *next_ring(const tf_link *link)
 {
     for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         uint64_t seq = 0;
-        if (next_repair(link, ring, ring->floor, &seq) || (tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring) < ring->next &&
-                                                           !tf_plan_withholds(&link->plan, TF_ROUTE_DATAGRAM, ring))) {
+        if (next_repair(link, ring, ring->floor, &seq) ||
+            (tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring) < ring->next &&
+             !tf_plan_withholds(&link->plan, TF_ROUTE_DATAGRAM, ring))) {
             return ring;
         }
     }
@@ -254,7 +256,8 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (is_urgent(link, ring)) {
         return true;
     }
-    if (!fragments && !tf_plan_has_unacked_bulk(&link->bond->plan) && tf_link_defer_holds_reply(link, TF_ROUTE_DATAGRAM)) {
+    if (!fragments && !tf_plan_has_unacked_bulk(&link->bond->plan) &&
+        tf_link_defer_holds_reply(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
     if (!fragments && tf_plan_narrow_until(&link->plan) > now) {
@@ -566,8 +569,8 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
     tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, ring, generation));
     tf_link_sent_packet packet = {0};
     bool asks = false;
-    bool reply = data && !tf_plan_has_unacked_bulk(&link->bond->plan) && tf_link_defer_allows(link, TF_ROUTE_DATAGRAM) &&
-                 !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
+    bool reply = data && !tf_plan_has_unacked_bulk(&link->bond->plan) &&
+                 tf_link_defer_allows(link, TF_ROUTE_DATAGRAM) && !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
     packet.eliciting = tf_link_control_write(link, now, TF_ROUTE_DATAGRAM, &w);
     packet.reply = reply && !packet.eliciting;
     if (fragments) {

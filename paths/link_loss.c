@@ -185,7 +185,8 @@ static void detect(tf_link *link, tf_time now, tf_link_generation *generation)
     }
     tf_link_sent_settle(sent);
     if (any) {
-        d->cc.beside = link->stream.shares_until != 0 && tf_plan_has_backlog(&link->bond->plan) ? link->stream.marks.bytes : 0;
+        d->cc.beside =
+            link->stream.shares_until != 0 && tf_plan_has_backlog(&link->bond->plan) ? link->stream.marks.bytes : 0;
         tf_link_congestion_lost(&d->cc, &route->rtt, now, latest);
     }
 }

@@ -88,8 +88,8 @@ static void measure(tf_link *link, tf_time now)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_route *route = &link->routes[i];
-        bool may_rest =
-            tf_plan_holds(&link->plan, (tf_route)i) || (link->plan.uplink != 0 && tf_plan_has_backlog(&link->bond->plan));
+        bool may_rest = tf_plan_holds(&link->plan, (tf_route)i) ||
+                        (link->plan.uplink != 0 && tf_plan_has_backlog(&link->bond->plan));
         if (may_rest && tf_link_route_is_live(route) && !route->probing &&
             !tf_link_standby_is_idle(link, (tf_route)i) && now - route->probe_at >= TF_STANDBY_PROBE) {
             tf_link_route_probe(route, now);

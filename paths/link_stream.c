@@ -94,7 +94,8 @@ void tf_link_stream_outstanding(tf_link *link, tf_time now)
         waits = waits || (tf_plan_cursor(&link->plan, TF_ROUTE_STREAM, ring) < ring->next &&
                           !tf_plan_withholds(&link->plan, TF_ROUTE_STREAM, ring));
     }
-    waits = waits && tf_plan_may_send_data(&link->plan, TF_ROUTE_STREAM) && !tf_plan_holds(&link->plan, TF_ROUTE_STREAM);
+    waits =
+        waits && tf_plan_may_send_data(&link->plan, TF_ROUTE_STREAM) && !tf_plan_holds(&link->plan, TF_ROUTE_STREAM);
     bool outstanding = stream->up && (stream->counted < stream->written || waits);
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
     tf_link_route_outstanding(route, now, outstanding);
@@ -245,11 +246,13 @@ static const tf_link_ring *next_ring(tf_link *link)
 static void write_segments(tf_link *link, const tf_link_ring *ring, bool reply, tf_writer *w)
 {
     const tf_route_flight *flight = &link->routes[TF_ROUTE_STREAM].flight;
-    size_t most = flight->base == 0 && !tf_plan_has_backlog(&link->bond->plan) ? SIZE_MAX : tf_route_flight_piece(flight);
+    size_t most =
+        flight->base == 0 && !tf_plan_has_backlog(&link->bond->plan) ? SIZE_MAX : tf_route_flight_piece(flight);
     bool fits = true;
     most = (size_t)tf_time_min(most, tf_time_max(link->stream.record_max, tf_wr_len(w) + 1));
     if (ring->sequence == TF_SEQUENCE_BULK) {
-        most = (size_t)tf_time_min(most, tf_time_max(tf_plan_carrier_limit(&link->plan, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
+        most = (size_t)tf_time_min(most,
+                                   tf_time_max(tf_plan_carrier_limit(&link->plan, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
     }
     while (fits && tf_wr_len(w) < most && find_segment(link, ring)) {
         fits = write_segment(link, ring, reply, w);
