@@ -449,6 +449,9 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_DATAGRAM, generation);
     contents seen = {.judged = judged};
     err = apply_packet(link, now, &arrival, plain, &seen);
+    if (!seen.data && plain.len >= TF_PACKET_PLAIN_BASE) {
+        tf_link_spacing_peer_padded(link);
+    }
     if (err == TF_OK && seen.data) {
         err = commit(link->bond, &j);
         tf_link_sparse_received(link, now, TF_ROUTE_DATAGRAM);

@@ -30,6 +30,12 @@ void tf_link_spacing_padded(tf_link *link, tf_link_generation *generation)
     generation->padded_at = link->bond->now;
 }
 
+/* Ours were then more likely lost to an outage than to their size. */
+void tf_link_spacing_peer_padded(tf_link *link)
+{
+    link->datagram.pad_spacings /= 2;
+}
+
 /* If the path drops all padded packets, the dialler keeps changing its port. */
 void tf_link_spacing_moved(tf_link *link)
 {

@@ -46,8 +46,8 @@ bool tf_link_sparse_applies(const tf_link *link, tf_route route)
 {
     const tf_link_route *r = &link->routes[route];
     tf_time settling = tf_link_sends_steadily(link, route) ? TF_PROBE_MIN : SETTLING; /* data then tests it often */
-    return tf_link_is_sparse(link) && r->shown == TF_VERDICT_UP && r->unanswered == 0 &&
-           link->bond->now - r->shown_since >= settling;
+    return tf_link_is_sparse(link) && r->verdict == TF_VERDICT_UP && r->unanswered == 0 &&
+           link->bond->now - r->since >= settling;
 }
 
 static void add_load(tf_link_bond *bond, tf_time load)
@@ -68,8 +68,8 @@ void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route)
                     tf_plan_has_backlog(&link->bond->plan) || tf_plan_has_unacked_bulk(&link->bond->plan);
     add_load(link->bond, is_large ? TF_SPARSE_SPACING : SMALL_SPACING);
     /* a receiver has only probes to measure by, and its timeouts depend on the result */
-    bool needs_samples =
-        tf_link_receives_steadily(link, route) && link->routes[route].rtt.samples < RTT_SAMPLES_RECEIVER;
+    bool only_receives = tf_link_receives_steadily(link, route) && !tf_link_sends_steadily(link, route);
+    bool needs_samples = only_receives && link->routes[route].rtt.samples < RTT_SAMPLES_RECEIVER;
     if (tf_link_sparse_applies(link, route) && !needs_samples) {
         link->routes[route].unprobed = true;
     } else {
