@@ -78,11 +78,31 @@ static bool supersede_files(const tf_fallback *f, const char *lifeline, const ch
     return write_file(f->copy_path, copy, NULL) || delete_file(f->copy_path);
 }
 
+/* An empty path stands for `otherwise`. */
+static bool is_same_file(const char *a, const char *b, const char *otherwise)
+{
+    struct stat files[2];
+    a = a[0] != '\0' ? a : otherwise;
+    b = b[0] != '\0' ? b : otherwise;
+    if (stat(a, &files[0]) != 0 || stat(b, &files[1]) != 0) {
+        return strcmp(a, b) == 0;
+    }
+    return files[0].st_dev == files[1].st_dev && files[0].st_ino == files[1].st_ino;
+}
+
+static bool changes_key(const tf_fallback *f, const tf_config *config)
+{
+    char default_key[TF_KEPT_PATH_MAX];
+    const tf_config *old = f->lifeline.config;
+    return old != NULL && !is_same_file(config->key, old->key, path_in(default_key, f->data, "key"));
+}
+
 tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text, char why[TF_WHY_MAX])
 {
     tf_lifeline lifeline = {0};
     char *copy = strdup(text);
-    tf_err err = copy != NULL ? tf_lifeline_make(&lifeline, config, &f->flags, &f->lifeline, NULL) : TF_ERR_NOMEM;
+    const tf_lifeline record = changes_key(f, config) ? (tf_lifeline){0} : f->lifeline;
+    tf_err err = copy != NULL ? tf_lifeline_make(&lifeline, config, &f->flags, &record, NULL) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         (void)tf_why_failed(err, "TWOFOLD_FALLBACK: cannot generate " TF_LIFELINE_FILE, why);
     } else if (!supersede_files(f, lifeline.text, copy) && f->may_run_copy) {
@@ -115,27 +135,13 @@ void tf_fallback_note_connected(tf_fallback *f, const tf_config *config, const t
     }
 }
 
-/* An empty path stands for `otherwise`. */
-static bool is_same_file(const char *a, const char *b, const char *otherwise)
-{
-    struct stat files[2];
-    a = a[0] != '\0' ? a : otherwise;
-    b = b[0] != '\0' ? b : otherwise;
-    if (stat(a, &files[0]) != 0 || stat(b, &files[1]) != 0) {
-        return strcmp(a, b) == 0;
-    }
-    return files[0].st_dev == files[1].st_dev && files[0].st_ino == files[1].st_ino;
-}
-
 tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX])
 {
-    char default_key[TF_KEPT_PATH_MAX];
-    const tf_config *old = f->lifeline.config;
     if (!is_same_file(config->data, f->data, f->data)) {
         return tf_why(why, "TWOFOLD_FALLBACK: [node] data is not %s; remove it, or give the same directory with --data",
                       tf_quote(tf_slice_str(f->data)).text);
     }
-    if (old != NULL && !is_same_file(config->key, old->key, path_in(default_key, f->data, "key"))) {
+    if (f->may_run_lifeline && changes_key(f, config) && !tf_lifeline_is_unproven(&f->lifeline)) {
         return tf_why(why, "TWOFOLD_FALLBACK: the file changes [node] key, so peers would not know this node");
     }
     return TF_OK;
@@ -173,9 +179,6 @@ static void decide_what_may_run(tf_fallback *f)
     const bool has_marker = stat(path_in(path, f->data, MARKER_FILE), &marker) == 0 && S_ISREG(marker.st_mode);
     f->may_run_copy = has_marker && access(f->data, W_OK) == 0;
     f->may_run_lifeline = f->may_run_copy || file_admits_like_copy(f);
-    if (!has_marker && !f->may_run_lifeline) { /* the key or the depot may have been replaced */
-        tf_lifeline_clear(&f->lifeline);
-    }
 }
 
 tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *log, char why[TF_WHY_MAX])

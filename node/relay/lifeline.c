@@ -75,6 +75,30 @@ tf_uri_history tf_lifeline_compare(const tf_lifeline *lifeline, const tf_config_
     return TF_URI_NEW;
 }
 
+bool tf_lifeline_is_unproven(const tf_lifeline *lifeline)
+{
+    bool joins = false;
+    for (size_t i = 0; i < lifeline->config->peer_count; i++) {
+        if (has_connected(lifeline, &lifeline->config->peers[i])) {
+            return false;
+        }
+        joins = joins || lifeline->config->peers[i].join;
+    }
+    return joins;
+}
+
+/* A node with a new key needs a new ticket, and has forgotten which keys the relays of its old ticket have now. */
+static bool enrolls_again(const tf_config_peer *kept, const tf_config *config)
+{
+    const bool is_unenrolled = kept->has_ticket && kept->enrolled_name[0] == '\0';
+    for (size_t i = 0; is_unenrolled && i < config->peer_count; i++) {
+        if (config->peers[i].join && config->peers[i].has_ticket) {
+            return true;
+        }
+    }
+    return false;
+}
+
 tf_err tf_lifeline_check(const tf_lifeline *lifeline, const tf_config *config, char why[TF_WHY_MAX])
 {
     const tf_config *old = lifeline->config;
@@ -92,7 +116,7 @@ tf_err tf_lifeline_check(const tf_lifeline *lifeline, const tf_config *config, c
         }
     }
     for (size_t i = 0; i < old->peer_count; i++) {
-        if (has_connected(lifeline, &old->peers[i])) {
+        if (has_connected(lifeline, &old->peers[i]) && !enrolls_again(&old->peers[i], config)) {
             return tf_why(why,
                           "TWOFOLD_FALLBACK: the file drops all joined peers that have connected; keep \"%s\" until "
                           "a new one has connected",

@@ -30,6 +30,8 @@ typedef enum tf_uri_history {
 
 /* Compares a peer of any configuration with the record. Sets *kept to the URI that last connected, or the peer's own. */
 tf_uri_history tf_lifeline_compare(const tf_lifeline *lifeline, const tf_config_peer *peer, tf_target *kept);
+/* It has joined peers, and none has ever connected. The lifeline must exist. */
+bool tf_lifeline_is_unproven(const tf_lifeline *lifeline);
 /* TF_ERR_USAGE: `config` drops all services, or all joined peers that have connected. */
 TF_MUST_CHECK tf_err tf_lifeline_check(const tf_lifeline *lifeline, const tf_config *config, char why[TF_WHY_MAX]);
 

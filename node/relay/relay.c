@@ -95,7 +95,9 @@ static tf_err recall_and_check(const tf_daemon *r, tf_config *config, char why[T
 {
     tf_relay_recall_enrollments(config, r->data, tf_identity_node_id(r->identity));
     recall_kept_enrollments(r);
-    return r->origin.fallback != NULL ? tf_lifeline_check(&r->origin.fallback->lifeline, config, why) : TF_OK;
+    const tf_fallback *fallback = r->origin.fallback;
+    const bool has_alternative = fallback != NULL && fallback->may_run_lifeline;
+    return has_alternative ? tf_lifeline_check(&fallback->lifeline, config, why) : TF_OK;
 }
 
 /* The last step before a configuration takes effect. `text` is NULL unless it was just read from a file. */

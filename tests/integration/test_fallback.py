@@ -319,6 +319,30 @@ def test_new_depot_must_connect_before_the_old_one_goes(world):
     car.log_in("new")
 
 
+def test_new_key_takes_a_ticket_with_another_depot_key(world):
+    car, new = Vehicle(world), Depot(world, "new")
+    car.log_in()
+    car.relay.kill()
+    (car.data / "key").unlink()
+    assert car.boot(car.text.replace(car.depot.ticket, new.ticket)) is None
+    car.log_in("new")
+
+
+def test_mistakes_right_after_an_older_release_can_be_corrected(world):
+    car = Vehicle(world)
+    car.log_in()
+    marker = car.data / "admin.new"  # which such a release deletes
+    marker.unlink()
+    car.boot(car.text.replace("uplinks=lo", "uplinks=wlan9"), connects=False)
+    assert car.pass_time(2 * MINUTE) == KEPT_URI
+    car.depot.wait_row(warnings=["fallback"])
+    car.log_in()
+    marker.unlink()
+    car.boot(car.text + f"[node]\nkey = {world.key('other')}\n", connects=False)
+    assert car.boot(car.text) is None
+    car.log_in()
+
+
 def test_copy_that_cannot_be_saved_is_deleted_and_saved_later(world):
     with machine.small_disk(world, "6m"):
         car = Vehicle(world)
