@@ -40,9 +40,11 @@ bool tf_plan_carrier_spares(const tf_plan_leg *leg)
     return carrier != NULL && carrier != leg && takes_part(leg);
 }
 
+/* While the carrier has stalled, the others continue the backlog within their limits (scenario fast-dies). */
 bool tf_plan_carrier_rests(const tf_plan_leg *leg)
 {
-    return tf_plan_carrier_spares(leg) && leg->carried.rounds % CYCLE_ROUNDS >= TRIAL_ROUNDS;
+    bool is_on_trial = leg->carried.rounds % CYCLE_ROUNDS < TRIAL_ROUNDS;
+    return tf_plan_carrier_spares(leg) && !is_on_trial && is_candidate(leg->plan->carrier.leg);
 }
 
 /* --- the limit --- */
