@@ -176,16 +176,14 @@ void tf_link_defer_ack(tf_link *link, tf_time now, tf_route route)
 tf_time tf_link_patience(const tf_link *link)
 {
     const tf_link_config *config = &link->bond->config;
-    if (tf_link_spacing(link, TF_ROUTE_STREAM) != 0) {
-        return SLOW_PATH_PATIENCE;
-    }
+    tf_time least = tf_link_spacing(link, TF_ROUTE_STREAM) != 0 ? SLOW_PATH_PATIENCE : TF_REPLY_ACK_DELAY;
     if (!config->ride) {
-        return TF_REPLY_ACK_DELAY;
+        return least;
     }
     /* the keepalive's interval began with our request, about a round trip ago */
     tf_time interval = tf_time_min(config->keepalive, config->peer_keepalive);
     tf_time round_trip = tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
-    return tf_time_max(tf_excess(interval, interval / KEEPALIVE_LEAD + round_trip), TF_REPLY_ACK_DELAY);
+    return tf_time_max(tf_excess(interval, interval / KEEPALIVE_LEAD + round_trip), least);
 }
 
 /* --- the sender's timers --- */

@@ -96,7 +96,7 @@
 #define TF_LOG_SPARE 8u           /* released segments that are kept to be recycled */
 #define TF_LOG_GROUP_MAX (2u << 20) /* at least; more where a segment holds more */
 
-/* Timers (PROTOCOL.md "Timers"). */
+/* Timers. */
 #define TF_KEEPALIVE (10 * TF_SECOND)
 #define TF_IDLE_LIMIT (30 * TF_SECOND)
 #define TF_PROBE_MIN (250 * TF_MS)

@@ -27,6 +27,8 @@ tf_push_claim tf_client_claim(const tf_client_channel *channel)
         return (tf_push_claim){0};
     }
     channel->exchange->asked = channel->exchange->args.claim;
+    const bool is_high = tf_client_traffic(channel->client, channel->index).priority == TF_PRIORITY_HIGH;
+    channel->exchange->asked.urgent = is_high && channel->client->conn->config.link.ride;
     return channel->exchange->asked;
 }
 

@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_push.h"
 
 #define PAUSE (50 * TF_MS)        /* plus two round trips: a bridge that sends sooner may have waited for its ack */
 #define FOLLOW_SPAN (250 * TF_MS) /* a subscriber that confirms later is behind, and may be waiting for each commit */
@@ -29,6 +30,10 @@ static bool may_wait(const tf_hub *hub, const tf_pending *pending)
         return has_caught_up && hub->rpc.now < pending->channel->paced_until;
     }
     if (pending->kind != TF_STORE_APPEND || !is_lone_push(hub, pending)) {
+        return false;
+    }
+    const bool can_state_urgency = pending->first.port->conn->config.link.ride;
+    if (!can_state_urgency || (pending->intake != NULL && tf_intake_is_urgent(pending))) {
         return false;
     }
     return tf_hub_traffic_of(hub, tf_channel_name(pending->channel)).priority != TF_PRIORITY_HIGH;

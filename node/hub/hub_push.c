@@ -37,6 +37,7 @@ struct tf_intake {
     tf_channel *channel;
     intake_state state;
     bool is_awaited; /* by a request */
+    bool is_urgent;  /* by its claim */
     size_t pending;
     uint64_t accepted;    /* the seq of its latest send that is stored or pending */
     tf_position position; /* without pending messages */
@@ -263,6 +264,11 @@ static bool store_position(tf_hub *hub, tf_slice name, const tf_position *before
     bool is_queued = intake->is_awaited = queue_change(intake, after);
     release(intake);
     return is_queued;
+}
+
+bool tf_intake_is_urgent(const tf_pending *pending)
+{
+    return pending->intake->is_urgent;
 }
 
 bool tf_intake_allows(const tf_pending *pending)
@@ -494,6 +500,7 @@ tf_err tf_hub_push_open(const tf_port_call *call, tf_hub_request *request, tf_ch
     if (intake == NULL) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
+    intake->is_urgent = request->open.push.urgent != 0;
     if (r.answer.verdict == TF_PUSH_AGREED) {
         intake->state = INTAKE_IN_STEP;
     } else if (tf_claim_is_behind(&request->open.push, &r.position)) {

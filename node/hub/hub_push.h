@@ -42,6 +42,7 @@ void tf_intake_pass(tf_intake *intake, tf_bridge_mark mark);
 tf_result_refusal tf_intake_moved(tf_slice client_id);
 
 /* For a pending change that has an intake. */
+bool tf_intake_is_urgent(const tf_pending *pending);
 bool tf_intake_allows(const tf_pending *pending);
 void tf_intake_fill_op(const tf_pending *pending, tf_store_op *op);
 void tf_intake_refused(const tf_pending *pending, tf_refusal refusal);

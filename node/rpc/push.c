@@ -3,7 +3,7 @@
 #include "node/rpc/calls_map.h"
 #include "node/rpc/public.h"
 
-#define VALUE_MAX 56u /* of `push` or `search`: seven numbers */
+#define VALUE_MAX 64u /* of `push` or `search`: eight numbers */
 
 static uint64_t read_at_most(tf_reader *r, uint64_t max)
 {
@@ -49,6 +49,9 @@ void tf_push_claim_write(tf_writer *w, const tf_push_claim *claim)
     tf_wr_var(&value, claim->next - 1 - claim->after.seq);
     tf_wr_var(&value, claim->lost);
     tf_wr_var(&value, claim->replaces);
+    if (claim->urgent != 0) {
+        tf_wr_var(&value, claim->urgent);
+    }
     write_value(w, LIT("push"), &value);
 }
 
@@ -62,6 +65,7 @@ tf_err tf_push_claim_read(tf_slice value, tf_push_claim *out)
     out->next = read_next(&r, out->after);
     out->lost = tf_rd_var(&r);
     out->replaces = read_at_most(&r, TF_PUSH_GENERATION_MAX - 1);
+    out->urgent = tf_rd_left(&r) > 0 ? read_at_most(&r, 1) : 0;
     return tf_rd_end(&r) == TF_OK && out->source != 0 ? TF_OK : TF_ERR_PEER_SYNTAX;
 }
 

@@ -21,6 +21,7 @@ typedef struct tf_push_claim {
     uint64_t next;     /* the messages between `after` and this seq were skipped, */
     uint64_t lost;     /* and so many of them had not expired */
     uint64_t replaces; /* unless 0: a position of this generation is to be replaced */
+    uint64_t urgent;   /* 1: its priority is high, so the target delays no commit; needs the feature `ride` */
 } tf_push_claim;
 
 /* Asks for the marks of the sender's stored messages, newest first. */

@@ -20,6 +20,7 @@ static void begin_crowd(setup *s, const tf_hub_config *config)
     begin_with(s, config);
     s->other = in_room(s, 12);
     raw_pair(s->raw)->end[1].conn->has_bridges = true;
+    raw_pair(s->raw)->end[1].conn->config.link.ride = true;
     s->node->hub->rpc.conn_count = TF_HUB_PACE_CONNECTIONS;
     world_pass(&s->w, PAUSE_MS);
 }
@@ -109,6 +110,31 @@ START_TEST(wait_depends_on_priority_crowd_and_store)
 }
 END_TEST
 
+START_TEST(push_that_is_or_may_be_urgent_at_its_sender_never_waits)
+{
+    const struct {
+        bool ride;
+        uint64_t urgent;
+        unsigned wait_ms;
+    } rows[] = {{true, 0, SPAN_MS}, {true, 1, 0}, {false, 0, 0}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        setup s;
+        raw_args args;
+        begin_crowd(&s, NULL);
+        raw_pair(s.raw)->end[1].conn->config.link.ride = rows[i].ride;
+        s.node->hub->store = s.node->stub.inner; /* the stub keeps no positions */
+        const tf_push_claim claim = {.source = 1, .next = 1, .urgent = rows[i].urgent};
+        tf_args_open_write(raw_begin(&args), &(tf_args_open){.channel = tf_slice_str("room"), .push = claim});
+        const raw_answer *opened = raw_find(s.raw, raw_ask(s.raw, raw_root(s.raw), "open", &args));
+        TF_ASSERT(opened != NULL);
+        s.raw->channel = opened->ref;
+        commit_at_once(&s, 1);
+        ck_assert_uint_eq(wait_ms(s.raw, push(&s, 1)), rows[i].wait_ms);
+        end_crowd(&s);
+    }
+}
+END_TEST
+
 START_TEST(cursor_waits_only_if_its_subscriber_keeps_up)
 {
     setup s;
@@ -125,8 +151,11 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {lone_push_waits_only_after_a_recent_commit, sender_at_window_one_never_waits,
+    const TTest *const tests[] = {lone_push_waits_only_after_a_recent_commit,
+                                  sender_at_window_one_never_waits,
                                   wait_depends_on_priority_crowd_and_store,
-                                  cursor_waits_only_if_its_subscriber_keeps_up, NULL};
+                                  cursor_waits_only_if_its_subscriber_keeps_up,
+                                  push_that_is_or_may_be_urgent_at_its_sender_never_waits,
+                                  NULL};
     return tf_test_run("node/hub pace", tests);
 }
