@@ -141,6 +141,7 @@ tf_program(twofold
         cli/pub.c
         cli/pub_input.c
         cli/pub_refused.c
+        cli/pub_reserve.c
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c

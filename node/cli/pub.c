@@ -8,6 +8,7 @@
 #include "node/base/name.h"
 #include "node/cli/progress.h"
 #include "node/cli/pub_input.h"
+#include "node/cli/pub_reserve.h"
 #include "node/cli/pub_spool.h"
 #include "node/config/config_mqtt.h"
 #include "node/runtime/network.h"
@@ -26,6 +27,7 @@ typedef struct pub {
     tf_cli cli;
     tf_pub_input input;
     tf_pub_spool spool;
+    tf_pub_reserve reserve;
     tf_spool_meter meter;
     pub_ids ids;
     bool null;
@@ -464,6 +466,9 @@ static void answered(pub *p, const tf_node_event *event)
     p->answered++;
     if (p->spool.path != NULL) {
         tf_spooler_answered(&p->spool.sender, event->cookie, event);
+        if (p->spool.blocked && tf_spooler_get_stats(&p->spool.sender).waiting == 0) {
+            p->spool.retry_at = TF_NEVER; /* the emptied spool has room now */
+        }
     }
 }
 
@@ -656,6 +661,9 @@ static int start(pub *p, tf_options *o)
     if (code == TF_EXIT_OK && p->spool.path != NULL) {
         code = tf_pub_spool_open(&p->spool, &p->cli, &p->traffic);
         p->shows_progress = isatty(STDERR_FILENO) && !p->cli.verbose && !p->cli.json;
+    }
+    if (code == TF_EXIT_OK && p->spool.path != NULL) {
+        tf_pub_reserve_attach(&p->reserve, &p->spool, &p->input, tf_slice_str(p->meta));
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_error(&p->cli, tf_remote_set_traffic(p->cli.channel, &p->traffic.value));

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -101,6 +102,28 @@ void tf_pub_input_close(tf_pub_input *input)
 
 /* -- lines --------------------------------------------------------------------------------------------------------- */
 
+/* Like one read, but in the steps that the limit allows. The end of the input is seen regardless of the limit. */
+static ssize_t read_limited(const tf_pub_input *input, size_t most)
+{
+    int waiting = 0;
+    if (input->limit == NULL || ioctl(input->fd, FIONREAD, &waiting) != 0 || waiting == 0) {
+        return read(input->fd, input->buf + input->len, most);
+    }
+    tf_pub_input ahead = *input;
+    size_t left = (size_t)waiting < most ? (size_t)waiting : most;
+    ssize_t got = 0;
+    do {
+        const size_t step = input->limit(input->limit_ctx, &ahead, ahead.len == input->len);
+        errno = EAGAIN;
+        got = step == 0 ? -1 : read(input->fd, ahead.buf + ahead.len, step < left ? step : left);
+        if (got > 0) {
+            ahead.len += (size_t)got;
+            left -= (size_t)got;
+        }
+    } while (got > 0 && left > 0);
+    return ahead.len > input->len ? (ssize_t)(ahead.len - input->len) : got;
+}
+
 /* Reads once. */
 static void fill(tf_pub_input *input)
 {
@@ -110,7 +133,7 @@ static void fill(tf_pub_input *input)
         input->at = 0;
     }
     size_t room = input->cap - input->len;
-    ssize_t got = read(input->fd, input->buf + input->len, room < READ_MAX ? room : READ_MAX);
+    ssize_t got = read_limited(input, room < READ_MAX ? room : READ_MAX);
     if (got < 0 && errno != EINTR && errno != EAGAIN) {
         tf_complain("pub", "cannot read %s: %s", name_of(input), strerror(errno));
         input->code = TF_EXIT_USAGE;

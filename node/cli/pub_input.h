@@ -27,6 +27,9 @@ typedef struct tf_pub_input {
     size_t at;
     size_t len;
     size_t used; /* by the message that was given out last, with its end */
+    /* Optional: how many more bytes may be read. Unless is_first, `buf` has only grown since the last call. */
+    size_t (*limit)(void *ctx, const struct tf_pub_input *input, bool is_first);
+    void *limit_ctx;
 } tf_pub_input;
 
 /* TF_EXIT_OK, or the code to exit with (the user was told). */

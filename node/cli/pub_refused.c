@@ -1,7 +1,7 @@
 /* Messages that the relay refuses permanently, or that pub has read but cannot spool. None is discarded. */
 #include <errno.h>
 
-#include "node/cli/pub_spool.h"
+#include "node/cli/pub_reserve.h"
 
 /* Reports a failure of opening, writing or closing the file. */
 static bool finish(const tf_pub_spool *s, FILE *file)
@@ -26,7 +26,7 @@ void tf_pub_spool_save_rest(tf_pub_spool *s, const tf_pub_input *input)
     if (count == 0 && rest.len == 0) {
         return;
     }
-    FILE *file = tf_spooler_open_refused(&s->sender);
+    FILE *file = tf_pub_reserve_open(s);
     tf_spool_each_unsynced(tf_spooler_in(&s->sender), append_unspooled, file);
     for (; rest.len > 0; count++) {
         tf_spool_message message = {0};
@@ -45,7 +45,8 @@ bool tf_pub_spool_set_aside(tf_pub_spool *s, const tf_node_event *refusal)
 {
     if (tf_spooler_is_refusal_of_one(refusal->code)) {
         tf_spool_message message = tf_spool_get(tf_spooler_out(&s->sender), refusal->cookie);
-        FILE *file = tf_spooler_open_refused(&s->sender);
+        bool has_room = !s->blocked || tf_pub_reserve_add(s, &message);
+        FILE *file = has_room ? tf_pub_reserve_open(s) : NULL;
         tf_spooler_append_refused(file, &message, refusal->code);
         if (finish(s, file)) {
             if (!s->told_aside) {

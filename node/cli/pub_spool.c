@@ -146,7 +146,7 @@ bool tf_pub_spool_put(tf_pub_spool *s, const tf_spool_message *message, bool at_
     return err == TF_OK;
 }
 
-static void full(tf_pub_spool *s)
+void tf_pub_spool_pause(tf_pub_spool *s)
 {
     s->blocked = true;
     s->retry_at = tf_edge_now() + RETRY;
@@ -161,14 +161,15 @@ void tf_pub_spool_sync(tf_pub_spool *s)
     if (s->blocked && s->retry_at != TF_NEVER && tf_edge_now() < s->retry_at) {
         return;
     }
+    const bool writes = tf_spooler_get_stats(&s->sender).unsynced > 0;
     tf_err err = tf_spool_sync(tf_spooler_in(&s->sender));
     s->blocked = err != TF_OK;
     s->retry_at = TF_NEVER;
     if (err == TF_ERR_FULL) {
-        full(s);
+        tf_pub_spool_pause(s);
     } else if (err != TF_OK && err != TF_ERR_AGAIN) {
         fail(s, err);
-    } else if (s->told_full && err == TF_OK) {
+    } else if (s->told_full && writes && err == TF_OK) {
         tf_complain("pub", "spool %s: disk space is available again", s->path);
         s->told_full = false;
     }

@@ -36,6 +36,8 @@ void tf_pub_spool_close(tf_pub_spool *s);
 
 /* Takes a message. False: not now (blocked), or code is set. at_once: there is a connection. */
 bool tf_pub_spool_put(tf_pub_spool *s, const tf_spool_message *message, bool at_once);
+/* Pauses the input for a moment, because the disk is full. */
+void tf_pub_spool_pause(tf_pub_spool *s);
 /* Makes durable what was put, as far as the disk and the bound allow. */
 void tf_pub_spool_sync(tf_pub_spool *s);
 /* Notes what was answered, so that the next pub does not send it again; where it cannot, it comes as a duplicate. */

@@ -460,6 +460,15 @@ tf_err tf_spool_sync(tf_spool *spool)
     return TF_OK;
 }
 
+bool tf_spool_make_room(tf_spool *spool, size_t bytes)
+{
+    tf_err err = tf_commit_log_make_place(spool->log, bytes);
+    if (err != TF_OK && note_answered(spool, true) == TF_OK) {
+        err = tf_commit_log_make_place(spool->log, bytes);
+    }
+    return err != TF_ERR_FULL && err != TF_ERR_AGAIN; /* the sync reports other failures */
+}
+
 void tf_spool_drop_unsynced(tf_spool *spool)
 {
     for (; spool->batch_count > 0; spool->batch_count--) {

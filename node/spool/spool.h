@@ -70,6 +70,8 @@ TF_MUST_CHECK tf_err tf_spool_put(tf_spool *spool, const tf_spool_message *messa
  * more (what was put may or may not be found by the next process; it has not been handed out). */
 TF_MUST_CHECK tf_err tf_spool_sync(tf_spool *spool);
 
+/* Prepares space for a sync of so many bytes. False: the disk or the spool is full. */
+bool tf_spool_make_room(tf_spool *spool, size_t bytes);
 /* Forgets what was put and not synced. */
 void tf_spool_drop_unsynced(tf_spool *spool);
 

@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 import lib
+import machine
 from lib import INTERRUPTED, NEGATIVE, OK, REFUSED, UNREACHABLE, USAGE
 
 
@@ -232,6 +233,37 @@ def test_a_full_disk_is_said_once_and_loses_nothing(world):
     finally:
         pub.kill()
         unmount()
+
+
+def test_input_survives_a_stop_on_a_full_disk(world):
+    relay = world.relay()
+    for name, size, lines in (("long", "1m", lib.numbered_lines(200, size=9000)),
+                              ("short", "256k", [b"", b"\1"] * 20000),
+                              ("filled", "1m", lib.numbered_lines(9000, size=200)),
+                              ("no-reserve", "1m", lib.numbered_lines(9000, size=200))):
+        spool = world.path("disk/spool")
+        with machine.small_disk(world, size):
+            relay.kill()
+            world.pub(relay.uri, name, "first", "--spool", spool, "--connect-timeout", "50ms").ends(UNREACHABLE)
+            if name == "no-reserve":
+                os.remove(spool + "/refused.reserve")
+            if name in ("filled", "no-reserve"):
+                machine.fill_disk(world)
+            with subprocess.Popen(["cat", world.write("input", text_of(lines))], stdout=subprocess.PIPE) as source:
+                pub = world.pub(relay.uri, name, "--spool", spool, stdin=source.stdout)
+                pub.err.wait_for("the disk is full")
+                machine.fill_disk(world)
+                pub.signal(signal.SIGINT)
+                assert "lost" not in pub.ends(INTERRUPTED)[1], name
+                unread = source.stdout.read()
+            aside = ""
+            if os.path.exists(spool + "/refused.jsonl"):
+                with open(spool + "/refused.jsonl", encoding="utf-8") as file:
+                    aside = "".join(row["body"] + "\n" * (row["code"] == "not_spooled") for row in map(json.loads, file))
+            relay = world.relay(listen=relay.address)
+            world.pub(relay.uri, name, "--spool", spool).ends(OK)
+            assert text_of(stored(world, relay, name)) + aside.encode() + unread == text_of([b"first"] + lines), name
+        os.rmdir(world.path("disk"))
 
 
 def test_message_that_does_not_fit_the_disk_is_not_reported_as_kept(world):
