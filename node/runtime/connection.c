@@ -707,7 +707,7 @@ void tf_connection_flush(tf_connection *c)
     tf_time now = tf_edge_now();
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         tf_leg_check_tcp(leg, now);
-        tf_leg_log_roles(leg);
+        tf_leg_log_roles(leg, now);
         if (tf_link_take_handshake_request(leg->link)) {
             tf_dialler_handshake_requested(tf_dialler_of(leg));
         }

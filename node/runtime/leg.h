@@ -35,7 +35,8 @@ struct tf_leg {
     tf_address from;     /* ours, as the peer addressed it */
     bool has_to;
     uint8_t logged_reasons[TF_ROUTE_COUNT]; /* tf_reason */
-    uint64_t moves;                         /* how often the address changed */
+    tf_time roles_logged_at;
+    uint64_t moves; /* how often the address changed */
     struct {
         tf_datagram_path path; /* of an authenticated packet, while its source is challenged; otherwise not set */
         tf_datagram *socket;

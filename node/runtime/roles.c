@@ -8,6 +8,8 @@
 #include "node/sys/log_copy.h"
 #include "paths/plan/reason.h"
 
+#define LOG_PAUSE (400 * TF_MS) /* the shortest trial */
+
 static const struct {
     const char *role;
     const char *words;
@@ -59,7 +61,6 @@ tf_route_role tf_peer_role(const tf_peer *peer, size_t id)
     return role;
 }
 
-/* Each reason has a rate limit of its own, so that regular trials do not hide a rare change. */
 static void log_role(const tf_leg *leg, tf_route route, tf_reason reason)
 {
     const tf_connection *c = leg->connection;
@@ -68,16 +69,20 @@ static void log_role(const tf_leg *leg, tf_route route, tf_reason reason)
     const tf_log_field fields[] = {tf_log_node("peer", &c->peer_id),  tf_log_str("role", role.role),
                                    tf_log_str("reason", role.reason), tf_log_str("route", tf_route_name(route)),
                                    tf_log_uint("leg", leg->offer.id), tf_log_str("interface", interface)};
-    tf_log_write_by_cause(c->node->config.log, TF_LOG_DEBUG, "backlog_role", role.reason, fields,
-                          interface[0] != '\0' ? 6 : 5);
+    tf_log_write_unlimited(c->node->config.log, TF_LOG_DEBUG, "backlog_role", fields, interface[0] != '\0' ? 6 : 5);
 }
 
-void tf_leg_log_roles(tf_leg *leg)
+/* The log's own rate limit would drop changes, and leave an outdated role as the last line. */
+void tf_leg_log_roles(tf_leg *leg, tf_time now)
 {
+    if (now < leg->roles_logged_at + LOG_PAUSE) {
+        return;
+    }
     for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
         tf_reason reason = tf_link_reason(leg->link, route);
         if (reason != leg->logged_reasons[route]) {
             leg->logged_reasons[route] = (uint8_t)reason;
+            leg->roles_logged_at = now;
             log_role(leg, route, reason);
         }
     }

@@ -15,6 +15,6 @@ typedef struct tf_route_role {
 tf_route_role tf_connection_role(const tf_connection *c, size_t id);
 tf_route_role tf_peer_role(const tf_peer *peer, size_t id);
 /* Logs the roles that have changed. */
-void tf_leg_log_roles(struct tf_leg *leg);
+void tf_leg_log_roles(struct tf_leg *leg, tf_time now);
 
 #endif

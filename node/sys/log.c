@@ -603,6 +603,13 @@ void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_l
     }
 }
 
+void tf_log_write_unlimited(tf_log *log, tf_log_level level, const char *event, const tf_log_field *fields, size_t count)
+{
+    if (log != NULL && level <= log->config.level) {
+        write_and_copy(log, level, event, NULL, fields, count);
+    }
+}
+
 void tf_log_write_by_cause(tf_log *log, tf_log_level level, const char *event, const char *cause,
                            const tf_log_field *fields, size_t count)
 {

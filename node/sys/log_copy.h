@@ -9,6 +9,9 @@
 /* Each event that `log` writes also goes to `copy`, subject to its level and in its format. NULL ends that. */
 void tf_log_set_copy(tf_log *log, tf_log *copy);
 
+/* For an event whose caller limits the rate. */
+void tf_log_write_unlimited(tf_log *log, tf_log_level level, const char *event, const tf_log_field *fields,
+                            size_t count);
 /* Writes an event about no peer, with a rate limit for each cause. Summaries name the cause, of which the first
  * TF_LOG_CAUSE_MAX bytes count. When too many causes are active, further ones share the event's limit. */
 void tf_log_write_by_cause(tf_log *log, tf_log_level level, const char *event, const char *cause,

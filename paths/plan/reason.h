@@ -8,11 +8,11 @@
 #define TF_REASONS(X)                                                                                                  \
     X(DOWN, "unused", "the route is not up")                                                                           \
     X(EXCLUDED, "unused", "the settings exclude this route")                                                           \
-    X(SPARE, "standby", "other routes have the slots")                                                                 \
+    X(SPARE, "standby", "enough other routes are in use")                                                              \
     X(METERED, "standby", "an unmetered uplink works")                                                                 \
     X(POOR, "standby", "the uplink is poor")                                                                           \
     X(NO_BACKLOG, "ready", "the link keeps up")                                                                        \
-    X(SAVING, "resting", "an unmetered uplink works")                                                                  \
+    X(SAVING, "resting", "it is metered, and another route works")                                                     \
     X(SLOWER, "resting", "%s is faster")                                                                               \
     X(NOT_FASTER, "resting", "%s is about as fast")                                                                    \
     X(BEHIND, "resting", "the route has fallen behind")                                                                \
@@ -24,7 +24,7 @@
     X(THROTTLED, "sending", "TCP is slower than UDP on this uplink")                                                   \
     X(CONTESTED, "sending", "other traffic or a recent pause delays this uplink")                                      \
     X(LOSSY, "sending", "the uplink loses packets")                                                                    \
-    X(CARRIER, "sending", "no other uplink is clearly faster")                                                         \
+    X(CARRIER, "sending", "no other unmetered uplink has proved faster")                                               \
     X(FULL, "sending", "as fast as the route delivers")
 
 typedef enum tf_reason {
