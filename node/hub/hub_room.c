@@ -5,6 +5,11 @@
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
+#include "proto/amounts.h"
+
+/* Another channel or program can overshoot past the limit of favored channels. A hundred commands must still fit. */
+#define OVERDRAFT_MAX ((uint64_t)64 << 10)
+#define MESSAGE_OVERHEAD 512u /* a lone message takes a sector of the log */
 
 /* -- the store's refusals ------------------------------------------------------------------------------------------ */
 
@@ -140,6 +145,11 @@ static bool would_take(const tf_hub *hub, uint64_t size, uint64_t reserve)
     return room < reserve || size > (room - reserve / 2) / hub->room.shortage->copies;
 }
 
+static bool is_below_favored_limit(const tf_hub *hub, uint64_t size)
+{
+    return is_surveyed(hub) && would_take(hub, size, hub->room.shortage->headroom / 8);
+}
+
 static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size)
 {
     if (!is_surveyed(hub) || !would_take(hub, size, hub->room.shortage->headroom / 2)) {
@@ -150,15 +160,26 @@ static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size)
         return false;
     }
     if (standing == TF_SHORTAGE_FAVORED) {
-        return would_take(hub, size, hub->room.shortage->headroom / 8);
+        const uint64_t allowed = tf_min(OVERDRAFT_MAX, hub->room.shortage->headroom / 32); /* a quarter of that limit */
+        return is_below_favored_limit(hub, size) && size >= tf_excess(allowed, hub->room.overdraft + MESSAGE_OVERHEAD);
     }
     const bool is_urgent = tf_hub_traffic_of(hub, name).priority == TF_PRIORITY_HIGH;
     return !is_urgent || would_take(hub, size, hub->room.shortage->headroom / 4);
 }
 
+static void count_overdraft(tf_hub *hub, tf_slice channel, uint64_t size)
+{
+    if (!is_below_favored_limit(hub, size)) {
+        hub->room.overdraft = 0;
+    } else if (class_of(hub, channel) == TF_SHORTAGE_FAVORED) {
+        hub->room.overdraft += size + MESSAGE_OVERHEAD;
+    }
+}
+
 bool tf_hub_holds_back(tf_hub *hub, tf_slice channel, uint64_t size)
 {
     if (!must_refuse(hub, channel, size)) {
+        count_overdraft(hub, channel, size);
         return false;
     }
     memcpy(hub->room.held_back, channel.data, channel.len);

@@ -36,6 +36,7 @@ static inline uint64_t tf_shortage_written(const tf_store_channel *channel)
 
 typedef struct tf_hub_room {
     const tf_shortage *shortage; /* NULL: nobody watches the space */
+    uint64_t overdraft;          /* bytes that favored channels have stored below their limit */
     uint64_t held_back_size;
     char held_back[TF_CHANNEL_NAME_MAX + 1]; /* the large channel that has refused last */
     tf_refusal refusal;                      /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */

@@ -295,6 +295,19 @@ def check_largest_messages_leave_room_for_commands(world, store):
     check_old_commands_do_not_keep_out_new_ones(world, store, 1_000_000, "normal")
 
 
+def test_command_fits_after_another_program_takes_the_room_of_pulls(world):
+    with machine.small_disk(world, str(SIZE)):
+        fleet = Fleet(world, "")
+        world.twofold("pub", "depot", "cmd/car7", "--count", "20", "--size", str(FRAME)).succeeds()
+        until(lambda: fleet.car.admin.status()["bridges"][0]["pull"]["sent"] == 20)
+        fleet.close("cam")
+        fleet.car.fill("up/cam", FRAME, "--max-in-flight", "1")
+        crowd(world, 500_000)  # just below an eighth of the headroom
+        fleet.car.send("cmd", 100, FRAME, "--max-in-flight", "1").err.wait_for("store_full")
+        world.twofold("pub", "depot", "cmd/car7", "stop").succeeds()
+        until(lambda: fleet.car.admin.status()["bridges"][0]["pull"]["sent"] == 21)
+
+
 def test_channel_with_too_many_keys_stops_no_other(world):
     os.mkdir(world.path("disk"))
     fleet = Fleet(world, "kind = memory\n[limits]\nstore_bytes = 1MiB")
