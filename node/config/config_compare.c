@@ -56,6 +56,17 @@ static bool is_in(const reader *r, config_section section)
     return tf_config_is_word(r->section, tf_config_section_name(section));
 }
 
+typedef bool line_kind(const reader *r, const tf_config *running);
+
+static bool gives_access(const reader *r, const tf_config *running)
+{
+    (void)running;
+    if (r->is_named) {
+        return is_in(r, CONFIG_PEER) || is_in(r, CONFIG_SERVICE);
+    }
+    return is_in(r, CONFIG_NODE) && tf_config_is_word(r->key, "accept");
+}
+
 static bool needs_restart(const reader *r, const tf_config *running)
 {
     if (r->is_named) {
@@ -77,7 +88,8 @@ static void put_line(FILE *out, tf_slice line)
     (void)fprintf(out, "%.*s\n", (int)line.len, (const char *)line.data);
 }
 
-char *tf_config_text_in_force(const char *started, const tf_config *running, const char *reloaded)
+/* The lines of `base`, with those of one kind replaced by the lines of that kind in `other`. */
+static char *combine(const char *base, const char *other, line_kind *is_of_kind, const tf_config *running)
 {
     char *text = NULL;
     size_t len = 0;
@@ -85,16 +97,19 @@ char *tf_config_text_in_force(const char *started, const tf_config *running, con
     if (out == NULL) {
         return NULL;
     }
-    for (reader r = reader_of(reloaded); next_line(&r);) {
-        if (!needs_restart(&r, running)) {
+    for (reader r = reader_of(base); next_line(&r);) {
+        if (!is_of_kind(&r, running)) {
             put_line(out, r.line);
         }
     }
-    for (reader r = reader_of(started); next_line(&r);) {
-        if (needs_restart(&r, running)) {
-            put_line(out, r.head);
-            put_line(out, r.line);
+    for (reader r = reader_of(other); next_line(&r);) {
+        if (!is_of_kind(&r, running)) {
+            continue;
         }
+        if (!r.is_named) { /* a named section comes whole, with its head */
+            put_line(out, r.head);
+        }
+        put_line(out, r.line);
     }
     const bool is_whole = ferror(out) == 0;
     if (fclose(out) != 0 || !is_whole) {
@@ -104,28 +119,14 @@ char *tf_config_text_in_force(const char *started, const tf_config *running, con
     return text;
 }
 
-static bool next_admitting_line(reader *r)
+char *tf_config_text_in_force(const char *started, const tf_config *running, const char *reloaded)
 {
-    while (next_line(r)) {
-        const bool is_of_node = tf_config_is_word(r->key, "accept") || tf_config_is_word(r->key, "key");
-        if (is_in(r, CONFIG_PEER) || is_in(r, CONFIG_SERVICE) || is_of_node) {
-            return true;
-        }
-    }
-    return false;
+    return combine(reloaded, started, needs_restart, running);
 }
 
-bool tf_config_texts_admit_alike(const char *a, const char *b)
+char *tf_config_text_with_access(const char *base, const char *other)
 {
-    reader first = reader_of(a);
-    reader second = reader_of(b);
-    while (next_admitting_line(&first)) {
-        const bool depends_on_file = tf_config_is_word(first.key, "ticket_file");
-        if (depends_on_file || !next_admitting_line(&second) || !tf_slice_eq(first.line, second.line)) {
-            return false;
-        }
-    }
-    return !next_admitting_line(&second);
+    return combine(base, other, gives_access, NULL);
 }
 
 static bool moves_exposed(const tf_config_list *running, const tf_config_list *next)

@@ -7,8 +7,8 @@
 /* The file that describes a relay after it has started with `started` and reloaded `reloaded`. The settings that need a
  * restart come from `started`, and `running` is its configuration. The caller frees the text. NULL: no memory. */
 char *tf_config_text_in_force(const char *started, const tf_config *running, const char *reloaded);
-/* True if the texts certainly have the same peers, services, `key` and `accept`. */
-bool tf_config_texts_admit_alike(const char *a, const char *b);
+/* `base` with the peers, services and `accept` of `other`. The caller frees the text. NULL: no memory. */
+char *tf_config_text_with_access(const char *base, const char *other);
 /* True if `next` changes the addresses of an MQTT, WebSocket or admin listener that other machines can reach. */
 bool tf_config_moves_exposed_listener(const tf_config *running, const tf_config *next);
 

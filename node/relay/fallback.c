@@ -5,7 +5,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/config/config_compare.h"
 #include "node/relay/load.h"
 #include "node/sys/secret_file.h"
 
@@ -159,26 +158,24 @@ static tf_err lock_directory(tf_fallback *f, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
-static bool file_admits_like_copy(const tf_fallback *f)
-{
-    char *file = NULL;
-    char *copy = NULL;
-    const bool are_read = tf_config_read_text(&file, f->flags.config_path, NULL) == TF_OK &&
-                          tf_config_read_text(&copy, f->copy_path, NULL) == TF_OK;
-    const bool is_alike = are_read && tf_config_texts_admit_alike(copy, file);
-    free(file);
-    free(copy);
-    return is_alike;
-}
-
-/* Another configuration may have run without updating the files. Even an invalid file can confirm the lifeline. */
+/* Another configuration may have run without updating the files. */
 static void decide_what_may_run(tf_fallback *f)
 {
     char path[TF_KEPT_PATH_MAX];
     struct stat marker;
     const bool has_marker = stat(path_in(path, f->data, MARKER_FILE), &marker) == 0 && S_ISREG(marker.st_mode);
     f->may_run_copy = has_marker && access(f->data, W_OK) == 0;
-    f->may_run_lifeline = f->may_run_copy || file_admits_like_copy(f);
+    f->may_run_lifeline = f->may_run_copy;
+}
+
+bool tf_fallback_prepare_lifeline(tf_fallback *f)
+{
+    char *file = NULL;
+    if (!f->may_run_lifeline && tf_config_read_text(&file, f->flags.config_path, NULL) == TF_OK) {
+        f->may_run_lifeline = tf_lifeline_take_access(&f->lifeline, file, &f->flags) == TF_OK;
+    }
+    free(file);
+    return f->may_run_lifeline;
 }
 
 tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *log, char why[TF_WHY_MAX])

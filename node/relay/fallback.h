@@ -34,6 +34,9 @@ void tf_fallback_free(tf_fallback *f);
 /* For a relay that runs without the fallback, and would leave the files outdated. */
 void tf_fallback_delete(const char *data, tf_log *log);
 
+/* A lifeline that may be outdated gets the peers and services of the file, whose other parts may be invalid.
+ * False: it may not run. The lifeline must exist. */
+bool tf_fallback_prepare_lifeline(tf_fallback *f);
 /* TF_ERR_USAGE: the configuration names another data directory or key. */
 TF_MUST_CHECK tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config, char why[TF_WHY_MAX]);
 /* Replaces both files, or else deletes them. After an error, the configuration must not take effect. */

@@ -5,6 +5,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "node/config/config_compare.h"
 #include "node/config/config_relays.h"
 #include "node/relay/load.h"
 #include "node/sys/keyfile.h"
@@ -261,6 +262,20 @@ tf_err tf_lifeline_read(tf_lifeline *out, const char *path, const tf_relay_flags
         return TF_ERR_USAGE;
     }
     return err != TF_OK ? err : parse(out, flags);
+}
+
+tf_err tf_lifeline_take_access(tf_lifeline *lifeline, const char *file, const tf_relay_flags *flags)
+{
+    tf_lifeline renewed;
+    tf_lifeline combined = {.text = tf_config_text_with_access(lifeline->text, file)};
+    tf_err err = combined.text != NULL ? parse(&combined, flags) : TF_ERR_NOMEM;
+    err = err != TF_OK ? err : tf_lifeline_make(&renewed, combined.config, flags, lifeline, NULL);
+    if (err == TF_OK) {
+        tf_lifeline_clear(lifeline);
+        *lifeline = renewed;
+    }
+    tf_lifeline_clear(&combined);
+    return err;
 }
 
 void tf_lifeline_clear(tf_lifeline *lifeline)

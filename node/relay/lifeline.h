@@ -16,6 +16,8 @@ TF_MUST_CHECK tf_err tf_lifeline_read(tf_lifeline *out, const char *path, const 
 /* Joined peers keep their URIs of `previous`, except for `connected`, which is NULL or a peer of `config`. */
 TF_MUST_CHECK tf_err tf_lifeline_make(tf_lifeline *out, const tf_config *config, const tf_relay_flags *flags,
                                       const tf_lifeline *previous, const tf_config_peer *connected);
+/* Replaces its peers, services and `accept` by those in the text of a file. An error changes nothing. */
+TF_MUST_CHECK tf_err tf_lifeline_take_access(tf_lifeline *lifeline, const char *file, const tf_relay_flags *flags);
 void tf_lifeline_clear(tf_lifeline *lifeline);
 
 /* The flags to run it with: all but those for listeners and the store. */

@@ -638,7 +638,7 @@ static tf_err open_or_fall_back(tf_daemon **out, const tf_daemon_options *option
         return TF_OK;
     }
     origin.source = TF_FROM_LIFELINE;
-    return fallback->may_run_lifeline && open_from(out, options, &origin, &later) == TF_OK ? TF_OK : err;
+    return tf_fallback_prepare_lifeline(fallback) && open_from(out, options, &origin, &later) == TF_OK ? TF_OK : err;
 }
 
 tf_err tf_daemon_open(tf_daemon **out, const tf_daemon_options *options, tf_daemon_failure *failure)

@@ -333,6 +333,13 @@ def test_mistakes_right_after_an_older_release_can_be_corrected(world):
     car.log_in()
     marker = car.data / "admin.new"  # which such a release deletes
     marker.unlink()
+    changed = car.text.replace("uplinks=lo", "uplinks=wlan9") + f'[peer "new"]\nkey = {world.id("new")}\n'
+    from_file = re.sub("ticket = .*", "ticket_file = " + world.write("ticket", car.depot.ticket), car.text)
+    for text in changed + TYPO, from_file.replace("[node]", "[node]\nnmae = car7"):
+        assert car.boot(text) == "lifeline.conf" and not car.has_camera()
+        car.log_in()
+    car.relay.kill()
+    car.launch(car.text.replace("allow =", "alow =")).ends(lib.BAD_CONFIG)  # nothing tells who may log in
     car.boot(car.text.replace("uplinks=lo", "uplinks=wlan9"), connects=False)
     assert car.pass_time(2 * MINUTE) == KEPT_URI
     car.depot.wait_row(warnings=["fallback"])
@@ -370,8 +377,9 @@ def test_read_only_directory_brings_back_no_right(world):
         car.depot.wait_row(warnings=["reload_failed"])
         car.boot(car.text + car.camera + TYPO)
         car.log_in()
-        car.relay.kill()
-        car.launch(car.text + TYPO).ends(lib.BAD_CONFIG)
+        car.boot(car.text + TYPO)
+        car.log_in()
+        assert not car.has_camera()
         car.boot(car.text)
         car.depot.wait_row(warnings=["fallback"])
         car.log_in()
@@ -452,8 +460,7 @@ def test_release_0_4_runs_with_the_same_file_directory_and_variable(world):
     car.boot(car.text + car.camera, binary=old)
     assert car.boot(car.text + car.camera + TYPO) == "lifeline.conf"  # 0.4 may have had other channel rights
     car.boot(car.text, binary=old)
-    car.relay.kill()
-    car.launch(car.text + TYPO).ends(lib.BAD_CONFIG)  # the kept files still have the camera
+    assert car.boot(car.text + TYPO) == "lifeline.conf" and not car.has_camera()  # the kept files still have it
     assert car.boot(car.text) is None
     assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
 
