@@ -77,6 +77,7 @@ def test_reload_withdraws_the_will_of_an_expired_token(world):
     clock.passed_s += 1500
     relay.raw().disconnect()  # the relay notices the time
     watcher.receive("gone", "admitted")
+    Admin(world).wait_metric("mqtt_wills_sent_total", 1)
     assert relay.stored() == ["admitted"]
     relay.stop()
 
