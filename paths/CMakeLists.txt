@@ -45,6 +45,7 @@ tf_library(tf_paths
         netwatch.c
         plan/budget.c
         plan/carrier.c
+        plan/copies.c
         plan/lag.c
         plan/plan.c
         plan/quality.c

@@ -8,7 +8,6 @@
 #define AGAIN_REPEATS 2u  /* a retransmission goes twice */
 #define QUEUE_SHORT 128u  /* segments */
 #define QUEUE_TAIL 8u     /* the same during a backlog */
-#define URGENT_MAX ((size_t)TF_CWND_INITIAL) /* may go as one burst */
 #define LASTING_SESSION 12u /* packets with data; by then a peer that was busy has usually recovered */
 #define DOUBTED_SPACING (2 * TF_SECOND) /* the most that a busy peer causes at a round trip of 250 ms */
 #define BRIEF_SESSION 6u                     /* packets with data: enough to open a channel, send a message and leave */
@@ -42,28 +41,20 @@ bool tf_link_datagram_is_silent(const tf_link *link, const tf_link_generation *g
 
 /* --- copy or carry --- */
 
+/* The segment is unacked, and neither in a packet nor queued for one. */
+static bool is_shed(const tf_link *link, const tf_link_entry *entry)
+{
+    return entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE;
+}
+
 /* A short queue goes twice like any retransmission; a long one only where it was sent before. */
 static void queue_all(tf_link *link, tf_link_ring *ring)
 {
     bool is_short = ring->next - ring->floor <= (tf_plan_has_backlog(&link->bond->plan) ? QUEUE_TAIL : QUEUE_SHORT);
     for (uint64_t seq = ring->floor; seq < tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring); seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
-        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
-            !tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring, entry)) {
+        if (is_shed(link, entry) && !tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring, entry)) {
             tf_link_ring_queue(ring, link->leg.id, seq, entry->sent[link->leg.id] || is_short ? AGAIN_REPEATS : 1);
-        }
-    }
-}
-
-static void take_over(tf_link *link, tf_link_ring *ring)
-{
-    bool spreads = link->bond->config.bond || link->plan.uplink != 0 || link->datagram.carrying ||
-                   link->bond->plan.lag.routes != 0;
-    for (uint64_t seq = ring->floor; spreads && seq < tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring); seq++) {
-        const tf_link_entry *entry = tf_link_ring_at(ring, seq);
-        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
-            (entry->given & link->bond->plan.spread.trusted) == 0) {
-            tf_link_ring_queue(ring, link->leg.id, seq, 1);
         }
     }
 }
@@ -71,7 +62,12 @@ static void take_over(tf_link *link, tf_link_ring *ring)
 void tf_link_datagram_take_over(tf_link *link)
 {
     for (tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
-        take_over(link, ring);
+        for (uint64_t seq = ring->floor; seq < tf_plan_cursor(&link->plan, TF_ROUTE_DATAGRAM, ring); seq++) {
+            const tf_link_entry *entry = tf_link_ring_at(ring, seq);
+            if (is_shed(link, entry) && tf_plan_takes_over(&link->plan, entry)) {
+                tf_link_ring_queue(ring, link->leg.id, seq, 1);
+            }
+        }
     }
 }
 
@@ -92,32 +88,11 @@ void tf_link_datagram_set_carrying(tf_link *link, tf_time now, bool carrying)
     }
 }
 
-/* During a backlog, slots on different legs keep both copies. */
-static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
+/* Moves the cursor over the segments that are acked, or that the plan sheds. */
+static void skip_and_shed(tf_link *link, const tf_link_ring *ring)
 {
-    bool any = false;
-    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        any = any ||
-              ((entry->given & link->bond->plan.spread.trusted & tf_plan_route_bit(&leg->plan, TF_ROUTE_STREAM)) != 0 &&
-               (leg == link || !tf_plan_has_backlog(&link->bond->plan)));
-    }
-    return any;
-}
-
-/* The stream's copy of these segments may wait behind bulk in the kernel, so the datagram copy is not held back. */
-static bool overtakes_bulk(const tf_link *link, const tf_link_ring *ring)
-{
-    return ring == &link->bond->ring && (tf_plan_has_unacked_bulk(&link->bond->plan) ||
-                                         link->datagram.bulk_flight > 0 || link->stream.bulk_flight > 0);
-}
-
-/* Moves the cursor over what is acked and, while it copies, over what waited too long and is with the stream. */
-static void skip_and_shed(tf_link *link, tf_time now, const tf_link_ring *ring)
-{
-    tf_link_datagram *d = &link->datagram;
     tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
     uint64_t *next = &link->cursors[ring->sequence].next[TF_ROUTE_DATAGRAM];
-    bool may_shed = !d->carrying && !overtakes_bulk(link, ring);
     if (*next < ring->floor) {
         stats->retired += ring->floor - *next;
         *next = ring->floor;
@@ -126,9 +101,7 @@ static void skip_and_shed(tf_link *link, tf_time now, const tf_link_ring *ring)
         tf_link_entry *entry = tf_link_ring_at(ring, *next);
         if (entry->data == NULL) {
             stats->retired++;
-        } else if (tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring, entry) ||
-                   (may_shed && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
-                    is_with_a_stream(link, entry))) {
+        } else if (tf_plan_sheds(&link->plan, ring, entry)) {
             entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
             stats->shed++;
             tf_link_route_traffic(&link->routes[TF_ROUTE_DATAGRAM]); /* probes keep the path measured */
@@ -145,11 +118,7 @@ static void skip_to_shed(tf_link *link, const tf_link_ring *ring)
 {
     tf_link_cursors *cursors = &link->cursors[ring->sequence];
     cursors->shed = tf_time_max(cursors->shed, ring->floor);
-    while (cursors->shed < cursors->next[TF_ROUTE_DATAGRAM]) {
-        const tf_link_entry *entry = tf_link_ring_at(ring, cursors->shed);
-        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE) {
-            return;
-        }
+    while (cursors->shed < cursors->next[TF_ROUTE_DATAGRAM] && !is_shed(link, tf_link_ring_at(ring, cursors->shed))) {
         cursors->shed++;
     }
 }
@@ -163,19 +132,7 @@ static tf_time overdue_at(const tf_link *link, const tf_link_ring *ring)
         return TF_NEVER;
     }
     const tf_link_entry *entry = tf_link_ring_at(ring, cursors->shed);
-    bool is_acked = entry->data == NULL;
-    tf_time after = 4 * link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed + TF_COPY_OVERDUE;
-    if (is_acked || entry->legs[link->leg.id].copy != TF_LINK_COPY_NONE) {
-        return TF_NEVER;
-    }
-    if (tf_plan_leaves(&link->plan, TF_ROUTE_DATAGRAM, ring,
-                              entry)) { /* a copy helps only if it can overtake this leg's stream */
-        bool is_own = (entry->given & tf_plan_route_bit(&link->plan, TF_ROUTE_STREAM)) != 0;
-        if (!is_own || entry->once || tf_plan_yields(&link->plan, TF_ROUTE_DATAGRAM)) {
-            return TF_NEVER;
-        }
-    }
-    return entry->queued_at + after;
+    return is_shed(link, entry) ? tf_plan_shed_until(&link->plan, ring, entry) : TF_NEVER;
 }
 
 tf_time tf_link_datagram_overdue_at(const tf_link *link)
@@ -229,13 +186,6 @@ static bool has_segments(const tf_link *link)
     return next_ring(link) != NULL;
 }
 
-/* The main sequence has a window of its own beside bulk. */
-static bool is_urgent(const tf_link *link, const tf_link_ring *ring)
-{
-    const tf_link_datagram *d = &link->datagram;
-    return overtakes_bulk(link, ring) && d->cc.in_flight < d->bulk_flight + tf_time_min(d->cc.window, URGENT_MAX);
-}
-
 /* May a packet with segments or fragments go now? Notes what it waits for. */
 static bool may_send_data(tf_link *link, tf_time now)
 {
@@ -244,7 +194,7 @@ static bool may_send_data(tf_link *link, tf_time now)
         return false;
     }
     for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
-        skip_and_shed(link, now, ring);
+        skip_and_shed(link, ring);
         skip_to_shed(link, ring);
     }
     const tf_link_ring *ring = next_ring(link);
@@ -253,7 +203,7 @@ static bool may_send_data(tf_link *link, tf_time now)
     if ((!fragments && ring == NULL) || sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
         return false;
     }
-    if (is_urgent(link, ring)) {
+    if (tf_plan_is_urgent(&link->plan, ring)) {
         return true;
     }
     if (!fragments && !tf_plan_has_unacked_bulk(&link->bond->plan) &&
@@ -564,7 +514,7 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
         return false;
     }
     tf_link_ring *ring = next_ring(link);
-    bool fragments = data && !is_urgent(link, ring) && tf_link_flow_has_turn(link, TF_ROUTE_DATAGRAM, ring != NULL);
+    bool fragments = data && !tf_plan_is_urgent(&link->plan, ring) && tf_link_flow_has_turn(link, TF_ROUTE_DATAGRAM, ring != NULL);
     tf_writer w; /* fragments are never repaired, so they must not depend on the path's MTU */
     tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, ring, generation));
     tf_link_sent_packet packet = {0};

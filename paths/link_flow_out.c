@@ -1,24 +1,12 @@
 /* Sends the datagrams of flows (PROTOCOL.md L15). All slots read one queue, each at its own pace. */
 #include "paths/link_private.h"
 
-#define CROWD_BYTES 4096u         /* unconfirmed; a thinner flow has not caused the queue */
-#define CROWD_TIME (5 * TF_MS)    /* a queue stands after so long */
-#define ALONE_MIN (4 * TF_SECOND) /* the stream then sends no copies for so long, twice as long each further time */
-#define ALONE_MAX (64 * TF_SECOND)
-
-/* Whether a leg's stream and another slot on its uplink have room for a copy each. */
-typedef struct crowding {
-    tf_time clear_at; /* when the uplink last had no queue */
-    tf_time until;
-    tf_time span;
-    bool alone; /* the stream sends nothing */
-} crowding;
-
 typedef struct cursor {
     tf_flow_datagram *next;    /* in the queue; NULL: at its end */
     tf_flow_datagram *current; /* referenced, so that an overloaded route still sends whole datagrams */
     size_t index;              /* of its next fragment */
     bool yields;               /* segments have the next turn */
+    bool rests;                /* the route leaves new datagrams to its mate */
 } cursor;
 
 struct tf_link_flow_out {
@@ -28,7 +16,6 @@ struct tf_link_flow_out {
     uint64_t dropped;
     tf_flow_queue queue;
     cursor cursors[TF_ROUTES_MAX];
-    crowding legs[TF_LEGS_MAX];
 };
 
 static void drop_oldest(tf_link_flow_out *out)
@@ -90,6 +77,7 @@ void tf_link_flow_send(tf_link *link, tf_time now, uint64_t flow, tf_flow_datagr
         tf_flow_datagram_unref(datagram);
         return;
     }
+    bond->plan.flows = &out->queue;
     out->epoch = out->next_seq == 0 ? now : out->epoch;
     datagram->flow = flow;
     datagram->seq = out->next_seq++;
@@ -111,7 +99,7 @@ static bool is_covered(const tf_link_bond *bond, tf_time sent_at, unsigned grant
         for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
             const tf_link_route *r = &leg->routes[i];
             bool had_slot = leg->plan.standby[i].released && (granted & tf_plan_route_bit(&leg->plan, i)) == 0;
-            bool rests = !had_slot || (i == TF_ROUTE_STREAM && bond->flow_out->legs[leg->leg.id].alone);
+            bool rests = !had_slot || bond->flow_out->cursors[tf_plan_route_id(&leg->plan, i)].rests;
             all = all && (rests || sent_at + tf_link_rtt_stall(&r->rtt) < r->progress_at);
         }
     }
@@ -130,51 +118,21 @@ void tf_link_flow_take_over(tf_link *link, tf_route route, unsigned granted)
     }
 }
 
-/* The slot on the same uplink to which this leg's stream can leave the datagrams. Returns its leg, or NULL. */
-static const tf_plan_leg *find_mate(const tf_link *link, tf_route *route)
-{
-    if (link->plan.uplink == 0) {
-        return link->stream.shares_until != 0 && tf_plan_is_delivering(&link->plan, TF_ROUTE_DATAGRAM) ? &link->plan
-                                                                                                       : NULL;
-    }
-    const tf_plan_leg *leader = tf_plan_leader(&link->plan, route);
-    return leader == &link->plan && *route == TF_ROUTE_STREAM ? NULL : leader;
-}
-
-/* A stream's delay includes that of its acks. */
-static bool sees_queue(const tf_plan_leg *link, tf_route route)
-{
-    return route == TF_ROUTE_STREAM ? link->routes[route].flight.queue > TF_LINK_ACK_DELAY
-                                    : tf_plan_shows_queue(&link->routes[route].rtt);
-}
-
 void tf_link_flow_update(tf_link *link)
 {
     tf_link_flow_out *out = link->bond->flow_out;
-    tf_time now = link->bond->now;
     if (out == NULL) {
         return;
     }
-    crowding *c = &out->legs[link->leg.id];
-    tf_route kind = TF_ROUTE_DATAGRAM;
-    const tf_plan_leg *mate = find_mate(link, &kind);
-    bool shares = mate != NULL;
-    if (!shares || !sees_queue(mate, kind) || tf_plan_unconfirmed(mate, kind) < CROWD_BYTES) {
-        c->clear_at = now;
-    }
-    if (out->queue.first == NULL) {
-        *c = (crowding){.clear_at = now};
-    } else if (now - c->clear_at >= CROWD_TIME && now >= c->until) {
-        c->span = now - c->until < ALONE_MAX ? tf_time_min(tf_time_max(2 * c->span, ALONE_MIN), ALONE_MAX) : ALONE_MIN;
-        c->until = now + c->span;
-    }
     cursor *own = &out->cursors[tf_plan_route_id(&link->plan, TF_ROUTE_STREAM)];
-    if (c->alone && !shares) {
+    tf_route kind = TF_ROUTE_DATAGRAM;
+    const tf_plan_leg *mate = tf_plan_flow_mate(&link->plan, &kind);
+    if (own->rests && mate == NULL) {
         tf_link_flow_take_over(link, TF_ROUTE_STREAM, 0);
-    } else if (c->alone && now >= c->until) {
+    } else if (own->rests && !link->plan.crowding.stream_rests) {
         own->next = out->cursors[tf_plan_route_id(mate, kind)].next;
     }
-    c->alone = shares && now < c->until;
+    own->rests = link->plan.crowding.stream_rests;
 }
 
 bool tf_link_flow_waits(tf_link *link, tf_route route)
@@ -185,7 +143,7 @@ bool tf_link_flow_waits(tf_link *link, tf_route route)
     }
     tf_link_flow_out_expire(out, link->bond->now);
     const cursor *c = &out->cursors[tf_plan_route_id(&link->plan, route)];
-    return c->current != NULL || (c->next != NULL && !(route == TF_ROUTE_STREAM && out->legs[link->leg.id].alone));
+    return c->current != NULL || (c->next != NULL && !c->rests);
 }
 
 bool tf_link_flow_has_turn(tf_link *link, tf_route route, bool segments)

@@ -62,7 +62,6 @@ void tf_link_replan(tf_link *link, tf_time now)
 {
     tf_link_bond *bond = link->bond;
     const tf_plan_changes changes = tf_plan_update(&bond->plan);
-    bool has_stream = false;
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         send_probes(leg, now);
         change_slot(leg, now, TF_ROUTE_STREAM, &changes);
@@ -73,13 +72,12 @@ void tf_link_replan(tf_link *link, tf_time now)
         }
         follow_stream(leg);
         tf_link_flow_update(leg);
-        has_stream = has_stream || tf_plan_is_delivering(&leg->plan, TF_ROUTE_STREAM);
     }
     if (tf_plan_has_backlog(&bond->plan)) {
         tf_plan_note_backlog(&bond->plan);
     }
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        tf_link_datagram_set_carrying(leg, now, !has_stream);
+        tf_link_datagram_set_carrying(leg, now, !changes.has_stream);
         tf_link_move_resume(leg, now);
     }
 }

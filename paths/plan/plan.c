@@ -43,6 +43,10 @@ tf_plan_changes tf_plan_update(tf_plan *plan)
     unsigned trusted = plan->spread.trusted;
     tf_plan_spread_update(plan);
     changes.distrusted = trusted & ~plan->spread.trusted;
+    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
+        changes.has_stream = changes.has_stream || tf_plan_is_delivering(leg, TF_ROUTE_STREAM);
+        tf_plan_crowding_update(leg);
+    }
     return changes;
 }
 

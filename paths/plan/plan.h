@@ -10,6 +10,7 @@ typedef struct tf_plan_changes {
     unsigned granted; /* routes that have got a slot */
     unsigned withdrawn;
     unsigned distrusted; /* their mates must send what was left to them */
+    bool has_stream;     /* that delivers; without one, datagrams carry instead of copying */
 } tf_plan_changes;
 
 /* --- input --- */
@@ -49,15 +50,22 @@ tf_time tf_plan_narrow_until(const tf_plan_leg *leg);
 bool tf_plan_is_sending(const tf_plan_leg *leg, tf_route route);
 /* The trusted routes with which this one shares a backlog. */
 unsigned tf_plan_mates(const tf_plan_leg *leg, tf_route route);
-/* The trusted slot that sends the one copy on the uplink under this leg's circuit: a direct route, or else the preferred
- * circuit, unless another is much faster. If two shared a backlog, each would count the other's queue as part of its
- * base delay. Returns its leg and sets *route. NULL: there is none. */
-const tf_plan_leg *tf_plan_leader(const tf_plan_leg *leg, tf_route *route);
+/* The slot on the same uplink to which this leg's stream can leave flows. Returns its leg, or NULL, and sets *route. */
+const tf_plan_leg *tf_plan_flow_mate(const tf_plan_leg *leg, tf_route *route);
+
+/* --- what the datagram route sends --- */
+
+/* The ring may use the window that the main sequence has beside bulk. */
+bool tf_plan_is_urgent(const tf_plan_leg *leg, const tf_link_ring *ring);
+/* The route skips this segment: a mate has sent it, or a stream has and the copy has found no room. */
+bool tf_plan_sheds(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry);
+/* When it sends a shed segment that is still unacked. */
+tf_time tf_plan_shed_until(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry);
+/* It sends this shed segment at once after a route was distrusted. */
+bool tf_plan_takes_over(const tf_plan_leg *leg, const tf_link_entry *entry);
 
 /* --- findings --- */
 
-/* The latest round trip was longer than that of an empty path. */
-bool tf_plan_shows_queue(const tf_link_rtt *rtt);
 /* Datagrams keep overtaking the leg's stream, so the uplink has room that the stream cannot use. */
 bool tf_plan_is_throttled(const tf_plan_leg *leg);
 /* The longest round trip, with a full window, of the trusted slots. */

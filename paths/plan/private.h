@@ -21,6 +21,16 @@ void tf_plan_spread_update(tf_plan *plan);
 unsigned tf_plan_spread_group(const tf_plan_leg *leg, tf_route route);
 /* Why the route leaves a backlog to others. TF_REASON_FULL: it does not. */
 tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route);
+/* The trusted slot that sends the one copy on the uplink under this leg's circuit: a direct route, or else the preferred
+ * circuit, unless another is much faster. If two shared a backlog, each would count the other's queue as part of its
+ * base delay. Returns its leg and sets *route. NULL: there is none. */
+const tf_plan_leg *tf_plan_leader(const tf_plan_leg *leg, tf_route *route);
+/* The latest round trip was longer than that of an empty path. */
+bool tf_plan_shows_queue(const tf_link_rtt *rtt);
+
+/* --- copies.c --- */
+
+void tf_plan_crowding_update(tf_plan_leg *leg);
 
 /* --- lag.c --- */
 

@@ -2,6 +2,7 @@
 #ifndef TF_PATHS_PLAN_VIEW_H
 #define TF_PATHS_PLAN_VIEW_H
 
+#include "paths/link_flow_queue.h"
 #include "paths/link_recv.h"
 #include "paths/link_route.h"
 #include "paths/link_writers.h"
@@ -55,11 +56,20 @@ typedef struct tf_plan_carried {
     bool has_rival;                     /* a long queue stood throughout its last rest */
 } tf_plan_carried;
 
+/* Whether a leg's stream and another slot on its uplink have room for a copy of each forwarded datagram. */
+typedef struct tf_plan_crowding {
+    tf_time clear_at; /* when the uplink last had no queue */
+    tf_time until;
+    tf_time span;
+    bool stream_rests;
+} tf_plan_crowding;
+
 typedef struct tf_plan {
     /* The view */
     const tf_link_config *config;
     const tf_link_ring *ring;
-    const tf_link_ring *bulk; /* NULL until first used */
+    const tf_link_ring *bulk;   /* NULL until first used */
+    const tf_flow_queue *flows; /* the same */
     tf_time now;
     /* The state */
     tf_plan_leg *legs; /* in the link's order */
@@ -87,6 +97,7 @@ struct tf_plan_leg {
     tf_time queued_at; /* when the uplink last had a queue */
     tf_plan_standby standby[TF_ROUTE_COUNT];
     tf_plan_quality quality;
+    tf_plan_crowding crowding;
     tf_plan_throttle throttle;
     tf_plan_carried carried;
 };
