@@ -130,6 +130,8 @@ void tf_stream_add_last_resort(tf_stream *stream, const tf_bind *bind);
 /* True if the stream left by that binding. Its tf_stream_bind_index is then 0. */
 bool tf_stream_is_last_resort(const tf_stream *stream);
 
+/* True if the other end has answered one of the dial's attempts, or the dial is over. */
+bool tf_stream_is_answered(const tf_stream *stream);
 /* True while a dial has no attempt over UDP, and no TCP connection that may just be slow. */
 bool tf_stream_needs_udp(const tf_stream *stream);
 /* Adds an attempt to such a dial, and extends its limit. It takes over `udp`, which has a cookie (stream_udp.h).

@@ -654,6 +654,15 @@ bool tf_stream_is_last_resort(const tf_stream *stream)
 
 /* -- over UDP ------------------------------------------------------------------------------------------------------ */
 
+bool tf_stream_is_answered(const tf_stream *stream)
+{
+    bool is_answered = stream->state != STREAM_DIALLING;
+    for (size_t i = 0; !is_answered && i < TF_STREAM_ATTEMPTS_MAX; i++) {
+        is_answered = is_connected(&stream->dial->attempts[i]);
+    }
+    return is_answered;
+}
+
 bool tf_stream_needs_udp(const tf_stream *stream)
 {
     bool needs = stream->state == STREAM_DIALLING;

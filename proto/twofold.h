@@ -481,8 +481,8 @@ tf_local_channel *tf_event_local_channel(const tf_event *event);
 /* id; uri, with the first listener and the joined relays, or empty; new_key, the key file if the node has created it */
 const char *tf_node_text(const tf_node *node, const char *name);
 /* connected, routes (their number), unacked, sessions, resends, metered, rate (bytes per second), waiting_ms;
- * spooled (messages), spool_refused (those of them that wait because of a refusal);
- * held (bytes that wait for an unmetered uplink), first_dial (1 until a dial has succeeded or failed) */
+ * spooled (messages), spool_refused (those that wait because of a refusal), held (bytes that wait for an unmetered
+ * uplink); first_dial (1 until a dial has succeeded or failed), in_handshake (1 during a dial that is answered) */
 uint64_t tf_peer_number(const tf_peer *peer, const char *name);
 /* id; waiting, the reason for a lack of progress: "unreachable", "wrong_host", "refused", "no_answer" or empty;
  * waiting_code; waiting_text */

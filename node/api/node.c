@@ -13,6 +13,8 @@
 #include "node/api/text_calls.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/node_env.h"
+#include "node/sys/local_relay.h"
+#include "node/sys/uri_remotes.h"
 
 /* Any node gets one when it is first needed. */
 typedef struct attachment {
@@ -97,7 +99,8 @@ static tf_err load_identity(attachment *state, const char *path, const tf_named_
     char why[TF_WHY_MAX] = "";
     bool made = false;
     tf_target parsed;
-    tf_err err = path == NULL && uri != NULL ? tf_target_read(&parsed, uri, true, found) : TF_OK;
+    const bool may_name_key = uri != NULL && (!tf_local_relay_is_meant(uri) || tf_remotes_has(uri));
+    tf_err err = path == NULL && may_name_key ? tf_target_read(&parsed, uri, true, found) : TF_OK;
     if (err != TF_OK) {
         return err;
     }

@@ -74,6 +74,7 @@ static field peer_field(const tf_peer *peer, const char *name)
     const bool is_first_dial = stats.sessions == 0 && tf_peer_last_failure(peer)->cause == TF_WAIT_NONE;
     const field fields[] = {{"connected", .number = stats.connected},
                             {"first_dial", .number = is_first_dial},
+                            {"in_handshake", .number = tf_peer_is_in_handshake(peer)},
                             {"routes", .number = stats.route_count},
                             {"unacked", .number = tf_peer_unacked(peer)},
                             {"spooled", .number = spools.waiting},

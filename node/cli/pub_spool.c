@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "node/sys/edge_mem.h"
+#include "node/sys/local_relay.h"
 
 #define RETRY (200 * TF_MS) /* how soon a full disk is tried again */
 #define NAMED_MAX 10u       /* other channels that are named; a program's spool can have thousands */
@@ -88,6 +89,9 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffi
     if (err != TF_OK) {
         bool foreign = err == TF_ERR_PEER_REFUSED;
         tf_complain("pub", "spool %s: %s%s", s->path, why, foreign ? "; add --spool-move to use it anyway" : "");
+        if (foreign && tf_local_relay_is_awaited(s->config.uri)) {
+            return TF_EXIT_UNREACHABLE;
+        }
         return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
     tf_spooler_attach(&s->sender, cli->channel);

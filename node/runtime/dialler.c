@@ -65,6 +65,7 @@ struct tf_diallers {
     tf_egress_set found;      /* the uplinks that exist now */
     uint64_t filtered;        /* a digest of those that were last logged as filtered */
     char problem[TF_WHY_MAX]; /* see tf_network_uplink_problem */
+    int question;             /* see tf_local_relay_ask */
     bool shares;
     bool is_brief;  /* see tf_network_expect_brief_session */
     unsigned count; /* in use */
@@ -112,6 +113,16 @@ const char *tf_diallers_udp_note(const tf_diallers *set)
 bool tf_diallers_share(const tf_diallers *set)
 {
     return set->shares;
+}
+
+bool tf_diallers_have_answer(const tf_diallers *set)
+{
+    for (const tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        if (d->dial != NULL && tf_stream_is_answered(d->dial)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static const tf_node_id *dialled_key(const tf_dialler *d)
@@ -907,7 +918,8 @@ static void on_datagram_host_changed(const tf_peer *peer, const char *error)
 static bool waits_for_local_relay(tf_dialler *d)
 {
     char why[TF_WHY_MAX];
-    if (!tf_local_relay_is_awaited(&d->peer->uri) || tf_peer_find_local_relay(d->peer, why) == TF_OK) {
+    if (!tf_local_relay_is_awaited(&d->peer->uri) ||
+        tf_peer_find_local_relay(d->peer, &d->set->question, why) == TF_OK) {
         return false;
     }
     if (tf_peer_last_failure(d->peer)->cause == TF_WAIT_NONE) {
@@ -1159,7 +1171,7 @@ tf_err tf_diallers_new(tf_diallers **out, tf_peer *peer)
     if (set == NULL) {
         return TF_ERR_NOMEM;
     }
-    *set = (tf_diallers){.peer = peer, .count = count, .capacity = capacity};
+    *set = (tf_diallers){.peer = peer, .question = -1, .count = count, .capacity = capacity};
     tf_host_init(&set->hosts[TF_ROUTE_STREAM], peer, on_host_changed);
     tf_host_init(&set->hosts[TF_ROUTE_DATAGRAM], peer, on_datagram_host_changed);
     tf_host_take_literals(&set->hosts[TF_ROUTE_STREAM]);
@@ -1187,6 +1199,7 @@ void tf_diallers_free(tf_diallers *set)
     if (set == NULL) {
         return;
     }
+    tf_local_relay_stop_asking(&set->question);
     tf_host_stop(&set->hosts[TF_ROUTE_STREAM]);
     tf_host_stop(&set->hosts[TF_ROUTE_DATAGRAM]);
     for (tf_dialler *d = set->list; d < set->list + set->capacity; d++) {

@@ -25,6 +25,8 @@ void tf_diallers_free(tf_diallers *set); /* NULL is fine */
 void tf_diallers_hurry(tf_diallers *set);
 /* Abandons the current dials and plans the next ones. For a stopped peer it also ends the lookups. */
 void tf_diallers_cancel(tf_diallers *set);
+/* See tf_peer_is_in_handshake. */
+bool tf_diallers_have_answer(const tf_diallers *set);
 /* Ends the dials whose HELLO is unanswered, with a CLOSE. */
 void tf_diallers_retract(tf_diallers *set, const char *reason);
 /* Takes an open stream to another relay in place of the first leg's dial, and sends HELLO on it. */

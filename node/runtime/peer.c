@@ -763,12 +763,14 @@ const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
     return NULL;
 }
 
-tf_err tf_peer_find_local_relay(tf_peer *peer, char why[TF_WHY_MAX])
+tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MAX])
 {
     char text[TF_URI_TEXT_MAX];
     tf_target found;
-    tf_err err = tf_local_relay_find(peer->uri.local_port, text, why);
-    err = err != TF_OK ? err : tf_target_parse_literal(&found, text, why);
+    if (!tf_local_relay_ask(question, peer->uri.local_port, 0, text)) {
+        return tf_why(why, TF_LOCAL_RELAY_ABSENT, peer->uri.local_port);
+    }
+    const tf_err err = tf_target_parse_literal(&found, text, why);
     if (err != TF_OK) {
         return err;
     }
@@ -788,6 +790,11 @@ tf_err tf_peer_find_local_relay(tf_peer *peer, char why[TF_WHY_MAX])
         peer->uri.datagram = found.datagram;
     }
     return TF_OK;
+}
+
+bool tf_peer_is_in_handshake(const tf_peer *peer)
+{
+    return peer->diallers != NULL && tf_diallers_have_answer(peer->diallers);
 }
 
 const tf_target *tf_peer_target(const tf_peer *peer)

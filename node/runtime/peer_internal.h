@@ -135,7 +135,7 @@ void tf_peer_joined(tf_peer *peer);
  * cannot be used, or NULL. */
 const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key);
 /* Replaces the placeholder of a relay that was named as `local` before it ran. From then on, its key is pinned. */
-TF_MUST_CHECK tf_err tf_peer_find_local_relay(tf_peer *peer, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MAX]);
 /* Stops the peer if every way to it is refused, and its options say so. */
 void tf_peer_judge_vias(tf_peer *peer);
 

@@ -61,6 +61,7 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                                   .channel = channel,
                                   .alternatives = alternatives,
                                   .alternative_count = list_equivalents(given->node, given->uri, alternatives),
+                                  .is_relay_unknown = tf_local_relay_is_awaited(given->uri),
                                   .takes_over = given->takes_over};
     const tf_spool_config config = {.files = tf_disk_files_get(part->disk),
                                     .mem = tf_edge_mem(),

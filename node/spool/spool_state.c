@@ -14,6 +14,7 @@
 #define RELAYS_AT 512u
 
 static const uint8_t magic[8] = {'T', 'F', 'S', 'P', 'O', 'O', 'L', '\n'};
+static const uint8_t unbound_magic[8] = {'T', 'F', 'S', 'P', 'O', 'O', 'L', '?'};
 
 /* -- blocks -------------------------------------------------------------------------------------------------------- */
 
@@ -36,7 +37,7 @@ static void owner_write(uint8_t block[BLOCK], const tf_spool_owner *owner, const
     tf_writer w;
     memset(block, 0, BLOCK);
     tf_wr_init(&w, block, BLOCK_SUM);
-    tf_wr_bytes(&w, tf_slice_of(magic, sizeof(magic)));
+    tf_wr_bytes(&w, tf_slice_of(state->is_unbound ? unbound_magic : magic, sizeof(magic)));
     tf_wr_u32(&w, TF_SPOOL_VERSION);
     tf_wr_bytes(&w, tf_slice_of(owner->identity.bytes, TF_NODE_ID_LEN));
     tf_wr_bytes(&w, tf_slice_of(state->relays[0].bytes, TF_NODE_ID_LEN));
@@ -69,7 +70,9 @@ static tf_err owner_read(const uint8_t block[BLOCK], tf_spool_owner *out, uint32
     tf_reader r;
     tf_rd_init(&r, tf_slice_of(block, BLOCK_SUM));
     tf_slice found = tf_rd_bytes(&r, sizeof(magic));
-    if (!is_sealed(block) || !tf_slice_eq(found, tf_slice_of(magic, sizeof(magic)))) {
+    out->is_relay_unknown = tf_slice_eq(found, tf_slice_of(unbound_magic, sizeof(magic)));
+    const bool has_magic = out->is_relay_unknown || tf_slice_eq(found, tf_slice_of(magic, sizeof(magic)));
+    if (!is_sealed(block) || !has_magic) {
         return TF_ERR_DAMAGED;
     }
     *version = tf_rd_u32(&r);
@@ -136,6 +139,7 @@ static tf_err load_owner(tf_spool_state *state, const uint8_t block[BLOCK], char
         return TF_OK;
     }
     state->has_owner = true;
+    state->is_unbound = found.is_relay_unknown;
     state->identity = found.identity;
     memcpy(state->channel, found.channel.data, found.channel.len);
     relays_read(block, &found.relay, state);
@@ -244,7 +248,7 @@ static tf_err check_owner(const tf_spool_state *state, const tf_spool_owner *own
     if (!tf_node_id_eq(&state->identity, &owner->identity)) {
         return not_ours("the identity", &state->identity, &owner->identity, why);
     }
-    bool known = has_relay(state, &owner->relay);
+    bool known = state->is_unbound || has_relay(state, &owner->relay);
     for (size_t i = 0; i < owner->alternative_count; i++) {
         known = known || has_relay(state, &owner->alternatives[i]);
     }
@@ -268,6 +272,7 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
     state->identity = owner->identity;
     memcpy(state->channel, owner->channel.data, owner->channel.len);
     state->channel[owner->channel.len] = '\0';
+    state->is_unbound = owner->is_relay_unknown && (state->is_unbound || state->relay_count == 0);
     bool changed = add_relay(state, &owner->relay) || !state->has_progress;
     for (size_t i = 0; i < owner->alternative_count; i++) {
         changed = add_relay(state, &owner->alternatives[i]) || changed;
@@ -285,6 +290,7 @@ void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay)
     if (!add_relay(state, relay)) {
         return;
     }
+    state->is_unbound = false;
     owner_write(block, &(tf_spool_owner){.identity = state->identity, .channel = tf_slice_str(state->channel)}, state);
     if (tf_files_write(&state->files, state->file, 0, tf_slice_of(block, BLOCK)) != TF_OK) {
         state->relay_count--;

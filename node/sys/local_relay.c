@@ -1,10 +1,10 @@
 #include "node/sys/local_relay.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <sys/socket.h>
-#include <sys/time.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -12,7 +12,7 @@
 
 #define NAME "local"
 #define DEFAULT_PORT 7420u
-#define ANSWER_SECONDS 5 /* a running relay answers within one turn of its loop */
+#define ANSWER_MS 5000 /* a running relay answers within one turn of its loop */
 
 static socklen_t address_of(uint16_t port, struct sockaddr_un *out)
 {
@@ -26,23 +26,43 @@ bool tf_local_relay_is_meant(const char *text)
     return tf_slice_eq(tf_slice_of(text, strcspn(text, ":?")), tf_slice_str(NAME));
 }
 
-static ssize_t ask(uint16_t port, char uri[TF_URI_TEXT_MAX])
+/* Returns a socket, or -1. */
+static int connect_to(uint16_t port)
 {
     struct sockaddr_un address;
     const socklen_t len = address_of(port, &address);
-    const struct timeval limit = {.tv_sec = ANSWER_SECONDS};
-    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-    ssize_t got = -1;
-    if (fd < 0) {
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd >= 0 && connect(fd, (const struct sockaddr *)&address, len) != 0) {
+        (void)close(fd);
         return -1;
     }
-    if (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit)) == 0 &&
-        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)) == 0 &&
-        connect(fd, (const struct sockaddr *)&address, len) == 0) {
-        got = recv(fd, uri, TF_URI_TEXT_MAX - 1, 0);
+    return fd;
+}
+
+void tf_local_relay_stop_asking(int *question)
+{
+    if (*question >= 0) {
+        (void)close(*question);
+        *question = -1;
     }
-    (void)close(fd);
-    return got;
+}
+
+bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX])
+{
+    if (*question < 0) {
+        *question = connect_to(port);
+    }
+    if (*question < 0 || poll(&(struct pollfd){.fd = *question, .events = POLLIN}, 1, wait_ms) <= 0) {
+        return false;
+    }
+    const ssize_t len = recv(*question, uri, TF_URI_TEXT_MAX - 1, 0);
+    tf_local_relay_stop_asking(question);
+    if (len <= 0) {
+        return false;
+    }
+    uri[len] = '\0';
+    uri[strcspn(uri, "?")] = '\0'; /* options are the program's choice */
+    return true;
 }
 
 tf_err tf_local_relay_port(uint16_t *out, const char *text, char why[TF_WHY_MAX])
@@ -75,16 +95,15 @@ bool tf_local_relay_is_awaited(const tf_target *uri)
 
 tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX])
 {
-    const ssize_t len = ask(port, uri);
-    if (len <= 0) {
+    int question = -1;
+    if (!tf_local_relay_ask(&question, port, ANSWER_MS, uri)) {
+        tf_local_relay_stop_asking(&question);
         const tf_endpoint address = {.host = "127.0.0.1", .port = port};
         const tf_target awaited = {.node = tf_local_relay_placeholder(port), .stream = address, .datagram = address};
         (void)tf_target_format(&awaited, uri);
         (void)tf_why(why, TF_LOCAL_RELAY_ABSENT, port);
         return TF_ERR_AGAIN;
     }
-    uri[len] = '\0';
-    uri[strcspn(uri, "?")] = '\0'; /* options are the program's choice */
     return TF_OK;
 }
 

@@ -6,6 +6,7 @@ import pickle
 import signal
 import socket
 import subprocess
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -239,6 +240,19 @@ def test_spool_that_began_before_the_local_relay_learns_its_key(world):
     with python(world, relay.uri, spool=world.path("spool")) as connection:
         connection.flush()
     assert stored(world, relay, "c") == ["one", "two"]
+
+
+@lib.timed
+def test_frozen_local_relay_does_not_hold_up_the_spool(world):
+    relay = world.relay("--accept", "local", allow=())
+    relay.signal(signal.SIGSTOP)
+    with python(world, f"local:{relay.port}", spool=world.path("spool")) as connection:
+        began = time.monotonic()
+        connection.publish("c", "spooled")
+        lib.check_time(time.monotonic() - began < 2, "the publish waited for the relay")
+        relay.signal(signal.SIGCONT)
+        connection.flush()
+    assert stored(world, relay, "c") == ["spooled"]
 
 
 def test_new_key_at_a_named_path_is_reported(world):

@@ -112,6 +112,24 @@ def test_spool_passes_to_and_from_the_last_release(world):
                                   *((old_python, name) for name in names)])
 
 
+def test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4(world):
+    old = releases.binary(world, releases.RELEASE_0_4)
+    relay = world.relay("--accept", "local", allow=())
+    local, key = f"local:{relay.port}", world.key("pub")
+    relay.kill()
+    for spool, uri in ("older", local), ("pinned", local), ("keyed", relay.uri):  # 0.4 records only the key
+        client = blocking.connect(world, uri, "spool", spool)
+        client.do("publish", "c", spool)
+        client.kill()
+    world.twofold("pub", local, "c", "--spool", "keyed", "-i", key).ends(lib.UNREACHABLE)
+    blocking.Client(world).do("connect", local, "spool", "keyed", "identity", key, error="unreachable")
+    relay = world.relay("--accept", "local", allow=(), listen=relay.address)
+    drains = (old, local, "older/c.spool"), (lib.TWOFOLD, relay.uri, "pinned"), (lib.TWOFOLD, local, "keyed")
+    for binary, uri, spool in drains:
+        releases.run(world, binary, "pub", uri, "c", "--spool", world.path(spool), "-i", key).ends(lib.OK)
+    assert blocking.stored(world, relay, "c") == ["older", "pinned", "keyed"]
+
+
 def test_release_0_4_drains_more_channels_than_its_library_opens(world):
     old_shell = install(world, "old_shell", f"{releases.binary(world, releases.RELEASE_0_4)} pub")
     old_python = install_old_python(world, Path(releases.binary(world, releases.RELEASE_0_4)))
@@ -148,6 +166,7 @@ def test_c_client_has_no_data_race(world):
 
 
 test_c_client_has_no_data_race.hang = 3600
+test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4.hang = releases.BUILD_SECONDS + lib.HANG
 test_spool_passes_to_and_from_the_last_release.hang = releases.BUILD_SECONDS + lib.HANG
 test_release_0_4_drains_more_channels_than_its_library_opens.hang = releases.BUILD_SECONDS + lib.HANG
 lib.main({**globals(), **{"test_" + name: case(*row) for name, row in CASES.items()},

@@ -288,9 +288,9 @@ def test_exit_warns_of_unsent_messages_and_a_run_that_only_drains_keeps_dialling
 
 @lib.timed
 @lib.long
-def test_short_job_empties_its_spool_although_dialling_takes_most_of_the_close(world):
+def test_short_job_empties_its_spool_although_dialling_takes_longer_than_the_close(world):
     relay = start_relay(world)
-    link = world.forwarder(relay, "--tcp-delay", "900", "--udp-delay", "900")
+    link = world.forwarder(relay, "--tcp-delay", "1500", "--udp-delay", "1500")
     world.env["TWOFOLD_URI"] = relay.uri_via(link)
     job = python(world, "with twofold.connect(spool='out') as relay:\n    relay.publish('c', 'a')")
     job.ends(lib.OK)

@@ -125,6 +125,7 @@ class Engine:
         self._close_by = math.inf
         self._route_by = 0.0  # until then, closing waits for a route while messages are spooled
         self._may_extend_close = False
+        self._handshake_by = 0.0  # until then, such a close also waits for a handshake in progress
         self._closing_flag = mmap.mmap(-1, 1)  # shared with the children of a fork
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
         self._next_look = 0.0
@@ -219,6 +220,7 @@ class Engine:
             for part in self.parts:
                 part.step()
             now, finished = time.monotonic(), len(self._finished)
+            self._await_handshake(now)
             due = min(self._expire(now), self._report_wait(now), self._close_by)
             if now < self._route_by:
                 due = min(due, self._route_by)
@@ -241,6 +243,11 @@ class Engine:
         if self._may_extend_close and tf.peer_number(self.peer, b"spooled"):
             self._close_by = self._route_by = time.monotonic() + CLOSE_TIMEOUT
         self._may_extend_close = False
+
+    def _await_handshake(self, now: float) -> None:
+        is_due = self._may_extend_close and self._close_by <= now < self._handshake_by
+        if is_due and tf.peer_number(self.peer, b"spooled") and tf.peer_number(self.peer, b"in_handshake"):
+            self._close_by = self._route_by = self._handshake_by
 
     def _may_end(self, now: float) -> bool:
         awaits_route = now < self._route_by and tf.peer_number(self.peer, b"spooled") > 0
@@ -361,6 +368,7 @@ class Engine:
 
     def _begin_close(self, deadline: float, is_dropped: bool, is_default: bool) -> None:
         self._may_extend_close = is_default and not self.error and not self.connected
+        self._handshake_by = time.monotonic() + SLOWEST_DIAL
         if not is_dropped:  # otherwise the program may soon open its spool again
             self._route_by = self._route_deadline(deadline)
         self._close_by = min(self._close_by, deadline)
