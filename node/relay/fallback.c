@@ -119,6 +119,7 @@ tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *t
     free(f->accepted);
     f->lifeline = lifeline;
     f->accepted = copy;
+    f->acceptances++;
     f->may_run_lifeline = true;
     tf_fallback_save(f); /* on a full disk, a deletion may have made room */
     return TF_OK;

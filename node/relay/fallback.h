@@ -21,6 +21,7 @@ typedef struct tf_fallback {
     char lifeline_path[TF_KEPT_PATH_MAX];
     tf_lifeline lifeline; /* also the record of connections, even if it may not run */
     char *accepted;       /* the text of the copy; NULL before tf_fallback_accept */
+    unsigned acceptances; /* successes of that function */
     bool may_run_copy;
     bool may_run_lifeline;
     bool is_unsaved; /* tf_fallback_save should be repeated */

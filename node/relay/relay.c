@@ -47,7 +47,7 @@ struct tf_daemon {
     tf_time drain_ends; /* TF_NEVER: it is not draining */
 };
 
-static tf_err try_start(const tf_daemon *r, tf_relay_source source, char why[TF_WHY_MAX]);
+static tf_err try_start(const tf_daemon *r, tf_relay_origin origin, char why[TF_WHY_MAX]);
 
 static void announce(tf_daemon *r, tf_daemon_step step)
 {
@@ -124,8 +124,10 @@ const tf_relay_origin *tf_relay_get_origin(const void *running)
 void tf_relay_restart_if_possible(void *running)
 {
     tf_daemon *r = running;
-    r->can_leave_lifeline = try_start(r, TF_FROM_FILE, r->origin.why) == TF_OK ||
-                            (r->origin.fallback->may_run_copy && try_start(r, TF_FROM_COPY, NULL) == TF_OK);
+    const tf_relay_origin file = {.source = TF_FROM_FILE};
+    const tf_relay_origin copy = {.source = TF_FROM_COPY};
+    r->can_leave_lifeline = try_start(r, file, r->origin.why) == TF_OK ||
+                            (r->origin.fallback->may_run_copy && try_start(r, copy, NULL) == TF_OK);
     tf_node_wake(r->node);
 }
 
@@ -287,7 +289,12 @@ static bool try_reload(tf_daemon *r, tf_relay_source source, json_t *messages, j
 /* The file's rights apply at once, through its own lifeline. The rest must not cut off the operator who has asked. */
 static bool try_reload_on_lifeline(tf_daemon *r, json_t *messages)
 {
-    if (try_start(r, TF_FROM_FILE, r->origin.why) != TF_OK) {
+    const tf_relay_origin file = {.source = TF_FROM_FILE, .has_copy_failed = true};
+    const unsigned acceptances = r->origin.fallback->acceptances;
+    if (try_start(r, file, r->origin.why) != TF_OK) {
+        if (r->origin.fallback->acceptances != acceptances && try_reload(r, TF_FROM_LIFELINE, messages, NULL)) {
+            tf_relay_collect_line(messages, "only the peers and services of the file are in force");
+        }
         return refuse_reload(r, messages, r->origin.why);
     }
     (void)tf_why(r->origin.why, "the relay restarts with the file once no forwarded connection is open");
@@ -594,9 +601,10 @@ static void discard_line(void *ctx, tf_log_level level, const char *line)
 }
 
 /* Opens and closes a second relay beside the lifeline, which thus keeps its sessions. Success accepts the source. */
-static tf_err try_start(const tf_daemon *r, tf_relay_source source, char why[TF_WHY_MAX])
+static tf_err try_start(const tf_daemon *r, tf_relay_origin origin, char why[TF_WHY_MAX])
 {
-    const tf_relay_origin origin = {.fallback = r->origin.fallback, .source = source, .is_trial = true};
+    origin.fallback = r->origin.fallback;
+    origin.is_trial = true;
     tf_daemon_options options = {.flags = origin.fallback->flags, .env = r->options.env, .no_admin_socket = true};
     tf_daemon_failure failure = {.why = "out of memory"};
     tf_daemon *trial = NULL;

@@ -227,6 +227,17 @@ def test_busy_port_at_a_boot_does_not_keep_a_withdrawn_right(world):
         assert not car.has_camera()
 
 
+def test_reload_withdraws_a_right_while_the_port_stays_busy(world):
+    car = Vehicle(world)
+    with car.own_port_taken():
+        assert car.boot(car.text + car.camera) == "lifeline.conf" and car.has_camera()
+        assert "in force" not in car.reload(car.text + TYPO, lib.BAD_CONFIG) and car.has_camera()
+        assert "in force" in car.reload(car.text, lib.BAD_CONFIG) and not car.has_camera()
+        car.log_in()
+        car.relay.kill()
+    assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
+
+
 def test_reload_on_the_lifeline_withdraws_at_once_and_restarts_after_the_logout(world):
     car = Vehicle(world)
     ticket = world.write("ticket", car.depot.ticket)
