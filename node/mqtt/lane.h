@@ -77,4 +77,9 @@ static inline bool tf_mqtt_lane_is_empty(const tf_mqtt_lane *lane)
     return tf_list_is_empty(&lane->sends.sends);
 }
 
+static inline bool tf_mqtt_lane_has_failed(const tf_mqtt_lane *lane)
+{
+    return lane->delay == TF_REFUSAL_STORE_FULL || lane->delay == TF_REFUSAL_UNAVAILABLE;
+}
+
 #endif

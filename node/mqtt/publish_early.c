@@ -197,11 +197,6 @@ bool tf_mqtt_early_finish(tf_mqtt_publish *publish, const tf_mqtt_lane *lane, bo
 
 /* -- delivery ------------------------------------------------------------------------------------------------------ */
 
-static bool has_failed(const tf_mqtt_lane *lane)
-{
-    return lane->delay == TF_REFUSAL_STORE_FULL || lane->delay == TF_REFUSAL_UNAVAILABLE;
-}
-
 /* The lane waits for a receipt that the store does not take. */
 static bool is_stuck(const tf_mqtt_lane *lane)
 {
@@ -217,11 +212,11 @@ static bool has_its_turn(const tf_mqtt_publish *publish)
         return false;
     }
     if (publish->is_will) {
-        return publish == tf_mqtt_publish_queue_next(publish->queue, NULL);
+        return !tf_mqtt_publish_follows_others(publish);
     }
     const tf_mqtt_lane *lane = publish->lane;
     return lane == NULL || publish->send.queued.is_in_flight || !tf_mqtt_early_is_paced(broker_of(publish)) ||
-           has_failed(lane) || is_stuck(lane);
+           tf_mqtt_lane_has_failed(lane) || is_stuck(lane);
 }
 
 /* The time until which it waits for an earlier publish of its client. A store that refuses or hangs ends the wait. */
@@ -360,7 +355,7 @@ static tf_refusal failure_of(const tf_mqtt_publish_queue *queue, const tf_mqtt_l
 {
     const tf_mqtt_broker *broker = queue->tasks->broker;
     const bool is_pressed = queue->bytes >= TF_MQTT_QUEUE_BYTES / 2;
-    if ((has_failed(lane) && (lane->must_retry || is_pressed || broker->is_draining)) ||
+    if ((tf_mqtt_lane_has_failed(lane) && (lane->must_retry || is_pressed || broker->is_draining)) ||
         (lane->delay == TF_REFUSAL_RATE_LIMITED && broker->is_draining)) {
         return lane->delay;
     }

@@ -2,6 +2,7 @@
 
 #include "node/base/keep.h"
 #include "node/hub/hub_defer.h"
+#include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/codec/meta.h"
 #include "node/mqtt/feed.h"
@@ -97,10 +98,58 @@ tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, 
     return next == &queue->publishes.head ? NULL : TF_CONTAINER(next, tf_mqtt_publish, in_queue);
 }
 
-tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue)
+static bool is_finished(const tf_mqtt_publish *publish)
 {
-    tf_mqtt_publish *oldest = tf_mqtt_publish_queue_next(queue, NULL);
-    return oldest != NULL && oldest->lane == NULL && !tf_list_has(&oldest->in_waiting) ? oldest : NULL;
+    return publish->lane == NULL && !tf_list_has(&publish->in_waiting);
+}
+
+static tf_slice channel_of(const tf_mqtt_publish *publish)
+{
+    return publish->lane != NULL ? tf_mqtt_lane_name(publish->lane) : publish->channel;
+}
+
+/* Its channel is large and short of room, which can last for days. */
+static bool waits_for_room(const tf_mqtt_publish *publish)
+{
+    const bool is_deliverable = tf_list_has(&publish->in_waiting) && publish->turn.earlier == NULL && !publish->is_will;
+    if (is_finished(publish) || is_deliverable) {
+        return false;
+    }
+    return tf_hub_sheds(publish->queue->tasks->broker->hub, channel_of(publish), charge_of(publish));
+}
+
+static bool is_refused(const tf_mqtt_publish *publish)
+{
+    return publish->lane != NULL && tf_mqtt_lane_has_failed(publish->lane) && !tf_list_has(&publish->in_waiting);
+}
+
+tf_mqtt_publish *tf_mqtt_publish_queue_due(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after)
+{
+    tf_mqtt_publish *next = tf_mqtt_publish_queue_next(queue, after);
+    while (next != NULL && !next->is_awaited && (waits_for_room(next) || is_refused(next))) {
+        next = tf_mqtt_publish_queue_next(queue, next);
+    }
+    return next;
+}
+
+tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after)
+{
+    tf_mqtt_publish *next = tf_mqtt_publish_queue_due(queue, after);
+    return next != NULL && is_finished(next) ? next : NULL;
+}
+
+static bool waits_elsewhere(const tf_mqtt_publish *publish, tf_slice channel)
+{
+    return !tf_slice_eq(channel_of(publish), channel) && waits_for_room(publish);
+}
+
+bool tf_mqtt_publish_follows_others(const tf_mqtt_publish *will)
+{
+    const tf_mqtt_publish *at = tf_mqtt_publish_queue_next(will->queue, NULL);
+    while (at != will && (is_finished(at) || waits_elsewhere(at, channel_of(will)))) {
+        at = tf_mqtt_publish_queue_next(will->queue, at);
+    }
+    return at != will;
 }
 
 /* -- receipts ------------------------------------------------------------------------------------------------------ */
@@ -165,7 +214,7 @@ static tf_err admit(tf_mqtt_lane *lane, tf_mqtt_send *send)
         queue->lacks_receipts = !put_receipts(lane) || queue->lacks_receipts;
         return TF_ERR_AGAIN;
     }
-    bool follows_others = publish->is_will && publish != tf_mqtt_publish_queue_next(queue, NULL);
+    bool follows_others = publish->is_will && tf_mqtt_publish_follows_others(publish);
     return follows_others || tf_mqtt_early_holds(publish) ? TF_ERR_AGAIN : TF_OK;
 }
 
@@ -314,7 +363,7 @@ tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue)
         next = next->next;
         deadline = tf_time_min(deadline, tidy_lane(queue, lane));
     }
-    if (tf_mqtt_publish_queue_finished(queue) != NULL) { /* it was behind one that is delivered now */
+    if (tf_mqtt_publish_queue_finished(queue, NULL) != NULL) { /* it was behind one that is delivered now */
         wake(queue);
     }
     if (queue->lacks_receipts) {

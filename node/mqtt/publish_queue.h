@@ -1,5 +1,5 @@
 /* The publishes of one publisher from arrival to answer. Each channel has a lane of its own, so a backlog in one does not
- * hold up another, but publishes leave the queue in order of arrival. QoS 0 leaves that order when it is
+ * hold up another, but answers leave the queue in order of arrival. QoS 0 leaves that order when it is
  * delivered, which is after the earlier publishes unless the store fails, and usually before it is stored. Pure. */
 #ifndef TF_NODE_MQTT_PUBLISH_QUEUE_H
 #define TF_NODE_MQTT_PUBLISH_QUEUE_H
@@ -36,9 +36,10 @@ typedef struct tf_mqtt_publish {
     bool follows_dry;    /* an earlier publish of its topic may be one that is not stored */
     bool follows_commit; /* when it arrived, an earlier publish of its client waited for the store */
     bool is_delivered;   /* early */
-    bool is_will;        /* it waits for all earlier publishes, in any channel */
+    bool is_will;
     /* The owner sets the rest. */
     bool needs_receipt;
+    bool is_awaited; /* the present connection is owed an answer for it */
     uint16_t packet_id;
     tf_mqtt_type answer;
     uint64_t digest;
@@ -87,8 +88,12 @@ tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, 
 /* Returns the next deadline. */
 tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue);
 
-/* The oldest publish if it is finished, or NULL. One that is stored, and neither a will nor numbered, is not returned. */
-tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue);
+/* Like tf_mqtt_publish_queue_next, but skips those that are not awaited while their channel holds them up. */
+tf_mqtt_publish *tf_mqtt_publish_queue_due(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after);
+/* That publish if it is finished, or NULL. One that is stored, and neither a will nor numbered, is not returned. */
+tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after);
+/* A will waits for all earlier publishes, except those in another channel that is short of room. */
+bool tf_mqtt_publish_follows_others(const tf_mqtt_publish *will);
 /* Iterates in order of arrival; start with NULL. */
 tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after);
 static inline bool tf_mqtt_publish_queue_is_unsaved(const tf_mqtt_publish_queue *queue)

@@ -241,8 +241,10 @@ static void complete(tf_mqtt_publisher *publisher, tf_mqtt_publish *publish)
 static void run(tf_mqtt_task *task)
 {
     tf_mqtt_publisher *publisher = TF_CONTAINER(task, tf_mqtt_publisher, task);
-    for (tf_mqtt_publish *publish; (publish = tf_mqtt_publish_queue_finished(&publisher->queue)) != NULL;) {
+    for (tf_mqtt_publish *publish = tf_mqtt_publish_queue_finished(&publisher->queue, NULL); publish != NULL;) {
+        tf_mqtt_publish *next = tf_mqtt_publish_queue_finished(&publisher->queue, publish);
         complete(publisher, publish);
+        publish = next;
     }
     tf_time deadline = send_will_if_due(publisher);
     deadline = tf_time_min(deadline, tf_mqtt_publish_queue_run(&publisher->queue));
@@ -329,6 +331,9 @@ tf_mqtt_publisher *tf_mqtt_publisher_attach(tf_mqtt_publishers *publishers, cons
 
 void tf_mqtt_publisher_detach(tf_mqtt_publisher *publisher, tf_mqtt_will *will, bool names_client)
 {
+    for (tf_mqtt_publish *at = NULL; (at = tf_mqtt_publish_queue_next(&publisher->queue, at)) != NULL;) {
+        at->is_awaited = false;
+    }
     publisher->connection = 0;
     publisher->will = will;
     if (will != NULL) {
@@ -365,6 +370,7 @@ static tf_mqtt_fault expect(tf_mqtt_publisher *publisher, tf_mqtt_publish *publi
     }
     publish->answer = answer;
     publish->packet_id = packet_id;
+    publish->is_awaited = packet_id != 0;
     publish->connection = publisher->connection;
     return (tf_mqtt_fault){0};
 }
@@ -373,6 +379,9 @@ static void adopt_exchange(tf_mqtt_publisher *publisher, exchange *adopted)
 {
     publisher->open_exchanges += adopted->connection != publisher->connection;
     adopted->connection = publisher->connection;
+    if (adopted->publish != NULL) {
+        adopted->publish->is_awaited = true;
+    }
 }
 
 /* `known` is NULL, or has missed the store in a crash. */
@@ -467,6 +476,7 @@ tf_err tf_mqtt_publisher_release(tf_mqtt_publisher *publisher, uint16_t packet_i
         return TF_OK;
     }
     bool is_early = known->publish != NULL;
+    adopt_exchange(publisher, known);
     remove_exchange(publisher, packet_id, known);
     tf_mqtt_task_wake_at(publisher->set->tasks, &publisher->task, publisher->set->broker->now + RETRY); /* to tidy up */
     if (!is_early) {
@@ -494,7 +504,7 @@ size_t tf_mqtt_publisher_queued(const tf_mqtt_publisher *publisher)
 
 bool tf_mqtt_publisher_is_done(const tf_mqtt_publisher *publisher)
 {
-    return tf_list_is_empty(&publisher->queue.publishes);
+    return tf_mqtt_publish_queue_due(&publisher->queue, NULL) == NULL;
 }
 
 tf_refusal tf_mqtt_publisher_stall(const tf_mqtt_publisher *publisher)

@@ -69,7 +69,7 @@ bool tf_mqtt_publisher_knows(const tf_mqtt_publisher *publisher, uint16_t packet
 bool tf_mqtt_publisher_has_room(const tf_mqtt_publisher *publisher, size_t held);
 /* About the size of the publishes that it holds. */
 size_t tf_mqtt_publisher_queued(const tf_mqtt_publisher *publisher);
-/* Every publish is answered, or at QoS 0 delivered. */
+/* Every publish is answered, or at QoS 0 delivered, or needs no answer and is held up by its channel. */
 bool tf_mqtt_publisher_is_done(const tf_mqtt_publisher *publisher);
 /* TF_REFUSAL_NONE, or why its publishes are held up. */
 tf_refusal tf_mqtt_publisher_stall(const tf_mqtt_publisher *publisher);
