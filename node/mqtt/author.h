@@ -7,14 +7,17 @@
 
 typedef struct tf_mqtt_author {
     tf_mqtt_broker *broker;
-    tf_mqtt_login *login;
+    tf_mqtt_login *login; /* NULL: see tf_mqtt_author_of_sender */
     size_t uses;
-    uint64_t reloads;    /* the broker's, at the last check */
-    const char *problem; /* the result of that check */
+    uint64_t reloads;          /* the broker's, at the last check */
+    const char *problem;       /* the result of that check */
+    tf_mqtt_identity sender[]; /* one, in place of a login */
 } tf_mqtt_author;
 
 /* Takes over the login, which may be NULL. NULL: out of memory. */
 tf_mqtt_author *tf_mqtt_author_new(tf_mqtt_broker *broker, tf_mqtt_login *login);
+/* For a message that was authorized and delivered before a restart. NULL: out of memory. */
+tf_mqtt_author *tf_mqtt_author_of_sender(tf_mqtt_broker *broker, const tf_node_id *sender);
 tf_mqtt_author *tf_mqtt_author_hold(tf_mqtt_author *author);
 /* NULL is fine. */
 void tf_mqtt_author_release(tf_mqtt_author *author);
@@ -25,7 +28,7 @@ bool tf_mqtt_author_may_publish(tf_mqtt_author *author, tf_slice channel, tf_sli
 
 static inline const tf_mqtt_identity *tf_mqtt_author_identity(const tf_mqtt_author *author)
 {
-    return author->broker->access->identity(author->login);
+    return author->login == NULL ? author->sender : author->broker->access->identity(author->login);
 }
 
 #endif

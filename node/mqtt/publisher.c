@@ -4,7 +4,9 @@
 
 #include "node/base/keep.h"
 #include "node/hub/hub_defer.h"
+#include "node/hub/hub_time.h"
 #include "node/mqtt/publish_queue.h"
+#include "node/mqtt/retained.h"
 #include "node/mqtt/roaming.h"
 #include "node/mqtt/session.h"
 
@@ -593,6 +595,37 @@ static tf_err load_will(void *ctx, tf_slice key, tf_slice value)
     return tf_mqtt_publishers_restore_will(set, set->search, key, value, false);
 }
 
+/* Bridges read only the channel, so a value that just the checkpoint has is published again. Without memory or a route,
+ * it waits for the next start. */
+static void load_unstored(void *ctx, const tf_mqtt_retained_message *message)
+{
+    tf_mqtt_publishers *set = ctx;
+    tf_mqtt_broker *broker = set->broker;
+    tf_mqtt_placement *placement = &set->placement;
+    if (tf_mqtt_routes_publish(broker->routes, message->topic, &placement->target) != NULL ||
+        !tf_slice_eq(placement->target.topic, message->topic)) {
+        return;
+    }
+    memcpy(placement->meta, message->meta.data, message->meta.len);
+    placement->meta_len = message->meta.len;
+    const tf_mqtt_publication publication = {.author = tf_mqtt_author_of_sender(broker, &message->sender),
+                                             .topic = message->topic,
+                                             .body = message->body,
+                                             .retain = true};
+    /* No client has an empty identifier. */
+    tf_mqtt_publisher *publisher =
+        find_or_add(set, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), tf_slice_str(""));
+    const bool has_memory = publisher != NULL && publication.author != NULL;
+    tf_mqtt_publish *publish =
+        has_memory ? tf_mqtt_publish_queue_add(&publisher->queue, &publication, placement) : NULL;
+    if (publish != NULL) {
+        publish->send.id = next_id(publisher);
+        publish->send.expires_ms =
+            (uint64_t)tf_expiry_shift(tf_mqtt_retained_expiry(message, broker), -tf_hub_stepped(broker->hub));
+    }
+    tf_mqtt_author_release(publication.author);
+}
+
 static tf_err each_stored(const tf_mqtt_broker *broker, tf_mqtt_record_kind kind, tf_mqtt_record_visit *visit,
                           void *ctx)
 {
@@ -623,6 +656,7 @@ tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers)
     if (each_stored(broker, TF_MQTT_RECORD_INBOUND, load_receipt, publishers) != TF_OK) {
         return broker->now + RETRY;
     }
+    tf_mqtt_retained_each_unstored(broker->retained, load_unstored, publishers);
     if (each_stored(broker, TF_MQTT_RECORD_WILL, load_will, publishers) != TF_OK) {
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_will_not_sent", tf_mqtt_log_text("why", "out of memory"));
     }

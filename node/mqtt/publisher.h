@@ -15,8 +15,8 @@ typedef struct tf_mqtt_publisher tf_mqtt_publisher;
 tf_mqtt_publishers *tf_mqtt_publishers_new(tf_mqtt_tasks *tasks);
 /* Detach all connections first. Queued publishes are dropped, and wills keep their records. NULL is fine. */
 void tf_mqtt_publishers_free(tf_mqtt_publishers *publishers);
-/* Restores the QoS 2 state and queues the wills of the previous process, once the sessions are ready. Call it in each
- * turn. Returns the next deadline. */
+/* Restores the QoS 2 state and queues the unstored retained values and the wills of the previous process, once the
+ * sessions are ready. Call it in each turn. Returns the next deadline. */
 tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers);
 bool tf_mqtt_publishers_are_loaded(const tf_mqtt_publishers *publishers);
 /* Forgets the session's packet ids, and sends its will without further delay. */

@@ -181,6 +181,7 @@ static tf_err apply(source *s, tf_mqtt_kept *kept, tf_mqtt_retained_message mess
         return TF_ERR_NOMEM;
     }
     kept->source = s;
+    kept->is_unstored = false;
     kept->epoch = epoch;
     kept->seq = message.seq;
     kept->timestamp_ms = message.timestamp_ms;
@@ -215,12 +216,15 @@ static tf_err take(source *s, const tf_mqtt_retained_message *message, bool is_e
     tf_mqtt_kept *kept = tf_mqtt_kept_hold(r->set, message->topic);
     tf_err err = kept == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err == TF_OK && (is_early || !is_outdated(s, kept, message, s->epoch))) {
-        bool keeps = message->body.len > 0 && !tf_mqtt_retained_has_expired(message, r->broker);
+        const bool is_unstored = is_early && !tf_hub_is_shared(r->broker->hub);
+        const bool owes_clearing = is_unstored && kept->message != NULL;
+        bool keeps = (message->body.len > 0 || owes_clearing) && !tf_mqtt_retained_has_expired(message, r->broker);
         keeps = keeps && !is_of_removed_peer(r, message->topic, message->prefix_len) &&
                 tf_mqtt_kept_admit(r->set, kept, message);
         bool changes = keeps || kept->message != NULL || expects_older(s);
         err = changes ? apply(s, kept, *message, s->epoch, keeps) : TF_OK;
         if (changes && err == TF_OK) {
+            kept->is_unstored = is_unstored;
             note_change(r, kept);
         }
     }
@@ -251,6 +255,16 @@ tf_err tf_mqtt_retained_confirm(source *s, const tf_mqtt_retained_message *messa
     }
     tf_mqtt_kept_release(s->retained->set, kept);
     return err;
+}
+
+void tf_mqtt_retained_each_unstored(tf_mqtt_retained *r, tf_mqtt_retained_visit *visit, void *ctx)
+{
+    for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
+        if (kept->message != NULL && kept->is_unstored && kept->source->is_attached) { /* or it may be outdated */
+            const tf_mqtt_retained_message message = tf_mqtt_kept_read(r->set, kept);
+            visit(ctx, &message);
+        }
+    }
 }
 
 tf_err tf_mqtt_retained_set_own(tf_mqtt_retained *r, const tf_mqtt_retained_message *message)
@@ -342,7 +356,7 @@ static tf_err write_topic(const tf_mqtt_retained *r, const tf_mqtt_kept *kept)
     tf_wr_var(&w, m->channel.len);
     tf_wr_bytes(&w, m->channel);
     tf_wr_u64(&w, kept->epoch);
-    tf_wr_u64(&w, m->seq);
+    tf_wr_u64(&w, kept->is_unstored ? 0 : m->seq);
     tf_wr_bytes(&w, tf_slice_of(m->sender.bytes, TF_NODE_ID_LEN));
     tf_wr_u64(&w, m->timestamp_ms);
     tf_wr_u64(&w, (uint64_t)tf_mqtt_retained_expiry(m, r->broker));
@@ -373,7 +387,7 @@ static bool parse_topic(tf_slice topic, tf_slice value, tf_mqtt_retained_message
         return false;
     }
     memcpy(m->sender.bytes, sender.data, TF_NODE_ID_LEN);
-    return m->body.len > 0;
+    return m->body.len > 0 || m->seq == 0;
 }
 
 static tf_err write_position(const tf_mqtt_retained *r, const source *s)
@@ -417,6 +431,7 @@ static tf_err read_topic(void *ctx, tf_slice topic, tf_slice value)
     m.is_resumed = saved_ms != 0;
     bool is_news = !is_outdated(s, kept, &m, epoch);
     tf_err err = is_news ? apply(s, kept, m, epoch, true) : TF_OK;
+    kept->is_unstored = m.seq == 0 && !tf_hub_is_shared(r->broker->hub);
     kept->is_marked = from->only != NULL;
     kept->has_record = kept->has_record || from->only == NULL;
     if (is_news && err == TF_OK && (from->only != NULL || tf_mqtt_retained_expiry(&m, r->broker) != saved_ms)) {
@@ -709,9 +724,7 @@ static void note_all(tf_mqtt_retained *r)
 
 static void rewrite_if_due(tf_mqtt_retained *r)
 {
-    const tf_mqtt_broker *broker = r->broker;
-    const uint64_t bytes = broker->counters.retained_bytes + broker->counters.retained * TF_MQTT_RETAINED_OVERHEAD;
-    if (broker->is_draining || !tf_mqtt_records_begin_rewrite(r->records, bytes)) {
+    if (r->broker->is_draining || !tf_mqtt_records_begin_rewrite(r->records, tf_mqtt_retained_set_bytes(r->set))) {
         return;
     }
     note_all(r);

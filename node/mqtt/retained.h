@@ -40,6 +40,10 @@ TF_MUST_CHECK tf_err tf_mqtt_retained_purge(tf_mqtt_retained *retained, uint64_t
 /* While the broker drains, it writes a last checkpoint. True once that is done, or cannot be. */
 bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *retained);
 
+typedef void tf_mqtt_retained_visit(void *ctx, const tf_mqtt_retained_message *message);
+/* Visits the values and clearings that were delivered early and are not in their channels. A shared store has none. */
+void tf_mqtt_retained_each_unstored(tf_mqtt_retained *retained, tf_mqtt_retained_visit *visit, void *ctx);
+
 /* -- for the feeds ---------------------------------------------------------------------------------------------------
  * Every channel that the routes read needs a feed while it exists, with or without subscribers: otherwise its trims wait.
  * None of these calls the hub, so hub handlers may call them. */

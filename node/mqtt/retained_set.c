@@ -14,7 +14,8 @@
 struct tf_mqtt_retained_set {
     tf_mqtt_broker *broker;
     uint64_t serial;
-    tf_map sender_topics; /* hash of a prefix -> its number of messages */
+    uint64_t clearing_bytes; /* with their overhead; the gauges and the limits of values leave them out */
+    tf_map sender_topics;    /* hash of a prefix -> its number of messages */
     tf_map sender_bytes;
     tf_mqtt_kept *first[HEIGHT_MAX];
     tf_list replaced; /* oldest first */
@@ -246,12 +247,27 @@ static void count_room(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept, int6
         return;
     }
     const uint64_t room = room_of_packed(kept, m);
+    if (m->body_len == 0) {
+        set->clearing_bytes += (uint64_t)sign * (room + TF_MQTT_RETAINED_OVERHEAD);
+        return;
+    }
     set->broker->counters.retained += (uint64_t)sign;
     set->broker->counters.retained_bytes += (uint64_t)sign * room;
     if (m->prefix_len > 0) {
         add_to_total(&set->sender_topics, sender_of(set, kept, m->prefix_len), (uint64_t)sign);
         add_to_total(&set->sender_bytes, sender_of(set, kept, m->prefix_len), (uint64_t)sign * room);
     }
+}
+
+uint64_t tf_mqtt_retained_set_bytes(const tf_mqtt_retained_set *set)
+{
+    const tf_mqtt_counters *counters = &set->broker->counters;
+    return counters->retained_bytes + counters->retained * TF_MQTT_RETAINED_OVERHEAD + set->clearing_bytes;
+}
+
+static bool has_value(const tf_mqtt_kept *kept)
+{
+    return kept->message != NULL && kept->message->body_len > 0;
 }
 
 static bool refuse(tf_mqtt_broker *broker, const tf_mqtt_retained_message *message, tf_mqtt_log_field why)
@@ -280,8 +296,12 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
 {
     tf_mqtt_broker *broker = set->broker;
     uint64_t topics = broker->counters.retained;
-    uint64_t old = room_of_packed(kept, kept->message);
-    bool is_new = kept->message == NULL;
+    bool is_new = !has_value(kept);
+    uint64_t old = is_new ? 0 : room_of_packed(kept, kept->message);
+    if (message->body.len == 0) { /* a quarter is some thousand clearings on the smallest disk */
+        const bool is_repeated = is_new && room_of(message) <= room_of_packed(kept, kept->message);
+        return is_repeated || set->clearing_bytes < bytes_limit(broker, 0) / 4;
+    }
     if (room_of(message) <= old) {
         return true;
     }
@@ -364,7 +384,7 @@ bool tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, u
     if (kept == NULL || !tf_slice_eq(tf_mqtt_kept_topic(kept), topic)) {
         return false;
     }
-    if (kept->message == NULL || kept->seq != seq) {
+    if (!has_value(kept) || kept->seq != seq) {
         for (tf_list_node *node = set->replaced.head.next; node != &set->replaced.head; node = node->next) {
             const replaced *old = TF_CONTAINER(node, replaced, in_set);
             if (old->kept == kept && old->seq == seq) {
@@ -375,7 +395,7 @@ bool tf_mqtt_retained_set_find_sent(tf_mqtt_retained_set *set, tf_slice topic, u
             }
         }
     }
-    if (kept->message == NULL) {
+    if (!has_value(kept)) {
         return false;
     }
     kept->was_sent = true;
@@ -528,7 +548,7 @@ tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_wal
         if (walk->at == NULL) {
             return TF_ERR_CLOSED;
         }
-        if (walk->at->message != NULL && walk->at->serial <= walk->began &&
+        if (has_value(walk->at) && walk->at->serial <= walk->began &&
             tf_mqtt_filter_matches(filter, tf_mqtt_kept_topic(walk->at))) {
             *out = tf_mqtt_kept_read(set, walk->at);
             if (!tf_mqtt_retained_has_expired(out, set->broker)) {

@@ -24,7 +24,7 @@ typedef struct tf_mqtt_packed {
 
 /* A topic. It stays in the set while it has a message or is held. */
 typedef struct tf_mqtt_kept {
-    tf_mqtt_packed *message; /* NULL: none */
+    tf_mqtt_packed *message; /* NULL: none. Without a body, it is a clearing that is_unstored */
     uint64_t serial;         /* of the message */
     uint32_t holds;
     uint16_t topic_len; /* its text follows the links */
@@ -33,6 +33,7 @@ typedef struct tf_mqtt_kept {
     /* For retained.c. These describe the last change, also if it cleared the topic. A put sets seq and timestamp_ms. */
     bool has_record : 1;
     bool is_marked : 1;
+    bool is_unstored : 1; /* it was delivered early, and its channel does not have it yet */
     tf_mqtt_retained_source *source;
     uint64_t epoch;
     uint64_t seq;
@@ -52,6 +53,8 @@ typedef struct tf_mqtt_retained_set tf_mqtt_retained_set;
 tf_mqtt_retained_set *tf_mqtt_retained_set_new(tf_mqtt_broker *broker);
 /* NULL is fine. */
 void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set);
+/* About the size of the records of all topics. */
+uint64_t tf_mqtt_retained_set_bytes(const tf_mqtt_retained_set *set);
 
 /* Finds or adds the topic, and holds it. NULL: out of memory. */
 tf_mqtt_kept *tf_mqtt_kept_hold(tf_mqtt_retained_set *set, tf_slice topic);
@@ -62,7 +65,7 @@ void tf_mqtt_kept_release(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
 
 /* The topic must have a message. The slices are valid until that changes, or until another message is read. */
 tf_mqtt_retained_message tf_mqtt_kept_read(tf_mqtt_retained_set *set, const tf_mqtt_kept *kept);
-/* Whether the limits admit this message in place of the topic's current one. A refusal is counted and logged. */
+/* Whether the limits admit this message in place of the topic's current one. A refused value is counted and logged. */
 bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept,
                         const tf_mqtt_retained_message *message);
 /* Copies all but the channel's name, which must outlive the message. Messages without a channel take no room.

@@ -1,4 +1,5 @@
 """MQTT's default settings on small file systems."""
+import contextlib
 import glob
 import os
 import socket
@@ -9,6 +10,7 @@ from mqtt.retained import retained
 import lib
 import machine
 import mirrors
+from admin import Admin
 
 KEPT = {"version": 4, "clean": False}
 MIB = 1 << 20
@@ -139,6 +141,84 @@ def test_backlog_for_a_peer_is_kept_through_a_restart(world):
         relay.start()
         relay.relay.err.wait_for("event=nothing_to_delete")
         assert relay.info("up/data")["first"] == 1
+
+
+@contextlib.contextmanager
+def refusing_channel(world):
+    """Yields a relay whose channel `up` refuses every message until make_room. Other topics have room."""
+    with machine.small_disk(world, "24m"):
+        relay = Relay(world, '[topic "up/#"]\nchannel = up\n[channel "*"]\nread = any\nwrite = any\nmax_bytes = 1GiB')
+        relay.raw().publish("up/changed", "old", retain=True).publish("up/cleared", "old", retain=True)
+        flood(relay, ["up/camera"], 160, 50_000)
+        relay.stop()
+        space = os.statvfs(world.path("disk"))
+        world.write("disk/other", bytes(space.f_bavail * space.f_frsize - MIB // 2))
+        start_short_of_room(relay)
+        yield relay
+
+
+def start_short_of_room(relay):
+    relay.start()
+    lib.until(Admin(relay.world, "disk/relay").status, lambda status: "short_of_room" in status["store"])
+
+
+def make_room(world):
+    os.unlink(world.path("disk/other"))
+
+
+def stored_after_filling(relay):
+    return relay.stored("up", "--from", "163")
+
+
+def test_waiting_wills_and_earlier_connections_do_not_hold_up_other_channels(world):
+    with refusing_channel(world) as relay:
+        watcher = relay.raw().subscribe("alarm", qos=1)
+        relay.raw("door", will=wire.will("up/state", "off", qos=1))
+        door = relay.raw("door", will=wire.will("alarm", "gone", qos=1))
+        door.publish("up/state", "on", qos=0, retain=True).publish("up/state", "not stored", qos=0)
+        door.subscribe("cmd").publish("alarm", "1")
+        door.send(wire.publish(5, "up/reading", "reading", 1, 9)).settle()
+        relay.raw("door").subscribe("cmd").publish("alarm", "2", qos=2)
+        for body in "1", "gone", "2":
+            watcher.receive("alarm", body)
+        assert stored_after_filling(relay) == []
+        make_room(world)
+        relay.raw("door").publish("up/reading", "last")
+        assert stored_after_filling(relay) == ["off", "on", "reading", "last"]
+
+
+def test_resent_qos_2_publish_is_not_acknowledged_while_its_channel_refuses(world):
+    with refusing_channel(world) as relay:
+        watcher = relay.raw().subscribe("alarm", qos=1)
+        relay.raw("door", **KEPT).send(wire.publish(4, "up/reading", "once", 2, 1)).settle()
+        door = relay.raw("door", **KEPT)
+        door.send(wire.publish(4, "up/reading", "once", 2, 1, dup=True), wire.publish(4, "alarm", "", 1, 2))
+        watcher.receive("alarm")
+        door.settle()
+        make_room(world)
+        door.expect(wire.PUBREC, id=1)
+        door.expect(wire.PUBACK, id=2)
+        assert stored_after_filling(relay) == ["once"]
+
+
+def test_retained_qos_0_that_a_channel_refused_is_stored_once_after_restarts(world):
+    with refusing_channel(world) as relay:
+        client = relay.raw()
+        for topic, body in ("up/changed", "new"), ("up/cleared", ""), ("up/replaced", "older"):
+            client.publish(topic, body, qos=0, retain=True)
+        client.disconnect()
+        for end in relay.stop, relay.kill:
+            end()
+            start_short_of_room(relay)
+            assert retained(relay) == {"up/changed": "new", "up/replaced": "older"}
+        assert Admin(world, "disk/relay").status()["mqtt"]["retained"] == 2
+        make_room(world)
+        relay.raw().publish("up/replaced", "newer", retain=True)
+        stored = lib.until(lambda: stored_after_filling(relay), lambda bodies: {"new", ""} <= set(bodies))
+        relay.kill()
+        relay.start()
+        assert retained(relay) == {"up/changed": "new", "up/replaced": "newer"}
+        assert stored_after_filling(relay) == stored
 
 
 def fill_tables(relay, rounds, count, size):
