@@ -13,6 +13,7 @@ typedef struct tf_inbox {
     void *owner;
     bool is_open;          /* the channel has been opened */
     bool outlasts_drain;   /* the owner sets it: the hub takes the handle's sends also while it drains */
+    bool is_pull;          /* likewise: its sends are pulled messages, which a large channel refuses last */
     uint64_t dedup_age_ms; /* how long it keeps client ids; 0: forever, or it never had a message */
     tf_refusal retried;    /* a temporary refusal that the handle is retrying; the owner clears it */
     tf_time retried_since;

@@ -17,6 +17,7 @@ tf_err tf_end_open(tf_end *end, tf_node *node, tf_client *client, const char *na
         return err;
     }
     tf_local_set_inbox(end->local, &end->lease.inbox);
+    end->lease.inbox.is_pull = cursor == NULL;
     return cursor == NULL ? TF_OK : tf_local_subscribe_durable(end->local, TF_START_FIRST, 0, tf_slice_str(cursor));
 }
 

@@ -71,7 +71,8 @@ static tf_refusal predict_send(tf_hub *hub, const tf_port *port, const tf_args_r
     if (port != NULL && channel != NULL && tf_hub_share_is_full(port, channel)) {
         return TF_REFUSAL_STORE_FULL;
     }
-    if (tf_hub_holds_back(hub, request->channel, request->size)) {
+    const bool is_pulled = port == NULL; /* only a bridge asks its own hub */
+    if (tf_hub_holds_back(hub, request->channel, request->size, is_pulled)) {
         return TF_REFUSAL_STORE_FULL;
     }
     if (port != NULL && tf_hub_is_overloaded(port, request->size)) {

@@ -7,7 +7,7 @@
 #include "node/hub/hub_retention.h"
 #include "proto/amounts.h"
 
-/* Another channel or program can overshoot past the limit of favored channels. A hundred commands must still fit. */
+/* Another channel or program can overshoot past the limit of favored sends. A hundred commands must still fit. */
 #define OVERDRAFT_MAX ((uint64_t)64 << 10)
 #define MESSAGE_OVERHEAD 512u /* a lone message takes a sector of the log */
 
@@ -123,8 +123,8 @@ tf_store_space tf_hub_room_left(const tf_hub *hub)
     return space;
 }
 
-/* The class of a large channel. Any other is exempt. */
-static tf_shortage_class class_of(const tf_hub *hub, tf_slice name)
+/* The class of a send to a large channel. Any other is exempt. */
+static tf_shortage_class class_of(const tf_hub *hub, tf_slice name, bool is_pulled)
 {
     const tf_shortage *shortage = hub->room.shortage;
     tf_store_channel stored;
@@ -135,7 +135,8 @@ static tf_shortage_class class_of(const tf_hub *hub, tf_slice name)
     if (held + tf_hub_committing_bytes_of(hub, name) <= shortage->large_above) {
         return TF_SHORTAGE_EXEMPT;
     }
-    return (tf_shortage_class)tf_map_value(&shortage->classes, stored.number);
+    const tf_shortage_class standing = (tf_shortage_class)tf_map_value(&shortage->classes, stored.number);
+    return is_pulled && standing == TF_SHORTAGE_ORDINARY ? TF_SHORTAGE_FAVORED : standing;
 }
 
 /* The last message that a channel stores may take half of what it must leave to the others. */
@@ -150,12 +151,12 @@ static bool is_below_favored_limit(const tf_hub *hub, uint64_t size)
     return is_surveyed(hub) && would_take(hub, size, hub->room.shortage->headroom / 8);
 }
 
-static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size)
+static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size, bool is_pulled)
 {
     if (!is_surveyed(hub) || !would_take(hub, size, hub->room.shortage->headroom / 2)) {
         return false;
     }
-    const tf_shortage_class standing = class_of(hub, name);
+    const tf_shortage_class standing = class_of(hub, name, is_pulled);
     if (standing == TF_SHORTAGE_EXEMPT) {
         return false;
     }
@@ -167,37 +168,39 @@ static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size)
     return !is_urgent || would_take(hub, size, hub->room.shortage->headroom / 4);
 }
 
-static void count_overdraft(tf_hub *hub, tf_slice channel, uint64_t size)
+static void count_overdraft(tf_hub *hub, tf_slice channel, uint64_t size, bool is_pulled)
 {
     if (!is_below_favored_limit(hub, size)) {
         hub->room.overdraft = 0;
-    } else if (class_of(hub, channel) == TF_SHORTAGE_FAVORED) {
+    } else if (class_of(hub, channel, is_pulled) == TF_SHORTAGE_FAVORED) {
         hub->room.overdraft += size + MESSAGE_OVERHEAD;
     }
 }
 
-bool tf_hub_holds_back(tf_hub *hub, tf_slice channel, uint64_t size)
+bool tf_hub_holds_back(tf_hub *hub, tf_slice channel, uint64_t size, bool is_pulled)
 {
-    if (!must_refuse(hub, channel, size)) {
-        count_overdraft(hub, channel, size);
+    if (!must_refuse(hub, channel, size, is_pulled)) {
+        count_overdraft(hub, channel, size, is_pulled);
         return false;
     }
     memcpy(hub->room.held_back, channel.data, channel.len);
     hub->room.held_back[channel.len] = '\0';
     hub->room.held_back_size = size;
+    hub->room.held_back_pull = is_pulled;
     return true;
 }
 
 bool tf_hub_is_holding_back(const tf_hub *hub)
 {
     const tf_hub_room *room = &hub->room;
-    return room->held_back[0] != '\0' && must_refuse(hub, TF_TEXT_IN(room->held_back), room->held_back_size);
+    return room->held_back[0] != '\0' &&
+           must_refuse(hub, TF_TEXT_IN(room->held_back), room->held_back_size, room->held_back_pull);
 }
 
 bool tf_hub_sheds(const tf_hub *hub, tf_slice channel, uint64_t size)
 {
     return is_surveyed(hub) && would_take(hub, size, hub->room.shortage->headroom) &&
-           class_of(hub, channel) != TF_SHORTAGE_EXEMPT;
+           class_of(hub, channel, false) != TF_SHORTAGE_EXEMPT;
 }
 
 bool tf_hub_push_lags(const tf_hub *hub, tf_slice channel)

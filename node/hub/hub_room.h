@@ -36,8 +36,9 @@ static inline uint64_t tf_shortage_written(const tf_store_channel *channel)
 
 typedef struct tf_hub_room {
     const tf_shortage *shortage; /* NULL: nobody watches the space */
-    uint64_t overdraft;          /* bytes that favored channels have stored below their limit */
+    uint64_t overdraft;          /* bytes that favored sends have stored below their limit */
     uint64_t held_back_size;
+    bool held_back_pull;
     char held_back[TF_CHANNEL_NAME_MAX + 1]; /* the large channel that has refused last */
     tf_refusal refusal;                      /* the store's latest; TF_REFUSAL_NONE: it has refused nothing */
     uint64_t refused_from;                   /* smaller sizes are expected to fit */
@@ -74,8 +75,9 @@ void tf_hub_watch_shortage(struct tf_hub *hub, const tf_shortage *shortage);
 const char *tf_hub_shortage_reason(const struct tf_hub *hub);
 /* The free space, and during a shortage also what may be deleted. Its size is 0 if the store cannot tell. */
 tf_store_space tf_hub_room_left(const struct tf_hub *hub);
-/* True if the channel is large and must refuse a send of so many bytes, with store_full. */
-bool tf_hub_holds_back(struct tf_hub *hub, tf_slice channel, uint64_t size);
+/* True if the channel is large and must refuse a send of so many bytes, with store_full. A pulled message is
+ * favored in any channel, because commands wait behind it. */
+bool tf_hub_holds_back(struct tf_hub *hub, tf_slice channel, uint64_t size, bool is_pulled);
 /* A channel has refused for that reason, and would do so again. */
 bool tf_hub_is_holding_back(const struct tf_hub *hub);
 /* True if the channel is large, and should not get a message of this size that need not be stored. */

@@ -220,7 +220,7 @@ static tf_refusal judge(const judged *send)
     if (call->hub->draining && !call->channel->is_table && !call->outlasts_drain) {
         return TF_REFUSAL_DRAINING;
     }
-    if (tf_hub_holds_back(call->hub, tf_channel_name(call->channel), size_of(send))) {
+    if (tf_hub_holds_back(call->hub, tf_channel_name(call->channel), size_of(send), call->is_pulled)) {
         return TF_REFUSAL_STORE_FULL;
     }
     return judge_room(send);

@@ -152,6 +152,7 @@ typedef struct tf_port_call {
     tf_local intake;     /* tf_hub_send only: the intake of a push (hub_push.h), or TF_LOCAL_NONE */
     bool may_defer;      /* tf_hub_send only: see hub_defer.h */
     bool outlasts_drain; /* tf_hub_send only: it is taken also while the hub drains */
+    bool is_pulled;      /* tf_hub_send only: see tf_hub_holds_back */
 } tf_port_call;
 
 /* Requests. Each is answered or refused through the binding; an error ends the port. Run the hub afterwards. */

@@ -62,11 +62,8 @@ static bool add_lane(tf_claims *claims, const tf_bridge_channel *lane, uint64_t 
 {
     const bool is_push = lane->direction == TF_BRIDGE_PUSH;
     tf_store_channel stored;
-    if (tf_hub_find_stored(claims->view.hub, tf_slice_str(is_push ? lane->source : lane->target), &stored) != TF_OK) {
+    if (!is_push || tf_hub_find_stored(claims->view.hub, tf_slice_str(lane->source), &stored) != TF_OK) {
         return true;
-    }
-    if (!is_push) {
-        return tf_map_put(&claims->pulls, stored.number, 1) == TF_OK;
     }
     if (!add_own_keys(claims, stored.number) ||
         tf_map_put(&claims->pushes, stored.number, tf_map_value(&claims->pushes, stored.number) | bit) != TF_OK) {
@@ -84,7 +81,6 @@ bool tf_claims_init(tf_claims *claims, const tf_room_config *config)
     tf_map_init(&claims->pushes, claims->view.mem, claims->view.instance);
     tf_map_init(&claims->backlogs, claims->view.mem, claims->view.instance);
     tf_map_init(&claims->own_keys, claims->view.mem, claims->view.instance);
-    tf_map_init(&claims->pulls, claims->view.mem, claims->view.instance);
     for (size_t i = 0; config->bridge_at(config->ctx, i, &bridge); i++) {
         for (const void *position = NULL; bridge.next_channel(bridge.bridge, &position, &lane);) {
             if (!add_lane(claims, &lane, (uint64_t)1 << i)) {
@@ -100,17 +96,11 @@ void tf_claims_clear(tf_claims *claims)
     tf_map_clear(&claims->pushes);
     tf_map_clear(&claims->backlogs);
     tf_map_clear(&claims->own_keys);
-    tf_map_clear(&claims->pulls);
 }
 
 bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
 {
     return tf_map_value(&claims->pushes, channel) != 0;
-}
-
-bool tf_claims_is_pulled_into(const tf_claims *claims, uint64_t channel)
-{
-    return tf_map_value(&claims->pulls, channel) != 0;
 }
 
 /* Its section exists, but may not have opened the channel yet. */

@@ -13,7 +13,6 @@ typedef struct tf_claims {
     tf_map pushes;   /* a bit for each bridge */
     tf_map backlogs; /* the largest of its pushes */
     tf_map own_keys; /* not by channel: the digests of the keys under which this node has pushed */
-    tf_map pulls;    /* the targets */
 } tf_claims;
 
 typedef struct tf_claim {
@@ -25,7 +24,6 @@ typedef struct tf_claim {
 bool tf_claims_init(tf_claims *claims, const tf_room_config *config);
 void tf_claims_clear(tf_claims *claims);
 bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel);
-bool tf_claims_is_pulled_into(const tf_claims *claims, uint64_t channel);
 /* The channel's name must outlast calls on the store. */
 tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel);
 

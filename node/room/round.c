@@ -92,7 +92,7 @@ static void survey_channel(tf_round *round, const tf_claims *claims, const tf_ro
     (void)tf_map_get(&round->keys->bytes, channel->number, &share->keys);
     channel->gives_way = share->is_sent || has_default_size;
     channel->has_short_keys = has_default_size && defaults.dedup_age;
-    channel->is_favored = defaults.is_set_aside || tf_claims_is_pulled_into(claims, stored->number);
+    channel->is_favored = defaults.is_set_aside;
     if (channel->count == 0) {
         return;
     }

@@ -175,6 +175,7 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
         TF_ASSERT(local->channel != NULL);
         local->floor = local->floor != 0 ? local->floor : local->channel->head + 1;
         call.outlasts_drain = local->inbox != NULL && local->inbox->outlasts_drain;
+        call.is_pulled = local->inbox != NULL && local->inbox->is_pull;
         return send_to_hub(local, &call, item->args.send);
     case TF_LOCAL_SUBSCRIBE:
         return subscribe(&call, item);

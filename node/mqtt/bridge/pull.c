@@ -73,6 +73,7 @@ static target *target_for(tf_mqtt_pull *pull, tf_slice name)
     }
     memcpy(t->name, name.data, name.len);
     tf_inbox_init(&t->inbox, &pull->ready, t);
+    t->inbox.is_pull = true;
     tf_local_set_inbox(t->local, &t->inbox);
     tf_list_append(&pull->targets, &t->in_pull);
     return t;
