@@ -571,6 +571,16 @@ bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_b
     return lane != NULL;
 }
 
+bool tf_bridge_has_left(const tf_bridge *bridge, tf_slice channel)
+{
+    for (size_t i = 0; i < bridge->config.rule_count; i++) {
+        if (pushes(&bridge->config.rules[i], channel)) {
+            return false;
+        }
+    }
+    return is_online(bridge);
+}
+
 static void count_stall(tf_bridge_status *status, const char *source, const char *code, const char *reason)
 {
     if (status->stalled++ == 0) {

@@ -72,5 +72,7 @@ typedef struct tf_bridge_channel {
 void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out);
 /* Start with *position = NULL. The node must not run in between. */
 bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_bridge_channel *out);
+/* It is connected, and no rule pushes the channel. */
+bool tf_bridge_has_left(const tf_bridge *bridge, tf_slice channel);
 
 #endif

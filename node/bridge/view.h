@@ -11,6 +11,8 @@ typedef struct tf_bridge_view {
     /* Like tf_bridge_get_status and tf_bridge_next_channel. */
     void (*get_status)(const void *bridge, tf_bridge_status *out);
     bool (*next_channel)(const void *bridge, const void **position, tf_bridge_channel *out);
+    /* Of a channel that next_channel does not list as pushed. False: a push may still open it. */
+    bool (*has_left)(const void *bridge, tf_slice channel);
 } tf_bridge_view;
 
 #endif

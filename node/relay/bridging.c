@@ -217,12 +217,18 @@ static bool next_channel(const void *bridge, const void **position, tf_bridge_ch
     return tf_bridge_next_channel(bridge, position, out);
 }
 
+static bool has_left(const void *bridge, tf_slice channel)
+{
+    return tf_bridge_has_left(bridge, channel);
+}
+
 /* The bridges to peers, then those to MQTT brokers. False: there are no more. */
 static bool view_at(const bridging *b, size_t at, tf_bridge_view *out)
 {
     if (at < b->count) {
         const running *r = &b->list[at];
-        *out = (tf_bridge_view){tf_bridge_get_config(r->bridge)->name, r->peer, r->bridge, get_status, next_channel};
+        *out = (tf_bridge_view){
+            tf_bridge_get_config(r->bridge)->name, r->peer, r->bridge, get_status, next_channel, has_left};
         return true;
     }
     return tf_mqtt_bridges_view(b->host, at - b->count, out);

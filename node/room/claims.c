@@ -103,32 +103,33 @@ bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
     return tf_map_value(&claims->pushes, channel) != 0;
 }
 
-/* Its section exists, but may not have opened the channel yet. */
-static bool is_of_unopened_push(const tf_claims *claims, uint64_t pushes, tf_slice cursor)
+/* Of one of this node's push cursors. Its section has yet to open the channel, or is gone without a successor. */
+static bool awaits_push(const tf_claims *claims, tf_slice channel, uint64_t pushes, tf_slice cursor)
 {
     char prefix[TF_CURSOR_NAME_MAX + 1];
     tf_bridge_view bridge;
     for (size_t i = 0; claims->config->bridge_at(claims->config->ctx, i, &bridge); i++) {
         const size_t len = (size_t)snprintf(prefix, sizeof(prefix), TF_PULL_CURSOR_PREFIX "%s", bridge.name);
         if (starts_with(cursor, prefix) && (cursor.len == len || cursor.data[len] == ':')) {
-            return (pushes >> i & 1) == 0;
+            return (pushes >> i & 1) == 0 && !bridge.has_left(bridge.bridge, channel);
         }
     }
-    return false;
+    return pushes == 0;
 }
 
 /* A running push knows its progress better than its cursor, which a full store may have refused to move. The cursors
  * of former pushes are ignored beside it, but not deleted, because their sections may return. */
-static bool is_claim(const tf_claims *claims, uint64_t pushes, const tf_store_cursor *cursor)
+static bool is_claim(const tf_claims *claims, tf_slice channel, uint64_t pushes, const tf_store_cursor *cursor)
 {
     if (tf_hub_is_head_cursor(&cursor->owner)) {
         return false;
     }
     const bool is_own = tf_map_value(&claims->own_keys, digest_of(&cursor->owner)) != 0;
-    if (pushes == 0 || !is_own || !starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
+    const bool may_be_ignored = (is_own && pushes != 0) || tf_node_id_eq(&cursor->owner, claims->config->broker_owner);
+    if (!may_be_ignored || !starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
         return true;
     }
-    return is_of_unopened_push(claims, pushes, cursor->name);
+    return awaits_push(claims, channel, pushes, cursor->name);
 }
 
 static void add_claim(tf_claim *oldest, const tf_store_channel *channel, uint64_t seq, const char *reader)
@@ -150,7 +151,7 @@ tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *chann
     tf_claim oldest = {.seq = channel->head + 1};
     add_claim(&oldest, channel, backlog <= channel->head ? channel->head + 1 - backlog : 1, "its bridge");
     for (size_t position = 0; store->table->cursor_next(store->ctx, channel->number, &position, &cursor);) {
-        if (is_claim(claims, pushes, &cursor)) {
+        if (is_claim(claims, channel->name, pushes, &cursor)) {
             (void)tf_why(reader, "the cursor %s", tf_quote(cursor.name).text);
             add_claim(&oldest, channel, cursor.epoch == channel->epoch ? cursor.next : 1, reader);
         }

@@ -1,6 +1,7 @@
 """A relay without an MQTT listener, bridged to Mosquitto."""
 from mqtt import bridged, clients, wire
 from mqtt.bridged import section
+from mqtt.limited import Limited
 
 import lib
 
@@ -76,6 +77,61 @@ def test_start_new_skips_only_what_precedes_the_bridge(world):
     relay.put("a/later", "meanwhile", channel="later")
     relay.reload(bridge)
     broker.accept().receive("a/later", "meanwhile")
+
+
+def mistype_with_a_backlog(world, topics=""):
+    """The broker refuses connections until its `take_connect` is deleted. Also returns the correct configuration."""
+    broker = Limited()
+    broker.take_connect = lambda *_: False
+    config = topics + section(broker, "push = data/# car/\npush = alarm")
+    relay = bridged.Relay(world, config)
+    channel = "data" if topics else "mqtt"
+    relay.put("data/x", "1", "2", channel=channel)
+    world.pub(relay.relay.uri, channel, "--meta", '{"topic":"data/door","retain":true}', "").succeeds()
+    relay.put("private", "never owed")
+    relay.reload(config.replace("push = data", "push = dta"))
+    relay.put("alarm", "fire")
+    relay.stop()
+    relay.start()
+    return broker, relay, config
+
+
+def test_backlog_survives_a_mistyped_filter_during_an_outage(world):
+    broker, relay, config = mistype_with_a_backlog(world)
+    relay.reload(config)
+    del broker.take_connect
+    broker.wait_for("fire")
+    assert broker.bodies() == ["1", "2", "", "fire"]
+    relay.counts("push", lost=0, backlog=0)
+
+
+def test_backlog_of_a_removed_filter_is_reported_as_lost_and_its_clearing_is_sent(world):
+    broker, relay, _ = mistype_with_a_backlog(world)
+    del broker.take_connect
+    broker.wait_for("fire")
+    relay.put("data/x", "not owed")
+    relay.counts("push", sent=2, lost=2, backlog=0)
+    assert broker.retained == {"car/data/door": b""}
+    relay.relay.err.wait_for("event=bridge_lost")
+
+
+def test_channel_that_no_filter_matches_continues_when_its_filter_returns(world):
+    broker, relay, config = mistype_with_a_backlog(world, '[topic "data/#"]\nchannel = data\n')
+    relay.counts("push", backlog=4)
+    del broker.take_connect
+    relay.counts("push", sent=1, lost=0, backlog=0)
+    relay.reload(config)
+    lib.until(broker.bodies, lambda bodies: bodies == ["fire", "1", "2", ""])
+
+
+def test_renamed_bridge_reports_what_was_deleted_before_it_was_sent(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = a"))
+    relay.put("a", "1", "2", "3")
+    broker.accept().receive("a", "1", ack=False)
+    relay.channel("trim", "mqtt", "--before", "3")
+    relay.reload(section(broker, "push = a", name="renamed"))
+    relay.counts("push", lost=2, backlog=1)
 
 
 def test_refused_message_is_named_and_passed_by_trimming(world):

@@ -2,10 +2,12 @@
 # takes long
 import contextlib
 import os
+import pathlib
 import subprocess
 import threading
 
-from mqtt import clients, wire
+from mqtt import bridged, clients, wire
+from mqtt.limited import Limited
 
 import admin
 import lib
@@ -141,6 +143,24 @@ def check_renamed_bridge_goes_on_deleting(world, store):
     fleet.car.reload(fleet.config(section="depot"))
     fleet.car.send("up/cam", 2 * SIZE // FRAME, FRAME).ends(lib.OK)
     assert any(cursor["name"].startswith("bridge:fleet:") for cursor in fleet.car.info("up/cam")["cursors"])
+
+
+def check_removed_push_filter_holds_no_later_messages(world, store):
+    broker = Limited()
+    relay = gateway(world, store, '[topic "alarm"]\nchannel = alarm\n' +
+                    bridged.section(broker, "push = alarm\npush = data"))
+    relay.raw().publish("data", "sent")
+    broker.wait_for("sent")
+    relay.reload(pathlib.Path(relay.config).read_text().replace("push = data", ""))
+    relay.send("mqtt", SIZE // FRAME, FRAME).ends(lib.OK)
+
+
+def check_removed_push_rule_does_not_stop_deleting_for_another_bridge(world, store):
+    fleet = Fleet(world, store, bridged.section(Limited(), "push = data"))
+    fleet.car.send("up/data").ends(lib.OK)
+    fleet.wait_sent()
+    fleet.car.reload(fleet.config().replace("push = up/*", "push = other/*"))
+    fleet.car.send("up/data", SIZE // FRAME, FRAME).ends(lib.OK)
 
 
 def test_vehicle_with_a_new_key_goes_on_deleting(world):
@@ -306,6 +326,16 @@ def test_command_fits_after_another_program_takes_the_room_of_pulls(world):
         fleet.car.send("cmd", 100, FRAME, "--max-in-flight", "1").err.wait_for("store_full")
         world.twofold("pub", "depot", "cmd/car7", "stop").succeeds()
         until(lambda: fleet.car.admin.status()["bridges"][0]["pull"]["sent"] == 21)
+
+
+def check_pulled_messages_enter_a_channel_that_refuses_its_publishers(world, store):
+    broker = bridged.Scripted()
+    fleet = Fleet(world, store, bridged.section(broker, "pull = cfg"))
+    cloud = broker.accept()
+    bridged.grant(cloud)
+    fleet.close("data")
+    fleet.car.fill("up/data", FRAME, "--max-in-flight", "1")
+    cloud.publish("cfg", bytes(FRAME))
 
 
 def test_channel_with_too_many_keys_stops_no_other(world):

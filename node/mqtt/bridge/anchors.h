@@ -28,7 +28,7 @@ typedef struct tf_mqtt_anchors {
 void tf_mqtt_anchors_init(tf_mqtt_anchors *anchors, const tf_mem *mem, const tf_rand *rand, const tf_store *store);
 void tf_mqtt_anchors_clear(tf_mqtt_anchors *anchors);
 
-/* Reads to the end. False: some are missing. */
+/* Reads to the end. False: it has stopped after an anchor that it could not add. */
 bool tf_mqtt_anchors_read(tf_mqtt_anchors *anchors, tf_reader *r);
 void tf_mqtt_anchors_write(const tf_mqtt_anchors *anchors, tf_writer *w);
 /* For a ledger of release 0.3: an anchor with the tag 0, which holds if the channel's oldest message is of its epoch. */

@@ -210,7 +210,7 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
                                           .ctx = bridge};
         config.filters = tf_mqtt_ledger_filters(bridge->ledger, &config.filter_count);
         bridge->protocol = tf_mqtt_protocol_new(&config);
-        bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outflow);
+        bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outflow, bridge->ledger);
         bridge->pull = tf_mqtt_pull_new(&bridge->context, bridge->ledger);
         bridge->aside = tf_mqtt_aside_new(&bridge->context, bridge->outflow);
     }
@@ -549,6 +549,12 @@ void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *o
     tf_mqtt_aside_report(bridge->aside, out);
     tf_mqtt_pull_report(bridge->pull, out);
     tf_mqtt_problem_report(&bridge->filter_refusal, bridge->context.settings->uri, out);
+}
+
+bool tf_mqtt_bridge_has_left(const tf_mqtt_bridge *bridge, tf_slice channel)
+{
+    const bool is_aside = tf_slice_eq(channel, tf_slice_str(bridge->context.settings->refused_channel));
+    return !is_aside && tf_mqtt_push_has_all_lanes(bridge->push);
 }
 
 bool tf_mqtt_bridge_next_channel(const tf_mqtt_bridge *bridge, const void **position, tf_bridge_channel *out)

@@ -175,6 +175,12 @@ static bool next_channel(const void *bridge, const void **position, tf_bridge_ch
     return e->bridge != NULL && tf_mqtt_bridge_next_channel(e->bridge, position, out);
 }
 
+static bool has_left(const void *bridge, tf_slice channel)
+{
+    const entry *e = bridge;
+    return e->bridge != NULL && tf_mqtt_bridge_has_left(e->bridge, channel);
+}
+
 typedef struct counter {
     const char *member;
     const char *metric;
@@ -311,7 +317,8 @@ static void adopt(bridges *b)
     }
     size_t count = 0;
     for (entry *e; (e = next_entry(&b->prepared, NULL)) != NULL;) {
-        b->views[count++] = (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel};
+        b->views[count++] =
+            (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel, has_left};
         move_entry(e, &b->current);
     }
     b->view_count = count;

@@ -1,7 +1,9 @@
 /* The file holds the session's identity (8 bytes), the number of filters (2), each filter as an MQTT string, and then
  * the hashes of a topic and of its retained message (8 bytes each), the second XORed with the tag of its channel's anchor.
  * A file of release 0.3 ends there. Now a topic hash of 0 follows (8), then 1 if the broker has had the session and
- * otherwise 0 (4), the number of push rules whose retained messages it has (4), a hash of each (8), and the anchors. */
+ * otherwise 0 (4), the number of push rules whose retained messages it has (4), a hash of each (8), and the anchors.
+ * Release 0.4 reads no further than an anchor of zeros. After that come the filter and prefix of each push rule, current
+ * or removed, as MQTT strings. */
 #include "node/mqtt/bridge/ledger.h"
 
 #include <stdlib.h>
@@ -18,9 +20,11 @@
 #define RETAINED_MAX 100000u
 #define FILTERS_SIZE(count) (10 + (size_t)(count) * (2 + TF_MQTT_BRIDGE_FILTER_MAX))
 #define RETAINED_SIZE(count) ((size_t)(count)*16)
+#define END_OF_ANCHORS_SIZE 34u
+#define RULES_SIZE (END_OF_ANCHORS_SIZE + (2 + sizeof(tf_mqtt_bridge_rule)) * 2 * TF_BRIDGE_RULES_MAX)
 #define FILE_SIZE(filters, retained, anchors)                                                                          \
     (FILTERS_SIZE(filters) + RETAINED_SIZE((retained) + 1) + 8 * (size_t)TF_BRIDGE_RULES_MAX +                         \
-     TF_MQTT_ANCHORS_SIZE(anchors))
+     TF_MQTT_ANCHORS_SIZE(anchors) + RULES_SIZE)
 #define FILE_MAX FILE_SIZE(TF_MQTT_BRIDGE_FILTERS_MAX, RETAINED_MAX, TF_MQTT_ANCHORS_MAX)
 #define END_OF_RETAINED 0u
 #define REPLAYS_WITHIN (5 * TF_SECOND) /* of each other; a later one is stored again, which does no harm */
@@ -44,6 +48,9 @@ struct tf_mqtt_ledger {
     bool has_changed;
     bool is_volatile; /* a retained message has changed, so the file has none until the last save */
     char path[TF_PATH_MAX + 64];
+    size_t saved_rule_count;
+    size_t removed_count;
+    tf_mqtt_bridge_rule removed[TF_BRIDGE_RULES_MAX];
 };
 
 static tf_slice text_of(const tf_mqtt_remote_filter *filter)
@@ -150,6 +157,27 @@ static void parse_session(tf_mqtt_ledger *ledger, tf_reader *r)
     }
 }
 
+static void parse_rules(tf_mqtt_ledger *ledger, tf_reader *r)
+{
+    const tf_mqtt_bridge_settings *settings = ledger->context->settings;
+    for (; ledger->removed_count < TF_BRIDGE_RULES_MAX; ledger->saved_rule_count++) {
+        tf_mqtt_bridge_rule *rule = &ledger->removed[ledger->removed_count];
+        const tf_slice filter = tf_mqtt_rd_binary(r);
+        const tf_slice prefix = tf_mqtt_rd_binary(r);
+        const bool fits = filter.len < sizeof(rule->filter) && prefix.len < sizeof(rule->prefix);
+        if (!tf_rd_ok(r) || !fits || !tf_mqtt_filter_is_valid(filter)) {
+            return;
+        }
+        (void)snprintf(rule->filter, sizeof(rule->filter), "%.*s", (int)filter.len, (const char *)filter.data);
+        (void)snprintf(rule->prefix, sizeof(rule->prefix), "%.*s", (int)prefix.len, (const char *)prefix.data);
+        bool is_removed = true;
+        for (size_t i = 0; is_removed && i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
+            is_removed = hash_of_rule(&settings->rules[TF_BRIDGE_PUSH][i]) != hash_of_rule(rule);
+        }
+        ledger->removed_count += is_removed;
+    }
+}
+
 static void parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
 {
     const tf_node_view *view = &ledger->context->view;
@@ -158,6 +186,7 @@ static void parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
         if (topic == END_OF_RETAINED) {
             parse_session(ledger, r);
             (void)tf_mqtt_anchors_read(&ledger->anchors, r); /* messages without an anchor are stored again */
+            parse_rules(ledger, r);
             return;
         }
         if (ledger->retained.count == RETAINED_MAX || tf_map_put(&ledger->retained, topic, tf_rd_u64(r)) != TF_OK) {
@@ -234,6 +263,7 @@ tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
     }
     tf_mqtt_anchors_init(&ledger->anchors, context->view.mem, tf_edge_rand(), context->view.store);
     load(ledger);
+    ledger->has_changed |= ledger->saved_rule_count != settings->rule_counts[TF_BRIDGE_PUSH] + ledger->removed_count;
     return ledger;
 }
 
@@ -306,6 +336,17 @@ void tf_mqtt_ledger_note_gap(tf_mqtt_ledger *ledger)
 {
     ledger->has_changed = ledger->has_changed || ledger->sent_rules != 0;
     ledger->sent_rules = 0;
+}
+
+const tf_mqtt_bridge_rule *tf_mqtt_ledger_removed_rule(const tf_mqtt_ledger *ledger, size_t at)
+{
+    return at < ledger->removed_count ? &ledger->removed[at] : NULL;
+}
+
+void tf_mqtt_ledger_forget_removed(tf_mqtt_ledger *ledger)
+{
+    ledger->has_changed = ledger->has_changed || ledger->removed_count > 0;
+    ledger->removed_count = 0;
 }
 
 /* -- retained messages --------------------------------------------------------------------------------------------- */
@@ -426,8 +467,18 @@ static void write_session(const tf_mqtt_ledger *ledger, tf_writer *w)
     }
 }
 
+static void write_rules(const tf_mqtt_bridge_rule *rules, size_t count, tf_writer *w)
+{
+    for (size_t i = 0; i < count; i++) {
+        tf_mqtt_wr_binary(w, tf_slice_str(rules[i].filter));
+        tf_mqtt_wr_binary(w, tf_slice_str(rules[i].prefix));
+    }
+}
+
 void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
 {
+    static const uint8_t end_of_anchors[END_OF_ANCHORS_SIZE];
+    const tf_mqtt_bridge_settings *settings = ledger->context->settings;
     char why[TF_WHY_MAX];
     size_t size = FILE_SIZE(ledger->count, ledger->retained.count, ledger->anchors.by_name.count);
     uint8_t *bytes = malloc(size);
@@ -438,7 +489,7 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
     ledger->saved_count = count_live(ledger);
     tf_writer w;
     tf_wr_init(&w, bytes, size);
-    tf_wr_u64(&w, ledger->context->settings->session);
+    tf_wr_u64(&w, settings->session);
     tf_wr_u16(&w, (uint16_t)ledger->saved_count);
     for (size_t i = 0; i < ledger->count; i++) {
         if (ledger->filters[i].state != TF_MQTT_FILTER_GONE) {
@@ -454,6 +505,9 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
     tf_wr_u64(&w, END_OF_RETAINED);
     write_session(ledger, &w);
     tf_mqtt_anchors_write(&ledger->anchors, &w);
+    tf_wr_bytes(&w, tf_slice_of(end_of_anchors, sizeof(end_of_anchors)));
+    write_rules(settings->rules[TF_BRIDGE_PUSH], settings->rule_counts[TF_BRIDGE_PUSH], &w);
+    write_rules(ledger->removed, ledger->removed_count, &w);
     if (tf_secret_file_replace(ledger->path, tf_slice_of(bytes, tf_wr_len(&w)), why) != TF_OK) {
         TF_MQTT_BRIDGE_LOG(ledger->context, TF_LOG_WARN, "bridge_state_not_saved", tf_log_str("reason", why));
         if (ledger->is_volatile) {

@@ -1,7 +1,7 @@
 /* What a bridge knows about its session at the broker, which MQTT has no way to ask for: the filters that it may hold,
  * the retained messages that were already pulled, and the push rules whose retained messages it has. It is kept in a file
  * of the data directory. Without that file, old filters stay subscribed and retained messages pass once more in both
- * directions; nothing is lost. */
+ * directions. It also has the push rules, so that the backlog of a removed one is not skipped unnoticed. */
 #ifndef TF_NODE_MQTT_BRIDGE_LEDGER_H
 #define TF_NODE_MQTT_BRIDGE_LEDGER_H
 
@@ -31,6 +31,11 @@ uint64_t tf_mqtt_ledger_unsent_rules(const tf_mqtt_ledger *ledger);
 void tf_mqtt_ledger_note_sent_rules(tf_mqtt_ledger *ledger);
 /* Retention has deleted messages that were not pushed, so it may lack those of any rule. */
 void tf_mqtt_ledger_note_gap(tf_mqtt_ledger *ledger);
+
+/* The push rules that only earlier configurations had, by an index from 0. NULL: there are no more. */
+const tf_mqtt_bridge_rule *tf_mqtt_ledger_removed_rule(const tf_mqtt_ledger *ledger, size_t at);
+/* No backlog of theirs is left. */
+void tf_mqtt_ledger_forget_removed(tf_mqtt_ledger *ledger);
 
 /* These take a PUBLISH with the retain flag, and its channel. True: the broker repeats a message that is stored there. */
 bool tf_mqtt_ledger_take_replay(tf_mqtt_ledger *ledger, tf_time now, const tf_mqtt_packet *publish, tf_slice channel);

@@ -6,12 +6,15 @@
 #include "node/base/copy_id.h"
 #include "node/base/follower.h"
 #include "node/hub/hub_defer.h"
+#include "node/hub/hub_room.h"
 #include "node/hub/lazy_cursor.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/resend.h"
 #include "node/mqtt/bridge/values.h"
+#include "node/mqtt/codec/topic.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
+#include "proto/amounts.h"
 
 #define RELOAD_AFTER (2 * TF_SECOND)         /* when there was no memory for a lane */
 #define CONFIRM_AFTER (3 * TF_HUB_DEFER_MAX) /* under steady traffic, another commit has taken the cursor along */
@@ -32,6 +35,8 @@ typedef struct lane {
     tf_list_node in_push;
     lane_state state;
     bool is_wanted;     /* by the routes; then `route` is its index */
+    bool has_rule;      /* a current one can match its topics, */
+    bool had_rule;      /* or a removed one */
     bool skips_history; /* until it has subscribed, or found the channel missing */
     bool is_aside;      /* it is the channel of refused messages: it has no route, and `resend` fills its queue */
     bool needs_values;  /* a search for its retained messages has to start */
@@ -58,6 +63,7 @@ typedef struct lane {
 struct tf_mqtt_push {
     const tf_mqtt_bridge_context *context;
     tf_mqtt_outflow *outflow;
+    tf_mqtt_ledger *ledger;
     tf_mqtt_resend *resend;
     tf_list lanes;
     tf_list ready; /* unused, because each run looks at every lane */
@@ -95,6 +101,28 @@ static bool is_empty(const lane *l)
 static bool is_retrying(const tf_mqtt_push *push, const lane *l)
 {
     return l->is_aside && tf_mqtt_resend_is_retrying(push->resend);
+}
+
+static bool is_missing(const lane *l)
+{
+    return l->state == LANE_CLOSED && l->retry_at == TF_NEVER;
+}
+
+/* Messages from `seq` on may have been published under a rule that has since been removed. */
+static bool predates_removal(const lane *l, uint64_t seq)
+{
+    return l->had_rule && !is_missing(l) && (!l->progress.is_subscribed || seq < l->progress.known);
+}
+
+/* Without a rule, its cursor stays for the rule's return. It only protects its backlog during an outage, and reads it
+ * if it would otherwise be deleted unreported. */
+static bool is_obsolete(const tf_mqtt_push *push, const lane *l)
+{
+    if (l->has_rule || l->is_aside) {
+        return false;
+    }
+    const bool has_room = tf_hub_shortage_reason(push->context->view.hub)[0] == '\0';
+    return !predates_removal(l, l->progress.read) || (push->is_online && has_room);
 }
 
 static tf_err find_source(const tf_mqtt_push *push, const lane *l, tf_store_channel *out)
@@ -174,6 +202,35 @@ static void forget_seqs(tf_mqtt_push *push, lane *l, uint64_t next)
     }
 }
 
+static bool has_section(const tf_config *config, tf_slice cursor)
+{
+    char name[TF_CURSOR_NAME_MAX + 1];
+    bool found = false;
+    for (size_t i = 0; !found && i < config->bridge_count; i++) {
+        (void)snprintf(name, sizeof(name), "bridge:%s", config->bridges[i].name);
+        found = tf_slice_eq(cursor, tf_slice_str(name));
+    }
+    return found;
+}
+
+/* A renamed section has no cursor yet, so no gap shows what was deleted beyond the cursor of its former name. */
+static uint64_t missed_by_predecessor(const tf_mqtt_push *push, const tf_store_channel *source)
+{
+    const tf_store *store = push->context->view.store;
+    tf_store_cursor cursor;
+    uint64_t next = 0;
+    for (size_t at = tf_store_seek_cursors(store, source->number, &tf_mqtt_push_cursor_owner);
+         tf_store_next_cursor_of(store, source->number, &tf_mqtt_push_cursor_owner, &at, &cursor);) {
+        if (tf_slice_eq(cursor.name, tf_slice_str(push->cursor_name))) {
+            return 0;
+        }
+        if (cursor.epoch == source->epoch && !has_section(push->context->host->config, cursor.name)) {
+            next = tf_max(next, cursor.next);
+        }
+    }
+    return next != 0 ? tf_excess(source->first, next) : 0;
+}
+
 /* With start = new it creates a missing channel, so that a cursor marks the start for the next run too. */
 static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
 {
@@ -196,6 +253,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
         if (l->number != stored.number) {
             l->progress = (tf_follower){0};
             forget_seqs(push, l, 0);
+            l->queue.discarded += l->skips_history ? 0 : missed_by_predecessor(push, &stored);
         }
         l->number = stored.number;
         err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, !creates,
@@ -221,6 +279,16 @@ static bool can_match(const tf_mqtt_bridge_context *context, size_t route)
         can = tf_mqtt_routes_can_match(context->routes, route, tf_slice_str(settings->rules[TF_BRIDGE_PUSH][i].filter));
     }
     return can;
+}
+
+static bool could_match(const tf_mqtt_push *push, size_t route)
+{
+    const tf_mqtt_bridge_rule *rule = NULL;
+    bool could = false;
+    for (size_t i = 0; !could && (rule = tf_mqtt_ledger_removed_rule(push->ledger, i)) != NULL; i++) {
+        could = tf_mqtt_routes_can_match(push->context->routes, route, tf_slice_str(rule->filter));
+    }
+    return could;
 }
 
 static lane *lane_for(tf_mqtt_push *push, tf_slice name)
@@ -249,7 +317,9 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
     }
     push->needs_lanes = false;
     for (size_t route = 0; route < tf_mqtt_routes_channel_count(context->routes); route++) {
-        if (!can_match(context, route)) {
+        const bool has_rule = can_match(context, route);
+        const bool had_rule = could_match(push, route);
+        if (!has_rule && !had_rule) {
             continue;
         }
         tf_slice name = tf_mqtt_routes_channel(context->routes, route);
@@ -257,6 +327,8 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
         push->needs_lanes = push->needs_lanes || l == NULL;
         if (l != NULL) {
             l->is_wanted = true;
+            l->has_rule = has_rule;
+            l->had_rule = had_rule;
             l->route = route;
             l->queue.priority = tf_hub_traffic_of(context->view.hub, name).priority;
         }
@@ -271,7 +343,7 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
     }
 }
 
-tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow)
+tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow, tf_mqtt_ledger *ledger)
 {
     tf_mqtt_push *push = calloc(1, sizeof(*push));
     if (push == NULL || (push->resend = tf_mqtt_resend_new(context)) == NULL) {
@@ -280,6 +352,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     }
     push->context = context;
     push->outflow = outflow;
+    push->ledger = ledger;
     (void)snprintf(push->cursor_name, sizeof(push->cursor_name), "bridge:%s", context->settings->name);
     tf_list_init(&push->lanes);
     tf_list_init(&push->ready);
@@ -315,6 +388,29 @@ static tf_err enqueue(tf_mqtt_push *push, lane *l, const tf_mqtt_bridge_rule *ru
     return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 
+/* The backlog of a removed rule waits during an outage, when it delays nothing, because the removal may be a typo.
+ * Its clearings are sent even so, since the rule's return would send only values. They must not stall the bridge. */
+static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *message)
+{
+    const tf_mqtt_bridge_settings *settings = push->context->settings;
+    const bool is_clearing = message->retain && message->body.len == 0 && settings->retain;
+    const tf_mqtt_bridge_rule *rule = NULL;
+    for (size_t i = 0; (rule = tf_mqtt_ledger_removed_rule(push->ledger, i)) != NULL; i++) {
+        if (!tf_mqtt_filter_matches(tf_slice_str(rule->filter), message->topic)) {
+            continue;
+        }
+        if (!push->is_online) {
+            return TF_ERR_AGAIN;
+        }
+        if (is_clearing && !settings->stalls) {
+            return enqueue(push, l, rule, message);
+        }
+        l->queue.discarded++;
+        break;
+    }
+    return TF_OK;
+}
+
 static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
     const tf_mqtt_bridge_context *context = push->context;
@@ -331,7 +427,8 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
     }
     const tf_mqtt_bridge_rule *rule = tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, message.topic);
     if (rule == NULL) {
-        return TF_OK;
+        const bool may_be_owed = predates_removal(l, event->seq) && !tf_mqtt_bridge_has_pulled(context, event);
+        return may_be_owed ? give_up(push, l, &message) : TF_OK;
     }
     if (message.retain && l->values != NULL) {
         tf_mqtt_values_replace(l->values, message.topic);
@@ -383,7 +480,7 @@ static bool take_gap(tf_mqtt_push *push, lane *l, const tf_node_event *gap)
     return true;
 }
 
-/* TF_ERR_AGAIN: the queue is full. */
+/* TF_ERR_AGAIN: the message has to wait. */
 static tf_err take_in_turn(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
     const tf_err err = tf_mqtt_queue_has_room(&l->queue) ? take_message(push, l, event) : TF_ERR_AGAIN;
@@ -408,7 +505,7 @@ static bool take_activity(tf_mqtt_push *push, lane *l, tf_time now, const tf_nod
 /* False: the event has to wait. */
 static bool take_event(tf_mqtt_push *push, lane *l, tf_time now, const tf_node_event *event)
 {
-    if (is_retrying(push, l)) {
+    if (is_retrying(push, l) || is_obsolete(push, l)) {
         return false;
     }
     if (event->type == TF_EVENT_GAP) {
@@ -446,8 +543,7 @@ void tf_mqtt_push_send_values(tf_mqtt_push *push, uint64_t rules)
     push->value_rules |= rules;
     for (lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
         restart_values(l);
-        bool is_missing = l->state == LANE_CLOSED && l->retry_at == TF_NEVER;
-        l->needs_values = !l->is_aside && !is_missing;
+        l->needs_values = !l->is_aside && !is_missing(l);
     }
 }
 
@@ -625,7 +721,8 @@ static bool confirm(tf_mqtt_push *push, lane *l, tf_time now)
 static bool run_lane(tf_mqtt_push *push, lane *l, tf_time now, tf_time *deadline)
 {
     bool has_worked = false;
-    if (!l->is_wanted) {
+    if (!l->is_wanted || is_obsolete(push, l)) {
+        l->is_wanted = false;
         l->state = LANE_CLOSING;
         l->retry_at = 0;
     } else if (l->state == LANE_CLOSED && now >= l->retry_at) {
@@ -669,6 +766,7 @@ bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, bool is_online, tf_time *
 {
     push->is_online = is_online;
     bool has_worked = false;
+    bool needs_removed_rules = push->needs_lanes;
     bool has_news = has_new_channels(push);
     if (push->needs_lanes) {
         tf_mqtt_push_reload(push);
@@ -682,7 +780,12 @@ bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, bool is_online, tf_time *
         *deadline = tf_time_min(*deadline, l->queue.stall != TF_MQTT_STALL_NONE ? now + STALL_CHECK_EVERY : TF_NEVER);
         if (!l->is_wanted && l->state == LANE_CLOSED) {
             free_lane(push, l);
+        } else if (predates_removal(l, l->progress.done)) {
+            needs_removed_rules = true;
         }
+    }
+    if (!needs_removed_rules) {
+        tf_mqtt_ledger_forget_removed(push->ledger);
     }
     if (!tf_mqtt_push_owes_values(push) && tf_mqtt_resend_forget_displaced(push->resend)) {
         push->value_rules = 0;
@@ -711,6 +814,11 @@ bool tf_mqtt_push_is_busy(const tf_mqtt_push *push)
 static const tf_mqtt_problem *problem_of(const lane *l)
 {
     return tf_mqtt_problem_is_set(&l->at_broker) ? &l->at_broker : &l->at_store;
+}
+
+bool tf_mqtt_push_has_all_lanes(const tf_mqtt_push *push)
+{
+    return !push->needs_lanes;
 }
 
 const char *tf_mqtt_push_source(const tf_mqtt_queue *queue)

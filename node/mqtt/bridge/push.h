@@ -4,12 +4,12 @@
 #ifndef TF_NODE_MQTT_BRIDGE_PUSH_H
 #define TF_NODE_MQTT_BRIDGE_PUSH_H
 
-#include "node/mqtt/bridge/context.h"
+#include "node/mqtt/bridge/ledger.h"
 
 typedef struct tf_mqtt_push tf_mqtt_push;
 
 /* NULL: out of memory. */
-tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow);
+tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow, tf_mqtt_ledger *ledger);
 /* Its cursors remain. NULL is fine. */
 void tf_mqtt_push_free(tf_mqtt_push *push);
 /* The context has new routes, or the traffic settings have changed. */
@@ -32,6 +32,8 @@ void tf_mqtt_push_drain(tf_mqtt_push *push);
 /* A confirmation or a receipt waits for its commit. */
 bool tf_mqtt_push_is_busy(const tf_mqtt_push *push);
 
+/* False: it had no memory for one of its channels. */
+bool tf_mqtt_push_has_all_lanes(const tf_mqtt_push *push);
 /* The channel of one of its queues. */
 const char *tf_mqtt_push_source(const tf_mqtt_queue *queue);
 /* The messages that wait in the channel of refused messages. */
