@@ -524,8 +524,8 @@ def test_qos_0_message_that_ends_the_connection_spares_its_neighbors(world):
     broker = Limited(lambda publish: CLOSE if publish.retain else None)
     relay = stored_before(world, section(broker, 'push = "#"', 4), fill)
     broker.wait_for("99")
+    relay.counts("push", sent=100, lost=0, backlog=0)
     assert broker.bodies() == numbers(100) and relay.stored(REFUSED) == ["retained"]
-    relay.counts("push", sent=100, lost=0)
     relay.reload(section(broker, 'push = "#"\nretain = no', 4))
     resend(relay)
     broker.wait_for("retained")
