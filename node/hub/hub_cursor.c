@@ -273,6 +273,22 @@ static tf_pending *new_op(tf_hub *hub, tf_port *port, tf_channel *channel, const
     return pending;
 }
 
+/* A push also has a hidden cursor of its name, which is no position. */
+bool tf_hub_is_bridge_position(const tf_node_id *owner, tf_slice name)
+{
+    return tf_cursor_is_of_bridge(name) && !tf_hub_is_head_cursor(owner);
+}
+
+static void set_position(tf_pending *pending, uint64_t next)
+{
+    tf_channel *channel = pending->channel;
+    const bool is_furthest = channel->bridge_move == NULL || next >= channel->bridge_move->seq;
+    pending->seq = next;
+    if (is_furthest && tf_hub_is_bridge_position(&pending->origin, tf_hub_pending_client_id(pending))) {
+        channel->bridge_move = pending;
+    }
+}
+
 /* Its position is to be `next`. False: no memory. */
 static bool move(tf_hub *hub, tf_durable *durable, uint64_t next)
 {
@@ -288,7 +304,7 @@ static bool move(tf_hub *hub, tf_durable *durable, uint64_t next)
         tf_hub_gather(hub, pending);
     }
     durable->next = next;
-    durable->gathered->seq = next;
+    set_position(durable->gathered, next);
     return true;
 }
 
@@ -310,6 +326,9 @@ void tf_hub_cursor_goes(tf_pending *pending)
 
 void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 {
+    if (pending->channel->bridge_move == pending) {
+        pending->channel->bridge_move = NULL;
+    }
     tf_durable *durable = pending->durable;
     if (durable == NULL) {
         return;
@@ -365,6 +384,7 @@ static void disown(tf_durable *durable)
 
 void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel)
 {
+    channel->bridge_move = NULL;
     for (tf_list_node *node = channel->durables.head.next; node != &channel->durables.head;) {
         tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
         node = node->next;
@@ -384,7 +404,7 @@ static tf_pending *put(tf_hub *hub, const tf_port_call *call, tf_channel *channe
         pending->first.promise = call->promise;
         call->port->waiting_opens++;
     }
-    pending->seq = cursor->next;
+    set_position(pending, cursor->next);
     pending->epoch = cursor->next == 0 ? 0 : cursor->epoch;
     pending->timestamp_ms = cursor->moved_ms;
     tf_durable *durable = cursor->next == 0 ? find(hub, channel, &cursor->owner, cursor->name) : NULL;

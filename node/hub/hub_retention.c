@@ -8,13 +8,13 @@
 #include "node/base/pattern.h"
 #include "node/hub/bounds.h"
 #include "node/hub/hub_commit.h"
+#include "node/hub/hub_cursor.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_quota.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/lazy_cursor.h"
-#include "node/hub/pull_cursor.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
 #define OPS_MAX ((size_t)2 * TF_HUB_GROUP_OPS) /* that wait for the store: more are not added by the walk */
@@ -475,17 +475,16 @@ void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx)
     hub->retention->keeper_ctx = ctx;
 }
 
-/* A push also has a hidden cursor of its name, which is no position. */
 static uint64_t further_bridge(uint64_t passed, const tf_store_cursor *cursor)
 {
-    const bool is_of_bridge = tf_cursor_is_of_bridge(cursor->name);
-    return is_of_bridge && !tf_hub_is_head_cursor(&cursor->owner) && cursor->next > passed ? cursor->next : passed;
+    return tf_hub_is_bridge_position(&cursor->owner, cursor->name) && cursor->next > passed ? cursor->next : passed;
 }
 
 /* The stored cursor of a push may be an hour behind. */
-uint64_t tf_hub_passed_by_bridges(const tf_hub *hub, uint64_t channel)
+uint64_t tf_hub_passed_by_bridges(const tf_hub *hub, tf_slice name, uint64_t channel)
 {
-    uint64_t passed = 0;
+    const tf_channel *open = tf_channels_find(&hub->channels, name);
+    uint64_t passed = open != NULL && open->bridge_move != NULL ? open->bridge_move->seq : 0;
     tf_store_cursor stored;
     for (size_t at = 0; hub->store.table->cursor_next(hub->store.ctx, channel, &at, &stored);) {
         passed = further_bridge(passed, &stored);

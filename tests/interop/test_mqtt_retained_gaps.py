@@ -231,6 +231,24 @@ def test_pushed_values_are_not_copied(world: lib.World) -> None:
     assert fleet.stored("head") == 4
 
 
+def test_pushed_values_are_not_copied_while_the_cursor_is_being_stored(world: lib.World) -> None:
+    disk = machine.control(world)
+    fleet = Fleet(world, "up")
+    fleet.publish([("noise", "")], retain=False)
+    fleet.car.counts("push", sent=1, backlog=0)
+    fleet.publish([(topic, "open") for topic in "abcd"])
+    fleet.car.counts("push", sent=5, backlog=0)
+    client = fleet.client(fleet.car)
+    disk.holds_syncs = 1
+    client.send(wire.publish(5, "noise", "takes the cursor along", 1)).settle()
+    fleet.limit("max_count = 2")
+    fleet.stored("head")  # by this answer, retention has usually run
+    disk.holds_syncs = 0
+    client.expect(wire.PUBACK)
+    fleet.trim("max_count = 2", 3)
+    assert fleet.stored("head") == 6
+
+
 def test_bridge_that_has_a_value_in_memory_skips_its_copy(world: lib.World) -> None:
     fleet = Fleet(world, "up")
     login = {"version": 4, "clean": False, "username": "backend", "password": "pw"}
