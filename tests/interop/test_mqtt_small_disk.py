@@ -123,7 +123,7 @@ def test_backlog_of_a_bridge_is_kept_and_holds_its_publisher_back_until_it_is_se
         relay.relay.err.wait_match("event=nothing_to_delete .*up waits for its bridge")
         relay.stop()
         relay.start()
-        relay.relay.err.wait_for("event=nothing_to_delete")
+        fill_with_backlog(world, relay, "up")  # a restart may free enough segments to end the shortage
         assert relay.info("up")["first"] == 1
         cloud.start()
         flood(relay, ["up"], 300, 50_000)
@@ -139,7 +139,7 @@ def test_backlog_for_a_peer_is_kept_through_a_restart(world):
         fill_with_backlog(world, relay, "up/data")
         relay.stop()
         relay.start()
-        relay.relay.err.wait_for("event=nothing_to_delete")
+        fill_with_backlog(world, relay, "up/data")  # a restart may free enough segments to end the shortage
         assert relay.info("up/data")["first"] == 1
 
 
