@@ -7,6 +7,7 @@
 #include "node/sys/log.h"
 
 #define KEYS_KEPT_MS ((uint64_t)7 * 24 * 3600 * 1000) /* the default dedup_age of a channel with other limits */
+#define COARSE_TRIM ((uint64_t)128 << 10)             /* two blocks of the index; a lookup may be off by one */
 
 /* A channel at the time of the survey. */
 typedef struct surveyed {
@@ -261,6 +262,16 @@ static bool forget_trimmed_keys(const tf_round *round, const surveyed *channel, 
     return presence != TF_STORE_LATER;
 }
 
+/* `bytes` includes trimmed messages until the index has the trim. A trim by count then cuts the same part off again in
+ * each round. That frees space sooner, but with a slow index it does not spare the newest messages. */
+static bool trims_by_count(const tf_round *round, const tf_room_share *share)
+{
+    tf_store_stats stats;
+    round->view.store->table->get_stats(round->view.store->ctx, &stats);
+    const bool is_urgent = share->is_sent || stats.state == TF_STORE_FULL;
+    return share->taken < share->unclaimed && (is_urgent || share->taken < COARSE_TRIM);
+}
+
 /* Sets channel->before. False: likewise. */
 static bool find_trim(const tf_round *round, surveyed *channel, const tf_room_share *share)
 {
@@ -275,9 +286,8 @@ static bool find_trim(const tf_round *round, surveyed *channel, const tf_room_sh
     if (channel->before == TF_STORE_SEQ_LATER) {
         return false;
     }
-    /* `bytes` includes trimmed messages until the index has the trim, so that answer can be too low. */
     const uint64_t by_count = channel->first + (uint64_t)((double)channel->count * part);
-    if (share->taken < share->unclaimed && by_count > channel->before) {
+    if (by_count > channel->before && trims_by_count(round, share)) {
         channel->before = by_count;
     }
     return true;

@@ -2,11 +2,14 @@
 import contextlib
 import glob
 import os
+import shutil
 import socket
+import sqlite3
 
 from mqtt import clients, wire
 from mqtt.retained import retained
 
+import admin
 import lib
 import machine
 import mirrors
@@ -100,6 +103,25 @@ def test_many_channels_share_the_disk_and_a_quiet_one_keeps_its_messages(world):
         flood(relay, names, 1500, 50_000)
         relay.raw("sleeper", **KEPT).receive("cmd", "stop")
         assert [relay.info(name)["first"] > 1 for name in ("mqtt", "limited", names[0])] == [False, False, True]
+
+
+def test_newest_messages_stay_while_the_index_is_behind(world):
+    segments = "[store]\nsegment_size = 1MiB\n"
+    with machine.small_disk(world, "128m"):
+        relay = Relay(world, segments + '[channel "mqtt"]\nread = any\nwrite = any\nmax_bytes = 1GiB')
+        flood(relay, ["camera"], 200, 50_000)
+        relay.stop()
+        world.write("disk/other", bytes(shutil.disk_usage(world.path("disk")).free - 8 * MIB))
+        relay.start()
+        client = relay.raw().publish("tick")
+        relay.configure(segments)  # the channel will give way
+        with contextlib.closing(sqlite3.connect(world.path("disk/relay/store/index.db"), lib.HANG)) as index:
+            index.execute("BEGIN IMMEDIATE")
+            for _ in range(8):  # each reload ends the pause between trims
+                assert admin.request(admin.Admin(world, "disk/relay").socket, "/api/v1/reload", "POST")[0] == 200
+                client.publish("tick").publish("tick")
+        first = lib.until(lambda: relay.info()["first"], lambda seq: seq > 1)
+        assert (200 - first) * 50_000 > 5 * MIB, first
 
 
 def fill_with_backlog(world, relay, channel):
