@@ -13,6 +13,7 @@
 #define RESERVE_MIN ((uint64_t)16 << 10)   /* a smaller one would stop ordinary lines halfway */
 #define DISK_SHARE 4u                      /* the spool needs the other three quarters of the free space */
 #define BLOCK 4096u                        /* st_blocks may include one of metadata */
+#define STAT_UNIT 512                      /* of st_blocks; musl has no name for it */
 #define LINE_COST (96u + TF_CLIENT_ID_MAX) /* field names, code, base64 padding and client id */
 #define READ_MIN 64u                       /* a sync is better than smaller reads */
 #define LINE_USUAL 4096u                   /* assumed for a line that is still unread */
@@ -38,7 +39,7 @@ static uint64_t measure(const tf_pub_spool *spool)
 {
     char path[TF_PATH_MAX];
     const struct stat file = find(spool, path);
-    const int64_t bytes = (int64_t)file.st_blocks * S_BLKSIZE - file.st_size - BLOCK;
+    const int64_t bytes = (int64_t)file.st_blocks * STAT_UNIT - file.st_size - BLOCK;
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
 
