@@ -28,6 +28,7 @@ struct tf_udp_route {
     tf_timer reopen;
     uint32_t reopens; /* since the route was up */
     tf_time reopened_at;
+    uint64_t received; /* packets, when the route last went down */
 };
 
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
@@ -340,6 +341,23 @@ static void restart_search(tf_udp_route *r)
     }
 }
 
+/* If only incoming datagrams are lost, acks on the stream revive the route each time before the timer is due. */
+static void on_down(tf_udp_route *r, tf_verdict before)
+{
+    tf_keys_stats keys;
+    tf_keyring_get_stats(r->leg->keyring, &keys);
+    const bool was_live = before == TF_VERDICT_UP || before == TF_VERDICT_STALLED;
+    const bool is_one_way = was_live && keys.opened == r->received;
+    r->received = keys.opened;
+    if (is_one_way) {
+        reopen(r);
+        return;
+    }
+    bool others = r->reopens + 1 < r->count;
+    tf_time wait = may_fall_back(r) ? TF_REOPEN_MIN : first_wait(r);
+    tf_timer_set(&r->reopen, tf_edge_now() + (others ? 0 : wait));
+}
+
 void tf_udp_route_verdict(tf_udp_route *r, const tf_link_event *event)
 {
     if (!is_ours(r)) {
@@ -359,9 +377,7 @@ void tf_udp_route_verdict(tf_udp_route *r, const tf_link_event *event)
         tf_host_confirm(r->host, &r->leg->to);
         tf_timer_stop(&r->reopen);
     } else if (event->verdict == TF_VERDICT_DOWN) {
-        bool others = r->reopens + 1 < r->count;
-        tf_time wait = may_fall_back(r) ? TF_REOPEN_MIN : first_wait(r);
-        tf_timer_set(&r->reopen, tf_edge_now() + (others ? 0 : wait));
+        on_down(r, event->before);
     }
 }
 

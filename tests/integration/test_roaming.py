@@ -206,6 +206,16 @@ def test_datagrams_with_a_one_way_hole_get_another_port(world):
             assert stats["stream"]["local"] == before["stream"]["local"], "the other route was touched"
 
 
+def test_outage_that_leaves_a_one_way_hole_ends_with_another_port(world):
+    """Acks on the stream revive the route, although no datagram arrives."""
+    with Roaming(world) as r:
+        dead = port(r.start()["datagram"]["local"])
+        nft(f"add rule inet hurt in udp dport {dead} drop; add rule inet hurt out udp sport {dead} drop")
+        r.until(lambda stats: "redundancy_lost" in r.client.err.text() or port(stats["datagram"]["local"]) != dead)
+        nft("flush chain inet hurt out")
+        r.until(lambda stats: port(stats["datagram"]["local"]) != dead and r.verdicts(stats) == ("up", "up"))
+
+
 def test_addresses_that_drop_everything_are_passed_over(world):
     hosts = world.write("hosts", "10.97.1.2 far.example\n10.97.0.2 far.example\n")
     run("mount", "--bind", hosts, "/etc/hosts")
