@@ -7,11 +7,11 @@
 #define WINDOW_NOISY WINDOW_INITIAL /* losses that look like noise do not take it below */
 #define QUEUE_PACKETS 3u            /* Veno: fewer of ours in the queue of the path are none */
 #define NOISE_PARTS 4u              /* where one in so many bytes is lost, it is no noise (a policer has no queue) */
-#define GROWTH_TIME (125 * TF_MS) /* on a longer path it still grows by a packet in this time, to keep up with CUBIC */
+#define GROWTH_TIME (125 * TF_MS) /* on a longer path it still grows by a packet in this time (scenario loss-far) */
 #define SHORT_QUEUE_MAX                                                                                                \
     (15 * TF_MS)                   /* above the jitter of a radio link, and below the queue that link_flight.c keeps */
 #define NOISE_STEP (2 * TF_SECOND) /* rarer losses than this hardly slow TCP */
-#define NOISE_LOSS_MAX 20u         /* of 1000, as in BBRv2; quick growth would only add to heavier loss */
+#define NOISE_LOSS_MAX 20u         /* of 1000, as in BBRv2; quick growth adds to heavier loss (sim_narrow policer) */
 #define NOISE_STEPS_MAX 8u
 #define BURST_PACKETS 10u
 #define BURST_TIME (2 * TF_MS)
@@ -23,7 +23,7 @@ void tf_link_congestion_init(tf_link_congestion *cc)
 
 void tf_link_congestion_restart(tf_link_congestion *cc)
 {
-    cc->window = cc->narrow ? 2 * WINDOW_MIN : WINDOW_INITIAL;
+    cc->window = WINDOW_INITIAL;
     cc->threshold = SIZE_MAX;
     cc->missed = 0;
     cc->unproved = 0;
@@ -67,6 +67,7 @@ static tf_time queue_delay(const tf_link_rtt *rtt)
     return rtt->smoothed > rtt->least ? rtt->smoothed - rtt->least : 0;
 }
 
+/* Jitter is no queue (scenario loss-fast), but the bytes of our stream are in it (sim_narrow neighbor). */
 static bool has_queue(const tf_link_congestion *cc, const tf_link_rtt *rtt)
 {
     return queue_delay(rtt) > tf_time_min(cc->full_queue / 4 * 3, SHORT_QUEUE_MAX) &&
@@ -82,14 +83,14 @@ void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *
 {
     cc->pace_at = tf_time_max(cc->pace_at, tf_link_policer_sent(&cc->policer, now, bytes));
     if (cc->in_flight >= cc->window / 4 * 3) {
-        cc->filled_at = now; /* the budget holds a backlog back before the window is quite full */
+        cc->filled_at = now; /* test: congestion_window_grows_for_every_packet_of_a_large_ack */
     }
     cc->full_queue = tf_time_max(cc->full_queue, queue_delay(rtt));
     if (tf_link_congestion_is_noisy(cc, now) && queue_delay(rtt) < SHORT_QUEUE_MAX &&
         cc->policer.loss < NOISE_LOSS_MAX) {
-        cc->growth = (size_t)tf_time_max(cc->growth, cc->window / 8);
+        cc->growth = (size_t)tf_time_max(cc->growth, cc->window / 8); /* scenario loss-fast */
     } else if (cc->beside > cc->window / 4 && rtt->smoothed < GROWTH_TIME) {
-        cc->growth /= 8; /* as in RFC 6356, two routes on one path should take little more than one TCP flow */
+        cc->growth /= 8; /* as in RFC 6356, two routes take little more than one TCP flow (sim_narrow neighbor) */
     }
 }
 
@@ -161,6 +162,7 @@ void tf_link_congestion_lost(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     bool congested = is_congested(cc, rtt);
     note_loss(cc, now, congested);
     size_t window = congested ? cc->window * 7 / 10 : cc->window * 9 / 10;
+    /* Test: congestion_reordering_does_not_close_the_window. */
     size_t least = congested && now >= cc->reorders_until ? WINDOW_MIN : WINDOW_NOISY;
     if (window < least) {
         window = cc->window < least ? cc->window : least;
@@ -173,7 +175,6 @@ void tf_link_congestion_lost(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
 
 void tf_link_congestion_came(tf_link_congestion *cc, size_t count)
 {
-    tf_link_policer_came(&cc->policer, count);
     if (cc->unproved > count) {
         cc->unproved -= count;
     } else if (cc->unproved > 0) {

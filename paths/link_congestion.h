@@ -28,7 +28,6 @@ typedef struct tf_link_congestion {
     tf_time full_queue;      /* the longest queue delay of late */
     tf_time noise_until;     /* a leaky bucket: losses without a queue fill it, and the others empty it */
     tf_link_policer policer;
-    bool narrow; /* the path may be too slow for a full initial window */
 } tf_link_congestion;
 
 void tf_link_congestion_init(tf_link_congestion *cc);

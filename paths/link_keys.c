@@ -4,7 +4,6 @@
 
 #include "paths/link_private.h"
 
-#define NARROW_CHALLENGE (400 * TF_MS) /* a padded challenge takes longer at 24 kbit/s or less */
 #define CHALLENGE_SPACINGS 3u          /* both ends send challenges, and each is answered */
 #define HANDSHAKE_TOKEN 0u             /* in a RESPONSE; earlier releases ignore a token that they do not await (W8) */
 
@@ -104,7 +103,6 @@ void tf_link_datagram_confirm(tf_link *link, tf_time now, size_t index)
         if (old != NULL) {
             old->keys = TF_LINK_KEYS_RETIRING;
         }
-        link->datagram.cc.narrow = link->stream.up && now - generation->challenge_since > NARROW_CHALLENGE;
         tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
         route->large_rtt = tf_time_min(route->large_rtt, now - generation->challenge_since);
         generation->keys = TF_LINK_KEYS_CURRENT;

@@ -31,11 +31,6 @@ tf_time tf_link_path_delay(const tf_link *leg)
     return leg->plan.quality.delay;
 }
 
-void tf_link_expect_floods(tf_link *link)
-{
-    link->bond->plan.round.peer_floods = true;
-}
-
 bool tf_link_take_quality_change(tf_link *leg)
 {
     const char *before = leg->plan.quality.reported;

@@ -5,13 +5,14 @@
 #define INTERVAL_ROUNDS 4u
 #define INTERVAL_BYTES (UINT64_C(64) * TF_PACKET_BASE) /* enough to estimate a loss rate, */
 #define INTERVAL_LOST (UINT64_C(12) * TF_PACKET_BASE)  /* and so is this */
-#define CLEAN_SPAN (1 * TF_SECOND)                     /* without loss: a slow path need not wait for INTERVAL_BYTES */
+#define CLEAN_SPAN (1 * TF_SECOND) /* with little loss, a slow path need not wait for INTERVAL_BYTES */
 #define SMALL (TF_PACKET_BASE / 2) /* such packets slip through a policer, so they are neither counted nor paced */
 #define HEAVY_LOSS 60u             /* of 1000; a random loss of 2% rarely reaches it in an interval */
 #define LOSS_COUNTED 180u          /* at most, so that one outage leaves the smoothed loss under 2% */
 #define TRIALS 4u                  /* lossy intervals, of which at least two had a limit */
 #define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
 #define GROWTH_PARTS 64u
+#define GROWTH_MIN 500u         /* bytes a second; the intervals of a slow path take seconds (scenario policer-bbr) */
 #define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
 #define MEMORY (30 * TF_SECOND) /* an interval at LIMIT_MIN takes half of this */
 
@@ -36,11 +37,12 @@ tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes
     return policer->pace_at;
 }
 
-/* One lossy interval may be an outage or a handover, and so does not start a limit. */
+/* One lossy interval may be an outage or a handover, and so does not start a limit.
+ * Test: random_loss_hardly_slows_the_sender. */
 static void slow_down(tf_link_policer *policer, uint64_t delivered, uint16_t loss)
 {
     if (policer->lossy > 1 && loss < policer->least_loss / 2) {
-        policer->lossy = 1; /* the limit works, so the trials start again (scenario policer-long) */
+        policer->lossy = 1; /* the limit works, so the trials start again (scenario policer-slow) */
     }
     if (policer->lossy++ == 0 || loss < policer->least_loss) {
         policer->least_loss = loss;
@@ -49,7 +51,7 @@ static void slow_down(tf_link_policer *policer, uint64_t delivered, uint16_t los
     policer->confirmed = policer->limit != 0;
     if (policer->lossy >= TRIALS) {
         *policer = (tf_link_policer){.noise = policer->least_loss};
-    } else if (policer->lossy > 1 || policer->confirmed) {
+    } else if (policer->lossy > 1 || policer->confirmed) { /* by half at most (scenario policer-dips) */
         policer->limit = tf_time_max(delivered - delivered / 16, tf_time_max(policer->limit / 2, LIMIT_MIN));
     }
 }
@@ -60,10 +62,9 @@ static void speed_up(tf_link_policer *policer, uint64_t delivered, uint16_t loss
     policer->noise = (uint16_t)tf_time_min(policer->noise, (7u * policer->noise + loss) / 8);
     policer->lossy = 0;
     policer->clean++;
-    policer->limit += policer->confirmed ? policer->limit * policer->clean / GROWTH_PARTS : policer->limit / 4;
-    if (policer->limit > 2 * delivered) {
-        policer->limit = 0;
-    }
+    uint64_t step = tf_time_max(policer->limit / GROWTH_PARTS, GROWTH_MIN);
+    uint64_t raised = policer->limit + (policer->confirmed ? step * policer->clean : policer->limit / 4);
+    policer->limit = policer->limit == 0 || raised > 2 * delivered ? 0 : raised;
 }
 
 void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost)
@@ -77,15 +78,16 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     policer->bytes += bytes;
     policer->lost += lost ? bytes : 0;
     tf_time span = sent_at - policer->since;
-    bool is_searching = policer->limit != 0 && !policer->confirmed;
-    bool ends_early = policer->lost == 0 && (is_searching || span > CLEAN_SPAN);
+    uint16_t loss = (uint16_t)(policer->lost * UINT64_C(1000) / policer->bytes);
+    bool is_searching = policer->limit != 0 && !policer->confirmed; /* scenario policer-dips */
+    /* Scenario policer-slow needs both of the shorter intervals. */
+    bool ends_early = loss <= (policer->confirmed ? HEAVY_LOSS : 0) && (is_searching || span > CLEAN_SPAN);
     bool has_samples =
         policer->bytes >= (ends_early ? INTERVAL_LOST : INTERVAL_BYTES) || policer->lost >= INTERVAL_LOST;
     if (span < INTERVAL_ROUNDS * (now - sent_at) || !has_samples) {
         return;
     }
     uint64_t delivered = (policer->bytes - policer->lost) * TF_SECOND / span;
-    uint16_t loss = (uint16_t)(policer->lost * UINT64_C(1000) / policer->bytes);
     if (loss > HEAVY_LOSS + 2u * policer->noise) {
         slow_down(policer, delivered, loss);
     } else {
@@ -94,9 +96,4 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     policer->loss = (uint16_t)((UINT64_C(15) * policer->loss + tf_time_min(loss, LOSS_COUNTED) + 8) / 16);
     policer->since = now;
     policer->bytes = policer->lost = 0;
-}
-
-void tf_link_policer_came(tf_link_policer *policer, size_t count)
-{
-    policer->lost -= tf_time_min(policer->lost, count * TF_PACKET_PLAIN_MAX);
 }

@@ -26,7 +26,5 @@ uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now);
 tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes);
 /* A packet of a backlog was acked or lost. */
 void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost);
-/* So many packets that counted as lost were only late. */
-void tf_link_policer_came(tf_link_policer *policer, size_t count);
 
 #endif

@@ -8,8 +8,6 @@
 const char *tf_link_poor_reason(const tf_link *leg);
 /* The leg's least round trip of late. 0: unknown, or the link has no other leg. */
 tf_time tf_link_path_delay(const tf_link *leg);
-/* The peer does not limit the queue that its backlog builds, so round trips say nothing while it sends one. */
-void tf_link_expect_floods(tf_link *link);
 /* True once after each change of tf_link_poor_reason. */
 bool tf_link_take_quality_change(tf_link *leg);
 

@@ -380,7 +380,6 @@ tf_err tf_connection_accept(tf_connection **out, tf_node *node, const tf_node_id
                    tf_log_str("role", c->agreed.dialler ? "dialler" : "acceptor"),
                    tf_log_str("software", c->agreed.peer_software));
     if (c->agreed.upstream_only) {
-        tf_link_expect_floods(c->link);
         TF_LOG_SESSION(c, TF_LOG_WARN, "upstream_only",
                        tf_log_str("reason", "the peer is older than 0.3 and ignores bond= and max-delay="));
     }

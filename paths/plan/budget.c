@@ -55,7 +55,7 @@ size_t tf_plan_start_window(const tf_plan_leg *leg, tf_route route)
 static size_t window_of(const tf_plan_leg *leg, tf_route route)
 {
     const tf_route_flight *flight = &leg->routes[route].flight;
-    size_t window = tf_route_flight_window(flight, leg->plan->now);
+    size_t window = tf_plan_quality_pauses(leg) ? 0 : tf_route_flight_window(flight, leg->plan->now);
     if (flight->phase == TF_FLIGHT_STARTING) {
         window = tf_size_min(window, tf_plan_start_window(leg, route));
     }

@@ -3,14 +3,15 @@
  * seconds. The carrier never leaves a segment to another uplink. */
 #include "paths/plan/private.h"
 
-#define ROUND (200 * TF_MS)         /* evens out the bursts of a cellular uplink */
-#define ROUND_TRIPS 4u              /* are added to a round, so that it spans several windows */
-#define TRIAL_ROUNDS 2u             /* a window needs the first to open */
-#define CYCLE_ROUNDS 9u             /* from one trial to the next: under 4 s at a round trip of 60 ms */
-#define DRAIN_ROUNDS 3u             /* after a trial, in which its copies may still be queued */
-#define QUEUE (60 * TF_MS)          /* the trade between the delay of small messages and the rate on a bursty uplink */
-#define PRESENT (50 * TF_MS)        /* plus a round trip: the memory of a present rate; it spans a delayed ack */
-#define OUTAGE_MAX (15 * TF_SECOND) /* an uplink that is down for longer is not just in a tunnel */
+#define ROUND (350 * TF_MS)      /* evens out the bursts of a cellular uplink; a round trip is added */
+#define REST_ROUND (400 * TF_MS) /* measures nothing, so it is as short on a distant uplink (scenario far-was-weak) */
+#define RIVAL_TRIPS 4u           /* of a round beside a rival, where a window opens slowly (scenario pair-rival) */
+#define TRIAL_ROUNDS 2u          /* a window needs the first to open */
+#define CYCLE_ROUNDS 9u          /* from one trial to the next: a rest takes 2.8 s */
+#define DRAIN_ROUNDS 3u          /* after a trial, in which its copies may still be queued */
+#define QUEUE (60 * TF_MS)       /* the trade between the delay of small messages and the rate on a bursty uplink */
+#define PRESENT (50 * TF_MS)     /* plus a round trip: the memory of a present rate; it spans a delayed ack */
+#define OUTAGE_MAX (15 * TF_SECOND) /* a shorter outage may be a tunnel (scenario crawl-down) */
 
 /* Circuits are left to the connections that carry them. */
 static bool takes_part(const tf_plan_leg *leg)
@@ -76,40 +77,35 @@ size_t tf_plan_carrier_limit(const tf_plan_leg *leg, tf_route route)
 {
     const tf_route_flight *flight = &leg->routes[route].flight;
     cover others = leg->plan->carrier.updated_at != 0 ? cover_of(leg) : COVER_NONE;
-    /* A base above the distance may be a rival's queue, or just a past pause. */
-    bool trusts_base = others == COVER_WORKING && (leg->carried.has_rival || !tf_plan_carrier_spares(leg));
-    if (others == COVER_NONE || (trusts_base && tf_route_flight_is_contested(flight))) {
+    if (others == COVER_NONE) {
         return SIZE_MAX;
     }
+    /* A base above the distance may be a rival's queue, or just a past pause (scenario crawl-down). */
+    bool trusts_base = others == COVER_WORKING && (leg->carried.has_rival || !tf_plan_carrier_spares(leg));
     tf_time base = tf_time_max(trusts_base ? flight->base : 0, distance(leg));
     tf_time target = base + tf_time_max(base / 4, QUEUE);
+    if (trusts_base) { /* allows for late acks and bursts, unless a queue stands (scenario 3g-3g-bond) */
+        target += tf_excess(tf_time_min(flight->lateness.latest + flight->jitter, QUEUE), flight->queue);
+    }
     bool has_bulk = leg->stream->bulk_flight + leg->datagram->bulk_flight > 0; /* otherwise the ack may be deferred */
     tf_time age = has_bulk ? tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route)) : 0;
     if (age >= 2 * target) {
         return 0;
     }
     uint64_t bytes = leg->carried.present[route] * (2 * target - age) / TF_SECOND;
-    if (tf_plan_carrier_spares(leg)) { /* a trial needs only enough to beat the carrier, and its uplink may collapse */
-        bytes = tf_min(bytes, leg->plan->carrier.leg->carried.rate * (base + target / 2) / TF_SECOND);
-    }
     return (size_t)tf_min(bytes, TF_WINDOW_BYTES_MAX) + TF_SEGMENT_DATA_MAX;
 }
 
 /* --- measuring --- */
 
-static uint64_t confirmed_bytes(const tf_plan_leg *leg, tf_route route)
-{
-    return tf_excess(leg->stats[route].sent_bytes, tf_plan_unconfirmed(leg, route));
-}
-
 /* Each uplink has rounds of its own, so a distant one does not delay the trials of a near one. */
 static tf_time round_ends(const tf_plan_leg *leg)
 {
-    tf_time trip = distance(leg);
-    if (leg->carried.has_rival && !tf_plan_carrier_rests(leg)) {
-        trip = tf_time_max(leg->routes[TF_ROUTE_STREAM].flight.base, leg->routes[TF_ROUTE_DATAGRAM].flight.base);
+    if (tf_plan_carrier_rests(leg)) {
+        return leg->carried.began + REST_ROUND;
     }
-    return leg->carried.began + ROUND + ROUND_TRIPS * trip;
+    tf_time base = tf_time_max(leg->routes[TF_ROUTE_STREAM].flight.base, leg->routes[TF_ROUTE_DATAGRAM].flight.base);
+    return leg->carried.began + ROUND + (leg->carried.has_rival ? RIVAL_TRIPS * base : distance(leg));
 }
 
 static bool meets_long_queue(const tf_plan_leg *leg, tf_route route)
@@ -133,7 +129,7 @@ static void begin_first_trial(tf_plan_leg *leg)
 {
     leg->carried = (tf_plan_carried){.began = leg->plan->now};
     for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-        leg->carried.confirmed[route] = confirmed_bytes(leg, route);
+        leg->carried.confirmed[route] = tf_plan_confirmed(leg, route);
         leg->carried.present[route] = TF_FLIGHT_INITIAL * TF_SECOND / (distance(leg) + PRESENT);
     }
 }
@@ -143,14 +139,25 @@ static void follow_rate(tf_plan_leg *leg, tf_route route)
     tf_plan_carried *carried = &leg->carried;
     tf_time memory = distance(leg) + PRESENT;
     tf_time passed = leg->plan->now - leg->plan->carrier.updated_at;
-    uint64_t fresh = tf_excess(confirmed_bytes(leg, route), carried->confirmed[route]);
+    uint64_t fresh = tf_excess(tf_plan_confirmed(leg, route), carried->confirmed[route]);
     uint64_t kept = carried->present[route] * tf_excess(memory, passed);
     carried->present[route] = (kept + fresh * TF_SECOND) / tf_time_max(memory, passed);
-    carried->confirmed[route] = confirmed_bytes(leg, route);
+    carried->confirmed[route] = tf_plan_confirmed(leg, route);
     carried->bytes += fresh;
 }
 
-/* The rate of a carrier that pauses halves in each round. So the slower another uplink is, the longer it stays clear. */
+/* A trial goes on while its rate grows without a queue (scenario far-crawled). */
+static bool prolongs_trial(const tf_plan_leg *leg)
+{
+    const tf_plan_carried *carried = &leg->carried;
+    bool by_stream = carried->present[TF_ROUTE_STREAM] > carried->present[TF_ROUTE_DATAGRAM];
+    const tf_route_flight *flight = &leg->routes[by_stream ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM].flight;
+    bool has_room = flight->queue < tf_time_max(flight->base / 4, QUEUE) / 3;
+    return carried->rounds % CYCLE_ROUNDS == TRIAL_ROUNDS - 1 && has_room && carried->bytes > carried->bytes_before;
+}
+
+/* The rate of a carrier that pauses halves in each round. So the slower another uplink is, the longer it stays clear
+ * (scenario fast-pauses). */
 static void end_round(tf_plan_leg *leg)
 {
     tf_plan_carried *carried = &leg->carried;
@@ -158,7 +165,8 @@ static void end_round(tf_plan_leg *leg)
     if (!tf_plan_carrier_rests(leg)) {
         carried->rate = tf_max(rate, (carried->rate + rate) / 2);
     }
-    carried->rounds++;
+    carried->rounds += prolongs_trial(leg) ? 0 : 1;
+    carried->bytes_before = carried->bytes;
     carried->began = leg->plan->now;
     carried->bytes = 0;
 }
@@ -182,18 +190,14 @@ static void measure(tf_plan_leg *leg)
 
 /* --- choosing --- */
 
-/* An uplink must be clearly faster to replace the carrier or a preferred one. NULL: the first trials are not over. */
+/* An uplink must be clearly faster to replace the carrier or a preferred one. */
 static const tf_plan_leg *choose(const tf_plan *plan)
 {
     const tf_plan_leg *best = plan->carrier.leg;
-    bool is_vacant = best == NULL || !takes_part(best) || !tf_plan_is_live(best);
-    best = is_vacant ? NULL : best;
+    best = best != NULL && takes_part(best) && tf_plan_is_live(best) ? best : NULL;
     for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         if (!is_candidate(leg)) {
             continue;
-        }
-        if (is_vacant && leg->carried.rounds < TRIAL_ROUNDS) {
-            return NULL;
         }
         if (best == NULL || leg->carried.rate > best->carried.rate + best->carried.rate / 4) {
             best = leg;
@@ -202,9 +206,10 @@ static const tf_plan_leg *choose(const tf_plan *plan)
     return best;
 }
 
+/* With `bond` there is no carrier, but the limit still keeps a fading uplink from being flooded (scenario bond-crawl). */
 void tf_plan_carrier_update(tf_plan *plan)
 {
-    if (plan->legs->next == NULL || plan->config->bond || plan->config->bulk_copies || plan->config->copies == 1 ||
+    if (plan->legs->next == NULL || plan->config->bulk_copies || plan->config->copies == 1 ||
         !tf_plan_has_backlog(plan) || plan->spread.sequence != TF_SEQUENCE_BULK) {
         plan->carrier = (tf_plan_carrier){0};
         return;
@@ -212,14 +217,5 @@ void tf_plan_carrier_update(tf_plan *plan)
     for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         measure(leg);
     }
-    plan->carrier = (tf_plan_carrier){.leg = choose(plan), .updated_at = plan->now};
-}
-
-tf_time tf_plan_carrier_deadline(const tf_plan *plan)
-{
-    tf_time due = TF_NEVER;
-    for (const tf_plan_leg *leg = plan->legs; plan->carrier.leg != NULL && leg != NULL; leg = leg->next) {
-        due = tf_time_min(due, round_ends(leg));
-    }
-    return due;
+    plan->carrier = (tf_plan_carrier){.leg = plan->config->bond ? NULL : choose(plan), .updated_at = plan->now};
 }

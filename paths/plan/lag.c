@@ -5,10 +5,12 @@
  * missing. RACK (RFC 8985) detects losses within one route in the same way. Sets of routes are bits by route id. */
 #include "paths/plan/private.h"
 
-#define LEAD_MIN (5 * TF_MS)       /* the peer may read its two sockets in either order */
-#define SLACK (50 * TF_MS)         /* for delayed acks and timers */
-#define JITTER_MAX (35 * TF_MS)    /* the round trip of an idle cellular uplink varies by about this much */
-#define BOTH_SPAN (10 * TF_SECOND) /* only a backlog on the route can show that its throttle has ended */
+#define LEAD_MIN (5 * TF_MS)           /* the peer may read its two sockets in either order */
+#define SLACK (50 * TF_MS)             /* for delayed acks and timers */
+#define JITTER_MAX (35 * TF_MS)        /* the round trip of an idle cellular uplink varies by about this much */
+#define BOTH_SPAN (10 * TF_SECOND)     /* only a backlog on the route can show that its throttle has ended */
+#define POLICED_SPAN (120 * TF_SECOND) /* another try of TCP disturbs a slow policer for about 10 s */
+#define BUCKET_GAIN 8u                 /* the burst of a token bucket can overstate a rate this many times */
 #define PROBE_SPACING (25 * TF_MS)
 #define SCORE_MAX (1 * TF_SECOND) /* above the threshold: so long a backlog must pass without a lead */
 
@@ -55,11 +57,15 @@ bool tf_plan_is_throttled(const tf_plan_leg *leg)
     return leg->throttle.route == TF_ROUTE_STREAM && leg->throttle.score > score_threshold(leg);
 }
 
-/* Retransmissions show in the stream's round trip. */
+/* Retransmissions show in the stream's round trip. That recovers while the stream rests, so a stall counts for longer,
+ * unless the stream has been far faster than the policer (scenario policer-long). */
 bool tf_plan_lag_polices_both(const tf_plan_leg *leg)
 {
-    bool is_stream_late = leg->routes[TF_ROUTE_STREAM].rtt.smoothed > 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
-    return is_stream_late && tf_link_policer_rate(&leg->datagram->cc.policer, leg->plan->now) != 0;
+    const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
+    uint64_t policed = tf_link_policer_rate(&leg->datagram->cc.policer, leg->plan->now);
+    bool is_late = stream->rtt.smoothed > 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
+    bool has_stalled = stream->flips > 0 && leg->plan->now < stream->flip_at + POLICED_SPAN;
+    return policed != 0 && (is_late || (has_stalled && stream->flight.best_rate < BUCKET_GAIN * policed));
 }
 
 /* The user has not asked for a single route. */
@@ -121,7 +127,8 @@ static void score_route(tf_plan_leg *leg)
 static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usable)
 {
     tf_plan_throttle *t = &leg->throttle;
-    if (leg->stream->shares_until == 0 || !tf_plan_has_backlog(leg->plan) || tf_plan_carrier_rests(leg)) {
+    if (leg->stream->shares_until == 0 || !tf_plan_has_backlog(leg->plan) || tf_plan_carrier_rests(leg) ||
+        tf_plan_lag_polices_both(leg)) {
         return;
     }
     tf_route route = tf_plan_has_slot(leg, TF_ROUTE_STREAM) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;

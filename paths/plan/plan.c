@@ -52,7 +52,7 @@ tf_plan_changes tf_plan_update(tf_plan *plan)
 
 tf_time tf_plan_deadline(const tf_plan *plan, tf_time ticked_at)
 {
-    tf_time due = tf_time_min(plan->lag.wake_at, tf_plan_carrier_deadline(plan));
+    tf_time due = plan->lag.wake_at;
     for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         due = tf_time_min(due, tf_plan_quality_deadline(leg));
         due = tf_time_min(due, tf_plan_budget_deadline(leg, ticked_at));

@@ -48,7 +48,6 @@ void tf_plan_carrier_update(tf_plan *plan);
 bool tf_plan_carrier_rests(const tf_plan_leg *leg);
 /* It rests, or is on trial. */
 bool tf_plan_carrier_spares(const tf_plan_leg *leg);
-tf_time tf_plan_carrier_deadline(const tf_plan *plan);
 
 /* --- slots.c --- */
 
@@ -59,6 +58,8 @@ tf_time tf_plan_slots_deadline(const tf_plan_leg *leg, tf_route kind);
 /* --- quality.c --- */
 
 bool tf_plan_quality_is(const tf_plan_leg *leg, tf_poor cause);
+/* The leg takes no backlog now, so that its round trip can be compared with max_delay. */
+bool tf_plan_quality_pauses(const tf_plan_leg *leg);
 /* Input has been applied, or time has passed. */
 void tf_plan_quality_update(tf_plan *plan, tf_time now);
 tf_time tf_plan_quality_deadline(const tf_plan_leg *leg);

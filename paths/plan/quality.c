@@ -5,16 +5,17 @@
 #define ROUND (1 * TF_SECOND)
 #define STRIKES 12u /* make a leg poor; a bad round adds the more, the surer its evidence is */
 #define HOLD (5 * TF_SECOND)
-#define RELAPSES_MAX 3u
+#define RELAPSES_MAX 3u /* test: relapses_keep_the_substitute_longer */
 #define RELAPSE_SPAN (60 * TF_SECOND)
-#define INQUIRIES 4u              /* rounds of probes for a better leg, each time that one exceeds max_delay */
-#define MUCH_SLOWER (200 * TF_MS) /* beyond twice the best round trip */
-#define WAIT_LIMIT (250 * TF_MS)  /* stands for max_delay among unmetered legs, if there is none */
-#define RATE_LEAST 4096u          /* bytes a second; a lower rate cannot be measured in a round */
-#define LOADED_BYTES 3072u        /* a backlog keeps more unconfirmed */
-#define BULK_RATE 1500u           /* bytes a second; a backlog arrives faster, and in large segments */
+#define INQUIRIES 4u                   /* rounds of probes for a better leg, each time that one exceeds max_delay */
+#define MUCH_SLOWER (200 * TF_MS)      /* beyond twice the best round trip */
+#define WAIT_LIMIT (250 * TF_MS)       /* stands for max_delay among unmetered legs, if there is none */
+#define RATE_LEAST 4096u               /* bytes a second; a lower rate cannot be measured in a round */
+#define LOADED_BYTES 3072u             /* a backlog keeps more unconfirmed */
+#define BULK_RATE 1500u                /* bytes a second; a backlog arrives faster, and in large segments */
+#define PAUSE_ROUNDS 5u                /* in which a queue drains, and a whole round passes without it */
+#define PAUSE_SPACING (10 * TF_SECOND) /* a needless pause costs about one round trip */
 #define BULK_LINGER (2 * TF_SECOND)
-#define QUEUE_BYTES 8192u /* the peer's backlog may queue this much, plus half of the round trip */
 
 static void grade(tf_plan_grade *g, tf_time now, bool bad, unsigned weight)
 {
@@ -79,7 +80,8 @@ static void probe(tf_plan_leg *leg, tf_time now, tf_time spacing)
     }
 }
 
-/* The base of the route that sends most, less the transmission of the bytes with which it was measured. */
+/* The base of the route that sends most, less the transmission of the bytes with which it was measured.
+ * Test: much_faster_uplink_takes_over_a_backlog. */
 static tf_time loaded_base(const tf_plan_leg *leg)
 {
     bool by_stream = tf_plan_unconfirmed(leg, TF_ROUTE_STREAM) >= tf_plan_unconfirmed(leg, TF_ROUTE_DATAGRAM);
@@ -87,32 +89,25 @@ static tf_time loaded_base(const tf_plan_leg *leg)
     return tf_excess(flight->base, tf_route_flight_time(flight, (size_t)3 * TF_PIECE_MIN) + TF_LINK_ACK_DELAY);
 }
 
-/* How much of the round's least round trip can be the peer's queue. */
-static tf_time peer_queue(tf_plan_leg *leg, tf_time now)
+/* The round's least round trip may be the queue of the peer's backlog. The peer then judges the leg first.
+ * Test: backlog_stays_off_the_metered_uplink. */
+static bool is_loaded_by_peer(tf_plan_leg *leg, tf_time now)
 {
     tf_plan_quality *q = &leg->quality;
     const tf_link_received *in = leg->received;
     uint64_t bytes = take_growth(q->received, in[0].total_bytes, in[1].total_bytes);
     uint64_t segments = take_growth(q->segments, in[0].total_segments, in[1].total_segments);
     uint64_t rate = bytes * 1000 / ((now - q->delay_at) / TF_MS);
-    uint64_t flight = rate * (q->least / TF_MS) / 1000 + 1;
-    if (flight > QUEUE_BYTES || (rate >= BULK_RATE && bytes > segments * (TF_SEGMENT_DATA_MAX / 3))) {
+    if (rate >= BULK_RATE && bytes > segments * (TF_SEGMENT_DATA_MAX / 3)) {
         q->bulk_until = now + BULK_LINGER;
     }
     if (q->least <= wait_limit(leg->plan) / 2) {
         q->calm_rate = (q->calm_rate + rate) / 2;
     }
-    if (now >= q->bulk_until) {
-        return 0;
-    }
-    /* beside a backlog of ours, each end takes the other's queue for part of its base */
-    if (leg->plan->round.peer_floods || tf_plan_has_backlog(leg->plan)) {
-        return q->least;
-    }
-    if (rate > q->calm_rate / 2 && rate < q->calm_rate + q->calm_rate / 4) {
-        return 0; /* the same traffic had little delay before */
-    }
-    return q->least / 2 + q->least * QUEUE_BYTES / flight;
+    bool has_own = tf_plan_has_backlog(leg->plan) || tf_plan_quality_pauses(leg);
+    /* Test: steady_traffic_of_the_peer_does_not_excuse_a_delay. */
+    bool was_harmless = rate > q->calm_rate / 2 && rate < q->calm_rate + q->calm_rate / 4;
+    return now < q->bulk_until && (has_own || !was_harmless);
 }
 
 /* The shortest round trip of the other legs that are up; TF_NEVER: there is none. */
@@ -128,26 +123,47 @@ static tf_time best_other(const tf_plan_leg *leg, bool with_metered)
     return best;
 }
 
-/* `delay` is a lower bound. A poor leg is compared more strictly, so that similar legs do not keep changing places. */
+static bool is_late(const tf_plan_leg *leg, tf_time delay)
+{
+    tf_time limit = leg->plan->config->max_delay;
+    return limit != 0 && delay > limit && best_other(leg, true) < delay - delay / 4;
+}
+
+/* `delay` is a lower bound. */
 static void grade_delay(tf_plan_leg *leg, tf_time now, tf_time delay, unsigned weight)
 {
     tf_plan_grade *late = &leg->quality.grades[TF_POOR_DELAY];
     tf_plan_grade *slower = &leg->quality.grades[TF_POOR_SLOWER];
     tf_time limit = leg->plan->config->max_delay;
-    bool has_better = best_other(leg, true) < (late->poor ? delay : delay - delay / 4);
-    tf_time margin = slower->poor ? MUCH_SLOWER / 2 : MUCH_SLOWER;
-    grade(late, now, limit != 0 && delay > limit && has_better, weight);
-    grade(slower, now, best_other(leg, false) < tf_excess(delay, margin) / 2, weight);
+    grade(late, now, is_late(leg, delay), weight);
+    grade(slower, now, best_other(leg, false) < tf_excess(delay, MUCH_SLOWER) / 2, weight);
     if (late->strikes + slower->strikes > 0) {
         probe(leg, now, 0);
     }
     if (delay <= limit / 2) {
         leg->quality.inquiries = 0;
-    } else if (limit != 0 && delay > limit && !has_better && leg->quality.inquiries < INQUIRIES) {
-        leg->quality.inquiries++; /* an idle modem answers its first probe late */
+    } else if (limit != 0 && delay > limit && !is_late(leg, delay) && leg->quality.inquiries < INQUIRIES) {
+        leg->quality.inquiries++; /* test: metered_uplink_is_measured_again_when_it_is_needed */
         for (tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
             probe(other, now, 0);
         }
+    }
+}
+
+bool tf_plan_quality_pauses(const tf_plan_leg *leg)
+{
+    return leg->plan->now < leg->quality.paused_until;
+}
+
+/* Under a backlog, a longer path looks like a lower rate. So the backlog pauses, until a round trip is within max_delay
+ * (scenario late-wifi). It does not resume on a poor leg, which the peer may still be judging (scenario late-both). */
+static void consider_pause(tf_plan_leg *leg, tf_time now)
+{
+    tf_plan_quality *q = &leg->quality;
+    bool has_risen = q->least > q->paused_for + q->paused_for / 2; /* scenario crowded-wifi */
+    if (is_late(leg, q->least) && (has_risen || now >= q->paused_until + PAUSE_SPACING)) {
+        q->paused_for = q->least;
+        q->paused_until = now + BULK_LINGER + PAUSE_ROUNDS * tf_time_max(ROUND / 2, q->least);
     }
 }
 
@@ -155,12 +171,14 @@ static void end_delay_round(tf_plan_leg *leg, tf_time now)
 {
     tf_plan_quality *q = &leg->quality;
     bool loaded = q->loaded_at != 0 && q->loaded_at + q->least >= q->delay_at;
-    tf_time theirs = peer_queue(leg, now);
+    bool is_excused = is_loaded_by_peer(leg, now);
     if (is_graded(leg)) {
         tf_time delay = loaded ? tf_time_min(q->least, loaded_base(leg)) : q->least;
-        /* a sender overshoots its window for a few round trips when it starts, and when the path narrows */
-        unsigned weight = (theirs > 0 ? 1u : loaded ? 3u : 4u) * (q->least >= ROUND ? 2u : 1u);
-        grade_delay(leg, now, tf_excess(delay, theirs), weight);
+        bool is_proof = tf_plan_quality_pauses(leg) && !loaded;
+        grade_delay(leg, now, is_excused ? 0 : delay, is_proof ? STRIKES : STRIKES / 3);
+        if (loaded && !q->grades[TF_POOR_DELAY].poor) {
+            consider_pause(leg, now);
+        }
     }
     q->delay = q->least;
     q->least = 0;
@@ -179,8 +197,7 @@ static void follow_delay(tf_plan_leg *leg, tf_time now)
     for (tf_route i = 0; i < TF_ROUTE_COUNT; i++) {
         const tf_link_route *route = &leg->routes[i];
         tf_time sample = tf_time_max(route->rtt.latest, 1);
-        bool clean = route->verdict == TF_VERDICT_UP && sample <= now - route->since; /* it waited in no outage */
-        if (route->rtt.samples != q->samples[i] && clean && tf_plan_may_send_data(leg, i)) {
+        if (route->rtt.samples != q->samples[i] && route->verdict == TF_VERDICT_UP && tf_plan_may_send_data(leg, i)) {
             q->least = q->least == 0 ? sample : tf_time_min(q->least, sample);
         }
         q->samples[i] = route->rtt.samples;
@@ -188,6 +205,11 @@ static void follow_delay(tf_plan_leg *leg, tf_time now)
     }
     if (delay_round_ends(q) <= now) {
         end_delay_round(leg, now);
+    }
+    if (tf_plan_quality_pauses(leg)) {
+        bool is_cleared = q->least != 0 && !is_late(leg, q->least);
+        q->paused_until = is_cleared ? now : q->paused_until;
+        probe(leg, now, ROUND / 4);
     }
 }
 
@@ -223,26 +245,12 @@ static bool flows_suffer(const tf_plan_leg *leg)
 
 /* -- rate ---------------------------------------------------------------------------------------------------------- */
 
-/* The median, which ignores a burst, and the round in which the path began to fail. */
-static uint64_t steady_rate(const tf_plan_quality *q)
-{
-    uint64_t median = 0;
-    for (size_t i = 0; i < TF_QUALITY_RATES; i++) {
-        size_t as_high = 0;
-        for (size_t k = 0; k < TF_QUALITY_RATES; k++) {
-            as_high += q->rates[k] >= q->rates[i] ? 1 : 0;
-        }
-        median = as_high > TF_QUALITY_RATES / 2 && q->rates[i] > median ? q->rates[i] : median;
-    }
-    return median;
-}
-
 /* A path that has kept its capacity delivers at least its earlier steady rate, whatever backlog is added. One that
  * delivers less lets that traffic fall behind. `demand` is what the link would send. */
 static bool falls_behind(tf_plan_leg *leg, uint64_t rate, uint64_t demand, tf_time span)
 {
     tf_plan_quality *q = &leg->quality;
-    uint64_t steady = steady_rate(q);
+    uint64_t steady = tf_min(q->rates[1], q->rates[2]); /* ignores a burst, and the round of the fall */
     uint64_t needed = (steady < demand ? steady : demand) * 9 / 10;
     q->deficit = needed >= RATE_LEAST && rate < needed ? q->deficit + (needed - rate) * (span / TF_MS) / 1000 : 0;
     return q->deficit > 0 &&
@@ -266,22 +274,13 @@ typedef struct load {
     tf_time span;
 } load;
 
-static uint64_t carried(const tf_plan_leg *leg, tf_route route)
-{
-    return tf_excess(leg->stats[route].sent_bytes, tf_plan_unconfirmed(leg, route));
-}
-
 static void grade_load(tf_plan_leg *leg, tf_time now, const load *l)
 {
     tf_plan_quality *q = &leg->quality;
     uint64_t own = l->legs[leg->config->id];
     bool behind = falls_behind(leg, leg->plan->config->bond ? l->unmetered : own, l->demand, l->span);
-    tf_plan_grade *flows = &q->grades[TF_POOR_FLOWS];
-    tf_plan_grade *rate = &q->grades[TF_POOR_RATE];
-    /* keeping up is no recovery while the round trip is too long */
-    bool late = leg->plan->config->max_delay != 0 && q->delay > leg->plan->config->max_delay;
-    grade(flows, now, flows_suffer(leg) || (flows->poor && late && own >= RATE_LEAST), STRIKES / 2);
-    grade(rate, now, behind || (rate->poor && late && own >= RATE_LEAST), STRIKES / 2);
+    grade(&q->grades[TF_POOR_FLOWS], now, flows_suffer(leg), STRIKES / 2);
+    grade(&q->grades[TF_POOR_RATE], now, behind, STRIKES / 2);
     if (leg->plan->round.full < l->span / 2 && q->deficit == 0 && !tf_plan_quality_is(leg, TF_POOR_RATE)) {
         memmove(&q->rates[1], &q->rates[0], sizeof(q->rates) - sizeof(q->rates[0]));
         q->rates[0] = own;
@@ -292,7 +291,7 @@ static void end_round(tf_plan *plan, tf_time now)
 {
     load l = {.span = now - plan->round.began};
     for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
-        uint64_t bytes = take_growth(leg->quality.carried, carried(leg, 0), carried(leg, 1));
+        uint64_t bytes = take_growth(leg->quality.carried, tf_plan_confirmed(leg, 0), tf_plan_confirmed(leg, 1));
         uint64_t rate = bytes * 1000 / (l.span / TF_MS);
         l.legs[leg->config->id] = rate;
         l.demand = rate > l.demand ? rate : l.demand;
@@ -319,7 +318,7 @@ static void skip_round(tf_plan_quality *q)
     q->grades[TF_POOR_FLOWS].strikes = q->grades[TF_POOR_RATE].strikes = 0;
 }
 
-/* What returns after all routes were down is likely another network. */
+/* What returns after all routes were down is likely another network. Test: wifi_is_trusted_again_after_an_outage. */
 static void forget(tf_plan_quality *q)
 {
     for (size_t i = 0; i < TF_POOR_COUNT; i++) {
@@ -335,7 +334,7 @@ void tf_plan_quality_update(tf_plan *plan, tf_time now)
         return;
     }
     for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
-        if (!is_up(leg) || tf_plan_carrier_rests(leg) ||
+        if (!is_up(leg) || tf_plan_carrier_rests(leg) || tf_plan_quality_pauses(leg) ||
             !(leg->standby[TF_ROUTE_STREAM].released || leg->standby[TF_ROUTE_DATAGRAM].released)) {
             skip_round(&leg->quality);
         }
@@ -354,6 +353,9 @@ void tf_plan_quality_update(tf_plan *plan, tf_time now)
 tf_time tf_plan_quality_deadline(const tf_plan_leg *leg)
 {
     const tf_plan_quality *q = &leg->quality;
+    if (tf_plan_quality_pauses(leg)) {
+        return tf_time_min(q->paused_until, delay_round_ends(q));
+    }
     bool suspected = q->grades[TF_POOR_DELAY].strikes + q->grades[TF_POOR_SLOWER].strikes > 0;
     bool overloaded = tf_plan_quality_is(leg, TF_POOR_FLOWS) || tf_plan_quality_is(leg, TF_POOR_RATE);
     return tf_time_min(suspected ? delay_round_ends(q) : TF_NEVER,

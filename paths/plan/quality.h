@@ -4,7 +4,7 @@
 
 #include "paths/link.h"
 
-#define TF_QUALITY_RATES 5u
+#define TF_QUALITY_RATES 3u
 
 /* Why a leg is poor, the weightiest first. */
 typedef enum tf_poor {
@@ -33,6 +33,8 @@ typedef struct tf_plan_quality {
     tf_time delay; /* the least of the last round; 0: unknown */
     tf_time least; /* of the samples since `delay_at`; 0: there is none */
     tf_time delay_at;
+    tf_time paused_until;              /* the backlog waits, to show the round trip without it */
+    tf_time paused_for;                /* the round trip that caused that pause */
     tf_time bulk_until;                /* the peer may be sending a backlog */
     uint64_t calm_rate;                /* bytes a second that arrived while the round trip was short */
     tf_time loaded_at;                 /* when enough was last unconfirmed to cause a queue; 0: never */
@@ -55,7 +57,6 @@ typedef struct tf_plan_quality {
 typedef struct tf_plan_round {
     tf_time began;
     tf_time full; /* how long the link's budget was used up since */
-    bool peer_floods;
 } tf_plan_round;
 
 #endif

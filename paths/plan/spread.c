@@ -104,11 +104,11 @@ tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route)
         uint64_t own = leg->carried.rate;
         return plan->carrier.leg->carried.rate > own + own / 4 ? TF_REASON_SLOWER : TF_REASON_NOT_FASTER;
     }
+    if ((plan->spread.trusted & tf_plan_route_bit(leg, route)) == 0 && tf_plan_mates(leg, route) != 0) {
+        return TF_REASON_BEHIND;
+    }
     if ((same_uplink(leg, route) & plan->spread.trusted) == 0) {
         return TF_REASON_FULL;
-    }
-    if ((plan->spread.trusted & tf_plan_route_bit(leg, route)) == 0) {
-        return TF_REASON_BEHIND;
     }
     if (leg->uplink != 0) {
         return circuit_yields(leg, route) ? TF_REASON_SHARED : TF_REASON_FULL;

@@ -42,7 +42,7 @@ typedef struct tf_plan_throttle {
 } tf_plan_throttle;
 
 typedef struct tf_plan_carrier {
-    const tf_plan_leg *leg; /* NULL: all uplinks are on trial */
+    const tf_plan_leg *leg; /* NULL: no uplink rests */
     tf_time updated_at;     /* 0: there is no backlog that needs a carrier */
 } tf_plan_carrier;
 
@@ -50,6 +50,7 @@ typedef struct tf_plan_carried {
     tf_time began;                      /* the current round */
     unsigned rounds;                    /* since the backlog began or the leg came up */
     uint64_t bytes;                     /* confirmed in this round */
+    uint64_t bytes_before;              /* and in the previous one */
     uint64_t rate;                      /* in the last rounds in which the leg had the backlog */
     uint64_t confirmed[TF_ROUTE_COUNT]; /* bytes, ever */
     uint64_t present[TF_ROUTE_COUNT];   /* rate, in about the last round trip */
@@ -143,6 +144,11 @@ static inline bool tf_plan_may_send_data(const tf_plan_leg *leg, tf_route route)
 static inline size_t tf_plan_unconfirmed(const tf_plan_leg *leg, tf_route route)
 {
     return route == TF_ROUTE_STREAM ? leg->stream->marks.bytes : leg->datagram->cc.in_flight;
+}
+
+static inline uint64_t tf_plan_confirmed(const tf_plan_leg *leg, tf_route route)
+{
+    return tf_excess(leg->stats[route].sent_bytes, tf_plan_unconfirmed(leg, route));
 }
 
 static inline bool tf_plan_has_slot(const tf_plan_leg *leg, tf_route route)

@@ -118,6 +118,37 @@ START_TEST(congestion_answer_to_what_was_only_late_is_taken_back)
 }
 END_TEST
 
+/* The budget holds a backlog back before the window is quite full. */
+START_TEST(congestion_window_grows_for_every_packet_of_a_large_ack)
+{
+    const tf_link_rtt rtt = steady(20 * TF_MS);
+    tf_link_congestion cc;
+    tf_link_congestion_init(&cc);
+    while (cc.in_flight < initial / 8 * 7) {
+        tf_link_congestion_sent(&cc, &rtt, TF_SECOND, 1200);
+        tf_link_congestion_sent_backlog(&cc, &rtt, TF_SECOND, 1200);
+    }
+    const size_t sent = cc.in_flight;
+    while (cc.in_flight > 0) {
+        tf_link_congestion_acked(&cc, TF_SECOND, 1200);
+    }
+    ck_assert_uint_eq(cc.window, initial + sent);
+}
+END_TEST
+
+START_TEST(congestion_reordering_does_not_close_the_window)
+{
+    const tf_link_rtt rtt = steady(20 * TF_MS);
+    tf_link_congestion cc;
+    tf_link_congestion_init(&cc);
+    cc.reorders_until = 2 * TF_SECOND;
+    lose(&cc, &rtt, TF_SECOND, 16);
+    ck_assert_uint_eq(cc.window, initial);
+    lose(&cc, &rtt, 3 * TF_SECOND, 16);
+    ck_assert_uint_lt(cc.window, initial);
+}
+END_TEST
+
 START_TEST(congestion_noise_does_not_close_the_window)
 {
     const tf_link_rtt rtt = steady(20 * TF_MS);
@@ -328,7 +359,9 @@ int main(void)
         congestion_window_grows_only_when_it_is_the_bound,
         congestion_answers_a_queue_once_a_round_trip,
         congestion_answer_to_what_was_only_late_is_taken_back,
-        congestion_noise_does_not_close_the_window,
+        congestion_window_grows_for_every_packet_of_a_large_ack,
+                                  congestion_reordering_does_not_close_the_window,
+                                  congestion_noise_does_not_close_the_window,
         congestion_pacer_spreads_a_window,
         congestion_window_grows_by_a_packet_in_a_round_trip_after_a_loss,
         congestion_window_has_a_largest_size,

@@ -439,6 +439,18 @@ START_TEST(metered_uplink_carries_if_wifi_is_slow_with_traffic_both_ways)
 }
 END_TEST
 
+START_TEST(steady_traffic_of_the_peer_does_not_excuse_a_delay)
+{
+    start(_i, wifi_and_lte);
+    send_messages(500);
+    w.echoes = true;
+    run(4);
+    slow_down(1, 450 * TF_MS);
+    run(4);
+    ck_assert_str_eq(reason(0), "delay");
+}
+END_TEST
+
 START_TEST(slow_wifi_returns_when_its_substitute_fails)
 {
     start(_i, wifi_and_lte);
@@ -521,6 +533,35 @@ START_TEST(much_faster_unmetered_uplink_takes_a_slot)
 }
 END_TEST
 
+START_TEST(much_faster_uplink_takes_over_a_backlog)
+{
+    start(_i, (setup){.count = 2, .copies = 1});
+    set_path(1, 256 * KBIT, 50 * TF_MS);
+    w.backlog[w.from] = true;
+    for (tf_time rtt = 50 * TF_MS; rtt <= 1500 * TF_MS; rtt += 50 * TF_MS) {
+        set_path(0, 500 * KBIT, rtt);
+        run(1);
+    }
+    run(10);
+    ck_assert_str_eq(reason(0), "slower");
+    ck_assert(!carries(0) && carries(1));
+}
+END_TEST
+
+START_TEST(wifi_is_trusted_again_after_an_outage)
+{
+    start(_i, wifi_and_lte);
+    send_messages(100);
+    slow_down(1, TF_SECOND);
+    ck_assert_str_eq(reason(0), "delay");
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_pipe_of(w.uplinks[0].net, end)->hole = net_path_of(w.uplinks[0].net, end)->hole = true;
+    }
+    run(30);
+    ck_assert_str_eq(reason(0), "");
+}
+END_TEST
+
 START_TEST(unmetered_uplink_carries_a_flow_that_the_first_cannot)
 {
     start(_i, (setup){.count = 2, .copies = 1});
@@ -557,11 +598,14 @@ int main(void)
                                   metered_uplink_stays_closed_if_it_is_no_faster,
                                   metered_uplink_is_measured_again_when_it_is_needed,
                                   metered_uplink_carries_if_wifi_is_slow_with_traffic_both_ways,
+                                  steady_traffic_of_the_peer_does_not_excuse_a_delay,
                                   slow_wifi_returns_when_its_substitute_fails,
                                   relapses_keep_the_substitute_longer,
                                   backlog_stays_off_the_metered_uplink,
                                   backlog_on_a_narrowing_uplink_does_not_make_it_poor,
                                   much_faster_unmetered_uplink_takes_a_slot,
+                                  much_faster_uplink_takes_over_a_backlog,
+                                  wifi_is_trusted_again_after_an_outage,
                                   unmetered_uplink_carries_a_flow_that_the_first_cannot,
                                   bond_gives_every_unmetered_uplink_a_slot_unless_it_is_late};
     Suite *suite = suite_create("paths/link_quality");

@@ -37,6 +37,7 @@ typedef enum narrow_action {
     ACTION_CUT_TCP,
     ACTION_RESTORE,
     ACTION_RATE,
+    ACTION_RTT,
     ACTION_DOWNLOAD,
     ACTION_END_DOWNLOAD,
     ACTION_THROTTLE
@@ -47,6 +48,7 @@ typedef struct narrow_change {
     int second; /* from the start of the backlog */
     unsigned uplink;
     uint64_t kbits; /* of ACTION_RATE */
+    tf_time rtt;    /* of ACTION_RTT */
 } narrow_change;
 
 typedef struct narrow_throttle {
@@ -76,8 +78,9 @@ typedef struct narrow_case {
     size_t size;    /* of a message of the backlog */
     tf_time period; /* between those messages, whose delays then count too; 0: all are due at once */
     unsigned channels;
-    unsigned copies; /* 0: the default */
-    bool alone;      /* without small messages */
+    unsigned copies;       /* 0: the default */
+    unsigned max_delay_ms; /* 0: none */
+    bool alone;            /* without small messages */
     bool bond;
     bool released;  /* only the features of release 0.3 are agreed */
     bool endless;   /* the backlog is refilled, and the run ends with the last small message */

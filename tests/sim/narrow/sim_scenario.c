@@ -65,7 +65,7 @@ static bool parse_traffic(narrow_case *c, const char *word)
     } else {
         return has_flag(word, "bond", &c->bond) || has_flag(word, "released", &c->released) ||
                has_number(word, "channels=", &c->channels) || has_number(word, "from=", &c->settled) ||
-               has_number(word, "until=", &c->seconds);
+               has_number(word, "until=", &c->seconds) || has_number(word, "max-delay=", &c->max_delay_ms);
     }
     return true;
 }
@@ -80,7 +80,9 @@ static bool parse_change(scenario *s, const char *word)
     char *what = NULL;
     long second = strtol(word, &what, 10);
     unsigned kbits = 0;
+    unsigned rtt_ms = 0;
     narrow_action action = has_number(what, ":", &kbits) ? ACTION_RATE : ACTION_NONE;
+    action = has_number(what, ":rtt=", &rtt_ms) ? ACTION_RTT : action;
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         action = names[i] != NULL && strcmp(what, names[i]) == 0 ? (narrow_action)i : action;
     }
@@ -91,7 +93,7 @@ static bool parse_change(scenario *s, const char *word)
     for (; at > 0 && s->c.changes[at - 1].second > second; at--) {
         s->c.changes[at] = s->c.changes[at - 1];
     }
-    s->c.changes[at] = (narrow_change){action, (int)second, s->uplinks - 1, kbits};
+    s->c.changes[at] = (narrow_change){action, (int)second, s->uplinks - 1, kbits, rtt_ms * TF_MS};
     return true;
 }
 

@@ -248,7 +248,7 @@ static void add_nodes(world *w, uint64_t seed)
         w->ends[end] = (config.disk != NULL ? cluster_relay : cluster_client)(w->cluster, &config);
     }
     w->bearer = cluster_join(w->cluster, w->ends[0], w->ends[1]);
-    bearer_uplinks uplinks = {.copies = c->copies, .bond = c->bond};
+    bearer_uplinks uplinks = {.copies = c->copies, .bond = c->bond, .max_delay = c->max_delay_ms * TF_MS};
     for (; uplinks.count < NARROW_UPLINKS_MAX && c->uplinks[uplinks.count].kbits != 0; uplinks.count++) {
         uplinks.metered |= c->uplinks[uplinks.count].metered ? 1u << uplinks.count : 0;
     }
