@@ -5,6 +5,7 @@ import time
 from mqtt import clients, wire
 
 import lib
+import machine
 from postgres import with_servers
 
 ALARMS = '[topic "alarm/#"]\nchannel = alarm\n[channel "alarm"]\npriority = high\n'
@@ -49,8 +50,9 @@ def test_alarm_overtakes_the_backlog_of_a_stalled_subscriber(world):
 
 
 def test_sessions_and_messages_expire_also_across_a_restart(world):
+    clock = machine.control(world)
     relay = clients.Relay(world, clients.ANONYMOUS + "sessions = 3\n")
-    persistent(relay, "brief", False, session_expiry=1).disconnect()
+    persistent(relay, "brief", False, session_expiry=200).disconnect()
     persistent(relay, "ended", False).disconnect(session_expiry=0)
     persistent(relay, present=False).subscribe("t", qos=1).disconnect()
     pub = relay.raw("pub").publish("t", "stale", message_expiry=1).publish("t", "fresh", message_expiry=1000)
@@ -60,10 +62,12 @@ def test_sessions_and_messages_expire_also_across_a_restart(world):
     relay.stop()
     lib.until(lambda: time.time() > published + 1.1)
     relay.start()
-    relay.relay.err.wait_for("event=mqtt_session_expired client=brief")
     car = persistent(relay)
     assert 900 < car.receive("t", "fresh").properties["message_expiry"] < 1000
     car.disconnect()
+    clock.passed_s += 200
+    relay.raw().disconnect()  # the relay notices the time
+    relay.relay.err.wait_for("event=mqtt_session_expired client=brief")
     persistent(relay, "ended", False)
     relay.reload(clients.ANONYMOUS + "session_expiry = 1s\n")
     relay.relay.err.wait_for("event=mqtt_session_expired client=car")
