@@ -46,12 +46,12 @@ def test_backlogs_are_delivered_after_a_section_is_added_changed_and_removed(wor
 
 
 def test_publishes_that_wait_during_a_reload_are_delivered(world):
-    limit = "[limits]\nrate = 10\nmax_in_flight = 2\n"
-    relay = clients.Relay(world, clients.ANONYMOUS + limit)
+    limit = "[limits]\nmax_in_flight = 2\nrate = "
+    relay = clients.Relay(world, clients.ANONYMOUS + limit + "1")  # even a slow disk exceeds this rate
     reader = relay.raw().subscribe("a/#")
     relay.raw().send(*(wire.publish(5, "a/q", str(number), qos=1, id=number + 1) for number in range(20)))
     relay.relay.err.wait_for("event=mqtt_publish_delayed")
-    relay.reload(routed("alarm") + limit)
+    relay.reload(routed("alarm") + limit + "10")
     for number in range(20):
         reader.receive("a/q", str(number))
 
