@@ -81,7 +81,7 @@ static void agree_on_peer(tf_agreed *agreed, const tf_offer *ours, const tf_offe
     agreed->sparse = ours->sparse && theirs->sparse;
     agreed->keepalive = ours->keepalive_ms * TF_MS;
     if (agreed->sparse && agreed->dialler) { /* slightly early, so that the answer replaces the acceptor's keepalive */
-        agreed->keepalive -= agreed->keepalive / 32;
+        agreed->keepalive -= agreed->keepalive / TF_KEEPALIVE_LEAD;
     }
     agreed->peer_keepalive = theirs->keepalive_ms * TF_MS;
     agreed->peer_instance = theirs->instance;

@@ -12,7 +12,6 @@
 #define LONE_SPACING (200 * TF_MS)  /* only a request after so much silence delays its reply on a slower route */
 #define COPY_LAG (4 * TF_MS)        /* the lag of a copy varies by about this much */
 #define SLOW_PATH_PATIENCE (12 * TF_SECOND) /* beside rarer requests, keepalives cost far more than an ack */
-#define KEEPALIVE_LEAD 32u                  /* the part of the interval by which a dialler's keepalive is early */
 
 /* --- whether an ack may wait --- */
 
@@ -183,7 +182,7 @@ tf_time tf_link_patience(const tf_link *link)
     /* the keepalive's interval began with our request, about a round trip ago */
     tf_time interval = tf_time_min(config->keepalive, config->peer_keepalive);
     tf_time round_trip = tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
-    tf_time lead = interval / KEEPALIVE_LEAD * (config->dialler ? 1 : 2); /* an acceptor must precede the dialler's */
+    tf_time lead = interval / TF_KEEPALIVE_LEAD * (config->dialler ? 1 : 2); /* an acceptor precedes the dialler's */
     return tf_time_max(tf_excess(interval, lead + round_trip), least);
 }
 

@@ -98,6 +98,7 @@
 
 /* Timers. */
 #define TF_KEEPALIVE (10 * TF_SECOND)
+#define TF_KEEPALIVE_LEAD 32u /* a dialler's keepalive is early by the interval divided by this */
 #define TF_IDLE_LIMIT (30 * TF_SECOND)
 #define TF_PROBE_MIN (250 * TF_MS)
 #define TF_PROBES_DOWN 3u

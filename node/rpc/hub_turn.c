@@ -219,6 +219,10 @@ void tf_hub_settle(tf_rpc *rpc)
 
 tf_err tf_hub_turn(tf_rpc *rpc, tf_conn *conn, tf_slice message)
 {
+    if (conn->patience_at != rpc->now) {
+        conn->patience_at = rpc->now;
+        tf_session_set_patience(conn->session, tf_link_patience(conn->link));
+    }
     tf_err err = tf_router_recv(rpc->router, conn->session, rpc->now, message);
     if (err == TF_OK) {
         tf_conn_used(conn, rpc->now);

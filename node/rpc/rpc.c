@@ -311,7 +311,6 @@ static tf_err visit_parts(tf_rpc *rpc, tf_conn *conn, bool *more)
 static void visit(tf_rpc *rpc, tf_conn *conn)
 {
     conn->scheduler.is_visited = true;
-    tf_session_set_patience(conn->session, tf_link_patience(conn->link));
     bool more = conn->error == TF_OK && take_messages(rpc, conn);
     if (conn->failed) {
         return;
