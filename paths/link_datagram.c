@@ -155,7 +155,8 @@ void tf_link_datagram_overdue(tf_link *link, tf_time now)
     }
 }
 
-/* The next queued segment from `from` on. While the route leaves bulk to another, it repairs only its own losses. */
+/* The next queued segment from `from` on. While the route leaves bulk to another, it repairs only its own losses
+ * (sim_narrow bond-cut-first 5M 600ms). */
 static bool next_repair(const tf_link *link, tf_link_ring *ring, uint64_t from, uint64_t *seq)
 {
     bool found = tf_link_ring_next_queued(ring, link->leg.id, from, seq);

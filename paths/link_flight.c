@@ -159,8 +159,7 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
         size_t most = bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK);
         size_t least = within_narrow_start(initial_window(tf_time_min(sample->distance, flight->base)), sample);
         flight->window = tf_size_max(tf_size_max(flight->window, least), tf_size_min(2 * sample->flight, most) + EXTRA);
-    } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2 &&
-               !waits_for_slow_start(flight, delay)) {
+    } else if (sample->flight > flight->window / 2 && !waits_for_slow_start(flight, delay)) {
         flight->rate = tf_max(flight->rate, flight->round.peak_rate);
         flight->window = tf_size_min(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
         flight->phase = TF_FLIGHT_STEADY;
@@ -175,8 +174,8 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
 static bool needs_drain(const tf_route_flight *flight, tf_time distance)
 {
     tf_time delay = flight->round.least_delay;
-    bool stays_high = flight->high_rounds >=
-                      (delay > 2 * target(flight) + TF_FLIGHT_LONG_QUEUE ? 2 : DRAIN_SPACING << flight->backoff);
+    bool is_far_above = delay > 2 * target(flight) + TF_FLIGHT_LONG_QUEUE; /* scenario very-slow */
+    bool stays_high = flight->high_rounds >= (is_far_above ? 2 : DRAIN_SPACING << flight->backoff);
     /* Our own data has replaced the queue of a rival (scenario rival-leaves). */
     bool rival_left = foreign_queue(flight) > SLACK && flight->rate > flight->old_rate / 2 * 3 &&
                       delay > flight->base + allowance(flight) / 4 * 3;
@@ -373,12 +372,9 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
         flight->repair_rounds = 2;
     }
     flight->last_delay = delay;
+    add_to_round(flight, at, sample);
     if (flight->phase == TF_FLIGHT_STARTING) {
         flight->window = within_narrow_start(flight->window, sample);
-    }
-    add_to_round(flight, at, sample);
-    if (flight->phase == TF_FLIGHT_STARTING ||
-        (flight->phase == TF_FLIGHT_STEADY && tf_route_flight_is_contested(flight))) {
         double_window(flight, sample, delay);
     }
     if (sample->sent_at >= flight->round.since || is_drained(flight, sample)) {

@@ -10,9 +10,6 @@ bool tf_link_standby_is_idle(const tf_link *link, tf_route route)
 
 void tf_link_give(tf_link *link, tf_route route, tf_link_entry *entry)
 {
-    if (entry->given == 0 && tf_plan_has_backlog(&link->bond->plan)) {
-        entry->queued_at = link->bond->now; /* waiting for the window does not make it overdue */
-    }
     if ((entry->given & tf_plan_route_bit(&link->plan, route)) == 0) {
         entry->given_ms = (uint16_t)(link->bond->now / TF_MS);
     }

@@ -698,15 +698,6 @@ static bool has_part(const tf_source *source, size_t piece)
            (source->kind->is_obsolete == NULL || !source->kind->is_obsolete(source));
 }
 
-/* A backlog often begins as a few messages. It must not go on in small batches that every route carries. */
-static void end_outgrown_freshness(tf_source *source)
-{
-    if (source != NULL && source->fresh_left > 0 && source->transfer == NULL &&
-        source->kind->waiting(source) > TF_FRESH_MAX) {
-        source->fresh_left = 0;
-    }
-}
-
 /* Returns the bytes to charge. A full bulk sequence stops only its own sources. */
 static size_t send_part(tf_scheduler *s, tf_source *source, run *r)
 {
@@ -743,7 +734,6 @@ static tf_err take_turn(tf_conn *conn, run *r)
     }
     /* Sources that only step aside are not counted, or many blocked ones would keep the connection busy. */
     if (bytes > 0 || (s->turn.source != NULL && s->turn.source->state == TF_SOURCE_READY)) {
-        end_outgrown_freshness(s->turn.source);
         tf_turn_order_charge(&s->order, &s->turn, bytes > TURN_COST_MIN ? bytes : TURN_COST_MIN);
         r->turns++;
         r->bytes += bytes;

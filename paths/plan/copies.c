@@ -10,16 +10,6 @@
 
 /* --- segments --- */
 
-/* During a backlog, slots on different legs keep both copies. */
-static bool is_with_a_stream(const tf_plan_leg *leg, const tf_link_entry *entry)
-{
-    unsigned streams = tf_plan_route_bit(leg, TF_ROUTE_STREAM);
-    for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
-        streams |= tf_plan_has_backlog(leg->plan) ? 0 : tf_plan_route_bit(other, TF_ROUTE_STREAM);
-    }
-    return (entry->given & leg->plan->spread.trusted & streams) != 0;
-}
-
 /* The stream's copy of these segments may wait behind bulk in the kernel, so the datagram copy is not held back. */
 static bool overtakes_bulk(const tf_plan_leg *leg, const tf_link_ring *ring)
 {
@@ -36,21 +26,20 @@ bool tf_plan_is_urgent(const tf_plan_leg *leg, const tf_link_ring *ring)
 bool tf_plan_sheds(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry)
 {
     bool has_waited = leg->plan->now >= tf_time_max(entry->queued_at, leg->datagram->held_until) + TF_COPY_WAIT;
+    bool is_with_stream = (entry->given & leg->plan->spread.trusted & tf_plan_route_bit(leg, TF_ROUTE_STREAM)) != 0;
     bool may_shed = has_waited && !leg->datagram->carrying && !overtakes_bulk(leg, ring);
-    return tf_plan_leaves(leg, TF_ROUTE_DATAGRAM, ring, entry) || (may_shed && is_with_a_stream(leg, entry));
+    return tf_plan_leaves(leg, TF_ROUTE_DATAGRAM, ring, entry) || (may_shed && is_with_stream);
 }
 
 tf_time tf_plan_shed_until(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry)
 {
-    if (tf_plan_leaves(leg, TF_ROUTE_DATAGRAM, ring, entry)) { /* a copy must be able to overtake this leg's stream */
-        bool is_own = (entry->given & tf_plan_route_bit(leg, TF_ROUTE_STREAM)) != 0;
-        if (!is_own || entry->once || tf_plan_yields(leg, TF_ROUTE_DATAGRAM)) {
-            return TF_NEVER;
-        }
+    if (tf_plan_leaves(leg, TF_ROUTE_DATAGRAM, ring, entry)) {
+        return TF_NEVER;
     }
     return entry->queued_at + 4 * leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed + TF_COPY_OVERDUE;
 }
 
+/* A route that begins to carry repeats these itself. Test: datagram_carries_what_was_shed_when_the_stream_ends. */
 bool tf_plan_takes_over(const tf_plan_leg *leg, const tf_link_entry *entry)
 {
     const tf_plan *plan = leg->plan;

@@ -21,11 +21,6 @@ static tf_time arrived_until(const tf_plan_leg *leg, tf_route route)
     return tf_time_max(data, leg->routes[route].alive_at);
 }
 
-static tf_time round_trip(const tf_link_route *route)
-{
-    return tf_time_max(route->rtt.smoothed, route->rtt.latest);
-}
-
 /* A route without data needs probes to show a lead. TF_NEVER: an answer is on its way. */
 static tf_time next_probe(const tf_link_route *route)
 {
@@ -80,21 +75,6 @@ bool tf_plan_lag_needs_both(const tf_plan_leg *leg)
     return leg->plan->now < leg->throttle.both_until && may_use_both(leg);
 }
 
-static tf_time queue_of(const tf_link_route *route)
-{
-    return tf_excess(route->rtt.latest, route->rtt.least);
-}
-
-/* Beside a much faster stream, datagrams would add little but losses. */
-static bool could_match_stream(const tf_plan_leg *leg)
-{
-    tf_time rtt = leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
-    const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
-    tf_time wait = tf_excess(leg->plan->now, tf_link_marks_oldest_at(&leg->stream->marks, leg->plan->now));
-    bool is_outdated = stream->verdict != TF_VERDICT_UP || wait > 3 * rtt + SLACK; /* its rate falls only by rounds */
-    return is_outdated || leg->datagram->cc.window > stream->flight.rate * rtt / TF_SECOND;
-}
-
 static void score_route(tf_plan_leg *leg)
 {
     tf_plan_throttle *t = &leg->throttle;
@@ -104,16 +84,13 @@ static void score_route(tf_plan_leg *leg)
         return;
     }
     tf_time span = tf_time_min(arrived - t->compared_at, other->rtt.least + PROBE_SPACING);
-    bool could_help = t->route == TF_ROUTE_DATAGRAM || could_match_stream(leg);
     t->compared_at = arrived;
-    /* If only its acks are throttled, the datagram route depends on the stream's probes to bring them. */
-    bool is_behind =
-        tf_excess(arrived, tf_plan_unconfirmed_since(leg, t->route)) > LEAD_MIN ||
-        (t->route == TF_ROUTE_DATAGRAM && leg->routes[t->route].rtt.smoothed > 2 * (round_trip(other) + SLACK));
-    t->leads = is_behind && could_help && queue_of(other) <= JITTER_MAX; /* on a full uplink, losses explain a lead */
+    bool is_behind = tf_excess(arrived, tf_plan_unconfirmed_since(leg, t->route)) > LEAD_MIN;
+    bool is_full = other->rtt.latest > other->rtt.least + JITTER_MAX; /* losses then explain a lead */
+    t->leads = is_behind && !is_full;
     if (t->leads) {
         t->score = tf_time_min(t->score + span, score_threshold(leg) + SCORE_MAX);
-    } else if (tf_plan_shows_queue(&other->rtt) || !could_help) {
+    } else if (tf_plan_shows_queue(&other->rtt)) {
         t->score = tf_excess(t->score, span);
     } else {
         t->score = tf_excess(t->score, span / 4); /* a slow route with a small window is often empty for a moment */
@@ -144,10 +121,6 @@ static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usabl
     score_route(leg);
     if (ring->floor != ring->next && (t->leads || !tf_plan_shows_queue(&leg->routes[other].rtt))) {
         probe_at(leg, other, 0);
-    } else if (queue_of(&leg->routes[other]) <= JITTER_MAX || !tf_plan_has_slot(leg, other)) {
-        /* the queue that the last probe met no longer explains the wait */
-        probe_at(leg, other,
-                 tf_time_add(tf_plan_unconfirmed_since(leg, route), leg->routes[other].rtt.latest + PROBE_SPACING));
     }
 }
 
@@ -164,13 +137,12 @@ static tf_time path_length(const tf_plan_leg *leg, tf_route route)
 /* The lead that neither a repair nor the holder's longer path explains. */
 static tf_time excessive_lead(const tf_plan_leg *holder, tf_route held_by, const tf_plan_leg *mate, tf_route route)
 {
-    tf_time rtt = round_trip(&mate->routes[route]);
+    tf_time rtt = tf_time_max(mate->routes[route].rtt.smoothed, mate->routes[route].rtt.latest);
     if (holder != mate) {
         return 2 * (tf_time_max(rtt, path_length(holder, held_by)) + SLACK);
     }
     bool is_known = held_by == TF_ROUTE_STREAM && tf_plan_is_throttled(holder);
-    tf_time queue = tf_excess(rtt, mate->routes[route].rtt.least + JITTER_MAX); /* a full one loses repairs too */
-    return (is_known ? rtt : 2 * rtt) + 2 * queue + SLACK;
+    return (is_known ? rtt : 2 * rtt) + SLACK;
 }
 
 /* The mates that have a long lead over a segment which the holder sent at `sent_at`. */
@@ -209,14 +181,9 @@ static void watch_route(tf_plan_leg *leg, tf_route route, const tf_link_ring *ri
     uint64_t now_ms = leg->plan->now / TF_MS;
     tf_time given_at = (now_ms - (uint16_t)(now_ms - oldest->given_ms)) * TF_MS;
     unsigned leaders = find_leaders(leg, route, given_at, mates);
-    if (leaders == 0) {
-        return;
-    }
-    lag->routes = (lag->routes | bit) & ~leaders;
-    lag->since = leg->plan->now;
-    if (route == TF_ROUTE_STREAM && (leaders & tf_plan_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0 &&
-        queue_of(&leg->routes[TF_ROUTE_DATAGRAM]) <= JITTER_MAX) {
-        leg->throttle.score = tf_time_max(leg->throttle.score, score_threshold(leg) + SCORE_MAX / 4);
+    if (leaders != 0) {
+        lag->routes = (lag->routes | bit) & ~leaders;
+        lag->since = leg->plan->now;
     }
 }
 

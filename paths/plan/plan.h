@@ -57,7 +57,7 @@ const tf_plan_leg *tf_plan_flow_mate(const tf_plan_leg *leg, tf_route *route);
 
 /* The ring may use the window that the main sequence has beside bulk. */
 bool tf_plan_is_urgent(const tf_plan_leg *leg, const tf_link_ring *ring);
-/* The route skips this segment: a mate has sent it, or a stream has and the copy has found no room. */
+/* The route skips this segment: a mate has sent it, or the leg's stream has and the copy has found no room. */
 bool tf_plan_sheds(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry);
 /* When it sends a shed segment that is still unacked. */
 tf_time tf_plan_shed_until(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry);

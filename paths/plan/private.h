@@ -15,8 +15,8 @@ tf_time tf_plan_budget_deadline(const tf_plan_leg *leg, tf_time ticked_at);
 
 /* --- spread.c --- */
 
-/* The slots or their verdicts may have changed. */
-void tf_plan_spread_update(tf_plan *plan);
+/* The slots that deliver and do not lag. */
+unsigned tf_plan_find_trusted(tf_plan *plan);
 /* The routes with which this one may share a backlog, as bits by route id. */
 unsigned tf_plan_spread_group(const tf_plan_leg *leg, tf_route route);
 /* Why the route leaves a backlog to others. TF_REASON_FULL: it does not. */

@@ -5,8 +5,7 @@
 
 #define BACKLOG_LINGER (100 * TF_MS) /* plus a round trip, after the budget was last used up */
 #define QUEUE_LEAST (8 * TF_MS)
-#define EMPTY_SPAN (500 * TF_MS) /* plus six round trips: TCP itself empties the queue for a while after a loss */
-#define NARROW_RATE 16384u       /* bytes a second */
+#define NARROW_RATE 16384u /* bytes a second */
 #define BUSY_BYTES ((size_t)64 * 1024)
 
 static bool is_backlogged(const tf_plan *plan, const tf_link_ring *ring)
@@ -49,17 +48,12 @@ bool tf_plan_shows_queue(const tf_link_rtt *rtt)
     return rtt->latest > rtt->least + tf_time_max(rtt->least / 16, QUEUE_LEAST);
 }
 
-/* The stream is as fast as TCP allows, and yet the uplink has no queue. */
+/* TCP alone gets too little beside a rival's long queue, or with random losses. */
 static bool stream_leaves_room(const tf_plan_leg *leg)
 {
     const tf_route_flight *stream = &leg->routes[TF_ROUTE_STREAM].flight;
-    if (tf_route_flight_is_contested(stream) ||
-        (tf_link_congestion_is_noisy(&leg->datagram->cc, leg->plan->now) && !tf_route_flight_is_fast(stream))) {
-        return stream->phase != TF_FLIGHT_DRAINING;
-    }
-    tf_time since = tf_time_max(leg->queued_at, leg->plan->spread.backlog_since);
-    return stream->phase != TF_FLIGHT_STARTING && !tf_route_flight_is_fast(stream) &&
-           leg->datagram->acked_sent_at > since + EMPTY_SPAN + 6 * leg->routes[TF_ROUTE_DATAGRAM].rtt.least;
+    bool is_lossy = tf_link_congestion_is_noisy(&leg->datagram->cc, leg->plan->now) && !tf_route_flight_is_fast(stream);
+    return (is_lossy || tf_route_flight_is_contested(stream)) && stream->phase != TF_FLIGHT_DRAINING;
 }
 
 const tf_plan_leg *tf_plan_leader(const tf_plan_leg *leg, tf_route *route)
@@ -181,28 +175,13 @@ tf_time tf_plan_narrow_until(const tf_plan_leg *leg)
     return yields ? leg->stream->shares_until + 2 * rtt : 0;
 }
 
-/* A route that stalls often is shown as stalled for a while. A backlog does not wait for that, since its mate
- * may be throttled. */
-static bool is_reliable(const tf_plan_leg *leg, tf_route route)
-{
-    const tf_link_route *r = &leg->routes[route];
-    if (!tf_plan_has_backlog(leg->plan)) {
-        return tf_plan_is_delivering(leg, route);
-    }
-    return tf_plan_has_slot(leg, route) && r->reachable && r->verdict == TF_VERDICT_UP;
-}
-
-static unsigned find_trusted(tf_plan *plan)
+unsigned tf_plan_find_trusted(tf_plan *plan)
 {
     unsigned trusted = 0;
     for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             bool rests = route == TF_ROUTE_DATAGRAM && tf_plan_narrow_until(leg) > plan->now;
-            const tf_link_route *other = &leg->routes[route ^ 1u];
-            /* the other route's stall may mean that their uplink has failed */
-            bool suspect = plan->config->bond && other->verdict == TF_VERDICT_STALLED &&
-                           leg->routes[route].heard_at < other->since;
-            trusted |= is_reliable(leg, route) && !rests && !suspect ? tf_plan_route_bit(leg, route) : 0;
+            trusted |= tf_plan_is_delivering(leg, route) && !rests ? tf_plan_route_bit(leg, route) : 0;
         }
     }
     return trusted & ~tf_plan_lag_update(plan, backlog_ring(plan), trusted);
@@ -255,17 +234,4 @@ void tf_plan_note_backlog(tf_plan *plan)
         plan->spread.backlog_since = plan->now;
     }
     plan->spread.backlog_until = plan->now + BACKLOG_LINGER + tf_plan_slowest_delay(plan);
-}
-
-void tf_plan_spread_update(tf_plan *plan)
-{
-    plan->spread.trusted = find_trusted(plan);
-    tf_plan_carrier_update(plan);
-    for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
-        const tf_link_rtt *rtt = &leg->routes[TF_ROUTE_DATAGRAM].rtt;
-        bool stands = tf_plan_shows_queue(rtt) && rtt->smoothed > rtt->least + QUEUE_LEAST; /* unlike jitter */
-        if (stands || tf_plan_carrier_spares(leg)) {
-            leg->queued_at = plan->now; /* an uplink that we spare shows nothing about its stream */
-        }
-    }
 }

@@ -95,7 +95,6 @@ struct tf_plan_leg {
     /* The state */
     tf_plan *plan;
     tf_plan_leg *next;
-    tf_time queued_at; /* when the uplink last had a queue */
     tf_plan_standby standby[TF_ROUTE_COUNT];
     tf_plan_quality quality;
     tf_plan_crowding crowding;
