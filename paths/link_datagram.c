@@ -47,7 +47,8 @@ static bool is_shed(const tf_link *link, const tf_link_entry *entry)
     return entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE;
 }
 
-/* A short queue goes twice like any retransmission; a long one only where it was sent before. */
+/* A short queue goes twice like any retransmission; a long one only where it was sent before. Test:
+ * datagram_carries_what_was_shed_when_the_stream_ends. */
 static void queue_all(tf_link *link, tf_link_ring *ring)
 {
     bool is_short = ring->next - ring->floor <= (tf_plan_has_backlog(&link->bond->plan) ? QUEUE_TAIL : QUEUE_SHORT);

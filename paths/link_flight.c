@@ -21,7 +21,7 @@
 #define FAST_BASE (2 * TF_MS)
 #define FAST_WINDOW ((size_t)128 * 1024)
 #define RATE_PERIOD 5u               /* target delays; the maximum rate covers one or two periods */
-#define QUEUE_MAX (120 * TF_MS)      /* that the maximum rate may cause while the path is slower */
+#define QUEUE_MAX (120 * TF_MS)      /* that the maximum rate may cause on a slower path (scenario lte) */
 #define OUTAGE (100 * TF_MS)         /* beyond the target: the rest of a longer gap says nothing about the rate */
 #define UNREPORTED_MAX (300 * TF_MS) /* if the path has failed instead, this much more waits in its queue */
 #define DRAIN_TIME (200 * TF_MS)     /* as in BBR: a higher base must last this long */
@@ -58,7 +58,7 @@ bool tf_route_flight_is_contested(const tf_route_flight *flight)
 }
 
 /* Our own queue. A short one fits a shallow buffer. But a path on which others keep a queue is shared in proportion to
- * the bytes in it. */
+ * the bytes in it. Scenario wide-jitter needs the jitter. */
 static tf_time allowance(const tf_route_flight *flight)
 {
     tf_time jitter = tf_time_min(flight->jitter, tf_time_min(flight->base, JITTER_MAX));
@@ -107,6 +107,7 @@ static void begin_round(tf_route_flight *flight, tf_time now)
         (tf_flight_round){.since = now, .least_delay = TF_NEVER, .delivered_before = flight->round.delivered};
 }
 
+/* Scenario far-start needs the larger window of a long path. */
 static size_t initial_window(tf_time distance)
 {
     return tf_size_max(TF_FLIGHT_INITIAL, bytes_in(INITIAL_RATE, tf_time_min(distance, BASE_PLAUSIBLE)));
@@ -135,7 +136,7 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
 {
     flight->round.span += flight->base;
     flight->reported_at = now + flight->base; /* the first ack cannot come sooner */
-    if (now - flight->round.since >= PAUSE) {
+    if (now - flight->round.since >= PAUSE) { /* test: window_starts_again_after_a_pause */
         flight->phase = TF_FLIGHT_STARTING;
         flight->window = initial_window(flight->base == 0 ? 0 : flight->best_base);
         flight->rate = tf_min(flight->rate, rate_of(flight->window, flight->base));
@@ -170,7 +171,7 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
 /* --- measuring the base again --- */
 
 /* A delay that does not come from our own queue would shrink the window in every round. A base that is too high would
- * keep our queue long. */
+ * keep our queue long. Test: window_follows_a_path_that_becomes_longer_and_shorter. */
 static bool needs_drain(const tf_route_flight *flight, tf_time distance)
 {
     tf_time delay = flight->round.least_delay;
@@ -214,7 +215,8 @@ static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
     flight->phase = risen && !peer_queue ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
     flight->backoff = risen ? 0 : (uint8_t)tf_size_min(flight->backoff + 2u, BACKOFF_MAX);
     flight->rounds = 0;
-    /* Our drain lets the peer's backlog speed up, so one measurement overstates the peer's queue. */
+    /* Our drain lets the peer's backlog speed up, so one measurement overstates the peer's queue. Test:
+     * metered_uplink_carries_if_wifi_is_slow_with_traffic_both_ways. */
     flight->base = peer_queue ? tf_time_min(base, flight->base + tf_time_max(flight->base / 4, SLACK)) : base;
     flight->peer_queue = peer_queue;
     flight->window = flight->undrained;
@@ -420,7 +422,7 @@ static tf_time pace_span(const tf_route_flight *flight)
     return flight->phase == TF_FLIGHT_STARTING ? flight->base - flight->base / 4 : flight->base + allowance(flight) / 2;
 }
 
-/* The time for which unused pacing may be saved up. */
+/* The time for which unused pacing may be saved up. Scenario slow needs the longer one at the start. */
 static tf_time burst_time(const tf_route_flight *flight)
 {
     tf_time initial = pace_span(flight) * TF_FLIGHT_INITIAL / flight->window;

@@ -267,7 +267,8 @@ static void write_fragments(tf_link *link, tf_time now, tf_writer *w)
     route->progress_at = tf_time_min(route->progress_at, now);
 }
 
-/* On a short path, a small window would spend most of its time waiting for a delayed ack. A PING is acked at once. */
+/* On a short path, a small window would spend most of its time waiting for a delayed ack. A PING is acked at once
+ * (scenario lan). */
 static void ask_for_ack(tf_link *link, tf_time now, tf_writer *w)
 {
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];

@@ -16,8 +16,8 @@
 #define FRESH_POOL TF_PRIORITY_COUNT             /* in the bulk sequence, also for bodies that take one turn */
 #define MAIN_LOAD_MIN 4096u                      /* a few small messages never crowd the main sequence */
 #define MAIN_LOAD_MAX 16384u                     /* after a failover, 500 kbit/s resend this in a quarter of a second */
-#define BURST_ROUNDS 4u /* round trips in which a cold window grows sixteenfold; a shorter backlog is only a burst */
-#define CROWD 8u        /* waiting sources; each may be fresh, but together they are a backlog */
+#define BURST_ROUNDS 4u /* a shorter backlog is a burst, since a cold window is still growing (scenario cold-burst) */
+#define CROWD 8u        /* waiting sources; each may be fresh, but together they are a backlog (scenario crowd) */
 #define RETRIED_MAX 64u /* sources without shared room; to ask more at each visit would cost more than the visit */
 #define ACTIVITY_FIELDS_MAX 512u /* what an activity holds beside its body and meta */
 

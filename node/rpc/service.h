@@ -22,7 +22,7 @@ struct tf_conn {
     uint64_t sampled_acked;
     bool is_fast;
     bool sends_compact;
-    bool has_encoded; /* between tf_conn_encode and tf_conn_send_encoded */
+    bool has_encoded;    /* between tf_conn_encode and tf_conn_send_encoded */
     tf_time patience_at; /* when the session was last given the link's patience, which only its input needs */
     tf_scheduler scheduler;
     tf_pacing pacing;

@@ -41,7 +41,7 @@ tf_time tf_plan_crossing(const tf_plan_leg *leg, tf_route route, tf_time *small)
 }
 
 /* The usual first window would take such a path ten seconds. This one doubles in each round trip if the path is wider
- * than it seemed. */
+ * than it seemed (scenario very-slow). */
 size_t tf_plan_start_window(const tf_plan_leg *leg, tf_route route)
 {
     const tf_route_flight *flight = &leg->routes[route].flight;
@@ -62,7 +62,8 @@ static size_t window_of(const tf_plan_leg *leg, tf_route route)
     return route == TF_ROUTE_STREAM ? window : tf_size_min(window, leg->datagram->cc.window + TF_PIECE_MIN);
 }
 
-/* A stream that starts behind the bulk of its own datagram route would take that queue for the length of the path. */
+/* A stream that starts behind the bulk of its own datagram route would take that queue for the length of the path
+ * (scenario bond-cut). */
 static tf_time handover_ends(const tf_plan_leg *leg)
 {
     bool is_behind = leg->datagram->bulk_flight > 0 && leg->stream->shares_until != 0 &&
@@ -70,7 +71,7 @@ static tf_time handover_ends(const tf_plan_leg *leg)
     return is_behind && !tf_plan_lag_needs_both(leg) ? leg->standby[TF_ROUTE_STREAM].released_at + HANDOVER_MAX : 0;
 }
 
-/* Bulk that the budget of a faster route has admitted does not get the margin above the window. */
+/* Bulk that the budget of a faster route has admitted does not get the margin above the window (scenario bond-cut). */
 static bool may_add_bulk(const tf_plan_leg *leg, tf_route route, size_t waiting)
 {
     size_t flight = route == TF_ROUTE_STREAM ? leg->stream->bulk_flight : leg->datagram->bulk_flight;
@@ -102,7 +103,8 @@ bool tf_plan_is_sending(const tf_plan_leg *leg, tf_route route)
            !tf_plan_yields(leg, route);
 }
 
-/* An unmetered leg has carried this backlog and is still heard, so it may only seem to have stalled. */
+/* An unmetered leg has carried this backlog and is still heard, so it may only seem to have stalled (scenario
+ * wifi-blinks). */
 static bool may_be_congested(const tf_plan *plan)
 {
     bool any = false;

@@ -31,6 +31,7 @@ bool tf_plan_sheds(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_li
     return tf_plan_leaves(leg, TF_ROUTE_DATAGRAM, ring, entry) || (may_shed && is_with_stream);
 }
 
+/* Test: link_what_was_shed_does_not_wait_for_a_slow_stream. */
 tf_time tf_plan_shed_until(const tf_plan_leg *leg, const tf_link_ring *ring, const tf_link_entry *entry)
 {
     if (tf_plan_leaves(leg, TF_ROUTE_DATAGRAM, ring, entry)) {

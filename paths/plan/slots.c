@@ -44,7 +44,7 @@ static void survey_route(survey *s, const tf_plan_leg *leg, tf_route kind)
     const tf_link_route *route = &leg->routes[kind];
     const tf_link_route *other = &leg->routes[kind ^ 1u];
     unsigned bit = tf_plan_may_send_data(leg, kind) && route->reachable ? tf_plan_route_bits(leg, 1u << kind) : 0;
-    /* a route that left a backlog to the other one had no occasion to be heard */
+    /* a route that left a backlog to the other one had no occasion to be heard (scenario wifi-blinks) */
     bool untried = tf_plan_has_backlog(leg->plan) && leg->plan->spread.backlog_since < other->progress_at;
     bool suspect = other->verdict == TF_VERDICT_STALLED && route->heard_at <= other->progress_at && !untried;
     suspect = suspect || overdue_at(leg, kind) <= leg->plan->now;
@@ -163,7 +163,8 @@ static unsigned choose_among(const tf_plan *plan, const survey *s, unsigned allo
            choose_best(plan, s, flowing & s->working, slots);
 }
 
-/* An overloaded leg keeps one slot, because only its copies can show that it keeps up again. They delay nothing. */
+/* An overloaded leg keeps one slot, because only its copies can show that it keeps up again. They delay nothing. Test:
+ * metered_uplink_carries_a_flow_while_wifi_is_too_narrow. */
 static unsigned keep_loaded(const tf_plan *plan, const survey *s, unsigned wanted)
 {
     for (const tf_plan_leg *leg = plan->legs; leg != NULL && s->overloaded != 0; leg = leg->next) {
@@ -207,7 +208,8 @@ unsigned tf_plan_slots_wanted(const tf_plan *plan)
     }
     unsigned unfit = plan->config->max_delay != 0 ? s.late | s.overloaded : 0;
     bool needs_metered = (s.working & ~s.metered & ~unfit) == 0;
-    /* A late leg rests beside a metered one, so that both ends can measure it. It would also delay a spread backlog. */
+    /* A late leg rests beside a metered one, so that both ends can measure it. It would also delay a spread backlog.
+     * Test: bond_gives_every_unmetered_uplink_a_slot_unless_it_is_late. */
     unsigned resting = needs_metered && (s.working & s.metered) != 0 ? unfit : 0;
     resting |= !needs_metered && plan->config->bond ? s.late : 0;
     wanted |= choose_among(plan, &s, ~(s.metered | resting), plan->config->copies);

@@ -163,6 +163,7 @@ tf_time tf_plan_slowest_delay(const tf_plan *plan)
     return delay;
 }
 
+/* Test: standby_stream_with_a_backlog_keeps_a_narrow_shared_path. */
 tf_time tf_plan_narrow_until(const tf_plan_leg *leg)
 {
     tf_time rtt = tf_time_max(leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, leg->routes[TF_ROUTE_DATAGRAM].rtt.latest);
