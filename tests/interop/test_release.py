@@ -47,8 +47,10 @@ def released(pattern: str) -> Path:
 
 def unpack(world: lib.World, architecture: str) -> Path:
     with tarfile.open(released(f"*-{architecture}.tar.gz")) as archive:
-        archive.extractall(world.folder)
-        return Path(world.folder, archive.getnames()[0])
+        folder = Path(world.folder, archive.getnames()[0])
+        if not folder.exists():  # or its program may be running
+            archive.extractall(world.folder)
+        return folder
 
 
 def static_program(world: lib.World, architecture: str) -> list[str]:
