@@ -288,7 +288,7 @@ int tf_cmd_call(int argc, char **argv)
         }
         code = tf_streams_close(code);
     }
-    tf_cli_end(&c.cli);
+    code = tf_cli_end(&c.cli, code);
     free(c.read);
     return code;
 }

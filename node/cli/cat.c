@@ -377,7 +377,7 @@ int tf_cmd_cat(int argc, char **argv)
         code = tf_cli_run(&c.cli, take, &c);
     }
     tf_cli_warn_of_joined_lines(&c.cli);
-    tf_cli_end(&c.cli);
+    code = tf_cli_end(&c.cli, code);
     for (size_t i = 0; i < c.source_count; i++) {
         free(c.sources[i].page);
     }

@@ -387,6 +387,6 @@ int tf_cmd_channel(int argc, char **argv)
     if (code == TF_EXIT_OK) {
         code = tf_cli_run(&c.cli, take, &c);
     }
-    tf_cli_end(&c.cli);
+    code = tf_cli_end(&c.cli, code);
     return code;
 }

@@ -266,8 +266,9 @@ int tf_cli_event(tf_cli *cli, const tf_node_event *event);
  * and returns -1 to go on; INTERRUPTED; TIMEOUT; or, when stdout cannot be written, OK (nobody reads it) or NEGATIVE.
  * Without cli->channel, refusals of channels go to `take`. */
 int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), void *ctx);
-/* Prints the statistics if they were asked for, frees everything. */
-void tf_cli_end(tf_cli *cli);
+/* Prints the statistics if they were asked for, frees everything.
+ * Returns the exit code. After a timeout it is TF_EXIT_UNREACHABLE if the local relay has never answered. */
+int tf_cli_end(tf_cli *cli, int code);
 /* Waits until cli->channel exists or nobody reads stdout (TF_EXIT_OK), or returns the code to exit with. */
 int tf_sub_wait_for_channel(tf_cli *cli, tf_time deadline);
 /* Runs the command for a message, which invalidates the event. TF_EXIT_OK, or the code to exit with (the user was told). */

@@ -12,11 +12,11 @@
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/uri_remotes.h"
 #include "paths/egress.h"
 
-#define LOCAL_LEAD (100 * TF_MS) /* more than it takes to make the node */
 #define VERBOSE_BURST 1000u /* -v shows every change of a route */
 
 bool tf_option_routes(const tf_options *o, void *field)
@@ -188,11 +188,17 @@ static void on_waiting(void *user, const tf_wait *wait)
     report_wait(user, "waiting", wait);
 }
 
+static bool lacks_local_relay(const tf_cli *cli)
+{
+    return cli->peer != NULL && tf_local_relay_is_awaited(tf_peer_target(cli->peer));
+}
+
 /* ping gives its own verdict. Silence for less than a second is no sign of a fault. */
 static void explain_timeout(const tf_cli *cli)
 {
     tf_wait wait;
-    if (cli->peer == NULL || tf_edge_now() < tf_cli_deadline(cli) || strcmp(cli->command, "ping") == 0 ||
+    const bool has_verdict = strcmp(cli->command, "ping") == 0 && !lacks_local_relay(cli);
+    if (cli->peer == NULL || tf_edge_now() < tf_cli_deadline(cli) || has_verdict ||
         !tf_peer_get_wait(cli->peer, &wait) || wait.cause == TF_WAIT_NO_ANSWER ||
         (cli->timeout < TF_SECOND && wait.cause == TF_WAIT_UNREACHABLE && tf_peer_conn(cli->peer) == NULL &&
          tf_peer_last_failure(cli->peer)->cause == TF_WAIT_NONE)) {
@@ -244,8 +250,8 @@ static int take_uri(tf_cli *cli, const char *uri)
         tf_complain(cli->command, "%s", why);
         return TF_EXIT_UNREACHABLE;
     }
-    if (err == TF_ERR_AGAIN && cli->connect_timeout == 0) { /* just ahead of --timeout, so that the cause sets the exit code */
-        cli->connect_timeout = cli->timeout - tf_time_min(cli->timeout / 2, LOCAL_LEAD);
+    if (err == TF_ERR_AGAIN && cli->connect_timeout == 0) {
+        cli->connect_timeout = TF_CLI_NO_CONNECT_LIMIT; /* --timeout ends the wait */
     }
     if (err != TF_OK && err != TF_ERR_AGAIN) {
         return tf_usage(cli->command, "%s", why);
@@ -425,8 +431,9 @@ int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), 
     return tf_streams_close(code);
 }
 
-void tf_cli_end(tf_cli *cli)
+int tf_cli_end(tf_cli *cli, int code)
 {
+    const bool lacks_relay = lacks_local_relay(cli);
     explain_timeout(cli);
     if (cli->stats && cli->peer != NULL) {
         tf_streams_open(cli->node, NULL, TF_NEVER);
@@ -441,4 +448,5 @@ void tf_cli_end(tf_cli *cli)
     tf_node_free(cli->node);
     tf_log_free(cli->log);
     tf_identity_free(cli->identity);
+    return code == TF_EXIT_TIMEOUT && lacks_relay ? TF_EXIT_UNREACHABLE : code;
 }

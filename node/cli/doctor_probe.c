@@ -323,6 +323,6 @@ bool tf_doctor_probe(tf_doctor *d, const tf_target *uri)
             report_clock(&p);
         }
     }
-    tf_cli_end(&p.cli);
+    (void)tf_cli_end(&p.cli, TF_EXIT_OK);
     return answered;
 }

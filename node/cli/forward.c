@@ -325,6 +325,6 @@ int tf_cmd_forward(int argc, char **argv)
     tf_udp_port_free(f.port);
     tf_listener_free(f.listener);
     tf_bridges_clear(&f.bridges);
-    tf_cli_end(&f.cli);
+    code = tf_cli_end(&f.cli, code);
     return code;
 }

@@ -364,6 +364,6 @@ int tf_cmd_ping(int argc, char **argv)
         tf_streams_open(p.cli.node, &p.cli, end);
         code = tf_streams_close(run(&p, end) ? finish(&p) : p.code);
     }
-    tf_cli_end(&p.cli);
+    code = tf_cli_end(&p.cli, code);
     return code;
 }

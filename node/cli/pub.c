@@ -694,6 +694,6 @@ int tf_cmd_pub(int argc, char **argv)
     }
     tf_pub_spool_close(&p.spool);
     tf_pub_input_close(&p.input);
-    tf_cli_end(&p.cli);
+    code = tf_cli_end(&p.cli, code);
     return code;
 }

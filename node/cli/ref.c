@@ -195,6 +195,6 @@ int tf_cmd_ref(int argc, char **argv)
     if (code == TF_EXIT_OK) {
         code = o.operand_count == 2 ? list_own(&r, o.operands[1]) : list_all(&r);
     }
-    tf_cli_end(&r.cli);
+    code = tf_cli_end(&r.cli, code);
     return code;
 }

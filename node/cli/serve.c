@@ -406,7 +406,7 @@ static void end(serve *s)
     if (s->child_signal != NULL) {
         event_free(s->child_signal);
     }
-    tf_cli_end(&s->cli);
+    (void)tf_cli_end(&s->cli, TF_EXIT_OK);
     free(s->command);
 }
 

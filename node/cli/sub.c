@@ -492,7 +492,7 @@ int tf_cmd_sub(int argc, char **argv)
     int code = tf_cli_start(&s.cli, o.operands[0], s.is_single ? s.names[0] : NULL);
     code = code == TF_EXIT_OK ? subscribe(&s) : code;
     code = code == TF_EXIT_OK ? follow(&s) : code;
-    tf_cli_end(&s.cli);
+    code = tf_cli_end(&s.cli, code);
     clear_positions(&s);
     return code;
 }

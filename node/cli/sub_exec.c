@@ -49,10 +49,40 @@ static int supervise(const tf_cli *cli, tf_child *child, const char *what)
     return TF_EXIT_NEGATIVE;
 }
 
+static bool names_fourth_at(const char *text)
+{
+    return strncmp(text, "$4", 2) == 0 || strncmp(text, "${4", 3) == 0;
+}
+
+/* False for a $4 that is quoted, as for awk. */
+static bool expands_fourth(const char *command)
+{
+    char quote = '\0';
+    for (const char *at = command; *at != '\0'; at++) {
+        if (*at == quote) {
+            quote = '\0';
+        } else if (quote == '\0' && (*at == '\'' || *at == '"')) {
+            quote = *at;
+        } else if (quote != '\'' && *at == '\\' && at[1] != '\0') {
+            at++;
+        } else if (quote != '\'' && names_fourth_at(at)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* A command such as `load "$@"` may have been written for exactly three arguments. */
 static bool wants_fingerprint(const tf_cli *cli, const char *command)
 {
-    return cli->with_fingerprint || strstr(command, "$4") != NULL || strstr(command, "${4") != NULL;
+    bool names_fourth = false;
+    bool uses_all = false;
+    for (const char *at = strchr(command, '$'); at != NULL; at = strchr(at + 1, '$')) {
+        const char *name = at + 1 + (at[1] == '{');
+        names_fourth = names_fourth || names_fourth_at(at);
+        uses_all = uses_all || strspn(name, "@*#") > 0;
+    }
+    return cli->with_fingerprint || (uses_all ? expands_fourth(command) : names_fourth);
 }
 
 int tf_sub_exec(const tf_cli *cli, const char *command, const tf_node_event *message)

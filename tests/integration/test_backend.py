@@ -50,9 +50,12 @@ def test_fingerprint_is_the_same_in_python_json_and_commands(world):
     assert fingerprints[1] == "b4a4c67d0365a1fc4a7e4fa6af7477ed", "programs have stored it"
     assert stored(depot, "orders") == fingerprints
     assert [m.get("fingerprint") for m in objects(depot.run("cat", "orders", "--json"))] == [None, *fingerprints[1:]]
-    for command in (['echo "$4"'], ['echo "${4}"'], ['shift 3; echo "$@"', "--fingerprint"]):
+    for command in (['echo "$4"'], ['echo "${4}"'], ['shift 3; echo "$@"', "--fingerprint"],
+                    [': "$@" "it\'s"; echo $4']):
         out = depot.run("sub", "ord*", "--from", "first", "-n", "5", "--exec", *command)
         assert out.decode().split() == fingerprints
+    for command in "awk '$4'; echo $#", r'awk "\$4"; echo $#':
+        assert depot.run("sub", "orders", "--from", "first", "-n", "1", "--exec", command) == b"3\n"
     for command in "sub", "cat":
         assert "--json" in world.twofold(command, depot.uri, "orders", "--fingerprint").ends(lib.USAGE)[1]
 
