@@ -6,6 +6,8 @@
 #include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/base/name.h"
@@ -14,7 +16,8 @@
 #include "node/sys/secret_file.h"
 
 #define SUFFIX ".spool"
-#define TRASH "removed" /* a spool gets this name first, so that a crash leaves no part of one */
+#define TRASH ".twofold-removed" /* a spool gets this name first, so that a crash leaves no part of one */
+#define MARK_SIZE 511            /* of the lock file of a program's spool; a script's lock has at most a process id */
 
 static const char *path_in(char out[TF_PATH_MAX], const char *dir, const char *name)
 {
@@ -50,15 +53,23 @@ tf_err tf_spool_dir_open(tf_spool_dir *dir, const char *path, char why[TF_WHY_MA
     return tf_spool_dir_lock(dir, why);
 }
 
+/* A hole needs no free space. Without the mark, the lock of each open channel still applies. */
+void tf_spool_dir_mark_as_parent(const tf_spool_dir *dir)
+{
+    const int ignored = ftruncate(dir->lock.fd, MARK_SIZE);
+    (void)ignored;
+}
+
 /* The outer lock is shared, so that several commands can each send one channel of a program's spool. */
 static bool lock_outer(tf_spool_dir *dir)
 {
     char path[TF_PATH_MAX];
-    if (stem_of(dir->path).len == 0) {
+    struct stat file;
+    const bool is_marked = stat(path_in(path, dir->path, "../lock"), &file) == 0 && file.st_size == MARK_SIZE;
+    if (stem_of(dir->path).len == 0 || !is_marked) {
         return true;
     }
-    return tf_file_lock_take(&dir->outer_lock, AT_FDCWD, path_in(path, dir->path, "../lock"), true) ||
-           errno != EWOULDBLOCK;
+    return tf_file_lock_take(&dir->outer_lock, AT_FDCWD, path, true) || errno != EWOULDBLOCK;
 }
 
 tf_err tf_spool_dir_lock(tf_spool_dir *dir, char why[TF_WHY_MAX])
@@ -86,6 +97,19 @@ const char *tf_spool_dir_path_of(const tf_spool_dir *dir, tf_slice channel, char
     (void)snprintf(out, TF_PATH_MAX, "%s/%.*s" SUFFIX, dir->path, (int)channel.len, (const char *)channel.data);
     replace_all(out + strlen(dir->path) + 1, '/', '+');
     return out;
+}
+
+tf_err tf_spool_dir_check_spelling(const tf_spool_dir *dir, tf_slice channel, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    char other[TF_PATH_MAX];
+    const tf_spool_summary found = tf_spool_dir_summarize(tf_spool_dir_path_of(dir, channel, path));
+    (void)tf_spool_dir_path_of(dir, tf_slice_str(found.channel), other);
+    const bool differs_in_case = strcmp(path, other) != 0 && strcasecmp(path, other) == 0;
+    if (differs_in_case && access(other, F_OK) == 0) {
+        return tf_why(why, "has the channel '%s', and its file system ignores letter case", found.channel);
+    }
+    return TF_OK;
 }
 
 static int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *walk)

@@ -20,6 +20,10 @@ typedef struct tf_spool_dir {
 TF_MUST_CHECK tf_err tf_spool_dir_open(tf_spool_dir *dir, const char *path, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_spool_dir_lock(tf_spool_dir *dir, char why[TF_WHY_MAX]);
 void tf_spool_dir_unlock(tf_spool_dir *dir);
+/* TF_ERR_USAGE: the channel's directory is that of another channel, as on exFAT. */
+TF_MUST_CHECK tf_err tf_spool_dir_check_spelling(const tf_spool_dir *dir, tf_slice channel, char why[TF_WHY_MAX]);
+/* From then on, whoever opens a NAME.spool in it also takes its lock. The caller holds that lock. */
+void tf_spool_dir_mark_as_parent(const tf_spool_dir *dir);
 
 /* Returns `out`, with the path of a channel's subdirectory. */
 const char *tf_spool_dir_path_of(const tf_spool_dir *dir, tf_slice channel, char out[TF_PATH_MAX]);

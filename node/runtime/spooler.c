@@ -9,6 +9,7 @@
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
+#include "node/store/log/log_file.h"
 #include "node/sys/json_text.h"
 #include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
@@ -56,6 +57,8 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
     if (err != TF_OK) {
         return tf_why_failed(err == TF_ERR_NOMEM ? err : TF_ERR_IO, "cannot open", why);
     }
+    tf_disk_files_overwrite_in_place(part->disk, ".");
+    tf_disk_files_overwrite_in_place(part->disk, TF_LOG_FOLDER);
     const tf_spool_owner owner = {.identity = *tf_node_get_id(given->node),
                                   .relay = given->uri->node,
                                   .channel = channel,
@@ -93,7 +96,8 @@ static tf_err open_parts(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_
     const tf_spool_summary top = tf_spool_dir_summarize(dir->path);
     const bool is_at_top = tf_slice_eq(tf_slice_str(top.channel), channel);
     if (access(tf_spool_dir_path_of(dir, channel, below), F_OK) == 0 || errno != ENOENT) {
-        const tf_err err = open_part(spooler, below, channel, why);
+        tf_err err = tf_spool_dir_check_spelling(dir, channel, why);
+        err = err != TF_OK ? err : open_part(spooler, below, channel, why);
         return err == TF_OK && is_at_top ? open_part(spooler, dir->path, channel, why) : err;
     }
     if (is_at_top || !spooler->config->makes_subdirectory) {

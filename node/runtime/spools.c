@@ -402,7 +402,10 @@ tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint
     tf_list_init(&spools->damaged);
     tf_client_set_user(tf_peer_client(peer), spools);
     tf_err err = tf_spool_dir_open(&spools->dir, dir, why);
-    err = err != TF_OK ? err : tf_spool_dir_each(&spools->dir, load_lane, spools, why);
+    if (err == TF_OK) {
+        tf_spool_dir_mark_as_parent(&spools->dir);
+        err = tf_spool_dir_each(&spools->dir, load_lane, spools, why);
+    }
     if (err != TF_OK) {
         tf_spools_close(spools);
     } else if (tf_spool_dir_has_nameless(&spools->dir)) {

@@ -1,5 +1,7 @@
 """The spool of Python and C: many channels, short jobs, forks, and the manual's sensors."""
+import fcntl
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -236,6 +238,37 @@ def test_draining_the_wrong_channel_names_the_right_one_and_changes_nothing(worl
     assert sorted(os.listdir(world.path("out"))) == ["car+1.spool", "lock"]
     world.pub(relay.uri, "car/1", "--spool", "out").succeeds()
     assert stored(world, relay, "car/1") == ["a"]
+
+
+def test_spool_leaves_the_lock_and_the_folders_of_a_script_alone(world):
+    relay = start_relay(world)
+    os.makedirs(world.path("app/removed"))
+    with open(world.path("app/lock"), "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        world.twofold("pub", "c", "a", "--spool", "app/c.spool").ends(lib.OK)
+    python(world, "twofold.connect(spool='app').close()").ends(lib.OK)
+    assert sorted(os.listdir(world.path("app"))) == ["lock", "removed"] and stored(world, relay, "c") == ["a"]
+
+
+def test_channel_does_not_take_over_the_directory_of_another_spelling(world):
+    relay = start_relay(world)
+    world.twofold("pub", "Door", "a", "--spool", "out/Door.spool").ends(lib.OK)
+    os.symlink("Door.spool", world.path("out/door.spool"))  # as on exFAT
+    assert "ignores letter case" in world.pub(relay.uri, "door", "b", "--spool", "out").ends(lib.USAGE)[1]
+
+
+def test_spool_is_sent_from_a_full_btrfs(world):
+    if not shutil.which("mkfs.btrfs"):
+        raise lib.Skip("btrfs-progs is not installed")
+    os.truncate(world.write("image", ""), 120 << 20)
+    subprocess.run(["mkfs.btrfs", "-q", world.path("image")], check=True, capture_output=True)
+    relay = stopped_relay(world)
+    with machine.mounted(world, "-o", "loop", world.path("image")):
+        python(world, "twofold.connect(spool='disk/out').publish('c', 'a')").ends(lib.OK)
+        machine.fill_disk(world)
+        relay = start_relay(world, relay)
+        python(world, "twofold.connect(spool='disk/out').flush()").ends(lib.OK)
+    assert stored(world, relay, "c") == ["a"]
 
 
 def test_client_goes_on_after_its_disk_has_failed(world):
