@@ -40,6 +40,13 @@ static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_nod
     return count;
 }
 
+static tf_node_id placeholder_of(const tf_target *uri)
+{
+    const char *host = uri->stream.host;
+    const bool is_here = strncmp(host, "127.", 4) == 0 || strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
+    return is_here && uri->via_count == 0 ? tf_local_relay_placeholder(uri->stream.port) : (tf_node_id){{0}};
+}
+
 static tf_spool_stats stats_of(const tf_spool_part *part)
 {
     tf_spool_stats stats;
@@ -64,6 +71,7 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                                   .channel = channel,
                                   .alternatives = alternatives,
                                   .alternative_count = list_equivalents(given->node, given->uri, alternatives),
+                                  .as_local = placeholder_of(given->uri),
                                   .is_relay_unknown = tf_local_relay_is_awaited(given->uri),
                                   .takes_over = given->takes_over};
     const tf_spool_config config = {.files = tf_disk_files_get(part->disk),
@@ -73,9 +81,6 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                                     .owner = owner,
                                     .is_locked = given->is_borrowed || path == given->dir->path};
     err = tf_spool_open(&part->spool, &config, why);
-    if (err == TF_ERR_PEER_REFUSED && tf_local_relay_is_awaited(given->uri)) {
-        (void)tf_why(why, "may belong to another relay, key or channel; start the local relay first");
-    }
     spooler->damaged += err == TF_OK ? stats_of(part).damaged : 0;
     return err;
 }
@@ -259,7 +264,9 @@ bool tf_spooler_set_window(const tf_spooler *spooler, const tf_peer *peer)
     if (tf_local_relay_is_awaited(spooler->config->uri) &&
         !spooler->is_stale) { /* release 0.4 knows only the real key */
         const tf_node_id owner = owner_at(found, found->via_count > 0 ? &found->via[0].node : &found->node);
-        tf_spool_add_relay(tf_spooler_in(spooler), &owner);
+        for (size_t i = 0; i < spooler->count; i++) {
+            tf_spool_add_relay(spooler->parts[i].spool, &owner);
+        }
     }
     return most > 0;
 }

@@ -222,6 +222,15 @@ static bool add_relay(tf_spool_state *state, const tf_node_id *relay)
     return true;
 }
 
+static bool add_relays(tf_spool_state *state, const tf_spool_owner *owner)
+{
+    bool changed = add_relay(state, &owner->relay);
+    for (size_t i = 0; i < owner->alternative_count; i++) {
+        changed = add_relay(state, &owner->alternatives[i]) || changed;
+    }
+    return changed;
+}
+
 /* Writes in place: a torn write costs the owner, which the next open records again. */
 static tf_err write_owner(tf_spool_state *state, const tf_spool_owner *owner)
 {
@@ -238,6 +247,15 @@ static tf_err write_owner(tf_spool_state *state, const tf_spool_owner *owner)
     return err == TF_OK ? state->files.table->sync_dir(state->files.ctx, "") : err;
 }
 
+static bool knows_relay(const tf_spool_state *state, const tf_spool_owner *owner)
+{
+    bool known = has_relay(state, &owner->relay) || (state->is_unbound && has_relay(state, &owner->as_local));
+    for (size_t i = 0; i < owner->alternative_count; i++) {
+        known = known || has_relay(state, &owner->alternatives[i]);
+    }
+    return known;
+}
+
 static tf_err check_owner(const tf_spool_state *state, const tf_spool_owner *owner, char why[TF_WHY_MAX])
 {
     if (!tf_slice_eq(tf_slice_str(state->channel), owner->channel)) {
@@ -248,10 +266,7 @@ static tf_err check_owner(const tf_spool_state *state, const tf_spool_owner *own
     if (!tf_node_id_eq(&state->identity, &owner->identity)) {
         return not_ours("the identity", &state->identity, &owner->identity, why);
     }
-    bool known = state->is_unbound || has_relay(state, &owner->relay);
-    for (size_t i = 0; i < owner->alternative_count; i++) {
-        known = known || has_relay(state, &owner->alternatives[i]);
-    }
+    const bool known = state->is_provisional || knows_relay(state, owner);
     return known ? TF_OK : not_ours("the relay", &state->relays[0], &owner->relay, why);
 }
 
@@ -259,8 +274,10 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
 {
     tf_err err = TF_OK;
     TF_ASSERT(owner->channel.len <= TF_CHANNEL_NAME_MAX);
+    const bool is_claimed = state->has_owner && !is_empty && !owner->takes_over;
+    state->is_provisional = is_claimed && owner->is_relay_unknown && !state->is_unbound && !knows_relay(state, owner);
     const bool is_foreign = state->has_owner && check_owner(state, owner, why) != TF_OK;
-    if (is_foreign && !is_empty && !owner->takes_over) {
+    if (is_foreign && is_claimed) {
         return TF_ERR_PEER_REFUSED;
     }
     if (is_foreign) { /* the last ack says nothing about another store or channel */
@@ -273,10 +290,7 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
     memcpy(state->channel, owner->channel.data, owner->channel.len);
     state->channel[owner->channel.len] = '\0';
     state->is_unbound = owner->is_relay_unknown && (state->is_unbound || state->relay_count == 0);
-    bool changed = add_relay(state, &owner->relay) || !state->has_progress;
-    for (size_t i = 0; i < owner->alternative_count; i++) {
-        changed = add_relay(state, &owner->alternatives[i]) || changed;
-    }
+    const bool changed = (!state->is_provisional && add_relays(state, owner)) || !state->has_progress;
     err = err == TF_OK && changed ? write_owner(state, owner) : err;
     if (err != TF_OK) {
         (void)tf_why(why, "cannot write: %s", strerror(errno));
@@ -287,7 +301,8 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
 void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay)
 {
     uint8_t block[BLOCK];
-    if (!add_relay(state, relay)) {
+    state->is_provisional = state->is_provisional && !has_relay(state, relay);
+    if (state->is_provisional || !add_relay(state, relay)) {
         return;
     }
     state->is_unbound = false;

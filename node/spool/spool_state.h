@@ -8,7 +8,7 @@
  * serial counts. A block that was synced is not written again before the other one was synced, so a torn write costs
  * nothing that was promised; writes that were not synced survive the end of the process, but not of the machine.
  * A spool that knows no relay's key yet is unbound, and starts with "TFSPOOL?". Releases up to 0.4 take that for a torn
- * owner, so in every release the spool goes to the first relay for which it is opened.
+ * owner, and so can send the spool.
  * One thread. */
 #ifndef TF_NODE_SPOOL_STATE_H
 #define TF_NODE_SPOOL_STATE_H
@@ -28,6 +28,7 @@ typedef struct tf_spool_owner {
     tf_slice channel;
     const tf_node_id *alternatives; /* relays equivalent to `relay`; the spool remembers them */
     size_t alternative_count;
+    tf_node_id as_local;   /* the placeholder of `relay` if that is on this machine, or zeros */
     bool is_relay_unknown; /* `relay` is only a placeholder */
     bool takes_over;       /* a spool of another owner passes to this one */
 } tf_spool_owner;
@@ -51,6 +52,7 @@ typedef struct tf_spool_state {
     bool has_owner;    /* the file had a valid owner when it was opened */
     bool has_progress; /* likewise */
     bool is_unbound;
+    bool is_provisional; /* it was opened with a placeholder, and its own relay has not answered since */
     tf_node_id identity; /* of that owner */
     char channel[TF_CHANNEL_NAME_MAX + 1];
     tf_node_id relays[TF_SPOOL_RELAYS_MAX];

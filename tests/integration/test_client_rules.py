@@ -117,17 +117,23 @@ def test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4(world):
     relay = world.relay("--accept", "local", allow=())
     local, key = f"local:{relay.port}", world.key("pub")
     relay.kill()
-    for spool, uri in ("older", local), ("pinned", local), ("keyed", relay.uri):  # 0.4 records only the key
+    other = f"twofold://{world.id('other')}@127.0.0.1:1"
+    keyed = ("keyed", relay.uri), ("foreign", other), ("foreign_c", other)  # 0.4 records only the key
+    for spool, uri in ("older", local), ("pinned", local), *keyed:
         client = blocking.connect(world, uri, "spool", spool)
         client.do("publish", "c", spool)
         client.kill()
-    world.twofold("pub", local, "c", "--spool", "keyed", "-i", key).ends(lib.UNREACHABLE)
-    blocking.Client(world).do("connect", local, "spool", "keyed", "identity", key, error="unreachable")
+    assert "--spool-move" in world.pub(other, "c", "--spool", "pinned").ends(lib.USAGE)[1]
+    early, foreign_c = (blocking.connect(world, local, "spool", spool) for spool in ("keyed", "foreign_c"))
+    foreign = world.pub(local, "c", "--spool", "foreign")
+    foreign.err.wait_for("no relay on this machine")
     relay = world.relay("--accept", "local", allow=(), listen=relay.address)
-    drains = (old, local, "older/c.spool"), (lib.TWOFOLD, relay.uri, "pinned"), (lib.TWOFOLD, local, "keyed")
-    for binary, uri, spool in drains:
+    early.do("flush")
+    assert "--spool-move" in foreign.ends(lib.USAGE)[1]
+    assert "belongs to another relay" in str(foreign_c.do("flush", error="io"))
+    for binary, uri, spool in (old, local, "older/c.spool"), (lib.TWOFOLD, relay.uri, "pinned"):
         releases.run(world, binary, "pub", uri, "c", "--spool", world.path(spool), "-i", key).ends(lib.OK)
-    assert blocking.stored(world, relay, "c") == ["older", "pinned", "keyed"]
+    assert blocking.stored(world, relay, "c") == ["keyed", "older", "pinned"]
 
 
 def test_release_0_4_drains_more_channels_than_its_library_opens(world):
