@@ -5,6 +5,7 @@
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/feed.h"
+#include "node/mqtt/retained.h"
 
 #define FEED_POLL TF_MS        /* a feed catches up within a few turns */
 #define RECORDS_POLL TF_SECOND /* as often as a lane retries */
@@ -346,6 +347,9 @@ static void drop(tf_mqtt_publish *publish, tf_refusal cause)
     tf_mqtt_lane *lane = publish->lane;
     count_not_stored(publish, tf_mqtt_lane_name(lane), cause);
     hand_over(publish, publish->send.is_doubtful ? TF_MQTT_MAYBE_STORED : TF_MQTT_NOT_STORED);
+    if (publish->is_will) { /* its record is about to go, so only a checkpoint can keep its retained value */
+        tf_mqtt_retained_save_now(broker_of(publish)->retained);
+    }
     tf_mqtt_lane_withdraw(lane, &publish->send);
     end_unstored(publish);
 }

@@ -687,6 +687,13 @@ static bool is_due_at_stop(const source *s)
     return (s->has_changes || s->replay >= REPLAY_USUAL) && s->gap_end == 0;
 }
 
+void tf_mqtt_retained_save_now(tf_mqtt_retained *r)
+{
+    if (!tf_list_is_empty(&r->changed)) {
+        checkpoint_by(r, 0);
+    }
+}
+
 static void begin_checkpoint(tf_mqtt_retained *r)
 {
     r->checkpoint_at = TF_NEVER;

@@ -37,6 +37,8 @@ void tf_mqtt_retained_check_senders(tf_mqtt_retained *retained);
 /* Removes the checkpoints of a dead relay once this one's are as far. TF_OK: none are left. TF_ERR_AGAIN: it is under way.
  * TF_ERR_CLOSED: one is of a channel that this relay does not read now. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_retained_purge(tf_mqtt_retained *retained, uint64_t relay);
+/* Writes a checkpoint without the usual delay, if anything has changed. */
+void tf_mqtt_retained_save_now(tf_mqtt_retained *retained);
 /* While the broker drains, it writes a last checkpoint. True once that is done, or cannot be. */
 bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *retained);
 

@@ -243,6 +243,18 @@ def test_retained_qos_0_that_a_channel_refused_is_stored_once_after_restarts(wor
         assert stored_after_filling(relay) == stored
 
 
+def test_retained_qos_0_will_that_a_channel_refused_survives_a_kill(world):
+    with refusing_channel(world) as relay:
+        relay.raw("door", will=wire.will("up/changed", "offline", retain=True)).disconnect(4)
+        lib.until(Admin(world, "disk/relay").status, lambda status: status["mqtt"]["not_stored"])
+        client = relay.raw()
+        for _ in range(4):  # each takes a commit, and the checkpoint needs fewer
+            client.publish("alarm", "")
+        relay.kill()
+        start_short_of_room(relay)
+        lib.until(lambda: retained(relay)["up/changed"] == "offline")
+
+
 def fill_tables(relay, rounds, count, size):
     """Each round replaces all retained messages, and all queued ones."""
     for number in range(rounds):
