@@ -42,8 +42,7 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
     }
     char commit_file[TF_PATH_MAX + 16];
     (void)snprintf(commit_file, sizeof(commit_file), "%s.commit", store->directory);
-    tf_err err = tf_postgres_open(&store->shared, config->store.url, settings->log, why);
-    err = err == TF_OK ? tf_postgres_detect_restore(&store->shared, commit_file, why) : err;
+    tf_err err = tf_postgres_open_tracked(&store->shared, config->store.url, commit_file, settings->log, why);
     if (err != TF_OK) {
         return err;
     }

@@ -90,6 +90,23 @@ def test_pooler_in_session_mode_causes_no_warning(world, start):
 
 
 @with_servers
+def test_relay_restarts_within_two_connections(world: lib.World, start: Start) -> None:
+    server = start("fsync = off")
+    server.sql("CREATE ROLE tf LOGIN CONNECTION LIMIT 2; GRANT CREATE ON DATABASE postgres TO tf")
+
+    def run_relay(url: str) -> None:
+        machine.until(lambda: not server.backends())
+        relay, = relays(world, url, 1)
+        world.pub(relay.uri, "c", "m").succeeds()
+        machine.stop(relay)
+
+    for _ in range(2):
+        run_relay(postgres.url(server, user="tf"))
+    with Pooler(server, "pool_mode = session\ndefault_pool_size = 2") as pooler:
+        run_relay(pooler.url)
+
+
+@with_servers
 def test_cancelled_wait_for_the_standby_is_no_ack_when_warnings_are_hidden(world, start):
     server = start("client_min_messages = error")
     relay, = relays(world, server.url, 1)

@@ -17,6 +17,7 @@ import postgres
 import releases
 from admin import Admin, request
 from postgres import with_servers
+from postgres_proxies import Pooler
 
 Start = Callable[..., postgres.Server]
 KEPT = {"clean": False, "session_expiry": 3600}
@@ -615,24 +616,36 @@ def test_holder_keeps_its_key_when_it_is_the_last_to_return_to_the_database(worl
     twin.stop()
 
 
-@with_servers
-def test_relay_that_boots_after_a_power_loss_does_not_wait_for_its_old_lock(world: lib.World, start: Start) -> None:
+def check_boot_after_power_loss(world: lib.World, url: str, url_after: str) -> None:
     """To the database, a frozen relay is like one without power. When it wakes, it is the original of a clone."""
-    url = start("fsync = off").url
     a, = relays(world, url, "a")
     old = a.raw("car", **KEPT).subscribe("cmd", qos=2)
     a.relay.signal(signal.SIGSTOP)
     os.rename(world.path("a"), world.path("before"))
     os.mkdir(world.path("a"), 0o700)
     shutil.copy(world.path("before/key"), world.path("a"))
-    again, = relays(world, url, "a")
+    again, = relays(world, url_after, "a")
     car = gets_only(resume(again), again)
     a.relay.signal(signal.SIGCONT)
     a.relay.err.wait_for("level=error event=relay_key_in_use")
     while old.read():
         pass
     gets_only(car, again)
-    assert not again.relay.events("relay_key_in_use")
+    assert not again.relay.events("relay_key_in_use") and not again.relay.events("store_check_failed")
+
+
+@with_servers
+def test_relay_that_boots_after_a_power_loss_does_not_wait_for_its_old_lock(world: lib.World, start: Start) -> None:
+    """It returns with another role, which cannot see the activity of the first."""
+    server = start("fsync = off")
+    server.sql("CREATE ROLE rotated LOGIN IN ROLE pg_read_all_data, pg_write_all_data")
+    check_boot_after_power_loss(world, server.url, postgres.url(server, user="rotated"))
+
+
+@with_servers
+def test_key_lock_expires_behind_a_pooler_without_activity_tracking(world: lib.World, start: Start) -> None:
+    with Pooler(start("fsync = off\ntrack_activities = off"), "pool_mode = session") as pooler:
+        check_boot_after_power_loss(world, pooler.url, pooler.url)
 
 
 @lib.long

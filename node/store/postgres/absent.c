@@ -8,16 +8,11 @@ tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX])
                        "install libpq-dev and build twofold from source");
 }
 
-tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX])
+tf_err tf_postgres_open_tracked(tf_store *out, const char *url, const char *commit_path, tf_log *log,
+                                char why[TF_WHY_MAX])
 {
-    (void)out, (void)log;
+    (void)out, (void)commit_path, (void)log;
     return tf_postgres_check_url(url, why);
-}
-
-tf_err tf_postgres_detect_restore(const tf_store *store, const char *path, char why[TF_WHY_MAX])
-{
-    (void)store, (void)path;
-    return tf_postgres_check_url("", why);
 }
 
 void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory)

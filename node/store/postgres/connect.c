@@ -180,12 +180,8 @@ tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why
     return err;
 }
 
-tf_err tf_pg_renew_if_missing(const char *url, const tf_pg_commit *commit, uint64_t *channels, char why[TF_WHY_MAX])
+tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_commit *commit, uint64_t *channels, char why[TF_WHY_MAX])
 {
-    PGconn *conn = tf_pg_connect(url, why);
-    if (conn == NULL) {
-        return TF_ERR_IO;
-    }
     PGresult *result = NULL;
     tf_pg_args args = {0};
     tf_pg_args_begin(&args, "iiiii");
@@ -194,14 +190,12 @@ tf_err tf_pg_renew_if_missing(const char *url, const tf_pg_commit *commit, uint6
     tf_pg_put(&args, commit->head);
     tf_pg_put(&args, commit->head_ms);
     tf_pg_put(&args, commit->seen_ms);
-    tf_err err = run_script(conn, TF_PG_SESSION_SQL, why);
-    err = err == TF_OK ? run_script(conn, BEGIN_EXCLUSIVE, why) : err;
+    tf_err err = run_script(conn, BEGIN_EXCLUSIVE, why);
     err = err == TF_OK ? tf_pg_run(conn, (const char *)restore_sql, &args, &result, why) : err;
     err = err == TF_OK ? run_script(conn, "COMMIT", why) : err;
     *channels = tf_pg_scalar(result);
     PQclear(result);
     tf_pg_args_clear(&args);
-    PQfinish(conn);
     return err;
 }
 

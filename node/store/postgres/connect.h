@@ -86,8 +86,8 @@ TF_MUST_CHECK tf_err tf_pg_run(PGconn *conn, const char *sql, const tf_pg_args *
 /* Connects, and creates or upgrades the schema, safely against others that do the same. The caller frees *conn,
  * also after an error. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why[TF_WHY_MAX]);
-/* Runs restore.sql on a connection of its own. *channels: how many have got a new epoch. TF_ERR_IO. */
-TF_MUST_CHECK tf_err tf_pg_renew_if_missing(const char *url, const tf_pg_commit *commit, uint64_t *channels,
+/* Runs restore.sql. *channels: how many have got a new epoch. TF_ERR_IO. */
+TF_MUST_CHECK tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_commit *commit, uint64_t *channels,
                                             char why[TF_WHY_MAX]);
 /* Adds the table of positions if it is missing, and prepares it for use. TF_ERR_USAGE: the role may not use it, or it
  * cannot be created. TF_ERR_IO. Any thread. */

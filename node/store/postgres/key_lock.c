@@ -3,22 +3,37 @@
 #include "node/sys/edge_mem.h"
 
 #define TERM (13 * TF_SECOND)     /* as in ASK_SQL, and as long as MQTT waits for a silent relay */
-#define BRIEF (2 * TF_SECOND)     /* as in ASK_SQL; a live holder's reader is used every second */
+#define BRIEF (2 * TF_SECOND)     /* as in ASK_SQL; a live holder renews its heartbeat every second */
 #define TRUSTED (10 * TF_SECOND)  /* a holder that is silent for longer must ask again; less than a term */
 #define RECONNECT (3 * TF_SECOND) /* left to a holder whose connection has broken; it dials at least once a second */
 
+/* Heartbeats are numbered in half seconds, so that a rival has few locks to try. A pid fits in the low 24 bits. */
+#define BEAT_AT_SQL(time) "ceil(extract(epoch FROM " time ") * 2)::bigint"
+#define BEAT_NOW_SQL BEAT_AT_SQL("clock_timestamp()")
+#define BEATS_SQL "generate_series(" BEAT_AT_SQL("now()") " - 2 * term, " BEAT_NOW_SQL " + 2 * term)"
+
+/* Takes the lock of this heartbeat before it releases the last one, so a rival that tries them in order finds one. */
+#define HEARTBEAT_SQL                                                                                                  \
+    "(SELECT pg_advisory_lock(id), "                                                                                   \
+    "pg_advisory_unlock(nullif(current_setting('twofold.heartbeat', true), '')::bigint), "                             \
+    "set_config('twofold.heartbeat', id::text, false) "                                                                \
+    "FROM (SELECT $1 # pg_backend_pid() # (" BEAT_NOW_SQL " << 24) AS id) beat) heartbeat"
+
+/* Answers like an ASK_SQL that finds no rival and takes no lock. */
+#define RENEW_SQL "SELECT NULL::bigint, NULL::bigint FROM " HEARTBEAT_SQL
+
 /* Finds a rival's last sign of life, and takes the lock if there is none and $4 allows it. Askers take turns.
  *
- * An idle rival at the same site ($5) has only the brief term, unless the asker has seen it alive ($6).
+ * A rival at the same site ($5) has only the brief term, unless it is visibly busy or the asker has seen it alive ($6).
  *
  * Release 0.4 has no lock, so with $3 its writes count: requests in the tables $mqtt and $bridges start with the key, and
- * it renews its leases there at least every 3 s. The activity of another role is hidden, and counts as recent. */
+ * it renews its leases there at least every 3 s. */
 #define ASK_SQL                                                                                                        \
-    "WITH rival AS MATERIALIZED (SELECT greatest("                                                                     \
-    "(SELECT (extract(epoch FROM max(coalesce(state_change, now()))) * 1000)::bigint FROM pg_stat_get_activity(NULL) " \
-    "WHERE pid NOT IN (pg_backend_pid(), $2) AND NOT pg_try_advisory_xact_lock_shared($1 # pid) "                      \
-    "AND abs(extract(epoch FROM coalesce(state_change, now()) - now())) < CASE WHEN $6 = 0 AND state = 'idle' "        \
-    "AND NOT pg_try_advisory_xact_lock_shared($5 # pid) THEN 2 ELSE 13 END), "                                         \
+    "WITH holder AS MATERIALIZED (SELECT pid, CASE WHEN $6 = 0 AND state IS DISTINCT FROM 'active' "                   \
+    "AND NOT pg_try_advisory_xact_lock_shared($5 # pid) THEN 2 ELSE 13 END AS term FROM pg_stat_get_activity(NULL) "   \
+    "WHERE pid NOT IN (pg_backend_pid(), $2) AND NOT pg_try_advisory_xact_lock_shared($1 # pid)), "                    \
+    "rival AS MATERIALIZED (SELECT greatest((SELECT max(beat) * 500 FROM holder, " BEATS_SQL " beat "                  \
+    "WHERE NOT pg_try_advisory_xact_lock_shared($1 # pid # (beat << 24))), "                                           \
     "(SELECT max((SELECT max(stored_ms) FROM twofold.message WHERE channel = c.id "                                    \
     "AND seq >= (SELECT twofold.find_seq(c.id, twofold.now_ms() - 4000, false)) "                                      \
     "AND substring(body FROM 2 FOR 8) = int8send($1))) "                                                               \
@@ -26,7 +41,7 @@
     "FROM pg_advisory_xact_lock($1)) "                                                                                 \
     "SELECT ms, CASE WHEN ms IS NULL AND $4 <> 0 THEN "                                                                \
     "(SELECT pg_backend_pid()::bigint FROM pg_advisory_lock($1 # pg_backend_pid()) key, "                              \
-    "pg_advisory_lock($5 # pg_backend_pid()) site) END FROM rival"
+    "pg_advisory_lock($5 # pg_backend_pid()) site, " HEARTBEAT_SQL ") END FROM rival"
 
 tf_key_tenure tf_pg_key_tenure(const tf_pg_key_lock *lock)
 {
@@ -36,13 +51,21 @@ tf_key_tenure tf_pg_key_tenure(const tf_pg_key_lock *lock)
     return lock->is_holder ? TF_KEY_UNCONFIRMED : TF_KEY_ELSEWHERE;
 }
 
-bool tf_pg_key_is_wanted(const tf_pg_key_lock *lock)
+static void renew(const tf_pg_key_lock *lock, tf_pg_link *link)
 {
-    return tf_pg_key_tenure(lock) != TF_KEY_HELD;
+    tf_pg_args args = {0};
+    tf_pg_args_begin(&args, "i");
+    tf_pg_put(&args, lock->key);
+    tf_pg_link_send(link, RENEW_SQL, &args);
+    tf_pg_args_clear(&args);
 }
 
 void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg_link *link)
 {
+    if (tf_pg_key_tenure(lock) == TF_KEY_HELD) {
+        renew(lock, link);
+        return;
+    }
     /* After a restart of the database, the rival may not be back yet. */
     const bool may_take = !lock->has_rival || (lock->is_answered && tf_edge_now() >= lock->take_at);
     tf_pg_args args = {0};
@@ -104,7 +127,7 @@ bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGre
     return lock->is_holder || !was_holder;
 }
 
-/* The server may have seen the reader idle from the start of the last job to the end of this one. */
+/* The server may have had no heartbeat from the start of the last question to the end of this one. */
 bool tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at)
 {
     const bool may_be_taken = lock->is_locked && tf_edge_now() >= lock->heard_at + BRIEF;

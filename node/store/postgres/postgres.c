@@ -286,23 +286,42 @@ static tf_store store_of(tf_pg_session *s)
     return (tf_store){&table, s};
 }
 
-tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX])
+static tf_err detect_restore(tf_pg_session *s, PGconn *conn, const char *path, char why[TF_WHY_MAX])
 {
-    PGconn *conn = NULL;
-    tf_pg_schema schema;
-    tf_err err = tf_pg_prepare(&conn, url, &schema, why);
-    PQfinish(conn);
-    if (err != TF_OK) {
-        return err;
+    const tf_pg_commit *seen = &s->commit_file.saved;
+    uint64_t channels = 0;
+    tf_pg_commit_file_open(&s->commit_file, path, &s->schema, s->log);
+    if (seen->channel != 0 && tf_pg_renew_if_missing(conn, seen, &channels, why) != TF_OK) {
+        tf_pg_commit_file_close(&s->commit_file);
+        return TF_ERR_IO;
     }
+    if (channels > 0) {
+        TF_LOG(s->log, TF_LOG_ERROR, "commits_lost", NULL, tf_log_uint("channels", channels),
+               tf_log_str("reason", "the database has gone back, as after a restore; all channels start a new epoch"));
+    }
+    return TF_OK;
+}
+
+tf_err tf_postgres_open_tracked(tf_store *out, const char *url, const char *commit_path, tf_log *log,
+                                char why[TF_WHY_MAX])
+{
     tf_pg_session *s = calloc(1, sizeof(*s));
     if (s == NULL) {
         return tf_why_failed(TF_ERR_NOMEM, "PostgreSQL", why);
     }
-    tf_store store = store_of(s);
     s->log = log;
-    s->schema = schema;
-    err = tf_pg_session_start(s, url);
+    PGconn *conn = NULL;
+    tf_err err = tf_pg_prepare(&conn, url, &s->schema, why);
+    if (err == TF_OK && commit_path != NULL) {
+        err = detect_restore(s, conn, commit_path, why);
+    }
+    if (err != TF_OK) {
+        PQfinish(conn);
+        free(s);
+        return err;
+    }
+    tf_store store = store_of(s);
+    err = tf_pg_session_start(s, url, conn);
     if (err != TF_OK) {
         (void)tf_why_failed(err, "PostgreSQL", s->problem);
     }
@@ -315,26 +334,6 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
         return TF_ERR_IO;
     }
     *out = store;
-    return TF_OK;
-}
-
-tf_err tf_postgres_detect_restore(const tf_store *store, const char *path, char why[TF_WHY_MAX])
-{
-    tf_pg_session *s = store->ctx;
-    const tf_pg_commit *seen = &s->commit_file.saved;
-    uint64_t channels = 0;
-    tf_pg_commit_file_open(&s->commit_file, path, &s->schema, s->log);
-    if (seen->channel != 0 && tf_pg_renew_if_missing(s->dial.url, seen, &channels, why) != TF_OK) {
-        return TF_ERR_IO;
-    }
-    if (channels > 0) {
-        TF_LOG(s->log, TF_LOG_ERROR, "commits_lost", NULL, tf_log_uint("channels", channels),
-               tf_log_str("reason", "the database has gone back, as after a restore; all channels start a new epoch"));
-    }
-    const uint64_t ticket = start_sync(s); /* for the new epochs, which another relay may have set too */
-    while (s->phase == TF_PG_UP && s->syncs_done < ticket) {
-        tf_pg_session_work(s, -1);
-    }
     return TF_OK;
 }
 

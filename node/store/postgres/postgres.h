@@ -12,11 +12,16 @@
 TF_MUST_CHECK tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX]);
 
 /* Connects, creates the schema if it is missing, and loads the channels. Only the calls of this header block.
- * The log is borrowed and may be NULL. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO, TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX]);
-/* Gives every channel a new epoch if the database lacks the commit that the file names, and keeps the file current from
- * now on. Call it directly after tf_postgres_open. TF_ERR_IO. */
-TF_MUST_CHECK tf_err tf_postgres_detect_restore(const tf_store *store, const char *path, char why[TF_WHY_MAX]);
+ * Gives every channel a new epoch if the database lacks the commit that the file at commit_path names, and keeps that file
+ * current. The log is borrowed. Both may be NULL. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_postgres_open_tracked(tf_store *out, const char *url, const char *commit_path, tf_log *log,
+                                              char why[TF_WHY_MAX]);
+
+TF_MUST_CHECK static inline tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX])
+{
+    return tf_postgres_open_tracked(out, url, NULL, log, why);
+}
+
 /* Competes for the key with the store's other relays from now on (see key_tenure), and waits for the first answer. Call it
  * before a hub uses the store. The directory tells relays on one machine apart, and need not exist. */
 void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const char *directory);

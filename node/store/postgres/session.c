@@ -37,7 +37,7 @@ void tf_pg_session_wake(tf_pg_session *s)
 void tf_pg_session_check(tf_pg_session *s)
 {
     tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
-    if (tf_pg_key_is_wanted(&s->key)) {
+    if (s->key.key != 0) {
         tf_pg_upkeep_want(&s->upkeep, TF_PG_KEY);
     }
 }
@@ -95,7 +95,9 @@ static void go_down(tf_pg_session *s)
 static void *dial(void *ctx)
 {
     tf_pg_dial *d = ctx;
-    d->conns[0] = tf_pg_connect(d->url, d->why);
+    if (d->conns[0] == NULL) {
+        d->conns[0] = tf_pg_connect(d->url, d->why);
+    }
     tf_err err = d->conns[0] != NULL ? tf_pg_run(d->conns[0], TF_PG_SESSION_SQL, NULL, NULL, d->why) : TF_ERR_IO;
     err = err == TF_OK ? tf_pg_prepare_positions(d->conns[0], d->why) : err;
     d->has_positions = err == TF_OK;
@@ -136,6 +138,7 @@ static void end_dial(tf_pg_session *s)
     (void)pthread_join(s->dial.thread, NULL);
     if (s->dial.conns[1] == NULL) {
         PQfinish(s->dial.conns[0]);
+        s->dial.conns[0] = NULL;
         memcpy(s->problem, s->dial.why, sizeof(s->problem));
         go_down(s);
         return;
@@ -144,6 +147,7 @@ static void end_dial(tf_pg_session *s)
     arm(s, TICK);
     tf_pg_link_open(&s->writer, s->dial.conns[0], s->epoll);
     tf_pg_link_open(&s->reader, s->dial.conns[1], s->epoll);
+    s->dial.conns[0] = s->dial.conns[1] = NULL;
     tf_pg_link_send(&s->reader, TF_PG_SESSION_SQL, NULL);
     s->has_positions = s->dial.has_positions;
     s->has_many_cursors = s->dial.has_many_cursors;
@@ -387,9 +391,10 @@ void tf_pg_session_work(tf_pg_session *s, int wait_ms)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_pg_session_start(tf_pg_session *s, const char *url)
+tf_err tf_pg_session_start(tf_pg_session *s, const char *url, PGconn *writer)
 {
     int *sources[] = {&s->timer, &s->wake, &s->dial.done};
+    s->dial.conns[0] = writer;
     tf_pg_replica_init(&s->replica);
     tf_pg_health_init(&s->health, s->log);
     s->backoff = BACKOFF_FIRST;
@@ -416,9 +421,9 @@ void tf_pg_session_stop(tf_pg_session *s)
     const int descriptors[] = {s->epoll, s->timer, s->wake, s->dial.done};
     if (s->phase == TF_PG_CONNECTING) {
         (void)pthread_join(s->dial.thread, NULL);
-        PQfinish(s->dial.conns[0]);
-        PQfinish(s->dial.conns[1]);
     }
+    PQfinish(s->dial.conns[0]);
+    PQfinish(s->dial.conns[1]);
     tf_pg_link_close(&s->writer);
     tf_pg_link_close(&s->reader);
     tf_pg_reads_clear(&s->reads);

@@ -64,8 +64,9 @@ typedef struct tf_pg_session {
     char problem[TF_WHY_MAX];
 } tf_pg_session;
 
-/* Makes the descriptors and starts to connect. TF_ERR_IO, TF_ERR_NOMEM. Stop it also after an error. */
-TF_MUST_CHECK tf_err tf_pg_session_start(tf_pg_session *s, const char *url);
+/* Makes the descriptors and starts to connect. It takes over the writer, because the server would count a closed
+ * connection against its limits for a moment. TF_ERR_IO, TF_ERR_NOMEM. Stop it also after an error. */
+TF_MUST_CHECK tf_err tf_pg_session_start(tf_pg_session *s, const char *url, PGconn *writer);
 /* A channel may now get more than TF_CURSORS_PER_CHANNEL. */
 bool tf_pg_session_takes_many_cursors(const tf_pg_session *s);
 void tf_pg_session_stop(tf_pg_session *s);

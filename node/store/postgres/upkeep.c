@@ -103,7 +103,6 @@ bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *hea
                        char why[TF_WHY_MAX])
 {
     bool is_usable = true;
-    upkeep->tasks[TF_PG_KEY].is_wanted |= tf_pg_key_heard(key, link->since);
     for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
         tf_pg_task *task = &upkeep->tasks[kind];
         if (task->place == 0) {
@@ -113,6 +112,10 @@ bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *hea
         task->place = 0;
         task->backoff = tf_pg_succeeded(*result) ? 0 : tf_time_min(2 * task->backoff + TF_SECOND, BACKOFF_MAX);
         task->retry_at = tf_edge_now() + task->backoff;
+        if (kind == TF_PG_KEY) {
+            task->is_wanted |= tf_pg_key_heard(key, link->since);
+            task->retry_at = 0; /* a backoff would let the lock expire */
+        }
         if (kind == TF_PG_ROOM) { /* a failure is its answer, and the hub paces the tests */
             upkeep->room_result = is_disk_full(*result) ? TF_ERR_FULL : TF_OK;
             task->retry_at = 0;
