@@ -1,7 +1,9 @@
 /* The [peer] sections with a ticket, as a front end. What each learns from its relays (this node's name and the list of
  * relays) is saved in the data directory, and put into the configuration in force. */
+#include <dirent.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <xxhash.h>
 
 #include "node/admin/view.h"
@@ -13,6 +15,7 @@
 #include "node/sys/secret_file.h"
 #include "proto/wire.h"
 
+#define MEMO_PREFIX "enrolled-"
 #define MEMO_MAX (8 + TF_ENROLL_ANSWER_MAX)
 
 typedef enum state { WAITING, STALLED, ENROLLED, STATES } state;
@@ -36,7 +39,7 @@ typedef struct enrollments {
 static void memo_path(char out[TF_PATH_MAX], const char *data, const tf_node_id *self, const tf_config_peer *peer)
 {
     const uint64_t hash = XXH3_64bits_withSeed(peer->name, strlen(peer->name), XXH3_64bits(self, sizeof(*self)));
-    (void)snprintf(out, TF_PATH_MAX, "%.4000s/enrolled-%016" PRIx64, data, hash);
+    (void)snprintf(out, TF_PATH_MAX, "%.4000s/" MEMO_PREFIX "%016" PRIx64, data, hash);
 }
 
 static tf_slice read_memo(const char *path, uint8_t bytes[MEMO_MAX])
@@ -149,13 +152,54 @@ static bool recall(tf_enroll_answer *out, const char *path, const tf_relay_list 
     return is_same_store;
 }
 
-void tf_relay_recall_enrollments(tf_config *config, const char *data, const tf_node_id *self)
+static bool is_for_relays(const char *path, const tf_relay_list *named)
+{
+    uint8_t bytes[MEMO_MAX];
+    tf_reader r;
+    tf_rd_init(&r, read_memo(path, bytes));
+    return tf_rd_u64(&r) == tf_relay_list_hash(named);
+}
+
+/* Leaves `out` unchanged if no memo is for a ticket with these relays. */
+static void find_newest_memo(char out[TF_PATH_MAX], const char *data, const tf_relay_list *named)
 {
     char path[TF_PATH_MAX];
+    struct stat file;
+    time_t newest = 0;
+    DIR *entries = opendir(data);
+    if (entries == NULL) {
+        return;
+    }
+    for (const struct dirent *entry; (entry = readdir(entries)) != NULL;) {
+        (void)snprintf(path, sizeof(path), "%.4000s/%.64s", data, entry->d_name);
+        const bool is_memo = strncmp(entry->d_name, MEMO_PREFIX, strlen(MEMO_PREFIX)) == 0 && stat(path, &file) == 0;
+        if (is_memo && file.st_mtime >= newest && is_for_relays(path, named)) {
+            newest = file.st_mtime;
+            memcpy(out, path, sizeof(path));
+        }
+    }
+    (void)closedir(entries);
+}
+
+/* A renamed section, or a node with a new key, still knows the present keys and addresses of its ticket's relays. */
+static bool recall_section(tf_enroll_answer *out, const char *data, const tf_node_id *self, const tf_config_peer *peer)
+{
+    char path[TF_PATH_MAX];
+    memo_path(path, data, self, peer);
+    if (recall(out, path, &peer->ticket.relays)) {
+        return true;
+    }
+    find_newest_memo(path, data, &peer->ticket.relays);
+    const bool is_found = recall(out, path, &peer->ticket.relays);
+    out->name[0] = '\0';
+    return is_found;
+}
+
+void tf_relay_recall_enrollments(tf_config *config, const char *data, const tf_node_id *self)
+{
     tf_enroll_answer learned;
     for (size_t i = 0; i < config->peer_count; i++) {
-        memo_path(path, data, self, &config->peers[i]);
-        if (config->peers[i].has_ticket && recall(&learned, path, &config->peers[i].ticket.relays)) {
+        if (config->peers[i].has_ticket && recall_section(&learned, data, self, &config->peers[i])) {
             (void)apply(config, i, self, &learned);
         }
     }
@@ -239,7 +283,6 @@ static uint64_t hash_settings(const tf_config *config, const tf_config_peer *pee
 static tf_err open_section(enrollments *all, const tf_config_peer *peer, section *out)
 {
     const tf_config *config = all->host->config;
-    char path[TF_PATH_MAX];
     tf_enroll_answer learned;
     tf_relay_list relays;
     out->settings = hash_settings(config, peer);
@@ -252,15 +295,14 @@ static tf_err open_section(enrollments *all, const tf_config_peer *peer, section
         }
     }
     tf_relay_list_of_uri(&relays, &peer->uri);
-    memo_path(path, all->host->data, tf_node_get_id(all->host->node), peer);
+    const bool is_recalled = recall_section(&learned, all->host->data, tf_node_get_id(all->host->node), peer);
     const tf_enrollment_config enrollment = {.relays = &relays,
                                              .ticket = &peer->ticket,
                                              .name = config->name,
                                              .known_name = peer->enrolled_name,
                                              .answered = on_answered,
                                              .ctx = all,
-                                             .changes = recall(&learned, path, &peer->ticket.relays) ? &learned.changes
-                                                                                                     : NULL};
+                                             .changes = is_recalled ? &learned.changes : NULL};
     return tf_node_add_enrollment(all->host->node, &enrollment, &out->enrollment);
 }
 

@@ -1,6 +1,7 @@
 #include "node/relay/fallback.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -159,13 +160,20 @@ static tf_err lock_directory(tf_fallback *f, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
+/* After an error, ext4 refuses writes although it is still mounted for writing. A full disk still allows deletions. */
+static bool can_change(const tf_fallback *f, const char *marker)
+{
+    const bool has_failed = utimensat(AT_FDCWD, marker, NULL, 0) != 0 && (errno == EROFS || errno == EIO);
+    return !has_failed && access(f->data, W_OK) == 0;
+}
+
 /* Another configuration may have run without updating the files. */
 static void decide_what_may_run(tf_fallback *f)
 {
     char path[TF_KEPT_PATH_MAX];
     struct stat marker;
     const bool has_marker = stat(path_in(path, f->data, MARKER_FILE), &marker) == 0 && S_ISREG(marker.st_mode);
-    f->may_run_copy = has_marker && access(f->data, W_OK) == 0;
+    f->may_run_copy = has_marker && can_change(f, path);
     f->may_run_lifeline = f->may_run_copy;
 }
 

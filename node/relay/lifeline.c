@@ -88,7 +88,7 @@ bool tf_lifeline_is_unproven(const tf_lifeline *lifeline)
     return joins;
 }
 
-/* A node with a new key needs a new ticket, and has forgotten which keys the relays of its old ticket have now. */
+/* A node with a new key needs a new ticket, which may name keys of its relays that it has not learned. */
 static bool enrolls_again(const tf_config_peer *kept, const tf_config *config)
 {
     const bool is_unenrolled = kept->has_ticket && kept->enrolled_name[0] == '\0';

@@ -401,6 +401,53 @@ def test_read_only_directory_brings_back_no_right(world):
         assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
 
 
+def test_start_on_a_failed_ext4_withdraws_a_right(world):
+    os.truncate(world.write("image", ""), 16 << 20)
+    field.run(field.tool("mkfs.ext4"), "-q", world.path("image"))
+    with machine.mounted(world, "-o", "loop,errors=remount-ro", world.path("image")):
+        car = Vehicle(world)
+        car.log_in()
+        car.relay.kill()
+        subprocess.run(["mount", "-o", "remount,abort", world.path("disk")], capture_output=True)  # it reports the error
+        try:
+            (car.data / "key").read_bytes()
+        except OSError:
+            raise lib.Skip("this kernel also refuses reads after an error")
+        for text in car.text, car.text + TYPO:
+            car.boot(text)
+            car.log_in()
+            assert not car.has_camera()
+
+
+def test_renamed_section_and_new_key_remember_the_new_key_of_the_depot(world):
+    car = Vehicle(world)
+    depot, text = car.depot, pathlib.Path(world.path("depot.conf")).read_text().replace("kind = memory", "")
+    machine.stop(depot.relay)
+
+    @contextlib.contextmanager
+    def running(more=""):
+        relay = world.relay("-c", world.write("depot.conf", text + more), allow=(), data="depot",
+                            listen=depot.relay.address)
+        yield
+        machine.stop(relay)
+
+    with running():
+        car.text = car.text.replace(depot.ticket, depot.invite("car7"))
+        car.boot(car.text)
+    os.rename(world.path("depot/key"), world.path("old.key"))
+    memos = [path.read_bytes() for path in car.data.glob("enrolled-*")]
+    with running(f"[node]\nprevious_key = {world.path('old.key')}\n"):
+        car.boot(car.text)
+        until(lambda: [path.read_bytes() for path in car.data.glob("enrolled-" + "?" * 16)] != memos)
+    with running():
+        assert car.boot(car.text.replace("depot", "base")) is None
+        car.relay.kill()
+        os.replace(world.key("spare"), car.data / "key")
+        key = world.twofold("pubkey", str(car.data / "key")).succeeds().decode().strip()
+        depot.invite("car7", "--replace", "--key", key)
+        assert car.boot(car.text.replace("depot", "base")) is None
+
+
 def test_kept_files_need_the_same_path_and_the_variable(world):
     car = Vehicle(world)
     car.launch(car.text, variable="").ends(lib.NEGATIVE)  # a second relay leaves the files alone
