@@ -283,10 +283,20 @@ static bool may_be_in_flight(const tf_bridge *bridge, tf_time now, uint64_t back
     return now - bridge->backlog_since + SAMPLE_EVERY < 2 * rtt;
 }
 
+/* After a failed write, the store refuses nothing: it repeats that write, and all sends wait. */
+static tf_refusal store_problem(const tf_bridge *bridge)
+{
+    const tf_store *store = bridge->lanes.view.store;
+    tf_store_stats stats;
+    store->table->get_stats(store->ctx, &stats);
+    const tf_refusal refusal = tf_hub_lasting_refusal(bridge->lanes.view.hub);
+    return refusal == TF_REFUSAL_NONE && stats.state == TF_STORE_UNAVAILABLE ? TF_REFUSAL_UNAVAILABLE : refusal;
+}
+
 static tf_reported_store store_state(const tf_bridge *bridge)
 {
     const tf_node *node = bridge->lanes.node;
-    const tf_refusal refusal = tf_hub_lasting_refusal(bridge->lanes.view.hub);
+    const tf_refusal refusal = store_problem(bridge);
     if (tf_node_store_damage(node) != NULL) {
         return TF_REPORTED_DAMAGED;
     }
@@ -301,7 +311,7 @@ static tf_reported_store sample_store(tf_bridge *bridge, tf_time now)
 {
     tf_hub *hub = bridge->lanes.view.hub;
     tf_hub_test_refusal(hub);
-    if (tf_hub_lasting_refusal(hub) == TF_REFUSAL_NONE || tf_node_store_damage(bridge->lanes.node) != NULL) {
+    if (store_problem(bridge) == TF_REFUSAL_NONE || tf_node_store_damage(bridge->lanes.node) != NULL) {
         bridge->refused_since = TF_NEVER;
         return store_state(bridge);
     }

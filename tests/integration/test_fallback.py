@@ -401,18 +401,19 @@ def test_read_only_directory_brings_back_no_right(world):
         assert car.boot(TYPO) == "fallback.conf" and not car.has_camera()
 
 
-def test_start_on_a_failed_ext4_withdraws_a_right(world):
+def test_failed_ext4_is_reported_and_a_start_on_it_withdraws_a_right(world):
     os.truncate(world.write("image", ""), 16 << 20)
     field.run(field.tool("mkfs.ext4"), "-q", world.path("image"))
     with machine.mounted(world, "-o", "loop,errors=remount-ro", world.path("image")):
         car = Vehicle(world)
         car.log_in()
-        car.relay.kill()
-        subprocess.run(["mount", "-o", "remount,abort", world.path("disk")], capture_output=True)  # it reports the error
+        subprocess.run(["mount", "-o", "remount,abort", world.path("disk")], capture_output=True)  # it reports an error
         try:
             (car.data / "key").read_bytes()
         except OSError:
             raise lib.Skip("this kernel also refuses reads after an error")
+        world.pub(car.uri(), "up/gps", "waits")
+        car.depot.wait_row(store="damaged")
         for text in car.text, car.text + TYPO:
             car.boot(text)
             car.log_in()
