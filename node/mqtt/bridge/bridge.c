@@ -477,6 +477,7 @@ static tf_time next_deadline(const tf_mqtt_bridge *bridge, tf_time now)
 
 bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
 {
+    bridge->context.former = tf_mqtt_ledger_former_names(bridge->ledger);
     bridge->has_stored = false;
     if (!tf_mqtt_pull_run(bridge->pull, bridge->protocol, now, deadline)) {
         disconnect(bridge, now);
