@@ -6,6 +6,7 @@
 #include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/aside.h"
 #include "node/mqtt/bridge/echoes.h"
+#include "node/mqtt/bridge/handover.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
@@ -15,6 +16,8 @@
 #include "node/sys/edge_mem.h"
 
 #define DRAIN_LIMIT (3 * TF_SECOND)
+#define READ_LIMIT (5 * TF_SECOND) /* before the first connection; an awaited message may be gone */
+#define READ_POLL (20 * TF_MS)
 #define SAVE_EVERY (5 * TF_SECOND)
 #define BACKOFF_MOST (15 * TF_SECOND)
 #define REPORT_EVERY (60 * TF_SECOND) /* conditions that can apply to every message */
@@ -43,6 +46,7 @@ struct tf_mqtt_bridge {
     bool has_gap;      /* after which the retained messages have yet to be sent again */
     size_t needed;     /* of input */
     tf_backoff backoff;
+    tf_time read_by;
     tf_time dial_at;
     tf_time save_at;
     tf_time drain_by; /* TF_NEVER: it is not draining */
@@ -218,6 +222,8 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
         tf_mqtt_bridge_free(bridge);
         return NULL;
     }
+    tf_mqtt_handover_take(context, bridge->protocol);
+    bridge->read_by = tf_edge_now() + READ_LIMIT;
     return bridge;
 }
 
@@ -235,6 +241,10 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
         tf_mqtt_protocol_close(bridge->protocol, tf_edge_now());
         if (tf_mqtt_protocol_unsettled(bridge->protocol) == 0) {
             tf_mqtt_ledger_close(bridge->ledger);
+        }
+        if (bridge->drain_by != TF_NEVER) { /* otherwise another relay may take over the session */
+            tf_mqtt_protocol_abandon(bridge->protocol);
+            tf_mqtt_handover_save(&bridge->context, bridge->protocol);
         }
     }
     tf_mqtt_socket_free(bridge->socket);
@@ -385,6 +395,10 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
+    if (now < bridge->read_by && tf_mqtt_outflow_awaits(bridge->outflow, NULL)) {
+        bridge->dial_at = now + READ_POLL;
+        return;
+    }
     tf_time wait = tf_mqtt_ledger_verify(bridge->ledger);
     bridge->awaits_store = wait > 0;
     if (bridge->awaits_store) {
@@ -515,7 +529,8 @@ void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes
 
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 {
-    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside);
+    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside) ||
+                   tf_mqtt_protocol_unsettled(bridge->protocol) > 0;
     return bridge->socket == NULL && (!is_busy || tf_edge_now() >= bridge->drain_by);
 }
 

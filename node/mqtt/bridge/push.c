@@ -322,6 +322,7 @@ static lane *lane_for(tf_mqtt_push *push, tf_slice name)
         l->confirm_at = TF_NEVER;
         tf_inbox_init(&l->inbox, &push->ready, l);
         tf_mqtt_queue_add(push->outflow, &l->queue);
+        l->queue.source = XXH3_64bits(name.data, name.len);
         tf_list_append(&push->lanes, &l->in_push);
     }
     return l;
