@@ -100,6 +100,38 @@ def test_pushed_values_are_sent_again_from_the_channel(world):
     check_pushed_values(world, 5, ())
 
 
+def check_values_of_moved_topics(world, restarts):
+    broker = Limited()
+    broker.take_connect = lambda *_: False
+    config = clients.ANONYMOUS + section(broker, 'push = "#" car/')
+    relay = bridged.Relay(world, config, listeners=("mqtt",))
+    changes = {"door": ("closed", "open"), "fire": ("on", ""), "gas": ("", "leak")}
+    relay.put("data", *["backlog"] * 20)
+    device = relay.raw().publish("alarm/same", "kept", retain=True)
+    for topic, (old, _) in changes.items():
+        device.publish("alarm/" + topic, old, retain=True)
+    relay.reload(config + '[topic "alarm/#"]\nchannel = alarm\n')
+    device = relay.raw()
+    for topic, (_, new) in changes.items():
+        device.publish("alarm/" + topic, new, retain=True)
+    if restarts:
+        relay.kill()
+    del broker.take_connect
+    if restarts:
+        relay.start()
+    relay.counts("push", sent=27, backlog=0)
+    assert broker.retained == {"car/alarm/same": b"kept", "car/alarm/door": b"open", "car/alarm/fire": b"",
+                               "car/alarm/gas": b"leak"}
+
+
+def test_topic_that_moves_to_another_channel_ends_on_its_newest_value(world):
+    check_values_of_moved_topics(world, restarts=False)
+
+
+def test_topic_that_has_moved_ends_on_its_newest_value_after_a_crash(world):
+    check_values_of_moved_topics(world, restarts=True)
+
+
 def test_new_bridge_starts_at_the_present_with_the_retained_values(world):
     broker = Limited()
     relay = bridged.Relay(world, "")

@@ -11,6 +11,7 @@
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
 #include "node/mqtt/bridge/socket.h"
+#include "node/mqtt/bridge/values.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/rpc/bridge_report.h"
 #include "node/sys/edge_mem.h"
@@ -128,6 +129,12 @@ static bool comes_back(const tf_mqtt_bridge *bridge, tf_slice topic)
     return bridge->overlaps && tf_mqtt_bridge_pulled_topic(bridge->context.settings, topic).len > 0;
 }
 
+static bool is_overtaken(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message)
+{
+    const tf_mqtt_bridge *bridge = ctx;
+    return tf_mqtt_values_is_overtaken(&bridge->context, tf_slice_str(tf_mqtt_push_source(queue)), message);
+}
+
 static void on_sent(void *ctx, const tf_mqtt_packet *publish)
 {
     tf_mqtt_bridge *bridge = ctx;
@@ -192,6 +199,7 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
     if (bridge->ledger != NULL && bridge->outflow != NULL) {
         tf_mqtt_outflow_configure(bridge->outflow, &(tf_mqtt_outflow_config){.rate = settings->rate,
                                                                              .sets_aside = !settings->stalls,
+                                                                             .is_overtaken = is_overtaken,
                                                                              .sent = on_sent,
                                                                              .accepted = on_accepted,
                                                                              .set_aside = on_set_aside,
@@ -395,7 +403,9 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
-    if (now < bridge->read_by && tf_mqtt_outflow_awaits(bridge->outflow, NULL)) {
+    const bool is_reading =
+        tf_mqtt_outflow_awaits(bridge->outflow, NULL) || tf_mqtt_values_are_behind(&bridge->context);
+    if (is_reading && now < bridge->read_by) {
         bridge->dial_at = now + READ_POLL;
         return;
     }

@@ -564,6 +564,13 @@ static void choose_qos(const tf_mqtt_outflow *outflow, flight *f)
     }
 }
 
+static void check_retain(const tf_mqtt_outflow *outflow, flight *f)
+{
+    if (f->message.retain && outflow->config.is_overtaken != NULL) {
+        f->message.retain = !outflow->config.is_overtaken(outflow->config.ctx, f->queue, &f->message);
+    }
+}
+
 static tf_mqtt_packet packet_of(tf_mqtt_outflow *outflow, const flight *f, int64_t wall_ms)
 {
     if (f->is_released) {
@@ -739,6 +746,7 @@ bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms
         if (outflow->awaits_qos0 || !may_send(outflow, f, now)) {
             return false;
         }
+        check_retain(outflow, f);
         *out = packet_of(outflow, f, wall_ms);
         f->packet_size = tf_mqtt_packet_size(out, outflow->terms.version);
         if (f->packet_size > outflow->terms.max_packet) {

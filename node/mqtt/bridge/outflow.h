@@ -95,6 +95,8 @@ typedef struct tf_mqtt_terms {
 typedef struct tf_mqtt_outflow_config {
     uint32_t rate;   /* messages a second; 0: no limit */
     bool sets_aside; /* otherwise a refused message stalls its queue for good */
+    /* Of a retained message that is about to be sent. True: it loses its retain flag. */
+    bool (*is_overtaken)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
     void (*sent)(void *ctx, const tf_mqtt_packet *publish);
     void (*accepted)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
     void (*set_aside)(void *ctx, const tf_mqtt_queue *queue, const tf_mqtt_outgoing *message, tf_mqtt_stall_kind kind,

@@ -45,6 +45,39 @@ bool tf_mqtt_values_is_cleared(const tf_mqtt_bridge_context *context, tf_slice t
     return listener != NULL && !tf_mqtt_retained_find_sent(listener->retained, topic, 0, &current);
 }
 
+bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, tf_slice channel,
+                                 const tf_mqtt_outgoing *message)
+{
+    const tf_mqtt_broker *listener = tf_mqtt_routes_have_past(context->routes) ? listener_of(context) : NULL;
+    if (listener == NULL || tf_mqtt_retained_position(listener->retained, channel) <= message->seq) {
+        return false;
+    }
+    const tf_slice topic =
+        tf_slice_of(message->topic.data + message->prefix_len, message->topic.len - message->prefix_len);
+    tf_mqtt_retained_message current;
+    if (tf_mqtt_retained_find_sent(listener->retained, topic, 0, &current)) {
+        return !tf_slice_eq(current.channel, channel);
+    }
+    tf_mqtt_target target;
+    return message->payload.len > 0 && tf_mqtt_routes_publish(context->routes, topic, &target) == NULL &&
+           !tf_slice_eq(tf_mqtt_target_channel(&target), channel);
+}
+
+bool tf_mqtt_values_are_behind(const tf_mqtt_bridge_context *context)
+{
+    const tf_mqtt_broker *listener = tf_mqtt_routes_have_past(context->routes) ? listener_of(context) : NULL;
+    const tf_store *store = context->view.store;
+    for (size_t route = 0; listener != NULL && route < tf_mqtt_routes_channel_count(context->routes); route++) {
+        const tf_slice name = tf_mqtt_routes_channel(context->routes, route);
+        tf_store_channel stored;
+        if (store->table->channel_find(store->ctx, name, &stored) == TF_OK &&
+            tf_mqtt_retained_position(listener->retained, name) <= stored.head) {
+            return true;
+        }
+    }
+    return false;
+}
+
 tf_mqtt_values *tf_mqtt_values_new(const tf_mqtt_bridge_context *context, const char *channel, uint64_t done,
                                    uint64_t read)
 {

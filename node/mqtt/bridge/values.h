@@ -12,6 +12,12 @@ typedef struct tf_mqtt_values tf_mqtt_values;
  * the message that has cleared a topic. */
 bool tf_mqtt_values_is_cleared(const tf_mqtt_bridge_context *context, tf_slice topic);
 
+/* True if the topic of this retained message has moved to another channel, and the listener has since seen it change. */
+bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, tf_slice channel,
+                                 const tf_mqtt_outgoing *message);
+/* True while the listener has not read enough to tell. */
+bool tf_mqtt_values_are_behind(const tf_mqtt_bridge_context *context);
+
 /* Borrows the name. The bridge has passed the messages before `done`, and has read those before `read`. NULL: out of
  * memory. */
 tf_mqtt_values *tf_mqtt_values_new(const tf_mqtt_bridge_context *context, const char *channel, uint64_t done,
