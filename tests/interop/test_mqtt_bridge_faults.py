@@ -169,12 +169,12 @@ def test_qos_2_is_once_across_reconnects(world):
 
 def test_qos_2_is_once_across_a_reload_and_a_restart(world):
     broker, rules = bridged.Scripted(), "push = up\npull = down\nmax_qos = 2\nclient_id = car"
-    relay = bridged.Relay(world, section(broker, rules))
+    relay = bridged.Relay(world, section(broker, rules + "\npush = removed"))
     first = broker.accept()
     grant(first, code=2)
-    for topic, body in ("up", "1"), ("added", "between"), ("up", "2"):
+    for topic, body in ("removed", "1"), ("added", "between"), ("up", "2"):
         relay.put(topic, body, qos=2)
-    one, two = (first.receive("up", body, ack=False, qos=2) for body in "12")
+    one, two = (first.receive(None, body, ack=False, qos=2) for body in "12")
     first.send(wire.ack(wire.PUBREC, one.id)).expect(wire.PUBREL, id=one.id)
     first.send(wire.publish(5, "down", "once", 2, 7)).expect(wire.PUBREC, id=7)
     first.close()

@@ -404,7 +404,7 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
     const bool is_reading =
-        tf_mqtt_outflow_awaits(bridge->outflow, NULL) || tf_mqtt_values_are_behind(&bridge->context);
+        tf_mqtt_outflow_awaits(bridge->outflow, NULL, 0) || tf_mqtt_values_are_behind(&bridge->context);
     if (is_reading && now < bridge->read_by) {
         bridge->dial_at = now + READ_POLL;
         return;

@@ -327,7 +327,7 @@ bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue)
     if (queue->outflow->aside_bytes >= ASIDE_BYTES && !tf_list_is_empty(&queue->aside)) {
         return false;
     }
-    if (tf_mqtt_outflow_awaits(queue->outflow, queue)) {
+    if (tf_mqtt_outflow_awaits(queue->outflow, queue, 0)) {
         return queue->waiting_bytes < RESUMED_BYTES;
     }
     return queue->stall == TF_MQTT_STALL_NONE ? queue->waiting_bytes < QUEUE_BYTES

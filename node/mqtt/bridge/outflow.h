@@ -145,8 +145,8 @@ void tf_mqtt_outflow_forgive(tf_mqtt_outflow *outflow);
 /* The unfinished QoS 2 exchanges. A new outflow resumes those whose messages are put before its first connection. */
 void tf_mqtt_outflow_write_exchanges(const tf_mqtt_outflow *outflow, tf_writer *w);
 void tf_mqtt_outflow_read_exchanges(tf_mqtt_outflow *outflow, tf_reader *r);
-/* True if such a message has yet to be put into this queue, or with NULL into any. */
-bool tf_mqtt_outflow_awaits(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue);
+/* True if such a message from `seq` on has yet to be put into this queue, or with NULL into any. */
+bool tf_mqtt_outflow_awaits(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue, uint64_t seq);
 bool tf_mqtt_outflow_uses_id(const tf_mqtt_outflow *outflow, uint16_t id);
 
 void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *terms);

@@ -56,6 +56,7 @@ typedef struct tf_mqtt_exchange {
     uint8_t id;
     bool is_released;
     uint64_t source;
+    uint64_t seq;
     uint64_t digest; /* of its message */
 } tf_mqtt_exchange;
 

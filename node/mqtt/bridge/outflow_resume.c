@@ -1,5 +1,6 @@
 /* QoS 2 exchanges that an earlier bridge has begun. Their messages are read from the channels again, and get their ids
- * back. An exchange is written as its id and whether it is released (1 byte each), then its source and digest (8 each). */
+ * back. An exchange is written as its id and whether it is released (1 byte each), then its source, seq and digest
+ * (8 each). */
 #include <xxhash.h>
 
 #include "node/mqtt/bridge/outflow_internal.h"
@@ -16,6 +17,7 @@ static void write_exchange(tf_mqtt_exchange exchange, tf_writer *w)
     tf_wr_u8(w, exchange.id);
     tf_wr_u8(w, exchange.is_released);
     tf_wr_u64(w, exchange.source);
+    tf_wr_u64(w, exchange.seq);
     tf_wr_u64(w, exchange.digest);
 }
 
@@ -27,7 +29,8 @@ void tf_mqtt_outflow_write_exchanges(const tf_mqtt_outflow *outflow, tf_writer *
     for (uint8_t id = 1; id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
         const tf_mqtt_flight *f = outflow->by_id[id];
         if (f != NULL && !f->is_dropped) {
-            write_exchange((tf_mqtt_exchange){id, f->is_released, f->queue->source, digest_of(&f->message)}, w);
+            write_exchange(
+                (tf_mqtt_exchange){id, f->is_released, f->queue->source, f->message.seq, digest_of(&f->message)}, w);
         }
     }
 }
@@ -38,6 +41,7 @@ void tf_mqtt_outflow_read_exchanges(tf_mqtt_outflow *outflow, tf_reader *r)
         tf_mqtt_exchange exchange = {.id = tf_rd_u8(r)};
         exchange.is_released = tf_rd_u8(r) != 0;
         exchange.source = tf_rd_u64(r);
+        exchange.seq = tf_rd_u64(r);
         exchange.digest = tf_rd_u64(r);
         if (!tf_rd_ok(r) || exchange.id == 0 || exchange.id > TF_MQTT_OUTFLOW_QOS2_IDS) {
             return;
@@ -46,11 +50,11 @@ void tf_mqtt_outflow_read_exchanges(tf_mqtt_outflow *outflow, tf_reader *r)
     }
 }
 
-bool tf_mqtt_outflow_awaits(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue)
+bool tf_mqtt_outflow_awaits(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue, uint64_t seq)
 {
     bool awaits = false;
     for (size_t i = 0; !awaits && i < outflow->awaited_count; i++) {
-        awaits = queue == NULL || outflow->awaited[i].source == queue->source;
+        awaits = outflow->awaited[i].seq >= seq && (queue == NULL || outflow->awaited[i].source == queue->source);
     }
     return awaits;
 }

@@ -418,6 +418,9 @@ static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *messag
         if (!tf_mqtt_filter_matches(tf_slice_str(rule->filter), message->topic)) {
             continue;
         }
+        if (tf_mqtt_outflow_awaits(push->outflow, &l->queue, message->seq)) { /* it was already in flight */
+            return enqueue(push, l, rule, message);
+        }
         if (!push->is_online) {
             return TF_ERR_AGAIN;
         }
