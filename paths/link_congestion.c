@@ -138,7 +138,8 @@ void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t by
     }
 }
 
-/* Does the loss come from a full queue or a policer, or is it noise? */
+/* Does the loss come from a full queue or a policer, or is it noise?
+ * Test: congestion_noise_does_not_close_the_window. */
 static bool is_congested(const tf_link_congestion *cc, const tf_link_rtt *rtt)
 {
     if (has_queue(cc, rtt)) {

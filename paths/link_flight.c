@@ -16,7 +16,7 @@
 #define PAUSE (10 * TF_SECOND)
 #define BURST_TIME (10 * TF_MS)
 #define SLOW_PIECE ((size_t)4 * TF_SEGMENT_DATA_MAX) /* saves headers and acks on a slow path, */
-#define SLOW_PIECE_TIME (150 * TF_MS)                /* if it takes no longer than this */
+#define SLOW_PIECE_TIME (150 * TF_MS)                /* if it takes no longer than this (scenario small-down) */
 #define FAST_RATE 50000000u                          /* the largest message takes 20 ms */
 #define FAST_BASE (2 * TF_MS)
 #define FAST_WINDOW ((size_t)128 * 1024)
@@ -113,6 +113,7 @@ static size_t initial_window(tf_time distance)
     return tf_size_max(TF_FLIGHT_INITIAL, bytes_in(INITIAL_RATE, tf_time_min(distance, BASE_PLAUSIBLE)));
 }
 
+/* Scenario very-slow needs the smaller window of a narrow path. */
 static size_t within_narrow_start(size_t window, const tf_flight_sample *sample)
 {
     return sample->most_window != 0 ? tf_size_min(window, sample->most_window) : window;
@@ -193,7 +194,8 @@ static void begin_drain(tf_route_flight *flight, tf_time now)
     flight->drained_at = 0;
     flight->new_base = TF_NEVER;
     flight->undrained = flight->window;
-    /* A quarter also drains if the base is far too high. What fits the shortest path cannot be in a queue. */
+    /* A quarter also drains if the base is far too high. What fits the shortest path cannot be in a queue.
+     * Test: window_follows_a_path_that_becomes_longer_and_shorter. */
     size_t quarter = tf_size_max((size_t)tf_excess(flight->window / 4, EXTRA), 1);
     size_t harmless = tf_size_min(flight->window / 2, bytes_in(flight->rate, flight->best_base / 4 * 3));
     flight->window = tf_size_max(quarter, harmless);

@@ -146,6 +146,7 @@ static void learn_order(tf_link *link, tf_time now, const tf_packet_ack *ack)
     if (late > 0) {
         link->datagram.cc.reorders_until = now + REORDER_ROUNDS * link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
     }
+    /* Test: loss_allows_for_more_where_packets_are_overtaken. */
     if (late > 0 && now - r->raised_at >= link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed) {
         r->level = r->level < REORDER_LEVELS ? r->level + 1 : REORDER_LEVELS;
         r->raised_at = now;
@@ -185,6 +186,7 @@ static void detect(tf_link *link, tf_time now, tf_link_generation *generation)
     }
     tf_link_sent_settle(sent);
     if (any) {
+        /* Our stream's bytes are in the same queue (sim_narrow neighbor). */
         d->cc.beside =
             link->stream.shares_until != 0 && tf_plan_has_backlog(&link->bond->plan) ? link->stream.marks.bytes : 0;
         tf_link_congestion_lost(&d->cc, &route->rtt, now, latest);

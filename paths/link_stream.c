@@ -353,7 +353,8 @@ static tf_time stalls_at(const tf_link *link)
     if (route->verdict != TF_VERDICT_UP || !route->outstanding) {
         return TF_NEVER;
     }
-    /* Progress shows only when a whole record has arrived, which may share the uplink with its copy. */
+    /* Progress shows only when a whole record has arrived, which may share the uplink with its copy.
+     * Scenario policer-bbr. */
     size_t record = (size_t)tf_time_min(tf_link_marks_oldest(&link->stream.marks), tf_route_flight_piece(&route->flight));
     tf_time crossing = record > TF_SEGMENT_DATA_MAX ? tf_route_flight_time(&route->flight, 2 * record) : 0;
     return tf_link_stalls_at(link, TF_ROUTE_STREAM) + tf_time_min(crossing, CROSSING_MAX);

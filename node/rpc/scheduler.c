@@ -61,7 +61,8 @@ static size_t main_load(const tf_conn *conn)
     return tf_link_main_unacked(conn->link) + tf_session_out_bytes(conn->session) + conn->pacing.main_bytes;
 }
 
-/* Live traffic has become a load: its copies would fill the only uplink, or it would hold up a failover to another. */
+/* Live traffic has become a load: its copies would fill the only uplink, or it would hold up a failover to another.
+ * Scenario load-cut. */
 static bool is_main_crowded(const tf_conn *conn)
 {
     size_t load = main_load(conn);
@@ -84,7 +85,8 @@ static bool is_backlog(const tf_source *source)
                                                source->conn->rpc->now - s->drained_at >= STANDING_SPAN);
 }
 
-/* The link inside a circuit paces its backlog, so the source is always fresh. Only the size of its records shows it. */
+/* The link inside a circuit paces its backlog, so the source is always fresh. Only the size of its records shows it.
+ * Test: backlog_in_a_circuit_crosses_an_uplink_once. */
 static bool is_inner_backlog(const tf_source *source, size_t len)
 {
     const tf_link *link = source->conn->link;
@@ -432,7 +434,8 @@ bool tf_scheduler_waits_for_route(const tf_conn *conn, tf_time deadline)
     return deadline != 0 && main_load(conn) > MAIN_LOAD_MIN && !tf_link_is_live(conn->link);
 }
 
-/* Waiting for the ack doubles the round trip that a window must cover, so a source that is short of window hurries. */
+/* Waiting for the ack doubles the round trip that a window must cover, so a source that is short of window hurries.
+ * Scenario small-far. */
 static tf_join_time join_time(const tf_source *source, size_t len)
 {
     const tf_link *link = source->conn->link;
@@ -484,7 +487,7 @@ size_t tf_source_batch_size(const tf_source *source)
     return capacity > size ? tf_size_min(capacity, largest) : size;
 }
 
-/* Such a batch must not wait for the reservation of a large message, nor delay a quiet channel. */
+/* Such a batch must not wait for the reservation of a large message, nor delay a quiet channel. Scenario small-down. */
 bool tf_source_may_batch_in_parts(const tf_source *source, size_t size)
 {
     if (!has_turn(source) || source->avoids_bulk) {
@@ -802,7 +805,8 @@ void tf_conn_stop_deferring(tf_conn *conn)
     tf_hub_wake(conn);
 }
 
-/* After a failover, bulk that is being resent can take the whole budget for seconds. The main sequence still moves. */
+/* After a failover, bulk that is being resent can take the whole budget for seconds. The main sequence still moves.
+ * Scenario urgent-cut. */
 static tf_turn next_turn(tf_conn *conn, size_t quantum)
 {
     tf_turn_order *order = &conn->scheduler.order;

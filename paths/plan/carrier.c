@@ -81,7 +81,7 @@ size_t tf_plan_carrier_limit(const tf_plan_leg *leg, tf_route route)
         return SIZE_MAX;
     }
     /* A base above the distance may be a rival's queue, or just a past pause (scenario crawl-down). */
-    bool trusts_base = others == COVER_WORKING && (leg->carried.has_rival || !tf_plan_carrier_spares(leg));
+    bool trusts_base = others == COVER_WORKING;
     tf_time base = tf_time_max(trusts_base ? flight->base : 0, distance(leg));
     tf_time target = base + tf_time_max(base / 4, QUEUE);
     if (trusts_base) { /* allows for late acks and bursts, unless a queue stands (scenario 3g-3g-bond) */
@@ -146,7 +146,7 @@ static void follow_rate(tf_plan_leg *leg, tf_route route)
     carried->bytes += fresh;
 }
 
-/* A trial goes on while its rate grows without a queue (scenario far-crawled). */
+/* A trial goes on while its rate grows without a queue (scenarios far-crawled and geo-was-weak). */
 static bool prolongs_trial(const tf_plan_leg *leg)
 {
     const tf_plan_carried *carried = &leg->carried;

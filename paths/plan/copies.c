@@ -17,6 +17,7 @@ static bool overtakes_bulk(const tf_plan_leg *leg, const tf_link_ring *ring)
            (tf_plan_has_unacked_bulk(leg->plan) || leg->datagram->bulk_flight > 0 || leg->stream->bulk_flight > 0);
 }
 
+/* Such a copy may exceed the congestion window and the pace (scenario policer-slow). */
 bool tf_plan_is_urgent(const tf_plan_leg *leg, const tf_link_ring *ring)
 {
     const tf_link_datagram *d = leg->datagram;

@@ -90,10 +90,8 @@ static void score_route(tf_plan_leg *leg)
     t->leads = is_behind && !is_full;
     if (t->leads) {
         t->score = tf_time_min(t->score + span, score_threshold(leg) + SCORE_MAX);
-    } else if (tf_plan_shows_queue(&other->rtt)) {
-        t->score = tf_excess(t->score, span);
     } else {
-        t->score = tf_excess(t->score, span / 4); /* a slow route with a small window is often empty for a moment */
+        t->score = tf_excess(t->score, span);
     }
     if (t->score > score_threshold(leg)) {
         t->both_until = leg->plan->now + BOTH_SPAN;
@@ -126,7 +124,8 @@ static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usabl
 
 /* --- a slot that is far behind --- */
 
-/* A route that was throttled when it came up has never measured its path, but the other route of its uplink has. */
+/* A route that was throttled when it came up has never measured its path, but the other route of its uplink has.
+ * Test: sim_fleet_route_throttled_from_its_start_holds_no_backlog. */
 static tf_time path_length(const tf_plan_leg *leg, tf_route route)
 {
     const tf_link_rtt *other = &leg->routes[route ^ 1u].rtt;
@@ -141,8 +140,7 @@ static tf_time excessive_lead(const tf_plan_leg *holder, tf_route held_by, const
     if (holder != mate) {
         return 2 * (tf_time_max(rtt, path_length(holder, held_by)) + SLACK);
     }
-    bool is_known = held_by == TF_ROUTE_STREAM && tf_plan_is_throttled(holder);
-    return (is_known ? rtt : 2 * rtt) + SLACK;
+    return 2 * rtt + SLACK;
 }
 
 /* The mates that have a long lead over a segment which the holder sent at `sent_at`. */

@@ -98,16 +98,16 @@ static bool is_loaded_by_peer(tf_plan_leg *leg, tf_time now)
     uint64_t bytes = take_growth(q->received, in[0].total_bytes, in[1].total_bytes);
     uint64_t segments = take_growth(q->segments, in[0].total_segments, in[1].total_segments);
     uint64_t rate = bytes * 1000 / ((now - q->delay_at) / TF_MS);
+    /* Test: occasional_large_messages_of_the_peer_do_not_excuse_a_delay. */
     if (rate >= BULK_RATE && bytes > segments * (TF_SEGMENT_DATA_MAX / 3)) {
         q->bulk_until = now + BULK_LINGER;
     }
     if (q->least <= wait_limit(leg->plan) / 2) {
         q->calm_rate = (q->calm_rate + rate) / 2;
     }
-    bool has_own = tf_plan_has_backlog(leg->plan) || tf_plan_quality_pauses(leg);
     /* Test: steady_traffic_of_the_peer_does_not_excuse_a_delay. */
     bool was_harmless = rate > q->calm_rate / 2 && rate < q->calm_rate + q->calm_rate / 4;
-    return now < q->bulk_until && (has_own || !was_harmless);
+    return now < q->bulk_until && !was_harmless;
 }
 
 /* The shortest round trip of the other legs that are up; TF_NEVER: there is none. */
@@ -137,6 +137,7 @@ static void grade_delay(tf_plan_leg *leg, tf_time now, tf_time delay, unsigned w
     tf_time limit = leg->plan->config->max_delay;
     grade(late, now, is_late(leg, delay), weight);
     grade(slower, now, best_other(leg, false) < tf_excess(delay, MUCH_SLOWER) / 2, weight);
+    /* Test: delay_is_confirmed_between_rare_messages. */
     if (late->strikes + slower->strikes > 0) {
         probe(leg, now, 0);
     }
@@ -246,7 +247,8 @@ static bool flows_suffer(const tf_plan_leg *leg)
 /* -- rate ---------------------------------------------------------------------------------------------------------- */
 
 /* A path that has kept its capacity delivers at least its earlier steady rate, whatever backlog is added. One that
- * delivers less lets that traffic fall behind. `demand` is what the link would send. */
+ * delivers less lets that traffic fall behind. `demand` is what the link would send.
+ * Tests: burst_does_not_count_as_steady_traffic, dip_that_stays_within_max_delay_does_not_make_wifi_poor. */
 static bool falls_behind(tf_plan_leg *leg, uint64_t rate, uint64_t demand, tf_time span)
 {
     tf_plan_quality *q = &leg->quality;
@@ -278,6 +280,7 @@ static void grade_load(tf_plan_leg *leg, tf_time now, const load *l)
 {
     tf_plan_quality *q = &leg->quality;
     uint64_t own = l->legs[leg->config->id];
+    /* Test: bonded_uplinks_that_keep_up_together_are_not_poor. */
     bool behind = falls_behind(leg, leg->plan->config->bond ? l->unmetered : own, l->demand, l->span);
     grade(&q->grades[TF_POOR_FLOWS], now, flows_suffer(leg), STRIKES / 2);
     grade(&q->grades[TF_POOR_RATE], now, behind, STRIKES / 2);
@@ -297,6 +300,7 @@ static void end_round(tf_plan *plan, tf_time now)
         l.demand = rate > l.demand ? rate : l.demand;
         l.unmetered += leg->config->metered ? 0 : rate;
     }
+    /* Test: metered_uplink_carries_steady_traffic_that_wifi_no_longer_can. */
     l.demand = plan->round.full > l.span - l.span / 8 ? UINT64_MAX : l.demand;
     for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         tf_plan_quality *q = &leg->quality;
@@ -309,7 +313,8 @@ static void end_round(tf_plan *plan, tf_time now)
     plan->round = (tf_plan_round){.began = now};
 }
 
-/* An outage is for the routes' verdicts to handle, and a leg without a slot shows nothing about its capacity. */
+/* An outage is for the routes' verdicts to handle, and a leg without a slot shows nothing about its capacity.
+ * Test: uplink_that_rests_during_a_backlog_is_not_poor. */
 static void skip_round(tf_plan_quality *q)
 {
     q->steady = false;

@@ -21,7 +21,8 @@ static unsigned kinds_of(const tf_plan_leg *leg, unsigned ids)
     return ids >> tf_plan_route_id(leg, 0) & TF_ROUTES_BOTH;
 }
 
-/* Answers that waited in a hole inflate the RTT, and so the stall timer, so this limit uses the leg's least RTT. */
+/* Answers that waited in a hole inflate the RTT, and so the stall timer, so this limit uses the leg's least RTT.
+ * Test: inflated_round_trip_does_not_delay_a_failover. */
 static tf_time overdue_at(const tf_plan_leg *leg, tf_route kind)
 {
     const tf_link_route *route = &leg->routes[kind];
@@ -174,7 +175,7 @@ static unsigned keep_loaded(const tf_plan *plan, const survey *s, unsigned wante
     return wanted;
 }
 
-/* A throttled route gets a substitute on its own leg, as a dead one would. */
+/* A throttled route gets a substitute on its own leg, as a dead one would. Test: sim_throttle_uneven. */
 static unsigned add_substitutes(const tf_plan *plan, const survey *s, unsigned wanted)
 {
     for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {

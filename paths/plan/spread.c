@@ -48,14 +48,14 @@ bool tf_plan_shows_queue(const tf_link_rtt *rtt)
     return rtt->latest > rtt->least + tf_time_max(rtt->least / 16, QUEUE_LEAST);
 }
 
-/* TCP alone gets too little beside a rival's long queue, or with random losses. */
+/* TCP alone gets too little beside a rival's long queue. */
 static bool stream_leaves_room(const tf_plan_leg *leg)
 {
     const tf_route_flight *stream = &leg->routes[TF_ROUTE_STREAM].flight;
-    bool is_lossy = tf_link_congestion_is_noisy(&leg->datagram->cc, leg->plan->now) && !tf_route_flight_is_fast(stream);
-    return (is_lossy || tf_route_flight_is_contested(stream)) && stream->phase != TF_FLIGHT_DRAINING;
+    return tf_route_flight_is_contested(stream) && stream->phase != TF_FLIGHT_DRAINING;
 }
 
+/* A later circuit leads only if it is clearly faster. Test: slow_relay_does_not_limit_a_backlog_over_two_circuits. */
 const tf_plan_leg *tf_plan_leader(const tf_plan_leg *leg, tf_route *route)
 {
     static const tf_route kinds[] = {TF_ROUTE_DATAGRAM, TF_ROUTE_STREAM};
@@ -75,7 +75,8 @@ const tf_plan_leg *tf_plan_leader(const tf_plan_leg *leg, tf_route *route)
     return leader;
 }
 
-/* If the probes of another circuit meet no queue, the bottleneck is at the leader's relay, and that circuit sends too. */
+/* If the probes of another circuit meet no queue, the bottleneck is at the leader's relay, and that circuit sends too.
+ * Test: slow_relay_does_not_limit_a_backlog_over_two_circuits. */
 static bool circuit_yields(const tf_plan_leg *leg, tf_route route)
 {
     const tf_link_route *own = &leg->routes[route];
@@ -109,6 +110,7 @@ tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route)
     }
     uint64_t policed = tf_link_policer_rate(&leg->datagram->cc.policer, plan->now);
     if (policed != 0) { /* each route would cause losses for the other */
+        /* Scenario policer-bbr. Test: backlog_returns_to_the_stream_if_only_datagrams_are_policed. */
         bool is_stream_faster = leg->routes[TF_ROUTE_STREAM].flight.rate / 2 > policed;
         tf_route sender = is_stream_faster && !tf_plan_lag_polices_both(leg) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
         return route == sender ? TF_REASON_FULL : TF_REASON_ONE_PER_POLICER;
@@ -200,7 +202,7 @@ static bool is_half_full(const tf_plan *plan)
     return any;
 }
 
-/* On a fast path the queue stands in the processors, long before the budget is used up. */
+/* On a fast path the queue stands in the processors, long before the budget is used up. Scenario gigabit. */
 static bool is_busy(const tf_plan *plan)
 {
     return tf_plan_unacked_bytes(plan) >= BUSY_BYTES &&
@@ -208,7 +210,8 @@ static bool is_busy(const tf_plan *plan)
 }
 
 /* A backlog is in the main sequence if the peer has no other, or the user does not use it, as on a fast path. So is most
- * of a first window, which the user fills before it knows of a backlog. */
+ * of a first window, which the user fills before it knows of a backlog.
+ * Test: first_window_in_the_main_sequence_crosses_a_shared_uplink_once. */
 static void locate_backlog(tf_plan *plan)
 {
     tf_plan_spread *spread = &plan->spread;
@@ -226,6 +229,7 @@ void tf_plan_note_backlog(tf_plan *plan)
     if (tf_plan_unacked_bytes(plan) <= TF_PIECE_MIN) {
         return;
     }
+    /* Pacing alone also empties the budget. Test: paced_messages_far_below_the_rate_are_no_backlog. */
     bool stands = tf_plan_has_backlog(plan) ? is_half_full(plan) || tf_plan_budget_left(plan) == 0
                                             : tf_plan_is_nearly_full(plan) && tf_plan_budget_left(plan) == 0;
     if (!stands && !is_busy(plan)) {

@@ -43,6 +43,8 @@ typedef struct world {
     source video;
     bool echoes; /* each message is answered by one of its size */
     bool backlog[NET_ENDS];
+    bool uses_bulk; /* for the backlog */
+    uint64_t bulk_arrived;
     bool was_poor; /* the first uplink, at any time */
 } world;
 
@@ -52,6 +54,8 @@ typedef struct setup {
     tf_time max_delay;
     unsigned copies; /* 0: two */
     bool bond;
+    bool bulk;
+    bool circuits; /* the legs are circuits over one uplink */
 } setup;
 
 static world w;
@@ -86,6 +90,7 @@ static tf_link *new_link(const setup *s, unsigned end)
                                    .sparse = true,
                                    .flows = true,
                                    .bond = s->bond,
+                                   .bulk = s->bulk,
                                    .max_delay = s->max_delay};
     ck_assert_int_eq(tf_link_new(&link, &config, w.now), TF_OK);
     return link;
@@ -156,6 +161,9 @@ static void receive(tf_link *link, unsigned end)
             require(tf_link_send(link, w.now, tf_slice_of(echo, message.len)) == TF_OK, "echo refused");
         }
     }
+    while (tf_link_next_bulk(link, &message)) {
+        w.bulk_arrived += message.len;
+    }
     for (tf_flow_datagram *d = tf_link_flow_next(link); d != NULL; d = tf_link_flow_next(link)) {
         arrive(&w.video, d->data);
         tf_flow_datagram_unref(d);
@@ -180,7 +188,9 @@ static void send_due(tf_link *link, unsigned end)
     }
     memset(body, 0, sizeof(m->due));
     while (w.backlog[end] && tf_link_budget_left(link) > 0) {
-        require(tf_link_send(link, w.now, tf_slice_of(body, TF_PIECE_MIN)) == TF_OK, "backlog refused");
+        tf_slice piece = tf_slice_of(body, TF_PIECE_MIN);
+        tf_err err = w.uses_bulk ? tf_link_send_bulk(link, w.now, piece) : tf_link_send(link, w.now, piece);
+        require(err == TF_OK, "backlog refused");
     }
 }
 
@@ -255,12 +265,14 @@ static void start(int from, setup s)
     stop();
     w.now = TF_SECOND; /* as that of a new net */
     w.count = s.count;
+    w.uses_bulk = s.bulk;
     w.from = (unsigned)from;
     tf_test_random_init(&w.random, 1);
     tf_link *links[NET_ENDS] = {new_link(&s, 0), new_link(&s, 1)};
     for (unsigned i = 0; i < s.count; i++) {
         uplink *u = &w.uplinks[i];
-        const tf_leg_config config = {.id = i, .rank = i, .metered = s.metered && i == s.count - 1};
+        const tf_leg_config config = {
+            .id = i, .rank = i, .metered = s.metered && i == s.count - 1, .relayed = s.circuits};
         u->net = net_new(i + 1);
         net_use_bottleneck(u->net, CONGESTION_CUBIC);
         set_path(i, 10 * MBIT, (i == 0 ? 20 : 50) * TF_MS);
@@ -268,7 +280,11 @@ static void start(int from, setup s)
         for (unsigned end = 0; end < NET_ENDS; end++) {
             ck_assert_int_eq(tf_link_open_leg(links[end], w.now, &config, &u->legs[end]), TF_OK);
             tf_link_stream_up(u->legs[end], w.now, 1);
-            tf_link_datagram_up(u->legs[end], w.now, 1);
+            if (s.circuits) {
+                tf_link_set_circuit_uplink(u->legs[end], 1, false);
+            } else {
+                tf_link_datagram_up(u->legs[end], w.now, 1);
+            }
         }
     }
     run(2);
@@ -588,6 +604,147 @@ START_TEST(bond_gives_every_unmetered_uplink_a_slot_unless_it_is_late)
 }
 END_TEST
 
+START_TEST(occasional_large_messages_of_the_peer_do_not_excuse_a_delay)
+{
+    start(_i, wifi_and_lte);
+    set_path(0, 10 * MBIT, 450 * TF_MS);
+    w.messages = (source){.size = 500, .spacing = 500 * TF_MS, .due = w.now};
+    w.echoes = true;
+    run(12);
+    ck_assert_str_eq(reason(0), "delay");
+}
+END_TEST
+
+START_TEST(delay_is_confirmed_between_rare_messages)
+{
+    start(_i, wifi_and_lte);
+    w.messages = (source){.size = 100, .spacing = 10 * TF_SECOND, .due = w.now};
+    w.echoes = true;
+    set_path(0, 10 * MBIT, 250 * TF_MS);
+    run(39);
+    set_path(0, 10 * MBIT, 400 * TF_MS);
+    run(17);
+    ck_assert_str_eq(reason(0), "delay");
+}
+END_TEST
+
+START_TEST(bonded_uplinks_that_keep_up_together_are_not_poor)
+{
+    start(_i, (setup){.count = 2, .bond = true});
+    send_messages(4000);
+    run(5);
+    set_path(0, 200 * KBIT, 20 * TF_MS);
+    run(10);
+    ck_assert(!w.was_poor);
+}
+END_TEST
+
+START_TEST(dip_that_stays_within_max_delay_does_not_make_wifi_poor)
+{
+    start(_i, (setup){.count = 2, .metered = true, .max_delay = 4 * TF_SECOND});
+    send_messages(4000);
+    run(5);
+    set_path(0, 200 * KBIT, 20 * TF_MS);
+    run(5);
+    ck_assert(!w.was_poor);
+}
+END_TEST
+
+START_TEST(burst_does_not_count_as_steady_traffic)
+{
+    start(_i, wifi_and_lte);
+    send_messages(100);
+    run(4);
+    w.messages.size = 4000;
+    run(1);
+    w.messages.size = 100;
+    set_path(0, 200 * KBIT, 20 * TF_MS);
+    w.backlog[w.from] = true;
+    run(8);
+    ck_assert(!w.was_poor);
+}
+END_TEST
+
+START_TEST(uplink_that_rests_during_a_backlog_is_not_poor)
+{
+    start(_i, (setup){.count = 2, .bulk = true});
+    set_path(0, MBIT, 20 * TF_MS);
+    set_path(1, 2 * MBIT, 50 * TF_MS);
+    send_messages(2000);
+    run(5);
+    send_messages(100);
+    w.backlog[w.from] = true;
+    run(12);
+    ck_assert(!w.was_poor);
+}
+END_TEST
+
+START_TEST(inflated_round_trip_does_not_delay_a_failover)
+{
+    start(_i, (setup){.count = 2, .metered = true});
+    send_messages(100);
+    slow_down(1, 5 * TF_SECOND);
+    run(5);
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_pipe_of(w.uplinks[0].net, end)->hole = net_path_of(w.uplinks[0].net, end)->hole = true;
+    }
+    run(5);
+    ck_assert(carries(1));
+}
+END_TEST
+
+/* Two circuits leave by one uplink. The paths stand for their relays. */
+START_TEST(slow_relay_does_not_limit_a_backlog_over_two_circuits)
+{
+    start(_i, (setup){.count = 2, .bulk = true, .circuits = true});
+    set_path(0, 256 * KBIT, 20 * TF_MS);
+    set_path(1, 128 * KBIT, 50 * TF_MS);
+    w.backlog[w.from] = true;
+    run(3);
+    set_path(1, 2 * MBIT, 50 * TF_MS);
+    run(6);
+    w.bulk_arrived = 0;
+    run(6);
+    ck_assert_uint_gt(w.bulk_arrived / 6, 1800 * KBIT);
+}
+END_TEST
+
+START_TEST(backlog_returns_to_the_stream_if_only_datagrams_are_policed)
+{
+    start(_i, (setup){.count = 1, .bulk = true});
+    net *n = w.uplinks[0].net;
+    set_path(0, 3 * MBIT, 50 * TF_MS);
+    net_bottleneck_of(n, w.from)->udp = (net_throttle){.rate = 200 * KBIT, .queue = 1500};
+    w.backlog[w.from] = true;
+    run(2);
+    net_pipe_of(n, w.from)->hole = true;
+    run(5);
+    net_heal_stream(n, w.from);
+    run(130); /* for two minutes, the stall counts as a sign that TCP is policed too */
+    w.bulk_arrived = 0;
+    run(4);
+    ck_assert_uint_gt(w.bulk_arrived / 4, 2 * MBIT);
+}
+END_TEST
+
+START_TEST(paced_messages_far_below_the_rate_are_no_backlog)
+{
+    start(_i, (setup){.count = 1});
+    set_path(0, MBIT, 100 * TF_MS);
+    w.backlog[w.from] = true;
+    run(6);
+    w.backlog[w.from] = false;
+    run(2);
+    send_messages(2500);
+    unsigned backlogged = 0;
+    for (unsigned i = 0; i < 1000; i++) {
+        step();
+        backlogged += tf_link_backlog_delay(w.uplinks[0].legs[w.from], 0) != 0 ? 1 : 0;
+    }
+    ck_assert_uint_lt(backlogged, 200);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {metered_uplink_carries_a_flow_while_wifi_is_too_narrow,
@@ -607,7 +764,17 @@ int main(void)
                                   much_faster_uplink_takes_over_a_backlog,
                                   wifi_is_trusted_again_after_an_outage,
                                   unmetered_uplink_carries_a_flow_that_the_first_cannot,
-                                  bond_gives_every_unmetered_uplink_a_slot_unless_it_is_late};
+                                  bond_gives_every_unmetered_uplink_a_slot_unless_it_is_late,
+                                  occasional_large_messages_of_the_peer_do_not_excuse_a_delay,
+                                  delay_is_confirmed_between_rare_messages,
+                                  bonded_uplinks_that_keep_up_together_are_not_poor,
+                                  dip_that_stays_within_max_delay_does_not_make_wifi_poor,
+                                  burst_does_not_count_as_steady_traffic,
+                                  uplink_that_rests_during_a_backlog_is_not_poor,
+                                  inflated_round_trip_does_not_delay_a_failover,
+                                  slow_relay_does_not_limit_a_backlog_over_two_circuits,
+                                  backlog_returns_to_the_stream_if_only_datagrams_are_policed,
+                                  paced_messages_far_below_the_rate_are_no_backlog};
     Suite *suite = suite_create("paths/link_quality");
     for (size_t i = 0; i < sizeof(tests) / sizeof(tests[0]); i++) {
         TCase *tcase = tcase_create(tests[i]->name);

@@ -71,9 +71,37 @@ START_TEST(n5_slots_follow_circuits_that_are_lost_and_rebuilt)
 }
 END_TEST
 
+START_TEST(backlog_in_a_circuit_crosses_an_uplink_once)
+{
+    static const uint8_t body[4000];
+    const unsigned count = 200;
+    shape_build(&s, 1, &(cluster_handlers){.failed = on_failed}, "a>1 b+1");
+    net *uplink = bearer_net(cluster_bearer(s.cluster, 0));
+    net_use_bottleneck(uplink, CONGESTION_CUBIC);
+    *net_bottleneck_of(uplink, 0) = *net_bottleneck_of(uplink, 1) = (net_bottleneck){.rate = 64000, .queue = 250000};
+    mesh_set_delay(cluster_bearer(s.cluster, 0), 25 * TF_MS);
+    call = mesh_add_call(s.mesh, s.nodes['a'], s.nodes['b']);
+    shape_start(&s);
+    tf_client *client = mesh_call_client(call);
+    size_t channel = 0;
+    ck_assert_int_eq(tf_client_open(client, cluster_now(s.cluster), tf_slice_str("log"), &channel), TF_OK);
+    mesh_run(s.mesh, 3 * TF_SECOND);
+    for (unsigned i = 0; i < count; i++) {
+        const tf_send send = {.body = tf_slice_of(body, sizeof(body))};
+        ck_assert_int_eq(tf_client_send(client, cluster_now(s.cluster), channel, &send), TF_OK);
+    }
+    mesh_run(s.mesh, 20 * TF_SECOND);
+    double cost = (double)net_ip_bytes(uplink) / (double)(count * sizeof(body));
+    ck_assert_double_gt(cost, 1);
+    ck_assert_double_lt(cost, 1.55);
+    mesh_free(s.mesh);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {n5_slots_go_to_the_first_circuits_that_share_the_fewest_relays,
-                                  n5_slots_follow_circuits_that_are_lost_and_rebuilt, NULL};
+                                  n5_slots_follow_circuits_that_are_lost_and_rebuilt,
+                                  backlog_in_a_circuit_crosses_an_uplink_once, NULL};
     return tf_test_run_suite("mesh slots", tests, 300);
 }

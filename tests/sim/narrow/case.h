@@ -80,6 +80,7 @@ typedef struct narrow_case {
     unsigned channels;
     unsigned copies;       /* 0: the default */
     unsigned max_delay_ms; /* 0: none */
+    unsigned urgent_size;  /* the small messages have this size and a high priority; 0: neither */
     bool alone;            /* without small messages */
     bool bond;
     bool released;  /* only the features of release 0.3 are agreed */

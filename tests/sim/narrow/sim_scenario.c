@@ -65,7 +65,8 @@ static bool parse_traffic(narrow_case *c, const char *word)
     } else {
         return has_flag(word, "bond", &c->bond) || has_flag(word, "released", &c->released) ||
                has_number(word, "channels=", &c->channels) || has_number(word, "from=", &c->settled) ||
-               has_number(word, "until=", &c->seconds) || has_number(word, "max-delay=", &c->max_delay_ms);
+               has_number(word, "until=", &c->seconds) || has_number(word, "max-delay=", &c->max_delay_ms) ||
+               has_number(word, "urgent=", &c->urgent_size);
     }
     return true;
 }

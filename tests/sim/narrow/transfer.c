@@ -47,6 +47,9 @@ static size_t open_channels(const transfer *t, tf_client *client, tf_time now)
 void transfer_open(transfer *t, tf_time now)
 {
     t->first_output = open_channels(t, t->writer->clients[0], now);
+    if (t->is_urgent) {
+        tf_client_set_traffic(t->writer->clients[0], now, t->first_output, (tf_traffic){.priority = TF_PRIORITY_HIGH});
+    }
 }
 
 void transfer_subscribe(transfer *t, tf_time now)

@@ -20,6 +20,7 @@ typedef struct transfer {
     tf_time start;     /* when the first message is due */
     tf_time period;    /* 0: all are due at once */
     tf_time *delays;   /* with a period: of each message, from when it was due; TF_NEVER: it has not arrived */
+    bool is_urgent;    /* the writer gives the first channel a high priority */
     tf_pipe *output;
     tf_pipe *input;
     size_t first_output; /* handles of the channels */

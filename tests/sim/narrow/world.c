@@ -230,9 +230,11 @@ static void add_transfers(world *w)
         }
     }
     w->backlogs = w->count;
+    transfer alarm = {.channels = 1, .period = SMALL_PERIOD, .is_urgent = c->urgent_size != 0};
+    alarm.size = alarm.is_urgent ? c->urgent_size : SMALL_SIZE;
     for (unsigned from = 0; from < NET_ENDS && !c->alone; from++) {
         if ((c->ways >> from & 1u) != 0) {
-            add_transfer(w, from, "alarm", &(transfer){.size = SMALL_SIZE, .channels = 1, .period = SMALL_PERIOD});
+            add_transfer(w, from, "alarm", &alarm);
         }
     }
 }
@@ -386,7 +388,7 @@ static narrow_result measure(world *w)
         r.payload += t->read;
         r.missing += t->ahead != 0 ? 0 : t->count * t->size - t->read;
         r.refused += t->refused;
-        if (t->delays != NULL) {
+        if (t->delays != NULL && (c->urgent_size == 0 || t->is_urgent)) {
             add_delays(&r, t, c->settled * TF_SECOND);
         }
     }
