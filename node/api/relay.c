@@ -21,6 +21,7 @@
 #include "node/sys/log_copy.h"
 
 #define DIAL_PATIENCE (2 * TF_SECOND) /* a relay that still refuses the key has usually said so by then */
+#define KEY_POLL TF_SECOND            /* no event comes if the local relay tells its key, but refuses ours */
 #define RUN_EVERY (10 * TF_MS)        /* even while events are waiting, so that acks and keepalives leave */
 
 struct tf_relay {
@@ -329,6 +330,9 @@ static tf_err await_sent(tf_relay *relay)
                             tf_inbox_is_confirming(&relay->inbox, NULL))) {
         err = pull(relay, &event);
     }
+    if (err == TF_OK && tf_peer_unacked(relay->peer) > 0) {
+        catch_up(relay); /* the cause may still be among the events */
+    }
     return err;
 }
 
@@ -383,6 +387,21 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
 }
 
+/* A spool of release 0.4 knows the local relay only by its key, so it cannot be opened before that relay answers. */
+static tf_err open_spool(tf_relay *relay, tf_options_list options, int timeout_ms)
+{
+    tf_node_event event;
+    tf_err err = tf_peer_open_spool(relay->peer, &relay->uri, options);
+    if (err == TF_OK || timeout_ms == 0 || strcmp(tf_error_code(), "unreachable") != 0) {
+        return err;
+    }
+    do {
+        err = pull_until(relay, &event, tf_edge_now() + KEY_POLL);
+    } while (err == TF_OK && tf_local_relay_is_awaited(tf_peer_target(relay->peer)));
+    relay->uri = *tf_peer_target(relay->peer);
+    return err != TF_OK ? err : tf_peer_open_spool(relay->peer, &relay->uri, options);
+}
+
 tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms)
 {
     tf_node_event event = {.type = TF_EVENT_ROOM};
@@ -396,7 +415,7 @@ tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options
     }
     tf_err err = start(relay, uri, options);
     err = err != TF_OK ? err : begin(relay, timeout_ms, false);
-    err = err != TF_OK ? err : tf_peer_open_spool(relay->peer, &relay->uri, options);
+    err = err != TF_OK ? err : open_spool(relay, options, timeout_ms);
     while (err == TF_OK && timeout_ms != 0 && !has_spool(relay) && event.type != TF_EVENT_CONNECTED) {
         err = pull(relay, &event);
     }

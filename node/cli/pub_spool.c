@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "node/sys/edge_mem.h"
+#include "node/sys/local_relay.h"
 
 #define RETRY (200 * TF_MS) /* how soon a full disk is tried again */
 #define NAMED_MAX 10u       /* other channels that are named; a program's spool can have thousands */
@@ -88,6 +89,9 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffi
     if (err != TF_OK) {
         bool foreign = err == TF_ERR_PEER_REFUSED;
         tf_complain("pub", "spool %s: %s%s", s->path, why, foreign ? "; add --spool-move to use it anyway" : "");
+        if (foreign && tf_local_relay_is_awaited(s->config.uri)) {
+            return TF_EXIT_UNREACHABLE;
+        }
         return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
     tf_spooler_attach(&s->sender, cli->channel);
@@ -178,10 +182,7 @@ void tf_pub_spool_sync(tf_pub_spool *s)
 bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out)
 {
     tf_err err = tf_spool_next(tf_spooler_out(&s->sender), tf_edge_wall_ms(), out);
-    if (err == TF_ERR_PEER_REFUSED) {
-        tf_complain("pub", "spool %s: belongs to another relay; add --spool-move to use it anyway", s->path);
-        s->code = TF_EXIT_USAGE;
-    } else if (err != TF_OK && err != TF_ERR_CLOSED) {
+    if (err != TF_OK && err != TF_ERR_CLOSED) {
         tf_complain("pub", "cannot write to spool %s: %s", s->path, strerror(errno));
         s->code = exit_of(err);
     }

@@ -81,6 +81,9 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                                     .owner = owner,
                                     .is_locked = given->is_borrowed || path == given->dir->path};
     err = tf_spool_open(&part->spool, &config, why);
+    if (err == TF_ERR_PEER_REFUSED && tf_local_relay_is_awaited(given->uri)) {
+        (void)tf_why(why, "may belong to another relay, key or channel; start the local relay first");
+    }
     spooler->damaged += err == TF_OK ? stats_of(part).damaged : 0;
     return err;
 }

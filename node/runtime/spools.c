@@ -614,9 +614,6 @@ static tf_err next_message(tf_spools *spools, lane *l, tf_spool_message *out)
         }
         (void)tf_why(spools->failure, "channel %s: cannot write to the spool: %s", l->name, strerror(errno));
     }
-    if (err == TF_ERR_PEER_REFUSED) {
-        (void)tf_why(spools->failure, "channel %s: the spool belongs to another relay or key; see spool_move", l->name);
-    }
     spools->has_failure = true;
     return TF_ERR_IO;
 }

@@ -536,9 +536,6 @@ bool tf_spool_peek(const tf_spool *spool, tf_spool_message *out)
 
 tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out)
 {
-    if (spool->state.is_provisional) {
-        return TF_ERR_PEER_REFUSED;
-    }
     entry *e = spool->next == &spool->entries.head ? NULL : entry_at(spool->next);
     if (e == NULL || e->number > spool->durable || e->number > reach(spool)) {
         return TF_ERR_CLOSED;

@@ -48,9 +48,7 @@ typedef struct tf_spool_message {
 TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX]);
 /* What was put and not synced is lost. NULL is fine. */
 void tf_spool_close(tf_spool *spool);
-/* Records another key of the owner's relay, without a sync. After a failure, the next call tries again.
- * A spool that was written for a key, and opened with a placeholder, only compares the key. Until one matches,
- * tf_spool_next returns TF_ERR_PEER_REFUSED. */
+/* Records another key of the owner's relay, without a sync. After a failure, the next call tries again. */
 void tf_spool_add_relay(tf_spool *spool, const tf_node_id *relay);
 /* The reserve is two spare segments, which take about 1,000 small messages after another program has filled the disk. A
  * spool makes it once it has grown, or after this call at its next sync, as far as the disk has room. */

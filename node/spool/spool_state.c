@@ -266,18 +266,15 @@ static tf_err check_owner(const tf_spool_state *state, const tf_spool_owner *own
     if (!tf_node_id_eq(&state->identity, &owner->identity)) {
         return not_ours("the identity", &state->identity, &owner->identity, why);
     }
-    const bool known = state->is_provisional || knows_relay(state, owner);
-    return known ? TF_OK : not_ours("the relay", &state->relays[0], &owner->relay, why);
+    return knows_relay(state, owner) ? TF_OK : not_ours("the relay", &state->relays[0], &owner->relay, why);
 }
 
 tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty, char why[TF_WHY_MAX])
 {
     tf_err err = TF_OK;
     TF_ASSERT(owner->channel.len <= TF_CHANNEL_NAME_MAX);
-    const bool is_claimed = state->has_owner && !is_empty && !owner->takes_over;
-    state->is_provisional = is_claimed && owner->is_relay_unknown && !state->is_unbound && !knows_relay(state, owner);
     const bool is_foreign = state->has_owner && check_owner(state, owner, why) != TF_OK;
-    if (is_foreign && is_claimed) {
+    if (is_foreign && !is_empty && !owner->takes_over) {
         return TF_ERR_PEER_REFUSED;
     }
     if (is_foreign) { /* the last ack says nothing about another store or channel */
@@ -290,7 +287,7 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
     memcpy(state->channel, owner->channel.data, owner->channel.len);
     state->channel[owner->channel.len] = '\0';
     state->is_unbound = owner->is_relay_unknown && (state->is_unbound || state->relay_count == 0);
-    const bool changed = (!state->is_provisional && add_relays(state, owner)) || !state->has_progress;
+    const bool changed = add_relays(state, owner) || !state->has_progress;
     err = err == TF_OK && changed ? write_owner(state, owner) : err;
     if (err != TF_OK) {
         (void)tf_why(why, "cannot write: %s", strerror(errno));
@@ -301,8 +298,7 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
 void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay)
 {
     uint8_t block[BLOCK];
-    state->is_provisional = state->is_provisional && !has_relay(state, relay);
-    if (state->is_provisional || !add_relay(state, relay)) {
+    if (!add_relay(state, relay)) {
         return;
     }
     state->is_unbound = false;

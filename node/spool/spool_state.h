@@ -52,7 +52,6 @@ typedef struct tf_spool_state {
     bool has_owner;    /* the file had a valid owner when it was opened */
     bool has_progress; /* likewise */
     bool is_unbound;
-    bool is_provisional; /* it was opened with a placeholder, and its own relay has not answered since */
     tf_node_id identity; /* of that owner */
     char channel[TF_CHANNEL_NAME_MAX + 1];
     tf_node_id relays[TF_SPOOL_RELAYS_MAX];

@@ -118,19 +118,20 @@ def test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4(world):
     local, key = f"local:{relay.port}", world.key("pub")
     relay.kill()
     other = f"twofold://{world.id('other')}@127.0.0.1:1"
-    keyed = ("keyed", relay.uri), ("foreign", other), ("foreign_c", other)  # 0.4 records only the key
+    keyed = ("keyed", relay.uri), ("foreign", other)  # 0.4 records only the key
     for spool, uri in ("older", local), ("pinned", local), *keyed:
         client = blocking.connect(world, uri, "spool", spool)
         client.do("publish", "c", spool)
         client.kill()
     assert "--spool-move" in world.pub(other, "c", "--spool", "pinned").ends(lib.USAGE)[1]
-    early, foreign_c = (blocking.connect(world, local, "spool", spool) for spool in ("keyed", "foreign_c"))
-    foreign = world.pub(local, "c", "--spool", "foreign")
-    foreign.err.wait_for("no relay on this machine")
+    early = blocking.Client(world)
+    early.start("connect", local, "identity", key, "spool", "keyed")
+    blocking.Client(world).do("connect", local, "identity", key, "spool", "foreign", timeout=100, error="unreachable")
+    world.pub(local, "c", "--spool", "foreign").ends(lib.UNREACHABLE)
     relay = world.relay("--accept", "local", allow=(), listen=relay.address)
+    early.outcome()
     early.do("flush")
-    assert "--spool-move" in foreign.ends(lib.USAGE)[1]
-    assert "belongs to another relay" in str(foreign_c.do("flush", error="io"))
+    assert "--spool-move" in world.pub(local, "c", "--spool", "foreign").ends(lib.USAGE)[1]
     for binary, uri, spool in (old, local, "older/c.spool"), (lib.TWOFOLD, relay.uri, "pinned"):
         releases.run(world, binary, "pub", uri, "c", "--spool", world.path(spool), "-i", key).ends(lib.OK)
     assert blocking.stored(world, relay, "c") == ["keyed", "older", "pinned"]
