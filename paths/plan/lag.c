@@ -124,8 +124,7 @@ static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usabl
 
 /* --- a slot that is far behind --- */
 
-/* A route that was throttled when it came up has never measured its path, but the other route of its uplink has.
- * Test: sim_fleet_route_throttled_from_its_start_holds_no_backlog. */
+/* A route that was throttled when it came up has never measured its path, but the other route of its uplink has. */
 static tf_time path_length(const tf_plan_leg *leg, tf_route route)
 {
     const tf_link_rtt *other = &leg->routes[route ^ 1u].rtt;
