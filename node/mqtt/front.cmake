@@ -19,13 +19,11 @@ tf_library(tf_mqtt
         mqtt/bridge/context.c
         mqtt/bridge/echoes.c
         mqtt/bridge/front.c
-        mqtt/bridge/handover.c
         mqtt/bridge/intake.c
         mqtt/bridge/lease.c
         mqtt/bridge/ledger.c
         mqtt/bridge/outflow.c
         mqtt/bridge/outflow_refusal.c
-        mqtt/bridge/outflow_resume.c
         mqtt/bridge/pace.c
         mqtt/bridge/problem.c
         mqtt/bridge/protocol.c

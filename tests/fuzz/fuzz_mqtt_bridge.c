@@ -324,23 +324,6 @@ static void check_outcome(const world *w)
     }
 }
 
-/* Whatever a file of saved exchanges holds, the bridge can save them again. */
-static void check_saved_exchanges(const tf_mem *mem, tf_slice file)
-{
-    static uint8_t saved[TF_MQTT_EXCHANGES_SIZE];
-    tf_mqtt_outflow *outflow = tf_mqtt_outflow_new(mem);
-    tf_mqtt_protocol *protocol = tf_mqtt_protocol_new(&(tf_mqtt_protocol_config){.mem = mem, .outflow = outflow});
-    tf_reader r;
-    tf_writer w;
-    tf_rd_init(&r, file);
-    tf_wr_init(&w, saved, sizeof(saved));
-    tf_mqtt_protocol_read_exchanges(protocol, &r);
-    (void)tf_mqtt_protocol_write_exchanges(protocol, &w);
-    TF_ASSERT(tf_wr_ok(&w) && tf_wr_len(&w) <= file.len + sizeof(uint16_t));
-    tf_mqtt_protocol_free(protocol);
-    tf_mqtt_outflow_free(outflow);
-}
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static world the_world;
@@ -348,7 +331,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tf_slice input = tf_slice_of(data, size < 4096 ? size : 4096);
     tf_test_heap heap;
     tf_test_heap_init(&heap);
-    check_saved_exchanges(&heap.mem, input);
     memset(w, 0, offsetof(world, up));
     const uint8_t settings = tf_fuzz_u8(&input);
     w->version = settings % 2 == 0 ? TF_MQTT_V311 : TF_MQTT_V5;

@@ -1,7 +1,7 @@
 """A relay without an MQTT listener, bridged to Mosquitto."""
 from mqtt import bridged, clients, wire
 from mqtt.bridged import section
-from mqtt.limited import SILENCE, Limited
+from mqtt.limited import Limited
 
 import lib
 
@@ -122,47 +122,6 @@ def test_channel_that_no_filter_matches_continues_when_its_filter_returns(world)
     relay.counts("push", sent=1, lost=0, backlog=0)
     relay.reload(config)
     lib.until(broker.bodies, lambda bodies: bodies == ["fire", "1", "2", ""])
-
-
-def check_renamed_bridge_continues(world, keys):
-    broker, rules = Limited(), keys + "push = a"
-    relay = bridged.Relay(world, "")
-    names = ["cloud", "second", "third", "cloud"]
-    for name in names:
-        relay.reload(section(broker, rules, name=name))
-        relay.put("a", name)
-        relay.counts("push", sent=1, lost=0, backlog=0)
-    assert broker.bodies() == names
-    relay.reload(section(other := Limited(), rules, name="other"))
-    lib.until(other.bodies, lambda bodies: bodies == names)
-
-
-def test_renamed_bridge_continues_with_its_client_id(world):
-    check_renamed_bridge_continues(world, "client_id = car\n")
-
-
-def test_renamed_bridge_continues_with_the_default_client_id(world):
-    check_renamed_bridge_continues(world, "")
-
-
-def test_renamed_bridge_keeps_its_backlog_and_pushes_no_pulled_message_back(world):
-    broker, rules = Limited(), 'push = "#"\npull = cmd in/\nstart = new'
-    relay = bridged.Relay(world, section(broker, rules))
-    relay.bridge(state="running")
-    broker.judge = lambda _: SILENCE
-    relay.put("a", "waits")
-    broker.publish("in/cmd", "pulled")
-    relay.counts("pull", sent=1)
-    broker.take_connect = lambda *_: False
-    broker.restart(keeps_state=True)
-    relay.reload(section(broker, rules, name="renamed"))
-    relay.put("a", "last")
-    relay.stop()
-    broker.judge = lambda _: None
-    del broker.take_connect
-    relay.start()
-    broker.wait_for("last")
-    assert broker.bodies() == ["waits", "last"]
 
 
 def test_renamed_bridge_reports_what_was_deleted_before_it_was_sent(world):

@@ -1,6 +1,5 @@
 """Bridges to brokers that fail, refuse, or set limits; TLS, reloads, a full store and PostgreSQL."""
 import os
-import select
 import socket
 import ssl
 import subprocess
@@ -165,37 +164,6 @@ def test_qos_2_is_once_across_reconnects(world):
     second.send(wire.publish(5, "down", "once", 2, 7, dup=True)).expect(wire.PUBREC, id=7)
     second.send(wire.ack(wire.PUBREL, 7)).expect(wire.PUBCOMP, id=7)
     assert relay.stored() == ["1", "2", "once", "last"]
-
-
-def test_qos_2_is_once_across_a_reload_and_a_restart(world):
-    broker, rules = bridged.Scripted(), "push = up\npull = down\nmax_qos = 2\nclient_id = car"
-    relay = bridged.Relay(world, section(broker, rules + "\npush = removed"))
-    first = broker.accept()
-    grant(first, code=2)
-    for topic, body in ("removed", "1"), ("added", "between"), ("up", "2"):
-        relay.put(topic, body, qos=2)
-    one, two = (first.receive(None, body, ack=False, qos=2) for body in "12")
-    first.send(wire.ack(wire.PUBREC, one.id)).expect(wire.PUBREL, id=one.id)
-    first.send(wire.publish(5, "down", "once", 2, 7)).expect(wire.PUBREC, id=7)
-    first.close()
-    relay.bridge(state="waiting")
-    relay.reload(section(broker, rules + "\npush = added", name="renamed"))
-    relay.relay.err.wait_for("event=bridge_renamed")
-    relay.stop()
-    while select.select([broker.listener], [], [], 0)[0]:
-        broker.listener.accept()[0].close()
-    relay.start()
-    second = broker.accept(present=True)
-    for unused in range(two.id + 1, 65):
-        second.expect(wire.PUBREL, id=unused)
-        second.send(wire.ack(wire.PUBCOMP, unused))
-    grant(second, code=2)
-    second.expect(wire.PUBREL, id=one.id)
-    second.send(wire.ack(wire.PUBCOMP, one.id)).receive("up", "2", id=two.id, dup=True)
-    second.receive("added", "between", dup=False)
-    second.send(wire.publish(5, "down", "once", 2, 7, dup=True)).expect(wire.PUBREC, id=7)
-    assert relay.stored() == ["1", "between", "2", "once"]
-    assert not any("qos2" in name for name in os.listdir(world.path("relay"))), "a crash must not find outdated ids"
 
 
 def test_limits_of_the_broker_are_followed(world):

@@ -6,7 +6,6 @@
 #include "node/hub/hub_time.h"
 #include "node/mqtt/bridge/aside.h"
 #include "node/mqtt/bridge/echoes.h"
-#include "node/mqtt/bridge/handover.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
@@ -17,8 +16,8 @@
 #include "node/sys/edge_mem.h"
 
 #define DRAIN_LIMIT (3 * TF_SECOND)
-#define READ_LIMIT (5 * TF_SECOND) /* before the first connection; an awaited message may be gone */
-#define READ_POLL (20 * TF_MS)
+#define READ_LIMIT (5 * TF_SECOND) /* the first connection waits at most so long for the retained values to be read */
+#define READ_POLL (20 * TF_MS)     /* they usually take a few turns */
 #define SAVE_EVERY (5 * TF_SECOND)
 #define BACKOFF_MOST (15 * TF_SECOND)
 #define REPORT_EVERY (60 * TF_SECOND) /* conditions that can apply to every message */
@@ -230,7 +229,6 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
         tf_mqtt_bridge_free(bridge);
         return NULL;
     }
-    tf_mqtt_handover_take(context, bridge->protocol);
     bridge->read_by = tf_edge_now() + READ_LIMIT;
     return bridge;
 }
@@ -249,10 +247,6 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
         tf_mqtt_protocol_close(bridge->protocol, tf_edge_now());
         if (tf_mqtt_protocol_unsettled(bridge->protocol) == 0) {
             tf_mqtt_ledger_close(bridge->ledger);
-        }
-        if (bridge->drain_by != TF_NEVER) { /* otherwise another relay may take over the session */
-            tf_mqtt_protocol_abandon(bridge->protocol);
-            tf_mqtt_handover_save(&bridge->context, bridge->protocol);
         }
     }
     tf_mqtt_socket_free(bridge->socket);
@@ -403,9 +397,7 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
-    const bool is_reading =
-        tf_mqtt_outflow_awaits(bridge->outflow, NULL, 0) || tf_mqtt_values_are_behind(&bridge->context);
-    if (is_reading && now < bridge->read_by) {
+    if (now < bridge->read_by && tf_mqtt_values_are_behind(&bridge->context)) {
         bridge->dial_at = now + READ_POLL;
         return;
     }
@@ -501,7 +493,6 @@ static tf_time next_deadline(const tf_mqtt_bridge *bridge, tf_time now)
 
 bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
 {
-    bridge->context.former = tf_mqtt_ledger_former_names(bridge->ledger);
     bridge->has_stored = false;
     if (!tf_mqtt_pull_run(bridge->pull, bridge->protocol, now, deadline)) {
         disconnect(bridge, now);
@@ -539,8 +530,7 @@ void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes
 
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 {
-    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside) ||
-                   tf_mqtt_protocol_unsettled(bridge->protocol) > 0;
+    bool is_busy = tf_mqtt_push_is_busy(bridge->push) || tf_mqtt_aside_is_busy(bridge->aside);
     return bridge->socket == NULL && (!is_busy || tf_edge_now() >= bridge->drain_by);
 }
 

@@ -3,28 +3,11 @@
 /* Nobody's key, so that the cursors survive a new key and a copy of the store. */
 const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
 
-bool tf_mqtt_bridge_is_configured(const tf_mqtt_bridge_context *context, tf_slice name)
-{
-    const tf_config *config = context->host->config;
-    bool found = false;
-    for (size_t i = 0; !found && i < config->bridge_count; i++) {
-        found = tf_slice_eq(name, tf_slice_str(config->bridges[i].name));
-    }
-    return found;
-}
-
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message)
 {
     uint64_t instance = 0;
     uint64_t counter = 0;
-    if (!tf_client_id_split(message->client_id, &instance, &counter)) {
-        return false;
-    }
-    bool has_pulled = instance == tf_mqtt_bridge_mark(context->settings->name);
-    for (size_t i = 0; !has_pulled && i < context->former->count; i++) {
-        has_pulled = instance == tf_mqtt_bridge_mark(context->former->names[i]);
-    }
-    return has_pulled;
+    return tf_client_id_split(message->client_id, &instance, &counter) && instance == tf_mqtt_bridge_mark(context);
 }
 
 const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t route, const tf_node_event *event,

@@ -10,21 +10,12 @@
 #include "node/mqtt/message.h"
 #include "node/runtime/inspect.h"
 
-#define TF_MQTT_FORMER_NAMES_MAX 8u /* a name matters only until the backlog from its time is sent */
-
-/* The earlier names of a renamed section, newest first. Their cursors and pulled messages count as its own. */
-typedef struct tf_mqtt_former_names {
-    size_t count;
-    char names[TF_MQTT_FORMER_NAMES_MAX][TF_PEER_NAME_MAX + 1];
-} tf_mqtt_former_names;
-
 typedef struct tf_mqtt_bridge_context {
     const tf_front_host *host;
     tf_node_view view; /* only its constant fields are used */
     tf_node_id owner;  /* of pulled messages; the same on all relays of a store */
     const tf_mqtt_routes *routes;
     const tf_mqtt_bridge_settings *settings;
-    const tf_mqtt_former_names *former;
 } tf_mqtt_bridge_context;
 
 /* Owns the cursors of pushes, and sends the messages that are set aside. */
@@ -35,14 +26,12 @@ extern const tf_node_id tf_mqtt_push_cursor_owner;
 #define TF_MQTT_BRIDGE_LOG(context, level, event, ...)                                                                 \
     TF_LOG((context)->host->log, level, event, NULL, tf_log_str("bridge", (context)->settings->name), __VA_ARGS__)
 
-/* The first part of the client ids of the messages that a bridge pulls, by which it recognizes them. */
-static inline uint64_t tf_mqtt_bridge_mark(const char *name)
+/* The first part of the client ids of the messages that this bridge pulls, by which it recognizes them. */
+static inline uint64_t tf_mqtt_bridge_mark(const tf_mqtt_bridge_context *context)
 {
-    return XXH3_64bits(name, strlen(name));
+    return XXH3_64bits(context->settings->name, strlen(context->settings->name));
 }
 
-/* True if the configuration has a [bridge] section of this name. */
-bool tf_mqtt_bridge_is_configured(const tf_mqtt_bridge_context *context, tf_slice name);
 /* True if this bridge has stored the message. */
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message);
 /* Like tf_mqtt_message_read, for the event of a local channel. */

@@ -101,13 +101,7 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
         *deadline = tf_time_min(*deadline, now + POLL_EVERY);
         return "the names of enrolled peers are being read";
     }
-    for (const entry *old = NULL; e->bridge == NULL && (old = next_entry(&b->leaving, old)) != NULL;) {
-        const bool may_be_renamed = strcmp(old->settings->uri, e->settings->uri) == 0;
-        if (may_be_renamed || strcmp(old->settings->name, e->settings->name) == 0) {
-            return "it is restarting after a reload";
-        }
-    }
-    return NULL;
+    return find_entry(&b->leaving, e->settings->name) != NULL ? "it is restarting after a reload" : NULL;
 }
 
 static void start_or_stop(bridges *b, entry *e, tf_time now, tf_time *deadline)

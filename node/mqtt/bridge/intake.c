@@ -5,7 +5,7 @@ static tf_mqtt_intake_entry *entry_of(tf_mqtt_intake *intake, uint64_t ticket)
     return &intake->ring[ticket % TF_MQTT_INTAKE_MAX];
 }
 
-bool tf_mqtt_intake_holds(const tf_mqtt_intake *intake, uint16_t id)
+static bool is_unreleased(const tf_mqtt_intake *intake, uint16_t id)
 {
     return (intake->unreleased_ids[id / 8] & (1u << (id % 8))) != 0;
 }
@@ -17,7 +17,7 @@ bool tf_mqtt_intake_has_room(const tf_mqtt_intake *intake)
 
 bool tf_mqtt_intake_is_resend(const tf_mqtt_intake *intake, const tf_mqtt_packet *publish)
 {
-    return publish->qos == 2 && publish->dup && tf_mqtt_intake_holds(intake, publish->id);
+    return publish->qos == 2 && publish->dup && is_unreleased(intake, publish->id);
 }
 
 void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, bool is_settled)
@@ -26,8 +26,9 @@ void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, b
     *entry_of(intake, intake->next++) = (tf_mqtt_intake_entry){
         .size = size, .id = publish->id, .qos = publish->qos, .is_settled = is_settled, .needs_ack = publish->qos > 0};
     intake->bytes += size;
-    if (publish->qos == 2) {
-        tf_mqtt_intake_hold(intake, publish->id);
+    if (publish->qos == 2 && !is_unreleased(intake, publish->id)) {
+        intake->unreleased_ids[publish->id / 8] |= (uint8_t)(1u << (publish->id % 8));
+        intake->unreleased++;
     }
 }
 
@@ -50,15 +51,9 @@ bool tf_mqtt_intake_next_ack(tf_mqtt_intake *intake, tf_mqtt_packet *out)
     return false;
 }
 
-void tf_mqtt_intake_hold(tf_mqtt_intake *intake, uint16_t id)
-{
-    intake->unreleased += !tf_mqtt_intake_holds(intake, id);
-    intake->unreleased_ids[id / 8] |= (uint8_t)(1u << (id % 8));
-}
-
 void tf_mqtt_intake_release(tf_mqtt_intake *intake, uint16_t id)
 {
-    intake->unreleased -= tf_mqtt_intake_holds(intake, id);
+    intake->unreleased -= is_unreleased(intake, id);
     intake->unreleased_ids[id / 8] &= (uint8_t) ~(1u << (id % 8));
 }
 

@@ -33,8 +33,6 @@ void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, b
 void tf_mqtt_intake_settle(tf_mqtt_intake *intake, uint64_t ticket);
 /* The next PUBACK or PUBREC that is due. */
 bool tf_mqtt_intake_next_ack(tf_mqtt_intake *intake, tf_mqtt_packet *out);
-bool tf_mqtt_intake_holds(const tf_mqtt_intake *intake, uint16_t id);
-void tf_mqtt_intake_hold(tf_mqtt_intake *intake, uint16_t id);
 void tf_mqtt_intake_release(tf_mqtt_intake *intake, uint16_t id);
 
 void tf_mqtt_intake_disconnect(tf_mqtt_intake *intake);

@@ -2,11 +2,10 @@
  * the hashes of a topic and of its retained message (8 bytes each), the second XORed with the tag of its channel's anchor.
  * A file of release 0.3 ends there. Now a topic hash of 0 follows (8), then 1 if the broker has had the session and
  * otherwise 0 (4), the number of push rules whose retained messages it has (4), a hash of each (8), and the anchors.
- * Release 0.4 reads no further than an anchor of zeros. After that come the number of former names (1), and as MQTT
- * strings those names and the filter and prefix of each push rule, current or removed. */
+ * Release 0.4 reads no further than an anchor of zeros. After that come the filter and prefix of each push rule, current
+ * or removed, as MQTT strings. */
 #include "node/mqtt/bridge/ledger.h"
 
-#include <dirent.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -18,16 +17,14 @@
 #include "node/sys/secret_file.h"
 #include "proto/map.h"
 
-#define FILE_STEM "mqtt-bridge-"
 #define RETAINED_MAX 100000u
 #define FILTERS_SIZE(count) (10 + (size_t)(count) * (2 + TF_MQTT_BRIDGE_FILTER_MAX))
 #define RETAINED_SIZE(count) ((size_t)(count)*16)
 #define END_OF_ANCHORS_SIZE 34u
-#define NAMES_SIZE (1 + (size_t)TF_MQTT_FORMER_NAMES_MAX * (2 + TF_PEER_NAME_MAX))
 #define RULES_SIZE (END_OF_ANCHORS_SIZE + (2 + sizeof(tf_mqtt_bridge_rule)) * 2 * TF_BRIDGE_RULES_MAX)
 #define FILE_SIZE(filters, retained, anchors)                                                                          \
     (FILTERS_SIZE(filters) + RETAINED_SIZE((retained) + 1) + 8 * (size_t)TF_BRIDGE_RULES_MAX +                         \
-     TF_MQTT_ANCHORS_SIZE(anchors) + NAMES_SIZE + RULES_SIZE)
+     TF_MQTT_ANCHORS_SIZE(anchors) + RULES_SIZE)
 #define FILE_MAX FILE_SIZE(TF_MQTT_BRIDGE_FILTERS_MAX, RETAINED_MAX, TF_MQTT_ANCHORS_MAX)
 #define END_OF_RETAINED 0u
 #define REPLAYS_WITHIN (5 * TF_SECOND) /* of each other; a later one is stored again, which does no harm */
@@ -51,8 +48,6 @@ struct tf_mqtt_ledger {
     bool has_changed;
     bool is_volatile; /* a retained message has changed, so the file has none until the last save */
     char path[TF_PATH_MAX + 64];
-    uint64_t saved_session; /* 0: no file was read */
-    tf_mqtt_former_names former;
     size_t saved_rule_count;
     size_t removed_count;
     tf_mqtt_bridge_rule removed[TF_BRIDGE_RULES_MAX];
@@ -162,14 +157,6 @@ static void parse_session(tf_mqtt_ledger *ledger, tf_reader *r)
     }
 }
 
-static void add_former_name(tf_mqtt_former_names *former, tf_slice name)
-{
-    if (former->count < TF_MQTT_FORMER_NAMES_MAX && name.len > 0) {
-        (void)snprintf(former->names[former->count++], sizeof(former->names[0]), "%.*s", (int)name.len,
-                       (const char *)name.data);
-    }
-}
-
 static void parse_rules(tf_mqtt_ledger *ledger, tf_reader *r)
 {
     const tf_mqtt_bridge_settings *settings = ledger->context->settings;
@@ -199,9 +186,6 @@ static void parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
         if (topic == END_OF_RETAINED) {
             parse_session(ledger, r);
             (void)tf_mqtt_anchors_read(&ledger->anchors, r); /* messages without an anchor are stored again */
-            for (unsigned left = tf_rd_u8(r); left > 0; left--) {
-                add_former_name(&ledger->former, tf_mqtt_rd_binary(r));
-            }
             parse_rules(ledger, r);
             return;
         }
@@ -217,21 +201,13 @@ static void parse_retained(tf_mqtt_ledger *ledger, tf_reader *r)
     }
 }
 
-static void parse(tf_mqtt_ledger *ledger, const char *name, tf_slice file)
+static void parse(tf_mqtt_ledger *ledger, tf_slice file)
 {
     const tf_mqtt_bridge_context *context = ledger->context;
     tf_reader r;
     tf_rd_init(&r, file);
-    const uint64_t session = tf_rd_u64(&r);
-    const bool is_former = strcmp(name, context->settings->name) != 0;
-    const bool had_default_id =
-        is_former && session == tf_mqtt_bridge_default_session(context->settings, &context->owner, name);
-    if (session != context->settings->session && !had_default_id) {
+    if (tf_rd_u64(&r) != context->settings->session) {
         return;
-    }
-    ledger->saved_session = session;
-    if (is_former) {
-        add_former_name(&ledger->former, tf_slice_str(name));
     }
     for (size_t left = tf_rd_u16(&r); left > 0; left--) {
         tf_slice text = tf_mqtt_rd_binary(&r);
@@ -250,7 +226,7 @@ static void parse(tf_mqtt_ledger *ledger, const char *name, tf_slice file)
     parse_retained(ledger, &r);
 }
 
-static void load(tf_mqtt_ledger *ledger, const char *name)
+static void load(tf_mqtt_ledger *ledger)
 {
     struct stat about;
     FILE *file = fopen(ledger->path, "rbe");
@@ -260,13 +236,13 @@ static void load(tf_mqtt_ledger *ledger, const char *name)
     bool fits = fstat(fileno(file), &about) == 0 && about.st_size > 0 && about.st_size <= (off_t)FILE_MAX;
     uint8_t *bytes = fits ? malloc((size_t)about.st_size) : NULL;
     if (bytes != NULL) {
-        parse(ledger, name, tf_slice_of(bytes, fread(bytes, 1, (size_t)about.st_size, file)));
+        parse(ledger, tf_slice_of(bytes, fread(bytes, 1, (size_t)about.st_size, file)));
     }
     free(bytes);
     (void)fclose(file);
 }
 
-static tf_mqtt_ledger *open_as(const tf_mqtt_bridge_context *context, const char *name)
+tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
 {
     const tf_mqtt_bridge_settings *settings = context->settings;
     tf_mqtt_ledger *ledger = calloc(1, sizeof(*ledger));
@@ -281,80 +257,14 @@ static tf_mqtt_ledger *open_as(const tf_mqtt_bridge_context *context, const char
     tf_map_init(&ledger->retained, context->view.mem, context->view.instance);
     tf_map_init(&ledger->seen, context->view.mem, context->view.instance);
     tf_map_init(&ledger->pulled_after, context->view.mem, context->view.instance);
-    (void)snprintf(ledger->path, sizeof(ledger->path), "%s/" FILE_STEM "%s", context->host->data, name);
+    (void)snprintf(ledger->path, sizeof(ledger->path), "%s/mqtt-bridge-%s", context->host->data, settings->name);
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         want(ledger, &settings->rules[TF_BRIDGE_PULL][i]);
     }
     tf_mqtt_anchors_init(&ledger->anchors, context->view.mem, tf_edge_rand(), context->view.store);
-    load(ledger, name);
+    load(ledger);
     ledger->has_changed |= ledger->saved_rule_count != settings->rule_counts[TF_BRIDGE_PUSH] + ledger->removed_count;
     return ledger;
-}
-
-/* The default client id changes with the name, so only equal push rules then show that it is the same bridge. */
-static bool is_same_bridge(const tf_mqtt_ledger *ledger)
-{
-    const tf_mqtt_bridge_settings *settings = ledger->context->settings;
-    const bool has_same_rules =
-        ledger->removed_count == 0 && ledger->saved_rule_count == settings->rule_counts[TF_BRIDGE_PUSH];
-    return ledger->saved_session == settings->session || (ledger->saved_session != 0 && has_same_rules);
-}
-
-/* NULL: the section was not renamed. */
-static tf_mqtt_ledger *open_former(const tf_mqtt_bridge_context *context)
-{
-    tf_mqtt_ledger *ledger = NULL;
-    DIR *files = opendir(context->host->data);
-    if (files == NULL) {
-        return NULL;
-    }
-    for (const struct dirent *file; ledger == NULL && (file = readdir(files)) != NULL;) {
-        const char *name = file->d_name + strlen(FILE_STEM);
-        if (strncmp(file->d_name, FILE_STEM, strlen(FILE_STEM)) != 0 ||
-            tf_mqtt_bridge_is_configured(context, tf_slice_str(name))) {
-            continue;
-        }
-        ledger = open_as(context, name);
-        if (ledger != NULL && !is_same_bridge(ledger)) {
-            tf_mqtt_ledger_free(ledger);
-            ledger = NULL;
-        }
-    }
-    (void)closedir(files);
-    return ledger;
-}
-
-tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
-{
-    tf_mqtt_ledger *own = open_as(context, context->settings->name);
-    tf_mqtt_ledger *ledger = own != NULL && own->saved_session == 0 ? open_former(context) : NULL;
-    if (ledger == NULL) {
-        return own;
-    }
-    TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_renamed", tf_log_str("from", ledger->former.names[0]),
-                       tf_log_str("reason", "it continues, but retries no messages set aside under the former name"));
-    char former_path[sizeof(ledger->path)];
-    memcpy(former_path, ledger->path, sizeof(former_path));
-    memcpy(ledger->path, own->path, sizeof(ledger->path));
-    tf_mqtt_ledger_free(own);
-    tf_mqtt_ledger_save(ledger);
-    if (access(ledger->path, F_OK) == 0) {
-        (void)unlink(former_path);
-    }
-    return ledger;
-}
-
-const tf_mqtt_former_names *tf_mqtt_ledger_former_names(tf_mqtt_ledger *ledger)
-{
-    tf_mqtt_former_names *former = &ledger->former;
-    for (size_t i = former->count; i-- > 0;) {
-        if (tf_mqtt_bridge_is_configured(ledger->context, tf_slice_str(former->names[i]))) {
-            former->count--;
-            memmove(former->names + i, former->names + i + 1, (former->count - i) * sizeof(former->names[0]));
-            ledger->has_changed = true;
-        }
-    }
-    return former;
 }
 
 void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger)
@@ -596,10 +506,6 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
     write_session(ledger, &w);
     tf_mqtt_anchors_write(&ledger->anchors, &w);
     tf_wr_bytes(&w, tf_slice_of(end_of_anchors, sizeof(end_of_anchors)));
-    tf_wr_u8(&w, (uint8_t)ledger->former.count);
-    for (size_t i = 0; i < ledger->former.count; i++) {
-        tf_mqtt_wr_binary(&w, tf_slice_str(ledger->former.names[i]));
-    }
     write_rules(settings->rules[TF_BRIDGE_PUSH], settings->rule_counts[TF_BRIDGE_PUSH], &w);
     write_rules(ledger->removed, ledger->removed_count, &w);
     if (tf_secret_file_replace(ledger->path, tf_slice_of(bytes, tf_wr_len(&w)), why) != TF_OK) {

@@ -9,13 +9,10 @@
 
 typedef struct tf_mqtt_ledger tf_mqtt_ledger;
 
-/* Reads the file, or takes over that of the section's former name, and adds the filters of the pull rules. NULL: out of
- * memory. */
+/* Reads the file, and adds the filters of the pull rules. NULL: out of memory. */
 tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context);
 /* NULL is fine. */
 void tf_mqtt_ledger_free(tf_mqtt_ledger *ledger);
-/* Forgets the names that a section has again. The result is valid as long as the ledger. */
-const tf_mqtt_former_names *tf_mqtt_ledger_former_names(tf_mqtt_ledger *ledger);
 /* For the protocol, which changes their states. */
 tf_mqtt_remote_filter *tf_mqtt_ledger_filters(const tf_mqtt_ledger *ledger, size_t *count);
 

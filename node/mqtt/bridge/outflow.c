@@ -5,12 +5,11 @@
 #define QUEUE_BYTES ((size_t)32 << 10)
 #define WINDOW_LEAST ((size_t)8 << 10)
 #define WINDOW_MOST ((size_t)1 << 20)
-#define RESUMED_BYTES (4 * WINDOW_MOST) /* more than a queue can have had in flight */
-#define DELAY_TOLERATED (100 * TF_MS)   /* on top of twice the shortest round trip */
-#define CLASS_WEIGHT 20u                /* a priority gets so many times the bytes of the next */
-#define ASIDE_BYTES ((size_t)4 << 20)   /* that wait for the store; beyond it, their queues read no further */
-#define AHEAD_BYTES ((size_t)1 << 20)   /* of one queue; beyond it, each further message replaces one of its topic */
-#define QOS0_AGE (2 * TF_SECOND)        /* longer than a round trip on a mobile link */
+#define DELAY_TOLERATED (100 * TF_MS) /* on top of twice the shortest round trip */
+#define CLASS_WEIGHT 20u              /* a priority gets so many times the bytes of the next */
+#define ASIDE_BYTES ((size_t)4 << 20) /* that wait for the store; beyond it, their queues read no further */
+#define AHEAD_BYTES ((size_t)1 << 20) /* of one queue; beyond it, each further message replaces one of its topic */
+#define QOS0_AGE (2 * TF_SECOND)      /* longer than a round trip on a mobile link */
 
 typedef tf_mqtt_flight flight;
 
@@ -72,7 +71,7 @@ static void release_id(tf_mqtt_outflow *outflow, flight *f)
 {
     outflow->by_id[f->id] = NULL;
     f->id = 0;
-    f->is_released = f->is_resumed = false;
+    f->is_released = false;
 }
 
 /* The ids in use ascend with their messages, because a start after a crash releases them all in that order. 0: none. */
@@ -327,9 +326,6 @@ bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue)
     if (queue->outflow->aside_bytes >= ASIDE_BYTES && !tf_list_is_empty(&queue->aside)) {
         return false;
     }
-    if (tf_mqtt_outflow_awaits(queue->outflow, queue, 0)) {
-        return queue->waiting_bytes < RESUMED_BYTES;
-    }
     return queue->stall == TF_MQTT_STALL_NONE ? queue->waiting_bytes < QUEUE_BYTES
                                               : tf_mqtt_refusal_reads_ahead(queue->outflow, queue);
 }
@@ -350,7 +346,6 @@ tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const t
         queue->served = outflow->clock;
     }
     wait_before(f, &queue->waiting.head);
-    tf_mqtt_resume_note_put(outflow, f);
     tf_mqtt_refusal_note_put(outflow, f);
     return TF_OK;
 }
@@ -382,7 +377,6 @@ void tf_mqtt_queue_discard(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint6
 void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *terms)
 {
     outflow->terms = *terms;
-    outflow->awaited_count = 0;
     outflow->window = 2 * WINDOW_LEAST;
     outflow->has_just_refused = false;
     for (unsigned id = 1; id <= TF_MQTT_OUTFLOW_IDS; id++) {
@@ -480,7 +474,7 @@ static flight *candidate_of(const tf_mqtt_outflow *outflow, tf_mqtt_queue *queue
     if (probe != NULL || now < queue->retry_at) {
         return probe;
     }
-    return tf_mqtt_resume_before(outflow, first_waiting(queue));
+    return first_waiting(queue);
 }
 
 /* QoS 2 resends go first, because the broker counts them against its Receive Maximum already. So does a message that was

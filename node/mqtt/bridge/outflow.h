@@ -50,10 +50,9 @@ typedef struct tf_mqtt_cause {
     uint8_t detail[TF_MQTT_DETAIL_MAX]; /* the start of its Reason String */
 } tf_mqtt_cause;
 
-/* To be embedded. The owner sets the first two fields, and may read the rest. */
+/* To be embedded. The owner sets `priority` and may read the rest. */
 typedef struct tf_mqtt_queue {
     tf_priority priority;
-    uint64_t source; /* identifies the queue across restarts */
     tf_list_node in_outflow;
     tf_mqtt_outflow *outflow;
     tf_list waiting; /* in the order of putting */
@@ -141,13 +140,6 @@ const tf_mqtt_outgoing *tf_mqtt_outflow_next_aside(const tf_mqtt_outflow *outflo
 void tf_mqtt_outflow_finish_aside(tf_mqtt_outflow *outflow);
 /* The broker's rules may have changed, so every topic gets a new chance. */
 void tf_mqtt_outflow_forgive(tf_mqtt_outflow *outflow);
-
-/* The unfinished QoS 2 exchanges. A new outflow resumes those whose messages are put before its first connection. */
-void tf_mqtt_outflow_write_exchanges(const tf_mqtt_outflow *outflow, tf_writer *w);
-void tf_mqtt_outflow_read_exchanges(tf_mqtt_outflow *outflow, tf_reader *r);
-/* True if such a message from `seq` on has yet to be put into this queue, or with NULL into any. */
-bool tf_mqtt_outflow_awaits(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue, uint64_t seq);
-bool tf_mqtt_outflow_uses_id(const tf_mqtt_outflow *outflow, uint16_t id);
 
 void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *terms);
 /* `blame` is NULL, unless a message in flight may have made the broker end the connection. */

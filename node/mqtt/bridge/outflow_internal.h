@@ -1,5 +1,4 @@
-/* The state that outflow.c, which sends, shares with outflow_refusal.c, which decides what follows a refusal, and with
- * outflow_resume.c. */
+/* The state that outflow.c, which sends, shares with outflow_refusal.c, which decides what follows a refusal. */
 #ifndef TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
 #define TF_NODE_MQTT_BRIDGE_OUTFLOW_INTERNAL_H
 
@@ -34,7 +33,6 @@ typedef struct tf_mqtt_flight {
     bool is_counted;       /* as delivered */
     bool is_lowered;
     bool is_released;
-    bool is_resumed; /* its id is from an earlier bridge */
     bool is_dropped; /* only its id remains to be released */
     uint8_t bytes[];
 } tf_mqtt_flight;
@@ -51,14 +49,6 @@ typedef struct tf_mqtt_qos0 {
     size_t unpinged_bytes;
     size_t pinged_bytes;
 } tf_mqtt_qos0;
-
-typedef struct tf_mqtt_exchange {
-    uint8_t id;
-    bool is_released;
-    uint64_t source;
-    uint64_t seq;
-    uint64_t digest; /* of its message */
-} tf_mqtt_exchange;
 
 struct tf_mqtt_outflow {
     const tf_mem *mem;
@@ -86,8 +76,6 @@ struct tf_mqtt_outflow {
     bool is_trial_pinged;
     bool awaits_qos0;      /* a message that goes alone waits until the QoS 0 messages before it are confirmed */
     tf_mqtt_flight *spent; /* the last QoS 0 message, which the caller may still read */
-    size_t awaited_count;
-    tf_mqtt_exchange awaited[TF_MQTT_OUTFLOW_QOS2_IDS];
     uint16_t last_id;
     uint8_t expiry[TF_MQTT_NUMBER_PROPERTY_MAX];
     tf_mqtt_flight *by_id[TF_MQTT_OUTFLOW_IDS + 1];
@@ -132,12 +120,5 @@ void tf_mqtt_refusal_note_accepted(tf_mqtt_outflow *outflow, const tf_mqtt_fligh
 /* The message that a stalled queue sends ahead, to learn whether the broker takes others. NULL: none is due. */
 tf_mqtt_flight *tf_mqtt_refusal_probe(tf_mqtt_queue *queue);
 bool tf_mqtt_refusal_reads_ahead(const tf_mqtt_outflow *outflow, const tf_mqtt_queue *queue);
-
-/* -- outflow_resume.c ---------------------------------------------------------------------------------------------- */
-
-void tf_mqtt_resume_note_put(tf_mqtt_outflow *outflow, tf_mqtt_flight *f);
-/* Takes a queue's first waiting flight or NULL, and returns the one to send. A new rule can put a message before resumed
- * ones, which hold the ids and the room at the broker that it needs. */
-tf_mqtt_flight *tf_mqtt_resume_before(const tf_mqtt_outflow *outflow, tf_mqtt_flight *first);
 
 #endif

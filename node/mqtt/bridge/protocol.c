@@ -32,7 +32,7 @@ typedef struct connection {
     size_t skipping; /* bytes */
     size_t held;     /* input that was offered and not used */
     bool is_paused;
-    uint16_t sweep_end; /* the id whose PUBCOMP ends the sweep; 0: none is running */
+    bool is_sweeping;
     bool is_persistent;
     bool has_bridge_flag;
     tf_time ping_every;
@@ -209,7 +209,7 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
 /* Messages wait for this, so that a close is not blamed on them, and retained ones do not come back. */
 static void check_online(tf_mqtt_protocol *p)
 {
-    if (p->c.asked == 0 && p->c.sweep_end == 0) {
+    if (p->c.asked == 0 && !p->c.is_sweeping) {
         p->phase = TF_MQTT_PHASE_ONLINE;
         p->subscribe_closes = 0;
     }
@@ -333,12 +333,9 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
         p->is_swept = true;
     }
     /* A new message under an id that an earlier process left unreleased would be taken for a duplicate. */
-    const bool needs_sweep = !p->is_swept && terms.max_qos == 2;
-    for (uint16_t id = 1; needs_sweep && id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
-        if (!tf_mqtt_outflow_uses_id(p->config.outflow, id)) {
-            put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
-            p->c.sweep_end = id;
-        }
+    p->c.is_sweeping = !p->is_swept && terms.max_qos == 2;
+    for (uint16_t id = 1; p->c.is_sweeping && id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
+        put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
     }
     ask(p, now, TF_MQTT_FILTER_WANTED);
     ask(p, now, TF_MQTT_FILTER_REFUSED);
@@ -350,7 +347,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
 
 static tf_time waiting_since(const tf_mqtt_protocol *p)
 {
-    tf_time since = p->c.sweep_end != 0 ? p->c.opened_at : (p->c.asked > 0 ? p->c.asked_at : TF_NEVER);
+    tf_time since = p->c.is_sweeping ? p->c.opened_at : (p->c.asked > 0 ? p->c.asked_at : TF_NEVER);
     return tf_time_min(since, tf_mqtt_outflow_waiting_since(p->config.outflow));
 }
 
@@ -502,8 +499,8 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, con
 
 static void take_ack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *packet)
 {
-    if (p->c.sweep_end != 0 && packet->type == TF_MQTT_PUBCOMP && packet->id == p->c.sweep_end) {
-        p->c.sweep_end = 0;
+    if (p->c.is_sweeping && packet->type == TF_MQTT_PUBCOMP && packet->id == TF_MQTT_OUTFLOW_QOS2_IDS) {
+        p->c.is_sweeping = false;
         p->is_swept = true;
         check_online(p);
     } else if (tf_mqtt_outflow_answer(p->config.outflow, now, packet)) {
@@ -634,25 +631,4 @@ bool tf_mqtt_protocol_is_idle(const tf_mqtt_protocol *p)
 {
     return !is_connected(p) ||
            (waiting_since(p) == TF_NEVER && tf_mqtt_protocol_unsettled(p) == 0 && p->intake.unreleased == 0);
-}
-
-bool tf_mqtt_protocol_write_exchanges(const tf_mqtt_protocol *p, tf_writer *w)
-{
-    for (unsigned id = 1; id <= UINT16_MAX; id++) {
-        if (tf_mqtt_intake_holds(&p->intake, (uint16_t)id)) {
-            tf_wr_u16(w, (uint16_t)id);
-        }
-    }
-    tf_wr_u16(w, 0);
-    const size_t before = tf_wr_len(w);
-    tf_mqtt_outflow_write_exchanges(p->config.outflow, w);
-    return p->intake.unreleased > 0 || tf_wr_len(w) > before;
-}
-
-void tf_mqtt_protocol_read_exchanges(tf_mqtt_protocol *p, tf_reader *r)
-{
-    for (uint16_t id; (id = tf_rd_u16(r)) != 0;) {
-        tf_mqtt_intake_hold(&p->intake, id);
-    }
-    tf_mqtt_outflow_read_exchanges(p->config.outflow, r);
 }

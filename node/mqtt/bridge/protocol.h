@@ -110,12 +110,4 @@ void tf_mqtt_protocol_drain(tf_mqtt_protocol *p, tf_time now, bool unsubscribes)
 /* No answer is due in either direction. */
 bool tf_mqtt_protocol_is_idle(const tf_mqtt_protocol *p);
 
-#define TF_MQTT_EXCHANGES_SIZE (2 * (size_t)65536 + 26 * (size_t)TF_MQTT_OUTFLOW_QOS2_IDS)
-
-/* Writes the unfinished QoS 2 exchanges: the ids of received messages and a 0 (2 bytes each), then those of the outflow.
- * No ticket may be open. False: there are none. */
-bool tf_mqtt_protocol_write_exchanges(const tf_mqtt_protocol *p, tf_writer *w);
-/* Before the first connection. */
-void tf_mqtt_protocol_read_exchanges(tf_mqtt_protocol *p, tf_reader *r);
-
 #endif

@@ -85,7 +85,7 @@ tf_mqtt_pull *tf_mqtt_pull_new(const tf_mqtt_bridge_context *context, tf_mqtt_le
     if (pull != NULL) {
         pull->context = context;
         pull->ledger = ledger;
-        pull->mark = tf_mqtt_bridge_mark(context->settings->name);
+        pull->mark = tf_mqtt_bridge_mark(context);
         pull->last_id = tf_rand_u64(tf_edge_rand()) >> 5; /* the counter of a client id has at most 18 digits */
         tf_list_init(&pull->targets);
         tf_list_init(&pull->ready);

@@ -16,7 +16,6 @@
 #include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
 
-#define CURSOR_STEM "bridge:"
 #define RELOAD_AFTER (2 * TF_SECOND)         /* when there was no memory for a lane */
 #define CONFIRM_AFTER (3 * TF_HUB_DEFER_MAX) /* under steady traffic, another commit has taken the cursor along */
 #define STALL_CHECK_EVERY TF_SECOND
@@ -42,7 +41,6 @@ typedef struct lane {
     bool is_aside;      /* it is the channel of refused messages: it has no route, and `resend` fills its queue */
     bool needs_values;  /* a search for its retained messages has to start */
     size_t route;
-    uint64_t inherited;     /* earlier messages were passed under a former name */
     uint64_t gap_end;       /* of a gap that the cursor has yet to pass; 0: none */
     uint64_t trimmed_to;    /* by an operator, to get past a refused message */
     uint64_t values_seq;    /* under which the last retained message was queued again; 0: none */
@@ -198,38 +196,24 @@ static void fail_here(const tf_mqtt_push *push, lane *l, tf_time now, tf_err err
 /* The channel was replaced, or has begun another epoch. */
 static void forget_seqs(tf_mqtt_push *push, lane *l, uint64_t next)
 {
-    l->gap_end = l->trimmed_to = l->inherited = 0;
+    l->gap_end = l->trimmed_to = 0;
     if (l->is_aside) {
         tf_mqtt_resend_reset(push->resend, next);
     }
 }
 
-/* The furthest cursor of the section's former names. 0: none. */
-static uint64_t former_position(const tf_mqtt_bridge_context *context, const tf_store_channel *source)
+static bool has_section(const tf_config *config, tf_slice cursor)
 {
-    const tf_store *store = context->view.store;
-    uint64_t next = 0;
-    for (size_t i = 0; i < context->former->count; i++) {
-        char name[TF_CURSOR_NAME_MAX + 1];
-        tf_store_cursor cursor;
-        (void)snprintf(name, sizeof(name), CURSOR_STEM "%s", context->former->names[i]);
-        const tf_err err = store->table->cursor_find(store->ctx, source->number, &tf_mqtt_push_cursor_owner,
-                                                     tf_slice_str(name), &cursor);
-        if (err == TF_OK && cursor.epoch == source->epoch) {
-            next = tf_max(next, cursor.next);
-        }
+    char name[TF_CURSOR_NAME_MAX + 1];
+    bool found = false;
+    for (size_t i = 0; !found && i < config->bridge_count; i++) {
+        (void)snprintf(name, sizeof(name), "bridge:%s", config->bridges[i].name);
+        found = tf_slice_eq(cursor, tf_slice_str(name));
     }
-    return next;
+    return found;
 }
 
-static bool has_section(const tf_mqtt_bridge_context *context, tf_slice cursor)
-{
-    const size_t stem = strlen(CURSOR_STEM);
-    return cursor.len > stem &&
-           tf_mqtt_bridge_is_configured(context, tf_slice_of(cursor.data + stem, cursor.len - stem));
-}
-
-/* A section that replaces another has no cursor yet, so no gap shows what was deleted beyond the other's cursor. */
+/* A renamed section has no cursor yet, so no gap shows what was deleted beyond the cursor of its former name. */
 static uint64_t missed_by_predecessor(const tf_mqtt_push *push, const tf_store_channel *source)
 {
     const tf_store *store = push->context->view.store;
@@ -240,7 +224,7 @@ static uint64_t missed_by_predecessor(const tf_mqtt_push *push, const tf_store_c
         if (tf_slice_eq(cursor.name, tf_slice_str(push->cursor_name))) {
             return 0;
         }
-        if (cursor.epoch == source->epoch && !has_section(push->context, cursor.name)) {
+        if (cursor.epoch == source->epoch && !has_section(push->context->host->config, cursor.name)) {
             next = tf_max(next, cursor.next);
         }
     }
@@ -269,8 +253,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
         if (l->number != stored.number) {
             l->progress = (tf_follower){0};
             forget_seqs(push, l, 0);
-            l->progress.counted = l->inherited = creates ? 0 : former_position(context, &stored);
-            l->queue.discarded += l->skips_history || l->inherited != 0 ? 0 : missed_by_predecessor(push, &stored);
+            l->queue.discarded += l->skips_history ? 0 : missed_by_predecessor(push, &stored);
         }
         l->number = stored.number;
         err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, !creates,
@@ -280,8 +263,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
         l->inbox.outlasts_drain = true; /* for the last receipts */
         tf_local_set_inbox(l->local, &l->inbox);
         tf_local_set_carrier(l->local, &l->carrier);
-        const tf_start start = l->skips_history ? TF_START_NEW : TF_START_FIRST;
-        err = tf_local_subscribe_durable(l->local, l->inherited != 0 ? TF_START_SEQ : start, l->inherited,
+        err = tf_local_subscribe_durable(l->local, l->skips_history ? TF_START_NEW : TF_START_FIRST, 0,
                                          tf_slice_str(push->cursor_name));
     }
     if (err != TF_OK) {
@@ -322,7 +304,6 @@ static lane *lane_for(tf_mqtt_push *push, tf_slice name)
         l->confirm_at = TF_NEVER;
         tf_inbox_init(&l->inbox, &push->ready, l);
         tf_mqtt_queue_add(push->outflow, &l->queue);
-        l->queue.source = XXH3_64bits(name.data, name.len);
         tf_list_append(&push->lanes, &l->in_push);
     }
     return l;
@@ -372,7 +353,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     push->context = context;
     push->outflow = outflow;
     push->ledger = ledger;
-    (void)snprintf(push->cursor_name, sizeof(push->cursor_name), CURSOR_STEM "%s", context->settings->name);
+    (void)snprintf(push->cursor_name, sizeof(push->cursor_name), "bridge:%s", context->settings->name);
     tf_list_init(&push->lanes);
     tf_list_init(&push->ready);
     tf_mqtt_push_reload(push);
@@ -418,9 +399,6 @@ static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *messag
         if (!tf_mqtt_filter_matches(tf_slice_str(rule->filter), message->topic)) {
             continue;
         }
-        if (tf_mqtt_outflow_awaits(push->outflow, &l->queue, message->seq)) { /* it was already in flight */
-            return enqueue(push, l, rule, message);
-        }
         if (!push->is_online) {
             return TF_ERR_AGAIN;
         }
@@ -437,7 +415,7 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
 {
     const tf_mqtt_bridge_context *context = push->context;
     tf_mqtt_message message;
-    if (event->seq < l->inherited || tf_follower_has_taken(&l->progress, tf_copy_id_original(event->client_id))) {
+    if (tf_follower_has_taken(&l->progress, tf_copy_id_original(event->client_id))) {
         return TF_OK;
     }
     const char *problem = tf_mqtt_bridge_read(context, l->route, event, &push->room, &message);

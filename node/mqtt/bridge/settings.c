@@ -168,21 +168,6 @@ static tf_err make_tls(tf_mqtt_bridge_settings *s, const tf_config_broker *broke
 
 /* -- settings ------------------------------------------------------------------------------------------------------ */
 
-/* Every broker must accept 23 letters and digits. */
-static void make_client_id(char out[TF_MQTT_BRIDGE_FILTER_MAX], const tf_node_id *owner, const char *name)
-{
-    (void)snprintf(out, TF_MQTT_BRIDGE_FILTER_MAX, "twofold%016" PRIx64,
-                   mix(XXH3_64bits(owner->bytes, TF_NODE_ID_LEN), name));
-}
-
-uint64_t tf_mqtt_bridge_default_session(const tf_mqtt_bridge_settings *settings, const tf_node_id *owner,
-                                        const char *name)
-{
-    char client_id[TF_MQTT_BRIDGE_FILTER_MAX];
-    make_client_id(client_id, owner, name);
-    return mix(mix(0, settings->uri), client_id);
-}
-
 static tf_err fill(tf_mqtt_bridge_settings *s, const tf_config_broker *broker, const char *self,
                    const tf_node_id *owner, char why[TF_WHY_MAX])
 {
@@ -199,8 +184,9 @@ static tf_err fill(tf_mqtt_bridge_settings *s, const tf_config_broker *broker, c
     s->stalls = broker->stalls;
     memcpy(s->refused_channel, broker->refused_channel, sizeof(s->refused_channel));
     tf_err err = expand(s->client_id, sizeof(s->client_id), broker->client_id, self, why);
-    if (s->client_id[0] == '\0') {
-        make_client_id(s->client_id, owner, s->name);
+    if (s->client_id[0] == '\0') { /* every broker must accept 23 letters and digits */
+        (void)snprintf(s->client_id, sizeof(s->client_id), "twofold%016" PRIx64,
+                       mix(XXH3_64bits(owner->bytes, TF_NODE_ID_LEN), s->name));
     }
     s->session = mix(mix(0, s->uri), s->client_id);
     err = err != TF_OK ? err : expand(s->user, sizeof(s->user), broker->username, self, why);

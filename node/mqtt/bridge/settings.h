@@ -41,10 +41,6 @@ TF_MUST_CHECK tf_err tf_mqtt_bridge_settings_new(tf_mqtt_bridge_settings **out, 
 /* NULL is fine. */
 void tf_mqtt_bridge_settings_free(tf_mqtt_bridge_settings *settings);
 
-/* The session at the same broker of a section with this name and no client_id. */
-uint64_t tf_mqtt_bridge_default_session(const tf_mqtt_bridge_settings *settings, const tf_node_id *owner,
-                                        const char *name);
-
 /* The first rule whose filter matches a local topic. NULL: none. */
 const tf_mqtt_bridge_rule *tf_mqtt_bridge_rule_for(const tf_mqtt_bridge_settings *settings,
                                                    tf_bridge_direction direction, tf_slice topic);
