@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include <xxhash.h>
 
 #include "node/admin/view.h"
@@ -52,6 +53,46 @@ static tf_slice read_memo(const char *path, uint8_t bytes[MEMO_MAX])
     return tf_slice_of(bytes, len);
 }
 
+static bool is_for_relays(const char *path, const tf_relay_list *named)
+{
+    uint8_t bytes[MEMO_MAX];
+    tf_reader r;
+    tf_rd_init(&r, read_memo(path, bytes));
+    return tf_rd_u64(&r) == tf_relay_list_hash(named);
+}
+
+/* The newest memo for a ticket with these relays, apart from `own`. False: there is none. */
+static bool find_other_memo(char out[TF_PATH_MAX], const char *data, const char *own, const tf_relay_list *named)
+{
+    char path[TF_PATH_MAX];
+    struct stat file;
+    time_t newest = 0;
+    out[0] = '\0';
+    DIR *entries = opendir(data);
+    if (entries == NULL) {
+        return false;
+    }
+    for (const struct dirent *entry; (entry = readdir(entries)) != NULL;) {
+        (void)snprintf(path, sizeof(path), "%.4000s/%.64s", data, entry->d_name);
+        const bool is_memo = strncmp(entry->d_name, MEMO_PREFIX, strlen(MEMO_PREFIX)) == 0 && stat(path, &file) == 0;
+        if (is_memo && strcmp(path, own) != 0 && file.st_mtime >= newest && is_for_relays(path, named)) {
+            newest = file.st_mtime;
+            memcpy(out, path, sizeof(path));
+        }
+    }
+    (void)closedir(entries);
+    return out[0] != '\0';
+}
+
+/* The memos of former section names and keys would become outdated, and apply again if such a name returned. */
+static void delete_other_memos(const char *data, const char *own, const tf_relay_list *named)
+{
+    char other[TF_PATH_MAX];
+    while (find_other_memo(other, data, own, named) && unlink(other) == 0) {
+        tf_sync_parent(other);
+    }
+}
+
 /* Release 0.3 may read the memo, and a relay shows it only the previous key while it has one. recall() drops them. */
 static void add_previous_keys(tf_relay_list *relays, const tf_key_changes *changes)
 {
@@ -79,7 +120,11 @@ static bool save_memo(const tf_front_host *host, const tf_config_peer *peer, con
     tf_wr_bytes(&w, tf_enroll_answer_write(&saved, answer));
     memo_path(path, host->data, tf_node_get_id(host->node), peer);
     const tf_slice memo = tf_slice_of(bytes[0], tf_wr_len(&w));
-    return tf_slice_eq(memo, read_memo(path, bytes[1])) || tf_secret_file_replace(path, memo, why) == TF_OK;
+    if (!tf_slice_eq(memo, read_memo(path, bytes[1])) && tf_secret_file_replace(path, memo, why) != TF_OK) {
+        return false;
+    }
+    delete_other_memos(host->data, path, &peer->ticket.relays);
+    return true;
 }
 
 static bool has_own_section(const tf_config *config, const tf_config_peer *except, const tf_node_id *relay)
@@ -152,35 +197,6 @@ static bool recall(tf_enroll_answer *out, const char *path, const tf_relay_list 
     return is_same_store;
 }
 
-static bool is_for_relays(const char *path, const tf_relay_list *named)
-{
-    uint8_t bytes[MEMO_MAX];
-    tf_reader r;
-    tf_rd_init(&r, read_memo(path, bytes));
-    return tf_rd_u64(&r) == tf_relay_list_hash(named);
-}
-
-/* Leaves `out` unchanged if no memo is for a ticket with these relays. */
-static void find_newest_memo(char out[TF_PATH_MAX], const char *data, const tf_relay_list *named)
-{
-    char path[TF_PATH_MAX];
-    struct stat file;
-    time_t newest = 0;
-    DIR *entries = opendir(data);
-    if (entries == NULL) {
-        return;
-    }
-    for (const struct dirent *entry; (entry = readdir(entries)) != NULL;) {
-        (void)snprintf(path, sizeof(path), "%.4000s/%.64s", data, entry->d_name);
-        const bool is_memo = strncmp(entry->d_name, MEMO_PREFIX, strlen(MEMO_PREFIX)) == 0 && stat(path, &file) == 0;
-        if (is_memo && file.st_mtime >= newest && is_for_relays(path, named)) {
-            newest = file.st_mtime;
-            memcpy(out, path, sizeof(path));
-        }
-    }
-    (void)closedir(entries);
-}
-
 /* A renamed section, or a node with a new key, still knows the present keys and addresses of its ticket's relays. */
 static bool recall_section(tf_enroll_answer *out, const char *data, const tf_node_id *self, const tf_config_peer *peer)
 {
@@ -189,8 +205,9 @@ static bool recall_section(tf_enroll_answer *out, const char *data, const tf_nod
     if (recall(out, path, &peer->ticket.relays)) {
         return true;
     }
-    find_newest_memo(path, data, &peer->ticket.relays);
-    const bool is_found = recall(out, path, &peer->ticket.relays);
+    char other[TF_PATH_MAX];
+    const bool is_found =
+        find_other_memo(other, data, path, &peer->ticket.relays) && recall(out, other, &peer->ticket.relays);
     out->name[0] = '\0';
     return is_found;
 }

@@ -423,6 +423,7 @@ def test_failed_ext4_is_reported_and_a_start_on_it_withdraws_a_right(world):
 def test_renamed_section_and_new_key_remember_the_new_key_of_the_depot(world):
     car = Vehicle(world)
     depot, text = car.depot, pathlib.Path(world.path("depot.conf")).read_text().replace("kind = memory", "")
+    (first_memo,) = until(lambda: list(car.data.glob("enrolled-" + "?" * 16)))
     machine.stop(depot.relay)
 
     @contextlib.contextmanager
@@ -434,12 +435,14 @@ def test_renamed_section_and_new_key_remember_the_new_key_of_the_depot(world):
 
     with running():
         car.text = car.text.replace(depot.ticket, depot.invite("car7"))
-        car.boot(car.text)
+        car.boot(car.text.replace("depot", "base"))  # this name returns later
+        until(lambda: not first_memo.exists())
+        car.relay.kill()
     os.rename(world.path("depot/key"), world.path("old.key"))
-    memos = [path.read_bytes() for path in car.data.glob("enrolled-*")]
     with running(f"[node]\nprevious_key = {world.path('old.key')}\n"):
+        memos = set(car.data.glob("enrolled-*"))
         car.boot(car.text)
-        until(lambda: [path.read_bytes() for path in car.data.glob("enrolled-" + "?" * 16)] != memos)
+        until(lambda: not any(path.exists() for path in memos))
     with running():
         assert car.boot(car.text.replace("depot", "base")) is None
         car.relay.kill()
