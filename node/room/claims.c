@@ -7,6 +7,7 @@
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_cursor.h"
 #include "node/runtime/grants.h"
+#include "node/runtime/storage.h"
 
 static bool starts_with(tf_slice name, const char *prefix)
 {
@@ -141,6 +142,15 @@ static void add_claim(tf_claim *oldest, const tf_store_channel *channel, uint64_
     }
 }
 
+/* Otherwise a trim acts as MQTT's retention on a small disk, which only `max_queued` messages of a session outlive. */
+static bool waits_for_sessions(const tf_room_config *config, const tf_store_channel *channel, bool is_pushed)
+{
+    if (tf_storage_space(config->node, false).segment_size == 0) { /* a memory store */
+        return true;
+    }
+    return config->deletes_sent(config->ctx) && (is_pushed || tf_claims_has_reader(config, channel));
+}
+
 tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel)
 {
     const tf_store *store = claims->view.store;
@@ -159,7 +169,7 @@ tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *chann
     if (oldest.seq > channel->first && tf_pattern_cursors_await(claims->view.hub, channel->number, channel->name)) {
         add_claim(&oldest, channel, 1, "a durable pattern subscription");
     }
-    if (pushes != 0 && claims->config->deletes_sent(claims->config->ctx)) {
+    if (waits_for_sessions(claims->config, channel, pushes != 0)) {
         add_claim(&oldest, channel, claims->config->first_owed(claims->config->ctx, channel->name), "an MQTT session");
     }
     return oldest;

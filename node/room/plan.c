@@ -6,6 +6,7 @@
 #define LEFT_TO_OTHERS 10u            /* delete_sent leaves a tenth of what the store could take to other programs */
 #define SEGMENTS_KEPT 6u              /* so much may still be in the commit log, where a trim frees nothing, */
 #define KEPT_MAX ((uint64_t)32 << 20) /* but no more than the log holds ahead of the index */
+#define SPARED_IN_MEMORY 4u           /* of the headroom; deleting so little would hardly help another channel */
 #define SEGMENTS_ALLOCATED 4u         /* three that the log writes out in advance, and the spare */
 #define SMALL_MAX ((uint64_t)4 << 20) /* a quarter of a default segment, which the log has even on a full disk */
 #define REFUSED_SHARE 4u              /* a few rounds free enough for any message, and the rest can refill a depot */
@@ -16,7 +17,7 @@
 typedef struct channels {
     tf_room_share *list;
     size_t count;
-    bool offers_only_sent;
+    uint64_t spared; /* of each channel that delete_sent does not apply to */
 } channels;
 
 typedef uint64_t sum_at_level(const channels *all, uint64_t level);
@@ -93,7 +94,7 @@ static uint64_t find_level(const channels *all, sum_at_level *sum, uint64_t want
 
 static uint64_t offer_of(const channels *all, const tf_room_share *share)
 {
-    return share->is_sent || !all->offers_only_sent ? share->unclaimed : 0;
+    return share->is_sent ? share->unclaimed : above(share->unclaimed, all->spared);
 }
 
 static uint64_t offered_up_to(const channels *all, uint64_t level)
@@ -114,14 +115,33 @@ static void take(const channels *all, uint64_t offered, uint64_t amount)
     }
 }
 
+static uint64_t spared_up_to(const channels *all, uint64_t level)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        sum += all->list[i].is_sent ? 0 : least(all->list[i].unclaimed, level);
+    }
+    return sum;
+}
+
+static uint64_t bytes_in_log(const tf_room_facts *facts)
+{
+    return least(least(SEGMENTS_KEPT * facts->segment_size, KEPT_MAX), facts->size / 8 * 3);
+}
+
+/* Messages outside delete_sent may have no copy elsewhere, so their newest stay even on a full disk. */
+static uint64_t find_spared(const tf_room_facts *facts, const channels *all)
+{
+    const uint64_t in_memory = facts->was_refused ? 0 : tf_room_headroom(facts->size) / SPARED_IN_MEMORY;
+    const uint64_t total = facts->segment_size != 0 ? bytes_in_log(facts) : in_memory;
+    return find_level(all, spared_up_to, total, total);
+}
+
 /* The newest messages stay, unless delete_sent can prevent a refusal with them. */
 static uint64_t bytes_kept(const tf_room_facts *facts)
 {
     const bool is_tight = facts->was_refused || facts->free < tf_room_headroom(facts->size) / 2;
-    if (facts->deletes_sent && is_tight) {
-        return 0;
-    }
-    return least(least(SEGMENTS_KEPT * facts->segment_size, KEPT_MAX), facts->size / 8 * 3);
+    return facts->deletes_sent && is_tight ? 0 : bytes_in_log(facts);
 }
 
 /* A round frees half the headroom more than is lacking, so that rounds are rare. */
@@ -199,9 +219,14 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
 {
     const uint64_t headroom = tf_room_headroom(facts->size);
     const bool is_pressed = facts->free < headroom || facts->was_refused;
-    const channels all = {shares, count, .offers_only_sent = !is_pressed};
+    channels all = {shares, count, .spared = UINT64_MAX};
+    uint64_t kept = bytes_kept(facts);
+    if (is_pressed) {
+        all.spared = find_spared(facts, &all);
+        kept = above(kept, spared_up_to(&all, all.spared));
+    }
     const uint64_t offered = offered_up_to(&all, UINT64_MAX);
-    const uint64_t deletable = above(offered, bytes_kept(facts));
+    const uint64_t deletable = above(offered, kept);
     const uint64_t wanted = bytes_wanted(facts, &all, offered);
     const bool is_worth_it = facts->was_refused || deletable >= headroom / SMALLEST_TRIM;
     tf_room_plan plan = {.room = facts->free + facts->freeing + deletable,

@@ -369,6 +369,22 @@ def check_default_retention_fits(world, store):
     assert relay.info("mqtt")["first"] > 1
 
 
+def check_offline_session_keeps_more_than_its_queue(world, store):
+    is_on_disk = not store  # where a session has a claim only beside another reader, and with delete_sent
+    relay = gateway(world, "when_full = delete_sent" if is_on_disk else store, "max_queued = 1\n")
+    relay.raw("away", 4, clean=False).subscribe("data", qos=1).disconnect()
+    client, payloads = relay.raw(), [str(number).ljust(FRAME) for number in range(50)]
+    for payload in payloads:
+        client.publish("data", payload)
+    if is_on_disk:
+        world.twofold("sub", relay.uri, "mqtt", "--durable", "logger", "--from", "first", "-n", "50").ends(lib.OK)
+    relay.fill("cam", FRAME, "--max-in-flight", "1")
+    assert relay.info("mqtt")["first"] == 1
+    session = relay.raw("away", 4, clean=False)
+    for payload in payloads:
+        session.receive("data", payload)
+
+
 # -- a push to a broker that is down -----------------------------------------------------------------------------------
 
 

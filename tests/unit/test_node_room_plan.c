@@ -49,16 +49,16 @@ START_TEST(plan_takes_only_unclaimed_bytes_and_from_the_largest_channels)
         facts.segment_size = tf_test_random_chance(&random, 1, 2) ? facts.size / 128 : 0;
         const size_t count = make_shares(&random, &facts, shares);
         const tf_room_plan plan = tf_room_make_plan(&facts, shares, count);
-        uint64_t most_left = 0;
+        uint64_t most_left[2] = {0}; /* by is_sent */
         for (size_t i = 0; i < count; i++) {
             const bool is_offered = shares[i].is_sent || facts.free < tf_room_headroom(facts.size) || facts.was_refused;
             if (is_offered && shares[i].taken <= shares[i].unclaimed &&
-                shares[i].unclaimed - shares[i].taken > most_left) {
-                most_left = shares[i].unclaimed - shares[i].taken;
+                shares[i].unclaimed - shares[i].taken > most_left[shares[i].is_sent]) {
+                most_left[shares[i].is_sent] = shares[i].unclaimed - shares[i].taken;
             }
         }
         for (size_t i = 0; i < count; i++) {
-            check_share(&facts, &shares[i], most_left);
+            check_share(&facts, &shares[i], most_left[shares[i].is_sent]);
         }
         ck_assert_uint_ge(plan.room, facts.free);
         ck_assert(plan.taken == 0 || plan.wants_space);
@@ -79,6 +79,18 @@ START_TEST(plan_leaves_a_tenth_of_a_large_card_to_other_programs)
     }
     ck_assert_uint_ge(facts.free, (2120 + 160) * MIB);
     ck_assert_uint_le(facts.free, (2120 + 160 + 80) * MIB);
+}
+
+START_TEST(plan_spares_the_newest_messages_outside_delete_sent)
+{
+    tf_room_share shares[] = {{.size = 40 * MIB, .unclaimed = MIB, .is_sent = true},
+                              {.size = 4 * MIB, .unclaimed = 4 * MIB}};
+    tf_room_facts facts = {.size = 48 * MIB, .free = MIB, .segment_size = MIB / 2, .deletes_sent = true};
+    (void)tf_room_make_plan(&facts, shares, 2);
+    ck_assert(shares[0].taken == MIB && shares[1].taken == MIB);
+    facts.segment_size = 0;
+    (void)tf_room_make_plan(&facts, shares, 2);
+    ck_assert(shares[0].taken == MIB && shares[1].taken == 2 * MIB);
 }
 
 START_TEST(plan_keeps_less_room_on_a_disk_full_of_other_files)
@@ -124,6 +136,7 @@ int main(void)
 {
     const TTest *const tests[] = {plan_takes_only_unclaimed_bytes_and_from_the_largest_channels,
                                   plan_leaves_a_tenth_of_a_large_card_to_other_programs,
+                                  plan_spares_the_newest_messages_outside_delete_sent,
                                   plan_keeps_less_room_on_a_disk_full_of_other_files,
                                   plan_blames_many_equal_channels_but_no_quiet_one,
                                   plan_lets_ring_buffers_reach_their_limits_if_all_fit,
