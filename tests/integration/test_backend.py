@@ -212,6 +212,10 @@ def recover(server, point=None):
     server.wait_sql("SELECT pg_is_in_recovery()", "f")
 
 
+def follow_the_manual_after_a_restore(server):
+    server.sql(re.search(r"`(UPDATE twofold.channel .*?)`", manual.read("operations.md"))[1])
+
+
 def starts_new_epochs(relay, server):
     query = "SELECT epoch FROM twofold.channel WHERE name = 'orders'"
     before = server.sql(query)
@@ -249,10 +253,43 @@ def test_no_id_is_used_twice_after_restores_of_a_base_backup(world, start):
 
     depot.stop()
     recover(server)
-    server.sql(re.search(r"`(UPDATE twofold.channel .*?)`", manual.read("operations.md"))[1])
+    follow_the_manual_after_a_restore(server)
     depot.start(old)
     depot.put(11, 14, channel="orders")
     bill(depot, "orders", 14, "uid")
+
+
+@postgres.with_servers
+def test_late_relay_starts_new_epochs_only_for_a_loss_that_nobody_has_handled(world, start):
+    server = start("fsync = off")
+    survivor = Site(world, server, ORDERS).depot
+    early, late, ahead = (Relay(world, name, survivor.config) for name in ("early", "late", "ahead"))
+    early.put(1, 1, channel="orders")
+    early.put(1, 1, channel="orders2")
+    early.stop()
+    survivor.stop()
+    survivor.start()
+    base_backup(server)
+    late.put(2, 2, channel="orders2")
+    late.stop()
+    survivor.put(3, 3, channel="orders2")
+    survivor.program.signal(signal.SIGSTOP)
+    server.stop(signal.SIGINT)  # so that no answer to the survivor has the next commits
+    server.start()
+    ahead.put(2, 2, channel="orders")
+    ahead.put(4, 4, channel="orders2")
+    ahead.stop()
+    recover(server)
+    survivor.program.signal(signal.SIGCONT)
+    survivor.program.err.wait_for("commits_lost")
+    survivor.stop()
+    for relay in early, late, ahead:
+        assert starts_new_epochs(relay, server) == (relay is ahead)
+        relay.stop()
+
+    recover(server)
+    follow_the_manual_after_a_restore(server)
+    assert not starts_new_epochs(late, server)
 
 
 @postgres.with_servers

@@ -14,9 +14,19 @@
     "FROM (SELECT set_config('synchronous_commit', 'off', true), "                                                     \
     "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
     "twofold." function "(encode($1, 'escape')::pg_snapshot) c"
+#define TF_PG_RESUME_CALL(seen)                                                                                        \
+    "SELECT twofold.resume(least($1, (SELECT min(version) FROM twofold.store)), $2, $3, " seen ")"
+/* Send it before TF_PG_RESUME_SQL, with the same arguments: its error names the privileges that the role needs. */
+#define TF_PG_MAY_RESUME_SQL TF_PG_RESUME_CALL("NULL, NULL, NULL, NULL, NULL")
+#define TF_PG_RENEW_LOST_SQL TF_PG_RESUME_CALL("$4, $5, $6, $7, $8") TF_PG_DURABLY
+/* After a loss, this records for restore.sql the period whose commits the relay has seen. It records nothing if the relay
+ * does not know the epoch of some channel, because twofold.resume skips that channel. */
 #define TF_PG_RESUME_SQL                                                                                               \
-    "SELECT twofold.resume(least($1, (SELECT min(version) FROM twofold.store)), "                                      \
-    "$2, $3, $4, $5, $6, $7, $8)" TF_PG_DURABLY
+    "WITH resumed (lost) AS (" TF_PG_RENEW_LOST_SQL "), "                                                              \
+    "recorded AS (INSERT INTO twofold.garbage (channel, kind, low, high, due) "                                        \
+    "SELECT 0, 'tombstones', $3, $9, 'infinity' FROM resumed WHERE lost > 0 AND NOT EXISTS "                           \
+    "(SELECT id, epoch FROM twofold.channel WHERE NOT deleted EXCEPT SELECT * FROM unnest($4, $5))) "                  \
+    "SELECT lost FROM resumed"
 
 typedef struct tf_pg_replica {
     tf_catalog catalog;
