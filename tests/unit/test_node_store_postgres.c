@@ -2,8 +2,12 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/epoll.h>
+#include <unistd.h>
 
 #include "node/store/postgres/connect.h"
+#include "node/store/postgres/key_lock.h"
+#include "node/sys/edge_mem.h"
 #include "tests/unit/store_suite.h"
 
 static const char *url;
@@ -139,12 +143,81 @@ static void check_read_of_a_lost_message_does_not_hide_the_one_that_takes_its_se
     tf_postgres_close(store);
 }
 
+static void await_job(tf_pg_link *link)
+{
+    while (!tf_pg_link_is_done(link)) {
+        must(!link->failed);
+        (void)poll(&(struct pollfd){.fd = link->epoll, .events = POLLIN}, 1, -1);
+        tf_pg_link_pump(link);
+    }
+    must(tf_pg_link_error(link) == NULL);
+}
+
+static void run_on(tf_pg_link *link, const char *sql)
+{
+    tf_pg_link_send(link, sql, NULL);
+    await_job(link);
+    tf_pg_link_end_job(link);
+}
+
+static bool gets_key(tf_pg_key_lock *lock, tf_pg_link *link)
+{
+    const tf_pg_health health = {0};
+    tf_pg_key_ask(lock, &health, link);
+    await_job(link);
+    (void)tf_pg_key_heard(lock, link->since);
+    must(tf_pg_key_take(lock, &health, link->results[0]));
+    tf_pg_link_end_job(link);
+    return lock->is_locked;
+}
+
+static void check_rival_on_a_reused_backend_keeps_the_key(tf_pg_link *pooled, tf_pg_link *other)
+{
+    tf_pg_key_lock first = {.key = 1ULL << 60, .site = 2ULL << 60, .process = 3ULL << 60};
+    tf_pg_key_lock rival = {.key = first.key, .site = 4ULL << 60, .process = 5ULL << 60};
+    (void)tf_why(why, "the wrong relay holds the key after a backend was reused");
+    run_on(other, "BEGIN"); /* stops now(), so that no heartbeat expires */
+    must(gets_key(&first, pooled));
+    run_on(pooled, "DISCARD ALL");
+    must(gets_key(&rival, pooled));
+    tf_pg_key_disconnected(&first);
+    must(!gets_key(&first, other));
+    tf_pg_key_disconnected(&rival);
+    must(gets_key(&rival, other)); /* its own former backend is no rival */
+    run_on(other, "COMMIT");
+}
+
+static void check_holder_gets_a_term_to_return_after_a_stall(tf_pg_link *link)
+{
+    const tf_time began = tf_edge_now();
+    const tf_time term = 13 * TF_SECOND;
+    tf_pg_key_lock waiting = {.key = 6ULL << 60, .heard_at = began - term, .is_answered = true, .has_rival = true};
+    (void)tf_why(why, "a waiting relay left the holder no time after a stall");
+    must(!gets_key(&waiting, link) && waiting.take_at >= began + term);
+}
+
+static void check_key_lock(tf_store *store)
+{
+    tf_pg_link links[2];
+    const int epoll = epoll_create1(EPOLL_CLOEXEC);
+    (void)open_empty(store);
+    tf_postgres_close(store);
+    tf_pg_link_open(&links[0], tf_pg_connect(url, why), epoll);
+    tf_pg_link_open(&links[1], tf_pg_connect(url, why), epoll);
+    check_rival_on_a_reused_backend_keeps_the_key(&links[0], &links[1]);
+    check_holder_gets_a_term_to_return_after_a_stall(&links[0]);
+    tf_pg_link_close(&links[0]);
+    tf_pg_link_close(&links[1]);
+    (void)close(epoll);
+}
+
 int main(void)
 {
     tf_store store = {0};
     url = getenv("TF_POSTGRES_URL");
     (void)tf_why(why, "TF_POSTGRES_URL is not set");
     must(url != NULL);
+    check_key_lock(&store);
     check_full_disk_refuses_only_what_needs_space(&store);
     check_read_of_a_lost_message_does_not_hide_the_one_that_takes_its_seq(&store);
     const suite_store tested = {

@@ -31,7 +31,8 @@
 #define ASK_SQL                                                                                                        \
     "WITH holder AS MATERIALIZED (SELECT pid, CASE WHEN $6 = 0 AND state IS DISTINCT FROM 'active' "                   \
     "AND NOT pg_try_advisory_xact_lock_shared($5 # pid) THEN 2 ELSE 13 END AS term FROM pg_stat_get_activity(NULL) "   \
-    "WHERE pid NOT IN (pg_backend_pid(), $2) AND NOT pg_try_advisory_xact_lock_shared($1 # pid)), "                    \
+    "WHERE pid <> pg_backend_pid() AND NOT pg_try_advisory_xact_lock_shared($1 # pid) "                                \
+    "AND pg_try_advisory_xact_lock_shared($2 # pid)), "                                                                \
     "rival AS MATERIALIZED (SELECT greatest((SELECT max(beat) * 500 FROM holder, " BEATS_SQL " beat "                  \
     "WHERE NOT pg_try_advisory_xact_lock_shared($1 # pid # (beat << 24))), "                                           \
     "(SELECT max((SELECT max(stored_ms) FROM twofold.message WHERE channel = c.id "                                    \
@@ -41,11 +42,17 @@
     "FROM pg_advisory_xact_lock($1)) "                                                                                 \
     "SELECT ms, CASE WHEN ms IS NULL AND $4 <> 0 THEN "                                                                \
     "(SELECT pg_backend_pid()::bigint FROM pg_advisory_lock($1 # pg_backend_pid()) key, "                              \
+    "pg_advisory_lock($2 # pg_backend_pid()) process, "                                                                \
     "pg_advisory_lock($5 # pg_backend_pid()) site, " HEARTBEAT_SQL ") END FROM rival"
+
+static bool has_stalled(const tf_pg_key_lock *lock)
+{
+    return tf_edge_now() >= lock->heard_at + TRUSTED;
+}
 
 tf_key_tenure tf_pg_key_tenure(const tf_pg_key_lock *lock)
 {
-    if (lock->key == 0 || (lock->is_locked && tf_edge_now() < lock->heard_at + TRUSTED)) {
+    if (lock->key == 0 || (lock->is_locked && !has_stalled(lock))) {
         return TF_KEY_HELD;
     }
     return lock->is_holder ? TF_KEY_UNCONFIRMED : TF_KEY_ELSEWHERE;
@@ -66,12 +73,13 @@ void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg
         renew(lock, link);
         return;
     }
-    /* After a restart of the database, the rival may not be back yet. */
-    const bool may_take = !lock->has_rival || (lock->is_answered && tf_edge_now() >= lock->take_at);
+    /* After a restart or stall of the database, the rival may not be back yet. */
+    const bool has_waited = lock->is_answered && !has_stalled(lock) && tf_edge_now() >= lock->take_at;
+    const bool may_take = !lock->has_rival || has_waited;
     tf_pg_args args = {0};
     tf_pg_args_begin(&args, "iiiiii");
     tf_pg_put(&args, lock->key);
-    tf_pg_put(&args, lock->backend);
+    tf_pg_put(&args, lock->process);
     tf_pg_put(&args, !lock->is_holder && tf_pg_health_sees_release_0_4(health));
     tf_pg_put(&args, may_take);
     tf_pg_put(&args, lock->site);
@@ -80,13 +88,12 @@ void tf_pg_key_ask(const tf_pg_key_lock *lock, const tf_pg_health *health, tf_pg
     tf_pg_args_clear(&args);
 }
 
-static void hold(tf_pg_key_lock *lock, uint64_t backend, tf_log *log)
+static void hold(tf_pg_key_lock *lock, tf_log *log)
 {
     if (lock->has_rival) {
         TF_LOG(log, TF_LOG_INFO, "relay_key_acquired", NULL,
                tf_log_str("reason", "the other relay with this key has gone"));
     }
-    lock->backend = backend;
     lock->is_holder = lock->is_locked = true;
     lock->has_rival = false;
 }
@@ -120,7 +127,7 @@ bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGre
     lock->is_answered = true;
     lock->rival_ms = rival_ms;
     if (backend != 0 || cannot_tell) {
-        hold(lock, backend, health->log);
+        hold(lock, health->log);
     } else if (is_rival_alive) {
         yield(lock, health->log);
     }
@@ -133,6 +140,9 @@ bool tf_pg_key_heard(tf_pg_key_lock *lock, tf_time sent_at)
     const bool may_be_taken = lock->is_locked && tf_edge_now() >= lock->heard_at + BRIEF;
     if (may_be_taken) {
         lock->is_locked = false;
+    }
+    if (lock->has_rival && has_stalled(lock)) { /* a table lock stalls the holder too, so it gets a new term */
+        lock->is_answered = false;
     }
     lock->heard_at = sent_at;
     return may_be_taken;

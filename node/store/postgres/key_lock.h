@@ -12,11 +12,11 @@
 typedef struct tf_pg_key_lock {
     uint64_t key;      /* its first bytes; 0: the store's user has claimed none */
     uint64_t site;     /* a hash of the key, the host name and the data directory; a cloned machine may share it */
-    uint64_t backend;  /* that last had the lock for this relay; it may outlast its connection */
+    uint64_t process;  /* random; its lock marks this relay's backends, which may outlast their connections */
     uint64_t rival_ms; /* another holder's last sign of life, by the server's clock; 0: there is none */
     tf_time heard_at;  /* when the last answered question was sent */
     tf_time take_at;   /* it leaves a free key alone until then */
-    bool is_answered;  /* on this connection */
+    bool is_answered;  /* on this connection, and since the last stall of a waiting relay */
     bool is_holder;
     bool is_locked; /* on this connection, and without a silence since */
     bool has_rival; /* a live one was reported, and this relay has waited since */

@@ -346,6 +346,7 @@ void tf_postgres_claim_key(const tf_store *store, const tf_node_id *key, const c
     s->key.key = tf_rd_u64(&r);
     (void)gethostname(host, sizeof(host) - 1);
     const uint64_t machine = XXH3_64bits_withSeed(host, strlen(host), s->key.key);
+    s->key.process = tf_rand_u64(tf_edge_rand());
     s->key.site = XXH3_64bits_withSeed(directory, strlen(directory), machine);
     tf_pg_session_check(s);
     tf_pg_session_wake(s);
