@@ -3,14 +3,21 @@
  * seconds. The carrier never leaves a segment to another uplink. */
 #include "paths/plan/private.h"
 
-#define ROUND (350 * TF_MS)      /* evens out the bursts of a cellular uplink; a round trip is added */
-#define REST_ROUND (400 * TF_MS) /* measures nothing, so it is as short on a distant uplink (scenario far-was-weak) */
-#define RIVAL_TRIPS 4u           /* of a round beside a rival, where a window opens slowly (scenario pair-rival) */
-#define TRIAL_ROUNDS 2u          /* a window needs the first to open */
-#define CYCLE_ROUNDS 9u          /* from one trial to the next: a rest takes 2.8 s */
-#define DRAIN_ROUNDS 3u          /* after a trial, in which its copies may still be queued */
-#define QUEUE (60 * TF_MS)       /* the trade between the delay of small messages and the rate on a bursty uplink */
-#define PRESENT (50 * TF_MS)     /* plus a round trip: the memory of a present rate; it spans a delayed ack */
+#define ROUND (350 * TF_MS)       /* evens out the bursts of a cellular uplink; a round trip is added */
+#define REST_ROUND (400 * TF_MS)  /* measures nothing, so it is as short on a distant uplink (scenario far-was-weak) */
+#define RIVAL_TRIPS 4u            /* of a round beside a rival, where a window opens slowly (scenario pair-rival) */
+#define TRIAL_ROUNDS 2u           /* a window needs the first to open */
+#define CYCLE_ROUNDS 9u           /* from one trial to the next: a rest takes 2.8 s */
+#define DRAIN_ROUNDS 3u           /* after a trial, in which its copies may still be queued */
+#define QUEUE (60 * TF_MS)        /* the trade between the delay of small messages and the rate on a bursty uplink */
+#define PRESENT (50 * TF_MS)      /* plus a round trip: the memory of a present rate; it spans a delayed ack */
+#define BURST_MAX (850 * TF_MS)   /* of the tokens that a policer saves up in a rest (scenario pair-policer) */
+#define BOND_QUEUE (200 * TF_MS)  /* is added, since a bond is meant for rate (scenario 3g-3g-bond) */
+#define JITTER_LEAST (50 * TF_MS) /* QUEUE covers this much */
+#define JITTER_GAIN 4u            /* a round with few acks shows only a part of the jitter */
+#define JITTER_STEP (100 * TF_MS) /* a round counts for at most this much more, so one pause is not jitter */
+#define LEEWAY_MAX (160 * TF_MS)  /* for jitter; small messages may wait this much longer */
+#define PAUSE (500 * TF_MS)       /* more delay is not jitter, and is likely to recur (group driving) */
 #define OUTAGE_MAX (15 * TF_SECOND) /* a shorter outage may be a tunnel (scenario crawl-down) */
 
 /* Circuits are left to the connections that carry them. */
@@ -51,12 +58,20 @@ bool tf_plan_carrier_rests(const tf_plan_leg *leg)
 /* --- the limit --- */
 
 /* What the other uplinks offer to small messages. */
-typedef enum cover { COVER_NONE, COVER_PAUSED, COVER_WORKING } cover;
+typedef enum cover { COVER_NONE, COVER_METERED, COVER_PAUSED, COVER_WORKING } cover;
+
+static bool is_metered_substitute(const tf_plan_leg *leg)
+{
+    return leg->config->metered && tf_plan_is_live(leg) && leg->quality.delay < leg->plan->config->max_delay;
+}
 
 static cover cover_of(const tf_plan_leg *leg)
 {
     cover found = COVER_NONE;
     for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
+        if (found == COVER_NONE && takes_part(leg) && is_metered_substitute(other)) {
+            found = COVER_METERED;
+        }
         if (other == leg || !takes_part(other)) {
             continue;
         }
@@ -70,23 +85,36 @@ static cover cover_of(const tf_plan_leg *leg)
     return found;
 }
 
+/* How much later than usual an ack may be without showing a lower rate (scenarios pair-jitter and bond-jitter). */
+static tf_time leeway(const tf_plan_leg *leg)
+{
+    bool is_erratic = leg->plan->now < leg->carried.erratic_until;
+    tf_time jitter = JITTER_GAIN * tf_excess(leg->carried.jitter, JITTER_LEAST);
+    return tf_time_min(jitter, is_erratic ? QUEUE / 2 : LEEWAY_MAX) + (leg->plan->config->bond ? BOND_QUEUE : 0);
+}
+
+static tf_time target_delay(const tf_plan_leg *leg, tf_route route, cover others)
+{
+    /* A base above the distance may be a rival's queue, or just a past pause (scenario crawl-down). */
+    tf_time base = tf_time_max(others == COVER_PAUSED ? 0 : leg->routes[route].flight.base, distance(leg));
+    bool favors_rate = others != COVER_PAUSED || leg->plan->config->bond;
+    tf_time target = base + tf_time_max(base / 4, QUEUE) + (favors_rate ? leeway(leg) : 0);
+    if (others == COVER_METERED) { /* a longer queue would put off the verdict on max_delay (scenario wifi-crawls) */
+        return tf_time_min(target, tf_time_max(leg->plan->config->max_delay, distance(leg) + QUEUE));
+    }
+    return target;
+}
+
 /* Small messages wait in this leg's queue whenever the other uplinks pause. A rate can fall a hundredfold in a second, so
  * the limit rests only on what the route is delivering now. It is the present rate times the target delay when the oldest
  * data is that old. It is up to twice as much before, which opens it quickly, and nothing at twice that age. */
 size_t tf_plan_carrier_limit(const tf_plan_leg *leg, tf_route route)
 {
-    const tf_route_flight *flight = &leg->routes[route].flight;
     cover others = leg->plan->carrier.updated_at != 0 ? cover_of(leg) : COVER_NONE;
     if (others == COVER_NONE) {
         return SIZE_MAX;
     }
-    /* A base above the distance may be a rival's queue, or just a past pause (scenario crawl-down). */
-    bool trusts_base = others == COVER_WORKING;
-    tf_time base = tf_time_max(trusts_base ? flight->base : 0, distance(leg));
-    tf_time target = base + tf_time_max(base / 4, QUEUE);
-    if (trusts_base) { /* allows for late acks and bursts, unless a queue stands (scenario 3g-3g-bond) */
-        target += tf_excess(tf_time_min(flight->lateness.latest + flight->jitter, QUEUE), flight->queue);
-    }
+    tf_time target = target_delay(leg, route, others);
     bool has_bulk = leg->stream->bulk_flight + leg->datagram->bulk_flight > 0; /* otherwise the ack may be deferred */
     tf_time age = has_bulk ? tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route)) : 0;
     if (age >= 2 * target) {
@@ -134,26 +162,57 @@ static void begin_first_trial(tf_plan_leg *leg)
     }
 }
 
+/* Only a fall of the round trip counts, because a fading uplink also makes it rise. */
+static void follow_jitter(tf_plan_carried *carried, const tf_route_flight *flight)
+{
+    tf_time trip = flight->last_delay + flight->lateness.latest;
+    carried->longest = tf_time_max(carried->longest, trip);
+    carried->fall = tf_time_max(carried->fall, carried->longest - trip);
+}
+
 static void follow_rate(tf_plan_leg *leg, tf_route route)
 {
     tf_plan_carried *carried = &leg->carried;
-    tf_time memory = distance(leg) + PRESENT;
+    tf_time memory = distance(leg) + PRESENT + leeway(leg);
     tf_time passed = leg->plan->now - leg->plan->carrier.updated_at;
     uint64_t fresh = tf_excess(tf_plan_confirmed(leg, route), carried->confirmed[route]);
     uint64_t kept = carried->present[route] * tf_excess(memory, passed);
     carried->present[route] = (kept + fresh * TF_SECOND) / tf_time_max(memory, passed);
     carried->confirmed[route] = tf_plan_confirmed(leg, route);
     carried->bytes += fresh;
+    if (fresh > 0 && carried->present[route] >= carried->present[route ^ 1u]) {
+        follow_jitter(carried, &leg->routes[route].flight);
+    }
 }
 
-/* A trial goes on while its rate grows without a queue (scenarios far-crawled and geo-was-weak). */
+static bool beats(uint64_t rate, const tf_plan_leg *other)
+{
+    return rate > other->carried.rate + other->carried.rate / 4;
+}
+
+static bool may_be_burst(const tf_plan_carried *carried)
+{
+    return carried->lead > 0 && carried->lead < BURST_MAX;
+}
+
+/* A trial goes on while its rate may be a burst, or grows without a queue (scenarios far-crawled and geo-was-weak). */
 static bool prolongs_trial(const tf_plan_leg *leg)
 {
     const tf_plan_carried *carried = &leg->carried;
     bool by_stream = carried->present[TF_ROUTE_STREAM] > carried->present[TF_ROUTE_DATAGRAM];
     const tf_route_flight *flight = &leg->routes[by_stream ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM].flight;
     bool has_room = flight->queue < tf_time_max(flight->base / 4, QUEUE) / 3;
-    return carried->rounds % CYCLE_ROUNDS == TRIAL_ROUNDS - 1 && has_room && carried->bytes > carried->bytes_before;
+    bool grows = has_room && carried->bytes > carried->bytes_before;
+    return carried->rounds % CYCLE_ROUNDS == TRIAL_ROUNDS - 1 && (grows || may_be_burst(carried));
+}
+
+static void begin_round(tf_plan_carried *carried, tf_time now)
+{
+    carried->began = now;
+    carried->bytes = 0;
+    carried->longest = 0;
+    carried->fall = 0;
+    carried->has_rested = false;
 }
 
 /* The rate of a carrier that pauses halves in each round. So the slower another uplink is, the longer it stays clear
@@ -161,14 +220,23 @@ static bool prolongs_trial(const tf_plan_leg *leg)
 static void end_round(tf_plan_leg *leg)
 {
     tf_plan_carried *carried = &leg->carried;
-    uint64_t rate = carried->bytes * TF_SECOND / (leg->plan->now - carried->began);
-    if (!tf_plan_carrier_rests(leg)) {
+    tf_time span = leg->plan->now - carried->began;
+    uint64_t rate = carried->bytes * TF_SECOND / span;
+    bool is_loaded = !tf_plan_carrier_rests(leg);
+    bool wins = is_loaded && tf_plan_carrier_spares(leg) && beats(rate, leg->plan->carrier.leg);
+    carried->lead = wins ? carried->lead + span : 0;
+    if (carried->longest > distance(leg) + PAUSE) {
+        carried->erratic_until = leg->plan->now + OUTAGE_MAX;
+    }
+    if (is_loaded) {
+        carried->jitter = (3 * carried->jitter + tf_time_min(carried->fall, carried->jitter + JITTER_STEP)) / 4;
+    }
+    if (is_loaded && !may_be_burst(carried)) {
         carried->rate = tf_max(rate, (carried->rate + rate) / 2);
     }
     carried->rounds += prolongs_trial(leg) ? 0 : 1;
     carried->bytes_before = carried->bytes;
-    carried->began = leg->plan->now;
-    carried->bytes = 0;
+    begin_round(carried, leg->plan->now);
 }
 
 static void measure(tf_plan_leg *leg)
@@ -182,6 +250,9 @@ static void measure(tf_plan_leg *leg)
     follow_rate(leg, TF_ROUTE_DATAGRAM);
     if (tf_plan_carrier_rests(leg)) {
         watch_for_rival(leg);
+        leg->carried.has_rested = true;
+    } else if (leg->carried.has_rested) { /* the rest would count as a low rate */
+        begin_round(&leg->carried, leg->plan->now);
     }
     if (leg->plan->now >= round_ends(leg)) {
         end_round(leg);
@@ -199,7 +270,7 @@ static const tf_plan_leg *choose(const tf_plan *plan)
         if (!is_candidate(leg)) {
             continue;
         }
-        if (best == NULL || leg->carried.rate > best->carried.rate + best->carried.rate / 4) {
+        if (best == NULL || beats(leg->carried.rate, best)) {
             best = leg;
         }
     }

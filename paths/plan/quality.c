@@ -168,10 +168,17 @@ static void consider_pause(tf_plan_leg *leg, tf_time now)
     }
 }
 
+/* The smallest piece of a backlog takes longer than max_delay, so no window can avoid the delay (scenario wifi-crawls). */
+static bool crawls(const tf_plan_leg *leg)
+{
+    tf_time piece = TF_PIECE_MIN * TF_SECOND / tf_max(leg->carried.rate, 1);
+    return leg->plan->carrier.leg == leg && is_late(leg, tf_time_min(piece, leg->quality.least));
+}
+
 static void end_delay_round(tf_plan_leg *leg, tf_time now)
 {
     tf_plan_quality *q = &leg->quality;
-    bool loaded = q->loaded_at != 0 && q->loaded_at + q->least >= q->delay_at;
+    bool loaded = q->loaded_at != 0 && q->loaded_at + q->least >= q->delay_at && !crawls(leg);
     bool is_excused = is_loaded_by_peer(leg, now);
     if (is_graded(leg)) {
         tf_time delay = loaded ? tf_time_min(q->least, loaded_base(leg)) : q->least;

@@ -33,6 +33,13 @@ static tf_reason reason_for_standby(const tf_plan_leg *leg)
     return tf_plan_poor_reason(leg) != NULL ? TF_REASON_POOR : TF_REASON_SPARE;
 }
 
+/* Copies of acked segments can still fill every window. */
+static bool keeps_up(const tf_plan *plan)
+{
+    bool is_blocked = tf_plan_is_nearly_full(plan) && tf_plan_budget_left(plan) == 0;
+    return !tf_plan_has_backlog(plan) && !is_blocked;
+}
+
 tf_reason tf_plan_reason(const tf_plan_leg *leg, tf_route route)
 {
     if (!tf_plan_may_send_data(leg, route)) {
@@ -44,7 +51,10 @@ tf_reason tf_plan_reason(const tf_plan_leg *leg, tf_route route)
     if (!tf_plan_has_slot(leg, route)) {
         return reason_for_standby(leg);
     }
-    if (!tf_plan_has_backlog(leg->plan)) {
+    if (tf_plan_quality_pauses(leg)) {
+        return TF_REASON_PAUSED;
+    }
+    if (keeps_up(leg->plan)) {
         return TF_REASON_NO_BACKLOG;
     }
     tf_reason reason = tf_plan_reason_to_rest(leg, route);

@@ -13,6 +13,7 @@
     X(POOR, "standby", "the uplink is poor")                                                                           \
     X(NO_BACKLOG, "ready", "the link keeps up")                                                                        \
     X(SAVING, "resting", "it is metered, and another route works")                                                     \
+    X(PAUSED, "resting", "checking the round trip against max-delay")                                                  \
     X(SLOWER, "resting", "%s is faster")                                                                               \
     X(NOT_FASTER, "resting", "%s is about as fast")                                                                    \
     X(BEHIND, "resting", "the route has fallen behind")                                                                \
@@ -21,7 +22,7 @@
     X(TRIAL, "trial", "comparing this uplink with %s")                                                                 \
     X(STALLED, "sending", "the route has stalled")                                                                     \
     X(POLICED, "sending", "the uplink drops packets above a fixed rate")                                               \
-    X(THROTTLED, "sending", "TCP is slower than UDP on this uplink")                                                   \
+    X(THROTTLED, "sending", "losses or a rate limit delay TCP on this uplink")                                         \
     X(CONTESTED, "sending", "other traffic or a recent pause delays this uplink")                                      \
     X(LOSSY, "sending", "the uplink loses packets")                                                                    \
     X(CARRIER, "sending", "no other unmetered uplink has proved faster")                                               \

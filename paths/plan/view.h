@@ -54,6 +54,12 @@ typedef struct tf_plan_carried {
     uint64_t rate;                      /* in the last rounds in which the leg had the backlog */
     uint64_t confirmed[TF_ROUTE_COUNT]; /* bytes, ever */
     uint64_t present[TF_ROUTE_COUNT];   /* rate, in about the last round trip */
+    tf_time longest;                    /* round trip in this round */
+    tf_time fall;                       /* the most by which a later one was shorter */
+    tf_time jitter;                     /* the usual fall */
+    tf_time erratic_until;              /* it has paused recently */
+    tf_time lead;                       /* for how long its trial has beaten the carrier */
+    bool has_rested;                    /* in this round */
     bool has_rival;                     /* a long queue stood throughout its last rest */
 } tf_plan_carried;
 

@@ -5,6 +5,7 @@
 #include "dedup/replay.h"
 #include "node/lab/sim/net.h"
 #include "paths/link_quality.h"
+#include "paths/plan/reason.h"
 #include "tests/support/check_main.h"
 
 #define STEP (5 * TF_MS)
@@ -530,6 +531,24 @@ START_TEST(backlog_on_a_narrowing_uplink_does_not_make_it_poor)
 }
 END_TEST
 
+START_TEST(backlog_that_pauses_for_max_delay_says_so)
+{
+    start(_i, wifi_and_lte);
+    set_path(0, 2 * MBIT, 20 * TF_MS);
+    w.backlog[w.from] = true;
+    run(3);
+    set_path(0, 2 * MBIT, 600 * TF_MS);
+    bool has_paused = false;
+    for (tf_time end = w.now + 10 * TF_SECOND; w.now < end && !w.was_poor; step()) {
+        tf_reason shown = tf_link_reason(w.uplinks[0].legs[w.from], TF_ROUTE_STREAM);
+        bool has_room = tf_link_budget_left(w.uplinks[0].legs[w.from]) > 0;
+        require(has_room || shown != TF_REASON_NO_BACKLOG, "the link claims to keep up");
+        has_paused = has_paused || shown == TF_REASON_PAUSED;
+    }
+    ck_assert(has_paused);
+}
+END_TEST
+
 START_TEST(much_faster_unmetered_uplink_takes_a_slot)
 {
     start(_i, (setup){.count = 3});
@@ -760,6 +779,7 @@ int main(void)
                                   relapses_keep_the_substitute_longer,
                                   backlog_stays_off_the_metered_uplink,
                                   backlog_on_a_narrowing_uplink_does_not_make_it_poor,
+                                  backlog_that_pauses_for_max_delay_says_so,
                                   much_faster_unmetered_uplink_takes_a_slot,
                                   much_faster_uplink_takes_over_a_backlog,
                                   wifi_is_trusted_again_after_an_outage,
