@@ -563,7 +563,7 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
 {
     tf_channel *channel = pending->channel;
     pending->done = true;
-    tf_pattern_cursors_note_commit(hub);
+    tf_pattern_cursors_note_commit(hub, pending);
     if (pending->renews) {
         tf_hub_renewed(hub, pending);
         return;
@@ -698,6 +698,7 @@ bool tf_hub_poll_store(tf_hub *hub)
             shared_follow(hub);
         }
         tf_hub_pushes_follow(hub);
+        tf_pattern_cursors_tick(hub);
         if (!wakes_ports) {
             continue;
         }

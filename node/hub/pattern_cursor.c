@@ -334,9 +334,12 @@ tf_err tf_pattern_cursor_save(const tf_port_call *call, const tf_args_watch *wat
     return TF_OK;
 }
 
-void tf_pattern_cursors_note_commit(tf_hub *hub)
+void tf_pattern_cursors_note_commit(tf_hub *hub, const tf_pending *change)
 {
     hub->patterns.may_fit = hub->patterns.unsaved != NULL;
+    if (change->kind == TF_STORE_CREATE && tf_name_is_pattern_shard(tf_channel_name(change->channel))) {
+        hub->patterns.retry_at = 0; /* its first notes must precede the messages that rely on them */
+    }
 }
 
 tf_time tf_pattern_cursors_deadline(const tf_hub *hub)

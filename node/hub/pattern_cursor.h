@@ -18,7 +18,7 @@
  * waits in memory, because subscribers must still be able to read. */
 TF_MUST_CHECK tf_err tf_pattern_cursor_save(const tf_port_call *call, const tf_args_watch *watch, unsigned *commits);
 /* These four save the cursors that wait in memory, once the store has committed something else. */
-void tf_pattern_cursors_note_commit(tf_hub *hub);
+void tf_pattern_cursors_note_commit(tf_hub *hub, const tf_pending *change);
 tf_time tf_pattern_cursors_deadline(const tf_hub *hub);
 void tf_pattern_cursors_tick(tf_hub *hub);
 void tf_pattern_cursors_free(tf_hub *hub);

@@ -1,4 +1,5 @@
 /* node/hub: durable subscriptions (S10), and sends that expire. */
+#include "node/hub/pattern_cursor.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 
@@ -565,6 +566,27 @@ START_TEST(meta_that_is_too_long_is_refused)
 }
 END_TEST
 
+/* The first note needs two commits, because its shard does not exist yet. */
+START_TEST(first_note_behind_another_commit_is_stored_before_a_clean_stop)
+{
+    setup s;
+    tf_store_cursor note = {.next = 7};
+    begin_two(&s);
+    s.node->stub.hold = true;
+    (void)raw_send_with(s.raw, &(tf_args_send){.client_id = tf_slice_str("a")});
+    raw_settle(s.raw);
+    tf_hub_note_add(s.node->hub, 1, note);
+    tf_hub_drain(s.node->hub);
+    while (!tf_hub_is_drained(s.node->hub)) {
+        ck_assert(stub_release(&s.node->stub));
+        (void)tf_hub_run(s.node->hub, s.w.now, s.w.wall_ms);
+    }
+    tf_pattern_cursors_free(s.node->hub);
+    ck_assert(tf_hub_note_find(s.node->hub, 1, &note));
+    end(&s);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -590,6 +612,7 @@ int main(void)
         expired_when_it_is_committed_is_announced_to_live_subscribers,
         expired_before_what_was_trimmed_is_announced_in_order,
         meta_that_is_too_long_is_refused,
+        first_note_behind_another_commit_is_stored_before_a_clean_stop,
         NULL,
     };
     return tf_test_run("node/hub cursor", tests);
