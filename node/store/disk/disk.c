@@ -63,7 +63,7 @@ static void disk_get_stats(void *ctx, tf_store_stats *out)
 {
     tf_disk_store *store = ctx;
     tf_commit_log_stats log;
-    tf_commit_log_get_stats(store->log, &log);
+    tf_commit_log_get_counters(store->log, &log);
     (void)pthread_mutex_lock(&store->mutex);
     *out = (tf_store_stats){.state = store->read_problem[0] != '\0' ? TF_STORE_UNAVAILABLE : store->log_state,
                             .channels = tf_catalog_count(&store->catalog),

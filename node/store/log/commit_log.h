@@ -146,5 +146,7 @@ typedef struct tf_commit_log_stats {
 } tf_commit_log_stats;
 
 void tf_commit_log_get_stats(tf_commit_log *log, tf_commit_log_stats *out);
+/* The same in constant time, without `ready` and `free`. */
+void tf_commit_log_get_counters(const tf_commit_log *log, tf_commit_log_stats *out);
 
 #endif

@@ -437,15 +437,20 @@ int tf_commit_log_errno(tf_commit_log *log)
     return log->error;
 }
 
-void tf_commit_log_get_stats(tf_commit_log *log, tf_commit_log_stats *out)
+void tf_commit_log_get_counters(const tf_commit_log *log, tf_commit_log_stats *out)
 {
     *out = (tf_commit_log_stats){.bytes = log->bytes,
                                  .bytes_max = log->bytes_max,
-                                 .ready = count(log, READY),
-                                 .free = count(log, RECYCLABLE) + count(log, REMOVABLE),
                                  .given_up = log->given_up,
                                  .groups = log->groups,
                                  .failures = log->failures,
                                  .durable_lsn = log->next_lsn - 1,
                                  .released_lsn = log->released};
+}
+
+void tf_commit_log_get_stats(tf_commit_log *log, tf_commit_log_stats *out)
+{
+    tf_commit_log_get_counters(log, out);
+    out->ready = count(log, READY);
+    out->free = count(log, RECYCLABLE) + count(log, REMOVABLE);
 }
