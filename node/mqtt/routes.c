@@ -378,6 +378,26 @@ tf_slice tf_mqtt_routes_show_earlier(const tf_mqtt_routes *routes, size_t index,
     return shown;
 }
 
+static bool stores_elsewhere(const tf_mqtt_routes *routes, tf_slice topic, tf_slice channel)
+{
+    tf_mqtt_target target;
+    return tf_mqtt_routes_publish(routes, topic, &target) == NULL &&
+           !tf_slice_eq(tf_mqtt_target_channel(&target), channel);
+}
+
+bool tf_mqtt_routes_has_moved(const tf_mqtt_routes *routes, tf_slice topic, tf_slice channel, uint64_t seq)
+{
+    bool was_stored = false; /* by the end of this era */
+    for (const tf_mqtt_era *era = routes->past->eras; era < routes->past->eras + routes->past->count; era++) {
+        size_t then = 0;
+        was_stored |= tf_mqtt_routes_find_channel(era->routes, channel, &then) && seq <= era->channels[then].seq;
+        if (was_stored && stores_elsewhere(era->routes, topic, channel)) {
+            return true;
+        }
+    }
+    return stores_elsewhere(routes, topic, channel);
+}
+
 bool tf_mqtt_routes_are_equal(const tf_mqtt_routes *a, const tf_mqtt_routes *b)
 {
     bool is_equal = a->count == b->count && a->channel_count == b->channel_count;

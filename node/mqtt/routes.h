@@ -103,6 +103,8 @@ tf_slice tf_mqtt_routes_show(const tf_mqtt_routes *routes, size_t index, const t
 /* The same by the earlier sections under which a message with this seq and timestamp may have been stored. */
 tf_slice tf_mqtt_routes_show_earlier(const tf_mqtt_routes *routes, size_t index, const tf_activity *activity,
                                      tf_slice topic, uint8_t room[TF_MQTT_SHOWN_TOPIC_MAX]);
+/* Whether the topic has belonged to another channel at any time since this message was stored. */
+bool tf_mqtt_routes_has_moved(const tf_mqtt_routes *routes, tf_slice topic, tf_slice channel, uint64_t seq);
 /* Whether the levels that a {sender} section has added to a topic name a removed peer. */
 bool tf_mqtt_routes_is_removed(const tf_mqtt_routes *routes, tf_slice prefix);
 

@@ -100,7 +100,7 @@ def test_pushed_values_are_sent_again_from_the_channel(world):
     check_pushed_values(world, 5, ())
 
 
-def check_values_of_moved_topics(world, restarts):
+def check_values_of_moved_topics(world, restarts, moves_back=False):
     broker = Limited()
     broker.take_connect = lambda *_: False
     config = clients.ANONYMOUS + section(broker, 'push = "#" car/')
@@ -114,6 +114,8 @@ def check_values_of_moved_topics(world, restarts):
     device = relay.raw()
     for topic, (_, new) in changes.items():
         device.publish("alarm/" + topic, new, retain=True)
+    if moves_back:
+        relay.reload(config)
     if restarts:
         relay.kill()
     del broker.take_connect
@@ -126,6 +128,10 @@ def check_values_of_moved_topics(world, restarts):
 
 def test_topic_that_moves_to_another_channel_ends_on_its_newest_value(world):
     check_values_of_moved_topics(world, restarts=False)
+
+
+def test_topic_that_moves_back_ends_on_its_newest_value(world):
+    check_values_of_moved_topics(world, restarts=False, moves_back=True)
 
 
 def test_topic_that_has_moved_ends_on_its_newest_value_after_a_crash(world):

@@ -58,9 +58,7 @@ bool tf_mqtt_values_is_overtaken(const tf_mqtt_bridge_context *context, tf_slice
     if (tf_mqtt_retained_find_sent(listener->retained, topic, 0, &current)) {
         return !tf_slice_eq(current.channel, channel);
     }
-    tf_mqtt_target target;
-    return message->payload.len > 0 && tf_mqtt_routes_publish(context->routes, topic, &target) == NULL &&
-           !tf_slice_eq(tf_mqtt_target_channel(&target), channel);
+    return message->payload.len > 0 && tf_mqtt_routes_has_moved(context->routes, topic, channel, message->seq);
 }
 
 bool tf_mqtt_values_are_behind(const tf_mqtt_bridge_context *context)
