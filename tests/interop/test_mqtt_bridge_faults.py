@@ -166,6 +166,21 @@ def test_qos_2_is_once_across_reconnects(world):
     assert relay.stored() == ["1", "2", "once", "last"]
 
 
+def test_qos_2_finishes_on_a_slow_link_before_a_reload_reconnects(world):
+    broker, other, rules = bridged.Scripted(), bridged.Scripted(), "push = up\nmax_qos = 2\nclient_id = car\n"
+    relay = bridged.Relay(world, section(broker, rules) + section(other, "push = up", name="qos1"))
+    first, silent = broker.accept(), other.accept()
+    relay.put("up", "1", qos=2)
+    slow = first.receive("up", "1", ack=False, qos=2)
+    silent.receive("up", "1", ack=False)
+    relay.reload(section(broker, rules + "push = added"))
+    silent.expect(wire.DISCONNECT)  # the time for QoS 1 is over
+    first.send(wire.ack(wire.PUBREC, slow.id)).expect(wire.PUBREL, id=slow.id)
+    first.send(wire.ack(wire.PUBCOMP, slow.id)).expect(wire.DISCONNECT)
+    relay.put("up", "2", qos=2)
+    broker.accept().receive("up", "2")
+
+
 def test_limits_of_the_broker_are_followed(world):
     broker = bridged.Scripted()
     relay = bridged.Relay(world, section(broker, "push = up\npull = down\nmax_qos = 2"))

@@ -521,9 +521,10 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
     return has_worked || bridge->has_stored;
 }
 
-void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes)
+void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, tf_time qos2_limit, bool unsubscribes)
 {
-    bridge->drain_by = tf_time_min(bridge->drain_by, now + DRAIN_LIMIT);
+    const bool has_qos2 = bridge->is_open && bridge->context.settings->max_qos == 2;
+    bridge->drain_by = tf_time_min(bridge->drain_by, now + (has_qos2 ? qos2_limit : DRAIN_LIMIT));
     tf_mqtt_protocol_drain(bridge->protocol, now, unsubscribes);
     tf_mqtt_push_drain(bridge->push);
 }

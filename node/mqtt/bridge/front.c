@@ -17,6 +17,8 @@
 
 #define START_AGAIN_AFTER TF_SECOND
 #define POLL_EVERY (100 * TF_MS)
+#define QOS2_STOP_LIMIT (8 * TF_SECOND)    /* leaves time to store the cursors within the relay's 10 s */
+#define QOS2_RELOAD_LIMIT (30 * TF_SECOND) /* as long as it takes to notice a dead link */
 
 static const char standing_by[] = "another relay of this store runs it";
 
@@ -101,7 +103,12 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
         *deadline = tf_time_min(*deadline, now + POLL_EVERY);
         return "the names of enrolled peers are being read";
     }
-    return find_entry(&b->leaving, e->settings->name) != NULL ? "it is restarting after a reload" : NULL;
+    for (const entry *old = NULL; e->bridge == NULL && (old = next_entry(&b->leaving, old)) != NULL;) {
+        if (old->settings->session == e->settings->session || strcmp(old->settings->name, e->settings->name) == 0) {
+            return "it is restarting after a reload";
+        }
+    }
+    return NULL;
 }
 
 static void start_or_stop(bridges *b, entry *e, tf_time now, tf_time *deadline)
@@ -295,7 +302,8 @@ static void keep_or_retire(bridges *b, entry *old)
         const entry *heir = NULL;
         while ((heir = next_entry(&b->prepared, heir)) != NULL && heir->settings->session != old->settings->session) {
         }
-        tf_mqtt_bridge_drain(old->bridge, tf_edge_now(), heir == NULL);
+        const tf_time limit = heir != NULL ? QOS2_RELOAD_LIMIT : QOS2_STOP_LIMIT;
+        tf_mqtt_bridge_drain(old->bridge, tf_edge_now(), limit, heir == NULL);
         move_entry(old, &b->leaving);
     }
 }
@@ -391,7 +399,7 @@ static void drain(void *front)
     b->is_draining = true;
     for (const entry *e = NULL; (e = next_entry(&b->current, e)) != NULL;) {
         if (e->bridge != NULL) {
-            tf_mqtt_bridge_drain(e->bridge, tf_edge_now(), false);
+            tf_mqtt_bridge_drain(e->bridge, tf_edge_now(), QOS2_STOP_LIMIT, false);
         }
     }
     (void)tf_local_hub_enter(b->host->node);
