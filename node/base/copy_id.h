@@ -5,6 +5,7 @@
 
 #include "node/base/bridge_id.h"
 #include "node/base/name.h"
+#include "proto/wire.h"
 
 #define TF_COPY_ID_PREFIX "twofold-retained~"
 #define TF_COPY_ID_PREFIX_LEN (sizeof(TF_COPY_ID_PREFIX) - 1)
@@ -43,6 +44,36 @@ static inline uint64_t tf_copy_id_time(tf_slice id, uint64_t time_ms)
 {
     const tf_bridge_source source = tf_copy_id_read(id);
     return source.seq != 0 ? source.time_ms & ~TF_COPY_ID_CORRECTS : time_ms;
+}
+
+/* A copy is stored and mirrored with its metadata inside this object. Release 0.4 does not know the client id, and skips
+ * the message because of the invalid topic. All other readers get the original metadata. */
+#define TF_COPY_WRAPPER "{\"topic\":\"\",\"copy\":"
+#define TF_COPY_WRAPPER_LEN (sizeof(TF_COPY_WRAPPER) - 1)
+
+/* Returns `meta` itself if the message is not a copy, or would become too large. */
+static inline tf_slice tf_copy_wrap(tf_slice id, tf_slice meta, size_t body_len, uint8_t room[TF_META_MAX])
+{
+    if (tf_copy_id_read(id).seq == 0) {
+        return meta;
+    }
+    tf_writer w;
+    tf_wr_init(&w, room, TF_META_MAX);
+    tf_wr_bytes(&w, tf_slice_str(TF_COPY_WRAPPER));
+    tf_wr_bytes(&w, meta);
+    tf_wr_u8(&w, '}');
+    const bool fits = tf_wr_ok(&w) && TF_SEND_FITS(body_len, tf_wr_len(&w), TF_BODY_MAX);
+    return fits ? tf_slice_of(room, tf_wr_len(&w)) : meta;
+}
+
+static inline tf_slice tf_copy_unwrap(tf_slice id, tf_slice meta)
+{
+    const bool has_wrapper =
+        meta.len > TF_COPY_WRAPPER_LEN && memcmp(meta.data, TF_COPY_WRAPPER, TF_COPY_WRAPPER_LEN) == 0;
+    if (!has_wrapper || tf_copy_id_read(id).seq == 0) {
+        return meta;
+    }
+    return tf_slice_of(meta.data + TF_COPY_WRAPPER_LEN, meta.len - TF_COPY_WRAPPER_LEN - 1);
 }
 
 #endif

@@ -1,5 +1,6 @@
 #include "node/bridge/end.h"
 
+#include "node/base/copy_id.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/remote.h"
 #include "node/sys/edge_mem.h"
@@ -85,8 +86,10 @@ void tf_end_confirm(const tf_end *end, uint64_t seq)
 tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source, tf_time drop_at)
 {
     uint8_t room[TF_CLIENT_ID_MAX];
+    uint8_t wrapped[TF_META_MAX]; /* a push compares the id's hash with the message as it is stored */
+    const tf_slice stored_meta = tf_copy_wrap(message->client_id, message->meta, message->body.len, wrapped);
     const tf_slice parts[] = {message->id, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), message->client_id,
-                              message->meta, message->body};
+                              stored_meta, message->body};
     tf_slice id = tf_bridge_id_make(source, parts, sizeof(parts) / sizeof(parts[0]), room);
     if (end->local != NULL) {
         return tf_local_send(end->local, &(tf_remote_send_args){.client_id = id,

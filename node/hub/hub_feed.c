@@ -3,6 +3,7 @@
  * said that it takes more. Nothing else is kept. */
 #include "node/hub/hub_feed.h"
 
+#include "node/base/copy_id.h"
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_defer.h"
@@ -55,7 +56,7 @@ void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t
                          .client_id = stored->client_id,
                          .timestamp_ms = (uint64_t)stored->timestamp_ms,
                          .body = stored->body,
-                         .meta = stored->meta,
+                         .meta = tf_copy_unwrap(stored->client_id, stored->meta),
                          .expires_ms = (uint64_t)stored->expires_ms};
 }
 
@@ -81,9 +82,18 @@ static bool is_held_up(const tf_stored *stored)
     return tf_stored_clock(stored) != stored->timestamp_ms;
 }
 
-/* True if this subscriber gets the message with other times than the rest do. */
-static bool needs_own_times(const tf_subscription *subscription, const tf_stored *stored)
+/* Of the peers, only a mirror asks for expired messages. It stores the same bytes as its home. */
+static bool needs_stored_meta(const tf_subscription *subscription, const tf_stored *stored)
 {
+    return subscription->with_expired && tf_copy_id_read(stored->client_id).seq != 0;
+}
+
+/* True if this subscriber gets the message with other times or metadata than the rest do. */
+static bool needs_own_form(const tf_subscription *subscription, const tf_stored *stored)
+{
+    if (needs_stored_meta(subscription, stored)) {
+        return true;
+    }
     return subscription->is_pull &&
            (is_held_up(stored) || (stored->expires_ms != 0 && session_ahead(subscription) != 0));
 }
@@ -92,6 +102,9 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_subscripti
                                  const tf_stored *stored)
 {
     tf_hub_activity(subscription->outlet.channel, stored, delivery->id, &delivery->activity);
+    if (needs_stored_meta(subscription, stored)) {
+        delivery->activity.meta = stored->meta;
+    }
     delivery->activity.expires_ms =
         (uint64_t)tf_expiry_shift(expiry_of(subscription, stored), session_ahead(subscription));
     delivery->clock_ms = tf_stored_clock(stored);
@@ -286,7 +299,7 @@ static bool run_add(run *r, const tf_subscription *subscription, const tf_stored
     bool suits = is_first || stored->epoch == r->id_epoch;
     int64_t expires_ms = expiry_of(subscription, stored);
     if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->outlet.port->hub, expires_ms) ||
-        needs_own_times(subscription, stored)) {
+        needs_own_form(subscription, stored)) {
         return false;
     }
     r->id_epoch = stored->epoch;
@@ -351,7 +364,7 @@ static void fan_out_one(tf_hub *hub, const tf_pending *pending)
         }
         if (is_own(subscription, pending)) {
             subscription->next = pending->seq + 1;
-        } else if (is_expired(subscription, &stored) || needs_own_times(subscription, &stored) ||
+        } else if (is_expired(subscription, &stored) || needs_own_form(subscription, &stored) ||
                    !takes_now(hub, subscription, pending->body_len + pending->meta_len)) {
             set_lagging(subscription);
         } else {
@@ -380,9 +393,9 @@ static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *
 
 static bool may_share_run(const tf_subscription *subscription, tf_pending *const *changes, size_t count)
 {
-    for (size_t i = 0; subscription->is_pull && i < count; i++) {
+    for (size_t i = 0; (subscription->is_pull || subscription->with_expired) && i < count; i++) {
         tf_stored stored = tf_hub_pending_message(changes[i]);
-        if (needs_own_times(subscription, &stored)) {
+        if (needs_own_form(subscription, &stored)) {
             return false;
         }
     }

@@ -117,7 +117,8 @@ bool tf_mqtt_reappend_read(const tf_mqtt_reappend *j, const tf_stored *stored, t
     tf_mqtt_reappend_context *context = j->cause->context;
     size_t route = 0;
     tf_mqtt_meta meta;
-    if (tf_mqtt_meta_read(stored->meta, &context->room.meta, &meta) != NULL || !meta.retain) {
+    const tf_slice text = tf_copy_unwrap(stored->client_id, stored->meta);
+    if (tf_mqtt_meta_read(text, &context->room.meta, &meta) != NULL || !meta.retain) {
         return false;
     }
     if (!tf_mqtt_routes_find_channel(context->routes, tf_slice_str(j->channel), &route)) {
@@ -128,7 +129,7 @@ bool tf_mqtt_reappend_read(const tf_mqtt_reappend *j, const tf_stored *stored, t
                                   .sender = stored->origin,
                                   .client_id = stored->client_id,
                                   .timestamp_ms = (uint64_t)stored->timestamp_ms,
-                                  .meta = stored->meta};
+                                  .meta = text};
     return tf_mqtt_message_read(context->routes, route, &activity, &context->room, out) == NULL;
 }
 
@@ -286,6 +287,8 @@ static tf_err settle_value(tf_mqtt_reappend *j, value *v)
         return TF_OK;
     }
     const tf_slice id = make_id(j, v, &stored, room);
+    uint8_t wrapped[TF_META_MAX];
+    stored.meta = tf_copy_wrap(id, tf_copy_unwrap(stored.client_id, stored.meta), stored.body.len, wrapped);
     const char *problem = check_room(j, v, size_of(id, &stored));
     if (problem != NULL) {
         j->problem = problem;
