@@ -131,7 +131,7 @@ void tf_pub_spool_close(tf_pub_spool *s)
         tf_spool_dir_remove_unused(&s->dir);
     }
     tf_spooler_close(&s->sender);
-    tf_spool_dir_unlock(&s->dir);
+    tf_spool_dir_close(&s->dir);
 }
 
 bool tf_pub_spool_put(tf_pub_spool *s, const tf_spool_message *message, bool at_once)

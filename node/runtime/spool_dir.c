@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
+#include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -50,7 +52,25 @@ tf_err tf_spool_dir_open(tf_spool_dir *dir, const char *path, char why[TF_WHY_MA
         return tf_why(why, "the path is too long, or cannot be resolved");
     }
     memcpy(dir->path, absolute, strlen(absolute) + 1);
-    return tf_spool_dir_lock(dir, why);
+    dir->fd = open(absolute, O_PATH | O_CLOEXEC);
+    dir->spare_fd = dir->fd < 0 ? -1 : openat(dir->fd, "lock", O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    dir->family_fd = dir->spare_fd < 0 ? -1 : memfd_create("twofold-spool", MFD_CLOEXEC);
+    return dir->family_fd < 0 ? tf_why_failed(TF_ERR_IO, "cannot lock", why) : tf_spool_dir_lock(dir, why);
+}
+
+void tf_spool_dir_close(tf_spool_dir *dir)
+{
+    if (dir->path[0] != '\0') {
+        tf_spool_dir_unlock(dir);
+        (void)close(dir->family_fd);
+        (void)close(dir->spare_fd);
+        (void)close(dir->fd);
+    }
+}
+
+bool tf_spool_dir_is_accessible(const char *path)
+{
+    return faccessat(AT_FDCWD, path, R_OK | X_OK, AT_EACCESS) == 0;
 }
 
 /* A hole needs no free space. Without the mark, the lock of each open channel still applies. */
@@ -72,10 +92,29 @@ static bool lock_outer(tf_spool_dir *dir)
     return tf_file_lock_take(&dir->outer_lock, AT_FDCWD, path, true) || errno != EWOULDBLOCK;
 }
 
+/* The spare descriptor is the last resort, because children inherit it, and so keep its lock if this process is killed. */
+static bool lock_inner(tf_spool_dir *dir)
+{
+    if (fcntl(dir->family_fd, F_SETLK, &(struct flock){.l_type = F_WRLCK}) != 0) {
+        return false;
+    }
+    (void)flock(dir->spare_fd, LOCK_UN); /* whoever has locked it has ended */
+    if (tf_file_lock_take(&dir->lock, dir->fd, "lock", false)) {
+        return true;
+    }
+    return errno == EACCES && tf_file_lock_take(&dir->lock, dir->spare_fd, NULL, false);
+}
+
+pid_t tf_spool_dir_holder(const tf_spool_dir *dir)
+{
+    struct flock record = {.l_type = F_WRLCK};
+    (void)fcntl(dir->family_fd, F_GETLK, &record);
+    return record.l_pid;
+}
+
 tf_err tf_spool_dir_lock(tf_spool_dir *dir, char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX];
-    if (lock_outer(dir) && tf_file_lock_take(&dir->lock, AT_FDCWD, path_in(path, dir->path, "lock"), false)) {
+    if (lock_outer(dir) && lock_inner(dir)) {
         return TF_OK;
     }
     tf_spool_dir_unlock(dir);
@@ -90,6 +129,7 @@ void tf_spool_dir_unlock(tf_spool_dir *dir)
 {
     tf_file_lock_release(&dir->lock);
     tf_file_lock_release(&dir->outer_lock);
+    (void)fcntl(dir->family_fd, F_SETLK, &(struct flock){.l_type = F_UNLCK});
 }
 
 const char *tf_spool_dir_path_of(const tf_spool_dir *dir, tf_slice channel, char out[TF_PATH_MAX])

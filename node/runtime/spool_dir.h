@@ -4,6 +4,8 @@
 #ifndef TF_NODE_RUNTIME_SPOOL_DIR_H
 #define TF_NODE_RUNTIME_SPOOL_DIR_H
 
+#include <sys/types.h>
+
 #include "node/spool/spool_state.h"
 #include "node/store/log/file_lock.h"
 #include "node/twofold.h"
@@ -13,6 +15,9 @@
 typedef struct tf_spool_dir {
     tf_file_lock lock;
     tf_file_lock outer_lock;       /* of the directory above, if this is a NAME.spool in it */
+    int fd;                        /* of the directory; it outlasts a chroot */
+    int spare_fd;                  /* of the lock file, for a process that has lost the permission to open it */
+    int family_fd;                 /* a file that only forks of this process share; the holder has its record lock */
     char path[TF_PATH_MAX - 256u]; /* absolute; leaves room for a channel's directory and its files */
 } tf_spool_dir;
 
@@ -20,6 +25,12 @@ typedef struct tf_spool_dir {
 TF_MUST_CHECK tf_err tf_spool_dir_open(tf_spool_dir *dir, const char *path, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_spool_dir_lock(tf_spool_dir *dir, char why[TF_WHY_MAX]);
 void tf_spool_dir_unlock(tf_spool_dir *dir);
+/* Also after a failed open, and for one that is all zeros. */
+void tf_spool_dir_close(tf_spool_dir *dir);
+/* The other process that has the lock, if it shares `dir` through a fork; otherwise 0. */
+pid_t tf_spool_dir_holder(const tf_spool_dir *dir);
+/* False after a setuid or chroot that leaves the process only its open files there. */
+bool tf_spool_dir_is_accessible(const char *path);
 /* TF_ERR_USAGE: the channel's directory is that of another channel, as on exFAT. */
 TF_MUST_CHECK tf_err tf_spool_dir_check_spelling(const tf_spool_dir *dir, tf_slice channel, char why[TF_WHY_MAX]);
 /* From then on, whoever opens a NAME.spool in it also takes its lock. The caller holds that lock. */

@@ -175,6 +175,25 @@ tf_err tf_spooler_resume(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_
     return err;
 }
 
+void tf_spooler_unlock(const tf_spooler *spooler)
+{
+    for (size_t i = 0; i < spooler->count; i++) {
+        (void)tf_disk_files_set_locked(spooler->parts[i].disk, false);
+    }
+}
+
+bool tf_spooler_relock(const tf_spooler *spooler)
+{
+    bool is_current = true;
+    for (size_t i = 0; is_current && i < spooler->count; i++) {
+        const tf_spool_part *part = &spooler->parts[i];
+        const bool can_reopen = tf_spool_dir_is_accessible(part->path);
+        is_current = tf_disk_files_set_locked(part->disk, can_reopen && !spooler->config->is_borrowed) &&
+                     tf_spool_catch_up(part->spool, can_reopen);
+    }
+    return is_current;
+}
+
 tf_spool_stats tf_spooler_get_stats(const tf_spooler *spooler)
 {
     tf_spool_stats stats = stats_of(&spooler->parts[0]);

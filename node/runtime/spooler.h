@@ -55,6 +55,9 @@ void tf_spooler_close(tf_spooler *spooler);
  * is_stale: resuming must read the files again. */
 void tf_spooler_suspend(tf_spooler *spooler, bool is_stale);
 TF_MUST_CHECK tf_err tf_spooler_resume(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_MAX]);
+/* These two keep the descriptors while another process may use the spool. False: suspend it as stale. */
+void tf_spooler_unlock(const tf_spooler *spooler);
+bool tf_spooler_relock(const tf_spooler *spooler);
 
 /* As for a spool, over both parts. */
 tf_spool_stats tf_spooler_get_stats(const tf_spooler *spooler);

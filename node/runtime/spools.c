@@ -209,18 +209,32 @@ static bool may_write(const tf_spools *spools)
     return spools->config.is_borrowed || tf_file_lock_is_held(&spools->dir.lock);
 }
 
+/* Prefers a lane whose files can be opened again. */
+static lane *next_to_suspend(const tf_spools *spools)
+{
+    for (tf_list_node *node = spools->awake.head.next; node != &spools->awake.head; node = node->next) {
+        lane *l = TF_CONTAINER(node, lane, in_awake);
+        if (tf_spool_dir_is_accessible(l->spooler.parts[0].path)) {
+            return l;
+        }
+    }
+    return TF_CONTAINER(spools->awake.head.next, lane, in_awake);
+}
+
 /* Opens a lane's files, unless they are open. */
 static tf_err wake(tf_spools *spools, lane *l, char why[TF_WHY_MAX])
 {
+    if (!may_write(spools)) {
+        return tf_why(why, "in use by another process");
+    }
     if (!is_awake(l)) {
-        char reason[TF_WHY_MAX] = "in use by another process";
+        char reason[TF_WHY_MAX] = "";
         const tf_slice name = tf_slice_str(l->name);
         if (spools->awake_count == AWAKE_MAX) {
-            suspend(spools, TF_CONTAINER(spools->awake.head.next, lane, in_awake), false);
+            suspend(spools, next_to_suspend(spools), false);
         }
-        const tf_err err = !may_write(spools)      ? TF_ERR_AGAIN
-                           : l->spooler.count == 0 ? tf_spooler_open(&l->spooler, &spools->config, name, reason)
-                                                   : tf_spooler_resume(&l->spooler, name, reason);
+        const tf_err err = l->spooler.count == 0 ? tf_spooler_open(&l->spooler, &spools->config, name, reason)
+                                                 : tf_spooler_resume(&l->spooler, name, reason);
         if (err != TF_OK) {
             (void)tf_why(why, "channel %s: %s", l->name, reason);
             return err == TF_ERR_AGAIN ? TF_ERR_USAGE : err;
@@ -236,6 +250,9 @@ static tf_err wake(tf_spools *spools, lane *l, char why[TF_WHY_MAX])
  * the relay discards the copies. */
 static void note_progress(tf_spools *spools, lane *l, bool durably)
 {
+    if (!may_write(spools)) {
+        return;
+    }
     if (tf_spooler_note(&l->spooler, durably) != TF_OK && !is_awake(l) && wake(spools, l, NULL) == TF_OK) {
         tf_err ignored = tf_spooler_note(&l->spooler, durably);
         (void)ignored;
@@ -286,11 +303,12 @@ static bool remove_if_empty(tf_spools *spools, lane *l)
     const bool is_current = wake(spools, l, NULL) == TF_OK;
     review(spools, l);
     const bool is_unused = is_current && l->state == EMPTY && l->spooler.damaged == 0;
-    if (is_unused) {
-        tf_spool_dir_remove(&spools->dir, tf_slice_str(l->name));
-        close_lane(spools, l);
+    if (!is_unused || !tf_spool_dir_is_accessible(l->spooler.parts[0].path)) {
+        return false;
     }
-    return is_unused;
+    tf_spool_dir_remove(&spools->dir, tf_slice_str(l->name));
+    close_lane(spools, l);
+    return true;
 }
 
 static tf_err load_lane(void *ctx, tf_slice name, const char *path, char why[TF_WHY_MAX])
@@ -318,10 +336,32 @@ static tf_err save_traffic(lane *l, tf_traffic traffic, char why[TF_WHY_MAX])
 
 /* -- forks --------------------------------------------------------------------------------------------------------- */
 
+static void unlock_lane(tf_spools *spools, lane *l)
+{
+    (void)spools;
+    tf_spooler_unlock(&l->spooler);
+}
+
+static void relock_lane(tf_spools *spools, lane *l)
+{
+    if (!tf_spooler_relock(&l->spooler)) {
+        mark_stale(spools, l);
+    }
+    recount(spools, l);
+}
+
+/* An open lane stays even if it is empty, because the process may be about to drop its privileges. */
+static tf_err reload_lane(void *ctx, tf_slice name, const char *path, char why[TF_WHY_MAX])
+{
+    const lane *l = find(ctx, name);
+    const bool is_current = l != NULL && !l->spooler.is_stale;
+    return is_current || !tf_spool_dir_is_accessible(path) ? TF_OK : load_lane(ctx, name, path, why);
+}
+
 void tf_spools_release(tf_spools *spools)
 {
     if (spools != NULL) {
-        each_lane(spools, mark_stale);
+        each_lane(spools, unlock_lane);
         tf_spool_dir_unlock(&spools->dir);
         spools->config.is_borrowed = false;
     }
@@ -329,18 +369,20 @@ void tf_spools_release(tf_spools *spools)
 
 static bool can_borrow(const tf_spools *spools)
 {
-    return !spools->has_thread && spools->dir.lock.holder == spools->locker;
+    return !spools->has_thread && tf_spool_dir_holder(&spools->dir) == spools->locker;
 }
 
-static tf_err await_lock(tf_spools *spools, char why[TF_WHY_MAX])
+static tf_err await_lock(tf_spools *spools, bool *borrows, char why[TF_WHY_MAX])
 {
     const tf_time end = spools->has_waited ? 0 : tf_edge_now() + HANDOVER_MAX;
-    tf_err err = tf_spool_dir_lock(&spools->dir, why);
-    while (err == TF_ERR_AGAIN && !can_borrow(spools) && tf_edge_now() < end) {
+    for (;;) {
+        *borrows = can_borrow(spools);
+        const tf_err err = *borrows ? TF_OK : tf_spool_dir_lock(&spools->dir, why);
+        if (err != TF_ERR_AGAIN || tf_edge_now() >= end) {
+            return err;
+        }
         (void)nanosleep(&(struct timespec){.tv_nsec = HANDOVER_POLL_NS}, NULL);
-        err = tf_spool_dir_lock(&spools->dir, why);
     }
-    return err;
 }
 
 static tf_err ensure_locked(tf_spools *spools, char why[TF_WHY_MAX])
@@ -348,16 +390,18 @@ static tf_err ensure_locked(tf_spools *spools, char why[TF_WHY_MAX])
     if (tf_file_lock_is_held(&spools->dir.lock)) {
         return TF_OK;
     }
-    tf_err err = await_lock(spools, why);
-    const bool borrows = err == TF_ERR_AGAIN && can_borrow(spools);
+    bool borrows = false;
+    tf_err err = await_lock(spools, &borrows, why);
     if (borrows && spools->config.is_borrowed) {
         return TF_OK;
     }
     spools->config.is_borrowed = borrows;
-    spools->locker = err == TF_OK ? getpid() : spools->locker;
-    if (err == TF_OK || borrows) {
-        each_lane(spools, mark_stale);
-        err = tf_spool_dir_each(&spools->dir, load_lane, spools, why);
+    if (err == TF_OK) {
+        spools->locker = borrows ? spools->locker : getpid();
+        each_lane(spools, relock_lane);
+    }
+    if (err == TF_OK && tf_spool_dir_is_accessible(spools->dir.path)) {
+        err = tf_spool_dir_each(&spools->dir, reload_lane, spools, why);
     }
     spools->has_waited = err != TF_OK;
     if (err != TF_OK) {
@@ -430,12 +474,12 @@ void tf_spools_close(tf_spools *spools)
     if (spools == NULL) {
         return;
     }
-    if (!may_write(spools)) {
-        tf_spools_release(spools);
+    if (!may_write(spools)) { /* closing a log writes to it */
+        each_lane(spools, mark_stale);
     }
     each_lane(spools, close_lane);
     tf_map_clear(&spools->by_name);
-    tf_spool_dir_unlock(&spools->dir);
+    tf_spool_dir_close(&spools->dir);
     tf_client_set_user(tf_peer_client(spools->peer), NULL);
     tf_wipe(&spools->uri, sizeof(spools->uri)); /* a proxy's password */
     free(spools);
@@ -484,7 +528,7 @@ static tf_err write_message(tf_spools *spools, lane *l, const tf_spool_message *
                      : err == TF_ERR_IO  ? strerror(tf_spool_errno(spool))
                                          : tf_err_text(err));
     }
-    if (err == TF_ERR_IO) { /* that log takes no more */
+    if (err == TF_ERR_IO && tf_spool_errno(spool) != EACCES) { /* after a failed write, a log takes no more */
         mark_stale(spools, l);
     }
     return err;
@@ -601,6 +645,9 @@ static tf_err open_channel(const tf_spools *spools, lane *l)
 /* Like tf_spool_next. Wakes the lane only if that has to write, or its messages may be out of date. */
 static tf_err next_message(tf_spools *spools, lane *l, tf_spool_message *out)
 {
+    if (l->spooler.is_stale && l->counted.unsent == 0) {
+        return TF_ERR_CLOSED;
+    }
     tf_err err = l->spooler.is_stale ? TF_ERR_IO : tf_spool_next(tf_spooler_out(&l->spooler), tf_edge_wall_ms(), out);
     if (err == TF_OK || err == TF_ERR_CLOSED) {
         return err;

@@ -21,8 +21,9 @@ void tf_spools_close(tf_spools *spools);
 /* Gives a channel that was not open the traffic settings of its waiting messages. */
 void tf_spools_opened(const tf_spools *spools, tf_remote *channel);
 
-/* The child of a fork locks the spools when it first uses them, and reads them again. A parent with a thread releases
- * them for it. Any other parent cannot, so the child works under that parent's lock for as long as it lasts. */
+/* The child of a fork locks the spools when it first uses them. It keeps their open files, which it may be unable to open
+ * again, unless another process has changed them. A parent with a thread releases the spools for it. Any other parent
+ * cannot, so the child works under that parent's lock for as long as it lasts. */
 void tf_spools_release(tf_spools *spools);
 /* For a client with such a thread, before each use. TF_ERR_USAGE: another process has them. */
 TF_MUST_CHECK tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX]);

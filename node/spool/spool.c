@@ -355,18 +355,47 @@ void tf_spool_shrink(tf_spool *spool)
     }
 }
 
+/* Marks the messages from `node` up to the number `last` as done, and returns the node after them. */
+static tf_list_node *skip_done(tf_spool *spool, tf_list_node *node, uint64_t last)
+{
+    while (node != &spool->entries.head && entry_at(node)->number <= last) {
+        const uint64_t number = entry_at(node)->number;
+        node = node->next;
+        tf_spool_done(spool, number);
+    }
+    return node;
+}
+
 void tf_spool_continue(tf_spool *spool, const tf_spool *earlier)
 {
+    if (tf_commit_log_key(spool->log) != tf_commit_log_key(earlier->log)) { /* its numbers mean other messages */
+        return;
+    }
     tf_list_node *node = spool->entries.head.next;
     bool is_taken = true;
     for (tf_list_node *old = earlier->entries.head.next; old != &earlier->entries.head; old = old->next) {
         is_taken = is_taken && old != earlier->next;
+        node = skip_done(spool, node, entry_at(old)->number - 1);
         if (node != &spool->entries.head && is_same(entry_at(node), entry_at(old))) {
             entry_at(node)->cookie = entry_at(old)->cookie;
             node = node->next;
             spool->next = is_taken ? node : spool->next;
+        } else if (node != &spool->entries.head && entry_at(node)->number == entry_at(old)->number) {
+            return; /* numbers were reused after damage */
         }
     }
+    (void)skip_done(spool, node, earlier->durable);
+}
+
+bool tf_spool_catch_up(tf_spool *spool, bool can_reopen)
+{
+    const tf_spool_state before = spool->state;
+    if (!tf_spool_state_reload(&spool->state)) {
+        return false;
+    }
+    const uint64_t answered = spool->state.progress.answered;
+    (void)skip_done(spool, spool->entries.head.next, answered);
+    return !can_reopen || (spool->state.serial == before.serial && answered == before.progress.answered);
 }
 
 /* -- in ------------------------------------------------------------------------------------------------------------ */
@@ -440,6 +469,10 @@ tf_err tf_spool_sync(tf_spool *spool)
 {
     if (spool->batch_count == 0) {
         return TF_OK;
+    }
+    if (!spool->state.dirty) { /* a new serial tells tf_spool_catch_up of this write, even if the process dies in it */
+        tf_err ignored = tf_spool_state_keep(&spool->state, false);
+        (void)ignored;
     }
     tf_commit_group group = {.records = tf_slice_of(spool->batch, spool->batch_len), .count = spool->batch_count};
     tf_err err = tf_commit_log_append(spool->log, &group);

@@ -58,8 +58,11 @@ void tf_spool_free_reserve(tf_spool *spool);
 bool tf_spool_is_small(const tf_spool *spool);
 /* Frees the write buffer and, if nothing waits, the spare segments. Nothing may be unsynced. */
 void tf_spool_shrink(tf_spool *spool);
-/* For a spool that was opened again: copies the cookies of its messages, and which of them were taken. */
+/* For a spool that was opened again: copies the cookies of its messages, and which of them were taken or done. */
 void tf_spool_continue(tf_spool *spool, const tf_spool *earlier);
+/* Call it after another process may have had the spool. False: it must be opened again. If the caller cannot do that, a
+ * spool from which the other process has only sent messages stays usable. */
+bool tf_spool_catch_up(tf_spool *spool, bool can_reopen);
 
 /* Takes a message (bytes are copied); durable after the next sync that says so. now_ms: the time; at_once: it is sent as
  * soon as it is durable, so that next need not note it. TF_ERR_AGAIN: sync first; TF_ERR_NOMEM: not taken. Client id, meta

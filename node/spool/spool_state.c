@@ -295,6 +295,21 @@ tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, 
     return err;
 }
 
+bool tf_spool_state_reload(tf_spool_state *state)
+{
+    tf_spool_state found = {.files = state->files, .file = state->file};
+    const tf_spool_owner owner = {
+        .identity = state->identity, .relay = state->relays[0], .channel = tf_slice_str(state->channel)};
+    const bool is_ours = read_all(&found, NULL) == TF_OK && check_owner(&found, &owner, NULL) == TF_OK;
+    if (!is_ours || found.progress.spooled != state->progress.spooled) {
+        return false;
+    }
+    state->dirty = tf_files_sync(&state->files, state->file) != TF_OK;
+    state->serial = found.serial;
+    state->progress = found.progress;
+    return true;
+}
+
 void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay)
 {
     uint8_t block[BLOCK];

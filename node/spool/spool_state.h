@@ -74,6 +74,9 @@ TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *
  * TF_ERR_PEER_REFUSED: it has messages for another identity, channel or relay; TF_ERR_NOMEM, IO, FULL. */
 TF_MUST_CHECK tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty,
                                           char why[TF_WHY_MAX]);
+/* Adopts the progress that another process has written. False, without a change: the file is unreadable, or that process
+ * has added messages or changed the owner. */
+bool tf_spool_state_reload(tf_spool_state *state);
 /* See tf_spool_add_relay. */
 void tf_spool_state_add_relay(tf_spool_state *state, const tf_node_id *relay);
 void tf_spool_state_close(tf_spool_state *state);

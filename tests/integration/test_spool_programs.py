@@ -409,6 +409,61 @@ def test_child_fails_while_another_process_has_its_spool(world):
     assert stored(world, relay, "c") == ["1", "other"]
 
 
+def privileged(world, steps):
+    if os.geteuid() != 0 or Path("/proc/self/uid_map").read_text().split()[2] == "1":
+        raise lib.Skip("needs root and a second user")
+    os.makedirs(world.path("jail"), exist_ok=True)
+    return start_c(world, Path(__file__).with_name("programs") / "forking.c", "steps", "out", *steps.split())
+
+
+def await_unlocked(world):
+    for name in "out/lock", "out/c.spool/lock":
+        lib.until(lambda: subprocess.run(["flock", "-n", world.path(name), "true"]).returncode == 0)
+
+
+def test_daemon_keeps_its_spool_after_it_drops_privileges(world):
+    relay = stopped_relay(world)
+    orders = "daemon setuid", "setuid daemon", "daemon chroot", "chroot daemon", "chroot setuid daemon daemon"
+    for order in orders:
+        program = privileged(world, f"1 {order} 29 line")  # more than the first segment holds
+        program.out.wait_for("waiting")
+        assert "in use" in world.twofold("pub", "c", "--spool", "out").ends(lib.NEGATIVE)[1]
+        feed(program, b"\n")
+        await_unlocked(world)
+    relay = start_relay(world, relay)
+    world.twofold("pub", "c", "--spool", "out").ends(lib.OK)
+    assert stored(world, relay, "c") == [str(n) for n in range(1, 31)] * len(orders)
+
+
+def test_child_without_privileges_continues_after_its_parent_has_sent(world):
+    relay = stopped_relay(world)
+    program = privileged(world, "1 setuid child line 1 flush")
+    program.out.wait_for("waiting")
+    relay = start_relay(world, relay)
+    await_stored(world, relay, 1)
+    feed(program, b"\n")
+    program.ends(lib.OK)
+    assert stored(world, relay, "c") == ["1", "2"]
+
+
+def test_idle_channel_stays_open_without_privileges(world):
+    relay = start_relay(world)
+    clock = machine.control(world)
+    program = privileged(world, "1 flush setuid line flush 1 flush")
+    program.out.wait_for("waiting")
+    clock.passed_s += 601
+    feed(program, b"\n")
+    program.ends(lib.OK)
+    assert stored(world, relay, "c") == ["1", "2"]
+
+
+def test_worker_without_privileges_holds_no_lock(world):
+    stopped_relay(world)
+    for steps in "setuid", "chroot daemon 1", "daemon 1 setuid":
+        privileged(world, f"1 {steps} worker").out.wait_for("done")
+        await_unlocked(world)
+
+
 def test_child_continues_a_node_with_a_spool_while_its_parent_waits(world):
     relay = start_relay(world)
     program = forking(world, "node", "out")

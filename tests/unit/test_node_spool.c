@@ -452,6 +452,27 @@ START_TEST(spool_reports_a_removed_last_segment_once)
 }
 END_TEST
 
+START_TEST(reopened_spool_does_not_repeat_answers_that_were_not_recorded)
+{
+    world w;
+    world copy;
+    world *both[] = {&w, &copy};
+    for (size_t i = 0; i < 2; i++) {
+        world_begin(both[i]);
+        ck_assert_int_eq(world_open(both[i]), TF_OK);
+        put_range(both[i], 1, 3, true);
+        ck_assert_int_eq(tf_spool_sync(both[i]->spool), TF_OK);
+    }
+    tf_spool_done(w.spool, 1);
+    tf_spool_done(w.spool, 3);
+    reopen(&copy);
+    tf_spool_continue(copy.spool, w.spool);
+    check_holds(&copy, 2, 2);
+    world_end(&copy);
+    world_end(&w);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -471,6 +492,7 @@ int main(void)
         spool_without_state_reports_damage_at_any_position,
         spool_without_state_takes_no_freed_segment_for_damage,
         spool_reports_a_removed_last_segment_once,
+        reopened_spool_does_not_repeat_answers_that_were_not_recorded,
         NULL,
     };
     return tf_test_run("node/spool", tests);

@@ -260,11 +260,30 @@ static bool fits(const tf_commit_log *log, uint64_t span)
     return log->current.size - log->offset >= span;
 }
 
+/* A process that has dropped its privileges can open no other segment, and its open one may be small. That one gets room
+ * for at least a full segment more. Its header keeps the old size, so it is read but never reused. */
+static bool enlarge(tf_commit_log *log, uint64_t span)
+{
+    const tf_files *files = &log->config.files;
+    const uint64_t size = 2 * log->config.segment_size;
+    const bool helps = log->config.first_size != 0 && log->current.file != NULL && log->offset + span <= size;
+    if (!helps || files->table->set_size(files->ctx, log->current.file, size) != TF_OK) {
+        return false;
+    }
+    log->bytes += size - log->current.size;
+    log->current.size = size;
+    log->current.bad = true;
+    return true;
+}
+
 /* If the disk has no room for another segment, the current one is left all the same, so that it can be freed. */
 static tf_err move_on(tf_commit_log *log, uint64_t span, bool frees_room)
 {
     tf_log_segment segment;
     tf_err err = tf_log_room_take(log, span, frees_room, &segment);
+    if (err == TF_ERR_IO && log->error == EACCES && enlarge(log, span)) {
+        return TF_OK;
+    }
     if (err == TF_ERR_FULL && !frees_room && log->current.file != NULL) {
         tf_log_room_keep(log, log->current);
         log->current = (tf_log_segment){0};

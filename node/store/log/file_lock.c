@@ -39,21 +39,16 @@ __attribute__((constructor(101))) static void watch_forks(void)
     (void)pthread_atfork(enter, leave, after_fork_in_child);
 }
 
-/* The record lock excludes nobody. Unlike a flock, it tells other processes who holds it. */
-static bool take(tf_file_lock *lock, int dir, const char *name, int flags, int kind)
+/* Without a name, it locks a duplicate of `at`. */
+static bool take(tf_file_lock *lock, int at, const char *name, int flags, int kind)
 {
-    struct flock record = {.l_type = F_WRLCK};
     enter();
-    lock->holder = 0;
-    lock->fd = openat(dir, name, flags | O_CLOEXEC, 0600);
+    lock->fd = name != NULL ? openat(at, name, flags | O_CLOEXEC, 0600) : fcntl(at, F_DUPFD_CLOEXEC, 0);
     const bool is_ours = lock->fd >= 0 && flock(lock->fd, kind | LOCK_NB) == 0;
     const int error = errno;
     if (is_ours) {
-        (void)fcntl(lock->fd, F_SETLK, &record);
         tf_list_append(&held, &lock->in_process);
     } else if (lock->fd >= 0) {
-        (void)fcntl(lock->fd, F_GETLK, &record);
-        lock->holder = record.l_pid;
         forget(lock);
     }
     leave();

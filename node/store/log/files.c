@@ -556,6 +556,20 @@ bool tf_disk_files_resume(tf_disk_files *disk, const char *path)
     return is_open;
 }
 
+bool tf_disk_files_set_locked(tf_disk_files *disk, bool is_locked)
+{
+    bool is_free = true;
+    for (tf_list_node *node = disk->files.head.next; is_free && node != &disk->files.head; node = node->next) {
+        tf_file *file = TF_CONTAINER(node, tf_file, in_disk);
+        tf_file_lock_release(&file->lock);
+        if (file->is_lock && is_locked) {
+            is_free = reopen(disk, file);
+        }
+    }
+    struct stat st;
+    return is_free && fstat(disk->dir, &st) == 0 && st.st_nlink > 0;
+}
+
 void tf_disk_files_overwrite_in_place(const tf_disk_files *disk, const char *folder)
 {
     int flags = 0;

@@ -124,6 +124,8 @@ void tf_disk_files_free(tf_disk_files *disk);
 void tf_disk_files_suspend(tf_disk_files *disk);
 /* Reopens the files by name. False: that failed, or another process has written to one; suspend it for good. */
 bool tf_disk_files_resume(tf_disk_files *disk, const char *path);
+/* Releases only the locks, or takes them again. False: that failed, or the directory is suspended or removed. */
+bool tf_disk_files_set_locked(tf_disk_files *disk, bool is_locked);
 /* Turns off copy-on-write for new files in a folder, where the file system has that switch (btrfs). Otherwise
  * overwriting a pre-written file needs free space. */
 void tf_disk_files_overwrite_in_place(const tf_disk_files *disk, const char *folder);

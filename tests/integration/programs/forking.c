@@ -4,7 +4,9 @@
  *   helper  neither process makes another call
  *   late    the child publishes "2" and reads both messages while the parent waits; the parent then publishes "3"
  *   daemon  the parent exits, and the child only starts its thread
- *   node    with a tf_node: the child publishes "2" while the parent waits, and prints the cookies of both acks */
+ *   node    with a tf_node: the child publishes "2" while the parent waits, and prints the cookies of both acks
+ *
+ * forking steps SPOOL STEP...: a number publishes so many messages, which count from 1. For other steps, see take_step. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -93,12 +95,55 @@ static void use_client(const char *kind, tf_options_list options)
     }
 }
 
+static int take_step(tf_relay *relay, const char *step)
+{
+    static int published;
+    if (strcmp(step, "daemon") == 0) {
+        return daemon(1, 1);
+    }
+    if (strcmp(step, "setuid") == 0) {
+        return setuid(65534);
+    }
+    if (strcmp(step, "chroot") == 0) {
+        return chroot("jail");
+    }
+    if (strcmp(step, "child") == 0 && fork() != 0) {
+        await_child();
+        _exit(0);
+    } else if (strcmp(step, "line") == 0 || (strcmp(step, "worker") == 0 && fork() == 0)) {
+        await_line();
+    } else if (strcmp(step, "flush") == 0) {
+        must(tf_relay_flush(relay, TF_FOREVER));
+    }
+    for (long left = strtol(step, NULL, 10); left > 0; left--) {
+        char body[16];
+        const int len = snprintf(body, sizeof(body), "%d", ++published);
+        must(tf_relay_publish(relay, "c", body, (size_t)len, NULL, TF_FOREVER));
+    }
+    return 0;
+}
+
+static void take_steps(tf_options_list options, char **steps)
+{
+    tf_relay *relay = NULL;
+    must(tf_relay_connect(&relay, NULL, options, 0));
+    for (; *steps != NULL; steps++) {
+        if (take_step(relay, *steps) != 0) {
+            perror(*steps);
+            _exit(1);
+        }
+    }
+    (void)puts("done");
+}
+
 int main(int argc, char **argv)
 {
-    const char *const options[] = {argc > 2 ? "spool" : NULL, argv[argc - 1], NULL};
+    const char *const options[] = {argc > 2 ? "spool" : NULL, argv[2], NULL};
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     if (strcmp(argv[1], "node") == 0) {
         use_node(options);
+    } else if (strcmp(argv[1], "steps") == 0) {
+        take_steps(options, argv + 3);
     } else {
         use_client(argv[1], options);
     }
