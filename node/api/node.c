@@ -13,7 +13,6 @@
 #include "node/api/text_calls.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/node_env.h"
-#include "node/sys/local_relay.h"
 #include "node/sys/uri_remotes.h"
 
 /* Any node gets one when it is first needed. */
@@ -99,7 +98,7 @@ static tf_err load_identity(attachment *state, const char *path, const tf_named_
     char why[TF_WHY_MAX] = "";
     bool made = false;
     tf_target parsed;
-    const bool may_name_key = uri != NULL && (!tf_local_relay_is_meant(uri) || tf_remotes_has(uri));
+    const bool may_name_key = uri != NULL && !tf_remotes_means_local(uri);
     tf_err err = path == NULL && may_name_key ? tf_target_read(&parsed, uri, true, found) : TF_OK;
     if (err != TF_OK) {
         return err;

@@ -11,7 +11,6 @@
 #include "node/runtime/remote.h"
 #include "node/runtime/spools.h"
 #include "node/spool/spool.h"
-#include "node/sys/local_relay.h"
 #include "node/sys/moment.h"
 #include "node/sys/quantity.h"
 #include "node/sys/target.h"
@@ -153,7 +152,7 @@ tf_err tf_peer_open_spool(tf_peer *peer, const tf_target *uri, tf_options_list o
         return err;
     }
     err = tf_spools_open(peer, uri, dir, values[PEER_SPOOL_SIZE].number, values[PEER_SPOOL_MOVE].number != 0, why);
-    if (err == TF_ERR_PEER_REFUSED && tf_local_relay_is_awaited(uri)) {
+    if (err == TF_SPOOL_AWAITS_RELAY) {
         return tf_fail_code(TF_ERR_IO, "unreachable", "spool %s: %s", dir, why);
     }
     if (err == TF_ERR_PEER_REFUSED) {

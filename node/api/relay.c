@@ -21,7 +21,6 @@
 #include "node/sys/log_copy.h"
 
 #define DIAL_PATIENCE (2 * TF_SECOND) /* a relay that still refuses the key has usually said so by then */
-#define KEY_POLL TF_SECOND            /* no event comes if the local relay tells its key, but refuses ours */
 #define RUN_EVERY (10 * TF_MS)        /* even while events are waiting, so that acks and keepalives leave */
 
 struct tf_relay {
@@ -396,7 +395,7 @@ static tf_err open_spool(tf_relay *relay, tf_options_list options, int timeout_m
         return err;
     }
     do {
-        err = pull_until(relay, &event, tf_edge_now() + KEY_POLL);
+        err = pull_until(relay, &event, tf_edge_now() + TF_LOCAL_RELAY_POLL);
     } while (err == TF_OK && tf_local_relay_is_awaited(tf_peer_target(relay->peer)));
     relay->uri = *tf_peer_target(relay->peer);
     return err != TF_OK ? err : tf_peer_open_spool(relay->peer, &relay->uri, options);

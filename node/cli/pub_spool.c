@@ -2,6 +2,7 @@
 
 #include <errno.h>
 
+#include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/local_relay.h"
 
@@ -78,7 +79,21 @@ static tf_err name_other(void *ctx, tf_slice channel, const char *path, char why
     return TF_OK;
 }
 
-int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffic)
+/* Leaves the node's events for the command. False: a timeout or a signal came first. */
+static bool await_local_relay(tf_cli *cli)
+{
+    while (tf_local_relay_is_awaited(tf_peer_target(cli->peer))) {
+        const tf_time now = tf_edge_now();
+        if (cli->interrupted || tf_peer_is_stopped(cli->peer) || now >= tf_cli_deadline(cli)) {
+            return false;
+        }
+        tf_node_run(cli->node, tf_time_min(TF_LOCAL_RELAY_POLL, tf_cli_deadline(cli) - now));
+    }
+    cli->uri = *tf_peer_target(cli->peer);
+    return true;
+}
+
+int tf_pub_spool_open(tf_pub_spool *s, tf_cli *cli, tf_pub_traffic *traffic)
 {
     char why[TF_WHY_MAX] = "";
     const tf_slice channel = tf_remote_name(cli->channel);
@@ -86,12 +101,17 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffi
         .dir = &s->dir, .node = cli->node, .uri = &cli->uri, .bytes_max = s->config.bytes_max, .takes_over = s->move};
     tf_err err = tf_spool_dir_open(&s->dir, s->path, why);
     err = err != TF_OK ? err : tf_spooler_open(&s->sender, &s->config, channel, why);
+    if (err == TF_SPOOL_AWAITS_RELAY) {
+        tf_complain("pub", "waiting: spool %s: %s", s->path, why);
+        if (!await_local_relay(cli)) {
+            tf_complain("pub", "spool %s was not opened; nothing was added or sent", s->path);
+            return cli->interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_UNREACHABLE;
+        }
+        err = tf_spooler_open(&s->sender, &s->config, channel, why);
+    }
     if (err != TF_OK) {
         bool foreign = err == TF_ERR_PEER_REFUSED;
         tf_complain("pub", "spool %s: %s%s", s->path, why, foreign ? "; add --spool-move to use it anyway" : "");
-        if (foreign && tf_local_relay_is_awaited(s->config.uri)) {
-            return TF_EXIT_UNREACHABLE;
-        }
         return foreign ? TF_EXIT_USAGE : exit_of(err);
     }
     tf_spooler_attach(&s->sender, cli->channel);

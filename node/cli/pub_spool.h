@@ -30,7 +30,7 @@ typedef struct tf_pub_traffic {
 
 /* Opens it for the identity, relay and channel of a client that was started. It keeps the traffic settings that were
  * given, and fills in the others from its waiting messages. TF_EXIT_OK, or the code to exit with. */
-int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli, tf_pub_traffic *traffic);
+int tf_pub_spool_open(tf_pub_spool *s, tf_cli *cli, tf_pub_traffic *traffic);
 /* Notes what was answered and frees everything. */
 void tf_pub_spool_close(tf_pub_spool *s);
 

@@ -7,11 +7,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/runtime/own_keys.h"
 #include "node/sys/local_relay.h"
 
 struct tf_relay_local {
     struct event asked;
     struct event resumed;
+    const tf_node_id *previous;
     char uri[TF_URI_TEXT_MAX];
 };
 
@@ -19,7 +21,7 @@ static void on_asked(evutil_socket_t fd, short what, void *context)
 {
     (void)what;
     tf_relay_local *local = context;
-    if (!tf_local_relay_answer(fd, local->uri)) {
+    if (!tf_local_relay_answer(fd, local->uri, local->previous)) {
         (void)event_del(&local->asked);
         (void)event_add(&local->resumed, &(struct timeval){.tv_sec = 1});
     }
@@ -62,6 +64,7 @@ tf_relay_local *tf_relay_local_new(tf_node *node, tf_log *log)
         free(local);
         return NULL;
     }
+    local->previous = tf_node_previous_id(node);
     (void)tf_target_format(&uri, local->uri);
     (void)event_assign(&local->asked, tf_node_loop(node), fd, EV_READ | EV_PERSIST, on_asked, local);
     (void)event_assign(&local->resumed, tf_node_loop(node), -1, 0, on_resumed, local);

@@ -143,6 +143,9 @@ tf_err tf_spool_dir_check_spelling(const tf_spool_dir *dir, tf_slice channel, ch
 {
     char path[TF_PATH_MAX];
     char other[TF_PATH_MAX];
+    if (faccessat(dir->fd, "LOCK", F_OK, 0) != 0) { /* the file system distinguishes case */
+        return TF_OK;
+    }
     const tf_spool_summary found = tf_spool_dir_summarize(tf_spool_dir_path_of(dir, channel, path));
     (void)tf_spool_dir_path_of(dir, tf_slice_str(found.channel), other);
     const bool differs_in_case = strcmp(path, other) != 0 && strcasecmp(path, other) == 0;

@@ -42,8 +42,9 @@ static size_t list_equivalents(const tf_node *node, const tf_target *uri, tf_nod
 
 static tf_node_id placeholder_of(const tf_target *uri)
 {
-    const char *host = uri->stream.host;
-    const bool is_here = strncmp(host, "127.", 4) == 0 || strcmp(host, "::1") == 0 || strcmp(host, "localhost") == 0;
+    tf_address address;
+    const bool is_literal = tf_endpoint_literal(&uri->stream, &address) == TF_OK;
+    const bool is_here = is_literal ? tf_address_is_loopback(&address) : strcmp(uri->stream.host, "localhost") == 0;
     return is_here && uri->via_count == 0 ? tf_local_relay_placeholder(uri->stream.port) : (tf_node_id){{0}};
 }
 
@@ -56,7 +57,8 @@ static tf_spool_stats stats_of(const tf_spool_part *part)
 
 static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel, char why[TF_WHY_MAX])
 {
-    tf_node_id alternatives[TF_URI_OR_MAX + 1];
+    tf_node_id alternatives[TF_URI_OR_MAX + 2];
+    tf_node_id previous;
     const tf_spooler_config *given = spooler->config;
     tf_spool_part *part = &spooler->parts[spooler->count++];
     part->path = strdup(path);
@@ -74,15 +76,17 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                                   .as_local = placeholder_of(given->uri),
                                   .is_relay_unknown = tf_local_relay_is_awaited(given->uri),
                                   .takes_over = given->takes_over};
-    const tf_spool_config config = {.files = tf_disk_files_get(part->disk),
-                                    .mem = tf_edge_mem(),
-                                    .rand = tf_edge_rand(),
-                                    .bytes_max = given->bytes_max,
-                                    .owner = owner,
-                                    .is_locked = given->is_borrowed || path == given->dir->path};
+    tf_spool_config config = {.files = tf_disk_files_get(part->disk),
+                              .mem = tf_edge_mem(),
+                              .rand = tf_edge_rand(),
+                              .bytes_max = given->bytes_max,
+                              .owner = owner,
+                              .is_locked = given->is_borrowed || path == given->dir->path};
     err = tf_spool_open(&part->spool, &config, why);
-    if (err == TF_ERR_PEER_REFUSED && tf_local_relay_is_awaited(given->uri)) {
-        (void)tf_why(why, "may belong to another relay, key or channel; start the local relay first");
+    const uint16_t port = given->uri->local_port;
+    if (err == TF_ERR_PEER_REFUSED && port != 0 && tf_local_relay_find_previous(port, &previous)) {
+        alternatives[config.owner.alternative_count++] = owner_at(given->uri, &previous);
+        err = tf_spool_open(&part->spool, &config, why);
     }
     spooler->damaged += err == TF_OK ? stats_of(part).damaged : 0;
     return err;
@@ -283,8 +287,7 @@ bool tf_spooler_set_window(const tf_spooler *spooler, const tf_peer *peer)
     const uint64_t wanted = TF_MAX_IN_FLIGHT + spooler->extra;
     tf_spool_set_window(tf_spooler_out(spooler), wanted < most ? wanted : most);
     const tf_target *found = tf_peer_target(peer);
-    if (tf_local_relay_is_awaited(spooler->config->uri) &&
-        !spooler->is_stale) { /* release 0.4 knows only the real key */
+    if (spooler->config->uri->local_port != 0 && !spooler->is_stale) { /* release 0.4 knows only the real key */
         const tf_node_id owner = owner_at(found, found->via_count > 0 ? &found->via[0].node : &found->node);
         for (size_t i = 0; i < spooler->count; i++) {
             tf_spool_add_relay(spooler->parts[i].spool, &owner);

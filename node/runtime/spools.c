@@ -209,6 +209,12 @@ static bool may_write(const tf_spools *spools)
     return spools->config.is_borrowed || tf_file_lock_is_held(&spools->dir.lock);
 }
 
+/* For a call other than the one that opens the spools. */
+static tf_err usage_if_foreign(tf_err err)
+{
+    return err == TF_ERR_PEER_REFUSED || err == TF_SPOOL_AWAITS_RELAY ? TF_ERR_USAGE : err;
+}
+
 /* Prefers a lane whose files can be opened again. */
 static lane *next_to_suspend(const tf_spools *spools)
 {
@@ -407,7 +413,7 @@ static tf_err ensure_locked(tf_spools *spools, char why[TF_WHY_MAX])
     if (err != TF_OK) {
         tf_spools_release(spools);
     }
-    return err == TF_ERR_AGAIN || err == TF_ERR_PEER_REFUSED ? TF_ERR_USAGE : err;
+    return err == TF_ERR_AGAIN ? TF_ERR_USAGE : usage_if_foreign(err);
 }
 
 tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX])
@@ -594,7 +600,7 @@ static tf_err put(tf_spools *spools, const tf_remote *channel, const tf_spool_me
     }
     tf_err err = open_lane(spools, tf_remote_name(channel), &l, why);
     if (err != TF_OK) {
-        return err == TF_ERR_PEER_REFUSED ? TF_ERR_USAGE : err;
+        return usage_if_foreign(err);
     }
     err = save_traffic(l, tf_client_traffic(channel->client, channel->index), why);
     err = err != TF_OK ? err : write_message(spools, l, message, why);

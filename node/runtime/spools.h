@@ -11,7 +11,7 @@
 typedef struct tf_spools tf_spools;
 
 /* Gives the peer its spools, and opens those that an earlier process has left. `why` explains a failure.
- * TF_ERR_PEER_REFUSED: messages wait for another key or relay, and `takes_over` is false. */
+ * TF_ERR_PEER_REFUSED: messages wait for another key or relay, and `takes_over` is false; or TF_SPOOL_AWAITS_RELAY. */
 TF_MUST_CHECK tf_err tf_spools_open(tf_peer *peer, const tf_target *uri, const char *dir, uint64_t bytes_max,
                                     bool takes_over, char why[TF_WHY_MAX]);
 /* NULL: the peer has none. The functions below accept that, except tf_spools_put and tf_spools_next_event. */

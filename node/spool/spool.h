@@ -43,7 +43,7 @@ typedef struct tf_spool_message {
 } tf_spool_message;
 
 /* TF_ERR_AGAIN: another process has it open; TF_ERR_PEER_REFUSED: it has another owner; TF_ERR_USAGE: it has a later
- * version; TF_ERR_NOMEM, IO, FULL. why says what was wrong.
+ * version; TF_SPOOL_AWAITS_RELAY; TF_ERR_NOMEM, IO, FULL. why says what was wrong.
  * An empty spool accepts another owner. A missing or damaged state file is rebuilt. */
 TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX]);
 /* What was put and not synced is lost. NULL is fine. */

@@ -7,6 +7,7 @@
 #include "handshake/node_id.h"
 #include "node/base/name.h"
 #include "node/store/log/log_segment.h"
+#include "node/sys/local_relay.h"
 #include "proto/wire.h"
 
 #define BLOCK 4096u
@@ -118,12 +119,17 @@ static bool progress_read(const uint8_t block[BLOCK], size_t place, uint64_t *se
 
 /* -- open ---------------------------------------------------------------------------------------------------------- */
 
+static const char *name_of(const tf_node_id *id, char text[TF_NODE_ID_TEXT_LEN + 1])
+{
+    const char *name = tf_local_relay_placeholder_name(id);
+    tf_node_id_format(id, text);
+    return name != NULL ? name : text;
+}
+
 static tf_err not_ours(const char *what, const tf_node_id *found, const tf_node_id *wanted, char why[TF_WHY_MAX])
 {
     char texts[2][TF_NODE_ID_TEXT_LEN + 1];
-    tf_node_id_format(found, texts[0]);
-    tf_node_id_format(wanted, texts[1]);
-    (void)tf_why(why, "belongs to %s %s, not %s", what, texts[0], texts[1]);
+    (void)tf_why(why, "belongs to %s %s, not %s", what, name_of(found, texts[0]), name_of(wanted, texts[1]));
     return TF_ERR_PEER_REFUSED;
 }
 
@@ -266,16 +272,24 @@ static tf_err check_owner(const tf_spool_state *state, const tf_spool_owner *own
     if (!tf_node_id_eq(&state->identity, &owner->identity)) {
         return not_ours("the identity", &state->identity, &owner->identity, why);
     }
-    return knows_relay(state, owner) ? TF_OK : not_ours("the relay", &state->relays[0], &owner->relay, why);
+    if (knows_relay(state, owner)) {
+        return TF_OK;
+    }
+    if (owner->is_relay_unknown && !state->is_unbound) {
+        (void)tf_why(why, "may belong to another relay; start the local relay first");
+        return TF_SPOOL_AWAITS_RELAY;
+    }
+    return not_ours("the relay", &state->relays[0], &owner->relay, why);
 }
 
 tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty, char why[TF_WHY_MAX])
 {
     tf_err err = TF_OK;
     TF_ASSERT(owner->channel.len <= TF_CHANNEL_NAME_MAX);
-    const bool is_foreign = state->has_owner && check_owner(state, owner, why) != TF_OK;
+    const tf_err refusal = state->has_owner ? check_owner(state, owner, why) : TF_OK;
+    const bool is_foreign = refusal != TF_OK;
     if (is_foreign && !is_empty && !owner->takes_over) {
-        return TF_ERR_PEER_REFUSED;
+        return refusal;
     }
     if (is_foreign) { /* the last ack says nothing about another store or channel */
         state->relay_count = 0;

@@ -20,6 +20,8 @@
 #define TF_SPOOL_STATE_FILE "spool"
 #define TF_SPOOL_VERSION 1u
 #define TF_SPOOL_RELAYS_MAX 15u
+/* Messages wait for a key that may be that of the local relay. Open the spool again when that relay has answered. */
+#define TF_SPOOL_AWAITS_RELAY TF_ERR_PEER_STATE
 
 /* The sends of a spool are pending for one identity on one channel of one relay. */
 typedef struct tf_spool_owner {
@@ -71,7 +73,8 @@ tf_spool_summary tf_spool_state_summarize(const tf_files *files);
  * FULL. why says what was wrong. The caller holds the spool's lock. */
 TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, char why[TF_WHY_MAX]);
 /* Call it after open. Records the owner, and rewrites the parts that were not valid. An empty spool belongs to nobody.
- * TF_ERR_PEER_REFUSED: it has messages for another identity, channel or relay; TF_ERR_NOMEM, IO, FULL. */
+ * TF_ERR_PEER_REFUSED: it has messages for another identity, channel or relay; TF_SPOOL_AWAITS_RELAY;
+ * TF_ERR_NOMEM, IO, FULL. */
 TF_MUST_CHECK tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty,
                                           char why[TF_WHY_MAX]);
 /* Adopts the progress that another process has written. False, without a change: the file is unreadable, or that process

@@ -47,22 +47,42 @@ void tf_local_relay_stop_asking(int *question)
     }
 }
 
+/* Returns -1 if there is no answer yet, and 0 if none will come. */
+static ssize_t receive(int question, int wait_ms, void *out, size_t size)
+{
+    if (question < 0 || poll(&(struct pollfd){.fd = question, .events = POLLIN}, 1, wait_ms) <= 0) {
+        return -1;
+    }
+    const ssize_t len = recv(question, out, size, 0);
+    return len > 0 ? len : 0;
+}
+
 bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX])
 {
     if (*question < 0) {
         *question = connect_to(port);
     }
-    if (*question < 0 || poll(&(struct pollfd){.fd = *question, .events = POLLIN}, 1, wait_ms) <= 0) {
-        return false;
+    const ssize_t len = receive(*question, wait_ms, uri, TF_URI_TEXT_MAX - 1);
+    if (len >= 0) {
+        tf_local_relay_stop_asking(question);
     }
-    const ssize_t len = recv(*question, uri, TF_URI_TEXT_MAX - 1, 0);
-    tf_local_relay_stop_asking(question);
     if (len <= 0) {
         return false;
     }
     uri[len] = '\0';
     uri[strcspn(uri, "?")] = '\0'; /* options are the program's choice */
     return true;
+}
+
+/* The id is a second packet, which programs that want only the URI do not read. */
+bool tf_local_relay_find_previous(uint16_t port, tf_node_id *out)
+{
+    char skipped = 0;
+    int question = connect_to(port);
+    const bool has_uri = receive(question, ANSWER_MS, &skipped, 1) > 0;
+    const bool has_id = has_uri && receive(question, ANSWER_MS, out->bytes, TF_NODE_ID_LEN) == TF_NODE_ID_LEN;
+    tf_local_relay_stop_asking(&question);
+    return has_id;
 }
 
 tf_err tf_local_relay_port(uint16_t *out, const char *text, char why[TF_WHY_MAX])
@@ -82,6 +102,12 @@ tf_node_id tf_local_relay_placeholder(uint16_t port)
     tf_node_id id = {{0}};
     (void)snprintf((char *)id.bytes, sizeof(id.bytes), NAME ":%u", port);
     return id;
+}
+
+const char *tf_local_relay_placeholder_name(const tf_node_id *id)
+{
+    const char *text = (const char *)id->bytes;
+    return text[TF_NODE_ID_LEN - 1] == '\0' && tf_local_relay_is_meant(text) ? text : NULL;
 }
 
 bool tf_local_relay_is_awaited(const tf_target *uri)
@@ -121,13 +147,16 @@ int tf_local_relay_listen(uint16_t port)
     return fd;
 }
 
-bool tf_local_relay_answer(int listener, const char *uri)
+bool tf_local_relay_answer(int listener, const char *uri, const tf_node_id *previous)
 {
     const int fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
         return errno == EAGAIN || errno == ECONNABORTED || errno == EINTR;
     }
     (void)send(fd, uri, strlen(uri), MSG_NOSIGNAL);
+    if (previous != NULL) {
+        (void)send(fd, previous->bytes, TF_NODE_ID_LEN, MSG_NOSIGNAL);
+    }
     (void)close(fd);
     return true;
 }

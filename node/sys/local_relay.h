@@ -5,6 +5,7 @@
 
 #include "node/sys/target.h"
 
+#define TF_LOCAL_RELAY_POLL TF_SECOND /* no event comes if the relay tells its key, but refuses ours */
 #define TF_LOCAL_RELAY_ABSENT "no relay on this machine answers for port %u; start it, or name its port as local:PORT"
 
 /* True for local or local:PORT, with or without ?OPTIONS. */
@@ -17,14 +18,19 @@ TF_MUST_CHECK tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX
  * False: there is no answer yet. */
 bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX]);
 void tf_local_relay_stop_asking(int *question);
+/* Asks for the id of the relay's previous_key. False: it has none, or does not answer. */
+bool tf_local_relay_find_previous(uint16_t port, tf_node_id *out);
 /* Stands for the key of a relay that has not answered yet. It is never dialled. Spools store it. */
 tf_node_id tf_local_relay_placeholder(uint16_t port);
+/* The local:PORT that a placeholder contains. NULL: this is a real key. */
+const char *tf_local_relay_placeholder_name(const tf_node_id *id);
 /* True while the target has the placeholder, as its own key or as that of its relay. */
 bool tf_local_relay_is_awaited(const tf_target *uri);
 
 /* Returns a listening socket, or -1 and errno. */
 int tf_local_relay_listen(uint16_t port);
-/* Gives the URI to a program that is waiting there. False: the socket stays readable, for lack of descriptors. */
-bool tf_local_relay_answer(int listener, const char *uri);
+/* Gives the URI, and the previous id unless that is NULL, to a program that is waiting there.
+ * False: the socket stays readable, for lack of descriptors. */
+bool tf_local_relay_answer(int listener, const char *uri, const tf_node_id *previous);
 
 #endif

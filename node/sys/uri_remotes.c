@@ -247,7 +247,7 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
 static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char *text, char why[TF_WHY_MAX])
 {
     size_t len = strcspn(text, "?");
-    const bool is_local = tf_local_relay_is_meant(text) && !tf_remotes_has(text);
+    const bool is_local = tf_remotes_means_local(text);
     if (!is_local && !is_name(text, len)) {
         (void)snprintf(remote->uri, sizeof(remote->uri), "%s", text);
         return tf_target_parse_literal(out, text, why);
@@ -315,6 +315,11 @@ bool tf_remotes_has(const char *text)
     char path[TF_PATH_MAX];
     size_t len = strcspn(text, "?");
     return is_name(text, len) && path_of(path, text, len, NULL) == TF_OK && access(path, F_OK) == 0;
+}
+
+bool tf_remotes_means_local(const char *text)
+{
+    return tf_local_relay_is_meant(text) && !tf_remotes_has(text);
 }
 
 /* An absolute path is kept, and so is the last component, because a symbolic link may later point to another key. */

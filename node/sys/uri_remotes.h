@@ -26,6 +26,8 @@ TF_MUST_CHECK tf_err tf_target_resolve(tf_target *out, const char *text, char id
 
 /* True if the text is NAME or NAME?OPTIONS and a remote of that name is saved, even a damaged one. */
 bool tf_remotes_has(const char *text);
+/* True for `local`, unless a saved remote has that name. */
+bool tf_remotes_means_local(const char *text);
 
 /* TF_ERR_USAGE: the name is invalid or taken. */
 TF_MUST_CHECK tf_err tf_remotes_check_new(const char *name, char why[TF_WHY_MAX]);

@@ -123,11 +123,12 @@ def test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4(world):
         client = blocking.connect(world, uri, "spool", spool)
         client.do("publish", "c", spool)
         client.kill()
-    assert "--spool-move" in world.pub(other, "c", "--spool", "pinned").ends(lib.USAGE)[1]
+    refusal = world.pub(other, "c", "--spool", "pinned").ends(lib.USAGE)[1]
+    assert f"the relay {local}, not {world.id('other')}; add --spool-move" in refusal
     early = blocking.Client(world)
     early.start("connect", local, "identity", key, "spool", "keyed")
     blocking.Client(world).do("connect", local, "identity", key, "spool", "foreign", timeout=100, error="unreachable")
-    world.pub(local, "c", "--spool", "foreign").ends(lib.UNREACHABLE)
+    world.pub(local, "c", "--spool", "foreign", "--connect-timeout", "100ms").ends(lib.UNREACHABLE)
     relay = world.relay("--accept", "local", allow=(), listen=relay.address)
     early.outcome()
     early.do("flush")

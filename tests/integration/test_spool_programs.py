@@ -254,6 +254,7 @@ def test_channel_does_not_take_over_the_directory_of_another_spelling(world):
     relay = start_relay(world)
     world.twofold("pub", "Door", "a", "--spool", "out/Door.spool").ends(lib.OK)
     os.symlink("Door.spool", world.path("out/door.spool"))  # as on exFAT
+    os.symlink("lock", world.path("out/LOCK"))
     assert "ignores letter case" in world.pub(relay.uri, "door", "b", "--spool", "out").ends(lib.USAGE)[1]
 
 
@@ -306,6 +307,29 @@ def test_sensors_of_the_manual_send_what_a_killed_run_has_left(world):
     relay = start_relay(world, relay)
     sensor.ends(lib.OK)
     assert stored(world, relay, "tank/level") == ["72", "71"]
+
+
+def test_spool_with_only_a_key_waits_for_the_local_relay_and_accepts_its_previous_key(world):
+    relay = stopped_relay(world)
+    names = "shell", "python", "asyncio"
+    for name in names:
+        python(world, f"r = twofold.connect(spool='{name}')\nr.publish('{name}', 'a')\nos._exit(0)").ends(lib.OK)
+    world.env["TWOFOLD_URI"] = f"local:{relay.port}?redial-max=1s"
+    assert "Timeout: unreachable" in python(world, "twofold.connect(spool='python', timeout=0.1)").ends(1)[1]
+    programs = [world.twofold("pub", "shell", "--spool", "shell"),
+                python(world, "relay = twofold.connect(spool='python')\nrelay.flush()"),
+                python(world, """import asyncio, twofold.aio
+async def main():
+    async with twofold.aio.connect(spool="asyncio") as relay:
+        await relay.flush()
+asyncio.run(main())""")]
+    for program in programs:
+        program.err.wait_for("start the local relay")
+    config = world.write("new.conf", f"[node]\nprevious_key = {world.path('relay/key')}\n")
+    relay = world.relay("-c", config, "--accept", "any", allow=(), listen=relay.address, data="new")
+    for name, program in zip(names, programs):
+        program.ends(lib.OK)
+        assert stored(world, relay, name) == ["a"]
 
 
 def test_exit_warns_of_unsent_messages_and_a_run_that_only_drains_keeps_dialling(world):

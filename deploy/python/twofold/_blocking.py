@@ -5,6 +5,7 @@ import inspect
 import os
 import sys
 import threading
+import time
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -13,7 +14,7 @@ from typing import Any, TypeAlias, TypeVar
 from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
 from ._calls import Call
-from ._client import Client, Routes, close_timeout
+from ._client import Client, Opener, Routes, close_timeout
 from ._engine import CLOSE_TIMEOUT, Engine, Request, log
 from ._handles import Handle
 from ._objects import Job, Service
@@ -334,7 +335,11 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
 
     So it does with a `spool`. It dials until it is closed or, without a spool, the relay refuses its key."""
     deadline = arguments.deadline(timeout)
-    client = Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait)
+    opener = Opener(lambda: Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait),
+                    wait and "spool" in options, deadline)
+    while pause := opener.attempt():
+        time.sleep(pause)
+    client = opener.client()
     connection = Connection(client)
     try:
         if wait and not client.has_spool:

@@ -16,10 +16,11 @@ from ._objects import Host, Job, Service
 from ._publisher import Publish, Publisher
 from ._references import Object
 from ._subscriber import Feed, Subscriber
-from ._values import Invalid, Route
+from ._values import Error, Invalid, Route, Timeout
 
 PARENT_GRACE = 0.5  # seconds for the parent of a daemon to begin its exit
 REOPEN_PAUSE = 0.1  # each attempt makes a node
+LOCAL_RELAY_POLL = 1.0  # seconds; each attempt also reads the spool
 PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size", "spool_move")
 
 _reopening: dict[int, threading.RLock] = {}  # by process, because a fork may copy a lock that is held
@@ -211,3 +212,34 @@ class Client:
         service = Service(host, arguments.text("name", name), run, arguments.count("concurrency", concurrency, 1024))
         engine.post(lambda: host.open(service))
         return service
+
+
+class Opener:
+    """Makes a client. A spool that knows `local` only by its key cannot be opened before that relay answers."""
+
+    def __init__(self, make: Callable[[], Client], awaits_relay: bool, deadline: float) -> None:
+        self._make = make
+        self._awaits_relay = awaits_relay
+        self._deadline = deadline
+        self._has_warned = False
+        self._client: Client | None = None
+
+    def client(self) -> Client:
+        self._client = self._client or self._make()
+        return self._client
+
+    def attempt(self) -> float:
+        """Returns 0 if the client is ready, or else the pause before the next attempt."""
+        try:
+            self.client()
+            return 0
+        except Error as error:
+            if error.code != "unreachable" or not self._awaits_relay:
+                raise
+            left = self._deadline - time.monotonic()
+            if left <= 0:
+                raise Timeout(error.code, str(error).removeprefix(error.code + ": ")) from None
+            if not self._has_warned:
+                log.warning("waiting for the relay: %s", error)
+                self._has_warned = True
+            return min(left, LOCAL_RELAY_POLL)

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias, TypeVar
 from . import _arguments as arguments
 from ._arguments import Body, Expiry, Option, Start
 from ._calls import Call
-from ._client import Client, Routes, close_timeout
+from ._client import Client, Opener, Routes, close_timeout
 from ._engine import CLOSE_TIMEOUT, Engine, Request
 from ._handles import Handle
 from ._objects import Job, Service, current_job
@@ -247,15 +247,28 @@ def _keep(tasks: set[asyncio.Task[None]], task: asyncio.Task[None]) -> None:
     task.add_done_callback(tasks.discard)
 
 
+async def _until_open(opener: Opener) -> None:
+    while pause := opener.attempt():
+        await asyncio.sleep(pause)
+
+
 class Connection(_Opening):
     """A connection to a relay, made by `connect`. Timeouts are in seconds."""
 
-    def __init__(self, client: Client, wait: bool, deadline: float) -> None:
-        self._client = client
+    def __init__(self, opener: Opener, wait: bool, deadline: float) -> None:
+        self._opener = opener
         self._handlers: set[asyncio.Task[None]] = set()
+        if opener.attempt():
+            self._ready, self._abandon = lambda: _until_open(opener), lambda: None
+            return
+        client = opener.client()
         waits = wait and not client.has_spool
         self._ready = (lambda: _wait(client.engine, client.until_connected(deadline))) if waits else None
         self._abandon = lambda: client.engine.close(0)
+
+    @property
+    def _client(self) -> Client:
+        return self._opener.client()
 
     @property
     def id(self) -> str:
@@ -355,5 +368,6 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
     The connection dials until it is closed or, without a `spool`, the relay refuses its key. With a spool, or without
     `wait`, it is usable at once."""
     deadline = arguments.deadline(timeout)
-    client = Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait)
-    return Connection(client, wait, deadline)
+    opener = Opener(lambda: Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait),
+                    wait and "spool" in options, deadline)
+    return Connection(opener, wait, deadline)
