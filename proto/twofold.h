@@ -230,7 +230,7 @@ void tf_node_free(tf_node *node);
 
 /* Starts to dial a URI or a remote's name; NULL stands for $TWOFOLD_URI. The node redials without limit.
  *   routes             both (default), stream or datagram
- *   connect_timeout    stop if the first connection takes longer. Default: never
+ *   connect_timeout    stop if the first connection takes longer. Default: never. Set it to wait for "local" to start
  *   stop_when_refused  yes (default without a spool): stop when the peer refuses this node's key
  *   max_in_flight      unacked sends. Default: the peer's limit
  *   retry_limit        stop retrying a send this long after its first temporary refusal. Default: never
