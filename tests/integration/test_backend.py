@@ -226,6 +226,15 @@ def starts_new_epochs(relay, server):
     return has_changed
 
 
+def renewed_by(relay, server):
+    """Starts and stops the relay. Returns the channels that have got a new epoch."""
+    query = "SELECT name || '=' || epoch FROM twofold.channel WHERE name LIKE 'orders%'"
+    before = set(server.sql(query).split())
+    relay.start()
+    relay.stop()
+    return {row.partition("=")[0] for row in set(server.sql(query).split()) - before}
+
+
 @postgres.with_servers
 def test_no_id_is_used_twice_after_restores_of_a_base_backup(world, start):
     server = start("fsync = off")
@@ -283,13 +292,33 @@ def test_late_relay_starts_new_epochs_only_for_a_loss_that_nobody_has_handled(wo
     survivor.program.signal(signal.SIGCONT)
     survivor.program.err.wait_for("commits_lost")
     survivor.stop()
-    for relay in early, late, ahead:
-        assert starts_new_epochs(relay, server) == (relay is ahead)
-        relay.stop()
+    for relay in early, late:
+        assert renewed_by(relay, server) == set()
+    assert renewed_by(ahead, server) == {"orders"}
+    assert renewed_by(ahead, server) == set()
 
     recover(server)
     follow_the_manual_after_a_restore(server)
     assert not starts_new_epochs(late, server)
+
+
+@postgres.with_servers
+def test_relay_that_alone_knows_of_a_loss_spares_intact_channels_in_use(world, start):
+    server = start("fsync = off")
+    unaware = Site(world, server, ORDERS).depot
+    witness = Relay(world, "witness", unaware.config)
+    for channel in "orders", "orders2":
+        unaware.put(1, 1, channel=channel)
+    unaware.stop()
+    base_backup(server)
+    witness.put(2, 2, channel="orders")
+    witness.put(1, 1100, "--max-in-flight", "1", channel="orders3")  # enough commits to rewrite the file
+    witness.stop()
+    assert os.path.getsize(world.path("witness/store.commit")) < 1100 * 48
+    recover(server)
+    assert not starts_new_epochs(unaware, server)
+    unaware.put(3, 4, channel="orders")
+    assert renewed_by(witness, server) == {"orders"}
 
 
 @postgres.with_servers

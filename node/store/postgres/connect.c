@@ -180,22 +180,14 @@ tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why
     return err;
 }
 
-tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_commit *commit, uint64_t *channels, char why[TF_WHY_MAX])
+tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_args *seen, uint64_t *channels, char why[TF_WHY_MAX])
 {
     PGresult *result = NULL;
-    tf_pg_args args = {0};
-    tf_pg_args_begin(&args, "iiiii");
-    tf_pg_put(&args, commit->channel);
-    tf_pg_put(&args, commit->epoch);
-    tf_pg_put(&args, commit->head);
-    tf_pg_put(&args, commit->head_ms);
-    tf_pg_put(&args, commit->seen_ms);
     tf_err err = run_script(conn, BEGIN_EXCLUSIVE, why);
-    err = err == TF_OK ? tf_pg_run(conn, (const char *)restore_sql, &args, &result, why) : err;
+    err = err == TF_OK ? tf_pg_run(conn, (const char *)restore_sql, seen, &result, why) : err;
     err = err == TF_OK ? run_script(conn, "COMMIT", why) : err;
     *channels = tf_pg_scalar(result);
     PQclear(result);
-    tf_pg_args_clear(&args);
     return err;
 }
 

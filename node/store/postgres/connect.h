@@ -65,15 +65,6 @@ typedef struct tf_pg_schema {
     uint8_t id[TF_SHARED_STORE_ID_LEN];
 } tf_pg_schema;
 
-/* The state in which a commit has left a channel. */
-typedef struct tf_pg_commit {
-    uint64_t channel; /* 0: none */
-    uint64_t epoch;
-    uint64_t head;
-    uint64_t head_ms;
-    uint64_t seen_ms; /* by the database's clock */
-} tf_pg_commit;
-
 /* NULL: why says what failed. Any thread. */
 PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX]);
 /* The error of a result, or with NULL that of the connection, as one line. Returns TF_ERR_IO. */
@@ -87,7 +78,7 @@ TF_MUST_CHECK tf_err tf_pg_run(PGconn *conn, const char *sql, const tf_pg_args *
  * also after an error. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why[TF_WHY_MAX]);
 /* Runs restore.sql. *channels: how many have got a new epoch. TF_ERR_IO. */
-TF_MUST_CHECK tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_commit *commit, uint64_t *channels,
+TF_MUST_CHECK tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_args *seen, uint64_t *channels,
                                             char why[TF_WHY_MAX]);
 /* Adds the table of positions if it is missing, and prepares it for use. TF_ERR_USAGE: the role may not use it, or it
  * cannot be created. TF_ERR_IO. Any thread. */

@@ -288,16 +288,20 @@ static tf_store store_of(tf_pg_session *s)
 
 static tf_err detect_restore(tf_pg_session *s, PGconn *conn, const char *path, char why[TF_WHY_MAX])
 {
-    const tf_pg_commit *seen = &s->commit_file.saved;
+    tf_pg_args seen = {0};
     uint64_t channels = 0;
     tf_pg_commit_file_open(&s->commit_file, path, &s->schema, s->log);
-    if (seen->channel != 0 && tf_pg_renew_if_missing(conn, seen, &channels, why) != TF_OK) {
+    const bool has_seen = tf_pg_commit_file_read(&s->commit_file, &seen);
+    const tf_err err = has_seen ? tf_pg_renew_if_missing(conn, &seen, &channels, why) : TF_OK;
+    tf_pg_args_clear(&seen);
+    if (err != TF_OK) {
         tf_pg_commit_file_close(&s->commit_file);
         return TF_ERR_IO;
     }
     if (channels > 0) {
-        TF_LOG(s->log, TF_LOG_ERROR, "commits_lost", NULL, tf_log_uint("channels", channels),
-               tf_log_str("reason", "the database has gone back, as after a restore; all channels start a new epoch"));
+        TF_LOG(
+            s->log, TF_LOG_ERROR, "commits_lost", NULL, tf_log_uint("channels", channels),
+            tf_log_str("reason", "the database has gone back, as after a restore; these channels start a new epoch"));
     }
     return TF_OK;
 }

@@ -141,21 +141,6 @@ static tf_err apply_row(tf_pg_replica *replica, const change *c)
                                                                        .moved_ms = c->state.timestamp_ms});
 }
 
-/* Call it before the row is applied. Tables do not count, because their timestamps can be set back. */
-static void keep_newest(const tf_pg_replica *replica, const change *c, tf_pg_commit *newest)
-{
-    const tf_store_channel *state = &c->state;
-    if (c->part != PART_CHANNEL || (c->flags & FLAG_DELETED) != 0 || tf_name_is_internal(state->name)) {
-        return;
-    }
-    const tf_catalog_channel *known = tf_catalog_by_number(&replica->catalog, state->number);
-    const bool is_news = known == NULL || known->state.head != state->head || known->state.epoch != state->epoch;
-    if (is_news && (uint64_t)state->timestamp_ms >= newest->head_ms) {
-        *newest =
-            (tf_pg_commit){state->number, state->epoch, state->head, (uint64_t)state->timestamp_ms, newest->seen_ms};
-    }
-}
-
 static void swap_catalogs(tf_pg_replica *replica)
 {
     tf_catalog other = replica->replaced;
@@ -185,14 +170,9 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
         replica->bytes = 0;
     }
     tf_err err = TF_OK;
-    tf_pg_commit newest = {.seen_ms = (uint64_t)head.state.timestamp_ms};
     for (int i = 1; i < rows && err == TF_OK; i++) {
         change c = change_at(*result, i);
-        keep_newest(replica, &c, &newest);
         err = apply_row(replica, &c);
-    }
-    if (newest.channel != 0) {
-        replica->last_commit = newest;
     }
     if (err == TF_OK && all) {
         err = tf_positions_count_rewinds(&replica->catalog.positions, &replica->replaced.positions);
@@ -210,6 +190,12 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
     replica->clock_at = tf_edge_now();
     replica->has_garbage = head.flags != 0;
     return err;
+}
+
+uint64_t tf_pg_replica_changed_number(const tf_pg_replica *replica, int index)
+{
+    const change c = change_at(replica->changes, 1 + index);
+    return c.part == PART_CHANNEL ? c.state.number : 0;
 }
 
 bool tf_pg_replica_take_step_back(tf_pg_replica *replica)

@@ -19,13 +19,11 @@
 /* Send it before TF_PG_RESUME_SQL, with the same arguments: its error names the privileges that the role needs. */
 #define TF_PG_MAY_RESUME_SQL TF_PG_RESUME_CALL("NULL, NULL, NULL, NULL, NULL")
 #define TF_PG_RENEW_LOST_SQL TF_PG_RESUME_CALL("$4, $5, $6, $7, $8") TF_PG_DURABLY
-/* After a loss, this records for restore.sql the period whose commits the relay has seen. It records nothing if the relay
- * does not know the epoch of some channel, because twofold.resume skips that channel. */
+/* It records a loss for restore.sql. */
 #define TF_PG_RESUME_SQL                                                                                               \
     "WITH resumed (lost) AS (" TF_PG_RENEW_LOST_SQL "), "                                                              \
-    "recorded AS (INSERT INTO twofold.garbage (channel, kind, low, high, due) "                                        \
-    "SELECT 0, 'tombstones', $3, $9, 'infinity' FROM resumed WHERE lost > 0 AND NOT EXISTS "                           \
-    "(SELECT id, epoch FROM twofold.channel WHERE NOT deleted EXCEPT SELECT * FROM unnest($4, $5))) "                  \
+    "recorded AS (INSERT INTO twofold.garbage (channel, kind, low, due) "                                              \
+    "SELECT 0, 'tombstones', twofold.now_ms(), 'infinity' FROM resumed WHERE lost > 0) "                               \
     "SELECT lost FROM resumed"
 
 typedef struct tf_pg_replica {
@@ -39,7 +37,6 @@ typedef struct tf_pg_replica {
     int64_t clock_ms;         /* of the database at the last changes, */
     tf_time clock_at;         /* and when they arrived */
     int64_t latest_ms;        /* of that clock and of the timestamps of tables */
-    tf_pg_commit last_commit; /* that has created a channel, appended to it or set its epoch */
     bool has_garbage;
 } tf_pg_replica;
 
@@ -54,6 +51,8 @@ void tf_pg_replica_put_heads(const tf_pg_replica *replica, tf_pg_args *args);
 /* Takes the result. After an error, all rows must be loaded again. TF_ERR_TIMEOUT: the copy is older than the record of
  * deletions; TF_ERR_DAMAGED: a row is invalid; TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all);
+/* The number of a channel in the last changes; 0: the index is past the last one. */
+uint64_t tf_pg_replica_changed_number(const tf_pg_replica *replica, int index);
 /* As in tf_store_sharing. */
 bool tf_pg_replica_changed_next(tf_pg_replica *replica, tf_slice *name, bool *is_new);
 

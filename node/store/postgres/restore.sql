@@ -1,26 +1,34 @@
--- Starts new epochs if the database lacks a commit that a relay has seen, and returns the number of channels.
--- $1 to $4: the channel's id, epoch, head and head_ms after that commit. $5: when the relay saw it.
+-- Starts new epochs if the database lacks commits that a relay saw in its last run, and returns the number of channels.
+-- $1 to $5: the records of last_commit.h, oldest first.
 --
--- A row of twofold.garbage that is never due records the time, so that the store's other relays do not repeat this. That
--- needs no change of the schema, and the next restore takes the row away. A relay that runs through a failover renews only
--- the channels whose loss it has seen, so its row covers only the period from `high` to `low`, in which it was connected.
-WITH verdict AS (
-    SELECT coalesce(
-        (SELECT c.head < $3 OR (c.head = $3 AND c.head_ms <> $4) OR
-                (c.epoch <> $2 AND NOT EXISTS (SELECT FROM twofold.message WHERE channel = $1 AND seq = $3 AND epoch = $2)) OR
-                EXISTS (SELECT FROM twofold.message m WHERE m.channel = $1 AND m.seq = $3 AND m.stored_ms <> $4)
-         FROM twofold.channel c WHERE c.id = $1),
-        -- The row of a deleted channel stays for a day.
-        (SELECT last_channel < $1 OR $5 > twofold.now_ms() - 86400000 FROM twofold.store)) AS is_missing,
-        EXISTS (SELECT FROM twofold.garbage WHERE due = 'infinity' AND low > $5 AND low <= twofold.now_ms() AND
-                (high IS NULL OR (high <= $5 AND (SELECT epoch <> $2 FROM twofold.channel WHERE id = $1)))) AS is_handled
-), recorded AS (
+-- The first relay to use the store after a loss renews every channel, because other relays may have seen more. Any later
+-- one renews only the channels that have lost commits and still have their epoch, as twofold.resume does.
+--
+-- A row of twofold.garbage that is never due records when a loss was handled. That needs no change of the schema, and the
+-- next restore takes the row away.
+WITH seen AS (
+    SELECT DISTINCT ON (id) *
+    FROM unnest($1, $2, $3, $4, $5) WITH ORDINALITY AS s (id, epoch, head, head_ms, seen_ms, place)
+    ORDER BY id, place DESC
+), missing AS (
+    SELECT s.id, s.epoch FROM seen s
+    LEFT JOIN twofold.channel c USING (id)
+    LEFT JOIN LATERAL (SELECT epoch, stored_ms FROM twofold.message WHERE channel = s.id AND seq = s.head LIMIT 1) m ON true
+    WHERE CASE WHEN c.id IS NULL -- The row of a deleted channel stays for a day.
+        THEN (SELECT last_channel < s.id OR s.seen_ms > twofold.now_ms() - 86400000 FROM twofold.store)
+        ELSE c.head < s.head OR (c.head = s.head AND c.head_ms <> s.head_ms) OR m.stored_ms <> s.head_ms OR
+             (c.epoch <> s.epoch AND m.epoch IS DISTINCT FROM s.epoch) END
+), used (ms) AS (
+    SELECT low FROM twofold.garbage WHERE due = 'infinity' UNION ALL SELECT head_ms FROM twofold.channel
+), as_first AS (
     INSERT INTO twofold.garbage (channel, kind, low, due)
-    SELECT 0, 'tombstones', twofold.now_ms(), 'infinity' FROM verdict WHERE is_missing AND NOT is_handled
+    SELECT 0, 'tombstones', twofold.now_ms(), 'infinity' WHERE EXISTS (SELECT FROM missing) AND NOT EXISTS
+        (SELECT FROM used WHERE ms > (SELECT seen_ms FROM seen ORDER BY place DESC LIMIT 1) AND ms <= twofold.now_ms())
     RETURNING low
 ), renewed AS (
     UPDATE twofold.channel SET epoch = twofold.random_epoch(), changed = pg_current_xact_id()
-    WHERE id = ANY (ARRAY(SELECT id FROM twofold.channel WHERE NOT deleted AND EXISTS (SELECT FROM recorded)
+    WHERE id = ANY (ARRAY(SELECT id FROM twofold.channel
+                          WHERE NOT deleted AND (EXISTS (SELECT FROM as_first) OR (id, epoch) IN (TABLE missing))
                           ORDER BY id FOR NO KEY UPDATE))
     RETURNING id
 )

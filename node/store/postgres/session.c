@@ -157,12 +157,10 @@ static void end_dial(tf_pg_session *s)
         tf_pg_link_send(&s->writer, TF_PG_ANNOUNCE_SQL, NULL);
     }
     tf_pg_link_send(&s->writer, "LISTEN twofold", NULL);
-    tf_pg_args_begin(&s->args, "ibiIIIIBi");
+    tf_pg_args_begin(&s->args, "ibiIIIIB");
     tf_pg_put(&s->args, TF_PG_SCHEMA_VERSION);
     tf_pg_put_bytes(&s->args, tf_slice_of(s->schema.id, sizeof(s->schema.id)));
     tf_pg_replica_put_heads(&s->replica, &s->args);
-    tf_pg_seek(&s->args, 8); /* past the arrays, which may be empty */
-    tf_pg_put(&s->args, (uint64_t)s->resumed_ms);
     tf_pg_link_send(&s->writer, TF_PG_MAY_RESUME_SQL, &s->args);
     tf_pg_health_ask(&s->health, &s->writer);
     tf_pg_link_send(&s->writer, TF_PG_RESUME_SQL, &s->args);
@@ -221,7 +219,6 @@ static void resumed(tf_pg_session *s)
     /* These questions may name seqs that were lost. Their empty answers would hide the messages that take those seqs. */
     tf_pg_reads_clear(&s->reads);
     s->phase = TF_PG_UP;
-    s->resumed_ms = s->replica.clock_ms;
     tf_pg_session_check(s);
 }
 
@@ -257,7 +254,7 @@ static bool take_changes(tf_pg_session *s)
         (void)tf_why_failed(err, "PostgreSQL: cannot update the list of channels", s->problem);
         return false;
     }
-    tf_pg_commit_file_save(&s->commit_file, &s->replica.last_commit);
+    tf_pg_commit_file_save(&s->commit_file, &s->replica, s->phase == TF_PG_RESUMING);
     if (s->phase == TF_PG_RESUMING) {
         resumed(s);
     } else {

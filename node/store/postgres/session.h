@@ -36,7 +36,6 @@ typedef struct tf_pg_session {
     bool has_positions;
     bool has_many_cursors; /* the schema can go beyond TF_CURSORS_PER_CHANNEL */
     tf_pg_phase phase;
-    int64_t resumed_ms; /* when it last came up, by the server's clock */
     tf_time backoff;
     tf_pg_dial dial;
     tf_pg_link writer;
