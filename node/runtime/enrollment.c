@@ -65,10 +65,21 @@ static tf_enrollment *find(const tf_node *node, const tf_node_id *relay)
     return e;
 }
 
-bool tf_enrollment_is_same_relay(const tf_node *node, const tf_node_id *a, const tf_node_id *b)
+/* A relay may have returned to a key that it had replaced. */
+static const tf_node_id *current_key(const tf_enrollment *e, const tf_node_id *relay)
 {
-    const tf_enrollment *e = find(node, a);
-    return e != NULL && is_same_relay(e, a, b);
+    return tf_relay_list_has(&e->view.relays, relay) ? relay : tf_key_changes_follow(&e->view.changes, relay);
+}
+
+bool tf_enrollment_retires(const tf_node *node, const tf_node_id *relay)
+{
+    const tf_enrollment *e = find(node, relay);
+    if (e == NULL || e->answered != NULL) {
+        return false;
+    }
+    const tf_node_id *key = current_key(e, relay);
+    const bool is_pinned = e->pins_relays && !tf_node_id_eq(key, &e->view.relays.items[0].node);
+    return !tf_node_id_eq(key, relay) && !is_pinned && tf_peers_may_replace_key(node, (tf_key_change){*relay, *key});
 }
 
 const tf_enrollment_view *tf_enrollment_inspect(const tf_enrollment *enrollment)
@@ -168,7 +179,9 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
     (void)set_state(e, TF_ENROLLMENT_ADMITTED, "");
     memcpy(e->view.name, answer.name, sizeof(e->view.name));
     take_relays(e, &answer, relay);
-    e->via = *relay;
+    if (e->remote[0] == '\0' || e->save_failures == 0) { /* an unsaved remote is recognized by its old key */
+        e->via = *relay;
+    }
     tf_timer_set(&e->timer, 0);
 }
 
@@ -229,10 +242,16 @@ static tf_key_tags tags_of(const tf_relay_list *relays)
     return tags;
 }
 
+static tf_peer *peer_of(const tf_enrollment *e)
+{
+    tf_peer *peer = tf_peer_find(e->node, &e->via);
+    return peer != NULL ? peer : tf_peer_find(e->node, current_key(e, &e->via));
+}
+
 void tf_enrollment_set_saved(tf_enrollment *e, const tf_relay_list *relays)
 {
     const tf_key_tags before = e->saved;
-    const tf_peer *peer = tf_peer_at(e->node, &e->via);
+    const tf_peer *peer = peer_of(e);
     e->saved = tags_of(relays);
     e->save_failures = 0;
     if (peer == NULL || peer->connection == NULL ||
@@ -254,7 +273,7 @@ bool tf_enrollment_retry_save(tf_enrollment *e)
 static void update_peer(const tf_enrollment *e)
 {
     const tf_relay_list *relays = &e->view.relays;
-    tf_peer *peer = tf_peer_find(e->node, &e->via);
+    tf_peer *peer = peer_of(e);
     if (peer == NULL || peer->hidden || peer->carries || e->pins_relays) {
         return;
     }
@@ -275,6 +294,11 @@ static void on_answered(void *ctx)
     if (e->answered != NULL) {
         e->answered(e->ctx, e);
         return;
+    }
+    for (const tf_key_change *c = e->view.changes.items; c < e->view.changes.items + e->view.changes.count; c++) {
+        if (tf_enrollment_retires(e->node, &c->previous)) {
+            tf_peers_replace_key(e->node, *c);
+        }
     }
     if (has_changed) {
         update_peer(e);

@@ -15,8 +15,8 @@ tf_slice tf_enrollment_request(const tf_node *node, const tf_node_id *relay, tf_
                                uint8_t buf[TF_ENROLL_REQUEST_MAX]);
 /* Takes the payload of an accepted WELCOME. */
 void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_slice payload);
-/* True if a relay has said that both keys are its own. */
-bool tf_enrollment_is_same_relay(const tf_node *node, const tf_node_id *a, const tf_node_id *b);
+/* True if the peers are about to replace this key with its successor, so no session should begin under it. */
+bool tf_enrollment_retires(const tf_node *node, const tf_node_id *relay);
 /* Takes the CLOSE that has answered a HELLO. */
 void tf_enrollment_closed(const tf_node *node, const tf_node_id *relay, uint64_t code, const char *reason);
 /* The relay has rejected this node's key in TLS. Returns the best explanation, which may be `text`. */

@@ -6,7 +6,6 @@
 #include "node/base/refusal.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/cookie_search.h"
-#include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/store_watch.h"
 #include "node/runtime/watch.h"
@@ -454,8 +453,7 @@ static void report_other_store(alternative *relay)
 
 const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const tf_welcome *welcome)
 {
-    if (!is_equivalent(f->peer, welcome->store_id) &&
-        !tf_enrollment_is_same_relay(f->peer->node, &f->peer->uri.node, &candidate->where.node)) {
+    if (!is_equivalent(f->peer, welcome->store_id)) {
         report_other_store(relay_of(f, candidate));
         return "the client uses another store";
     }
@@ -525,6 +523,18 @@ const char *tf_failover_summarize(tf_failover *f)
         }
     }
     return f->summary;
+}
+
+void tf_failover_replace_key(tf_failover *f, const tf_node_id *previous, const tf_node_id *key)
+{
+    for (alternative *relay = f->relays; relay < f->relays + f->count; relay++) {
+        if (tf_node_id_eq(&relay->candidate.where.node, previous)) {
+            tf_diallers_retract(f->peer->diallers, TF_NEW_KEY_REASON); /* a dial may have proved the previous key */
+            stop_search(f);
+            relay->candidate.where.node = *key;
+            relay->refused = false;
+        }
+    }
 }
 
 static bool has_relay(const tf_failover *f, const tf_node_id *id)

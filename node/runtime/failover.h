@@ -33,6 +33,7 @@ void tf_failover_port_closed(tf_failover *f);
 /* The current relay has closed a stream in order but kept the session, as it does to send a new list of relays. */
 void tf_failover_stream_closed(tf_failover *f);
 void tf_failover_session_over(tf_failover *f, const char *text, bool refused);
+void tf_failover_replace_key(tf_failover *f, const tf_node_id *previous, const tf_node_id *key);
 /* Lists why each relay is not in use. The text is valid until the next call. */
 const char *tf_failover_summarize(tf_failover *f);
 

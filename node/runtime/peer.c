@@ -37,11 +37,18 @@ tf_peer *tf_peer_at(const tf_node *node, const tf_node_id *id)
     return peer;
 }
 
+/* A program may dial a stopped peer again with the URI that it gave first. */
+static bool has_key(const tf_peer *peer, const tf_node_id *id)
+{
+    const tf_node_id *key = peer->stopped ? tf_key_changes_follow(&peer->replaced, id) : id;
+    return tf_target_has_relay(&peer->uri, key) || tf_node_id_eq(&peer->first.node, key);
+}
+
 tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
 {
     tf_peer *hidden = NULL;
     for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
-        if (peer->closed || !(tf_target_has_relay(&peer->uri, id) || tf_node_id_eq(&peer->first.node, id))) {
+        if (peer->closed || !has_key(peer, id)) {
             continue;
         }
         if (!peer->hidden) {
@@ -741,6 +748,16 @@ static void adopt_session(const tf_peer *member)
     }
 }
 
+static void dial_other_key(tf_peer *peer, const tf_node_id *key, const char *reason)
+{
+    close_session(peer, TF_CLOSE_NORMAL, reason);
+    tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, key);
+    tf_peer_claim_relay(peer, key);
+    peer->uri.node = *key;
+    tf_diallers_cancel(peer->diallers);
+    tf_diallers_hurry(peer->diallers);
+}
+
 const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
 {
     if (tf_node_id_eq(key, &peer->uri.node) || tf_peer_is_online(peer) || peer->stopped || peer->closed) {
@@ -753,14 +770,46 @@ const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
         return "this node already dials the key of that name";
     }
     TF_LOG_ABOUT(peer->node, key, TF_LOG_INFO, "name_resolved", tf_log_str("name", tf_target_member_name(&peer->uri)));
-    close_session(peer, TF_CLOSE_NORMAL, "the name has passed to another key");
-    tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, key);
-    peer->uri.node = *key;
-    tf_peer_claim_relay(peer, key);
-    tf_diallers_cancel(peer->diallers);
-    tf_diallers_hurry(peer->diallers);
+    dial_other_key(peer, key, "the name has passed to another key");
     adopt_session(peer);
     return NULL;
+}
+
+static void replace_keys(tf_target *uri, const tf_key_changes *changes)
+{
+    uri->node = *tf_key_changes_follow(changes, &uri->node);
+    for (size_t i = 0; i < uri->alternative_count; i++) {
+        uri->alternatives[i].node = *tf_key_changes_follow(changes, &uri->alternatives[i].node);
+    }
+    for (size_t i = 0; i < uri->via_count; i++) {
+        uri->via[i].node = *tf_key_changes_follow(changes, &uri->via[i].node);
+    }
+}
+
+bool tf_peers_may_replace_key(const tf_node *node, tf_key_change change)
+{
+    const tf_peer *owner = tf_peer_find(node, &change.previous);
+    return owner != NULL && !is_taken(node, owner, &change.key);
+}
+
+void tf_peers_replace_key(tf_node *node, tf_key_change change)
+{
+    const tf_key_changes changes = {.count = 1, .items = {change}};
+    tf_peer *user = tf_peer_at(node, &change.previous);
+    if (user != NULL && user->hidden && tf_peer_at(node, &change.key) != NULL) {
+        tf_peer_close(user);
+    } else if (user != NULL) {
+        user->attempt++;
+        dial_other_key(user, &change.key, TF_NEW_KEY_REASON);
+    }
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        tf_key_changes_merge(&peer->replaced, &changes, &(tf_relay_list){.count = 0});
+        replace_keys(&peer->uri, &changes);
+        peer->first.node = *tf_key_changes_follow(&changes, &peer->first.node);
+        if (peer->failover != NULL) {
+            tf_failover_replace_key(peer->failover, &change.previous, &change.key);
+        }
+    }
 }
 
 tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MAX])
@@ -771,20 +820,19 @@ tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MA
         return tf_why(why, TF_LOCAL_RELAY_ABSENT, peer->uri.local_port);
     }
     const tf_err err = tf_target_parse_literal(&found, text, why);
-    if (err != TF_OK) {
+    if (err != TF_OK || tf_node_id_eq(&found.node, &peer->uri.node)) {
         return err;
     }
     if (is_taken(peer->node, peer, &found.node)) {
         return tf_why(why, "the local relay has this node's own key, or one that it dials already");
     }
-    peer->first = (tf_uri_via){found.node, found.stream};
+    tf_peers_replace_key(peer->node, (tf_key_change){peer->uri.node, found.node});
+    peer->first.address = found.stream;
     for (tf_peer *member = peer->node->peers->first; member != NULL; member = member->next) {
-        if (member->uri.via_count > 0 && tf_node_id_eq(&member->uri.via[0].node, &peer->uri.node)) {
+        if (member->uri.via_count > 0 && tf_node_id_eq(&member->uri.via[0].node, &found.node)) {
             member->uri.via[0] = peer->first;
         }
     }
-    tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, &found.node);
-    peer->uri.node = found.node;
     peer->uri.stream = found.stream;
     if (!peer->uri.has_datagram) {
         peer->uri.datagram = found.datagram;
@@ -808,13 +856,15 @@ tf_err tf_node_connect_target(tf_node *node, const tf_target *uri, const tf_conn
         return TF_ERR_USAGE;
     }
     const tf_connect_options given = options != NULL ? *options : (tf_connect_options){0};
-    tf_target joined;
+    tf_target target = *uri;
+    uri = &target;
     if (given.join) {
-        joined = *uri;
-        tf_target_prefer_address(&joined);
-        uri = &joined;
+        tf_target_prefer_address(&target);
     }
     tf_peer *peer = tf_peer_find(node, &uri->node);
+    if (peer != NULL && peer->stopped && peer->uri.local_port == uri->local_port) {
+        replace_keys(&target, &peer->replaced);
+    }
     if (!may_dial(node, peer, uri, &given)) {
         return TF_ERR_USAGE;
     }

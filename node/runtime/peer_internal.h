@@ -22,6 +22,7 @@ struct tf_peer {
     tf_node *node;
     tf_target uri;    /* with or=, it begins with the relay in use */
     tf_uri_via first; /* the first relay of its URI, or the placeholder of a name */
+    tf_key_changes replaced; /* by tf_peers_replace_key */
     tf_connect_options options;
     tf_client *client;
     tf_connection *connection;
@@ -134,7 +135,12 @@ void tf_peer_joined(tf_peer *peer);
 /* A relay has given the key of a named member. A peer that is online keeps its key. Returns the reason why the key
  * cannot be used, or NULL. */
 const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key);
-/* Replaces the placeholder of a relay that was named as `local` before it ran. From then on, its key is pinned. */
+#define TF_NEW_KEY_REASON "the relay has a new key"
+/* False: no peer has the previous key, or the new one belongs to another peer or to this node. */
+bool tf_peers_may_replace_key(const tf_node *node, tf_key_change change);
+/* Replaces a relay's key in the URIs of all peers. Its session and dials end, and the new key is dialled. */
+void tf_peers_replace_key(tf_node *node, tf_key_change change);
+/* Asks a relay that was named as `local` for its key. If that differs, it does the same. */
 TF_MUST_CHECK tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MAX]);
 /* Stops the peer if every way to it is refused, and its options say so. */
 void tf_peer_judge_vias(tf_peer *peer);

@@ -38,6 +38,7 @@ tf_target tf_vias_relay_uri(const tf_target *member, size_t via)
     memcpy(all.items, member->via, all.count * sizeof(all.items[0]));
     const tf_relay_list own = tf_relay_list_of(&all, &member->via[via].node);
     uri.via_count = 0;
+    uri.local_port = via == 0 ? member->local_port : 0;
     uri.has_datagram = uri.no_direct = false;
     tf_target_set_relays(&uri, &own);
     return uri;

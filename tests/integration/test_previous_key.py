@@ -3,7 +3,9 @@ import pathlib
 import shutil
 import subprocess
 
+import blocking
 import lib
+import python_package
 import releases
 import reloading
 from depots import DISK, Car, Depot, enroll, on_both_stores, shared
@@ -160,6 +162,70 @@ def test_spool_follows_its_remote_to_the_new_key(world):
     depot.start()
     world.twofold(*command, "last").ends(lib.OK)
     assert world.twofold("cat", "bob", "secret").succeeds() == b"first\nspooled-text\nlast\n"
+
+
+def test_running_clients_refuse_the_retired_key(world):
+    depot = Depot(world, store=DISK)
+    for name in "bob", "pub":
+        enroll(world, depot.invite("--group", "ops"), name).succeeds()
+    world.twofold("pub", "bob", "secret", "1").succeeds()
+    subs = [world.twofold("sub", uri, "secret", "--from", "first", "-i", world.key("bob"))
+            for uri in ("bob", depot.relay.uri)]
+    for sub in subs:
+        sub.out.wait_lines(1)
+    depot.replace_key()
+    world.twofold("pub", "bob", "secret", "2").succeeds()
+    for sub in subs:
+        sub.out.wait_lines(2)
+    depot.start(f"[node]\nkey = {world.path('depot/key.old')}\n")
+    world.twofold("pub", "pub", "secret", "3").succeeds()
+    enrolled, pinned = subs
+    pinned.out.wait_lines(3)
+    enrolled.err.wait_for("it answered with the key")
+
+
+def test_stopped_client_is_dialled_again_with_its_old_ticket(world):
+    depot = Depot(world, store=DISK)
+    ticket = depot.invite("pub", "--group", "ops")
+    depot.replace_key()
+    client = blocking.connect(world, ticket)
+    client.do("publish", "secret", "1")
+    depot.admin.command("peer", "rm", "pub").succeeds()
+    depot.start()
+    client.do("publish", "secret", "2", error="unauthorized")
+    enroll(world, depot.invite("pub", "--group", "ops"), "pub").succeeds()
+    client.do("publish", "secret", "3")
+    client.finish()
+
+
+def test_running_caller_of_a_name_follows_the_new_key(world):
+    depot = Depot(world, store=DISK)
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    rights = f'[peer "pub"]\nkey = {world.id("pub")}\n[channel "up"]\nwrite = pub\nread = group:ops@depot\n'
+    car = Car(world, "car1", depot.invite(), rights).connected()
+    car.publish("1")
+    sub = world.twofold("sub", "car1@bob?direct=no", "up", "--from", "first")
+    sub.out.wait_lines(1)
+    depot.replace_key()
+    wait_behind(depot)
+    depot.start()
+    car.publish("2")
+    sub.out.wait_lines(2)
+
+
+def test_running_client_of_local_follows_a_new_key(world):
+    relay = world.relay("--accept", "local", allow=())
+    local = f"local:{relay.port}"
+    with python_package.load().connect(local, identity=world.key("pub"), spool=world.path("spool")) as sensor:
+        client = blocking.connect(world, local)
+        for data in "second", "third":
+            relay.kill()
+            relay = world.relay("--accept", "local", allow=(), listen=relay.address, data=data)
+            sensor.publish("c", "python")
+            sensor.flush()
+            client.do("publish", "c", "c")
+            assert blocking.stored(world, relay, "c") == ["python", "c"]
+        client.finish()
 
 
 def test_stranded_vehicle_says_why(world):
