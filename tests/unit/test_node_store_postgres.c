@@ -143,13 +143,18 @@ static void check_read_of_a_lost_message_does_not_hide_the_one_that_takes_its_se
     tf_postgres_close(store);
 }
 
-static void await_job(tf_pg_link *link)
+static void await_answer(tf_pg_link *link)
 {
     while (!tf_pg_link_is_done(link)) {
         must(!link->failed);
         (void)poll(&(struct pollfd){.fd = link->epoll, .events = POLLIN}, 1, -1);
         tf_pg_link_pump(link);
     }
+}
+
+static void await_job(tf_pg_link *link)
+{
+    await_answer(link);
     must(tf_pg_link_error(link) == NULL);
 }
 
@@ -196,6 +201,23 @@ static void check_holder_gets_a_term_to_return_after_a_stall(tf_pg_link *link)
     must(!gets_key(&waiting, link) && waiting.take_at >= began + term);
 }
 
+static void check_lock_timeout_grants_no_key(tf_pg_link *link, tf_pg_link *other)
+{
+    const tf_pg_health health = {0};
+    tf_pg_key_lock lock = {.key = 7ULL << 60};
+    (void)tf_why(why, "a relay holds the key although a table lock hid its rivals");
+    run_on(link, "SET lock_timeout = 1");
+    run_on(other, "BEGIN");
+    run_on(other, "LOCK twofold.message");
+    tf_pg_key_ask(&lock, &health, link);
+    await_answer(link);
+    must(tf_pg_key_take(&lock, &health, link->results[0]) && !lock.is_holder);
+    tf_pg_link_end_job(link);
+    run_on(other, "COMMIT");
+    run_on(link, "RESET lock_timeout");
+    must(gets_key(&lock, link));
+}
+
 static void check_key_lock(tf_store *store)
 {
     tf_pg_link links[2];
@@ -206,6 +228,7 @@ static void check_key_lock(tf_store *store)
     tf_pg_link_open(&links[1], tf_pg_connect(url, why), epoll);
     check_rival_on_a_reused_backend_keeps_the_key(&links[0], &links[1]);
     check_holder_gets_a_term_to_return_after_a_stall(&links[0]);
+    check_lock_timeout_grants_no_key(&links[0], &links[1]);
     tf_pg_link_close(&links[0]);
     tf_pg_link_close(&links[1]);
     (void)close(epoll);

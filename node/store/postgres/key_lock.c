@@ -7,6 +7,8 @@
 #define TRUSTED (10 * TF_SECOND)  /* a holder that is silent for longer must ask again; less than a term */
 #define RECONNECT (3 * TF_SECOND) /* left to a holder whose connection has broken; it dials at least once a second */
 
+#define LOCK_NOT_AVAILABLE "55P03"
+
 /* Heartbeats are numbered in half seconds, so that a rival has few locks to try. A pid fits in the low 24 bits. */
 #define BEAT_AT_SQL(time) "ceil(extract(epoch FROM " time ") * 2)::bigint"
 #define BEAT_NOW_SQL BEAT_AT_SQL("clock_timestamp()")
@@ -113,6 +115,11 @@ static void yield(tf_pg_key_lock *lock, tf_log *log)
 
 bool tf_pg_key_take(tf_pg_key_lock *lock, const tf_pg_health *health, const PGresult *answer)
 {
+    const char *state = PQresultErrorField(answer, PG_DIAG_SQLSTATE);
+    if (state != NULL && strcmp(state, LOCK_NOT_AVAILABLE) == 0) { /* it will tell once the table is free */
+        lock->is_answered = false;
+        return true;
+    }
     tf_pg_row row = {.result = answer};
     const uint64_t rival_ms = tf_pg_get(&row);
     const uint64_t backend = tf_pg_get(&row);
