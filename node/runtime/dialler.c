@@ -938,7 +938,12 @@ static bool waits_for_local_relay(tf_dialler *d)
     if (!is_in_doubt && !tf_local_relay_is_awaited(&d->peer->uri)) {
         return false;
     }
-    if (tf_peer_find_local_relay(d->peer, &d->set->question, why) == TF_OK) {
+    const tf_err err = tf_peer_find_local_relay(d->peer, &d->set->question, why);
+    if (err == TF_ERR_PEER_REFUSED) {
+        dial_failed(d, why);
+        return true;
+    }
+    if (err == TF_OK) {
         d->set->doubts_local = false;
         if (d->state == WAITING) { /* a new key has ended the dial */
             d->policy.at = tf_edge_now();

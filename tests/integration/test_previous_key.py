@@ -1,4 +1,5 @@
 """A depot gets a new key, and nobody visits a vehicle."""
+import os
 import pathlib
 import shutil
 import subprocess
@@ -226,6 +227,20 @@ def test_running_client_of_local_follows_a_new_key(world):
             client.do("publish", "c", "c")
             assert blocking.stored(world, relay, "c") == ["python", "c"]
         client.finish()
+
+
+def test_running_client_of_local_refuses_the_relay_of_another_user(world):
+    if os.geteuid() != 0:
+        raise lib.Skip("needs root")
+    relay = world.relay("--accept", "local", allow=())
+    world.pub(relay.uri, "c", "own").succeeds()
+    sub = world.sub(f"local:{relay.port}", "c", "--from", "first", "-v")
+    sub.out.wait_for("own")
+    relay.kill()
+    as_nobody = ["setpriv", "--reuid=65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"]
+    world.programs.append(lib.Program([*as_nobody, lib.TWOFOLD, "relay", "--accept", "local", "--listen", relay.address,
+                                       "--data", world.path("other")], env=world.env))
+    sub.err.wait_for("another key and another user")
 
 
 def test_stranded_vehicle_says_why(world):
