@@ -30,7 +30,6 @@ tf_library(tf_mqtt
         mqtt/bridge/pull.c
         mqtt/bridge/push.c
         mqtt/bridge/receipts.c
-        mqtt/bridge/renames.c
         mqtt/bridge/resend.c
         mqtt/bridge/settings.c
         mqtt/bridge/socket.c

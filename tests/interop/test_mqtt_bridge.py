@@ -124,66 +124,14 @@ def test_channel_that_no_filter_matches_continues_when_its_filter_returns(world)
     lib.until(broker.bodies, lambda bodies: bodies == ["fire", "1", "2", ""])
 
 
-def test_renamed_bridge_continues_unless_its_filters_change(world):
-    broker, names = Limited(), ["cloud", "second", "third", "cloud"]
-    relay = bridged.Relay(world, "")
-    relay.put("b", "not pushed")
-    for name in names:
-        relay.reload(section(broker, "push = a", name=name))
-        relay.put("a", name)
-        relay.counts("push", sent=1, lost=0, backlog=0)
-    assert broker.bodies() == names
-    relay.reload(section(broker, "push = a\npush = b", name="wider"))
-    broker.wait_for("not pushed")
-
-
-def rename_beside_a_backlog(world, names, restarts=False):
-    """Checks the bridge that was behind, and returns the messages of the one that was ahead."""
-    def config(first, second):
-        return section(ahead, "push = a", name=first) + section(behind, "push = a", name=second)
-    ahead, behind = Limited(), Limited()
-    behind.take_connect = lambda *_: False
-    relay = bridged.Relay(world, config("one", "two"))
-    relay.put("a", "1")
-    relay.counts("push", sent=1, backlog=0)
-    if restarts:
-        relay.stop()
-        relay.configure(config(*names))
-        relay.start()
-    else:
-        relay.reload(config(*names))
-    del behind.take_connect
-    relay.put("a", "2")
-    behind.wait_for("2")
-    ahead.wait_for("2")
-    assert behind.bodies() == ["1", "2"]
-    return ahead.bodies()
-
-
-def test_bridges_that_swap_names_continue(world):
-    assert rename_beside_a_backlog(world, ("two", "one")) == ["1", "2"]
-
-
-def test_bridges_that_shift_names_at_a_restart_continue(world):
-    assert rename_beside_a_backlog(world, ("zero", "one"), restarts=True) == ["1", "2"]
-
-
-def check_deleted_backlog_is_reported(world, new_rules):
+def test_renamed_bridge_reports_what_was_deleted_before_it_was_sent(world):
     broker = bridged.Scripted()
     relay = bridged.Relay(world, section(broker, "push = a"))
     relay.put("a", "1", "2", "3")
     broker.accept().receive("a", "1", ack=False)
     relay.channel("trim", "mqtt", "--before", "3")
-    relay.reload(section(broker, new_rules, name="renamed"))
+    relay.reload(section(broker, "push = a", name="renamed"))
     relay.counts("push", lost=2, backlog=1)
-
-
-def test_renamed_bridge_reports_what_was_deleted_before_it_was_sent(world):
-    check_deleted_backlog_is_reported(world, "push = a")
-
-
-def test_replacing_bridge_reports_what_was_deleted_before_it_was_sent(world):
-    check_deleted_backlog_is_reported(world, "push = a\npush = b")
 
 
 def test_refused_message_is_named_and_passed_by_trimming(world):

@@ -3,12 +3,6 @@
 /* Nobody's key, so that the cursors survive a new key and a copy of the store. */
 const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
 
-tf_slice tf_mqtt_bridge_cursor_name(const char *section, char room[TF_CURSOR_NAME_MAX + 1])
-{
-    (void)snprintf(room, TF_CURSOR_NAME_MAX + 1, "bridge:%s", section);
-    return tf_slice_str(room);
-}
-
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message)
 {
     uint64_t instance = 0;

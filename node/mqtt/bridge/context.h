@@ -32,7 +32,6 @@ static inline uint64_t tf_mqtt_bridge_mark(const tf_mqtt_bridge_context *context
     return XXH3_64bits(context->settings->name, strlen(context->settings->name));
 }
 
-tf_slice tf_mqtt_bridge_cursor_name(const char *section, char room[TF_CURSOR_NAME_MAX + 1]);
 /* True if this bridge has stored the message. */
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message);
 /* Like tf_mqtt_message_read, for the event of a local channel. */

@@ -7,7 +7,6 @@
 #include "node/hub/hub_table.h"
 #include "node/mqtt/bridge/bridge.h"
 #include "node/mqtt/bridge/lease.h"
-#include "node/mqtt/bridge/renames.h"
 #include "node/mqtt/eras_front.h"
 #include "node/mqtt/peers.h"
 #include "node/runtime/local_hub.h"
@@ -44,10 +43,8 @@ typedef struct bridges {
     tf_list prepared;
     tf_list leaving; /* they drain after a reload */
     bool is_draining;
-    bool has_positions; /* for the current sections */
-    tf_mqtt_sections sections;
-    tf_mqtt_renames renames;
     tf_bridge_view views[TF_CONFIG_BRIDGES_MAX];
+    size_t view_count;
 } bridges;
 
 static entry *next_entry(const tf_list *list, const entry *after)
@@ -111,7 +108,7 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
             return "it is restarting after a reload";
         }
     }
-    return e->bridge == NULL && !b->has_positions ? "the positions of renamed bridges are being stored" : NULL;
+    return NULL;
 }
 
 static void start_or_stop(bridges *b, entry *e, tf_time now, tf_time *deadline)
@@ -146,11 +143,6 @@ static bool run(tf_local_task *task)
         if (tf_mqtt_bridge_is_drained(e->bridge)) {
             free_entry(e);
         }
-    }
-    if (!b->has_positions && tf_mqtt_routes_are_ready(b->routes)) {
-        b->has_positions =
-            tf_mqtt_renames_run(&b->renames, &b->context, &b->sections, tf_list_is_empty(&b->leaving), now);
-        deadline = tf_time_min(deadline, now + POLL_EVERY);
     }
     for (entry *e = NULL; (e = next_entry(&b->current, e)) != NULL;) {
         if (!b->is_draining) {
@@ -333,14 +325,11 @@ static void adopt(bridges *b)
     }
     size_t count = 0;
     for (entry *e; (e = next_entry(&b->prepared, NULL)) != NULL;) {
-        XXH64_canonicalFromHash(&b->sections.list[count].identity, e->settings->identity);
-        memcpy(b->sections.list[count].name, e->settings->name, sizeof(e->settings->name));
         b->views[count++] =
             (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel, has_left};
         move_entry(e, &b->current);
     }
-    b->sections.count = count;
-    b->has_positions = false;
+    b->view_count = count;
     tf_mqtt_routes_free(b->routes);
     b->context.routes = b->routes = b->prepared_routes;
     b->prepared_routes = NULL;
@@ -428,7 +417,7 @@ static bool is_drained(const void *front)
 bool tf_mqtt_bridges_view(const tf_front_host *host, size_t at, tf_bridge_view *out)
 {
     const bridges *b = tf_fronts_find(host, &tf_mqtt_bridges_front);
-    if (b == NULL || at >= b->sections.count) {
+    if (b == NULL || at >= b->view_count) {
         return false;
     }
     *out = b->views[at];

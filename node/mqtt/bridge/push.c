@@ -207,12 +207,13 @@ static bool has_section(const tf_config *config, tf_slice cursor)
     char name[TF_CURSOR_NAME_MAX + 1];
     bool found = false;
     for (size_t i = 0; !found && i < config->bridge_count; i++) {
-        found = tf_slice_eq(cursor, tf_mqtt_bridge_cursor_name(config->bridges[i].name, name));
+        (void)snprintf(name, sizeof(name), "bridge:%s", config->bridges[i].name);
+        found = tf_slice_eq(cursor, tf_slice_str(name));
     }
     return found;
 }
 
-/* A section that replaces another has no cursor yet, so no gap shows what was deleted beyond the other's cursor. */
+/* A renamed section has no cursor yet, so no gap shows what was deleted beyond the cursor of its former name. */
 static uint64_t missed_by_predecessor(const tf_mqtt_push *push, const tf_store_channel *source)
 {
     const tf_store *store = push->context->view.store;
@@ -352,7 +353,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     push->context = context;
     push->outflow = outflow;
     push->ledger = ledger;
-    (void)tf_mqtt_bridge_cursor_name(context->settings->name, push->cursor_name);
+    (void)snprintf(push->cursor_name, sizeof(push->cursor_name), "bridge:%s", context->settings->name);
     tf_list_init(&push->lanes);
     tf_list_init(&push->ready);
     tf_mqtt_push_reload(push);

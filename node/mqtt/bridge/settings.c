@@ -193,10 +193,6 @@ static tf_err fill(tf_mqtt_bridge_settings *s, const tf_config_broker *broker, c
     const uint32_t numbers[] = {s->version, s->max_qos, s->keepalive_s, s->rate, s->starts_new, s->retain, s->stalls};
     s->fingerprint = mix(XXH3_64bits_withSeed(numbers, sizeof(numbers), s->session), s->user);
     err = err != TF_OK ? err : take_rules(s, broker, self, why);
-    s->identity = mix(mix(mix(mix(0, s->uri), broker->client_id), s->user), broker->tls_cert);
-    for (size_t i = 0; i < s->rule_counts[TF_BRIDGE_PUSH]; i++) {
-        s->identity = mix(mix(s->identity, s->rules[TF_BRIDGE_PUSH][i].filter), s->rules[TF_BRIDGE_PUSH][i].prefix);
-    }
     if (err == TF_OK && broker->password_file[0] != '\0') {
         err = read_password(s, broker->password_file, why);
     }

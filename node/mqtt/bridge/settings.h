@@ -26,7 +26,6 @@ typedef struct tf_mqtt_bridge_settings {
     bool stalls;
     char refused_channel[TF_CHANNEL_NAME_MAX + 1];
     uint64_t session;     /* identifies the session at the broker */
-    uint64_t identity;    /* of the destination and the push rules, whatever the name */
     uint64_t fingerprint; /* of everything, including the contents of the files */
     char client_id[TF_MQTT_BRIDGE_FILTER_MAX];
     char user[TF_MQTT_BRIDGE_TEXT_MAX];
