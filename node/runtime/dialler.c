@@ -66,7 +66,6 @@ struct tf_diallers {
     uint64_t filtered;        /* a digest of those that were last logged as filtered */
     char problem[TF_WHY_MAX]; /* see tf_network_uplink_problem */
     int question;             /* see tf_local_relay_ask */
-    bool doubts_local;        /* another key has answered at the port of `local` */
     bool shares;
     bool is_brief;  /* see tf_network_expect_brief_session */
     unsigned count; /* in use */
@@ -748,11 +747,6 @@ static void dial_readable(void *ctx, tf_stream *stream)
     answered(d, &frame);
 }
 
-static bool dials_local_relay(const tf_peer *peer)
-{
-    return peer->uri.local_port != 0 && peer->vias == NULL && tf_node_id_eq(&peer->uri.node, &peer->first.node);
-}
-
 static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     (void)stream;
@@ -789,11 +783,6 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     if (end->key != NULL) {
         tf_node_id_format(end->key, key);
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
-    }
-    if (end->other_node && dials_local_relay(d->peer)) {
-        d->set->doubts_local = true;
-        dial_failed(d, "the local relay has another key");
-        return;
     }
     end_dial(d, (tf_dial_failure){.cause = TF_WAIT_WRONG_HOST,
                                   .text = text,
@@ -934,18 +923,11 @@ static void on_datagram_host_changed(const tf_peer *peer, const char *error)
 static bool waits_for_local_relay(tf_dialler *d)
 {
     char why[TF_WHY_MAX];
-    const bool is_in_doubt = d->set->doubts_local && dials_local_relay(d->peer);
-    if (!is_in_doubt && !tf_local_relay_is_awaited(&d->peer->uri)) {
+    if (!tf_local_relay_is_awaited(&d->peer->uri)) {
         return false;
     }
-    const tf_err err = tf_peer_find_local_relay(d->peer, &d->set->question, why);
-    if (err == TF_ERR_PEER_REFUSED) {
-        dial_failed(d, why);
-        return true;
-    }
-    if (err == TF_OK) {
-        d->set->doubts_local = false;
-        if (d->state == WAITING) { /* a new key has ended the dial */
+    if (tf_peer_find_local_relay(d->peer, &d->set->question, why) == TF_OK) {
+        if (d->state == WAITING) { /* setting the key has ended the dial */
             d->policy.at = tf_edge_now();
             follow_policy(d, NULL);
         }

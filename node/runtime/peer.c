@@ -816,28 +816,21 @@ tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MA
 {
     char text[TF_URI_TEXT_MAX];
     tf_target found;
-    uint32_t user = 0;
-    if (!tf_local_relay_ask(question, peer->uri.local_port, 0, text, &user)) {
+    if (!tf_local_relay_ask(question, peer->uri.local_port, 0, text)) {
         return tf_why(why, TF_LOCAL_RELAY_ABSENT, peer->uri.local_port);
     }
     const tf_err err = tf_target_parse_literal(&found, text, why);
-    if (err != TF_OK || tf_node_id_eq(&found.node, &peer->uri.node)) {
+    if (err != TF_OK) {
         return err;
     }
     if (is_taken(peer->node, peer, &found.node)) {
         return tf_why(why, "the local relay has this node's own key, or one that it dials already");
     }
-    if (user != peer->uri.local_user && !tf_local_relay_is_awaited(&peer->uri)) { /* anybody can take a free port */
-        (void)tf_why(why, "the local relay has another key and another user; restart this program to trust it");
-        return TF_ERR_PEER_REFUSED;
-    }
     tf_peers_replace_key(peer->node, (tf_key_change){peer->uri.node, found.node});
-    peer->uri.local_user = user;
     peer->first.address = found.stream;
     for (tf_peer *member = peer->node->peers->first; member != NULL; member = member->next) {
         if (member->uri.via_count > 0 && tf_node_id_eq(&member->uri.via[0].node, &found.node)) {
             member->uri.via[0] = peer->first;
-            member->uri.local_user = user;
         }
     }
     peer->uri.stream = found.stream;

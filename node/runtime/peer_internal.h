@@ -140,8 +140,7 @@ const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key);
 bool tf_peers_may_replace_key(const tf_node *node, tf_key_change change);
 /* Replaces a relay's key in the URIs of all peers. Its session and dials end, and the new key is dialled. */
 void tf_peers_replace_key(tf_node *node, tf_key_change change);
-/* Asks a relay that was named as `local` for its key. If that differs, it does the same.
- * TF_ERR_PEER_REFUSED: its user differs too. */
+/* Replaces the placeholder of a relay that was named as `local` before it ran. From then on, its key is pinned. */
 TF_MUST_CHECK tf_err tf_peer_find_local_relay(tf_peer *peer, int *question, char why[TF_WHY_MAX]);
 /* Stops the peer if every way to it is refused, and its options say so. */
 void tf_peer_judge_vias(tf_peer *peer);

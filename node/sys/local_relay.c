@@ -57,21 +57,13 @@ static ssize_t receive(int question, int wait_ms, void *out, size_t size)
     return len > 0 ? len : 0;
 }
 
-static uint32_t user_of(int question)
-{
-    struct ucred owner = {.uid = (uid_t)-1};
-    (void)getsockopt(question, SOL_SOCKET, SO_PEERCRED, &owner, &(socklen_t){sizeof(owner)});
-    return owner.uid;
-}
-
-bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX], uint32_t *user)
+bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX])
 {
     if (*question < 0) {
         *question = connect_to(port);
     }
     const ssize_t len = receive(*question, wait_ms, uri, TF_URI_TEXT_MAX - 1);
     if (len >= 0) {
-        *user = user_of(*question);
         tf_local_relay_stop_asking(question);
     }
     if (len <= 0) {
@@ -127,10 +119,10 @@ bool tf_local_relay_is_awaited(const tf_target *uri)
     return tf_node_id_eq(uri->via_count > 0 ? &uri->via[0].node : &uri->node, &placeholder);
 }
 
-tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], uint32_t *user, char why[TF_WHY_MAX])
+tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX])
 {
     int question = -1;
-    if (!tf_local_relay_ask(&question, port, ANSWER_MS, uri, user)) {
+    if (!tf_local_relay_ask(&question, port, ANSWER_MS, uri)) {
         tf_local_relay_stop_asking(&question);
         const tf_endpoint address = {.host = "127.0.0.1", .port = port};
         const tf_target awaited = {.node = tf_local_relay_placeholder(port), .stream = address, .datagram = address};

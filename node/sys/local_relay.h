@@ -12,12 +12,11 @@
 bool tf_local_relay_is_meant(const char *text);
 /* The port that such a text names. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_local_relay_port(uint16_t *out, const char *text, char why[TF_WHY_MAX]);
-/* Asks for the relay's URI and uid. TF_ERR_AGAIN: none answers, and the URI has the placeholder for its key. */
-TF_MUST_CHECK tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], uint32_t *user,
-                                         char why[TF_WHY_MAX]);
+/* Asks for the relay's URI. TF_ERR_AGAIN: none answers, and the URI has the placeholder for its key. */
+TF_MUST_CHECK tf_err tf_local_relay_find(uint16_t port, char uri[TF_URI_TEXT_MAX], char why[TF_WHY_MAX]);
 /* The same for an event loop. *question is -1 at first, and holds a socket while the relay has yet to answer.
  * False: there is no answer yet. */
-bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX], uint32_t *user);
+bool tf_local_relay_ask(int *question, uint16_t port, int wait_ms, char uri[TF_URI_TEXT_MAX]);
 void tf_local_relay_stop_asking(int *question);
 /* Asks for the id of the relay's previous_key. False: it has none, or does not answer. */
 bool tf_local_relay_find_previous(uint16_t port, tf_node_id *out);

@@ -24,7 +24,6 @@ typedef struct tf_target {
     tf_endpoint datagram;
     bool has_datagram;
     uint16_t local_port;                  /* the relay was named as `local` (local_relay.h); otherwise 0 */
-    uint32_t local_user;                  /* the uid of that relay, once it has answered */
     char proxy[TF_ENDPOINT_HOST_MAX + 1]; /* [USER:PASSWORD@]HOST:PORT as it was written; "": none */
     char stream_bind[TF_URI_BIND_MAX];
     char datagram_bind[TF_URI_BIND_MAX];

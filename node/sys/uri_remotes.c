@@ -253,16 +253,14 @@ static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char 
         return tf_target_parse_literal(out, text, why);
     }
     uint16_t port = 0;
-    uint32_t user = 0;
     tf_err err = is_local ? tf_local_relay_port(&port, text, why) : load(remote, text, len, why);
-    const tf_err answer = port != 0 ? tf_local_relay_find(port, remote->uri, &user, why) : TF_OK;
+    const tf_err answer = port != 0 ? tf_local_relay_find(port, remote->uri, why) : TF_OK;
     err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
     err = err != TF_OK ? err : tf_target_parse_literal(out, remote->uri, why);
     if (err != TF_OK) {
         return err;
     }
     out->local_port = port;
-    out->local_user = user;
     return answer;
 }
 
@@ -291,7 +289,6 @@ static tf_err expand(tf_saved_remote *remote, tf_target *out, const char *text, 
         return TF_ERR_USAGE;
     }
     out->local_port = uri.local_port;
-    out->local_user = uri.local_user;
     return err;
 }
 

@@ -1,12 +1,10 @@
 """A depot gets a new key, and nobody visits a vehicle."""
-import os
 import pathlib
 import shutil
 import subprocess
 
 import blocking
 import lib
-import python_package
 import releases
 import reloading
 from depots import DISK, Car, Depot, enroll, on_both_stores, shared
@@ -214,33 +212,14 @@ def test_running_caller_of_a_name_follows_the_new_key(world):
     sub.out.wait_lines(2)
 
 
-def test_running_client_of_local_follows_a_new_key(world):
-    relay = world.relay("--accept", "local", allow=())
-    local = f"local:{relay.port}"
-    with python_package.load().connect(local, identity=world.key("pub"), spool=world.path("spool")) as sensor:
-        client = blocking.connect(world, local)
-        for data in "second", "third":
-            relay.kill()
-            relay = world.relay("--accept", "local", allow=(), listen=relay.address, data=data)
-            sensor.publish("c", "python")
-            sensor.flush()
-            client.do("publish", "c", "c")
-            assert blocking.stored(world, relay, "c") == ["python", "c"]
-        client.finish()
-
-
-def test_running_client_of_local_refuses_the_relay_of_another_user(world):
-    if os.geteuid() != 0:
-        raise lib.Skip("needs root")
+def test_running_client_of_local_refuses_another_relay_on_its_port(world):
     relay = world.relay("--accept", "local", allow=())
     world.pub(relay.uri, "c", "own").succeeds()
     sub = world.sub(f"local:{relay.port}", "c", "--from", "first", "-v")
     sub.out.wait_for("own")
     relay.kill()
-    as_nobody = ["setpriv", "--reuid=65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"]
-    world.programs.append(lib.Program([*as_nobody, lib.TWOFOLD, "relay", "--accept", "local", "--listen", relay.address,
-                                       "--data", world.path("other")], env=world.env))
-    sub.err.wait_for("another key and another user")
+    world.relay("--accept", "local", allow=(), listen=relay.address, data="scratch")
+    sub.err.wait_for("it answered with the key")
 
 
 def test_stranded_vehicle_says_why(world):
