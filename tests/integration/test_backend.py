@@ -322,6 +322,35 @@ def test_relay_that_alone_knows_of_a_loss_spares_intact_channels_in_use(world, s
 
 
 @postgres.with_servers
+def test_relay_that_returns_after_a_loss_spares_intact_channels_beside_an_idle_relay(world, start):
+    server = start("fsync = off")
+    unaware = Site(world, server, ORDERS).depot
+    witness = Relay(world, "witness", unaware.config)
+    for channel in "orders", "orders2":
+        unaware.put(1, 1, channel=channel)
+    unaware.stop()
+    base_backup(server)
+    witness.put(2, 2, channel="orders")
+    witness.stop()
+    recover(server)
+    unaware.start()
+    assert renewed_by(witness, server) == {"orders"}
+
+
+@postgres.with_servers
+def test_deleted_channel_whose_row_is_swept_early_is_no_loss(world, start):
+    server = start("fsync = off")
+    relay = Site(world, server, ORDERS).depot
+    for channel in "orders2", "orders":
+        relay.put(1, 1, channel=channel)
+    server.sql("UPDATE twofold.channel SET deleted = true, changed = pg_current_xact_id() WHERE name = 'orders2'")
+    relay.put(2, 2, channel="orders")
+    relay.stop()
+    server.sql("DELETE FROM twofold.channel WHERE deleted")  # as a wrong clock would
+    assert renewed_by(relay, server) == set()
+
+
+@postgres.with_servers
 def test_only_the_first_relay_starts_new_epochs_after_a_point_in_time_recovery(world, start):
     server = start("fsync = off")
     first = Site(world, server, ORDERS).depot

@@ -69,16 +69,17 @@ static void flush(tf_pg_commit_file *file, batch *b)
 static void add(tf_pg_commit_file *file, batch *b, const tf_pg_replica *replica, uint64_t number)
 {
     const tf_catalog_channel *c = tf_catalog_by_number(&replica->catalog, number);
-    if (c == NULL || tf_name_is_internal(c->state.name)) {
+    if (c != NULL && tf_name_is_internal(c->state.name)) {
         return;
     }
+    const tf_store_channel state = c != NULL ? c->state : (tf_store_channel){0};
     uint8_t *bytes = b->records[b->count++];
     tf_writer w;
     tf_wr_init(&w, bytes, RECORD_SIZE);
     tf_wr_u64(&w, number);
-    tf_wr_u64(&w, c->state.epoch);
-    tf_wr_u64(&w, c->state.head);
-    tf_wr_u64(&w, (uint64_t)c->state.timestamp_ms);
+    tf_wr_u64(&w, state.epoch);
+    tf_wr_u64(&w, state.head);
+    tf_wr_u64(&w, (uint64_t)state.timestamp_ms);
     tf_wr_u64(&w, (uint64_t)replica->clock_ms);
     tf_wr_u64(&w, XXH3_64bits_withSeed(bytes, NUMBERS_SIZE, file->seed));
     if (b->count == BATCH_RECORDS) {

@@ -2,7 +2,7 @@
  *
  * It is a list of records, of which the last one for a channel counts. A record has the channel's id, epoch, head and
  * head_ms, the database's time when the relay saw these, and their XXH3-64, seeded with that of the store's id. All are
- * big-endian u64. So a record of another store is ignored like a damaged one. */
+ * big-endian u64. So a record of another store is ignored like a damaged one. A deleted channel has epoch 0. */
 #ifndef TF_NODE_STORE_POSTGRES_LAST_COMMIT_H
 #define TF_NODE_STORE_POSTGRES_LAST_COMMIT_H
 

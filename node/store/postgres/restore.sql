@@ -14,7 +14,9 @@ WITH seen AS (
     SELECT s.id, s.epoch FROM seen s
     LEFT JOIN twofold.channel c USING (id)
     LEFT JOIN LATERAL (SELECT epoch, stored_ms FROM twofold.message WHERE channel = s.id AND seq = s.head LIMIT 1) m ON true
-    WHERE CASE WHEN c.id IS NULL -- The row of a deleted channel stays for a day.
+    WHERE CASE WHEN s.epoch = 0
+        THEN NOT c.deleted OR (SELECT last_channel < s.id FROM twofold.store)
+        WHEN c.id IS NULL -- The row of a deleted channel stays for a day.
         THEN (SELECT last_channel < s.id OR s.seen_ms > twofold.now_ms() - 86400000 FROM twofold.store)
         ELSE c.head < s.head OR (c.head = s.head AND c.head_ms <> s.head_ms) OR m.stored_ms <> s.head_ms OR
              (c.epoch <> s.epoch AND m.epoch IS DISTINCT FROM s.epoch) END
@@ -24,6 +26,7 @@ WITH seen AS (
     INSERT INTO twofold.garbage (channel, kind, low, due)
     SELECT 0, 'tombstones', twofold.now_ms(), 'infinity' WHERE EXISTS (SELECT FROM missing) AND NOT EXISTS
         (SELECT FROM used WHERE ms > (SELECT seen_ms FROM seen ORDER BY place DESC LIMIT 1) AND ms <= twofold.now_ms())
+        AND pg_try_advisory_xact_lock(1953984358, 4) -- No relay is connected (TF_PG_ANNOUNCE_SQL).
     RETURNING low
 ), renewed AS (
     UPDATE twofold.channel SET epoch = twofold.random_epoch(), changed = pg_current_xact_id()
