@@ -5,6 +5,7 @@
 #include "node/hub/hub_internal.h"
 
 #define DEFER_LEAST (4 * TF_SECOND)      /* after a pause; it leaves a second for the commit itself */
+#define SHORT_LIFE_MS 30000              /* waiting would take a noticeable part of it */
 #define BYTES_MAX ((uint64_t)2 << 20)    /* half a group, so that one commit takes them all */
 #define CHANNELS_MAX 64u                 /* each run of the hub looks for readers in all of them */
 #define REQUEST_WAIT_MAX (2 * TF_SECOND) /* a disk that hangs must not keep readers from what is stored */
@@ -94,6 +95,11 @@ static bool carries(const tf_carrier *carrier, const tf_pending *pending)
     return carrier->carries == NULL || carrier->carries(carrier, &message);
 }
 
+static bool expires_soon(const tf_hub *hub, const tf_pending *pending)
+{
+    return pending->expires_ms != 0 && pending->expires_ms < hub->wall_ms + SHORT_LIFE_MS;
+}
+
 /* While the commit is held, only deferred sends have gathered, so the unexamined ones end the list. */
 bool tf_hub_defer_is_needed_by(const tf_hub *hub, const tf_channel *channel, tf_carrier *carrier)
 {
@@ -102,11 +108,13 @@ bool tf_hub_defer_is_needed_by(const tf_hub *hub, const tf_channel *channel, tf_
         return false;
     }
     carrier->examined = hub->deferral->taken;
+    const bool is_low = tf_hub_traffic_of(hub, tf_channel_name(channel)).priority == TF_PRIORITY_LOW;
     const tf_list_node *head = &tf_hub_gathered(hub)->head;
     for (const tf_list_node *at = head->prev; at != head && unexamined > 0; at = at->prev, unexamined--) {
         const tf_pending *pending = TF_CONST_CONTAINER(at, tf_pending, in_queue);
-        if (pending->channel == channel && carries(carrier, pending)) {
-            return tf_hub_traffic_of(hub, tf_channel_name(channel)).priority != TF_PRIORITY_LOW;
+        const bool may_wait = is_low && !expires_soon(hub, pending);
+        if (pending->channel == channel && !may_wait && carries(carrier, pending)) {
+            return true;
         }
     }
     return false;

@@ -21,11 +21,11 @@ def assert_flushes_are_shared(disk: machine.Controls, car: wire.Connection, topi
     assert disk.syncs - before < 10 + time.monotonic() - began, disk.syncs - before
 
 
-def assert_nothing_waits(car: wire.Connection, topic: str, receive: Callable[[str], object]) -> None:
+def assert_nothing_waits(car: wire.Connection, topic: str, receive: Callable[[str], object], **options: int) -> None:
     """Each message that waited for the shared flush would take at least 4 s."""
     began = time.monotonic()
     for number in range(20):
-        car.publish(topic, f"prompt {number}.", qos=0)
+        car.publish(topic, f"prompt {number}.", qos=0, **options)
         receive(f"prompt {number}.")
     assert time.monotonic() - began < 20 * 4
 
@@ -55,6 +55,7 @@ def test_broker_bridges_flush_only_for_messages_that_they_send_now(world: lib.Wo
 
     relay.reload(others + bridged.section(first, "push = b/#") + LOW)
     assert_flushes_are_shared(disk, car, "b/1")
+    assert_nothing_waits(car, "b/1", lambda body: skip_to(link, body), message_expiry=25)
     car.publish("other/1", "still connected")
     skip_to(idle, "still connected")
     relay.kill()
