@@ -70,15 +70,20 @@ static void succeed(tf_mqtt_eras *eras, tf_mqtt_era next)
     eras->current = next;
 }
 
-/* Forgets the channels that have none of the era's messages left. False: that is all of them. */
+/* Forgets the channels that have none of the era's messages left. One that is still read stays, because the queues of
+ * sessions outlive its retention. False: no channel is left. */
 static bool prune_era(const tf_mqtt_eras *eras, const tf_mqtt_era *era)
 {
     bool is_needed = false;
     for (size_t i = 0; i < channel_count(era); i++) {
         tf_mqtt_era_channel *end = &era->channels[i];
         tf_store_channel stored;
-        tf_err err = tf_hub_find_stored(eras->hub, tf_mqtt_routes_channel(era->routes, i), &stored);
-        if (end->seq != OPEN && (err == TF_ERR_CLOSED || (err == TF_OK && stored.first > end->seq))) {
+        size_t index = 0;
+        const tf_slice name = tf_mqtt_routes_channel(era->routes, i);
+        const tf_err err = tf_hub_find_stored(eras->hub, name, &stored);
+        const bool is_read = tf_mqtt_routes_find_channel(eras->current.routes, name, &index);
+        const bool is_drained = err == TF_OK && stored.first > end->seq && !is_read;
+        if (end->seq != OPEN && (err == TF_ERR_CLOSED || is_drained)) {
             end->seq = 0;
         }
         is_needed = is_needed || end->seq != 0;

@@ -86,6 +86,20 @@ def test_unread_traffic_evicts_no_commands_even_across_a_kill(world):
     relay.stop()
 
 
+def test_queue_of_a_moved_topic_outlives_retention_and_a_restart(world):
+    relay = clients.Relay(world, config())
+    leave(relay, "car", "cmd/car")
+    send(relay.raw(), [("cmd/car", n) for n in range(5)])
+    relay.reload(config() + '[topic "cmd/#"]\nchannel = commands\n')
+    relay.stop()
+    relay.start()
+    evict(relay)
+    relay.stop()
+    relay.start()
+    assert drain(relay) == numbers(5)
+    relay.stop()
+
+
 def test_channel_is_the_queue_beyond_max_queued(world):
     relay = clients.Relay(world, config("max_queued = 3"))
     leave(relay, "car", "cmd/car")
