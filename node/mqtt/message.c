@@ -17,7 +17,10 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
         return "it has no topic, and the channel's name is not a valid one";
     }
     tf_slice topic = tf_mqtt_routes_show(routes, index, &activity->sender, stored, room->topic);
-    topic = topic.len > 0 ? topic : tf_mqtt_routes_show_earlier(routes, index, activity, stored, room->topic);
+    const bool has_moved = topic.len == 0;
+    if (has_moved) {
+        topic = tf_mqtt_routes_show_earlier(routes, index, activity, stored, room->topic);
+    }
     if (topic.len == 0) {
         return "its topic does not belong to this channel";
     }
@@ -29,6 +32,7 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
                              .properties = meta.properties,
                              .qos = meta.qos,
                              .retain = meta.retain,
+                             .has_moved = has_moved,
                              .sender = activity->sender,
                              .client = meta.client,
                              .expires_ms = (int64_t)activity->expires_ms};

@@ -17,6 +17,7 @@ typedef struct tf_mqtt_message {
     tf_slice properties; /* in the wire format, without Message Expiry and twofold-time */
     uint8_t qos;
     bool retain;
+    bool has_moved;                  /* only earlier sections have its topic in this channel */
     bool was_offline;                /* its reader was offline when it was stored */
     bool is_copy;                    /* it was delivered early */
     uint64_t number;                 /* of a copy, in its feed's log; 0: none */

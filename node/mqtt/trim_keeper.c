@@ -54,6 +54,9 @@ static bool is_owed(const tf_mqtt_reappend *job, const tf_stored *value)
     if (!tf_mqtt_reappend_read(job, value, &message)) {
         return false;
     }
+    if (message.has_moved) { /* a copy could follow a newer value in the topic's present channel */
+        return false;
+    }
     if (message.channel.len == 0) {
         return tf_mqtt_peers_of(host).has_name(host, addressee_of(host->config, channel));
     }

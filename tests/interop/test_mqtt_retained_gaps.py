@@ -383,6 +383,17 @@ def test_pulled_value_is_not_copied_for_its_own_broker(world: lib.World) -> None
     assert relay.stored()[-2:] == ["4", "ours"]
 
 
+def test_value_is_not_copied_in_the_channel_that_its_topic_has_left(world: lib.World) -> None:
+    config = bridged.section(NO_BROKER, PUSH)
+    relay = bridged.Relay(world, config)
+    relay.put("alarm", "moved", retain=True)
+    relay.put("door", "stays", retain=True)
+    relay.put("noise", *"1234")
+    relay.reload(config + '[topic "alarm"]\nchannel = alarm\n[channel "mqtt"]\nmax_count = 4\nread = any\n')
+    lib.until(relay.stored, lambda bodies: "stays" not in bodies[:2])
+    assert relay.stored()[-2:] == ["4", "stays"]
+
+
 def test_release_0_4_delivers_no_copy_as_a_mirror_or_after_a_downgrade(world: lib.World) -> None:
     as_released = mock.patch.object(lib, "TWOFOLD", releases.binary(world, releases.RELEASE_0_4))
     config = clients.ANONYMOUS + bridged.section(NO_BROKER, PUSH) + '[channel "mqtt"]\n'
