@@ -16,15 +16,20 @@
 #define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
 #define MEMORY (30 * TF_SECOND) /* an interval at LIMIT_MIN takes half of this */
 
+bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now)
+{
+    return (policer->lossy > 0 || policer->limit != 0) && now < policer->since + MEMORY;
+}
+
 uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now)
 {
-    return policer->confirmed && now < policer->since + MEMORY ? policer->limit : 0;
+    return policer->confirmed && tf_link_policer_is_suspected(policer, now) ? policer->limit : 0;
 }
 
 tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes)
 {
     if (policer->since == 0 || now >= policer->since + MEMORY) {
-        *policer = (tf_link_policer){.since = now};
+        *policer = (tf_link_policer){.began = now, .since = now};
     }
     if (policer->pace_at + BURST_TIME < now) {
         policer->pace_at = now - BURST_TIME;
@@ -50,7 +55,7 @@ static void slow_down(tf_link_policer *policer, uint64_t delivered, uint16_t los
     policer->clean = 0;
     policer->confirmed = policer->limit != 0;
     if (policer->lossy >= TRIALS) {
-        *policer = (tf_link_policer){.noise = policer->least_loss};
+        *policer = (tf_link_policer){.began = policer->began, .noise = policer->least_loss};
     } else if (policer->lossy > 1 || policer->confirmed) { /* by half at most (scenario policer-dips) */
         policer->limit = tf_time_max(delivered - delivered / 16, tf_time_max(policer->limit / 2, LIMIT_MIN));
     }
@@ -77,6 +82,10 @@ void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_a
     }
     policer->bytes += bytes;
     policer->lost += lost ? bytes : 0;
+    policer->run = lost ? 0 : policer->run + bytes;
+    if (policer->limit != 0 && policer->run > policer->limit * CLEAN_SPAN / TF_SECOND) {
+        policer->lost = 0; /* the losses ended without a lower limit (scenario policer-slow) */
+    }
     tf_time span = sent_at - policer->since;
     uint16_t loss = (uint16_t)(policer->lost * UINT64_C(1000) / policer->bytes);
     bool is_searching = policer->limit != 0 && !policer->confirmed; /* scenario policer-dips */

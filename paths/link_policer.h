@@ -9,9 +9,11 @@
 typedef struct tf_link_policer {
     uint64_t limit; /* bytes a second; 0: none */
     tf_time pace_at;
+    tf_time began; /* the route has had a backlog since then */
     tf_time since; /* the interval covers the packets sent after this */
     uint64_t bytes;
     uint64_t lost;
+    uint64_t run;        /* bytes delivered since the last loss */
     uint16_t noise;      /* the random loss, of 1000 bytes */
     uint16_t loss;       /* smoothed over the intervals */
     uint16_t least_loss; /* of the lossy intervals */
@@ -20,6 +22,7 @@ typedef struct tf_link_policer {
     bool confirmed;      /* there was heavy loss at the limit, so the limit is near the policer's rate */
 } tf_link_policer;
 
+bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now);
 /* The rate of the policer. 0: none has been confirmed. */
 uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now);
 /* A packet of a backlog was sent. Returns when the next one may go. */

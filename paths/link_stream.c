@@ -251,8 +251,8 @@ static void write_segments(tf_link *link, const tf_link_ring *ring, bool reply, 
     bool fits = true;
     most = (size_t)tf_time_min(most, tf_time_max(link->stream.record_max, tf_wr_len(w) + 1));
     if (ring->sequence == TF_SEQUENCE_BULK) {
-        most = (size_t)tf_time_min(most,
-                                   tf_time_max(tf_plan_carrier_limit(&link->plan, TF_ROUTE_STREAM), tf_wr_len(w) + 1));
+        size_t room = (size_t)tf_excess(tf_plan_carrier_limit(&link->plan, TF_ROUTE_STREAM), link->stream.bulk_flight);
+        most = tf_size_min(most, tf_size_max(room, tf_wr_len(w) + 1));
     }
     while (fits && tf_wr_len(w) < most && find_segment(link, ring)) {
         fits = write_segment(link, ring, reply, w);

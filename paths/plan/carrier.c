@@ -20,15 +20,9 @@
 #define PAUSE (500 * TF_MS)       /* more delay is not jitter, and is likely to recur (group driving) */
 #define OUTAGE_MAX (15 * TF_SECOND) /* a shorter outage may be a tunnel (scenario crawl-down) */
 
-/* Circuits are left to the connections that carry them. */
-static bool takes_part(const tf_plan_leg *leg)
-{
-    return !leg->config->metered && !leg->config->relayed;
-}
-
 static bool is_candidate(const tf_plan_leg *leg)
 {
-    return takes_part(leg) && (leg->plan->spread.trusted & tf_plan_route_bits(leg, TF_ROUTES_BOTH)) != 0;
+    return tf_plan_is_compared(leg) && (leg->plan->spread.trusted & tf_plan_route_bits(leg, TF_ROUTES_BOTH)) != 0;
 }
 
 /* The shorter round trip of the two routes. One that came up in a pause or behind a queue overstates it. */
@@ -45,7 +39,7 @@ static tf_time distance(const tf_plan_leg *leg)
 bool tf_plan_carrier_spares(const tf_plan_leg *leg)
 {
     const tf_plan_leg *carrier = leg->plan->carrier.leg;
-    return carrier != NULL && carrier != leg && takes_part(leg);
+    return carrier != NULL && carrier != leg && tf_plan_is_compared(leg);
 }
 
 /* While the carrier has stalled, the others continue the backlog within their limits (scenario fast-dies). */
@@ -69,10 +63,10 @@ static cover cover_of(const tf_plan_leg *leg)
 {
     cover found = COVER_NONE;
     for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
-        if (found == COVER_NONE && takes_part(leg) && is_metered_substitute(other)) {
+        if (found == COVER_NONE && tf_plan_is_compared(leg) && is_metered_substitute(other)) {
             found = COVER_METERED;
         }
-        if (other == leg || !takes_part(other)) {
+        if (other == leg || !tf_plan_is_compared(other)) {
             continue;
         }
         if (is_candidate(other)) {
@@ -115,7 +109,7 @@ size_t tf_plan_carrier_limit(const tf_plan_leg *leg, tf_route route)
         return SIZE_MAX;
     }
     tf_time target = target_delay(leg, route, others);
-    bool has_bulk = leg->stream->bulk_flight + leg->datagram->bulk_flight > 0; /* otherwise the ack may be deferred */
+    bool has_bulk = tf_plan_has_bulk_in_flight(leg); /* otherwise the ack may be deferred */
     tf_time age = has_bulk ? tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route)) : 0;
     if (age >= 2 * target) {
         return 0;
@@ -138,8 +132,8 @@ static tf_time round_ends(const tf_plan_leg *leg)
 
 static bool meets_long_queue(const tf_plan_leg *leg, tf_route route)
 {
-    const tf_link_rtt *rtt = &leg->routes[route].rtt;
-    return tf_plan_has_slot(leg, route) && rtt->latest >= rtt->least + TF_FLIGHT_LONG_QUEUE;
+    const tf_link_route *own = &leg->routes[route];
+    return tf_plan_has_slot(leg, route) && own->flight.last_delay >= own->rtt.least + TF_FLIGHT_LONG_QUEUE;
 }
 
 /* A queue is a rival's if it never drains, although we have next to nothing in it. Without this rule, the scenario
@@ -185,9 +179,9 @@ static void follow_rate(tf_plan_leg *leg, tf_route route)
     }
 }
 
-static bool beats(uint64_t rate, const tf_plan_leg *other)
+static bool clearly_exceeds(uint64_t amount, uint64_t other)
 {
-    return rate > other->carried.rate + other->carried.rate / 4;
+    return amount > other + other / 4;
 }
 
 static bool may_be_burst(const tf_plan_carried *carried)
@@ -195,14 +189,15 @@ static bool may_be_burst(const tf_plan_carried *carried)
     return carried->lead > 0 && carried->lead < BURST_MAX;
 }
 
-/* A trial goes on while its rate may be a burst, or grows without a queue (scenarios far-crawled and geo-was-weak). */
+/* A trial goes on while its rate may be a burst, or grows without a queue on the uplink. A queue that the other route
+ * overtakes is only waiting for TCP's window (scenario far-crawled). */
 static bool prolongs_trial(const tf_plan_leg *leg)
 {
     const tf_plan_carried *carried = &leg->carried;
     bool by_stream = carried->present[TF_ROUTE_STREAM] > carried->present[TF_ROUTE_DATAGRAM];
     const tf_route_flight *flight = &leg->routes[by_stream ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM].flight;
-    bool has_room = flight->queue < tf_time_max(flight->base / 4, QUEUE) / 3;
-    bool grows = has_room && carried->bytes > carried->bytes_before;
+    bool has_room = flight->queue < tf_time_max(flight->base / 4, QUEUE) / 3 || leg->throttle.leads;
+    bool grows = has_room && clearly_exceeds(carried->bytes, carried->bytes_before);
     return carried->rounds % CYCLE_ROUNDS == TRIAL_ROUNDS - 1 && (grows || may_be_burst(carried));
 }
 
@@ -223,7 +218,7 @@ static void end_round(tf_plan_leg *leg)
     tf_time span = leg->plan->now - carried->began;
     uint64_t rate = carried->bytes * TF_SECOND / span;
     bool is_loaded = !tf_plan_carrier_rests(leg);
-    bool wins = is_loaded && tf_plan_carrier_spares(leg) && beats(rate, leg->plan->carrier.leg);
+    bool wins = is_loaded && tf_plan_carrier_spares(leg) && clearly_exceeds(rate, leg->plan->carrier.leg->carried.rate);
     carried->lead = wins ? carried->lead + span : 0;
     if (carried->longest > distance(leg) + PAUSE) {
         carried->erratic_until = leg->plan->now + OUTAGE_MAX;
@@ -235,7 +230,7 @@ static void end_round(tf_plan_leg *leg)
         carried->rate = tf_max(rate, (carried->rate + rate) / 2);
     }
     carried->rounds += prolongs_trial(leg) ? 0 : 1;
-    carried->bytes_before = carried->bytes;
+    carried->bytes_before = (carried->bytes_before + carried->bytes) / 2; /* acks bunch (scenario geo-was-weak) */
     begin_round(carried, leg->plan->now);
 }
 
@@ -253,7 +248,10 @@ static void measure(tf_plan_leg *leg)
         leg->carried.has_rested = true;
     } else if (leg->carried.has_rested) { /* the rest would count as a low rate */
         begin_round(&leg->carried, leg->plan->now);
+    } else if (leg->carried.is_idle) { /* and so would a gap between messages (scenario photos) */
+        leg->carried.began += leg->plan->now - leg->plan->carrier.updated_at;
     }
+    leg->carried.is_idle = !tf_plan_has_bulk_in_flight(leg) && !tf_plan_has_unacked_bulk(leg->plan);
     if (leg->plan->now >= round_ends(leg)) {
         end_round(leg);
     }
@@ -265,12 +263,12 @@ static void measure(tf_plan_leg *leg)
 static const tf_plan_leg *choose(const tf_plan *plan)
 {
     const tf_plan_leg *best = plan->carrier.leg;
-    best = best != NULL && takes_part(best) && tf_plan_is_live(best) ? best : NULL;
+    best = best != NULL && tf_plan_is_compared(best) && tf_plan_is_live(best) ? best : NULL;
     for (const tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         if (!is_candidate(leg)) {
             continue;
         }
-        if (best == NULL || beats(leg->carried.rate, best)) {
+        if (best == NULL || clearly_exceeds(leg->carried.rate, best->carried.rate)) {
             best = leg;
         }
     }

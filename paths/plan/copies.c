@@ -13,8 +13,7 @@
 /* The stream's copy of these segments may wait behind bulk in the kernel, so the datagram copy is not held back. */
 static bool overtakes_bulk(const tf_plan_leg *leg, const tf_link_ring *ring)
 {
-    return ring == leg->plan->ring &&
-           (tf_plan_has_unacked_bulk(leg->plan) || leg->datagram->bulk_flight > 0 || leg->stream->bulk_flight > 0);
+    return ring == leg->plan->ring && (tf_plan_has_unacked_bulk(leg->plan) || tf_plan_has_bulk_in_flight(leg));
 }
 
 /* Such a copy may exceed the congestion window and the pace (scenario policer-slow). */

@@ -5,12 +5,14 @@
  * missing. RACK (RFC 8985) detects losses within one route in the same way. Sets of routes are bits by route id. */
 #include "paths/plan/private.h"
 
-#define LEAD_MIN (5 * TF_MS)           /* the peer may read its two sockets in either order */
-#define SLACK (50 * TF_MS)             /* for delayed acks and timers */
-#define JITTER_MAX (35 * TF_MS)        /* the round trip of an idle cellular uplink varies by about this much */
-#define BOTH_SPAN (10 * TF_SECOND)     /* only a backlog on the route can show that its throttle has ended */
-#define POLICED_SPAN (120 * TF_SECOND) /* another try of TCP disturbs a slow policer for about 10 s */
-#define BUCKET_GAIN 8u                 /* the burst of a token bucket can overstate a rate this many times */
+#define LEAD_MIN (5 * TF_MS)          /* the peer may read its two sockets in either order */
+#define SLACK (50 * TF_MS)            /* for delayed acks and timers */
+#define JITTER_MAX (35 * TF_MS)       /* the round trip of an idle cellular uplink varies by about this much */
+#define BOTH_SPAN (10 * TF_SECOND)    /* only a backlog on the route can show that its throttle has ended */
+#define FIRST_RETRY (20 * TF_SECOND)  /* of TCP behind a policer, since an outage may have stalled it */
+#define LATER_RETRY (120 * TF_SECOND) /* each try disturbs a slow policer for about 10 s (scenario policer-long) */
+#define BUCKET_GAIN 8u                /* the burst of a token bucket can overstate a rate this many times */
+#define POLICED_LEAST 12000u          /* bytes a second; a lower limit may come from sharing the bucket with TCP */
 #define PROBE_SPACING (25 * TF_MS)
 #define SCORE_MAX (1 * TF_SECOND) /* above the threshold: so long a backlog must pass without a lead */
 
@@ -52,15 +54,18 @@ bool tf_plan_is_throttled(const tf_plan_leg *leg)
     return leg->throttle.route == TF_ROUTE_STREAM && leg->throttle.score > score_threshold(leg);
 }
 
-/* Retransmissions show in the stream's round trip. That recovers while the stream rests, so a stall counts for longer,
- * unless the stream has been far faster than the policer (scenario policer-long). */
+/* Retransmissions show in the stream's round trip. That recovers while the stream rests, so a stall counts until the next
+ * try, unless the stream has been far faster than the policer. */
 bool tf_plan_lag_polices_both(const tf_plan_leg *leg)
 {
     const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
-    uint64_t policed = tf_link_policer_rate(&leg->datagram->cc.policer, leg->plan->now);
+    const tf_link_policer *policer = &leg->datagram->cc.policer;
+    tf_time wait = stream->flip_at < policer->began + FIRST_RETRY ? FIRST_RETRY : LATER_RETRY;
+    bool has_stalled = stream->flips > 0 && leg->plan->now < stream->flip_at + wait;
+    bool was_faster = stream->flight.best_rate >= BUCKET_GAIN * tf_max(policer->limit, POLICED_LEAST);
     bool is_late = stream->rtt.smoothed > 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.smoothed;
-    bool has_stalled = stream->flips > 0 && leg->plan->now < stream->flip_at + POLICED_SPAN;
-    return policed != 0 && (is_late || (has_stalled && stream->flight.best_rate < BUCKET_GAIN * policed));
+    bool suffers = (is_late && policer->confirmed) || (has_stalled && !was_faster);
+    return suffers && tf_link_policer_is_suspected(policer, leg->plan->now); /* scenario policer-bbr */
 }
 
 /* The user has not asked for a single route. */
@@ -124,20 +129,12 @@ static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usabl
 
 /* --- a slot that is far behind --- */
 
-/* A route that was throttled when it came up has never measured its path, but the other route of its uplink has. */
-static tf_time path_length(const tf_plan_leg *leg, tf_route route)
-{
-    const tf_link_rtt *other = &leg->routes[route ^ 1u].rtt;
-    tf_time own = leg->routes[route].rtt.least;
-    return leg->stream->shares_until != 0 && other->measured ? tf_time_min(own, other->least) : own;
-}
-
 /* The lead that neither a repair nor the holder's longer path explains. */
 static tf_time excessive_lead(const tf_plan_leg *holder, tf_route held_by, const tf_plan_leg *mate, tf_route route)
 {
     tf_time rtt = tf_time_max(mate->routes[route].rtt.smoothed, mate->routes[route].rtt.latest);
     if (holder != mate) {
-        return 2 * (tf_time_max(rtt, path_length(holder, held_by)) + SLACK);
+        return 2 * (tf_time_max(rtt, holder->routes[held_by].rtt.least) + SLACK);
     }
     return 2 * rtt + SLACK;
 }
@@ -172,9 +169,6 @@ static void watch_route(tf_plan_leg *leg, tf_route route, const tf_link_ring *ri
         return;
     }
     unsigned mates = tf_plan_spread_group(leg, route) & usable & ~(unsigned)oldest->given;
-    if (tf_plan_lag_polices_both(leg)) { /* small packets lead, but bulk would not (scenario policer-bbr) */
-        mates &= ~tf_plan_route_bit(leg, TF_ROUTE_STREAM);
-    }
     uint64_t now_ms = leg->plan->now / TF_MS;
     tf_time given_at = (now_ms - (uint16_t)(now_ms - oldest->given_ms)) * TF_MS;
     unsigned leaders = find_leaders(leg, route, given_at, mates);

@@ -33,12 +33,6 @@ static void grade(tf_plan_grade *g, tf_time now, bool bad, unsigned weight)
     }
 }
 
-/* Circuits are left to the connections that carry them. */
-static bool is_graded(const tf_plan_leg *leg)
-{
-    return !leg->config->metered && !leg->config->relayed;
-}
-
 static bool is_active(const tf_plan *plan)
 {
     return plan->legs->next != NULL && plan->config->copies != 0;
@@ -180,7 +174,7 @@ static void end_delay_round(tf_plan_leg *leg, tf_time now)
     tf_plan_quality *q = &leg->quality;
     bool loaded = q->loaded_at != 0 && q->loaded_at + q->least >= q->delay_at && !crawls(leg);
     bool is_excused = is_loaded_by_peer(leg, now);
-    if (is_graded(leg)) {
+    if (tf_plan_is_compared(leg)) {
         tf_time delay = loaded ? tf_time_min(q->least, loaded_base(leg)) : q->least;
         bool is_proof = tf_plan_quality_pauses(leg) && !loaded;
         grade_delay(leg, now, is_excused ? 0 : delay, is_proof ? STRIKES : STRIKES / 3);
@@ -311,7 +305,7 @@ static void end_round(tf_plan *plan, tf_time now)
     l.demand = plan->round.full > l.span - l.span / 8 ? UINT64_MAX : l.demand;
     for (tf_plan_leg *leg = plan->legs; leg != NULL; leg = leg->next) {
         tf_plan_quality *q = &leg->quality;
-        if (q->steady && is_graded(leg)) {
+        if (q->steady && tf_plan_is_compared(leg)) {
             grade_load(leg, now, &l);
         }
         q->steady = true;
@@ -378,7 +372,7 @@ tf_time tf_plan_quality_deadline(const tf_plan_leg *leg)
 
 bool tf_plan_quality_is(const tf_plan_leg *leg, tf_poor cause)
 {
-    return leg->quality.grades[cause].poor && is_graded(leg);
+    return leg->quality.grades[cause].poor && tf_plan_is_compared(leg);
 }
 
 const char *tf_plan_poor_reason(const tf_plan_leg *leg)

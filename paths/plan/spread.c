@@ -89,6 +89,14 @@ static bool circuit_yields(const tf_plan_leg *leg, tf_route route)
     return leader != &own->flight && !has_room;
 }
 
+/* A policer makes them stall and lag briefly, but the stream would do worse (scenario policer-bbr). */
+static bool datagrams_get_through(const tf_plan_leg *leg)
+{
+    bool may_send = tf_plan_has_slot(leg, TF_ROUTE_DATAGRAM) && tf_plan_narrow_until(leg) <= leg->plan->now;
+    bool is_acked = leg->plan->now < leg->datagram->acked_sent_at + TF_QUEUE_WAIT_MAX;
+    return may_send && is_acked && leg->stream->shares_until != 0;
+}
+
 tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route)
 {
     const tf_plan *plan = leg->plan;
@@ -98,6 +106,9 @@ tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route)
     if (tf_plan_carrier_rests(leg)) {
         uint64_t own = leg->carried.rate;
         return plan->carrier.leg->carried.rate > own + own / 4 ? TF_REASON_SLOWER : TF_REASON_NOT_FASTER;
+    }
+    if (tf_plan_lag_polices_both(leg) && datagrams_get_through(leg)) {
+        return route == TF_ROUTE_DATAGRAM ? TF_REASON_FULL : TF_REASON_ONE_PER_POLICER;
     }
     if ((plan->spread.trusted & tf_plan_route_bit(leg, route)) == 0 && tf_plan_mates(leg, route) != 0) {
         return TF_REASON_BEHIND;
@@ -110,9 +121,9 @@ tf_reason tf_plan_reason_to_rest(const tf_plan_leg *leg, tf_route route)
     }
     uint64_t policed = tf_link_policer_rate(&leg->datagram->cc.policer, plan->now);
     if (policed != 0) { /* each route would cause losses for the other */
-        /* Scenario policer-bbr. Test: backlog_returns_to_the_stream_if_only_datagrams_are_policed. */
+        /* Test: backlog_returns_to_the_stream_if_only_datagrams_are_policed. */
         bool is_stream_faster = leg->routes[TF_ROUTE_STREAM].flight.rate / 2 > policed;
-        tf_route sender = is_stream_faster && !tf_plan_lag_polices_both(leg) ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+        tf_route sender = is_stream_faster ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
         return route == sender ? TF_REASON_FULL : TF_REASON_ONE_PER_POLICER;
     }
     if (route == TF_ROUTE_STREAM || tf_plan_is_throttled(leg) || stream_leaves_room(leg)) {

@@ -50,7 +50,7 @@ typedef struct tf_plan_carried {
     tf_time began;                      /* the current round */
     unsigned rounds;                    /* since the backlog began or the leg came up */
     uint64_t bytes;                     /* confirmed in this round */
-    uint64_t bytes_before;              /* and in the previous one */
+    uint64_t bytes_before;              /* and in the previous ones, smoothed */
     uint64_t rate;                      /* in the last rounds in which the leg had the backlog */
     uint64_t confirmed[TF_ROUTE_COUNT]; /* bytes, ever */
     uint64_t present[TF_ROUTE_COUNT];   /* rate, in about the last round trip */
@@ -60,6 +60,7 @@ typedef struct tf_plan_carried {
     tf_time erratic_until;              /* it has paused recently */
     tf_time lead;                       /* for how long its trial has beaten the carrier */
     bool has_rested;                    /* in this round */
+    bool is_idle;                       /* it had nothing to send at the last update */
     bool has_rival;                     /* a long queue stood throughout its last rest */
 } tf_plan_carried;
 
@@ -134,6 +135,11 @@ static inline bool tf_plan_has_unacked_bulk(const tf_plan *plan)
     return plan->bulk != NULL && plan->bulk->floor != plan->bulk->next;
 }
 
+static inline bool tf_plan_has_bulk_in_flight(const tf_plan_leg *leg)
+{
+    return leg->stream->bulk_flight + leg->datagram->bulk_flight > 0;
+}
+
 /* The first segment in the ring that the route has not looked at. */
 static inline uint64_t tf_plan_cursor(const tf_plan_leg *leg, tf_route route, const tf_link_ring *ring)
 {
@@ -178,6 +184,12 @@ static inline bool tf_plan_is_delivering(const tf_plan_leg *leg, tf_route route)
 static inline bool tf_plan_has_backlog(const tf_plan *plan)
 {
     return plan->now < plan->spread.backlog_until;
+}
+
+/* With other uplinks, by quality and rate. Circuits are left to the connections that carry them. */
+static inline bool tf_plan_is_compared(const tf_plan_leg *leg)
+{
+    return !leg->config->metered && !leg->config->relayed;
 }
 
 static inline bool tf_plan_is_live(const tf_plan_leg *leg)

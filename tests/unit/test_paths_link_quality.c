@@ -739,7 +739,7 @@ START_TEST(backlog_returns_to_the_stream_if_only_datagrams_are_policed)
     net_pipe_of(n, w.from)->hole = true;
     run(5);
     net_heal_stream(n, w.from);
-    run(130); /* for two minutes, the stall counts as a sign that TCP is policed too */
+    run(35); /* at first, the stall counts as a sign that TCP is policed too */
     w.bulk_arrived = 0;
     run(4);
     ck_assert_uint_gt(w.bulk_arrived / 4, 2 * MBIT);
