@@ -128,7 +128,8 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 TF_MUST_CHECK tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms);
 
 /* After a fork, the parent's thread pauses for at most two seconds. The child has no thread until its first call, which
- * takes the client over. So after daemon(), call tf_relay_flush(relay, 0); its TF_ERR_TIMEOUT is harmless. */
+ * takes the client over; until then, another process can take the spool of a parent that has exited. So after daemon(),
+ * call tf_relay_flush(relay, 0); its TF_ERR_TIMEOUT is harmless. */
 
 /* Publishes a message and waits until the relay has stored it. Takes the options of tf_remote_publish and
  * tf_peer_channel. The result has "seq" and "duplicate".
@@ -140,8 +141,8 @@ TF_MUST_CHECK tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_option
  * TF_ERR_PEER_REFUSED concerns this message, which is then not queued. It is not stored either, unless the code is
  * "unknown", or "unauthorized" after the call has waited through a lost connection.
  *
- * After a timeout or an interruption, a queued message is still sent. To wait for it again without storing it twice,
- * repeat the call with the same id. A generated id is in the result's "client_id". */
+ * After a timeout or an interruption, a queued message is still sent. After TF_ERR_IO from a spool, it may be sent. To
+ * retry without storing it twice, repeat the call with the same id. A generated id is in the result's "client_id". */
 TF_MUST_CHECK tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len,
                                       tf_options_list options, int timeout_ms);
 

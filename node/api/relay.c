@@ -526,6 +526,7 @@ static tf_err spool(tf_relay *relay, const char *channel, tf_options_list option
 {
     tf_err err = queue(relay, channel, options, send);
     if (err != TF_OK) {
+        (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = send->args.client_id});
         return err;
     }
     catch_up(relay); /* the message is safe whatever else has failed */

@@ -58,24 +58,24 @@ static int merge_traffic(const tf_pub_spool *s, tf_pub_traffic *traffic)
 }
 
 typedef struct others {
-    const char *path;
+    const tf_pub_spool *spool;
     tf_slice own;
     size_t count;
 } others;
 
-static tf_err name_other(void *ctx, tf_slice channel, const char *path, char why[TF_WHY_MAX])
+static tf_err name_other(void *ctx, tf_slice channel, const char *folder, char why[TF_WHY_MAX])
 {
     (void)why;
     others *found = ctx;
-    if (tf_slice_eq(channel, found->own) || !tf_spool_dir_summarize(path).has_waiting) {
+    if (tf_slice_eq(channel, found->own) || !tf_spool_dir_summarize(&found->spool->dir, folder).has_waiting) {
         return TF_OK;
     }
     if (++found->count > NAMED_MAX) {
-        tf_complain("pub", "spool %s: messages also wait for more channels", found->path);
+        tf_complain("pub", "spool %s: messages also wait for more channels", found->spool->path);
         return TF_ERR_LIMIT_ITEMS;
     }
-    tf_complain("pub", "spool %s: messages also wait for channel '%.*s'; this command does not send them", found->path,
-                (int)channel.len, (const char *)channel.data);
+    tf_complain("pub", "spool %s: messages also wait for channel '%.*s'; this command does not send them",
+                found->spool->path, (int)channel.len, (const char *)channel.data);
     return TF_OK;
 }
 
@@ -118,7 +118,7 @@ int tf_pub_spool_open(tf_pub_spool *s, tf_cli *cli, tf_pub_traffic *traffic)
     tf_spool_keep_reserve(tf_spooler_in(&s->sender));
     const tf_spool_stats stats = tf_spooler_get_stats(&s->sender);
     warn_if_rebuilt(s, &stats, channel);
-    (void)tf_spool_dir_each(&s->dir, name_other, &(others){.path = s->path, .own = channel}, why);
+    (void)tf_spool_dir_each(&s->dir, name_other, &(others){.spool = s, .own = channel}, why);
     s->damaged = s->sender.damaged > 0;
     if (s->damaged) {
         tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->path,

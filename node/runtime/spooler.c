@@ -13,7 +13,8 @@
 #include "node/sys/json_text.h"
 #include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
-#include "node/sys/secret_file.h"
+
+#define TRAFFIC_FILE "traffic"
 
 /* A spool for a named member belongs to the name, whichever key has it. */
 static tf_node_id owner_at(const tf_target *uri, const tf_node_id *relay)
@@ -55,14 +56,19 @@ static tf_spool_stats stats_of(const tf_spool_part *part)
     return stats;
 }
 
-static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel, char why[TF_WHY_MAX])
+static tf_err open_part(tf_spooler *spooler, const char *folder, tf_slice channel, char why[TF_WHY_MAX])
 {
     tf_node_id alternatives[TF_URI_OR_MAX + 2];
     tf_node_id previous;
     const tf_spooler_config *given = spooler->config;
     tf_spool_part *part = &spooler->parts[spooler->count++];
-    part->path = strdup(path);
-    tf_err err = part->path != NULL ? tf_disk_files_new(&part->disk, path, tf_edge_mem()) : TF_ERR_NOMEM;
+    const bool is_top = strcmp(folder, ".") == 0;
+    (void)snprintf(part->folder, sizeof(part->folder), "%s", folder);
+    if (asprintf(&part->path, is_top ? "%s" : "%s/%s", given->dir->path, folder) < 0) {
+        part->path = NULL;
+    }
+    tf_err err =
+        part->path != NULL ? tf_disk_files_new_at(&part->disk, given->dir->fd, folder, tf_edge_mem()) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         return tf_why_failed(err == TF_ERR_NOMEM ? err : TF_ERR_IO, "cannot open", why);
     }
@@ -81,7 +87,7 @@ static tf_err open_part(tf_spooler *spooler, const char *path, tf_slice channel,
                               .rand = tf_edge_rand(),
                               .bytes_max = given->bytes_max,
                               .owner = owner,
-                              .is_locked = given->is_borrowed || path == given->dir->path};
+                              .is_locked = given->is_borrowed || is_top};
     err = tf_spool_open(&part->spool, &config, why);
     const uint16_t port = given->uri->local_port;
     if (err == TF_ERR_PEER_REFUSED && port != 0 && tf_local_relay_find_previous(port, &previous)) {
@@ -103,23 +109,23 @@ static void close_part(tf_spooler *spooler, size_t index)
 
 static tf_err open_parts(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_MAX])
 {
-    char below[TF_PATH_MAX];
+    char below[TF_SPOOL_FOLDER_MAX];
     const tf_spool_dir *dir = spooler->config->dir;
-    const tf_spool_summary top = tf_spool_dir_summarize(dir->path);
+    const tf_spool_summary top = tf_spool_dir_summarize(dir, ".");
     const bool is_at_top = tf_slice_eq(tf_slice_str(top.channel), channel);
-    if (access(tf_spool_dir_path_of(dir, channel, below), F_OK) == 0 || errno != ENOENT) {
+    if (tf_spool_dir_has(dir, tf_spool_dir_folder_of(channel, below), ".") || errno != ENOENT) {
         tf_err err = tf_spool_dir_check_spelling(dir, channel, why);
         err = err != TF_OK ? err : open_part(spooler, below, channel, why);
-        return err == TF_OK && is_at_top ? open_part(spooler, dir->path, channel, why) : err;
+        return err == TF_OK && is_at_top ? open_part(spooler, ".", channel, why) : err;
     }
     if (is_at_top || !spooler->config->makes_subdirectory) {
-        return open_part(spooler, dir->path, channel, why);
+        return open_part(spooler, ".", channel, why);
     }
-    tf_err err = tf_directory_make(below, why);
-    if (err != TF_OK && tf_files_err(errno) == TF_ERR_FULL) {
-        return TF_ERR_FULL;
+    tf_err err = tf_spool_dir_make(dir, below, why);
+    if (err != TF_OK) {
+        return err;
     }
-    err = err != TF_OK ? err : open_part(spooler, below, channel, why);
+    err = open_part(spooler, below, channel, why);
     if (err != TF_OK) { /* on a full disk, half a spool would keep the program from starting again */
         tf_spool_dir_remove(dir, channel);
     }
@@ -162,7 +168,7 @@ tf_err tf_spooler_resume(tf_spooler *spooler, tf_slice channel, char why[TF_WHY_
 {
     tf_spooler fresh;
     for (size_t i = 0; i < spooler->count && !spooler->is_stale; i++) {
-        if (!tf_disk_files_resume(spooler->parts[i].disk, spooler->parts[i].path)) {
+        if (!tf_disk_files_resume(spooler->parts[i].disk, spooler->config->dir->fd, spooler->parts[i].folder)) {
             tf_spooler_suspend(spooler, true);
         }
     }
@@ -191,7 +197,7 @@ bool tf_spooler_relock(const tf_spooler *spooler)
     bool is_current = true;
     for (size_t i = 0; is_current && i < spooler->count; i++) {
         const tf_spool_part *part = &spooler->parts[i];
-        const bool can_reopen = tf_spool_dir_is_accessible(part->path);
+        const bool can_reopen = tf_spool_dir_is_accessible(spooler->config->dir, part->folder);
         is_current = tf_disk_files_set_locked(part->disk, can_reopen && !spooler->config->is_borrowed) &&
                      tf_spool_catch_up(part->spool, can_reopen);
     }
@@ -227,30 +233,22 @@ tf_err tf_spooler_note(tf_spooler *spooler, bool durably)
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
 
-static const char *traffic_path(const tf_spool_part *part, char out[TF_PATH_MAX])
-{
-    (void)snprintf(out, TF_PATH_MAX, "%s/traffic", part->path);
-    return out;
-}
-
 static tf_traffic load_traffic(const tf_spool_part *part)
 {
-    char path[TF_PATH_MAX];
+    const tf_files files = tf_disk_files_get(part->disk);
+    tf_file *file = NULL;
     char text[4] = "";
-    tf_traffic traffic = {0};
+    size_t len = 0;
     if (stats_of(part).waiting == 0) {
-        (void)unlink(traffic_path(part, path));
-        return traffic;
+        (void)files.table->remove(files.ctx, TRAFFIC_FILE);
+    } else if (tf_files_open(&files, TRAFFIC_FILE, TF_FILE_READ, &file) == TF_OK) {
+        (void)tf_files_read(&files, file, 0, text, sizeof(text), &len);
+        tf_files_close(&files, file);
     }
-    const int fd = open(traffic_path(part, path), O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return traffic;
+    if (len != sizeof(text) || text[0] < '0' || text[0] >= '0' + (int)TF_PRIORITY_COUNT) {
+        return (tf_traffic){0};
     }
-    if (read(fd, text, sizeof(text)) == sizeof(text) && text[0] >= '0' && text[0] < '0' + (int)TF_PRIORITY_COUNT) {
-        traffic = (tf_traffic){.priority = (tf_priority)(text[0] - '0'), .unmetered_only = text[2] == '1'};
-    }
-    (void)close(fd);
-    return traffic;
+    return (tf_traffic){.priority = (tf_priority)(text[0] - '0'), .unmetered_only = text[2] == '1'};
 }
 
 tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler)
@@ -264,13 +262,20 @@ tf_traffic tf_spooler_load_traffic(const tf_spooler *spooler)
 
 tf_err tf_spooler_save_traffic(const tf_spooler *spooler, tf_traffic traffic, char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX];
     const char text[] = {(char)('0' + traffic.priority), ' ', traffic.unmetered_only ? '1' : '0', '\n'};
     tf_err err = TF_OK;
     for (size_t i = 0; err == TF_OK && i < spooler->count; i++) {
-        err = tf_secret_file_replace(traffic_path(&spooler->parts[i], path), tf_slice_of(text, sizeof(text)), why);
+        const tf_files files = tf_disk_files_get(spooler->parts[i].disk);
+        tf_file *file = NULL;
+        err = tf_files_open(&files, TRAFFIC_FILE ".new", TF_FILE_ANY, &file);
+        err = err != TF_OK ? err : tf_files_write(&files, file, 0, tf_slice_of(text, sizeof(text)));
+        err = err != TF_OK ? err : tf_files_sync(&files, file);
+        tf_files_close(&files, file);
+        err = err != TF_OK ? err : files.table->rename(files.ctx, TRAFFIC_FILE ".new", TRAFFIC_FILE);
+        err = err != TF_OK ? err : files.table->sync_dir(files.ctx, "");
     }
-    return err == TF_ERR_IO && tf_files_err(errno) == TF_ERR_FULL ? TF_ERR_FULL : err;
+    const bool is_removed = err == TF_ERR_CLOSED; /* the messages can still be sent from memory */
+    return err == TF_OK || is_removed ? TF_OK : tf_why_failed(err, "cannot write the file `" TRAFFIC_FILE "`", why);
 }
 
 void tf_spooler_attach(const tf_spooler *spooler, tf_remote *channel)
@@ -348,9 +353,10 @@ static bool prepare(FILE *file, uint64_t limit)
 
 FILE *tf_spooler_open_refused(const tf_spooler *spooler)
 {
-    char path[TF_PATH_MAX + sizeof(TF_SPOOL_REFUSED_FILE)];
-    (void)snprintf(path, sizeof(path), "%s/" TF_SPOOL_REFUSED_FILE, spooler->parts[0].path);
-    const int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    char path[TF_SPOOL_FOLDER_MAX + sizeof(TF_SPOOL_REFUSED_FILE)];
+    (void)snprintf(path, sizeof(path), "%s/" TF_SPOOL_REFUSED_FILE, spooler->parts[0].folder);
+    tf_spool_dir_follow(spooler->config->dir);
+    const int fd = openat(spooler->config->dir->fd, path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
     FILE *file = fd < 0 ? NULL : fdopen(fd, "a");
     if (file != NULL && prepare(file, spooler->config->bytes_max != 0 ? spooler->config->bytes_max : TF_SPOOL_BYTES)) {
         return file;

@@ -21,7 +21,8 @@ typedef struct tf_spooler_config {
 } tf_spooler_config;
 
 typedef struct tf_spool_part {
-    char *path;
+    char folder[TF_SPOOL_FOLDER_MAX];
+    char *path; /* for `pub`, which never changes its root */
     tf_disk_files *disk;
     tf_spool *spool;
 } tf_spool_part;

@@ -220,7 +220,7 @@ static lane *next_to_suspend(const tf_spools *spools)
 {
     for (tf_list_node *node = spools->awake.head.next; node != &spools->awake.head; node = node->next) {
         lane *l = TF_CONTAINER(node, lane, in_awake);
-        if (tf_spool_dir_is_accessible(l->spooler.parts[0].path)) {
+        if (tf_spool_dir_is_accessible(&spools->dir, l->spooler.parts[0].folder)) {
             return l;
         }
     }
@@ -236,6 +236,7 @@ static tf_err wake(tf_spools *spools, lane *l, char why[TF_WHY_MAX])
     if (!is_awake(l)) {
         char reason[TF_WHY_MAX] = "";
         const tf_slice name = tf_slice_str(l->name);
+        tf_spool_dir_follow(&spools->dir);
         if (spools->awake_count == AWAKE_MAX) {
             suspend(spools, next_to_suspend(spools), false);
         }
@@ -309,7 +310,7 @@ static bool remove_if_empty(tf_spools *spools, lane *l)
     const bool is_current = wake(spools, l, NULL) == TF_OK;
     review(spools, l);
     const bool is_unused = is_current && l->state == EMPTY && l->spooler.damaged == 0;
-    if (!is_unused || !tf_spool_dir_is_accessible(l->spooler.parts[0].path)) {
+    if (!is_unused || !tf_spool_dir_is_accessible(&spools->dir, l->spooler.parts[0].folder)) {
         return false;
     }
     tf_spool_dir_remove(&spools->dir, tf_slice_str(l->name));
@@ -317,9 +318,9 @@ static bool remove_if_empty(tf_spools *spools, lane *l)
     return true;
 }
 
-static tf_err load_lane(void *ctx, tf_slice name, const char *path, char why[TF_WHY_MAX])
+static tf_err load_lane(void *ctx, tf_slice name, const char *folder, char why[TF_WHY_MAX])
 {
-    (void)path;
+    (void)folder;
     lane *l = NULL;
     const tf_err err = open_lane(ctx, name, &l, why);
     if (err == TF_OK) {
@@ -357,11 +358,12 @@ static void relock_lane(tf_spools *spools, lane *l)
 }
 
 /* An open lane stays even if it is empty, because the process may be about to drop its privileges. */
-static tf_err reload_lane(void *ctx, tf_slice name, const char *path, char why[TF_WHY_MAX])
+static tf_err reload_lane(void *ctx, tf_slice name, const char *folder, char why[TF_WHY_MAX])
 {
-    const lane *l = find(ctx, name);
+    const tf_spools *spools = ctx;
+    const lane *l = find(spools, name);
     const bool is_current = l != NULL && !l->spooler.is_stale;
-    return is_current || !tf_spool_dir_is_accessible(path) ? TF_OK : load_lane(ctx, name, path, why);
+    return is_current || !tf_spool_dir_is_accessible(&spools->dir, folder) ? TF_OK : load_lane(ctx, name, folder, why);
 }
 
 void tf_spools_release(tf_spools *spools)
@@ -397,6 +399,7 @@ static tf_err ensure_locked(tf_spools *spools, char why[TF_WHY_MAX])
         return TF_OK;
     }
     bool borrows = false;
+    tf_spool_dir_follow(&spools->dir);
     tf_err err = await_lock(spools, &borrows, why);
     if (borrows && spools->config.is_borrowed) {
         return TF_OK;
@@ -406,7 +409,7 @@ static tf_err ensure_locked(tf_spools *spools, char why[TF_WHY_MAX])
         spools->locker = borrows ? spools->locker : getpid();
         each_lane(spools, relock_lane);
     }
-    if (err == TF_OK && tf_spool_dir_is_accessible(spools->dir.path)) {
+    if (err == TF_OK && tf_spool_dir_is_accessible(&spools->dir, ".")) {
         err = tf_spool_dir_each(&spools->dir, reload_lane, spools, why);
     }
     spools->has_waited = err != TF_OK;

@@ -28,8 +28,8 @@ void tf_spools_release(tf_spools *spools);
 /* For a client with such a thread, before each use. TF_ERR_USAGE: another process has them. */
 TF_MUST_CHECK tf_err tf_spools_acquire(tf_spools *spools, char why[TF_WHY_MAX]);
 
-/* Takes a valid send, and returns when it is on the disk. After a failure it is not queued. TF_ERR_AGAIN: its spool is
- * full; TF_EVENT_ROOM follows. */
+/* Takes a valid send, and returns when it is on the disk. After a failure it is not queued, except possibly after
+ * TF_ERR_IO. TF_ERR_AGAIN: its spool is full; TF_EVENT_ROOM follows. */
 TF_MUST_CHECK tf_err tf_spools_put(tf_spools *spools, tf_remote *channel, const tf_remote_send_args *send,
                                    char why[TF_WHY_MAX]);
 /* Sends what is due, after the hub has run. Returns the time of the next call. */

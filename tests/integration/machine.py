@@ -19,7 +19,7 @@ class Controls(ctypes.Structure):
     """See tests/support/machine.c."""
     _fields_ = [(name, ctypes.c_int64)
                 for name in ("stepped_s", "passed_s", "holds_reads", "reads_held", "holds_syncs", "bad_inode",
-                             "bad_offset", "syncs", "refuses_devices", "thread_error", "moves_timers")]
+                             "bad_offset", "syncs", "refuses_devices", "thread_error", "moves_timers", "fails_syncs")]
 
 
 def control(world, name="machine"):

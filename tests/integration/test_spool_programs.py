@@ -283,14 +283,29 @@ for action in [lambda: relay.publish("c", "failed")] * 2 + [relay.flush]:
     try:
         action()
     except twofold.Error as error:
-        print(error)
+        print(error.code, error.sent, error)
 resource.setrlimit(resource.RLIMIT_FSIZE, limits)
 relay.publish("c", "b")
 input()""")
     program.out.wait_lines(2)
+    assert program.out.text().startswith("io True")
     relay = start_relay(world, relay)
     program.out.wait_for("cannot write to the spool")
     await_stored(world, relay, 2)
+    assert stored(world, relay, "c") == ["a", "b"]
+
+
+def test_publish_whose_sync_has_failed_can_be_retried_with_its_id(world):
+    relay = stopped_relay(world)
+    disk = machine.control(world)
+    client = connect(world, world.env["TWOFOLD_URI"], "spool", "out")
+    client.do("publish", "c", "a")
+    disk.fails_syncs = 1
+    client_id = client.do("publish", "c", "b", error="io")["client_id"]
+    disk.fails_syncs = 0
+    client.do("publish", "c", "b", "id", client_id)
+    relay = start_relay(world, relay)
+    client.do("flush")
     assert stored(world, relay, "c") == ["a", "b"]
 
 
@@ -447,7 +462,8 @@ def await_unlocked(world):
 
 def test_daemon_keeps_its_spool_after_it_drops_privileges(world):
     relay = stopped_relay(world)
-    orders = "daemon setuid", "setuid daemon", "daemon chroot", "chroot daemon", "chroot setuid daemon daemon"
+    orders = ("daemon setuid", "setuid daemon", "daemon chroot", "chroot daemon", "chroot setuid daemon daemon",
+              "daemon seteuid")
     for order in orders:
         program = privileged(world, f"1 {order} 29 line")  # more than the first segment holds
         program.out.wait_for("waiting")
@@ -457,6 +473,32 @@ def test_daemon_keeps_its_spool_after_it_drops_privileges(world):
     relay = start_relay(world, relay)
     world.twofold("pub", "c", "--spool", "out").ends(lib.OK)
     assert stored(world, relay, "c") == [str(n) for n in range(1, 31)] * len(orders)
+
+
+def test_channel_that_is_opened_after_chroot_uses_the_same_spool(world):
+    relay = stopped_relay(world)
+    for steps in "chroot 2", "1 chroot child 2":
+        privileged(world, steps).ends(lib.OK)
+    assert os.listdir(world.path("jail")) == []
+    relay = start_relay(world, relay)
+    world.twofold("pub", "c", "--spool", "out").ends(lib.OK)
+    assert stored(world, relay, "c") == ["1", "2", "1", "2", "3"]
+
+
+def test_new_channel_uses_the_path_of_a_removed_or_replaced_spool(world):
+    relay = stopped_relay(world)
+    changes = {"a": "rm -r a", "b": "mv b b.old", "c": "mv c c.old && mkdir c"}
+    for name, change in changes.items():
+        client = connect(world, relay.uri, "spool", name)
+        client.do("publish", "earlier", "1")
+        subprocess.run(change, shell=True, cwd=world.folder, check=True)
+        client.do("publish", "earlier", "2", "priority", "high")
+        client.do("publish", "c", name)
+        client.kill()
+    relay = start_relay(world, relay)
+    for name in changes:
+        world.pub(relay.uri, "c", "--spool", name).ends(lib.OK)
+    assert stored(world, relay, "c") == list(changes)
 
 
 def test_child_without_privileges_continues_after_its_parent_has_sent(world):

@@ -33,6 +33,7 @@ static struct {
     _Atomic int64_t refuses_devices; /* as Linux before 5.7 does without CAP_NET_RAW */
     _Atomic int64_t thread_error;    /* unless 0: the result of pthread_create */
     _Atomic int64_t moves_timers;    /* passed_s also applies to the timers of libevent */
+    _Atomic int64_t fails_syncs;     /* fdatasync reports EIO */
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
@@ -121,6 +122,10 @@ static int held_sync(int fd)
     control->syncs++;
     while (control->holds_syncs != 0) {
         (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+    if (control->fails_syncs != 0) {
+        errno = EIO;
+        return -1;
     }
     return (int)syscall(SYS_fdatasync, fd);
 }

@@ -112,7 +112,9 @@ class Publisher:
             request.timeout_text = "the spool is full" if self._has_spool else request.timeout_text
             return False
         if err:
-            self._engine.fail(request, tf.last_error())
+            error = tf.last_error()
+            request.sent = error.sent = self._has_spool and error.code == "io"  # it may have reached the disk
+            self._engine.fail(request, error)
         elif self._has_spool:
             self._engine.finish(request, SPOOLED)
         else:

@@ -483,12 +483,17 @@ static tf_err disk_lock(void *ctx, const char *name, tf_file **out)
 
 tf_err tf_disk_files_new(tf_disk_files **out, const char *path, const tf_mem *mem)
 {
+    return tf_disk_files_new_at(out, AT_FDCWD, path, mem);
+}
+
+tf_err tf_disk_files_new_at(tf_disk_files **out, int at, const char *path, const tf_mem *mem)
+{
     tf_disk_files *disk = tf_alloc(mem, sizeof(*disk));
     if (disk == NULL) {
         errno = ENOMEM;
         return TF_ERR_NOMEM;
     }
-    *disk = (tf_disk_files){.mem = mem, .dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    *disk = (tf_disk_files){.mem = mem, .dir = openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
     if (disk->dir < 0) {
         tf_err err = failed();
         tf_free(mem, disk, sizeof(*disk));
@@ -546,9 +551,9 @@ static bool reopen(const tf_disk_files *disk, tf_file *file)
     return st.st_mtim.tv_sec == file->modified.tv_sec && st.st_mtim.tv_nsec == file->modified.tv_nsec;
 }
 
-bool tf_disk_files_resume(tf_disk_files *disk, const char *path)
+bool tf_disk_files_resume(tf_disk_files *disk, int at, const char *path)
 {
-    disk->dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    disk->dir = openat(at, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     bool is_open = disk->dir >= 0;
     for (tf_list_node *node = disk->files.head.next; is_open && node != &disk->files.head; node = node->next) {
         is_open = reopen(disk, TF_CONTAINER(node, tf_file, in_disk));

@@ -118,12 +118,14 @@ tf_err tf_files_err(int error);
 typedef struct tf_disk_files tf_disk_files;
 
 TF_MUST_CHECK tf_err tf_disk_files_new(tf_disk_files **out, const char *path, const tf_mem *mem);
+/* `at` and `path` are as for openat. */
+TF_MUST_CHECK tf_err tf_disk_files_new_at(tf_disk_files **out, int at, const char *path, const tf_mem *mem);
 /* After all its files were closed. NULL is fine. */
 void tf_disk_files_free(tf_disk_files *disk);
 /* Gives up all descriptors and locks. Until it is resumed, every call but `close` fails. For use by one thread. */
 void tf_disk_files_suspend(tf_disk_files *disk);
 /* Reopens the files by name. False: that failed, or another process has written to one; suspend it for good. */
-bool tf_disk_files_resume(tf_disk_files *disk, const char *path);
+bool tf_disk_files_resume(tf_disk_files *disk, int at, const char *path);
 /* Releases only the locks, or takes them again. False: that failed, or the directory is suspended or removed. */
 bool tf_disk_files_set_locked(tf_disk_files *disk, bool is_locked);
 /* Turns off copy-on-write for new files in a folder, where the file system has that switch (btrfs). Otherwise

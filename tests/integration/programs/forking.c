@@ -7,9 +7,14 @@
  *   node    with a tf_node: the child publishes "2" while the parent waits, and prints the cookies of both acks
  *
  * forking steps SPOOL STEP...: a number publishes so many messages, which count from 1. For other steps, see take_step. */
+#include <errno.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <twofold.h>
 #include <unistd.h>
@@ -104,6 +109,9 @@ static int take_step(tf_relay *relay, const char *step)
     if (strcmp(step, "setuid") == 0) {
         return setuid(65534);
     }
+    if (strcmp(step, "seteuid") == 0) {
+        return seteuid(65534);
+    }
     if (strcmp(step, "chroot") == 0) {
         return chroot("jail");
     }
@@ -121,6 +129,19 @@ static int take_step(tf_relay *relay, const char *step)
         must(tf_relay_publish(relay, "c", body, (size_t)len, NULL, TF_FOREVER));
     }
     return 0;
+}
+
+/* As a strict service on Linux before 5.8: memfd_create is forbidden, and faccessat2 is missing. */
+static bool filter_calls(void)
+{
+    struct sock_filter rules[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+                                  BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_memfd_create, 0, 1),
+                                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRAP),
+                                  BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_faccessat2, 0, 1),
+                                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
+                                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+    struct sock_fprog filter = {sizeof(rules) / sizeof(rules[0]), rules};
+    return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) == 0;
 }
 
 static void take_steps(tf_options_list options, char **steps)
@@ -143,6 +164,7 @@ int main(int argc, char **argv)
     if (strcmp(argv[1], "node") == 0) {
         use_node(options);
     } else if (strcmp(argv[1], "steps") == 0) {
+        must(filter_calls() ? TF_OK : TF_ERR_IO);
         take_steps(options, argv + 3);
     } else {
         use_client(argv[1], options);
