@@ -780,6 +780,10 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         dial_refused(d, TF_CLOSE_REFUSED, tf_enrollment_rejected(d->peer->node, dialled_key(d), end->text));
         return;
     }
+    if (tf_enrollment_reread_remote(d->peer->node, dialled_key(d), end)) {
+        dial_failed(d, TF_NEW_KEY_REASON);
+        return;
+    }
     if (end->key != NULL) {
         tf_node_id_format(end->key, key);
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);

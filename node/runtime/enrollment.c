@@ -315,6 +315,56 @@ static void on_answered(void *ctx)
     tf_enrollment_set_saved(e, &e->view.relays);
 }
 
+/* -- a key that another process has saved -------------------------------------------------------------------------- */
+
+/* A remote that was enrolled again may name another store at the same address. */
+static bool is_same_store(const tf_enrollment *e, const tf_saved_remote *remote, const tf_relay_list *saved)
+{
+    bool is_same = remote->has_former && tf_relay_list_has(&e->view.relays, &remote->former);
+    for (size_t i = 0; i < saved->count; i++) {
+        is_same = is_same || tf_relay_list_has(&e->view.relays, &saved->items[i].node);
+    }
+    return is_same;
+}
+
+/* A rejected key comes without proof, so only its address in the list shows which key it replaces. */
+static bool replaces_key(const tf_relay_list *before, const tf_relay_list *after, tf_key_change change)
+{
+    if (tf_relay_list_has(before, &change.key) || tf_relay_list_has(after, &change.previous)) {
+        return false;
+    }
+    for (const tf_uri_via *old = before->items; old < before->items + before->count; old++) {
+        const tf_uri_via entry = {change.key, old->address};
+        if (tf_node_id_eq(&old->node, &change.previous) && tf_relay_list_has_entry(after, &entry)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_enrollment_reread_remote(const tf_node *node, const tf_node_id *relay, const tf_stream_end *end)
+{
+    tf_saved_remote remote;
+    tf_relay_list saved;
+    tf_enrollment *e = find(node, relay);
+    if (e == NULL || e->remote[0] == '\0' || end->key == NULL) {
+        return false;
+    }
+    if (e->has_changed || e->save_failures > 0) { /* the remote may still have a retired key */
+        return false;
+    }
+    const tf_key_changes changes = {.count = 1, .items = {{*relay, *end->key}}};
+    if (tf_remotes_find(&remote, &saved, e->remote) && is_same_store(e, &remote, &saved) &&
+        replaces_key(&e->view.relays, &saved, changes.items[0])) {
+        TF_LOG_ABOUT(node, relay, TF_LOG_INFO, "relay_key_changed", tf_log_node("key", end->key));
+        tf_key_changes_merge(&e->view.changes, &changes, &e->ticket.relays);
+        (void)tf_relay_list_follow(&e->view.relays, &changes);
+        e->saved = tags_of(&saved);
+        tf_timer_set(&e->timer, 0);
+    }
+    return tf_timer_is_set(&e->timer) && tf_enrollment_retires(node, relay);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 void tf_enrollment_free(tf_enrollment *enrollment)

@@ -17,6 +17,9 @@ tf_slice tf_enrollment_request(const tf_node *node, const tf_node_id *relay, tf_
 void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_slice payload);
 /* True if the peers are about to replace this key with its successor, so no session should begin under it. */
 bool tf_enrollment_retires(const tf_node *node, const tf_node_id *relay);
+/* A dial has ended. If it met a key that has replaced `relay` in the saved remote, the peers change to that key.
+ * True: they are about to, so the failure is not a refusal. */
+bool tf_enrollment_reread_remote(const tf_node *node, const tf_node_id *relay, const tf_stream_end *end);
 /* Takes the CLOSE that has answered a HELLO. */
 void tf_enrollment_closed(const tf_node *node, const tf_node_id *relay, uint64_t code, const char *reason);
 /* The relay has rejected this node's key in TLS. Returns the best explanation, which may be `text`. */

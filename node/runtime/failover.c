@@ -6,6 +6,7 @@
 #include "node/base/refusal.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/cookie_search.h"
+#include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/store_watch.h"
 #include "node/runtime/watch.h"
@@ -242,7 +243,8 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     (void)stream;
     alternative *relay = ctx;
-    bool is_other_node = end->other_node;
+    const bool has_new_key = tf_enrollment_reread_remote(relay->peer->node, &relay->candidate.where.node, end);
+    bool is_other_node = end->other_node && !has_new_key;
     bool is_closed = end->system_error == ECONNREFUSED;
     tf_cookie_search_dial_ended(&relay->cookies, end);
     if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {

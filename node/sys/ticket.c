@@ -381,7 +381,7 @@ bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id)
     return false;
 }
 
-static bool has_entry(const tf_relay_list *list, const tf_uri_via *entry)
+bool tf_relay_list_has_entry(const tf_relay_list *list, const tf_uri_via *entry)
 {
     for (const tf_uri_via *at = list->items; at < list->items + list->count; at++) {
         if (tf_node_id_eq(&at->node, &entry->node) && tf_endpoint_eq(&at->address, &entry->address)) {
@@ -407,13 +407,15 @@ bool tf_relay_list_refresh(tf_relay_list *list, const tf_relay_list *reported, c
     list->count = kept;
     bool has_changed = kept != before;
     for (const tf_uri_via *entry = reported->items; entry < reported->items + reported->count; entry++) {
-        if (has_entry(list, entry)) {
+        if (tf_relay_list_has_entry(list, entry)) {
             continue;
         }
         size_t at = list->count;
         while (at == TF_TICKET_RELAYS_MAX && kept > 0) { /* a full list gives up an address that is not reported */
             kept--;
-            at = has_entry(reported, &list->items[kept]) || tf_node_id_eq(&list->items[kept].node, via) ? at : kept;
+            at = tf_relay_list_has_entry(reported, &list->items[kept]) || tf_node_id_eq(&list->items[kept].node, via)
+                     ? at
+                     : kept;
         }
         if (at < TF_TICKET_RELAYS_MAX) {
             list->items[at] = *entry;
@@ -463,7 +465,7 @@ bool tf_relay_list_follow(tf_relay_list *list, const tf_key_changes *changes)
     list->count = 0;
     for (size_t i = 0; i < count; i++) {
         const tf_uri_via entry = {*tf_key_changes_follow(changes, &list->items[i].node), list->items[i].address};
-        if (!has_entry(list, &entry)) {
+        if (!tf_relay_list_has_entry(list, &entry)) {
             list->items[list->count++] = entry;
         }
     }

@@ -94,6 +94,7 @@ TF_MUST_CHECK tf_err tf_relay_list_uri(const tf_relay_list *list, const char *op
 void tf_relay_list_of_uri(tf_relay_list *out, const tf_target *uri);
 uint64_t tf_relay_list_hash(const tf_relay_list *list);
 bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id);
+bool tf_relay_list_has_entry(const tf_relay_list *list, const tf_uri_via *entry);
 /* Takes the relays that `via` has reported. Known ones keep their order, and `via` is kept even if it is not reported.
  * True if the list has changed. */
 bool tf_relay_list_refresh(tf_relay_list *list, const tf_relay_list *reported, const tf_node_id *via);

@@ -1,6 +1,7 @@
 """A depot gets a new key, and nobody visits a vehicle."""
 import pathlib
 import shutil
+import signal
 import subprocess
 
 import blocking
@@ -181,6 +182,56 @@ def test_running_clients_refuse_the_retired_key(world):
     enrolled, pinned = subs
     pinned.out.wait_lines(3)
     enrolled.err.wait_for("it answered with the key")
+
+
+def suspended_subscriber(world, depot, *others):
+    enroll(world, depot.invite("--group", "ops"), "bob").succeeds()
+    world.twofold("pub", "bob", "secret", "first").succeeds()
+    sub = world.twofold("sub", "bob", "secret", "--from", "first", "-v")
+    until(lambda: all(other.listen in world.twofold("remote", "ls").succeeds().decode() for other in others))
+    sub.out.wait_lines(1)
+    sub.signal(signal.SIGSTOP)
+    return sub
+
+
+def finish_change_and_resume(world, depot, sub, text):
+    world.twofold("pub", "bob", "secret", text).succeeds()
+    depot.start()
+    sub.signal(signal.SIGCONT)
+    sub.out.wait_for(text)
+
+
+def test_client_that_missed_a_change_or_its_reversal_rereads_its_remote(world):
+    depot = Depot(world, store=DISK)
+    sub = suspended_subscriber(world, depot)
+    depot.replace_key()
+    finish_change_and_resume(world, depot, sub, "changed")
+    sub.signal(signal.SIGSTOP)
+    shutil.move(world.path("depot/key"), world.path("second"))
+    shutil.move(world.path("depot/key.old"), world.path("depot/key"))
+    depot.start(f"[node]\nprevious_key = {world.path('second')}\n")
+    finish_change_and_resume(world, depot, sub, "returned")
+
+
+@with_servers
+def test_client_rereads_the_key_of_another_relay(world, start):
+    store = shared(start().url)
+    first, second = Depot(world, "first", store), Depot(world, "second", store)
+    sub = suspended_subscriber(world, first, second)
+    first.relay.kill()
+    second.replace_key()
+    finish_change_and_resume(world, second, sub, "changed")
+
+
+def test_running_client_does_not_follow_its_remote_to_another_store(world):
+    depot = Depot(world, store=DISK)
+    sub = suspended_subscriber(world, depot)
+    depot.relay.kill()
+    other = Depot(world, "scratch", listen=depot.listen)
+    world.twofold("remote", "rm", "bob").ends(lib.OK)
+    enroll(world, other.invite("--group", "ops"), "bob").succeeds()
+    sub.signal(signal.SIGCONT)
+    sub.err.wait_for("it answered with the key")
 
 
 def test_stopped_client_is_dialled_again_with_its_old_ticket(world):
