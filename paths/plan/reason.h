@@ -18,10 +18,10 @@
     X(NOT_FASTER, "resting", "%s is about as fast")                                                                    \
     X(BEHIND, "resting", "the route has fallen behind")                                                                \
     X(SHARED, "resting", "another route fills this uplink")                                                            \
-    X(ONE_PER_POLICER, "resting", "the uplink drops packets above a fixed rate")                                       \
+    X(ONE_PER_POLICER, "resting", "the uplink drops datagrams above a fixed rate")                                     \
     X(TRIAL, "trial", "comparing this uplink with %s")                                                                 \
     X(STALLED, "sending", "the route has stalled")                                                                     \
-    X(POLICED, "sending", "the uplink drops packets above a fixed rate")                                               \
+    X(POLICED, "sending", "the uplink drops datagrams above a fixed rate")                                             \
     X(THROTTLED, "sending", "losses or a rate limit delay TCP on this uplink")                                         \
     X(CONTESTED, "sending", "other traffic or a recent pause delays this uplink")                                      \
     X(LOSSY, "sending", "the uplink loses packets")                                                                    \
