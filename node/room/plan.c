@@ -191,7 +191,8 @@ static uint64_t held_by_those_up_to(const channels *all, uint64_t level)
  * small one can go on when another program has left no room at all. */
 static uint64_t find_large(const channels *all, uint64_t room, uint64_t segment_size)
 {
-    const uint64_t blameless = least(SEGMENTS_ALLOCATED * segment_size, SMALL_MAX);
+    const uint64_t in_one_segment = least(segment_size, KEPT_MAX) / 4 * 3; /* the rest is for quiet channels */
+    const uint64_t blameless = most(least(SEGMENTS_ALLOCATED * segment_size, SMALL_MAX), in_one_segment);
     if (held_by_those_up_to(all, UINT64_MAX) <= blameless) {
         return most(room, blameless);
     }

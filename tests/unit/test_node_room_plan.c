@@ -102,6 +102,14 @@ START_TEST(plan_keeps_less_room_on_a_disk_full_of_other_files)
     ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).headroom, tf_room_headroom(facts.size));
 }
 
+START_TEST(plan_lets_a_channel_use_most_of_a_segment_on_a_full_disk)
+{
+    tf_room_share shares[] = {{.size = 10 * MIB}};
+    const tf_room_facts facts = {.size = 100 * MIB, .segment_size = 16 * MIB};
+    const uint64_t large_above = tf_room_make_plan(&facts, shares, 1).large_above;
+    ck_assert(shares[0].size < large_above && large_above < facts.segment_size);
+}
+
 START_TEST(plan_blames_many_equal_channels_but_no_quiet_one)
 {
     tf_room_share shares[CHANNELS_MAX] = {{.size = 20000}};
@@ -138,6 +146,7 @@ int main(void)
                                   plan_leaves_a_tenth_of_a_large_card_to_other_programs,
                                   plan_spares_the_newest_messages_outside_delete_sent,
                                   plan_keeps_less_room_on_a_disk_full_of_other_files,
+                                  plan_lets_a_channel_use_most_of_a_segment_on_a_full_disk,
                                   plan_blames_many_equal_channels_but_no_quiet_one,
                                   plan_lets_ring_buffers_reach_their_limits_if_all_fit,
                                   NULL};
