@@ -124,7 +124,8 @@ def observe(world):
         world.write("observed.conf", file.read().replace(HOME_ADDRESS, car.listen))
     relay = world.twofold("relay", "-c", "observed.conf", "--print-uri")
     relay.out.wait_lines(1)
-    world.sub(relay.out.text().strip().split("?")[0], "car/gps", "--from", "first").out.wait_lines(1)
+    uri = relay.out.text().strip().split("?")[0]
+    world.sub(uri, "car/gps", "--from", "first", "--wait-for-channel").out.wait_lines(1)
     admin = Admin(world, "observed")
     status = wait_status(admin, is_settled)
     metrics = metric_families(admin.get("/metrics"))
