@@ -119,9 +119,9 @@ typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 /* == 2 Blocking client ============================================================================================= */
 
 /* The client has a thread that reconnects without limit and sends what is queued. The program may pause for any time
- * between calls: subscriptions continue. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
- * signal handler has run or after tf_relay_interrupt. Since tf_relay_close and tf_relay_unsubscribe cannot be
- * repeated, a signal alone does not end their wait. The client stays usable after every failure. */
+ * between calls: subscriptions continue. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a signal
+ * handler has run or after tf_relay_interrupt. tf_relay_close and tf_relay_unsubscribe cannot be repeated, so they wait
+ * through signals, except SIGINT and SIGTERM with TF_FOREVER. The client stays usable after every failure. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
  * tf_node_add_peer. With a timeout of 0, or with a spool, it returns at once, and later calls wait for the relay. */
@@ -191,7 +191,7 @@ const tf_peer *tf_relay_peer(const tf_relay *relay);
 void tf_relay_interrupt(tf_relay *relay);
 /* Waits for queued messages and confirmations, then frees the client in any case. A failure means that some of them may
  * not be stored. Messages that stay in a spool are no failure, unless a refusal that tf_relay_flush has not reported
- * holds them up. Only the timeout or tf_relay_interrupt ends the wait early. */
+ * holds them up. */
 tf_err tf_relay_close(tf_relay *relay, int timeout_ms);
 
 /* Presents a ticket of `twofold invite`, and saves the relay as a named remote. Repeating it with the same key is safe.

@@ -33,9 +33,9 @@ struct tf_relay {
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
     atomic_bool is_interrupted;
-    tf_time deadline;     /* of the current call */
-    bool has_run;         /* in the current call */
-    bool ignores_signals; /* the current call cannot be repeated */
+    tf_time deadline;        /* of the current call */
+    bool has_run;            /* in the current call */
+    tf_wait_signals signals; /* those that end the current call */
     tf_time ran_at;
     tf_time dialled_at;
     uint64_t cookies;
@@ -202,7 +202,7 @@ static bool enter(tf_relay *relay)
 static tf_err leave(tf_relay *relay, tf_err err)
 {
     relay->cookies++; /* late answers belong to no call */
-    relay->ignores_signals = false;
+    relay->signals = TF_SIGNALS_ALL;
     const int error = tf_relay_thread_leave(relay->thread);
     if (error != 0 && error != relay->thread_error && open_log(relay)) {
         TF_LOG(relay->log, TF_LOG_WARN, "thread_failed", NULL, tf_log_str("thread", "client"),
@@ -216,13 +216,20 @@ static tf_err run(tf_relay *relay, tf_time until)
 {
     const tf_time now = tf_edge_now();
     const tf_time wait_ms = until <= now ? 0 : tf_time_min((until - now - 1) / TF_MS + 1, INT32_MAX);
-    tf_err err = atomic_load(&relay->is_interrupted) ? TF_OK : tf_node_wait(relay->node, (int)wait_ms);
+    const bool is_interrupted = atomic_load(&relay->is_interrupted);
+    const tf_err err = is_interrupted ? TF_OK : tf_node_wait_until_signal(relay->node, (int)wait_ms, relay->signals);
     relay->ran_at = tf_edge_now();
     relay->has_run = true;
     if (atomic_exchange(&relay->is_interrupted, false)) {
         return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted");
     }
-    return err == TF_ERR_AGAIN && relay->ignores_signals ? TF_OK : err;
+    return err;
+}
+
+/* For a call that cannot be repeated. Without a timeout, the program must still be able to stop. */
+static void outlast_signals(tf_relay *relay, int timeout_ms)
+{
+    relay->signals = timeout_ms < 0 ? TF_SIGNALS_TERMINATING : TF_SIGNALS_NONE;
 }
 
 /* Returns the next event, or the failure that ends the call. Without an event by `until`, returns TF_EVENT_ROOM. */
@@ -441,7 +448,7 @@ tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
         return TF_ERR_USAGE;
     }
     atomic_store(&relay->is_interrupted, false);
-    relay->ignores_signals = true;
+    outlast_signals(relay, timeout_ms);
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
     if (relay->peer != NULL && has_spool(relay)) {
@@ -760,7 +767,7 @@ static tf_err unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
     if (err != TF_OK) {
         return err;
     }
-    relay->ignores_signals = true;
+    outlast_signals(relay, timeout_ms);
     err = await_confirmed(relay, name);
     if (!tf_inbox_remove(&relay->inbox, name)) {
         return tf_fail(TF_ERR_USAGE, "not subscribed to %s", tf_quote(tf_slice_str(name)).text);

@@ -8,7 +8,8 @@
  *     flush TIMEOUT                                  fork 0 exec|child|daemon
  *     list TIMEOUT                                   trim TIMEOUT CHANNEL SEQ
  *
- * The BODY "@N" is N bytes, and "@" is the body of the last message. SIGINT does nothing; SIGUSR1 interrupts. */
+ * The BODY "@N" is N bytes, and "@" is the body of the last message.
+ * The handler of SIGINT, SIGTERM and SIGALRM does nothing; SIGUSR1 interrupts. */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -127,6 +128,8 @@ int main(void)
 {
     const struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
     (void)sigaction(SIGINT, &action, NULL);
+    (void)sigaction(SIGTERM, &action, NULL);
+    (void)sigaction(SIGALRM, &action, NULL);
     (void)sigaction(SIGUSR1, &action, NULL);
     for (char line[4096]; fgets(line, sizeof(line), stdin) != NULL;) {
         const char *words[WORDS_MAX + 1] = {NULL};

@@ -313,7 +313,7 @@ def test_signals_interrupt_a_wait(world):
     client.finish()
 
 
-def signal_while_waiting(client):
+def signal_while_waiting(client, number):
     """Sends signals, each after the program has gone to sleep again."""
     def sleeps():
         with open(f"/proc/{client.process.pid}/status", encoding="ascii") as status:
@@ -321,13 +321,15 @@ def signal_while_waiting(client):
 
     for _ in range(5):
         before = sleeps()
-        client.signal(signal.SIGINT)
+        client.signal(number)
         lib.until(lambda: sleeps() != before)
 
 
 def test_signals_do_not_end_a_wait_that_cannot_be_repeated(world):
     relay = world.relay()
-    for channel, options in ("plain", ()), ("spooled", ("spool", "out")):
+    for channel, options, timeout, number in (("plain", (), FOREVER, signal.SIGALRM),
+                                              ("limited", (), 3_600_000, signal.SIGINT),
+                                              ("spooled", ("spool", "out"), FOREVER, signal.SIGALRM)):
         client = connect(world, relay.uri, *options)
         client.do("subscribe", channel, "durable", "d")
         client.do("publish", channel, "a")
@@ -335,8 +337,8 @@ def test_signals_do_not_end_a_wait_that_cannot_be_repeated(world):
         for queuing, waiting in (("confirm",), ("unsubscribe", channel)), (("publish", channel, "b"), ("close",)):
             relay.signal(signal.SIGSTOP)
             client.do(*queuing, timeout=0)
-            client.start(*waiting)
-            signal_while_waiting(client)
+            client.start(*waiting, timeout=timeout)
+            signal_while_waiting(client, number)
             assert client.out.lines == client.answered
             relay.signal(signal.SIGCONT)
             client.outcome()
@@ -345,9 +347,20 @@ def test_signals_do_not_end_a_wait_that_cannot_be_repeated(world):
     relay.kill()
     client.do("publish", "plain", "c", timeout=0)
     client.start("close")
-    signal_while_waiting(client)
+    signal_while_waiting(client, signal.SIGALRM)
     client.signal(signal.SIGUSR1)
     client.outcome("interrupted")
+
+
+def test_termination_ends_a_close_without_a_timeout(world):
+    relay = world.relay()
+    clients = {number: connect(world, relay.uri) for number in (signal.SIGINT, signal.SIGTERM)}
+    relay.kill()
+    for number, client in clients.items():
+        client.do("publish", "news", "a", timeout=0)
+        client.start("close")
+        lib.until(lambda: client.signal(number) or client.out.lines > client.answered)
+        assert "may not be stored: 1" in client.outcome("interrupted")["text"]
 
 
 lib.main(globals())
