@@ -82,7 +82,7 @@ struct tf_local_channel {
     bool no_echo;
     /* The subscription as the hub sees it */
     bool is_ending; /* it is ended once its cancelled requests are answered */
-    uint64_t floor; /* the channel's head + 1 at the first send after the subscribe call; 0: no send yet */
+    uint64_t floor; /* the channel's head + 1 at the first open or send after the subscribe call; 0: none yet */
     tf_subscription *subscription;
     uint64_t next;
     /* The subscription as the program sees it, by the events pulled */

@@ -35,8 +35,11 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
     local->open = take(port, promise);
     tf_local_detach(local->open);
     local->channel = channel;
+    const bool is_head_current = channel->upstream == NULL && local->node->store.table->sharing == NULL;
     if (local->inbox != NULL) {
         tf_inbox_opened(local->inbox, channel->head, result->dedup_age_ms);
+    } else if (is_head_current) { /* a peer's message can be committed before a queued subscription begins */
+        local->floor = channel->head + 1;
     }
     *kept = true;
     return TF_OK;

@@ -319,8 +319,6 @@ def check_examples(world, folder, include):
 
     node = run(world, embedded, world.key("bob"), "store", "127.0.0.1:0", world.id("alice"), stdin=subprocess.PIPE)
     node.out.wait_lines(1)
-    # The example prints its URI before its subscription has begun, which waits for the creation of the channel.
-    world.twofold("channel", "create", "-i", key, node.out.text().strip(), "chat").ends(0)
     world.pub(node.out.text().strip(), "chat", "remote", key="alice").succeeds()
     node.process.stdin.write(b"local\n")
     node.process.stdin.close()
