@@ -298,6 +298,7 @@ tf_library(tf_node
         api/relay.c
         api/relay_inbox.c
         api/relay_outbox.c
+        api/relay_signals.c
         api/relay_thread.c
         api/state.c
     LINK

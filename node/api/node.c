@@ -1,7 +1,6 @@
 /* Nodes that are created and run without structs. */
 #include <errno.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -15,8 +14,6 @@
 #include "node/runtime/node_api.h"
 #include "node/runtime/node_env.h"
 #include "node/sys/uri_remotes.h"
-
-#define SIGNAL_DELAY_MS 100 /* how long a blocked handler waits: too short for a person to notice */
 
 /* Any node gets one when it is first needed. */
 typedef struct attachment {
@@ -227,38 +224,12 @@ tf_err tf_node_bind(tf_node *node, const char *address)
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
-static bool poll_until_signal(struct pollfd *fd, int wait_ms)
-{
-    return poll(fd, 1, wait_ms) < 0 && errno == EINTR;
-}
-
-/* EINTR does not name its signal, so the others are blocked meanwhile. */
-static bool poll_until_termination(struct pollfd *fd, int wait_ms)
-{
-    sigset_t others;
-    sigset_t before;
-    (void)sigfillset(&others);
-    (void)sigdelset(&others, SIGINT);
-    (void)sigdelset(&others, SIGTERM);
-    (void)pthread_sigmask(SIG_BLOCK, &others, &before);
-    const bool is_short = wait_ms >= 0 && wait_ms < SIGNAL_DELAY_MS;
-    const bool is_interrupted = poll_until_signal(fd, is_short ? wait_ms : SIGNAL_DELAY_MS);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return is_interrupted;
-}
-
-/* True if one of these signals has ended the wait. */
-static bool poll_until(struct pollfd *fd, int wait_ms, tf_wait_signals signals)
-{
-    if (signals == TF_SIGNALS_TERMINATING) {
-        return poll_until_termination(fd, wait_ms);
-    }
-    return poll_until_signal(fd, wait_ms) && signals == TF_SIGNALS_ALL;
-}
-
 /* libevent continues its wait after a signal, so this waits outside it. */
-tf_err tf_node_wait_until_signal(tf_node *node, int timeout_ms, tf_wait_signals signals)
+tf_err tf_node_wait(tf_node *node, int timeout_ms)
 {
+    if (node == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
     struct pollfd fd = {tf_node_fd(node), POLLIN, 0};
     if (fd.fd < 0) {
         tf_node_run(node, timeout_ms < 0 ? TF_NEVER : (tf_time)timeout_ms * TF_MS);
@@ -266,14 +237,9 @@ tf_err tf_node_wait_until_signal(tf_node *node, int timeout_ms, tf_wait_signals 
     }
     int due_ms = timeout_ms == 0 ? 0 : tf_node_timeout(node);
     int wait_ms = timeout_ms < 0 || (due_ms >= 0 && due_ms < timeout_ms) ? due_ms : timeout_ms;
-    bool is_interrupted = wait_ms != 0 && poll_until(&fd, wait_ms, signals);
+    bool is_interrupted = wait_ms != 0 && poll(&fd, 1, wait_ms) < 0 && errno == EINTR;
     tf_node_run(node, 0);
     return is_interrupted ? tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted by a signal") : TF_OK;
-}
-
-tf_err tf_node_wait(tf_node *node, int timeout_ms)
-{
-    return node == NULL ? tf_fail_if(TF_ERR_USAGE) : tf_node_wait_until_signal(node, timeout_ms, TF_SIGNALS_ALL);
 }
 
 const tf_event *tf_node_pull(tf_node *node)

@@ -11,6 +11,7 @@
 #include "node/api/event.h"
 #include "node/api/relay_inbox.h"
 #include "node/api/relay_outbox.h"
+#include "node/api/relay_signals.h"
 #include "node/api/relay_thread.h"
 #include "node/api/text_calls.h"
 #include "node/base/name.h"
@@ -33,9 +34,9 @@ struct tf_relay {
     tf_event *failure; /* why the thread last found it stopped */
     bool has_failure;
     atomic_bool is_interrupted;
-    tf_time deadline;        /* of the current call */
-    bool has_run;            /* in the current call */
-    tf_wait_signals signals; /* those that end the current call */
+    tf_time deadline; /* of the current call */
+    bool has_run;     /* in the current call */
+    tf_relay_signals signals;
     tf_time ran_at;
     tf_time dialled_at;
     uint64_t cookies;
@@ -202,7 +203,7 @@ static bool enter(tf_relay *relay)
 static tf_err leave(tf_relay *relay, tf_err err)
 {
     relay->cookies++; /* late answers belong to no call */
-    relay->signals = TF_SIGNALS_ALL;
+    tf_relay_signals_reset(&relay->signals);
     const int error = tf_relay_thread_leave(relay->thread);
     if (error != 0 && error != relay->thread_error && open_log(relay)) {
         TF_LOG(relay->log, TF_LOG_WARN, "thread_failed", NULL, tf_log_str("thread", "client"),
@@ -217,19 +218,13 @@ static tf_err run(tf_relay *relay, tf_time until)
     const tf_time now = tf_edge_now();
     const tf_time wait_ms = until <= now ? 0 : tf_time_min((until - now - 1) / TF_MS + 1, INT32_MAX);
     const bool is_interrupted = atomic_load(&relay->is_interrupted);
-    const tf_err err = is_interrupted ? TF_OK : tf_node_wait_until_signal(relay->node, (int)wait_ms, relay->signals);
+    const tf_err err = is_interrupted ? TF_OK : tf_relay_signals_wait(&relay->signals, relay->node, (int)wait_ms);
     relay->ran_at = tf_edge_now();
     relay->has_run = true;
     if (atomic_exchange(&relay->is_interrupted, false)) {
         return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted");
     }
     return err;
-}
-
-/* For a call that cannot be repeated. Without a timeout, the program must still be able to stop. */
-static void outlast_signals(tf_relay *relay, int timeout_ms)
-{
-    relay->signals = timeout_ms < 0 ? TF_SIGNALS_TERMINATING : TF_SIGNALS_NONE;
 }
 
 /* Returns the next event, or the failure that ends the call. Without an event by `until`, returns TF_EVENT_ROOM. */
@@ -448,9 +443,10 @@ tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
         return TF_ERR_USAGE;
     }
     atomic_store(&relay->is_interrupted, false);
-    outlast_signals(relay, timeout_ms);
+    tf_relay_signals_outlast(&relay->signals, timeout_ms);
     tf_err err = begin(relay, timeout_ms, false);
     err = err != TF_OK ? err : await_sent(relay);
+    tf_relay_signals_reset(&relay->signals);
     if (relay->peer != NULL && has_spool(relay)) {
         err = tf_inbox_is_confirming(&relay->inbox, NULL) ? err : report_refusals(relay);
     } else if (err != TF_OK && tf_peer_unacked(relay->peer) > 0) {
@@ -767,7 +763,7 @@ static tf_err unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
     if (err != TF_OK) {
         return err;
     }
-    outlast_signals(relay, timeout_ms);
+    tf_relay_signals_outlast(&relay->signals, timeout_ms);
     err = await_confirmed(relay, name);
     if (!tf_inbox_remove(&relay->inbox, name)) {
         return tf_fail(TF_ERR_USAGE, "not subscribed to %s", tf_quote(tf_slice_str(name)).text);

@@ -18,10 +18,6 @@ TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_opt
 tf_log_level tf_node_log_level(tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
 
-/* The signals whose handlers end a wait with TF_ERR_AGAIN. The terminating ones are SIGINT and SIGTERM. */
-typedef enum tf_wait_signals { TF_SIGNALS_ALL, TF_SIGNALS_TERMINATING, TF_SIGNALS_NONE } tf_wait_signals;
-tf_err tf_node_wait_until_signal(tf_node *node, int timeout_ms, tf_wait_signals signals);
-
 /* tf_peer_start_call, with the failure recorded. `name` is that of the message. */
 TF_MUST_CHECK tf_err tf_peer_call_message(tf_peer *peer, const char *name, const tf_peer_message *message,
                                           tf_local *promise);
