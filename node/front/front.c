@@ -59,9 +59,9 @@ const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice p
 
 void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind)
 {
-    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        if (f->kind == kind) {
-            return f->state;
+    for (size_t i = 0; i < host->front_count; i++) { /* `fronts` is NULL until they start */
+        if (host->fronts[i].kind == kind) {
+            return host->fronts[i].state;
         }
     }
     return NULL;
