@@ -148,9 +148,11 @@ static void check_config(const tf_config *config)
 
 static unsigned lines_of(const char *text)
 {
+    const char *first_lf = strchr(text, '\n');
+    const bool has_cr_ends = first_lf == NULL || first_lf[1] == '\0';
     unsigned lines = 1;
     for (; *text != '\0'; text++) {
-        lines += *text == '\n';
+        lines += *text == '\n' || (has_cr_ends && text[0] == '\r' && text[1] != '\n');
     }
     return lines;
 }
