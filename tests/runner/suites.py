@@ -187,7 +187,9 @@ def alone(run: Run) -> None:
         return
     for script in catalog.scripts():
         if script.has_line("@lib.timed"):
+            os.sync()  # the writes of earlier jobs would delay the relay's syncs
             run.execute(script.job(RELEASE, "time limits", {"TF_TIMING": "1"}))
+    for script in catalog.scripts():
         if script.has_line("# needs all cores"):
             run.execute(script.job(RELEASE, "full size", FULL_SIZE))
 
