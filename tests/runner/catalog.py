@@ -34,8 +34,10 @@ class Build:
     def configure(self) -> Job:
         has_ninja = shutil.which("ninja") and not (self.folder / "Makefile").exists()
         command = ["cmake", "-S", str(ROOT), "-B", str(self.folder), *(["-G", "Ninja"] if has_ninja else []),
-                   f"-DCMAKE_C_COMPILER={self.compiler}", f"-DCMAKE_BUILD_TYPE={self.build_type}", "-DTF_WERROR=ON"]
-        return Job(f"configure {self.name}", command + [f"-D{option}=ON" for option in self.options], HANG_SECONDS)
+                   f"-DCMAKE_BUILD_TYPE={self.build_type}", "-DTF_WERROR=ON"]
+        command += [f"-D{option}=ON" for option in self.options]
+        # With -DCMAKE_C_COMPILER, a changed PATH would make CMake discard the other options, such as the sanitizers.
+        return Job(f"configure {self.name}", command, HANG_SECONDS, {"CC": self.compiler})
 
     def compile(self, target: str) -> Job:
         command = ["cmake", "--build", str(self.folder), "-j", str(CORES), "--target", target]
