@@ -91,6 +91,11 @@ void tf_link_flow_send(tf_link *link, tf_time now, uint64_t flow, tf_flow_datagr
     tf_link_flow_out_expire(out, now);
 }
 
+static bool has_progressed_since(const tf_link_route *route, tf_time sent_at)
+{
+    return sent_at + tf_link_rtt_stall(&route->rtt) < route->progress_at;
+}
+
 /* True if every earlier slot has made progress well after this time. */
 static bool is_covered(const tf_link_bond *bond, tf_time sent_at, unsigned granted)
 {
@@ -100,7 +105,7 @@ static bool is_covered(const tf_link_bond *bond, tf_time sent_at, unsigned grant
             const tf_link_route *r = &leg->routes[i];
             bool had_slot = leg->plan.standby[i].released && (granted & tf_plan_route_bit(&leg->plan, i)) == 0;
             bool rests = !had_slot || bond->flow_out->cursors[tf_plan_route_id(&leg->plan, i)].rests;
-            all = all && (rests || sent_at + tf_link_rtt_stall(&r->rtt) < r->progress_at);
+            all = all && (rests || has_progressed_since(r, sent_at));
         }
     }
     return all;
@@ -118,11 +123,29 @@ void tf_link_flow_take_over(tf_link *link, tf_route route, unsigned granted)
     }
 }
 
+void tf_link_flow_stream_ended(tf_link *link)
+{
+    tf_link_flow_out *out = link->bond->flow_out;
+    if (out == NULL) {
+        return;
+    }
+    cursor *c = &out->cursors[tf_plan_route_id(&link->plan, TF_ROUTE_STREAM)];
+    tf_flow_datagram *doubtful = out->queue.first;
+    while (doubtful != c->next && has_progressed_since(&link->routes[TF_ROUTE_STREAM], doubtful->at)) {
+        doubtful = doubtful->next;
+    }
+    c->next = doubtful;
+}
+
 void tf_link_flow_update(tf_link *link)
 {
     tf_link_flow_out *out = link->bond->flow_out;
     if (out == NULL) {
         return;
+    }
+    /* Old copies would build a queue when the route recovers, and the stream would then rest. */
+    if (link->routes[TF_ROUTE_DATAGRAM].verdict != TF_VERDICT_UP) {
+        tf_link_flow_take_over(link, TF_ROUTE_DATAGRAM, tf_plan_route_bit(&link->plan, TF_ROUTE_DATAGRAM));
     }
     cursor *own = &out->cursors[tf_plan_route_id(&link->plan, TF_ROUTE_STREAM)];
     tf_route kind = TF_ROUTE_DATAGRAM;

@@ -80,6 +80,7 @@ void tf_link_stream_down(tf_link *link, tf_time now)
     for (const tf_link_ring *ring = &link->bond->ring; ring != NULL; ring = ring->after) {
         lose_written(link, ring);
     }
+    tf_link_flow_stream_ended(link);
     tf_link_route_set(route, now, TF_VERDICT_DOWN);
     tf_link_replan(link, now);
     tf_link_settle(link, now);

@@ -98,8 +98,7 @@ def test_n13_numbered_datagrams_survive_each_route_cut(world):
     tunnel = Tunnel(world, server, relay.uri_via(faults))
     source = tunnel.numbered()
     tunnel.numbered_until("datagram", 1)
-    # A redial can still replace a stream that has recovered, so it is not the only route right after its fault.
-    for route, fault, cure in (("datagram", "cut", "heal"), ("stream", "stall", "flow"), ("stream", "cut", "heal")):
+    for route, fault, cure in (("stream", "stall", "flow"), ("datagram", "cut", "heal"), ("stream", "cut", "heal")):
         faults.command(f"{route} {fault}")
         tunnel.numbered_until(route, 1, ["down"])
         faults.command(f"{route} {cure}")

@@ -124,6 +124,37 @@ START_TEST(l15_dead_routes_are_detected_and_nothing_is_lost)
 }
 END_TEST
 
+START_TEST(l15_recovered_route_skips_what_the_other_has_delivered)
+{
+    start(_i, TF_ROUTES_BOTH, 0);
+    set_hole(TF_ROUTE_DATAGRAM, true);
+    send_for(TF_SECOND + below(1000) * TF_MS, 2 * TF_MS, 1000, 1000);
+    set_hole(TF_ROUTE_DATAGRAM, false);
+    uint64_t before = 0;
+    while (sender_stats(TF_ROUTE_DATAGRAM).verdict != TF_VERDICT_UP) {
+        before = sender_stats(TF_ROUTE_DATAGRAM).sent_segments;
+        send_for(2 * TF_MS, 2 * TF_MS, 1000, 1000);
+    }
+    ends_run_for(&w.e, TF_SECOND);
+    const uint64_t queued = TF_FLOW_SEND_AGE / (2 * TF_MS);
+    ck_assert_uint_lt(sender_stats(TF_ROUTE_DATAGRAM).sent_segments - before, queued / 3);
+    finish();
+    ck_assert_uint_eq(w.received, w.sent);
+}
+END_TEST
+
+START_TEST(l15_new_stream_repeats_what_was_in_flight)
+{
+    start(_i, TF_ROUTES_STREAM, 0);
+    for (int i = 0; i < 3; i++) {
+        send_for((1 + below(700)) * TF_MS, 5 * TF_MS, 0, 2000);
+        ends_connect(&w.e);
+    }
+    finish();
+    ck_assert_uint_eq(w.received, w.sent);
+}
+END_TEST
+
 START_TEST(l16_fragments_of_lossy_routes_combine)
 {
     start(_i, TF_ROUTES_BOTH, 0);
@@ -201,6 +232,8 @@ int main(void)
     TCase *cases = tcase_create("seeds");
     tcase_set_timeout(cases, 0);
     tcase_add_loop_test(cases, l15_dead_routes_are_detected_and_nothing_is_lost, 0, SEEDS);
+    tcase_add_loop_test(cases, l15_recovered_route_skips_what_the_other_has_delivered, 0, 4);
+    tcase_add_loop_test(cases, l15_new_stream_repeats_what_was_in_flight, 0, SEEDS);
     tcase_add_loop_test(cases, l16_fragments_of_lossy_routes_combine, 0, SEEDS);
     tcase_add_loop_test(cases, l15_loss_is_not_repaired_and_delays_nothing, 0, 4);
     tcase_add_loop_test(cases, l16_backlog_is_dropped_and_a_slower_path_is_accepted, 0, 4);
