@@ -225,11 +225,8 @@ tf_err tf_node_bind(tf_node *node, const char *address)
 }
 
 /* libevent continues its wait after a signal, so this waits outside it. */
-tf_err tf_node_wait(tf_node *node, int timeout_ms)
+tf_err tf_node_wait_masked(tf_node *node, int timeout_ms, const sigset_t *blocked)
 {
-    if (node == NULL) {
-        return tf_fail_if(TF_ERR_USAGE);
-    }
     struct pollfd fd = {tf_node_fd(node), POLLIN, 0};
     if (fd.fd < 0) {
         tf_node_run(node, timeout_ms < 0 ? TF_NEVER : (tf_time)timeout_ms * TF_MS);
@@ -237,9 +234,16 @@ tf_err tf_node_wait(tf_node *node, int timeout_ms)
     }
     int due_ms = timeout_ms == 0 ? 0 : tf_node_timeout(node);
     int wait_ms = timeout_ms < 0 || (due_ms >= 0 && due_ms < timeout_ms) ? due_ms : timeout_ms;
-    bool is_interrupted = wait_ms != 0 && poll(&fd, 1, wait_ms) < 0 && errno == EINTR;
+    const struct timespec limit = {.tv_sec = wait_ms / 1000, .tv_nsec = wait_ms % 1000 * 1000000L};
+    bool polls = wait_ms != 0 || blocked != NULL; /* the mask may admit a pending signal */
+    bool is_interrupted = polls && ppoll(&fd, 1, wait_ms < 0 ? NULL : &limit, blocked) < 0 && errno == EINTR;
     tf_node_run(node, 0);
     return is_interrupted ? tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted by a signal") : TF_OK;
+}
+
+tf_err tf_node_wait(tf_node *node, int timeout_ms)
+{
+    return node == NULL ? tf_fail_if(TF_ERR_USAGE) : tf_node_wait_masked(node, timeout_ms, NULL);
 }
 
 const tf_event *tf_node_pull(tf_node *node)

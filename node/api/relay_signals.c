@@ -2,8 +2,7 @@
  * during a wait. */
 #include "node/api/relay_signals.h"
 
-#include <errno.h>
-#include <poll.h>
+#include "node/api/text_calls.h"
 
 #define HANDLER_DELAY_MS 20 /* the longest wait of another handler; 50 wake-ups a second cost little */
 
@@ -41,14 +40,7 @@ static tf_err wait_for_termination(const sigset_t *callers_mask, tf_node *node, 
             (void)sigdelset(&blocked, terminating[i]);
         }
     }
-    struct pollfd fd = {tf_node_fd(node), POLLIN, 0};
-    const int due_ms = tf_node_timeout(node);
-    long ms = wait_ms < HANDLER_DELAY_MS ? wait_ms : HANDLER_DELAY_MS;
-    ms = due_ms >= 0 && due_ms < ms ? due_ms : ms;
-    const struct timespec limit = {.tv_nsec = ms * 1000000};
-    const bool is_interrupted = ppoll(&fd, 1, &limit, &blocked) < 0 && errno == EINTR;
-    tf_node_run(node, 0);
-    return is_interrupted ? tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted by a signal") : TF_OK;
+    return tf_node_wait_masked(node, wait_ms < HANDLER_DELAY_MS ? wait_ms : HANDLER_DELAY_MS, &blocked);
 }
 
 tf_err tf_relay_signals_wait(const tf_relay_signals *signals, tf_node *node, int wait_ms)

@@ -2,6 +2,8 @@
 #ifndef TF_NODE_API_TEXT_CALLS_H
 #define TF_NODE_API_TEXT_CALLS_H
 
+#include <signal.h>
+
 #include "node/api/named.h"
 #include "node/runtime/node_objects.h"
 #include "node/sys/ticket.h"
@@ -51,5 +53,8 @@ tf_refusal tf_peer_lasting_refusal(const tf_peer *peer, const char *name, tf_opt
 TF_MUST_CHECK tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send);
 /* Records the result of confirming or finishing a message. */
 tf_err tf_fail_confirmation(tf_err err, const char *channel);
+
+/* Like tf_node_wait. Unless `blocked` is NULL, it is the thread's signal mask during the wait. */
+tf_err tf_node_wait_masked(tf_node *node, int timeout_ms, const sigset_t *blocked);
 
 #endif
