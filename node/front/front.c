@@ -59,7 +59,7 @@ const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice p
 
 void *tf_fronts_find(const tf_front_host *host, const tf_front_kind *kind)
 {
-    for (size_t i = 0; i < host->front_count; i++) { /* `fronts` is NULL until they start */
+    for (size_t i = 0; i < host->front_count; i++) {
         if (host->fronts[i].kind == kind) {
             return host->fronts[i].state;
         }

@@ -69,6 +69,8 @@ typedef struct tf_front_kind {
     void (*free)(void *front);
 } tf_front_kind;
 
+#define TF_FRONTS_MAX 16u /* room for the list in node/relay/fronts.c */
+
 typedef struct tf_front {
     const tf_front_kind *kind;
     void *state; /* NULL: it is off */
@@ -98,7 +100,7 @@ struct tf_front_host {
     struct tf_admitter *admitter;
     struct tf_registry_node *registry; /* the admitter's */
     struct tf_monitor *monitor;
-    tf_front *fronts;
+    tf_front fronts[TF_FRONTS_MAX];
     size_t front_count;
 };
 

@@ -1,7 +1,5 @@
 #include "node/relay/fronts.h"
 
-#include <stdlib.h>
-
 #include "node/admin/admin.h"
 #include "node/gateway/gateway.h"
 #include "node/mqtt/bridge/front.h"
@@ -35,6 +33,7 @@ static const tf_front_kind *const kinds[] = {
 };
 
 #define KIND_COUNT (sizeof(kinds) / sizeof(kinds[0]))
+_Static_assert(KIND_COUNT <= TF_FRONTS_MAX, "raise TF_FRONTS_MAX");
 
 void tf_fronts_check(const tf_config *config, tf_findings *findings)
 {
@@ -47,12 +46,11 @@ void tf_fronts_check(const tf_config *config, tf_findings *findings)
 
 tf_err tf_fronts_start(tf_front_host *host, char why[TF_WHY_MAX])
 {
-    host->fronts = calloc(KIND_COUNT, sizeof(*host->fronts));
-    tf_err err = host->fronts != NULL ? TF_OK : TF_ERR_NOMEM;
+    tf_err err = TF_OK;
     for (size_t i = 0; err == TF_OK && i < KIND_COUNT; i++) {
         TF_ASSERT(kinds[i]->needs == NULL || tf_fronts_find(host, kinds[i]->needs) != NULL);
         tf_front *front = &host->fronts[host->front_count++];
-        front->kind = kinds[i];
+        *front = (tf_front){.kind = kinds[i]};
         (void)tf_why(why, "out of memory");
         err = front->kind->start(&front->state, host, why);
     }
@@ -106,6 +104,4 @@ void tf_fronts_free(tf_front_host *host)
             front->kind->free(front->state);
         }
     }
-    free(host->fronts);
-    host->fronts = NULL;
 }
