@@ -82,16 +82,15 @@ static bool is_held_up(const tf_stored *stored)
     return tf_stored_clock(stored) != stored->timestamp_ms;
 }
 
-/* Of the peers, only a mirror asks for expired messages. It stores the same bytes as its home. */
-static bool needs_stored_meta(const tf_subscription *subscription, const tf_stored *stored)
+static bool is_copy(const tf_stored *stored)
 {
-    return subscription->with_expired && tf_copy_id_read(stored->client_id).seq != 0;
+    return tf_copy_id_read(stored->client_id).seq != 0;
 }
 
-/* True if this subscriber gets the message with other times or metadata than the rest do. */
+/* True if this subscriber may get the message with other times or metadata than the rest do. */
 static bool needs_own_form(const tf_subscription *subscription, const tf_stored *stored)
 {
-    if (needs_stored_meta(subscription, stored)) {
+    if (is_copy(stored)) {
         return true;
     }
     return subscription->is_pull &&
@@ -102,7 +101,8 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_subscripti
                                  const tf_stored *stored)
 {
     tf_hub_activity(subscription->outlet.channel, stored, delivery->id, &delivery->activity);
-    if (needs_stored_meta(subscription, stored)) {
+    /* Of the peers, only a mirror asks for expired messages. It stores the same bytes as its home. */
+    if (subscription->with_expired && is_copy(stored)) {
         delivery->activity.meta = stored->meta;
     }
     delivery->activity.expires_ms =
@@ -273,8 +273,13 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_p
 
 static bool is_expired(const tf_subscription *subscription, const tf_stored *stored)
 {
-    return !subscription->with_expired &&
-           tf_hub_has_expired(subscription->outlet.port->hub, expiry_of(subscription, stored));
+    if (subscription->with_expired) {
+        return false;
+    }
+    if (!subscription->outlet.takes_copies && is_copy(stored)) { /* a program would take it for a new message */
+        return true;
+    }
+    return tf_hub_has_expired(subscription->outlet.port->hub, expiry_of(subscription, stored));
 }
 
 /* -- runs (C29) ---------------------------------------------------------------------------------------------------- */
@@ -393,7 +398,7 @@ static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *
 
 static bool may_share_run(const tf_subscription *subscription, tf_pending *const *changes, size_t count)
 {
-    for (size_t i = 0; (subscription->is_pull || subscription->with_expired) && i < count; i++) {
+    for (size_t i = 0; subscription->is_pull && i < count; i++) {
         tf_stored stored = tf_hub_pending_message(changes[i]);
         if (needs_own_form(subscription, &stored)) {
             return false;
@@ -844,6 +849,7 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
                                       .is_pull = is_pull(port, args->durable),
                                       .may_restart = args->restart,
                                       .limit = args->limit};
+    subscription->outlet.takes_copies = tf_cursor_is_of_bridge(args->durable);
     bool has_position = args->from.kind == TF_FROM_SEQ && !start->resumed;
     subscription->asked_next = has_position ? args->from.value : UINT64_MAX;
     subscription->asked_other_epoch = has_position && args->has_epoch && args->epoch != start->epoch;

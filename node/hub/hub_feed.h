@@ -13,6 +13,7 @@ typedef struct tf_outlet {
     tf_port *port;
     tf_channel *channel;
     struct tf_carrier *carrier; /* the binding of a local bridge sets it: see hub_defer.h */
+    bool takes_copies;          /* of retained values (node/base/copy_id.h); a binding may set it */
     tf_source source;           /* awake while it lags, if its port has a connection */
 } tf_outlet;
 

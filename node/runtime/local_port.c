@@ -98,7 +98,9 @@ static tf_err bind_subscription(tf_port *port, tf_subscription *subscription, tf
     (void)sink;
     tf_local_channel *local = tf_port_owner(port);
     local->subscription = subscription;
-    tf_subscription_outlet(subscription)->carrier = local->carrier;
+    tf_outlet *outlet = tf_subscription_outlet(subscription);
+    outlet->carrier = local->carrier;
+    outlet->takes_copies = local->inbox != NULL; /* programs have none */
     return TF_OK;
 }
 

@@ -1,5 +1,6 @@
 """Retained values and clearings cross an outage that outlasts retention. The relays run the manual's files."""
 import contextlib
+import json
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -289,6 +290,27 @@ def test_local_subscribers_get_no_copies_and_the_depot_keeps_the_time(world: lib
         assert bodies.count(b"30") == 1
     got = fleet.received()["limit"]
     assert got.payload == b"30" and int(dict(got.properties["user"])["twofold-time"]) <= changed_ms
+
+
+def test_programs_get_a_retained_command_once(world: lib.World) -> None:
+    """Live, and from the store after a pause. The copies stand between other messages."""
+    config = bridged.section(NO_BROKER, PUSH) + '[channel "mqtt"]\n'
+    car = bridged.Relay(world, config)
+    car.put("door", "open", retain=True)
+    car.put("limit", "30", retain=True)
+    car.put("noise", *"123456")
+    follow = car.relay.uri, "mqtt", "--from", "first", "--json"
+    live = world.sub(*follow, "--count", "9")
+    world.sub(*follow, "--durable", "paused", "--count", "7").ends(lib.OK)
+    live.out.wait_lines(8)
+    car.reload(config + "max_count = 6\n")
+    lib.until(car.stored, lambda bodies: bodies[-2:] == ["open", "30"])
+    car.put("noise", "end")
+    paused = world.sub(*follow, "--durable", "paused", "--count", "2")
+    for program, seqs in (live, [*range(1, 9), 11]), (paused, [8, 11]):
+        program.ends(lib.OK)
+        assert [json.loads(line)["seq"] for line in program.out.text().splitlines()] == seqs
+        assert "gap" not in program.err.text()
 
 
 def test_newer_value_that_races_the_copy_wins(world: lib.World) -> None:
