@@ -138,6 +138,7 @@ tf_library(tf_node
         hub/bounds.c
         hub/channel.c
         hub/claim.c
+        hub/copy_run.c
         hub/clock_history.c
         hub/guard.c
         hub/handover.c

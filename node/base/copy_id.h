@@ -32,6 +32,11 @@ static inline tf_bridge_source tf_copy_id_read(tf_slice id)
     return tf_client_id_split(numbers, &source.time_ms, &source.seq) ? source : (tf_bridge_source){0};
 }
 
+static inline bool tf_copy_id_matches(tf_slice id)
+{
+    return tf_copy_id_read(id).seq != 0;
+}
+
 /* The seq of the message that makes this one needless. 0: there is none. */
 static inline uint64_t tf_copy_id_original(tf_slice id)
 {
@@ -54,7 +59,7 @@ static inline uint64_t tf_copy_id_time(tf_slice id, uint64_t time_ms)
 /* Returns `meta` itself if the message is not a copy, or would become too large. */
 static inline tf_slice tf_copy_wrap(tf_slice id, tf_slice meta, size_t body_len, uint8_t room[TF_META_MAX])
 {
-    if (tf_copy_id_read(id).seq == 0) {
+    if (!tf_copy_id_matches(id)) {
         return meta;
     }
     tf_writer w;
@@ -70,7 +75,7 @@ static inline tf_slice tf_copy_unwrap(tf_slice id, tf_slice meta)
 {
     const bool has_wrapper =
         meta.len > TF_COPY_WRAPPER_LEN && memcmp(meta.data, TF_COPY_WRAPPER, TF_COPY_WRAPPER_LEN) == 0;
-    if (!has_wrapper || tf_copy_id_read(id).seq == 0) {
+    if (!has_wrapper || !tf_copy_id_matches(id)) {
         return meta;
     }
     return tf_slice_of(meta.data + TF_COPY_WRAPPER_LEN, meta.len - TF_COPY_WRAPPER_LEN - 1);

@@ -324,8 +324,14 @@ void tf_hub_cursor_goes(tf_pending *pending)
     }
 }
 
+static bool is_deletion(const tf_pending *pending)
+{
+    return pending->kind == TF_STORE_CURSOR && pending->seq == 0;
+}
+
 void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 {
+    pending->channel->cursor_deletions -= is_deletion(pending);
     if (pending->channel->bridge_move == pending) {
         pending->channel->bridge_move = NULL;
     }
@@ -407,6 +413,7 @@ static tf_pending *put(tf_hub *hub, const tf_port_call *call, tf_channel *channe
     set_position(pending, cursor->next);
     pending->epoch = cursor->next == 0 ? 0 : cursor->epoch;
     pending->timestamp_ms = cursor->moved_ms;
+    channel->cursor_deletions += is_deletion(pending);
     tf_durable *durable = cursor->next == 0 ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
     if (durable != NULL) {
         disown(durable);
@@ -431,6 +438,20 @@ tf_pending *tf_hub_cursor_put(tf_hub *hub, const tf_port_call *call, const tf_st
     tf_pending *pending = channel->stored ? put(hub, call, channel, cursor) : NULL;
     tf_hub_channel_release(hub, channel);
     return pending;
+}
+
+void tf_hub_cursor_advance(tf_hub *hub, const tf_store_channel *stored, const tf_store_cursor *cursor)
+{
+    const tf_channel *channel = tf_channels_find(&hub->channels, stored->name);
+    if (channel != NULL && channel->cursor_deletions > 0) { /* the move could bring it back */
+        return;
+    }
+    tf_durable *durable = channel != NULL ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
+    if (durable == NULL) {
+        (void)tf_hub_cursor_put(hub, NULL, stored, cursor);
+    } else if (durable->next != 0 && durable->next < cursor->next) {
+        (void)move(hub, durable, cursor->next);
+    }
 }
 
 tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event)

@@ -82,15 +82,10 @@ static bool is_held_up(const tf_stored *stored)
     return tf_stored_clock(stored) != stored->timestamp_ms;
 }
 
-static bool is_copy(const tf_stored *stored)
-{
-    return tf_copy_id_read(stored->client_id).seq != 0;
-}
-
 /* True if this subscriber may get the message with other times or metadata than the rest do. */
 static bool needs_own_form(const tf_subscription *subscription, const tf_stored *stored)
 {
-    if (is_copy(stored)) {
+    if (tf_copy_id_matches(stored->client_id)) {
         return true;
     }
     return subscription->is_pull &&
@@ -102,7 +97,7 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_subscripti
 {
     tf_hub_activity(subscription->outlet.channel, stored, delivery->id, &delivery->activity);
     /* Of the peers, only a mirror asks for expired messages. It stores the same bytes as its home. */
-    if (subscription->with_expired && is_copy(stored)) {
+    if (subscription->with_expired && tf_copy_id_matches(stored->client_id)) {
         delivery->activity.meta = stored->meta;
     }
     delivery->activity.expires_ms =
@@ -276,8 +271,8 @@ static bool is_expired(const tf_subscription *subscription, const tf_stored *sto
     if (subscription->with_expired) {
         return false;
     }
-    if (!subscription->outlet.takes_copies && is_copy(stored)) { /* a program would take it for a new message */
-        return true;
+    if (!subscription->outlet.takes_copies && tf_copy_id_matches(stored->client_id)) {
+        return true; /* a program would take it for a new message */
     }
     return tf_hub_has_expired(subscription->outlet.port->hub, expiry_of(subscription, stored));
 }

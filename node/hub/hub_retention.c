@@ -7,6 +7,7 @@
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
 #include "node/hub/bounds.h"
+#include "node/hub/copy_run.h"
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_expiry.h"
@@ -46,6 +47,7 @@ typedef struct tf_hub_retention {
     int64_t ahead_ms; /* a later floor, which is tried first; 0: none */
     uint64_t by_bytes;
     tf_age_search by_age;
+    tf_copy_run copies;
     tf_numbered bounds; /* tf_bounds, by the channel's number */
     tf_hub_quota quota;
     tf_trim_hold *hold;
@@ -266,6 +268,7 @@ static void plan_lookups(tf_hub *hub, const tf_store_channel *stored, const tf_r
     const bool is_large = keeps->max_bytes != 0 && stored->bytes > keeps->max_bytes && !is_sized;
     walk->by_bytes = is_large ? TF_STORE_SEQ_LATER : stored->first;
     walk->by_age = tf_hub_age_search(hub, stored, keeps->max_age_ms);
+    walk->copies = (tf_copy_run){0};
     walk->floor_ms = walk->ahead_ms = 0;
     if (keeps->max_age_ms == 0 || stored->first > stored->head) {
         return;
@@ -442,6 +445,9 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     tf_channel *copy = tf_store_is_mirror(&stored) ? tf_channels_find(&hub->channels, stored.name) : NULL;
     bool may_lose_head = copy != NULL && (first == TF_STORE_SEQ_LATER || first > stored.head);
     if ((may_lose_head && !tf_hub_copy_seen(hub, copy, &(tf_seen){0})) || first == TF_STORE_SEQ_LATER) {
+        return false;
+    }
+    if (!tf_copy_run_pass(&hub->retention->copies, hub, &stored, first)) {
         return false;
     }
     int64_t since = keys_wanted(hub, &stored, keeps);

@@ -85,7 +85,7 @@ static void report_undeliverable(const tf_mqtt_feed *feed, uint64_t seq, const c
 /* The listener has had the original of a retained message that was appended again. */
 static bool is_for_bridges(const tf_activity *activity)
 {
-    return tf_copy_id_read(activity->client_id).seq != 0;
+    return tf_copy_id_matches(activity->client_id);
 }
 
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
