@@ -168,7 +168,7 @@ def check_topics_end_on_their_newest_values(fleet: Fleet, limit: str) -> None:
 
 def check_only_lost_originals_are_a_gap(fleet: Fleet, limit: str) -> None:
     """Two programs are away until the first copies are deleted. One of them has left a message unread."""
-    def follow(name: str, start: int, count: int) -> lib.Program:
+    def subscribe(name: str, start: int, count: int) -> lib.Program:
         return fleet.world.sub(fleet.source.relay.uri, fleet.channel, "--verify", "--durable", name,
                                "--from", str(start), "--count", str(count))
 
@@ -177,15 +177,15 @@ def check_only_lost_originals_are_a_gap(fleet: Fleet, limit: str) -> None:
     with fleet.outage():
         fleet.publish([(f"t/{number}", "x") for number in range(30)])
         last = fleet.stored("head")
-        follow("complete", last, 1).ends(lib.OK)
-        follow("behind", last - 1, 1).ends(lib.OK)
+        subscribe("complete", last, 1).ends(lib.OK)
+        subscribe("behind", last - 1, 1).ends(lib.OK)
         fleet.trim(limit, last)
         fleet.source.relay.kill()
         fleet.source.start()
         fleet.trim(limit, last + 30)
         fleet.limit("")
         fleet.publish([("noise", "end")], retain=False)
-        complete, behind = follow("complete", 1, 1), follow("behind", 1, 1)
+        complete, behind = subscribe("complete", 1, 1), subscribe("behind", 1, 1)
         complete.ends(lib.OK)
         assert complete.out.text() == "end\n"
         behind.ends(lib.NEGATIVE)
