@@ -40,6 +40,7 @@ struct tf_table {
     tf_rows *loading;
     record source; /* the snapshot to load, with the number of parts read; UNKNOWN: there is none */
     bool has_loss;
+    bool was_rewound;
 
     uint64_t request_bytes; /* since the last snapshot */
     uint64_t hold_bytes;    /* no snapshot starts below this, because one is being written or has failed */
@@ -111,6 +112,15 @@ bool tf_table_take_loss(tf_table *table)
     bool has_loss = table->has_loss && table->phase == PHASE_CURRENT;
     table->has_loss = table->has_loss && !has_loss;
     return has_loss;
+}
+
+bool tf_table_take_rewind(tf_table *table)
+{
+    if (!table->was_rewound || table->phase != PHASE_CURRENT) {
+        return false;
+    }
+    table->was_rewound = false;
+    return true;
 }
 
 uint64_t tf_table_position(const tf_table *table)
@@ -213,6 +223,7 @@ tf_err tf_table_begin(tf_table *table, const tf_table_log *log)
                                                    : table->next;
     bool continues = table->phase != PHASE_UNPLACED && log->epoch == table->log.epoch && log->first <= needed &&
                      table->next <= log->head + 1;
+    table->was_rewound |= table->log.epoch != 0 && log->epoch != table->log.epoch;
     table->log = *log;
     if (!continues) {
         unplace(table);

@@ -78,6 +78,8 @@ tf_rows *tf_table_rows(const tf_table *table);
 bool tf_table_is_current(const tf_table *table);
 /* True once after a load or a request was affected by unreadable messages. */
 bool tf_table_take_loss(tf_table *table);
+/* True once after the rows were reloaded from another epoch, which may lack requests that were committed. */
+bool tf_table_take_rewind(tf_table *table);
 
 /* The seq to read next; 0: tf_table_begin has to be called first. */
 uint64_t tf_table_position(const tf_table *table);

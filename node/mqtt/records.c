@@ -554,6 +554,13 @@ static void note_upset(tf_mqtt_records *records, const tf_row_change *change)
     wake(records);
 }
 
+void tf_mqtt_records_rewound(tf_mqtt_records *records)
+{
+    records->upsets.were_lost = true;
+    records->upsets.went_back = true;
+    wake(records);
+}
+
 void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *change)
 {
     if (!tf_mqtt_records_are_loaded(records)) {

@@ -185,6 +185,9 @@ void tf_mqtt_records_watch(tf_mqtt_records *records, tf_mqtt_records_watcher wat
 void tf_mqtt_records_report_all(const tf_mqtt_records *records);
 /* True if the watcher was told of every change that can be read. Otherwise it is about to be. */
 bool tf_mqtt_records_are_reported(const tf_mqtt_records *records);
+/* The table has a new epoch. The numbers of requests need not show the loss, because the store repeats a commit that the
+ * failover interrupted. */
+void tf_mqtt_records_rewound(tf_mqtt_records *records);
 /* Since the last call. */
 tf_mqtt_records_upsets tf_mqtt_records_take_upsets(tf_mqtt_records *records);
 

@@ -63,6 +63,9 @@ static void answered(void *ctx, void *cookie, tf_table_result result, uint32_t o
 static void changed(void *ctx, const tf_row_change *change)
 {
     const tf_mqtt_records_node *n = ctx;
+    if (tf_table_take_rewind(tf_table_node_replica(n->table))) {
+        tf_mqtt_records_rewound(n->records);
+    }
     tf_mqtt_records_changed(n->records, change);
 }
 

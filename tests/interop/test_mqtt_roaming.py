@@ -295,6 +295,33 @@ def test_session_is_written_again_after_a_failover_that_loses_its_move(world, st
     assert stored(a, "offline") == 0
 
 
+@with_servers
+def test_lost_move_is_written_again_although_a_later_commit_survives(world: lib.World, start: Start) -> None:
+    """Each relay repeats the commit that the failover has interrupted, so the number of its last request rises."""
+    primary = start("fsync = off")
+    standby = start(primary=primary)
+    a, b = relays(world, postgres.url(primary, standby))
+    old = device(a, "car", **KEPT).subscribe("old", qos=1)
+    standby.wait_sql(f"SELECT pg_last_wal_replay_lsn() >= '{primary.sql('SELECT pg_current_wal_lsn()')}'", "t")
+    standby.stop(signal.SIGINT)
+    client = b.raw("car", **KEPT).subscribe("cmd", qos=1)
+    old.is_closed(0x8E)
+    primary.require_standby()
+    primary.wait_sql("SELECT count(*) >= 2 FROM pg_stat_activity "
+                     "WHERE wait_event = 'SyncRep' OR wait_event_type = 'Lock'", "t")
+    primary.stop()
+    standby.start()
+    standby.promote()
+    for relay in a, b:
+        relay.relay.err.wait_for("event=store_writable")
+    b.raw("probe", **KEPT).disconnect()
+    a.raw().publish("old", "1")
+    client.receive("old", "1")
+    client.disconnect()
+    a.raw().publish("cmd", "2").publish("old", "3")
+    gets_only(resume(a), b, "2", "3")
+
+
 def relays_with_stale_standby(world: lib.World, start: Start) -> tuple[postgres.Server, postgres.Server,
                                                                        clients.Relay, clients.Relay]:
     """The primary, a stopped standby that has one message, and two relays."""
