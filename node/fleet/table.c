@@ -207,6 +207,7 @@ static tf_err advance(tf_table *table)
         return TF_ERR_NOMEM;
     }
     if (is_loaded) {
+        table->was_rewound |= table->has_loss && tf_rows_bytes(table->rows) > 0;
         tf_rows_free(table->rows);
         table->rows = table->loading;
         table->loading = NULL;
@@ -221,9 +222,9 @@ tf_err tf_table_begin(tf_table *table, const tf_table_log *log)
     uint64_t needed = table->phase == PHASE_SEARCH ? table->log.first
                       : table->phase == PHASE_LOAD ? table->source.as_of + 1
                                                    : table->next;
-    bool continues = table->phase != PHASE_UNPLACED && log->epoch == table->log.epoch && log->first <= needed &&
-                     table->next <= log->head + 1;
-    table->was_rewound |= table->log.epoch != 0 && log->epoch != table->log.epoch;
+    const bool has_all_read = log->epoch == table->log.epoch && table->next <= log->head + 1;
+    const bool continues = table->phase != PHASE_UNPLACED && has_all_read && log->first <= needed;
+    table->was_rewound |= table->log.epoch != 0 && !has_all_read;
     table->log = *log;
     if (!continues) {
         unplace(table);

@@ -78,7 +78,7 @@ tf_rows *tf_table_rows(const tf_table *table);
 bool tf_table_is_current(const tf_table *table);
 /* True once after a load or a request was affected by unreadable messages. */
 bool tf_table_take_loss(tf_table *table);
-/* True once after the rows were reloaded from another epoch, which may lack requests that were committed. */
+/* True once after a reload that may have undone requests: the log has another epoch, is shorter, or is damaged. */
 bool tf_table_take_rewind(tf_table *table);
 
 /* The seq to read next; 0: tf_table_begin has to be called first. */

@@ -534,7 +534,8 @@ void tf_mqtt_records_report_all(const tf_mqtt_records *records)
     }
 }
 
-static void note_upset(tf_mqtt_records *records, const tf_row_change *change)
+/* A rewind that ends at an earlier purge is not a new one. */
+static void note_purge(tf_mqtt_records *records, const tf_row_change *change)
 {
     uint64_t relay = 0;
     uint64_t before = 0;
@@ -542,22 +543,18 @@ static void note_upset(tf_mqtt_records *records, const tf_row_change *change)
     if (change->before == NULL || !tf_mqtt_row_read_relay(change->before, &relay, &before)) {
         return;
     }
-    const bool is_own = relay == records->key;
-    if (change->after == NULL || (tf_mqtt_row_read_relay(change->after, &relay, &after) && after < before)) {
-        records->upsets.were_lost |= is_own;
-        records->upsets.went_back = true;
-    } else if (is_own && after % PURGE_STEP == 0) {
-        records->upsets.were_purged = true;
-    } else {
+    if (change->after == NULL || !tf_mqtt_row_read_relay(change->after, &relay, &after)) {
         return;
     }
-    wake(records);
+    if (relay == records->key && after >= before && after % PURGE_STEP == 0) {
+        records->upsets.were_purged = true;
+        wake(records);
+    }
 }
 
 void tf_mqtt_records_rewound(tf_mqtt_records *records)
 {
     records->upsets.were_lost = true;
-    records->upsets.went_back = true;
     wake(records);
 }
 
@@ -566,7 +563,7 @@ void tf_mqtt_records_changed(tf_mqtt_records *records, const tf_row_change *chan
     if (!tf_mqtt_records_are_loaded(records)) {
         return;
     }
-    note_upset(records, change);
+    note_purge(records, change);
     if (records->watcher.changed != NULL) {
         report(records, change->after != NULL ? change->after : change->before, change->after != NULL, true);
     }

@@ -168,8 +168,7 @@ typedef struct tf_mqtt_records_watcher {
 
 /* What has happened to this relay's committed records behind its back. */
 typedef struct tf_mqtt_records_upsets {
-    bool were_lost;   /* a failover or a restore has undone some changes */
-    bool went_back;   /* the same for any relay */
+    bool were_lost;   /* a failover or a restore may have undone changes, also those of other relays */
     bool were_purged; /* another relay has removed some */
 } tf_mqtt_records_upsets;
 
@@ -185,8 +184,8 @@ void tf_mqtt_records_watch(tf_mqtt_records *records, tf_mqtt_records_watcher wat
 void tf_mqtt_records_report_all(const tf_mqtt_records *records);
 /* True if the watcher was told of every change that can be read. Otherwise it is about to be. */
 bool tf_mqtt_records_are_reported(const tf_mqtt_records *records);
-/* The table has a new epoch. The numbers of requests need not show the loss, because the store repeats a commit that the
- * failover interrupted. */
+/* Call it when tf_table_take_rewind is true. The numbers of requests cannot show every loss, because the store repeats a
+ * commit that a failover has interrupted. */
 void tf_mqtt_records_rewound(tf_mqtt_records *records);
 /* Since the last call. */
 tf_mqtt_records_upsets tf_mqtt_records_take_upsets(tf_mqtt_records *records);

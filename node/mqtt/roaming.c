@@ -61,10 +61,8 @@ static void on_wrote(void *ctx, uint64_t relay, uint64_t number)
 static void follow_upsets(tf_mqtt_roaming *roaming)
 {
     const tf_mqtt_records_upsets upsets = tf_mqtt_records_take_upsets(roaming->broker->records);
-    if (upsets.went_back) {
-        roaming->adopts_at = roaming->broker->now + TF_MQTT_TERM;
-    }
     if (upsets.were_lost) {
+        roaming->adopts_at = roaming->broker->now + TF_MQTT_TERM;
         tf_mqtt_pulse_rewrite(&roaming->pulse);
     }
     if (!upsets.were_lost && !upsets.were_purged) {

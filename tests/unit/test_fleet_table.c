@@ -374,10 +374,40 @@ START_TEST(snapshot_by_older_rules_is_written_again)
 }
 END_TEST
 
+START_TEST(only_a_reload_that_can_undo_requests_is_a_rewind)
+{
+    static const struct {
+        tf_table_log log;
+        bool is_rewind;
+    } cases[] = {
+        {{.epoch = 1, .first = 1, .head = 2}, false}, /* unchanged */
+        {{.epoch = 1, .first = 1, .head = 4}, false}, /* longer */
+        {{.epoch = 1, .first = 1, .head = 1}, true},  /* shorter */
+        {{.epoch = 2, .first = 1, .head = 4}, true},  /* after a failover */
+        {{.epoch = 1, .first = 4, .head = 4}, true},  /* no snapshot covers the trimmed requests */
+    };
+    replica *r = &w.replicas[0];
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        begin(1);
+        append_request(inviting(1, "", 1, "cars"));
+        append_request(inviting(2, "", 1, "cars"));
+        catch_up(r);
+        ck_assert(!tf_table_take_rewind(r->table));
+        append_request(inviting(3, "", 1, "cars"));
+        append_request(inviting(4, "", 1, "cars"));
+        w.log = cases[i].log;
+        ck_assert(tf_table_begin(r->table, &w.log) == TF_OK);
+        catch_up(r);
+        ck_assert(tf_table_take_rewind(r->table) == cases[i].is_rewind);
+        ck_assert(!tf_table_take_rewind(r->table));
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {replicas_agree_through_compaction_crashes_and_lost_commits,
                                   damaged_message_costs_only_its_own_rows, snapshot_by_older_rules_is_written_again,
-                                  NULL};
+                                  only_a_reload_that_can_undo_requests_is_a_rewind, NULL};
     return tf_test_run_waiting("fleet/table", tests);
 }
