@@ -138,8 +138,8 @@ tf_library(tf_node
         hub/bounds.c
         hub/channel.c
         hub/claim.c
-        hub/copy_run.c
         hub/clock_history.c
+        hub/copy_run.c
         hub/guard.c
         hub/handover.c
         hub/hub.c

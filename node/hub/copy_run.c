@@ -21,7 +21,8 @@ static bool next_within(const tf_hub *hub, const tf_store_channel *channel, uint
     return false;
 }
 
-/* Reads backwards, so a trim without copies costs one read. False: the store has to fetch a message. */
+/* Reads backwards, so a trim without copies costs one read. The store's cache bounds the work of one call. False: the
+ * store has to fetch a message. */
 static bool extend(tf_copy_run *run, const tf_hub *hub, const tf_store_channel *channel)
 {
     for (; run->first > channel->first; run->first--) {
