@@ -887,6 +887,20 @@ static uint64_t read_tag(tf_slice *text)
     return tag | 1u;
 }
 
+bool tf_mqtt_filters_have(const tf_mqtt_filters *filters, tf_slice text)
+{
+    const uint64_t tag = read_tag(&text);
+    if (tag == 0) {
+        return find(filters, text) != NULL;
+    }
+    for (const tf_list_node *at = filters->retired.head.next; at != &filters->retired.head; at = at->next) {
+        if (TF_CONST_CONTAINER(at, filter, in_special)->tag == tag) {
+            return true;
+        }
+    }
+    return false;
+}
+
 tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice value)
 {
     tf_slice group;

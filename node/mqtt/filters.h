@@ -55,5 +55,7 @@ void tf_mqtt_filters_touch(tf_mqtt_filters *filters);
 void tf_mqtt_filters_remove_records(tf_mqtt_filters *filters);
 /* A record's key is the session's number, then `text`. TF_ERR_PEER_SYNTAX, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice value);
+/* True if the filter of that record exists. */
+bool tf_mqtt_filters_have(const tf_mqtt_filters *filters, tf_slice text);
 
 #endif

@@ -58,12 +58,33 @@ static void on_wrote(void *ctx, uint64_t relay, uint64_t number)
     }
 }
 
+/* This relay had removed the records of a name without a hold, so its wills were cancelled, sent or handed over. Its
+ * session stays, because it may have moved to a relay that has died since. Without memory, a will is sent after all. */
+static void remove_returned_wills(const tf_mqtt_roaming *roaming)
+{
+    const tf_list *all = &roaming->directory.all;
+    for (const tf_list_node *node = all->head.next; node != &all->head; node = node->next) {
+        const tf_mqtt_bundle *bundle = TF_CONST_CONTAINER(node, tf_mqtt_bundle, in_all);
+        if (bundle->relay != roaming->relay || tf_mqtt_hold_find(roaming, &bundle->name) != NULL) {
+            continue;
+        }
+        for (const tf_mqtt_entry *at = NULL; (at = tf_mqtt_bundle_next_of(bundle, TF_MQTT_RECORD_WILL, at)) != NULL;) {
+            if (tf_mqtt_records_remove_id(roaming->broker->records, tf_mqtt_entry_ref(at).id) != TF_OK) {
+                return;
+            }
+        }
+    }
+}
+
 static void follow_upsets(tf_mqtt_roaming *roaming)
 {
     const tf_mqtt_records_upsets upsets = tf_mqtt_records_take_upsets(roaming->broker->records);
     if (upsets.were_lost) {
         roaming->adopts_at = roaming->broker->now + TF_MQTT_TERM;
         tf_mqtt_pulse_rewrite(&roaming->pulse);
+    }
+    if (upsets.were_lost && roaming->is_started) {
+        remove_returned_wills(roaming);
     }
     if (!upsets.were_lost && !upsets.were_purged) {
         return;

@@ -143,7 +143,7 @@ void tf_mqtt_hold_searched(tf_mqtt_hold *hold, const tf_mqtt_search *search);
 
 /* Brings the session into memory, copies the wills and receipts, and sets the claim's marks. */
 TF_MUST_CHECK tf_err tf_mqtt_take_records(tf_mqtt_hold *hold, const tf_mqtt_survey *survey);
-/* Removes this relay's records of a kind. With TF_MQTT_RECORD_SESSION, those of all sessions but the one in memory. */
+/* Removes this relay's records of a kind. With TF_MQTT_RECORD_SESSION, those of sessions and filters that are not in memory. */
 TF_MUST_CHECK tf_err tf_mqtt_take_remove(const tf_mqtt_hold *hold, const tf_mqtt_survey *survey,
                                          tf_mqtt_record_kind kind);
 /* Visits this relay's receipts. */

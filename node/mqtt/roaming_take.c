@@ -40,12 +40,15 @@ static tf_err remove_entry(const tf_mqtt_hold *hold, const tf_mqtt_entry *entry)
 
 tf_err tf_mqtt_take_remove(const tf_mqtt_hold *hold, const tf_mqtt_survey *survey, tf_mqtt_record_kind kind)
 {
-    const tf_mqtt_session *kept = kind == TF_MQTT_RECORD_SESSION ? tf_mqtt_hold_session(hold) : NULL;
+    tf_mqtt_session *kept = kind == TF_MQTT_RECORD_SESSION ? tf_mqtt_hold_session(hold) : NULL;
     tf_err err = TF_OK;
     for (const tf_mqtt_entry *at = NULL;
          err == TF_OK && (at = tf_mqtt_bundle_next_of(survey->own, kind, at)) != NULL;) {
         if (kept == NULL || !tf_mqtt_session_has_key(kept, tf_mqtt_entry_key(at))) {
             err = remove_entry(hold, at);
+        } else {
+            const tf_mqtt_bundle *parts = tf_mqtt_directory_parts_of(&hold->roaming->directory, at);
+            err = each_of(hold, parts, TF_MQTT_RECORD_FILTER, tf_mqtt_session_remove_stale_filter, kept);
         }
     }
     return err;

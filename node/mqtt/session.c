@@ -650,6 +650,17 @@ void tf_mqtt_session_rewrite(tf_mqtt_session *session)
     tf_mqtt_backlog_save_soon(&session->backlog);
 }
 
+tf_err tf_mqtt_session_remove_stale_filter(void *ctx, tf_slice key, tf_slice value)
+{
+    (void)value;
+    const tf_mqtt_session *session = ctx;
+    const tf_slice text = tf_slice_of(key.data + sizeof(uint64_t), key.len - sizeof(uint64_t));
+    if (tf_mqtt_filters_have(&session->filters, text)) {
+        return TF_OK;
+    }
+    return tf_mqtt_records_remove(session->sessions->broker->records, TF_MQTT_RECORD_FILTER, key);
+}
+
 bool tf_mqtt_session_is_saved(const tf_mqtt_session *session)
 {
     return !session->backlog.is_urgent;

@@ -105,6 +105,8 @@ void tf_mqtt_session_save_soon(tf_mqtt_session *session);
 void tf_mqtt_session_rewrite(tf_mqtt_session *session);
 /* False until such a write was handed to the records. */
 bool tf_mqtt_session_is_saved(const tf_mqtt_session *session);
+/* Visits a filter record of the session `ctx`, and removes it if the session no longer has that filter. */
+TF_MUST_CHECK tf_err tf_mqtt_session_remove_stale_filter(void *ctx, tf_slice key, tf_slice value);
 /* Frees one that is not attached. It has not ended, and its records stay. NULL is fine. */
 void tf_mqtt_session_forget(tf_mqtt_session *session);
 /* The same, but its records are removed, also those that are not committed yet. */

@@ -322,6 +322,35 @@ def test_lost_move_is_written_again_although_a_later_commit_survives(world: lib.
     gets_only(resume(a), b, "2", "3")
 
 
+@with_servers
+def test_failover_brings_back_no_removed_filter_or_cancelled_will(world: lib.World, start: Start) -> None:
+    primary = start("fsync = off")
+    standby = start(primary=primary)
+    a, b = relays(world, postgres.url(primary, standby))
+    leaving = device(a, "sensor")
+    long_topic = "old/" + "x" * 500
+    client = a.raw("car", **KEPT).subscribe("cmd", qos=1).subscribe("old", qos=1).subscribe(long_topic, qos=1)
+    standby.wait_sql(f"SELECT pg_last_wal_replay_lsn() >= '{primary.sql('SELECT pg_current_wal_lsn()')}'", "t")
+    standby.stop(signal.SIGINT)
+    leaving.disconnect()
+    client.unsubscribe("old", long_topic)
+    await_clean_up(world, a, 1)
+    primary.stop()
+    standby.start()
+    standby.promote()
+    for relay in a, b:
+        relay.relay.err.wait_for("event=store_writable")
+    a.raw("probe", **KEPT).disconnect()
+    client.disconnect()
+    a.stop()
+    a.start()
+    a.raw("sensor").publish("state/sensor", "online")  # a stored will would be sent before this
+    assert stored(a, "offline") == 0
+    client = resume(b)
+    b.raw().publish("old", "unwanted").publish(long_topic, "unwanted")
+    gets_only(client, b)
+
+
 def relays_with_stale_standby(world: lib.World, start: Start) -> tuple[postgres.Server, postgres.Server,
                                                                        clients.Relay, clients.Relay]:
     """The primary, a stopped standby that has one message, and two relays."""
