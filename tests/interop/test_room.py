@@ -209,7 +209,8 @@ def check_refused_channel_stops_no_other(world, store, size=FRAME):
     fleet.check_quiet_channels()
     row = fleet.wait_row("; short of room: up/cam waits for its bridge")
     assert row["stall_reason"].startswith("up/cam: channel_closed")
-    assert fleet.car.admin.metrics()["store_short_of_room"] == 1
+    # When the index catches up, the log's space is free until the publisher's next attempt.
+    until(fleet.car.admin.metrics, lambda metrics: metrics["store_short_of_room"] == 1)
     assert fleet.car.info("up/cam")["first"] <= 2
 
 
