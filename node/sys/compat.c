@@ -18,9 +18,12 @@ bool tf_compat_is_0_2(void)
 
 tf_err tf_compat_check(char why[TF_WHY_MAX])
 {
-    bool is_later = strcmp(release(), "0.4") == 0 || strcmp(release(), "0.5") == 0; /* they behave as the default */
-    if (tf_compat_is_0_2() || strcmp(release(), DEFAULT_RELEASE) == 0 || is_later) {
-        return TF_OK;
+    /* The later releases behave as the default. */
+    static const char *const known[] = {"0.2", DEFAULT_RELEASE, "0.4", "0.5", "0.6"};
+    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+        if (strcmp(release(), known[i]) == 0) {
+            return TF_OK;
+        }
     }
     return tf_why(why, "invalid TWOFOLD_COMPAT %s: expected 0.2, or " DEFAULT_RELEASE " for the default behavior",
                   tf_quote(tf_slice_str(release())).text);

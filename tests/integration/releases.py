@@ -7,8 +7,13 @@ import subprocess
 
 import lib
 
-RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "0736398", "953e50c", "d07ca2f2", "16c28564"
-LAST = RELEASE_0_4
+RELEASE_0_1 = "0736398"
+RELEASE_0_2 = "953e50c"
+RELEASE_0_3 = "d07ca2f2"
+RELEASE_0_4 = "16c28564"
+RELEASE_0_5 = "741921ef"
+LAST = RELEASE_0_5
+WITH_LIBRARY = (RELEASE_0_4, RELEASE_0_5)  # tests run their Python packages on their own shared libraries
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BUILD_SECONDS = 600
 
@@ -37,7 +42,7 @@ def extract(commit, source, *paths):
 
 def build(world, commit, source):
     extract(commit, source)
-    targets = ["twofold_shared", "twofold"] if commit == LAST else ["twofold"]
+    targets = ["twofold_shared", "twofold"] if commit in WITH_LIBRARY else ["twofold"]
     uses_ninja = shutil.which("ninja") and not os.path.exists(os.path.join(source, "build", "Makefile"))
     generator = ["-G", "Ninja"] if uses_ninja else []
     for arguments in (["-B", "build", *generator, "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],

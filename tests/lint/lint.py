@@ -7,7 +7,7 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASE = "0736398"
-LAST_RELEASE = "16c28564"
+LAST_RELEASE = "741921ef"
 SKIPPED_FOLDERS = re.compile(r"^(build.*|out|__pycache__|\..*)$")
 
 
