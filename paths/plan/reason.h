@@ -18,6 +18,7 @@
     X(NOT_FASTER, "resting", "%s is about as fast")                                                                    \
     X(BEHIND, "resting", "the route has fallen behind")                                                                \
     X(SHARED, "resting", "another route fills this uplink")                                                            \
+    X(BYPASSED, "resting", "a route without a relay carries it")                                                       \
     X(ONE_PER_POLICER, "resting", "the uplink drops datagrams above a fixed rate")                                     \
     X(TRIAL, "trial", "comparing this uplink with %s")                                                                 \
     X(STALLED, "sending", "the route has stalled")                                                                     \

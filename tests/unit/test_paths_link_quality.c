@@ -57,6 +57,7 @@ typedef struct setup {
     bool bond;
     bool bulk;
     bool circuits; /* the legs are circuits over one uplink */
+    bool dialled;  /* except for the first */
 } setup;
 
 static world w;
@@ -272,8 +273,9 @@ static void start(int from, setup s)
     tf_link *links[NET_ENDS] = {new_link(&s, 0), new_link(&s, 1)};
     for (unsigned i = 0; i < s.count; i++) {
         uplink *u = &w.uplinks[i];
+        bool is_circuit = s.circuits && !(s.dialled && i == 0);
         const tf_leg_config config = {
-            .id = i, .rank = i, .metered = s.metered && i == s.count - 1, .relayed = s.circuits};
+            .id = i, .rank = i, .metered = s.metered && i == s.count - 1, .relayed = is_circuit};
         u->net = net_new(i + 1);
         net_use_bottleneck(u->net, CONGESTION_CUBIC);
         set_path(i, 10 * MBIT, (i == 0 ? 20 : 50) * TF_MS);
@@ -281,7 +283,7 @@ static void start(int from, setup s)
         for (unsigned end = 0; end < NET_ENDS; end++) {
             ck_assert_int_eq(tf_link_open_leg(links[end], w.now, &config, &u->legs[end]), TF_OK);
             tf_link_stream_up(u->legs[end], w.now, 1);
-            if (s.circuits) {
+            if (is_circuit) {
                 tf_link_set_circuit_uplink(u->legs[end], 1, false);
             } else {
                 tf_link_datagram_up(u->legs[end], w.now, 1);
@@ -728,6 +730,28 @@ START_TEST(slow_relay_does_not_limit_a_backlog_over_two_circuits)
 }
 END_TEST
 
+static uint64_t stream_bytes(unsigned index)
+{
+    return net_get_bottleneck_stats(w.uplinks[index].net, w.from).stream_bytes;
+}
+
+START_TEST(backlog_to_a_dialled_address_spares_the_circuits)
+{
+    start(_i, (setup){.count = 2, .bulk = true, .circuits = true, .dialled = true});
+    set_path(1, 4 * MBIT, 50 * TF_MS);
+    w.backlog[w.from] = true;
+    run(2);
+    uint64_t before = stream_bytes(1);
+    run(3);
+    ck_assert_uint_lt(stream_bytes(1) - before, w.bulk_arrived / 100);
+    set_path(0, 256 * KBIT, 20 * TF_MS);
+    run(1);
+    w.bulk_arrived = 0;
+    run(3);
+    ck_assert_uint_gt(w.bulk_arrived / 3, 3 * MBIT);
+}
+END_TEST
+
 START_TEST(backlog_returns_to_the_stream_if_only_datagrams_are_policed)
 {
     start(_i, (setup){.count = 1, .bulk = true});
@@ -793,6 +817,7 @@ int main(void)
                                   uplink_that_rests_during_a_backlog_is_not_poor,
                                   inflated_round_trip_does_not_delay_a_failover,
                                   slow_relay_does_not_limit_a_backlog_over_two_circuits,
+                                  backlog_to_a_dialled_address_spares_the_circuits,
                                   backlog_returns_to_the_stream_if_only_datagrams_are_policed,
                                   paced_messages_far_below_the_rate_are_no_backlog};
     Suite *suite = suite_create("paths/link_quality");
