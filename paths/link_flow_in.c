@@ -65,6 +65,7 @@ static tf_flow_datagram *find_or_add(tf_link_bond *bond, const tf_fragment *frag
 bool tf_link_flow_accept(tf_link_bond *bond, const tf_fragment *fragment)
 {
     tf_link_sparse_burden(bond);
+    bond->flows_until = bond->now + TF_FLOW_LINGER;
     if (bond->flow_in == NULL) {
         bond->flow_in = tf_alloc(bond->config.mem, sizeof(*bond->flow_in));
     }
