@@ -27,13 +27,18 @@ static void add_attribute(route_message *message, uint16_t type, const void *val
     message->header.nlmsg_len += attribute.rta_len;
 }
 
+static tf_slice host_bytes(const tf_address *address)
+{
+    return address->u.any.sa_family == AF_INET ? tf_slice_of(&address->u.v4.sin_addr, sizeof(struct in_addr))
+                                               : tf_slice_of(&address->u.v6.sin6_addr, sizeof(struct in6_addr));
+}
+
 /* Returns the length of the address in bits. */
 static uint8_t add_address(route_message *message, uint16_t type, const tf_address *address)
 {
-    bool v4 = address->u.any.sa_family == AF_INET;
-    size_t len = v4 ? sizeof(struct in_addr) : sizeof(struct in6_addr);
-    add_attribute(message, type, v4 ? (const void *)&address->u.v4.sin_addr : &address->u.v6.sin6_addr, len);
-    return (uint8_t)(8 * len);
+    const tf_slice host = host_bytes(address);
+    add_attribute(message, type, host.data, host.len);
+    return (uint8_t)(8 * host.len);
 }
 
 /* Empty if the answer lacks the attribute. */
@@ -442,16 +447,23 @@ bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, 
     return true;
 }
 
+/* Some DHCP clients assign a link-local address when they get no answer. */
+static bool is_routable(const struct ifaddrs *entry)
+{
+    static const uint8_t link_local[] = {169, 254};
+    struct sockaddr_in v4;
+    if (!is_usable(entry)) {
+        return false;
+    }
+    memcpy(&v4, entry->ifa_addr, sizeof(v4));
+    return v4.sin_family != AF_INET || memcmp(&v4.sin_addr, link_local, sizeof(link_local)) != 0;
+}
+
 static bool has_ipv4(const struct ifaddrs *entries, const char *name)
 {
-    static const uint8_t link_local[] = {169, 254}; /* some DHCP clients assign one when they get no answer */
     bool found = false;
     for (const struct ifaddrs *entry = entries; entry != NULL && !found; entry = entry->ifa_next) {
-        if (is_usable(entry) && entry->ifa_addr->sa_family == AF_INET && strcmp(entry->ifa_name, name) == 0) {
-            struct sockaddr_in v4;
-            memcpy(&v4, entry->ifa_addr, sizeof(v4));
-            found = memcmp(&v4.sin_addr, link_local, sizeof(link_local)) != 0;
-        }
+        found = is_routable(entry) && entry->ifa_addr->sa_family == AF_INET && strcmp(entry->ifa_name, name) == 0;
     }
     return found;
 }
@@ -468,4 +480,73 @@ bool tf_egress_has_ipv6_only(void)
     }
     tf_os->freeifaddrs(entries);
     return found;
+}
+
+static bool read_local_address(const struct ifaddrs *entry, tf_local_address *out)
+{
+    const size_t name_len = strcspn(entry->ifa_name, ":");
+    if (!is_routable(entry) || (entry->ifa_flags & IFF_LOOPBACK) != 0 || name_len >= IFNAMSIZ) {
+        return false;
+    }
+    const socklen_t len = entry->ifa_addr->sa_family == AF_INET ? sizeof(out->address.u.v4) : sizeof(out->address.u.v6);
+    *out = (tf_local_address){.is_point_to_point = (entry->ifa_flags & IFF_POINTOPOINT) != 0};
+    memcpy(out->interface, entry->ifa_name, name_len);
+    if (entry->ifa_netmask != NULL && tf_address_from_sockaddr(&out->netmask, entry->ifa_netmask, len) != TF_OK) {
+        return false;
+    }
+    return tf_address_from_sockaddr(&out->address, entry->ifa_addr, len) == TF_OK;
+}
+
+size_t tf_egress_list_addresses(tf_local_address out[TF_LOCAL_ADDRESSES_MAX])
+{
+    struct ifaddrs *entries = NULL;
+    size_t count = 0;
+    if (tf_os->getifaddrs(&entries) != 0) {
+        return 0;
+    }
+    for (const struct ifaddrs *at = entries; at != NULL && count < TF_LOCAL_ADDRESSES_MAX; at = at->ifa_next) {
+        count += read_local_address(at, &out[count]) ? 1 : 0;
+    }
+    tf_os->freeifaddrs(entries);
+    return count;
+}
+
+uint64_t tf_egress_digest_addresses(void)
+{
+    tf_local_address locals[TF_LOCAL_ADDRESSES_MAX];
+    const size_t count = tf_egress_list_addresses(locals);
+    uint64_t digest = 0;
+    for (size_t i = 0; i < count; i++) {
+        const tf_slice host = host_bytes(&locals[i].address);
+        digest += XXH3_64bits(host.data, host.len);
+    }
+    return digest;
+}
+
+bool tf_egress_is_neighbor(const tf_local_address *local, const tf_address *other)
+{
+    if (local->netmask.u.any.sa_family != other->u.any.sa_family || tf_address_same_host(&local->address, other)) {
+        return false;
+    }
+    const tf_slice mask = host_bytes(&local->netmask);
+    const tf_slice ours = host_bytes(&local->address);
+    const tf_slice theirs = host_bytes(other);
+    for (size_t i = 0; i < mask.len; i++) {
+        if (((ours.data[i] ^ theirs.data[i]) & mask.data[i]) != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool tf_egress_is_default_source(const tf_bind *bind, const tf_address *address)
+{
+    tf_address anywhere[2] = {0};
+    (void)or_anywhere(NULL, &(size_t){0}, anywhere);
+    const tf_address *to = &anywhere[address->u.any.sa_family == AF_INET6];
+    if (bind->interface[0] != '\0' && rank_by_route(bind->interface, to, 1) == NO_MATCH) {
+        return false;
+    }
+    const tf_address source = tf_egress_source(bind, to);
+    return tf_address_same_host(&source, address);
 }

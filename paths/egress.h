@@ -54,4 +54,22 @@ bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, 
 /* True if a running interface has an IPv6 address and no IPv4 address, apart from link-local ones. */
 bool tf_egress_has_ipv6_only(void);
 
+#define TF_LOCAL_ADDRESSES_MAX 64u
+
+typedef struct tf_local_address {
+    tf_address address;
+    tf_address netmask; /* not set: unknown */
+    char interface[IFNAMSIZ];
+    bool is_point_to_point;
+} tf_local_address;
+
+/* Lists the addresses of the running interfaces, except loopback and link-local ones. Returns their number. */
+size_t tf_egress_list_addresses(tf_local_address out[TF_LOCAL_ADDRESSES_MAX]);
+/* A hash of that list. */
+uint64_t tf_egress_digest_addresses(void);
+/* True if `other` is another host in the network of `local`. */
+bool tf_egress_is_neighbor(const tf_local_address *local, const tf_address *other);
+/* True if a socket with this binding has a default route, and sends on it from this address. */
+bool tf_egress_is_default_source(const tf_bind *bind, const tf_address *address);
+
 #endif

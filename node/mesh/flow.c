@@ -48,6 +48,11 @@ bool tf_flow_receive_at(tf_pipe *pipe, tf_time now, tf_slice *out)
     return flow->lent != NULL;
 }
 
+const tf_conn *tf_flow_conn(const tf_pipe *pipe)
+{
+    return pipe->group != NULL ? pipe->group->conn : NULL;
+}
+
 static uint64_t own_parity(const tf_conn *conn)
 {
     return conn->config.session.side == TF_SIDE_DIALLER ? 0 : 1;

@@ -19,6 +19,8 @@ typedef struct tf_flow {
 /* tf_flow_send and tf_flow_receive of twofold.h, with the time. Run the hub after a send. */
 TF_MUST_CHECK tf_err tf_flow_send_at(tf_pipe *pipe, tf_time now, tf_slice bytes);
 bool tf_flow_receive_at(tf_pipe *pipe, tf_time now, tf_slice *out);
+/* NULL: the flow waits for a connection, or has lost it. */
+const tf_conn *tf_flow_conn(const tf_pipe *pipe);
 
 /* -- for the pipe core -- */
 

@@ -58,6 +58,11 @@ void tf_leg_set_datagram(tf_leg *leg, tf_datagram *socket, const tf_address *to,
     }
 }
 
+bool tf_leg_has_live_datagrams(const tf_leg *leg)
+{
+    return (tf_link_live_routes(leg->link) & TF_ROUTES_DATAGRAM) != 0;
+}
+
 bool tf_legs_forget_socket(tf_node *node, const tf_datagram *socket)
 {
     bool unused = true;
@@ -80,7 +85,7 @@ bool tf_legs_forget_socket(tf_node *node, const tf_datagram *socket)
 static void moved(tf_leg *leg, tf_datagram *socket, const tf_datagram_path *from, size_t len)
 {
     if (tf_address_eq(&from->peer, &leg->to)) {
-        if (leg->via != NULL && (tf_link_live_routes(leg->link) & TF_ROUTES_DATAGRAM) == 0) {
+        if (leg->via != NULL && !tf_leg_has_live_datagrams(leg)) {
             tf_leg_set_datagram(leg, socket, &from->peer, &from->local); /* our own end of a direct route has moved */
         }
         return;
@@ -160,6 +165,9 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
         return;
     }
     count_packet(leg, &from->peer, packet.len);
+    if (leg->via != NULL && leg->socket == NULL && tf_direct_would_loop(leg->connection, socket, from)) {
+        return;
+    }
     if (generation > leg->heard_generation) {
         leg->heard_generation = generation;
     }

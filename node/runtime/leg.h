@@ -62,6 +62,7 @@ void tf_leg_free(tf_leg *leg);
 void tf_leg_flush(tf_leg *leg);
 /* The link's live routes, and a crawling stream. */
 tf_routes tf_leg_live_routes(const tf_leg *leg);
+bool tf_leg_has_live_datagrams(const tf_leg *leg);
 void tf_leg_add_usage(const tf_leg *leg, tf_usage_bytes *sum);
 /* Records the way out of a route. True: it differs from the one recorded before. */
 bool tf_leg_note_route(tf_leg *leg, tf_route route);

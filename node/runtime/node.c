@@ -15,6 +15,7 @@
 #include "node/runtime/other_relays.h"
 #include "node/runtime/own_keys.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/public_address.h"
 #include "node/runtime/sockets.h"
 #include "node/runtime/storage.h"
 #include "node/runtime/vias.h"
@@ -83,6 +84,8 @@ static void on_network_changed(void *ctx)
     for (tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
         tf_diallers_network_changed(peer->diallers);
     }
+    tf_sockets_network_changed(node);
+    tf_direct_network_changed(node);
 }
 
 static tf_err make_edges(tf_node *node)
@@ -110,6 +113,7 @@ static void destroy(tf_node *node)
     tf_peers_free(node);
     tf_enrollments_free(node);
     tf_mesh_free(node);
+    tf_public_address_free(node);
     tf_locals_free(node);
     tf_services_free(node);
     tf_mirrors_free(node->hub);

@@ -60,6 +60,7 @@ struct tf_node {
     struct tf_connections *connections;
     struct tf_peers *peers;
     struct tf_mesh *mesh;
+    struct tf_public_address *public_address;
     struct tf_services *services;
     struct tf_locals *locals;
     struct tf_enrollment *enrollments;

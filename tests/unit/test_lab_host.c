@@ -228,18 +228,25 @@ START_TEST(host_uplink_that_appears_takes_over_from_a_portal)
 }
 END_TEST
 
-static bool gets_direct_route(sim_nat nat)
+/* `car` calls the member `other`. Returns the network between them. */
+static net *begin_with_circuit(sim_nat nat)
 {
     begin();
     sim_interface_set_nat(car->eth0, nat);
     sim_interface_set_nat(other->eth0, SIM_NAT_CONE);
     (void)join(car->eth0, relay);
     (void)join(other->eth0, relay);
-    (void)join(other->eth0, car);
+    net *between = sim_wire_net(join(other->eth0, car));
     dial(other, relay->uri, "", "", true);
     run(TF_SECOND);
     dial(car, other->id, "?via=", relay->uri, false);
     ck_assert(is_acked_within(car, 10 * TF_SECOND));
+    return between;
+}
+
+static bool gets_direct_route(sim_nat nat)
+{
+    (void)begin_with_circuit(nat);
     const tf_peer_stats stats = stats_of(car);
     ck_assert(stats.routes[TF_ROUTE_STREAM].circuit);
     (void)end();
@@ -250,6 +257,51 @@ START_TEST(host_circuit_gets_a_direct_route_unless_a_nat_is_symmetric)
 {
     ck_assert(gets_direct_route(SIM_NAT_CONE));
     ck_assert(!gets_direct_route(SIM_NAT_SYMMETRIC));
+}
+END_TEST
+
+static bool has_direct_route(void)
+{
+    return stats_of(car).routes[TF_ROUTE_DATAGRAM].stats.verdict == TF_VERDICT_UP;
+}
+
+static void block_for(net *n, tf_time span)
+{
+    ck_assert(has_direct_route());
+    net_path_of(n, 0)->hole = net_path_of(n, 1)->hole = true;
+    run(span);
+    ck_assert(!has_direct_route());
+    net_path_of(n, 0)->hole = net_path_of(n, 1)->hole = false;
+}
+
+START_TEST(lost_direct_route_returns)
+{
+    net *between = begin_with_circuit(SIM_NAT_CONE);
+    block_for(between, 120 * TF_SECOND);
+    run(45 * TF_SECOND);
+    block_for(between, 900 * TF_SECOND);
+    run(325 * TF_SECOND);
+    block_for(between, 3600 * TF_SECOND);
+    ck_assert(is_acked_within(car, 5 * TF_SECOND));
+    ck_assert(has_direct_route());
+    end();
+}
+END_TEST
+
+START_TEST(hopeless_attempts_are_rare_and_stop_while_idle)
+{
+    const uint64_t attempt = (uint64_t)2 * 8 * 37; /* each end sends 8 probes to the other's NAT */
+    net *between = begin_with_circuit(SIM_NAT_SYMMETRIC);
+    run(120 * TF_SECOND);
+    const uint64_t settled = net_ip_bytes(between);
+    run(1200 * TF_SECOND);
+    ck_assert_uint_eq(net_ip_bytes(between), settled);
+    for (unsigned minute = 0; minute < 20; minute++) {
+        ck_assert(is_acked_within(car, 60 * TF_SECOND));
+    }
+    ck_assert_uint_gt(net_ip_bytes(between), settled);
+    ck_assert_uint_le(net_ip_bytes(between), settled + 4 * attempt);
+    end();
 }
 END_TEST
 
@@ -326,6 +378,8 @@ int main(void)
                                   host_nodes_that_dial_each_other_are_both_served,
                                   host_uplink_that_appears_takes_over_from_a_portal,
                                   host_circuit_gets_a_direct_route_unless_a_nat_is_symmetric,
+                                  lost_direct_route_returns,
+                                  hopeless_attempts_are_rare_and_stop_while_idle,
                                   packets_from_before_a_crash_do_not_keep_the_place_of_a_key,
                                   busy_node_on_a_slow_link_keeps_the_place_of_its_key,
                                   handshake_whose_stream_has_ended_replaces_no_session,
