@@ -7,16 +7,17 @@ import lib
 
 
 class Node:
-    """A `twofold relay` that can be restarted on the same port. run: turns a command into the one to start."""
+    """A `twofold relay` that can be restarted on the same port. run: turns a command into the one to start.
+    node: further lines of [node]."""
 
-    def __init__(self, world, name, *options, config="", listen="127.0.0.1:0", run=list):
+    def __init__(self, world, name, *options, config="", node="", listen="127.0.0.1:0", run=list):
         self.world, self.name, self.options, self.listen, self.run = world, name, options, listen, run
-        self.id = world.id(name)
+        self.id, self.node = world.id(name), node
         self.configure(config)
         self.start()
 
     def configure(self, text):
-        head = f"[node]\nkey = {self.world.key(self.name)}\n[store]\nsegment_size = 1MiB\n"
+        head = f"[node]\nkey = {self.world.key(self.name)}\n{self.node}[store]\nsegment_size = 1MiB\n"
         self.config = self.world.write(self.name + ".conf", head + text)
 
     def start(self):

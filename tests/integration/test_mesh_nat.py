@@ -7,57 +7,10 @@ import subprocess
 import field
 import lib
 from mesh import Node, Publisher, member, relay, via
+from mesh_site import RELAYS, behind_nats
 from uplink_site import on_site
 
-RELAYS = "10.99.0.1"
 UPLINKS = "uplinks=pa1,pa2"  # pa0 has the default route
-
-
-def behind_nats(mode=""):
-    def decorate(test):
-        @functools.wraps(test)
-        def run(world):
-            try:
-                field.check(nat=True)
-                with field.Lab(paths=0) as lab:
-                    test(Internet(world, lab, mode))
-            except field.Unavailable as reason:
-                raise lib.Skip(str(reason)) from reason
-        return run
-    return decorate
-
-
-class Internet:
-    """Namespaces a and b, each behind a NAT. The relays are in the namespace between."""
-
-    def __init__(self, world, lab, mode):
-        self.world, self.lab = world, lab
-        lab.add_namespace("i")
-        lab.ip("i", "addr", "add", RELAYS, "dev", "lo")
-        for number, end in enumerate("ab"):
-            lab.add_namespace("n" + end)
-            self.wire(end, "n" + end, f"192.168.{number}")
-            self.wire("n" + end, "i", f"10.70.{number}")
-            lab.nft("n" + end, "add table ip nat; add chain ip nat post { type nat hook postrouting priority 100; }\n"
-                               f"add rule ip nat post oifname out masquerade {mode}")
-        lab.nft("i", "add table ip t; add chain ip t across { type filter hook forward priority 0; }")
-        self.relays = [relay(world, name, listen=RELAYS + ":0", run=self.inside("i")) for name in ("r1", "r2")]
-
-    def wire(self, inner, outer, net):
-        self.lab.ip(inner, "link", "add", "out", "type", "veth", "peer", "name", "to-" + inner, "netns",
-                    self.lab.names[outer])
-        for end, device, host in ((inner, "out", 2), (outer, "to-" + inner, 1)):
-            self.lab.ip(end, "addr", "add", f"{net}.{host}/24", "dev", device)
-            self.lab.ip(end, "link", "set", device, "up")
-        self.lab.ip(inner, "route", "add", "default", "via", net + ".1")
-        self.lab.sysctl(outer, "net.ipv4.ip_forward=1")
-
-    def inside(self, end):
-        return functools.partial(self.lab.command, end)
-
-    def connect(self, name="desk", config=""):
-        self.desk = member(self.world, name, self.relays, config=config, run=self.inside("b"))
-        return Publisher(self.world, self.desk.uri, run=self.inside("a"))
 
 
 @behind_nats()
