@@ -234,8 +234,8 @@ static void warn_of_unread_input(void)
 
 static int check(call *c, tf_options *o)
 {
-    if (!tf_cli_operands(o, 0, 2, 3, "needs a URI, a name and a method: twofold call twofold://NODEID@HOST:PORT NAME "
-                                     "METHOD [BODY]")) {
+    const char *usage = "needs a URI, a name and a method: twofold call twofold://NODEID@HOST:PORT NAME METHOD [BODY]";
+    if (!tf_cli_operands_and_body(o, 2, c->file != NULL, usage)) {
         return TF_EXIT_USAGE;
     }
     c->name = o->operands[1];

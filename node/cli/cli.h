@@ -157,6 +157,9 @@ bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
 bool tf_cli_check_channel(const char *command, const char *name);
 bool tf_cli_check_pattern(const char *command, const char *pattern);
 bool tf_cli_check_channel_or_pattern(const char *command, const char *text);
+/* tf_cli_operands for a URI, `count` operands and an optional body. If an option supplies the body, the caller must
+ * refuse a second one. */
+bool tf_cli_operands_and_body(tf_options *o, int count, bool has_body_option, const char *usage);
 bool tf_cli_is_pattern(const char *text);
 /* Overwrites a secret value, which is the end of one argument, so that it leaves the process list. */
 void tf_cli_hide_argument(const char *value, int argc, char **argv);

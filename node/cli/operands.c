@@ -5,33 +5,63 @@
 #include "node/base/pattern.h"
 #include "node/cli/cli.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/local_relay.h"
 #include "node/sys/moment.h"
 #include "node/sys/uri_remotes.h"
 
-/* The first of `count` operands, of which min to max must remain after the URI. No channel name has @ or =. */
+/* The first of `count` operands, of which min to max must remain after the URI. No channel name has @ or =. A script
+ * may have a channel named `local`, so that word is the relay only where it cannot be anything else. */
 static bool is_uri(const char *first, int count, int min, int max)
 {
-    return strstr(first, "://") != NULL || strpbrk(first, "@=") != NULL || (count > min && tf_remotes_has(first)) ||
-           (count > max && max == 0);
+    if (strstr(first, "://") != NULL || strpbrk(first, "@=") != NULL) {
+        return true;
+    }
+    if (count > min && tf_remotes_has(first)) {
+        return true;
+    }
+    return count > max && (max == 0 || tf_remotes_means_local(first));
 }
 
-bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
+static void warn_if_local_is_ambiguous(const tf_options *o, int at, int min)
+{
+    uint16_t port = 0;
+    const char *first = o->operands[at];
+    const bool could_be_relay = o->operand_count - at > min && tf_remotes_means_local(first) &&
+                                tf_local_relay_port(&port, first, NULL) == TF_OK;
+    if (could_be_relay) {
+        tf_complain(o->command,
+                    "warning: '%s' is taken as a name at $TWOFOLD_URI; for the relay on this machine, "
+                    "run `env -u TWOFOLD_URI twofold %s%s%s %s ...`",
+                    first, o->command, at > 0 ? " " : "", at > 0 ? o->operands[0] : "", first);
+    }
+}
+
+/* Inserts $TWOFOLD_URI if the URI is left out. False: the variable is invalid. */
+static bool supply_uri(tf_options *o, int at, int min, int max)
 {
     tf_target uri;
     char why[TF_WHY_MAX];
     const char *preset = getenv("TWOFOLD_URI");
     int count = o->operand_count - at;
     bool uses_preset = preset != NULL && preset[0] != '\0' && (count == 0 || !is_uri(o->operands[at], count, min, max));
-    if (uses_preset && tf_target_parse(&uri, preset, why) == TF_ERR_USAGE) {
+    if (!uses_preset) {
+        return true;
+    }
+    if (tf_target_parse(&uri, preset, why) == TF_ERR_USAGE) {
         (void)tf_usage(o->command, "$TWOFOLD_URI: %s", why);
         return false;
     }
-    if (uses_preset) {
-        memmove((void *)&o->operands[at + 1], (const void *)&o->operands[at], (size_t)count * sizeof(o->operands[0]));
-        o->operands[at] = preset;
-        o->operand_count++;
-    }
-    count = o->operand_count - at - 1;
+    warn_if_local_is_ambiguous(o, at, min);
+    memmove((void *)&o->operands[at + 1], (const void *)&o->operands[at], (size_t)count * sizeof(o->operands[0]));
+    o->operands[at] = preset;
+    o->operand_count++;
+    return true;
+}
+
+static bool check_count(const tf_options *o, int at, int min, int max, const char *usage)
+{
+    const int count = o->operand_count - at - 1;
+    const bool uses_preset = o->operands[at] == getenv("TWOFOLD_URI");
     if (count > max && uses_preset) {
         (void)tf_usage(o->command,
                        "too many arguments, starting at '%s'; '%s' is not a remote, so $TWOFOLD_URI applies",
@@ -42,6 +72,16 @@ bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
         (void)tf_usage(o->command, "%s", usage);
     }
     return count >= min && count <= max;
+}
+
+bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
+{
+    return supply_uri(o, at, min, max) && check_count(o, at, min, max, usage);
+}
+
+bool tf_cli_operands_and_body(tf_options *o, int count, bool has_body_option, const char *usage)
+{
+    return supply_uri(o, 0, count, has_body_option ? count : count + 1) && check_count(o, 0, count, count + 1, usage);
 }
 
 bool tf_cli_is_pattern(const char *text)

@@ -119,6 +119,53 @@ def test_environment_supplies_a_missing_uri(world):
     assert "$TWOFOLD_URI" in world.twofold("cat", "c", env={"TWOFOLD_URI": "typo"}).ends(USAGE)[1]
 
 
+def start_local_relay(world):
+    """Returns its name. It serves `echo`."""
+    local = f"local:{world.relay('--accept', 'local', allow=()).port}"
+    world.twofold("serve", "--ready", local, "echo", "--", "sh", "-c", "cat").out.wait_for("published")
+    return local
+
+
+def test_local_overrides_the_environment_where_it_would_be_one_argument_too_many(world):
+    world.env["TWOFOLD_URI"] = world.relay(data="other").uri  # it would refuse the default key
+    local = start_local_relay(world)
+    file = world.write("body", "file")
+    for source in ["argument"], ["-f", file], ["--whole"]:
+        world.twofold("pub", local, "c", *source, stdin=b"stdin").succeeds()
+    assert world.twofold("cat", local, "c").succeeds() == b"argument\nfile\nstdin\n"
+    world.twofold("pub", local, "made", "--count", "1").succeeds()
+    assert b"made" in world.twofold("channel", "ls", local, "m*").succeeds()
+    world.twofold("channel", "delete", local, "made").ends(OK)
+    assert world.twofold("call", local, "echo", "m", "argument").succeeds() == b"argument"
+    assert world.twofold("call", local, "echo", "m", "-f", file).succeeds() == b"file"
+    world.twofold("ref", "ls", local).ends(OK)
+    check_rows(world, [
+        (["forward", "local:0", "ssh"], USAGE, "invalid port"),
+        (["channel", "forget-cursor", "local:0", "c", "reader"], USAGE, "invalid port"),
+        (["cat", "local", "c", "more"], USAGE, "too many arguments, starting at 'more'"),
+        (["pub", "local", "c", "body", "-f", file], USAGE, "mutually exclusive"),
+    ])
+
+
+def test_ambiguous_local_stays_a_name_and_the_suggested_form_works(world):
+    local = start_local_relay(world)
+    other = world.env["TWOFOLD_URI"] = world.relay("--accept", "local", data="other").uri
+    for command, rest, output in [(["pub"], ["readings"], b""),
+                                  (["sub"], ["readings", "--from", "first", "-n", "2"], b"1\n2\n"),
+                                  (["channel", "ls"], [], b"readings"),
+                                  (["call"], ["echo", "m"], b"")]:
+        ambiguous = world.twofold(*command, local, *rest, stdin=subprocess.PIPE)  # no input has come yet
+        form = ambiguous.err.wait_match(r"warning: .* run `(.*) \.\.\.`")[1].decode().split()
+        form[form.index("twofold")] = lib.TWOFOLD
+        world.programs.append(lib.Program(form + rest, b"1\n2\n", world.env))
+        assert output in world.programs[-1].ends(OK)[0]
+        if command == ["pub"]:
+            ambiguous.ends(OK)
+    world.twofold("pub", other, local, "explicit").succeeds()
+    assert world.twofold("cat", local).succeeds() == b"readings\nexplicit\n"
+    world.twofold("pub", "local:news", "not a port").succeeds()
+
+
 def test_pubkey_uses_the_default_key_unless_stdin_is_redirected(world):
     ours, theirs = pty.openpty()
     node_id, err = world.twofold("pubkey", stdin=theirs).ends(OK)
