@@ -1,18 +1,21 @@
 """The chat page in Chromium, the clients in the manual, and the lint and type check of all their JavaScript.
 Screenshots go to tests/interop/websocket in the build folder."""
 import os
+import re
 import shutil
 import signal
+import sys
 
 from mqtt import clients as mqtt
-from websocket import ROOT
-from websocket.clients import PYTHON, Gateway, example, node, node_modules, run, text, type_lines
+from websocket import ROOT, raw
+from websocket.clients import PYTHON, Gateway, example, jwt, node, node_modules, run, text, type_lines
 
 import lib
 import machine
 import manual
 
 CHAT = ROOT / "deploy" / "examples" / "chat"
+PAGE = manual.block("websocket.md", "<!doctype html>")
 
 
 def test_chat_page_survives_a_killed_relay(world):
@@ -39,6 +42,43 @@ def test_chat_page_survives_a_killed_relay(world):
         chat.signal(signal.SIGCONT)
         chat.signal(signal.SIGTERM)
         chat.ends(0)
+
+
+def test_page_of_the_manual_survives_a_restart_and_an_expired_token(world):
+    chromium = shutil.which("chromium")
+    if not chromium:
+        raise lib.Skip("chromium is not installed")
+    clock = machine.control(world)
+    gateway = Gateway(world)
+    os.mkdir(world.path("site"))
+    shutil.copy(CHAT / "conversation.js", world.path("site"))
+    world.write("site/index.html", PAGE.replace("7480", str(gateway.port)))
+    server = run(world, sys.executable, "-u", "-m", "http.server", "0", "--bind", "127.0.0.1", "--directory", "site")
+    url = server.out.wait_match(r"\((http:\S+)\)")[1].decode()
+    browser = node(world, "manual_page.mjs", chromium, url, str(node_modules().parent))
+
+    def issue():
+        os.replace(world.write("token", gateway.token() + "\n"), world.path("site/token"))
+
+    def expire():
+        clock.stepped_s = 2 * machine.DAY
+
+    steps = [("issue", issue), ("kill", gateway.relay.kill), ("restart", gateway.start), ("expire", expire),
+             ("issue", issue)]
+    for count, (name, act) in enumerate(steps, 1):
+        browser.out.wait_lines(count)
+        assert browser.out.text().split()[-1] == name
+        act()
+        type_lines(browser, "done")
+    browser.ends(0)
+    assert gateway.stored("news") == ["first", "<b>outage</b>", "restarted", "expired", "renewed"]
+
+
+def test_web_client_resumes_reports_refusals_and_closes(world):
+    gateway = Gateway(world, '[channel "*"]\nread = user:alice\nwrite = user:alice user:writer')
+    shutil.copy(CHAT / "conversation.js", world.path("conversation.mjs"))
+    tokens = gateway.token(), jwt(gateway.secret(), exp=1), gateway.token("writer")
+    node(world, "conversation_cases.mjs", gateway.url + raw.NATIVE, *tokens).ends(0)
 
 
 def test_javascript_client_of_the_manual(world):
@@ -91,10 +131,11 @@ def test_javascript_passes_eslint_and_tsc(world):
     shutil.copytree(CHAT, world.path("chat"))
     shutil.copytree(ROOT / "tests/interop/second_client", world.path("second_client"))
     example(world, "js", "client.mjs")
+    world.write("chat/manual.js", re.search(r"<script.*?>(.*)</script>", PAGE, re.S)[1])
     shutil.copy(ROOT / "node/admin/page/status.js", world.folder)
     shutil.copy(ROOT / "tests/interop/mqtt/load.mjs", world.folder)
     tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022"
-    for_browser = tsc + " --moduleDetection force chat/chat.js status.js"
+    for_browser = tsc + " --moduleDetection force chat/chat.js chat/manual.js status.js"
     for_node = tsc + " --moduleResolution bundler " + mqtt_example(world)
     for command in "eslint .", for_browser, for_node:
         check = node(world, *f"node_modules/.bin/{command}".split())

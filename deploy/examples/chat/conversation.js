@@ -2,13 +2,24 @@
 // resumes from its watermark, so it reports each message once and in the relay's order.
 
 /**
- * @typedef {{seq: number, timestamp: number, clientId: string, sender: string, text: string, own: boolean}} Message
+ * @typedef {object} Hello
+ * @property {string} conversationId
+ * @property {string} [userId] A guest's name.
+ * @property {string} [token]
+ * @property {() => Promise<string>} [getToken] Supplies the token for each connection.
+ * @property {number | "new"} [watermark] The last seq that the page already has.
+ * @property {string} [epoch] The epoch of that message.
+ */
+
+/**
+ * @typedef {{seq: number, epoch?: string, timestamp: number, clientId: string, sender: string, text: string,
+ *   own: boolean}} Message
  * @typedef {object} Listener
- * @property {(message: Message) => void} stored
- * @property {(clientId: string, text: string, reason: string) => void} failed
- * @property {(text: string) => void} notice
- * @property {() => void} reset The history has changed and is about to be replayed.
- * @property {(status: string) => void} status
+ * @property {(message: Message) => void} [stored]
+ * @property {(clientId: string, text: string, reason: string) => void} [failed]
+ * @property {(text: string) => void} [notice]
+ * @property {() => void} [reset] The history has changed and is about to be replayed.
+ * @property {(status: string) => void} [status]
  */
 
 const PING_MS = 20000;
@@ -17,31 +28,59 @@ const MAX_FRAME_BYTES = 200000; // at 100 kbit/s, a larger message would not arr
 export class Conversation {
   /** @type {Map<string, string>} Texts by client id, oldest first. */
   outbox = new Map();
+  /** @type {"connecting" | "connected" | "refused" | "closed"} */
+  #state = "connecting";
   /** @type {WebSocket | undefined} */
   #socket;
+  /** @type {string | undefined} The value of `hello.token` at the last connect. */
+  #triedToken;
   /** @type {string | undefined} */
   #epoch;
   #watermark = 0;
-  #maxBytes = 0; // 0 until the welcome
+  #skipsHistory = false;
+  #userId = "";
+  #canRead = true;
+  #maxBytes = 0;
   #failures = 0;
   #pinger = 0;
+  #retryTimer = 0;
 
   /**
    * @param {string} url
-   * @param {{conversationId: string, userId: string, token?: string}} hello
-   * @param {Listener} listener
+   * @param {Hello} hello
+   * @param {Listener} [listener]
    */
-  constructor(url, hello, listener) {
+  constructor(url, hello, listener = {}) {
     this.url = url;
     this.hello = hello;
     this.listener = listener;
+    if (hello.watermark === "new") {
+      this.#skipsHistory = true;
+    } else {
+      this.#watermark = Number(hello.watermark ?? 0);
+      this.#epoch = hello.epoch ?? undefined; // web storage gives null for a missing value
+    }
+    if (!Number.isInteger(this.#watermark) || this.#watermark < 0) throw new RangeError('watermark must be a seq or "new"');
     this.#connect();
   }
 
   /** @param {string} clientId @param {string} text */
   send(clientId, text) {
     this.outbox.set(clientId, text);
-    if (this.#maxBytes === 0) return;
+    if (this.#state === "connected") this.#transmit(clientId, text);
+    else if (this.#state === "closed") this.#fail(clientId, "sent after close()");
+    else if (this.#state === "refused" && this.#mayHaveNewToken()) this.#reconnect();
+  }
+
+  /** Disconnects for good. Messages without an ack stay in the outbox, and may or may not be stored. */
+  close() {
+    if (this.#state === "closed") return;
+    this.#disconnect("closed");
+    this.listener.status?.("Closed");
+  }
+
+  /** @param {string} clientId @param {string} text */
+  #transmit(clientId, text) {
     if (new Blob([text]).size > this.#maxBytes) this.#fail(clientId, `longer than ${this.#maxBytes} bytes`);
     else this.#write({ type: "text", clientId, data: { text } });
   }
@@ -54,9 +93,8 @@ export class Conversation {
   #connect() {
     let heard = false;
     const socket = (this.#socket = new WebSocket(this.url, "converger.v1"));
-    socket.onopen = () => this.#write({
-      type: "hello", ...this.hello, watermark: this.#watermark, epoch: this.#epoch, maxFrameBytes: MAX_FRAME_BYTES,
-    });
+    socket.onopen = () => this.#sendHello(socket);
+    socket.onerror = () => {}; // onclose follows; without a handler, the package `ws` ends the process
     socket.onclose = () => this.#reconnect();
     socket.onmessage = (event) => {
       heard = true;
@@ -69,62 +107,113 @@ export class Conversation {
     }, PING_MS);
   }
 
-  /** @param {string} status */
-  #disconnect(status) {
-    if (this.#socket) this.#socket.onclose = this.#socket.onmessage = null;
+  /** The socket may be closed or replaced while `getToken` runs. @param {WebSocket} socket */
+  async #sendHello(socket) {
+    let token = (this.#triedToken = this.hello.token);
+    try {
+      if (this.hello.getToken) token = await this.hello.getToken();
+    } catch (error) {
+      console.error("Cannot get a token:", error);
+      if (socket === this.#socket) this.#reconnect();
+      return;
+    }
+    if (socket !== this.#socket) return;
+    const watermark = this.#skipsHistory ? "new" : this.#watermark;
+    this.#write({ type: "hello", ...this.hello, token, watermark, epoch: this.#epoch, maxFrameBytes: MAX_FRAME_BYTES });
+  }
+
+  #mayHaveNewToken() {
+    return Boolean(this.hello.getToken) || this.hello.token !== this.#triedToken;
+  }
+
+  /** @param {"connecting" | "refused" | "closed"} state */
+  #disconnect(state) {
+    if (this.#socket) this.#socket.onopen = this.#socket.onclose = this.#socket.onmessage = null;
     this.#socket?.close();
-    this.#maxBytes = 0;
+    this.#socket = undefined;
+    this.#state = state;
     clearInterval(this.#pinger);
-    this.listener.status(status);
+    clearTimeout(this.#retryTimer);
   }
 
   #reconnect(atLeastMs = 0) {
-    this.#disconnect("Reconnecting…");
+    this.#disconnect("connecting");
     const backoff = Math.min(250 * 2 ** this.#failures++, 3000) * (0.5 + Math.random() / 2);
-    setTimeout(() => this.#connect(), Math.max(backoff, atLeastMs));
+    this.#retryTimer = setTimeout(() => this.#connect(), Math.max(backoff, atLeastMs));
+    this.listener.status?.("Reconnecting…");
   }
 
-  /** @param {{type: string, seq: number, timestamp: number, clientId: string, [field: string]: any}} frame */
+  /** Each case calls the listener last, because the listener may send, close or throw.
+   * @param {{type: string, seq: number, timestamp: number, clientId: string, [field: string]: any}} frame */
   #receive(frame) {
     const { type, data } = frame;
     if (type === "welcome") {
-      if (this.#watermark === 0) this.#epoch = data.epoch; // any other watermark keeps the epoch that it came with
-      this.#maxBytes = data.limits.maxTextBytes;
-      this.#failures = 0;
-      this.listener.status("Connected");
-      this.outbox.forEach((text, clientId) => this.send(clientId, text));
+      this.#welcomed(data);
     } else if (type === "ack") {
       const text = this.outbox.get(frame.clientId);
-      if (text !== undefined) this.#advance({ ...frame, text, sender: this.hello.userId, own: true });
+      if (text !== undefined) this.#advance({ ...frame, text, sender: this.#userId, own: true });
     } else if (type === "text" || type === "binary") {
       this.#advance({ ...frame, text: data.text ?? "(binary data)", sender: frame.sender.id, own: frame.from === "user" });
     } else if (data?.code === "invalid_watermark" || data?.reason === "epoch") {
       this.#watermark = 0;
       this.#epoch = undefined;
-      this.listener.reset();
       this.#reconnect();
+      this.listener.reset?.();
     } else if (type === "gap") {
       this.#watermark = data.last;
-      this.listener.notice(`Messages ${data.first} to ${data.last} are not available (${data.reason}).`);
+      this.listener.notice?.(`Messages ${data.first} to ${data.last} are not available (${data.reason}).`);
     } else if (type === "error") {
       if (data.retryable) this.#reconnect(data.retryAfterMs);
       else if (data.clientId) this.#fail(data.clientId, data.message);
-      else this.#disconnect(data.message);
+      else this.#refused(data);
     }
   }
 
-  /** An ack that overtakes the replay is skipped, because the replay includes its message. @param {Message} message */
+  /** @param {{userId: string, watermark: number, epoch: string, capabilities: {read?: boolean},
+   *   limits: {maxTextBytes: number}}} welcome */
+  #welcomed({ userId, watermark, epoch, capabilities, limits }) {
+    if (this.#watermark === 0 || !this.#epoch) this.#epoch = epoch; // any other watermark keeps the epoch that it came with
+    if (this.#skipsHistory) this.#watermark = watermark;
+    this.#skipsHistory = false;
+    this.#userId = userId;
+    this.#canRead = capabilities.read !== false;
+    this.#maxBytes = limits.maxTextBytes;
+    this.#failures = 0;
+    this.outbox.forEach((text, clientId) => this.#transmit(clientId, text));
+    if (this.#state === "closed") return; // by listener.failed
+    this.#state = "connected";
+    this.listener.status?.("Connected");
+  }
+
+  /** A hello with an expired token gets the code `unauthorized`, so only the message tells it from a forged one.
+   * @param {{code: string, message: string}} error */
+  #refused({ code, message }) {
+    const hasExpired = code === "token_expired" || message === "the token has expired";
+    const wasRevoked = code === "unauthorized" && this.#state === "connected"; // as by a change of the signing key
+    if ((hasExpired || wasRevoked) && this.#mayHaveNewToken()) {
+      this.#reconnect();
+      return;
+    }
+    this.#disconnect("refused");
+    if (this.listener.status) this.listener.status(message);
+    else console.error(`The relay refused the connection: ${message}`);
+  }
+
+  /** An ack that overtakes the replay is skipped, because the replay includes its message. A user who may only write
+   * gets no replay. @param {Message} message */
   #advance(message) {
-    if (message.seq > this.#watermark + 1) return;
+    if (this.#canRead && message.seq > this.#watermark + 1) return;
     const wasPending = message.own && this.outbox.delete(message.clientId);
-    if (message.seq > this.#watermark || wasPending) this.listener.stored(message);
-    this.#watermark = Math.max(this.#watermark, message.seq);
+    const isNext = message.seq === this.#watermark + 1;
+    if (isNext) this.#watermark = message.seq;
+    if (isNext || wasPending) this.listener.stored?.({ ...message, epoch: this.#epoch });
   }
 
   /** @param {string} clientId @param {string} reason */
   #fail(clientId, reason) {
     const text = this.outbox.get(clientId) ?? "";
     this.outbox.delete(clientId);
-    this.listener.failed(clientId, text, reason);
+    if (this.listener.failed) this.listener.failed(clientId, text, reason);
+    else console.error(`Message ${clientId} was not sent: ${reason}`);
   }
 }
