@@ -8,7 +8,7 @@ import pathlib
 import re
 import shutil
 
-from mqtt import clients as mqtt
+from mqtt import bridged, clients as mqtt
 from websocket import ROOT
 from websocket.clients import node, node_modules, run
 
@@ -235,6 +235,33 @@ def test_page_shows_mqtt_clients_as_text(world):
     page("wait", "#notices", "New MQTT clients cannot connect: the limit [mqtt] sessions is reached.")
     page("close")
     client.disconnect()
+
+
+def test_page_warns_while_a_broker_is_unreachable(world):
+    broker = mqtt.Mosquitto(world)
+    relay = bridged.Relay(world, bridged.section(broker, "push = up/#"), *admin.LISTEN)
+    page = open_page(world, admin.port_of(relay.relay))
+    page("wait", "#bridges", "running")
+    broker.kill()
+    page("wait", "#bridges", "Connection refused")
+    assert page("count", "#notices [data-state=warn], #bridges [data-state=warn]") == 2
+    page("wait", "#notices", "Bridge cloud is not connected to its broker: cannot connect")
+    page("screenshots", "broker")
+    assert all(each["ok"] for each in relay.admin.status()["checks"])
+    broker.start()
+    page("wait", "#notices", "Ready.")
+    page("close")
+
+
+@postgres.with_servers
+def test_page_does_not_warn_of_a_bridge_that_another_relay_runs(world, start):
+    config, store = bridged.section(mqtt.Mosquitto(world), "push = up/#"), start().url
+    bridged.Relay(world, config, "--store", store).bridge(state="running")
+    standby = bridged.Relay(world, config, "--store", store, *admin.LISTEN, data="standby")
+    page = open_page(world, admin.port_of(standby.relay))
+    page("wait", "#bridges", "another relay")
+    page("wait", "#notices", "Ready.")
+    page("close")
 
 
 def test_alert_rules_pass_their_tests_and_are_explained(world):

@@ -24,6 +24,8 @@
  *   refused: (Record<"id" | "name" | "reason" | "address", string> & {last_seen_ms: number})[]}} Fleet
  * @typedef {Record<"head" | "messages" | "bytes" | "subscribers" | "lag", number>
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
+ * @typedef {Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number, broker?: object}
+ *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>} Bridge
  * @typedef {object} Status
  * @property {string} version
  * @property {string} id
@@ -46,8 +48,7 @@
  *   & {persistent: boolean, connected_seconds: number, queued_bytes: number})[]}} [mqtt]
  * @property {(Record<"name" | "state" | "subject" | "reason", string>
  *   & Record<"channels" | "lag" | "forwards" | "held", number>)[]} mirrors
- * @property {(Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number}
- *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>)[]} [bridges]
+ * @property {Bridge[]} [bridges]
  * @property {{name: string, state: string, reason: string | null}[]} [enrollments]
  * @property {{problem?: string}} [enrollment]
  * @property {Fleet} [fleet]
@@ -62,6 +63,7 @@ const PERIOD_MS = 1000;
 const SAMPLES = 60;
 const PAGE = 20;
 const FLEET_PAGE = 25;
+const STANDING_BY = "another relay of this store runs it"; // a bridge's reason, from node/mqtt/bridge/front.c
 /** @type {Record<string, {fault: string, advice: string}>} by the name of a peer's warning */
 const WARNINGS = {
   reload_failed: { fault: "a refused configuration", advice: "reload failed: correct its file" },
@@ -346,13 +348,21 @@ function drawFleet(fleet, self) {
     matched > FLEET_PAGE ? element("div.choices", element("span.muted", range), ...turns) : "");
 }
 
-/** @param {NonNullable<Status["bridges"]>} bridges */
+/** A bridge to a peer also waits, but that is normal while a vehicle is out of reach.
+ * @param {Bridge} bridge */
+const lacksBroker = ({ broker, state, reason }) => Boolean(broker) && state === "waiting" && reason !== STANDING_BY;
+
+/** @param {Bridge} bridge */
+const brokerWarning = ({ name, reason }) => `Bridge ${name} is not connected to its broker${reason ? `: ${reason}` : ""}.`;
+
+/** @param {Bridge[]} bridges */
 function drawBridges(bridges) {
-  const rows = bridges.map(({ push, pull, ...bridge }) => ({
+  const rows = bridges.map((bridge) => ({
     Bridge: annotated(bridge.name, `with ${bridge.peer}`, bridge.reason),
-    State: badge(bridge.state), Channels: count(bridge.channel_count),
-    "To push": count(push.backlog), "To pull": count(pull.backlog),
-    Sent: count(push.sent + pull.sent), "Deleted unsent": count(push.lost + pull.lost),
+    State: colored(lacksBroker(bridge) ? "warn" : bridge.state, "span.state", bridge.state),
+    Channels: count(bridge.channel_count),
+    "To push": count(bridge.push.backlog), "To pull": count(bridge.pull.backlog),
+    Sent: count(bridge.push.sent + bridge.pull.sent), "Deleted unsent": count(bridge.push.lost + bridge.pull.lost),
   }));
   fill("bridges", ...(rows.length ? [element("h2", "Bridges"), card(rows)] : []));
 }
@@ -452,6 +462,7 @@ function drawNotices(status) {
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
     ...only(status.enrollments ?? [], "waiting").map(notEnrolled),
+    ...(status.bridges ?? []).filter(lacksBroker).map(brokerWarning),
     ...ofFleet.warnings,
     mqtt?.stalled_clients && `MQTT publishes are held up for ${count(mqtt.stalled_clients)} of the clients.`,
     mqtt?.records_stalled && "Changes to MQTT sessions wait for the store.",
