@@ -135,4 +135,16 @@ def test_failed_installation_can_be_repeated(world):
     system.check("server=1", REGISTERED)
 
 
+def test_other_systems_get_the_list_and_no_error(world):
+    os.mkdir(world.path("bin"))
+    os.symlink(shutil.which("bash"), world.path("bin/bash"))
+
+    def install(*names):
+        return lib.Program([ROOT + "/deploy/install-packages", *names], env=dict(world.env, PATH=world.path("bin")))
+    assert install("cmake", "libssl-dev").succeeds().endswith(b": cmake libssl-dev\n")
+    assert "usage" in install("--help").ends(1)[1]
+    write(Path(world.path("bin/dpkg")), "#!/bin/sh\necho amd64\n")  # Fedora and Alpine offer it as a tool
+    assert install("cmake").succeeds().endswith(b": cmake\n")
+
+
 lib.main(globals())
