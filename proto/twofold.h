@@ -349,7 +349,8 @@ TF_MUST_CHECK tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie);
  * identifies its stored positions. Without one it starts at a channel's first message.
  *   push  "LOCAL [REMOTE]"; may be repeated. A name may end in *, and a target without one merges
  *   pull  "REMOTE [LOCAL]", likewise
- *   start first (default), or new: a pull skips what its source holds at the first contact
+ *   start first (default); new: a pull skips what its source holds at the first contact; or all: a pull also fetches
+ *         what an earlier store of this node has fetched
  *   self  the text for {self} in those names. Default: the name under which the node enrolls, or the host name */
 TF_MUST_CHECK tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list options);
 void tf_peer_remove_bridge(tf_peer *peer, const char *name);

@@ -62,6 +62,20 @@ static tf_err read_rules(const tf_peer *peer, tf_options_list options, const cha
     return config->rule_count > 0 ? TF_OK : tf_fail(TF_ERR_USAGE, "a bridge needs push or pull");
 }
 
+static tf_err read_start(const char *text, tf_start_mode *out)
+{
+    if (strcmp(text, "first") == 0) {
+        *out = TF_BRIDGE_START_FIRST;
+    } else if (strcmp(text, "new") == 0) {
+        *out = TF_BRIDGE_START_NEW;
+    } else if (strcmp(text, "all") == 0) {
+        *out = TF_BRIDGE_START_ALL;
+    } else {
+        return tf_fail(TF_ERR_USAGE, "start: expected first, new or all");
+    }
+    return TF_OK;
+}
+
 tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list options)
 {
     tf_named_value values[OPTIONS];
@@ -79,10 +93,9 @@ tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list optio
     if (tf_named_parse(options, option_table, values) != TF_OK) {
         return TF_ERR_USAGE;
     }
-    const char *start = values[OPTION_START].text != NULL ? values[OPTION_START].text : "first";
-    const bool starts_new = strcmp(start, "new") == 0;
-    if (!starts_new && strcmp(start, "first") != 0) {
-        return tf_fail(TF_ERR_USAGE, "start: expected first or new");
+    tf_start_mode start = TF_BRIDGE_START_FIRST;
+    if (values[OPTION_START].text != NULL && read_start(values[OPTION_START].text, &start) != TF_OK) {
+        return TF_ERR_USAGE;
     }
     if (!tf_node_own_name(tf_peer_node(peer), tf_peer_id(peer), self)) {
         self[0] = '\0';
@@ -93,7 +106,7 @@ tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list optio
     }
     tf_bridge *bridge = NULL;
     tf_bridge_config config = {
-        .name = name, .peer = *tf_peer_id(peer), .ends_with_peer = true, .starts_new = starts_new, .rules = rules};
+        .name = name, .peer = *tf_peer_id(peer), .ends_with_peer = true, .start = start, .rules = rules};
     const char *given = values[OPTION_SELF].text;
     tf_err err = read_rules(peer, options, given != NULL ? given : self, &config, rules);
     err = err != TF_OK ? err : tf_fail_if(tf_bridge_new(&bridge, tf_peer_node(peer), &config));

@@ -145,7 +145,7 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_ne
         if (lane != NULL) {
             tf_lane_free(lane);
         }
-    } else if (bridge->config.starts_new && rule->direction == TF_BRIDGE_PULL && !is_new) {
+    } else if (bridge->config.start == TF_BRIDGE_START_NEW && rule->direction == TF_BRIDGE_PULL && !is_new) {
         tf_lane_skip_history(lane, tf_first_contact_find(&bridge->lanes, rule));
     }
 }
@@ -196,7 +196,7 @@ static void start_finder(tf_bridge *bridge, size_t at)
         add_source(bridge, at, tf_slice_str(rule->source), false);
     }
     tf_client *client = bridge->lanes.client;
-    const tf_slice durable = tf_slice_str(bridge->config.starts_new ? TF_PULL_CURSOR_PREFIX : "");
+    const tf_slice durable = tf_slice_str(bridge->config.start == TF_BRIDGE_START_NEW ? TF_PULL_CURSOR_PREFIX : "");
     tf_err err =
         client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source), durable);
     if (err != TF_OK) {

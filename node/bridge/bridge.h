@@ -12,7 +12,7 @@ typedef struct tf_bridge_config {
     const char *name;            /* a valid peer name; part of the names of its cursors */
     tf_node_id peer;             /* it need not be dialled yet, and its tf_peer may be replaced */
     bool ends_with_peer;         /* instead, it is dialled now, and the bridge frees itself after that tf_peer */
-    bool starts_new;             /* a pull without a position skips what its source held at the first contact */
+    tf_start_mode start;         /* of its pulls */
     const tf_bridge_rule *rules; /* expanded and checked */
     size_t rule_count;
 } tf_bridge_config;

@@ -83,6 +83,12 @@ void tf_end_confirm(const tf_end *end, uint64_t seq)
     (void)err;
 }
 
+tf_err tf_end_forget(const tf_end *end, const char *cursor)
+{
+    const tf_ask ask = {.kind = TF_ASK_FORGET, .name = tf_slice_str(cursor)};
+    return tf_client_ask(end->lease.client, tf_edge_now(), tf_lease_channel(&end->lease), &ask);
+}
+
 tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source, tf_time drop_at)
 {
     uint8_t room[TF_CLIENT_ID_MAX];

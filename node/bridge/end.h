@@ -29,6 +29,8 @@ bool tf_end_is_busy(const tf_end *end);
 
 /* Of the peer's source: moves the cursor past `seq`. A confirmation that fails only causes resends. */
 void tf_end_confirm(const tf_end *end, uint64_t seq);
+/* Asks the peer to delete this node's cursor in a source. TF_EVENT_ANSWER follows. */
+TF_MUST_CHECK tf_err tf_end_forget(const tf_end *end, const char *cursor);
 
 /* Of a target: sends a message of the source, with its seq as the cookie. drop_at: see tf_send. TF_ERR_AGAIN: an answer
  * must be popped first. */

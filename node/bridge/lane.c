@@ -57,6 +57,7 @@ struct tf_lane {
     uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
     tf_pull_start began;
+    uint64_t rewind_to;                 /* unless 0, the pull deletes its cursor, and opens again at this seq */
     int64_t history_end_ms;             /* see tf_lane_skip_history */
     bool is_awaited;                    /* a pull of one name, which stays while that channel is missing */
     bool skips_history;                 /* until it has subscribed, or found the source missing */
@@ -448,7 +449,10 @@ static void open_source(tf_lane *lane)
         tf_local_set_carrier(lane->from.local, &lane->carrier);
     } else if (lane->skips_history) {
         tf_lease_skip_history(&lane->from.lease, lane->history_end_ms);
+    } else if (lane->rewind_to != 0) {
+        tf_lease_start_at(&lane->from.lease, lane->rewind_to);
     }
+    lane->rewind_to = 0;
 }
 
 /* -- the target's answers ------------------------------------------------------------------------------------------ */
@@ -498,8 +502,39 @@ static void confirm_prefix(tf_lane *lane)
 
 /* -- the source's events ------------------------------------------------------------------------------------------- */
 
+/* A cursor never moves back, so a pull deletes one that is too far ahead. False: it can use the subscription. */
+static bool begin_rewind(tf_lane *lane, const tf_node_event *subscribed)
+{
+    if (lane->direction != TF_BRIDGE_PULL || lane->progress.is_subscribed) {
+        return false;
+    }
+    lane->rewind_to = tf_pull_start_find_skipped(&lane->began, lane->lanes, subscribed);
+    if (lane->rewind_to == 0) {
+        return false;
+    }
+    if (tf_end_forget(&lane->from, lane->cursor) != TF_OK) {
+        restart_later(lane);
+    }
+    return true;
+}
+
+/* Discards the subscription's events until the peer has answered. */
+static void continue_rewind(tf_lane *lane, const tf_node_event *event)
+{
+    if (event->type != TF_EVENT_ANSWER) {
+        return;
+    }
+    if (event->code.len > 0) {
+        stall(lane, lane->rewind_to, event->code, event->text);
+    }
+    restart_later(lane);
+}
+
 static void take_subscribed(tf_lane *lane, const tf_node_event *event)
 {
+    if (begin_rewind(lane, event)) {
+        return;
+    }
     if (!lane->progress.is_subscribed && event->seq > event->head) {
         lane->is_resuming = false;
     }
@@ -665,14 +700,16 @@ static void read_source(tf_lane *lane)
         if (lane->push != NULL && !tf_push_is_ready(lane->push)) {
             return;
         }
-        if (event.type == TF_EVENT_SUBSCRIBED) {
+        if (event.type == TF_EVENT_ENDED || event.type == TF_EVENT_CHANNEL_REFUSED) {
+            is_taken = take_end(lane, &event);
+        } else if (lane->rewind_to != 0) {
+            continue_rewind(lane, &event);
+        } else if (event.type == TF_EVENT_SUBSCRIBED) {
             take_subscribed(lane, &event);
         } else if (event.type == TF_EVENT_ACTIVITY) {
             is_taken = take_message(lane, &event);
         } else if (event.type == TF_EVENT_GAP) {
             is_taken = take_gap(lane, &event);
-        } else if (event.type == TF_EVENT_ENDED || event.type == TF_EVENT_CHANNEL_REFUSED) {
-            is_taken = take_end(lane, &event);
         }
         if (!is_taken) {
             return;
@@ -728,6 +765,7 @@ static bool forget_source(tf_lane *lane)
     end_stall(lane);
     lane->progress = (tf_follower){0};
     lane->skips_history = false;
+    lane->rewind_to = 0;
     if (lane->is_listed) {
         tf_lane_restart(lane);
     }

@@ -4,7 +4,8 @@
 #include "node/hub/pattern_cursor.h"
 #include "node/runtime/local_hub.h"
 
-typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH, EXPIRED } note_kind; /* part of the stored keys */
+/* Part of the stored keys. */
+typedef enum note_kind { FIRST_CONTACT, FIRST_POSITION, REFETCH, EXPIRED, OWN_POSITION } note_kind;
 
 int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule)
 {
@@ -27,9 +28,27 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
         store->table->channel_find(store->ctx, tf_slice_str(target), &local) != TF_OK || local.head == 0;
     *start = (tf_pull_start){.key = tf_peer_note_key(lanes, FIRST_POSITION, source, target),
                              .refetch_key = tf_peer_note_key(lanes, REFETCH, source, target),
+                             .position_key = tf_peer_note_key(lanes, OWN_POSITION, source, target),
                              .expired_key = tf_peer_note_key(lanes, EXPIRED, source, target),
                              .is_target_empty = is_empty,
-                             .is_wanted = is_empty || lanes->config->starts_new};
+                             .is_wanted = is_empty || lanes->config->start == TF_BRIDGE_START_NEW};
+}
+
+uint64_t tf_pull_start_find_skipped(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed)
+{
+    const bool skips_stored = subscribed->resumed && subscribed->seq > subscribed->first;
+    if (lanes->config->start != TF_BRIDGE_START_ALL || !skips_stored) {
+        return 0;
+    }
+    tf_store_cursor own;
+    if (!tf_hub_note_find(lanes->view.hub, start->position_key, &own)) {
+        return subscribed->first;
+    }
+    const uint64_t position = (uint64_t)own.moved_ms;
+    if (subscribed->seq <= position) { /* also in another epoch, because a restore keeps the seqs */
+        return 0;
+    }
+    return own.epoch == subscribed->epoch ? position : subscribed->first;
 }
 
 /* Whether an operator has removed the peer's cursor to fetch the messages again. A restore of PostgreSQL or of a
@@ -56,6 +75,7 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
     }
     *start = (tf_pull_start){.key = start->key,
                              .refetch_key = start->refetch_key,
+                             .position_key = start->position_key,
                              .expired_key = start->expired_key,
                              .epoch = subscribed->epoch};
     tf_store_cursor expired;
@@ -72,19 +92,28 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
     }
 }
 
-/* A message that a wrong clock made expire is alive again in a backup, and must not follow newer ones. The note has the
- * seq in `moved_ms`, because its `next` may only rise. */
-void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done)
+/* The note has the seq in `moved_ms`, because its `next` may only rise. */
+static void record_position(const tf_lanes *lanes, uint64_t key, uint64_t epoch, uint64_t seq)
 {
-    if (start->expired_end == 0 || done < start->expired_end || done >= TF_STORE_SEQ_END) {
-        return;
-    }
     tf_hub *hub = tf_local_hub_enter(lanes->node);
     tf_store_cursor before;
-    const uint64_t version = tf_hub_note_find(hub, start->expired_key, &before) ? before.next + 1 : 1;
-    tf_hub_note_raise(hub, start->expired_key,
-                      (tf_store_cursor){.epoch = start->epoch, .next = version, .moved_ms = (int64_t)done});
-    start->expired_end = 0;
+    const uint64_t version = tf_hub_note_find(hub, key, &before) ? before.next + 1 : 1;
+    tf_hub_note_raise(hub, key, (tf_store_cursor){.epoch = epoch, .next = version, .moved_ms = (int64_t)seq});
+}
+
+void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done)
+{
+    if (done >= TF_STORE_SEQ_END) {
+        return;
+    }
+    if (lanes->config->start == TF_BRIDGE_START_ALL) {
+        record_position(lanes, start->position_key, start->epoch, done);
+    }
+    /* A message that a wrong clock made expire is alive again in a backup, and must not follow newer ones. */
+    if (start->expired_end != 0 && done >= start->expired_end) {
+        record_position(lanes, start->expired_key, start->epoch, done);
+        start->expired_end = 0;
+    }
 }
 
 static bool is_of_epoch(const tf_node_event *message, uint64_t epoch)

@@ -1,6 +1,7 @@
 /* Where the pulls of this store began. The peer keeps their positions, but a restore can take those away or back. The
  * target recognizes the messages that it has; these records cover the earlier ones, which it never had. They are written
- * once, as notes (pattern_cursor.h). A further note follows the messages that it has skipped as expired. All times are by the peer's clock. */
+ * once, as notes (pattern_cursor.h). A further note follows the messages that it has skipped as expired, and with
+ * start = all, one follows this store's own position. All times are by the peer's clock. */
 #ifndef TF_NODE_BRIDGE_PULL_START_H
 #define TF_NODE_BRIDGE_PULL_START_H
 
@@ -20,6 +21,7 @@ typedef struct tf_pull_start {
     uint64_t seq;         /* where the pull began; 0: unknown, or nothing is excluded */
     int64_t time_ms;      /* of the source's last message then */
     uint64_t epoch;       /* of the current subscription */
+    uint64_t position_key;
     uint64_t expired_key;
     uint64_t expired_end;  /* of a gap that is not confirmed yet; the lane sets it */
     uint64_t passed_epoch; /* in this earlier epoch, the pull has passed the seqs below the next field */
@@ -27,6 +29,9 @@ typedef struct tf_pull_start {
 } tf_pull_start;
 
 void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char *source, const char *target);
+/* With start = all, the peer's cursor may be past messages that this store never had. Returns the seq at which the pull
+ * must then begin again, or else 0. */
+uint64_t tf_pull_start_find_skipped(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed);
 void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed);
 /* Every message before `done` is stored or skipped. */
 void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done);

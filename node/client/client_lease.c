@@ -188,6 +188,11 @@ void tf_lease_skip_history(const tf_lease *lease, int64_t before_ms)
     lease->channel->from = (tf_from){before_ms > 0 ? TF_FROM_TIME : TF_FROM_NEW, (uint64_t)before_ms};
 }
 
+void tf_lease_start_at(const tf_lease *lease, uint64_t seq)
+{
+    lease->channel->from = (tf_from){TF_FROM_SEQ, seq};
+}
+
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes)
 {
     if (lease->channel->window != bytes) {

@@ -49,6 +49,8 @@ TF_MUST_CHECK tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_t
                                         tf_slice cursor);
 /* Directly after that: without a cursor, it starts at this time instead, or with 0 after the last message. */
 void tf_lease_skip_history(const tf_lease *lease, int64_t before_ms);
+/* Likewise, at this seq. */
+void tf_lease_start_at(const tf_lease *lease, uint64_t seq);
 /* Sets the bytes that the peer may deliver ahead. At first it is TF_LEASE_WINDOW_LEAST. */
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes);
 #define TF_LEASE_WINDOW_LEAST 1024u

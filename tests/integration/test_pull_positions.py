@@ -44,6 +44,33 @@ def check_position_survives_a_rollback_and_a_replacement(fleet):
     car.start().expect("park")
 
 
+def check_start_all_gives_each_store_every_message_once(fleet):
+    def expect_after(word):
+        words.append(word)
+        fleet.send("all", word)
+        car.start().expect(*words)
+        fleet.wait_confirmed("all")
+        fetched = car.status()["bridges"][0]["pull"]["sent"]
+        car.stop()
+        return fetched
+
+    car, words = fetch_two(fleet, "all", rules="pull = all cmd\nstart = all\n"), ["unlock", "reboot"]
+    car.copy_to(car.data + ".copy")
+    assert expect_after("restarted") == 1
+    shutil.move(car.data + ".copy", car.wipe().data)
+    assert expect_after("rolled-back") == 2
+    shutil.rmtree(car.data + "/store")
+    expect_after("emptied")
+    car.wipe().configure(ticket=fleet.last.ticket("car1", "--replace"))
+    expect_after("replaced")
+    fleet.first.command("peer", "rm", "car1").ends(lib.OK)
+    car.wipe().configure(ticket=fleet.first.ticket("car1"), section="renamed")
+    expect_after("invited-again")
+    fleet.back_up()
+    fleet.restore()
+    assert expect_after("restored") == 1
+
+
 def test_position_stays_with_the_name_when_its_key_gets_another(world):
     fleet = fleet_life.Fleet(world)
     car = fetch_two(fleet)
