@@ -51,6 +51,7 @@ int tf_cmd_sub(int argc, char **argv);
 int tf_cmd_ping(int argc, char **argv);
 int tf_cmd_doctor(int argc, char **argv);
 int tf_cmd_check(int argc, char **argv);
+int tf_cmd_example(int argc, char **argv);
 int tf_cmd_completion(int argc, char **argv);
 int tf_cmd_channel(int argc, char **argv);
 int tf_cmd_cat(int argc, char **argv);

@@ -36,6 +36,7 @@ const tf_command tf_commands[] = {
      "forward a local port, or stdin and stdout, to a service"},
     {"ref", tf_cmd_ref, tf_ref_flags, "ls URI | ls --data DIR | ls --admin PATH",
      "list the object references of this connection or of a relay"},
+    {"example", tf_cmd_example, NULL, "[NAME]", "print a complete configuration file for a role, or list the roles"},
     {"check", tf_cmd_check, tf_check_flags, "-c FILE", "validate the configuration of a relay"},
     {"backup", tf_cmd_backup, tf_backup_flags, "[-c FILE | --data DIR] DEST",
      "back up the store of a running or stopped relay"},

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 #include "node/config/secret.h"
 #include "node/sys/relays.h"
@@ -104,6 +105,19 @@ tf_config_channel *tf_config_add_channel(tf_config *config)
     }
     config->channels = channels;
     return &channels[config->channel_count++];
+}
+
+const tf_config_channel *tf_config_section_of(const tf_config *config, const char *channel)
+{
+    static const tf_config_channel none = {.pattern = "*"};
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (!section->is_traffic_only &&
+            tf_rule_pattern_matches(tf_slice_str(section->pattern), tf_slice_str(channel), NULL)) {
+            return section;
+        }
+    }
+    return &none;
 }
 
 bool tf_config_has_rights(const tf_config *config)

@@ -34,7 +34,8 @@ void tf_config_warn(config_parser *p, unsigned line, const char *format, ...)
         return;
     }
     char *text = p->errors->warnings[index];
-    int at = snprintf(text, TF_CONFIG_TEXT_MAX, "%.200s:%u: warning: ", p->path, line);
+    int at = line > 0 ? snprintf(text, TF_CONFIG_TEXT_MAX, "%.200s:%u: warning: ", p->path, line)
+                      : snprintf(text, TF_CONFIG_TEXT_MAX, "%.200s: warning: ", p->path);
     va_list arguments;
     va_start(arguments, format);
     append(text, at, format, arguments);

@@ -12,8 +12,9 @@ import machine
 import postgres
 import releases
 
-MANUAL = (pathlib.Path(releases.ROOT) / "deploy/examples/fleet/depot.conf").read_text("ascii")
-RIGHTS = MANUAL[MANUAL.index("[channel"):] + '[channel "all*"]\nread = group:cars, group:ops\nwrite = group:ops\n'
+MANUAL = (pathlib.Path(releases.ROOT) / "deploy/examples/depot.conf").read_text("ascii")
+RIGHTS = MANUAL[MANUAL.index("[channel"):MANUAL.index('[channel "all"]')]
+RIGHTS += '[channel "all*"]\nread = group:cars, group:ops\nwrite = group:ops\n'
 RULES = "push = up/* cars/{self}/*\npull = cmd/{self} cmd\n"
 SMALL = "[store]\nsegment_size = 256KiB\n"
 TINY = "[store]\nkind = memory\n[limits]\nstore_bytes = 1MiB\n"

@@ -39,6 +39,11 @@ def block(page, words):
     return find(page, words).text
 
 
+def example(name):
+    """The file that `twofold example NAME` prints. test_manual.py holds the manual's copies to it."""
+    return read(f"deploy/examples/{name}.conf")
+
+
 def program(page, words):
     """Likewise, with its expected output."""
     return find(page, words)[1:]

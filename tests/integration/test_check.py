@@ -3,6 +3,7 @@ import json
 import os
 
 import lib
+import manual
 from lib import BAD_CONFIG, OK, USAGE
 
 
@@ -32,6 +33,32 @@ def test_every_error_is_reported_as_by_the_relay(world):
 def test_warnings_do_not_fail(world):
     findings = check(world, '[channel "*"]\nmax_count = 1\n[channel "a"]\nmax_count = 2\n', OK)
     assert {finding["level"] for finding in findings} == {"warning"}
+
+
+def test_risks_of_a_fleet_are_named_with_their_remedy(world):
+    def example(name):
+        text = manual.example(name).replace("password_file = /etc/twofold/passwords", "anonymous = yes")
+        text = text.replace("10.0.0.1", "127.0.0.1")
+        return text.replace("TICKET", ticket).replace("accept = local", "accept = local\nname = car7")
+
+    world.relay(data="depot")
+    ticket = world.twofold("invite", "--data", "depot").ends(OK)[0].decode().strip()
+    for name in "depot", "vehicle", "mqtt-depot", "mqtt-vehicle":
+        assert check(world, example(name), OK) == [], name
+    wider = '[channel "fleet/*"]\nwrite = group:cars\n[channel "mqtt"]'
+    rows = [("mqtt-depot", "max_age = 3650d", "max_age = 7d", '"settings"', "max_age = 3650d"),
+            ("mqtt-depot", "max_age = 3650d", "", '"settings"', "start = all"),
+            ("mqtt-vehicle", "\nstart = all", "", '"settings"', "start = all"),
+            ("mqtt-vehicle", "\npush =", "\npull = all cmd\npush =", '"all"', "without commands"),
+            ("mqtt-depot", '"fleet/data"]', '"fleet/*"]', '"fleet/*"', "for each listed channel"),
+            ("mqtt-depot", '[channel "mqtt"]', wider, '"fleet/*"', "for each listed channel"),
+            ("mqtt-depot", "max_bytes = 100MiB", "", '"fleet/data"', "max_bytes also deletes unread"),
+            ("vehicle", "max_bytes = 410MiB", "max_age = 7d", '"maps"', "max_bytes also deletes unread"),
+            ("vehicle", "pull = maps", "pull = maps/* files/*", '"files/*"', "max_bytes"),
+            ("mqtt-vehicle", '"cmd"]\nmax_bytes = 16MiB', '"cmd"]', '"cmd"', "max_bytes")]
+    for name, safe, risky, *words in rows:
+        findings = check(world, example(name).replace(safe, risky), OK)
+        assert len(findings) == 1 and all(word in findings[0]["text"] for word in words), (name, risky, findings)
 
 
 def test_named_files_are_loaded(world):

@@ -23,10 +23,6 @@ KEPT_FILES = ("fallback.conf", "lifeline.conf")
 MINUTE = 60
 
 
-def file_in(script):
-    return script.split("<<EOF\n")[1].split("EOF\n")[0]
-
-
 def free_port():
     with socket.create_server(("127.0.0.1", 0)) as unused:
         return unused.getsockname()[1]
@@ -41,7 +37,7 @@ def busy_port():
 
 class Depot:
     def __init__(self, world, name):
-        text = re.sub("public_address.*", "", file_in(manual.block("fleet.md", "cat > depot.conf")))
+        text = re.sub("public_address.*", "", manual.example("depot"))
         text += "[store]\nkind = memory\n"
         self.relay = world.relay("-c", world.write(name + ".conf", text), allow=(), data=name)
         self.admin = admin.Admin(world, name)
@@ -67,7 +63,7 @@ class Vehicle:
         self.clock = machine.control(world)
         self.clock.moves_timers = True
         self.env, world.env = world.env, plain
-        text = re.sub("options = .*", "options = uplinks=lo", file_in(manual.block("fleet.md", "cat > vehicle.conf")))
+        text = re.sub("options = .*", "options = uplinks=lo", manual.example("vehicle"))
         text = text.replace("127.0.0.1:22", sshd).replace("[store]", "[store]\nsegment_size = 256KiB")
         text += "[limits]\nsession_timeout = 1d\n"  # each jump of the clock counts as an outage
         self.text = text.replace("TICKET", self.depot.ticket) + f"[listen]\naddress = 127.0.0.1:{self.port}\n"

@@ -56,8 +56,8 @@ def processes(world):
 
 
 def write_fleet_files(world):
-    for name, text in re.findall(r"cat > (\w+\.conf) <<EOF\n(.*?)^EOF", manual.read("fleet.md"), re.M | re.S):
-        world.write(name, text)
+    for name in "depot", "vehicle":
+        world.write(name + ".conf", manual.example(name))
 
 
 def test_the_manuals_pytest_example_passes_without_root(world):

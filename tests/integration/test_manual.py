@@ -142,7 +142,7 @@ def follow(page, server, client=None, *, start=None, stop=None, skip=(), values=
     assert blocks, f"{page} has no examples"
     for kind, script, expected in blocks:
         comment = script.splitlines()[0] if script.startswith("#") else ""
-        machine = client if comment.startswith("# client") else server
+        machine = client if comment.startswith(("# client", "# vehicle.conf")) else server
         for name, value in values.items():
             script = script.replace(name, value)
         if kind != "sh":
@@ -207,6 +207,7 @@ def test_unit_of_a_client_is_valid_and_its_command_waits_for_the_relay(world):
 def test_mqtt_page(world):
     require("mosquitto_pub")
     follow("mqtt.md", Machine(world, "server"), stop="Move from Mosquitto")
+    follow("mqtt.md", Machine(world, "depot"), start="A fleet", stop="Receive commands")
 
 
 @lib.long
@@ -243,8 +244,17 @@ def test_fleet_page(world):
     server, vehicle = two_machines(world, "wlan0")
     vehicle.enter += ["unshare", "--uts", "sh", "-c", 'hostname car7 && exec "$@"', "sh"]
     follow("fleet.md", server, vehicle, skip=("rsync --partial",))
-    for name in "depot.conf", "vehicle.conf":
-        assert f"<<EOF\n{read('deploy/examples/fleet/' + name)}EOF\n" in read("deploy/docs/fleet.md"), name
+
+
+def test_manual_shows_the_files_that_the_program_prints(world):
+    names = [line.split()[0] for line in world.twofold("example").succeeds().decode().splitlines()]
+    assert {name + ".conf" for name in names} == set(glob.glob("*.conf", root_dir=ROOT + "/deploy/examples"))
+    shown = [block.text for page in manual_pages() for block in manual.blocks(page)]
+    for name in names:
+        assert world.twofold("example", name).succeeds().decode() == manual.example(name)
+        assert manual.example(name) in shown, f"no page has the present {name}.conf"
+    lib.check_rows(world, [(["example", "car"], lib.USAGE, "unknown name 'car'"),
+                           (["example", "depot", "vehicle"], lib.USAGE, "one name")])
 
 
 def test_cutting_a_route(world):

@@ -40,7 +40,7 @@ def check_image(world: lib.World, podman: Shell, database: postgres.Server) -> N
     host.keep_running(command).kill()  # with the image's own configuration
     assert host.start(health).wait() != lib.OK
     assert Path(f"{root}{volume}/key").stat().st_uid == 7420
-    depot = manual.block("fleet.md", "cat > depot.conf").split("EOF\n")[1]
+    depot = manual.example("depot")
     Path(f"{root}{config_path}").write_text(depot.replace("depot.example", "127.0.0.1"))
     os.link(database.folder + "/.s.PGSQL.5432", root / "tmp/.s.PGSQL.5432")
     for name, options in ("disk", ""), ("shared", " --store 'postgresql:///postgres?user=postgres&host=/tmp'"):

@@ -672,6 +672,7 @@ def check_cloud(world, config, max_size, refuses_retain, over_quota, **terms):
 
     broker = Limited(judge, tls=context, maximum_qos=1, maximum_packet_size=max_size, **terms)
     config = re.sub("broker = .*", f"broker = mqtts://localhost:{broker.port}", config)
+    config = config.replace("start = new", "")  # the backlog is stored before the bridge is added
     relay = stored_before(world, config.replace("/etc/twofold", world.folder), fill)
     relay.counts("push", sent=251, backlog=0, lost=0)
     assert list(dict.fromkeys(broker.bodies("fleet/cars/car2/position"))) == numbers(250)

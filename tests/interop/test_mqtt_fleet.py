@@ -14,7 +14,6 @@ import manual
 
 VEHICLE, DEPOT = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
 CLOUD = manual.block("mqtt.md", "broker.example")
-ADDRESSES = "[node]\npublic_address = depot.example:7420\n[listen]\naddress = 0.0.0.0:7420\n"
 BROKER = "user root\nlistener 1883 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
 AT_BROKER = "-u", "depot", "-P", "secret"
 AT_DEPOT = "-h", "10.0.0.1", "-u", "backend", "-P", "secret"
@@ -75,7 +74,8 @@ class Fleet(fleet_site.Site):
             .err.wait_for(" running")
         self.cloud = Subscriber(depot, "fleet/#", *AT_BROKER)
         bridge = re.sub("broker = .*", "broker = mqtt://127.0.0.1:1883", CLOUD)
-        depot.configure((ADDRESSES + DEPOT + bridge).replace("/etc/twofold", world.folder))
+        bridge = re.sub("rate = .*", "", bridge)  # this broker's queues have no limit
+        depot.configure((DEPOT + bridge).replace("/etc/twofold", world.folder))
         depot.start()
         self.backend = Subscriber(depot, "cars/#", *AT_DEPOT)
         ticket = self.invite("--uses", "2", "--group", "cars")

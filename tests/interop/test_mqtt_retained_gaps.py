@@ -18,7 +18,7 @@ import postgres
 import releases
 
 VEHICLE = re.sub("options = .*", "", manual.block("mqtt.md", "ticket = TICKET")) + '\n[channel "up/data"]\n'
-DEPOT = manual.block("mqtt.md", "{sender}")
+DEPOT = re.sub("public_address = .*", "", manual.example("mqtt-depot"))
 AGE, COUNT, BYTES = "max_age = 1s", "max_count = 40", "max_bytes = 64KiB"
 NO_BROKER, PUSH = "mqtt://127.0.0.1:1", 'push = "#"'
 LAST = "zz"  # a new subscriber gets retained messages in the order of their topics

@@ -8,7 +8,7 @@ import lib
 import manual
 
 REFUSED = 0x87
-VEHICLE, DEPOT = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
+VEHICLE, DEPOT = manual.example("mqtt-vehicle"), re.sub("public_address = .*", "", manual.example("mqtt-depot"))
 WEEK, GIB = 7 * 86400_000, 1 << 30
 SHORTEST = 4200_000  # the default session_timeout and an hour
 

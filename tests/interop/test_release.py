@@ -153,8 +153,8 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
     ticket, relays = depot.run(manual.block("fleet.md", "--uses 100")).strip(), []
 
     def enroll(name: str) -> None:
-        script = manual.block("fleet.md", "cat > vehicle.conf").replace("TICKET", ticket)
-        relays.append(vehicles[name].keep_running(script))
+        vehicles[name].save("vehicle.conf", vehicles[name].run("twofold example vehicle").replace("TICKET", ticket))
+        relays.append(vehicles[name].keep_running(manual.block("fleet.md", "relay -c vehicle.conf")))
         # The emulator translates the code of the first handshake, and meanwhile the relay answers nobody.
         relays[-1].err.wait_for("route=datagram verdict=up")
         vehicles[name].run(manual.block("fleet.md", "pub local up/gps"))

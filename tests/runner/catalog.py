@@ -100,7 +100,8 @@ class Script:
     @property
     def can_have_own_network(self) -> bool:
         """That keeps a script from taking a port that another needs again. Most of interop has things to fetch."""
-        is_local = self.path.startswith(("tests/integration/", "tests/interop/test_mqtt_", "tests/interop/test_room"))
+        is_local = self.path.startswith(("tests/integration/", "tests/interop/test_mqtt_", "tests/interop/test_room",
+                                         "tests/interop/test_example_files"))
         return is_local and not self.has_line("# fetches packages")
 
     def job(self, build: Build, variant: str, env: dict[str, str], tests: tuple[str, ...] = ()) -> Job:

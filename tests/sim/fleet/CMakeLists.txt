@@ -28,7 +28,7 @@ tf_program(sim_fleet
         PkgConfig::SQLITE
 )
 set_target_properties(sim_fleet PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/..)
-target_compile_definitions(sim_fleet PRIVATE TF_FLEET_MD="${PROJECT_SOURCE_DIR}/deploy/docs/fleet.md")
+target_compile_definitions(sim_fleet PRIVATE TF_EXAMPLES="${PROJECT_SOURCE_DIR}/deploy/examples")
 target_link_options(sim_fleet PRIVATE LINKER:--wrap=tf_disk_store_open,--wrap=tf_disk_store_close) # card.c
 set(seeds --seeds 1..30)
 if(quick) # one relay and two, with most kinds of incident between them

@@ -1,4 +1,4 @@
-/* Takes depot.conf and vehicle.conf from the manual, and edits them as an operator would. */
+/* Takes depot.conf and vehicle.conf from the examples, and edits them as an operator would. */
 #include <stdarg.h>
 #include <stdlib.h>
 
@@ -14,18 +14,12 @@ typedef struct file {
     char text[8 * LINE_LEN];
 } file;
 
-static void read_from_manual(file *out, const char *command)
+static void read_example(file *out, const char *path)
 {
     size_t len = 0;
-    char *manual = world_read_file(TF_FLEET_MD, &len);
-    const char *start = strstr(manual, command);
-    const char *end = start != NULL ? strstr(start, "\nEOF\n") : NULL;
-    if (end == NULL) {
-        world_fail("%s no longer has `%s`", TF_FLEET_MD, command);
-    }
-    start += strlen(command);
-    FORMAT(out->text, "%.*s\n", (int)(end - start), start);
-    free(manual);
+    char *text = world_read_file(path, &len);
+    FORMAT(out->text, "%s", text);
+    free(text);
 }
 
 static void splice_text(file *f, char *at, size_t removed, const char *added)
@@ -100,7 +94,7 @@ void files_write_vehicle(const vehicle *v)
 {
     static file out;
     const circumstances setup = v->fleet->plan->setup;
-    read_from_manual(&out, "cat > vehicle.conf <<EOF");
+    read_example(&out, TF_EXAMPLES "/vehicle.conf");
     set(&out, "node", "name = car%u", v->name);
     set(&out, "peer \"depot\"", "ticket = %s", v->ticket);
     if ((setup & (BIT(ONE_UPLINK) | BIT(UNMETERED) | BIT(COMPRESS))) != 0) {
@@ -186,7 +180,7 @@ void files_write_depot(const depot *d)
     const fleet *f = d->fleet;
     const unsigned index = (unsigned)(d - f->depots);
     const incident *unlisted = fleet_incident(f, RELAY_UNLISTED, NAMES_MAX);
-    read_from_manual(&out, "cat > depot.conf <<EOF");
+    read_example(&out, TF_EXAMPLES "/depot.conf");
     set(&out, "node", "public_address = 192.0.2.%u:7420", 1 + index);
     if (unlisted != NULL && unlisted->variant % f->depot_count == index) {
         unset(&out, "node", "public_address");

@@ -1,0 +1,185 @@
+/* Valid settings with which a fleet works at first, and loses or blocks messages later. The files of `twofold example`
+ * have none of them. */
+#include "node/base/pattern.h"
+#include "node/config/config_internal.h"
+
+/* A channel that keeps messages this long is taken to be meant for settings. */
+#define LASTING_AGE (TF_SECOND * 3600 * 24 * 365)
+#define DELETES_UNREAD "max_bytes also deletes unread messages"
+
+static bool has_size(const tf_config_channel *section)
+{
+    return section->max_bytes != 0 || section->max_count != 0;
+}
+
+static bool has_item(const tf_config_list *list, const char *item)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (strcmp(list->items[i], item) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* -- a vehicle's pulls --------------------------------------------------------------------------------------------- */
+
+static bool holds_topics(const tf_config *config, const char *pattern)
+{
+    for (size_t i = 0; i <= config->mqtt.topic_count; i++) {
+        const char *channel = tf_config_mqtt_target(config, i);
+        if (channel != NULL && tf_pattern_matches(tf_slice_str(pattern), tf_slice_str(channel))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_pull(config_parser *p, const tf_config *config, const tf_config_bridge *bridge, size_t at)
+{
+    const unsigned line = bridge->pull.list[at].line;
+    tf_bridge_rule rule = bridge->pull.list[at].names;
+    char self[TF_PEER_NAME_MAX + 1];
+    char why[TF_WHY_MAX];
+    if (!tf_config_own_name(config, &config->peers[bridge->peer_at], self)) {
+        self[0] = '\0';
+    }
+    if (tf_bridge_rule_expand(&rule, self, why) != TF_OK) {
+        return; /* the check of the bridges reports this */
+    }
+    if (!has_size(tf_config_section_of(config, rule.target))) {
+        tf_config_warn(p, line,
+                       "pulled messages can fill the disk and block later ones; set max_bytes in [channel \"%s\"], and "
+                       "give files a channel of their own; " DELETES_UNREAD,
+                       rule.target);
+    }
+    const bool is_own_source = self[0] != '\0' && strstr(rule.source, self) != NULL;
+    if (!is_own_source && bridge->start == TF_BRIDGE_START_FIRST && holds_topics(config, rule.target)) {
+        tf_config_warn(p, line,
+                       "a vehicle that replaces another misses the retained topics of \"%s\"; pull settings from a "
+                       "channel without commands, in a bridge with start = all (see `twofold example mqtt-vehicle`)",
+                       rule.source);
+    }
+}
+
+/* -- topics that a depot sends to all vehicles --------------------------------------------------------------------- */
+
+/* Vehicles neither manage channels nor use those of each other. */
+static bool is_of_operators(const tf_config *config, const char *group)
+{
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        const bool belongs_to_peers = section->read.owner || section->write.owner;
+        const bool is_used = has_item(&section->read.groups, group) || has_item(&section->write.groups, group);
+        if (has_item(&section->manage.groups, group) || (belongs_to_peers && is_used)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_read_by_vehicles(const tf_config *config, const tf_config_channel *section)
+{
+    for (size_t i = 0; i < section->read.groups.count; i++) {
+        const char *group = section->read.groups.items[i];
+        const bool is_of_joined_relay = strchr(group, '@') != NULL;
+        if (!is_of_joined_relay && !has_item(&section->write.groups, group) && !is_of_operators(config, group)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_common_channel(config_parser *p, const tf_config *config, const char *channel)
+{
+    const tf_config_channel *section = tf_config_section_of(config, channel);
+    if (section->max_age < LASTING_AGE && is_read_by_vehicles(config, section)) { /* 0 is MQTT's default of 7 days */
+        tf_config_warn(
+            p, 0,
+            "parked and new vehicles that pull \"%s\" miss its retained topics after max_age; give settings "
+            "a channel with max_age = 3650d, and pull it with start = all (see `twofold example mqtt-depot`)",
+            channel);
+    }
+}
+
+/* -- topics that vehicles send to a depot -------------------------------------------------------------------------- */
+
+static bool overlap(const tf_config_access *a, const tf_config_access *b)
+{
+    for (size_t i = 0; i < a->groups.count; i++) {
+        if (has_item(&b->groups, a->groups.items[i])) {
+            return true;
+        }
+    }
+    return a->any || (a == b && a->text != NULL);
+}
+
+/* The pattern under which the writers of a channel may also write to others like it, or NULL. */
+static const char *find_wider_right(const tf_config *config, const char *channel)
+{
+    const tf_config_access *writers = &tf_config_section_of(config, channel)->write;
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        const bool is_wider = strpbrk(section->pattern, "*?") != NULL && tf_config_covers(section->pattern, channel);
+        if (is_wider && overlap(&section->write, writers)) {
+            return section->pattern;
+        }
+    }
+    return tf_config_has_rights(config) ? NULL : "*";
+}
+
+static bool has_several_writers(const tf_config *config, const tf_config_channel *section)
+{
+    const tf_config_access *write = &section->write;
+    return !tf_config_has_rights(config) || write->any || write->groups.count > 0 || write->count > 1;
+}
+
+static void check_sender_topic(config_parser *p, const tf_config *config, const tf_config_topic *topic)
+{
+    const char *wider = NULL;
+    for (size_t i = 0; i < topic->channels.count; i++) {
+        const char *channel = topic->channels.items[i];
+        const tf_config_channel *section = tf_config_section_of(config, channel);
+        if (tf_config_is_pulled_into(config, channel)) {
+            continue;
+        }
+        if (!has_size(section) && has_several_writers(config, section)) {
+            tf_config_warn(p, 0,
+                           "one vehicle can fill the disk through \"%s\" and stop the others; set a max_bytes that "
+                           "fits the disk in that channel's section; " DELETES_UNREAD,
+                           channel);
+        }
+        if (wider == NULL) {
+            wider = find_wider_right(config, channel);
+        }
+    }
+    if (wider != NULL) {
+        tf_config_warn(p, 0,
+                       "vehicles may write to all of \"%s\", but MQTT clients never get the messages of a channel that "
+                       "[topic] does not list yet; grant write in one [channel] section for each listed channel, so "
+                       "that others wait on the vehicle",
+                       wider);
+    }
+}
+
+void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_config_errors *errors)
+{
+    config_parser p = {.path = path, .errors = errors};
+    for (size_t b = 0; b < config->bridge_count; b++) {
+        for (size_t i = 0; i < config->bridges[b].pull.count; i++) {
+            check_pull(&p, config, &config->bridges[b], i);
+        }
+    }
+    for (size_t i = 0; i < config->mqtt.topic_count; i++) {
+        const tf_config_topic *topic = &config->mqtt.topics[i];
+        if (topic->kind == TF_TOPIC_SENDER) {
+            check_sender_topic(&p, config, topic);
+        } else if (topic->kind == TF_TOPIC_PLAIN) {
+            check_common_channel(&p, config, topic->channels.items[0]);
+        }
+    }
+    const char *default_channel = tf_config_mqtt_target(config, config->mqtt.topic_count);
+    if (default_channel != NULL) {
+        check_common_channel(&p, config, default_channel);
+    }
+}

@@ -1,0 +1,297 @@
+"""The files of `twofold example`, with only addresses, paths and tickets changed, through the events of a fleet's year.
+Each test runs on the embedded store, and with two relays on PostgreSQL, between which the vehicles fail over."""
+# sanitizers only in: all
+# takes long
+import json
+import os
+import re
+import shlex
+import shutil
+import socket
+import sys
+
+from mqtt import clients
+
+import admin
+import lib
+import machine
+import manual
+import postgres
+
+LOGIN = "-u", "backend", "-P", "pw"
+MB = 1000_000
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        return unused.getsockname()[1]
+
+
+class Node(clients.Server):
+    def __init__(self, world, data, example, *options):
+        self.world, self.data, self.options = world, data, options
+        self.admin, self.port, self.address = admin.Admin(world, data), free_port(), f"127.0.0.1:{free_port()}"
+        text = world.twofold("example", example).succeeds().decode().replace("/etc/twofold", world.folder)
+        text = re.sub(r"\S+:1883", f"127.0.0.1:{self.port}", text)
+        self.text = re.sub(r"\S+:7420", self.address, text).replace("wlan0", "lo")
+
+    def save(self):
+        return self.world.write(os.path.basename(self.data) + ".conf", self.text)
+
+    def start(self):
+        self.relay = self.world.relay("-c", self.save(), *self.options, data=self.data, listen=self.address, allow=())
+        self.uri = self.relay.uri.split("?")[0]
+        return self
+
+    def stop(self):
+        machine.stop(self.relay)
+        return self
+
+    def edit(self, old, new):
+        assert old in self.text
+        self.text = self.text.replace(old, new, 1)
+        self.save()
+        self.admin.command("reload").ends(lib.OK)
+
+    def read(self, channel, count, start="first"):
+        sub = self.world.sub(self.uri, channel, "--from", start, "-n", str(count), "--wait-for-channel")
+        return sub.ends(lib.OK)[0].decode().split()
+
+    def upload(self, topic, bodies):
+        client = self.raw()
+        for body in bodies:
+            client.publish(topic, body)
+        client.disconnect()
+
+    def wait_pushed(self, count, at=0):
+        lib.until(lambda: self.admin.status()["bridges"][at]["push"], lambda push: push["sent"] >= count)
+
+
+class Fleet:
+    """Operators and the backend use `depot`. On PostgreSQL, vehicles use another relay until fail_over()."""
+
+    def __init__(self, world, server, kind="mqtt-", folder=""):
+        self.world, self.kind = world, kind
+        clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
+        names, store = (["depot", "other"], ["--store", server.url]) if server else (["depot"], [])
+        self.relays = [Node(world, folder + name, kind + "depot", *store).start() for name in names]
+        self.depot = self.relays[0]
+        self.operate("enroll", self.invite("alice", "--group", "ops"), "--as", "depot")
+
+    def invite(self, *arguments):
+        return self.relays[-1].admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
+
+    def operate(self, *command):
+        return self.world.twofold(*command, "-i", self.world.key("alice")).ends(lib.OK)[0]
+
+    def vehicle(self, name, *options, folder=""):
+        car = Node(self.world, folder + name, self.kind + "vehicle")
+        car.text = car.text.replace("TICKET", self.invite(name, "--group", "cars", *options))
+        car.start().relay.err.wait_for("event=session_started")
+        self.wait_row(name, store="ok")
+        return car
+
+    def wait_row(self, name, **fields):
+        lib.until(lambda: self.depot.admin.status("?match=" + name)["fleet"]["peers"],
+                  lambda rows: rows and rows[0] == {**rows[0], **fields})
+
+    def wait_fetched(self, channel):
+        lib.until(lambda: json.loads(self.operate("channel", "info", self.depot.uri, channel, "--json")),
+                  lambda info: {cursor["next"] for cursor in info["cursors"]} == {info["head"] + 1})
+
+    def fail_over(self):
+        if len(self.relays) > 1:
+            self.relays.pop().relay.kill()
+
+    def edit(self, old, new):
+        for relay in self.relays:
+            relay.edit(old, new)
+
+    def backend(self, topic):
+        return self.depot.raw("backend", username="backend", password="pw", clean=False).subscribe(topic, qos=1)
+
+    def command(self, name, body):
+        if self.kind:
+            self.depot.pub(*LOGIN, "-t", f"cars/{name}/cmd/do", "-m", body, "-q", "2").succeeds()
+        else:
+            self.operate("pub", self.depot.uri, "cmd/" + name, body)
+
+    def set_limit(self, body):
+        if self.kind:
+            self.depot.pub(*LOGIN, "-t", "set/limit", "-m", body, "-q", "1", "-r").succeeds()
+        else:
+            self.operate("pub", self.depot.uri, "settings", body)
+
+
+def numbers(count):
+    return [str(number) for number in range(count)]
+
+
+def check_setting_reaches_running_parked_new_and_replaced_vehicles(world, server, kind="mqtt-"):
+    clock = machine.control(world)
+    fleet = Fleet(world, server, kind)
+    running, parked, broken = (fleet.vehicle(name) for name in ("car1", "car2", "car3"))
+    fleet.set_limit("80")
+    assert parked.read("settings", 1) == ["80"]
+    parked.stop()
+    fleet.fail_over()
+    fleet.set_limit("30")
+    fleet.command("car3", "old")
+    assert broken.read("settings", 2) == ["80", "30"] and broken.read("cmd", 1) == ["old"]
+    fleet.wait_fetched("cmd/car3")
+    shutil.rmtree(world.path(broken.stop().data))
+    replaced = fleet.vehicle("car3", "--replace")
+    fleet.command("car3", "new")
+    assert replaced.read("cmd", 1) == ["new"]
+    if not server:  # the database has its own clock
+        clock.passed_s += 9 * machine.DAY
+        fleet.depot.admin.command("reload").ends(lib.OK)  # this applies retention
+        lib.until(lambda: fleet.operate("cat", fleet.depot.uri, "cmd/car3") == b"")
+    for car in running, replaced, parked.start(), fleet.vehicle("car4"):
+        assert car.read("settings", 2) == ["80", "30"]
+        if kind:
+            assert car.sub("-t", "set/#", "-C", "1").messages() == ["set/limit 30"]
+
+
+def check_setting_reaches_all_vehicles_without_mqtt(world, server):
+    check_setting_reaches_running_parked_new_and_replaced_vehicles(world, server, "")
+
+
+def check_agent_runs_each_waiting_command_once_although_one_cuts_the_power(world, server):
+    def start_agent():
+        cut = f"; message.payload == b'reset' and [os.kill(pid, 9) for pid in ({car.relay.process.pid}, os.getpid())]"
+        text = manual.block("mqtt.md", "# agent.py").replace("1883", str(car.port))
+        text = f"import os, sys\nsys.path = {sys.path!r}\n" + text.replace("  # your work goes here", cut)
+        return clients.run(world, sys.executable, world.write("agent.py", text))
+
+    def commands(agent, last):
+        agent.out.wait_for(f"cmd/do {last}\n")
+        return re.findall(r"cmd/do (\w+)", agent.out.text())
+
+    fleet = Fleet(world, server)
+    clock = machine.control(world)
+    car = fleet.vehicle("car1")
+    car.paho().disconnect()  # skips the test without Paho
+    fleet.set_limit("80")
+    agent = start_agent()
+    agent.out.wait_for("set/limit 80")
+    agent.kill()
+    car.stop()
+    clock.stepped_s += 30 * machine.DAY
+    fleet.fail_over()
+    for body in "wash", "reset", "dry", "park":
+        fleet.command("car1", body)
+    car.start().read("cmd", 4)
+    assert commands(start_agent(), "reset") == ["wash", "reset"]
+    car.relay.wait()
+    car.start()
+    assert commands(start_agent(), "park") == ["dry", "park"]
+
+
+def check_durable_agent_gets_the_commands_that_waited_for_a_new_card(world, server):
+    fleet = Fleet(world, server)
+    shutil.rmtree(world.path(fleet.vehicle("car1").stop().data))
+    for body in "wash", "dry":
+        fleet.command("car1", body)
+    car = fleet.vehicle("car1", "--replace")
+    car.read("cmd", 2)
+    os.chmod(world.write("obey", "#!/bin/sh\ncat; echo\n"), 0o755)
+    command = shlex.split(manual.block("mqtt.md", "./obey").replace("local", car.uri))
+    assert world.twofold(*command[1:], "-n", "2").ends(lib.OK)[0].split() == [b"wash", b"dry"]
+
+
+def check_bridge_neither_overruns_mosquitto_nor_repeats_after_a_rename(world, server):
+    count = 100 if lib.QUICK else 7200
+    fleet, broker = Fleet(world, server), clients.Mosquitto(world)
+    world.write("broker.password", "secret")
+    bridge = manual.block("mqtt.md", "broker.example").replace("/etc/twofold", world.folder)
+    car, backend = fleet.vehicle("car1"), broker.raw("backend").subscribe("fleet/#", qos=1)
+    fleet.fail_over()
+    fleet.edit("[node]", re.sub("mqtts:.*", f"mqtt://127.0.0.1:{broker.port}", bridge) + "[node]")
+    lib.until(lambda: fleet.depot.admin.status()["bridges"][0]["state"] == "running")
+    fleet.depot.stop()
+    car.upload("gps", numbers(count))
+    fleet.depot.start()
+    car.wait_pushed(count)  # the backend is busy meanwhile
+    for body in numbers(count):
+        backend.receive("fleet/cars/car1/gps", body)
+    fleet.depot.wait_pushed(count)
+    fleet.edit('"cloud"', '"renamed"')
+    lib.until(lambda: [(row["name"], row["state"]) for row in fleet.depot.admin.status()["bridges"]],
+              lambda rows: rows == [("renamed", "running")])
+    car.upload("gps", ["last"])
+    backend.receive("fleet/cars/car1/gps", "last")
+
+
+def check_new_channel_waits_until_the_depot_lists_it(world, server):
+    fleet = Fleet(world, server)
+    car, backend = fleet.vehicle("car1"), fleet.backend("cars/#")
+    car.edit('[topic "#"]', '[topic "fare/#"]\nchannel = up/fares\n[topic "#"]')
+    car.upload("fare/paid", numbers(20))
+    fleet.wait_row("car1", state="stalled", backlog=20)
+    listed = "channel = fleet/alarm fleet/data"
+    section = re.search(r'(?s)\[channel "fleet/alarm"\].*?\n\n', fleet.depot.text)[0].replace("alarm", "fares")
+    fleet.edit(listed, f"{listed} fleet/fares\n{section}")
+    fleet.fail_over()
+    car.upload("fare/paid", numbers(25)[20:])
+    for body in numbers(25):
+        backend.receive("cars/car1/fare/paid", body)
+
+
+def check_old_maps_make_room_on_the_card(world, server, kind=""):
+    with machine.small_disk(world, "512m"):
+        fleet = Fleet(world, server, kind)
+        car = fleet.vehicle("car1", folder="disk/")
+        for _ in range(3):
+            fleet.operate("pub", fleet.depot.uri, "maps", "--count", "200", "--size", str(MB))
+            agent = world.sub(car.uri, "maps", "--durable", "agent", "--from", "first", "--wait-for-channel",
+                              "--verify", "-n", "200", "--exec", "wc -c")
+            assert agent.ends(lib.OK)[0].split() == [b"%d" % MB] * 200
+            fleet.fail_over()
+        fleet.command("car1", "park")
+        assert car.read("cmd", 1) == ["park"]
+        assert machine.info(world, car, "maps")["first"] <= 201, "two maps must fit"
+
+
+def check_old_maps_make_room_beside_mqtt(world, server):
+    check_old_maps_make_room_on_the_card(world, server, "mqtt-")
+
+
+def check_noisy_vehicle_does_not_stop_the_others(world, server):
+    with machine.small_disk(world, "200m"):
+        fleet = Fleet(world, server, folder="disk/")
+        noisy, quiet, backend = fleet.vehicle("car1"), fleet.vehicle("car2"), fleet.backend("cars/car2/#")
+        for part in range(1, 11):
+            noisy.upload("video", [b"x" * (MB // 10)] * 250)
+            quiet.upload("gps", numbers(20))
+            for body in numbers(20):
+                backend.receive("cars/car2/gps", body)
+            noisy.wait_pushed(250 * part)
+            fleet.fail_over()
+
+
+def check_renamed_vehicle_sends_only_unsent_messages_after_a_trim(world, server):
+    fleet = Fleet(world, server, "")
+    car = fleet.vehicle("car7")
+    world.pub(car.uri, "up/gps", "--count", "50").succeeds()
+    lib.until(lambda: [cursor["next"] for cursor in machine.info(world, car, "up/gps")["cursors"]] == [51])
+    fleet.depot.admin.command("peer", "rm", "car7").ends(lib.OK)
+    car.relay.err.wait_for("no longer accepts this key")
+    world.pub(car.uri, "up/gps", "unsent").succeeds()
+    machine.channel(world, car, "trim", "up/gps", "--before", "51").ends(lib.OK)
+    key = world.twofold("pubkey", "car7/key").succeeds().decode().strip()
+    fleet.invite("bus9", "--group", "cars", "--key", key)
+    assert fleet.operate("sub", fleet.depot.uri, "cars/bus9/*", "--from", "first", "-n", "1") == b"unsent\n"
+
+
+def define(name, check):
+    tests = {name: lambda world: check(world, None),
+             name + "_on_postgres": postgres.with_servers(lambda world, start: check(world, start()))}
+    for variant, test in tests.items():
+        is_long = "maps" in variant or ("noisy" in variant and "postgres" in variant)  # hundreds of megabytes
+        globals()["test_" + variant] = lib.long(test) if is_long else test
+
+
+for each in [name for name in globals() if name.startswith("check_")]:
+    define(each.removeprefix("check_"), globals()[each])
+lib.main(globals())
