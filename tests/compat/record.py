@@ -22,18 +22,21 @@ import lib  # noqa: E402
 import machine  # noqa: E402
 import mirrors  # noqa: E402
 import postgres  # noqa: E402
+import release_copies  # noqa: E402
 import release_fleet  # noqa: E402
 import release_outage  # noqa: E402
+import release_shared_spools  # noqa: E402
+import release_side_files  # noqa: E402
 import release_spools  # noqa: E402
 import release_surface  # noqa: E402
 from releases import ROOT, extract, lines, run  # noqa: E402
 
 COMMIT = sys.argv[1]
 ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf expected.json key.pem killed killed-home
-    postgres.conf postgres.sql pub.key relay.conf spool sub.key acl deploy dialling.conf fleet-embedded fleet-postgres
-    include passwords public.pem broker.password outage-embedded outage-postgres crl.pem""".split()
-ARCHIVED += release_spools.FILES
-ONLY_DURING_FAULTS = {"twofold_peer_key_conflict", "twofold_peer_poor_uplinks"}  # metrics
+    postgres.conf postgres.sql pub.key relay.conf spool sub.key acl deploy dialling.conf
+    include passwords public.pem broker.password crl.pem""".split()
+ARCHIVED += release_spools.FILES + release_shared_spools.FILES
+ONLY_DURING_FAULTS = {"twofold_mqtt_refusal_loop", "twofold_peer_key_conflict", "twofold_peer_poor_uplinks"}  # metrics
 
 # The stores have no age limits, so that their contents do not depend on the date.
 PEERS = """[peer "pub"]
@@ -104,6 +107,7 @@ key = observed.key
 accept = pinned
 [listen]
 address = 127.0.0.1:0
+udp_handshake = yes
 [peer "car"]
 key = {car}
 uri = twofold://{car}@{home}
@@ -324,17 +328,12 @@ def record_killed(world):
     return found
 
 
-def dump(world, server, name):
-    text = run(world, postgres.program("pg_dump"), "--no-owner", server.url).succeeds()
-    world.write(name, re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", text))  # older psql lacks these commands
-
-
 def record_postgres(world, server):
     relay = release_surface.start_on_postgres(world, server)
     fill(world, relay)
     found = describe(world, relay)
     machine.stop(relay)
-    dump(world, server, "postgres.sql")
+    release_surface.dump(world, server, "postgres.sql")
     return found
 
 
@@ -347,7 +346,7 @@ def record_fleet(world, name, kind, files, server):
         os.mkdir(world.path(name))
         run(own, "cp", "-a", *files, world.path(name)).succeeds()
         if server:
-            dump(world, server, name + "/postgres.sql")
+            release_surface.dump(world, server, name + "/postgres.sql")
         else:
             fleet.depot.command("backup", world.path(name + "/depot-backup")).ends(lib.OK)
         fleet.resume()
@@ -358,7 +357,8 @@ def record_fleet(world, name, kind, files, server):
 
 
 def copy_programs(world):
-    extract(COMMIT, world.folder, "deploy/examples/*.c", "deploy/examples/*.py", "deploy/python/twofold")
+    extract(COMMIT, world.folder, "deploy/examples/*.c", "deploy/examples/*.py", "deploy/examples/*.conf",
+            "deploy/python/twofold")
     shutil.copytree(os.environ["TF_BUILD"] + "/include", world.path("include"))
 
 
@@ -366,12 +366,15 @@ def copy_programs(world):
 def record(world, start_server):
     fleets = {}
     for name, kind, files in (("fleet", release_fleet.Fleet, release_fleet.FILES),
-                              ("outage", release_outage.Outage, release_outage.FILES)):
+                              ("outage", release_outage.Outage, release_outage.FILES),
+                              ("copies", release_copies.Copies, release_copies.FILES),
+                              ("side-files", release_side_files.SideFiles, release_side_files.FILES)):
         for store, server in ("-embedded", None), ("-postgres", start_server()):
             fleets[name + store] = record_fleet(world, name + store, kind, files, server)
     write_configurations(world)
     copy_programs(world)
-    release_spools.Spools(world, {"PYTHONPATH": world.path("deploy/python")}).fill()
+    for spools in release_spools.Spools, release_shared_spools.SharedSpools:
+        spools(world, {"PYTHONPATH": world.path("deploy/python")}).fill()
     expected = {**fleets, **record_clean(world), "killed": record_killed(world),
                 "postgres": record_postgres(world, start_server()), "symbols": release_surface.symbols(world),
                 **release_surface.observe(world)}
@@ -381,8 +384,9 @@ def record(world, start_server):
     assert empty <= ONLY_DURING_FAULTS, empty
     world.write("expected.json", json.dumps(expected))
     with tarfile.open(os.path.join(ROOT, "tests", "compat", COMMIT + ".tar.xz"), "w:xz") as archive:
-        for name in ARCHIVED:
+        for name in *ARCHIVED, *fleets:
             archive.add(world.path(name), name)
 
 
+record.hang = 600  # it runs every scenario on both stores
 sys.exit(lib.run_one("record", record) != "ok")

@@ -82,6 +82,9 @@ class Node(Admin):
     def command(self, name, *options):
         return run(self.world, self.binary, name, "--data", self.data, *options)
 
+    def invite(self, *options: str) -> str:
+        return self.command("invite", *options).succeeds().decode().strip()
+
     def channel(self, verb, *arguments):
         return run(self.world, self.binary, "channel", verb, self.uri, *arguments).succeeds()
 
@@ -166,7 +169,7 @@ class Fleet:
         return run(self.world, self.vehicle.binary, *arguments)
 
     def invite(self, *options):
-        return self.depot.command("invite", "--expires", "never", *options).succeeds().decode().strip()
+        return self.depot.invite("--expires", "never", *options)
 
     def enroll(self, ticket, key, *options):
         return self.client("enroll", ticket, "-i", self.world.key(key), "--as", key, *options)

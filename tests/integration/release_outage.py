@@ -93,12 +93,9 @@ class Outage:
         return self.client("sub", "depot", "trips/*", "--durable", "trips", "--from", "new", *options)
 
     def enroll(self) -> None:
-        def invite(*options: str) -> str:
-            return self.depot.command("invite", *options).succeeds().decode().strip()
-
-        self.client("enroll", invite("alice", "--group", "ops"), "--as", "depot").ends(lib.OK)
+        self.client("enroll", self.depot.invite("alice", "--group", "ops"), "--as", "depot").ends(lib.OK)
         for car in self.moving, self.parked:
-            self.world.write(car.name + ".conf", VEHICLE.replace("TICKET", invite(car.name)))
+            self.world.write(car.name + ".conf", VEHICLE.replace("TICKET", self.depot.invite(car.name)))
             car.start()
             self.put(car, "up/gps", 1, 2)
             self.put(self.depot, "cmd/" + car.name, 1, 2)

@@ -8,6 +8,7 @@ import sys
 import lib
 import machine
 import mesh
+import postgres
 from admin import Admin
 from releases import ROOT, objects, run
 
@@ -30,6 +31,11 @@ def start_on_postgres(world, server):
     """The URL in postgres.conf names no host."""
     world.env.update(PGHOST=server.folder, PGPORT=str(server.port))
     return world.relay("-c", world.path("postgres.conf"), allow=(), data="on-postgres")
+
+
+def dump(world: lib.World, server: postgres.Server, name: str) -> None:
+    text = run(world, postgres.program("pg_dump"), "--no-owner", server.url).succeeds()
+    world.write(name, re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", text))  # older psql lacks these commands
 
 
 def states(world, relay):

@@ -11,14 +11,19 @@ import lib
 import mesh
 import mirrors
 import postgres
+import push_site
+import release_copies
 import release_fleet
 import release_outage
+import release_shared_spools
+import release_side_files
 import release_spools
 import releases
 import reloading
 from releases import check_wire, lines, run
 
-COMMITS = {"0.2": releases.RELEASE_0_2, "0.3": releases.RELEASE_0_3, "0.4": releases.RELEASE_0_4}  # oldest first
+COMMITS = {"0.2": releases.RELEASE_0_2, "0.3": releases.RELEASE_0_3, "0.4": releases.RELEASE_0_4,
+           "0.5": releases.RELEASE_0_5}  # oldest first
 NEW = lib.TWOFOLD
 DATA = random.Random(1).randbytes(200000)
 PATIENT = ("--connect-timeout", "1h")
@@ -325,13 +330,17 @@ def test_release_takes_over_the_mqtt_state_and_registry_of_this_build(world: lib
     fleet.resume()
 
 
+def old_python(world: lib.World) -> dict[str, str]:
+    """The environment that selects the release's package and library."""
+    build = Path(old(world)).parents[1]
+    return {"TWOFOLD_LIBRARY": str(build / "libtwofold.so"), "PYTHONPATH": str(build.parent / "deploy/python")}
+
+
 @since("0.4")
 def test_released_library_drains_the_spools_of_this_build(world: lib.World) -> None:
-    build = Path(old(world)).parents[1]
     spools = release_spools.Spools(world)
     spools.fill()
-    spools.python_env = {"TWOFOLD_LIBRARY": str(build / "libtwofold.so"),
-                         "PYTHONPATH": str(build.parent / "deploy/python")}
+    spools.python_env = old_python(world)
     spools.resume("python")
 
 
@@ -374,6 +383,78 @@ def test_large_calls_and_timeouts_pass_between_the_releases(world: lib.World) ->
         server.out.wait_for("published")
         call = client(world, caller_binary, "call", relay.uri, "copy", "m", "-f", "-", "--timeout", "1h", stdin=DATA)
         assert call.succeeds() == DATA
+
+
+@since("0.5")
+def test_release_drains_the_shared_spools_of_this_build(world: lib.World) -> None:
+    release_shared_spools.SharedSpools(world).fill()
+    release_shared_spools.SharedSpools(world, old_python(world), old(world)).resume("python")
+
+
+def check_exchange(world: lib.World, kind: type, depot: str, vehicle: str,
+                   server: postgres.Server | None = None) -> None:
+    """The depot and its vehicles run different releases, and then exchange them. So each release talks to the other in
+    both roles, and continues on its data."""
+    kind(world, server, depot=depot, vehicle=vehicle).fill()
+    kind(world, server, depot=vehicle, vehicle=depot).resume()
+
+
+@since("0.5")
+def test_retained_copies_pass_between_a_downgraded_depot_and_an_upgraded_vehicle(world: lib.World) -> None:
+    check_exchange(world, release_copies.Copies, NEW, old(world))
+
+
+@since("0.5")
+def test_retained_copies_pass_between_an_upgraded_depot_and_a_downgraded_vehicle(world: lib.World) -> None:
+    check_exchange(world, release_copies.Copies, old(world), NEW)
+
+
+@since("0.5")
+@postgres.with_servers
+def test_downgraded_depot_and_upgraded_vehicles_use_the_files_beside_their_stores(world, start_server):
+    check_exchange(world, release_side_files.SideFiles, NEW, old(world), start_server("fsync = off"))
+
+
+@since("0.5")
+def test_upgraded_depot_and_downgraded_vehicles_use_the_files_beside_their_stores(world: lib.World) -> None:
+    check_exchange(world, release_side_files.SideFiles, old(world), NEW)
+
+
+@since("0.5")
+def test_sessions_start_over_udp_between_the_releases(world: lib.World) -> None:
+    config = world.write("relay.conf", release_fleet.EMBEDDED + "[listen]\nudp_handshake = yes\n")
+    for number, (relay_binary, client_binary) in enumerate(itertools.permutations((NEW, old(world)))):
+        relay = start_relay(world, relay_binary, "-c", config, "--accept", "any", data=f"relay{number}")
+        with socket.socket() as refusing:
+            refusing.bind(("127.0.0.1", 0))
+            uri = f"twofold://{relay.node}@127.0.0.1:{refusing.getsockname()[1]}?datagram={relay.address}"
+            client(world, client_binary, "pub", uri, "c", stdin=lines(1, 100)).ends(lib.OK)
+            assert client(world, client_binary, "cat", uri, "c").ends(lib.OK)[0] == lines(1, 100)
+        relay.err.wait_for("event=udp_handshake ")
+
+
+def check_refill(world: lib.World, depot_binary: str, other_binary: str) -> None:
+    """The vehicle and the operator run `other_binary`."""
+    def fingerprints(binary: str) -> list[str]:
+        cat = run(world, binary, "cat", site.depot.uri, push_site.GPS, "--json", "--fingerprint")
+        return [message["fingerprint"] for message in releases.objects(cat.succeeds())]
+
+    site = push_site.Site(world, binary=depot_binary)
+    site.vehicle(binary=other_binary).push(1, 5)
+    before = fingerprints(depot_binary)
+    run(world, other_binary, "channel", "delete", "--refill", site.depot.uri, push_site.GPS).ends(lib.OK)
+    site.depot.holds((1, 5))
+    assert fingerprints(other_binary) == before
+
+
+@since("0.5")
+def test_released_vehicle_refills_this_depot(world: lib.World) -> None:
+    check_refill(world, NEW, old(world))
+
+
+@since("0.5")
+def test_this_vehicle_refills_released_depot(world: lib.World) -> None:
+    check_refill(world, old(world), NEW)
 
 
 def mixtures(world: lib.World) -> list[tuple[str, ...]]:

@@ -104,12 +104,20 @@ def test_spool_of_every_release_is_drained(world):
     spool_cases.of_every_release_is_drained(world, install_all(world))
 
 
-def test_spool_passes_to_and_from_the_last_release(world):
-    binary = Path(releases.binary(world, releases.LAST))
+def check_spool_passes_to_and_from(world, release):
+    binary = Path(releases.binary(world, release))
     old_shell, old_python = install(world, "old_shell", f"{binary} pub"), install_old_python(world, binary)
     names = install_all(world)
     spool_cases.hand_over(world, [("shell", old_shell), ("c", old_python), (old_shell, "c"),
                                   *((old_python, name) for name in names)])
+
+
+def test_spool_passes_to_and_from_the_last_release(world):
+    check_spool_passes_to_and_from(world, releases.LAST)
+
+
+def test_spool_passes_to_and_from_release_0_4(world):
+    check_spool_passes_to_and_from(world, releases.RELEASE_0_4)
 
 
 def test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4(world):
@@ -175,6 +183,7 @@ def test_c_client_has_no_data_race(world):
 
 test_c_client_has_no_data_race.hang = 3600
 test_spool_for_a_stopped_local_relay_passes_to_and_from_release_0_4.hang = releases.BUILD_SECONDS + lib.HANG
+test_spool_passes_to_and_from_release_0_4.hang = releases.BUILD_SECONDS + lib.HANG
 test_spool_passes_to_and_from_the_last_release.hang = releases.BUILD_SECONDS + lib.HANG
 test_release_0_4_drains_more_channels_than_its_library_opens.hang = releases.BUILD_SECONDS + lib.HANG
 lib.main({**globals(), **{"test_" + name: case(*row) for name, row in CASES.items()},

@@ -14,15 +14,20 @@ import lib
 import machine
 import postgres
 import python_package
+import release_copies
 import release_fleet
 import release_outage
+import release_shared_spools
+import release_side_files
 import release_spools
 import release_surface
-from releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, ROOT, lines, objects, run
+from releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, ROOT, lines, objects, run
 
 from mqtt import clients, retained  # release_surface has added tests/interop to the path
 
-RECORDED = {"0_2": RELEASE_0_2, "0_3": RELEASE_0_3, "0_4": RELEASE_0_4}  # by record.py; oldest first
+# By record.py, oldest first
+RECORDED = {"0_2": RELEASE_0_2, "0_3": RELEASE_0_3, "0_4": RELEASE_0_4, "0_5": RELEASE_0_5}
+RTT = "twofold_route_rtt_seconds"
 YEARS = 3 * 365 * machine.DAY
 
 
@@ -149,12 +154,13 @@ def test_frozen_program(world):
     assert program.succeeds() == b"ack 1\nmessage hello\nhead 1\nanswer ping\n"
 
 
-def since(first):
-    """Defines a test for this release and for each later one."""
+def since(first, long=()):
+    """Defines a test for this release and for each later one. Only `tests/run all` runs those in `long`."""
     def define(check):
         names = list(RECORDED)
         for name in names[names.index(first):]:
-            globals()[f"test_{name}_{check.__name__}"] = functools.partial(check, release=RECORDED[name])
+            test = functools.partial(check, release=RECORDED[name])
+            globals()[f"test_{name}_{check.__name__}"] = lib.long(test) if name in long else test
     return define
 
 
@@ -205,7 +211,7 @@ def check_mirroring_store(world, release, name):
     world.twofold("store", "check", "--data", name).ends(lib.OK)
 
 
-@since("0_2")
+@since("0_2", long=["0_2", "0_3"])
 def store_stopped_cleanly(world, release):
     check_mirroring_store(world, release, "clean")
 
@@ -222,7 +228,7 @@ def backup(world, release):
     check_all(world, start(world, "restored"), expected, ignored=("epoch",))
 
 
-@since("0_2")
+@since("0_2", long=["0_2", "0_3"])
 def killed_store_is_backed_up_without_a_relay(world, release):
     expected = unpack(world, release)["killed"]
     world.twofold("backup", "--data", "killed", "again").ends(lib.OK)
@@ -238,18 +244,24 @@ def spool(world, release):
     assert world.twofold("cat", "-i", world.key("sub"), relay.uri, "spooled").succeeds() == lines(1, 50)
 
 
-def load_dump(world, server):
-    run(world, postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", "postgres.sql", server.url).ends(0)
+def on_postgres(check):
+    """Gives the check an empty server as its third argument."""
+    @functools.wraps(check)
+    def with_server(world, release):
+        postgres.with_servers(lambda _world, start_server: check(world, release, start_server()))(world)
+    return with_server
+
+
+def load_dump(world, server, name="postgres.sql"):
+    run(world, postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", name, server.url).ends(0)
     return server
 
 
 @since("0_2")
-def postgres_dump(world, release):
-    @postgres.with_servers
-    def check(world, start_server):
-        expected = unpack(world, release)["postgres"]
-        check_all(world, release_surface.start_on_postgres(world, load_dump(world, start_server())), expected)
-    check(world)
+@on_postgres
+def postgres_dump(world, release, server):
+    expected = unpack(world, release)["postgres"]
+    check_all(world, release_surface.start_on_postgres(world, load_dump(world, server)), expected)
 
 
 @since("0_2")
@@ -345,7 +357,7 @@ def check_examples_with_worker(world, release, include):
     worker.succeeds()
 
 
-@since("0_3")
+@since("0_3", long=["0_3"])
 def examples_compile_and_run(world, release):
     check_examples_with_worker(world, release, os.environ["TF_BUILD"] + "/include")
 
@@ -377,7 +389,7 @@ def check_python_examples(world, release, package):
         assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
 
 
-@since("0_3")
+@since("0_3", long=["0_3"])
 def python_examples_run_on_this_package(world, release):
     check_python_examples(world, release, python_package.SOURCE)
 
@@ -407,7 +419,7 @@ def door_example_lends_a_reference_with_either_package(world, release):
         assert b"no longer holds" in lender.ends(lib.OK)[0]
 
 
-@since("0_4")
+@since("0_4", long=["0_4"])
 def example_copies_retained_messages_from_mosquitto(world, release):
     unpack(world, release)
     source, target = clients.Mosquitto(world, "allow_anonymous true\nsys_interval 1"), clients.Relay(world)
@@ -430,6 +442,34 @@ def library_spools_continue_in_python_years_later(world, release):
     release_spools.Spools(world).resume("python")
 
 
+@since("0_5")
+def shared_spools_continue_in_the_shell(world, release):
+    unpack(world, release)
+    release_shared_spools.SharedSpools(world).resume("shell")
+
+
+@since("0_5")
+def shared_spools_continue_in_c(world, release):
+    unpack(world, release)
+    release_shared_spools.SharedSpools(world).resume("c")
+
+
+@since("0_5")
+def shared_spools_continue_in_python_years_later(world, release):
+    unpack(world, release)
+    machine.control(world).passed_s = YEARS
+    release_shared_spools.SharedSpools(world).resume("python")
+
+
+@since("0_5")
+def configurations_of_the_fleet_example_are_valid(world, release):
+    unpack(world, release)
+    ticket = Path(world.path("fleet-embedded/vehicle.ticket")).read_text("ascii")
+    for name in "depot.conf", "vehicle.conf":
+        text = Path(world.path("deploy/examples/fleet/" + name)).read_text("ascii")
+        world.twofold("check", "-c", world.write(name, text.replace("TICKET", ticket))).ends(lib.OK)
+
+
 def unpack_fleet(world, release, name):
     """Remotes name their keys by absolute paths, which move with the home folder."""
     expected = unpack(world, release)[name]
@@ -441,7 +481,12 @@ def unpack_fleet(world, release, name):
 
 
 def check_observed(fleet, expected):
-    for name, found in fleet.observe().items():
+    def has_measured_routes(observed):
+        """A route has no round trip until its first sample."""
+        return all(labels in observed[name]["metrics"][RTT]["series"]
+                   for name in expected for labels in expected[name]["metrics"][RTT]["series"])
+
+    for name, found in lib.until(fleet.observe, has_measured_routes).items():
         check_metrics(found, expected[name])
         for field, types in expected[name]["status"].items():  # whether a value is known yet depends on timing
             have = set(found["status"].get(field, ()))
@@ -470,15 +515,13 @@ def fleet_resumes_on_the_embedded_store(world, release):
 
 
 @since("0_3")
-def fleet_resumes_on_postgres(world, release):
-    @postgres.with_servers
-    def check(world, start_server):
-        expected = unpack_fleet(world, release, "fleet-postgres")
-        check_fleet(release_fleet.Fleet(world, load_dump(world, start_server())), expected)
-    check(world)
+@on_postgres
+def fleet_resumes_on_postgres(world, release, server):
+    expected = unpack_fleet(world, release, "fleet-postgres")
+    check_fleet(release_fleet.Fleet(world, load_dump(world, server)), expected)
 
 
-@since("0_3")
+@since("0_3", long=["0_3"])
 def fleet_resumes_from_the_backup_of_its_depot_years_later(world, release):
     unpack_fleet(world, release, "fleet-embedded")
     restore_depot_years_later(world)
@@ -497,21 +540,64 @@ def outage_ends_on_the_embedded_store(world, release):
 
 
 @since("0_4")
-def outage_ends_on_postgres(world, release):
-    @postgres.with_servers
-    def check(world, start_server):
-        expected = unpack_fleet(world, release, "outage-postgres")
-        outage = release_outage.Outage(world, load_dump(world, start_server()))
-        outage.resume()
-        check_observed(outage, expected)
-    check(world)
+@on_postgres
+def outage_ends_on_postgres(world, release, server):
+    expected = unpack_fleet(world, release, "outage-postgres")
+    outage = release_outage.Outage(world, load_dump(world, server))
+    outage.resume()
+    check_observed(outage, expected)
 
 
-@since("0_4")
+@since("0_4", long=["0_4"])
 def outage_ends_from_the_backup_of_its_depot_years_later(world, release):
     unpack_fleet(world, release, "outage-embedded")
     restore_depot_years_later(world)
     release_outage.Outage(world).resume()
+
+
+def check_scenario(world, release, name, kind, server=None):
+    expected = unpack_fleet(world, release, name + ("-postgres" if server else "-embedded"))
+    scenario = kind(world, server and load_dump(world, server))
+    scenario.resume()
+    check_observed(scenario, expected)
+
+
+@since("0_5")
+def retained_copies_cross_the_bridges_from_the_embedded_store(world, release):
+    check_scenario(world, release, "copies", release_copies.Copies)
+
+
+@since("0_5")
+@on_postgres
+def retained_copies_cross_the_bridges_from_postgres(world, release, server):
+    check_scenario(world, release, "copies", release_copies.Copies, server)
+
+
+@since("0_5")
+def retained_copies_outlast_another_trim_years_later(world, release):
+    unpack_fleet(world, release, "copies-embedded")
+    machine.control(world).passed_s = YEARS
+    copies = release_copies.Copies(world)
+    copies.prolong()
+    copies.resume()
+
+
+@since("0_5")
+def files_beside_the_embedded_store_keep_their_effect(world, release):
+    check_scenario(world, release, "side-files", release_side_files.SideFiles)
+
+
+@since("0_5")
+@on_postgres
+def files_beside_postgres_keep_their_effect(world, release, server):
+    check_scenario(world, release, "side-files", release_side_files.SideFiles, server)
+
+
+@since("0_5")
+@on_postgres
+def files_beside_postgres_reveal_a_restore(world, release, server):
+    unpack_fleet(world, release, "side-files-postgres")
+    release_side_files.SideFiles(world, load_dump(world, server, "saved/earlier.sql")).resume_on_the_earlier_dump()
 
 
 lib.main(globals())

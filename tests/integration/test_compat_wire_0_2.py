@@ -1,5 +1,5 @@
 """The client, relay and mesh member of release 0.2 work with this build's (tests/compat/README.md)."""
-# sanitizers only in: all
+# only in: all
 # takes long
 import lib
 import release_wire

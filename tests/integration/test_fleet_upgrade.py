@@ -1,4 +1,4 @@
-"""A fleet of release 0.3 or 0.4 is upgraded under traffic, in either order, and loses and repeats nothing."""
+"""A fleet of release 0.3 or later is upgraded under traffic, in either order, and loses and repeats nothing."""
 # takes long
 import functools
 import signal
@@ -117,11 +117,12 @@ def check_on_postgres(world: lib.World, release: str, is_depot_first: bool) -> N
 
 
 TESTS = {}
-for name, commit in ("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4):
+for name, commit in ("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4), ("0_5", releases.RELEASE_0_5):
     for order, is_first in ("depots_first", True), ("vehicles_first", False):
         case = {"release": commit, "is_depot_first": is_first}
         TESTS[f"test_{name}_{order}"] = functools.partial(check_upgrade, store=SMALL, depots=1, **case)
         TESTS[f"test_{name}_{order}_on_postgres"] = functools.partial(check_on_postgres, **case)
 
 releases.allow_build_time(TESTS)
+TESTS |= {name: lib.long(test) for name, test in TESTS.items() if name.startswith("test_0_3")}
 lib.main(TESTS)
