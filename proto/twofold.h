@@ -434,7 +434,8 @@ typedef enum tf_node_event_type {
                                * fingerprint (unlike id, it stays the same when a bridge refills the channel);
                                * from a bridge also source_seq and source_time (ms), as its source has them */
     TF_EVENT_GAP,             /* messages first to seq - 1 are skipped. cookie, text; code: "trimmed", "damaged",
-                               * "too_large", "expired", or "epoch" (a new history; delivery restarts at seq) */
+                               * "too_large", "expired", or "epoch" (a new history; delivery restarts at seq);
+                               * duplicate: all are copies of retained MQTT values, so nothing was missed */
     TF_EVENT_ENDED,           /* the subscription ended. cookie, text; code: "taken_over", "forbidden" or "deleted" */
     TF_EVENT_CONFIRMED,       /* cookie, seq: the position is durable up to this message */
     TF_EVENT_CHANNEL_REFUSED, /* code, text, cookie (of a subscription). An open, subscribe, confirm or seal failed */

@@ -263,7 +263,7 @@ typedef struct tf_client_event {
     tf_slice client_id; /* ACTIVITY, too */
     tf_receipt receipt; /* of the last attempt, if the send asked for one. `data` shows its fates */
     /* ACK */
-    bool duplicate;
+    bool duplicate; /* also GAP: only copies of retained values are skipped */
     tf_route via; /* the route by which the first copy of the answer came */
     /* ACK, ACTIVITY */
     uint64_t seq;

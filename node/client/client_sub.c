@@ -190,7 +190,7 @@ static bool is_epoch(const tf_gap *gap)
 }
 
 /* What a gap, in the middle or at a (new) start, does to the position. The note has room for both texts. */
-static void announce(tf_client_channel *channel, tf_note *note, const tf_gap *gap, tf_slice message)
+static void announce(tf_client_channel *channel, tf_note *note, const tf_gap *gap, tf_gap_details details)
 {
     uint8_t *at = (uint8_t *)(note + 1);
     note->event.epoch = gap->epoch;
@@ -198,7 +198,8 @@ static void announce(tf_client_channel *channel, tf_note *note, const tf_gap *ga
     note->event.got = gap->next;
     note->event.epoch_changed = is_epoch(gap);
     note->event.code = tf_keep(&at, gap->reason);
-    note->event.message = tf_keep(&at, message);
+    note->event.message = tf_keep(&at, details.message);
+    note->event.duplicate = details.only_copies;
     channel->epoch_told = note->event.epoch_changed;
     channel->rewinds += note->event.epoch_changed ? 1u : 0u;
     channel->client->stats.gaps++;
@@ -241,7 +242,7 @@ static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start
     channel->epoch_told = false;
     what.next = next;
     if (is_gap(channel, start)) {
-        announce(channel, gap, &what, tf_slice_of(NULL, 0));
+        announce(channel, gap, &what, (tf_gap_details){0});
     } else {
         tf_free(client->rpc->mem, gap, gap->size);
     }
@@ -384,19 +385,19 @@ tf_err tf_client_sub_gap(tf_client_channel *channel, tf_slice args)
     if (gap.epoch != channel->epoch) {
         return TF_ERR_PEER_STATE;
     }
-    tf_slice message = tf_gap_message(args);
-    bool is_known = is_epoch(&gap) ? (channel->epoch_told && message.len == 0) || gap.next < channel->next
+    tf_gap_details details = tf_gap_read_details(args);
+    bool is_known = is_epoch(&gap) ? (channel->epoch_told && details.message.len == 0) || gap.next < channel->next
                                    : gap.next <= channel->next;
     if (is_known) {
         return TF_OK;
     }
-    tf_note *note = tf_client_note(channel, TF_CLIENT_GAP, gap.reason.len + message.len);
+    tf_note *note = tf_client_note(channel, TF_CLIENT_GAP, gap.reason.len + details.message.len);
     if (note == NULL) {
         return TF_ERR_NOMEM;
     }
     note->weight = args.len;
     channel->backlog += args.len;
-    announce(channel, note, &gap, message);
+    announce(channel, note, &gap, details);
     channel->next = gap.next;
     channel->seen = (tf_seen){.seq = gap.next - 1, .timestamp_ms = gap.timestamp_ms};
     return TF_OK;

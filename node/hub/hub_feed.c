@@ -29,6 +29,7 @@ struct tf_subscription {
     bool asked_other_epoch;
     bool renumbered; /* first of all a gap "epoch" is due */
     tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
+    bool skips_only_copies; /* from `next` up to `ahead` */
     bool echo;
     bool with_expired;
     bool is_pull; /* of a bridge whose session has a clock (C40) */
@@ -229,6 +230,7 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
     size_t cost = 0;
     tf_port_gap gap = {
         .reason = reason, .epoch = subscription->outlet.channel->epoch, .first = subscription->next, .next = next};
+    gap.only_copies = reason == TF_GAP_EXPIRED && subscription->skips_only_copies;
     if (next - 1 == subscription->outlet.channel->head) {
         gap.timestamp_ms = (uint64_t)subscription->outlet.channel->timestamp_ms;
     } else if (next == subscription->ahead && next > subscription->next) {
@@ -266,13 +268,19 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_p
     return err;
 }
 
+/* A program would take the copy of a retained value for a new message. */
+static bool is_unwanted_copy(const tf_subscription *subscription, const tf_stored *stored)
+{
+    return !subscription->outlet.takes_copies && tf_copy_id_matches(stored->client_id);
+}
+
 static bool is_expired(const tf_subscription *subscription, const tf_stored *stored)
 {
     if (subscription->with_expired) {
         return false;
     }
-    if (!subscription->outlet.takes_copies && tf_copy_id_matches(stored->client_id)) {
-        return true; /* a program would take it for a new message */
+    if (is_unwanted_copy(subscription, stored)) {
+        return true;
     }
     return tf_hub_has_expired(subscription->outlet.port->hub, expiry_of(subscription, stored));
 }
@@ -551,6 +559,8 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
                            : fed_of(subscription, deliver_gap(subscription, stored.seq, TF_GAP_DAMAGED));
     case TF_STORE_HERE:
         if (is_expired(subscription, &stored)) {
+            const bool has_missed = has_skipped && !subscription->skips_only_copies;
+            subscription->skips_only_copies = !has_missed && is_unwanted_copy(subscription, &stored);
             subscription->ahead++;
             subscription->ahead_ms = stored.timestamp_ms;
             return FED_ONE;

@@ -43,6 +43,7 @@ typedef struct tf_port_gap {
     uint64_t first;
     uint64_t next;
     uint64_t timestamp_ms; /* of the message before `next`; 0: unknown */
+    bool only_copies;      /* all are copies of retained values, so the subscriber has missed nothing */
 } tf_port_gap;
 
 /* The output of a port. Handlers run inside hub calls, including the request that they answer, so they only queue

@@ -173,7 +173,8 @@ static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf
     tf_writer w;
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_gap told = {gap->epoch, gap->next, tf_gap_reason_name(gap->reason), gap->timestamp_ms};
-    tf_gap_write_with_message(&w, &told, tf_hub_report_unread(subscription, gap, text));
+    tf_gap_details details = {tf_hub_report_unread(subscription, gap, text), gap->only_copies};
+    tf_gap_write_with_details(&w, &told, details);
     *cost = tf_wr_len(&w);
     return deliver(port, subscription, tf_slice_str("gap"), written(&w));
 }

@@ -215,6 +215,12 @@ typedef struct tf_gap {
     uint64_t timestamp_ms; /* of the message before `next`; 0: unknown */
 } tf_gap;
 
+/* What a gap may say besides. None of it affects the position. */
+typedef struct tf_gap_details {
+    tf_slice message; /* for people; may be empty */
+    bool only_copies; /* of retained values (node/base/copy_id.h) */
+} tf_gap_details;
+
 /* The subscription is over. */
 typedef struct tf_ended {
     tf_slice reason; /* "taken_over", "forbidden", "deleted", "epoch" */
@@ -223,9 +229,9 @@ typedef struct tf_ended {
 #define TF_ACTIVITY_OVERHEAD 512u /* upper bound of an encoded activity, less its body and meta */
 
 TF_MUST_CHECK tf_err tf_gap_read(tf_slice in, tf_gap *out);
-/* A gap may carry a message for people. Empty: it has none. */
-tf_slice tf_gap_message(tf_slice in);
-void tf_gap_write_with_message(tf_writer *w, const tf_gap *gap, tf_slice message);
+/* All zero if they are absent or malformed. */
+tf_gap_details tf_gap_read_details(tf_slice in);
+void tf_gap_write_with_details(tf_writer *w, const tf_gap *gap, tf_gap_details details);
 TF_MUST_CHECK tf_err tf_ended_read(tf_slice in, tf_ended *out);
 void tf_activity_write(tf_writer *w, const tf_activity *activity);
 /* Adds the key `clock` (C40), unless it is 0. */

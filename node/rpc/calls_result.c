@@ -566,29 +566,34 @@ tf_err tf_gap_read(tf_slice in, tf_gap *out)
     return err == TF_OK && out->next == 0 ? TF_ERR_PEER_SYNTAX : err;
 }
 
-tf_slice tf_gap_message(tf_slice in)
+tf_gap_details tf_gap_read_details(tf_slice in)
 {
-    static const tf_field fields[] = {{NAME("message"), STR, false, 0}};
-    tf_slice message;
-    return tf_calls_read_map(in, FIELDS(fields), LENIENT, &message, NULL) == TF_OK ? message : tf_slice_of(NULL, 0);
+    static const tf_field fields[] = {{NAME("message"), STR, true, offsetof(tf_gap_details, message)},
+                                      {NAME("duplicate"), BOOL, true, offsetof(tf_gap_details, only_copies)}};
+    tf_gap_details details = {0};
+    return tf_calls_read_map(in, FIELDS(fields), LENIENT, &details, NULL) == TF_OK ? details : (tf_gap_details){0};
 }
 
 void tf_gap_write(tf_writer *w, const tf_gap *gap)
 {
-    tf_gap_write_with_message(w, gap, tf_slice_of(NULL, 0));
+    tf_gap_write_with_details(w, gap, (tf_gap_details){0});
 }
 
-void tf_gap_write_with_message(tf_writer *w, const tf_gap *gap, tf_slice message)
+void tf_gap_write_with_details(tf_writer *w, const tf_gap *gap, tf_gap_details details)
 {
-    tf_mp_wr_map(w, (gap->timestamp_ms != 0 ? 4u : 3u) + (message.len > 0 ? 1u : 0u));
+    const size_t detail_count = (details.message.len > 0 ? 1u : 0u) + (details.only_copies ? 1u : 0u);
+    tf_mp_wr_map(w, (gap->timestamp_ms != 0 ? 4u : 3u) + detail_count);
     tf_calls_write_uint(w, LIT("epoch"), gap->epoch);
     tf_calls_write_uint(w, LIT("next"), gap->next);
     tf_calls_write_str(w, LIT("reason"), gap->reason);
     if (gap->timestamp_ms != 0) {
         tf_calls_write_uint(w, LIT("timestamp"), gap->timestamp_ms);
     }
-    if (message.len > 0) {
-        tf_calls_write_str(w, LIT("message"), message);
+    if (details.message.len > 0) {
+        tf_calls_write_str(w, LIT("message"), details.message);
+    }
+    if (details.only_copies) {
+        tf_calls_write_bool(w, LIT("duplicate"), true);
     }
 }
 

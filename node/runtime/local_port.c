@@ -123,6 +123,7 @@ static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf
     item->event.epoch = gap->epoch;
     item->event.first = gap->reason == TF_GAP_EPOCH ? local->next : gap->first;
     item->event.seq = gap->next;
+    item->event.duplicate = gap->only_copies;
     item->event.code = tf_gap_reason_name(gap->reason);
     item->event.text = unread.len > 0 ? tf_keep(&item->spare, unread) : tf_gap_text(item->event.code);
     local->next = gap->next;

@@ -15,6 +15,7 @@ import lib
 import machine
 import manual
 import postgres
+import python_package
 import releases
 
 VEHICLE = re.sub("options = .*", "", manual.block("mqtt.md", "ticket = TICKET")) + '\n[channel "up/data"]\n'
@@ -340,6 +341,56 @@ def test_programs_get_a_retained_command_once(world: lib.World) -> None:
         program.ends(lib.OK)
         assert [json.loads(line)["seq"] for line in program.out.text().splitlines()] == seqs
         assert "gap" not in program.err.text()
+
+
+CONSUMERS = {"blocking": """
+with twofold.connect(uri, identity=key) as relay:
+    for message in relay.subscribe("mqtt", start="first", durable="blocking", on_gap=report):
+        message.confirm(wait=True)
+        print(message.text)
+""", "asyncio": """
+async def main():
+    async with twofold.aio.connect(uri, identity=key) as relay:
+        async for message in relay.subscribe("*", start="first", durable="asyncio", on_gap=report):
+            await message.done(wait=True)
+            print(message.text)
+asyncio.run(main())
+"""}
+
+
+def start_consumers(world: lib.World, uri: str) -> list[lib.Program]:
+    start = f"""import asyncio, twofold.aio
+uri, key = {uri!r}, {world.key("sub")!r}
+def report(gap):
+    print(gap.code, *gap.seqs)"""
+    return [python_package.start(world, "-uc", start + text) for text in CONSUMERS.values()]
+
+
+def test_python_hears_of_expired_messages_but_not_of_copies(world: lib.World) -> None:
+    """First live, beside a copy that retention makes. Then from the store, with each order of the two kinds."""
+    config = bridged.section(NO_BROKER, PUSH) + '[channel "mqtt"]\n'
+    car = bridged.Relay(world, config)
+    car.put("door", "open", retain=True)
+    car.put("noise", *"2345")
+    consumers = start_consumers(world, car.relay.uri)
+    for consumer in consumers:
+        consumer.out.wait_lines(5)
+    car.reload(config + "max_count = 4\n")
+    lib.until(car.stored, lambda bodies: bodies[-1] == "open")
+    car.reload(config)
+    car.put("noise", "end")
+    for consumer in consumers:
+        consumer.out.wait_for("end")
+        consumer.kill()
+        assert consumer.out.text().splitlines() == ["open", *"2345", "end"]
+    for seq, body in enumerate("copy stale a stale copy b copy copy end".split(), 8):
+        options = {"copy": ("--id", f"twofold-retained~{1:016x}-{seq}"), "stale": ("--expires", "1ms")}
+        world.pub(car.relay.uri, "mqtt", body, *options.get(body, ())).succeeds()
+    for consumer in start_consumers(world, car.relay.uri):
+        consumer.out.wait_for("end")
+        assert consumer.out.text().splitlines() == ["expired 8 9", "a", "expired 11 12", "b", "end"]
+    err = world.sub(car.relay.uri, "mqtt", "--verify", "--from", "14", "--count", "1").ends(lib.OK)[1]
+    assert "expired" in err
 
 
 def test_newer_value_that_races_the_copy_wins(world: lib.World) -> None:

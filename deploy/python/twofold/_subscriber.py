@@ -154,6 +154,8 @@ class Feed:
         self._add((fields, self.durable and self._histories.setdefault(channel, object())), len(body) + len(meta))
 
     def gap(self, event: int) -> None:
+        if tf.event_number(event, b"duplicate"):  # only copies of retained values, so the program has missed nothing
+            return
         channel, (code, text) = tf.event_text(event, b"channel"), tf.event_reason(event)
         skipped = range(tf.event_number(event, b"first"), tf.event_number(event, b"seq"))
         if code == "epoch":
