@@ -336,9 +336,13 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
     So it does with a `spool`. It dials until it is closed or, without a spool, the relay refuses its key."""
     deadline = arguments.deadline(timeout)
     opener = Opener(lambda: Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait),
-                    wait and "spool" in options, deadline)
-    while pause := opener.attempt():
-        time.sleep(pause)
+                    options, wait, deadline)
+    try:
+        while pause := opener.attempt():
+            time.sleep(pause)
+    except BaseException:
+        opener.abandon()
+        raise
     client = opener.client()
     connection = Connection(client)
     try:

@@ -12,6 +12,7 @@ from ._calls import Call, Caller
 from ._channels import Listing, Queries, Trim
 from ._engine import CLOSE_TIMEOUT, HURRIED_CLOSE, DefaultTimeout, Engine, Request, Wait, Waits, log
 from ._handles import Handle, Imports, Slot, references, take_all
+from ._handover import PATIENCE, POLL, Handover
 from ._objects import Host, Job, Service
 from ._publisher import Publish, Publisher
 from ._references import Object
@@ -21,6 +22,7 @@ from ._values import Error, Invalid, Route, Timeout
 PARENT_GRACE = 0.5  # seconds for the parent of a daemon to begin its exit
 REOPEN_PAUSE = 0.1  # each attempt makes a node
 LOCAL_RELAY_POLL = 1.0  # seconds; each attempt also reads the spool
+SHORT_JOB = 2.0  # seconds for a job that has waited for its spool to begin its close, before the other waiters give up
 PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit", "spool", "spool_size", "spool_move")
 
 _reopening: dict[int, threading.RLock] = {}  # by process, because a fork may copy a lock that is held
@@ -215,24 +217,34 @@ class Client:
 
 
 class Opener:
-    """Makes a client. A spool that knows `local` only by its key cannot be opened before that relay answers."""
+    """Makes a client, once its spool can be opened.
 
-    def __init__(self, make: Callable[[], Client], awaits_relay: bool, deadline: float) -> None:
+    A connection that is closing may still have the spool. And a spool that knows `local` only by its key cannot be
+    opened before that relay answers."""
+
+    def __init__(self, make: Callable[[], Client], options: dict[str, arguments.Option], wait: bool,
+                 deadline: float) -> None:
+        has_spool = "spool" in options
         self._make = make
-        self._awaits_relay = awaits_relay
+        self._awaits_relay = wait and has_spool
+        self._handover = Handover(arguments.path("spool", options["spool"]) if has_spool else b"")
         self._deadline = deadline
         self._has_warned = False
         self._client: Client | None = None
 
     def client(self) -> Client:
-        self._client = self._client or self._make()
+        while self._client is None:
+            time.sleep(self._open_or_queue())
         return self._client
+
+    def abandon(self) -> None:
+        if self._client is None:
+            self._handover.withdraw()
 
     def attempt(self) -> float:
         """Returns 0 if the client is ready, or else the pause before the next attempt."""
         try:
-            self.client()
-            return 0
+            return 0 if self._client else self._open_or_queue()
         except Error as error:
             if error.code != "unreachable" or not self._awaits_relay:
                 raise
@@ -243,3 +255,35 @@ class Opener:
                 log.warning("waiting for the relay: %s", error)
                 self._has_warned = True
             return min(left, LOCAL_RELAY_POLL)
+
+    def _open_or_queue(self) -> float:
+        """Returns what `attempt` does."""
+        try:
+            self._client = self._make_in_turn()
+        except BaseException:
+            self._handover.withdraw()
+            raise
+        if self._client is None:
+            self._handover.join_queue(self._deadline)
+            return POLL
+        if self._handover.waiting_since is None:
+            self._handover.withdraw()
+        else:  # in this order, so that the next in the queue always has a reason to wait
+            engine = self._client.engine
+            engine.post(lambda: engine.handover.offer(SHORT_JOB))
+            engine.post(self._handover.withdraw)
+        return 0
+
+    def _make_in_turn(self) -> Client | None:
+        """Returns None if it is worth waiting for the spool."""
+        handover, now = self._handover, time.monotonic()
+        if now >= min(self._deadline, (handover.waiting_since or now) + PATIENCE):
+            return self._make()
+        if handover.has_waiter() or handover.is_offered():
+            return None
+        try:
+            return self._make()
+        except Invalid:
+            if handover.is_offered():  # the holder has just begun to close
+                return None
+            raise

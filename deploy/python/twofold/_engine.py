@@ -19,6 +19,7 @@ from ctypes import c_void_p
 from typing import Any, Generic, Protocol, TypeVar
 
 from . import _library as tf
+from ._handover import POLL, Handover
 from ._values import Closed, Error, Refused, Timeout
 
 T = TypeVar("T")
@@ -105,6 +106,7 @@ class Engine:
         self.id = tf.decode(tf.node_text(self.node, b"id"))
         self.new_key = os.fsdecode(tf.node_text(self.node, b"new_key"))
         self.parts: list[Part] = []
+        self.spooler: Part | None = None  # the part that sends from a spool
         self.handlers: dict[str, Callable[[int], None]] = {"connect_failed": self._connect_failed}
         self.requests: dict[int, Request[Any]] = {}
         self.cookies = itertools.count(1)
@@ -114,6 +116,7 @@ class Engine:
         self.must_drain = False  # it has taken a call or revoked an object; only the link acks answers and revocations
         self.waits = Waits()  # for changes of `connected`
         self.error: Error | None = None  # why it accepts no more requests
+        self.handover = Handover(peer_options.get(b"spool", b""))
         self.inherited = False
         self.was_open = False  # when it was inherited
         self.thread = threading.Thread(target=self._run, name="twofold", daemon=True)
@@ -126,6 +129,9 @@ class Engine:
         self._route_by = 0.0  # until then, closing waits for a route while messages are spooled
         self._may_extend_close = False
         self._handshake_by = 0.0  # until then, such a close also waits for a handshake in progress
+        self._has_had_route = False
+        self._offers_spool = False  # a default close has begun
+        self._is_last_job = False  # nobody was waiting for the spool at that time
         self._closing_flag = mmap.mmap(-1, 1)  # shared with the children of a fork
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
         self._next_look = 0.0
@@ -197,6 +203,7 @@ class Engine:
             node, self.node = self.node, c_void_p()
         tf.peer_free(self.peer)  # so that freeing the node does not wait beyond the timeout of close
         tf.node_free(node)
+        self.handover.withdraw()
         self.connected = False
         for request in list(self.requests.values()):
             self.fail(request, self.error)
@@ -212,6 +219,7 @@ class Engine:
             if self.connected != (tf.peer_window(self.peer) > 0):
                 self.connected = not self.connected
                 self._awaits_local_relay = False
+                self._has_had_route = True
                 self.connecting_until = 0.0
                 self._extend_close()
                 self.waits.notify()
@@ -224,6 +232,8 @@ class Engine:
             due = min(self._expire(now), self._report_wait(now), self._close_by)
             if now < self._route_by:
                 due = min(due, self._route_by)
+            if self._offers_spool:
+                due = min(due, now + POLL)
             if len(self._finished) > finished:  # requests that timed out have made room
                 more = True
             self._drain_when_idle()
@@ -246,13 +256,32 @@ class Engine:
 
     def _await_handshake(self, now: float) -> None:
         is_due = self._may_extend_close and self._close_by <= now < self._handshake_by
-        if is_due and tf.peer_number(self.peer, b"spooled") and tf.peer_number(self.peer, b"in_handshake"):
+        if is_due and tf.peer_number(self.peer, b"spooled") and self._is_in_handshake():
             self._close_by = self._route_by = self._handshake_by
+
+    def _is_in_handshake(self) -> bool:
+        """A session that starts over UDP needs further round trips before its first route works."""
+        is_joining = not self._has_had_route and tf.peer_number(self.peer, b"connected")
+        return bool(is_joining or tf.peer_number(self.peer, b"in_handshake"))
+
+    def _yields_spool(self, now: float) -> bool:
+        """The last job of a queue goes on while the relay answers, or frequent jobs on a slow link would never send."""
+        if not self._offers_spool or not self.handover.has_waiter():
+            return False
+        if self.connected and self._has_work_beside_spool():
+            return False
+        if not self._is_last_job or self.handover.has_urgent_waiter():
+            return True
+        expects_answer = now < self.connecting_until and tf.peer_number(self.peer, b"first_dial")
+        return not (self.connected or expects_answer or self._is_in_handshake())
+
+    def _has_work_beside_spool(self) -> bool:
+        return self.must_drain or any(part.is_busy() for part in self.parts if part is not self.spooler)
 
     def _may_end(self, now: float) -> bool:
         awaits_route = now < self._route_by and tf.peer_number(self.peer, b"spooled") > 0
         can_send = self.connected or awaits_route or now < self.connecting_until
-        if now >= self._close_by or not can_send:
+        if now >= self._close_by or not can_send or self._yields_spool(now):
             return True
         return self._is_idle() and (not self.must_drain or bool(tf.node_is_drained(self.node)))
 
@@ -369,6 +398,10 @@ class Engine:
     def _begin_close(self, deadline: float, is_dropped: bool, is_default: bool) -> None:
         self._may_extend_close = is_default and not self.error and not self.connected
         self._handshake_by = time.monotonic() + SLOWEST_DIAL
+        if is_default and self.spooler and not self.error:
+            self._offers_spool = True
+            self._is_last_job = not self.handover.has_waiter()
+            self.handover.offer(SLOWEST_DIAL + CLOSE_TIMEOUT + HURRIED_CLOSE)
         if not is_dropped:  # otherwise the program may soon open its spool again
             self._route_by = self._route_deadline(deadline)
         self._close_by = min(self._close_by, deadline)

@@ -52,6 +52,7 @@ class Publisher:
         self._warn_at = 0.0
         if has_spool:  # a short program may end before its first connection
             engine.connecting_until = time.monotonic() + NOTICE_AFTER
+            engine.spooler = self
         engine.handlers.update(ack=self._ack, refused=self._refused)
 
     def until_flushed(self, deadline: float) -> Wait:

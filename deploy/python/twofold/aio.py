@@ -259,7 +259,7 @@ class Connection(_Opening):
         self._opener = opener
         self._handlers: set[asyncio.Task[None]] = set()
         if opener.attempt():
-            self._ready, self._abandon = lambda: _until_open(opener), lambda: None
+            self._ready, self._abandon = lambda: _until_open(opener), opener.abandon
             return
         client = opener.client()
         waits = wait and not client.has_spool
@@ -369,5 +369,5 @@ def connect(uri: str | None = None, *, identity: str | os.PathLike[str] | None =
     `wait`, it is usable at once."""
     deadline = arguments.deadline(timeout)
     opener = Opener(lambda: Client(uri, identity, options, _deliver, Reference, timeout is not None or not wait),
-                    wait and "spool" in options, deadline)
+                    options, wait, deadline)
     return Connection(opener, wait, deadline)
