@@ -17,7 +17,8 @@
 #define RESERVES_MAX 8u              /* lanes that start with a reserve: 4 MiB to write, at the default size */
 #define TURN TF_SECOND               /* after this, a lane sends no more if others wait for a turn */
 #define TOTAL_SIZES 64u              /* all lanes together may use so many times the limit of one */
-#define EMPTY_MAX (600 * TF_SECOND)  /* a channel in regular use keeps its directory */
+#define EMPTY_MAX (600 * TF_SECOND)  /* a channel in regular use keeps its reserve and its open files */
+#define IDLE_MAX 64u                 /* each takes some disk space, and is read at every start */
 #define PAUSE_MAX (60 * TF_SECOND)   /* between retries after a refusal; each sends at most one message */
 #define HANDOVER_MAX (5 * TF_SECOND) /* for the other process of a fork to finish a write, and unlock */
 #define HANDOVER_POLL_NS 5000000
@@ -26,6 +27,7 @@
 
 typedef enum lane_state {
     EMPTY,
+    IDLE,    /* it has been empty for long, or since the start; see retire_if_empty */
     QUEUED,  /* it waits for a turn */
     SENDING, /* it has a turn */
     HELD,    /* by a refusal or by the disk, until `due` */
@@ -66,6 +68,7 @@ struct tf_spools {
     tf_list awake; /* least recently used first */
     tf_list damaged;
     size_t awake_count;
+    size_t idle_count;
     size_t turns;
     tf_time retry_at; /* no HELD lane is due earlier */
     tf_spools_stats total;
@@ -145,6 +148,8 @@ static void move(tf_spools *spools, lane *l, lane_state state)
     const bool goes_first = state == QUEUED && l->state != SENDING && l->traffic.priority == TF_PRIORITY_HIGH;
     spools->turns -= l->state == SENDING;
     spools->turns += state == SENDING;
+    spools->idle_count -= l->state == IDLE;
+    spools->idle_count += state == IDLE;
     tf_remote_free(l->channel);
     l->channel = NULL;
     l->state = state;
@@ -268,9 +273,14 @@ static void note_progress(tf_spools *spools, lane *l, bool durably)
 
 static tf_err open_lane(tf_spools *spools, tf_slice name, lane **out, char why[TF_WHY_MAX])
 {
+    const bool gets_reserve = spools->by_name.count - spools->idle_count < RESERVES_MAX;
     *out = find(spools, name);
     if (*out != NULL) {
-        return wake(spools, *out, why);
+        const tf_err err = wake(spools, *out, why);
+        if (err == TF_OK && (*out)->state == IDLE) {
+            (*out)->has_reserve = gets_reserve;
+        }
+        return err;
     }
     lane *l = tf_map_reserve(&spools->by_name, 1) == TF_OK ? calloc(1, sizeof(*l)) : NULL;
     if (l == NULL) {
@@ -285,7 +295,7 @@ static tf_err open_lane(tf_spools *spools, tf_slice name, lane **out, char why[T
     }
     err = tf_chain_add(&spools->by_name, hash_of(spools, name), &l->same_hash);
     TF_ASSERT(err == TF_OK); /* reserved */
-    l->has_reserve = spools->by_name.count <= RESERVES_MAX;
+    l->has_reserve = gets_reserve;
     l->traffic = tf_spooler_load_traffic(&l->spooler);
     *out = l;
     return TF_OK;
@@ -297,6 +307,7 @@ static void close_lane(tf_spools *spools, lane *l)
     note_progress(spools, l, is_awake(l));
     tf_spooler_close(&l->spooler);
     tf_remote_free(l->channel);
+    spools->idle_count -= l->state == IDLE;
     spools->awake_count -= is_awake(l);
     tf_list_remove(&l->in_awake);
     tf_list_remove(&l->in_state);
@@ -305,17 +316,60 @@ static void close_lane(tf_spools *spools, lane *l)
     free(l);
 }
 
-static bool remove_if_empty(tf_spools *spools, lane *l)
+/* Brings the lane up to date. True: it is awake and EMPTY, and its files can be closed or removed. */
+static bool check_unused(tf_spools *spools, lane *l)
 {
     const bool is_current = wake(spools, l, NULL) == TF_OK;
     review(spools, l);
     const bool is_unused = is_current && l->state == EMPTY && l->spooler.damaged == 0;
-    if (!is_unused || !tf_spool_dir_is_accessible(&spools->dir, l->spooler.parts[0].folder)) {
+    return is_unused && tf_spool_dir_is_accessible(&spools->dir, l->spooler.parts[0].folder);
+}
+
+static bool remove_if_empty(tf_spools *spools, lane *l)
+{
+    if (!check_unused(spools, l)) {
         return false;
     }
     tf_spool_dir_remove(&spools->dir, tf_slice_str(l->name));
     close_lane(spools, l);
     return true;
+}
+
+static int64_t last_ack_ms(const lane *l)
+{
+    return tf_spool_get_progress(tf_spooler_out(&l->spooler))->ack_ms;
+}
+
+/* By the relay's clock, because lanes are loaded in any order. NULL: none is IDLE, except perhaps `spared`. */
+static lane *longest_idle(const tf_spools *spools, const lane *spared)
+{
+    lane *oldest = NULL;
+    const tf_list_node *head = &spools->lanes[IDLE].head;
+    for (tf_list_node *node = head->next; node != head; node = node->next) {
+        TF_ASSERT(node != NULL);
+        lane *l = TF_CONTAINER(node, lane, in_state);
+        if (l != spared && (oldest == NULL || last_ack_ms(l) < last_ack_ms(oldest))) {
+            oldest = l;
+        }
+    }
+    return oldest;
+}
+
+/* The directory stays, because it has the channel's last ack. After a restart with a wrong clock, only that ack can show
+ * that a message in flight is safe to send again. */
+static void retire_if_empty(tf_spools *spools, lane *l)
+{
+    if (!check_unused(spools, l)) {
+        return;
+    }
+    note_progress(spools, l, true);
+    free_reserve(spools, l);
+    suspend(spools, l, false);
+    move(spools, l, IDLE);
+    lane *surplus = spools->idle_count > IDLE_MAX ? longest_idle(spools, NULL) : NULL;
+    if (surplus != NULL) {
+        (void)remove_if_empty(spools, surplus);
+    }
 }
 
 static tf_err load_lane(void *ctx, tf_slice name, const char *folder, char why[TF_WHY_MAX])
@@ -324,7 +378,7 @@ static tf_err load_lane(void *ctx, tf_slice name, const char *folder, char why[T
     lane *l = NULL;
     const tf_err err = open_lane(ctx, name, &l, why);
     if (err == TF_OK) {
-        (void)remove_if_empty(ctx, l);
+        retire_if_empty(ctx, l);
     }
     return err;
 }
@@ -590,7 +644,8 @@ static tf_err make_room_for(tf_spools *spools, tf_slice name)
     if (is_small && expects_acks) {
         return TF_ERR_AGAIN;
     }
-    lane *oldest = first_in(spools, EMPTY);
+    lane *idle = longest_idle(spools, l);
+    lane *oldest = idle != NULL ? idle : first_in(spools, EMPTY);
     return oldest != NULL && oldest != l && remove_if_empty(spools, oldest) ? TF_OK : TF_ERR_FULL;
 }
 
@@ -751,13 +806,13 @@ static tf_time give_turns(tf_spools *spools, tf_time now)
 }
 
 /* One at a time, since each takes a sync. */
-static tf_time remove_idle(tf_spools *spools, tf_time now)
+static tf_time retire_idle(tf_spools *spools, tf_time now)
 {
     lane *oldest = first_in(spools, EMPTY);
     if (oldest == NULL || oldest->due > now) {
         return oldest != NULL ? oldest->due : TF_NEVER;
     }
-    (void)remove_if_empty(spools, oldest);
+    retire_if_empty(spools, oldest);
     return now;
 }
 
@@ -775,7 +830,7 @@ tf_time tf_spools_run(tf_spools *spools, tf_time now)
     if (tf_peer_window(spools->peer) > 0) {
         deadline = tf_time_min(deadline, give_turns(spools, tf_edge_now()));
     }
-    deadline = tf_time_min(deadline, remove_idle(spools, now));
+    deadline = tf_time_min(deadline, retire_idle(spools, now));
     return spools->total.unsent != unsent ? now : deadline;
 }
 

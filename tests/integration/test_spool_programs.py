@@ -2,6 +2,7 @@
 import fcntl
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import manual
 import python_package
 import reloading
 from blocking import connect, stored
+from depots import DISK
 from spool_cases import feed
 
 BUILD = Path(os.environ["TF_BUILD"]).resolve()
@@ -116,7 +118,7 @@ def test_first_message_of_a_channel_needs_no_round_trip_late_in_a_session(world)
     await_stored(world, relay, 1)
 
 
-def test_directory_of_an_idle_channel_is_removed(world):
+def test_directories_of_idle_channels_beyond_the_newest_64_are_removed(world):
     relay = start_relay(world)
     clock = machine.control(world)
     client = connect(world, relay.uri, "spool", "out")
@@ -125,12 +127,57 @@ def test_directory_of_an_idle_channel_is_removed(world):
     client.do("flush", error="client_id_conflict")
     client.do("list")
     assert os.path.exists(world.path("out/c.spool"))
+    for number in range(64):
+        client.do("publish", f"newer{number}", "x")
+    client.do("flush")
+    client.do("list")
     clock.passed_s += 601
     client.do("publish", "other", "x")
-    lib.until(lambda: sorted(os.listdir(world.path("out"))) == ["lock", "other.spool", "refused.spool"])
+    kept = {"lock", "other.spool", "refused.spool", *(f"newer{number}.spool" for number in range(64))}
+    lib.until(lambda: set(os.listdir(world.path("out"))) == kept)
     client.do("publish", "c", "b")
     client.finish()
     assert stored(world, relay, "c") == ["a", "b"]
+
+
+def test_quiet_channel_outlasts_a_power_cut_that_sets_the_clock_back(world):
+    """One channel was last used by an earlier run, and one over ten minutes ago."""
+    rules = '[channel "*"]\nread = any\nwrite = any\ndedup_age = 1d\n'
+    relay = world.relay("-c", world.write("relay.conf", DISK + rules), "--accept", "any", allow=())
+    link = world.forwarder(relay)
+    clock = machine.control(world)
+    channels = "earlier", "idle"
+    for channel in channels:
+        world.pub(relay.uri, channel, "old").succeeds()
+        world.twofold("channel", "forget-keys", relay.uri, channel).succeeds()
+    client = connect(world, relay.uri, "spool", "out")
+    client.do("publish", "earlier", "test")
+    client.finish()
+    client = connect(world, relay.uri_via(link), "spool", "out", "routes", "stream")
+    client.do("publish", "idle", "test")
+    client.do("flush")
+    client.do("list")
+    clock.passed_s += 601
+    client.do("publish", "busy", "x")
+    client.do("flush")
+    link.command("stream stall up")
+    for channel in channels:
+        client.do("publish", channel, "alarm")
+    client.kill()
+    clock.stepped_s -= 600
+    connect(world, relay.uri, "spool", "out").do("flush")
+    for channel in channels:
+        assert stored(world, relay, channel) == ["old", "test", "alarm"]
+
+
+def test_channels_of_earlier_runs_give_way_on_a_small_disk(world):
+    relay = start_relay(world)
+    with machine.small_disk(world, "128k"):
+        for number in range(12):
+            client = connect(world, relay.uri, "spool", "disk/out")
+            client.do("publish", f"c/{number}", "x")
+            client.finish()
+    assert stored(world, relay, "c/*") == ["x"] * 12
 
 
 def test_empty_channels_give_way_on_a_small_disk(world):
@@ -247,7 +294,8 @@ def test_spool_leaves_the_lock_and_the_folders_of_a_script_alone(world):
         fcntl.flock(lock, fcntl.LOCK_EX)
         world.twofold("pub", "c", "a", "--spool", "app/c.spool").ends(lib.OK)
     python(world, "twofold.connect(spool='app').close()").ends(lib.OK)
-    assert sorted(os.listdir(world.path("app"))) == ["lock", "removed"] and stored(world, relay, "c") == ["a"]
+    assert sorted(os.listdir(world.path("app"))) == ["c.spool", "lock", "removed"]
+    assert stored(world, relay, "c") == ["a"]
 
 
 def test_channel_does_not_take_over_the_directory_of_another_spelling(world):
@@ -369,6 +417,98 @@ def test_short_job_empties_its_spool_although_dialling_takes_longer_than_the_clo
     unacked = world.twofold("pub", relay.uri, "c", "--spool", "out", "--json").succeeds()
     lib.check_time(not unacked, f"the job left a message: {unacked}")
     assert stored(world, relay, "c") == ["a"]
+
+
+# A default close that ends only by yielding, and waiters that outlast a busy machine.
+PATIENT = """from twofold import _client, _engine, _handover
+_client.CLOSE_TIMEOUT = _engine.CLOSE_TIMEOUT = _engine.DefaultTimeout(3600)
+_client.SHORT_JOB = _client.PATIENCE = _handover.PATIENCE = 3600
+"""
+JOB = "with twofold.connect(spool='out') as relay:\n    relay.publish('c', '{}')\n    print('spooled')"
+ASYNC_JOB = """import asyncio, twofold.aio
+async def main():
+    async with twofold.aio.connect(spool='out') as relay:
+        await relay.publish('c', '{}')
+        print('spooled')
+asyncio.run(main())"""
+
+
+def start_and_await_signal(world, text):
+    """Returns once the job offers the spool or waits for it."""
+    def has_signalled():
+        assert job.is_running(), job.err.text()
+        found = subprocess.run(["grep", "-rqs", "OFDLCK", f"/proc/{job.process.pid}/fdinfo"], check=False)
+        return found.returncode == 0
+
+    job = python(world, PATIENT + text)
+    lib.until(has_signalled)
+    return job
+
+
+def test_closing_job_yields_its_spool_to_waiting_jobs_in_order(world):
+    relay = stopped_relay(world)
+    holder = start_and_await_signal(world, JOB.format(1))
+    holder.signal(signal.SIGSTOP)
+    texts = JOB.format("killed"), ASYNC_JOB.format(2), JOB.format(3), JOB.format(4)
+    killed, second, third, last = (start_and_await_signal(world, text) for text in texts)
+    assert "in use" in python(world, "twofold.connect(spool='out', timeout=0.1)").ends(1)[1]
+    killed.kill()
+    holder.signal(signal.SIGCONT)
+    for job in holder, second, third:
+        job.ends(lib.OK)
+    relay = start_relay(world, relay)
+    last.ends(lib.OK)
+    assert stored(world, relay, "c") == ["1", "2", "3", "4"]
+
+
+def test_waiting_jobs_outlast_a_killed_holder_and_a_silent_relay(world):
+    relay = start_relay(world)
+    relay.signal(signal.SIGSTOP)
+    holder = start_and_await_signal(world, JOB.format(1))
+    holder.signal(signal.SIGSTOP)
+    second = start_and_await_signal(world, JOB.format(2))
+    last = start_and_await_signal(world, JOB.format(3))
+    holder.kill()
+    second.ends(lib.OK)
+    relay.signal(signal.SIGCONT)
+    last.ends(lib.OK)
+    assert stored(world, relay, "c") == ["1", "2", "3"]
+
+
+def test_connected_job_yields_its_spool_before_the_timeout_of_a_waiter(world):
+    start_relay(world)
+    world.env["TWOFOLD_URI"] += "&uplinks=lo&metered=lo"
+    holder = start_and_await_signal(world, """_handover.URGENT = 100
+with twofold.connect(spool="out") as relay:
+    relay.channels()
+    relay.publish("c", "held", metered=False)""")
+    python(world, PATIENT + "twofold.connect(spool='out', timeout=100).close(0)").ends(lib.OK)
+    holder.ends(lib.OK)
+
+
+def test_job_does_not_wait_for_a_running_holder_or_an_explicit_timeout(world):
+    stopped_relay(world)
+    for ending in "input()", "relay.close(timeout=3600)":
+        holder = python(world, "relay = twofold.connect(spool='out')\nrelay.publish('c', 'a')\nprint()\n" + ending)
+        holder.out.wait_lines(1)
+        assert "in use" in python(world, "import time\ndel time.sleep\n" + JOB.format("b")).ends(1)[1]
+        assert holder.is_running()
+        holder.kill()
+
+
+@lib.timed
+@lib.long
+def test_frequent_jobs_send_over_a_link_whose_handshake_outlasts_their_interval(world):
+    relay = start_relay(world)
+    link = world.forwarder(relay, "--tcp-delay", "600", "--udp-delay", "600")
+    world.env["TWOFOLD_URI"] = relay.uri_via(link)
+    world.pub(relay.uri, "c", "0").succeeds()
+    first = start_and_await_signal(world, JOB.format(1))
+    second = start_and_await_signal(world, JOB.format(2))
+    first.ends(lib.OK)
+    lib.check_time("1" in stored(world, relay, "c"), "the first job gave up its handshake")
+    second.ends(lib.OK)
+    assert stored(world, relay, "c") == ["0", "1", "2"]
 
 
 def test_close_without_a_timeout_ends_in_an_outage_and_sends_otherwise(world):
