@@ -46,7 +46,6 @@ static void on_answered(void *ctx, bool has_cookie)
     r->udp = NULL;
     s->silent_since = 0;
     s->failure = NULL;
-    s->is_supported = s->is_supported || has_cookie;
     const bool is_wanted = has_cookie && may_use_udp(s);
     if (is_wanted && *s->owner.dial == NULL) {
         s->owner.dial_now(s->owner.ctx);
@@ -190,7 +189,7 @@ const char *tf_cookie_search_note(const tf_cookie_search *s)
     if (s->silent_since == 0 || tf_edge_now() < s->silent_since + SILENT_AFTER) {
         return s->failure != NULL ? s->failure : "";
     }
-    return s->is_supported ? "; no answer over UDP" : "; no answer over UDP; the relay needs 0.5 and udp_handshake";
+    return "; no answer over UDP";
 }
 
 void tf_cookie_search_init(tf_cookie_search *s, const tf_cookie_owner *owner)

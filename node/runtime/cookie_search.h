@@ -39,7 +39,6 @@ typedef struct tf_cookie_search {
     size_t next_path;
     bool has_asked;       /* in this dial */
     bool has_cookie;      /* in this dial */
-    bool is_supported;    /* a cookie has come at some time */
     tf_time silent_since; /* the first request since the last answer; 0: none */
     const char *failure;  /* of the last handshake, or NULL */
 } tf_cookie_search;

@@ -12,6 +12,7 @@ import subprocess
 
 import lib
 import postgres
+import python_package
 import releases
 from depots import DISK, Car, Depot, enroll, shared
 from uplink_site import on_site, send
@@ -21,7 +22,7 @@ ADDRESS, SECOND, IPV6 = "10.99.0.1:7420", "10.99.0.1:7422", "[fd00::1]:7420"
 ON = "[listen]\nudp_handshake = yes\n"
 RULES = {"dropped": "drop", "rejected": "reject with tcp reset"}
 PATIENT = ("--connect-timeout", "1h")
-HINT = "no answer over UDP; the relay needs 0.5 and udp_handshake"
+HINT = "no answer over UDP"
 
 
 def nft(rules):
@@ -140,12 +141,32 @@ def test_two_uplinks_start_without_tcp(site):
         send(pub)
 
 
+@lib.timed
+@lib.long
+def test_short_python_job_sends_although_its_close_is_due_while_the_route_joins(world):
+    job = "import sys, twofold\nwith twofold.connect(sys.argv[1], spool=sys.argv[2]) as r:\n    r.publish('c', 'x')"
+    with own_network(RULES["dropped"]):
+        relay = world.relay("-c", world.write("relay.conf", DISK + ON), "--accept", "any", allow=(),
+                            listen="127.0.0.1:7420")
+        jobs = []
+        for delay in "500", "550", "600":
+            link = world.forwarder(relay, "--udp-delay", delay)
+            uri = f"{relay.uri}?datagram=127.0.0.1:{link.port}"
+            jobs.append(python_package.start(world, "-c", job, uri, delay))
+        for program in jobs:
+            program.ends(lib.OK)
+        nft("flush ruleset")
+        world.pub(relay.uri, "c", "end").succeeds()
+        bodies = world.twofold("cat", relay.uri, "c").succeeds().split()
+        lib.check_time(bodies == [b"x"] * len(jobs) + [b"end"], f"stored: {bodies}")
+
+
 def check_hint(world, relay):
     for timeout in "2s", "12s", "1m":  # a busy machine may not get as far as UDP
         err = world.pub(relay.uri, "c", "x", "--connect-timeout", timeout).ends(lib.UNREACHABLE)[1]
         if HINT in err:
             break
-    assert HINT in err, err
+    assert HINT in err and "the relay needs" not in err, err
     relay.signal(signal.SIGTERM)
     relay.wait()
     assert not re.search(r"event=\w*(handshake|hello|session|packet)", relay.err.text()), relay.err.text()
