@@ -26,13 +26,14 @@ static bool has_item(const tf_config_list *list, const char *item)
 
 static bool holds_topics(const tf_config *config, const char *pattern)
 {
-    for (size_t i = 0; i <= config->mqtt.topic_count; i++) {
-        const char *channel = tf_config_mqtt_target(config, i);
-        if (channel != NULL && tf_pattern_matches(tf_slice_str(pattern), tf_slice_str(channel))) {
+    for (size_t i = 0; i < config->mqtt.topic_count; i++) {
+        const tf_config_topic *topic = &config->mqtt.topics[i];
+        const tf_slice channel = tf_slice_str(topic->channels.items[0]);
+        if (topic->kind == TF_TOPIC_PLAIN && tf_pattern_matches(tf_slice_str(pattern), channel)) {
             return true;
         }
     }
-    return false;
+    return config->mqtt.has_section && strcmp(pattern, TF_MQTT_DEFAULT_CHANNEL) == 0;
 }
 
 static void check_pull(config_parser *p, const tf_config *config, const tf_config_bridge *bridge, size_t at)
@@ -178,8 +179,7 @@ void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_confi
             check_common_channel(&p, config, topic->channels.items[0]);
         }
     }
-    const char *default_channel = tf_config_mqtt_target(config, config->mqtt.topic_count);
-    if (default_channel != NULL) {
-        check_common_channel(&p, config, default_channel);
+    if (config->mqtt.has_section) {
+        check_common_channel(&p, config, TF_MQTT_DEFAULT_CHANNEL);
     }
 }

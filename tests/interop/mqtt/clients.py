@@ -152,7 +152,7 @@ class Relay(Server):
     def start(self):
         flags = [word for name, port in self.ports.items() for word in ("--" + name, f"127.0.0.1:{port}")]
         self.relay = self.world.relay("-c", self.config, *flags, *self.options, data=self.data, **self.more)
-        self.more["listen"] = self.relay.address
+        self.more["listen"] = self.relay.address.partition("?")[0]
         for name in self.ports:
             self.ports[name] = int(self.relay.err.wait_match(rf"event=listening gateway={name} address=\S+:(\d+)\s")[1])
         self.port = self.ports.get("mqtt")
