@@ -11,6 +11,7 @@ import lib
 import machine
 import postgres
 from postgres import any_of, cat, objects, relays, with_servers, write
+from postgres_proxies import Pooler, TlsProxy
 
 WAITING = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
@@ -101,6 +102,79 @@ def test_racing_clients_through_kills_and_a_promotion(world, start):
 
 
 test_racing_clients_through_kills_and_a_promotion.hang = 400
+
+
+def check_failover_behind_poolers(world, start, loses_pooler, options=""):
+    primary = start()
+    standby = start(primary=primary)
+    defaults = "server_login_retry = 15"
+    with Pooler(primary, defaults) as first, Pooler(standby, defaults) as second:
+        url = postgres.url(primary, standby).replace("port=5432", "port=6432") + options
+        relay, = relays(world, url, 1)
+        world.pub(relay.uri, "c", "before").succeeds()
+        standby.wait_sql("SELECT count(*) FROM twofold.message", 1)
+        postgres.run(postgres.program("psql"), "-Xc", "SELECT", second.url)  # the pooler now remembers a standby
+        if loses_pooler:
+            first.process.kill()
+        primary.stop()
+        relay.err.wait_for("event=store_not_writable")
+        standby.promote()
+        world.pub(relay.uri, "c", "after").ends(lib.OK)
+        machine.stop(relay)
+        relay, = relays(world, url, 1)
+        assert cat(world, relay) == b"before\nafter\n"
+
+
+@with_servers
+def test_relay_follows_a_promotion_when_the_first_pooler_dies_with_its_server(world, start):
+    check_failover_behind_poolers(world, start, True, "&target_session_attrs=read-write")
+
+
+@with_servers
+def test_relay_follows_a_promotion_when_the_first_pooler_outlives_its_server(world, start):
+    check_failover_behind_poolers(world, start, False)
+
+
+@with_servers
+def test_options_of_the_url_keep_their_meaning(world, start):
+    primary = start()
+    standby = start(primary=primary, port=5433)
+    hosts = f"host={standby.folder},{primary.folder}"
+    world.env["PGSERVICEFILE"] = world.write("services", f"[both]\n{hosts}\nport=5433,5432\n")
+    base = "postgresql:///postgres?user=postgres&"
+    working = f"{hosts}&port=5433,", "service=both", "service=both&target_session_attrs=primary"
+    for number, options in enumerate(working):
+        relay, = relays(world, f"{base}{options}&application_name=it%27s%20%5C{number}", 1)
+        primary.wait_sql(f"SELECT count(*) FROM pg_stat_activity WHERE application_name = 'it''s \\{number}'", 2)
+        machine.stop(relay)
+    primary.sql("CREATE DATABASE empty")
+    standby.wait_sql("SELECT count(*) FROM pg_database WHERE datname = 'empty'", 1)
+    for options, cause in (("dbname=empty&target_session_attrs=any", "in a read-only transaction"),
+                           ("target_session_attrs=best", 'target_session_attrs value: "best"'),
+                           ("port=1,2,3", "3 port numbers to 2 hosts"),
+                           ("options=-cdefault_transaction_read_only%3Don", "session is read-only")):
+        url = f"{base}service=both&{options}"
+        refused = world.twofold("relay", "--data", "r", "--listen", "127.0.0.1:0", "--store", url)
+        assert cause in refused.ends(1)[1], refused.err.text()
+
+
+@with_servers
+def test_silent_connection_to_the_database_is_probed_within_seconds(world, start):
+    server = start()
+    proxy = TlsProxy(world, server)
+    remote = f"0100007F:{proxy.listener.getsockname()[1]:04X}"
+
+    def keepalives():
+        """The seconds until the kernel's next probe, once both connections are idle."""
+        with open("/proc/net/tcp", encoding="ascii") as table:
+            timers = [row[5].split(":") for row in map(str.split, table) if row[2:4] == [remote, "01"]]
+        due = [int(ticks, 16) / 100 for kind, ticks in timers if kind == "02"]
+        return len(due) == 2 and due
+
+    for options, least, most in ("", 0, 5), ("&keepalives_idle=3000", 2000, 3000):
+        relay, = relays(world, proxy.url + options, 1)
+        assert all(least <= seconds <= most for seconds in machine.until(keepalives))
+        machine.stop(relay)
 
 
 @with_servers

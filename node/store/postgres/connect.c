@@ -35,7 +35,7 @@ tf_err tf_pg_explain(const PGconn *conn, const PGresult *result, char why[TF_WHY
 {
     const char *text = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
     text = text != NULL ? text : PQerrorMessage(conn);
-    size_t len = (size_t)snprintf(why, TF_WHY_MAX, "PostgreSQL: %s", *text == '\0' ? "out of memory" : "");
+    size_t len = (size_t)snprintf(why, TF_WHY_MAX, TF_PG_PREFIX "%s", *text == '\0' ? "out of memory" : "");
     for (; *text != '\0' && len + 1 < TF_WHY_MAX; text++) {
         bool is_blank = *text == ' ' || iscntrl((uint8_t)*text);
         if (!is_blank) {
@@ -52,27 +52,6 @@ bool tf_pg_is_unreplicated(const PGresult *notice)
 {
     const char *source = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
     return source != NULL && strcmp(source, "SyncRepWaitForLSN") == 0;
-}
-
-static void ignore_notice(void *ctx, const char *text)
-{
-    (void)ctx, (void)text;
-}
-
-PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX])
-{
-    /* The URL comes last and overrides these. */
-    const char *const keys[] = {
-        "fallback_application_name", "target_session_attrs", "connect_timeout", "tcp_user_timeout", "dbname", NULL};
-    const char *const values[] = {"twofold", "read-write", "5", "5000", url, NULL};
-    PGconn *conn = PQconnectdbParams(keys, values, 1);
-    if (PQstatus(conn) != CONNECTION_OK) {
-        (void)tf_pg_explain(conn, NULL, why);
-        PQfinish(conn);
-        return NULL;
-    }
-    (void)PQsetNoticeProcessor(conn, ignore_notice, NULL);
-    return conn;
 }
 
 /* Waits for the end of what was sent, and keeps its last result or its first error. */

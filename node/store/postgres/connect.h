@@ -61,11 +61,14 @@
     "the table twofold.store has several rows, as after a restore into a database that a relay had started on; "       \
     "stop all relays, drop the schema twofold and restore again"
 
+#define TF_PG_PREFIX "PostgreSQL: " /* of the texts of tf_pg_explain */
+
 typedef struct tf_pg_schema {
     uint8_t id[TF_SHARED_STORE_ID_LEN];
 } tf_pg_schema;
 
-/* NULL: why says what failed. Any thread. */
+/* Connects to the first host that accepts writes, or that suits the URL's own target_session_attrs. The URL has passed
+ * tf_postgres_check_url. NULL: why says what failed. Any thread. */
 PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX]);
 /* The error of a result, or with NULL that of the connection, as one line. Returns TF_ERR_IO. */
 tf_err tf_pg_explain(const PGconn *conn, const PGresult *result, char why[TF_WHY_MAX]);

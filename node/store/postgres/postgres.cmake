@@ -18,6 +18,7 @@ file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_
 tf_library(tf_postgres
     SOURCES
         store/postgres/connect.c
+        store/postgres/connect_hosts.c
         store/postgres/copy.c
         store/postgres/group.c
         store/postgres/health.c
