@@ -13,7 +13,6 @@
 #include "node/sys/edge_mem.h"
 
 #define HEARTBEAT (5 * TF_SECOND)
-#define SILENT_AFTER_MS 15000          /* three heartbeats */
 #define SHARED_DELAY (250 * TF_MS)     /* joins the changes at the start of a session into one note */
 #define UNSHARED_DELAY (5 * TF_SECOND) /* only the relay's next run reads these notes */
 #define RETRY (2 * TF_SECOND)
@@ -549,7 +548,7 @@ void tf_presence_node_find_peer(const tf_presence_node *p, const tf_node_id *key
 static bool judge_relay(const tf_presence_node *p, tf_presence_relay *relay)
 {
     const bool is_self = relay->run == p->self.run;
-    relay->is_live = is_self || llabs(now_ms(p) - relay->seen_ms) < SILENT_AFTER_MS;
+    relay->is_live = is_self || llabs(now_ms(p) - relay->seen_ms) < TF_PRESENCE_SILENT_MS;
     return is_self || (tf_hub_is_shared(p->view.hub) && !relay->has_stopped);
 }
 

@@ -7,6 +7,8 @@
 #include "node/fleet/presence.h"
 #include "node/twofold.h"
 
+#define TF_PRESENCE_SILENT_MS 15000 /* a relay counts as live for three heartbeats */
+
 typedef struct tf_presence_node tf_presence_node;
 
 /* The node must have a store. TF_ERR_NOMEM. */

@@ -567,13 +567,15 @@ static tf_registry_outcome note_sightings(tf_rows *rows, tf_reader *r, bool has_
     return TF_REGISTRY_OK;
 }
 
-/* A relay that was reinstalled has a new key at the old address. */
-static void drop_address(tf_rows *rows, const tf_registry_relay *successor)
+/* A relay that gives up its previous key registers under the new one. Other keys at its address may be in use, and are
+ * left to address_watch.h. */
+static void drop_previous_key(tf_rows *rows, const tf_node_id *key)
 {
     tf_registry_relay relay;
+    tf_node_id successor;
     for (const tf_row *row = NULL; (row = tf_rows_next(rows, TF_KIND_RELAY, row)) != NULL;) {
-        if (tf_registry_relay_read(row, &relay) && !tf_node_id_eq(&relay.key, &successor->key) &&
-            tf_slice_eq(TF_TEXT_IN(relay.address), TF_TEXT_IN(successor->address))) {
+        if (tf_registry_relay_read(row, &relay) && tf_registry_find_successor(rows, &relay.key, &successor) &&
+            tf_node_id_eq(&successor, key)) {
             tf_rows_remove(rows, tf_row_key(row));
             return;
         }
@@ -591,7 +593,7 @@ static tf_registry_outcome register_relay(tf_rows *rows, tf_reader *r, int64_t n
         drop(rows, tf_registry_key_of_node(TF_KIND_RELAY, &relay.key));
         return TF_REGISTRY_OK;
     }
-    drop_address(rows, &relay);
+    drop_previous_key(rows, &relay.key);
     tf_registry_relay_put(rows, &relay);
     drop_oldest(rows, TF_KIND_RELAY, RELAY_ROWS_MAX);
     return TF_REGISTRY_OK;

@@ -65,6 +65,7 @@ struct tf_registry_node {
     bool is_loaded;
     bool is_settled; /* the owner knows all changes */
     bool relays_changed;
+    bool has_registered;
     uint64_t last_open; /* this and the next two spare most searches for an open invitation */
     int64_t searched_ms;
     bool none_open;
@@ -77,6 +78,8 @@ struct tf_registry_node {
 
     chore address_chore;
     char address[TF_REGISTRY_ADDRESS_MAX + 1];
+
+    chore withdrawal_chore;
 
     chore successor_chore;
 
@@ -317,6 +320,23 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
         start_chore(registry, c, bytes, &w);
     }
     return c->not_before;
+}
+
+bool tf_registry_node_has_registered(const tf_registry_node *registry, tf_registry_relay *out)
+{
+    return registry->has_registered &&
+           tf_registry_relay_read(find_row(registry, TF_KIND_RELAY, tf_node_previous_id(registry->node)), out);
+}
+
+void tf_registry_node_withdraw(tf_registry_node *registry, const tf_node_id *key)
+{
+    uint8_t bytes[TF_TABLE_REQUEST_MAX];
+    tf_writer w;
+    if (!registry->withdrawal_chore.is_pending) {
+        tf_wr_init(&w, bytes, sizeof(bytes));
+        tf_registry_registration_write(&w, key, tf_slice_str(""));
+        start_chore(registry, &registry->withdrawal_chore, bytes, &w);
+    }
 }
 
 /* This also repairs a snapshot of release 0.3, which lacks the requests that it has skipped. */
@@ -666,6 +686,9 @@ static void on_answer(void *ctx, void *cookie, tf_table_result result, uint32_t 
         chore *c = &registry->address_chore;
         c->is_pending = false;
         c->not_before = is_applied && c->not_before != 0 ? tf_edge_now() + ADDRESS_INTERVAL : c->not_before;
+        registry->has_registered |= is_applied;
+    } else if (cookie == &registry->withdrawal_chore) {
+        registry->withdrawal_chore.is_pending = false;
     } else if (cookie == &registry->successor_chore) {
         registry->successor_chore = (chore){.not_before = tf_edge_now() + (is_applied ? ADDRESS_INTERVAL : RETRY)};
     } else if (cookie == &registry->notes) {

@@ -86,5 +86,9 @@ tf_key_tags tf_registry_node_saved_keys(const tf_registry_node *registry, const 
 /* Sets the HOST:PORT of this relay; empty: none. It is registered as soon as the table exists, and kept fresh.
  * A relay with a previous key registers under that one, which peers of every release can dial. */
 void tf_registry_node_set_address(tf_registry_node *registry, tf_slice address);
+/* True if this relay has written its registration since it started. */
+bool tf_registry_node_has_registered(const tf_registry_node *registry, tf_registry_relay *out);
+/* Removes another relay's registration. The request may be lost, so repeat it while the row exists. */
+void tf_registry_node_withdraw(tf_registry_node *registry, const tf_node_id *key);
 
 #endif

@@ -1,6 +1,8 @@
 """Two relays of one PostgreSQL store: cloned keys, a relay without its database, and a restore."""
+import base64
 import json
 import os
+import pathlib
 import shutil
 import signal
 from collections.abc import Callable
@@ -10,6 +12,7 @@ import postgres
 import releases
 import reloading
 from depots import MEMORY, Car, Depot, Node, enroll, shared
+from forwarder import Forwarder
 from lib import until
 from postgres import with_servers
 
@@ -189,6 +192,66 @@ def test_released_relay_never_misses_a_change_of_groups(world, start):
     old.relay.signal(signal.SIGSTOP)
     assert "release 0.3" in enroll(world, ticket, "alice").ends(lib.REFUSED)[1]
     assert "release 0.3 cannot" in new.admin.command("peer", "rm", "alice").ends(lib.OK)[1]
+
+
+def has_saved(car, node):
+    key = base64.b32decode(node.upper() + "====")
+    return any(key in memo.read_bytes() for memo in pathlib.Path(car.world.path(car.data)).glob("enrolled-" + "?" * 16))
+
+
+def relay_count(depot):
+    return len(depot.admin.status()["enrollment"]["relays"])
+
+
+def check_shared_address(world, url, program):
+    """A forwarder stands in for a load balancer. `program` runs the first relay."""
+    a = Depot(world, "a", shared(url), program=program)
+    balancer = world.forwarder(a.relay)
+    address = f"127.0.0.1:{balancer.port}"
+    public = f"[node]\npublic_address = {address}\n"
+    a.start(public)
+    car = Car(world, "car1", a.invite()).connected()
+    b = Depot(world, "b", shared(url) + public)
+    until(lambda: has_saved(car, b.relay.node))
+    for depot in b, a:
+        car.relay.kill()
+        balancer.close()
+        with Forwarder(depot.listen, listen=address):
+            car.start()
+            car.connected()
+            assert relay_count(b) == 2 and has_saved(car, a.relay.node)
+    b.relay.err.wait_match(f"level=warn event=relay_address_shared address={address} key={a.relay.node}")
+    return a, b
+
+
+@with_servers
+def test_vehicle_keeps_the_keys_of_two_relays_behind_one_address(world, start):
+    a, b = check_shared_address(world, start().url, lib.TWOFOLD)
+    a.relay.err.wait_for("event=relay_address_shared")
+    assert len(b.relay.events("relay_address_shared")) == 1
+
+
+@lib.long
+@with_servers
+def test_vehicle_keeps_the_key_of_a_released_relay_behind_the_same_address(world, start):
+    check_shared_address(world, start().url, releases.binary(world, releases.LAST))
+
+
+@with_servers
+def test_reinstalled_relay_replaces_only_its_old_key(world, start):
+    pair = Pair(world, start)
+    car = pair.on_first(lambda: Car(world, "car1", pair.ticket).connected())
+    old = pair.second.relay.node
+    pair.second.relay.kill()
+    shutil.rmtree(world.path("second"))
+    pair.second.start()
+    until(lambda: has_saved(car, pair.second.relay.node))
+    until(lambda: old not in json.dumps(pair.first.admin.status()["fleet"]["relays"]))
+    assert "confirm" not in pair.first.admin.command("peer", "rm", "alice").ends(lib.OK)[1]
+    assert not pair.second.relay.events("relay_address_shared")
+    twin = Depot(world, "twin", shared(pair.server.url) + f"[node]\npublic_address = {pair.second.listen}\n")
+    until(lambda: not has_saved(car, old) and relay_count(twin) == 3)
+    assert all(has_saved(car, depot.relay.node) for depot in (pair.first, pair.second, twin))
 
 
 @with_servers

@@ -210,7 +210,7 @@ START_TEST(relay_list_follows_registrations)
     char address[16];
     begin();
     ck_assert(announce(1, "b:1", relays) == 1 && announce(2, "a:1", relays) == 2 && relays[0].address[0] == 'a');
-    ck_assert(announce(1, "c:1", relays) == 2 && announce(3, "c:1", relays) == 2 && announce(2, "", relays) == 1);
+    ck_assert(announce(1, "c:1", relays) == 2 && announce(3, "c:1", relays) == 3 && announce(2, "", relays) == 2);
     now_ms += 8 * (int64_t)DAY_MS;
     ck_assert(announce(4, "d:1", relays) == 1);
     for (uint32_t i = 10; i < 110; i++) {

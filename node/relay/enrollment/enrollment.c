@@ -3,6 +3,7 @@
 #include <strings.h>
 
 #include "node/base/text_in.h"
+#include "node/fleet/address_watch.h"
 #include "node/fleet/holders.h"
 #include "node/fleet/presence_node.h"
 #include "node/hub/hub_table.h"
@@ -118,15 +119,18 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
         return TF_OK;
     }
     r->holders = tf_holders_new(host->node, host->registry, host->presence);
+    r->address_watch = tf_address_watch_new(host->node, host->registry, host->presence);
     r->shedding = tf_shedding_new(host->node, host->admitter);
     r->rollback = tf_rollback_new(host);
-    return r->holders != NULL && r->shedding != NULL && r->rollback != NULL ? TF_OK : TF_ERR_NOMEM;
+    const bool has_all = r->holders != NULL && r->address_watch != NULL && r->shedding != NULL && r->rollback != NULL;
+    return has_all ? TF_OK : TF_ERR_NOMEM;
 }
 
 static void free_front(void *front)
 {
     tf_registrar *r = front;
     tf_holders_free(r->holders);
+    tf_address_watch_free(r->address_watch);
     tf_shedding_free(r->shedding);
     tf_rollback_free(r->rollback);
     free(r);

@@ -14,6 +14,7 @@ typedef struct tf_registrar {
     tf_endpoint listener; /* port 0: none that peers can dial */
     bool is_shared;       /* the store; otherwise the rest is NULL */
     struct tf_holders *holders;
+    struct tf_address_watch *address_watch;
     struct tf_shedding *shedding;
     struct tf_rollback *rollback;
 } tf_registrar;

@@ -28,16 +28,21 @@ struct tf_roll_call {
     relay missing[RELAYS_MAX];
 };
 
-/* While an older relay is connected, one that has stopped may have returned with that release. */
-static bool is_accounted_for(const tf_presence_node *presence, const tf_node_id *key, bool has_older)
+/* While an older relay is connected, one that has stopped may have returned with that release. A reinstalled relay
+ * answers for its old key, which stays registered for a while. */
+static bool is_accounted_for(const tf_presence_node *presence, const tf_uri_via *registered, bool has_older)
 {
     tf_presence_relay row;
+    char address[TF_ENDPOINT_TEXT_MAX];
+    bool is_replaced = false;
+    (void)tf_endpoint_format(&registered->address, address);
     for (const tf_row *at = NULL; tf_presence_next_relay(tf_presence_node_rows(presence), &at, &row);) {
-        if (tf_node_id_eq(&row.key, key)) {
+        if (tf_node_id_eq(&row.key, &registered->node)) {
             return !row.has_stopped || !has_older;
         }
+        is_replaced |= strcmp(row.name, address) == 0;
     }
-    return false;
+    return is_replaced && !has_older;
 }
 
 /* A relay of release 0.3 is known only by its registered address. */
@@ -56,7 +61,7 @@ static void list_relays(tf_roll_call *call, const tf_front_host *host)
     }
     tf_admitter_relays(host->admitter, NULL, &registered);
     for (const tf_uri_via *item = registered.items; item < registered.items + registered.count; item++) {
-        if (!is_accounted_for(host->presence, &item->node, has_older)) {
+        if (!is_accounted_for(host->presence, item, has_older)) {
             relay *r = &call->missing[call->count++];
             *r = (relay){.key = item->node, .can_confirm = !has_older};
             (void)tf_endpoint_format(&item->address, r->address);
