@@ -46,7 +46,7 @@ void tf_mqtt_claim_cover(tf_mqtt_claim *claim, uint32_t mark)
 
 tf_err tf_mqtt_claim_put(tf_mqtt_records *records, const tf_mqtt_name *name, const tf_mqtt_claim *claim)
 {
-    uint8_t value[3 + 2 * sizeof(uint64_t) + sizeof(claim->marks)];
+    uint8_t value[4 + 2 * sizeof(uint64_t) + sizeof(claim->marks)];
     tf_writer w;
     if (claim->state == TF_MQTT_CLAIM_NONE) {
         return tf_mqtt_records_remove(records, TF_MQTT_RECORD_CLAIM, tf_mqtt_name_bytes(name));
@@ -59,6 +59,9 @@ tf_err tf_mqtt_claim_put(tf_mqtt_records *records, const tf_mqtt_name *name, con
     tf_wr_u8(&w, (uint8_t)claim->mark_count);
     for (size_t i = 0; i < claim->mark_count; i++) {
         tf_wr_u32(&w, claim->marks[i]);
+    }
+    if (claim->state == TF_MQTT_CLAIM_RELEASED && claim->awaits_retry) {
+        tf_wr_u8(&w, 1);
     }
     return tf_mqtt_records_put(records, TF_MQTT_RECORD_CLAIM, tf_mqtt_name_bytes(name),
                                tf_slice_of(value, tf_wr_len(&w)));
@@ -77,6 +80,7 @@ tf_mqtt_claim tf_mqtt_claim_read(tf_slice value)
     for (size_t i = 0; i < claim.mark_count && i < TF_MQTT_CLAIM_MARKS; i++) {
         claim.marks[i] = tf_rd_u32(&r);
     }
+    claim.awaits_retry = tf_rd_left(&r) > 0 && tf_rd_u8(&r) == 1;
     if (!tf_rd_ok(&r) || state == TF_MQTT_CLAIM_NONE || state > TF_MQTT_CLAIM_RELEASED || claim.rank > INT64_MAX ||
         claim.held > claim.rank || claim.mark_count > TF_MQTT_CLAIM_MARKS) {
         return (tf_mqtt_claim){0};

@@ -29,6 +29,7 @@ typedef struct tf_mqtt_claim {
     uint32_t marks[TF_MQTT_CLAIM_MARKS];
     size_t mark_count;
     uint8_t takeovers; /* of one that is released: quick ones in a row, including this */
+    bool awaits_retry; /* its client was told to connect again; stored only when it is released */
 } tf_mqtt_claim;
 
 tf_mqtt_name tf_mqtt_name_of(const tf_mqtt_records *records, tf_slice user, tf_slice client_id);

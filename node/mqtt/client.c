@@ -253,7 +253,10 @@ bool tf_mqtt_client_can_queue(const tf_mqtt_client *client, size_t size)
 
 bool tf_mqtt_client_wants_input(const tf_mqtt_client *client)
 {
-    return client->state == TF_MQTT_AWAITING || (tf_mqtt_client_can_queue(client, 0) && client->unread < UNREAD_MAX);
+    if (client->state == TF_MQTT_AWAITING || tf_mqtt_connect_reads_ahead(client)) {
+        return true;
+    }
+    return tf_mqtt_client_can_queue(client, 0) && client->unread < UNREAD_MAX;
 }
 
 /* Silence is not the client's fault while the relay holds it up, or has yet to read what it sent. */

@@ -10,6 +10,8 @@
 #define SHORT_LIFE (10 * TF_SECOND) /* a connection that is taken over earlier may be part of a loop */
 #define FREE_TAKEOVERS 3u
 #define LOOP_DELAY TF_SECOND
+#define LONG_WAIT (300 * TF_MS)            /* a move between two running relays takes less */
+#define READ_AHEAD_MAX ((size_t)256 << 10) /* Paho's 20 messages in flight, at 12 KiB each */
 #define ASSIGNED_ID "auto-xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
 
 /* Its slices point into the input. Returns its size in *size. */
@@ -67,6 +69,59 @@ void tf_mqtt_connect_start(tf_mqtt_client *client)
         tf_mqtt_client_enter(client, TF_MQTT_LOGGING_IN);
         tf_mqtt_client_wake(client);
     }
+}
+
+/* -- publishes before CONNACK -------------------------------------------------------------------------------------- */
+
+bool tf_mqtt_connect_reads_ahead(const tf_mqtt_client *client)
+{
+    return client->state == TF_MQTT_ADMITTING && tf_mqtt_broker_of(client)->roaming != NULL &&
+           client->input.len < READ_AHEAD_MAX;
+}
+
+/* True if the input has a PUBLISH of QoS 1 or 2, and no DISCONNECT. */
+static bool awaits_acks(tf_slice input)
+{
+    const uint8_t qos_bits = 0x06;
+    tf_mqtt_header header = {0};
+    bool has_publish = false;
+    for (size_t at = 0; at < input.len; at += header.size) {
+        const tf_mqtt_fault fault = tf_mqtt_header_read(tf_slice_of(input.data + at, input.len - at), &header);
+        if (fault.why != NULL || header.type == TF_MQTT_DISCONNECT) {
+            return false;
+        }
+        if (header.size == 0) {
+            break;
+        }
+        has_publish |= header.type == TF_MQTT_PUBLISH && (input.data[at] & qos_bits) != 0;
+    }
+    return has_publish;
+}
+
+/* Paho sends new messages while it waits for CONNACK, and its older ones afterwards. In its next attempt, it sends them all
+ * in order. A client that has left makes no such attempt, and one that has filled the buffer may have left. */
+static bool may_have_reordered(const tf_mqtt_client *client)
+{
+    const bool has_waited = tf_mqtt_broker_of(client)->now > client->since + LONG_WAIT;
+    const bool is_connected = tf_mqtt_connect_reads_ahead(client) && !client->has_input_ended;
+    return has_waited && is_connected && awaits_acks(tf_mqtt_buffer_bytes(&client->input));
+}
+
+/* False: the client was told to connect again, or its unread input has yet to show whether it has left. A wait for
+ * a rival would only be repeated. */
+static bool check_order(tf_mqtt_client *client, const tf_mqtt_client *rival)
+{
+    const bool wants_retry = rival == NULL && may_have_reordered(client);
+    if (wants_retry && client->transport->has_input(client->owner)) {
+        return false;
+    }
+    if (tf_mqtt_roaming_plan_retry(client, wants_retry)) {
+        tf_mqtt_client_end(client, (tf_mqtt_fault){TF_MQTT_SERVER_UNAVAILABLE,
+                                                   "it published while it waited for its session; a new connection "
+                                                   "keeps its messages in order"});
+        return false;
+    }
+    return true;
 }
 
 /* -- admission ----------------------------------------------------------------------------------------------------- */
@@ -225,6 +280,9 @@ static void admit(tf_mqtt_client *client)
     tf_mqtt_client *rival = rival_of(client);
     if (!is_session_here(client, &packet, has_will) ||
         (rival != NULL && tf_mqtt_takeover_must_wait(rival, client->since))) {
+        return;
+    }
+    if (!check_order(client, rival)) {
         return;
     }
     tf_mqtt_roaming_dismiss(client);

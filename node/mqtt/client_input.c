@@ -319,6 +319,8 @@ void tf_mqtt_input_run(tf_mqtt_client *client)
     } else if (client->state == TF_MQTT_AWAITING && bytes.len > 0 && frame(client, bytes) > 0) {
         client->is_id_assigned = lacks_identifier(bytes);
         tf_mqtt_connect_start(client);
+    } else if (client->state == TF_MQTT_ADMITTING) {
+        tf_mqtt_client_wake(client);
     }
     if (client->has_input_ended && (client->state == TF_MQTT_AWAITING || client->state == TF_MQTT_OPEN)) {
         tf_mqtt_client_end(client, no_fault);

@@ -99,6 +99,8 @@ void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, c
 void tf_mqtt_connect_start(tf_mqtt_client *client);
 /* In the states before TF_MQTT_OPEN. Returns the next deadline. */
 tf_time tf_mqtt_connect_run(tf_mqtt_client *client);
+/* True while the packets behind CONNECT are read. They are handled only after CONNACK. */
+bool tf_mqtt_connect_reads_ahead(const tf_mqtt_client *client);
 /* For a newer connection, here or at another relay, that has waited since then. */
 bool tf_mqtt_takeover_must_wait(const tf_mqtt_client *rival, tf_time since);
 /* Returns the number of quick takeovers in a row. A loop is logged with the address of `named`. */

@@ -8,6 +8,7 @@
 #define PLAIN_WAIT TF_SECOND           /* for a commit, before a plain client is served without one */
 #define PURGE_AFTER (3600 * TF_SECOND) /* a relay that comes back earlier removes its records itself */
 #define REMAINS_PAUSE (5 * TF_SECOND)  /* within a lease, since beats end with the last bundle */
+#define RETRY_WAIT (150 * TF_SECOND)   /* Paho pauses for up to 120 s before it connects again */
 
 /* The name whose owner is being read from a record. */
 typedef struct naming {
@@ -358,6 +359,29 @@ tf_err tf_mqtt_roaming_admit(tf_mqtt_roaming *roaming, tf_mqtt_client *client, b
                                (tf_mqtt_waiter_is_waiting(&hold->waiter) &&
                                 broker->now >= tf_time_max(hold->since, client->since) + PLAIN_WAIT);
     return is_plain && is_store_away && hold->leaving == TF_MQTT_STAYING ? TF_OK : TF_ERR_AGAIN;
+}
+
+/* An assigned identifier is not recognized in the next attempt. Such a client retries only if it has waited for the lease,
+ * which that attempt will find. */
+static bool may_retry(const tf_mqtt_hold *hold, const tf_mqtt_client *client)
+{
+    const tf_mqtt_roaming *roaming = hold->roaming;
+    const bool is_first =
+        client->is_id_assigned ? client->since < roaming->pulse.leased_since : !hold->claim.awaits_retry;
+    const bool has_room =
+        roaming->by_name.count / 2 <= roaming->broker->limits.sessions; /* kept names are no sessions */
+    return is_first && has_room && tf_mqtt_hold_is_open(hold);
+}
+
+bool tf_mqtt_roaming_plan_retry(tf_mqtt_client *client, bool wants_retry)
+{
+    tf_mqtt_hold *hold = client->hold;
+    if (hold == NULL) {
+        return false;
+    }
+    hold->claim.awaits_retry = wants_retry && may_retry(hold, client);
+    hold->kept_until = hold->roaming->broker->now + RETRY_WAIT;
+    return hold->claim.awaits_retry;
 }
 
 void tf_mqtt_roaming_dismiss(tf_mqtt_client *client)

@@ -25,6 +25,9 @@ const char *tf_mqtt_roaming_problem(const tf_mqtt_roaming *roaming);
 /* For a client that has logged in. A plain one has no will and wants no stored session. TF_OK: it may attach now.
  * TF_ERR_AGAIN: it is woken when its session is here. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_roaming_admit(tf_mqtt_roaming *roaming, tf_mqtt_client *client, bool is_plain);
+/* For a client that may attach now. True: refuse it instead, as `wants_retry` asks; its name is kept here, so that its next
+ * attempt is prompt. This never happens twice in a row. */
+bool tf_mqtt_roaming_plan_retry(tf_mqtt_client *client, bool wants_retry);
 /* The client has attached or closed, and waits no more. */
 void tf_mqtt_roaming_dismiss(tf_mqtt_client *client);
 /* A session or a publisher has ended. */

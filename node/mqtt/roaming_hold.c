@@ -40,6 +40,11 @@ static bool is_active(tf_mqtt_claim_state state)
     return state != TF_MQTT_CLAIM_NONE && state != TF_MQTT_CLAIM_RELEASED;
 }
 
+static bool is_kept_for_retry(const tf_mqtt_hold *hold)
+{
+    return hold->claim.awaits_retry && broker_of(hold)->now < hold->kept_until;
+}
+
 static bool has_will_record(const tf_mqtt_survey *survey)
 {
     return tf_mqtt_bundle_next_of(survey->own, TF_MQTT_RECORD_WILL, NULL) != NULL;
@@ -228,6 +233,9 @@ static tf_time stand_by(tf_mqtt_hold *hold, const tf_mqtt_survey *survey)
         return after(hold, RETRY);
     }
     const bool is_replaced = theirs == TF_MQTT_CLAIM_HELD && !tf_mqtt_survey_loose(survey).has_own;
+    if (!is_replaced && !survey->has_state && is_kept_for_retry(hold)) {
+        return hold->kept_until;
+    }
     if (survey->own != NULL && (is_replaced || !survey->has_state)) {
         return clean_up(hold, survey);
     }
@@ -264,6 +272,7 @@ static tf_time take(tf_mqtt_hold *hold, const tf_mqtt_survey *survey)
     if (!tf_list_is_empty(&hold->guests)) {
         TF_CONTAINER(hold->guests.head.next, tf_mqtt_client, in_hold)->takeovers = survey->basis->takeovers;
     }
+    hold->claim.awaits_retry = survey->basis->awaits_retry;
     wake_guests(hold);
     return enter(hold, TF_MQTT_CLAIM_HELD, hold->claim.rank);
 }
@@ -343,6 +352,9 @@ static tf_time keep(tf_mqtt_hold *hold, const tf_mqtt_survey *survey)
     if (must_merge(hold, survey)) {
         begin_leaving(hold);
         return leave(hold, survey);
+    }
+    if (is_kept_for_retry(hold)) {
+        return hold->kept_until;
     }
     if (!survey->has_others && tf_list_is_empty(&hold->guests) && tf_mqtt_hold_session(hold) == NULL &&
         tf_mqtt_publishers_find(tf_mqtt_publishers_of(hold), hold->user, hold->client_id) == NULL) {

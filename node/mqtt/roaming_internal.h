@@ -54,6 +54,7 @@ typedef struct tf_mqtt_hold {
     tf_mqtt_name name;
     tf_mqtt_claim claim; /* as last put */
     tf_time since;       /* of its state, or of leaving */
+    tf_time kept_until;  /* for a client that was told to connect again */
     tf_mqtt_leaving leaving;
     bool has_asked;
     bool is_for_guest; /* the last request */

@@ -1,11 +1,14 @@
 """Sessions and wills on several relays of one PostgreSQL store."""
 # takes long
 import concurrent.futures
+import contextlib
 import os
 import resource
 import shutil
 import signal
+import socket
 import subprocess
+import time
 from collections.abc import Callable
 
 from mqtt import clients, wire
@@ -112,6 +115,84 @@ def test_new_connection_closes_the_half_open_one_and_supersedes_its_will(world, 
     b.raw("plain").settle()
     plain.is_closed(0x8E)
     assert metric(world, a, "takeovers_total") == 3
+
+
+@contextlib.contextmanager
+def slow_database(server, relay):
+    """Clients that connect in the block wait for their sessions for over 300 ms."""
+    backends = server.backends()
+    for pid in backends:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+        relay.raw().close()  # it needs no database, and logs in after the others
+        time.sleep(0.4)
+    finally:
+        for pid in backends:
+            os.kill(pid, signal.SIGCONT)
+
+
+def early(relay, name, qos=1, version=5):
+    """Publishes its name without waiting for CONNACK. Its will makes it wait for the database."""
+    client = relay.socket(version).send(wire.connect(name, version, will=wire.will("state", "offline")))
+    return client.send(wire.publish(version, "early", name, qos))
+
+
+@with_servers
+def test_paho_keeps_its_order_when_it_moves_to_another_relay(world, start):
+    server = start("fsync = off")
+    a, b = relays(world, server.url)
+    car = b.raw("car").subscribe("cmd", qos=1)
+    backend = a.paho("backend", version=4, clean=False).publish("cmd", "1")
+    a.kill()
+    backend.client.loop_stop()
+    backend.client.publish("cmd", "2", 1)
+    lib.until(lambda: len(server.backends()) == 2)
+    with slow_database(server, b):
+        backend.client.connect("127.0.0.1", b.port)
+        last = backend.client.publish("cmd", "3", 1)
+    while not last.is_published():
+        if backend.client.loop() != 0:
+            backend.client.reconnect()
+    for payload in "123":
+        car.receive("cmd", payload)
+    gets_only(car, b)
+
+
+@with_servers
+def test_early_publisher_that_would_not_repeat_its_message_is_served(world, start):
+    server = start("fsync = off")
+    a, = relays(world, server.url, "a")
+    a.raw("first", **KEPT).disconnect()
+    with slow_database(server, a):
+        early(a, "closes").close()
+        served = [early(a, "half-closes"), early(a, "qos 0", qos=0),
+                  early(a, "disconnects", qos=2).send(wire.packet(wire.DISCONNECT)),
+                  early(a, "sends much").send(*[wire.publish(5, "early", "x" * 30000)] * 10,
+                                              wire.packet(wire.DISCONNECT))]
+        served[0].socket.shutdown(socket.SHUT_WR)
+    for client in served:
+        client.expect(wire.CONNACK, reason=0)
+    a.raw().publish("early", "creates the channel")
+    lib.until(lambda: {"closes", "half-closes", "qos 0", "disconnects", "sends much"} <= set(a.stored()))
+    a.stop()
+
+
+@with_servers
+def test_early_publisher_is_not_refused_twice_in_a_row(world, start):
+    server = start("fsync = off")
+    a, b = relays(world, server.url)
+    for relay, qos, version, reason in (a, 1, 5, 0x88), (b, 1, 5, 0), (a, 2, 4, 3), (a, 1, 4, 0):
+        lib.until(lambda: has_loaded(relay))
+        with slow_database(server, relay):
+            client = early(relay, "backend", qos, version)
+        client.expect(wire.CONNACK, reason=reason)
+        if reason == 0:
+            client.expect(wire.PUBACK)
+            client.disconnect()
+    assert a.stored() == ["backend"] * 2
+    a.stop()
+    b.stop()
 
 
 @with_servers
