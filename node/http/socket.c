@@ -183,6 +183,18 @@ static const char *certificate_problem(const SSL *tls)
     return result == X509_V_OK ? "the client sent no certificate" : X509_verify_cert_error_string(result);
 }
 
+/* NULL for a client that has sent nothing, such as a load balancer whose health check ends with a reset. */
+static const char *explain_failure(const SSL *tls, const tf_tls_result *result)
+{
+    if (BIO_number_read(SSL_get_rbio(tls)) == 0) {
+        return NULL;
+    }
+    if (result->reason == TF_STREAM_PROTOCOL && SSL_get_state(tls) == TLS_ST_BEFORE) {
+        return "the client sent plain text to a TLS port";
+    }
+    return result->reason == TF_STREAM_AUTH ? certificate_problem(tls) : result->text;
+}
+
 /* Takes whole records only, so no input stays inside OpenSSL, where the event loop cannot see it. */
 static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
 {
@@ -197,10 +209,7 @@ static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
     socket->read_needs_write = result.outcome == TF_TLS_WANT_WRITE;
     socket->input_ended = result.outcome == TF_TLS_ENDED;
     if (socket->input_ended && result.reason != TF_STREAM_CLOSED) {
-        socket->tls_error = result.reason == TF_STREAM_AUTH ? certificate_problem(socket->tls) : result.text;
-        if (result.reason == TF_STREAM_PROTOCOL && SSL_get_state(socket->tls) == TLS_ST_BEFORE) {
-            socket->tls_error = "the client sent plain text to a TLS port";
-        }
+        socket->tls_error = explain_failure(socket->tls, &result);
         socket->output_ended = true;
     }
     return len;

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <stdio.h>
 
 #include "node/runtime/acceptor_udp.h"
@@ -695,9 +696,15 @@ static void on_opened(void *ctx, tf_stream *stream)
     p->opened_at = tf_edge_now();
 }
 
+/* A load balancer's health check connects, sends nothing, and closes. */
+static bool is_health_check(tf_stream *stream)
+{
+    const SSL *tls = tf_stream_ssl(stream);
+    return tls != NULL && BIO_number_read(SSL_get_rbio(tls)) == 0;
+}
+
 static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
-    (void)stream;
     tf_pending *p = ctx;
     tf_node *node = p->node;
     bool refused = end->reason == TF_STREAM_AUTH;
@@ -709,7 +716,8 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     const tf_log_field fields[] = {tf_log_address("address", tf_stream_remote(p->stream)),
                                    tf_log_str("reason", tf_stream_reason_name(end->reason)),
                                    tf_log_str("text", end->text), tf_log_node("key", end->key)};
-    tf_log_write(node->config.log, TF_LOG_WARN, refused ? "handshake_refused" : "handshake_failed", NULL, fields,
+    const tf_log_level level = is_health_check(stream) ? TF_LOG_DEBUG : TF_LOG_WARN;
+    tf_log_write(node->config.log, level, refused ? "handshake_refused" : "handshake_failed", NULL, fields,
                  end->key != NULL ? 4 : 3);
     if (end->key != NULL) {
         report_refusal(p, end->key, NULL);

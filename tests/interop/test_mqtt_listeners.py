@@ -4,6 +4,7 @@ import pathlib
 import re
 import socket
 import ssl
+import struct
 
 from mqtt import clients, wire
 
@@ -290,6 +291,28 @@ def test_check_names_the_listener_and_the_mistake(world):
     unguarded = f"[mqtt]\nacl_file = {world.write('acl', 'topic a')}\n" + section("a", anonymous="yes")
     assert "the acl_file of [mqtt] does not apply" in check(world, unguarded, lib.OK)
     assert check(world, section("a", anonymous="yes") + "[mqtt]\nsessions = 5\n", lib.OK) == ""
+
+
+def test_tcp_health_checks_are_not_logged_on_any_listener(world):
+    tls = certificate(world, "server")
+    gateway = "[websocket]\n" + "".join(f"{key} = {value}\n" for key, value in tls.items())
+    for config in section("more"), section("more", **tls) + gateway:
+        relay = clients.Relay(world, clients.ANONYMOUS + config, *admin.LISTEN, listeners=("mqtt", "websocket"))
+        own = int(relay.relay.address.rsplit(":", 1)[1])
+        ports = [own, admin.port_of(relay.relay), port_of(world, "more"), *relay.ports.values()]
+        for resets in False, True:
+            checks = [socket.create_connection(("127.0.0.1", port)) for port in ports]
+            relay.raw().disconnect()  # the relay has accepted them by now
+            for check in checks:
+                check.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+                check.close()
+        with socket.create_connection(("127.0.0.1", own)) as stranger:
+            stranger.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            relay.relay.err.wait_for("level=warn event=handshake_failed")
+            expected = {stranger.getsockname()[1], *ports}
+        relay.stop()
+        log = relay.relay.err.text()
+        assert {int(port) for port in re.findall(r"address=127.0.0.1:(\d+)", log)} == expected, log
 
 
 lib.main(globals())
