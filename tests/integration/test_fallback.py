@@ -506,6 +506,7 @@ def test_lifeline_can_be_generated_for_unusual_peers_and_leaves_out_flags(world)
 def test_release_0_4_runs_with_the_same_file_directory_and_variable(world):
     old = releases.binary(world, releases.RELEASE_0_4)
     car = Vehicle(world)
+    car.text = car.text.replace("\nstart = all", "")  # the example's only setting that 0.4 lacks
     car.reload(car.text.replace("uplinks=lo", "uplinks=wlan9"))
     world.pub(car.uri(), "up/gps", "unsent").ends(lib.OK)
     machine.stop(car.relay)
