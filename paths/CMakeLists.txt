@@ -46,6 +46,7 @@ tf_library(tf_paths
         plan/budget.c
         plan/carrier.c
         plan/copies.c
+    plan/flows.c
         plan/lag.c
         plan/plan.c
         plan/quality.c

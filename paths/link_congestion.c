@@ -36,7 +36,7 @@ void tf_link_congestion_restart(tf_link_congestion *cc)
 
 bool tf_link_congestion_has_room(const tf_link_congestion *cc)
 {
-    return cc->in_flight + PACKET <= cc->window;
+    return cc->in_flight + PACKET <= cc->window + cc->flow_flight;
 }
 
 tf_time tf_link_congestion_pace(const tf_link_congestion *cc)
@@ -62,6 +62,12 @@ void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     cc->in_flight += bytes;
 }
 
+void tf_link_congestion_sent_flow(tf_link_congestion *cc, size_t bytes)
+{
+    cc->in_flight += bytes;
+    cc->flow_flight += bytes;
+}
+
 static tf_time queue_delay(const tf_link_rtt *rtt)
 {
     return rtt->smoothed > rtt->least ? rtt->smoothed - rtt->least : 0;
@@ -82,7 +88,7 @@ bool tf_link_congestion_is_noisy(const tf_link_congestion *cc, tf_time now)
 void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes)
 {
     cc->pace_at = tf_time_max(cc->pace_at, tf_link_policer_sent(&cc->policer, now, bytes));
-    if (cc->in_flight >= cc->window / 4 * 3) {
+    if (cc->in_flight >= cc->window / 4 * 3 + cc->flow_flight) {
         cc->filled_at = now; /* test: congestion_window_grows_for_every_packet_of_a_large_ack */
     }
     cc->full_queue = tf_time_max(cc->full_queue, queue_delay(rtt));
@@ -133,7 +139,7 @@ void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t by
     if (cc->window > WINDOW_MAX) {
         cc->window = WINDOW_MAX;
     }
-    if (cc->in_flight + 2 * PACKET < cc->window) {
+    if (cc->in_flight + 2 * PACKET < cc->window + cc->flow_flight) {
         cc->limited = false;
     }
 }

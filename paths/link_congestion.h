@@ -13,6 +13,7 @@ typedef struct tf_link_congestion {
     size_t threshold;   /* of slow start */
     size_t growth;      /* in a round trip, after slow start */
     size_t in_flight;   /* bytes */
+    size_t flow_flight; /* of these, forwarded datagrams, which are outside the window */
     tf_time recovery;   /* losses of packets sent before were answered already */
     size_t round_acked; /* bytes since then */
     size_t round_lost;
@@ -39,6 +40,8 @@ bool tf_link_congestion_has_room(const tf_link_congestion *cc);
 tf_time tf_link_congestion_pace(const tf_link_congestion *cc);
 
 void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes);
+/* Instead, for a packet of forwarded datagrams. */
+void tf_link_congestion_sent_flow(tf_link_congestion *cc, size_t bytes);
 /* The packet just sent belongs to a backlog. */
 void tf_link_congestion_sent_backlog(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_time now, size_t bytes);
 /* The path keeps losing packets although its queue is far from full. */

@@ -9,6 +9,7 @@
 #define SMALL (TF_PACKET_BASE / 2) /* such packets slip through a policer, so they are neither counted nor paced */
 #define HEAVY_LOSS 60u             /* of 1000; a random loss of 2% rarely reaches it in an interval */
 #define LOSS_COUNTED 180u          /* at most, so that one outage leaves the smoothed loss under 2% */
+#define FLOW_NOISE 70u             /* so a flow is limited only above 20% loss (scenario flow-gap) */
 #define TRIALS 4u                  /* lossy intervals, of which at least two had a limit */
 #define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
 #define GROWTH_PARTS 64u
@@ -40,6 +41,15 @@ tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes
     /* urgent packets do not wait, so the debt needs a bound */
     policer->pace_at = tf_time_min(policer->pace_at + bytes * TF_SECOND / policer->limit, now + TF_SECOND);
     return policer->pace_at;
+}
+
+tf_time tf_link_policer_sent_flow(tf_link_policer *policer, tf_time now, size_t bytes)
+{
+    tf_time next = tf_link_policer_sent(policer, now, bytes);
+    if (policer->limit == 0 && policer->noise < FLOW_NOISE) {
+        policer->noise = FLOW_NOISE;
+    }
+    return next;
 }
 
 /* One lossy interval may be an outage or a handover, and so does not start a limit.

@@ -27,7 +27,9 @@ bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now);
 uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now);
 /* A packet of a backlog was sent. Returns when the next one may go. */
 tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes);
-/* A packet of a backlog was acked or lost. */
+/* The same for a flow. A needless limit would delay it, so more loss is taken for random. */
+tf_time tf_link_policer_sent_flow(tf_link_policer *policer, tf_time now, size_t bytes);
+/* Such a packet was acked or lost. */
 void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost);
 
 #endif

@@ -30,6 +30,11 @@ typedef struct tf_link_sent_packet {
     tf_link_run runs[TF_LINK_SENT_RUNS];
 } tf_link_sent_packet;
 
+static inline bool tf_link_sent_has_fragments(const tf_link_sent_packet *packet)
+{
+    return packet->data && packet->runs_used == 0;
+}
+
 typedef struct tf_link_sent {
     const tf_mem *mem;
     tf_link_sent_packet *packets;

@@ -1,4 +1,5 @@
 /* Datagrams of flows between two links (L15, L16). The loop index of a test is its seed. */
+#include "paths/link_quality.h"
 #include "tests/sim/ends.h"
 #include "tests/support/check_main.h"
 
@@ -179,6 +180,37 @@ START_TEST(l15_loss_is_not_repaired_and_delays_nothing)
 }
 END_TEST
 
+START_TEST(l15_datagram_is_not_split_to_make_room_for_acks)
+{
+    const size_t size = 1410;
+    start(_i, TF_ROUTES_DATAGRAM, 0);
+    net_path_of(w.e.net, 0)->mtu = TF_PACKET_MAX;
+    send_for(TF_SECOND, 10 * TF_MS, size, size);
+    net_path_of(w.e.net, 0)->loss = 50;
+    for (size_t i = 0; i < 2000; i++) {
+        ck_assert_int_eq(ends_queue(&w.e, 1, tf_slice_of(w.pattern, 10)), TF_OK);
+        ends_pull(&w.e, 1);
+        send_for(5 * TF_MS, 5 * TF_MS, size, size);
+    }
+    finish();
+    ck_assert_uint_gt(w.received, w.sent * 93 / 100);
+}
+END_TEST
+
+START_TEST(flows_count_as_active_until_they_have_paused)
+{
+    start(_i, TF_ROUTES_BOTH, 0);
+    tf_link *link = w.e.end[_i].link;
+    tf_link_set_circuit_spans(link, true);
+    ck_assert(!tf_link_has_flows(link));
+    send_for(TF_SECOND, 100 * TF_MS, 0, 200);
+    ck_assert_uint_eq(tf_link_directs_wanted(link), 2);
+    ends_run_for(&w.e, TF_FLOW_LINGER + TF_KEEPALIVE);
+    ck_assert_uint_eq(tf_link_directs_wanted(link), 1);
+    finish();
+}
+END_TEST
+
 START_TEST(l16_backlog_is_dropped_and_a_slower_path_is_accepted)
 {
     start(_i, TF_ROUTES_STREAM, 0);
@@ -236,6 +268,8 @@ int main(void)
     tcase_add_loop_test(cases, l15_new_stream_repeats_what_was_in_flight, 0, SEEDS);
     tcase_add_loop_test(cases, l16_fragments_of_lossy_routes_combine, 0, SEEDS);
     tcase_add_loop_test(cases, l15_loss_is_not_repaired_and_delays_nothing, 0, 4);
+    tcase_add_loop_test(cases, l15_datagram_is_not_split_to_make_room_for_acks, 0, 2);
+    tcase_add_loop_test(cases, flows_count_as_active_until_they_have_paused, 0, NET_ENDS);
     tcase_add_loop_test(cases, l16_backlog_is_dropped_and_a_slower_path_is_accepted, 0, 4);
     tcase_add_loop_test(cases, l15_overload_is_bounded_and_shares_the_route_with_messages, 0, 4);
     tcase_add_loop_test(cases, l15_frame_needs_the_feature, 0, 2);

@@ -1,0 +1,184 @@
+/* Decides which routes send forwarded datagrams, and how many (PROTOCOL.md L15 and L19). */
+#include "paths/plan/private.h"
+
+#define HEAVY_BYTES 16384u                /* in TF_FLOW_SEND_AGE: about 250 kbit/s, more than a voice call */
+#define HEAVY_LOSS (TF_LINK_LOSS_ALL / 5) /* a radio link rarely loses as much, so it suggests a policer */
+#define MARGIN (100 * TF_MS)              /* above the window, for a key frame */
+#define LATE (45 * TF_MS)                 /* beyond the usual delay: jitter and a delayed ack */
+#define BEHIND (TF_FLOW_SEND_AGE / 2)     /* a longer wait comes from overload, not from a burst */
+#define QUEUE_MIN (10 * TF_MS)            /* that shows a lack of room on a calm uplink, */
+#define QUEUE_MAX (50 * TF_MS)            /* and on one with the jitter of a radio link */
+#define JITTER_GAIN 3                     /* the step between two round trips shows only a part of their range */
+#define JITTER_MEMORY (4 * TF_SECOND)     /* many samples even of a slow flow */
+#define CROWD_TIME (5 * TF_MS)            /* a single late ack is no queue */
+#define REST_MIN (4 * TF_SECOND)          /* each new attempt costs a short queue, so a relapse doubles it */
+#define REST_MAX (64 * TF_SECOND)
+
+/* The queue keeps each datagram for TF_FLOW_SEND_AGE, whether it was sent or not. */
+bool tf_plan_has_heavy_flows(const tf_plan *plan)
+{
+    return plan->flows != NULL && plan->flows->bytes > HEAVY_BYTES;
+}
+
+void tf_plan_flow_started(tf_plan_leg *leg, tf_route route, const tf_flow_datagram *datagram)
+{
+    tf_time since = route == TF_ROUTE_STREAM ? tf_time_max(datagram->at, leg->flows.rested_at) : datagram->at;
+    leg->flows.waited[route] = leg->plan->now - since;
+    tf_plan_quality_flow_started(leg, route, datagram);
+}
+
+/* --- how much a route sends --- */
+
+static tf_time unconfirmed_age(const tf_plan_leg *leg, tf_route route)
+{
+    return tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route));
+}
+
+/* A flow that has fallen behind obeys the window and its drains, as a backlog does. So does one whose delay stays high,
+ * or the base would never rise (scenario flow-longer). The margin ends when acks are late, since small messages would
+ * wait behind it on a fading uplink (scenario flow-lte). */
+bool tf_plan_admits_flow(const tf_plan_leg *leg, tf_route route, tf_time waited)
+{
+    const tf_route_flight *flight = &leg->routes[route].flight;
+    bool is_behind = waited > BEHIND || (flight->phase == TF_FLIGHT_DRAINING && flight->high_rounds > 0);
+    size_t limit = tf_route_flight_limit(flight, leg->plan->now, is_behind ? SIZE_MAX : 0);
+    if (limit == SIZE_MAX) {
+        return tf_plan_unconfirmed(leg, route) < (size_t)TF_CWND_INITIAL;
+    }
+    bool is_prompt = unconfirmed_age(leg, route) < flight->base + flight->queue + LATE;
+    uint64_t margin = is_prompt && !is_behind ? flight->rate * MARGIN / TF_SECOND : 0;
+    return tf_plan_unconfirmed(leg, route) < limit + margin;
+}
+
+bool tf_plan_flows_may_be_policed(const tf_plan_leg *leg)
+{
+    const tf_link_datagram *d = leg->datagram;
+    bool is_suspected = d->loss >= HEAVY_LOSS || tf_link_policer_is_suspected(&d->cc.policer, leg->plan->now);
+    return is_suspected && tf_plan_has_heavy_flows(leg->plan);
+}
+
+/* --- the second copy on an uplink --- */
+
+/* A circuit over two uplinks is replaced only by two direct routes, or by another circuit. */
+const tf_plan_leg *tf_plan_flow_mate(const tf_plan_leg *leg, tf_route *route)
+{
+    *route = TF_ROUTE_DATAGRAM;
+    if (leg->uplink == 0) {
+        return leg->stream->shares_until != 0 && tf_plan_is_delivering(leg, TF_ROUTE_DATAGRAM) ? leg : NULL;
+    }
+    unsigned directs = 0;
+    for (const tf_plan_leg *other = leg->plan->legs; other != NULL; other = other->next) {
+        directs += other->uplink == leg->uplink && tf_plan_is_delivering(other, TF_ROUTE_DATAGRAM) ? 1 : 0;
+        if (directs == (leg->spans ? 2 : 1)) {
+            return other;
+        }
+    }
+    const tf_plan_leg *leader = tf_plan_leader(leg, route);
+    return leader == leg || *route == TF_ROUTE_DATAGRAM ? NULL : leader;
+}
+
+/* The part of the latest round trip that an empty path does not explain. */
+static tf_time queue_of(const tf_plan_leg *leg, tf_route kind)
+{
+    const tf_link_route *route = &leg->routes[kind];
+    if (kind == TF_ROUTE_DATAGRAM) {
+        return tf_excess(route->rtt.latest, route->rtt.least);
+    }
+    return tf_excess(route->flight.last_delay, route->flight.best_base);
+}
+
+static tf_time mean_queue(const tf_link_rtt *rtt)
+{
+    return tf_excess(rtt->smoothed, rtt->least);
+}
+
+/* Only a fall counts, because our own copies make the round trip rise. */
+static void follow_jitter(tf_plan_flows *flows, tf_time now, tf_time queue)
+{
+    if (queue == flows->queue) {
+        return;
+    }
+    tf_time kept = flows->jitter * tf_excess(JITTER_MEMORY, now - flows->sampled_at) / JITTER_MEMORY;
+    flows->jitter = tf_time_min(tf_time_max(kept, tf_excess(flows->queue, queue)), QUEUE_MAX);
+    flows->queue = queue;
+    flows->sampled_at = now;
+}
+
+/* Both routes must suffer, or only one of them is throttled (scenario flow-slow-udp). A short queue or a policer shows
+ * as loss (scenario flow-near-policer). */
+static bool is_crowded(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
+{
+    tf_time most = tf_time_min(QUEUE_MIN + JITTER_GAIN * leg->flows.jitter, QUEUE_MAX);
+    const tf_route_flight *stream = &leg->routes[TF_ROUTE_STREAM].flight;
+    bool is_shared = stream->queue > most / 2 || queue_of(leg, TF_ROUTE_STREAM) > TF_LINK_ACK_DELAY + most / 2;
+    bool has_queue = is_shared && queue_of(mate, kind) > most;
+    bool loses = kind == TF_ROUTE_DATAGRAM && mate->datagram->loss >= HEAVY_LOSS / 2;
+    bool stream_waits = unconfirmed_age(leg, TF_ROUTE_STREAM) > stream->base + QUEUE_MAX;
+    return has_queue || (loses && stream_waits);
+}
+
+static void begin_rest(tf_plan_flows *flows, tf_time now)
+{
+    bool is_relapse = flows->rest != 0 && now - flows->rests_until < REST_MAX;
+    flows->rest = is_relapse ? tf_time_min(2 * flows->rest, REST_MAX) : REST_MIN;
+    flows->rests_until = now + flows->rest;
+}
+
+/* A stream that has fallen behind skips ahead. If that recurs at once, it carries under half of the flow, and rests. */
+static void watch_copies(tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
+{
+    tf_plan_flows *flows = &leg->flows;
+    tf_time now = leg->plan->now;
+    bool is_behind = flows->waited[TF_ROUTE_STREAM] > BEHIND;
+    bool is_too_slow = is_behind && now - flows->skipped_at < 2 * BEHIND;
+    if (!is_crowded(leg, mate, kind)) {
+        flows->clear_at = now;
+    }
+    if (now >= flows->rests_until && (is_too_slow || now - flows->clear_at >= CROWD_TIME)) {
+        begin_rest(flows, now);
+    }
+    if (is_behind) {
+        flows->skipped_at = now;
+        flows->waited[TF_ROUTE_STREAM] = 0;
+    }
+}
+
+/* Another uplink has the second copy, only one is wanted, or a backlog needs the room. */
+static bool is_copy_spare(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
+{
+    const tf_plan *plan = leg->plan;
+    bool is_replaced = (plan->flow_slots & tf_plan_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0;
+    bool loses = kind == TF_ROUTE_DATAGRAM && mate->datagram->loss >= HEAVY_LOSS;
+    bool mate_keeps_up = !loses && mate->flows.waited[kind] <= BEHIND;
+    return mate_keeps_up && (is_replaced || leg->spans || tf_plan_has_backlog(plan));
+}
+
+void tf_plan_flows_update(tf_plan_leg *leg)
+{
+    const tf_plan *plan = leg->plan;
+    tf_plan_flows *flows = &leg->flows;
+    tf_time now = plan->now;
+    if (plan->flows == NULL || plan->flows->first == NULL) {
+        tf_time idle_jitter = tf_time_min(mean_queue(&leg->routes[TF_ROUTE_DATAGRAM].rtt), QUEUE_MAX);
+        *flows = (tf_plan_flows){.clear_at = now, .sampled_at = now, .jitter = idle_jitter};
+        return;
+    }
+    if (flows->stream_rests) {
+        flows->rested_at = now;
+    }
+    tf_route kind = TF_ROUTE_DATAGRAM;
+    const tf_plan_leg *mate = tf_plan_flow_mate(leg, &kind);
+    if (mate == NULL) {
+        flows->clear_at = now;
+        flows->stream_rests = false;
+        return;
+    }
+    follow_jitter(flows, now, queue_of(mate, kind));
+    if (tf_plan_has_heavy_flows(plan)) {
+        watch_copies(leg, mate, kind);
+        flows->stream_rests = now < flows->rests_until || now == flows->skipped_at || is_copy_spare(leg, mate, kind);
+    } else { /* scenario flow-thin-slow */
+        flows->clear_at = now;
+        flows->stream_rests = mean_queue(&mate->routes[kind].rtt) > QUEUE_MAX;
+    }
+}
