@@ -132,7 +132,7 @@ tf_program(sim_bridge_cases SOURCES nodes/sim_bridge_cases.c LINK tf_sim_nodes P
 tf_test(sim_bridge_cases sim 600)
 add_subdirectory(fleet)
 tf_library(tf_sim_narrow
-    SOURCES narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
+    SOURCES narrow/duplicator.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_impair tf_sim_nodes
 )
 target_link_options(tf_sim_narrow PUBLIC LINKER:--wrap=tf_connection_hello)
