@@ -42,7 +42,7 @@ class Depot:
         self.relay = world.relay("-c", world.write(name + ".conf", text), allow=(), data=name)
         self.admin = admin.Admin(world, name)
         world.twofold("enroll", self.invite("alice", "--group", "ops"), "--as", name).ends(lib.OK)
-        self.ticket = self.invite("car7")
+        self.ticket = self.invite("car7", "--group", "cars")
 
     def invite(self, *arguments):
         return self.admin.command("invite", *arguments).ends(lib.OK)[0].decode().strip()
