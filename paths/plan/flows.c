@@ -8,9 +8,11 @@
 #define BEHIND (TF_FLOW_SEND_AGE / 2)     /* a longer wait comes from overload, not from a burst */
 #define QUEUE_MIN (10 * TF_MS)            /* that shows a lack of room on a calm uplink, */
 #define QUEUE_MAX (50 * TF_MS)            /* and on one with the jitter of a radio link */
-#define JITTER_GAIN 3                     /* the step between two round trips shows only a part of their range */
+#define JITTER_GAIN 3u                    /* the step between two round trips shows only a part of their range */
 #define JITTER_MEMORY (4 * TF_SECOND)     /* many samples even of a slow flow */
-#define CROWD_TIME (5 * TF_MS)            /* a single late ack is no queue */
+#define CROWDING_MAX (150 * TF_MS)        /* longer than the queue of a key frame lasts (scenario flow-bursts) */
+#define CLEAR_PARTS 4u                    /* so a queue may stand for a fifth of the time */
+#define THROTTLE_SPAN (2 * TF_SECOND)     /* in which TCP's slow start catches up */
 #define REST_MIN (4 * TF_SECOND)          /* each new attempt costs a short queue, so a relapse doubles it */
 #define REST_MAX (64 * TF_SECOND)
 
@@ -92,29 +94,53 @@ static tf_time mean_queue(const tf_link_rtt *rtt)
     return tf_excess(rtt->smoothed, rtt->least);
 }
 
-/* Only a fall counts, because our own copies make the round trip rise. */
+/* Only a fall counts, because our own copies make the round trip rise. Their queue drains when a rest begins. */
 static void follow_jitter(tf_plan_flows *flows, tf_time now, tf_time queue)
 {
     if (queue == flows->queue) {
         return;
     }
     tf_time kept = flows->jitter * tf_excess(JITTER_MEMORY, now - flows->sampled_at) / JITTER_MEMORY;
-    flows->jitter = tf_time_min(tf_time_max(kept, tf_excess(flows->queue, queue)), QUEUE_MAX);
+    bool may_drain = now + flows->rest / 2 < flows->rests_until;
+    tf_time fall = may_drain ? 0 : tf_excess(flows->queue, queue);
+    flows->jitter = tf_time_min(tf_time_max(kept, fall), QUEUE_MAX);
     flows->queue = queue;
     flows->sampled_at = now;
 }
 
-/* Both routes must suffer, or only one of them is throttled (scenario flow-slow-udp). A short queue or a policer shows
- * as loss (scenario flow-near-policer). */
-static bool is_crowded(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
+/* A shallow buffer or a policer shows as loss on both routes (scenario flow-near-policer). */
+static bool overflows(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
 {
-    tf_time most = tf_time_min(QUEUE_MIN + JITTER_GAIN * leg->flows.jitter, QUEUE_MAX);
-    const tf_route_flight *stream = &leg->routes[TF_ROUTE_STREAM].flight;
-    bool is_shared = stream->queue > most / 2 || queue_of(leg, TF_ROUTE_STREAM) > TF_LINK_ACK_DELAY + most / 2;
-    bool has_queue = is_shared && queue_of(mate, kind) > most;
     bool loses = kind == TF_ROUTE_DATAGRAM && mate->datagram->loss >= HEAVY_LOSS / 2;
-    bool stream_waits = unconfirmed_age(leg, TF_ROUTE_STREAM) > stream->base + QUEUE_MAX;
-    return has_queue || (loses && stream_waits);
+    return loses && unconfirmed_age(leg, TF_ROUTE_STREAM) > leg->routes[TF_ROUTE_STREAM].flight.base + LATE;
+}
+
+/* A stream's delay includes that of its acks. */
+static void watch_queue(tf_plan_flows *flows, tf_time now, tf_route kind)
+{
+    tf_time passed = now - flows->updated_at;
+    flows->crowding = flows->has_queue ? flows->crowding + passed : tf_excess(flows->crowding, passed / CLEAR_PARTS);
+    flows->crowding = tf_time_min(flows->crowding, CROWDING_MAX);
+    tf_time least = kind == TF_ROUTE_STREAM ? TF_LINK_ACK_DELAY : QUEUE_MIN;
+    flows->has_queue = flows->queue > tf_time_min(least + JITTER_GAIN * flows->jitter, QUEUE_MAX);
+}
+
+/* If UDP alone is throttled, its queue says nothing about the uplink (scenario flow-slow-udp). Its window soon shortens
+ * that queue, so the finding then lasts while only the stream keeps up. */
+static void watch_throttle(tf_plan_leg *leg)
+{
+    tf_plan_flows *flows = &leg->flows;
+    tf_time now = leg->plan->now;
+    bool stream_keeps_up = leg->routes[TF_ROUTE_STREAM].flight.queue < QUEUE_MAX / 2;
+    bool persists = now < flows->throttled_until && flows->waited[TF_ROUTE_DATAGRAM] > BEHIND && stream_keeps_up;
+    bool leads = flows->queue > QUEUE_MAX && tf_plan_lag_stream_overtakes(leg);
+    if (!leads || !flows->stream_leads) {
+        flows->level_at = now;
+    }
+    flows->stream_leads = leads;
+    if (persists || now - flows->level_at > LATE) { /* after a pause, the acks come in either order */
+        flows->throttled_until = now + THROTTLE_SPAN;
+    }
 }
 
 static void begin_rest(tf_plan_flows *flows, tf_time now)
@@ -131,10 +157,9 @@ static void watch_copies(tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kin
     tf_time now = leg->plan->now;
     bool is_behind = flows->waited[TF_ROUTE_STREAM] > BEHIND;
     bool is_too_slow = is_behind && now - flows->skipped_at < 2 * BEHIND;
-    if (!is_crowded(leg, mate, kind)) {
-        flows->clear_at = now;
-    }
-    if (now >= flows->rests_until && (is_too_slow || now - flows->clear_at >= CROWD_TIME)) {
+    watch_queue(flows, now, kind);
+    bool lacks_room = flows->crowding == CROWDING_MAX || overflows(leg, mate, kind);
+    if (now >= flows->rests_until && (is_too_slow || lacks_room)) {
         begin_rest(flows, now);
     }
     if (is_behind) {
@@ -153,32 +178,39 @@ static bool is_copy_spare(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_ro
     return mate_keeps_up && (is_replaced || leg->spans || tf_plan_has_backlog(plan));
 }
 
+static bool decide_rest(tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
+{
+    tf_plan_flows *flows = &leg->flows;
+    tf_time now = leg->plan->now;
+    follow_jitter(flows, now, queue_of(mate, kind));
+    if (!tf_plan_has_heavy_flows(leg->plan)) {
+        return mean_queue(&mate->routes[kind].rtt) > QUEUE_MAX; /* scenario flow-thin-slow */
+    }
+    if (!leg->config->relayed) {
+        watch_throttle(leg);
+    }
+    if (now < flows->throttled_until) {
+        return false;
+    }
+    watch_copies(leg, mate, kind);
+    bool pauses = flows->has_queue || now == flows->skipped_at;
+    return pauses || now < flows->rests_until || is_copy_spare(leg, mate, kind);
+}
+
 void tf_plan_flows_update(tf_plan_leg *leg)
 {
     const tf_plan *plan = leg->plan;
     tf_plan_flows *flows = &leg->flows;
-    tf_time now = plan->now;
     if (plan->flows == NULL || plan->flows->first == NULL) {
         tf_time idle_jitter = tf_time_min(mean_queue(&leg->routes[TF_ROUTE_DATAGRAM].rtt), QUEUE_MAX);
-        *flows = (tf_plan_flows){.clear_at = now, .sampled_at = now, .jitter = idle_jitter};
+        *flows = (tf_plan_flows){.updated_at = plan->now, .sampled_at = plan->now, .jitter = idle_jitter};
         return;
     }
     if (flows->stream_rests) {
-        flows->rested_at = now;
+        flows->rested_at = plan->now;
     }
     tf_route kind = TF_ROUTE_DATAGRAM;
     const tf_plan_leg *mate = tf_plan_flow_mate(leg, &kind);
-    if (mate == NULL) {
-        flows->clear_at = now;
-        flows->stream_rests = false;
-        return;
-    }
-    follow_jitter(flows, now, queue_of(mate, kind));
-    if (tf_plan_has_heavy_flows(plan)) {
-        watch_copies(leg, mate, kind);
-        flows->stream_rests = now < flows->rests_until || now == flows->skipped_at || is_copy_spare(leg, mate, kind);
-    } else { /* scenario flow-thin-slow */
-        flows->clear_at = now;
-        flows->stream_rests = mean_queue(&mate->routes[kind].rtt) > QUEUE_MAX;
-    }
+    flows->stream_rests = mate != NULL && decide_rest(leg, mate, kind);
+    flows->updated_at = plan->now;
 }

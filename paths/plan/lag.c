@@ -49,6 +49,13 @@ static tf_time score_threshold(const tf_plan_leg *leg)
     return 2 * leg->routes[TF_ROUTE_DATAGRAM].rtt.least + SLACK;
 }
 
+bool tf_plan_lag_stream_overtakes(tf_plan_leg *leg)
+{
+    tf_time overdue = tf_time_add(tf_plan_unconfirmed_since(leg, TF_ROUTE_DATAGRAM), SLACK);
+    probe_at(leg, TF_ROUTE_STREAM, overdue);
+    return arrived_until(leg, TF_ROUTE_STREAM) >= overdue;
+}
+
 bool tf_plan_is_throttled(const tf_plan_leg *leg)
 {
     return leg->throttle.route == TF_ROUTE_STREAM && leg->throttle.score > score_threshold(leg);
