@@ -36,19 +36,41 @@ static tf_time unconfirmed_age(const tf_plan_leg *leg, tf_route route)
     return tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route));
 }
 
+/* A flow that keeps a policer's bucket empty would also defeat each repair (scenario flow-policer-urgent). */
+static bool awaits_repair(const tf_plan_leg *leg)
+{
+    const tf_plan *plan = leg->plan;
+    bool is_policed = tf_plan_flows_may_be_policed(leg) && tf_plan_is_delivering(leg, TF_ROUTE_DATAGRAM);
+    if (!is_policed || plan->ring->floor == plan->ring->next || tf_plan_has_backlog(plan)) {
+        return false;
+    }
+    tf_time age = plan->now - tf_link_ring_at(plan->ring, plan->ring->floor)->queued_at;
+    return age > tf_link_rtt_pto(&leg->routes[TF_ROUTE_DATAGRAM].rtt);
+}
+
+/* On a fading uplink, acks are late, and small messages would wait behind the margin (scenario flow-lte). In TCP it would
+ * only wait in the kernel, so it serves just to pass a backlog (scenario flow-tcp-overload). */
+static bool has_margin(const tf_plan_leg *leg, tf_route route)
+{
+    const tf_route_flight *flight = &leg->routes[route].flight;
+    bool is_useful = route == TF_ROUTE_DATAGRAM || leg->config->relayed || tf_plan_has_backlog(leg->plan);
+    return is_useful && unconfirmed_age(leg, route) < flight->base + flight->queue + LATE;
+}
+
 /* A flow that has fallen behind obeys the window and its drains, as a backlog does. So does one whose delay stays high,
- * or the base would never rise (scenario flow-longer). The margin ends when acks are late, since small messages would
- * wait behind it on a fading uplink (scenario flow-lte). */
+ * or the base would never rise (scenario flow-longer). */
 bool tf_plan_admits_flow(const tf_plan_leg *leg, tf_route route, tf_time waited)
 {
+    if (awaits_repair(leg)) {
+        return false;
+    }
     const tf_route_flight *flight = &leg->routes[route].flight;
     bool is_behind = waited > BEHIND || (flight->phase == TF_FLIGHT_DRAINING && flight->high_rounds > 0);
     size_t limit = tf_route_flight_limit(flight, leg->plan->now, is_behind ? SIZE_MAX : 0);
     if (limit == SIZE_MAX) {
         return tf_plan_unconfirmed(leg, route) < (size_t)TF_CWND_INITIAL;
     }
-    bool is_prompt = unconfirmed_age(leg, route) < flight->base + flight->queue + LATE;
-    uint64_t margin = is_prompt && !is_behind ? flight->rate * MARGIN / TF_SECOND : 0;
+    uint64_t margin = !is_behind && has_margin(leg, route) ? flight->rate * MARGIN / TF_SECOND : 0;
     return tf_plan_unconfirmed(leg, route) < limit + margin;
 }
 
