@@ -29,11 +29,24 @@ void tf_plan_flow_started(tf_plan_leg *leg, tf_route route, const tf_flow_datagr
     tf_plan_quality_flow_started(leg, route, datagram);
 }
 
+/* Overtaken packets look lost. Test: l15_reordering_does_not_slow_a_flow. */
+static bool reorders(const tf_plan_leg *leg)
+{
+    return leg->plan->now < leg->datagram->cc.reorders_until;
+}
+
+static bool loses(const tf_plan_leg *leg, tf_route route, uint64_t share)
+{
+    return route == TF_ROUTE_DATAGRAM && leg->datagram->loss >= share && !reorders(leg);
+}
+
 /* --- how much a route sends --- */
 
+/* A packet that a later one has passed is not in the uplink's queue. */
 static tf_time unconfirmed_age(const tf_plan_leg *leg, tf_route route)
 {
-    return tf_excess(leg->plan->now, tf_plan_unconfirmed_since(leg, route));
+    tf_time passed = route == TF_ROUTE_DATAGRAM ? leg->datagram->acked_sent_at : 0;
+    return tf_excess(leg->plan->now, tf_time_max(tf_plan_unconfirmed_since(leg, route), passed));
 }
 
 /* A flow that keeps a policer's bucket empty would also defeat each repair (scenario flow-policer-urgent). */
@@ -78,7 +91,7 @@ bool tf_plan_flows_may_be_policed(const tf_plan_leg *leg)
 {
     const tf_link_datagram *d = leg->datagram;
     bool is_suspected = d->loss >= HEAVY_LOSS || tf_link_policer_is_suspected(&d->cc.policer, leg->plan->now);
-    return is_suspected && tf_plan_has_heavy_flows(leg->plan);
+    return is_suspected && !reorders(leg) && tf_plan_has_heavy_flows(leg->plan);
 }
 
 /* --- the second copy on an uplink --- */
@@ -133,8 +146,8 @@ static void follow_jitter(tf_plan_flows *flows, tf_time now, tf_time queue)
 /* A shallow buffer or a policer shows as loss on both routes (scenario flow-near-policer). */
 static bool overflows(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_route kind)
 {
-    bool loses = kind == TF_ROUTE_DATAGRAM && mate->datagram->loss >= HEAVY_LOSS / 2;
-    return loses && unconfirmed_age(leg, TF_ROUTE_STREAM) > leg->routes[TF_ROUTE_STREAM].flight.base + LATE;
+    bool stream_waits = unconfirmed_age(leg, TF_ROUTE_STREAM) > leg->routes[TF_ROUTE_STREAM].flight.base + LATE;
+    return stream_waits && loses(mate, kind, HEAVY_LOSS / 2);
 }
 
 /* A stream's delay includes that of its acks. */
@@ -195,8 +208,7 @@ static bool is_copy_spare(const tf_plan_leg *leg, const tf_plan_leg *mate, tf_ro
 {
     const tf_plan *plan = leg->plan;
     bool is_replaced = (plan->flow_slots & tf_plan_route_bit(leg, TF_ROUTE_DATAGRAM)) != 0;
-    bool loses = kind == TF_ROUTE_DATAGRAM && mate->datagram->loss >= HEAVY_LOSS;
-    bool mate_keeps_up = !loses && mate->flows.waited[kind] <= BEHIND;
+    bool mate_keeps_up = !loses(mate, kind, HEAVY_LOSS) && mate->flows.waited[kind] <= BEHIND;
     return mate_keeps_up && (is_replaced || leg->spans || tf_plan_has_backlog(plan));
 }
 

@@ -197,6 +197,19 @@ START_TEST(l15_datagram_is_not_split_to_make_room_for_acks)
 }
 END_TEST
 
+START_TEST(l15_reordering_does_not_slow_a_flow)
+{
+    start(_i, TF_ROUTES_DATAGRAM, 0);
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        *net_path_of(w.e.net, end) = (net_path){.delay = TF_MS, .jitter = 5 * DELAY};
+    }
+    send_for(6 * TF_SECOND, (tf_time)(1 + _i % 4) * TF_MS, 1316, 1316);
+    finish();
+    ck_assert_uint_eq(w.received, w.sent);
+    ck_assert_uint_lt(w.slowest, TF_FLOW_SEND_AGE / 2);
+}
+END_TEST
+
 START_TEST(flows_count_as_active_until_they_have_paused)
 {
     start(_i, TF_ROUTES_BOTH, 0);
@@ -269,6 +282,7 @@ int main(void)
     tcase_add_loop_test(cases, l16_fragments_of_lossy_routes_combine, 0, SEEDS);
     tcase_add_loop_test(cases, l15_loss_is_not_repaired_and_delays_nothing, 0, 4);
     tcase_add_loop_test(cases, l15_datagram_is_not_split_to_make_room_for_acks, 0, 2);
+    tcase_add_loop_test(cases, l15_reordering_does_not_slow_a_flow, 0, 8);
     tcase_add_loop_test(cases, flows_count_as_active_until_they_have_paused, 0, NET_ENDS);
     tcase_add_loop_test(cases, l16_backlog_is_dropped_and_a_slower_path_is_accepted, 0, 4);
     tcase_add_loop_test(cases, l15_overload_is_bounded_and_shares_the_route_with_messages, 0, 4);
