@@ -6,6 +6,8 @@
 #include "node/runtime/public_address.h"
 #include "node/runtime/sockets.h"
 
+#define PUBLIC_MAX 2u /* one address of each family */
+
 /* -- which interfaces may be used ---------------------------------------------------------------------------------- */
 
 void tf_direct_find_interface(const tf_datagram *socket, const tf_datagram_path *path, char out[IFNAMSIZ])
@@ -48,21 +50,24 @@ static bool may_be_metered(const tf_target *uri, const char *interface)
     return interface[0] == '\0' ? uri->metered[0] != '\0' : tf_egress_matches(uri->metered, interface);
 }
 
+static bool is_metered(const tf_connection *c, const char *interface)
+{
+    bool metered = c->peer != NULL && may_be_metered(&c->peer->uri, interface);
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        metered = metered || (leg->via != NULL && may_be_metered(&leg->via->uri, interface));
+    }
+    return metered;
+}
+
 /* One relay's URI must allow datagrams on the interface, and so must the member's. None may call it metered. */
 static bool is_permitted(const tf_connection *c, const char *interface)
 {
     bool listed = false;
     for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-        if (leg->via != NULL && may_be_metered(&leg->via->uri, interface)) {
-            return false;
-        }
         bool has_datagrams = relay_legs(leg) != NULL && relay_legs(leg)->keyring != NULL;
         listed = listed || (has_datagrams && is_listed(&leg->via->uri, interface));
     }
-    if (c->peer == NULL) {
-        return listed;
-    }
-    return listed && is_listed(&c->peer->uri, interface) && !may_be_metered(&c->peer->uri, interface);
+    return listed && (c->peer == NULL || is_listed(&c->peer->uri, interface)) && !is_metered(c, interface);
 }
 
 /* At an end with two uplinks, a second direct route must not share the uplink of the first. */
@@ -73,10 +78,11 @@ static bool is_taken(const tf_leg *leg, const char *interface)
     }
     for (const tf_leg *other = leg->connection->legs; other != NULL; other = other->next) {
         char used[IFNAMSIZ];
+        const tf_datagram_path path = tf_leg_path(other);
         if (other == leg || other->socket == NULL || !tf_leg_has_live_datagrams(other)) {
             continue;
         }
-        tf_direct_find_interface(other->socket, &(tf_datagram_path){.peer = other->to, .local = other->from}, used);
+        tf_direct_find_interface(other->socket, &path, used);
         if (strcmp(used, interface) == 0) {
             return true;
         }
@@ -102,6 +108,16 @@ bool tf_direct_is_allowed(const tf_leg *leg, const tf_datagram *socket, const tf
     tf_direct_find_interface(socket, path, interface);
     bool permitted = is_unmetered_relay_socket(leg->connection, socket) || is_permitted(leg->connection, interface);
     return permitted && !is_taken(leg, interface);
+}
+
+bool tf_direct_is_metered(const tf_connection *c, const tf_datagram *socket, const tf_datagram_path *path)
+{
+    char interface[IFNAMSIZ];
+    if (!is_metered(c, "") || is_unmetered_relay_socket(c, socket)) {
+        return false;
+    }
+    tf_direct_find_interface(socket, path, interface);
+    return is_metered(c, interface);
 }
 
 /* -- gathering ----------------------------------------------------------------------------------------------------- */
@@ -258,12 +274,13 @@ void tf_own_addresses_gather(tf_own_addresses *out, const tf_leg *leg)
     out->count = 0;
     add_base(out, base_of(leg, AF_INET));
     add_base(out, base_of(leg, AF_INET6));
-    if (tf_acceptor_address(c->node) != NULL) {
-        add_public(out, c->node);
-    }
     size_t count = has_remote_relay(c) ? tf_egress_list_addresses(locals) : 0;
-    for (size_t i = 0; i < count && out->count < TF_OWN_ADDRESSES_MAX; i++) {
+    for (size_t i = 0; i < count && out->count < TF_OWN_ADDRESSES_MAX - PUBLIC_MAX; i++) {
         add_local(out, leg, &locals[i]);
+    }
+    /* Without another address, no interface is allowed to answer at the public one. */
+    if (out->count > 0 && tf_acceptor_address(c->node) != NULL) {
+        add_public(out, c->node);
     }
 }
 

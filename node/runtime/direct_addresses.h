@@ -46,5 +46,7 @@ void tf_direct_find_interface(const tf_datagram *socket, const tf_datagram_path 
 bool tf_direct_is_relay_interface(const tf_connection *c, const char *interface);
 /* True if the options allow a direct route of the leg on this path. */
 bool tf_direct_is_allowed(const tf_leg *leg, const tf_datagram *socket, const tf_datagram_path *path);
+/* True if the path leaves by a metered uplink. That of a listener's socket can change with the routing table. */
+bool tf_direct_is_metered(const tf_connection *c, const tf_datagram *socket, const tf_datagram_path *path);
 
 #endif

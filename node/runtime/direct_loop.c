@@ -13,16 +13,6 @@
 static const size_t marker_sizes[] = {16, 96, 48, MARKER_MAX, 32, 128, 64};
 #define MARKERS (sizeof(marker_sizes) / sizeof(marker_sizes[0]))
 
-static tf_datagram_path path_of(const tf_leg *leg)
-{
-    return (tf_datagram_path){.peer = leg->to, .local = leg->from};
-}
-
-static bool has_direct_route(const tf_leg *leg)
-{
-    return leg->via != NULL && leg->socket != NULL;
-}
-
 bool tf_direct_loop_includes(const tf_direct_loop *loop, const tf_datagram *socket, const tf_datagram_path *path)
 {
     char interface[IFNAMSIZ];
@@ -36,7 +26,7 @@ bool tf_direct_loop_includes(const tf_direct_loop *loop, const tf_datagram *sock
 static void send_markers(const tf_leg *leg)
 {
     uint8_t marker[MARKER_MAX] = {0};
-    const tf_datagram_path path = path_of(leg);
+    const tf_datagram_path path = tf_leg_path(leg);
     tf_writer w;
     tf_wr_init(&w, marker, sizeof(marker));
     tf_wr_u8(&w, TF_DIRECT_PROBE_TYPE);
@@ -52,10 +42,10 @@ static void start_test(tf_direct_loop *loop, const tf_connection *c)
 {
     loop->test_at = tf_edge_now() + (FIRST_SPACING << tf_min(loop->tests++, DOUBLINGS_MAX));
     for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-        if (!has_direct_route(leg)) {
+        if (leg->via == NULL || leg->socket == NULL) {
             continue;
         }
-        const tf_datagram_path path = path_of(leg);
+        const tf_datagram_path path = tf_leg_path(leg);
         tf_direct_find_interface(leg->socket, &path, loop->tested);
         if (loop->tested[0] != '\0' && !tf_direct_is_relay_interface(c, loop->tested)) {
             send_markers(leg);
@@ -65,39 +55,28 @@ static void start_test(tf_direct_loop *loop, const tf_connection *c)
     loop->tested[0] = '\0';
 }
 
-static void close_routes(tf_direct_loop *loop, const tf_connection *c)
-{
-    memcpy(loop->vpn, loop->tested, IFNAMSIZ);
-    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-        const tf_datagram_path path = path_of(leg);
-        if (has_direct_route(leg) && tf_direct_loop_includes(loop, leg->socket, &path)) {
-            TF_LOG_SESSION(c, TF_LOG_WARN, "direct_route_loops", tf_log_str("interface", loop->vpn),
-                           tf_log_str("hint", "it entered the VPN that it carries; name the real uplinks in uplinks="));
-            tf_leg_mute(leg);
-            tf_link_datagram_down(leg->link, tf_edge_now());
-            tf_connection_touch(c);
-        }
-    }
-}
-
 static bool is_step(size_t step, size_t from, size_t to)
 {
     return to + marker_sizes[step] == from + marker_sizes[step + 1];
 }
 
-void tf_direct_loop_note_datagram(tf_direct_loop *loop, tf_connection *c, size_t len)
+bool tf_direct_loop_note_datagram(tf_direct_loop *loop, const tf_connection *c, size_t len)
 {
     loop->steps = is_step(loop->steps, loop->last_len, len) ? loop->steps + 1 : is_step(0, loop->last_len, len);
     loop->last_len = len;
-    if (loop->steps == MARKERS - 1) {
+    const bool has_all_steps = loop->steps == MARKERS - 1;
+    if (has_all_steps) {
         loop->steps = 0;
-        if (loop->tested[0] != '\0') {
-            close_routes(loop, c);
-        }
+    }
+    if (has_all_steps && loop->tested[0] != '\0') {
+        memcpy(loop->vpn, loop->tested, IFNAMSIZ);
+        loop->tested[0] = '\0';
+        return true;
     }
     if (tf_edge_now() >= loop->test_at) {
         start_test(loop, c);
     }
+    return false;
 }
 
 void tf_direct_loop_retest(tf_direct_loop *loop)

@@ -1,4 +1,4 @@
-/* Closes a direct route that leads into a VPN whose datagrams the same session forwards, so that each packet would cause
+/* Finds a direct route that leads into a VPN whose datagrams the same session forwards, so that each packet would cause
  * another. The VPN hides the content of packets but not their sizes. So a route that leaves by another interface than
  * the relays' sends a few markers, and is a loop if the session is then given datagrams with the same steps in size. */
 #ifndef TF_NODE_RUNTIME_DIRECT_LOOP_H
@@ -21,8 +21,8 @@ typedef struct tf_direct_loop {
 
 /* A route or the network has changed. */
 void tf_direct_loop_retest(tf_direct_loop *loop);
-/* The session was given a datagram to forward. */
-void tf_direct_loop_note_datagram(tf_direct_loop *loop, tf_connection *c, size_t len);
+/* The session was given a datagram to forward. True: it has revealed a loop, and `vpn` is set. */
+bool tf_direct_loop_note_datagram(tf_direct_loop *loop, const tf_connection *c, size_t len);
 /* True if the path leaves by the interface that was found to loop. */
 bool tf_direct_loop_includes(const tf_direct_loop *loop, const tf_datagram *socket, const tf_datagram_path *path);
 

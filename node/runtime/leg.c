@@ -58,6 +58,11 @@ void tf_leg_set_datagram(tf_leg *leg, tf_datagram *socket, const tf_address *to,
     }
 }
 
+tf_datagram_path tf_leg_path(const tf_leg *leg)
+{
+    return (tf_datagram_path){.peer = leg->to, .local = leg->from};
+}
+
 bool tf_leg_has_live_datagrams(const tf_leg *leg)
 {
     return (tf_link_live_routes(leg->link) & TF_ROUTES_DATAGRAM) != 0;
@@ -165,7 +170,7 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
         return;
     }
     count_packet(leg, &from->peer, packet.len);
-    if (leg->via != NULL && leg->socket == NULL && tf_direct_would_loop(leg->connection, socket, from)) {
+    if (leg->via != NULL && leg->socket == NULL && tf_direct_is_barred(leg->connection, socket, from)) {
         return;
     }
     if (generation > leg->heard_generation) {
@@ -207,7 +212,7 @@ static bool send_packet(tf_leg *leg, const tf_link_packet *packet, uint8_t *buf,
         sent = tf_datagram_send(leg->candidate.socket, &leg->candidate.path, tf_slice_of(buf, len));
     }
     if (!packet->to_candidate) {
-        tf_datagram_path to = {.peer = leg->to, .local = leg->from};
+        tf_datagram_path to = tf_leg_path(leg);
         sent = tf_datagram_send(leg->socket, &to, tf_slice_of(buf, len));
     }
     count_packet(leg, &leg->to, len);

@@ -86,6 +86,7 @@ void tf_leg_tick_keys(tf_leg *leg, tf_time now);
 void tf_leg_erase_keys(tf_leg *leg, uint64_t generation);
 /* Sets the destination and the socket of the datagrams. from may be NULL. */
 void tf_leg_set_datagram(tf_leg *leg, tf_datagram *socket, const tf_address *to, const tf_address *from);
+tf_datagram_path tf_leg_path(const tf_leg *leg);
 /* No datagram is sent until one arrives or tf_leg_set_datagram is called. */
 void tf_leg_mute(tf_leg *leg);
 /* The link has judged the candidate address: it is the peer's new one, or forgotten. */

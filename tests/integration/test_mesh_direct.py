@@ -99,6 +99,18 @@ def test_lan_beside_metered_uplinks(net):
     assert [count() for count in probes] == [0, 0]
 
 
+@behind_nats(SYMMETRIC)
+def test_route_of_a_listener_ends_when_it_would_take_a_metered_uplink(net):
+    net.add_lan()
+    pub = net.call(join_with_port(net, options="uplinks=out,lan&metered=lan"))
+    expect_route(pub, NAT + "17420")
+    net.lab.ip("b", "route", "add", "10.70.0.2", "via", "172.30.0.1")
+    net.desk.program.err.wait_match(f"event=route peer={net.world.id('pub')[:8]}.* route=datagram verdict=down")
+    metered = net.count("b", "metered", "oifname lan " + DIRECT)
+    lib.until(lambda: pub.send() or not pub.up("direct"))
+    assert metered() == 0
+
+
 @lib.long
 @behind_nats(SYMMETRIC)
 def test_lan_that_appears_among_many_networks_behind_firewalls(net):
@@ -173,10 +185,29 @@ def test_release_0_5_in_each_position(net):
     check_release(net, releases.RELEASE_0_5)
 
 
-def ping(net, size=56, interval=0.02):
+def ping(net, size=56):
     """Returns a function that waits for so many further replies."""
-    out = net.start("a", field.tool("ping"), "-n", "-i", str(interval), "-s", str(size), wireguard.SERVER).out
+    out = net.start("a", field.tool("ping"), "-n", "-i", "0.02", "-s", str(size), wireguard.SERVER).out
     return lambda count: out.wait_for("bytes from", out.text().count("bytes from") + count)
+
+
+@behind_nats()
+def test_wireguard_gets_a_direct_route_on_each_uplink_and_fits_one_packet(net):
+    net.add_uplink()
+    for nat in ("na", "nb"):
+        net.filter(nat, "input", "iifname out drop")
+    whole = [net.count("a", "on_" + name, f"oifname {name} {DIRECT} meta length > 1370") for name in ("out", "pa0")]
+    inside = net.count("a", "inside", "oifname wg0 meta l4proto != icmp")
+    uri = net.join(config=wireguard.SERVICE)
+    wireguard.start(net)
+    wireguard.forward(net, uri, "out,pa0")
+    await_replies = ping(net, 1280 - 28)
+    lib.until(lambda: [count() for count in whole], lambda counts: min(counts) > 50)
+    assert inside() == 0
+    for one in net.relays:
+        one.program.kill()
+    net.filter("na", "forward", "drop")
+    await_replies(50)
 
 
 def check_loop(net, is_vpn_first):
