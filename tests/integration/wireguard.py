@@ -10,10 +10,10 @@ SERVER = "10.44.0.1"
 LOCAL_PORT = "127.0.0.1:51821"
 
 
-def start(net, server="b", endpoint=LOCAL_PORT, allowed="0.0.0.0/0"):
+def start(net, server="b", endpoint=LOCAL_PORT, allowed="0.0.0.0/0", port=51820):
     """Private namespaces hold the control socket of wireguard-go, and end that daemon with the test."""
     field.tool("wireguard-go")
-    values = {LOCAL_PORT: endpoint, "0.0.0.0/0": allowed}
+    values = {LOCAL_PORT: endpoint, "0.0.0.0/0": allowed, "= 51820": f"= {port}"}
     for name in ("MEMBER", "LAPTOP"):
         values[name + "_PRIVATE_KEY"] = private = field.run(field.tool("wg"), "genkey").strip()
         values[name + "_PUBLIC_KEY"] = field.run("wg", "pubkey", text=private).strip()
