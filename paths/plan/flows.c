@@ -121,7 +121,7 @@ static tf_time queue_of(const tf_plan_leg *leg, tf_route kind)
     if (kind == TF_ROUTE_DATAGRAM) {
         return tf_excess(route->rtt.latest, route->rtt.least);
     }
-    return tf_excess(route->flight.last_delay, route->flight.best_base);
+    return route->flight.queue;
 }
 
 static tf_time mean_queue(const tf_link_rtt *rtt)

@@ -210,6 +210,22 @@ START_TEST(l15_reordering_does_not_slow_a_flow)
 }
 END_TEST
 
+START_TEST(l15_cut_during_a_pause_of_the_copies_loses_nothing)
+{
+    start(_i, TF_ROUTES_BOTH, 0);
+    tf_link_stream_shares_path(w.e.end[0].link, net_now(w.e.net));
+    send_for(TF_SECOND, 4 * TF_MS, 1000, 1000);
+    net_path_of(w.e.net, 0)->delay = 3 * DELAY;
+    send_for(8 * DELAY, 4 * TF_MS, 1000, 1000);
+    net_path_of(w.e.net, 0)->delay = DELAY;
+    send_for((tf_time)_i * 4 * TF_MS, 4 * TF_MS, 1000, 1000);
+    set_hole(TF_ROUTE_DATAGRAM, true);
+    send_for(TF_SECOND, 4 * TF_MS, 1000, 1000);
+    finish();
+    ck_assert_uint_eq(w.received, w.sent);
+}
+END_TEST
+
 START_TEST(flows_count_as_active_until_they_have_paused)
 {
     start(_i, TF_ROUTES_BOTH, 0);
@@ -283,6 +299,7 @@ int main(void)
     tcase_add_loop_test(cases, l15_loss_is_not_repaired_and_delays_nothing, 0, 4);
     tcase_add_loop_test(cases, l15_datagram_is_not_split_to_make_room_for_acks, 0, 2);
     tcase_add_loop_test(cases, l15_reordering_does_not_slow_a_flow, 0, 8);
+    tcase_add_loop_test(cases, l15_cut_during_a_pause_of_the_copies_loses_nothing, 0, 8);
     tcase_add_loop_test(cases, flows_count_as_active_until_they_have_paused, 0, NET_ENDS);
     tcase_add_loop_test(cases, l16_backlog_is_dropped_and_a_slower_path_is_accepted, 0, 4);
     tcase_add_loop_test(cases, l15_overload_is_bounded_and_shares_the_route_with_messages, 0, 4);

@@ -730,6 +730,22 @@ START_TEST(slow_relay_does_not_limit_a_backlog_over_two_circuits)
 }
 END_TEST
 
+START_TEST(resting_circuit_repeats_the_flow_that_a_lost_relay_held)
+{
+    start(_i, (setup){.count = 2, .circuits = true});
+    for (unsigned i = 0; i < w.count; i++) {
+        tf_link_set_circuit_spans(w.uplinks[i].legs[w.from], true);
+    }
+    w.video = (source){.size = VIDEO_SIZE, .spacing = VIDEO_SPACING, .due = w.now};
+    run(2);
+    net_pipe_of(w.uplinks[0].net, w.from)->hole = true;
+    run(2);
+    w.video.size = 0;
+    run(1);
+    ck_assert_uint_eq(w.video.arrived, w.video.offered);
+}
+END_TEST
+
 static uint64_t stream_bytes(unsigned index)
 {
     return net_get_bottleneck_stats(w.uplinks[index].net, w.from).stream_bytes;
@@ -818,6 +834,7 @@ int main(void)
                                   inflated_round_trip_does_not_delay_a_failover,
                                   slow_relay_does_not_limit_a_backlog_over_two_circuits,
                                   backlog_to_a_dialled_address_spares_the_circuits,
+                                  resting_circuit_repeats_the_flow_that_a_lost_relay_held,
                                   backlog_returns_to_the_stream_if_only_datagrams_are_policed,
                                   paced_messages_far_below_the_rate_are_no_backlog};
     Suite *suite = suite_create("paths/link_quality");
