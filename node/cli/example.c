@@ -13,6 +13,8 @@ static const example examples[] = {
     {"vehicle", "every vehicle of that fleet", example_vehicle},
     {"mqtt-depot", "a depot whose backend uses MQTT", example_mqtt_depot},
     {"mqtt-vehicle", "a vehicle whose devices use MQTT", example_mqtt_vehicle},
+    {"group-relay", "the relay of a group whose members talk to each other", example_group_relay},
+    {"member", "every member of that group", example_member},
     {0},
 };
 

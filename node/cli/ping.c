@@ -61,6 +61,17 @@ static bool lives(const pinger *p, size_t route)
     return p->stats.connected && (verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED);
 }
 
+/* A member's URI has the address of its listener, even if that is on loopback. From another machine, only its relays
+ * can answer. */
+static bool is_on_other_machine(const pinger *p, size_t route)
+{
+    tf_address address;
+    const bool is_loopback =
+        tf_endpoint_literal(&p->cli.uri.stream, &address) == TF_OK && tf_address_is_loopback(&address);
+    const bool has_connected = lives(p, TF_ROUTE_STREAM) || p->stats.all_routes[TF_ROUTE_STREAM].stats.rtt_samples > 0;
+    return route < TF_ROUTE_COUNT && p->cli.uri.via_count > 0 && is_loopback && !has_connected;
+}
+
 /* As long as it takes until one may say that nothing comes. */
 static tf_time patience(const pinger *p)
 {
@@ -91,7 +102,7 @@ static tf_time join_deadline(pinger *p, tf_time now)
         living += lives(p, i) ? 1 : 0;
         if (is_asked(p, i) && p->stats.all_routes[i].agreed && !lives(p, i)) {
             missing = true;
-            unmeasured = unmeasured || has_own_path(p, i);
+            unmeasured = unmeasured || (has_own_path(p, i) && !is_on_other_machine(p, i));
         }
     }
     if (living > p->living) {
@@ -157,7 +168,7 @@ static void report(pinger *p)
 {
     tf_ping_result result = {.number = p->tally.pings + 1};
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        if (is_asked(p, i)) {
+        if (is_asked(p, i) && !is_on_other_machine(p, i)) {
             result.asked |= (tf_routes)(1u << i);
             result.routes[i] = answer_of(p, i);
         }
@@ -290,7 +301,7 @@ static int judge(const pinger *p)
     }
     const tf_peer_route *r = &p->stats.all_routes[id];
     tf_route route = tf_route_kind(id);
-    bool several = p->stats.route_count > TF_ROUTE_COUNT;
+    bool several = p->stats.route_count > TF_ROUTE_COUNT && r->interface[0] != '\0';
     const char *bind = route == TF_ROUTE_STREAM ? p->cli.uri.stream_bind : p->cli.uri.datagram_bind;
     const char *uplink = bind[0] != '\0' ? bind : r->interface;
     if (!p->stats.connected) {

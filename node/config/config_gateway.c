@@ -118,6 +118,16 @@ static bool is_peer_channel(tf_slice name)
            memchr(name.data, '*', name.len) == NULL && memchr(name.data, '?', name.len) == NULL;
 }
 
+/* MEMBER/SERVICE must be a valid name too. */
+static tf_err check_forwarded(tf_slice item, char why[TF_WHY_MAX])
+{
+    const unsigned longest = TF_CHANNEL_NAME_MAX - TF_PEER_NAME_MAX - 1;
+    if (item.len > longest || !tf_channel_name_is_valid(item)) {
+        return tf_why(why, "%s: expected the name of a service, of up to %u characters", tf_quote(item).text, longest);
+    }
+    return TF_OK;
+}
+
 static tf_err check_group(const tf_config_list *list, bool is_entry, tf_slice item, char why[TF_WHY_MAX])
 {
     const uint8_t *at = is_entry ? memchr(item.data, '@', item.len) : NULL;
@@ -154,6 +164,8 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
         return is_peer_channel(item) ? TF_OK : check_channel(list, item, why);
     case TF_LIST_PATHS:
         return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
+    case TF_LIST_FORWARDED:
+        return check_forwarded(item, why);
     case TF_LIST_GROUPS:
     case TF_LIST_GROUP_ENTRIES:
         return check_group(list, kind == TF_LIST_GROUP_ENTRIES, item, why);

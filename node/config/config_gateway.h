@@ -20,6 +20,7 @@ typedef enum tf_config_list_kind {
     TF_LIST_TOPIC_CHANNELS, /* which may have {peer} */
     TF_LIST_PATHS,
     TF_LIST_USERS,
+    TF_LIST_FORWARDED,
     TF_LIST_GROUPS,
     TF_LIST_GROUP_ENTRIES, /* GROUP or GROUP@PEER */
     TF_LIST_DENIED,

@@ -9,6 +9,7 @@
 #define CONFIG_NUMBER_MAX 64u /* room for a number with its unit and a NUL */
 #define CONFIG_HEAD_MAX 256u  /* of a section, between its brackets */
 #define CONFIG_WORD_MAX 64u
+#define CONFIG_GROUP_PREFIX "group:"
 
 /* The lines where a section begins and where its keys are. 0: not there. */
 typedef struct config_lines {
@@ -121,6 +122,18 @@ bool tf_config_are_loopback(const tf_config_list *addresses);
 
 /* What a whole file has to fulfil, once each line is right. */
 void tf_config_check(config_parser *p);
+
+/* -- config_group.c -- */
+void tf_config_check_group(config_parser *p);
+/* For a bridge whose peer begins with CONFIG_GROUP_PREFIX. */
+void tf_config_check_group_bridge(config_parser *p, size_t at);
+
+/* -- config_named.c -- */
+/* True for NAME@PEER, unless PEER is a remote. */
+bool tf_config_may_name_section(const char *uri);
+/* The target of peer->named_uri. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_config_resolve_named_uri(const tf_config *config, const tf_config_peer *peer, tf_target *out,
+                                                 char why[TF_WHY_MAX]);
 
 /* -- config_deny.c -- */
 /* Takes the value as it stands in the file, with its quotes and comment. TF_ERR_USAGE, TF_ERR_NOMEM. */

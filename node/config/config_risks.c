@@ -48,14 +48,17 @@ static void check_pull(config_parser *p, const tf_config *config, const tf_confi
     if (tf_bridge_rule_expand(&rule, self, why) != TF_OK) {
         return; /* the check of the bridges reports this */
     }
-    if (!has_size(tf_config_section_of(config, rule.target))) {
+    tf_bridge_rule sample = rule;
+    if (tf_bridge_rule_set_peer(&sample, "member", why) == TF_OK &&
+        !has_size(tf_config_section_of(config, sample.target))) {
         tf_config_warn(p, line,
                        "pulled messages can fill the disk and block later ones; set max_bytes in [channel \"%s\"], and "
                        "give files a channel of their own; " DELETES_UNREAD,
                        rule.target);
     }
     const bool is_own_source = self[0] != '\0' && strstr(rule.source, self) != NULL;
-    if (!is_own_source && bridge->start == TF_BRIDGE_START_FIRST && holds_topics(config, rule.target)) {
+    const bool skips_fetched = bridge->start == TF_BRIDGE_START_FIRST && !bridge->is_group;
+    if (!is_own_source && skips_fetched && holds_topics(config, rule.target)) {
         tf_config_warn(p, line,
                        "a vehicle that replaces another misses the retained topics of \"%s\"; pull settings from a "
                        "channel without commands, in a bridge with start = all (see `twofold example mqtt-vehicle`)",

@@ -124,6 +124,10 @@ static tf_err set_uri(config_parser *p, tf_config_peer *peer, tf_slice value, ch
     }
     memcpy(text, value.data, value.len);
     text[value.len] = '\0';
+    if (tf_config_may_name_section(text)) { /* which may come later in the file */
+        memcpy(peer->named_uri, text, value.len + 1);
+        return TF_OK;
+    }
     tf_err err = tf_target_parse(&peer->uri, text, why);
     peer->has_uri = err == TF_OK;
     peer->standby |= peer->uri.standby;

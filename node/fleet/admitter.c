@@ -30,6 +30,7 @@ struct tf_admitter {
     tf_list postponed; /* optional attempts that the store could not take; at most one for each key */
     tf_timer resubmit;
     uint64_t results[TF_REGISTRY_OUTCOME_COUNT];
+    uint64_t changes;
     tf_map former_names; /* hashes of the names of removed keys */
     size_t former_count; /* of the keys that it was made from; SIZE_MAX: it is outdated */
 };
@@ -198,6 +199,7 @@ static void log_peer(const tf_admitter *admitter, tf_log_level level, const char
 static void on_peer_added(void *ctx, const tf_registry_peer *peer)
 {
     tf_admitter *admitter = ctx;
+    admitter->changes++;
     const tf_known_key *known = tf_node_find_key(admitter->node, &peer->key);
     if (known != NULL && known->kind == TF_KNOWN_ENROLLED) {
         log_peer(admitter, TF_LOG_INFO, "peer_changed", peer);
@@ -214,7 +216,8 @@ static void on_peer_added(void *ctx, const tf_registry_peer *peer)
 
 static void on_peer_removed(void *ctx, const tf_registry_peer *peer)
 {
-    const tf_admitter *admitter = ctx;
+    tf_admitter *admitter = ctx;
+    admitter->changes++;
     log_peer(admitter, TF_LOG_INFO, "peer_removed", peer);
     tf_node_remove_enrolled(admitter->node, &peer->key);
 }
@@ -289,16 +292,26 @@ uint64_t tf_admitter_results(const tf_admitter *admitter, tf_registry_outcome ou
     return admitter->results[outcome];
 }
 
-/* A relay that cannot read a shared registry does not know whom the other relays have invited or enrolled. */
-static tf_enroller_state enroller_state(void *ctx)
+uint64_t tf_admitter_changes(const tf_admitter *admitter)
 {
-    const tf_admitter *admitter = ctx;
+    return admitter->changes;
+}
+
+/* A relay that cannot read a shared registry does not know whom the other relays have invited or enrolled. */
+bool tf_admitter_is_sure(const tf_admitter *admitter)
+{
     if (!tf_registry_node_is_loaded(admitter->registry) || lacks_keys(admitter)) {
-        return TF_ENROLLER_UNSURE;
+        return false;
     }
     bool is_behind = tf_hub_is_shared(admitter->view.hub) && tf_registry_node_problem(admitter->registry) != NULL &&
                      tf_admitter_is_in_use(admitter);
-    if (is_behind) {
+    return !is_behind;
+}
+
+static tf_enroller_state enroller_state(void *ctx)
+{
+    const tf_admitter *admitter = ctx;
+    if (!tf_admitter_is_sure(admitter)) {
         return TF_ENROLLER_UNSURE;
     }
     /* A key that waits for its cursors has used up its ticket, but must not be told that it needs a new one. */

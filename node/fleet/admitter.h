@@ -32,6 +32,10 @@ void tf_admitter_key_changes(const tf_admitter *admitter, tf_key_changes *out);
 /* True unless the peer has saved the new key of each of those. */
 bool tf_admitter_needs_previous_key(const tf_admitter *admitter, const tf_key_changes *changes, const tf_node_id *peer);
 
+/* False while the enrolled peers are not known, or another relay may have changed them unnoticed. */
+bool tf_admitter_is_sure(const tf_admitter *admitter);
+/* Grows whenever a peer is enrolled, changed or removed. */
+uint64_t tf_admitter_changes(const tf_admitter *admitter);
 /* False for a store in which nobody has invited. */
 bool tf_admitter_is_in_use(const tf_admitter *admitter);
 /* Why enrollment is stalled; NULL if it is not. Static. */

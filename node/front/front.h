@@ -37,6 +37,13 @@ typedef struct tf_front_client {
     const char *(*bar)(const struct tf_socket *socket);
 } tf_front_client;
 
+/* A service that a front end provides itself. A [service] section of the same name takes precedence. */
+typedef struct tf_front_service {
+    char name[TF_CHANNEL_NAME_MAX + 1];
+    tf_pipe_handler handler;
+    const char *group; /* that may use it; NULL: it is for the programs on this machine */
+} tf_front_service;
+
 /* All but start and free may be NULL. `front` is what start has made. */
 typedef struct tf_front_kind {
     const char *name; /* of its member in the status document */
@@ -64,12 +71,14 @@ typedef struct tf_front_kind {
     /* Takes the WebSocket clients whose path is "/" and the name, or that offer one of the subprotocols. */
     void (*adopt)(void *front, const tf_front_client *client);
     const char *const *subprotocols; /* ends with NULL */
+    /* Its services, by an index from 0. False: there are no more. It must precede tf_services_front. */
+    bool (*service_at)(void *front, size_t index, tf_front_service *out);
     /* Whether a password file of this front end has the user. */
     bool (*has_password_user)(const void *front, tf_slice name);
     void (*free)(void *front);
 } tf_front_kind;
 
-#define TF_FRONTS_MAX 16u /* room for the list in node/relay/fronts.c */
+#define TF_FRONTS_MAX 20u /* room for the list in node/relay/fronts.c */
 
 typedef struct tf_front {
     const tf_front_kind *kind;
@@ -94,6 +103,8 @@ struct tf_front_host {
     bool no_admin_socket;
     bool is_lifeline;               /* the relay serves no channels */
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
+    /* Renews grants, dials, services and bridges for the group's members. It reads no file that could fail it. */
+    tf_err (*apply_group)(void *relay, char why[TF_WHY_MAX]);
     void *relay;
     tf_reloads reloads;
     struct tf_presence_node *presence;

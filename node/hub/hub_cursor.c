@@ -155,7 +155,8 @@ static bool has_all_its_cursors(const tf_port_call *call)
     tf_store_cursor cursor;
     size_t count = 0;
     if (!tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_ENROLLED) &&
-        !tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_CALLER)) {
+        !tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_CALLER) &&
+        !tf_roster_is_member(tf_hub_rights_roster(hub->rights), owner)) {
         return false;
     }
     for (size_t at = tf_store_seek_cursors(&hub->store, channel->number, owner);

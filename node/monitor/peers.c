@@ -136,6 +136,9 @@ static void judge(const tf_node *node, session *s, const tf_connection_view *c, 
     static const char *const events[] = {
         [TF_HEALTH_DEGRADED] = "peer_degraded", [TF_HEALTH_DOWN] = "peer_down", [TF_HEALTH_UP] = "peer_recovered"};
     tf_health health = tf_health_judge(stats, wants_two_legs(s, c, stats));
+    if (health.state != TF_HEALTH_DOWN && tf_node_has_member(node, &c->peer_id)) {
+        health = (tf_health){"", TF_HEALTH_UP, health.paths_up, health.paths_up}; /* it may leave the LAN at any time */
+    }
     if (health.state != TF_HEALTH_UP && now < s->grace_until) {
         health.state = TF_HEALTH_UP;
         health.reason = "";
@@ -394,6 +397,7 @@ tf_err tf_monitor_configure(tf_monitor *m)
         bool continues = old != &m->other && tf_node_id_eq(&old->id, &grant->id);
         *account = continues ? *old : (tf_account){.id = grant->id, .ended_at = tf_edge_now()};
         account->is_dialled = tf_peer_find(m->node, &grant->id) != NULL;
+        account->is_member = tf_node_has_member(m->node, &grant->id);
         account->named = grant->name[0] != '\0';
         memcpy(account->label, grant->name, sizeof(account->label));
         if (!account->named) {
@@ -555,7 +559,7 @@ static void note_returned_homes(tf_monitor *m)
 static void add_account(tf_survey *survey, size_t index, const tf_account *account)
 {
     tf_account_state now = survey->accounts[index].now;
-    now.down = !now.up && (now.down || account->lost || account->is_dialled);
+    now.down = !now.up && !account->is_member && (now.down || account->lost || account->is_dialled);
     now.key_conflict = is_recent(account->conflict_at);
     survey->key_conflicts += now.key_conflict;
     survey->accounts[index] = *account;
@@ -606,10 +610,14 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
         add_traffic(&out->accounts[index].now, &traffic);
         out->accounts[index].now.down |= index < m->count && s->health.state == TF_HEALTH_DOWN;
         bool has_conflict = is_recent(index < m->count ? account->conflict_at : c->contested_at);
+        tf_health health = s->health;
+        if (account->is_member && health.state == TF_HEALTH_DOWN) {
+            health.state = TF_HEALTH_OFFLINE;
+        }
         add_row(out, (tf_peer_row){.id = c->peer_id,
                                    .session = c->session,
                                    .since = s->since,
-                                   .health = s->health,
+                                   .health = health,
                                    .account = index,
                                    .has_session = true,
                                    .has_key_conflict = has_conflict,

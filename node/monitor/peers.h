@@ -62,7 +62,8 @@ typedef struct tf_account {
     char label[64 + 1];  /* the name, or else the node id */
     bool named;
     bool is_dialled;
-    bool lost; /* its newest session ended while it was down */
+    bool is_member; /* of this node's group, so its absence is no fault */
+    bool lost;      /* its newest session ended while it was down */
 } tf_account;
 
 /* A session, or a configured peer that has none. */

@@ -8,6 +8,7 @@
 #include <xxhash.h>
 
 #include "node/admin/view.h"
+#include "node/config/config_relays.h"
 #include "node/relay/internal.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
@@ -164,6 +165,7 @@ static bool apply(tf_config *config, size_t at, const tf_node_id *self, const tf
     if (usable.count == 0 || tf_config_set_relays(peer, &usable, NULL) != TF_OK) {
         return is_renamed;
     }
+    tf_config_update_named_uris(config);
     tf_relay_list_of_uri(&usable, &peer->uri);
     return is_renamed || tf_relay_list_hash(&usable) != tf_relay_list_hash(&before);
 }

@@ -697,7 +697,7 @@ static void on_opened(void *ctx, tf_stream *stream)
 }
 
 /* A load balancer's health check connects, sends nothing, and closes. */
-static bool is_health_check(tf_stream *stream)
+static bool has_sent_nothing(tf_stream *stream)
 {
     const SSL *tls = tf_stream_ssl(stream);
     return tls != NULL && BIO_number_read(SSL_get_rbio(tls)) == 0;
@@ -707,6 +707,10 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     tf_pending *p = ctx;
     tf_node *node = p->node;
+    if (p->via != NULL && has_sent_nothing(stream)) { /* see tf_vias_introduce */
+        pending_free(p);
+        return;
+    }
     bool refused = end->reason == TF_STREAM_AUTH;
     if (refused) {
         node->stats.handshakes_refused++;
@@ -716,7 +720,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     const tf_log_field fields[] = {tf_log_address("address", tf_stream_remote(p->stream)),
                                    tf_log_str("reason", tf_stream_reason_name(end->reason)),
                                    tf_log_str("text", end->text), tf_log_node("key", end->key)};
-    const tf_log_level level = is_health_check(stream) ? TF_LOG_DEBUG : TF_LOG_WARN;
+    const tf_log_level level = has_sent_nothing(stream) ? TF_LOG_DEBUG : TF_LOG_WARN;
     tf_log_write(node->config.log, level, refused ? "handshake_refused" : "handshake_failed", NULL, fields,
                  end->key != NULL ? 4 : 3);
     if (end->key != NULL) {

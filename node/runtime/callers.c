@@ -65,7 +65,7 @@ static void remove_caller(caller *c, const char *reason)
         TF_LOG_ABOUT(node, &id, TF_LOG_INFO, "caller_withdrawn", tf_log_str("reason", reason));
     }
     free_caller(c);
-    tf_node_remove_caller(node, &relay, &id);
+    tf_node_withdraw_caller(node, &relay, &id, reason);
 }
 
 /* -- the relay's confirmation -------------------------------------------------------------------------------------- */
@@ -202,6 +202,17 @@ tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay, const tf_cal
 bool tf_node_has_caller(const tf_node *node, const tf_node_id *id, const tf_peer *via)
 {
     return via != NULL && find_caller(tf_mesh_callers(node), id, via) != NULL;
+}
+
+void tf_node_forget_caller(tf_node *node, const tf_node_id *id)
+{
+    caller *next = NULL;
+    for (caller *c = next_caller(tf_mesh_callers(node), NULL); c != NULL; c = next) {
+        next = next_caller(c->callers, c);
+        if (tf_node_id_eq(&c->record.id, id)) {
+            remove_caller(c, "it is no longer on the list of the group");
+        }
+    }
 }
 
 void tf_node_report_service(tf_node *node, const tf_node_id *id, tf_slice service)

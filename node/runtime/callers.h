@@ -16,6 +16,8 @@ TF_MUST_CHECK tf_err tf_callers_add(tf_callers *callers, const tf_node_id *relay
 
 /* True if this peer has named the key. via may be NULL. */
 bool tf_node_has_caller(const tf_node *node, const tf_node_id *id, const tf_peer *via);
+/* Drops what the relays have said about the key, until one names it again. It can close sessions. */
+void tf_node_forget_caller(tf_node *node, const tf_node_id *id);
 /* Tells the relays that have named the key that it has opened a service, for their logs. */
 void tf_node_report_service(tf_node *node, const tf_node_id *id, tf_slice service);
 

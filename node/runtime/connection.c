@@ -593,6 +593,11 @@ static void handle_verdict(tf_leg *leg, const tf_link_event *event)
     }
 }
 
+static tf_log_level loss_level(const tf_connection *c)
+{
+    return tf_node_has_member(c->node, &c->peer_id) ? TF_LOG_INFO : TF_LOG_WARN;
+}
+
 static void handle_event(tf_connection *c, const tf_link_event *event)
 {
     tf_leg *leg = tf_leg_find(c, event->leg); /* only events of the whole connection can have none */
@@ -614,11 +619,11 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         return;
     case TF_LINK_EVENT_UNREACHABLE:
         if (tf_edge_now() >= c->joins_until) {
-            tf_node_log(c->node, &c->peer_id, TF_LOG_WARN, "peer_unreachable", NULL, 0);
+            tf_node_log(c->node, &c->peer_id, loss_level(c), "peer_unreachable", NULL, 0);
         }
         return;
     case TF_LINK_EVENT_REDUNDANCY_LOST:
-        TF_LOG_SESSION(c, TF_LOG_WARN, "redundancy_lost", tf_log_str("route", tf_route_name(event->route)));
+        TF_LOG_SESSION(c, loss_level(c), "redundancy_lost", tf_log_str("route", tf_route_name(event->route)));
         tf_dialler_redundancy_lost(tf_dialler_of(leg), event->route);
         return;
     case TF_LINK_EVENT_CLOSED:

@@ -39,6 +39,11 @@ const tf_roster *tf_node_roster(const tf_node *node)
     return node->grants->roster;
 }
 
+bool tf_node_has_member(const tf_node *node, const tf_node_id *id)
+{
+    return tf_roster_is_member(node->grants->roster, id);
+}
+
 const tf_known_key *tf_node_find_key(const tf_node *node, const tf_node_id *id)
 {
     return tf_roster_find(node->grants->roster, id);
@@ -295,7 +300,16 @@ static bool has_withdrawn_backlog(const tf_connection *c)
            (tf_hub_has_withdrawn_output(c->conn) || tf_pipes_have_withdrawn_output(c->conn, tf_edge_now()));
 }
 
-static void review_session(tf_connection *c, bool must_restart)
+static void close_unauthorized(tf_connection *c, const char *cause)
+{
+    char reason[TF_WHY_MAX] = "this key is no longer authorized";
+    if (cause != NULL) {
+        (void)snprintf(reason + strlen(reason), sizeof(reason) - strlen(reason), ": %s", cause);
+    }
+    tf_connection_close(c, TF_CLOSE_REFUSED, reason);
+}
+
+static void review_session(tf_connection *c, bool must_restart, const char *cause)
 {
     tf_node *node = c->node;
     bool limited = tf_node_limits_rights(node, &c->peer_id, c->is_local);
@@ -303,7 +317,7 @@ static void review_session(tf_connection *c, bool must_restart)
         tf_circuits_withdraw(tf_mesh_circuits(node), c->conn);
     }
     if (!is_authorized(c)) {
-        tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
+        close_unauthorized(c, cause);
     } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
     } else if (limited != c->limited || must_restart) {
@@ -331,7 +345,7 @@ void tf_node_review_rights(tf_node *node)
     tf_connection *next = NULL;
     for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = next) {
         next = c->next;
-        review_session(c, false);
+        review_session(c, false, NULL);
     }
     tf_hub_review_publishers(node->hub, tf_edge_now(), keeps_names, node);
     node->awake = true;
@@ -345,7 +359,7 @@ void tf_node_hold_reviews(tf_node *node, bool hold)
 
 /* -- single keys --------------------------------------------------------------------------------------------------- */
 
-static void review_key(tf_node *node, tf_node_id id)
+static void review_key(tf_node *node, tf_node_id id, const char *cause)
 {
     tf_mesh_keys_changed(node);
     tf_connection *next = NULL;
@@ -353,7 +367,7 @@ static void review_key(tf_node *node, tf_node_id id)
         next = tf_connection_next_of(node, &id, c);
         bool can_continue = tf_hub_review_conn(node->hub, tf_edge_now(), c->conn);
         tf_pipes_review_conn(tf_services_pipes(node), c->conn);
-        review_session(c, !can_continue);
+        review_session(c, !can_continue, cause);
     }
     tf_hub_review_publisher(node->hub, tf_edge_now(), &id, changed_key_keeps_names, node);
     node->awake = true;
@@ -390,22 +404,27 @@ tf_err tf_node_add_key(tf_node *node, const tf_known_key *key)
     tf_err err = tf_roster_put(node->grants->roster, key, &changed);
     if (changed) {
         report_enrolled(node, &id);
-        review_key(node, id);
+        review_key(node, id, NULL);
     }
     return err;
 }
 
-static void remove_key(tf_node *node, tf_known_key key)
+static void remove_key(tf_node *node, tf_known_key key, const char *cause)
 {
     if (tf_roster_remove(node->grants->roster, &key)) {
-        review_key(node, key.id);
+        review_key(node, key.id, cause);
     }
 }
 
 void tf_node_remove_enrolled(tf_node *node, const tf_node_id *id)
 {
     report_enrolled(node, id);
-    remove_key(node, (tf_known_key){.id = *id, .kind = TF_KNOWN_ENROLLED});
+    remove_key(node, (tf_known_key){.id = *id, .kind = TF_KNOWN_ENROLLED}, NULL);
+}
+
+void tf_node_withdraw_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id, const char *cause)
+{
+    remove_key(node, (tf_known_key){.id = *id, .kind = TF_KNOWN_CALLER, .relay = *relay}, cause);
 }
 
 void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id)
@@ -413,10 +432,10 @@ void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node
     tf_known_key caller = {.kind = TF_KNOWN_CALLER, .relay = *relay};
     if (id != NULL) {
         caller.id = *id;
-        remove_key(node, caller);
+        remove_key(node, caller, NULL);
     }
     for (const tf_known_key *at;
          id == NULL && (at = tf_roster_find_caller(node->grants->roster, &caller.relay)) != NULL;) {
-        remove_key(node, *at);
+        remove_key(node, *at, NULL);
     }
 }

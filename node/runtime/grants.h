@@ -21,6 +21,8 @@ void tf_grants_free(tf_node *node);
 const tf_grant *tf_grants_list(const tf_node *node, size_t *count);
 const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id); /* NULL: none */
 const tf_roster *tf_node_roster(const tf_node *node);
+/* True if the key is on the list of this node's group. Its absence is then no fault. */
+bool tf_node_has_member(const tf_node *node, const tf_node_id *id);
 /* True if the key is admitted from any address. */
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 /* `is_local`: it connects from loopback, and not through a circuit. */

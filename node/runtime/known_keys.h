@@ -24,6 +24,8 @@ void tf_node_remove_enrolled(tf_node *node, const tf_node_id *id);
 void tf_node_watch_enrolled(tf_node *node, void (*changed)(void *ctx, const char *name), void *ctx);
 /* With id NULL, all the callers of that relay. */
 void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id);
+/* Removes one caller. If that ends its sessions, it is told the cause, which may be NULL. */
+void tf_node_withdraw_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id, const char *cause);
 /* True if an access list has group:GROUP@PEER for this relay and one of these groups; with NULL, for any group. A caller
  * is admitted only while this is true of its groups. */
 bool tf_node_admits_groups(const tf_node *node, const tf_node_id *relay, const char *groups);

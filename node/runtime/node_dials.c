@@ -209,6 +209,7 @@ tf_err tf_node_set_dials(tf_node *node, const tf_node_dials *dials)
         tf_node_settle(node);
     }
     stop_outdated(node, dials, false);
+    stop_outdated(node, dials, false); /* the further relays of a peer that was just stopped may have its old options */
     tf_err err = update_relays(node, dials);
     err = err == TF_OK ? start_missing(node, dials, false) : err; /* relays first, so that their own URIs apply */
     err = err == TF_OK ? start_missing(node, dials, true) : err;

@@ -120,7 +120,7 @@ static char *text_of(const tf_config *config)
 static void check_access(const tf_config *config, const tf_config_access *access)
 {
     TF_ASSERT(access->text != NULL || (access->count == 0 && !access->any));
-    TF_ASSERT(access->text == NULL || access->any == (access->count == 0));
+    TF_ASSERT(access->text == NULL || access->any || access->count > 0);
     for (size_t i = 0; i < access->count; i++) {
         TF_ASSERT(access->peers[i] < config->peer_count);
     }

@@ -225,7 +225,7 @@ def test_move_from_mosquitto(world):
 @lib.timed
 def test_mesh_page(world):
     require("curl")
-    follow("mesh.md", Machine(world, "server"), stop="Mirrors")
+    follow("mesh.md", Machine(world, "server"), start="Join and call", stop="Mirrors")
 
 
 def two_machines(world, uplink):

@@ -60,6 +60,41 @@ def test_name_is_reached_by_a_further_address_and_checked_by_doctor(world):
     world.twofold("doctor", "-i", world.key("pub"), "pi@work").ends(OK)
 
 
+def test_members_that_name_each_other_by_their_relays_section_pull_in_both_directions(world):
+    east = reloading.Relay(world, "east")
+    ticket = east.admin.command("invite", "--group", "team", "--uses", "2").ends(OK)[0].decode().strip()
+    nodes = {name: mesh.Node(world, name, node=f"name = {name}\naccept = local\n", config=f"""[peer "other"]
+uri = {other}@east?direct=no
+[peer "east"]
+ticket = {ticket}
+join = yes
+[bridge "chat"]
+peer = other
+pull = say heard
+[channel "*"]
+read = any, group:team@east
+write = any
+""") for name, other in ("ab", "ba")}
+    for count in 1, 2:
+        for name, node in nodes.items():
+            world.pub(node.uri.split("?")[0], "say", name).ends(OK)
+        for name, other in "ab", "ba":
+            heard = world.sub(nodes[name].uri.split("?")[0], "heard", "--from", "first", "-n", str(count))
+            assert heard.ends(OK)[0].decode().split() == [other] * count
+        nodes["a"].program.kill()
+        nodes["a"].start()
+
+
+@lib.timed
+def test_ping_ignores_the_loopback_address_of_a_member_on_another_machine(world):
+    depot = reloading.Relay(world, "a", peers(world))
+    pi = member(world, depot)
+    depot.wait_members(1)
+    ping = world.twofold("ping", "-i", world.key("pub"), pi.uri.replace("?", "@127.0.0.1:1?direct=no&"), "-n", "1")
+    lib.check_unless_paused(ping.wait() == OK, 1, ping.err.text())
+    assert "not connected yet" not in ping.err.text()
+
+
 def test_python_follows_a_name_that_an_invitation_replaces(world):
     depot = reloading.Relay(world, "a", f'[peer "pub"]\nkey = {world.id("pub")}\ngroups = ops\n')
     save_home(world, depot)
@@ -173,7 +208,7 @@ def test_caller_outlasts_its_relay_only_for_the_session_timeout(world):
     pub.send_until("direct", 1)
     depot.program.kill()
     pi.program.err.wait_match("event=caller_withdrawn .*no relay has confirmed")
-    refusal(pub.program)
+    assert "no relay has confirmed it within session_timeout" in refusal(pub.program)
 
 
 @lib.long

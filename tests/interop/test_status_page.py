@@ -15,6 +15,7 @@ from websocket.clients import node, node_modules, run
 import admin
 import fleet_life
 import fleet_status
+import group_site
 import lib
 import mesh
 import mirrors
@@ -275,6 +276,27 @@ def test_alert_rules_pass_their_tests_and_are_explained(world):
     explained = re.findall(r"# HELP twofold_(\w+) \S", scrape) + re.findall(r"(?m)^ +# \S.*\n +- alert: (\w+)", rules)
     missing = (metrics | alerts) - set(explained)
     assert not missing, missing
+
+
+@lib.long
+@group_site.on_site()
+def test_group_shows_how_each_member_is_connected(site):
+    site.member_file += "[admin]\naddress = 127.0.0.1:0\n"
+    ann, _, cat, dan, eve = site.add("ann", "bob", "cat", "dan", "eve")
+    site.lab.sysctl("internet", "net.ipv4.ip_forward=1")
+    dan.config += "[mesh]\ndirect = no\n"
+    for member in cat, dan:
+        member.leave_lan()
+        member.start()
+    eve.kill()
+    page = open_page(site.world, admin.port_of(ann.program), lambda command: site.lab.command("ann", command))
+    for name, words in {"bob": "by LAN", "cat": "directly", "dan": "through a relay", "eve": "away"}.items():
+        page("wait", f'#group tr:has-text("{name} ")', words)
+    page("wait", "#notices", "Ready.")
+    page("screenshots", "group")
+    site.east.reload(site.east.config.replace("list = team", ""))
+    page("wait", "#notices", "Group team@east is stalled")
+    page("close")
 
 
 lib.main(globals())

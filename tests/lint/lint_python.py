@@ -12,10 +12,11 @@ def main():
     if not shutil.which("mypy"):
         lint.skip("mypy is not installed")
     paths = [path for path in tree.ending(".py") if path.startswith(("deploy/python/", "deploy/examples/"))]
-    paths.append("deploy/examples/fleet/run")
     cache = os.path.expanduser("~/.cache/twofold/mypy")
-    sys.exit(subprocess.run(["mypy", "--strict", "--no-error-summary", "--cache-dir", cache, *paths],
-                            cwd=tree.root).returncode)
+    for script in "fleet/run", "group/run", "group/chat":  # one at a time, because each is the module __main__
+        command = ["mypy", "--strict", "--no-error-summary", "--cache-dir", cache, *paths, "deploy/examples/" + script]
+        if status := subprocess.run(command, cwd=tree.root).returncode:
+            sys.exit(status)
 
 
 main()

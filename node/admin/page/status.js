@@ -26,6 +26,8 @@
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
  * @typedef {Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number, broker?: object}
  *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>} Bridge
+ * @typedef {Record<"name" | "state" | "reason", string>
+ *   & {members: (Record<"name" | "id" | "state", string> & {via: "lan" | "direct" | "relay" | null})[]}} Group
  * @typedef {object} Status
  * @property {string} version
  * @property {string} id
@@ -51,6 +53,8 @@
  * @property {Bridge[]} [bridges]
  * @property {{name: string, state: string, reason: string | null}[]} [enrollments]
  * @property {{problem?: string}} [enrollment]
+ * @property {Group} [group]
+ * @property {{name: string, members: string[], left_out: string[], reason: string}[]} [listed_groups]
  * @property {Fleet} [fleet]
  * @property {number} key_conflicts
  * @property {number} held_bytes
@@ -71,6 +75,7 @@ const WARNINGS = {
   renamed: { fault: "a changed name", advice: "name changed since enrollment: possibly a cloned card" },
   durable_key_changed: { fault: "a reader with a new key", advice: "a durable reader has a new key, and may repeat commands" },
 };
+const WAYS = { lan: "by LAN", direct: "directly", relay: "through a relay" };
 
 const filter = /** @type {HTMLInputElement} */ (document.getElementById("filter"));
 /** @type {Map<string, {at: number, total: number, values: number[]}>} */
@@ -367,6 +372,39 @@ function drawBridges(bridges) {
   fill("bridges", ...(rows.length ? [element("h2", "Bridges"), card(rows)] : []));
 }
 
+/** @param {Group} group */
+function groupCard({ name, state, members }) {
+  const online = members.filter((member) => member.state === "online").length;
+  const rows = members.map((member) => ({
+    Member: annotated(member.name, member.id.slice(0, 8)),
+    State: badge(member.state),
+    Connected: member.via ? WAYS[member.via] : "–",
+  }));
+  return [element("h2", `Group ${name}`),
+    element("p.relays", element("span.muted", "List"), badge(state),
+      element("span.muted", `${online} of ${members.length} other members online`)),
+    card(rows, "No other member is known.")];
+}
+
+/** @param {Status} status */
+function drawGroups({ group, listed_groups: listed = [] }) {
+  const rows = listed.map(({ name, members, left_out: leftOut }) => ({
+    Group: annotated(name, members.join(", ")), Members: count(members.length), "Left out": leftOut.join(", ") || "–",
+  }));
+  fill("group", ...(group ? groupCard(group) : []), ...(rows.length ? [element("h2", "Listed groups"), card(rows)] : []));
+}
+
+/** A member that is away needs no attention.
+ * @param {Status} status */
+function groupErrors({ group, listed_groups: listed = [] }) {
+  const conflicts = group?.members.filter(({ state }) => state === "conflict") ?? [];
+  return [
+    group?.state === "stalled" && `Group ${group.name} is stalled: ${group.reason}.`,
+    conflicts.length && `A member is left out, because a peer of this node has its name or key${names(conflicts)}`,
+    ...listed.map(({ name, left_out: leftOut, reason }) => reason && `Group ${name} leaves out ${leftOut.join(", ")}: ${reason}.`),
+  ];
+}
+
 /** Errors need a person. Warnings may pass by themselves.
  * @param {Fleet} [fleet] */
 function fleetNotices(fleet) {
@@ -453,6 +491,7 @@ function drawNotices(status) {
     config.reload_failed && "The last reload failed.",
     status.fallback?.using && `Falling back to ${status.fallback.using}: ${status.fallback.reason}`,
     ...enrollmentAndBridgeErrors(status),
+    ...groupErrors(status),
     ...ofFleet.errors,
   ].filter(Boolean).join("\n");
   const warnings = [
@@ -518,6 +557,7 @@ function draw(status) {
   if (fleet) drawFleet(fleet, status.id);
   else fill("fleet");
   drawRefused(fleet);
+  drawGroups(status);
   drawBridges(status.bridges ?? []);
   const inFleet = filter.value.trim() ? 0 : fleet?.sessions ?? 0;
   const nobody = inFleet ? "Select a name in the fleet to see its routes." : "No peer is connected to this relay.";

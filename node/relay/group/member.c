@@ -1,0 +1,201 @@
+#include "node/relay/group/member.h"
+
+#include <stdlib.h>
+
+#include "node/fleet/registry_node.h"
+#include "node/relay/group/follower.h"
+#include "node/relay/group/peers.h"
+#include "node/relay/group/report.h"
+#include "node/runtime/callers.h"
+#include "node/runtime/lan.h"
+#include "node/runtime/loop.h"
+#include "node/runtime/peer.h"
+#include "node/sys/edge_mem.h"
+#include "node/tunnel/splice.h"
+
+#define RETRY TF_SECOND /* after memory has run out; a removal may be waiting */
+
+typedef struct membership {
+    const tf_front_host *host;
+    tf_group_follower *follower;
+    tf_group_list peers; /* in force */
+    tf_registry_listener listener;
+    tf_timer apply;
+    tf_lan *lan;
+    tf_list splices;
+    bool is_draining;
+} membership;
+
+/* -- changes ------------------------------------------------------------------------------------------------------- */
+
+tf_group_list tf_group_peers(const tf_front_host *host, const tf_config *config)
+{
+    const membership *m = tf_fronts_find(host, &tf_group_front);
+    tf_group_list peers = {.count = 0};
+    if (m == NULL) {
+        return peers;
+    }
+    const tf_group_list others = tf_group_follower_others(m->follower, config);
+    for (size_t i = 0; i < others.count; i++) {
+        tf_group_rights rights;
+        if (tf_group_decide_rights(host, config, &others.members[i], &rights)) {
+            peers.members[peers.count++] = others.members[i];
+        }
+    }
+    return peers;
+}
+
+static void log_member(const membership *m, const char *event, const tf_group_member *member)
+{
+    tf_log_event(m->host->log, TF_LOG_INFO, event, &(tf_log_peer){member->name, member->key});
+}
+
+/* A relay may also have named a removed member as a caller. That must not outlast the list. */
+static void update_peers(membership *m)
+{
+    const tf_group_list before = m->peers;
+    m->peers = tf_group_peers(m->host, m->host->config);
+    for (size_t i = 0; i < before.count; i++) {
+        if (!tf_group_list_has(&m->peers, &before.members[i].key)) {
+            log_member(m, "member_removed", &before.members[i]);
+            tf_node_forget_caller(m->host->node, &before.members[i].key);
+        }
+    }
+    for (size_t i = 0; i < m->peers.count; i++) {
+        if (!tf_group_list_has(&before, &m->peers.members[i].key)) {
+            log_member(m, "member_added", &m->peers.members[i]);
+        }
+    }
+    tf_lan_set(m->lan, m->host->config->lan, &m->peers);
+}
+
+static void apply(void *ctx)
+{
+    membership *m = ctx;
+    char why[TF_WHY_MAX] = "out of memory";
+    update_peers(m);
+    if (m->host->apply_group(m->host->relay, why) != TF_OK) {
+        TF_LOG(m->host->log, TF_LOG_ERROR, "group_not_applied", NULL, tf_log_str("reason", why));
+        tf_timer_set(&m->apply, tf_edge_now() + RETRY);
+    }
+}
+
+/* The list or this node's own registry may have changed. */
+static void review(void *ctx)
+{
+    membership *m = ctx;
+    const tf_group_list peers = tf_group_peers(m->host, m->host->config);
+    if (!tf_group_list_eq(&peers, &m->peers)) {
+        tf_timer_set(&m->apply, 0);
+    }
+}
+
+/* -- MEMBER/SERVICE ------------------------------------------------------------------------------------------------ */
+
+static tf_peer *find_peer(const membership *m, tf_slice name)
+{
+    for (size_t i = 0; i < m->peers.count; i++) {
+        if (tf_slice_eq(name, tf_slice_str(m->peers.members[i].name))) {
+            return tf_peer_find(m->host->node, &m->peers.members[i].key);
+        }
+    }
+    return NULL;
+}
+
+static void on_pipe(void *user, tf_pipe *pipe)
+{
+    membership *m = user;
+    const tf_slice whole = tf_pipe_get_info(pipe).service;
+    const uint8_t *slash = memchr(whole.data, '/', whole.len);
+    TF_ASSERT(slash != NULL);
+    const tf_slice name = tf_slice_of(whole.data, (size_t)(slash - whole.data));
+    tf_splice_start(&m->splices, pipe, find_peer(m, name), tf_slice_of(slash + 1, whole.len - name.len - 1));
+}
+
+static bool service_at(void *front, size_t index, tf_front_service *out)
+{
+    membership *m = front;
+    const tf_config_list *services = &m->host->config->forwarded;
+    if (services->count == 0 || index / services->count >= m->peers.count) {
+        return false;
+    }
+    *out = (tf_front_service){.handler = {on_pipe, m}};
+    (void)snprintf(out->name, sizeof(out->name), "%s/%s", m->peers.members[index / services->count].name,
+                   services->items[index % services->count]);
+    return true;
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    membership *m = front;
+    if (is_accepted && !m->is_draining) {
+        tf_group_follower_restart(m->follower);
+        update_peers(m);
+    }
+    return TF_OK;
+}
+
+static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
+{
+    (void)why;
+    membership *m = *front = malloc(sizeof(*m));
+    if (m == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *m = (membership){.host = host, .listener = {.settled = review, .ctx = m}};
+    tf_registry_node_listen(host->registry, &m->listener);
+    tf_list_init(&m->splices);
+    tf_timer_init(&m->apply, host->node, apply, m);
+    m->follower = tf_group_follower_new(host, review, m);
+    m->lan = tf_lan_new(host->node);
+    if (m->follower == NULL || m->lan == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_group_follower_restart(m->follower);
+    review(m);
+    return TF_OK;
+}
+
+static void drain(void *front)
+{
+    membership *m = front;
+    m->is_draining = true;
+    tf_group_follower_stop(m->follower);
+    tf_lan_set(m->lan, "", &m->peers);
+}
+
+static void free_front(void *front)
+{
+    membership *m = front;
+    tf_splices_clear(&m->splices);
+    tf_lan_free(m->lan);
+    tf_group_follower_free(m->follower);
+    tf_timer_stop(&m->apply);
+    tf_list_remove(&m->listener.in_list);
+    free(m);
+}
+
+static json_t *status(const void *front, tf_slice match, uint64_t limit)
+{
+    (void)match, (void)limit;
+    const membership *m = front;
+    return m->host->config->group[0] != '\0' ? tf_group_status(m->host, m->follower) : json_null();
+}
+
+static bool metrics(const void *front, struct evbuffer *out)
+{
+    const membership *m = front;
+    const bool has_group = m != NULL && m->host->config->group[0] != '\0';
+    return has_group ? tf_group_metrics(m->host, m->follower, out) : tf_group_metrics(NULL, NULL, out);
+}
+
+const tf_front_kind tf_group_front = {.name = "group",
+                                      .start = start,
+                                      .reload = reload,
+                                      .drain = drain,
+                                      .status = status,
+                                      .metrics = metrics,
+                                      .service_at = service_at,
+                                      .free = free_front};

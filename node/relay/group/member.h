@@ -1,0 +1,13 @@
+/* The front end for [mesh] group, lan and forward. It has the relay apply each change of the group's members. */
+#ifndef TF_NODE_RELAY_GROUP_MEMBER_H
+#define TF_NODE_RELAY_GROUP_MEMBER_H
+
+#include "node/front/front.h"
+#include "node/mesh/group_list.h"
+
+extern const tf_front_kind tf_group_front;
+
+/* The other members that are peers of this node under `config`. There are none before the front end has started. */
+tf_group_list tf_group_peers(const tf_front_host *host, const tf_config *config);
+
+#endif

@@ -1,0 +1,102 @@
+#include "node/relay/group/report.h"
+
+#include "node/admin/view.h"
+#include "node/fleet/registry_node.h"
+#include "node/relay/group/peers.h"
+#include "node/runtime/lan.h"
+#include "node/runtime/peer.h"
+
+typedef enum member_state { ONLINE, AWAY, CONFLICT, MEMBER_STATES } member_state;
+typedef enum way { BY_LAN, DIRECTLY, BY_RELAY } way; /* the best first */
+
+static const char *const group_states[TF_GROUP_STATES] = {"current", "saved", "waiting", "stalled"};
+static const char *const member_states[MEMBER_STATES] = {"online", "away", "conflict"};
+static const char *const ways[] = {"lan", "direct", "relay"};
+
+static tf_group_state state_of_group(const tf_front_host *host, const tf_group_follower *follower,
+                                     char reason[TF_WHY_MAX])
+{
+    if (!tf_registry_node_is_loaded(host->registry)) {
+        (void)tf_why(reason, "this node has not read its own store yet");
+        return TF_GROUP_WAITING;
+    }
+    const tf_group_state state = tf_group_follower_state(follower, reason);
+    if (state != TF_GROUP_STALLED && host->config->lan[0] != '\0' && tf_lan_port(host->node) == 0) {
+        (void)tf_why(reason, "lan is off, because the first listener is not 0.0.0.0:PORT");
+        return TF_GROUP_STALLED;
+    }
+    return state;
+}
+
+static member_state state_of_member(const tf_front_host *host, const tf_group_member *member)
+{
+    tf_group_rights rights;
+    if (!tf_group_decide_rights(host, host->config, member, &rights)) {
+        return tf_registry_node_is_loaded(host->registry) ? CONFLICT : AWAY;
+    }
+    const tf_peer *peer = tf_peer_find(host->node, &member->key);
+    return peer != NULL && tf_peer_is_online(peer) ? ONLINE : AWAY;
+}
+
+static way best_way(const tf_peer *peer)
+{
+    tf_peer_stats stats;
+    tf_peer_get_stats(peer, &stats);
+    way best = BY_RELAY;
+    for (const tf_peer_route *route = stats.all_routes; route < stats.all_routes + stats.route_count; route++) {
+        const bool is_live = route->stats.verdict == TF_VERDICT_UP || route->stats.verdict == TF_VERDICT_STALLED;
+        if (!route->agreed || !is_live || route->circuit) {
+            continue;
+        }
+        if (!route->direct) {
+            return BY_LAN;
+        }
+        best = DIRECTLY;
+    }
+    return best;
+}
+
+static json_t *member_json(const tf_front_host *host, const tf_group_member *member)
+{
+    char id[TF_NODE_ID_TEXT_LEN + 1];
+    tf_node_id_format(&member->key, id);
+    const member_state state = state_of_member(host, member);
+    const char *via = state == ONLINE ? ways[best_way(tf_peer_find(host->node, &member->key))] : NULL;
+    return json_pack("{ss ss ss ss?}", "name", member->name, "id", id, "state", member_states[state], "via", via);
+}
+
+json_t *tf_group_status(const tf_front_host *host, const tf_group_follower *follower)
+{
+    char reason[TF_WHY_MAX];
+    const tf_group_state state = state_of_group(host, follower, reason);
+    const tf_group_list others = tf_group_follower_others(follower, host->config);
+    json_t *members = json_array();
+    for (size_t i = 0; i < others.count; i++) {
+        (void)json_array_append_new(members, member_json(host, &others.members[i]));
+    }
+    return json_pack("{so ss so so}", "name", tf_admin_string(host->config->group), "state", group_states[state],
+                     "reason", tf_admin_string(reason), "members", members);
+}
+
+bool tf_group_metrics(const tf_front_host *host, const tf_group_follower *follower, struct evbuffer *out)
+{
+    size_t groups[TF_GROUP_STATES] = {0};
+    size_t members[MEMBER_STATES] = {0};
+    if (host != NULL) {
+        char reason[TF_WHY_MAX];
+        groups[state_of_group(host, follower, reason)] = 1;
+        const tf_group_list others = tf_group_follower_others(follower, host->config);
+        for (size_t i = 0; i < others.count; i++) {
+            members[state_of_member(host, &others.members[i])]++;
+        }
+    }
+    bool ok = tf_metrics_head(out, "twofold_group_state", "1 for the state of this member's list of its group.");
+    for (size_t i = 0; ok && host != NULL && i < TF_GROUP_STATES; i++) {
+        ok = evbuffer_add_printf(out, "twofold_group_state{state=\"%s\"} %zu\n", group_states[i], groups[i]) > 0;
+    }
+    ok = ok && tf_metrics_head(out, "twofold_group_members", "The other members of this node's group, by state.");
+    for (size_t i = 0; ok && host != NULL && i < MEMBER_STATES; i++) {
+        ok = evbuffer_add_printf(out, "twofold_group_members{state=\"%s\"} %zu\n", member_states[i], members[i]) > 0;
+    }
+    return ok;
+}

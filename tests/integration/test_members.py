@@ -1,0 +1,283 @@
+"""A group of members with one file, while its relays and members come, go and are replaced."""
+import os
+import shutil
+import time
+
+import depots
+import lib
+import machine
+import manual
+import postgres
+import releases
+from group_site import RELAYS, Member, on_site, open_site, wait_connected
+from lib import OK, until
+
+RELEASE_0_5 = "741921ef"
+YEAR = 365 * 86400
+
+
+@lib.long
+@on_site()
+def test_manual_joins_a_machine_with_two_commands(site):
+    def shell(node, script):
+        home = site.world.path(node.name + "-home")
+        os.makedirs(home, exist_ok=True)
+        node.env.update(HOME=home, PATH=os.path.dirname(lib.TWOFOLD) + os.pathsep + os.environ["PATH"])
+        script = f"hostname {node.name}\n" + script.replace("twofold relay", "exec twofold relay")
+        return node.run("unshare", "--uts", "sh", "-ec", script, cwd=home)
+
+    assert manual.block("mesh.md", "# group-relay.conf:") == manual.example("group-relay")
+    assert manual.block("mesh.md", "# member.conf:") == manual.example("member")
+    east, a, b = site.east, Member(site, "a"), Member(site, "b")
+    east.kill()
+    shell(east, manual.block("mesh.md", "example group-relay").replace("RELAY_HOST", RELAYS)).out.wait_lines(1)
+    ticket = shell(east, manual.block("mesh.md", "twofold invite")).ends(OK)[0].decode().strip()
+    for member in a, b:
+        node = shell(member, manual.block("mesh.md", "example member").replace("YOUR_TICKET", ticket))
+        node.err.wait_for("session_started")
+    shell(a, manual.block("mesh.md", "# on a")).ends(OK)
+    assert shell(b, manual.block("mesh.md", "# on b")).ends(OK)[0] == b"hello\n"
+
+
+@on_site(lan=False)
+def test_late_member_gets_the_history_and_a_removal_survives_restarts(site):
+    a, b, c = site.add("a", "b", "c")
+    a.publish("all/chat", "one", "two")
+    a.publish("to/d", "private")
+    d, = site.add("d")
+    assert d.read("from/a/chat", 2) == ["one", "two"] and d.read("inbox/a", 1) == ["private"]
+    wait_connected([a, b, c, d], "relay")
+    assert {row["name"] for row in a.admin.status()["bridges"]} == {"team/b", "team/c", "team/d"}
+    assert not site.east.admin.status()["channels"]
+
+    site.east.command("peer", "rm", "c")
+    wait_connected([a, b, d], "relay")
+    assert not a.admin.status("?match=" + c.id)["peers"]
+    site.east.kill()
+    a.start().wait_sees(b="away", d="away")
+    assert "group team@east: saved; b away; d away\n" in a.command("status")
+    metrics = a.admin.metrics()
+    assert (metrics["group_state{state=saved}"], metrics["group_members{state=away}"]) == (1, 2)
+    assert {row["name"] for row in a.admin.status()["peers"] if row["state"] in ("down", "degraded")} == {"east"}
+
+
+@lib.long
+@on_site(lan=False)
+def test_replacement_gets_common_messages_again_but_no_fetched_commands(site):
+    a, b = site.add("a", "b")
+    a.publish("all/chat", "common")
+    a.publish("to/b", "fetched")
+    assert b.read("inbox/a", 1) == ["fetched"] and b.read("from/a/chat", 1) == ["common"]
+    b.program.process.terminate()
+    b.program.ends(OK)
+    a.publish("to/b", "unfetched")
+    b.replace(site.east.invite("b", "--replace"))
+    assert b.read("inbox/a", 1) == ["unfetched"] and b.read("from/a/chat", 1) == ["common"]
+    site.check_all_directions(a, b)
+
+
+@lib.long
+@on_site(lan=False)
+def test_restored_relay_brings_back_its_older_list_until_the_changes_are_repeated(site):
+    east, (a, b, c) = site.east, site.add("a", "b", "c")
+    old_b, backup = b.id, site.world.path("backup")
+
+    def wait_keys(*keys):
+        until(lambda: {row["id"] for row in a.group()["members"]} == set(keys))
+    east.command("backup", backup)
+    east.command("peer", "rm", "c")
+    ticket = east.invite("b", "--replace")
+    b.replace(ticket)
+    wait_keys(b.id)
+    for writer, reader in (a, b), (b, a):
+        writer.publish("to/" + reader.name, "before")
+        assert reader.read("inbox/" + writer.name, 1) == ["before"]
+
+    east.kill()
+    shutil.rmtree(east.data + "/store")
+    east.command("restore", backup)
+    east.start()
+    wait_keys(old_b, c.id)
+    east.command("peer", "rm", "c")
+    b.reload(b.config.replace(ticket, east.invite("b", "--replace")))
+    wait_keys(b.id)
+    for writer, reader in (a, b), (b, a):
+        writer.publish("to/" + reader.name, "after")
+        assert reader.read("inbox/" + writer.name, 2) == ["before", "after"]
+
+
+@lib.long
+@on_site()
+def test_group_continues_when_the_relay_changes_its_key_or_loses_its_store(site):
+    east, (a, b) = site.east, site.add("a", "b")
+    os.rename(east.data + "/key", east.data + "/key.old")
+    east.config += f"[node]\nprevious_key = {east.data}/key.old\n"
+    east.start()
+    c, = site.add("c")
+    site.check_all_directions(a, b, c)
+    assert "member_removed" not in a.program.err.text()
+    east.kill()
+    shutil.rmtree(east.data + "/store")
+    east.start()
+    a.start().program.err.wait_match("event=dial_failed .*refused=true")
+    site.check_all_directions(a, b, c)
+
+
+@lib.long
+@on_site(lan=False)
+def test_login_to_a_member_that_has_just_lost_its_power_fails_without_waiting_for_it(site):
+    a, b = site.add("a", "b")
+    wait_connected([a, b], "relay")
+    site.ip("b", "link set wwan0 down")
+    assert "unavailable: the member is away" in a.client("forward", "b/ssh").err.wait_end().decode()
+
+
+@lib.long
+@on_site(lan=False)
+def test_wrong_clocks_stop_no_message(site):
+    members = [Member(site, name) for name in "abc"]
+    for member, year in zip(members, (1971, 2036)):
+        member.control_clock().stepped_s = (year - time.gmtime().tm_year) * YEAR
+    site.check_all_directions(*(member.start() for member in members))
+
+
+@lib.long
+@on_site(lan=False)
+def test_second_relay_of_the_last_release_carries_everything(site):
+    west = site.add_relay("west")
+    west.binary, west.config = releases.binary(site.world, RELEASE_0_5), west.config.replace("list = team", "")
+    site.member_file += f'[peer "west"]\nticket = {west.start().invite("--uses", "3")}\njoin = yes\n'
+    members = site.add("a", "b", "c")
+    site.east.kill()
+    site.check_all_directions(*(member.start() for member in members))
+    wait_connected(members, "relay")
+
+
+@lib.long
+@on_site(lan=False)
+def test_member_of_the_last_release_is_pulled_from(site):
+    a, = site.add("a")
+    old = Member(site, "old")
+    old.binary = releases.binary(site.world, RELEASE_0_5)
+    old.config = old.config.partition("[mesh]")[0] + '[channel "*"]\nread = group:team@east\nwrite = any\n'
+    old.start().publish("all/chat", "hello")
+    assert a.read("from/old/chat", 1) == ["hello"]
+
+
+@lib.long
+@postgres.with_servers
+def test_group_outlives_one_of_two_relays_and_then_their_database(world, start):
+    database = start()
+    with open_site(world, lan=False, store=depots.shared(database.url)) as site:
+        second = site.add_relay("second", depots.shared(database.url)).start()
+        a, b, c = site.add("a", "b", "c")
+        for member in a, b, c:
+            until(lambda: member.admin.status()["enrollments"][0]["relays"] == 2)
+        wait_connected([a, b, c], "relay")
+        a.reload(a.config.replace("keepalive=60s", "keepalive=60s&uplinks=wwan0&metered=wwan0"))
+        for relay in site.east, second:  # it joins only one, but the options apply to both
+            until(lambda: relay.admin.status("?match=" + a.id)["peers"],
+                  lambda rows: {route["metered"] for row in rows for route in row["routes"]} == {True})
+        site.east.kill()
+        site.check_all_directions(a, b, c)
+        second.command("peer", "rm", "c")
+        wait_connected([a, b], "relay")
+        database.kill()
+        until(lambda: second.admin.status()["enrollment"].get("problem"))
+        site.check_all_directions(a.start(), b)
+        assert a.group()["state"] == "saved"
+
+
+@lib.long
+@on_site(lan=False)
+def test_relay_without_the_list_keeps_the_group_and_leaving_the_group_empties_it(site):
+    east, (a, b) = site.east, site.add("a", "b")
+    listing = east.config
+    east.reload(listing.replace("list = team", ""))
+    assert "set [mesh] list" in a.wait_state("stalled")["reason"]
+    east.binary = releases.binary(site.world, RELEASE_0_5)
+    east.start()
+    assert "set [mesh] list" in a.start().wait_state("stalled")["reason"]
+    site.check_all_directions(a, b)
+    east.binary, east.config = lib.TWOFOLD, listing
+    east.start()
+    a.wait_state("current")
+
+    east.command("peer", "set", "a", "--groups", "other")
+    assert "does not have this node" in a.wait_state("stalled")["reason"]
+    a.wait_sees()
+    b.wait_sees()
+    east.command("peer", "set", "a", "--groups", "team")
+    site.check_all_directions(a, b)
+
+
+@on_site(lan=False)
+def test_seventeenth_member_is_told_why_it_is_left_out(site):
+    for number in range(16):
+        site.enroll(f"key{number}", site.ticket)
+    late = Member(site, "late").start()
+    assert "only the group's 16 earliest enrollments" in late.wait_state("stalled")["reason"] and not late.sees()
+    status = site.east.command("status")
+    assert "group team: 16 listed; left out: late; the list holds only the 16 earliest of 17" in status
+    assert site.east.admin.metrics()["group_left_out_peers{group=team}"] == 1
+    site.east.command("peer", "rm", "key3")
+    assert len(late.wait_state("current")["members"]) == 15
+
+
+@lib.long
+@on_site(lan=False)
+def test_list_that_cannot_be_saved_applies_and_the_old_one_is_deleted(site):
+    a = Member(site, "disk")  # its data directory is the mount point
+    with machine.small_disk(site.world, "16m"):
+        site.enroll("b", site.ticket)
+        a.start().wait_sees(b="away")
+        assert a.has_saved_list()
+        machine.fill_disk(site.world)
+        site.east.command("peer", "rm", "b")
+        group = a.wait_state("stalled")
+        assert "cannot be saved" in group["reason"] and not group["members"] and not a.has_saved_list()
+        a.kill()
+
+
+@lib.long
+@on_site(lan=False)
+def test_saved_list_needs_its_group_and_relay_and_must_be_whole(site):
+    a, _ = site.add("a", "b")
+    site.east.kill()
+    west = site.add_relay("west").start()
+    ticket = west.invite("--uses", "1")
+    west.kill()
+    for old, new in ("team@", "crew@"), (site.ticket, ticket):
+        a.reload(site.member_file.replace(old, new))
+        assert not a.wait_state("waiting")["members"] and not a.admin.status()["bridges"]
+        a.reload(site.member_file)
+        until(lambda: len(a.admin.status()["bridges"]) == 1)
+    os.truncate(a.data + "/group", os.path.getsize(a.data + "/group") - 1)
+    a.start().program.err.wait_for("event=group_not_loaded")
+    assert not a.sees()
+
+
+@lib.long
+@on_site(lan=False)
+def test_fallback_holds_the_bridges_and_the_lifeline_serves_logins(site):
+    a, = site.add("a")
+    b = Member(site, "b")
+    clock = b.control_clock()
+    clock.moves_timers = True
+    b.env["TWOFOLD_FALLBACK"] = "yes"
+    site.check_all_directions(a, b.start())
+    b.reload(site.member_file.replace("keepalive=60s", "uplinks=wlan9"))
+    clock.passed_s += 121
+    until(lambda: "fallback:" in b.admin.status()["bridges"][0]["reason"])
+    b.reload(site.member_file)
+    site.check_all_directions(a, b)
+
+    b.kill()
+    b.serve_greeting(22)
+    b.serve_greeting(7420)
+    assert b.start().admin.status()["fallback"]["using"] == "lifeline.conf"
+    until(lambda: a.client("forward", "b/ssh").out.wait_end() == b"hello\n")
+
+
+releases.allow_build_time(globals())
+lib.main(globals())

@@ -1,0 +1,156 @@
+"""What each kind of key may do at a member of a group, on each route, and the files that `check` refuses."""
+import re
+import subprocess
+
+import lib
+import manual
+from group_site import PORT, Member, on_site
+from lib import BAD_CONFIG, OK, REFUSED
+
+# Each channel gives read, write and manage to one entry.
+ENTRIES = {"any": "any", "team": "group:team@east", "both": "any, group:team@east", "local-team": "group:team",
+           "own/{peer}": "{peer}"}
+CHANNELS = "any", "team", "both", "local-team", "own/listed", "own/pinned", "own/enrolled"
+SERVICES = {"default": "", "any": "allow = any", "team": "allow = group:team@east"}
+
+NOTHING = set()
+CALLER = {"team", "both", "service team"}
+LISTED = CALLER | {"own/listed"}
+ADMITTED = {"any", "both", "service any"}
+PINNED = ADMITTED | {"own/pinned", "service default"}
+ENROLLED = ADMITTED | {"own/enrolled", "local-team"}
+FORWARD = {"service b/ssh"}
+PROGRAM = ADMITTED | FORWARD
+
+# The rights from loopback, on the LAN, and by a circuit with its direct route. None: the key cannot connect.
+RIGHTS = {
+    "listed": (LISTED, LISTED, LISTED),
+    "stranger": (PROGRAM, None, None),
+    "other-group": (PROGRAM, None, None),
+    "removed": (PROGRAM, None, None),
+    "relay": (NOTHING, NOTHING, None),
+    "pinned": (PINNED | FORWARD, PINNED, None),
+    "enrolled": (ENROLLED | FORWARD, ENROLLED, None),
+    "listed-as-pinned": (PROGRAM, None, CALLER),
+    "listed-as-enrolled": (PROGRAM, None, CALLER),
+    "listed-and-pinned": (PROGRAM | {"service default"}, ADMITTED | {"service default"},
+                          ADMITTED | CALLER | {"service default"}),
+}
+
+
+def start_members(site):
+    world, east = site.world, site.east
+    a, (b,) = Member(site, "a"), site.add("b")
+    rules = "".join(f'[channel "{name}"]\nread = {entry}\nwrite = {entry}\nmanage = {entry}\n'
+                    for name, entry in ENTRIES.items())
+    rules += "".join(f'[service "{name}"]\naddress = tcp:127.0.0.1:22\n{allow}\n' for name, allow in SERVICES.items())
+    rules += f'[peer "pinned"]\nkey = {world.id("pinned")}\n[peer "too"]\nkey = {world.id("listed-and-pinned")}\n'
+    a.config = rules + a.config + f"[node]\npublic_address = {a.address}:{PORT}\n"
+    a.start().serve_greeting(22)
+    b.serve_greeting(22)
+    for key in "listed", "removed", "listed-and-pinned", "listed-as-pinned", "listed-as-enrolled":
+        site.enroll(key, site.ticket, name=key.removeprefix("listed-as-"))
+    site.enroll("other-group", east.invite("--uses", "1", group="other"))
+    lib.until(a.sees, lambda seen: seen.get("enrolled") == "away")
+    site.enroll("enrolled", a.command("invite", "enrolled", "--group", "team"), on=b)
+    east.command("peer", "rm", "removed")
+    a.wait_sees(b="lan", listed="away", pinned="conflict", enrolled="conflict", **{"listed-and-pinned": "conflict"})
+    return a, b
+
+
+def find_rights(machine, key, uri):
+    def may(*command):
+        program = machine.twofold(*command, "-i", key)
+        status = program.wait()
+        assert status == OK or (status == REFUSED and "forbidden" in program.err.text()), program.err.text()
+        return status == OK
+
+    first = machine.twofold("pub", "-i", key, uri, "any", "x")
+    if first.wait() in (REFUSED, lib.USAGE) and "forbidden" not in first.err.text():
+        return None
+    rights = {"service " + name for name in (*SERVICES, "b/ssh") if may("forward", uri, name)}
+    for name in CHANNELS:
+        results = may("pub", uri, name, "x"), may("cat", uri, name), may("channel", "delete", uri, name)
+        assert len(set(results)) == 1, f"write, read and manage of {name}: {results}"
+        rights |= {name} if results[0] else set()
+    return rights
+
+
+def check_rights(site, a, b, kinds):
+    routes = ((a, f"twofold://{a.id}@127.0.0.1:{PORT}"), (b, f"twofold://{a.id}@{a.address}:{PORT}"),
+              (b, f"twofold://{a.id}?via={site.east.id}@{site.east.address}"))
+    for kind in kinds:
+        key = site.east.data + "/key" if kind == "relay" else site.world.key(kind)
+        for (machine, uri), expected in zip(routes, RIGHTS[kind]):
+            if kind != "relay" or "via=" not in uri:  # a relay opens no circuit through itself
+                found = find_rights(machine, key, uri)
+                assert found == expected, f"{kind} at {uri}: {found}"
+
+
+@on_site()
+def test_listed_key_has_only_its_group_and_its_name_on_every_route(site):
+    check_rights(site, *start_members(site), ["listed"])
+
+
+@lib.long
+@on_site()
+def test_each_kind_of_key_on_every_route_after_a_restart(site):
+    a, b = start_members(site)
+    lib.until(a.start().sees, lambda seen: seen["b"] == "lan")
+    check_rights(site, a, b, RIGHTS)
+    assert set(re.findall(r"event=member_added peer=(\S+):", a.program.err.text())) == {"b", "listed"}
+
+
+@lib.long
+@on_site()
+def test_removal_ends_a_subscription_and_a_login_on_the_lan_despite_a_broken_file(site):
+    a, b = start_members(site)
+    uri, key = f"twofold://{a.id}@{a.address}:{PORT}", site.world.key("listed")
+    a.publish("all/chat", "hello")
+    users = [b.twofold("sub", "-i", key, uri, "all/chat", "--from", "first"),
+             b.twofold("forward", "-i", key, uri, "ssh", stdin=subprocess.PIPE)]
+    for user in users:
+        user.out.wait_for("hello")
+    site.world.write("a.conf", "broken")
+    site.east.command("peer", "rm", "listed")
+    assert all(user.wait() != OK for user in users)
+    assert find_rights(b, key, uri) is None
+
+
+def test_check_accepts_the_examples_and_explains_mistakes(world):
+    world.relay()
+    ticket = world.twofold("invite", "--data", "relay").ends(OK)[0].decode().strip()
+    member = manual.example("member").replace("TICKET", ticket) + "[node]\nname = a\n"
+    for text in member, manual.example("group-relay"):
+        world.twofold("check", "-c", world.write("good.conf", text)).succeeds()
+    pull, bridge = "pull = to/{self} inbox/{peer}", '\n[bridge "{}"]\npeer = {}\npull = x y'
+    mistakes = [
+        (pull, "push = up", "neither push nor start"),
+        (pull, "start = new", "neither push nor start"),
+        (pull, "pull = news all/{peer}", "a cycle"),
+        (pull, "pull = news", "a cycle"),
+        (pull, "pull = news {peer}/news", "a cycle"),
+        (pull, "pull = news in/" + "{peer}" * 7, "if a member's name has 40"),
+        (pull, bridge.format("second", "group:team@east"), "a group has one bridge"),
+        (pull, "".join(bridge.format(f"n{n}", "east") for n in range(50)), "more than 64 bridges"),
+        ("peer = group:team@east", "peer = group:crew@east", "not the group of [mesh]"),
+        ("peer = group:team@east", "peer = east", "only the bridge of a group has {peer}"),
+        ("group = team@east", "group = team", "GROUP@PEER"),
+        ("group = team@east", "group = team@west", 'no [peer "west"]'),
+        ("group = team@east", "", "lan needs group"),
+        ("join = yes", "", "needs a ticket and join = yes"),
+        ("forward = ssh", "forward = ssh, ssh", "given twice"),
+        ("forward = ssh", "forward = s*", "the name of a service"),
+        ("forward = ssh", "list = ops, ops", "given twice"),
+        ("forward = ssh", "forward = " + " ".join(f"s{n}" for n in range(18)), "more than 256 services"),
+        ("keepalive=60s", "uplinks=eth0,wlan0&metered=wlan0", "metered=wlan0"),
+        ("keepalive=60s", "uplinks=eth0,w*&metered=w*", "metered=w*"),
+        ("eth*,en*,wl*", "auto", "expected up to 8 interfaces"),
+        ("0.0.0.0:7420", "127.0.0.1:7420", "must be 0.0.0.0:PORT"),
+    ]
+    rows = [(["check", "-c", world.write(f"{number}.conf", member.replace(right, wrong))], BAD_CONFIG, words)
+            for number, (right, wrong, words) in enumerate(mistakes)]
+    lib.check_rows(world, rows)
+
+
+lib.main(globals())
