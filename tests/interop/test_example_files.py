@@ -175,13 +175,15 @@ def check_agent_runs_each_waiting_command_once_although_one_cuts_the_power(world
     fleet.set_limit("80")
     agent = start_agent()
     agent.out.wait_for("set/limit 80")
+    fleet.depot.pub(*LOGIN, "-t", "cars/car1/cmd/do", "-m", "retained", "-q", "2", "-r").succeeds()
+    agent.out.wait_for("cmd/do retained")
     agent.kill()
     car.stop()
     clock.stepped_s += 30 * machine.DAY
     fleet.fail_over()
-    for body in "wash", "reset", "dry", "park":
+    for body in "wash", os.fsdecode(b"\xff"), "reset", "dry", "park":
         fleet.command("car1", body)
-    car.start().read("cmd", 4)
+    car.start().read("cmd", 1, "6")
     assert commands(start_agent(), "reset") == ["wash", "reset"]
     car.relay.wait()
     car.start()
