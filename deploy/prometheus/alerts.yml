@@ -312,6 +312,13 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "This node's ticket is refused"}
 
+      # `twofold status` gives the reason. Check that the relay lists the group, and that it has at most 16 members.
+      - alert: TwofoldGroupStalled
+        expr: sum without (state) (twofold_group_state{state="stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "This member cannot keep the list of its group up to date"}
+
       # Give one of the two nodes a new key and its own `[peer]` section.
       - alert: TwofoldKeyConflict
         expr: twofold_peer_key_conflict == 1

@@ -262,6 +262,23 @@ tests:
       - expr: *firing
         eval_time: 45m
         exp_samples: []
+  - name: a group works without its relay, and then stalls
+    interval: 1m
+    input_series:
+      - {series: 'twofold_group_state{state="saved"}', values: 1x19 0x20}
+      - {series: 'twofold_group_state{state="stalled"}', values: 0x19 1x10 0x10}
+      - {series: 'twofold_group_members{state="away"}', values: 2x40}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
+        eval_time: 24m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="TwofoldGroupStalled"}', value: 1}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples: []
   - name: enrollment waits for coverage, and then stalls at both ends
     interval: 1m
     input_series:
