@@ -1,10 +1,14 @@
 """What each kind of key may do at a member of a group, on each route, and the files that `check` refuses."""
+import json
 import re
+import signal
 import subprocess
+import sys
 
 import lib
 import manual
-from group_site import PORT, Member, on_site
+import python_package
+from group_site import PORT, RELAYS, Member, on_site
 from lib import BAD_CONFIG, OK, REFUSED
 
 # Each channel gives read, write and manage to one entry.
@@ -22,20 +26,43 @@ ENROLLED = ADMITTED | {"own/enrolled", "local-team"}
 FORWARD = {"service b/ssh"}
 PROGRAM = ADMITTED | FORWARD
 
-# The rights from loopback, on the LAN, and by a circuit with its direct route. None: the key cannot connect.
+# The rights from loopback, on the LAN, by a circuit, and by a direct route. None: the key cannot connect.
 RIGHTS = {
-    "listed": (LISTED, LISTED, LISTED),
-    "stranger": (PROGRAM, None, None),
-    "other-group": (PROGRAM, None, None),
-    "removed": (PROGRAM, None, None),
-    "relay": (NOTHING, NOTHING, None),
-    "pinned": (PINNED | FORWARD, PINNED, None),
-    "enrolled": (ENROLLED | FORWARD, ENROLLED, None),
-    "listed-as-pinned": (PROGRAM, None, CALLER),
-    "listed-as-enrolled": (PROGRAM, None, CALLER),
+    "listed": (LISTED, LISTED, LISTED, LISTED),
+    "stranger": (PROGRAM, None, None, None),
+    "other-group": (PROGRAM, None, None, None),
+    "removed": (PROGRAM, None, None, None),
+    "relay": (NOTHING, NOTHING, None, None),
+    "pinned": (PINNED | FORWARD, PINNED, None, None),
+    "enrolled": (ENROLLED | FORWARD, ENROLLED, None, None),
+    "listed-as-pinned": (PROGRAM, None, CALLER, CALLER),
+    "listed-as-enrolled": (PROGRAM, None, CALLER, CALLER),
     "listed-and-pinned": (PROGRAM | {"service default"}, ADMITTED | {"service default"},
-                          ADMITTED | CALLER | {"service default"}),
+                          ADMITTED | CALLER | {"service default"}, ADMITTED | CALLER | {"service default"}),
 }
+
+# Waits for a direct route and then for a line of input, and prints the channels that it may use.
+DIRECT_CALLER = """import sys, time, twofold
+def may(action, *arguments):
+    try:
+        action(*arguments)
+    except twofold.Refused as error:
+        assert error.code == "forbidden", error
+        return False
+    return True
+uri, key, *channels = sys.argv[1:]
+with twofold.connect(uri, identity=key) as member:
+    while not any(route.kind == "datagram" and route.state == "up" for route in member.routes()):
+        time.sleep(0.05)
+    print(flush=True)
+    input()
+    for name in channels:
+        results = may(member.publish, name, "x"), may(member.subscribe, name), may(member.trim, name, 1)
+        assert len(set(results)) == 1, f"write, read and manage of {name}: {results}"
+        if results[0]:
+            print(name)
+"""
+READ_GREETING = "import socket, sys; print(socket.create_connection(('127.0.0.1', sys.argv[1])).makefile().readline())"
 
 
 def start_members(site):
@@ -58,6 +85,11 @@ def start_members(site):
     return a, b
 
 
+def can_connect(machine, key, uri):
+    first = machine.twofold("pub", "-i", key, uri, "any", "x")
+    return first.wait() not in (REFUSED, lib.USAGE) or "forbidden" in first.err.text()
+
+
 def find_rights(machine, key, uri):
     def may(*command):
         program = machine.twofold(*command, "-i", key)
@@ -65,8 +97,7 @@ def find_rights(machine, key, uri):
         assert status == OK or (status == REFUSED and "forbidden" in program.err.text()), program.err.text()
         return status == OK
 
-    first = machine.twofold("pub", "-i", key, uri, "any", "x")
-    if first.wait() in (REFUSED, lib.USAGE) and "forbidden" not in first.err.text():
+    if not can_connect(machine, key, uri):
         return None
     rights = {"service " + name for name in (*SERVICES, "b/ssh") if may("forward", uri, name)}
     for name in CHANNELS:
@@ -76,14 +107,56 @@ def find_rights(machine, key, uri):
     return rights
 
 
+def has_direct_route(program):
+    reports = program.err.text().count("}}\n")
+    program.signal(signal.SIGUSR1)
+    program.err.wait_for("}}\n", reports + 1)
+    report = [line for line in program.err.text().splitlines() if line.endswith("}}")][-1]
+    return any(route["direct"] and route["verdict"] == "up" for route in json.loads(report)["routes"])
+
+
+def forward_directly(machine, key, uri, service):
+    """Returns the local port once the route is up. None: `forward` was refused at its start."""
+    program = machine.twofold("forward", "-i", key, uri, service, "--listen", "127.0.0.1:0", "--stats", "--json")
+    lib.until(lambda: program.out.text() or not program.is_running())
+    if "127.0.0.1:" not in program.out.text():
+        assert program.wait() == REFUSED and "forbidden" in program.err.text(), program.err.text()
+        return None
+    lib.until(lambda: has_direct_route(program))
+    return re.search(r"127\.0\.0\.1:(\d+)", program.out.text())[1]
+
+
+def find_direct_rights(machine, key, uri):
+    """A short command ends before its direct route is up. These callers wait for it, and then lose the relay."""
+    if not can_connect(machine, key, uri):
+        return None
+    settings = [f"{name}={value}" for name, value in python_package.environment().items()]
+    caller = machine.run("env", *settings, sys.executable, "-c", DIRECT_CALLER, uri, key, *CHANNELS,
+                         stdin=subprocess.PIPE)
+    ports = {name: forward_directly(machine, key, uri, name) for name in (*SERVICES, "b/ssh")}
+    caller.out.wait_lines(1)
+    machine.site.ip(machine.namespace, f"route add blackhole {RELAYS}")
+    caller.process.stdin.write(b"\n")
+    caller.process.stdin.flush()
+    rights = set(caller.ends(OK)[0].decode().split())
+    for name, port in ports.items():
+        if port and b"hello" in machine.run(sys.executable, "-c", READ_GREETING, port).ends(OK)[0]:
+            rights.add("service " + name)
+    machine.site.ip(machine.namespace, f"route del blackhole {RELAYS}")
+    return rights
+
+
 def check_rights(site, a, b, kinds):
-    routes = ((a, f"twofold://{a.id}@127.0.0.1:{PORT}"), (b, f"twofold://{a.id}@{a.address}:{PORT}"),
-              (b, f"twofold://{a.id}?via={site.east.id}@{site.east.address}"))
+    circuit = f"twofold://{a.id}?via={site.east.id}@{site.east.address}"
+    routes = ((find_rights, a, f"twofold://{a.id}@127.0.0.1:{PORT}"),
+              (find_rights, b, f"twofold://{a.id}@{a.address}:{PORT}"),
+              (find_rights, b, circuit + "&direct=no"),
+              (find_direct_rights, b, circuit))
     for kind in kinds:
         key = site.east.data + "/key" if kind == "relay" else site.world.key(kind)
-        for (machine, uri), expected in zip(routes, RIGHTS[kind]):
+        for (find, machine, uri), expected in zip(routes, RIGHTS[kind], strict=True):
             if kind != "relay" or "via=" not in uri:  # a relay opens no circuit through itself
-                found = find_rights(machine, key, uri)
+                found = find(machine, key, uri)
                 assert found == expected, f"{kind} at {uri}: {found}"
 
 
