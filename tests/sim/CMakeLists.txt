@@ -131,6 +131,7 @@ set_tests_properties(sim_waiting_all PROPERTIES LABELS long)
 tf_program(sim_bridge_cases SOURCES nodes/sim_bridge_cases.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_bridge_cases sim 600)
 add_subdirectory(fleet)
+add_subdirectory(group)
 tf_library(tf_sim_narrow
     SOURCES narrow/duplicator.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_impair tf_sim_nodes

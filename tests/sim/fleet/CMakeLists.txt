@@ -1,8 +1,13 @@
+add_library(tf_sim_machines INTERFACE)
+target_sources(tf_sim_machines INTERFACE card.c machine.c shell.c world.c)
+target_link_libraries(tf_sim_machines INTERFACE tf_daemon tf_sim_nodes PkgConfig::SQLITE)
+target_compile_definitions(tf_sim_machines INTERFACE TF_EXAMPLES="${PROJECT_SOURCE_DIR}/deploy/examples")
+target_link_options(tf_sim_machines INTERFACE LINKER:--wrap=tf_disk_store_open,--wrap=tf_disk_store_close) # card.c
+
 tf_program(sim_fleet
     SOURCES
         audit.c
         billing.c
-        card.c
         database.c
         files.c
         findings.c
@@ -10,26 +15,19 @@ tf_program(sim_fleet
         incidents.c
         ledger.c
         life.c
-        machine.c
         mistakes.c
         mqtt.c
         operator.c
         plan.c
         retained.c
         room.c
-        shell.c
         sim_fleet.c
         traffic.c
         uplinks.c
-        world.c
     LINK
-        tf_daemon
-        tf_sim_nodes
-        PkgConfig::SQLITE
+        tf_sim_machines
 )
 set_target_properties(sim_fleet PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/..)
-target_compile_definitions(sim_fleet PRIVATE TF_EXAMPLES="${PROJECT_SOURCE_DIR}/deploy/examples")
-target_link_options(sim_fleet PRIVATE LINKER:--wrap=tf_disk_store_open,--wrap=tf_disk_store_close) # card.c
 set(seeds --seeds 1..30)
 if(quick) # one relay and two, with most kinds of incident between them
     set(seeds --seeds 653..654)

@@ -36,7 +36,7 @@ static void run(const options *o, uint64_t seed, unsigned only)
         plan_keep_shift(&p, only);
         FORMAT(part, " --shift %u", only);
     }
-    FORMAT(replay, "--seeds %" PRIu64 "%s%s", seed, part, o->is_month ? " --month" : "");
+    FORMAT(replay, "sim_fleet --seeds %" PRIu64 "%s%s", seed, part, o->is_month ? " --month" : "");
     (void)printf("%s: %s\n", replay, plan_describe(p.setup)); /* first, in case the relay crashes */
     (void)fflush(stdout);
     world_begin(seed, replay, o->verbose);

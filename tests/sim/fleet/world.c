@@ -43,7 +43,7 @@ void world_fail(const char *format, ...)
     (void)printf("FAILED at %.3f s: ", (double)world_now() / TF_SECOND);
     (void)vprintf(format, arguments);
     va_end(arguments);
-    (void)printf("\nreplay: sim_fleet %s --verbose\n", world.replay);
+    (void)printf("\nreplay: %s --verbose\n", world.replay);
     (void)fflush(stdout);
     world_remove_tree(world.directory);
     _exit(1);

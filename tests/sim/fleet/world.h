@@ -24,7 +24,7 @@ typedef struct process {
     struct process *next;
 } process;
 
-/* `replay` has the arguments that repeat this run. They are printed if it fails in any way. */
+/* `replay` is the command that repeats this run. It is printed if it fails in any way. */
 void world_begin(uint64_t seed, const char *replay, bool verbose);
 /* Returns a hash of all events. */
 uint64_t world_end(void);

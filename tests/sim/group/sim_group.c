@@ -1,0 +1,108 @@
+/* The life of a relayed group in virtual time; see README.md. */
+#include <inttypes.h>
+
+#include "tests/sim/group/group.h"
+#include "tests/sim/seeds.h"
+
+#define ROUNDS 2u
+#define INCIDENTS 8u /* in a round */
+#define BURST 6u     /* messages before each incident, so that it meets some in flight */
+
+enum { PARTITION, HEAL, RESTART_MEMBER, RESTART_RELAY, RETIRE, INCIDENT_KINDS };
+enum { REMOVE, REMOVE_AND_INVITE, REPLACE, LOSE_AND_REPLACE, RETIREMENT_KINDS };
+
+static member *draw_member(group *g)
+{
+    return &g->members[world_draw(g->member_count)];
+}
+
+static void restart(machine *m)
+{
+    static const disk_end ends[] = {DISK_STOP, DISK_KILL, DISK_CRASH};
+    const disk_end how = ends[world_draw(COUNT(ends))];
+    machine_restart(m, how, (1 + world_draw(10)) * TF_SECOND);
+}
+
+static bool can_retire(const member *m)
+{
+    unsigned current = 0;
+    for (EACH_MEMBER(other, m->group)) {
+        current += !other->is_removed;
+    }
+    return m->has_joined && !m->is_removed && current > 2 && m->group->member_count < MEMBERS_MAX;
+}
+
+static void retire(member *m)
+{
+    const unsigned kind = world_draw(RETIREMENT_KINDS);
+    const bool replaces = kind == REPLACE || kind == LOSE_AND_REPLACE;
+    if (kind == LOSE_AND_REPLACE) {
+        m->is_lost = true;
+        group_set_partition(m, true);
+        machine_restart(&m->machine, DISK_CRASH, TF_SECOND);
+    }
+    if (!replaces) {
+        group_remove(m);
+    }
+    if (kind != REMOVE) {
+        group_invite_successor(m, replaces);
+    }
+}
+
+static void cause_incident(group *g)
+{
+    member *m = draw_member(g);
+    const unsigned kind = world_draw(INCIDENT_KINDS);
+    if (kind == PARTITION || kind == HEAL) {
+        group_set_partition(m, kind == PARTITION);
+    } else if (kind == RETIRE && can_retire(m)) {
+        retire(m);
+    } else {
+        restart(kind == RESTART_RELAY ? &g->relay : &m->machine);
+    }
+}
+
+static void run_round(group *g)
+{
+    /* From within a handshake to beyond a session's timeout. */
+    static const unsigned pauses_ms[] = {100, 1000, 3000, 10000, 20000, 200000};
+    for (unsigned i = 0; i < INCIDENTS; i++) {
+        for (unsigned k = 0; k < BURST; k++) {
+            member *m = draw_member(g);
+            writer_publish(m, world_draw(2) == 0 ? EVERYONE : world_draw(NAMES));
+            world_run(world_draw(100) * TF_MS);
+        }
+        cause_incident(g);
+        world_run(world_draw(pauses_ms[world_draw(COUNT(pauses_ms))]) * TF_MS);
+    }
+    for (EACH_MEMBER(m, g)) {
+        group_set_partition(m, false);
+        writer_publish(m, EVERYONE);
+    }
+    audit_round(g);
+}
+
+int main(int argc, char **argv)
+{
+    seeds range = {.first = 1, .last = 1};
+    if (!seeds_parse(&range, "sim_group", argc, argv)) {
+        return 2;
+    }
+    for (uint64_t seed = range.first; seed <= range.last; seed++) {
+        char replay[64];
+        FORMAT(replay, "sim_group --seeds %" PRIu64, seed);
+        (void)printf("%s: ", replay); /* first, in case a node crashes */
+        (void)fflush(stdout);
+        world_begin(seed, replay, range.verbose);
+        group *g = world_alloc(sizeof(*g));
+        group_init(g);
+        for (unsigned i = 0; i < ROUNDS; i++) {
+            run_round(g);
+        }
+        group_clear(g);
+        (void)printf("%u machines, %u messages, trace %016" PRIx64 "\n", g->member_count, g->message_count,
+                     world_end());
+        free(g);
+    }
+    return 0;
+}
