@@ -5,8 +5,8 @@
 #include "proto/types.h"
 
 #define TF_FLOW_QUEUE_BYTES (2u << 20)
-#define TF_FLOW_SEND_AGE (500 * TF_MS) /* no route starts to send an older datagram */
-#define TF_FLOW_STALE (1 * TF_SECOND)  /* a datagram that was delayed this much is not delivered */
+#define TF_FLOW_SEND_AGE (500 * TF_MS)  /* no route starts to send an older datagram */
+#define TF_FLOW_STALE (1 * TF_SECOND)   /* a datagram that was delayed this much is not delivered */
 #define TF_FLOW_LINGER (10 * TF_SECOND) /* outlasts a pause in a call, but not an idle VPN's keepalive interval */
 
 typedef struct tf_flow_datagram {
