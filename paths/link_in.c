@@ -245,6 +245,7 @@ static void expect_copy(const tf_link *link, tf_link_arrival *arrival)
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         preferred = preferred && leg != link;
         bool meant = preferred || ((config->copies != 1 || config->bond) && !leg->leg.metered);
+        meant = meant && !leg->plan.over_metered;
         if (leg != link && leg->stream.generation != 0 && meant && !apart) {
             arrival->across = true;
             live = live || (tf_link_live_routes(leg) & config->recv_data) != 0;

@@ -5,7 +5,8 @@
 bool tf_link_standby_is_idle(const tf_link *link, tf_route route)
 {
     bool metered = tf_time_max(link->bond->config.keepalive, link->bond->config.peer_keepalive) > TF_KEEPALIVE;
-    return tf_plan_holds(&link->plan, route) && (metered || link->leg.metered || tf_link_is_sparse(link));
+    metered = metered || tf_plan_route_is_metered(&link->plan, route);
+    return tf_plan_holds(&link->plan, route) && (metered || tf_link_is_sparse(link));
 }
 
 void tf_link_give(tf_link *link, tf_route route, tf_link_entry *entry)

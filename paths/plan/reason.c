@@ -25,9 +25,9 @@ static tf_reason reason_for_rate(const tf_plan_leg *leg, tf_route route)
     return leg->plan->carrier.leg == leg ? TF_REASON_CARRIER : TF_REASON_FULL;
 }
 
-static tf_reason reason_for_standby(const tf_plan_leg *leg)
+static tf_reason reason_for_standby(const tf_plan_leg *leg, tf_route route)
 {
-    if (leg->config->metered && !tf_plan_is_metered(leg->plan)) {
+    if (tf_plan_route_is_metered(leg, route) && !tf_plan_is_metered(leg->plan)) {
         return TF_REASON_METERED;
     }
     return tf_plan_poor_reason(leg) != NULL ? TF_REASON_POOR : TF_REASON_SPARE;
@@ -49,7 +49,7 @@ tf_reason tf_plan_reason(const tf_plan_leg *leg, tf_route route)
         return TF_REASON_DOWN;
     }
     if (!tf_plan_has_slot(leg, route)) {
-        return reason_for_standby(leg);
+        return reason_for_standby(leg, route);
     }
     if (tf_plan_quality_pauses(leg)) {
         return TF_REASON_PAUSED;

@@ -5,6 +5,7 @@ import releases
 import wireguard
 from mesh import Publisher, relay
 from mesh_site import PROBE, RELAYS, SYMMETRIC, behind_nats
+from uplink_site import send
 
 NAT, LAN, IPV6 = "10.70.1.2:", "172.30.0.2:", "[2001:db8:b::2]:"  # addresses of the member
 ROUNDS = 8  # of probes in one attempt
@@ -97,6 +98,32 @@ def test_lan_beside_metered_uplinks(net):
     options = "uplinks=lan,out&metered=out"
     expect_route(net.call(join_with_port(net, options=options), options), LAN)
     assert [count() for count in probes] == [0, 0]
+
+
+def await_metered_copies(net, pub, copies):
+    """Sends rounds of messages until each one leaves by the caller's uplink so many times."""
+    size, count = 800, 10  # acks are smaller, and probes of the MTU are larger
+    packets = net.count("a", f"copies{copies}", f"oifname out meta length {size}-1200")
+
+    def measure():
+        before = packets()
+        for _ in range(count):
+            send(pub.program, size)
+        return round((packets() - before) / count)
+
+    lib.until(measure, lambda seen: seen == copies)
+
+
+@behind_nats()
+def test_metered_circuits_carry_nothing_beside_a_lan_and_one_copy_without_it(net):
+    net.add_lan()
+    pub = net.call(net.join("uplinks=lan,out"), "uplinks=lan,out&metered=out")
+    expect_route(pub, LAN)
+    pub.send_until("circuit", 2)
+    await_metered_copies(net, pub, 0)
+    net.filter("b", "input", "iifname lan drop")
+    lib.until(lambda: not pub.up("direct"))
+    await_metered_copies(net, pub, 1)
 
 
 @behind_nats(SYMMETRIC)
