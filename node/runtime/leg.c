@@ -170,7 +170,7 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
         return;
     }
     count_packet(leg, &from->peer, packet.len);
-    if (leg->via != NULL && leg->socket == NULL && tf_direct_is_barred(leg->connection, socket, from)) {
+    if (leg->via != NULL && tf_direct_ignores(leg, socket, from)) {
         return;
     }
     if (generation > leg->heard_generation) {

@@ -90,6 +90,28 @@ def test_lan_without_a_gateway_outlives_the_uplinks(net):
     assert pub.stats()["sessions"] == 1
 
 
+def check_late_lan(net):
+    pub = net.call(net.join())
+    expect_route(pub, NAT)
+    net.add_lan()
+    net.desk.program.err.wait_match(r"event=address_moved .*to=172\.30\.0\.1:")
+    net.filter("na", "forward", "drop")
+    expect_route(pub, LAN)
+    assert pub.stats()["sessions"] == 1
+
+
+@behind_nats()
+def test_route_through_nats_moves_to_a_lan_that_appears(net):
+    check_late_lan(net)
+
+
+@lib.long
+@behind_nats()
+def test_route_of_a_lone_circuit_moves_to_a_lan_that_appears(net):
+    del net.relays[1:]
+    check_late_lan(net)
+
+
 @behind_nats()
 def test_lan_beside_metered_uplinks(net):
     net.add_lan()
