@@ -1,4 +1,6 @@
 """Which networks allow a direct route, which options forbid one, and direct routes under WireGuard. Needs root."""
+import signal
+
 import field
 import lib
 import releases
@@ -199,6 +201,21 @@ def test_direct_no_reveals_no_address(net):
     lib.until(lambda: control.up("direct"))
     assert [count() for count in probes] == [0, 0]
     assert not any(pub.up("direct") for pub in pubs)
+
+
+@behind_nats()
+def test_reload_closes_and_reopens_a_direct_route(net):
+    pub = net.call(net.join())
+    expect_route(pub, NAT)
+    net.desk.configure("[mesh]\ndirect = no\n")
+    net.desk.program.signal(signal.SIGHUP)
+    net.desk.program.err.wait_match(f"event=route peer={net.world.id('pub')[:8]}.* route=datagram verdict=down")
+    packets = net.count("b", "direct", DIRECT)
+    lib.until(lambda: pub.send() or not pub.up("direct"))
+    assert packets() == 0
+    net.desk.configure("")
+    net.desk.program.signal(signal.SIGHUP)
+    expect_route(pub, NAT)
 
 
 def check_release(net, commit):
