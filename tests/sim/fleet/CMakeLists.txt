@@ -1,6 +1,5 @@
-add_library(tf_sim_machines INTERFACE)
-target_sources(tf_sim_machines INTERFACE card.c machine.c shell.c world.c)
-target_link_libraries(tf_sim_machines INTERFACE tf_daemon tf_sim_nodes PkgConfig::SQLITE)
+add_library(tf_sim_machines OBJECT card.c machine.c shell.c world.c)
+target_link_libraries(tf_sim_machines PUBLIC tf_flags tf_daemon tf_sim_nodes PkgConfig::SQLITE)
 target_compile_definitions(tf_sim_machines INTERFACE TF_EXAMPLES="${PROJECT_SOURCE_DIR}/deploy/examples")
 target_link_options(tf_sim_machines INTERFACE LINKER:--wrap=tf_disk_store_open,--wrap=tf_disk_store_close) # card.c
 
