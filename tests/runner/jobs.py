@@ -63,7 +63,12 @@ def run(job: Job, log: Path) -> Result:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
                                    cwd=job.folder, env={**os.environ, **job.env})
         _running.add(process)
-    _, status, usage = os.wait4(process.pid, 0)
+    try:
+        _, status, usage = os.wait4(process.pid, 0)
+    except KeyboardInterrupt:  # a job of the main thread has no worker that would wait for its end
+        stop_all()
+        process.wait()
+        raise
     with _lock:
         process.returncode = os.waitstatus_to_exitcode(status)
         _running.remove(process)
