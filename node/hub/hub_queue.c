@@ -6,7 +6,8 @@
 #include "node/hub/hub_internal.h"
 
 #define QUEUED_MAX (4u * (size_t)TF_MAX_IN_FLIGHT_MAX)
-#define PREFETCH 64u /* keys that are looked up ahead of their turn */
+#define PREFETCH 64u       /* keys that are looked up ahead of their turn */
+#define PREFETCH_READS 32u /* likewise messages; every store accepts so many reads at a time */
 
 struct tf_port_queue {
     tf_list entries;
@@ -19,6 +20,7 @@ typedef struct queued {
     tf_port_call call;
     tf_hub_request request;
     tf_watch sink;
+    bool has_prefetched_seen;
     size_t size;
     uint8_t bytes[];
 } queued;
@@ -57,7 +59,7 @@ static void sink_revoked(tf_rpc *rpc, tf_watch *sink)
     abandon(TF_CONTAINER(sink, queued, sink));
 }
 
-static void prefetch(const queued *entry)
+static void prefetch_key(const queued *entry)
 {
     const tf_store *store = &entry->call.hub->store;
     const tf_args_send *send = &entry->request.send;
@@ -65,6 +67,25 @@ static void prefetch(const queued *entry)
     if (send->client_id.len > 0 && entry->call.intake == TF_LOCAL_NONE && entry->call.hub->sharing == NULL &&
         !entry->call.channel->deleted) {
         (void)store->table->find(store->ctx, entry->call.channel->number, &send->origin, send->client_id, &key);
+    }
+}
+
+/* The message that a resumed subscription saw last. It is asked for only once, since large blocks evict each other. */
+static void prefetch_seen(queued *entry)
+{
+    const tf_args_subscribe *subscribe = &entry->request.subscribe;
+    if (subscribe->seen.seq != 0 && !entry->has_prefetched_seen && !entry->call.channel->deleted) {
+        entry->has_prefetched_seen = true;
+        (void)tf_hub_check_seen(&entry->call, subscribe);
+    }
+}
+
+/* `place` is the number of requests before this one. */
+static void prefetch(queued *entry, size_t place)
+{
+    prefetch_key(entry);
+    if (place < PREFETCH_READS) {
+        prefetch_seen(entry);
     }
 }
 
@@ -109,7 +130,7 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     port->queue->bytes += size;
     hub->queued_bytes += size;
     if (++port->queue->count <= PREFETCH && !request->is_waiting) {
-        prefetch(entry);
+        prefetch(entry, port->queue->count - 1);
     }
     return TF_OK;
 }
@@ -168,7 +189,7 @@ static tf_err work_ahead(const tf_port *port, tf_list_node *node)
         if (may_overtake) {
             err = attempt(&entry->call, &entry->request);
         } else {
-            prefetch(entry);
+            prefetch(entry, i);
         }
         node = node->next;
         if (may_overtake && !entry->request.is_waiting) {

@@ -118,10 +118,55 @@ START_TEST(o10_cursor_beyond_the_surviving_messages_starts_over)
 }
 END_TEST
 
+#define RESUMED 3u
+static unsigned reads[RESUMED + 1]; /* by seq */
+
+static tf_store_presence count_read(void *ctx, uint64_t channel, uint64_t seq, tf_stored *out)
+{
+    reads[seq]++;
+    return stub_read(ctx, channel, seq, out);
+}
+
+START_TEST(resumed_subscriptions_read_together_and_still_detect_a_rollback)
+{
+    static tf_store_table table;
+    tf_local promises[RESUMED + 1];
+    begin(&s);
+    raw_send_range(s.raw, 1, RESUMED);
+    tf_args_subscribe args = {.has_epoch = true, .epoch = raw_info(s.raw).state.epoch};
+    table = *s.node->hub->store.table;
+    table.read = count_read;
+    s.node->hub->store.table = &table;
+    s.node->stub.later = true;
+    for (uint64_t seq = 1; seq <= RESUMED; seq++) {
+        args.from = (tf_from){TF_FROM_SEQ, seq + 1};
+        args.seen = (tf_seen){.seq = seq, .id_hash = seq == RESUMED}; /* the last one saw another message */
+        promises[seq] = raw_ask_subscribe(s.raw, &args, raw_sink(s.raw).sink);
+    }
+    answer_lookups(); /* but not these reads */
+    expect(s.raw, promises[1], "waiting");
+    ck_assert_uint_eq(reads[2], 1);
+    ck_assert_uint_eq(reads[3], 1);
+
+    s.node->stub.later = false;
+    answer_lookups();
+    for (uint64_t seq = 1; seq <= RESUMED; seq++) {
+        tf_result_subscribe start;
+        expect(s.raw, promises[seq], "acked");
+        ck_assert_int_eq(tf_result_subscribe_read(raw_data(raw_find(s.raw, promises[seq])), &start), TF_OK);
+        ck_assert(start.rewound == (seq == RESUMED));
+    }
+    end(&s);
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {
-        a9_only_the_asking_port_waits_and_keeps_its_order, a9_sends_beyond_the_byte_limit_are_refused_in_order,
-        o9_delete_answers_everything_that_is_under_way, o10_cursor_beyond_the_surviving_messages_starts_over, NULL};
+    const TTest *const tests[] = {a9_only_the_asking_port_waits_and_keeps_its_order,
+                                  a9_sends_beyond_the_byte_limit_are_refused_in_order,
+                                  o9_delete_answers_everything_that_is_under_way,
+                                  o10_cursor_beyond_the_surviving_messages_starts_over,
+                                  resumed_subscriptions_read_together_and_still_detect_a_rollback,
+                                  NULL};
     return tf_test_run_waiting("node/hub queue", tests);
 }
