@@ -4,6 +4,7 @@
 #define TF_NODE_HUB_BOUNDS_H
 
 #include "node/base/numbered.h"
+#include "node/hub/rest.h"
 #include "node/store/store.h"
 
 typedef struct tf_bounds {
@@ -14,6 +15,7 @@ typedef struct tf_bounds {
     uint64_t reach_ms;   /* how far ahead the next lookup by age looks; 0: only at what is due now */
     uint64_t sized_head; /* with this head, nothing had to go for a limit of sized_bytes */
     uint64_t sized_bytes;
+    tf_rest rest;
 } tf_bounds;
 
 /* The channel's entry in `table`, which is made if there is none. NULL: out of memory. */

@@ -16,6 +16,7 @@
 #include "node/hub/hub_quota.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/lazy_cursor.h"
+#include "proto/amounts.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
 #define OPS_MAX ((size_t)2 * TF_HUB_GROUP_OPS) /* that wait for the store: more are not added by the walk */
@@ -48,6 +49,11 @@ typedef struct tf_hub_retention {
     uint64_t by_bytes;
     tf_age_search by_age;
     tf_copy_run copies;
+    tf_rest next_rest;
+    uint64_t limited;       /* channels with a policy, when the walk began */
+    uint64_t generation;    /* of the rests; raising it ends them all */
+    bool has_skipped;       /* a resting channel of this generation */
+    uint64_t shortages;     /* tf_hub_room.shortages at the last tick */
     tf_numbered bounds; /* tf_bounds, by the channel's number */
     tf_hub_quota quota;
     tf_trim_hold *hold;
@@ -189,7 +195,7 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
         return TF_ERR_USAGE;
     }
     if (is_unchanged(hub->retention, list, count)) {
-        due(hub->retention, 0);
+        tf_hub_retention_hurry(hub);
         return TF_OK;
     }
     if (count > 0) {
@@ -214,6 +220,8 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
                                          .count = count,
                                          .next = count == 0 ? TF_NEVER : 0,
                                          .version = hub->retention->version + 1,
+                                         .generation = hub->retention->generation + 1,
+                                         .shortages = hub->retention->shortages,
                                          .bounds = hub->retention->bounds,
                                          .quota = hub->retention->quota,
                                          .hold = hub->retention->hold,
@@ -269,6 +277,8 @@ static void plan_lookups(tf_hub *hub, const tf_store_channel *stored, const tf_r
     walk->by_bytes = is_large ? TF_STORE_SEQ_LATER : stored->first;
     walk->by_age = tf_hub_age_search(hub, stored, keeps->max_age_ms);
     walk->copies = (tf_copy_run){0};
+    walk->next_rest =
+        (tf_rest){.appended = stored->appended, .since_ms = tf_hub_ago(hub, 0), .generation = walk->generation};
     walk->floor_ms = walk->ahead_ms = 0;
     if (keeps->max_age_ms == 0 || stored->first > stored->head) {
         return;
@@ -427,6 +437,46 @@ static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first
     tf_hub_channel_release(hub, channel);
 }
 
+/* True if the walk leaves the channel's messages alone. Another walk is then due when the rest ends. */
+static bool let_rest(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps, const tf_rest *rest)
+{
+    tf_hub_retention *retention = hub->retention;
+    if (rest->generation != retention->generation || !tf_rest_is_allowed(rest, keeps, stored)) {
+        return false;
+    }
+    const uint64_t rested_ms = (uint64_t)(tf_hub_ago(hub, 0) - rest->since_ms);
+    const tf_time left = tf_excess(tf_rest_length_ms(keeps, retention->limited), rested_ms) * TF_MS;
+    if (left < SOON) { /* the next walk would be too late */
+        return false;
+    }
+    retention->has_skipped = true;
+    due(retention, hub->rpc.now + left);
+    return true;
+}
+
+/* Where the channel begins after this walk, or TF_STORE_SEQ_LATER. */
+static uint64_t prepare_trim(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps, tf_bounds *bounds)
+{
+    tf_hub_retention *walk = hub->retention;
+    if (walk->waits_for != stored->number && let_rest(hub, stored, keeps, &bounds->rest)) {
+        return stored->first;
+    }
+    const uint64_t first = first_wanted(hub, stored, keeps, bounds);
+    tf_channel *copy = tf_store_is_mirror(stored) ? tf_channels_find(&hub->channels, stored->name) : NULL;
+    const bool may_lose_head = copy != NULL && (first == TF_STORE_SEQ_LATER || first > stored->head);
+    if (may_lose_head && !tf_hub_copy_seen(hub, copy, &(tf_seen){0})) {
+        return TF_STORE_SEQ_LATER;
+    }
+    if (first == TF_STORE_SEQ_LATER || !tf_copy_run_pass(&walk->copies, hub, stored, first)) {
+        return TF_STORE_SEQ_LATER;
+    }
+    if (first > stored->first) {
+        bounds->rest = walk->next_rest;
+        bounds->rest.before = first;
+    }
+    return first;
+}
+
 /* False: the store has to look something up first. */
 static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retention *keeps)
 {
@@ -441,13 +491,8 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     if (bounds == NULL) {
         bounds = &unkept;
     }
-    uint64_t first = first_wanted(hub, &stored, keeps, bounds);
-    tf_channel *copy = tf_store_is_mirror(&stored) ? tf_channels_find(&hub->channels, stored.name) : NULL;
-    bool may_lose_head = copy != NULL && (first == TF_STORE_SEQ_LATER || first > stored.head);
-    if ((may_lose_head && !tf_hub_copy_seen(hub, copy, &(tf_seen){0})) || first == TF_STORE_SEQ_LATER) {
-        return false;
-    }
-    if (!tf_copy_run_pass(&hub->retention->copies, hub, &stored, first)) {
+    const uint64_t first = prepare_trim(hub, &stored, keeps, bounds);
+    if (first == TF_STORE_SEQ_LATER) {
         return false;
     }
     int64_t since = keys_wanted(hub, &stored, keeps);
@@ -586,15 +631,37 @@ static void begin_walk(tf_hub *hub)
     if (retention->bounds.count > 2 * stats.channels) { /* most are of deleted channels */
         tf_bounds_clear(&retention->bounds, hub->config.mem);
     }
+    retention->limited = tf_min(retention->bounds.count, stats.channels);
     retention->walking = true;
     retention->position = 0;
     retention->soonest = TF_NEVER;
+}
+
+static void end_rests(tf_hub *hub)
+{
+    tf_hub_retention *retention = hub->retention;
+    if (retention->has_skipped) {
+        due(retention, hub->rpc.now);
+    }
+    retention->has_skipped = false;
+    retention->generation++;
+}
+
+/* Not every store has its space watched, so a refusal counts as a shortage too. */
+static void watch_room(tf_hub *hub)
+{
+    const bool was_refused = hub->retention->shortages != hub->room.shortages;
+    if (was_refused || tf_hub_is_short_of_room(hub)) {
+        hub->retention->shortages = hub->room.shortages;
+        end_rests(hub);
+    }
 }
 
 void tf_hub_retention_tick(tf_hub *hub)
 {
     tf_hub_retention *retention = hub->retention;
     tf_store_channel stored;
+    watch_room(hub);
     if (!hub->has_store || hub->rpc.now < retention->next) {
         return;
     }
@@ -644,6 +711,7 @@ void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
 
 void tf_hub_retention_hurry(tf_hub *hub)
 {
+    end_rests(hub);
     due(hub->retention, hub->rpc.now);
 }
 

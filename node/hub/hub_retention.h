@@ -26,7 +26,7 @@ void tf_hub_retention_tick(tf_hub *hub);
 tf_time tf_hub_retention_deadline(const tf_hub *hub);
 /* Schedules a walk if the channel's policy may need one. */
 void tf_hub_retention_changed(tf_hub *hub, tf_slice name);
-/* The next walk begins at once. Run the hub afterwards. */
+/* The next walk begins at once, and lets no channel rest. Run the hub afterwards. */
 void tf_hub_retention_hurry(tf_hub *hub);
 /* So many bytes were appended. */
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);

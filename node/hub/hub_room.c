@@ -103,7 +103,7 @@ const char *tf_hub_shortage_reason(const tf_hub *hub)
     return hub->room.shortage != NULL ? hub->room.shortage->reason : "";
 }
 
-static bool is_surveyed(const tf_hub *hub)
+bool tf_hub_is_short_of_room(const tf_hub *hub)
 {
     return hub->room.shortage != NULL && hub->room.shortage->headroom != 0;
 }
@@ -117,7 +117,7 @@ static uint64_t room_now(const tf_hub *hub)
 tf_store_space tf_hub_room_left(const tf_hub *hub)
 {
     tf_store_space space = tf_store_get_space(&hub->store);
-    if (is_surveyed(hub)) {
+    if (tf_hub_is_short_of_room(hub)) {
         space.free = room_now(hub);
     }
     return space;
@@ -148,12 +148,12 @@ static bool would_take(const tf_hub *hub, uint64_t size, uint64_t reserve)
 
 static bool is_below_favored_limit(const tf_hub *hub, uint64_t size)
 {
-    return is_surveyed(hub) && would_take(hub, size, hub->room.shortage->headroom / 8);
+    return tf_hub_is_short_of_room(hub) && would_take(hub, size, hub->room.shortage->headroom / 8);
 }
 
 static bool must_refuse(const tf_hub *hub, tf_slice name, uint64_t size, bool is_pulled)
 {
-    if (!is_surveyed(hub) || !would_take(hub, size, hub->room.shortage->headroom / 2)) {
+    if (!tf_hub_is_short_of_room(hub) || !would_take(hub, size, hub->room.shortage->headroom / 2)) {
         return false;
     }
     const tf_shortage_class standing = class_of(hub, name, is_pulled);
@@ -199,7 +199,7 @@ bool tf_hub_is_holding_back(const tf_hub *hub)
 
 bool tf_hub_sheds(const tf_hub *hub, tf_slice channel, uint64_t size)
 {
-    return is_surveyed(hub) && would_take(hub, size, hub->room.shortage->headroom) &&
+    return tf_hub_is_short_of_room(hub) && would_take(hub, size, hub->room.shortage->headroom) &&
            class_of(hub, channel, false) != TF_SHORTAGE_EXEMPT;
 }
 

@@ -71,6 +71,8 @@ tf_hub_load tf_hub_load_of(const struct tf_hub *hub);
 uint64_t tf_hub_committing_bytes_of(const struct tf_hub *hub, tf_slice channel);
 /* The shortage is borrowed, and may change between runs of the hub. NULL removes it. */
 void tf_hub_watch_shortage(struct tf_hub *hub, const tf_shortage *shortage);
+/* True while the watcher finds less free space than it tries to keep. */
+bool tf_hub_is_short_of_room(const struct tf_hub *hub);
 /* What holds the space. Empty unless room is short. */
 const char *tf_hub_shortage_reason(const struct tf_hub *hub);
 /* The free space, and during a shortage also what may be deleted. Its size is 0 if the store cannot tell. */

@@ -1,4 +1,5 @@
 /* node/hub/hub_retention: what is kept how long (S12). */
+#include "node/hub/hub_room.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 
@@ -328,6 +329,180 @@ START_TEST(retention_that_the_store_refuses_is_tried_again)
 }
 END_TEST
 
+/* -- rests --------------------------------------------------------------------------------------------------------- */
+
+#define MINUTE_MS UINT64_C(60000)
+#define CROWD 1400u /* channels, which rest for five minutes */
+
+static void walk_after(setup *s, uint64_t ms)
+{
+    jump(s, ms);
+    while (tf_hub_deadline(s->node->hub) <= s->w.now) {
+        jump(s, 0);
+    }
+}
+
+static uint64_t count_kept(setup *s)
+{
+    return stored(s).head + 1 - stored(s).first;
+}
+
+/* Each message counts 10 bytes. */
+static void append(setup *s, unsigned count)
+{
+    const unsigned first = 100 + (unsigned)stored(s).head;
+    raw_send_range(s->raw, first, first + count - 1);
+}
+
+/* "room" is one of so many channels, and has 65 messages. */
+static void begin_among(setup *s, unsigned channels, const tf_retention *keeps)
+{
+    begin_with(s, &(tf_hub_config){.retention = keeps, .retention_count = 1});
+    append(s, 65);
+    for (unsigned number = 2; number <= channels; number++) {
+        char name[32];
+        (void)snprintf(name, sizeof(name), "other-%u", number);
+        tf_store_op create = {.kind = TF_STORE_CREATE, .epoch = 1, .name = tf_slice_str(name)};
+        stub_commit(&s->node->stub, &create);
+        ck_assert_int_eq(create.outcome, TF_REFUSAL_NONE);
+    }
+}
+
+/* The limit is 64 messages, and the channel rests with 67. */
+static void begin_resting(setup *s, unsigned channels, const tf_retention *keeps)
+{
+    begin_among(s, channels, keeps);
+    walk_after(s, 10000);
+    ck_assert_uint_eq(count_kept(s), 64);
+    append(s, 3);
+    walk_after(s, 10000);
+    ck_assert_uint_eq(count_kept(s), 67);
+}
+
+START_TEST(rest_ends_at_a_sixteenth_of_any_limit)
+{
+    static setup s;
+    const tf_retention rows[] = {{.pattern = tf_slice_str("*"), .max_count = 64, .max_bytes = 1000000},
+                                 {.pattern = tf_slice_str("*"), .max_count = 1000000, .max_bytes = 640}};
+    for (size_t i = 0; i < 2; i++) {
+        begin_resting(&s, CROWD, &rows[i]);
+        append(&s, 1);
+        walk_after(&s, 10000);
+        ck_assert_uint_eq(count_kept(&s), 64);
+        end(&s);
+    }
+}
+END_TEST
+
+START_TEST(rest_ends_after_a_sixteenth_of_the_age)
+{
+    static setup s;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = 64, .max_age_ms = 32 * MINUTE_MS};
+    begin_resting(&s, CROWD, &keeps);
+    walk_after(&s, 90000);
+    ck_assert_uint_eq(count_kept(&s), 67);
+    walk_after(&s, 20000);
+    ck_assert_uint_eq(count_kept(&s), 64);
+    end(&s);
+}
+END_TEST
+
+START_TEST(rest_ends_after_an_hour_and_leaves_no_timer)
+{
+    static setup s;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = 64};
+    begin_resting(&s, 16000, &keeps);
+    walk_after(&s, 59 * MINUTE_MS);
+    ck_assert_uint_eq(count_kept(&s), 67);
+    walk_after(&s, 50000);
+    ck_assert_uint_eq(count_kept(&s), 64);
+    walk_after(&s, 60 * MINUTE_MS);
+    ck_assert(tf_hub_deadline(s.node->hub) == TF_NEVER);
+    end(&s);
+}
+END_TEST
+
+START_TEST(rest_ends_at_a_reload)
+{
+    static setup s;
+    for (uint64_t limit = 64; limit <= 65; limit++) {
+        tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = 64};
+        begin_resting(&s, CROWD, &keeps);
+        keeps.max_count = limit;
+        ck_assert_int_eq(tf_hub_set_retention(s.node->hub, s.w.now, &keeps, 1), TF_OK);
+        walk_after(&s, 0);
+        ck_assert_uint_eq(count_kept(&s), limit);
+        end(&s);
+    }
+}
+END_TEST
+
+START_TEST(rest_ends_when_the_store_is_full)
+{
+    static setup s;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = 64};
+    begin_resting(&s, CROWD, &keeps);
+    s.node->stub.refuse = TF_REFUSAL_STORE_FULL;
+    const tf_local refused = raw_send_numbered(s.raw, 999);
+    raw_settle(s.raw);
+    ck_assert_str_eq(raw_outcome(s.raw, refused), "store_full");
+    s.node->stub.refuse = TF_REFUSAL_NONE;
+    walk_after(&s, 10000);
+    ck_assert_uint_eq(count_kept(&s), 64);
+    end(&s);
+}
+END_TEST
+
+START_TEST(no_channel_rests_while_room_is_short)
+{
+    static setup s;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = 64};
+    const tf_shortage shortage = {.headroom = 1000000, .room = 900000, .copies = 1, .reason = ""};
+    begin_resting(&s, CROWD, &keeps);
+    tf_hub_watch_shortage(s.node->hub, &shortage);
+    walk_after(&s, 0);
+    ck_assert_uint_eq(count_kept(&s), 64);
+    append(&s, 1);
+    walk_after(&s, 10000);
+    ck_assert_uint_eq(count_kept(&s), 64);
+    end(&s);
+}
+END_TEST
+
+START_TEST(few_channels_and_small_limits_do_not_rest)
+{
+    static setup s;
+    const struct {
+        unsigned channels;
+        uint64_t max_count;
+    } rows[] = {{200, 64}, {CROWD, 1}, {CROWD, 16}};
+    for (size_t i = 0; i < 3; i++) {
+        const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = rows[i].max_count};
+        begin_among(&s, rows[i].channels, &keeps);
+        walk_after(&s, 10000);
+        append(&s, 1);
+        walk_after(&s, 10000);
+        ck_assert_uint_eq(count_kept(&s), keeps.max_count);
+        end(&s);
+    }
+}
+END_TEST
+
+START_TEST(refused_trim_starts_no_rest)
+{
+    static setup s;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = 64};
+    begin_among(&s, CROWD, &keeps);
+    s.node->stub.refuse = TF_REFUSAL_UNAVAILABLE;
+    walk_after(&s, 10000);
+    ck_assert_uint_eq(count_kept(&s), 65);
+    s.node->stub.refuse = TF_REFUSAL_NONE;
+    walk_after(&s, 10000);
+    ck_assert_uint_eq(count_kept(&s), 64);
+    end(&s);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -344,6 +519,14 @@ int main(void)
         retention_without_policies_wakes_nobody,
         retention_of_days_walks_once_a_minute_under_traffic,
         retention_that_the_store_refuses_is_tried_again,
+        rest_ends_at_a_sixteenth_of_any_limit,
+        rest_ends_after_a_sixteenth_of_the_age,
+        rest_ends_after_an_hour_and_leaves_no_timer,
+        rest_ends_at_a_reload,
+        rest_ends_when_the_store_is_full,
+        no_channel_rests_while_room_is_short,
+        few_channels_and_small_limits_do_not_rest,
+        refused_trim_starts_no_rest,
         NULL,
     };
     return tf_test_run("node/hub retention", tests);
