@@ -2,7 +2,6 @@
  * a trim by retention waits until the notices of all relays with sessions allow it. README.md has the format. */
 #include "node/hub/hub_retention.h"
 #include "node/mqtt/backlog_internal.h"
-#include "node/mqtt/roaming.h"
 
 #define POLL (100 * TF_MS)
 #define PATIENCE (60 * TF_SECOND) /* well beyond the adoption of a dead relay's sessions */
@@ -89,7 +88,7 @@ static tf_err take_allowance(void *ctx, tf_slice name, tf_slice position)
     tf_err err = tf_mqtt_records_find(broker->records, v->relay, TF_MQTT_RECORD_QUEUED, key_of(v->channel, key),
                                       parse_notice, v);
     if (v->notice.cleared < v->allowed &&
-        (v->notice.cleared >= v->channel->round.wish || tf_mqtt_roaming_awaits(broker->roaming, v->relay))) {
+        (v->notice.cleared >= v->channel->round.wish || broker->awaits_relay(broker->roaming, v->relay))) {
         v->allowed = v->notice.cleared;
     }
     return err;

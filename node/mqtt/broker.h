@@ -113,6 +113,9 @@ struct tf_mqtt_broker {
     struct tf_mqtt_backlogs *backlogs; /* NULL until the sessions are loaded */
     struct tf_mqtt_clients *clients;
     struct tf_mqtt_roaming *roaming; /* NULL unless the store is shared */
+    /* Whether another relay takes part in roaming, and is alive or has left sessions that are not adopted yet. It is
+     * set with `roaming`, so that the backlogs can ask without depending on the clients. */
+    bool (*awaits_relay)(const struct tf_mqtt_roaming *roaming, uint64_t relay);
 
     void *owner;                                                         /* of the callbacks */
     bool (*has_max_age)(const tf_mqtt_broker *broker, tf_slice channel); /* it is configured, and not the default */

@@ -5,7 +5,6 @@
 
 #include "node/hub/hub_table.h"
 #include "node/mqtt/eras.h"
-#include "node/mqtt/front.h"
 #include "node/mqtt/peers.h"
 #include "node/mqtt/records_node.h"
 #include "node/runtime/inspect.h"
@@ -19,6 +18,7 @@ typedef struct keeper {
     const tf_front_host *host;
     tf_mqtt_eras *eras;
     tf_mqtt_records_node *records; /* NULL until there is something to read or write */
+    const size_t *misrouted;       /* NULL without a listener */
     struct event *turn;
     tf_time close_at;
     bool is_draining;
@@ -62,7 +62,8 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     (void)fd, (void)what;
     keeper *k = ctx;
     tf_time now = tf_edge_now();
-    if (k->close_at <= now && !tf_mqtt_front_has_misrouted(k->host)) {
+    const bool has_misrouted = k->misrouted != NULL && *k->misrouted > 0;
+    if (k->close_at <= now && !has_misrouted) {
         tf_mqtt_eras_close(k->eras);
         k->close_at = TF_NEVER;
     }
@@ -143,6 +144,13 @@ const tf_mqtt_past *tf_mqtt_eras_front_past(const tf_front_host *host)
     const keeper *k = tf_fronts_find(host, &tf_mqtt_eras_front);
     TF_ASSERT(k != NULL);
     return tf_mqtt_eras_past(k->eras);
+}
+
+void tf_mqtt_eras_front_await(const tf_front_host *host, const size_t *misrouted)
+{
+    keeper *k = tf_fronts_find(host, &tf_mqtt_eras_front);
+    TF_ASSERT(k != NULL);
+    k->misrouted = misrouted;
 }
 
 const tf_front_kind tf_mqtt_eras_front = {.name = "mqtt_eras",

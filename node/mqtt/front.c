@@ -343,6 +343,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
         .has_max_age = has_max_age,
         .wake = wake,
         .log = write_log};
+    tf_mqtt_eras_front_await(host, &server->broker.misrouted);
     tf_mqtt_endpoints_init(&server->endpoints, &listeners_kind, host, server);
     tf_list_init(&server->admitted);
     tf_list_init(&server->transient);
@@ -390,18 +391,13 @@ static void server_free(void *front)
     tf_mqtt_broker *broker = &server->broker;
     server->is_in_turn = true; /* no turn follows */
     free_parts(server);
+    tf_mqtt_eras_front_await(server->host, NULL);
     tf_mqtt_endpoints_clear(&server->endpoints);
     tf_mqtt_logins_free(broker->logins);
     tf_mqtt_routes_free(broker->routes);
     tf_mqtt_routes_free(server->prepared_routes);
     tf_event_free(server->turn);
     free(server);
-}
-
-bool tf_mqtt_front_has_misrouted(const tf_front_host *host)
-{
-    const tf_mqtt_server *server = tf_fronts_find(host, &tf_mqtt_front);
-    return server != NULL && server->broker.misrouted > 0;
 }
 
 uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel)

@@ -195,9 +195,9 @@ static bool visit(tf_mqtt_roaming *roaming, const tf_mqtt_bundle *bundle)
     return !may_purge(roaming, bundle->relay) || !tf_mqtt_survey_is_obsolete(&survey, bundle) || purge(roaming, bundle);
 }
 
-bool tf_mqtt_roaming_awaits(const tf_mqtt_roaming *roaming, uint64_t relay)
+static bool awaits_relay(const tf_mqtt_roaming *roaming, uint64_t relay)
 {
-    if (roaming == NULL || !tf_mqtt_pulse_knows_claims(&roaming->pulse, relay)) {
+    if (!tf_mqtt_pulse_knows_claims(&roaming->pulse, relay)) {
         return false;
     }
     const tf_list *all = &roaming->directory.all;
@@ -488,6 +488,7 @@ tf_mqtt_roaming *tf_mqtt_roaming_new(tf_mqtt_broker *broker)
     tf_list_init(&roaming->searched);
     tf_list_init(&roaming->unsearched);
     tf_mqtt_records_watch(broker->records, (tf_mqtt_records_watcher){on_changed, on_wrote, roaming});
+    broker->awaits_relay = awaits_relay;
     return roaming;
 }
 

@@ -8,7 +8,7 @@
 
 typedef struct tf_mqtt_roaming tf_mqtt_roaming;
 
-/* It watches the broker's records. NULL: out of memory. */
+/* It watches the broker's records, and sets its `awaits_relay`. NULL: out of memory. */
 tf_mqtt_roaming *tf_mqtt_roaming_new(tf_mqtt_broker *broker);
 /* Free each client first. */
 void tf_mqtt_roaming_free(tf_mqtt_roaming *roaming);
@@ -17,8 +17,6 @@ void tf_mqtt_roaming_free(tf_mqtt_roaming *roaming);
 tf_time tf_mqtt_roaming_run(tf_mqtt_roaming *roaming);
 /* While the broker drains. True: the other relays are told that it has stopped, once the records are committed. */
 bool tf_mqtt_roaming_is_drained(const tf_mqtt_roaming *roaming);
-/* True if another relay follows these rules, and is alive or has left sessions that are not adopted yet. */
-bool tf_mqtt_roaming_awaits(const tf_mqtt_roaming *roaming, uint64_t relay);
 /* NULL, or why clients with a will or a persistent session cannot connect. Static. */
 const char *tf_mqtt_roaming_problem(const tf_mqtt_roaming *roaming);
 
