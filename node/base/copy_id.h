@@ -1,5 +1,5 @@
 /* The client id of a retained MQTT message that was appended to its channel again, so that retention does not take it from
- * a bridge (node/mqtt/trim_keeper.h). It names the message that was copied, and the time of the first publish. Pure. */
+ * a bridge (MQTT's trim_keeper.h). It names the message that was copied, and the time of the first publish. Pure. */
 #ifndef TF_NODE_BASE_COPY_ID_H
 #define TF_NODE_BASE_COPY_ID_H
 

@@ -5,8 +5,8 @@
 #include "node/cli/progress.h"
 #include "node/cli/report.h"
 #include "node/fleet/registry.h"
-#include "node/mqtt/eras_front.h"
-#include "node/mqtt/records_node.h"
+#include "node/mqtt/records/records_node.h"
+#include "node/mqtt/topics/eras_front.h"
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 

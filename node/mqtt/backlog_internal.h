@@ -7,7 +7,7 @@
 #include "node/mqtt/backlog.h"
 #include "node/mqtt/backlog_owed.h"
 #include "node/mqtt/backlog_shelf.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/records/records.h"
 
 typedef struct tf_mqtt_cursor {
     tf_list_node in_backlog;

@@ -3,7 +3,7 @@
 #ifndef TF_NODE_MQTT_BACKLOG_OWED_H
 #define TF_NODE_MQTT_BACKLOG_OWED_H
 
-#include "node/mqtt/broker.h"
+#include "node/mqtt/common/broker.h"
 
 /* What all queues share. */
 typedef struct tf_mqtt_owed_lists {

@@ -1,7 +1,7 @@
 #include "node/mqtt/backlog_shelf.h"
 
 #include "node/base/keep.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/records/records.h"
 #include "proto/wire.h"
 
 #define COPY_OVERHEAD 256u                /* about its size in memory and in a record, without the message */

@@ -3,7 +3,7 @@
 #ifndef TF_NODE_MQTT_CLAIM_H
 #define TF_NODE_MQTT_CLAIM_H
 
-#include "node/mqtt/records.h"
+#include "node/mqtt/records/records.h"
 
 #define TF_MQTT_CLAIM_MARKS 16u /* a session and a will at each of eight relays */
 

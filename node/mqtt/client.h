@@ -3,10 +3,10 @@
 #ifndef TF_NODE_MQTT_CLIENT_H
 #define TF_NODE_MQTT_CLIENT_H
 
-#include "node/mqtt/access.h"
-#include "node/mqtt/broker.h"
+#include "node/mqtt/access/access.h"
 #include "node/mqtt/client_loops.h"
 #include "node/mqtt/codec/packet.h"
+#include "node/mqtt/common/broker.h"
 
 typedef struct tf_mqtt_clients tf_mqtt_clients;
 typedef struct tf_mqtt_client tf_mqtt_client;

@@ -2,8 +2,8 @@
 #ifndef TF_NODE_MQTT_CLIENT_INTERNAL_H
 #define TF_NODE_MQTT_CLIENT_INTERNAL_H
 
-#include "node/mqtt/buffer.h"
 #include "node/mqtt/client.h"
+#include "node/mqtt/common/buffer.h"
 #include "node/mqtt/publisher.h"
 #include "node/mqtt/session.h"
 

@@ -3,8 +3,8 @@
 #ifndef TF_NODE_MQTT_CLIENT_LOOPS_H
 #define TF_NODE_MQTT_CLIENT_LOOPS_H
 
-#include "node/mqtt/access.h"
-#include "node/mqtt/broker.h"
+#include "node/mqtt/access/access.h"
+#include "node/mqtt/common/broker.h"
 
 #define TF_MQTT_LOOPS_MAX 32u      /* each is a series of a metric; further clients are named as these leave */
 #define TF_MQTT_LOOP_NAME_MAX 128u /* longer names are cut */

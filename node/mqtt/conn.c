@@ -1,7 +1,7 @@
 /* Connects a socket to a client. Input is fed as it arrives, and output is flushed at the end of a turn, or when it is full. */
 #include <netinet/tcp.h>
 
-#include "node/mqtt/authorities.h"
+#include "node/mqtt/access/authorities.h"
 #include "node/mqtt/server.h"
 #include "paths/system.h"
 

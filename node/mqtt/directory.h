@@ -3,8 +3,8 @@
 #define TF_NODE_MQTT_DIRECTORY_H
 
 #include "node/base/chain.h"
-#include "node/mqtt/broker.h"
 #include "node/mqtt/claim.h"
+#include "node/mqtt/common/broker.h"
 
 /* One relay's records of one name: its claim, sessions, wills and receipts. Or, if it is numbered, its other records of one
  * session, whose keys start with the session's number. A bundle is never empty. Others only read it. */

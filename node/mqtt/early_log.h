@@ -7,8 +7,8 @@
 #ifndef TF_NODE_MQTT_EARLY_LOG_H
 #define TF_NODE_MQTT_EARLY_LOG_H
 
-#include "node/mqtt/broker.h"
-#include "node/mqtt/message.h"
+#include "node/mqtt/common/broker.h"
+#include "node/mqtt/topics/message.h"
 
 struct tf_mqtt_backlog;
 

@@ -6,7 +6,7 @@
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/records/records.h"
 
 #define RETRY TF_SECOND
 #define READ_POLL (5 * TF_MS)

@@ -7,9 +7,9 @@
 #include "node/hub/hub_history.h"
 #include "node/mqtt/early_copies.h"
 #include "node/mqtt/early_log.h"
-#include "node/mqtt/message.h"
-#include "node/mqtt/retained.h"
+#include "node/mqtt/retained/retained.h"
 #include "node/mqtt/tap.h"
+#include "node/mqtt/topics/message.h"
 
 typedef struct tf_mqtt_feeds tf_mqtt_feeds;
 

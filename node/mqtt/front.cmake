@@ -1,9 +1,13 @@
 tf_library(tf_mqtt
     SOURCES
-        mqtt/access_files.c
-        mqtt/acl.c
-        mqtt/author.c
-        mqtt/authorities.c
+        mqtt/access/access_files.c
+        mqtt/access/acl.c
+        mqtt/access/author.c
+        mqtt/access/authorities.c
+        mqtt/access/lines.c
+        mqtt/access/logins.c
+        mqtt/access/namespaces.c
+        mqtt/access/passwords.c
         mqtt/backlog.c
         mqtt/backlog_channel.c
         mqtt/backlog_owed.c
@@ -35,62 +39,58 @@ tf_library(tf_mqtt
         mqtt/bridge/socket.c
         mqtt/bridge/suspects.c
         mqtt/bridge/values.c
-        mqtt/broker.c
-        mqtt/buffer.c
         mqtt/claim.c
         mqtt/client.c
         mqtt/client_connect.c
         mqtt/client_input.c
         mqtt/client_loops.c
+        mqtt/common/broker.c
+        mqtt/common/buffer.c
+        mqtt/common/tasks.c
         mqtt/conn.c
         mqtt/directory.c
         mqtt/early_copies.c
         mqtt/early_log.c
         mqtt/endpoints.c
-        mqtt/eras.c
-        mqtt/eras_front.c
         mqtt/feed.c
         mqtt/filters.c
         mqtt/front.c
         mqtt/lane.c
-        mqtt/lines.c
-        mqtt/logins.c
-        mqtt/message.c
-        mqtt/namespaces.c
         mqtt/outbox.c
-        mqtt/passwords.c
-        mqtt/peers.c
         mqtt/publication.c
         mqtt/publish_early.c
         mqtt/publish_queue.c
         mqtt/publisher.c
         mqtt/pulse.c
-        mqtt/reappend.c
         mqtt/receipt.c
-        mqtt/records.c
-        mqtt/records_node.c
-        mqtt/records_rows.c
+        mqtt/records/records.c
+        mqtt/records/records_node.c
+        mqtt/records/records_rows.c
         mqtt/report.c
-        mqtt/retained.c
-        mqtt/retained_set.c
+        mqtt/retained/reappend.c
+        mqtt/retained/retained.c
+        mqtt/retained/retained_set.c
+        mqtt/retained/successors.c
+        mqtt/retained/trim_keeper.c
         mqtt/roaming.c
         mqtt/roaming_hold.c
         mqtt/roaming_survey.c
         mqtt/roaming_take.c
-        mqtt/routes.c
         mqtt/search.c
         mqtt/session.c
         mqtt/session_merge.c
         mqtt/shared.c
         mqtt/shared_loans.c
         mqtt/shared_relays.c
-        mqtt/successors.c
         mqtt/sys_broker.c
         mqtt/sys_topics.c
         mqtt/tap.c
-        mqtt/tasks.c
         mqtt/topic_order.c
-        mqtt/trim_keeper.c
+        mqtt/topics/eras.c
+        mqtt/topics/eras_front.c
+        mqtt/topics/message.c
+        mqtt/topics/peers.c
+        mqtt/topics/routes.c
         mqtt/will.c
     LINK
         tf_app

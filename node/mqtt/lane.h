@@ -4,7 +4,7 @@
 #define TF_NODE_MQTT_LANE_H
 
 #include "node/base/send_queue.h"
-#include "node/mqtt/author.h"
+#include "node/mqtt/access/author.h"
 #include "node/mqtt/receipt.h"
 
 typedef struct tf_mqtt_lane tf_mqtt_lane;

@@ -4,7 +4,7 @@
 #define TF_NODE_MQTT_OUTBOX_H
 
 #include "node/mqtt/backlog.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/records/records.h"
 #include "node/mqtt/session.h"
 
 #define TF_MQTT_FLIGHTS_MAX 256u /* of one session, whatever its Receive Maximum */

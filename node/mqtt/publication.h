@@ -2,7 +2,7 @@
 #ifndef TF_NODE_MQTT_PUBLICATION_H
 #define TF_NODE_MQTT_PUBLICATION_H
 
-#include "node/mqtt/author.h"
+#include "node/mqtt/access/author.h"
 #include "node/mqtt/codec/properties.h"
 
 typedef struct tf_mqtt_publication {

@@ -5,7 +5,7 @@
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/feed.h"
-#include "node/mqtt/retained.h"
+#include "node/mqtt/retained/retained.h"
 
 #define FEED_POLL TF_MS        /* a feed catches up within a few turns */
 #define RECORDS_POLL TF_SECOND /* as often as a lane retries */

@@ -4,9 +4,9 @@
 #ifndef TF_NODE_MQTT_PUBLISH_QUEUE_H
 #define TF_NODE_MQTT_PUBLISH_QUEUE_H
 
+#include "node/mqtt/common/tasks.h"
 #include "node/mqtt/lane.h"
 #include "node/mqtt/publication.h"
-#include "node/mqtt/tasks.h"
 #include "node/mqtt/topic_order.h"
 
 #define TF_MQTT_QUEUE_BYTES ((size_t)1 << 20) /* of one publisher */

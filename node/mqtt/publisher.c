@@ -6,7 +6,7 @@
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/publish_queue.h"
-#include "node/mqtt/retained.h"
+#include "node/mqtt/retained/retained.h"
 #include "node/mqtt/roaming.h"
 #include "node/mqtt/session.h"
 

@@ -4,8 +4,8 @@
 #ifndef TF_NODE_MQTT_PUBLISHER_H
 #define TF_NODE_MQTT_PUBLISHER_H
 
+#include "node/mqtt/common/tasks.h"
 #include "node/mqtt/search.h"
-#include "node/mqtt/tasks.h"
 #include "node/mqtt/will.h"
 
 typedef struct tf_mqtt_publishers tf_mqtt_publishers;

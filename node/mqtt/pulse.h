@@ -6,8 +6,8 @@
 #ifndef TF_NODE_MQTT_PULSE_H
 #define TF_NODE_MQTT_PULSE_H
 
-#include "node/mqtt/broker.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/common/broker.h"
+#include "node/mqtt/records/records.h"
 #include "proto/map.h"
 
 #define TF_MQTT_LEASE (11 * TF_SECOND) /* outlasts a restart or a quick failover of the database */

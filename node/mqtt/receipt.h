@@ -3,8 +3,8 @@
 #ifndef TF_NODE_MQTT_RECEIPT_H
 #define TF_NODE_MQTT_RECEIPT_H
 
-#include "node/mqtt/broker.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/common/broker.h"
+#include "node/mqtt/records/records.h"
 
 #define TF_MQTT_ID_KEY_LEN 16u
 

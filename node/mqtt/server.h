@@ -4,7 +4,7 @@
 
 #include "node/mqtt/client.h"
 #include "node/mqtt/endpoints.h"
-#include "node/mqtt/records_node.h"
+#include "node/mqtt/records/records_node.h"
 #include "node/mqtt/sys_broker.h"
 
 typedef struct tf_mqtt_server {

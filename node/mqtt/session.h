@@ -5,11 +5,11 @@
 #ifndef TF_NODE_MQTT_SESSION_H
 #define TF_NODE_MQTT_SESSION_H
 
-#include "node/mqtt/access.h"
-#include "node/mqtt/broker.h"
+#include "node/mqtt/access/access.h"
 #include "node/mqtt/codec/packet.h"
-#include "node/mqtt/records.h"
-#include "node/mqtt/retained.h"
+#include "node/mqtt/common/broker.h"
+#include "node/mqtt/records/records.h"
+#include "node/mqtt/retained/retained.h"
 
 typedef struct tf_mqtt_sessions tf_mqtt_sessions;
 typedef struct tf_mqtt_session tf_mqtt_session;

@@ -2,7 +2,7 @@
 #ifndef TF_NODE_MQTT_SYS_BROKER_H
 #define TF_NODE_MQTT_SYS_BROKER_H
 
-#include "node/mqtt/broker.h"
+#include "node/mqtt/common/broker.h"
 
 /* A value to embed. The owner sets started_at. */
 typedef struct tf_mqtt_sys_broker {

@@ -6,7 +6,7 @@
 
 #include "node/monitor/peers.h"
 #include "node/mqtt/codec/topic.h"
-#include "node/mqtt/retained.h"
+#include "node/mqtt/retained/retained.h"
 #include "node/mqtt/session.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/known_keys.h"

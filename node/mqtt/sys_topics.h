@@ -3,7 +3,7 @@
 #define TF_NODE_MQTT_SYS_TOPICS_H
 
 #include "node/front/front.h"
-#include "node/mqtt/broker.h"
+#include "node/mqtt/common/broker.h"
 
 typedef struct tf_mqtt_sys_topics tf_mqtt_sys_topics;
 

@@ -2,7 +2,7 @@
 #ifndef TF_NODE_MQTT_TAP_H
 #define TF_NODE_MQTT_TAP_H
 
-#include "node/mqtt/broker.h"
+#include "node/mqtt/common/broker.h"
 
 typedef struct tf_mqtt_tap tf_mqtt_tap;
 

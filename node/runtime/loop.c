@@ -17,14 +17,14 @@
 #define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
 #define SCANNED_EVENTS_MAX 256
 #define WALKED_EVENTS_MAX 4096 /* a walk then costs ten empty turns, and a timer is due every few ms anyway */
-#define CALLBACKS_MAX 128u /* of streams and timers in one turn: with the work that they bring, about 10 ms */
+#define CALLBACKS_MAX 128u     /* of streams and timers in one turn: with the work that they bring, about 10 ms */
 #define WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
 typedef struct tf_loop {
     int wake_fd; /* tf_node_wake writes to it */
     struct event *woken;
-    int poll_fd;    /* of tf_node_fd; -1 until it is asked for */
-    bool is_shared; /* the program has asked for the event base */
+    int poll_fd;             /* of tf_node_fd; -1 until it is asked for */
+    bool is_shared;          /* the program has asked for the event base */
     unsigned callbacks_left; /* 0 outside tf_loop_run, and in a simulation */
     pthread_mutex_t *guard;
 } tf_loop;

@@ -1,9 +1,9 @@
-/* node/mqtt/acl: any text is refused with a line number and a printable reason, or gives consistent decisions.
+/* node/mqtt/access/acl: any text is refused with a line number and a printable reason, or gives consistent decisions.
  * Input: a line each for the user, the client identifier and a topic, then the file. */
 #include "node/hub/public.h"
-#include "node/mqtt/acl.h"
+#include "node/mqtt/access/acl.h"
+#include "node/mqtt/access/lines.h"
 #include "node/mqtt/codec/topic.h"
-#include "node/mqtt/lines.h"
 #include "tests/fuzz/fuzz.h"
 
 static void decide(const tf_mqtt_acl_view *view, tf_slice topic)

@@ -1,6 +1,6 @@
-/* node/mqtt/eras: any stored record loads without a leak, and what is then saved loads as unchanged. */
+/* node/mqtt/topics/eras: any stored record loads without a leak, and what is then saved loads as unchanged. */
 #include "node/lab/sim/support.h"
-#include "node/mqtt/eras.h"
+#include "node/mqtt/topics/eras.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/support/mqtt_table.h"
 

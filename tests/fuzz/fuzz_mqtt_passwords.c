@@ -1,8 +1,8 @@
-/* node/mqtt/passwords: any text is refused with a line number, or gives hashes within their bounds, whose check agrees
+/* MQTT passwords: any text is refused with a line number, or gives hashes within their bounds, whose check agrees
  * with OpenSSL's PBKDF2 wherever it pauses. Input: the file. */
 #include <openssl/evp.h>
 
-#include "node/mqtt/passwords.h"
+#include "node/mqtt/access/passwords.h"
 #include "tests/fuzz/fuzz.h"
 
 #define ITERATIONS 5u

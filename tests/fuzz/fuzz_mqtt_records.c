@@ -2,9 +2,9 @@
  * a type (1) and a length (2): a request, a row (its key length and key first), or the value of a record. */
 #include "node/hub/hub.h"
 #include "node/lab/sim/support.h"
-#include "node/mqtt/records_rows.h"
-#include "node/mqtt/retained.h"
-#include "node/mqtt/routes.h"
+#include "node/mqtt/records/records_rows.h"
+#include "node/mqtt/retained/retained.h"
+#include "node/mqtt/topics/routes.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/support/mqtt_table.h"
 

@@ -29,13 +29,16 @@ class Tree:
         return [path for path in self.files if path.endswith(suffixes)]
 
     def new_files(self):
-        """Files added since the release, not counting moves. Empty without the git history."""
-        added = set()
-        for command in (["log", "-C", "--diff-filter=A", "--name-only", "--format=", RELEASE + "..HEAD"],
-                        ["diff", "-M", "--diff-filter=A", "--name-only", "HEAD"],
-                        ["ls-files", "--others", "--exclude-standard"]):
-            run = subprocess.run(["git", *command], cwd=self.root, check=False, capture_output=True, text=True)
-            added.update(run.stdout.splitlines())
+        """Files added since the release, under their present names. Empty without the git history."""
+        def git(*words):
+            return subprocess.run(["git", *words], cwd=self.root, check=False, capture_output=True, text=True).stdout
+
+        added = set(git("ls-files", "--others", "--exclude-standard").splitlines())
+        changes = git("log", "--reverse", "-C", "--diff-filter=AR", "--name-status", "--format=", RELEASE + "..HEAD")
+        changes += git("diff", "-M", "--diff-filter=AR", "--name-status", "HEAD")
+        for status, *names in (line.split("\t") for line in changes.splitlines()):
+            if status == "A" or names[0] in added:
+                added.add(names[-1])
         return [path for path in self.files if path in added]
 
     def changed_files(self):

@@ -21,6 +21,7 @@ ALLOWED = {
 CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client",
         "mesh"]
 FRONTS = [path.parent.name for path in sorted(pathlib.Path(__file__).resolve().parents[2].glob("node/*/front.cmake"))]
+BELOW_FRONTS = ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime", "hub", "mqtt/codec"]
 NODE = {
     "base": [],
     "sys": [],
@@ -50,15 +51,22 @@ NODE = {
     "front": ["", "config", "http", "runtime", "hub"],
     "admin": ["", "front", "config", "http", "monitor"],
     "tunnel": ["", "front", "runtime"],
-    **{name: ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime", "hub", "mqtt/codec"]
-       for name in FRONTS},
-    "mqtt/bridge": ["", "front", "config", "http", "bridge", "fleet", "runtime", "hub", "rpc", "mqtt", "mqtt/codec"],
+    "mqtt/common": ["hub"],
+    "mqtt/records": ["fleet", "runtime", "hub"],
+    "mqtt/topics": ["front", "config", "fleet", "runtime", "hub", "mqtt/codec", "mqtt/records"],
+    "mqtt/access": ["front", "config", "http", "hub", "mqtt/codec", "mqtt/common", "mqtt/topics"],
+    "mqtt/retained": ["front", "fleet", "runtime", "hub", "mqtt/codec", "mqtt/common", "mqtt/records", "mqtt/topics"],
+    **{name: BELOW_FRONTS for name in FRONTS if name != "mqtt"},
+    "mqtt": [*BELOW_FRONTS, "mqtt/common", "mqtt/records", "mqtt/topics", "mqtt/access", "mqtt/retained"],
+    "mqtt/bridge": ["", "front", "config", "http", "bridge", "fleet", "runtime", "hub", "rpc", "mqtt", "mqtt/codec",
+                    "mqtt/topics", "mqtt/retained"],
     "relay/enrollment": ["", "front", "config", "http", "monitor", "fleet", "runtime", "hub"],
     "relay/group": ["", "front", "tunnel", "admin", "config", "fleet", "runtime", "mesh"],
     "relay": ["", "front", *FRONTS, "mqtt/bridge", "relay/enrollment", "relay/group", "tunnel", "admin", "config",
-              "monitor", "bridge", "room", "fleet", "runtime", "store/log", "store/postgres"],
+              "monitor", "bridge", "room", "fleet", "runtime", "store/log", "store/postgres", "mqtt/topics",
+              "mqtt/retained"],
     "cli": ["", "relay", "relay/enrollment", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin",
-            "store/tools", "store/log", "store/postgres", "bridge", "fleet", "runtime"],
+            "store/tools", "store/log", "store/postgres", "bridge", "fleet", "runtime", "mqtt/records", "mqtt/topics"],
     "lab/sim": ["", "runtime", *CORE],
     "lab": ["", "config", "lab/sim", "runtime", *CORE],
 }

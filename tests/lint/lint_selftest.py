@@ -27,6 +27,7 @@ PLANTED = [
     ("layers", "node/mesh/planted_far.c", '#include "node/hub/port_peer.h"\n', "(through node/hub/port_peer.h)"),
     ("layers", "node/base/planted.c", '#include "node/sys/why.h"\n', "node/base/ must not include node/sys/"),
     ("layers", "node/mqtt/planted.c", '#include "node/relay/relay.h"\n', "node/mqtt/ must not include node/relay/"),
+    ("layers", "node/mqtt/topics/planted.c", '#include "node/mqtt/front.h"\n', "topics/ must not include node/mqtt/"),
     ("layers", "node/planted/new.c", "\n", "is missing from NODE"),
     ("layers", "planted.c", "int tf_planted;\n", "outside the folders"),
     ("purity", "proto/planted_time.c", "long time(long *); long tf_planted_a(void); long tf_planted_a(void) { return time(0); }\n",

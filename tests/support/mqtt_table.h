@@ -4,7 +4,7 @@
 
 #include <xxhash.h>
 
-#include "node/mqtt/records_rows.h"
+#include "node/mqtt/records/records_rows.h"
 
 typedef struct tf_test_table {
     tf_rows *rows;

@@ -3,7 +3,7 @@
 #include <xxhash.h>
 
 #include "node/lab/sim/support.h"
-#include "node/mqtt/records_rows.h"
+#include "node/mqtt/records/records_rows.h"
 #include "tests/support/check_main.h"
 
 #define KEYS 6

@@ -1,8 +1,8 @@
 /* node/mqtt/retained: on a real hub, whose channel the test reads in place of a feed. */
 #include "node/mqtt/codec/topic.h"
-#include "node/mqtt/records.h"
-#include "node/mqtt/retained.h"
-#include "node/mqtt/routes.h"
+#include "node/mqtt/records/records.h"
+#include "node/mqtt/retained/retained.h"
+#include "node/mqtt/topics/routes.h"
 #include "tests/support/check_main.h"
 #include "tests/support/mqtt_table.h"
 #include "tests/unit/raw_room.h"

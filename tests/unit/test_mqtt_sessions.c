@@ -6,7 +6,7 @@
 #include "node/hub/hub_retention.h"
 #include "node/lab/sim/support.h"
 #include "node/mqtt/codec/topic.h"
-#include "node/mqtt/records.h"
+#include "node/mqtt/records/records.h"
 #include "node/mqtt/session.h"
 #include "tests/support/check_main.h"
 #include "tests/support/mqtt_table.h"

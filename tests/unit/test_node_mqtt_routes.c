@@ -3,7 +3,7 @@
 
 #include "handshake/node_id.h"
 #include "node/config/config.h"
-#include "node/mqtt/routes.h"
+#include "node/mqtt/topics/routes.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
 

@@ -7,7 +7,7 @@
 #include "node/bridge/bridge.h"
 #include "node/front/front.h"
 #include "node/mqtt/bridge/settings.h"
-#include "node/mqtt/message.h"
+#include "node/mqtt/topics/message.h"
 #include "node/runtime/inspect.h"
 
 typedef struct tf_mqtt_bridge_context {

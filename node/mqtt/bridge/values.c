@@ -4,7 +4,7 @@
 
 #include "node/hub/hub_time.h"
 #include "node/mqtt/front.h"
-#include "node/mqtt/retained.h"
+#include "node/mqtt/retained/retained.h"
 #include "node/mqtt/server.h"
 #include "node/runtime/local_inbox.h"
 #include "proto/map.h"
