@@ -1,5 +1,6 @@
 # What is installed beside the program.
 install(FILES man/twofold.1 man/twofold-lab.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
+install(FILES man/twofold.conf.5 DESTINATION ${CMAKE_INSTALL_MANDIR}/man5)
 
 set(manual DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT manual)
 install(FILES ../README.md ../proto/PROTOCOL.md ../proto/CALLS.md ../proto/REFERENCES.md ../proto/EXTENSIONS.md

@@ -87,7 +87,8 @@ def _write_release_wheel(directory: str, platform: str, library: str, release: s
     stem = f"twofold-{_version()}"
     files = {**_read(), BUNDLED: Path(library).read_bytes(),
              f"{stem}.data/scripts/twofold": Path(release, "twofold").read_bytes(),
-             f"{stem}.data/data/share/man/man1/twofold.1": Path(release, "twofold.1").read_bytes()}
+             f"{stem}.data/data/share/man/man1/twofold.1": Path(release, "twofold.1").read_bytes(),
+             f"{stem}.data/data/share/man/man5/twofold.conf.5": Path(release, "twofold.conf.5").read_bytes()}
     for path in sorted(Path(release, "licenses").iterdir()):
         files[f"{stem}.dist-info/licenses/{path.name}"] = path.read_bytes()
     return _write_wheel(directory, files, platform)

@@ -17,7 +17,7 @@ typedef struct checker {
 } checker;
 
 const tf_option tf_check_flags[] = {
-    {'c', "config", "FILE", "configuration file to validate", TF_TEXT(checker, found.path)},
+    {'c', "config", "FILE", "configuration file to validate; see man twofold.conf", TF_TEXT(checker, found.path)},
     {0, "json", NULL, "print one JSON object on stdout (v = 1)", TF_FLAG(checker, json)},
     {0},
 };

@@ -83,7 +83,7 @@ static const struct {
     int (*take)(tf_relay_flags *flags, const char *value); /* NULL: it is not for the relay itself */
     tf_option option;
 } others[] = {
-    {take_config, {'c', "config", "FILE", .help = "configuration file"}},
+    {take_config, {'c', "config", "FILE", .help = "configuration file; see man twofold.conf"}},
     {take_join, {0, "join", "URI", .help = "become reachable through this relay; may be repeated"}},
     {take_store,
      {0, "store", "URL",

@@ -1,8 +1,10 @@
-"""Checks the man page and the configuration reference against the program."""
+"""Checks the man pages and the reference against the program."""
 import glob
 import os
 import re
+import shutil
 import signal
+import subprocess
 
 import lib
 
@@ -38,8 +40,7 @@ def test_manual_has_every_exit_code_of_the_help(world):
     manual = text_of("deploy", "man", "twofold.1")
     codes = re.findall(r"\b(\d+) [a-z]", world.twofold("help").succeeds().decode().split("Exit codes:")[1])
     assert len(codes) > 5, codes
-    for code in codes:
-        assert f"\n.B {code}\n" in manual, f"exit code {code} is not in the manual"
+    assert codes == re.findall(r"(?m)^\.B (\d+)$", manual)
 
 
 def test_example_configuration_is_good(world):
@@ -63,19 +64,19 @@ def table_under(heading):
     return "".join(re.findall(r"(?m)^\|.*\n", section))
 
 
-def test_reference_has_every_key_and_no_other(_world):
-    keys = set(re.findall(r'{"(\w+)", CONFIG_', text_of("node", "config", "config_keys.c")))
-    cells = re.findall(r"(?m)^\|(?: `\[\w+\]` \|| \|)? ((?:`[a-z_0-9]+`(?:, )?)+) \|", table_under("Configuration"))
-    listed = set(re.findall(r"\w+", " ".join(cells)) + re.findall(r"`\[limits\] (\w+)`", table_under("Limits")))
-    assert keys == listed - {"any"}, keys ^ listed
+def test_man_pages_render_without_warnings(_world):
+    if not shutil.which("groff"):
+        raise lib.Skip("groff is not installed")
+    for name in "twofold.1", "twofold.conf.5":
+        result = subprocess.run(["groff", "-man", "-Tutf8", "-wmac", "-Wbreak", "-z"], check=True, text=True,
+                                input=text_of("deploy", "man", name), capture_output=True)
+        assert result.stderr == "", f"{name}: {result.stderr}"
 
 
-def test_reference_has_the_uri_options_and_exit_codes(world):
+def test_reference_has_the_uri_options(world):
     said = world.twofold("ping", f"twofold://{world.id('alice')}@127.0.0.1?x=1").ends(lib.USAGE)[1]
     options = set(re.split(", | or ", re.search(r"expected (.*)", said)[1]))
     assert options == set(re.findall(r"`([a-z-]+)=", table_under("URI options"))), options
-    codes = re.findall(r"\b(\d+) [a-z]", world.twofold("help").succeeds().decode().split("Exit codes:")[1])
-    assert codes == re.findall(r"(?m)^\| (\d+) ", table_under("Exit codes"))
 
 
 def test_reference_has_the_error_codes(_world):

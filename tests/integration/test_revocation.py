@@ -1,4 +1,4 @@
-"""A reload that withdraws a right ends everything that rests on it: see "Withdrawing a right" in twofold.1.
+"""A reload that withdraws a right ends everything that rests on it: see "Withdrawing a right" in twofold.conf.5.
 tests/unit/test_library_rights.c covers references that a program holds."""
 import select
 import socket

@@ -1,4 +1,4 @@
-"""Withdrawing a right discards the output that is queued for its holder: see "Queued output" in twofold.1."""
+"""Withdrawing a right discards the output that is queued for its holder: see "Queued output" in twofold.conf.5."""
 import contextlib
 import threading
 

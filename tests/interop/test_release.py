@@ -230,6 +230,7 @@ def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) 
     shutil.copytree(DIST, world.path("root/root/build/dist"))
     shell_in_root(world)(manual.block("install.md", "--find-links"))
     assert os.path.exists(world.path("root/root/venv/share/man/man1/twofold.1"))
+    assert os.path.exists(world.path("root/root/venv/share/man/man5/twofold.conf.5"))
     twofold, python = (["chroot", world.path("root"), "/root/venv/bin/" + name] for name in ("twofold", "python"))
     check_readme_in_python(Machine(world, "server"), twofold, python)
 

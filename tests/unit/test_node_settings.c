@@ -114,63 +114,46 @@ START_TEST(settings_example_file_has_each_key_and_its_default)
 }
 END_TEST
 
-START_TEST(settings_man_page_lists_each_key_in_its_section)
+/* The line after ".TP" is: \fBkey\fR, \fBother_key\fR (default: value; minimum to maximum) */
+static void check_default_and_range(const config_key *key, const char *line)
+{
+    if (has_default(key)) {
+        const char *initial = strstr(line, "(default:");
+        ck_assert_msg(initial != NULL, "%s has no default", key->name);
+        check_value(key, initial + strlen("(default:"), ";)", key->initial);
+    }
+    if (key->section == CONFIG_LIMITS && key->min > 0) {
+        const char *range = strchr(line, ';');
+        const char *to = strstr(line, " to ");
+        ck_assert_msg(range != NULL && to != NULL, "%s has no range", key->name);
+        char minimum[LINE_MAX_LEN];
+        (void)snprintf(minimum, sizeof(minimum), "%.*s", (int)(to - range - 1), range + 1);
+        check_value(key, minimum, "", key->min);
+        check_value(key, to + strlen(" to "), ")", key->max);
+    }
+}
+
+START_TEST(settings_man_page_has_each_key_with_its_default_and_range)
 {
     bool seen[CONFIG_KEYS_MAX] = {false};
     config_section section = CONFIG_NODE;
-    char *rest = strstr(document("man/twofold.1"), "\n[node]");
+    char *rest = strstr(document("man/twofold.conf.5"), ".SS [node]");
     ck_assert_ptr_nonnull(rest);
-    for (char *line = NULL; (line = strsep(&rest, "\n")) != NULL && line[0] != '.';) {
-        note_section(line, &section);
-        line = line[0] == '[' ? strchr(line, ']') + 1 : line;
-        for (const char *name = NULL; (name = strsep(&line, ", ")) != NULL;) {
-            if (name[0] != '\0') {
-                seen[key_named(section, name, strlen(name)) - first_key()] = true;
-            }
+    bool names_keys = false;
+    for (char *line = NULL; (line = strsep(&rest, "\n")) != NULL && strncmp(line, ".SH", 3) != 0;) {
+        if (strncmp(line, ".SS", 3) == 0) {
+            note_section(line, &section);
         }
+        for (const char *name = line; names_keys && (name = strstr(name, "\\fB")) != NULL;) {
+            name += strlen("\\fB");
+            const config_key *key = key_named(section, name, strcspn(name, "\\"));
+            seen[key - first_key()] = true;
+            check_default_and_range(key, line);
+        }
+        names_keys = strcmp(line, ".TP") == 0;
     }
     for (const config_key *key = first_key(); key != end_of_keys(); key++) {
         ck_assert_msg(seen[key - first_key()], "%s is missing", key->name);
-    }
-}
-END_TEST
-
-/* A limit in reference.md is: | what | default | `[limits] key`, minimum to maximum | effect | */
-static void check_limit(const config_key *key)
-{
-    char cell[LINE_MAX_LEN];
-    (void)snprintf(cell, sizeof(cell), "| `[limits] %s`", key->name);
-    char *page = document("docs/reference.md");
-    char *at = strstr(page, cell);
-    ck_assert_msg(at != NULL, "%s is missing", key->name);
-    const char *range = at + strlen(cell);
-    *at = '\0';
-    const char *initial = strrchr(page, '|') + 1;
-    if (has_default(key)) {
-        check_value(key, strchr(initial, '(') != NULL ? strchr(initial, '(') + 1 : initial, ")", key->initial);
-    }
-    if (key->min > 0) {
-        ck_assert_msg(range[0] == ',' && strstr(range, " to ") != NULL, "%s has no range", key->name);
-        char *to = strstr(at + 1, " to ");
-        *to = '\0';
-        check_value(key, range + 1, "", key->min);
-        check_value(key, to + 4, "|", key->max);
-    }
-}
-
-/* In reference.md, the default is in the cell after the key's. */
-START_TEST(settings_manual_has_the_defaults_and_ranges)
-{
-    for (const config_key *key = first_key(); key != end_of_keys(); key++) {
-        char cell[LINE_MAX_LEN];
-        (void)snprintf(cell, sizeof(cell), "| `%s` |", key->name);
-        if (key->section == CONFIG_LIMITS) {
-            check_limit(key);
-        } else if (has_default(key)) {
-            const char *at = strstr(document("docs/reference.md"), cell);
-            ck_assert_msg(at != NULL, "%s is missing", key->name);
-            check_value(key, at + strlen(cell), "`(|", key->initial);
-        }
     }
 }
 END_TEST
@@ -232,8 +215,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {
-        settings_example_file_has_each_key_and_its_default, settings_man_page_lists_each_key_in_its_section,
-        settings_manual_has_the_defaults_and_ranges,        settings_that_need_a_restart_are_named,
-        settings_any_number_can_be_overridden_by_a_flag,    NULL};
+        settings_example_file_has_each_key_and_its_default, settings_man_page_has_each_key_with_its_default_and_range,
+        settings_that_need_a_restart_are_named, settings_any_number_can_be_overridden_by_a_flag, NULL};
     return tf_test_run("node/settings", tests);
 }
