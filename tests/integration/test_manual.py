@@ -26,6 +26,8 @@ import lib
 import manual
 import postgres
 import python_package
+from lib import until
+from machine import small_disk
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 FENCE = manual.FENCE
@@ -239,10 +241,15 @@ def two_machines(world, uplink):
     return server, client
 
 
-@lib.timed
-def test_fleet_page(world):
+def depot_and_vehicle(world):
     server, vehicle = two_machines(world, "wlan0")
     vehicle.enter += ["unshare", "--uts", "sh", "-c", 'hostname car7 && exec "$@"', "sh"]
+    return server, vehicle
+
+
+@lib.timed
+def test_fleet_page(world):
+    server, vehicle = depot_and_vehicle(world)
     follow("fleet.md", server, vehicle, skip=("rsync --partial",))
 
 
@@ -292,6 +299,34 @@ def test_restore(world):
     stop_all(running)
     server.keep_running("twofold relay -c relay.conf --data restored --print-uri")
     assert client.run("twofold cat depot news") == "hello\n"
+
+
+def test_recovery_from_a_full_disk(world):
+    with small_disk(world, "40m"):
+        server, client = two_machines(world, "eth0")
+        os.symlink(world.path("disk"), os.path.join(server.home, "relay-data"))
+        follow("operations.md", server, client, stop="Access rights")
+        publisher = client.start("exec twofold pub depot news --count 660 --size 64KiB --max-in-flight 4")
+        publisher.err.wait_for("store_full")
+        status = manual.block("operations.md", "the third line")
+        until(lambda: server.run(status), lambda text: "news is the largest channel" in text.splitlines()[2])
+        follow("operations.md", server, client, start="Full disk", stop="If the disk stays full")
+        publisher.ends(lib.OK)
+        assert json.loads(client.run("twofold channel info depot news --json"))["head"] == 661
+
+
+def test_recovery_from_a_bad_file(world):
+    server, vehicle = depot_and_vehicle(world)
+    _, relay = follow("fleet.md", server, vehicle, stop="Read data and send commands")
+    relay.err.wait_for("session_started")
+    stop_all([relay])
+    vehicle.run("echo 'max_size = 1GiB' >> vehicle.conf")
+    vehicle.keep_running(manual.block("fleet.md", "relay -c vehicle.conf"))
+    status = manual.block("fleet.md", "the third line")
+    assert re.search(r"falling back to fallback.conf: vehicle.conf:\d+: .*max_size", vehicle.run(status))
+    vehicle.run("sed -i /max_size/d vehicle.conf")
+    follow("fleet.md", server, vehicle, start="Survive a bad configuration")
+    assert vehicle.run(status).splitlines()[2] == "  state: ready"
 
 
 @lib.long

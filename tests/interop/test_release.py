@@ -111,7 +111,7 @@ def test_static_program_runs_the_readme_in_an_empty_root(world: lib.World) -> No
     os.mkdir(world.path("empty"))
     shutil.copy(unpack(world, "amd64") / "twofold", world.path("empty"))
     host = provide(Machine(world, "server"), "twofold", ["chroot", world.path("empty"), "/twofold"])
-    follow("README.md", host)
+    follow("README.md", host, stop="Connect a group")
     os.mkdir(world.path("empty/etc"))
     world.write("empty/etc/hosts", "127.0.0.1 depot\n")  # a name lookup must not need the C library's modules
     assert host.run('twofold cat -i alice.key "${URI/127.0.0.1/depot}" news') == "hello\n"
@@ -210,7 +210,7 @@ def test_armhf_works_after_2038(world: lib.World) -> None:
     now = datetime.datetime.now(datetime.timezone.utc)
     machine.control(world).stepped_s = int((datetime.datetime(2045, 6, 1, tzinfo=now.tzinfo) - now).total_seconds())
     host = provide(Machine(world, "server"), "twofold", program)  # qemu reads the stepped clock for the program
-    (relay,) = follow("README.md", host)
+    (relay,) = follow("README.md", host, stop="Connect a group")
     assert "time=2045-0" in relay.err.text()
     relay.kill()
     host.run("find . -exec touch -h -d 2045-06-01 {} +")
