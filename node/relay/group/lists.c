@@ -7,6 +7,7 @@
 #include "node/runtime/loop.h"
 #include "node/sys/edge_mem.h"
 #include "node/tunnel/tcp_service.h"
+#include "proto/amounts.h"
 
 #define RANKED_MAX (TF_GROUP_MEMBERS_MAX + 8u) /* the status also names the first few that are left out */
 #define RETRY TF_SECOND                        /* as often as a shared store is read */
@@ -41,11 +42,6 @@ typedef struct reader {
     tf_group_list sent;
 } reader;
 
-static size_t at_most(size_t count, size_t most)
-{
-    return count < most ? count : most;
-}
-
 /* -- the registry -------------------------------------------------------------------------------------------------- */
 
 static listed_group *find_group(lists *all, tf_slice name)
@@ -70,7 +66,7 @@ static void add_peer(listed_group *group, const tf_registry_peer *peer)
 {
     enrollment added = {.member.key = peer->key, .enrolled_ms = peer->enrolled_ms};
     (void)snprintf(added.member.name, sizeof(added.member.name), "%s", peer->name);
-    size_t at = at_most(group->enrolled++, RANKED_MAX);
+    size_t at = tf_size_min(group->enrolled++, RANKED_MAX);
     for (; at > 0 && is_earlier(&added, &group->earliest[at - 1]); at--) {
         group->earliest[at] = group->earliest[at - 1];
     }
@@ -101,7 +97,7 @@ static void read_groups(lists *all)
 /* A group that is too large is cut, not refused, so that removals still arrive. */
 static tf_group_list list_of(const listed_group *group)
 {
-    tf_group_list list = {.count = at_most(group->enrolled, TF_GROUP_MEMBERS_MAX)};
+    tf_group_list list = {.count = tf_size_min(group->enrolled, TF_GROUP_MEMBERS_MAX)};
     for (size_t i = 0; i < list.count; i++) {
         list.members[i] = group->earliest[i].member;
     }
@@ -254,13 +250,13 @@ static void free_front(void *front)
 
 static size_t count_left_out(const listed_group *group)
 {
-    return group->enrolled - at_most(group->enrolled, TF_GROUP_MEMBERS_MAX);
+    return group->enrolled - tf_size_min(group->enrolled, TF_GROUP_MEMBERS_MAX);
 }
 
 static json_t *names_json(const listed_group *group, size_t first, size_t end)
 {
     json_t *names = json_array();
-    for (size_t i = first; i < at_most(group->enrolled, end); i++) {
+    for (size_t i = first; i < tf_size_min(group->enrolled, end); i++) {
         (void)json_array_append_new(names, json_string(group->earliest[i].member.name));
     }
     return names;
