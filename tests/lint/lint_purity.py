@@ -31,7 +31,8 @@ def compile_one(tree, path, flags, folder):
     result = os.path.join(folder, path.replace("/", "-") + ".o")
     command = [os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-fno-stack-protector", "-O2",
                "-I", tree.root, "-I", folder, *flags, "-c", os.path.join(tree.root, path), "-o", result]
-    run = subprocess.run(command, check=False, capture_output=True, text=True)
+    launcher = os.environ.get("CMAKE_C_COMPILER_LAUNCHER", "").split()
+    run = subprocess.run([*launcher, *command], cwd=tree.root, check=False, capture_output=True, text=True)
     if run.returncode != 0:
         return run.stderr.strip(), set(), set(), []
     undefined = set(output("nm", "-u", "-P", result).split()) - {"U", "w", "v"}
