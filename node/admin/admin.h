@@ -8,10 +8,10 @@
 #define TF_NODE_ADMIN_ADMIN_H
 
 #include "node/admin/view.h"
+#include "node/sys/data_dir.h"
 
 #define TF_ADMIN_CONNECTIONS 16u
 #define TF_ADMIN_SPAN (10 * TF_SECOND)
-#define TF_ADMIN_NAME "admin.sock"
 
 typedef struct tf_admin tf_admin;
 

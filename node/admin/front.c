@@ -34,7 +34,7 @@ static void check(const tf_config *config, tf_findings *findings)
 /* "": no token is required. */
 static const char *token_path(const admin_front *a, const tf_config *config, char room[TF_PATH_MAX + 16])
 {
-    (void)snprintf(room, TF_PATH_MAX + 16, "%s/admin.token", a->view.host->data);
+    (void)snprintf(room, TF_PATH_MAX + 16, "%s/" TF_ADMIN_TOKEN_FILE, a->view.host->data);
     return a->is_exposed && config->admin.token_file[0] == '\0' ? room : config->admin.token_file;
 }
 

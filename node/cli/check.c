@@ -60,7 +60,7 @@ static void check_identity(checker *c)
     char why[TF_WHY_MAX];
     tf_identity *identity = NULL;
     bool named = config->key[0] != '\0';
-    (void)snprintf(path, sizeof(path), "%s%s", named ? config->key : config->data, named ? "" : "/key");
+    (void)snprintf(path, sizeof(path), "%s%s", named ? config->key : config->data, named ? "" : "/" TF_IDENTITY_FILE);
     if (named ? is_missing(path) : (config->data[0] == '\0' || access(path, F_OK) != 0)) {
         check_previous_key(c, NULL);
         return;

@@ -4,29 +4,20 @@
 #include <unistd.h>
 
 #include "node/front/token.h"
-#include "node/sys/secret_file.h"
-
-#define NAME "token.issuer"
+#include "node/sys/data_dir.h"
 
 tf_err tf_token_note_write(const tf_config_gateway *config, const char *data, char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX + 32];
-    char fresh[TF_PATH_MAX + 32];
+    const tf_data_path path = tf_data_path_of(data, TF_TOKEN_ISSUER_FILE);
     bool has_secret = config->token_secrets.count > 0;
-    (void)snprintf(path, sizeof(path), "%s/" NAME, data);
-    (void)snprintf(fresh, sizeof(fresh), "%s/" NAME ".new", data);
     if (!has_secret && config->audience[0] == '\0') {
-        return unlink(path) == 0 || errno == ENOENT ? TF_OK
-                                                    : tf_why(why, "cannot remove %s: %s", path, strerror(errno));
+        return tf_data_delete(path.text) ? TF_OK : tf_why(why, "cannot remove %s: %s", path.text, strerror(errno));
     }
     char *secret = has_secret ? realpath(config->token_secrets.items[0], NULL) : NULL;
     char *text = tf_json_finish(json_pack("{ss* ss}", "token_secret", secret, "audience", config->audience));
-    (void)unlink(fresh);
-    tf_err err = text == NULL || (has_secret && secret == NULL) ? tf_why(why, "cannot make the contents of %s", path)
-                                                                : tf_secret_file_create(fresh, tf_slice_str(text), why);
-    if (err == TF_OK && rename(fresh, path) != 0) {
-        err = tf_why(why, "cannot replace %s: %s", path, strerror(errno));
-    }
+    tf_err err = text == NULL || (has_secret && secret == NULL)
+                     ? tf_why(why, "cannot make the contents of %s", path.text)
+                     : tf_secret_file_replace(path.text, tf_slice_str(text), why);
     free(secret);
     free(text);
     return err;
@@ -34,15 +25,14 @@ tf_err tf_token_note_write(const tf_config_gateway *config, const char *data, ch
 
 tf_err tf_token_note_read(tf_config_gateway *config, const char *data, char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX + 32];
+    const tf_data_path path = tf_data_path_of(data, TF_TOKEN_ISSUER_FILE);
     json_error_t error;
-    (void)snprintf(path, sizeof(path), "%s/" NAME, data);
-    if (access(path, F_OK) != 0) {
+    if (access(path.text, F_OK) != 0) {
         return TF_OK;
     }
-    json_t *note = json_load_file(path, 0, &error);
+    json_t *note = json_load_file(path.text, 0, &error);
     if (note == NULL) {
-        return tf_why(why, "cannot read %s: %s; name the relay's configuration with -c FILE", path, error.text);
+        return tf_why(why, "cannot read %s: %s; name the relay's configuration with -c FILE", path.text, error.text);
     }
     tf_slice secret = tf_json_slice(tf_json_get(note, "token_secret"));
     tf_slice audience = tf_json_slice(tf_json_get(note, "audience"));

@@ -6,15 +6,15 @@
 
 #include "node/base/name.h"
 #include "node/front/token.h"
+#include "node/sys/data_dir.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/secret_file.h"
 
 #define DIGITS 64u
 
 void tf_token_secret_path(const tf_config_gateway *config, const char *data, char out[TF_PATH_MAX + 16])
 {
     bool is_set = config->token_secrets.count > 0;
-    (void)snprintf(out, TF_PATH_MAX + 16, is_set ? "%s" : "%s/token.secret",
+    (void)snprintf(out, TF_PATH_MAX + 16, is_set ? "%s" : "%s/" TF_TOKEN_SECRET_FILE,
                    is_set ? config->token_secrets.items[0] : data);
 }
 

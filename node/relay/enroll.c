@@ -14,10 +14,9 @@
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 #include "node/runtime/warnings.h"
-#include "node/sys/secret_file.h"
+#include "node/sys/data_dir.h"
 #include "proto/wire.h"
 
-#define MEMO_PREFIX "enrolled-"
 #define MEMO_MAX (8 + TF_ENROLL_ANSWER_MAX)
 
 typedef enum state { WAITING, STALLED, ENROLLED, STATES } state;
@@ -41,24 +40,14 @@ typedef struct enrollments {
 static void memo_path(char out[TF_PATH_MAX], const char *data, const tf_node_id *self, const tf_config_peer *peer)
 {
     const uint64_t hash = XXH3_64bits_withSeed(peer->name, strlen(peer->name), XXH3_64bits(self, sizeof(*self)));
-    (void)snprintf(out, TF_PATH_MAX, "%.4000s/" MEMO_PREFIX "%016" PRIx64, data, hash);
-}
-
-static tf_slice read_memo(const char *path, uint8_t bytes[MEMO_MAX])
-{
-    FILE *file = fopen(path, "re");
-    const size_t len = file != NULL ? fread(bytes, 1, MEMO_MAX, file) : 0;
-    if (file != NULL) {
-        (void)fclose(file);
-    }
-    return tf_slice_of(bytes, len);
+    (void)snprintf(out, TF_PATH_MAX, "%.4000s/" TF_ENROLLED_FILES "%016" PRIx64, data, hash);
 }
 
 static bool is_for_relays(const char *path, const tf_relay_list *named)
 {
     uint8_t bytes[MEMO_MAX];
     tf_reader r;
-    tf_rd_init(&r, read_memo(path, bytes));
+    tf_rd_init(&r, tf_data_read(path, bytes, MEMO_MAX));
     return tf_rd_u64(&r) == tf_relay_list_hash(named);
 }
 
@@ -75,7 +64,8 @@ static bool find_other_memo(char out[TF_PATH_MAX], const char *data, const char 
     }
     for (const struct dirent *entry; (entry = readdir(entries)) != NULL;) {
         (void)snprintf(path, sizeof(path), "%.4000s/%.64s", data, entry->d_name);
-        const bool is_memo = strncmp(entry->d_name, MEMO_PREFIX, strlen(MEMO_PREFIX)) == 0 && stat(path, &file) == 0;
+        const bool is_memo =
+            strncmp(entry->d_name, TF_ENROLLED_FILES, strlen(TF_ENROLLED_FILES)) == 0 && stat(path, &file) == 0;
         if (is_memo && strcmp(path, own) != 0 && file.st_mtime >= newest && is_for_relays(path, named)) {
             newest = file.st_mtime;
             memcpy(out, path, sizeof(path));
@@ -121,7 +111,8 @@ static bool save_memo(const tf_front_host *host, const tf_config_peer *peer, con
     tf_wr_bytes(&w, tf_enroll_answer_write(&saved, answer));
     memo_path(path, host->data, tf_node_get_id(host->node), peer);
     const tf_slice memo = tf_slice_of(bytes[0], tf_wr_len(&w));
-    if (!tf_slice_eq(memo, read_memo(path, bytes[1])) && tf_secret_file_replace(path, memo, why) != TF_OK) {
+    if (!tf_slice_eq(memo, tf_data_read(path, bytes[1], MEMO_MAX)) &&
+        tf_secret_file_replace(path, memo, why) != TF_OK) {
         return false;
     }
     delete_other_memos(host->data, path, &peer->ticket.relays);
@@ -175,7 +166,7 @@ static bool recall(tf_enroll_answer *out, const char *path, const tf_relay_list 
 {
     uint8_t bytes[MEMO_MAX];
     tf_reader r;
-    tf_rd_init(&r, read_memo(path, bytes));
+    tf_rd_init(&r, tf_data_read(path, bytes, MEMO_MAX));
     const uint64_t hash = tf_rd_u64(&r);
     if (tf_enroll_answer_read(out, tf_rd_bytes(&r, tf_rd_left(&r))) != TF_OK) {
         return false;
@@ -260,8 +251,8 @@ static bool was_renamed(const tf_front_host *host, const char *enrolled, const c
     uint8_t bytes[MEMO_MAX];
     const uint64_t key = XXH3_64bits(tf_node_get_id(host->node), sizeof(tf_node_id));
     const uint64_t hash = XXH3_64bits_withSeed(enrolled, strlen(enrolled), key);
-    (void)snprintf(path, sizeof(path), "%.4000s/name-%016" PRIx64, host->data, hash);
-    const tf_slice saved = read_memo(path, bytes);
+    (void)snprintf(path, sizeof(path), "%.4000s/" TF_OWN_NAME_FILES "%016" PRIx64, host->data, hash);
+    const tf_slice saved = tf_data_read(path, bytes, MEMO_MAX);
     if (saved.len == 0 && tf_secret_file_replace(path, tf_slice_str(own), why) != TF_OK) {
         TF_LOG(host->log, TF_LOG_WARN, "name_not_saved", NULL, tf_log_str("reason", why));
     }

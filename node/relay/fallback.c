@@ -7,16 +7,6 @@
 #include <unistd.h>
 
 #include "node/relay/load.h"
-#include "node/sys/secret_file.h"
-
-/* Releases up to 0.4 do not update the kept files. They delete this empty file when they create their admin socket. */
-#define MARKER_FILE "admin.new"
-
-static const char *path_in(char out[TF_KEPT_PATH_MAX], const char *data, const char *name)
-{
-    (void)snprintf(out, TF_KEPT_PATH_MAX, "%s/%s", data, name);
-    return out;
-}
 
 /* Spares the card a write if the file has this text already. */
 static bool write_file(const char *path, const char *text, char why[TF_WHY_MAX])
@@ -27,25 +17,13 @@ static bool write_file(const char *path, const char *text, char why[TF_WHY_MAX])
     return is_same || tf_secret_file_replace(path, tf_slice_str(text), why) == TF_OK;
 }
 
-static bool delete_file(const char *path)
-{
-    if (access(path, F_OK) != 0 && errno == ENOENT) { /* on a read-only mount, unlink does not tell */
-        return true;
-    }
-    if (unlink(path) != 0) {
-        return false;
-    }
-    tf_sync_parent(path);
-    return true;
-}
-
 void tf_fallback_delete(const char *data, tf_log *log)
 {
-    static const char *const names[] = {TF_LIFELINE_FILE, TF_FALLBACK_FILE, MARKER_FILE};
-    char path[TF_KEPT_PATH_MAX];
+    static const char *const names[] = {TF_LIFELINE_FILE, TF_FALLBACK_FILE, TF_FALLBACK_MARKER_FILE};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (!delete_file(path_in(path, data, names[i]))) {
-            TF_LOG(log, TF_LOG_WARN, "fallback_not_deleted", NULL, tf_log_str("path", path),
+        const tf_data_path path = tf_data_path_of(data, names[i]);
+        if (!tf_data_delete(path.text)) {
+            TF_LOG(log, TF_LOG_WARN, "fallback_not_deleted", NULL, tf_log_str("path", path.text),
                    tf_log_str("reason", strerror(errno)));
         }
     }
@@ -54,10 +32,9 @@ void tf_fallback_delete(const char *data, tf_log *log)
 void tf_fallback_save(tf_fallback *f)
 {
     char why[TF_WHY_MAX];
-    char marker[TF_KEPT_PATH_MAX];
-    const bool is_saved = write_file(f->lifeline_path, f->lifeline.text, why) &&
-                          write_file(f->copy_path, f->accepted, why) &&
-                          write_file(path_in(marker, f->data, MARKER_FILE), "", why);
+    const bool is_saved = write_file(f->lifeline_path.text, f->lifeline.text, why) &&
+                          write_file(f->copy_path.text, f->accepted, why) &&
+                          write_file(tf_data_path_of(f->data, TF_FALLBACK_MARKER_FILE).text, "", why);
     if (!is_saved && !f->is_unsaved) {
         TF_LOG(f->log, TF_LOG_WARN, "fallback_not_saved", NULL, tf_log_str("reason", why));
     }
@@ -69,13 +46,13 @@ void tf_fallback_save(tf_fallback *f)
 static bool supersede_files(const tf_fallback *f, const char *lifeline, const char *copy)
 {
     const bool is_for_other_path = f->lifeline.text == NULL;
-    if (is_for_other_path && !delete_file(f->copy_path)) {
+    if (is_for_other_path && !tf_data_delete(f->copy_path.text)) {
         return false;
     }
-    if (!write_file(f->lifeline_path, lifeline, NULL) && !delete_file(f->lifeline_path)) {
+    if (!write_file(f->lifeline_path.text, lifeline, NULL) && !tf_data_delete(f->lifeline_path.text)) {
         return false;
     }
-    return write_file(f->copy_path, copy, NULL) || delete_file(f->copy_path);
+    return write_file(f->copy_path.text, copy, NULL) || tf_data_delete(f->copy_path.text);
 }
 
 /* An empty path stands for `otherwise`. */
@@ -92,9 +69,8 @@ static bool is_same_file(const char *a, const char *b, const char *otherwise)
 
 static bool changes_key(const tf_fallback *f, const tf_config *config)
 {
-    char default_key[TF_KEPT_PATH_MAX];
     const tf_config *old = f->lifeline.config;
-    return old != NULL && !is_same_file(config->key, old->key, path_in(default_key, f->data, "key"));
+    return old != NULL && !is_same_file(config->key, old->key, tf_data_path_of(f->data, TF_IDENTITY_FILE).text);
 }
 
 tf_err tf_fallback_accept(tf_fallback *f, const tf_config *config, const char *text, char why[TF_WHY_MAX])
@@ -151,9 +127,8 @@ tf_err tf_fallback_check_identity(const tf_fallback *f, const tf_config *config,
 /* A relay without the fallback locks only its store. A file system without locks is no reason to stop. */
 static tf_err lock_directory(tf_fallback *f, char why[TF_WHY_MAX])
 {
-    char path[TF_KEPT_PATH_MAX];
     const bool is_in_use = (!tf_file_lock_take_directory(&f->lock, f->data) && errno == EWOULDBLOCK) ||
-                           tf_file_is_locked(path_in(path, f->data, "store/lock"));
+                           tf_file_is_locked(tf_data_path_of(f->data, TF_STORE_FOLDER "/lock").text);
     if (is_in_use) {
         return tf_why(why, "%s is in use by another relay; each relay needs its own data directory", f->data);
     }
@@ -167,13 +142,14 @@ static bool can_change(const tf_fallback *f, const char *marker)
     return !has_failed && access(f->data, W_OK) == 0;
 }
 
-/* Another configuration may have run without updating the files. */
+/* Another configuration may have run without updating the files. Releases up to 0.4 do not update them, but delete
+ * the empty marker when they create their admin socket. */
 static void decide_what_may_run(tf_fallback *f)
 {
-    char path[TF_KEPT_PATH_MAX];
+    const tf_data_path path = tf_data_path_of(f->data, TF_FALLBACK_MARKER_FILE);
     struct stat marker;
-    const bool has_marker = stat(path_in(path, f->data, MARKER_FILE), &marker) == 0 && S_ISREG(marker.st_mode);
-    f->may_run_copy = has_marker && can_change(f, path);
+    const bool has_marker = stat(path.text, &marker) == 0 && S_ISREG(marker.st_mode);
+    f->may_run_copy = has_marker && can_change(f, path.text);
     f->may_run_lifeline = f->may_run_copy;
 }
 
@@ -199,8 +175,9 @@ tf_err tf_fallback_open(tf_fallback **out, const tf_relay_flags *flags, tf_log *
     if (err != TF_OK) {
         return err;
     }
-    (void)path_in(f->copy_path, f->data, TF_FALLBACK_FILE);
-    err = tf_lifeline_read(&f->lifeline, path_in(f->lifeline_path, f->data, TF_LIFELINE_FILE), flags);
+    f->copy_path = tf_data_path_of(f->data, TF_FALLBACK_FILE);
+    f->lifeline_path = tf_data_path_of(f->data, TF_LIFELINE_FILE);
+    err = tf_lifeline_read(&f->lifeline, f->lifeline_path.text, flags);
     if (err == TF_OK) {
         decide_what_may_run(f);
     }

@@ -6,19 +6,15 @@
 
 #include "node/relay/lifeline.h"
 #include "node/store/log/file_lock.h"
-#include "node/sys/keyfile.h"
-
-#define TF_FALLBACK_FILE "fallback.conf"
-#define TF_LIFELINE_FILE "lifeline.conf"
-#define TF_KEPT_PATH_MAX (TF_PATH_MAX + sizeof(TF_FALLBACK_FILE))
+#include "node/sys/data_dir.h"
 
 typedef struct tf_fallback {
     tf_relay_flags flags;
     tf_log *log;
     tf_file_lock lock; /* on the data directory, since the lifeline has no store to keep a second relay out */
     char data[TF_PATH_MAX];
-    char copy_path[TF_KEPT_PATH_MAX];
-    char lifeline_path[TF_KEPT_PATH_MAX];
+    tf_data_path copy_path;
+    tf_data_path lifeline_path;
     tf_lifeline lifeline; /* also the record of connections, even if it may not run */
     char *accepted;       /* the text of the copy; NULL before tf_fallback_accept */
     unsigned acceptances; /* successes of that function */

@@ -1,11 +1,9 @@
 #include "node/relay/key_history.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <unistd.h>
 
 #include "handshake/identity.h"
-#include "node/sys/secret_file.h"
 
 enum { FIRST, PREVIOUS, CURRENT, IDS };
 
@@ -20,27 +18,26 @@ tf_err tf_previous_key_load(tf_identity **out, const char *path, const tf_identi
     return err;
 }
 
-/* Reads up to `most` ids, and closes the file. Returns the number before the first invalid line. */
-static size_t take_ids(FILE *file, tf_node_id *ids, size_t most)
+/* Returns the number of ids before the first invalid line. `ids` has room for all lines. */
+static size_t parse_ids(tf_slice text, tf_node_id *ids)
 {
-    line text;
     size_t count = 0;
-    while (count < most && fread(text, sizeof(text), 1, file) == 1 &&
-           tf_node_id_parse(&ids[count], tf_slice_of(text, TF_NODE_ID_TEXT_LEN)) == TF_OK) {
+    while (count < text.len / sizeof(line) &&
+           tf_node_id_parse(&ids[count], tf_slice_of(text.data + count * sizeof(line), TF_NODE_ID_TEXT_LEN)) == TF_OK) {
         count++;
     }
-    (void)fclose(file);
     return count;
 }
 
 /* A missing file leaves the ids as they are. */
 static tf_err read_ids(const char *path, tf_node_id ids[IDS], char why[TF_WHY_MAX])
 {
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
+    line lines[IDS];
+    const tf_slice text = tf_data_read(path, lines, sizeof(lines));
+    if (text.data == NULL) {
         return errno == ENOENT ? TF_OK : tf_why(why, "cannot read %s: %s", path, strerror(errno));
     }
-    return take_ids(file, ids, IDS) == IDS
+    return parse_ids(text, ids) == IDS
                ? TF_OK
                : tf_why(why,
                         "%s is damaged; it must have the relay's first, previous and current node id, one on each line",
@@ -60,27 +57,24 @@ static tf_err write_ids(const char *path, const tf_node_id *ids, size_t count, c
 
 tf_err tf_key_history_copy(const char *from, const char *to, char why[TF_WHY_MAX])
 {
-    char source[TF_PATH_MAX + 16];
-    char target[TF_PATH_MAX + 16];
     tf_node_id ids[IDS] = {{{0}}};
-    (void)snprintf(source, sizeof(source), "%s/" TF_KEY_HISTORY_FILE, from);
-    (void)snprintf(target, sizeof(target), "%s/" TF_KEY_HISTORY_FILE, to);
-    if ((access(source, F_OK) != 0 && errno == ENOENT) || access(target, F_OK) == 0) {
+    const tf_data_path source = tf_data_path_of(from, TF_KEY_HISTORY_FILE);
+    const tf_data_path target = tf_data_path_of(to, TF_KEY_HISTORY_FILE);
+    if ((access(source.text, F_OK) != 0 && errno == ENOENT) || access(target.text, F_OK) == 0) {
         return TF_OK;
     }
-    tf_err err = read_ids(source, ids, why);
-    return err == TF_OK ? write_ids(target, ids, IDS, why) : err;
+    tf_err err = read_ids(source.text, ids, why);
+    return err == TF_OK ? write_ids(target.text, ids, IDS, why) : err;
 }
 
 tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, const char *data, tf_log *log,
                            char why[TF_WHY_MAX])
 {
-    char path[TF_PATH_MAX + 16];
     char cause[TF_WHY_MAX];
     tf_node_id saved[IDS] = {{{0}}};
     tf_identity *previous = NULL;
-    (void)snprintf(path, sizeof(path), "%s/" TF_KEY_HISTORY_FILE, data);
-    tf_err err = read_ids(path, saved, why);
+    const tf_data_path path = tf_data_path_of(data, TF_KEY_HISTORY_FILE);
+    tf_err err = read_ids(path.text, saved, why);
     if (err != TF_OK) {
         return err;
     }
@@ -95,7 +89,7 @@ tf_err tf_key_history_load(tf_identity *identity, const char *previous_path, con
             ids[FIRST] = saved[FIRST];
         }
     }
-    if (previous != NULL && memcmp(ids, saved, sizeof(ids)) != 0 && write_ids(path, ids, IDS, cause) != TF_OK) {
+    if (previous != NULL && memcmp(ids, saved, sizeof(ids)) != 0 && write_ids(path.text, ids, IDS, cause) != TF_OK) {
         TF_LOG(log, TF_LOG_WARN, "key_history_not_saved", NULL, tf_log_str("reason", cause));
     }
     tf_identity_set_history(identity, &previous, &ids[FIRST]);
@@ -114,14 +108,13 @@ static void add_used(tf_used_keys *keys, const tf_node_id *id)
     }
 }
 
-tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *store, tf_log *log)
+tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *data, tf_log *log)
 {
-    char path[TF_PATH_MAX + 16];
     char cause[TF_WHY_MAX];
     tf_node_id saved[TF_USED_KEYS_MAX] = {{{0}}};
-    (void)snprintf(path, sizeof(path), "%s.node-ids", store);
-    FILE *file = fopen(path, "re");
-    const size_t count = file != NULL ? take_ids(file, saved, TF_USED_KEYS_MAX) : 0;
+    const tf_data_path path = tf_data_path_of(data, TF_STORE_NODE_IDS_FILE);
+    line lines[TF_USED_KEYS_MAX];
+    const size_t count = parse_ids(tf_data_read(path.text, lines, sizeof(lines)), saved);
 
     tf_used_keys keys = {0};
     add_used(&keys, tf_identity_node_id(identity));
@@ -129,7 +122,7 @@ tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *st
     for (size_t i = 0; i < count; i++) {
         add_used(&keys, &saved[i]);
     }
-    if (memcmp(keys.ids, saved, sizeof(saved)) != 0 && write_ids(path, keys.ids, keys.count, cause) != TF_OK) {
+    if (memcmp(keys.ids, saved, sizeof(saved)) != 0 && write_ids(path.text, keys.ids, keys.count, cause) != TF_OK) {
         TF_LOG(log, TF_LOG_WARN, "key_history_not_saved", NULL, tf_log_str("reason", cause));
     }
     return keys;

@@ -3,10 +3,9 @@
 #ifndef TF_NODE_RELAY_KEY_HISTORY_H
 #define TF_NODE_RELAY_KEY_HISTORY_H
 
+#include "node/sys/data_dir.h"
 #include "node/sys/keyfile.h"
 #include "node/sys/log.h"
-
-#define TF_KEY_HISTORY_FILE "key-history"
 
 /* Reads the previous key, which must differ from `current` unless that is NULL. The caller frees *out, also after an
  * error. */
@@ -26,8 +25,8 @@ typedef struct tf_used_keys {
     tf_node_id ids[TF_USED_KEYS_MAX];
 } tf_used_keys;
 
-/* Reads and updates the list, which is the file STORE.node-ids. Unlike `key-history`, it also covers a key that was
+/* Reads and updates the list, which is the file `store.node-ids`. Unlike `key-history`, it also covers a key that was
  * replaced without previous_key, so it grants nothing. A failure to save it is logged. */
-tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *store, tf_log *log);
+tf_used_keys tf_key_history_note_use(const tf_identity *identity, const char *data, tf_log *log);
 
 #endif

@@ -35,23 +35,21 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         tf_err err = tf_node_new_on(out, settings, &env, why);
         if (err == TF_OK && settings->store.directory != NULL && tf_node_store_damage(*out) == NULL) {
             tf_moved_unmark(settings->store.directory, settings->log);
-            store->keys = tf_key_history_note_use(settings->identity, settings->store.directory, settings->log);
+            store->keys = tf_key_history_note_use(settings->identity, store->data, settings->log);
             tf_node_set_former_keys(*out, store->keys.ids + 1, store->keys.count - 1);
         }
         return err;
     }
-    char commit_file[TF_PATH_MAX + 16];
-    (void)snprintf(commit_file, sizeof(commit_file), "%s.commit", store->directory);
-    tf_err err = tf_postgres_open_tracked(&store->shared, config->store.url, commit_file, settings->log, why);
+    const tf_data_path commit_file = tf_data_path_of(store->data, TF_STORE_COMMIT_FILE);
+    tf_err err = tf_postgres_open_tracked(&store->shared, config->store.url, commit_file.text, settings->log, why);
     if (err != TF_OK) {
         return err;
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
     tf_postgres_claim_key(&store->shared, tf_identity_first_id(settings->identity), store->directory);
     env.store = &store->shared;
-    if (snprintf(store->clock_file, sizeof(store->clock_file), "%s.clock", store->directory) < (int)TF_PATH_MAX) {
-        env.clock_file = store->clock_file;
-    }
+    store->clock_file = tf_data_path_of(store->data, TF_STORE_CLOCK_FILE);
+    env.clock_file = store->clock_file.text;
     return tf_node_new_on(out, settings, &env, why);
 }
 

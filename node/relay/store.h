@@ -10,10 +10,11 @@
 #include "node/sys/keyfile.h"
 
 typedef struct tf_relay_store {
+    const char *data;       /* the data directory */
     const char *directory;  /* of the embedded store, whether or not it is used */
     const tf_node_env *env; /* optional; its store replaces the configured one */
     tf_store shared;        /* zero unless it is open */
-    char clock_file[TF_PATH_MAX];
+    tf_data_path clock_file;
     tf_used_keys keys;
 } tf_relay_store;
 

@@ -5,11 +5,9 @@
 #include <sys/stat.h>
 #include <xxhash.h>
 
-#include "node/sys/secret_file.h"
+#include "node/sys/data_dir.h"
 
 /* The note has a line for each kind: 1 or 0 for is_of_unnamed, a space, and the path. */
-#define NOTE "mqtt-logins"
-#define NOTE_PATH_MAX (TF_PATH_MAX + sizeof("/" NOTE))
 #define NOTE_LINE_MAX (TF_PATH_MAX + sizeof("1 \n"))
 
 static const char *path_of(const tf_config *config, size_t index, tf_mqtt_names_kind kind)
@@ -90,11 +88,10 @@ static bool follow(tf_mqtt_main_file *file, const tf_config *config, tf_mqtt_nam
 
 void tf_mqtt_namespaces_update(tf_mqtt_namespaces *namespaces, const tf_front_host *host)
 {
-    char note[NOTE_PATH_MAX];
+    const tf_data_path note = tf_data_path_of(host->data, TF_MQTT_LOGINS_FILE);
     char why[TF_WHY_MAX];
-    (void)snprintf(note, sizeof(note), "%s/" NOTE, host->data);
     if (!namespaces->is_loaded) {
-        load(namespaces, note);
+        load(namespaces, note.text);
         namespaces->is_loaded = true;
     }
     for (size_t kind = 0; kind < TF_MQTT_NAMES_KINDS; kind++) {
@@ -102,7 +99,7 @@ void tf_mqtt_namespaces_update(tf_mqtt_namespaces *namespaces, const tf_front_ho
             namespaces->needs_saving = true;
         }
     }
-    if (namespaces->needs_saving && save(namespaces, note, why) != TF_OK) {
+    if (namespaces->needs_saving && save(namespaces, note.text, why) != TF_OK) {
         TF_LOG(host->log, TF_LOG_WARN, "mqtt_note_failed", NULL, tf_log_str("why", why));
         return;
     }

@@ -13,8 +13,8 @@
 #include "node/base/pattern.h"
 #include "node/mqtt/bridge/anchors.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/sys/data_dir.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/secret_file.h"
 #include "proto/map.h"
 
 #define RETAINED_MAX 100000u
@@ -47,7 +47,7 @@ struct tf_mqtt_ledger {
     bool has_had_session;
     bool has_changed;
     bool is_volatile; /* a retained message has changed, so the file has none until the last save */
-    char path[TF_PATH_MAX + 64];
+    tf_data_path path;
     size_t saved_rule_count;
     size_t removed_count;
     tf_mqtt_bridge_rule removed[TF_BRIDGE_RULES_MAX];
@@ -229,17 +229,12 @@ static void parse(tf_mqtt_ledger *ledger, tf_slice file)
 static void load(tf_mqtt_ledger *ledger)
 {
     struct stat about;
-    FILE *file = fopen(ledger->path, "rbe");
-    if (file == NULL) {
-        return;
-    }
-    bool fits = fstat(fileno(file), &about) == 0 && about.st_size > 0 && about.st_size <= (off_t)FILE_MAX;
+    bool fits = stat(ledger->path.text, &about) == 0 && about.st_size > 0 && about.st_size <= (off_t)FILE_MAX;
     uint8_t *bytes = fits ? malloc((size_t)about.st_size) : NULL;
     if (bytes != NULL) {
-        parse(ledger, tf_slice_of(bytes, fread(bytes, 1, (size_t)about.st_size, file)));
+        parse(ledger, tf_data_read(ledger->path.text, bytes, (size_t)about.st_size));
     }
     free(bytes);
-    (void)fclose(file);
 }
 
 tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
@@ -257,7 +252,7 @@ tf_mqtt_ledger *tf_mqtt_ledger_new(const tf_mqtt_bridge_context *context)
     tf_map_init(&ledger->retained, context->view.mem, context->view.instance);
     tf_map_init(&ledger->seen, context->view.mem, context->view.instance);
     tf_map_init(&ledger->pulled_after, context->view.mem, context->view.instance);
-    (void)snprintf(ledger->path, sizeof(ledger->path), "%s/mqtt-bridge-%s", context->host->data, settings->name);
+    ledger->path = tf_data_path_with(context->host->data, TF_MQTT_BRIDGE_FILES, settings->name);
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
         want(ledger, &settings->rules[TF_BRIDGE_PULL][i]);
     }
@@ -508,10 +503,10 @@ void tf_mqtt_ledger_save(tf_mqtt_ledger *ledger)
     tf_wr_bytes(&w, tf_slice_of(end_of_anchors, sizeof(end_of_anchors)));
     write_rules(settings->rules[TF_BRIDGE_PUSH], settings->rule_counts[TF_BRIDGE_PUSH], &w);
     write_rules(ledger->removed, ledger->removed_count, &w);
-    if (tf_secret_file_replace(ledger->path, tf_slice_of(bytes, tf_wr_len(&w)), why) != TF_OK) {
+    if (tf_secret_file_replace(ledger->path.text, tf_slice_of(bytes, tf_wr_len(&w)), why) != TF_OK) {
         TF_MQTT_BRIDGE_LOG(ledger->context, TF_LOG_WARN, "bridge_state_not_saved", tf_log_str("reason", why));
         if (ledger->is_volatile) {
-            (void)unlink(ledger->path); /* its retained messages are outdated */
+            (void)unlink(ledger->path.text); /* its retained messages are outdated */
         }
     }
     free(bytes);

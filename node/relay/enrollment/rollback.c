@@ -6,6 +6,7 @@
 
 #include "node/relay/enrollment/enrollment.h"
 #include "node/runtime/inspect.h"
+#include "node/sys/data_dir.h"
 #include "proto/wire.h"
 
 #define FILE_LEN (TF_SHARED_STORE_ID_LEN + 8)
@@ -16,7 +17,7 @@ struct tf_rollback {
     const tf_store *store;
     tf_registry_listener listener;
     uint64_t seen;
-    char path[TF_PATH_MAX + 16];
+    tf_data_path path;
 };
 
 static tf_slice store_id(const tf_rollback *r)
@@ -28,15 +29,10 @@ static void load(tf_rollback *r)
 {
     uint8_t bytes[FILE_LEN];
     tf_reader reader;
-    const int fd = open(r->path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return;
-    }
-    tf_rd_init(&reader, tf_slice_of(bytes, read(fd, bytes, FILE_LEN) == FILE_LEN ? FILE_LEN : 0));
+    tf_rd_init(&reader, tf_data_read(r->path.text, bytes, sizeof(bytes)));
     if (tf_slice_eq(tf_rd_bytes(&reader, TF_SHARED_STORE_ID_LEN), store_id(r))) {
         r->seen = tf_rd_u64(&reader);
     }
-    (void)close(fd);
 }
 
 /* It is not synced, and may fail: an old value can only cost a warning. */
@@ -47,12 +43,12 @@ static void save(const tf_rollback *r)
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_wr_bytes(&w, store_id(r));
     tf_wr_u64(&w, r->seen);
-    const int fd = open(r->path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    const int fd = open(r->path.text, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) {
         return;
     }
     if (write(fd, bytes, FILE_LEN) != FILE_LEN) {
-        (void)unlink(r->path);
+        (void)unlink(r->path.text);
     }
     (void)close(fd);
 }
@@ -96,7 +92,7 @@ tf_rollback *tf_rollback_new(const tf_front_host *host)
     if (r != NULL) {
         *r = (tf_rollback){
             .host = host, .store = tf_node_inspect(host->node).store, .listener = {.settled = on_settled, .ctx = r}};
-        (void)snprintf(r->path, sizeof(r->path), "%s/registry-seen", host->data);
+        r->path = tf_data_path_of(host->data, TF_REGISTRY_SEEN_FILE);
         load(r);
         tf_registry_node_listen(host->registry, &r->listener);
     }

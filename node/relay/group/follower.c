@@ -1,16 +1,15 @@
 #include "node/relay/group/follower.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "node/config/config_group.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/loop.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
+#include "node/sys/data_dir.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/relays.h"
-#include "node/sys/secret_file.h"
 
 #define FILE_MAX (TF_GROUP_LINE_MAX + TF_GROUP_TEXT_MAX) /* a line "RELAY_ID GROUP", then the list */
 #define PAUSE_MIN (250 * TF_MS)                          /* a removal should apply within a second */
@@ -23,7 +22,7 @@ struct tf_group_follower {
     tf_group_member source; /* the key of the relay that sent the list, and the name of the group */
     tf_group_list list;
 
-    char path[TF_PATH_MAX];
+    tf_data_path path;
     char save_error[TF_WHY_MAX];
     tf_timer save;
 
@@ -41,12 +40,10 @@ struct tf_group_follower {
 static void load(tf_group_follower *f)
 {
     uint8_t bytes[FILE_MAX];
-    FILE *file = fopen(f->path, "re");
-    if (file == NULL) {
+    tf_slice text = tf_data_read(f->path.text, bytes, sizeof(bytes));
+    if (text.data == NULL) {
         return;
     }
-    tf_slice text = tf_slice_of(bytes, fread(bytes, 1, sizeof(bytes), file));
-    (void)fclose(file);
     if (tf_group_line_read(&f->source, &text) != TF_OK || tf_group_list_read(&f->list, &text) != TF_OK) {
         TF_LOG(f->host->log, TF_LOG_WARN, "group_not_loaded", NULL,
                tf_log_str("reason", "the saved list is damaged; waiting for the relay's"));
@@ -62,14 +59,12 @@ static void save(void *ctx)
     tf_group_line_write(&w, &f->source);
     tf_group_list_write(&w, &f->list);
     const bool had_failed = f->save_error[0] != '\0';
-    if (tf_secret_file_replace(f->path, tf_slice_of(bytes, tf_wr_len(&w)), f->save_error) == TF_OK) {
+    if (tf_secret_file_replace(f->path.text, tf_slice_of(bytes, tf_wr_len(&w)), f->save_error) == TF_OK) {
         f->save_error[0] = '\0';
         tf_timer_stop(&f->save);
         return;
     }
-    if (unlink(f->path) == 0) { /* a removed member must not return with a restart */
-        tf_sync_parent(f->path);
-    }
+    (void)tf_data_delete(f->path.text); /* a removed member must not return with a restart */
     if (!had_failed) {
         TF_LOG(f->host->log, TF_LOG_WARN, "group_not_saved", NULL, tf_log_str("reason", f->save_error));
     }
@@ -245,7 +240,7 @@ tf_group_follower *tf_group_follower_new(const tf_front_host *host, void (*chang
         return NULL;
     }
     *f = (tf_group_follower){.host = host, .changed = changed, .ctx = ctx};
-    (void)snprintf(f->path, sizeof(f->path), "%.4000s/group", host->data);
+    f->path = tf_data_path_of(host->data, TF_GROUP_FILE);
     tf_timer_init(&f->ask, host->node, ask, f);
     tf_timer_init(&f->save, host->node, save, f);
     load(f);
