@@ -6,18 +6,16 @@
 #include "node/runtime/arguments.h"
 #include "node/runtime/connection.h"
 
-static tf_err set_rights(tf_node *node, const tf_node_policies *policies, const tf_hub_rule_extra *extras,
-                         tf_hub_rule *rules)
+static tf_err set_rights(tf_node *node, const tf_node_rules *rules)
 {
     tf_hub_rights *rights = NULL;
-    if (!policies->restricted) {
+    if (!rules->restricted) {
         return tf_hub_set_rights(node->hub, tf_edge_now(), NULL, 0);
     }
-    for (size_t i = 0; i < policies->count; i++) {
-        rules[i] = policies->list[i].rule;
+    tf_err err = tf_hub_rights_new(&rights, node->mem, rules->access, rules->access_count);
+    if (err == TF_OK && rules->access_extras != NULL) {
+        err = tf_hub_rights_extend(rights, rules->access_extras, tf_node_roster(node));
     }
-    tf_err err = tf_hub_rights_new(&rights, node->mem, rules, policies->count);
-    err = err != TF_OK || extras == NULL ? err : tf_hub_rights_extend(rights, extras, tf_node_roster(node));
     if (err == TF_OK) {
         tf_hub_use_rights(node->hub, tf_edge_now(), rights);
     } else {
@@ -26,26 +24,20 @@ static tf_err set_rights(tf_node *node, const tf_node_policies *policies, const 
     return err;
 }
 
-tf_err tf_node_set_retention(tf_node *node, const tf_node_policies *policies, const uint32_t *max_channels)
+tf_err tf_node_set_rules(tf_node *node, const tf_node_rules *rules)
 {
-    size_t size = (policies->count + 1) * sizeof(tf_retention);
-    tf_retention *list = tf_alloc(node->mem, size);
-    if (list == NULL) {
-        return TF_ERR_NOMEM;
+    tf_err err = set_rights(node, rules);
+    if (err == TF_OK) {
+        err = tf_hub_set_retention(node->hub, tf_edge_now(), rules->retention, rules->retention_count);
     }
-    for (size_t i = 0; i < policies->count; i++) {
-        const tf_node_policy *policy = &policies->list[i];
-        list[i] = (tf_retention){.pattern = policy->rule.pattern,
-                                 .max_age_ms = policy->max_age_ms,
-                                 .max_bytes = policy->max_bytes,
-                                 .max_count = policy->max_count,
-                                 .dedup_age_ms = policy->dedup_age_ms};
+    if (err == TF_OK && rules->max_channels != NULL) {
+        tf_hub_set_max_channels(node->hub, rules->max_channels);
     }
-    tf_err err = tf_hub_set_retention(node->hub, tf_edge_now(), list, policies->count);
-    if (err == TF_OK && max_channels != NULL) {
-        tf_hub_set_max_channels(node->hub, max_channels);
+    if (err == TF_OK) {
+        tf_hub_set_rates(node->hub, tf_edge_now(), rules->rate, rules->rate_bytes);
     }
-    tf_free(node->mem, list, size);
+    tf_node_review_rights(node);
+    node->awake = true; /* what ended is told, what is not kept goes */
     return err;
 }
 
@@ -54,24 +46,33 @@ tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies)
     if (node == NULL || !tf_policies_are_valid(policies)) {
         return TF_ERR_USAGE;
     }
-    return tf_node_set_rules(node, policies, NULL, NULL);
-}
-
-tf_err tf_node_set_rules(tf_node *node, const tf_node_policies *policies, const tf_hub_rule_extra *extras,
-                         const uint32_t *max_channels)
-{
-    size_t rules_size = (policies->count + 1) * sizeof(tf_hub_rule);
-    tf_hub_rule *rules = tf_alloc(node->mem, rules_size);
-    tf_err err = rules == NULL ? TF_ERR_NOMEM : set_rights(node, policies, extras, rules);
-    if (err == TF_OK) {
-        err = tf_node_set_retention(node, policies, max_channels);
+    const size_t room = policies->count + 1;
+    tf_hub_rule *access = tf_alloc(node->mem, room * sizeof(*access));
+    tf_retention *retention = tf_alloc(node->mem, room * sizeof(*retention));
+    tf_err err = TF_ERR_NOMEM;
+    if (access == NULL || retention == NULL) {
+        goto out;
     }
-    if (err == TF_OK) {
-        tf_hub_set_rates(node->hub, tf_edge_now(), policies->rate, policies->rate_bytes);
+    for (size_t i = 0; i < policies->count; i++) {
+        const tf_node_policy *policy = &policies->list[i];
+        access[i] = policy->rule;
+        retention[i] = (tf_retention){.pattern = policy->rule.pattern,
+                                      .max_age_ms = policy->max_age_ms,
+                                      .max_bytes = policy->max_bytes,
+                                      .max_count = policy->max_count,
+                                      .dedup_age_ms = policy->dedup_age_ms};
     }
-    tf_free(node->mem, rules, rules_size);
-    tf_node_review_rights(node);
-    node->awake = true; /* what ended is told, what is not kept goes */
+    const tf_node_rules rules = {.restricted = policies->restricted,
+                                 .access = access,
+                                 .access_count = policies->count,
+                                 .retention = retention,
+                                 .retention_count = policies->count,
+                                 .rate = policies->rate,
+                                 .rate_bytes = policies->rate_bytes};
+    err = tf_node_set_rules(node, &rules);
+out:
+    tf_free(node->mem, access, room * sizeof(*access));
+    tf_free(node->mem, retention, room * sizeof(*retention));
     return err;
 }
 

@@ -1,16 +1,27 @@
-/* The parts of a [channel] section that the public tf_node_policy cannot hold. */
+/* The rules of a node's channels. The relay fills them in from its [channel] sections. The public tf_node_policies
+ * cannot grow, so tf_node_set_policies converts it. */
 #ifndef TF_NODE_RUNTIME_NODE_POLICY_H
 #define TF_NODE_RUNTIME_NODE_POLICY_H
 
+#include "node/hub/hub.h"
 #include "node/hub/hub_rights.h"
 #include "node/twofold.h"
 
-/* Like tf_node_set_policies, but patterns may have {peer}, and the caller has validated everything. The arrays have an
- * item for each policy, or are NULL. */
-TF_MUST_CHECK tf_err tf_node_set_rules(tf_node *node, const tf_node_policies *policies, const tf_hub_rule_extra *extras,
-                                       const uint32_t *max_channels);
-/* Replaces only the retention and max_channels that tf_node_set_rules has set. */
-TF_MUST_CHECK tf_err tf_node_set_retention(tf_node *node, const tf_node_policies *policies,
-                                           const uint32_t *max_channels);
+/* Patterns may have {peer}, and in each list the first match applies. The lists are separate because MQTT adds rules of
+ * retention that must not affect access. */
+typedef struct tf_node_rules {
+    bool restricted; /* false: `access` is ignored, and everything is allowed */
+    const tf_hub_rule *access;
+    const tf_hub_rule_extra *access_extras; /* one for each rule, or NULL */
+    size_t access_count;
+    const tf_retention *retention;
+    const uint32_t *max_channels; /* one for each rule, or NULL */
+    size_t retention_count;
+    uint32_t rate; /* both as in tf_node_policies */
+    uint32_t rate_bytes;
+} tf_node_rules;
+
+/* Copies the rules, which the caller has validated. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_node_set_rules(tf_node *node, const tf_node_rules *rules);
 
 #endif

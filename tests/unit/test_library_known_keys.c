@@ -24,15 +24,23 @@ static void set_grants(tf_admission admission)
 
 static void start_both(void)
 {
-    const tf_node_policy list[] = {
-        {.rule.pattern = S("cars/{peer}/*")}, {.rule.pattern = S("news")}, {.rule = {S("open"), .write.any = true}}};
+    const tf_hub_rule access[] = {
+        {.pattern = S("cars/{peer}/*")}, {.pattern = S("news")}, {S("open"), .write.any = true}};
+    const tf_retention retention = {.pattern = access[0].pattern};
     const tf_hub_members members = {.groups = S("ops,ops@depot")};
     const tf_hub_rule_extra extras[] = {
         {.write.owner = true}, {.read = members, .write = members}, {.has_managers = 0}};
     start(HOST, (tf_node_config){.exclusive = true});
     start(GUEST, (tf_node_config){.exclusive = false});
     set_grants(TF_ADMIT_KNOWN);
-    OK(tf_node_set_rules(nodes[HOST], &(tf_node_policies){list, 3, .restricted = true}, extras, (uint32_t[]){3, 0, 0}));
+    const tf_node_rules rules = {.restricted = true,
+                                 .access = access,
+                                 .access_extras = extras,
+                                 .access_count = 3,
+                                 .retention = &retention,
+                                 .max_channels = (uint32_t[]){3},
+                                 .retention_count = 1};
+    OK(tf_node_set_rules(nodes[HOST], &rules));
 }
 
 static tf_node_stats node_stats(void)
