@@ -1,4 +1,5 @@
 """Checks the man pages and the reference against the program."""
+import fnmatch
 import glob
 import os
 import re
@@ -41,6 +42,30 @@ def test_manual_has_every_exit_code_of_the_help(world):
     codes = re.findall(r"\b(\d+) [a-z]", world.twofold("help").succeeds().decode().split("Exit codes:")[1])
     assert len(codes) > 5, codes
     assert codes == re.findall(r"(?m)^\.B (\d+)$", manual)
+
+
+def data_files():
+    """The names in the table of the data directory, as patterns."""
+    names = re.findall(r'(?m)^#define \w+ +"(.*?)"', text_of("node", "sys", "data_dir.h"))
+    return {name + "*" if name.endswith("-") else name for name in names}
+
+
+def test_manual_has_every_file_of_the_data_directory_and_no_other(_world):
+    section = text_of("deploy", "man", "twofold.1").replace("\\-", "-").split(".SH FILES\n")[1].split("\n.SH ")[0]
+    entries = " ".join(re.findall(r"(?m)^\.TP\n(.*)", section))
+    listed = {path.split("/")[0] for path in re.findall(r"\\f[BI]([^$].*?)\\fR", entries)}
+    assert listed == data_files(), listed ^ data_files()
+
+
+def test_relay_writes_only_listed_files(world):
+    world.env["TWOFOLD_FALLBACK"] = "yes"
+    config = world.write("relay.conf", "[store]\nsegment_size = 1MiB\n[gateway]\naudience = site\n")
+    relay = world.relay("-c", config, "--websocket", "127.0.0.1:0")
+    relay.signal(signal.SIGTERM)
+    relay.ends(lib.OK)
+    written = set(os.listdir(world.path("relay")))
+    listed = {name for pattern in data_files() for name in fnmatch.filter(written, pattern)}
+    assert written == listed and {"token.issuer", "fallback.conf"} <= written, written
 
 
 def test_example_configuration_is_good(world):
