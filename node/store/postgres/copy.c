@@ -15,6 +15,7 @@
 #define INDEX_POLL_MS 20
 #define INDEX_POLLS 1500u
 #define KEY_TYPES "IIIIIBB"
+#define BATCH_BYTES 131072u /* of messages in one statement; a block of a fleet's history has only a few */
 
 typedef struct work {
     tf_postgres_copy *copy;
@@ -25,7 +26,8 @@ typedef struct work {
     tf_db *db;
     PGconn *conn;
     tf_pg_args args;
-    tf_map ids; /* number in the embedded store -> id in the database */
+    tf_pg_args keys; /* for insert_keys */
+    tf_map ids;      /* number in the embedded store -> id in the database */
     bool is_unreplicated;
 } work;
 
@@ -98,11 +100,9 @@ static void put_node(work *w, const tf_node_id *id)
 }
 
 /* Moves *seq past the block, and adds its size to *bytes. */
-static tf_err copy_block(work *w, const tf_db_block *block, uint64_t id, uint64_t *seq, uint64_t *bytes)
+static void put_block(work *w, const tf_db_block *block, uint64_t *seq, uint64_t *bytes)
 {
     tf_stored m;
-    tf_pg_args_begin(&w->args, "iIIIIIIBBBB");
-    tf_pg_put(&w->args, id);
     for (; tf_db_block_message(block, *seq, &m); ++*seq) {
         tf_pg_seek(&w->args, 1);
         tf_pg_put(&w->args, m.seq);
@@ -118,7 +118,6 @@ static tf_err copy_block(work *w, const tf_db_block *block, uint64_t id, uint64_
         *bytes += tf_stored_bytes(&m);
         w->copy->messages++;
     }
-    return insert(w, "INSERT INTO twofold.message SELECT $1, * FROM unnest($2, $3, $4, $5, $6, $7, $8, $9, $10, $11)");
 }
 
 static tf_err insert_keys(work *w)
@@ -129,7 +128,7 @@ static tf_err insert_keys(work *w)
                   "WITH added AS (INSERT INTO twofold.key (batch, channel, seq, epoch, stored_ms, digest, origin, "
                   "client_id) SELECT 0, * FROM unnest($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING "
                   "RETURNING 1) SELECT count(*) FROM added",
-                  &w->args, &added, w->why);
+                  &w->keys, &added, w->why);
     w->copy->keys += tf_pg_scalar(added);
     PQclear(added);
     return err;
@@ -137,47 +136,65 @@ static tf_err insert_keys(work *w)
 
 static void put_key(work *w, uint64_t id, const tf_store_key *key, const tf_node_id *origin, tf_slice client_id)
 {
-    tf_pg_seek(&w->args, 0);
-    tf_pg_put(&w->args, id);
-    tf_pg_put(&w->args, key->seq);
-    tf_pg_put(&w->args, key->epoch);
-    tf_pg_put(&w->args, (uint64_t)key->timestamp_ms);
-    tf_pg_put(&w->args, key->digest);
-    put_node(w, origin);
-    tf_pg_put_bytes(&w->args, client_id);
+    tf_pg_seek(&w->keys, 0);
+    tf_pg_put(&w->keys, id);
+    tf_pg_put(&w->keys, key->seq);
+    tf_pg_put(&w->keys, key->epoch);
+    tf_pg_put(&w->keys, (uint64_t)key->timestamp_ms);
+    tf_pg_put(&w->keys, key->digest);
+    tf_pg_put_bytes(&w->keys, tf_slice_of(origin->bytes, sizeof(origin->bytes)));
+    tf_pg_put_bytes(&w->keys, client_id);
 }
 
 /* A mirror has no keys. As an ordinary channel it needs them to recognize a resend. */
-static tf_err derive_keys(work *w, const tf_db_block *block, uint64_t id, uint64_t seq)
+static void derive_keys(work *w, const tf_db_block *block, uint64_t id, uint64_t seq)
 {
     tf_stored m;
-    tf_pg_args_begin(&w->args, KEY_TYPES);
     for (; tf_db_block_message(block, seq, &m); seq++) {
         put_key(w, id, &(tf_store_key){m.seq, m.epoch, m.timestamp_ms, tf_store_digest(m.body)}, &m.origin,
                 m.client_id);
     }
-    return insert_keys(w);
 }
 
 /* A gap of a mirror, or a range that a repair has given up, stays a hole, and readers get a gap for it. */
-static tf_err copy_messages(work *w, const tf_store_channel *channel, uint64_t id, uint64_t *bytes)
+static tf_err put_batch(work *w, const tf_store_channel *channel, uint64_t id, uint64_t *seq, uint64_t *bytes)
 {
-    tf_err err = TF_OK;
-    for (uint64_t seq = channel->first; err == TF_OK && seq <= channel->head;) {
+    const uint64_t enough = *bytes + BATCH_BYTES;
+    while (*seq <= channel->head && *bytes < enough) {
         tf_db_block *block = NULL;
         tf_db_gap gap;
-        err = tf_db_load(w->db, channel->number, seq, &block, &gap);
+        const tf_err err = tf_db_load(w->db, channel->number, *seq, &block, &gap);
         if (err == TF_ERR_CLOSED) {
             uint64_t next = (gap.last < channel->head ? gap.last : channel->head) + 1;
-            w->copy->missing += next - seq;
-            seq = next;
-            err = TF_OK;
-        } else if (err != TF_OK) {
-            err = unreadable(w, err);
-        } else {
-            err = tf_store_is_mirror(channel) ? derive_keys(w, block, id, seq) : TF_OK;
-            err = err == TF_OK ? copy_block(w, block, id, &seq, bytes) : err;
-            tf_db_block_free(block);
+            w->copy->missing += next - *seq;
+            *seq = next;
+            continue;
+        }
+        if (err != TF_OK) {
+            return unreadable(w, err);
+        }
+        if (tf_store_is_mirror(channel)) {
+            derive_keys(w, block, id, *seq);
+        }
+        put_block(w, block, seq, bytes);
+        tf_db_block_free(block);
+    }
+    return TF_OK;
+}
+
+static tf_err copy_messages(work *w, const tf_store_channel *channel, uint64_t id, uint64_t *bytes)
+{
+    static const char sql[] =
+        "INSERT INTO twofold.message SELECT $1, * FROM unnest($2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+    tf_err err = TF_OK;
+    for (uint64_t seq = channel->first; err == TF_OK && seq <= channel->head;) {
+        tf_pg_args_begin(&w->keys, KEY_TYPES);
+        tf_pg_args_begin(&w->args, "iIIIIIIBBBB");
+        tf_pg_put(&w->args, id);
+        err = put_batch(w, channel, id, &seq, bytes);
+        err = err == TF_OK ? insert(w, sql) : err;
+        if (err == TF_OK && tf_store_is_mirror(channel)) {
+            err = insert_keys(w);
         }
     }
     return err;
@@ -263,7 +280,7 @@ static tf_err copy_channel(work *w, const tf_store_channel *channel)
 /* The list may hold forgotten keys, and a key twice. */
 static tf_err copy_chunk(work *w, const tf_db_keys *keys)
 {
-    tf_pg_args_begin(&w->args, KEY_TYPES);
+    tf_pg_args_begin(&w->keys, KEY_TYPES);
     for (size_t i = 0; i < tf_db_keys_count(keys); i++) {
         tf_db_key name;
         tf_store_key key;
@@ -404,6 +421,7 @@ tf_err tf_postgres_copy_store(tf_postgres_copy *copy, char why[TF_WHY_MAX])
     memcpy(copy->store_id, schema.id, sizeof(schema.id));
     PQfinish(w.conn);
     tf_pg_args_clear(&w.args);
+    tf_pg_args_clear(&w.keys);
     tf_map_clear(&w.ids);
     tf_db_free(w.db);
     tf_disk_files_free(w.directory);
