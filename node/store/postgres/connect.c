@@ -82,6 +82,15 @@ static tf_err run_script(PGconn *conn, const char *sql, char why[TF_WHY_MAX])
     return PQsendQuery(conn, sql) == 1 ? collect(conn, NULL, why) : tf_pg_explain(conn, NULL, why);
 }
 
+static tf_err ask(PGconn *conn, const char *sql, uint64_t *out, char why[TF_WHY_MAX])
+{
+    PGresult *found = NULL;
+    tf_err err = tf_pg_run(conn, sql, NULL, &found, why);
+    *out = tf_pg_scalar(found);
+    PQclear(found);
+    return err;
+}
+
 /* An administrator may have created the empty schema for a role that cannot create one. */
 static tf_err create_if_missing(PGconn *conn, char why[TF_WHY_MAX])
 {
@@ -98,6 +107,7 @@ static tf_err create_if_missing(PGconn *conn, char why[TF_WHY_MAX])
     }
     err = parts == 0 ? run_script(conn, "CREATE SCHEMA twofold", cause) : TF_OK;
     err = err == TF_OK ? run_script(conn, (const char *)schema_sql, cause) : err;
+    err = err == TF_OK ? run_script(conn, (const char *)reads_sql, cause) : err;
     if (err != TF_OK) {
         (void)tf_why(why, "cannot create the schema twofold, which needs the CREATE right: %s", cause);
     }
@@ -128,11 +138,27 @@ static tf_err read_schema(PGconn *conn, tf_pg_schema *out, char why[TF_WHY_MAX])
     return err;
 }
 
+/* Replaces the functions of reads.sql if they are those of release 0.5 or earlier, and the role owns them. */
+static void update_reads(PGconn *conn)
+{
+    static const char outdated_sql[] = "SELECT count(*) FROM pg_proc WHERE oid = to_regproc('twofold.read_page') "
+                                       "AND prosrc NOT LIKE '%twofold.page_rows%' AND pg_has_role(proowner, 'USAGE')";
+    char why[TF_WHY_MAX];
+    uint64_t outdated = 0;
+    if (ask(conn, outdated_sql, &outdated, why) != TF_OK || outdated == 0) {
+        return;
+    }
+    tf_err err = run_script(conn, BEGIN_ADDITION, why);
+    err = err == TF_OK ? run_script(conn, (const char *)reads_sql, why) : err;
+    (void)run_script(conn, err == TF_OK ? "COMMIT" : "ROLLBACK", why);
+}
+
 /* Failures are ignored: the store works without these steps, and a relay repeats the upgrade. The insert gives the
  * table its first page, so that a trim can be recorded on a full disk. */
 static void improve_schema(PGconn *conn)
 {
     char why[TF_WHY_MAX];
+    update_reads(conn);
     (void)run_script(conn, TF_PG_UPGRADE_SQL, why);
     (void)run_script(conn, "BEGIN; INSERT INTO twofold.garbage (channel, kind) VALUES (0, 'messages')", why);
     (void)run_script(conn, "ROLLBACK", why);
@@ -167,15 +193,6 @@ tf_err tf_pg_renew_if_missing(PGconn *conn, const tf_pg_args *seen, uint64_t *ch
     err = err == TF_OK ? run_script(conn, "COMMIT", why) : err;
     *channels = tf_pg_scalar(result);
     PQclear(result);
-    return err;
-}
-
-static tf_err ask(PGconn *conn, const char *sql, uint64_t *out, char why[TF_WHY_MAX])
-{
-    PGresult *found = NULL;
-    tf_err err = tf_pg_run(conn, sql, NULL, &found, why);
-    *out = tf_pg_scalar(found);
-    PQclear(found);
     return err;
 }
 

@@ -10,11 +10,12 @@ if(NOT TARGET PkgConfig::LIBPQ)
 endif()
 
 tf_embed(schema schema_sql ${CMAKE_CURRENT_LIST_DIR}/schema.sql)
+tf_embed(reads reads_sql ${CMAKE_CURRENT_LIST_DIR}/reads.sql)
 tf_embed(positions positions_sql ${CMAKE_CURRENT_LIST_DIR}/positions.sql)
 tf_embed(cursors cursors_sql ${CMAKE_CURRENT_LIST_DIR}/cursors.sql)
 tf_embed(restore restore_sql ${CMAKE_CURRENT_LIST_DIR}/restore.sql)
 file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h
-     CONTENT "${schema}${positions}${cursors}${restore}")
+     CONTENT "${schema}${reads}${positions}${cursors}${restore}")
 tf_library(tf_postgres
     SOURCES
         store/postgres/connect.c
@@ -26,6 +27,7 @@ tf_library(tf_postgres
         store/postgres/last_commit.c
         store/postgres/link.c
         store/postgres/postgres.c
+        store/postgres/read_ahead.c
         store/postgres/reads.c
         store/postgres/replica.c
         store/postgres/session.c

@@ -3,12 +3,21 @@
 #define CACHE_BYTES ((size_t)32 << 20) /* more than the pages of one job */
 #define OPEN_MAX (2 * (size_t)TF_PG_ASKED_MAX)
 
-/* Counts the oldest keys, and assumes that later messages have a key as often. Pushed ones have none. */
+/* See reads.sql. As an argument, the setting is made before the function runs. */
+#define READ_PAGE_SQL                                                                                                  \
+    "SELECT * FROM twofold.read_page($1, $2 + 0 * length(set_config('twofold.page_rows', $3::text, true)))"
+
+/* Counts the oldest keys, and assumes that later messages have a key as often. Pushed ones have none. The count needs
+ * only the index key_age. A seq needs a page of the table, so it is read for three timestamps only. */
 #define COUNT_KEYS_SQL                                                                                                 \
     "WITH live AS NOT MATERIALIZED (SELECT seq, stored_ms FROM twofold.key WHERE channel = $1 AND seq > 0 AND "        \
-    "stored_ms >= (SELECT keys_since_ms FROM twofold.channel WHERE id = $1)) "                                         \
-    "SELECT count(*) * ((SELECT seq FROM live ORDER BY stored_ms DESC, seq DESC LIMIT 1) + 1 - min(seq)) / "           \
-    "(max(seq) + 1 - min(seq)) FROM (SELECT seq FROM live ORDER BY stored_ms, seq LIMIT 4096) oldest"
+    "stored_ms >= (SELECT keys_since_ms FROM twofold.channel WHERE id = $1)), "                                        \
+    "oldest AS (SELECT count(*) AS keys, min(stored_ms) AS from_ms, max(stored_ms) AS to_ms "                          \
+    "FROM (SELECT stored_ms FROM live ORDER BY stored_ms FETCH FIRST 4096 ROWS WITH TIES) o) "                         \
+    "SELECT keys * (newest + 1 - low) / greatest(high + 1 - low, 1) FROM oldest, "                                     \
+    "LATERAL (SELECT min(seq) AS low FROM live WHERE stored_ms = from_ms) l, "                                         \
+    "LATERAL (SELECT max(seq) AS high FROM live WHERE stored_ms = to_ms) h, "                                          \
+    "(SELECT max(seq) AS newest FROM live WHERE stored_ms = (SELECT max(stored_ms) FROM live)) n"
 
 static void drop(tf_pg_reads *reads, tf_pg_question *q)
 {
@@ -24,6 +33,7 @@ void tf_pg_reads_clear(tf_pg_reads *reads)
         drop(reads, &reads->questions[i]);
     }
     reads->asked_count = 0;
+    tf_pg_read_ahead_clear(&reads->ahead);
 }
 
 /* NULL: no question is at that stage. */
@@ -87,6 +97,9 @@ tf_store_presence tf_pg_reads_message(tf_pg_reads *reads, const tf_store_channel
         return TF_STORE_LATER;
     }
     reads->last_page = (size_t)(page - reads->questions);
+    if (seq + 1 == page->value + page->covered) {
+        tf_pg_read_ahead_note(&reads->ahead, channel->number, seq + 1, page->covered);
+    }
     tf_pg_row row = {.result = page->answer, .index = (int)(seq - page->value)};
     uint64_t first = tf_pg_get(&row);
     out->seq = tf_pg_get(&row);
@@ -110,7 +123,7 @@ bool tf_pg_reads_number(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel, u
 
 void tf_pg_reads_send(tf_pg_reads *reads, tf_pg_link *link, tf_pg_args *args)
 {
-    static const char *const statements[] = {[TF_PG_PAGE] = "SELECT * FROM twofold.read_page($1, $2)",
+    static const char *const statements[] = {[TF_PG_PAGE] = READ_PAGE_SQL,
                                              [TF_PG_TIME] = "SELECT twofold.find_seq($1, $2, false)",
                                              [TF_PG_BYTES] = "SELECT twofold.find_seq($1, $2, true)",
                                              [TF_PG_KEYS] = COUNT_KEYS_SQL};
@@ -119,9 +132,10 @@ void tf_pg_reads_send(tf_pg_reads *reads, tf_pg_link *link, tf_pg_args *args)
            (q = oldest(reads, TF_PG_WANTED)) != NULL) {
         q->stage = TF_PG_ASKED;
         reads->asked[reads->asked_count++] = q;
-        tf_pg_args_begin(args, "ii");
+        tf_pg_args_begin(args, "iii");
         tf_pg_put(args, q->channel);
         tf_pg_put(args, q->value);
+        tf_pg_put(args, q->kind == TF_PG_PAGE ? tf_pg_read_ahead_take(&reads->ahead, q->channel, q->value) : 0);
         tf_pg_link_send(link, statements[q->kind], args);
     }
 }

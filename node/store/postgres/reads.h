@@ -3,6 +3,7 @@
 #define TF_NODE_STORE_POSTGRES_READS_H
 
 #include "node/store/postgres/link.h"
+#include "node/store/postgres/read_ahead.h"
 
 #define TF_PG_QUESTIONS 256u
 #define TF_PG_ASKED_MAX 16u /* in one job */
@@ -30,6 +31,7 @@ typedef struct tf_pg_reads {
     size_t bytes;      /* of the answers */
     uint64_t uses;
     uint64_t uses_at_tick;
+    tf_pg_read_ahead ahead;
 } tf_pg_reads;
 
 void tf_pg_reads_clear(tf_pg_reads *reads);

@@ -1,4 +1,4 @@
--- Version 1 of the schema. The relay runs this file in one transaction when twofold.store does not exist.
+-- Version 1 of the schema. The relay runs this file and reads.sql in one transaction when twofold.store does not exist.
 --
 -- Unsigned 64-bit values are stored with the same bits in a bigint. Times are milliseconds since 1970 UTC.
 -- A writer locks twofold.store if it creates a channel, and then its channels in the order of their ids. The locks last
@@ -387,49 +387,6 @@ BEGIN
     )
     SELECT count(*) INTO vanished FROM missing;
     RETURN cardinality(lost) + vanished;
-END $$;
-
--- Up to 512 messages from `start` on, of about 256 KiB. Without any, one row tells the channel's first seq.
-CREATE FUNCTION twofold.read_page(target bigint, start bigint)
-RETURNS TABLE (first_seq bigint, seq bigint, epoch bigint, stored_ms bigint, expires_ms bigint, instance bigint,
-               origin bytea, client_id bytea, meta bytea, body bytea)
-LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
-DECLARE
-    first bigint := (SELECT c.first_seq FROM twofold.channel c WHERE c.id = target);
-    base bigint := (SELECT m.bytes_before FROM twofold.message m WHERE m.channel = target AND m.seq >= start
-                    ORDER BY m.seq LIMIT 1);
-BEGIN
-    IF base IS NULL THEN
-        first_seq := coalesce(first, 9223372036854775807);
-        RETURN NEXT;
-    END IF;
-    RETURN QUERY
-    SELECT first, p.seq, p.epoch, p.stored_ms, p.expires_ms, p.instance, p.origin, p.client_id, p.meta, p.body
-    FROM (SELECT * FROM twofold.message m WHERE m.channel = target AND m.seq >= start ORDER BY m.seq LIMIT 512) p
-    WHERE p.bytes_before < base + 262144 ORDER BY p.seq;
-END $$;
-
--- By bisection: the first kept seq that is not older than `value`, or from which on at most `value` bytes are kept.
-CREATE FUNCTION twofold.find_seq(target bigint, value bigint, by_bytes boolean) RETURNS bigint LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
-DECLARE
-    low bigint;
-    high bigint;
-    total bigint;
-    middle bigint;
-BEGIN
-    SELECT first_seq, head + 1, appended_bytes INTO low, high, total FROM twofold.channel WHERE id = target;
-    WHILE low < high LOOP
-        middle := low + (high - low) / 2;
-        IF (SELECT CASE WHEN by_bytes THEN total - bytes_before > value ELSE stored_ms < value END
-            FROM twofold.message WHERE channel = target AND seq >= middle ORDER BY seq LIMIT 1) THEN
-            low := middle + 1;
-        ELSE
-            high := middle;
-        END IF;
-    END LOOP;
-    RETURN low;
 END $$;
 
 -- An estimate: every message from the oldest key on has a key.

@@ -1,0 +1,114 @@
+"""The work that a relay causes in PostgreSQL follows the request, and not the length of the history."""
+import lib
+import machine
+import postgres_history as history
+import python_package
+import releases
+from postgres import cat, objects, with_servers
+
+ONE = "cars/0/0/0"
+FIRST_PAGE = 32
+SIZE = history.CLIENT_ID + history.BODY
+SETTINGS = history.SETTINGS + "fsync = off\nautovacuum = off"
+
+
+def fill(server, channels, rounds):
+    history.create(server, channels, rounds)
+    history.append(server, rounds)
+    server.sql("VACUUM ANALYZE")
+    history.reset_work(server)
+
+
+def depot(world, start, channels, rounds):
+    server = start(SETTINGS)
+    relay = world.relay("--store", server.url)
+    fill(server, channels, rounds)
+    return server, relay
+
+
+def rows_for_one_message(world, server, relay, seq):
+    history.reset_work(server)
+    message, = objects(cat(world, relay, ONE, "--from", str(seq), "--to", str(seq), "--json"))
+    assert message["seq"] == seq
+    return history.work(server, "read_page").rows
+
+
+@with_servers
+def test_pages_are_long_only_for_a_long_read(world, start):
+    server, relay = depot(world, start, 1, 3000)
+    assert 0 < rows_for_one_message(world, server, relay, 1000) < 100
+    history.reset_work(server)
+    assert [message["seq"] for message in objects(cat(world, relay, ONE, "--json"))] == list(range(1, 3001))
+    work = history.work(server, "read_page")
+    assert work.rows / work.statements > 100, work
+
+
+@with_servers
+def test_pages_grow_with_more_channels_than_the_cache_holds(world, start):
+    server, relay = depot(world, start, 300, 70)
+    assert cat(world, relay, ONE, "--to", str(FIRST_PAGE)).count(b"\n") == FIRST_PAGE
+    assert cat(world, relay, "cars/*", "--from", "last").count(b"\n") == 300
+    assert rows_for_one_message(world, server, relay, FIRST_PAGE + 1) > FIRST_PAGE
+
+
+@with_servers
+def test_keys_are_counted_without_reading_each(world, start):
+    server, relay = depot(world, start, 4, 5000)
+    assert machine.info(world, relay, ONE)["keys"] == 5000
+    assert 0 < history.work(server, "WITH live").buffers < 120
+    server.sql("DELETE FROM twofold.key WHERE seq % 5 <> 0")
+    assert machine.info(world, relay, ONE)["keys"] == 1000
+
+
+@with_servers
+def test_search_is_exact_and_cheap_near_the_first_message(world, start):
+    server, _ = depot(world, start, 1, 20000)
+    wrong = server.sql("SELECT count(*) FROM twofold.message WHERE (seq < 100 OR seq % 499 = 0 OR seq > 19990) AND "
+                       "(twofold.find_seq(channel, stored_ms, false), twofold.find_seq(channel, stored_ms + 1, false), "
+                       f"twofold.find_seq(channel, (20001 - seq) * {SIZE}, true)) <> (seq, seq + 1, seq)")
+    assert wrong == "0"
+    history.reset_work(server)
+    server.sql(f"SELECT twofold.find_seq(id, appended_bytes - n % 4 * {SIZE}, true) "
+               f"FROM twofold.channel, generate_series(1, 500) n WHERE name = '{ONE}'")
+    assert 0 < history.work(server, "find_seq").buffers / 500 < 20
+
+
+@with_servers
+def test_release_0_5_shares_the_database_with_either_version_of_the_functions(world, start):
+    server = start(SETTINGS)
+    old = lib.Relay([releases.binary(world, releases.RELEASE_0_5), "relay", "--listen", "127.0.0.1:0", "--print-uri",
+                     "--accept", "any", "--data", world.path("old"), "--store", server.url], world.env)
+    world.programs.append(old)
+    fill(server, 1, 2000)
+    version = server.sql("SELECT version FROM twofold.store")
+    server.sql("CREATE ROLE guest LOGIN; GRANT USAGE ON SCHEMA twofold TO guest; "
+               "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA twofold TO guest")
+    guest = world.relay("--store", server.url.replace("user=postgres", "user=guest"), data="guest")
+    assert rows_for_one_message(world, server, guest, 1) >= 512
+    owner = world.relay("--store", server.url)
+    assert rows_for_one_message(world, server, guest, 1000) < 100
+    assert rows_for_one_message(world, server, old, 1000) >= 512
+    world.pub(old.uri, ONE, "last").succeeds()
+    assert cat(world, old, ONE) == cat(world, owner, ONE) == (b"x" * history.BODY + b"\n") * 2000 + b"last\n"
+    assert server.sql("SELECT version FROM twofold.store") == version
+
+
+@lib.long
+@with_servers
+def test_copy_joins_short_blocks(world, start):
+    channels, rounds = 600, 3  # with so many channels, each update of the index adds a block to each
+    for number in range(rounds):
+        relay = world.relay()
+        program = ("import sys, twofold\nwith twofold.connect(sys.argv[1], identity=sys.argv[2]) as relay:\n"
+                   f" for n in range({channels}):\n  relay.publish(f'c/{{n}}', '{number}' * 500)")
+        python_package.start(world, "-c", program, relay.uri, world.key("pub")).succeeds()
+        machine.stop(relay)
+    server = start(SETTINGS)
+    server.sql("CREATE EXTENSION pg_stat_statements")
+    world.twofold("store", "copy", "--data", "relay", server.url).succeeds()
+    assert history.work(server, "^INSERT INTO twofold.message")[:2] == (channels, channels * rounds)
+    assert cat(world, world.relay("--store", server.url), "c/7").split() == [b"%d" % n * 500 for n in range(rounds)]
+
+
+releases.allow_build_time({name: test for name, test in globals().items() if "0_5" in name})
+lib.main(globals())
