@@ -442,6 +442,19 @@ def test_links_of_the_installed_manual_resolve(world):
     assert "](PROTOCOL.md)" in read(os.path.join(folder, "README.md"))
 
 
+def test_links_resolve_in_a_package_built_without_the_tests(world):
+    os.mkdir(world.path("source"))
+    for name in "README.md", "deploy", "node", "proto":
+        os.symlink(os.path.join(ROOT, name), world.path("source/" + name))
+    shutil.copytree(ROOT + "/deploy/docs", world.path("doc/docs"))  # for the pictures
+    script = world.write("relink.cmake", f'include("{ROOT}/deploy/install_manual.cmake")\n'
+                                         f'tf_relink_manual("{world.path("source")}" "{world.path("doc")}")\n')
+    subprocess.run(["cmake", "-P", script], env=world.env, check=True)
+    installed = glob.glob("**/*.md", root_dir=world.path("doc"), recursive=True)
+    assert "docs/performance.md" in installed
+    check_links(world.path("doc"), installed)
+
+
 def test_readme_lists_every_page(_world):
     listed = set(re.findall(r"^\| \[.*?\]\((deploy/docs/[\w-]+\.md)\)", read("README.md"), re.M))
     assert listed == set(glob.glob("deploy/docs/*.md", root_dir=ROOT))
