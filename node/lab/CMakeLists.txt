@@ -33,9 +33,11 @@ tf_library(tf_scenario
         report.c
         report_escape.c
         report_junit.c
+        report_notes.c
         report_programs.c
         report_svg.c
         scenario.c
+        scenario_events.c
         scenario_mesh.c
         scenario_parse.c
         scenario_programs.c
@@ -58,12 +60,14 @@ tf_program(twofold-lab
         lab_child.c
         lab_client.c
         lab_config.c
+        lab_control.c
         lab_cubic.c
         lab_forwarders.c
         lab_mesh.c
         lab_namespaces.c
         lab_player.c
         lab_portal.c
+        lab_ports.c
         lab_process.c
         lab_reader.c
         lab_run.c

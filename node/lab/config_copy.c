@@ -3,13 +3,16 @@
 #include <ctype.h>
 #include <limits.h>
 
+#include "node/sys/config_text.h"
+
+#define SEPARATORS " \t,\\" /* of a list */
 #define BLANKS " \t\r\f\v"
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 /* The relay's parser cannot read the original, which may have placeholders such as "ticket = TICKET". This one only
  * finds sections and keys, and leaves all errors to the relay's. */
 typedef struct reader {
-    tf_slice rest;
+    tf_config_text text;
     tf_slice line;
     unsigned number;
     unsigned head; /* the line at which the section begins */
@@ -69,11 +72,10 @@ static tf_slice unwrap(tf_slice value)
 
 static bool next_line(reader *r)
 {
-    if (r->rest.len == 0) {
+    if (r->text.rest.len == 0) {
         return false;
     }
-    r->line = before(r->rest, "\n");
-    r->rest = after(r->rest, "\n");
+    r->line = tf_config_take_line(&r->text);
     r->number++;
     r->key = r->value = tf_slice_str("");
     tf_slice text = trim(r->line);
@@ -124,6 +126,45 @@ static bool is_loopback(tf_slice address)
            is_word(before(address, "]"), "[::1");
 }
 
+/* The gateway whose addresses the line has, or TF_LAB_GATEWAYS. */
+static tf_lab_gateway gateway_of(const reader *r)
+{
+    if (is_key(r, "mqtt", "address")) {
+        return TF_LAB_MQTT;
+    }
+    return is_key(r, "websocket", "address") ? TF_LAB_WEBSOCKET : TF_LAB_GATEWAYS;
+}
+
+/* False: the list is empty now, or begins with an invalid address. */
+static bool take_address(tf_slice *list, tf_endpoint *out)
+{
+    char why[TF_WHY_MAX];
+    while (list->len > 0 && is_one_of(list->data[0], SEPARATORS)) {
+        *list = after(*list, SEPARATORS);
+    }
+    if (tf_endpoint_parse(out, before(*list, SEPARATORS), true, why) != TF_OK) {
+        return false;
+    }
+    *list = after(*list, SEPARATORS);
+    return true;
+}
+
+static bool is_address_list(tf_slice list)
+{
+    tf_endpoint address;
+    size_t count = 0;
+    while (take_address(&list, &address)) {
+        count++;
+    }
+    return count > 0 && list.len == 0;
+}
+
+/* The lab's network has only IPv4, so such a listener stays as it is. */
+static bool is_ipv6_loopback(const tf_endpoint *address)
+{
+    return strcmp(address->host, "::1") == 0;
+}
+
 /* The node that a [peer] section is named after, or UINT32_MAX. */
 static uint32_t named_node(const reader *r, const tf_scenario *s)
 {
@@ -148,7 +189,7 @@ static uint32_t peer_of(const reader *r, const tf_lab_config *config, const tf_s
 static unsigned find_relay(tf_slice text, const tf_scenario *s)
 {
     unsigned found = 0;
-    for (reader r = {.rest = text}; next_line(&r);) {
+    for (reader r = {.text = tf_config_text_of(text)}; next_line(&r);) {
         if (named_node(&r, s) == s->relay) {
             return r.head;
         }
@@ -171,6 +212,15 @@ static void scan_relay_section(tf_lab_config *config, const reader *r)
     }
 }
 
+static void scan_gateway(tf_lab_listener *first, const reader *r)
+{
+    tf_slice list = r->value;
+    tf_endpoint address;
+    if (first->line == 0 && take_address(&list, &address)) {
+        *first = (tf_lab_listener){.line = r->number, .port = is_ipv6_loopback(&address) ? 0 : address.port};
+    }
+}
+
 void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s, uint32_t node)
 {
     const size_t mark = strlen(BYTE_ORDER_MARK);
@@ -178,12 +228,18 @@ void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s,
         text = tf_slice_of(text.data + mark, text.len - mark);
     }
     *out = (tf_lab_config){.text = text, .relay_line = node != s->relay ? find_relay(text, s) : 0};
-    for (reader r = {.rest = text}; next_line(&r);) {
+    for (reader r = {.text = tf_config_text_of(text)}; next_line(&r);) {
         uint32_t peer = peer_of(&r, out, s, node);
         if (peer == s->relay) {
             scan_relay_section(out, &r);
         } else if (peer != UINT32_MAX) {
             out->named_clients |= 1u << peer;
+        } else if (gateway_of(&r) != TF_LAB_GATEWAYS) {
+            scan_gateway(&out->gateways[gateway_of(&r)], &r);
+        } else if (is_key(&r, "mesh", "group")) {
+            out->group = before(r.value, "@");
+        } else if (is_key(&r, "mesh", "list")) {
+            out->lists_groups = true;
         } else if (selects_database(&r)) {
             out->database_line = r.number;
         } else if (dials_peer(&r) ||
@@ -197,9 +253,11 @@ void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s,
 
 typedef struct copier {
     const tf_scenario *s;
+    const tf_lab_config *config;
     const tf_lab_config_changes *changes;
     FILE *out;
-    bool blocks_direct;                          /* on loopback, a direct route would bypass the faults */
+    bool is_relay;                               /* of the scenario */
+    bool blocks_direct;                          /* a direct route would bypass the faults */
     unsigned identified;                         /* the last section whose key or URI was written */
     uint8_t ports[(UINT16_MAX + 1u) / CHAR_BIT]; /* a bit for each that has a listener */
 } copier;
@@ -216,43 +274,82 @@ static void put_identity(const copier *c, uint32_t peer)
     }
 }
 
-/* A front end keeps its port, which the user's programs know. False: the line needs no change. */
+/* The port that the lab has set for the line's first address, or 0. */
+static uint16_t chosen_port(const copier *c, const reader *r)
+{
+    tf_lab_gateway gateway = gateway_of(r);
+    bool is_first = gateway != TF_LAB_GATEWAYS && c->config->gateways[gateway].line == r->number;
+    return is_first ? c->changes->gateways[gateway] : 0;
+}
+
+/* In a namespace, clients must reach the relay's gateways even if the file has them on loopback. */
+static const char *listener_host(const copier *c, const reader *r, const tf_endpoint *address)
+{
+    bool serves_clients = c->is_relay && gateway_of(r) != TF_LAB_GATEWAYS;
+    bool is_open = serves_clients || !is_loopback(tf_slice_str(address->host));
+    return c->changes->is_isolated && is_open ? "0.0.0.0" : "127.0.0.1";
+}
+
+/* False if the port has a listener already. All hosts of the file become one. */
+static bool mark_port(copier *c, uint16_t port)
+{
+    uint8_t bit = (uint8_t)(1u << port % CHAR_BIT);
+    bool is_new = port == 0 || (c->ports[port / CHAR_BIT] & bit) == 0;
+    c->ports[port / CHAR_BIT] |= bit;
+    return is_new;
+}
+
+/* By default a front end keeps its port, which the user's programs know. False: the line needs no change. */
 static bool move_listener(copier *c, const reader *r)
 {
-    tf_endpoint endpoint;
-    char why[TF_WHY_MAX];
-    bool is_listener =
-        is_key(r, "mqtt", "address") || is_key(r, "websocket", "address") || is_key(r, "admin", "address");
-    if (!is_listener || tf_endpoint_parse(&endpoint, r->value, true, why) != TF_OK ||
-        strcmp(endpoint.host, "::1") == 0) {
+    bool is_listener = gateway_of(r) != TF_LAB_GATEWAYS || is_key(r, "admin", "address");
+    if (!is_listener || !is_address_list(r->value)) {
         return false;
     }
-    uint8_t bit = (uint8_t)(1u << endpoint.port % CHAR_BIT);
-    if (endpoint.port == 0 || (c->ports[endpoint.port / CHAR_BIT] & bit) == 0) {
-        bool is_open = c->changes->is_isolated && !is_loopback(r->value);
-        (void)fprintf(c->out, "address = %s:%u", is_open ? "0.0.0.0" : "127.0.0.1", (unsigned)endpoint.port);
+    const char *prefix = "address = ";
+    tf_slice list = r->value;
+    tf_endpoint address;
+    for (uint16_t chosen = chosen_port(c, r); take_address(&list, &address); chosen = 0) {
+        uint16_t own = c->changes->frees_ports ? 0 : address.port;
+        uint16_t port = chosen != 0 ? chosen : own;
+        bool stays = is_ipv6_loopback(&address);
+        if (stays) {
+            (void)fprintf(c->out, "%s[::1]:%u", prefix, (unsigned)own);
+            prefix = " ";
+        }
+        if ((!stays || chosen != 0) && mark_port(c, port)) {
+            (void)fprintf(c->out, "%s%s:%u", prefix, listener_host(c, r, &address), (unsigned)port);
+            prefix = " ";
+        }
     }
-    c->ports[endpoint.port / CHAR_BIT] |= bit;
     return true;
+}
+
+static bool names_missing_file(const copier *c, const reader *r)
+{
+    char path[PATH_MAX] = "";
+    memcpy(path, r->value.data, r->value.len < sizeof(path) ? r->value.len : 0);
+    return c->changes->is_readable != NULL && !c->changes->is_readable(path);
 }
 
 /* The relay would create such a file. Without the line it does so in its data directory. */
 static bool names_missing_secret(const copier *c, const reader *r)
 {
-    char path[PATH_MAX] = "";
-    if (c->changes->is_readable == NULL ||
-        !(is_key(r, "gateway", "token_secret") || is_key(r, "admin", "token_file"))) {
-        return false;
-    }
-    memcpy(path, r->value.data, r->value.len < sizeof(path) ? r->value.len : 0);
-    return !c->changes->is_readable(path);
+    return (is_key(r, "gateway", "token_secret") || is_key(r, "admin", "token_file")) && names_missing_file(c, r);
+}
+
+/* Only the server has its passwords. Without them, users still log in with a token. A relative path is the test's own. */
+static bool names_missing_passwords(const copier *c, const reader *r)
+{
+    bool is_absolute = r->value.len > 0 && r->value.data[0] == '/';
+    return is_key(r, "mqtt", "password_file") && is_absolute && names_missing_file(c, r);
 }
 
 static bool is_left_out(const copier *c, const reader *r)
 {
     return is_key(r, "node", "data") || is_key(r, "node", "key") || is_key(r, "node", "public_address") ||
            is_key(r, "listen", "address") || selects_database(r) || names_missing_secret(c, r) ||
-           (c->blocks_direct && is_key(r, "mesh", "direct"));
+           is_key(r, "mesh", "lan") || (c->blocks_direct && is_key(r, "mesh", "direct"));
 }
 
 static void copy_line(copier *c, const reader *r, uint32_t peer)
@@ -262,6 +359,8 @@ static void copy_line(copier *c, const reader *r, uint32_t peer)
             put_identity(c, peer);
         }
         c->identified = r->head;
+    } else if (names_missing_passwords(c, r)) {
+        (void)fprintf(c->out, "password_file = \"%s\"", c->changes->empty_file);
     } else if (!is_left_out(c, r) && !move_listener(c, r)) {
         (void)fwrite(r->line.data, 1, r->line.len, c->out);
     }
@@ -271,8 +370,9 @@ static void copy_line(copier *c, const reader *r, uint32_t peer)
 void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint32_t node,
                         const tf_lab_config_changes *changes, FILE *out)
 {
-    copier c = {.s = s, .changes = changes, .out = out, .blocks_direct = node != s->relay && !changes->is_isolated};
-    for (reader r = {.rest = config->text}; next_line(&r);) {
+    copier c = {.s = s, .config = config, .changes = changes, .out = out, .is_relay = node == s->relay};
+    c.blocks_direct = !c.is_relay && (!changes->is_isolated || config->group.len > 0);
+    for (reader r = {.text = tf_config_text_of(config->text)}; next_line(&r);) {
         copy_line(&c, &r, peer_of(&r, config, s, node));
     }
     if (c.blocks_direct) {

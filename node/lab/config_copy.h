@@ -9,25 +9,39 @@
 #include "node/lab/scenario.h"
 #include "node/sys/uri.h"
 
+typedef enum tf_lab_gateway { TF_LAB_MQTT, TF_LAB_WEBSOCKET, TF_LAB_GATEWAYS } tf_lab_gateway;
+
+/* The first address of a gateway. */
+typedef struct tf_lab_listener {
+    unsigned line;
+    uint16_t port; /* 0: the lab must choose one */
+} tf_lab_listener;
+
 /* A file, and what the lab must know before it copies it. A line number of 0 means none. */
 typedef struct tf_lab_config {
     tf_slice text;          /* borrowed */
     unsigned outside_line;  /* dials a host that is not in the scenario */
     unsigned database_line; /* selects PostgreSQL */
+    tf_lab_listener gateways[TF_LAB_GATEWAYS];
     /* of the relay */
+    bool lists_groups;
     uint32_t named_clients; /* bit 1 << node: a [peer] section has this client's name */
     /* of a vehicle */
     unsigned relay_line; /* the head of the [peer] section that stands for the scenario's relay */
     bool has_ticket;     /* in that section */
     char options[TF_URI_TEXT_MAX];
+    tf_slice group; /* of which it is a member; empty: none */
 } tf_lab_config;
 
 typedef struct tf_lab_config_changes {
     const char *keys[TF_SCENARIO_NODES_MAX]; /* of the relay: the id of each client that needs a section, or NULL */
     const char *relay_keys;                  /* of a vehicle: the lines that identify the relay in its section */
+    uint16_t gateways[TF_LAB_GATEWAYS];      /* the port of each one's first listener; 0: as in the file */
+    bool frees_ports;                        /* all other listeners take any port */
     bool is_isolated;                        /* the node has a network namespace */
     bool adds_groups;                        /* this moves the lines after a client's section */
     bool (*is_readable)(const char *path);   /* NULL: every file is */
+    const char *empty_file;                  /* replaces a password file that is not readable */
 } tf_lab_config_changes;
 
 void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s, uint32_t node);

@@ -67,6 +67,12 @@ void tf_fwd_tcp_stall(tf_fwd_tcp *tcp, tf_fwd_directions directions, bool stalle
 void tf_fwd_tcp_cut(tf_fwd_tcp *tcp, bool cut);
 /* Each connection is closed at a random byte, after 1/2 to 3/2 of `every`; 0: none is. */
 void tf_fwd_tcp_close_every(tf_fwd_tcp *tcp, tf_time every);
+/* All connections share the rate. With this, they also share it with those of `other`, which is borrowed. */
+void tf_fwd_tcp_share_rate(tf_fwd_tcp *tcp, tf_fwd_tcp *other);
+/* Makes all delayed bytes due. */
+void tf_fwd_tcp_release(tf_fwd_tcp *tcp);
+/* True once a client has connected, even during a stall. */
+bool tf_fwd_tcp_is_used(const tf_fwd_tcp *tcp);
 void tf_fwd_tcp_stats(const tf_fwd_tcp *tcp, FILE *out);
 
 /* A stream has LOSS, BURST, DELAY, JITTER, RATE, QUEUE and BLOAT and ignores the rest. Its bytes stay in order: what is late
@@ -83,6 +89,7 @@ void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_scenario
 void tf_fwd_udp_reorder(tf_fwd_udp *udp, tf_fwd_directions directions, uint64_t odds);
 /* The relay sees every client at a new port from now on, as after a NAT has forgotten it. */
 void tf_fwd_udp_rebind(tf_fwd_udp *udp);
+bool tf_fwd_udp_is_used(const tf_fwd_udp *udp);
 void tf_fwd_udp_stats(const tf_fwd_udp *udp, FILE *out);
 
 #endif

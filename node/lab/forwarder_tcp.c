@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -26,7 +27,6 @@ typedef struct pipe_state {
     bool ended;         /* the source has sent its FIN */
     bool passed_end;    /* the sink has got it */
     bool was_reset;     /* the source has reset the connection; that follows the bytes it sent before */
-    uint64_t free_at;   /* ns; when the last byte that waits for the rate has left */
     bool is_cut;        /* cut_after counts */
     uint64_t cut_after; /* bytes that may still pass */
 } pipe_state;
@@ -57,6 +57,7 @@ struct tf_fwd_tcp {
     bool cut;
     bool stalled[TF_FWD_DIRECTIONS];
     tf_fault_way ways[TF_FWD_DIRECTIONS];
+    tf_fault_way *link; /* by direction: the ways whose rate it uses, usually its own */
     tf_time close_every;
     uint64_t bytes[TF_FWD_DIRECTIONS];
     uint64_t accepted;
@@ -144,7 +145,7 @@ static tf_time due_of(connection *c, int d, size_t len)
     tf_test_random *random = &c->tcp->common->random;
     tf_time now = tf_fwd_now();
     tf_time resend = TF_FWD_RESEND + 2 * faults[TF_FAULT_DELAY];
-    uint64_t leaves = tf_fault_send_bytes(way, &c->pipes[d].free_at, now * TF_FAULT_NS_PER_US, len);
+    uint64_t leaves = tf_fault_send_bytes(&c->tcp->link[d], now * TF_FAULT_NS_PER_US, len);
     if (leaves == TF_FAULT_FULL) {
         c->tcp->resent++;
         leaves = (now + faults[TF_FAULT_BLOAT] + resend) * TF_FAULT_NS_PER_US;
@@ -436,7 +437,7 @@ tf_fwd_tcp *tf_fwd_tcp_new(tf_fwd_common *common, int fd)
         (void)close(fd);
         return NULL;
     }
-    *tcp = (tf_fwd_tcp){.common = common, .fd = fd};
+    *tcp = (tf_fwd_tcp){.common = common, .fd = fd, .link = tcp->ways};
     tcp->acceptable = event_new(common->base, fd, EV_READ | EV_PERSIST, on_acceptable, tcp);
     if (tcp->acceptable == NULL || listen(fd, SOMAXCONN) != 0) {
         tf_fwd_tcp_free(tcp);
@@ -489,7 +490,7 @@ void tf_fwd_tcp_fault(tf_fwd_tcp *tcp, tf_fwd_directions directions, tf_scenario
 {
     for (unsigned d = 0; d < TF_FWD_DIRECTIONS; d++) {
         if ((directions & (1u << d)) != 0) {
-            tcp->ways[d].value[fault] = value;
+            tf_fault_set(&tcp->ways[d], fault, value);
         }
     }
     update_all(tcp);
@@ -504,6 +505,35 @@ void tf_fwd_tcp_close_every(tf_fwd_tcp *tcp, tf_time every)
         c->pipes[TF_FWD_DOWN].is_cut = false;
     }
     update_all(tcp);
+}
+
+void tf_fwd_tcp_share_rate(tf_fwd_tcp *tcp, tf_fwd_tcp *other)
+{
+    tcp->link = other->link;
+}
+
+static void pipe_release(pipe_state *p)
+{
+    for (chunk *each = p->first; each != NULL; each = each->next) {
+        each->due = 0;
+    }
+}
+
+void tf_fwd_tcp_release(tf_fwd_tcp *tcp)
+{
+    for (int d = 0; d < TF_FWD_DIRECTIONS; d++) {
+        tcp->link[d].free_at = 0;
+        for (connection *c = tcp->connections; c != NULL; c = c->next) {
+            pipe_release(&c->pipes[d]);
+        }
+    }
+    update_all(tcp);
+}
+
+bool tf_fwd_tcp_is_used(const tf_fwd_tcp *tcp)
+{
+    struct pollfd backlog = {.fd = tcp->fd, .events = POLLIN};
+    return tcp->accepted > 0 || (!tcp->cut && poll(&backlog, 1, 0) > 0);
 }
 
 void tf_fwd_tcp_stats(const tf_fwd_tcp *tcp, FILE *out)

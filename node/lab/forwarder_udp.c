@@ -362,7 +362,7 @@ void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_scenario
 {
     for (unsigned d = 0; d < TF_FWD_DIRECTIONS; d++) {
         if ((directions & (1u << d)) != 0) {
-            udp->ways[d].value[fault] = value;
+            tf_fault_set(&udp->ways[d], fault, value);
         }
     }
 }
@@ -379,6 +379,11 @@ void tf_fwd_udp_rebind(tf_fwd_udp *udp)
     for (client *c = udp->clients; c != NULL; c = c->next) {
         udp->rebinds += client_dial(c) ? 1 : 0;
     }
+}
+
+bool tf_fwd_udp_is_used(const tf_fwd_udp *udp)
+{
+    return udp->clients_ever > 0;
 }
 
 void tf_fwd_udp_stats(const tf_fwd_udp *udp, FILE *out)

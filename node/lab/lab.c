@@ -3,24 +3,27 @@
 #include <errno.h>
 #include <getopt.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "node/lab/lab.h"
+#include "node/lab/lab_control.h"
 #include "node/lab/lab_traces.h"
 #include "node/lab/report.h"
 #include "proto/version.h"
 
 #define EXIT_HELD 0
 #define EXIT_BROKEN 1
-#define EXIT_USAGE 2
+#define EXIT_USAGE TF_LAB_USAGE
 #define EXIT_CANNOT TF_LAB_CANNOT
 #define EXIT_BAD_FILE 8
 #define RUNS_MAX 2
 
 static const char usage_text[] =
     "usage: twofold-lab [OPTION]... FILE\n"
+    "       twofold-lab --now '[for DURATION] EVENT' | --now heal\n"
     "Runs a relay and clients under the network faults in the scenario FILE, and reports lost,\n"
     "repeated and delayed messages. A scenario can also run your own programs and configuration\n"
     "files. See twofold-lab(1) for the file format.\n"
@@ -37,6 +40,10 @@ static const char usage_text[] =
     "  --check                         validate FILE and exit\n"
     "  --keep                          keep the directory with the logs and the store\n"
     "  --twofold PROGRAM               relay program (default: twofold next to this one, or in PATH)\n"
+    "  --now EVENT                     in a command of a running scenario: cause an event, such as\n"
+    "                                  'both blackhole in' or 'kill depot'; heal ends all of them\n"
+    "  --hold                          for test fixtures: use free ports, and when the scenario is\n"
+    "                                  over, print its directory and run until the parent exits\n"
     "  --help, --version\n"
     "exit status: 0 all expectations met, 1 expectation or program failed, 2 usage error,\n"
     "3 cannot run, 8 invalid scenario\n";
@@ -44,6 +51,7 @@ static const char usage_text[] =
 typedef struct options {
     tf_lab_options lab;
     const char *file;
+    const char *event; /* of --now */
     const char *svg;
     const char *junit;
     tf_routes compare; /* 0: no second run */
@@ -128,6 +136,12 @@ static bool one_option(options *o, int option)
     case 't':
         o->lab.twofold = optarg;
         break;
+    case 'w':
+        o->event = optarg;
+        break;
+    case 'o':
+        o->lab.holder = getppid();
+        break;
     case 'h':
         o->help = true;
         break;
@@ -141,6 +155,14 @@ static bool one_option(options *o, int option)
         (void)fprintf(stderr, "twofold-lab: invalid option value '%s'\n", optarg);
     }
     return good;
+}
+
+static bool require(bool condition, const char *problem)
+{
+    if (!condition) {
+        (void)fprintf(stderr, "twofold-lab: %s\n", problem);
+    }
+    return condition;
 }
 
 static bool parse(options *o, int argc, char **argv)
@@ -158,13 +180,25 @@ static bool parse(options *o, int argc, char **argv)
         {"help", no_argument, NULL, 'h'},
         {"version", no_argument, NULL, 'v'},
         {"junit", required_argument, NULL, 'u'},
+        {"now", required_argument, NULL, 'w'},
+        {"hold", no_argument, NULL, 'o'},
+        {"h", no_argument, NULL, 'h'}, /* an abbreviation that --hold would make ambiguous */
         {NULL, 0, NULL, 0},
     };
     int option;
+    int count = 0;
     while ((option = getopt_long(argc, argv, "", known, NULL)) != -1) {
         if (!one_option(o, option)) {
             return false;
         }
+        count++;
+    }
+    if (o->event != NULL) {
+        return require(count == 1 && optind == argc, "--now takes one event in quotes, and no other argument");
+    }
+    bool can_hold = o->lab.mode == TF_LAB_FORWARDERS && o->compare == 0;
+    if (!require(o->lab.holder == 0 || can_hold, "--hold needs --mode forwarders, without --compare")) {
+        return false;
     }
     o->file = optind < argc ? argv[optind] : NULL;
     if (argc - optind != 1 && !o->help && !o->version) {
@@ -219,6 +253,20 @@ static uint8_t *read_file(const char *name, size_t *len, FILE *err)
     return bytes;
 }
 
+static void print_problems(const char *name, const char *kind, const tf_scenario_errors *problems, FILE *err)
+{
+    for (unsigned i = 0; i < problems->count && i < TF_SCENARIO_ERRORS_MAX; i++) {
+        if (problems->list[i].line != 0) {
+            (void)fprintf(err, "%s:%u: %s%s\n", name, problems->list[i].line, kind, problems->list[i].text);
+        } else {
+            (void)fprintf(err, "%s: %s%s\n", name, kind, problems->list[i].text);
+        }
+    }
+    if (problems->count > TF_SCENARIO_ERRORS_MAX) {
+        (void)fprintf(err, "%s: %sand %u more\n", name, kind, problems->count - TF_SCENARIO_ERRORS_MAX);
+    }
+}
+
 static bool load(options *o, tf_scenario *s, FILE *err)
 {
     const char *name = o->file;
@@ -230,16 +278,8 @@ static bool load(options *o, tf_scenario *s, FILE *err)
     }
     bool good = tf_scenario_parse(s, tf_slice_of(bytes, len), &errors);
     free(bytes);
-    for (unsigned i = 0; i < errors.count && i < TF_SCENARIO_ERRORS_MAX; i++) {
-        if (errors.list[i].line != 0) {
-            (void)fprintf(err, "%s:%u: %s\n", name, errors.list[i].line, errors.list[i].text);
-        } else {
-            (void)fprintf(err, "%s: %s\n", name, errors.list[i].text);
-        }
-    }
-    if (errors.count > TF_SCENARIO_ERRORS_MAX) {
-        (void)fprintf(err, "%s: and %u more\n", name, errors.count - TF_SCENARIO_ERRORS_MAX);
-    }
+    print_problems(name, "", &errors, err);
+    print_problems(name, "warning: ", &s->warnings, err);
     return good && tf_lab_traces_load(s, name, o->lab.directory, err) && tf_lab_load_configs(&o->lab, s, name, err);
 }
 
@@ -365,6 +405,7 @@ static int show(const options *o, const tf_lab_report reports[RUNS_MAX])
 
 static int run_all(const options *o, const tf_scenario *s)
 {
+    static tf_scenario copies[RUNS_MAX]; /* each run adds its own events */
     tf_lab_verdict *verdicts[RUNS_MAX] = {NULL, NULL};
     tf_lab_report reports[RUNS_MAX];
     char why[TF_LAB_TEXT_MAX];
@@ -376,10 +417,11 @@ static int run_all(const options *o, const tf_scenario *s)
     int status = EXIT_HELD;
     for (int i = 0; i < (o->compare != 0 ? RUNS_MAX : 1) && status == EXIT_HELD; i++) {
         tf_lab_options lab = i == 1 ? second : o->lab;
-        reports[i] = (tf_lab_report){.s = s, .routes = lab.routes};
+        copies[i] = *s;
+        reports[i] = (tf_lab_report){.s = &copies[i], .routes = lab.routes};
         reports[i].mode = mode_names[lab.mode];
         bool good = lab.mode == TF_LAB_SIM ? tf_lab_sim_run(s, &lab, &verdicts[i], &reports[i].results, why)
-                                           : tf_lab_run(s, &lab, &verdicts[i], &reports[i].results, why);
+                                           : tf_lab_run(&copies[i], &lab, &verdicts[i], &reports[i].results, why);
         if (!good) {
             status = give_up(o, &reports[i], why);
         }
@@ -403,12 +445,18 @@ int main(int argc, char **argv)
         (void)fputs(o.help ? usage_text : "twofold-lab " TF_VERSION "\n", stdout);
         return EXIT_HELD;
     }
+    if (parsed && o.event != NULL) {
+        return tf_lab_control_send(o.event);
+    }
     if (!parsed || o.file == NULL) {
         (void)fputs(usage_text, stderr);
         return EXIT_USAGE;
     }
     if (would_overwrite_scenario("--junit", o.junit) || would_overwrite_scenario("--svg", o.svg)) {
         return EXIT_USAGE;
+    }
+    if (o.lab.holder != 0) {
+        (void)signal(SIGPIPE, SIG_IGN); /* the lab must clean up after a parent that was killed */
     }
     o.lab.directory = directory_of(o.file, o.directory);
     const tf_lab_report no_run = {.s = &s};

@@ -15,6 +15,7 @@
 #include "handshake/identity.h"
 #include "node/lab/config_copy.h"
 #include "node/lab/verdict.h"
+#include "node/sys/ticket.h"
 #include "node/sys/uri.h"
 #include "node/sys/why.h"
 
@@ -26,10 +27,11 @@ struct event_base;
 #define TF_LAB_SETUP (60 * TF_SECOND) /* after which a client that is not ready never will be; and the next one */
 #define TF_LAB_GRACE (10 * TF_SECOND) /* after which a process that is asked to end is killed */
 #define TF_LAB_LINGER (300 * TF_MS)   /* after everything came: in which something may come again */
-#define TF_LAB_FOLDER_MAX 256u
+#define TF_LAB_FOLDER_MAX 1024u
 #define TF_LAB_PATH_MAX (TF_LAB_FOLDER_MAX + 96u)
 #define TF_LAB_CHILD_FAILED 70 /* exit status of a child that could not start its job */
 #define TF_LAB_TEXT_MAX 384u
+#define TF_LAB_USAGE 2  /* exit status: an invalid option or event */
 #define TF_LAB_CANNOT 3 /* exit status: it cannot be run here, or something of the laboratory failed */
 #define TF_LAB_NOT_READY "a client could not connect and subscribe within 60 s"
 
@@ -40,6 +42,7 @@ typedef struct tf_lab_options {
     tf_routes routes;      /* that clients may use at most */
     const char *twofold;   /* the program; an absolute path */
     bool keep;             /* the folder with logs and the store */
+    pid_t holder;          /* with --hold, the process that has started the lab; otherwise 0 */
     const char *directory; /* of the scenario file, ending in a slash; "": the working directory */
     tf_lab_config configs[TF_SCENARIO_NODES_MAX]; /* by node; zero without `config` */
 } tf_lab_options;
@@ -128,12 +131,17 @@ typedef struct tf_lab_timeline {
     tf_scenario_state states[TF_SCENARIO_NODES_MAX][TF_SCENARIO_ROUTES_MAX][TF_WAY_COUNT]; /* as they were applied */
     bool applied;
     uint32_t next_act;
+    uint32_t stopped; /* bit 1 << node: by `--now`, as is the next */
+    uint32_t paused;
 } tf_lab_timeline;
 
 /* The routes become as they are before the traffic starts. */
 void tf_lab_timeline_begin(tf_lab_timeline *t);
 /* Does what is due by now, a time from the start. When the next thing is. */
 tf_time tf_lab_timeline_play(tf_lab_timeline *t, tf_time now);
+/* These put a change of the scenario into force. The timeline must have been played up to `now` before that change. */
+void tf_lab_timeline_add(tf_lab_timeline *t, const tf_scenario_event *event, tf_time now);
+void tf_lab_timeline_heal(tf_lab_timeline *t, tf_time now);
 
 /* -- what came of it ----------------------------------------------------------------------------------------------- */
 
@@ -181,17 +189,24 @@ typedef struct tf_lab_net_kind {
     tf_lab_net *(*create)(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX]);
     void (*destroy)(tf_lab_net *net);
     const char *listen_host; /* of the relay */
-    /* Once the relays' ports are known. They are indexed by node and outlive the net. */
-    bool (*open)(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX]);
+    /* Once the relays' ports are known. They are indexed by node, and those of the gateways by tf_lab_gateway. Both
+     * outlive the net. */
+    bool (*open)(tf_lab_net *net, const uint16_t *ports, const uint16_t *gateways, char why[TF_WHY_MAX]);
     /* Before a fork, since a child would inherit the locks of other threads. May be NULL. */
     void (*join_threads)(tf_lab_net *net);
     /* In the child that becomes that node. False: it cannot. */
     bool (*enter)(const tf_lab_net *net, uint32_t node);
     /* Where a client finds the relay: HOST:PORT of the stream and of the datagrams. */
     void (*addresses)(const tf_lab_net *net, uint32_t node, char stream[64], char datagram[64]);
+    /* The port at which a client finds a gateway of the relay, on the host of its stream. NULL: the relay's own. */
+    unsigned (*gateway_port)(const tf_lab_net *net, uint32_t node, tf_lab_gateway gateway);
     /* False: an interface could not be created; see errno. */
     bool (*apply)(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state);
     void (*rebind)(tf_lab_net *net, uint32_t node);
+    /* After `heal`: the client's delayed data no longer holds up later data. */
+    void (*release)(tf_lab_net *net, uint32_t node);
+    /* True if a connection or packet of the client has reached its faults. */
+    bool (*is_used)(const tf_lab_net *net, uint32_t node);
 } tf_lab_net_kind;
 
 extern const tf_lab_net_kind tf_lab_forwarders;
@@ -210,7 +225,8 @@ typedef struct tf_lab_process {
     tf_time started;
     bool is_up;     /* a relay has printed its URI */
     bool is_ending; /* it was killed or asked to end */
-    bool is_due;    /* it starts as soon as it has ended and, on a vehicle, the relay is up */
+    bool is_killed;
+    bool is_due; /* it starts as soon as it has ended and, on a vehicle, the relay is up */
 } tf_lab_process;
 
 typedef struct tf_lab {
@@ -223,8 +239,10 @@ typedef struct tf_lab {
     char folder[TF_LAB_FOLDER_MAX];
     char relay_id[64]; /* node id, as text */
     uint16_t ports[TF_SCENARIO_NODES_MAX];
+    uint16_t gateways[TF_SCENARIO_NODES_MAX][TF_LAB_GATEWAYS]; /* their ports; 0: none */
     tf_identity *identities[TF_SCENARIO_NODES_MAX];
-    tf_identity *on_board; /* of the players and programs on vehicles */
+    tf_ticket tickets[TF_SCENARIO_NODES_MAX]; /* with which the vehicles have enrolled */
+    tf_identity *on_board;                    /* of the players and programs on vehicles */
     tf_lab_process processes[TF_SCENARIO_NODES_MAX][TF_LAB_JOBS];
     bool is_over;                  /* nothing starts any more */
     char failure[TF_LAB_TEXT_MAX]; /* what went wrong with the laboratory itself; "": nothing */
@@ -244,6 +262,8 @@ void tf_lab_reap(tf_lab *lab);
 /* Tells the players and programs to end. Unless the lab has failed, unfinished programs have timed out. */
 void tf_lab_end_clients(tf_lab *lab);
 bool tf_lab_runs_any(const tf_lab *lab, tf_lab_job job);
+/* False while the node's relay starts or stops, or a killed process has yet to go. */
+bool tf_lab_is_settled(const tf_lab *lab, uint32_t node);
 /* A file in the lab's folder that is named after the node. */
 const char *tf_lab_path(const tf_lab *lab, uint32_t node, const char *suffix, char out[TF_LAB_PATH_MAX]);
 
@@ -266,9 +286,9 @@ void tf_lab_mesh_uri(const tf_lab *lab, uint32_t client, char uri[TF_URI_TEXT_MA
 /* -- a run --------------------------------------------------------------------------------------------------------- */
 
 /* Runs the scenario once. *out is the caller's, the results are its. False: the laboratory failed, and why is told.
- * There are results even then, if the run had begun. */
-bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,
-                const tf_lab_results **results, char why[TF_LAB_TEXT_MAX]);
+ * There are results even then, if the run had begun. The events of `--now` are added to the scenario. */
+bool tf_lab_run(tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out, const tf_lab_results **results,
+                char why[TF_LAB_TEXT_MAX]);
 /* The same in virtual time, without a process or a socket (lab_sim.h). A promise that the simulator itself finds broken
  * ends the program with its text and TF_LAB_CANNOT. */
 bool tf_lab_sim_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,

@@ -1,6 +1,7 @@
 /* What a child of the lab does after the fork: it takes on a node's network, files and environment, and runs one job. */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -12,6 +13,7 @@
 #include "node/sys/uri_remotes.h"
 
 #define ARGUMENTS_MAX (16u + 2 * TF_PEER_GROUPS_MAX)
+#define RELAY_KEYS_MAX (TF_TICKET_TEXT_MAX + 2 * TF_URI_TEXT_MAX)
 #define ID_MAX (TF_NODE_ID_TEXT_LEN + 1)
 
 static void require(bool done, const char *what)
@@ -134,21 +136,46 @@ static bool is_readable(const char *path)
     return access(path, R_OK) == 0;
 }
 
+/* A vehicle dials a URI. With a ticket it would learn the relay's own address, and bypass its forwarder. The member of a
+ * group needs its ticket, and so runs only in a namespace, where every address is behind its faults. */
+static void identify_relay(const tf_lab *lab, uint32_t node, char out[RELAY_KEYS_MAX])
+{
+    char uri[TF_URI_TEXT_MAX];
+    char text[TF_TICKET_TEXT_MAX];
+    tf_target target;
+    relay_uri(lab, node, uri);
+    if (lab->options->configs[node].group.len == 0) {
+        (void)snprintf(out, RELAY_KEYS_MAX, "key = %s\nuri = %s", lab->relay_id, uri);
+        return;
+    }
+    tf_ticket ticket = lab->tickets[node];
+    const char *query = strchr(uri, '?');
+    errno = EINVAL;
+    require(tf_target_parse_literal(&target, uri, NULL) == TF_OK, uri);
+    tf_relay_list_of_uri(&ticket.relays, &target);
+    (void)snprintf(out, RELAY_KEYS_MAX, "ticket = %s%s%s", tf_ticket_format(&ticket, text),
+                   query != NULL ? "\noptions = " : "", query != NULL ? query + 1 : "");
+}
+
 static void copy_config(const tf_lab *lab, uint32_t node, FILE *file)
 {
     char ids[TF_SCENARIO_NODES_MAX][ID_MAX];
-    char uri[TF_URI_TEXT_MAX];
-    char relay_keys[2 * TF_URI_TEXT_MAX] = "";
+    char relay_keys[RELAY_KEYS_MAX] = "";
+    char empty[TF_LAB_PATH_MAX];
+    int fd = creat(tf_lab_path(lab, node, ".passwords", empty), 0600);
+    require(fd >= 0 && close(fd) == 0, empty);
     tf_lab_config_changes changes = {.relay_keys = relay_keys,
+                                     .frees_ports = lab->options->holder != 0,
                                      .is_isolated = lab->options->mode == TF_LAB_NAMESPACES,
                                      .adds_groups = true,
-                                     .is_readable = is_readable};
+                                     .is_readable = is_readable,
+                                     .empty_file = empty};
+    memcpy(changes.gateways, lab->gateways[node], sizeof(changes.gateways));
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
         changes.keys[i] = tf_lab_needs_section(lab->options, lab->s, i) ? id_of(lab->identities[i], ids[i]) : NULL;
     }
     if (node != lab->s->relay) {
-        relay_uri(lab, node, uri);
-        (void)snprintf(relay_keys, sizeof(relay_keys), "key = %s\nuri = %s", lab->relay_id, uri);
+        identify_relay(lab, node, relay_keys);
     }
     tf_lab_config_copy(&lab->options->configs[node], lab->s, node, &changes, file);
 }
@@ -226,6 +253,10 @@ int tf_lab_child_invite(const tf_lab *lab, uint32_t vehicle)
     char *rest = NULL;
     (void)snprintf(address, sizeof(address), "127.0.0.1:%u", (unsigned)lab->ports[lab->s->relay]);
     memcpy(groups, lab->s->nodes[vehicle].groups, sizeof(groups));
+    tf_slice own_group = lab->options->configs[vehicle].group;
+    if (groups[0] == '\0' && own_group.len > 0) { /* as the ticket in a member's file would */
+        (void)snprintf(groups, sizeof(groups), "%.*s", (int)own_group.len, (const char *)own_group.data);
+    }
     const char *arguments[ARGUMENTS_MAX] = {"twofold", "invite"};
     size_t count = add_option(arguments, 2, "--data", data_path(lab, lab->s->relay, "", data));
     count = add_option(arguments, count, "--address", address);
@@ -264,12 +295,75 @@ int tf_lab_child_player(const tf_lab *lab, uint32_t node)
     return tf_lab_client_run(&role);
 }
 
-/* Makes DIRECTORY/twofold a link to the target. */
-static void link_as_twofold(const char *directory, const char *target)
+static void link_as(const char *directory, const char *name, const char *target)
 {
-    char path[TF_LAB_PATH_MAX + sizeof("/twofold")];
-    (void)snprintf(path, sizeof(path), "%s/twofold", directory);
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/%s", directory, name);
     require(tf_directory_make(directory, NULL) == TF_OK && (symlink(target, path) == 0 || errno == EEXIST), path);
+}
+
+/* This fails after a restart, or if a remote cannot have the name. TWOFOLD_URI works without it. */
+static void save_remote(const char *name, const char *uri)
+{
+    char why[TF_WHY_MAX];
+    tf_err ignored = tf_remotes_add(name, uri, NULL, why);
+    (void)ignored;
+}
+
+/* A command beside its relay has that relay's data directory as its default. Any other may start a relay of its own
+ * there, and gets only the files that `twofold token` needs. */
+static void link_data(const tf_lab *lab, uint32_t node)
+{
+    static const char *const token_files[] = {"/token.secret", "/token.issuer"};
+    const tf_scenario_node *own = &lab->s->nodes[node];
+    bool is_vehicle = tf_scenario_is_vehicle(own);
+    char path[TF_LAB_PATH_MAX];
+    char data[TF_LAB_PATH_MAX];
+    require(tf_directory_make(tf_lab_path(lab, node, ".home/state", path), NULL) == TF_OK, path);
+    if (is_vehicle || own->is_direct || own->has_local) {
+        link_as(path, "twofold", data_path(lab, is_vehicle ? node : lab->s->relay, "", data));
+        return;
+    }
+    for (size_t i = 0; i < sizeof(token_files) / sizeof(token_files[0]); i++) {
+        if (is_readable(data_path(lab, lab->s->relay, token_files[i], data))) {
+            link_as(tf_lab_path(lab, node, ".home/state/twofold", path), token_files[i] + 1, data);
+        }
+    }
+}
+
+static void link_programs(const tf_lab *lab, uint32_t node)
+{
+    char directory[TF_LAB_PATH_MAX];
+    char self[PATH_MAX];
+    char *search = NULL;
+    const char *inherited = getenv("PATH");
+    link_as(tf_lab_path(lab, node, ".home/bin", directory), "twofold", lab->options->twofold);
+    if (realpath("/proc/self/exe", self) != NULL) {
+        link_as(directory, "twofold-lab", self);
+    }
+    require(asprintf(&search, "%s:%s", directory, inherited != NULL ? inherited : "/usr/bin:/bin") >= 0 &&
+                setenv("PATH", search, 1) == 0,
+            "setenv");
+    free(search);
+}
+
+static void name_gateway(const tf_lab *lab, uint32_t node, tf_lab_gateway gateway, const char *variable)
+{
+    bool is_vehicle = tf_scenario_is_vehicle(&lab->s->nodes[node]);
+    unsigned port = lab->gateways[is_vehicle ? node : lab->s->relay][gateway];
+    char stream[64] = "127.0.0.1";
+    char datagram[64];
+    char address[80];
+    if (port == 0) {
+        (void)unsetenv(variable);
+        return;
+    }
+    if (!is_vehicle) {
+        lab->kind->addresses(lab->net, node, stream, datagram);
+        port = lab->kind->gateway_port != NULL ? lab->kind->gateway_port(lab->net, node, gateway) : port;
+    }
+    (void)snprintf(address, sizeof(address), "%.*s:%u", (int)strcspn(stream, ":"), stream, port);
+    require(setenv(variable, address, 1) == 0, "setenv");
 }
 
 int tf_lab_child_program(const tf_lab *lab, uint32_t node)
@@ -278,24 +372,20 @@ int tf_lab_child_program(const tf_lab *lab, uint32_t node)
     bool is_vehicle = tf_scenario_is_vehicle(own);
     char uri[TF_URI_TEXT_MAX];
     char path[TF_LAB_PATH_MAX];
-    char data[TF_LAB_PATH_MAX];
-    char why[TF_WHY_MAX];
-    char *search = NULL;
-    const char *inherited = getenv("PATH");
     client_uri(lab, node, uri);
     save_key(tf_lab_path(lab, node, ".home/config/twofold/key", path), client_identity(lab, node));
-    /* This fails after a restart, or if a remote cannot have the relay's name. TWOFOLD_URI works without it. */
-    tf_err ignored = tf_remotes_add(is_vehicle ? "local" : lab->s->nodes[lab->s->relay].name, uri, NULL, why);
-    (void)ignored;
-    require(tf_directory_make(tf_lab_path(lab, node, ".home/state", path), NULL) == TF_OK, path);
-    if (is_vehicle || own->is_direct) {
-        link_as_twofold(path, data_path(lab, is_vehicle ? node : lab->s->relay, "", data));
+    if (!is_vehicle) {
+        save_remote(lab->s->nodes[lab->s->relay].name, uri);
     }
-    link_as_twofold(tf_lab_path(lab, node, ".home/bin", path), lab->options->twofold);
-    require(asprintf(&search, "%s:%s", path, inherited != NULL ? inherited : "/usr/bin:/bin") >= 0 &&
-                setenv("PATH", search, 1) == 0 && setenv("TWOFOLD_URI", uri, 1) == 0 &&
+    if (is_vehicle || own->has_local) {
+        save_remote("local", uri);
+    }
+    link_data(lab, node);
+    link_programs(lab, node);
+    name_gateway(lab, node, TF_LAB_MQTT, "TWOFOLD_MQTT");
+    name_gateway(lab, node, TF_LAB_WEBSOCKET, "TWOFOLD_WEBSOCKET");
+    require(setenv("TWOFOLD_URI", uri, 1) == 0 && setenv("TWOFOLD_LAB", lab->folder, 1) == 0 &&
                 setenv("PYTHONUNBUFFERED", "1", 0) == 0, /* or a timeout would lose the last output */
             "setenv");
-    free(search);
     return tf_lab_supervise(own->command, &lab->shared->clients[node].program, STDOUT_FILENO);
 }

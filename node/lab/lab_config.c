@@ -40,7 +40,7 @@ static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32
     char ids[TF_SCENARIO_NODES_MAX][TF_NODE_ID_TEXT_LEN + 1];
     char line[sizeof(TICKET_KEY) + TF_TICKET_TEXT_MAX] = TICKET_KEY;
     const tf_lab_config *config = &options->configs[node];
-    tf_lab_config_changes changes = {.relay_keys = line};
+    tf_lab_config_changes changes = {.relay_keys = line, .frees_ports = options->holder != 0};
     for (uint32_t i = 0; i < s->node_count; i++) {
         tf_node_id_format(&(tf_node_id){{1, (uint8_t)i}}, ids[i]);
         changes.keys[i] = tf_lab_needs_section(options, s, i) ? ids[i] : NULL;
@@ -104,12 +104,37 @@ static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, c
            (node == s->relay || validate_options(options, s, node, path, errors));
 }
 
+/* A member that the relay does not list would wait for the others until the run times out. */
+static bool check_member(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *scenario,
+                         FILE *errors)
+{
+    const tf_scenario_node *own = &s->nodes[node];
+    tf_slice group = options->configs[node].group;
+    if (own->is_relay || group.len == 0) {
+        return true;
+    }
+    if (!options->configs[s->relay].lists_groups) {
+        (void)fprintf(errors, "%s:%u: %s is a member, so the relay needs 'config FILE' with [mesh] list = %.*s\n",
+                      scenario, own->line, own->name, (int)group.len, (const char *)group.data);
+        return false;
+    }
+    if (tf_lab_needs_section(options, s, node)) {
+        (void)fprintf(errors, "%s:%u: %s is a member, so it needs a ticket, and no [peer] section at the relay\n",
+                      scenario, own->line, own->name);
+        return false;
+    }
+    return true;
+}
+
 bool tf_lab_load_configs(tf_lab_options *options, const tf_scenario *s, const char *scenario, FILE *errors)
 {
     bool good = true;
     for (uint32_t i = 1; good && i <= s->node_count; i++) {
         uint32_t node = (s->relay + i) % s->node_count; /* the relay is last: its peers depend on the vehicles' files */
         good = !tf_scenario_has_config(&s->nodes[node]) || load(options, s, node, scenario, errors);
+    }
+    for (uint32_t i = 0; good && i < s->node_count; i++) {
+        good = check_member(options, s, i, scenario, errors);
     }
     return good;
 }

@@ -1,29 +1,65 @@
-/* Routes of user-space forwarders on loopback: no rights are needed. Each client has one for each of its relays.
+/* Routes of user-space forwarders on loopback: no rights are needed. Each client has one for each of its relays. A
+ * program has further ones for the relay's gateways, which have the faults of its stream.
  *
  * Loopback has no interfaces to bind to. So a program or vehicle with uplinks has one forwarder too, whose TCP and UDP
  * each take the faults of the first uplink that passes them. */
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "node/lab/forwarder.h"
 #include "node/lab/lab.h"
 
 #define TOTAL_LOSS 1000000u /* in millionths */
+#define STREAMS_MAX (1 + TF_LAB_GATEWAYS)
+
+typedef struct gateway_route {
+    tf_fwd_common common;
+    tf_fwd_tcp *tcp; /* NULL: none */
+} gateway_route;
 
 typedef struct client_route {
     bool exists;
     tf_fwd_common common;
     tf_fwd_tcp *tcp;
     tf_fwd_udp *udp;
+    gateway_route gateways[TF_LAB_GATEWAYS];
 } client_route;
 
 struct tf_lab_net {
     const tf_scenario *s;
     const uint16_t *ports;
+    const uint16_t *gateways;
     client_route clients[TF_SCENARIO_NODES_MAX][TF_LEGS_MAX]; /* by node and leg */
     tf_scenario_state uplinks[TF_SCENARIO_NODES_MAX][TF_SCENARIO_ROUTES_MAX][TF_WAY_COUNT];
 };
+
+/* Lists the TCP forwarders of a route, and returns their number. */
+static size_t streams_of(const client_route *client, tf_fwd_tcp *out[STREAMS_MAX])
+{
+    size_t count = 0;
+    for (size_t i = 0; i < TF_LAB_GATEWAYS; i++) {
+        if (client->gateways[i].tcp != NULL) {
+            out[count++] = client->gateways[i].tcp;
+        }
+    }
+    if (client->tcp != NULL) {
+        out[count++] = client->tcp;
+    }
+    return count;
+}
+
+static void each_stream(const tf_lab_net *net, uint32_t node, void (*visit)(tf_fwd_tcp *tcp))
+{
+    for (uint32_t k = 0; k < TF_LEGS_MAX; k++) {
+        tf_fwd_tcp *streams[STREAMS_MAX];
+        size_t count = streams_of(&net->clients[node][k], streams);
+        for (size_t i = 0; i < count; i++) {
+            visit(streams[i]);
+        }
+    }
+}
 
 static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
 {
@@ -61,8 +97,8 @@ static void destroy(tf_lab_net *net)
         return;
     }
     for (uint32_t i = 0; i < net->s->node_count; i++) {
+        each_stream(net, i, tf_fwd_tcp_free);
         for (uint32_t k = 0; k < TF_LEGS_MAX; k++) {
-            tf_fwd_tcp_free(net->clients[i][k].tcp);
             tf_fwd_udp_free(net->clients[i][k].udp);
         }
     }
@@ -93,6 +129,41 @@ static bool open_client(client_route *client, uint64_t seed, uint16_t port)
     return client->tcp != NULL && client->udp != NULL;
 }
 
+static bool open_gateway(const client_route *client, gateway_route *gateway, uint16_t port)
+{
+    int tcp_fd = -1;
+    int udp_fd = -1;
+    gateway->common = client->common;
+    loopback(&gateway->common.listen, 0);
+    loopback(&gateway->common.to, port);
+    if (tf_fwd_bind(&gateway->common, &tcp_fd, &udp_fd) != 0) {
+        return false;
+    }
+    (void)close(udp_fd);
+    gateway->tcp = tf_fwd_tcp_new(&gateway->common, tcp_fd);
+    if (gateway->tcp != NULL) {
+        tf_fwd_tcp_share_rate(gateway->tcp, client->tcp);
+    }
+    return gateway->tcp != NULL;
+}
+
+static bool open_gateways(const tf_lab_net *net, const tf_scenario_node *node, client_route *client)
+{
+    bool needs_them = tf_scenario_has_program(node) && !tf_scenario_is_vehicle(node);
+    for (size_t i = 0; needs_them && i < TF_LAB_GATEWAYS; i++) {
+        if (net->gateways[i] != 0 && !open_gateway(client, &client->gateways[i], net->gateways[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static unsigned gateway_port(const tf_lab_net *net, uint32_t node, tf_lab_gateway gateway)
+{
+    const gateway_route *route = &net->clients[node][0].gateways[gateway];
+    return route->tcp != NULL ? tf_fwd_port(&route->common.listen) : net->gateways[gateway];
+}
+
 static uint16_t relay_port(const tf_lab_net *net, uint32_t node, uint32_t leg)
 {
     return net->ports[tf_scenario_is_mesh(net->s) ? net->s->nodes[node].vias[leg] : net->s->relay];
@@ -104,13 +175,19 @@ unsigned tf_lab_forwarders_port(const tf_lab_net *net, uint32_t node, uint32_t l
     return client->exists ? tf_fwd_port(&client->common.listen) : relay_port(net, node, leg);
 }
 
-static bool open_all(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX])
+static bool open_all(tf_lab_net *net, const uint16_t *ports, const uint16_t *gateways, char why[TF_WHY_MAX])
 {
     net->ports = ports;
+    net->gateways = gateways;
     for (uint32_t n = 0; n < net->s->node_count * TF_LEGS_MAX; n++) {
         uint32_t i = n % net->s->node_count;
         uint32_t k = n / net->s->node_count;
-        if (net->clients[i][k].exists && !open_client(&net->clients[i][k], net->s->seed + n, relay_port(net, i, k))) {
+        client_route *client = &net->clients[i][k];
+        if (!client->exists) {
+            continue;
+        }
+        if (!open_client(client, net->s->seed + n, relay_port(net, i, k)) ||
+            !open_gateways(net, &net->s->nodes[i], client)) {
             (void)snprintf(why, TF_WHY_MAX, "cannot open sockets on 127.0.0.1 for the forwarder of %s",
                            net->s->nodes[i].name);
             return false;
@@ -147,11 +224,15 @@ static void set_faults(client_route *client, unsigned route, tf_scenario_way way
         }
         return;
     }
-    for (tf_scenario_fault fault = 0; fault < TF_FAULT_COUNT; fault++) {
-        tf_fwd_tcp_fault(client->tcp, direction, fault, value[fault]);
+    tf_fwd_tcp *streams[STREAMS_MAX];
+    size_t count = streams_of(client, streams);
+    for (size_t i = 0; i < count; i++) {
+        for (tf_scenario_fault fault = 0; fault < TF_FAULT_COUNT; fault++) {
+            tf_fwd_tcp_fault(streams[i], direction, fault, value[fault]);
+        }
+        tf_fwd_tcp_stall(streams[i], direction, (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0);
+        tf_fwd_tcp_cut(streams[i], value[TF_FAULT_CUT] != 0);
     }
-    tf_fwd_tcp_stall(client->tcp, direction, (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0);
-    tf_fwd_tcp_cut(client->tcp, value[TF_FAULT_CUT] != 0);
 }
 
 static bool is_blocked(const tf_scenario_state *state)
@@ -189,6 +270,25 @@ static void rebind(tf_lab_net *net, uint32_t node)
     }
 }
 
+static void release(tf_lab_net *net, uint32_t node)
+{
+    each_stream(net, node, tf_fwd_tcp_release);
+}
+
+static bool is_used(const tf_lab_net *net, uint32_t node)
+{
+    bool found = false;
+    for (uint32_t k = 0; k < TF_LEGS_MAX && net->clients[node][k].exists; k++) {
+        tf_fwd_tcp *streams[STREAMS_MAX];
+        size_t count = streams_of(&net->clients[node][k], streams);
+        for (size_t i = 0; i < count; i++) {
+            found = found || tf_fwd_tcp_is_used(streams[i]);
+        }
+        found = found || tf_fwd_udp_is_used(net->clients[node][k].udp);
+    }
+    return found;
+}
+
 const tf_lab_net_kind tf_lab_forwarders = {
     .name = "forwarders",
     .create = create,
@@ -197,6 +297,9 @@ const tf_lab_net_kind tf_lab_forwarders = {
     .open = open_all,
     .enter = enter,
     .addresses = addresses,
+    .gateway_port = gateway_port,
     .apply = apply,
     .rebind = rebind,
+    .release = release,
+    .is_used = is_used,
 };

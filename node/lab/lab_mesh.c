@@ -13,7 +13,7 @@ static const char *id_of(const tf_lab *lab, uint32_t node, char out[TF_NODE_ID_T
 bool tf_lab_mesh_configure(const tf_lab *lab, uint32_t node, FILE *file)
 {
     const tf_scenario_node *nodes = lab->s->nodes;
-    char key[TF_LAB_TEXT_MAX];
+    char key[TF_LAB_PATH_MAX];
     char why[TF_WHY_MAX];
     char id[TF_NODE_ID_TEXT_LEN + 1];
     (void)snprintf(key, sizeof(key), "%s/%s.key", lab->folder, nodes[node].name);

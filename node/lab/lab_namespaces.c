@@ -408,8 +408,9 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
     return net;
 }
 
-static bool open_all(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX])
+static bool open_all(tf_lab_net *net, const uint16_t *ports, const uint16_t *gateways, char why[TF_WHY_MAX])
 {
+    (void)gateways;
     uint16_t port = ports[net->s->relay];
     net->port = port;
     if (!tf_scenario_has_uplinks(net->s)) {
@@ -513,6 +514,26 @@ static void rebind(tf_lab_net *net, uint32_t node)
     }
 }
 
+/* A packet holds up later ones only by its place in the queue of a rate. */
+static void release(tf_lab_net *net, uint32_t node)
+{
+    for (size_t i = 0; i < TF_SCENARIO_UPLINKS_MAX; i++) {
+        for (size_t way = 0; way < TF_PATH_WAYS; way++) {
+            net->links[node][i].path.ways[way].faults.free_at = 0;
+        }
+    }
+}
+
+static bool is_used(const tf_lab_net *net, uint32_t node)
+{
+    uint64_t packets = 0;
+    for (size_t i = 0; i < TF_SCENARIO_UPLINKS_MAX; i++) {
+        const tf_path_way *out = &net->links[node][i].path.ways[0];
+        packets += out->tcp + out->udp;
+    }
+    return packets > 0;
+}
+
 const tf_lab_net_kind tf_lab_namespaces = {
     .name = "namespaces",
     .create = create,
@@ -524,4 +545,6 @@ const tf_lab_net_kind tf_lab_namespaces = {
     .addresses = addresses,
     .apply = apply,
     .rebind = rebind,
+    .release = release,
+    .is_used = is_used,
 };

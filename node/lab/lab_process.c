@@ -93,8 +93,10 @@ static bool read_uri(tf_lab *lab, uint32_t node)
     tf_lab_process *relay = &lab->processes[node][TF_LAB_RELAY];
     tf_uri uri;
     if (!read_line(relay->socket, line, sizeof(line)) || tf_uri_parse(&uri, line, why) != TF_OK) {
-        tf_lab_fail(lab, "%s failed to start: %s", lab->s->nodes[node].name,
-                    why[0] != '\0' ? why : last_words(lab, node, log_suffix(lab, node, TF_LAB_RELAY), words));
+        const char *cause = why[0] != '\0' ? why : last_words(lab, node, log_suffix(lab, node, TF_LAB_RELAY), words);
+        bool collides = lab->options->mode == TF_LAB_FORWARDERS && strstr(cause, strerror(EADDRINUSE)) != NULL;
+        tf_lab_fail(lab, "%s failed to start: %s%s", lab->s->nodes[node].name, cause,
+                    collides ? "; with --mode namespaces, each node has its own ports" : "");
         return false;
     }
     if (node == lab->s->relay) {
@@ -192,7 +194,6 @@ static bool await_success(const tf_lab_process *process)
     return status == 0;
 }
 
-/* The vehicle then dials a URI. With a ticket it would learn the relay's own address, and bypass its forwarder. */
 bool tf_lab_enroll(tf_lab *lab, uint32_t vehicle)
 {
     char ticket[TF_TICKET_TEXT_MAX];
@@ -203,6 +204,7 @@ bool tf_lab_enroll(tf_lab *lab, uint32_t vehicle)
     }
     bool good = step.pid != 0 && read_line(step.socket, ticket, sizeof(ticket));
     good = await_success(&step) && good;
+    good = good && tf_ticket_parse(&lab->tickets[vehicle], tf_slice_str(ticket), NULL) == TF_OK;
     if (good && fork_as(lab, lab->s->relay, ENROLL_LOG, &step) == 0) {
         _exit(tf_lab_child_enroll(lab, vehicle, ticket));
     }
@@ -221,6 +223,7 @@ void tf_lab_signal(tf_lab *lab, uint32_t node, tf_lab_job job, int number)
     tf_lab_process *process = &lab->processes[node][job];
     if (number == SIGKILL || number == SIGTERM) {
         process->is_ending = true;
+        process->is_killed = process->is_killed || number == SIGKILL;
         process->is_due = false;
     }
     if (process->pid != 0 && job == TF_LAB_PROGRAM) {
@@ -237,7 +240,7 @@ void tf_lab_end_clients(tf_lab *lab)
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
         tf_lab_program *program = &lab->shared->clients[i].program;
         if (program->outcome == TF_LAB_UNFINISHED && lab->failure[0] == '\0') {
-            program->outcome = TF_LAB_TIMED_OUT;
+            program->outcome = program->is_background ? TF_LAB_STOPPED : TF_LAB_TIMED_OUT;
         }
         lab->processes[i][TF_LAB_PLAYER].is_ending = true;
         tf_lab_signal(lab, i, TF_LAB_PROGRAM, SIGTERM);
@@ -299,6 +302,17 @@ void tf_lab_reap(tf_lab *lab)
             start_if_due(lab, i, job);
         }
     }
+}
+
+bool tf_lab_is_settled(const tf_lab *lab, uint32_t node)
+{
+    const tf_lab_process *relay = &lab->processes[node][TF_LAB_RELAY];
+    for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
+        if (lab->processes[node][job].pid != 0 && lab->processes[node][job].is_killed) {
+            return false;
+        }
+    }
+    return relay->pid == 0 || (relay->is_up && !relay->is_ending);
 }
 
 bool tf_lab_runs_any(const tf_lab *lab, tf_lab_job job)

@@ -58,11 +58,13 @@ bool tf_lab_reader_is_ready(const tf_lab_reader *r)
     return true;
 }
 
+/* The run does not wait for programs in the background. */
 static uint32_t count_programs(const tf_lab_reader *r, tf_lab_outcome outcome)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < r->s->node_count; i++) {
-        count += tf_scenario_has_program(&r->s->nodes[i]) && r->shared->clients[i].program.outcome == outcome ? 1 : 0;
+        bool is_awaited = tf_scenario_has_program(&r->s->nodes[i]) && !r->s->nodes[i].is_background;
+        count += is_awaited && r->shared->clients[i].program.outcome == outcome ? 1 : 0;
     }
     return count;
 }
@@ -83,7 +85,8 @@ bool tf_lab_reader_is_over(tf_lab_reader *r, tf_time now)
 {
     tf_time length = tf_scenario_length(r->s);
     uint32_t exited = count_programs(r, TF_LAB_EXITED);
-    if (!tf_scenario_has_traffic(r->s) && exited > 0 && exited == tf_scenario_program_count(r->s)) {
+    uint32_t others = count_programs(r, TF_LAB_UNFINISHED) + count_programs(r, TF_LAB_STOPPED);
+    if (!tf_scenario_has_traffic(r->s) && exited > 0 && others == 0) {
         return true; /* the rest of the timeline could not change the verdict */
     }
     if (r->start == 0 || now < r->start + length) {

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <event2/event.h>
 #include <ftw.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,12 +10,17 @@
 #include <unistd.h>
 
 #include "node/lab/lab.h"
+#include "node/lab/lab_control.h"
+#include "node/lab/lab_ports.h"
 #include "node/sys/edge_mem.h"
 
 #define PROGRAM_GRACE (2 * TF_SECOND) /* from SIGTERM to SIGKILL; short, since a user may be waiting after Ctrl-C */
 
 typedef struct run {
     tf_lab lab;
+    tf_scenario *s;          /* the lab's, for the control to change */
+    tf_lab_control *control; /* while the timeline plays */
+    tf_lab_claims claims;
     tf_lab_reader reader;
     struct event *timer;
     struct event *signals[4];
@@ -23,6 +29,7 @@ typedef struct run {
     tf_time ends_at;  /* since when the clients are to end; 0: they are not */
     bool skips_drain; /* a client may have left its session open, and the relay would wait for it */
     bool interrupted;
+    bool is_held; /* the scenario is over, and --hold keeps the run going */
 } run;
 
 /* -- routes and acts ----------------------------------------------------------------------------------------------- */
@@ -110,8 +117,53 @@ static void set_up(run *r, tf_time now)
     }
 }
 
+/* Returns when the timeline is due again. */
+static tf_time play(run *r, tf_time now)
+{
+    if (r->timeline.changed == TF_NEVER) {
+        r->control = tf_lab_control_new(&r->lab, &r->timeline, r->s, r->timer);
+        if (r->control == NULL) {
+            (void)fprintf(stderr, "twofold-lab: warning: --now will fail: %s/control: %s\n", r->lab.folder,
+                          strerror(errno));
+        }
+    }
+    tf_lab_control_tick(r->control, now);
+    return tf_time_add(r->reader.start, tf_lab_timeline_play(&r->timeline, now - r->reader.start));
+}
+
+/* The closed output shows a parent that had died before the lab asked for its id. */
+static bool has_lost_holder(const run *r)
+{
+    struct pollfd output = {.fd = STDOUT_FILENO};
+    return getppid() != r->lab.options->holder || poll(&output, 1, 0) > 0;
+}
+
+static bool is_over(run *r)
+{
+    if (r->lab.options->holder == 0) {
+        return tf_lab_reader_is_over(&r->reader, tf_edge_now());
+    }
+    if (!r->is_held && tf_lab_reader_is_over(&r->reader, tf_edge_now())) {
+        r->is_held = true;
+        (void)puts(r->lab.folder);
+        (void)fflush(stdout);
+    }
+    return has_lost_holder(r);
+}
+
+static void note_unused_faults(const tf_lab *lab)
+{
+    for (uint32_t i = 0; i < lab->s->node_count; i++) {
+        tf_lab_program *program = &lab->shared->clients[i].program;
+        bool is_behind_faults = program->starts > 0 && !lab->s->nodes[i].is_direct;
+        program->has_sent_nothing = is_behind_faults && !lab->kind->is_used(lab->net, i);
+    }
+}
+
 static void begin_end(run *r, tf_time now)
 {
+    tf_lab_control_free(r->control);
+    r->control = NULL;
     r->ends_at = now;
     r->skips_drain = r->lab.failure[0] != '\0' || tf_scenario_needs_processes(r->lab.s) != NULL;
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
@@ -178,13 +230,12 @@ static void on_timer(int fd, short what, void *ctx)
             (void)event_base_loopbreak(r->lab.base);
             return;
         }
-    } else if (r->lab.failure[0] != '\0' || r->interrupted || tf_lab_reader_is_over(&r->reader, tf_edge_now())) {
+    } else if (r->lab.failure[0] != '\0' || r->interrupted || is_over(r)) {
         begin_end(r, now);
     } else if (r->reader.start == 0) {
         set_up(r, now);
     } else if (now >= r->reader.start) {
-        next =
-            tf_time_min(next, tf_time_add(r->reader.start, tf_lab_timeline_play(&r->timeline, now - r->reader.start)));
+        next = tf_time_min(next, play(r, now));
     }
     now = tf_edge_now();
     tf_time wait = next > now ? next - now : 0;
@@ -198,7 +249,9 @@ static void on_signal(int number, short what, void *ctx)
     (void)what;
     if (number != SIGCHLD) {
         r->interrupted = true;
-        tf_lab_fail(&r->lab, "interrupted");
+        if (!r->is_held) {
+            tf_lab_fail(&r->lab, "interrupted");
+        }
     }
     event_active(r->timer, EV_TIMEOUT, 0);
 }
@@ -240,6 +293,7 @@ static void close_run(run *r)
         tf_identity_free(r->lab.identities[i]);
     }
     tf_identity_free(r->lab.on_board);
+    tf_lab_ports_release(&r->claims);
     tf_lab_shared_free(r->lab.shared);
     if (r->lab.folder[0] != '\0' && !r->lab.options->keep) {
         (void)nftw(r->lab.folder, remove_one, 16, FTW_DEPTH | FTW_PHYS);
@@ -315,6 +369,10 @@ static bool open_run(run *r)
     if (!make_folder(lab)) {
         return false;
     }
+    if (!tf_lab_ports_claim(&r->claims, lab)) {
+        tf_lab_fail(lab, "cannot find a free port: %s", strerror(errno));
+        return false;
+    }
     lab->net = lab->kind->create(lab->s, lab->base, why);
     if (lab->net == NULL) {
         tf_lab_fail(lab, "%s", why);
@@ -330,7 +388,7 @@ static bool open_run(run *r)
             return false;
         }
     }
-    if (!lab->kind->open(lab->net, lab->ports, why)) {
+    if (!lab->kind->open(lab->net, lab->ports, lab->gateways[lab->s->relay], why)) {
         tf_lab_fail(lab, "%s", why);
         return false;
     }
@@ -362,6 +420,12 @@ static bool check_node(const tf_scenario *s, uint32_t index, const tf_lab_option
                        node->config, config->outside_line);
         return false;
     }
+    if (config->group.len > 0 && !is_isolated) {
+        (void)snprintf(why, TF_LAB_TEXT_MAX,
+                       "%s: a member of a group needs --mode namespaces; on loopback it could bypass its faults",
+                       node->name);
+        return false;
+    }
     if (config->database_line != 0) {
         (void)fprintf(stderr, "twofold-lab: note: %s uses a temporary store on disk instead of PostgreSQL\n",
                       node->name);
@@ -389,8 +453,8 @@ bool tf_lab_can_limit_routes(const tf_scenario *s, const tf_lab_options *options
     return true;
 }
 
-bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,
-                const tf_lab_results **results, char why[TF_LAB_TEXT_MAX])
+bool tf_lab_run(tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out, const tf_lab_results **results,
+                char why[TF_LAB_TEXT_MAX])
 {
     if (tf_scenario_needs_sim(s) != NULL) {
         (void)snprintf(why, TF_LAB_TEXT_MAX, "'%s' needs --mode sim", tf_scenario_needs_sim(s));
@@ -406,6 +470,7 @@ bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verd
         (void)snprintf(why, TF_LAB_TEXT_MAX, "out of memory");
         return false;
     }
+    r->s = s;
     r->lab = (tf_lab){.s = s, .options = options};
     r->lab.kind = options->mode == TF_LAB_NAMESPACES ? &tf_lab_namespaces : &tf_lab_forwarders;
     r->timeline = (tf_lab_timeline){.s = s, .apply = apply, .act = act, .ctx = r};
@@ -413,6 +478,7 @@ bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verd
         start_clients(r);
         on_timer(-1, 0, r);
         (void)event_base_dispatch(r->lab.base);
+        note_unused_faults(&r->lab);
         *results = tf_lab_reader_end(&r->reader, r->ends_at);
     }
     (void)snprintf(why, TF_LAB_TEXT_MAX, "%s", r->lab.failure);

@@ -37,6 +37,7 @@ static size_t lay_out(const tf_scenario *s, uint8_t *base, tf_lab_shared *shared
         shared->subs[i].records = part(base, &used, shared->subs[i].capacity * sizeof(tf_lab_record));
     }
     for (uint32_t i = 0; i < s->node_count; i++) {
+        shared->clients[i].program.is_background = s->nodes[i].is_background;
         shared->clients[i].capacity = samples;
         shared->clients[i].samples = part(base, &used, samples * sizeof(tf_lab_sample));
     }

@@ -27,6 +27,22 @@ static void apply_all(tf_lab_timeline *t, tf_time now)
     t->changed = now;
 }
 
+static void perform(tf_lab_timeline *t, const tf_scenario_act *act)
+{
+    bool stops = act->kind == TF_ACT_KILL || act->kind == TF_ACT_TERM;
+    bool is_added = act->line == TF_SCENARIO_NOW;
+    if (stops && is_added) {
+        t->stopped |= 1u << act->node;
+    } else if (stops || act->kind == TF_ACT_START) {
+        t->stopped &= ~(1u << act->node);
+    } else if (act->kind == TF_ACT_PAUSE && is_added) {
+        t->paused |= 1u << act->node;
+    } else if (act->kind == TF_ACT_PAUSE || act->kind == TF_ACT_GO) {
+        t->paused &= ~(1u << act->node);
+    }
+    t->act(t->ctx, act);
+}
+
 void tf_lab_timeline_begin(tf_lab_timeline *t)
 {
     apply_all(t, TF_NEVER);
@@ -45,8 +61,28 @@ tf_time tf_lab_timeline_play(tf_lab_timeline *t, tf_time now)
         }
     }
     while (t->next_act < s->act_count && s->acts[t->next_act].at <= now) {
-        t->act(t->ctx, &s->acts[t->next_act++]);
+        perform(t, &s->acts[t->next_act++]);
     }
     tf_time next = tf_scenario_next_change(s, now);
     return t->next_act < s->act_count ? tf_time_min(next, s->acts[t->next_act].at) : next;
+}
+
+void tf_lab_timeline_add(tf_lab_timeline *t, const tf_scenario_event *event, tf_time now)
+{
+    t->next_act -= event->forgotten_acts;
+    apply_all(t, now);
+    (void)tf_lab_timeline_play(t, now);
+}
+
+void tf_lab_timeline_heal(tf_lab_timeline *t, tf_time now)
+{
+    apply_all(t, now);
+    for (uint32_t i = 0; i < t->s->node_count; i++) {
+        if ((t->paused & 1u << i) != 0) {
+            perform(t, &(tf_scenario_act){.kind = TF_ACT_GO, .node = i});
+        }
+        if ((t->stopped & 1u << i) != 0) {
+            perform(t, &(tf_scenario_act){.kind = TF_ACT_START, .node = i});
+        }
+    }
 }

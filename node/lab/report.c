@@ -207,19 +207,6 @@ static void value_text(tf_scenario_key key, uint64_t value, char out[TEXT])
     }
 }
 
-static void table_patience(const tf_lab_report *report, FILE *out)
-{
-    const uint64_t *totals = report->results->totals;
-    char patience[TEXT];
-    if (report->results->end > tf_scenario_length(report->s) + report->s->patience &&
-        totals[TF_KEY_LOST] + totals[TF_KEY_UNSENT] + totals[TF_KEY_UNACKED] > 0) {
-        (void)fprintf(out,
-                      "note: the run stopped waiting after %s, so messages still under way count as lost, unsent or "
-                      "unacked; to wait longer, raise patience in [scenario]\n",
-                      tf_lab_time_text(report->s->patience, patience));
-    }
-}
-
 const char *tf_lab_expect_text(const tf_scenario_expect *expect, char out[TF_LAB_SENTENCE_MAX])
 {
     char wanted[TEXT];
@@ -266,10 +253,10 @@ static void table_verdict(const tf_lab_report *report, FILE *out)
 {
     char text[TF_LAB_SENTENCE_MAX];
     (void)fputc('\n', out);
-    table_patience(report, out);
-    if (!tf_scenario_has_traffic(report->s) && report->results->end < tf_scenario_length(report->s)) {
-        (void)fprintf(out, "note: the programs exited before the end of the timeline at %.1f s\n",
-                      seconds(tf_scenario_length(report->s)));
+    tf_lab_notes notes;
+    tf_lab_report_notes(report->s, report->results, &notes);
+    for (size_t i = 0; i < notes.count; i++) {
+        (void)fprintf(out, "%s\n", notes.lines[i]);
     }
     for (size_t i = 0; i < report->results->broken_count; i++) {
         const tf_lab_broken *broken = &report->results->broken[i];
@@ -513,6 +500,17 @@ static void json_broken(const tf_lab_report *report, FILE *out)
     (void)fputc(']', out);
 }
 
+static void json_notes(const tf_lab_report *report, FILE *out)
+{
+    tf_lab_notes notes;
+    tf_lab_report_notes(report->s, report->results, &notes);
+    for (size_t i = 0; i < notes.count; i++) {
+        (void)fputs(i == 0 ? ",\"notes\":[" : ",", out);
+        json_text(notes.lines[i], out);
+    }
+    (void)fputs(notes.count > 0 ? "]" : "", out);
+}
+
 void tf_lab_report_json(const tf_lab_report *report, FILE *out)
 {
     (void)fputs("{\"v\":1,\"title\":", out);
@@ -532,5 +530,6 @@ void tf_lab_report_json(const tf_lab_report *report, FILE *out)
         tf_lab_report_programs_json(report, out);
     }
     json_broken(report, out);
+    json_notes(report, out);
     (void)fputs("}\n", out);
 }

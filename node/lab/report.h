@@ -8,6 +8,8 @@
 #include "node/lab/verdict.h"
 
 #define TF_LAB_SENTENCE_MAX 192u
+/* The warnings and their remainder, three notes on timing, and one for each program. */
+#define TF_LAB_NOTES_MAX (TF_SCENARIO_ERRORS_MAX + 1u + 3u + TF_SCENARIO_NODES_MAX)
 
 typedef struct tf_lab_report {
     const tf_scenario *s;
@@ -28,6 +30,14 @@ void tf_lab_report_junit(const tf_lab_report *report, const char *suite, const c
 /* The last output and the outcome of each program: as text, and as a JSON array. */
 void tf_lab_report_programs(const tf_lab_report *report, FILE *out);
 void tf_lab_report_programs_json(const tf_lab_report *report, FILE *out);
+
+typedef struct tf_lab_notes {
+    char lines[TF_LAB_NOTES_MAX][TF_LAB_SENTENCE_MAX]; /* each begins with "warning: " or "note: " */
+    size_t count;
+} tf_lab_notes;
+
+/* `results` is NULL if no run was judged. */
+void tf_lab_report_notes(const tf_scenario *s, const tf_lab_results *results, tf_lab_notes *out);
 
 typedef enum tf_lab_format { TF_LAB_PLAIN, TF_LAB_JSON, TF_LAB_XML } tf_lab_format;
 

@@ -39,6 +39,20 @@ static void put_case(const char *suite, const test_case *c, FILE *out)
     (void)fputs("</testcase>\n", out);
 }
 
+static void put_run(const tf_lab_report *report, const char *suite, const char *error, FILE *out)
+{
+    tf_lab_notes notes;
+    char text[sizeof(notes.lines) + 1] = "";
+    size_t len = 0;
+    tf_lab_report_notes(report->s, error == NULL ? report->results : NULL, &notes);
+    for (size_t i = 0; i < notes.count; i++) {
+        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s\n", notes.lines[i]);
+    }
+    const test_case c = {
+        .name = "run", .problem = error != NULL ? "error" : NULL, .message = error, .output = tf_slice_of(text, len)};
+    put_case(suite, &c, out);
+}
+
 static void put_program(const tf_lab_report *report, const char *suite, uint32_t node, FILE *out)
 {
     char name[TF_SCENARIO_NAME_MAX + TF_SCENARIO_LINE_MAX + 2];
@@ -84,7 +98,7 @@ void tf_lab_report_junit(const tf_lab_report *report, const char *suite, const c
     (void)fprintf(out, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites %s>\n<testsuite", totals);
     put_attribute("name", suite, out);
     (void)fprintf(out, " %s skipped=\"0\">\n", totals);
-    put_case(suite, &(test_case){.name = "run", .problem = error != NULL ? "error" : NULL, .message = error}, out);
+    put_run(report, suite, error, out);
     for (uint32_t i = 0; results != NULL && i < report->s->node_count; i++) {
         if (tf_scenario_has_program(&report->s->nodes[i])) {
             put_program(report, suite, i, out);

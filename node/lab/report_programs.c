@@ -19,9 +19,14 @@ const char *tf_lab_outcome_text(const tf_lab_program *program, char out[TF_LAB_S
     case TF_LAB_UNFINISHED:
         return program->starts > 0 ? "was interrupted" : "did not start";
     case TF_LAB_EXITED:
-        (void)snprintf(out, TF_LAB_SENTENCE_MAX, "exited with status %d after %.1f s", program->status, seconds);
+        (void)snprintf(out, TF_LAB_SENTENCE_MAX, "exited with status %d after %.1f s%s", program->status, seconds,
+                       program->is_background ? ", but a background command must keep running" : "");
         return out;
     case TF_LAB_STOPPED:
+        if (program->is_background) {
+            (void)snprintf(out, TF_LAB_SENTENCE_MAX, "ran in the background, and was stopped after %.1f s", seconds);
+            return out;
+        }
         (void)snprintf(out, TF_LAB_SENTENCE_MAX, "was stopped by the timeline, and exited with status %d after %.1f s",
                        program->status, seconds);
         return out;

@@ -12,6 +12,7 @@
 #define STRIP 84.0
 #define GAP 26.0
 #define FOOT 40.0
+#define NOTE_ROW 16.0
 #define NAME_ROWS 3
 #define BUCKETS_MAX 400u
 #define BUCKET_MIN (100 * TF_MS)
@@ -285,6 +286,9 @@ void tf_lab_report_svg(const tf_lab_report *report, const tf_lab_report *other, 
 {
     const tf_lab_report *both[] = {report, other};
     double height = height_of(report) + (other != NULL ? height_of(other) : 0) + 20;
+    tf_lab_notes notes;
+    tf_lab_report_notes(report->s, report->results, &notes);
+    height += NOTE_ROW * (double)notes.count;
     (void)fprintf(out,
                   "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"%.0f\" height=\"%.0f\" viewBox=\"0 0 %.0f %.0f\" "
                   "font-family=\"sans-serif\">\n<rect width=\"100%%\" height=\"100%%\" fill=\"white\"/>\n",
@@ -297,6 +301,10 @@ void tf_lab_report_svg(const tf_lab_report *report, const tf_lab_report *other, 
         p.buckets = (size_t)((end + p.bucket - 1) / p.bucket);
         draw(&p);
         y = p.y;
+    }
+    for (size_t i = 0; i < notes.count; i++) {
+        y += NOTE_ROW;
+        label(&(picture){.out = out}, LEFT, y, "font-size=\"11\"", notes.lines[i]);
     }
     (void)fputs("</svg>\n", out);
 }

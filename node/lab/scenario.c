@@ -202,10 +202,14 @@ tf_time tf_scenario_length(const tf_scenario *s)
     }
     for (uint32_t i = 0; i < s->step_count; i++) {
         const tf_scenario_step *step = &s->steps[i];
-        length = tf_time_max(length, step->to != TF_NEVER ? step->to : step->from);
+        if (step->line != TF_SCENARIO_NOW) {
+            length = tf_time_max(length, step->to != TF_NEVER ? step->to : step->from);
+        }
     }
     for (uint32_t i = 0; i < s->act_count; i++) {
-        length = tf_time_max(length, s->acts[i].at);
+        if (s->acts[i].line != TF_SCENARIO_NOW) {
+            length = tf_time_max(length, s->acts[i].at);
+        }
     }
     return length;
 }
@@ -222,7 +226,8 @@ static tf_time next_edge(const tf_scenario *s, tf_time now)
         next = edge > now ? tf_time_min(next, edge) : next;
     }
     for (uint32_t i = 0; i < s->act_count; i++) {
-        next = s->acts[i].at > now ? tf_time_min(next, s->acts[i].at) : next;
+        tf_time edge = now < s->acts[i].at ? s->acts[i].at : s->acts[i].until;
+        next = edge > now ? tf_time_min(next, edge) : next;
     }
     return next;
 }

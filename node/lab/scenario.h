@@ -33,6 +33,7 @@
 #define TF_SCENARIO_COUNT_MAX 5000000u /* messages of one flow */
 #define TF_SCENARIO_BODY_MIN 40u       /* bytes; what is counted and timed travels in the body */
 #define TF_SCENARIO_BODY_MAX 1000000u
+#define TF_SCENARIO_NOW 0u /* the line of a step or act that `--now` has added */
 
 typedef enum tf_scenario_condition {
     TF_CONDITION_HEALTHY,
@@ -72,6 +73,8 @@ typedef struct tf_scenario_node {
     bool has_direct_route;       /* the client and the member may bypass the relays */
     bool has_address_per_uplink; /* each uplink reaches the relay at a different address */
     bool compresses;
+    bool is_background;                 /* its command must run until the lab stops it */
+    bool has_local;                     /* for its command, `local` names the scenario's relay */
     char command[TF_SCENARIO_LINE_MAX]; /* of a client, for the shell; "": none */
     char config[TF_SCENARIO_LINE_MAX];  /* the path as written; "": none. It makes a client a vehicle */
     char groups[TF_SCENARIO_LINE_MAX];  /* of a client at the relay, separated by commas */
@@ -191,6 +194,15 @@ typedef struct tf_scenario_expect {
     char channel[TF_SCENARIO_NAME_MAX]; /* "": all; only for the keys that are times */
 } tf_scenario_expect;
 
+/* What is wrong with a file: every line of it, as far as there is room. */
+typedef struct tf_scenario_errors {
+    unsigned count; /* may be larger than the list */
+    struct {
+        unsigned line;                         /* 0: of the whole file */
+        char text[TF_SCENARIO_ERROR_TEXT_MAX]; /* what is wrong and what would be right */
+    } list[TF_SCENARIO_ERRORS_MAX];
+} tf_scenario_errors;
+
 typedef struct tf_scenario {
     char title[TF_SCENARIO_TITLE_MAX];
     uint64_t seed;
@@ -206,26 +218,35 @@ typedef struct tf_scenario {
     tf_scenario_calls calls[TF_SCENARIO_CALLS_MAX];
     uint32_t call_count;
     tf_scenario_step steps[TF_SCENARIO_STEPS_MAX];
-    uint32_t step_count;
     tf_scenario_trace traces[TF_SCENARIO_TRACES_MAX];
+    uint32_t step_count;
     uint32_t trace_count;
     tf_scenario_act acts[TF_SCENARIO_ACTS_MAX]; /* by time */
     uint32_t act_count;
     tf_scenario_expect expects[TF_SCENARIO_EXPECTS_MAX]; /* with those that always hold */
     uint32_t expect_count;
+    tf_scenario_errors warnings;
+    tf_time healed_at;       /* the last `heal` */
+    tf_time forgotten_until; /* events of `--now` that ended by then may have made room for later ones */
 } tf_scenario;
-
-/* What is wrong with a file: every line of it, as far as there is room. */
-typedef struct tf_scenario_errors {
-    unsigned count; /* may be larger than the list */
-    struct {
-        unsigned line;                         /* 0: of the whole file */
-        char text[TF_SCENARIO_ERROR_TEXT_MAX]; /* what is wrong and what would be right */
-    } list[TF_SCENARIO_ERRORS_MAX];
-} tf_scenario_errors;
 
 /* Reads the text of a file. False: it is none, *errors says all that is wrong with it; *out is then of no use. */
 bool tf_scenario_parse(tf_scenario *out, tf_slice text, tf_scenario_errors *errors);
+
+typedef struct tf_scenario_event {
+    bool is_heal; /* nothing was added; the caller heals */
+    bool has_act;
+    tf_scenario_act act;     /* which is due at once */
+    uint32_t forgotten_acts; /* past ones, to make room */
+} tf_scenario_event;
+
+/* Adds "[for DURATION] EVENT" to the timeline at `now`, or recognizes "heal". False: *s is of no use, so pass a copy. */
+bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_event *out,
+                           tf_scenario_errors *errors);
+/* Ends the added faults. Returns bit 1 << node for each client whose data they may still be delaying. */
+uint32_t tf_scenario_heal_routes(tf_scenario *s, tf_time now);
+/* Ends the added acts, and removes those that are yet to come. stopped: bit 1 << node if the caller restarts it. */
+void tf_scenario_heal_acts(tf_scenario *s, uint32_t stopped, tf_time now);
 
 /* What is wrong with one direction of a client's route at `now`; TF_NEVER: before the traffic starts. flap is never
  * set: it is a blackhole now, or not. */
@@ -271,7 +292,7 @@ void tf_scenario_state_at(const tf_scenario *s, uint32_t client, unsigned route,
                           tf_scenario_state *out);
 /* The next time after now at which some state changes; TF_NEVER: none does any more. */
 tf_time tf_scenario_next_change(const tf_scenario *s, tf_time now);
-/* When the last message is due, and the last step or act of the timeline begins or ends. */
+/* When the last message is due, and the last step or act of the file begins or ends. */
 tf_time tf_scenario_length(const tf_scenario *s);
 
 /* The run cut at each beginning and end of a step or act. */

@@ -30,7 +30,8 @@ typedef struct tf_scenario_parser {
     char text[TF_SCENARIO_LINE_MAX];          /* of the line, cut up */
     char *words[TF_SCENARIO_WORDS_MAX];
     size_t count;
-    size_t at; /* the next word */
+    size_t at;                /* the next word */
+    tf_scenario_event *event; /* NULL: it reads a file */
 } tf_scenario_parser;
 
 /* What a number counts. */
@@ -92,5 +93,12 @@ void tf_scenario_parse_traffic(tf_scenario_parser *p);
 void tf_scenario_parse_baseline(tf_scenario_parser *p);
 void tf_scenario_parse_timeline(tf_scenario_parser *p);
 void tf_scenario_parse_expect(tf_scenario_parser *p);
+/* "[for DURATION] EVENT", the rest of a line of the timeline. */
+void tf_scenario_parse_event(tf_scenario_parser *p, tf_time at);
+
+/* If a table has no room for another event, forgets the oldest one of `--now` that has ended. */
+void tf_scenario_make_room(tf_scenario *s, tf_time now);
+/* Ends the steps of `--now` that a later one overrides for the rest of their time. */
+void tf_scenario_end_replaced(tf_scenario *s, const tf_scenario_step *later);
 
 #endif

@@ -101,7 +101,7 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
                               "'%.32s': unknown client option; expected direct, cold, routes stream|datagram|both, "
                               "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N, "
                               "bond, max-delay DURATION, address-per-uplink, or RELAYS, via RELAYS, direct-route, "
-                              "compress, groups NAMES, config FILE or exec COMMAND",
+                              "compress, groups NAMES, local, background, config FILE or exec COMMAND",
                               tf_scenario_next(p));
             return;
         }
@@ -542,11 +542,11 @@ static void parse_words(tf_scenario_parser *p)
     }
 }
 
-static void parse_line(tf_scenario_parser *p, tf_slice line)
+static bool take_line(tf_scenario_parser *p, tf_slice line)
 {
     if (line.len >= sizeof(p->text) || (line.len > 0 && memchr(line.data, '\0', line.len) != NULL)) {
         tf_scenario_error(p, "a line must be text of at most %u bytes", TF_SCENARIO_LINE_MAX - 1);
-        return;
+        return false;
     }
     if (line.len > 0) {
         memcpy(p->text, line.data, line.len);
@@ -555,7 +555,17 @@ static void parse_line(tf_scenario_parser *p, tf_slice line)
     p->source = line;
     if (!split(p)) {
         tf_scenario_error(p, "more than %u words in a line", TF_SCENARIO_WORDS_MAX);
-    } else if (unbracket(p)) {
+        return false;
+    }
+    return true;
+}
+
+static void parse_line(tf_scenario_parser *p, tf_slice line)
+{
+    if (!take_line(p, line)) {
+        return;
+    }
+    if (unbracket(p)) {
         begin_section(p);
     } else if (p->count > 0 && p->words[0][0] == '[') {
         tf_scenario_error(p, "a section header must be [NAME] on a line of its own");
@@ -633,6 +643,30 @@ static void check_whole(tf_scenario_parser *p)
     for (uint32_t i = 0; i < p->s->sub_count; i++) {
         check_sub(p, i);
     }
+}
+
+bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_event *out,
+                           tf_scenario_errors *errors)
+{
+    tf_scenario_parser p = {
+        .s = s, .errors = errors, .line = TF_SCENARIO_NOW, .section = TF_SECTION_TIMELINE, .event = out};
+    errors->count = 0;
+    if (!take_line(&p, text)) {
+        return false;
+    }
+    *out = (tf_scenario_event){.is_heal = tf_scenario_take(&p, "heal")};
+    if (out->is_heal) {
+        tf_scenario_line_end(&p);
+    } else {
+        uint32_t acts = s->act_count;
+        tf_scenario_make_room(s, now);
+        out->forgotten_acts = acts - s->act_count;
+        tf_scenario_parse_event(&p, now);
+    }
+    if (tf_scenario_needs_sim(s) != NULL) {
+        tf_scenario_error(&p, "'%s' works only in a timeline, with --mode sim", tf_scenario_needs_sim(s));
+    }
+    return errors->count == 0;
 }
 
 bool tf_scenario_parse(tf_scenario *out, tf_slice text, tf_scenario_errors *errors)

@@ -117,6 +117,10 @@ bool tf_scenario_take_program_option(tf_scenario_parser *p, tf_scenario_node *cl
 {
     if (tf_scenario_take(p, "exec")) {
         parse_command(p, client);
+    } else if (tf_scenario_take(p, "background")) {
+        client->is_background = true;
+    } else if (tf_scenario_take(p, "local")) {
+        client->has_local = true;
     } else if (tf_scenario_take(p, "config")) {
         tf_scenario_parse_config(p, client);
     } else if (tf_scenario_take(p, "groups")) {
@@ -134,6 +138,11 @@ static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
     p->line = node->line;
     if (has_config && tf_scenario_is_mesh(p->s)) {
         tf_scenario_error(p, "'config' is not supported in a mesh");
+    } else if ((has_config || tf_scenario_has_program(node)) && tf_scenario_needs_sim(p->s) != NULL) {
+        tf_scenario_error(p, "'%s' cannot be combined with '%s', which only the simulator supports",
+                          has_config ? "config" : "exec", tf_scenario_needs_sim(p->s));
+    } else if (node->is_background && !tf_scenario_has_program(node)) {
+        tf_scenario_error(p, "'background' needs 'exec COMMAND' after it");
     } else if (has_config && node->is_relay && (node->max_in_flight | node->session_timeout | node->keepalive) != 0) {
         tf_scenario_error(p, "a relay with 'config' takes its limits from [limits] in that file");
     } else if (node->is_direct && node->routes != TF_ROUTES_BOTH && (has_config || tf_scenario_has_program(node))) {

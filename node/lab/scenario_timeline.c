@@ -106,6 +106,7 @@ static void add_step(tf_scenario_parser *p, const tf_scenario_step *step)
         tf_scenario_error(p, "too many faults: the maximum is %u", TF_SCENARIO_STEPS_MAX);
         return;
     }
+    tf_scenario_end_replaced(p->s, step);
     p->s->steps[p->s->step_count++] = *step;
 }
 
@@ -137,6 +138,15 @@ static void add_act(tf_scenario_parser *p, const tf_scenario_act *act)
     s->act_count++;
 }
 
+static void unknown_node(tf_scenario_parser *p, const char *name)
+{
+    if (p->event == NULL) {
+        tf_scenario_error(p, "'%.40s': not a node defined earlier in [nodes]", name);
+    } else {
+        tf_scenario_error(p, "'%.40s': not a node of this lab, such as %s", name, p->s->nodes[p->s->relay].name);
+    }
+}
+
 /* The node behind an act; a rebinding may have none. False: an error was told. */
 static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
 {
@@ -150,7 +160,7 @@ static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
         return fits;
     }
     if (act->node == UINT32_MAX) {
-        tf_scenario_error(p, "'%.40s': not a node defined earlier in [nodes]", name);
+        unknown_node(p, name);
         return false;
     }
     uint32_t reloads = act->node;
@@ -182,7 +192,7 @@ static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time spa
         return;
     }
     if (act.kind == TF_ACT_PAUSE && span == TF_NEVER) {
-        tf_scenario_error(p, "pause: needs a duration, as in 'at 5s for 2s pause NODE'");
+        tf_scenario_error(p, "pause: needs a duration, as in '%sfor 2s pause NODE'", p->event == NULL ? "at 5s " : "");
         return;
     }
     if (p->at < p->count) {
@@ -191,6 +201,10 @@ static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time spa
     }
     act.until = span == TF_NEVER ? at : at + span;
     add_act(p, &act);
+    if (p->event != NULL) {
+        p->event->has_act = true;
+        p->event->act = act;
+    }
     if (span != TF_NEVER) {
         act.at = act.until;
         act.kind = act_rows[row].end;
@@ -211,10 +225,8 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
     if (is_uplink) {
         step.routes = TF_ROUTES_BOTH;
     } else if (step.routes == 0) {
-        tf_scenario_error(p,
-                          "'%.40s': expected stream, datagram, both, uplink, kill, term, start, pause, rebind, reload "
-                          "or revoke",
-                          tf_scenario_peek(p));
+        tf_scenario_error(p, "'%.40s': expected stream, datagram, both, uplink, kill, term, start, pause, rebind%s",
+                          tf_scenario_peek(p), p->event == NULL ? ", reload or revoke" : " or heal");
         return;
     }
     const char *name = tf_scenario_next(p);
@@ -232,18 +244,12 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
     }
 }
 
-void tf_scenario_parse_timeline(tf_scenario_parser *p)
+static const uint64_t up_to_day[2] = {0, TF_SCENARIO_TIME_MAX};
+
+void tf_scenario_parse_event(tf_scenario_parser *p, tf_time at)
 {
-    static const uint64_t times[2] = {0, TF_SCENARIO_TIME_MAX};
-    static const uint64_t spans[2] = {0, TF_SCENARIO_TIME_MAX};
-    tf_time at = 0;
     tf_time span = TF_NEVER;
-    if (!tf_scenario_take(p, "at")) {
-        tf_scenario_error(p, "'%.60s': expected 'at TIME [for DURATION] EVENT'", tf_scenario_peek(p));
-        return;
-    }
-    if (!tf_scenario_take_number(p, "at", TF_UNIT_TIME, times, &at) ||
-        (tf_scenario_take(p, "for") && !tf_scenario_take_number(p, "for", TF_UNIT_TIME, spans, &span))) {
+    if (tf_scenario_take(p, "for") && !tf_scenario_take_number(p, "for", TF_UNIT_TIME, up_to_day, &span)) {
         return;
     }
     for (size_t i = 0; i < ACT_ROWS; i++) {
@@ -253,4 +259,14 @@ void tf_scenario_parse_timeline(tf_scenario_parser *p)
         }
     }
     parse_step(p, at, span);
+}
+
+void tf_scenario_parse_timeline(tf_scenario_parser *p)
+{
+    tf_time at = 0;
+    if (!tf_scenario_take(p, "at")) {
+        tf_scenario_error(p, "'%.60s': expected 'at TIME [for DURATION] EVENT'", tf_scenario_peek(p));
+    } else if (tf_scenario_take_number(p, "at", TF_UNIT_TIME, up_to_day, &at)) {
+        tf_scenario_parse_event(p, at);
+    }
 }

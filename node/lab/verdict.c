@@ -200,6 +200,9 @@ void tf_lab_verdict_program(tf_lab_verdict *v, uint32_t client, const tf_lab_pro
 
 bool tf_lab_program_has_passed(const tf_lab_program *program)
 {
+    if (program->is_background) {
+        return program->outcome == TF_LAB_STOPPED;
+    }
     return program->status == 0 && (program->outcome == TF_LAB_EXITED || program->outcome == TF_LAB_STOPPED);
 }
 

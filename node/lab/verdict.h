@@ -80,7 +80,7 @@ typedef struct tf_lab_call_sums {
 typedef enum tf_lab_outcome {
     TF_LAB_UNFINISHED,
     TF_LAB_EXITED,  /* by itself */
-    TF_LAB_STOPPED, /* by the timeline */
+    TF_LAB_STOPPED, /* by an event; in the background, also by the end of the run */
     TF_LAB_TIMED_OUT
 } tf_lab_outcome;
 
@@ -89,6 +89,8 @@ typedef struct tf_lab_program {
     tf_lab_outcome outcome;
     int status; /* of the last start, as a shell reports it */
     unsigned starts;
+    bool is_background;
+    bool has_sent_nothing; /* through its client's faults */
     tf_time elapsed;
     uint64_t output_bytes;
     size_t output_len;

@@ -21,6 +21,14 @@ bool tf_fault_burst(bool *in_burst, tf_test_random *random, uint64_t odds, uint6
     return *in_burst;
 }
 
+void tf_fault_set(tf_fault_way *way, tf_scenario_fault fault, uint64_t value)
+{
+    way->value[fault] = value;
+    if (way->value[TF_FAULT_RATE] == 0) {
+        way->free_at = 0;
+    }
+}
+
 tf_fate tf_fault_judge(tf_fault_way *way, tf_test_random *random, size_t len)
 {
     const uint64_t *value = way->value;
@@ -39,7 +47,7 @@ bool tf_fault_repeats(const tf_fault_way *way, tf_test_random *random)
     return tf_test_random_chance(random, way->value[TF_FAULT_REPEAT], TF_FAULT_MILLION);
 }
 
-uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t *free_at, uint64_t now, size_t len)
+uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t now, size_t len)
 {
     uint64_t rate = way->value[TF_FAULT_RATE];
     uint64_t bloat = way->value[TF_FAULT_BLOAT] * TF_FAULT_NS_PER_US;
@@ -48,8 +56,8 @@ uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t *free_at, uint64_t now,
     if (rate == 0 || bloat != 0) {
         return leaves;
     }
-    *free_at = tf_time_max(*free_at, now) + takes;
-    return tf_time_max(*free_at, leaves);
+    way->free_at = tf_time_max(way->free_at, now) + takes;
+    return tf_time_max(way->free_at, leaves);
 }
 
 static uint64_t pass_rate(tf_fault_way *way, uint64_t now, size_t len)
@@ -59,7 +67,7 @@ static uint64_t pass_rate(tf_fault_way *way, uint64_t now, size_t len)
     if (rate != 0 && way->value[TF_FAULT_BLOAT] == 0 && waiting + (double)len > (double)tf_fault_queue(way->value)) {
         return TF_FAULT_FULL;
     }
-    return tf_fault_send_bytes(way, &way->free_at, now, len);
+    return tf_fault_send_bytes(way, now, len);
 }
 
 uint64_t tf_fault_send_packet(tf_fault_way *way, uint64_t now, size_t len)

@@ -46,13 +46,15 @@ typedef enum tf_fate { TF_FATE_PASSES, TF_FATE_HOLE, TF_FATE_TOO_LONG, TF_FATE_L
 /* Whether the next packet is lost: `odds` in `of` are, `length` in a row on average (Gilbert's model). */
 bool tf_fault_burst(bool *in_burst, tf_test_random *random, uint64_t odds, uint64_t of, uint64_t length);
 
+/* Sets one value. The end of a rate also empties its queue, so that a later rate starts afresh. */
+void tf_fault_set(tf_fault_way *way, tf_scenario_fault fault, uint64_t value);
 /* The fate of the next packet. BLACKHOLE, STALL and CUT all drop it. */
 tf_fate tf_fault_judge(tf_fault_way *way, tf_test_random *random, size_t len);
 bool tf_fault_repeats(const tf_fault_way *way, tf_test_random *random);
 /* When a packet has passed the trace and then the rate, each with a queue. TF_FAULT_FULL: one has no room. */
 uint64_t tf_fault_send_packet(tf_fault_way *way, uint64_t now, size_t len);
-/* The same for the bytes of a stream, which has its own `free_at` and bounds its own queue. Only BLOAT refuses them. */
-uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t *free_at, uint64_t now, size_t len);
+/* The same for the bytes of a stream, which bounds its own queue. Only BLOAT refuses them. */
+uint64_t tf_fault_send_bytes(tf_fault_way *way, uint64_t now, size_t len);
 /* The delay of the next packet, with its jitter. */
 uint64_t tf_fault_delay(const tf_fault_way *way, tf_test_random *random);
 
