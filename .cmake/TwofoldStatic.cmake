@@ -1,4 +1,4 @@
-# TF_STATIC: the program links everything statically, and the shared library everything but the C library.
+# TF_STATIC: the programs link everything statically, and the shared library everything but the C library.
 # The sysroot of deploy/build-release has no other shared libraries. node/sys/bundled.c explains each replaced symbol.
 tf_library(tf_bundled SOURCES node/sys/bundled.c LINK PkgConfig::OPENSSL)
 set(replaced X509_get_default_cert_file)
@@ -6,7 +6,7 @@ if(CMAKE_SIZEOF_VOID_P EQUAL 4)
     list(APPEND replaced stat64 lstat64 fstat64 fstatat64)
 endif()
 list(TRANSFORM replaced PREPEND LINKER:--wrap=)
-foreach(target twofold twofold_shared)
+foreach(target twofold twofold-lab twofold_shared)
     target_sources(${target} PRIVATE $<TARGET_OBJECTS:tf_bundled>)
     add_dependencies(${target} tf_bundled)
     target_link_options(${target} PRIVATE ${replaced})
@@ -21,11 +21,11 @@ endif()
 # The bundled libraries export nothing, so a process can also load other copies of them.
 target_link_options(twofold_shared PRIVATE LINKER:--exclude-libs,ALL,--no-undefined
                                            LINKER:--wrap=arc4random,--wrap=arc4random_buf,--wrap=stderr)
-target_link_options(twofold PRIVATE LINKER:--defsym=__real_stderr=stderr)
 
+set(static -static-pie)
 if(CMAKE_SIZEOF_VOID_P EQUAL 4) # Debian 12 has no start file for a static PIE on armhf
-    target_link_options(twofold PRIVATE -static)
-else()
-    target_link_options(twofold PRIVATE -static-pie)
+    set(static -static)
 endif()
-target_link_options(twofold PRIVATE LINKER:--gc-sections)
+foreach(program twofold twofold-lab)
+    target_link_options(${program} PRIVATE LINKER:--defsym=__real_stderr=stderr ${static} LINKER:--gc-sections)
+endforeach()

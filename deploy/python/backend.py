@@ -1,7 +1,7 @@
 """Build backend (PEP 517). It needs only the standard library, so pip can install the package without an index.
 
     backend.py DIRECTORY                        writes a wheel that needs an installed libtwofold
-    backend.py DIRECTORY TAG LIBRARY RELEASE    adds the library, and the program and licenses of deploy/build-release
+    backend.py DIRECTORY TAG LIBRARY RELEASE    adds the library, and the programs and licenses of build-release
 """
 import base64
 import hashlib
@@ -86,9 +86,10 @@ def _compile_library() -> bytes:
 def _write_release_wheel(directory: str, platform: str, library: str, release: str) -> str:
     stem = f"twofold-{_version()}"
     files = {**_read(), BUNDLED: Path(library).read_bytes(),
-             f"{stem}.data/scripts/twofold": Path(release, "twofold").read_bytes(),
-             f"{stem}.data/data/share/man/man1/twofold.1": Path(release, "twofold.1").read_bytes(),
              f"{stem}.data/data/share/man/man5/twofold.conf.5": Path(release, "twofold.conf.5").read_bytes()}
+    for program in "twofold", "twofold-lab":
+        files[f"{stem}.data/scripts/{program}"] = Path(release, program).read_bytes()
+        files[f"{stem}.data/data/share/man/man1/{program}.1"] = Path(release, program + ".1").read_bytes()
     for path in sorted(Path(release, "licenses").iterdir()):
         files[f"{stem}.dist-info/licenses/{path.name}"] = path.read_bytes()
     return _write_wheel(directory, files, platform)
