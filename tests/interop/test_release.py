@@ -235,6 +235,16 @@ def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) 
     check_readme_in_python(Machine(world, "server"), twofold, python)
 
 
+def test_wheel_alone_runs_a_lab_for_an_ordinary_user(world: lib.World) -> None:
+    wheel = released("*_x86_64.whl")
+    os.chown(world.folder, 65534, 65534)
+    world.write("test_lost_ack.py", manual.block("lab.md", "# test_lost_ack.py"))
+    user = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "-i", "PATH=/usr/bin:/bin"]
+    finish(start(world, *user, "python3", "-m", "venv", "--system-site-packages", "venv"))  # for Debian's pytest
+    finish(start(world, *user, "venv/bin/pip", "install", "--no-index", shutil.copy(wheel, world.folder)))
+    assert "1 passed" in finish(start(world, *user, "venv/bin/python", "-m", "pytest", "test_lost_ack.py"))
+
+
 def test_wheel_runs_the_readme_on_the_oldest_python(world: lib.World) -> None:
     wheel = released("*_x86_64.whl")
     require("micromamba")

@@ -10,6 +10,7 @@ from mqtt import clients as mqtt
 from websocket import ROOT, raw
 from websocket.clients import PYTHON, Gateway, example, jwt, node, node_modules, run, text, type_lines
 
+import lab
 import lib
 import machine
 import manual
@@ -72,6 +73,26 @@ def test_page_of_the_manual_survives_a_restart_and_an_expired_token(world):
         type_lines(browser, "done")
     browser.ends(0)
     assert gateway.stored("news") == ["first", "<b>outage</b>", "restarted", "expired", "renewed"]
+
+
+@lib.long
+def test_page_of_the_manual_meets_the_faults_of_a_lab(world):
+    chromium = shutil.which("chromium")
+    if not chromium:
+        raise lib.Skip("chromium is not installed")
+    os.mkdir(world.path("site"))
+    shutil.copy(CHAT / "conversation.js", world.path("site"))
+    shutil.copy(ROOT / "tests/interop/websocket/lab_page.mjs", world.folder)
+    os.symlink(node_modules(), world.path("node_modules"))
+    world.write("page.html", PAGE)
+    world.write("depot.conf", "[websocket]\naddress = 127.0.0.1:0\n")
+    server = run(world, sys.executable, "-u", "-m", "http.server", "0", "--bind", "127.0.0.1", "--directory", "site")
+    url = server.out.wait_match(r"\((http:\S+)\)")[1].decode()
+    world.write("test.sh", 'sed "s/127.0.0.1:7480/$TWOFOLD_WEBSOCKET/" page.html > site/index.html\n'
+                           f"twofold token alice > site/token\nnode lab_page.mjs {chromium} {url}\n")
+    scenario = "[scenario]\npatience 10m\n[nodes]\nrelay depot config depot.conf\nclient web exec sh -e test.sh\n"
+    program = lab.start(world, scenario, mode="forwarders")
+    assert program.wait() == lib.OK, program.out.text() + program.err.tail()
 
 
 def test_web_client_resumes_reports_refusals_and_closes(world):

@@ -1,0 +1,180 @@
+"""Commands of a scenario cause faults and meet them, and the reports say when they have met none."""
+import json
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+import lab
+import lib
+import manual
+
+PATIENT = "[scenario]\npatience 10m\n"
+NODES = "[nodes]\nrelay depot\n"
+CONFIGURED = "[nodes]\nrelay depot config depot.conf\n"
+GATEWAYS = "[websocket]\naddress = 127.0.0.1:0\n[mqtt]\naddress = 127.0.0.1:0\n"
+CLIENT = r'''import concurrent.futures, os, socket, subprocess, time
+
+def now(event):
+    subprocess.run(["twofold-lab", "--now", event], check=True)
+
+def ask(variable, request, timeout):
+    try:
+        with socket.create_connection(os.environ[variable].split(":"), timeout) as client:
+            client.sendall(request)
+            return client.recv(4)
+    except TimeoutError:
+        return None
+
+def web(timeout=None, padding=0):
+    request = b"GET /healthz HTTP/1.1\r\nHost: a\r\nX: %s\r\n\r\n" % (b"x" * padding)
+    return ask("TWOFOLD_WEBSOCKET", request, timeout) == b"HTTP"
+
+def mqtt(timeout=None, padding=0):
+    fields = b"c" * 128, b"will", b"x" * padding, b"alice", token
+    body = b"\0\4MQTT\4\xc6\0\0" + b"".join(len(field).to_bytes(2, "big") + field for field in fields)
+    request = bytes([0x10, 0x80 | len(body) % 128, len(body) // 128]) + body
+    return ask("TWOFOLD_MQTT", request, timeout) == b"\x20\2\0\0"
+
+token = subprocess.check_output(["twofold", "token", "alice"]).strip()
+'''
+
+
+def start(world, text, *arguments, mode="forwarders"):
+    return lab.start(world, PATIENT + text, *arguments, mode=mode)
+
+
+def report(world, text, mode="forwarders"):
+    program = start(world, text, "--json", mode=mode)
+    assert program.wait() != lib.NEGATIVE, program.out.text()
+    return lab.report(program)
+
+
+def run_client(world, script, options="", mode="forwarders"):
+    world.write("client.py", CLIENT + script)
+    run = report(world, f"{CONFIGURED}client a {options} exec {sys.executable} client.py\n", mode)
+    assert "notes" not in run, run
+
+
+def check_gateways(world, mode, options, fault):
+    world.write("depot.conf", (GATEWAYS + "[gateway]\naudience = shop\n").replace("\n", "\r"))
+    run_client(world, f"assert web() and mqtt()\nnow({fault!r})\nassert not web(0.2) and not mqtt(0.2)\n"
+                      "now('kill depot')\nnow('heal')\nassert web() and mqtt()\n", options, mode)
+
+
+def test_gateways_are_behind_the_forwarders(world):
+    check_gateways(world, "forwarders", "", "stream blackhole in")
+
+
+def test_gateways_are_behind_the_links_of_a_namespace(world):
+    check_gateways(world, "namespaces", "", "stream blackhole in")
+
+
+@lib.long
+def test_gateways_are_behind_an_uplink(world):
+    for mode in "forwarders", "namespaces":
+        check_gateways(world, mode, "uplinks wlan0", "uplink wlan0 dead")
+
+
+def test_connections_share_the_rate(world):
+    world.write("depot.conf", GATEWAYS)
+    run_client(world, """now("stream rate 96kbit out")
+began = time.monotonic()
+with concurrent.futures.ThreadPoolExecutor(4) as pool:
+    assert all(pool.map(lambda client: client(padding=3000), [web, web, web, mqtt]))
+assert time.monotonic() - began >= 4 * 3000 * 8 / 96000
+""")
+
+
+def test_script_of_the_manual_runs_beside_a_background_command(world):
+    world.write("outage.sh", manual.block("lab.md", "# outage.sh"))
+    more = "client plain direct exec ! twofold remote ls | grep -w ^local\n"
+    backend, *_ = report(world, manual.block("lab.md", "# outage.scenario") + more)["programs"]
+    assert (backend["outcome"], backend["passed"]) == ("stopped", True), backend
+
+
+def test_background_command_restarts_but_must_not_exit(world):
+    world.write("test.sh", """until [ -s pid ] && [ -s quitter ]; do sleep 0.05; done
+twofold-lab --now 'kill worker'
+[ ! -e /proc/$(cat pid) ]
+twofold-lab --now heal
+while [ -e /proc/$(cat quitter) ]; do sleep 0.05; done
+""")
+    text = (NODES + "client worker background exec echo $$ > pid; sleep 600\n"
+            "client quitter background exec echo $PPID > quitter\nclient test exec sh -e test.sh\n")
+    programs = json.loads(start(world, text, "--json").ends(lib.NEGATIVE)[0])["programs"]
+    assert [(each["passed"], each["starts"]) for each in programs] == [(True, 2), (False, 1), (True, 1)], programs
+
+
+def test_events_are_phases_and_heal_keeps_the_faults_of_the_file(world):
+    events = "".join(f"twofold-lab --now '{event}' && " for event in ("for 1h datagram cut", "kill depot", "heal"))
+    run = report(world, f"{NODES}client a exec {events} ! twofold pub c x --timeout 1s\n[route both]\nblackhole\n")
+    assert [phase["wrong"] for phase in run["phases"]] == ["", "datagram cut", "datagram cut; kill depot", ""], run
+
+
+def test_now_refuses_an_invalid_event_and_needs_a_lab(world):
+    program, = report(world, NODES + "client a exec twofold-lab --now 'both cot'; [ $? = 2 ]\n")["programs"]
+    assert "'cot': unknown fault" in program["output"]
+    for arguments, env, status in ((["heal"], {}, lib.UNREACHABLE), (["both", "cut"], {}, lib.USAGE),
+                                   (["heal"], {"TWOFOLD_LAB": world.folder}, lib.UNREACHABLE)):
+        done = subprocess.run([lab.LAB, "--now", *arguments], env={**world.env, **env}, capture_output=True)
+        assert done.returncode == status and done.stderr, done
+
+
+def test_every_report_has_the_notes_and_warnings(world):
+    text = NODES + "client a exec true\n[route both]\nloss 0.5\ndelay 0.0\n[timeline]\nat 1h for 0.8 both cut\n"
+    notes = report(world, text)["notes"]
+    beginnings = ["warning: line 7: loss 0.5: a fraction without a unit is read as 0", "warning: line 10: for 0.8",
+                  "note: the programs exited before the end", "note: a sent nothing through its faults"]
+    assert len(notes) == len(beginnings) and all(map(str.startswith, notes, beginnings)), notes
+    table = start(world, text, "--junit", world.path("junit"), "--svg", world.path("svg")).ends(lib.OK)[0].decode()
+    files = ["".join(ElementTree.parse(world.path(name)).getroot().itertext()) for name in ("junit", "svg")]
+    assert all(note in form for note in notes for form in (table, *files)), (table, files)
+    assert ".scenario:7: warning: loss 0.5" in start(world, text, "--check").ends(lib.OK)[1]
+    assert report(world, text, "namespaces")["notes"] == notes
+
+
+def test_impossible_scenarios_are_refused_with_a_remedy(world):
+    world.write("member.conf", manual.example("member"))
+    for text, words in (("relay b shares depot\nclient a exec true", "'exec' cannot be combined with 'shares'"),
+                        ("client a background", "'background' needs 'exec"),
+                        ("client a config member.conf", "[mesh] list = team")):
+        assert words in start(world, NODES + text, "--check").ends(lib.BAD_CONFIG)[1]
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        world.write("depot.conf", f"[mqtt]\naddress = 10.0.0.1:{taken.getsockname()[1]}\n")
+        assert "--mode namespaces" in start(world, CONFIGURED).ends(lib.UNREACHABLE)[1]
+
+
+def group_scenario(world):
+    for name in "member", "group-relay":
+        world.write(name + ".conf", manual.example(name))
+    return manual.block("lab.md", "# group.scenario")
+
+
+def test_group_of_the_manual_runs_only_in_namespaces(world):
+    assert "needs --mode namespaces" in start(world, group_scenario(world)).ends(lib.UNREACHABLE)[1]
+    _, b, c = report(world, group_scenario(world), "namespaces")["programs"]
+    assert "hello" in b["output"] and "hello" in c["output"], (b, c)
+
+
+def test_members_meet_their_faults(world):
+    group_scenario(world)
+    world.write("a.sh", """twofold pub local all/chat first
+until grep -q first heard; do sleep 0.05; done
+for event in 'both a blackhole' 'both b blackhole' 'kill east'; do
+    twofold-lab --now "$event"
+    twofold pub local all/chat "$event"
+    sleep 0.5
+    if grep "$event" heard; then exit 1; fi
+    twofold-lab --now heal
+    until grep -q "$event" heard; do sleep 0.05; done
+done
+""")
+    report(world, "[nodes]\nrelay east config group-relay.conf\nclient a config member.conf exec sh -e a.sh\n"
+                  "client b config member.conf uplinks wlan0 background "
+                  "exec twofold sub local 'from/*/chat' --from first > heard\n", "namespaces")
+    assert len(Path(world.path("heard")).read_text().splitlines()) == 4
+
+
+lib.main(globals())

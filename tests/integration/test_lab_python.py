@@ -1,0 +1,242 @@
+"""twofold.lab, and the manual's tests that use it."""
+import asyncio
+import concurrent.futures
+import gc
+import glob
+import os
+import re
+import signal
+import socket
+import subprocess
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import lib
+import manual
+import python_package
+from lab import LAB
+
+twofold = python_package.load()
+from twofold.lab import Lab  # noqa: E402
+
+PATH = os.pathsep.join([os.path.dirname(LAB), os.path.dirname(lib.TWOFOLD), os.environ["PATH"]])
+SHOP = manual.block("lab.md", "# shop.py")
+raises = unittest.TestCase().assertRaisesRegex
+
+
+def environment(world, **more):
+    return mock.patch.dict(os.environ, {**world.env, "PATH": PATH, "TMPDIR": world.folder, **more}, clear=True)
+
+
+def new_lab(world, *arguments, **options):
+    with environment(world):
+        return Lab(*arguments, **options)
+
+
+def python(world, *arguments, **options):
+    return python_package.start(world, *arguments, env={"PATH": PATH, "TMPDIR": world.folder}, **options)
+
+
+def pytest(world, *arguments):
+    if subprocess.run(["/usr/bin/python3", "-c", "import _pytest, paho"], capture_output=True).returncode != 0:
+        raise lib.Skip("python3-pytest or python3-paho-mqtt is not installed")
+    world.write("conftest.py", manual.block("lab.md", "# conftest.py"))
+    world.write("test_shop.py", manual.block("lab.md", "# test_shop.py"))
+    return python(world, "-m", "pytest", "-q", "--tb=short", *arguments, python="/usr/bin/python3")
+
+
+def relays(world):
+    found = []
+    for path in Path("/proc").glob("[0-9]*"):
+        try:
+            if os.fsencode(os.path.realpath(world.path("twofold-lab-"))) in (path / "cmdline").read_bytes():
+                found.append(int(path.name))
+        except OSError:
+            pass
+    return found
+
+
+def leftovers(world):
+    return relays(world) + glob.glob(world.path("twofold-lab-*"))
+
+
+def accepts(address):
+    with socket.socket() as client:
+        return client.connect_ex((address.host, address.port)) == 0
+
+
+def mqtt_login(address, user, password):
+    """Returns the code of the CONNACK."""
+    fields = b"".join(len(text).to_bytes(2, "big") + text.encode() for text in ("c" * 128, user, password))
+    body = b"\0\4MQTT\4\xc2\0\0" + fields
+    with socket.create_connection((address.host, address.port)) as client:
+        client.sendall(bytes([0x10, 0x80 | len(body) % 128, len(body) // 128]) + body)
+        return client.recv(4, socket.MSG_WAITALL)[3]
+
+
+@lib.timed
+def test_tests_of_the_manual_pass(world):
+    world.write("shop.py", SHOP)
+    world.write("test_lost_ack.py", manual.block("lab.md", "# test_lost_ack.py"))
+    world.write("test_sensor.py", manual.block("lab.md", "# test_sensor.py"))
+    world.write("test_orders.py", manual.block("README.md", "# test_orders.py"))
+    run = pytest(world)
+    lib.check_unless_paused(run.wait() == lib.OK, 9, run.out.text())  # the price must time out during its outage
+    assert "6 passed" in run.out.text() and not leftovers(world), run.out.text()
+
+
+@lib.long
+@lib.timed
+def test_tests_of_the_manual_find_each_mistake(world):
+    work, confirm = "        ship(message.text)\n", "        message.confirm(wait=True)\n"
+    for right, wrong, test in ((" id=order,", "", "order_is_stored_once_when_acks_are_lost"),
+                               (work + confirm, confirm + work, "order_comes_again_when_shipping_fails"),
+                               (", timeout=0.5", "", "price_gives_up_in_an_outage")):
+        world.write("shop.py", SHOP.replace(right, wrong))
+        run = pytest(world)
+        run.wait()
+        lib.check_unless_paused(f"FAILED test_shop.py::test_{test}" in run.out.text(), 1.5, run.out.text())
+
+
+def test_every_event_of_the_manual_heals(world):
+    table = manual.read("lab.md").split("| Event | Effect |")[1].split("\n\n")[0]
+    events = re.findall(r"`(.*?)`", table)
+    assert len(events) > 15
+    with new_lab(world) as lab:
+        for event in events:
+            lab.now(event)
+            lab.heal()
+            assert accepts(lab.mqtt) and len(relays(world)) == 1, event
+        with lab.connect() as depot:
+            assert depot.publish("c", "x").seq == 1
+
+
+def test_heal_ends_long_events_and_their_backlog(world):
+    with new_lab(world) as lab, lab.connect(routes="stream") as depot:
+        depot.publish("c", "first")
+        for seq, event in enumerate(["both rate 1kbit", "for 1h pause depot", "for 1h kill depot", "both cut"], 2):
+            lab.now(event)
+            with raises(twofold.Timeout, "timeout"):
+                depot.publish("c", bytes(60000), id=str(seq), timeout=0.2)
+            assert len(relays(world)) == (0 if "kill" in event else 1)
+            lab.heal()
+            assert depot.publish("c", bytes(60000), id=str(seq)).seq == seq
+
+
+def test_invalid_event_names_its_cause_and_changes_nothing(world):
+    rows = [("both blakhole", "'blakhole': unknown fault"), ("kill relay", "'relay': not a node .* depot"),
+            ("both cut now", "'now': expected in"), ("reload depot", "--mode sim"), ("", "expected stream"),
+            ("at 1s both cut", "'at': expected"), ("[nodes]", "expected stream"), ("heal all", "unexpected word"),
+            ("for 0.5 both cut", "needs a unit"), ("both loss 0.5", "needs a unit"), ("pause depot", "a duration"),
+            ("both cut" + " " * 10 ** 6, "at most 511 bytes"), ("both cut\0", "must be text"),
+            ("uplink wlan0 dead", "not an uplink"), ("kill test", "outside the lab")]
+    with new_lab(world) as lab:
+        for event, cause in rows:
+            with raises(twofold.Invalid, cause):
+                lab.now(event)
+            assert accepts(lab.websocket), event
+    with raises(twofold.Closed, "the lab is closed"):
+        lab.heal()
+
+
+def test_many_events_from_many_threads_pass_a_silent_caller(world):
+    events = [event for n in range(300) for event in (f"both delay {n}ms", "rebind", "for 1us pause depot")]
+    with new_lab(world) as lab, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as silent:
+        silent.connect(lab.env["TWOFOLD_LAB"] + "/control")
+        lab.now("stream cut")
+        lab.now("kill depot")
+        with concurrent.futures.ThreadPoolExecutor(30) as pool:
+            list(pool.map(lab.now, events))
+        assert not accepts(lab.mqtt) and not relays(world)
+        lab.heal()
+        assert mqtt_login(lab.mqtt, "a", lab.token("a")) == 0
+        lab.now("kill depot")
+        assert not relays(world)
+
+
+def test_labs_with_one_file_run_side_by_side_and_outlive_their_threads(world):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        text = manual.example("mqtt-depot").replace("/etc/twofold", world.path("missing"))
+        text += '[websocket]\naddress = 0.0.0.0:1883, [::]:1883\n[mqtt "b"]\naddress = 127.0.0.1:1883\n'
+        path = world.write("my depot #1.conf", re.sub("1883|7420", str(port), text))
+        with environment(world), concurrent.futures.ThreadPoolExecutor() as pool:
+            car, guest = pool.map(lambda group: Lab(path, name="car7", groups=[group]), ["cars", "guests"])
+        with car, guest, car.connect() as allowed, guest.connect() as forbidden:
+            with raises(twofold.Refused, "forbidden"):
+                forbidden.publish("fleet/data", "x")
+            guest.now("both cut")
+            assert allowed.publish("fleet/data", "x").seq == 1
+            assert accepts(car.websocket) and not accepts(guest.websocket)
+            assert mqtt_login(car.mqtt, "backend", car.token("backend")) == 0
+            assert mqtt_login(car.mqtt, "backend", guest.token("backend")) != 0
+            guest.heal()
+    assert not leftovers(world)
+
+
+def test_child_and_asyncio_client_work_in_a_long_tmpdir(world):
+    async def publish():
+        async with twofold.aio.connect(lab.uri, identity=lab.identity) as depot:
+            return await depot.publish("c", "y")
+
+    folder = world.path("a b" * 50 + "/" + "c" * 150)
+    os.makedirs(folder)
+    with environment(world, TMPDIR=folder), Lab() as lab:
+        subprocess.run("twofold pub local c x && twofold-lab --now 'both cut'", shell=True, env=lab.env, check=True)
+        assert not accepts(lab.mqtt)
+        lab.heal()
+        assert asyncio.run(publish()).seq == 2
+    assert os.listdir(folder) == []
+
+
+def test_lab_survives_a_fork_and_ctrl_c_but_not_its_test(world):
+    script = """import os, signal, sys
+from twofold.lab import Lab
+os.setsid()
+signal.signal(signal.SIGINT, lambda *_: None)
+with Lab() as lab:
+    if os.fork() == 0:
+        sys.exit(lab.now("both cut"))
+    assert os.wait()[1] == 0
+    os.killpg(0, signal.SIGINT)
+    lab.now("for 1h pause depot")
+    if os.fork() == 0:  # it keeps all descriptors
+        print("ready", flush=True)
+    sys.stdin.read()
+"""
+    test = python(world, "-c", script, stdin=subprocess.PIPE)
+    test.out.wait_for("ready")
+    assert relays(world)
+    test.process.kill()
+    lib.until(lambda: not leftovers(world))
+    test.process.stdin.close()
+
+
+def test_dropped_lab_ends_with_its_last_connection(world):
+    with new_lab(world).connect() as depot:
+        assert depot.publish("c", "x").seq == 1
+    del depot
+    gc.collect()
+    assert not leftovers(world)
+
+
+def test_failures_name_their_cause(world):
+    with environment(world, PATH=world.folder), raises(twofold.Error, "Install the release wheel"):
+        Lab()
+    with raises(FileNotFoundError, "none.conf"):
+        new_lab(world, world.path("none.conf"))
+    with raises(twofold.Invalid, "bad.conf:2: peers"):
+        new_lab(world, world.write("bad.conf", "[limits]\npeers = many\n"))
+    with raises(twofold.Invalid, "'a b': expected a name"):
+        new_lab(world, name="a b")
+    with new_lab(world, world.write("depot.conf", manual.example("depot"))) as lab:
+        with raises(twofold.Invalid, r"no address in \[mqtt\]"):
+            accepts(lab.mqtt)
+        os.kill(*relays(world), signal.SIGKILL)
+        lib.until(lambda: not leftovers(world))
+        with raises(twofold.Error, "depot was killed by signal 9"):
+            lab.heal()
+
+
+lib.main(globals())
