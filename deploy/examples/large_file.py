@@ -1,0 +1,219 @@
+#!/usr/bin/env python3
+"""Sends a large file through a channel, in parts, to any number of receivers.
+
+    large_file.py send depot maps city.map
+    large_file.py receive local maps FOLDER
+
+Both wait through outages, and continue where they stopped when they are run again."""
+import argparse
+import dataclasses
+import hashlib
+import json
+import os
+import sys
+import uuid
+from pathlib import Path
+
+import twofold
+
+PART_BYTES = 1_000_000  # fits a message of 1 MiB, with its metadata
+NAME_BYTES = 255  # the limit of Linux file systems
+
+
+@dataclasses.dataclass(frozen=True)
+class Part:
+    """The metadata of each message. It describes the whole file, since a receiver may begin at any part."""
+
+    name: str
+    size: int
+    sha256: str
+    transfer: str  # new each time that a file is sent, or the relay would drop its parts as duplicates
+    offset: int
+
+    @property
+    def end(self) -> int:
+        return min(self.offset + PART_BYTES, self.size)
+
+    @property
+    def is_last(self) -> bool:
+        return self.end == self.size
+
+
+def check_name(name: str) -> None:
+    """Accepts only a name that stays in the receiver's folder, and out of its .partial."""
+    is_plain = name.isprintable() and "/" not in name and not name.startswith(".")
+    if not is_plain or not 0 < len(name.encode()) <= NAME_BYTES:
+        raise ValueError(f"invalid file name {name!r}: it must be printable, without a slash or a leading dot")
+
+
+def parse_part(message: twofold.Message) -> Part:
+    try:
+        part = Part(**json.loads(message.meta))
+    except (TypeError, ValueError, RecursionError):
+        raise ValueError("it is not a part of a file") from None
+    for field in dataclasses.fields(part):
+        if type(getattr(part, field.name)) is not field.type:
+            raise ValueError(f"its {field.name} has the wrong type")
+    check_name(part.name)
+    if part.offset < 0 or part.offset + len(message.body) != part.end:
+        raise ValueError("its length does not match its offset")
+    return part
+
+
+def hash_file(path: Path) -> str:
+    digest = hashlib.sha256()
+    with path.open("rb") as file:
+        while block := file.read(PART_BYTES):
+            digest.update(block)
+    return digest.hexdigest()
+
+
+def sync_folder(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def report(text: object) -> None:
+    print(text, file=sys.stderr)
+
+
+def show_progress(part: Part) -> None:
+    overwrite = sys.stderr.isatty() and not part.is_last
+    print(f"{part.name}: {part.end:,} of {part.size:,} bytes", end="\r" if overwrite else "\n", file=sys.stderr)
+
+
+def interrupted_part(relay: twofold.Connection, channel: str) -> Part | None:
+    """The channel's newest message, if it belongs to an unfinished transfer whose start is still stored."""
+    def give_up(gap: twofold.Gap) -> None:
+        raise ValueError(gap)
+
+    stored = next((each for each in relay.channels() if each.name == channel), None)
+    if stored is None or stored.head < stored.first:
+        return None
+    with relay.subscribe(channel, start=stored.head, on_gap=give_up) as messages:
+        try:
+            part = parse_part(messages.next())
+        except ValueError:
+            return None
+    has_start = stored.head - stored.first >= part.offset // PART_BYTES
+    return part if has_start and not part.is_last else None
+
+
+def send(relay: twofold.Connection, channel: str, path: Path) -> None:
+    check_name(path.name)
+    original = path.stat()
+    if not path.is_file():
+        raise ValueError(f"{path} is not a regular file")
+    part = Part(path.name, original.st_size, hash_file(path), uuid.uuid4().hex, offset=0)
+    previous = interrupted_part(relay, channel)
+    if previous and (previous.name, previous.sha256) == (part.name, part.sha256):
+        part = dataclasses.replace(previous, offset=previous.end)
+
+    with path.open("rb") as file:
+        file.seek(part.offset)
+        while True:
+            body = file.read(PART_BYTES)
+            current = os.fstat(file.fileno())
+            if (current.st_size, current.st_mtime_ns) != (original.st_size, original.st_mtime_ns):
+                raise ValueError(f"{path} has changed; send it again")
+            relay.publish(channel, body, id=f"{part.transfer}-{part.offset}", meta=json.dumps(dataclasses.asdict(part)))
+            show_progress(part)
+            if part.is_last:
+                return
+            part = dataclasses.replace(part, offset=part.end)
+
+
+class Folder:
+    """Assembles files in PATH/.partial, and moves each to PATH once its hash is right."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.partial = path / ".partial"
+        self.partial.mkdir(parents=True, exist_ok=True)
+        self.reported_transfer: str | None = None
+
+    def add(self, part: Part, body: bytes) -> bool:
+        """Returns whether the part completes its file. A part that comes again after a crash does no harm."""
+        draft = self.partial / part.name
+        received = draft.stat().st_size if draft.exists() else 0
+        if part.offset > received:
+            if part.is_last and self.has_file(part):  # as after a crash between the rename and the confirmation
+                return True
+            if part.transfer != self.reported_transfer:
+                report(f"{part.name}: bytes {received:,} to {part.offset - 1:,} are missing; send the file again")
+                self.reported_transfer = part.transfer
+            return False
+        with draft.open("ab") as file:
+            file.truncate(part.offset)
+            file.write(body)
+            file.flush()
+            os.fsync(file.fileno())
+        sync_folder(self.partial)
+        show_progress(part)
+        return part.is_last and self.finish(part)
+
+    def has_file(self, part: Part) -> bool:
+        target = self.path / part.name
+        return target.is_file() and hash_file(target) == part.sha256
+
+    def finish(self, part: Part) -> bool:
+        draft = self.partial / part.name
+        if hash_file(draft) != part.sha256:
+            report(f"{part.name}: wrong hash, so parts are missing or damaged; send the file again")
+            draft.unlink()
+            return False
+        draft.replace(self.path / part.name)
+        sync_folder(self.path)
+        for other in self.partial.iterdir():  # no later part reveals that the end of a file is missing
+            report(f"{other.name}: bytes from {other.stat().st_size:,} on are still missing")
+        return True
+
+
+def receive(relay: twofold.Connection, channel: str, path: Path, once: bool) -> None:
+    folder = Folder(path)
+    durable = "files-" + hashlib.sha256(bytes(path.resolve())).hexdigest()[:16]  # each folder has its own position
+    for message in relay.subscribe(channel, durable=durable, start="first", wait_for_channel=True, on_gap=report):
+        try:
+            part = parse_part(message)
+        except ValueError as error:
+            report(f"skipped message {message.seq}: {error}")
+            message.confirm()
+            continue
+        is_complete = folder.add(part, message.body)
+        if is_complete:
+            print(path / part.name, flush=True)  # your work goes here
+        message.confirm(wait=True)  # with the wait, a crash repeats at most this part
+        if is_complete and once:
+            return
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    commands = parser.add_subparsers(dest="command", required=True)
+    sender = commands.add_parser("send", help="send one file")
+    receiver = commands.add_parser("receive", help="receive files, and print the path of each")
+    for command in sender, receiver:
+        command.add_argument("uri", help="a URI, a remote's name or local")
+        command.add_argument("channel")
+        command.add_argument("-i", "--identity", metavar="FILE", help="key file (default: that of the commands)")
+    sender.add_argument("file", type=Path)
+    receiver.add_argument("folder", type=Path)
+    receiver.add_argument("--once", action="store_true", help="exit after one complete file")
+    args = parser.parse_args()
+    with twofold.connect(args.uri, identity=args.identity, wait=False) as relay:
+        if args.command == "send":
+            send(relay, args.channel, args.file)
+        else:
+            receive(relay, args.channel, args.folder, args.once)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (twofold.Error, OSError, ValueError) as error:
+        sys.exit(f"large_file: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
