@@ -158,6 +158,8 @@ def test_javascript_passes_eslint_and_tsc(world):
     tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022"
     for_browser = tsc + " --moduleDetection force chat/chat.js chat/manual.js status.js"
     for_node = tsc + " --moduleResolution bundler " + mqtt_example(world)
+    for script in CHAT.parent.glob("*.mjs"):  # mqtt brings the types of Node.js
+        for_node += " " + shutil.copy(script, world.path("mqtt"))
     for command in "eslint .", for_browser, for_node:
         check = node(world, *f"node_modules/.bin/{command}".split())
         assert check.wait() == 0, check.out.text()

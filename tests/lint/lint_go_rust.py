@@ -1,0 +1,34 @@
+"""The Go and Rust examples pass their formatters and linters. These are Debian's, since other versions differ."""
+import os
+import shutil
+import subprocess
+import tempfile
+
+import lint
+
+PATH = "/usr/bin:/bin"
+GO = "deploy/examples/go/twofold.go"
+RUST = "deploy/examples/publish.rs"
+
+
+def main():
+    tree = lint.Tree()
+    # The header comes from the source tree, so nothing needs to be built or installed.
+    env = {**os.environ, "PATH": PATH, "PKG_CONFIG": "true", "CGO_CPPFLAGS": f"-DTF_NO_COMPAT -I{tree.root}/proto"}
+    env.pop("GOROOT", None)
+    with tempfile.TemporaryDirectory() as folder:
+        checks = [["gofmt", "-d", path] for path in tree.ending(".go")]
+        checks += [["go", "vet", GO],
+                   ["rustfmt", "--edition=2021", "--check", RUST],
+                   ["clippy-driver", "--edition=2021", "-Dwarnings", "--emit=metadata", "--out-dir", folder, RUST]]
+        for tool, *_ in checks:
+            if not shutil.which(tool, path=PATH):
+                lint.skip(f"Debian's {tool} is not installed")
+        for command in checks:
+            run = subprocess.run(command, cwd=tree.root, env=env, check=False, capture_output=True, text=True)
+            if run.returncode != 0 or run.stdout:  # gofmt exits with 0 after a difference
+                tree.found(command[-1], 1, (run.stdout + run.stderr).strip())
+    tree.end()
+
+
+main()
