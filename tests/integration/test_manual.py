@@ -186,7 +186,7 @@ def test_whole_programs_page(world):
     machine = Machine(world, "server")
     machine.add_libraries()
     follow("README.md", machine, stop="How it works")
-    follow("programs.md", machine, stop="Run a client as a service")
+    follow("programs.md", machine, stop="Go")  # test_languages.py follows the rest
     assert machine.run("twofold pub local readings 4; python3 billing.py") == "5\n"
 
 
@@ -250,6 +250,9 @@ def depot_and_vehicle(world):
 @lib.timed
 def test_fleet_page(world):
     server, vehicle = depot_and_vehicle(world)
+    for machine in server, vehicle:
+        machine.add_libraries()
+        machine.save("large_file.py", read("deploy/examples/large_file.py"))
     follow("fleet.md", server, vehicle, skip=("rsync --partial",))
 
 

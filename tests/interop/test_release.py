@@ -161,7 +161,7 @@ def check_fleet(world: lib.World, first: str, second: str) -> None:
 
     enroll("car7")
     follow("fleet.md", depot, vehicles["car7"], start="Read data and send commands", stop="Replace or remove a vehicle",
-           skip=("rsync --partial",))
+           skip=("rsync --partial", "large_file.py"))
     enroll("car8")
     readers = [depot.start(f"exec twofold sub depot cars/{name}/count --from first --wait-for-channel")
                for name in vehicles]
