@@ -243,31 +243,62 @@ END_TEST
 
 /* --- asked after --- */
 
-/* Nothing is acked: the times between what goes out then, and what that is. */
+/* The probe timeout after the packet that was pulled last. PADDING asks for a prompt ack, which shortens it. */
+static tf_time pto_after_packet(link_peer *p)
+{
+    const tf_route_stats stats = link_peer_stats(p, TF_ROUTE_DATAGRAM);
+    const tf_time ack_delay = link_peer_find(p, TF_FRAME_PADDING) != NULL ? 5 * TF_MS : 20 * TF_MS;
+    return stats.srtt + tf_time_max(4 * stats.rtt_var, TF_MS) + ack_delay;
+}
+
+typedef struct burst {
+    tf_time at;
+    tf_time pto; /* that follows it, without backoff */
+    unsigned packets;
+    unsigned segments;
+    bool has_stalled; /* the route has become stalled since the last burst */
+} burst;
+
+/* Waits until the link sends datagrams. */
+static burst next_burst(link_peer *p)
+{
+    const bool was_up = tf_link_verdict(p->link, TF_ROUTE_DATAGRAM) == TF_VERDICT_UP;
+    burst b = {0};
+    while (b.packets == 0) {
+        ck_assert_uint_gt(tf_link_deadline(p->link), p->now);
+        link_peer_wait(p, tf_link_deadline(p->link) - p->now);
+        for (; link_peer_pull_packet(p); b.packets++) {
+            b.segments += (unsigned)link_peer_count(p, TF_FRAME_SEGMENT);
+            b.pto = pto_after_packet(p);
+        }
+    }
+    b.at = p->now;
+    b.has_stalled = was_up && tf_link_verdict(p->link, TF_ROUTE_DATAGRAM) == TF_VERDICT_STALLED;
+    return b;
+}
+
+/* Nothing is acked. The timeout doubles from the third one on. */
 START_TEST(loss_of_everything_is_asked_after_at_each_pto)
 {
+    static const unsigned factors[] = {1, 1, 2, 4};
     for (unsigned copies = 0; copies < 2; copies++) {
         link_peer p;
-        unsigned packets = 0;
         make(&p, copies == 1 ? TF_ROUTES_BOTH : TF_ROUTES_DATAGRAM, 20 * TF_MS);
-        tf_time last = p.now;
         (void)send_one(&p);
         ck_assert_int_eq(link_peer_find(&p, TF_FRAME_PADDING) == NULL, copies == 1);
-        const tf_route_stats stats = link_peer_stats(&p, TF_ROUTE_DATAGRAM);
-        tf_time pto = stats.srtt + tf_time_max(4 * stats.rtt_var, TF_MS) + (copies == 1 ? 20 : 5) * TF_MS;
-        const tf_time spans[] = {pto, pto, 2 * pto, 4 * pto};
-        for (size_t i = 0; i < sizeof(spans) / sizeof(spans[0]); i++) {
-            while (p.now < last + spans[i]) {
-                ck_assert_uint_eq(pull_segments(&p, &packets), 0);
-                ck_assert_uint_gt(tf_link_deadline(p.link), p.now);
-                link_peer_wait(&p, tf_time_min(tf_link_deadline(p.link), last + spans[i]) - p.now);
+        burst last = {.at = p.now, .pto = pto_after_packet(&p)};
+        ck_assert(!link_peer_pull_packet(&p));
+        /* With copies the stream is silent too, and the link reacts to that before the second timeout. */
+        const size_t timeouts = copies == 1 ? 1 : sizeof(factors) / sizeof(factors[0]);
+        for (size_t i = 0; i < timeouts; i++) {
+            burst next = next_burst(&p);
+            if (next.has_stalled && next.at < last.at + factors[i] * last.pto) { /* its ping restarts the timer */
+                last = next;
+                next = next_burst(&p);
             }
-            ck_assert_uint_eq(pull_segments(&p, &packets), 2);
-            ck_assert_uint_eq(packets, 2);
-            last = p.now;
-            if (copies == 1 || i == 0) {
-                break; /* it has stalled, or is asked without PADDING, from here on */
-            }
+            ck_assert_uint_eq(next.at - last.at, factors[i] * last.pto);
+            ck_assert(i > 0 || (next.packets == 2 && next.segments == 2));
+            last = next;
         }
         link_peer_free(&p);
     }
