@@ -28,7 +28,7 @@ void tf_moved_mark_unused(const char *path, const uint8_t *id, tf_log *log)
     if (mark.data == NULL) {
         (void)tf_moved_mark(path, id, 0); /* the warning is enough where the directory is read-only */
     }
-    if (!tf_slice_eq(mark, tf_slice_of(id, sizeof(marked)))) {
+    if (mark.data == NULL || !tf_slice_eq(mark, tf_slice_of(id, sizeof(marked)))) {
         TF_LOG(log, TF_LOG_WARN, "store_ignored", NULL, tf_log_str("path", path),
                tf_log_str("reason", "this embedded store is not served, and has no record of a copy to this database; "
                                     "run `twofold store copy`, or delete it if it is no longer needed"));
