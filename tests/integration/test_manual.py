@@ -34,7 +34,7 @@ FENCE = manual.FENCE
 FILE_NAME = re.compile(r"(?:#|/\*) ([\w-]+\.\w+)\b")
 # Building and installing are covered by test_install.py.
 BUILD_COMMAND = re.compile(r"(sudo )?(apt-get|cmake|ldconfig|tests/run|deploy/quickstart)\b")
-FOLDERS = (".ci", ".cmake", "dedup", "deploy", "handshake", "node", "paths", "proto", "tests")
+FOLDERS = (".ci", ".cmake", ".github", "dedup", "deploy", "handshake", "node", "paths", "proto", "tests")
 REPOSITORY_PATH = re.compile(rf"(?<![\w/.<-])(?:{'|'.join(map(re.escape, FOLDERS))})/[\w./*-]*")
 
 
