@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "node/lab/lab.h"
+#include "node/sys/data_dir.h"
 #include "node/sys/uri_remotes.h"
 
 #define ARGUMENTS_MAX (16u + 2 * TF_PEER_GROUPS_MAX)
@@ -314,7 +315,7 @@ static void save_remote(const char *name, const char *uri)
  * there, and gets only the files that `twofold token` needs. */
 static void link_data(const tf_lab *lab, uint32_t node)
 {
-    static const char *const token_files[] = {"/token.secret", "/token.issuer"};
+    static const char *const token_files[] = {"/" TF_TOKEN_SECRET_FILE, "/" TF_TOKEN_ISSUER_FILE};
     const tf_scenario_node *own = &lab->s->nodes[node];
     bool is_vehicle = tf_scenario_is_vehicle(own);
     char path[TF_LAB_PATH_MAX];
