@@ -20,7 +20,8 @@ typedef struct tf_source_kind {
     uint64_t (*waiting)(const tf_source *source);
     /* Optional. About how many more bytes its window or credit allows. Asked in its turn, before the message counts. */
     uint64_t (*allowance)(const tf_source *source);
-    /* Optional. Called when it becomes held, so that it can give back shared limits. It may sleep or be freed. */
+    /* Optional. Called when it becomes held, so that it can give back shared limits. Its unfinished message is cancelled
+     * first. It may sleep or be freed. */
     void (*held)(tf_source *source);
     /* Optional. True: its unfinished message is no longer needed, so it gets a turn instead of sending a part. */
     bool (*is_obsolete)(const tf_source *source);

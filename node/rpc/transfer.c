@@ -153,6 +153,11 @@ void tf_transfer_set_receipt(tf_transfer *transfer, uint64_t receipt)
     transfer->receipt = receipt;
 }
 
+unsigned tf_transfer_pool(const tf_transfer *transfer)
+{
+    return transfer->pool;
+}
+
 bool tf_transfer_is_bulk(const tf_transfer *transfer)
 {
     return transfer->how.is_bulk;

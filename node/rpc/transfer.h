@@ -36,6 +36,7 @@ void tf_transfer_free(tf_transfers *all, tf_transfer *transfer);
 void tf_transfer_finish(tf_transfers *all, tf_transfer *transfer, bool once);
 /* Its parts belong to this receipt of the link. */
 void tf_transfer_set_receipt(tf_transfer *transfer, uint64_t receipt);
+unsigned tf_transfer_pool(const tf_transfer *transfer);
 bool tf_transfer_is_bulk(const tf_transfer *transfer);
 size_t tf_transfer_left(const tf_transfer *transfer);
 tf_slice tf_transfer_bytes(const tf_transfer *transfer);

@@ -287,7 +287,9 @@ START_TEST(held_channel_frees_shared_limits_and_resumes_by_itself)
     size_t bulk = begin_large_message();
     set_traffic("bulk", (tf_traffic){.unmetered_only = true});
     set_metered(true);
-    expect_cancel();
+    publish("rival", 2, LARGE);
+    size_t rival = subscribe("rival");
+    AWAIT(s.got[rival] == 2 && s.receiver->parts.reserved == 0);
     ck_assert_uint_ge(tf_conn_get_backlog(s.sender).held, LARGE);
     for (size_t i = 0; i < TF_HUB_READS_MAX; i++) {
         ask_read("bulk");
@@ -299,6 +301,25 @@ START_TEST(held_channel_frees_shared_limits_and_resumes_by_itself)
     ck_assert(s.counts[TF_CLIENT_ANSWER] == 1 && s.refusals == 0 && s.got[bulk] == 0);
     set_metered(false);
     AWAIT(s.got[bulk] == 1 && s.counts[TF_CLIENT_ANSWER] == 2);
+    end();
+}
+END_TEST
+
+START_TEST(held_messages_continue_after_each_gap)
+{
+    size_t bulk = begin_large_message();
+    publish("bulk2", 1, LARGE); /* it waits for the reservation of the first */
+    size_t second = subscribe("bulk2");
+    set_traffic("bulk*", (tf_traffic){.unmetered_only = true});
+    for (unsigned gaps = 0; s.got[bulk] + s.got[second] < 2; gaps++) {
+        ck_assert_uint_lt(gaps, 30);
+        set_metered(true);
+        expect_prompt_alarm("alarm");
+        pass(10);
+        set_metered(false);
+        pass(30);
+    }
+    ck_assert_uint_le(s.crossed, 2 * LARGE * 11 / 10);
     end();
 }
 END_TEST
@@ -435,6 +456,7 @@ int main(void)
         unsubscribing_cancels_the_unfinished_message,
         trimmed_message_becomes_a_gap_although_its_parts_were_sent,
         held_channel_frees_shared_limits_and_resumes_by_itself,
+                                  held_messages_continue_after_each_gap,
         reload_changes_the_class_of_a_running_subscription,
         no_part_is_wasted_when_many_backlogs_compete_for_reservations,
         live_channel_that_falls_behind_gets_only_its_share,
