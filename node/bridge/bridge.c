@@ -60,7 +60,7 @@ struct tf_bridge {
     tf_lease reporter;
     tf_bridge_report report;
     tf_timer sample;
-    tf_time reported_at;
+    tf_time reported_at; /* when `report` last changed */
     tf_time stalled_at; /* the first report of the current stall */
     uint64_t sampled_backlog;
     uint64_t sampled_sent;
@@ -72,6 +72,12 @@ struct tf_bridge {
 static bool is_online(const tf_bridge *bridge)
 {
     return bridge->held == NULL && bridge->reporter.client != NULL && tf_peer_is_online(bridge->peer);
+}
+
+/* NULL: there is no session. */
+static const tf_conn *conn_of(const tf_bridge *bridge)
+{
+    return bridge->reporter.client != NULL ? tf_peer_conn(bridge->peer) : NULL;
 }
 
 /* -- finding channels ---------------------------------------------------------------------------------------------- */
@@ -338,6 +344,28 @@ static void report_reason(const tf_bridge *bridge, const char *stall, char out[T
     tf_bridge_reason_set(out, tf_slice_str(text));
 }
 
+/* While messages wait for an unmetered uplink, all bridges of a peer share one report for each keepalive. */
+static tf_time report_pause(const tf_bridge *bridge)
+{
+    const tf_conn *conn = conn_of(bridge);
+    if (conn == NULL || tf_conn_get_backlog(conn).held == 0) {
+        return 0;
+    }
+    const tf_time keepalive = tf_peer_target(bridge->peer)->keepalive;
+    return keepalive != 0 ? keepalive : tf_node_get_limits(bridge->lanes.node)->keepalive;
+}
+
+/* Sends the last change, unless the report of another bridge has included it. */
+static void send_report(const tf_bridge *bridge, tf_time now, bool is_urgent)
+{
+    tf_client *client = bridge->reporter.client;
+    if (client == NULL || (!is_urgent && tf_client_reported_at(client) >= bridge->reported_at)) {
+        return;
+    }
+    (void)tf_local_hub_enter(bridge->lanes.node);
+    tf_client_renew_report(client, now, is_urgent ? 0 : report_pause(bridge));
+}
+
 /* Reports cost traffic on a metered link, so a backlog that moves only a little is reported rarely. */
 static void on_sample(void *ctx)
 {
@@ -371,16 +399,17 @@ static void on_sample(void *ctx)
     char reason[TF_BRIDGE_REASON_MAX + 1];
     report_reason(bridge, status.reason, reason);
     bridge->reports_shortage = is_short_of_room(bridge);
-    if ((change > 0 && is_due) || store != report->store || status.stalled != report->stalled ||
-        strcmp(reason, report->reason) != 0) {
+    const bool has_new_state =
+        store != report->store || status.stalled != report->stalled || strcmp(reason, report->reason) != 0;
+    const bool has_new_backlog = change > 0 && is_due;
+    const bool has_drained = has_new_backlog && backlog == 0;
+    const bool has_begun = has_new_backlog && report->backlog == 0;
+    if (has_new_state || has_new_backlog) {
         *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled, .store = store};
         memcpy(report->reason, reason, sizeof(reason));
         bridge->reported_at = now;
-        if (bridge->reporter.client != NULL) {
-            (void)tf_local_hub_enter(bridge->lanes.node);
-            tf_lease_report_changed(&bridge->reporter);
-        }
     }
+    send_report(bridge, now, has_new_state || has_begun || has_drained);
     bridge->sampled_backlog = backlog;
     bridge->sampled_sent = sent;
     const bool may_change = backlog > 0 || bridge->refused_since != TF_NEVER || bridge->reports_shortage;

@@ -67,6 +67,19 @@ void tf_lease_report_changed(const tf_lease *lease)
     tf_client_wake(lease->client);
 }
 
+tf_time tf_client_reported_at(const tf_client *client)
+{
+    return client->reported_at;
+}
+
+void tf_client_renew_report(tf_client *client, tf_time now, tf_time age)
+{
+    if (now >= tf_time_add(client->reported_at, age)) {
+        client->is_report_due = true;
+        tf_client_wake(client);
+    }
+}
+
 bool tf_lease_peer_clock(const tf_lease *lease, int64_t *ahead_ms)
 {
     const tf_client *client = lease->client;
@@ -121,6 +134,7 @@ tf_err tf_client_report_push(tf_client *client)
         client->peer_order = TF_ORDER_GUARDED;
     }
     if (err == TF_OK) {
+        client->reported_at = client->rpc->now;
         client->conn->reported_store = store;
         client->conn->reported_warnings = sum.warnings;
     }

@@ -28,6 +28,10 @@ tf_retries *tf_client_retries(tf_client *client, tf_time now);
 /* The client sends the sum of all reports to its peer, in each session and after tf_lease_report_changed. */
 void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report);
 void tf_lease_report_changed(const tf_lease *lease);
+/* When the client last sent a report. */
+tf_time tf_client_reported_at(const tf_client *client);
+/* Sends a report if the last one is at least `age` old. */
+void tf_client_renew_report(tf_client *client, tf_time now, tf_time age);
 /* How far the session's clock is ahead; 0 with a peer that does not tell. False: the first report is unanswered.
  * The expiries of a lease's sends and events are by the unstepped clock (node/rpc/peer_clock.h), and the timestamp of
  * a message is what the peer's clock showed. */
