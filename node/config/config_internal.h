@@ -147,4 +147,9 @@ static inline bool tf_config_is_list_of(const config_key *key, tf_config_list_ki
     return key->type == CONFIG_TYPE_LIST && key->max == kind;
 }
 
+/* False only if no name matches both [channel] patterns. */
+bool tf_config_may_overlap(const char *a, const char *b);
+/* True if the URI of some peer has metered=. */
+bool tf_config_has_metered_uplink(const tf_config *config);
+
 #endif

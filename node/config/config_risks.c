@@ -166,9 +166,79 @@ static void check_sender_topic(config_parser *p, const tf_config *config, const 
     }
 }
 
+/* -- metered = no -------------------------------------------------------------------------------------------------- */
+
+/* One file serves many nodes, so a source may continue in any way from {self} or {peer} on. */
+static bool matches_a_source(const char *pattern, const tf_config_bridge_rules *rules)
+{
+    for (size_t i = 0; i < rules->count; i++) {
+        char source[TF_CHANNEL_NAME_MAX + 1];
+        memcpy(source, rules->list[i].names.source, sizeof(source));
+        char *placeholder = strchr(source, '{');
+        if (placeholder != NULL) {
+            memcpy(placeholder, "*", sizeof("*"));
+        }
+        if (tf_config_may_overlap(pattern, source)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* By a push, to the members of a group that have the same pulls, or from a mirror to its home. */
+static bool may_be_sent(const tf_config *config, const char *pattern)
+{
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        const tf_config_bridge *bridge = &config->bridges[i];
+        const bool is_pulled_by_members = bridge->is_group && matches_a_source(pattern, &bridge->pull);
+        if (is_pulled_by_members || matches_a_source(pattern, &bridge->push)) {
+            return true;
+        }
+    }
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (section->home.count > 0 && tf_config_may_overlap(pattern, section->pattern)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_bridge_to_peer(const tf_config *config)
+{
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        if (!tf_config_bridge_has_broker(&config->bridges[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_unmetered(config_parser *p, const tf_config *config, const tf_config_channel *section)
+{
+    const bool is_unmetered_only = section->has_metered && !section->metered;
+    if (!is_unmetered_only || !has_bridge_to_peer(config)) {
+        return;
+    }
+    if (!may_be_sent(config, section->pattern)) {
+        tf_config_warn(p, 0,
+                       "metered = no in [channel \"%s\"] matches no channel that a bridge sends; name the source of a "
+                       "push, or for a pull set it on the relay that sends the channel",
+                       section->pattern);
+    } else if (!tf_config_has_metered_uplink(config)) {
+        tf_config_warn(p, 0,
+                       "metered = no in [channel \"%s\"] has no effect on this node's uplinks, because no peer has "
+                       "metered=; add it, as in uplinks=wlan0,wwan0&metered=wwan0",
+                       section->pattern);
+    }
+}
+
 void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_config_errors *errors)
 {
     config_parser p = {.path = path, .errors = errors};
+    for (size_t i = 0; i < config->channel_count; i++) {
+        check_unmetered(&p, config, &config->channels[i]);
+    }
     for (size_t b = 0; b < config->bridge_count; b++) {
         for (size_t i = 0; i < config->bridges[b].pull.count; i++) {
             check_pull(&p, config, &config->bridges[b], i);

@@ -125,6 +125,12 @@ static bool ends_agree(const char *a, const char *b)
     return same;
 }
 
+bool tf_config_may_overlap(const char *a, const char *b)
+{
+    char wide[2][PLACES];
+    return ends_agree(widen(a, wide[0]), widen(b, wide[1]));
+}
+
 typedef enum move { TAKE_CHARACTER, END_STAR_OF_A, END_STAR_OF_B, NO_MOVE } move;
 
 /* A position in both patterns, after `len` characters of a name. */
