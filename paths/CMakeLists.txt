@@ -21,6 +21,7 @@ tf_library(tf_paths
         link_leg.c
         link_loss.c
         link_marks.c
+        link_metered.c
         link_move.c
         link_mtu.c
         link_numbers.c
