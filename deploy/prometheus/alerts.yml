@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A subscriber is over 10,000 messages behind"}
 
-      # Restore an unmetered uplink, or set `metered = yes` and reload, before retention deletes the data.
+      # Restore an unmetered uplink, set `metered = yes` or raise `metered_bytes`, before retention deletes the data.
       - alert: TwofoldDataHeld
         expr: twofold_peer_held_bytes > 0
         for: 6h
@@ -271,8 +271,15 @@ groups:
       # `twofold status` names the vehicle, and its own log has the details. For reload_failed and fallback, correct
       # its file and reload. For durable_key_changed, keep its programs' key files on lasting storage.
       - alert: TwofoldFleetMisconfigured
-        expr: max without (instance) (twofold_fleet_warning_peers{warning!="renamed"}) > 0
+        expr: max without (instance) (twofold_fleet_warning_peers{warning!~"renamed|metered_.*"}) > 0
         for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} enrolled peers report {{ $labels.warning }}"}
+
+      # `twofold status` names the vehicle. With metered_high it has used 80% of [limits] metered_bytes. With
+      # metered_limit, most of its channels wait for Wi-Fi or the next month. Find what sends so much, or raise the limit.
+      - alert: TwofoldFleetMeteredLimit
+        expr: max without (instance) (twofold_fleet_warning_peers{warning=~"metered_.*"}) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} enrolled peers report {{ $labels.warning }}"}
 

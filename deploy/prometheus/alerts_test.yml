@@ -351,6 +351,23 @@ tests:
       - expr: *firing
         eval_time: 25h
         exp_samples: []
+  - name: a vehicle nears and reaches its metered limit
+    interval: 1m
+    input_series:
+      - {series: 'twofold_fleet_warning_peers{warning="metered_high"}', values: 1x19 0x40}
+      - {series: 'twofold_fleet_warning_peers{warning="metered_limit"}', values: 0x19 1x19 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="TwofoldFleetMeteredLimit"}', value: 1}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="TwofoldFleetMeteredLimit"}', value: 1}
+      - expr: *firing
+        eval_time: 55m
+        exp_samples: []
   - name: a restart of the relay is no new loss
     interval: 1m
     input_series:

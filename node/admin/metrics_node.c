@@ -166,6 +166,8 @@ static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
         {"twofold_fleet_warning_peers{warning=\"renamed\"}", NULL, fleet->warnings[TF_WARNING_RENAMED]},
         {"twofold_fleet_warning_peers{warning=\"durable_key_changed\"}", NULL,
          fleet->warnings[TF_WARNING_DURABLE_KEY_CHANGED]},
+        {"twofold_fleet_warning_peers{warning=\"metered_high\"}", NULL, fleet->warnings[TF_WARNING_METERED_HIGH]},
+        {"twofold_fleet_warning_peers{warning=\"metered_limit\"}", NULL, fleet->warnings[TF_WARNING_METERED_LIMIT]},
     };
     const bool is_known =
         fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;

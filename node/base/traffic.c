@@ -41,7 +41,7 @@ tf_err tf_traffic_rules_set(tf_traffic_rules *rules, const tf_mem *mem, const tf
         copy[i].pattern.data = memcpy((uint8_t *)copy + at, list[i].pattern.data, list[i].pattern.len);
     }
     tf_free(mem, rules->list, rules->size);
-    *rules = (tf_traffic_rules){copy, count, size, rules->version + 1};
+    *rules = (tf_traffic_rules){copy, count, size, rules->version + 1, rules->is_at_metered_limit};
     return TF_OK;
 }
 

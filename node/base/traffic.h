@@ -11,7 +11,8 @@ typedef struct tf_traffic_rules {
     tf_traffic_rule *list; /* followed by the patterns */
     size_t count;
     size_t size;
-    uint64_t version; /* grows with each change */
+    uint64_t version;         /* grows with each change */
+    bool is_at_metered_limit; /* of this node: see node/hub/metered_limit.h */
 } tf_traffic_rules;
 
 /* Replaces the rules with a copy of the list. TF_ERR_NOMEM, TF_ERR_USAGE: nothing changed. */

@@ -13,6 +13,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/metered_limit.h"
 #include "node/hub/pull_cursor.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
@@ -21,6 +22,7 @@
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
+#include "proto/amounts.h"
 
 #define LOOKS_MAX 1024u                                      /* local channels examined in one run */
 #define LANE_BACKLOG_MAX (INT64_MAX / TF_LIMIT_CHANNELS_MAX) /* so that the sum cannot overflow */
@@ -60,8 +62,9 @@ struct tf_bridge {
     tf_lease reporter;
     tf_bridge_report report;
     tf_timer sample;
-    tf_time reported_at; /* when `report` last changed */
-    tf_time stalled_at; /* the first report of the current stall */
+    tf_time reported_at;   /* when `report` last changed */
+    uint64_t reports_sent; /* by the client, until then */
+    tf_time stalled_at;    /* the first report of the current stall */
     uint64_t sampled_backlog;
     uint64_t sampled_sent;
     tf_time backlog_since; /* the last sample by which the backlog of the one before had been sent */
@@ -344,22 +347,24 @@ static void report_reason(const tf_bridge *bridge, const char *stall, char out[T
     tf_bridge_reason_set(out, tf_slice_str(text));
 }
 
-/* While messages wait for an unmetered uplink, all bridges of a peer share one report for each keepalive. */
+/* While messages wait for an unmetered uplink, all bridges of a peer share one report for each keepalive. It comes
+ * early enough to replace that keepalive. */
 static tf_time report_pause(const tf_bridge *bridge)
 {
     const tf_conn *conn = conn_of(bridge);
     if (conn == NULL || tf_conn_get_backlog(conn).held == 0) {
         return 0;
     }
-    const tf_time keepalive = tf_peer_target(bridge->peer)->keepalive;
-    return keepalive != 0 ? keepalive : tf_node_get_limits(bridge->lanes.node)->keepalive;
+    const tf_time wished = tf_peer_target(bridge->peer)->keepalive;
+    const tf_time keepalive = wished != 0 ? wished : tf_node_get_limits(bridge->lanes.node)->keepalive;
+    return tf_excess(keepalive - keepalive / TF_KEEPALIVE_LEAD, 2 * SAMPLE_EVERY);
 }
 
-/* Sends the last change, unless the report of another bridge has included it. */
+/* Sends the last change, unless a report has included it already. */
 static void send_report(const tf_bridge *bridge, tf_time now, bool is_urgent)
 {
     tf_client *client = bridge->reporter.client;
-    if (client == NULL || (!is_urgent && tf_client_reported_at(client) >= bridge->reported_at)) {
+    if (client == NULL || tf_client_reports_sent(client) != bridge->reports_sent) {
         return;
     }
     (void)tf_local_hub_enter(bridge->lanes.node);
@@ -408,6 +413,7 @@ static void on_sample(void *ctx)
         *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled, .store = store};
         memcpy(report->reason, reason, sizeof(reason));
         bridge->reported_at = now;
+        bridge->reports_sent = bridge->reporter.client != NULL ? tf_client_reports_sent(bridge->reporter.client) : 0;
     }
     send_report(bridge, now, has_new_state || has_begun || has_drained);
     bridge->sampled_backlog = backlog;
@@ -458,8 +464,9 @@ static bool run(tf_local_task *task)
         take_listings(bridge, f);
     }
     widen(bridge);
-    if (bridge->traffic_version != tf_hub_traffic_version(bridge->lanes.view.hub)) {
-        bridge->traffic_version = tf_hub_traffic_version(bridge->lanes.view.hub);
+    const uint64_t traffic_version = tf_hub_traffic_version_on(bridge->lanes.view.hub, conn_of(bridge));
+    if (bridge->traffic_version != traffic_version) {
+        bridge->traffic_version = traffic_version;
         for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL; has_worked = true) {
             tf_lane_update_traffic(lane);
         }

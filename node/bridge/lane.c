@@ -14,6 +14,7 @@
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/metered_limit.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -396,7 +397,7 @@ void tf_lane_update_traffic(const tf_lane *lane)
 {
     const tf_lease *lease = &lane->to.lease;
     if (lease->client != NULL) {
-        tf_traffic traffic = tf_hub_traffic_of(lane->lanes->view.hub, tf_slice_str(lane->source));
+        tf_traffic traffic = tf_hub_traffic_on(lane->lanes->view.hub, tf_lease_conn(lease), tf_slice_str(lane->source));
         tf_client_set_traffic(lease->client, tf_edge_now(), tf_lease_channel(lease), traffic);
     }
 }

@@ -303,6 +303,7 @@ struct tf_client {
         tf_list acked;
     } receipts;
     tf_request report_request;
+    uint64_t reports_sent;
     tf_time reported_at;
     bool is_report_due;
     tf_peer_order peer_order;

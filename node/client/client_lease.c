@@ -67,9 +67,9 @@ void tf_lease_report_changed(const tf_lease *lease)
     tf_client_wake(lease->client);
 }
 
-tf_time tf_client_reported_at(const tf_client *client)
+uint64_t tf_client_reports_sent(const tf_client *client)
 {
-    return client->reported_at;
+    return client->reports_sent;
 }
 
 void tf_client_renew_report(tf_client *client, tf_time now, tf_time age)
@@ -78,6 +78,11 @@ void tf_client_renew_report(tf_client *client, tf_time now, tf_time age)
         client->is_report_due = true;
         tf_client_wake(client);
     }
+}
+
+int64_t tf_client_peer_wall(const tf_client *client)
+{
+    return client->clock.is_answered ? tf_peer_clock_callee_wall(&client->clock, client->rpc->clock) : 0;
 }
 
 bool tf_lease_peer_clock(const tf_lease *lease, int64_t *ahead_ms)
@@ -134,6 +139,7 @@ tf_err tf_client_report_push(tf_client *client)
         client->peer_order = TF_ORDER_GUARDED;
     }
     if (err == TF_OK) {
+        client->reports_sent++;
         client->reported_at = client->rpc->now;
         client->conn->reported_store = store;
         client->conn->reported_warnings = sum.warnings;
@@ -156,6 +162,11 @@ tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice 
         begin(lease, client);
     }
     return err;
+}
+
+const tf_conn *tf_lease_conn(const tf_lease *lease)
+{
+    return lease->client->conn;
 }
 
 void tf_lease_widen(const tf_lease *lease, size_t channels)

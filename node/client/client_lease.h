@@ -28,10 +28,11 @@ tf_retries *tf_client_retries(tf_client *client, tf_time now);
 /* The client sends the sum of all reports to its peer, in each session and after tf_lease_report_changed. */
 void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report);
 void tf_lease_report_changed(const tf_lease *lease);
-/* When the client last sent a report. */
-tf_time tf_client_reported_at(const tf_client *client);
+uint64_t tf_client_reports_sent(const tf_client *client);
 /* Sends a report if the last one is at least `age` old. */
 void tf_client_renew_report(tf_client *client, tf_time now, tf_time age);
+/* The peer's wall clock by its last answer to a report, or the own one if the peer does not tell. 0: no answer yet. */
+int64_t tf_client_peer_wall(const tf_client *client);
 /* How far the session's clock is ahead; 0 with a peer that does not tell. False: the first report is unanswered.
  * The expiries of a lease's sends and events are by the unstepped clock (node/rpc/peer_clock.h), and the timestamp of
  * a message is what the peer's clock showed. */
@@ -68,6 +69,8 @@ void tf_lease_halt(const tf_lease *lease);
 bool tf_lease_oldest(const tf_lease *lease, uint64_t *cookie);
 /* An answer to a send or to a confirmation is due. */
 bool tf_lease_is_busy(const tf_lease *lease);
+/* NULL: its client has no session. */
+const tf_conn *tf_lease_conn(const tf_lease *lease);
 /* The channel's number, for tf_client_send, tf_client_set_traffic and tf_client_confirm. */
 size_t tf_lease_channel(const tf_lease *lease);
 

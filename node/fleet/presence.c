@@ -9,8 +9,9 @@
 #define TIME_MAX ((int64_t)1 << 60)                   /* so that differences cannot overflow */
 #define RELAY_LIFE_MS ((int64_t)7 * 24 * 3600 * 1000) /* as long as the registry lists its address */
 #define TOTAL_MAX ((uint64_t)1 << 53)                 /* exact in JavaScript */
-#define REVISION 1                                    /* release 0.4 skips the totals */
+#define REVISION 2                                    /* release 0.4 skips the totals, and 0.5 some warnings */
 #define WARNINGS_SHIFT 3                              /* in the flags of the facts, where release 0.4 ignores them */
+#define FLAG_WARNINGS 15u                             /* those of release 0.5; the flags have no room for more */
 
 enum { ITEM_RELAY = 1, ITEM_NOTE, ITEM_REMOVAL, ITEM_REFUSAL, ITEM_TOTALS };
 
@@ -125,7 +126,7 @@ static void read_session(tf_reader *r, tf_presence_session *out)
 static void write_facts(tf_writer *w, const tf_presence_facts *facts)
 {
     const unsigned flags = (unsigned)(facts->has_report | facts->has_left << 1 | (facts->clock_s < 0) << 2);
-    tf_wr_u8(w, (uint8_t)(flags | facts->report.warnings << WARNINGS_SHIFT));
+    tf_wr_u8(w, (uint8_t)(flags | (facts->report.warnings & FLAG_WARNINGS) << WARNINGS_SHIFT));
     write_time(w, facts->heard_ms);
     write_time(w, facts->conflict_ms);
     write_time(w, facts->clock_s < 0 ? -facts->clock_s : facts->clock_s);
@@ -142,11 +143,27 @@ static void read_facts(tf_reader *r, tf_presence_facts *out)
     out->heard_ms = read_time(r);
     out->conflict_ms = read_time(r);
     out->clock_s = read_time(r) * ((flags & 4u) != 0 ? -1 : 1);
-    out->report.warnings = flags >> WARNINGS_SHIFT & TF_WARNINGS_KNOWN;
+    out->report.warnings = flags >> WARNINGS_SHIFT & FLAG_WARNINGS;
     out->report.backlog = tf_rd_len(r, UINT32_MAX);
     out->report.stalled = tf_rd_len(r, UINT32_MAX);
     out->report.store = (tf_reported_store)tf_rd_len(r, TF_REPORTED_DAMAGED);
     read_text(r, out->report.reason, sizeof(out->report.reason));
+}
+
+/* They end a note or a row, where release 0.5 ignores them. */
+static void write_more_warnings(tf_writer *w, const tf_presence_facts *facts)
+{
+    const unsigned more = facts->report.warnings & ~FLAG_WARNINGS;
+    if (more != 0) {
+        tf_wr_var(w, more);
+    }
+}
+
+static void read_more_warnings(tf_reader *r, tf_presence_facts *facts)
+{
+    if (tf_rd_left(r) > 0) {
+        facts->report.warnings |= (unsigned)(tf_rd_var(r) & TF_WARNINGS_KNOWN & ~FLAG_WARNINGS);
+    }
 }
 
 static bool read_refusal(tf_slice bytes, tf_presence_refusal *out)
@@ -243,6 +260,7 @@ void tf_presence_find_peer(const tf_rows *rows, const tf_node_id *key, tf_presen
         read_session(&r, &out->sessions[i]);
     }
     out->last_run = tf_rd_left(&r) > 0 ? tf_rd_u64(&r) : 0;
+    read_more_warnings(&r, &out->facts);
     if (!tf_rd_ok(&r)) {
         *out = (tf_presence_peer){0};
     }
@@ -351,6 +369,7 @@ uint64_t tf_presence_digest(const tf_presence_note *note)
     tf_wr_init(&w, bytes, sizeof(bytes));
     write_session(&w, &steady.session);
     write_facts(&w, &steady.facts);
+    write_more_warnings(&w, &steady.facts);
     return XXH3_64bits(bytes, tf_wr_len(&w));
 }
 
@@ -387,6 +406,7 @@ void tf_presence_write_note(tf_writer *w, const tf_presence_note *note)
     write_key(begin_item(&it), &note->key);
     write_session(&it.w, &note->session);
     write_facts(&it.w, &note->facts);
+    write_more_warnings(&it.w, &note->facts);
     end_item(w, ITEM_NOTE, &it);
 }
 
@@ -461,6 +481,7 @@ static bool apply_note(tf_rows *rows, tf_reader *r, const tf_presence_relay *wri
     read_key(r, &note.key);
     read_session(r, &note.session);
     read_facts(r, &note.facts);
+    read_more_warnings(r, &note.facts);
     if (!tf_rd_ok(r)) {
         return false;
     }
@@ -476,6 +497,7 @@ static bool apply_note(tf_rows *rows, tf_reader *r, const tf_presence_relay *wri
         write_session(&w, &peer.sessions[i]);
     }
     tf_wr_u64(&w, peer.last_run);
+    write_more_warnings(&w, &peer.facts);
     TF_ASSERT(tf_wr_ok(&w));
     tf_rows_put(rows, row_key(TF_PRESENCE_PEER, &note.key, &room), tf_slice_of(value, tf_wr_len(&w)));
     if (note.session.state > TF_PRESENCE_DOWN) {

@@ -11,6 +11,7 @@
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/metered_limit.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_cursor.h"
 
@@ -706,9 +707,11 @@ static const tf_source_kind subscription_kind = {
 
 static void init_source(tf_subscription *subscription)
 {
-    if (subscription->outlet.port->conn != NULL) {
+    const tf_port *port = subscription->outlet.port;
+    if (port->conn != NULL) {
+        const tf_slice name = tf_channel_name(subscription->outlet.channel);
         subscription->outlet.source.kind = &subscription_kind;
-        tf_source_set_traffic(&subscription->outlet.source, tf_hub_traffic_of(subscription->outlet.port->hub, tf_channel_name(subscription->outlet.channel)));
+        tf_source_set_traffic(&subscription->outlet.source, tf_hub_traffic_on(port->hub, port->conn, name));
     }
 }
 

@@ -4,6 +4,7 @@
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/metered_limit.h"
 
 #define HEAD_MAX 96u /* of the answer, before its items */
 #define GAPS_MAX 8u  /* in one answer */
@@ -248,8 +249,9 @@ static const tf_source_kind read_kind = {.turn = read_turn, .waiting = read_wait
 static void init_source(tf_read_request *request)
 {
     if (request->port->conn != NULL) {
+        const tf_slice name = tf_channel_name(request->channel);
         request->source.kind = &read_kind;
-        tf_source_set_traffic(&request->source, tf_hub_traffic_of(request->port->hub, tf_channel_name(request->channel)));
+        tf_source_set_traffic(&request->source, tf_hub_traffic_on(request->port->hub, request->port->conn, name));
     }
 }
 

@@ -6,6 +6,7 @@
 #include "node/hub/hub_read.h"
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_watch.h"
+#include "node/hub/metered_limit.h"
 
 static tf_slice written(const tf_writer *w)
 {
@@ -240,8 +241,9 @@ tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more)
     (void)service;
     tf_port *port = tf_conn_port(conn);
     tf_err err = port->hub->mirrors != NULL ? port->hub->mirror_handlers->visit(port->hub->mirrors, port) : TF_OK;
-    if (port->traffic_version != tf_hub_traffic_version(port->hub)) {
-        port->traffic_version = tf_hub_traffic_version(port->hub);
+    const uint64_t traffic_version = tf_hub_traffic_version_on(port->hub, conn);
+    if (port->traffic_version != traffic_version) {
+        port->traffic_version = traffic_version;
         tf_hub_feeds_update_traffic(port);
         tf_hub_reads_update_traffic(port);
     }

@@ -1,5 +1,6 @@
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
+#include "node/hub/metered_limit.h"
 #include "node/mesh/mirror_internal.h"
 
 static tf_home *home_of(const tf_mirrors *mirrors, tf_slice name)
@@ -14,7 +15,8 @@ static tf_home *home_of(const tf_mirrors *mirrors, tf_slice name)
 
 static void look_up_traffic(tf_mirror *mirror)
 {
-    tf_source_set_traffic(&mirror->source, tf_hub_traffic_of(mirror->call.home->hub, tf_channel_name(mirror->channel)));
+    const tf_home *home = mirror->call.home;
+    tf_source_set_traffic(&mirror->source, tf_hub_traffic_on(home->hub, home->conn, tf_channel_name(mirror->channel)));
 }
 
 static tf_err adopt(tf_hub *hub, tf_channel *channel)
@@ -105,8 +107,8 @@ static tf_err visit(tf_mirrors *mirrors, tf_port *port)
 {
     tf_err err = tf_home_visit(mirrors, port);
     tf_home *home = tf_port_get_home(port)->home;
-    if (home != NULL && home->traffic_version != tf_hub_traffic_version(mirrors->hub)) {
-        home->traffic_version = tf_hub_traffic_version(mirrors->hub);
+    if (home != NULL && home->traffic_version != tf_hub_traffic_version_on(mirrors->hub, home->conn)) {
+        home->traffic_version = tf_hub_traffic_version_on(mirrors->hub, home->conn);
         for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
             look_up_traffic(TF_CONTAINER(node, tf_mirror, in_home));
         }

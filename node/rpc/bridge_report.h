@@ -26,6 +26,8 @@ typedef enum tf_warning {
     TF_WARNING_FALLBACK,
     TF_WARNING_RENAMED,
     TF_WARNING_DURABLE_KEY_CHANGED,
+    TF_WARNING_METERED_HIGH,
+    TF_WARNING_METERED_LIMIT, /* the peer then holds its channels too: see node/hub/metered_limit.h */
     TF_WARNINGS
 } tf_warning;
 

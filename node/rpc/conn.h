@@ -62,6 +62,15 @@ void tf_conn_stop_deferring(tf_conn *conn);
 /* NULL: messages are not compressed. */
 const tf_compression *tf_conn_compression(const tf_conn *conn);
 
+/* Which ends of a connection have a metered uplink in it. Only a connection with circuits needs to set them. */
+typedef struct tf_metered_ends {
+    bool own;
+    bool peer;
+} tf_metered_ends;
+
+/* True: they have changed, and the hub must run. */
+bool tf_conn_set_metered_ends(tf_conn *conn, tf_metered_ends ends);
+
 /* Estimates of the bytes that wait above the session. */
 typedef struct tf_conn_backlog {
     uint64_t waiting[TF_PRIORITY_COUNT]; /* by tf_priority, without those that are held */

@@ -58,7 +58,12 @@ tf_err tf_peer_clock_take_answer(tf_peer_clock *clock, tf_own_clock own, tf_slic
         return TF_ERR_PEER_SYNTAX;
     }
     clock->is_answered = true;
-    if (clock->is_known || time_ms >= (uint64_t)TIME_END) {
+    const bool has_time = time_ms < (uint64_t)TIME_END;
+    if (clock->is_known) {
+        clock->callee_ms = has_time ? (int64_t)time_ms - unstepped(own) - clock->session_ms : 0;
+        return TF_OK;
+    }
+    if (!has_time) {
         return TF_OK;
     }
     const int64_t trip_ms = unstepped(own) - unstepped(clock->reported);
@@ -70,6 +75,11 @@ tf_err tf_peer_clock_take_answer(tf_peer_clock *clock, tf_own_clock own, tf_slic
         clock->session_ms += ahead_ms - trip_ms / 2;
     }
     return TF_OK;
+}
+
+int64_t tf_peer_clock_callee_wall(const tf_peer_clock *clock, tf_own_clock own)
+{
+    return own.wall_ms + tf_peer_clock_session_ahead(clock, own) + clock->callee_ms;
 }
 
 int64_t tf_peer_clock_export(const tf_peer_clock *clock, tf_own_clock own, int64_t expires_ms)
@@ -102,14 +112,19 @@ int64_t tf_activity_read_clock(tf_slice activity)
 void tf_peer_clock_answer(tf_peer_clock *clock, tf_own_clock own, uint64_t time_s, tf_writer *w)
 {
     const bool has_time = time_s != 0 && time_s < (uint64_t)TIME_END / MS_PER_S;
-    tf_mp_wr_map(w, has_time && !clock->is_known ? 1 : 0);
+    const bool is_first = has_time && !clock->is_known;
+    const bool has_stepped = tf_peer_clock_session_ahead(clock, own) != 0;
+    const uint64_t wall_ms = own.wall_ms > 0 ? (uint64_t)own.wall_ms : 1;
+    tf_mp_wr_map(w, is_first || has_stepped ? 1 : 0);
+    if (has_stepped) {
+        tf_calls_write_uint(w, LIT("time"), wall_ms);
+    }
     if (!has_time) {
         return;
     }
     const int64_t time_ms = (int64_t)time_s * MS_PER_S;
     clock->caller_ms = time_ms - unstepped(own);
-    if (!clock->is_known) {
-        const uint64_t wall_ms = own.wall_ms > 0 ? (uint64_t)own.wall_ms : 1;
+    if (is_first) {
         clock->is_known = true;
         clock->session_ms = own.stepped_ms;
         clock->sends_ms = tf_clock_differs(time_ms, own.wall_ms) ? time_ms - (int64_t)wall_ms : 0;

@@ -22,6 +22,7 @@ typedef struct tf_peer_clock {
     int64_t session_ms;    /* the session's clock minus the own unstepped one */
     int64_t sends_ms;      /* what sends add to it */
     int64_t caller_ms;     /* at the callee: the caller's wall clock minus the own unstepped one */
+    int64_t callee_ms;     /* at the caller: the callee's wall clock minus the session's */
     tf_own_clock reported; /* at the caller: its clock at the last report that had the time */
     bool has_reported;
     bool is_answered;
@@ -44,6 +45,8 @@ uint64_t tf_peer_clock_time(tf_own_clock own);
 void tf_peer_clock_reported(tf_peer_clock *clock, tf_own_clock own);
 /* TF_ERR_PEER_SYNTAX. */
 TF_MUST_CHECK tf_err tf_peer_clock_take_answer(tf_peer_clock *clock, tf_own_clock own, tf_slice answer);
+/* The callee's wall clock, with the steps that it had made by its last answer. */
+int64_t tf_peer_clock_callee_wall(const tf_peer_clock *clock, tf_own_clock own);
 /* Convert an expiry from and to the caller's unstepped clock. */
 int64_t tf_peer_clock_export(const tf_peer_clock *clock, tf_own_clock own, int64_t expires_ms);
 int64_t tf_peer_clock_import(const tf_peer_clock *clock, tf_own_clock own, int64_t expires_ms);

@@ -54,6 +54,7 @@ struct tf_conn {
     bool has_new_report;
     tf_reported_store reported_store; /* ours, as the peer knows it */
     unsigned reported_warnings;       /* likewise */
+    tf_metered_ends metered_ends;
     tf_bridge_report bridges;
     tf_peer_clock clock; /* as the callee of those reports */
 };

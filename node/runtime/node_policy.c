@@ -5,6 +5,7 @@
 #include "node/mesh/mirror.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/warnings.h"
 
 static tf_err set_rights(tf_node *node, const tf_node_rules *rules)
 {
@@ -88,6 +89,17 @@ tf_err tf_node_set_traffic(tf_node *node, const tf_traffic_rule *rules, size_t c
         node->awake = true;
     }
     return err;
+}
+
+void tf_node_set_at_metered_limit(tf_node *node, bool is_at_limit)
+{
+    if (node->traffic.is_at_metered_limit == is_at_limit) {
+        return;
+    }
+    node->traffic.is_at_metered_limit = is_at_limit;
+    node->traffic.version++;
+    tf_hub_traffic_changed(node->hub, tf_edge_now());
+    tf_node_set_warning(node, TF_WARNING_METERED_LIMIT, is_at_limit);
 }
 
 static bool serves(const tf_conn *conn)

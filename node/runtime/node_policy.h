@@ -23,5 +23,7 @@ typedef struct tf_node_rules {
 
 /* Copies the rules, which the caller has validated. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_node_set_rules(tf_node *node, const tf_node_rules *rules);
+/* Holds or releases channels as node/hub/metered_limit.h describes, and has the dialled peers do the same. */
+void tf_node_set_at_metered_limit(tf_node *node, bool is_at_limit);
 
 #endif

@@ -31,6 +31,7 @@
 /* Learned while running. */
 #define TF_ENROLLED_FILES "enrolled-"       /* node/relay/enroll.c */
 #define TF_GROUP_FILE "group"               /* node/relay/group/follower.c */
+#define TF_METERED_FILE "metered"           /* node/relay/meter/usage.c */
 #define TF_MQTT_BRIDGE_FILES "mqtt-bridge-" /* node/mqtt/bridge/ledger.c */
 
 /* Only with PostgreSQL. The last two change often, so they are overwritten in place. */

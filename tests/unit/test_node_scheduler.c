@@ -456,7 +456,7 @@ int main(void)
         unsubscribing_cancels_the_unfinished_message,
         trimmed_message_becomes_a_gap_although_its_parts_were_sent,
         held_channel_frees_shared_limits_and_resumes_by_itself,
-                                  held_messages_continue_after_each_gap,
+        held_messages_continue_after_each_gap,
         reload_changes_the_class_of_a_running_subscription,
         no_part_is_wasted_when_many_backlogs_compete_for_reservations,
         live_channel_that_falls_behind_gets_only_its_share,
