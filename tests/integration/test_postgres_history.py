@@ -44,10 +44,19 @@ def test_pages_are_long_only_for_a_long_read(world, start):
 
 
 @with_servers
+def test_short_channel_is_read_in_one_page(world, start):
+    server, relay = depot(world, start, 1, 500)
+    assert rows_for_one_message(world, server, relay, 1) >= 500
+
+
+@with_servers
 def test_pages_grow_with_more_channels_than_the_cache_holds(world, start):
-    server, relay = depot(world, start, 300, 70)
+    server, _ = depot(world, start, 301, 1)
+    server.sql(f"UPDATE twofold.channel SET name = 'parked/' || id WHERE name LIKE 'cars/%' AND name <> '{ONE}'")
+    history.append(server, 2000)
+    relay = world.relay("--store", server.url, data="renamed")
     assert cat(world, relay, ONE, "--to", str(FIRST_PAGE)).count(b"\n") == FIRST_PAGE
-    assert cat(world, relay, "cars/*", "--from", "last").count(b"\n") == 300
+    assert cat(world, relay, "parked/*").count(b"\n") == 300
     assert rows_for_one_message(world, server, relay, FIRST_PAGE + 1) > FIRST_PAGE
 
 

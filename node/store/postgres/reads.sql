@@ -13,10 +13,15 @@ LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
     most bigint := coalesce(nullif(current_setting('twofold.page_rows', true), '')::bigint, 512);
-    first bigint := (SELECT c.first_seq FROM twofold.channel c WHERE c.id = target);
+    first bigint;
+    kept bigint;
     base bigint := (SELECT m.bytes_before FROM twofold.message m WHERE m.channel = target AND m.seq >= start
                     ORDER BY m.seq LIMIT 1);
 BEGIN
+    SELECT c.first_seq, c.head + 1 - c.first_seq INTO first, kept FROM twofold.channel c WHERE c.id = target;
+    IF kept <= 1024 THEN -- two pages hold the channel, and cost less than a search or a replay in short ones
+        most := 512;
+    END IF;
     IF base IS NULL THEN
         first_seq := coalesce(first, 9223372036854775807);
         RETURN NEXT;
