@@ -125,6 +125,9 @@ typedef struct tf_db_gap {
 /* The block that holds a message, checked, the caller's (tf_db_block_free). TF_ERR_CLOSED: it is not there: trimmed, or a
  * range that was lost; *gap says what is missing around it (up to UINT64_MAX behind the newest). TF_ERR_DAMAGED: *gap cannot be read. */
 TF_MUST_CHECK tf_err tf_db_load(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, tf_db_gap *gap);
+/* The same, but a short block that begins with seq is joined with the short ones after it, up to a hole or damage.
+ * A store with many channels has only a few messages in each block (db_blocks.c). */
+TF_MUST_CHECK tf_err tf_db_load_joined(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, tf_db_gap *gap);
 
 typedef struct tf_db_ahead {
     uint64_t end;    /* no block that starts at this seq or later */
@@ -132,7 +135,7 @@ typedef struct tf_db_ahead {
     size_t count_max;
 } tf_db_ahead;
 
-/* Loads the blocks after blocks[0] in one transaction, up to the first failure. Returns the number of all blocks. */
+/* Loads joined blocks after blocks[0] in one transaction, up to the first failure. Returns the number of all blocks. */
 size_t tf_db_load_ahead(tf_db *db, tf_db_block **blocks, const tf_db_ahead *limits);
 
 /* The first seq whose timestamp is not below; head + 1 when there is none. */
@@ -143,6 +146,15 @@ TF_MUST_CHECK tf_err tf_db_find_bytes(tf_db *db, uint64_t channel, uint64_t byte
 /* The next range between the oldest kept message and head that is not there, at or after *position (starts at 0, is
  * moved behind it). TF_ERR_CLOSED: no more. */
 TF_MUST_CHECK tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_damage *out);
+
+typedef struct tf_db_hole_search {
+    uint64_t channel;
+    uint64_t position;
+    uint64_t blocks; /* that it may still visit */
+} tf_db_hole_search;
+
+/* The same with a bound, in one transaction. TF_ERR_LIMIT_ITEMS: it needs more blocks to continue. */
+TF_MUST_CHECK tf_err tf_db_hole_search_next(tf_db *db, tf_db_hole_search *search, tf_store_damage *out);
 /* The first gap of a mirror that ends above `after`. TF_ERR_CLOSED: there is none. */
 TF_MUST_CHECK tf_err tf_db_gap_next(tf_db *db, uint64_t channel, uint64_t after, tf_store_gap *out);
 

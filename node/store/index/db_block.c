@@ -1,5 +1,6 @@
 #include "node/store/index/db_block.h"
 
+#include "node/base/keep.h"
 #include "node/store/index/db_bytes.h"
 #include "node/store/index/db_ref.h"
 #include "node/store/log/record.h"
@@ -312,6 +313,33 @@ tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint64_t channel, 
     }
     *out = block;
     return TF_OK;
+}
+
+tf_db_block *tf_db_block_join(tf_db_block *const *parts, size_t count)
+{
+    size_t size = 0;
+    size_t messages = 0;
+    for (size_t i = 0; i < count; i++) {
+        size += parts[i]->size;
+        messages += parts[i]->count;
+    }
+    tf_db_block *block = tf_alloc(parts[0]->mem, size);
+    if (block == NULL) {
+        return NULL;
+    }
+    *block = (tf_db_block){.mem = parts[0]->mem, .channel = parts[0]->channel, .first = parts[0]->first, .size = size};
+    uint8_t *room = (uint8_t *)&block->messages[messages];
+    for (size_t i = 0; i < count; i++) {
+        TF_ASSERT(parts[i]->first == block->first + block->count);
+        for (size_t k = 0; k < parts[i]->count; k++) {
+            tf_stored *m = &block->messages[block->count++];
+            *m = parts[i]->messages[k];
+            m->client_id = tf_keep(&room, m->client_id);
+            m->meta = tf_keep(&room, m->meta);
+            m->body = tf_keep(&room, m->body);
+        }
+    }
+    return block;
 }
 
 bool tf_db_block_describe(tf_slice bytes, uint64_t *channel, uint64_t *first, uint64_t *count)

@@ -57,6 +57,8 @@ TF_MUST_CHECK tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint
 struct tf_db_ref;
 TF_MUST_CHECK tf_err tf_db_block_read_records(tf_db_block **out, const tf_mem *mem, const struct tf_db_ref *ref,
                                               tf_slice records, uint64_t seq, tf_store_damage *lost);
+/* A copy of consecutive blocks as one, which is only for reading. NULL: out of memory. */
+tf_db_block *tf_db_block_join(tf_db_block *const *parts, size_t count);
 /* What bytes with a right checksum say they are. False: it is not right. */
 TF_MUST_CHECK bool tf_db_block_describe(tf_slice bytes, uint64_t *channel, uint64_t *first, uint64_t *count);
 void tf_db_block_free(tf_db_block *block); /* NULL is fine */

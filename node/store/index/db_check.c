@@ -5,6 +5,8 @@
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
+#define ROUND_BLOCKS 32u /* of each channel, on average: as many as one load joins */
+
 /* -- the report ---------------------------------------------------------------------------------------------------- */
 
 void tf_check_add(tf_check_report *report, const tf_check_finding *finding)
@@ -58,6 +60,9 @@ typedef struct sums {
     int64_t since_ms;
     uint64_t messages;
     uint64_t keys;
+    uint64_t next;   /* the first seq that is not added yet */
+    uint64_t row;    /* of block_data, which holds `next`; UINT64_MAX: the rest is left to check_messages */
+    int64_t time_ms; /* the previous message's timestamp */
     bool is_table;   /* checked, but not counted */
     bool incomplete; /* messages cannot be read, so their keys are left over */
 } sums;
@@ -72,7 +77,6 @@ typedef struct check {
     bool keys_unknown; /* a part of them cannot be read */
 
     /* Of the channel that is being read: */
-    int64_t time_ms;    /* the previous message's timestamp */
     uint64_t bad_first; /* the range of wrong keys that is not yet reported; 0: none */
     uint64_t bad_last;
 } check;
@@ -157,12 +161,12 @@ static tf_err check_hole(check *c, sums *s, tf_check_kind kind, uint64_t first, 
     return err;
 }
 
-/* Calls `visit` for each readable block of a channel, with the first seq to look at. */
+/* Calls `visit` for each readable block of a channel from s->next on, with the first seq to look at. */
 static tf_err walk(check *c, sums *s, tf_err (*visit)(check *, sums *, const tf_db_block *, uint64_t),
                    bool report_holes)
 {
     tf_err err = TF_OK;
-    for (uint64_t seq = s->first; seq <= s->head && err == TF_OK;) {
+    for (uint64_t seq = s->next; seq <= s->head && err == TF_OK;) {
         tf_db_block *block = NULL;
         tf_db_gap gap;
         err = tf_db_load(c->db, s->number, seq, &block, &gap);
@@ -190,12 +194,12 @@ static tf_err add_block(check *c, sums *s, const tf_db_block *block, uint64_t se
             const tf_store_key key = key_of(&m);
             s->messages += number_of(tf_db_entry_hash(c->db->key_secret, s->number, &m.origin, m.client_id), &key);
         }
-        if (m.timestamp_ms < c->time_ms || m.timestamp_ms > s->timestamp_ms) {
+        if (m.timestamp_ms < s->time_ms || m.timestamp_ms > s->timestamp_ms) {
             s->incomplete = true;
             found(c, TF_CHECK_NUMBERS, s->number, seq, seq);
             break;
         }
-        c->time_ms = m.timestamp_ms;
+        s->time_ms = m.timestamp_ms;
     }
     return TF_OK;
 }
@@ -204,7 +208,6 @@ static tf_err check_messages(check *c, sums *s)
 {
     tf_db_block *beyond = NULL;
     tf_db_gap gap;
-    c->time_ms = INT64_MIN;
     tf_err err = walk(c, s, add_block, true);
     if (err == TF_OK && tf_db_load(c->db, s->number, s->head + 1, &beyond, &gap) == TF_OK) {
         found(c, TF_CHECK_NUMBERS, s->number, s->head + 1, tf_db_block_last(beyond));
@@ -213,7 +216,69 @@ static tf_err check_messages(check *c, sums *s)
     return err;
 }
 
-static tf_err check_channels(check *c)
+static bool has_ordered_times(const sums *s, const tf_db_block *block)
+{
+    tf_stored m;
+    int64_t time_ms = s->time_ms;
+    for (uint64_t seq = s->next; tf_db_block_message(block, seq, &m); seq++) {
+        if (m.timestamp_ms < time_ms) {
+            return false;
+        }
+        time_ms = m.timestamp_ms;
+    }
+    return time_ms <= s->timestamp_ms;
+}
+
+/* Adds the next blocks of the channel, unless they would cause a finding. */
+static tf_err advance(check *c, sums *s)
+{
+    tf_db_block *block = NULL;
+    tf_db_gap gap;
+    s->row = UINT64_MAX;
+    tf_err err = tf_db_load_joined(c->db, s->number, s->next, &block, &gap);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (has_ordered_times(s, block)) {
+        const tf_db_args last = TF_DB_ARGS(s->number, tf_db_block_last(block));
+        err = add_block(c, s, block, s->next);
+        s->next = tf_db_block_last(block) + 1;
+        err = err == TF_OK ? tf_db_get(c->db, TF_DB_BLOCK_AFTER, last, TF_DB_INTO(NULL, NULL, NULL, NULL, &s->row)) : err;
+    }
+    tf_db_block_free(block);
+    return err;
+}
+
+/* Advances every channel up to the row `end`. *lowest becomes the first row that is left. */
+static tf_err advance_all(check *c, uint64_t end, uint64_t *lowest)
+{
+    *lowest = UINT64_MAX;
+    for (size_t i = 0; i < c->count; i++) {
+        sums *s = &c->channels[i];
+        tf_err err = TF_OK;
+        while (err == TF_OK && s->row < end) {
+            err = advance(c, s);
+        }
+        if (err != TF_OK && err != TF_ERR_CLOSED && err != TF_ERR_DAMAGED) {
+            return err;
+        }
+        *lowest = s->row < *lowest ? s->row : *lowest;
+    }
+    return TF_OK;
+}
+
+/* The short blocks of many channels share pages, so one channel after the other would read the file several times, at
+ * random. Instead all move through it together, each until its first finding. */
+static tf_err add_sound_blocks(check *c)
+{
+    tf_err err = TF_OK;
+    for (uint64_t row = 0; err == TF_OK && row <= INT64_MAX;) {
+        err = advance_all(c, row + (uint64_t)ROUND_BLOCKS * c->count, &row);
+    }
+    return err;
+}
+
+static tf_err list_channels(check *c)
 {
     uint64_t position = 0;
     tf_store_channel channel;
@@ -229,15 +294,22 @@ static tf_err check_channels(check *c)
                                .head = channel.head,
                                .timestamp_ms = channel.timestamp_ms,
                                .since_ms = channel.keys_since_ms,
+                               .next = channel.first,
+                               .time_ms = INT64_MIN,
                                .is_table = tf_name_is_internal(channel.name)};
-        c->report->channels += !all[c->count].is_table;
-        err = check_messages(c, &all[c->count++]);
-        if (err != TF_OK) {
-            return err;
-        }
+        c->report->channels += !all[c->count++].is_table;
     }
-    err = err == TF_ERR_CLOSED ? tf_db_last_number(c->db, &position) : err;
-    return end_scan(c, err, "part of the channel table is unreadable");
+    return err == TF_ERR_CLOSED ? tf_db_last_number(c->db, &position) : err;
+}
+
+static tf_err check_channels(check *c)
+{
+    const tf_err listed = list_channels(c);
+    tf_err err = listed == TF_OK || listed == TF_ERR_DAMAGED ? add_sound_blocks(c) : listed;
+    for (size_t i = 0; i < c->count && err == TF_OK; i++) {
+        err = check_messages(c, &c->channels[i]);
+    }
+    return err == TF_OK ? end_scan(c, listed, "part of the channel table is unreadable") : err;
 }
 
 static sums *sums_of(const check *c, uint64_t number)
@@ -318,6 +390,7 @@ static tf_err name_bad_keys(check *c, sums *s)
 {
     c->bad_first = 0;
     c->bad_last = 0;
+    s->next = s->first;
     tf_err err = walk(c, s, check_keys_of, false);
     if (err == TF_OK && (c->bad_first != 0 || !s->incomplete)) {
         found(c, TF_CHECK_KEYS, s->number, c->bad_first, c->bad_last); /* 0 to 0: keys of no message */

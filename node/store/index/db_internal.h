@@ -72,6 +72,9 @@
                 "WHERE channel = ?1 AND first <= ?2 ORDER BY first DESC LIMIT 1")                                      \
     X(BLOCK_AFTER, "SELECT first, count, time_last, bytes_before, data FROM blocks "                                   \
                    "WHERE channel = ?1 AND first > ?2 ORDER BY first LIMIT 1")                                         \
+    X(BLOCK_RANGES, "SELECT first, count FROM blocks WHERE channel = ?1 AND first >= ?2 ORDER BY first")               \
+    X(BLOCK_CONTENTS, "SELECT b.first, b.count, d.data FROM blocks b LEFT JOIN block_data d ON d.id = b.data "         \
+                      "AND b.len < ?3 WHERE b.channel = ?1 AND b.first >= ?2 ORDER BY b.first")                        \
     X(BLOCK_TAIL, "SELECT first, count, bytes_before, data, len FROM blocks "                                          \
                   "WHERE channel = ?1 ORDER BY first DESC LIMIT 1")                                                    \
     X(BLOCK_PUT, "INSERT INTO blocks(channel, first, count, time_first, time_last, bytes_before, len, data) "          \

@@ -4,6 +4,9 @@
 #include "node/store/index/db_internal.h"
 
 #define VERSION_1_NUMBER_MAX ((uint64_t)TF_CHANNELS_MAX * 16 - 1)
+#define SHORT_BYTES 8192u   /* a longer block is worth a fetch of its own */
+#define JOINED_BYTES 32768u /* in memory; the caller's cache holds hundreds of these */
+#define JOINED_MAX 32u      /* each may take a read from the disk, for which the lookup of a key has to wait */
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
@@ -21,6 +24,11 @@ static uint64_t end_of(const place *p)
     return p->first + p->count;
 }
 
+static bool is_valid(const place *p)
+{
+    return p->first >= 1 && p->first <= INT64_MAX && p->count >= 1 && p->count <= TF_DB_BLOCK_MESSAGES;
+}
+
 static tf_err get_place(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t seq, place *out)
 {
     tf_db_into row = TF_DB_INTO(&out->first, &out->count, (uint64_t *)&out->time_last, &out->bytes_before, &out->data);
@@ -28,8 +36,7 @@ static tf_err get_place(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t s
     if (err != TF_OK) {
         return err;
     }
-    bool valid = out->first >= 1 && out->first <= INT64_MAX && out->count >= 1 && out->count <= TF_DB_BLOCK_MESSAGES;
-    return valid ? TF_OK : TF_ERR_DAMAGED;
+    return is_valid(out) ? TF_OK : TF_ERR_DAMAGED;
 }
 
 /* The block that holds the seq, or the next one behind it. TF_ERR_CLOSED: neither. */
@@ -226,6 +233,55 @@ tf_err tf_db_load(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, 
     return found;
 }
 
+/* Adds the short blocks after parts[0], and returns the number of all. Whatever stops it is left to the next load. */
+static size_t load_short(tf_db *db, tf_db_block *parts[JOINED_MAX])
+{
+    const uint64_t channel = tf_db_block_channel(parts[0]);
+    uint64_t next = tf_db_block_last(parts[0]) + 1;
+    size_t size = tf_db_block_size(parts[0]);
+    size_t count = 1;
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_BLOCK_CONTENTS, TF_DB_ARGS(channel, next, SHORT_BYTES), &stmt);
+    for (; err == TF_OK; err = tf_db_row(db, stmt)) {
+        if (tf_db_u64(stmt, 0) != next ||
+            tf_db_block_read(&parts[count], db->mem, channel, next, tf_db_u64(stmt, 1), tf_db_bytes(stmt, 2)) != TF_OK) {
+            break;
+        }
+        next = tf_db_block_last(parts[count]) + 1;
+        size += tf_db_block_size(parts[count]);
+        if (++count == JOINED_MAX || size >= JOINED_BYTES) {
+            break;
+        }
+    }
+    if (err == TF_OK) {
+        tf_db_end(stmt);
+    }
+    return count;
+}
+
+static void join_short(tf_db *db, tf_db_block **block)
+{
+    tf_db_block *parts[JOINED_MAX] = {*block};
+    const size_t count = tf_db_block_size(*block) < SHORT_BYTES ? load_short(db, parts) : 1;
+    tf_db_block *joined = count > 1 ? tf_db_block_join(parts, count) : NULL;
+    if (joined != NULL) {
+        tf_db_block_free(*block);
+        *block = joined;
+    }
+    for (size_t i = 1; i < count; i++) {
+        tf_db_block_free(parts[i]);
+    }
+}
+
+tf_err tf_db_load_joined(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, tf_db_gap *gap)
+{
+    tf_err err = tf_db_load(db, channel, seq, out, gap);
+    if (err == TF_OK && seq == tf_db_block_first(*out)) { /* any other seq is likely to be a probe of a search */
+        join_short(db, out);
+    }
+    return err;
+}
+
 static bool goes_on(const tf_db_block *last, size_t count, const tf_db_ahead *limits)
 {
     return count < limits->count_max && tf_db_block_last(last) + 1 < limits->end &&
@@ -243,7 +299,7 @@ size_t tf_db_load_ahead(tf_db *db, tf_db_block **blocks, const tf_db_ahead *limi
     db->keeps_segment = true;
     while (goes_on(blocks[count - 1], count, limits) &&
            load(db, channel, tf_db_block_last(blocks[count - 1]) + 1, &blocks[count], &gap) == TF_OK) {
-        count++;
+        join_short(db, &blocks[count++]);
     }
     db->keeps_segment = false;
     tf_db_data_close_segment(db);
@@ -254,27 +310,66 @@ size_t tf_db_load_ahead(tf_db *db, tf_db_block **blocks, const tf_db_ahead *limi
     return count;
 }
 
-tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_damage *out)
+/* -- holes --------------------------------------------------------------------------------------------------------- */
+
+/* Moves the position past the blocks that follow without a hole. A scan is much cheaper than a lookup for each. */
+static tf_err pass_adjacent(tf_db *db, tf_db_hole_search *search)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_BLOCK_RANGES, TF_DB_ARGS(search->channel, search->position), &stmt);
+    for (; err == TF_OK; err = tf_db_row(db, stmt)) {
+        const place p = {.first = tf_db_u64(stmt, 0), .count = tf_db_u64(stmt, 1)};
+        if (search->blocks == 0 || p.first != search->position || !is_valid(&p)) {
+            tf_db_end(stmt);
+            break;
+        }
+        search->position = end_of(&p);
+        search->blocks--;
+    }
+    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err; /* the next lookup decides */
+}
+
+static tf_err find_hole(tf_db *db, tf_db_hole_search *search, tf_store_damage *out)
 {
     numbers n = {0};
-    tf_err err = get_numbers(db, channel, &n);
-    uint64_t seq = *position > n.first ? *position : n.first;
-    while (err == TF_OK && seq <= n.head) {
+    tf_err err = get_numbers(db, search->channel, &n);
+    if (search->position < n.first) {
+        search->position = n.first;
+    }
+    while (err == TF_OK && search->position <= n.head) {
         place p;
-        err = place_from(db, channel, seq, &p);
-        if (err == TF_ERR_CLOSED || (err == TF_OK && p.first > seq)) {
-            *out = (tf_store_damage){channel, seq, err == TF_OK ? p.first - 1 : n.head};
-            *position = seq = out->last + 1;
-            err = tf_db_gaps_skip(db, channel, &out->first);
+        if (search->blocks == 0) {
+            return TF_ERR_LIMIT_ITEMS;
+        }
+        search->blocks--;
+        err = place_from(db, search->channel, search->position, &p);
+        if (err == TF_ERR_CLOSED || (err == TF_OK && p.first > search->position)) {
+            *out = (tf_store_damage){search->channel, search->position, err == TF_OK ? p.first - 1 : n.head};
+            search->position = out->last + 1;
+            err = tf_db_gaps_skip(db, search->channel, &out->first);
             if (err != TF_OK || out->first <= out->last) {
                 return err;
             }
-            continue;
+        } else if (err == TF_OK) {
+            search->position = end_of(&p);
+            err = pass_adjacent(db, search);
         }
-        seq = err == TF_OK ? end_of(&p) : seq;
     }
-    *position = seq;
     return err == TF_OK ? TF_ERR_CLOSED : err;
+}
+
+tf_err tf_db_hole_search_next(tf_db *db, tf_db_hole_search *search, tf_store_damage *out)
+{
+    tf_err err = tf_db_begin(db, false);
+    return err == TF_OK ? tf_db_finish(db, find_hole(db, search, out)) : err;
+}
+
+tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_damage *out)
+{
+    tf_db_hole_search search = {channel, *position, UINT64_MAX};
+    tf_err err = find_hole(db, &search, out);
+    *position = search.position;
+    return err;
 }
 
 /* -- bisection ----------------------------------------------------------------------------------------------------- */
