@@ -105,6 +105,7 @@ static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_sum
         {"twofold_store_commits_total", "Committed batches.", s->store.groups},
         {"twofold_store_write_errors_total", "Failed writes and syncs.", s->store.commits_failed},
         {"twofold_store_damaged_ranges", "Ranges of messages known to be unreadable.", s->damaged_ranges},
+        {"twofold_store_unchecked_channels", "Channels not yet searched for missing messages.", s->unchecked_channels},
     };
     const series space = {"twofold_store_free_bytes", "Space left for the store.", s->free_bytes};
     bool ok = PUT_ALL(out, rows) && (s->is_shared || put_all(out, &space, 1)) &&

@@ -150,6 +150,7 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
         json_pack("{ss sI sI sI sI sI sI}", "kind", s.store_kind, "channels", INT(s.store.channels), "messages",
                   INT(s.store.messages), "bytes", INT(s.store.bytes), "free_bytes", INT(s.free_bytes), "write_errors",
                   INT(s.store.commits_failed), "damaged_ranges", INT(s.damaged_ranges));
+    (void)json_object_set_new(store, "unchecked_channels", json_integer(INT(s.unchecked_channels)));
     if (s.is_shared) {
         (void)json_object_del(store, "free_bytes");
     }

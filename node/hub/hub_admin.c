@@ -217,26 +217,28 @@ static void find_holes(const tf_port_call *call, uint64_t from, const tf_store_c
     }
 }
 
-tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event)
+static tf_err list_gaps(const tf_port_call *call, tf_hub_request *request)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     const tf_hub *hub = call->hub;
-    tf_args_gaps args;
     tf_store_channel stored;
     holes found;
-    if (tf_args_gaps_read(event->args, &args) != TF_OK || event->ref_count != 0) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    const tf_store_table *table = hub->store.table;
+    const tf_err err = table->find_damage != NULL ? table->find_damage(hub->store.ctx, call->channel->number) : TF_OK;
+    if (err == TF_ERR_AGAIN) {
+        request->is_waiting = true;
+        return TF_OK;
     }
     if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
-    if (hub->store.table->channel_find(hub->store.ctx, tf_channel_name(call->channel), &stored) != TF_OK) {
+    if (err != TF_OK || table->channel_find(hub->store.ctx, tf_channel_name(call->channel), &stored) != TF_OK) {
         return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
     }
     tf_hub_list items = tf_hub_list_begin(call);
     tf_result_gaps result = {.next = 0};
-    find_holes(call, args.from, &stored, &found);
+    find_holes(call, request->range.from, &stored, &found);
     while (items.count < found.count && items.count < HOLES_MAX && tf_hub_list_has_room(&items)) {
         tf_hole_write(&items.w, &found.at[items.count++]);
     }
@@ -246,6 +248,17 @@ tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event)
     tf_wr_init(&head, bytes, sizeof(bytes));
     tf_result_gaps_write_head(&head, &result, items.count);
     return tf_hub_list_finish(call, &head, &items);
+}
+
+tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event)
+{
+    tf_args_gaps args;
+    if (tf_args_gaps_read(event->args, &args) != TF_OK || event->ref_count != 0) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    tf_hub_request request = {.attempt = list_gaps, .range.from = args.from};
+    tf_err err = list_gaps(call, &request);
+    return request.is_waiting ? tf_hub_request_run(call, &request) : err;
 }
 
 /* -- trim ---------------------------------------------------------------------------------------------------------- */

@@ -16,6 +16,7 @@ typedef struct tf_summary {
     uint64_t refused; /* requests */
     uint64_t free_bytes;
     uint64_t damaged_ranges;
+    uint64_t unchecked_channels;
     const char *store_kind;
     const char *store_problem; /* meaningful while the store is not writable */
     const char *shortage;      /* what holds the store's space; empty unless room is short */

@@ -32,6 +32,8 @@ tf_node_view tf_node_inspect(const tf_node *node);
 const char *tf_node_store_damage(const tf_node *node);
 /* True if this run has found unreadable messages. Losses that a repair or an earlier run has recorded do not count. */
 bool tf_node_has_new_damage(const tf_node *node);
+/* The channels that the store has yet to search for missing messages. Until it is 0, damaged_ranges may be too low. */
+size_t tf_node_unchecked_channels(const tf_node *node);
 /* False if it depends on relays that it joins, and all of them are offline. */
 bool tf_node_is_reachable(const tf_node *node);
 

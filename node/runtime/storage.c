@@ -99,11 +99,11 @@ static void log_state(tf_node *node)
     node->storage->state = stats.state;
 }
 
-/* The turn that follows polls the store. The event is edge-triggered, so the counter need not be read. */
+/* It only ends the loop's wait: the turn that follows polls the store. A disk store's event is edge-triggered, so its
+ * counter need not be read. */
 static void on_store(evutil_socket_t fd, short what, void *ctx)
 {
-    (void)fd, (void)what;
-    log_damage(ctx);
+    (void)fd, (void)what, (void)ctx;
 }
 
 static void log_opened(tf_node *node)
@@ -250,12 +250,12 @@ static tf_err open_memory(tf_node *node)
     return err;
 }
 
-static tf_err watch_store(tf_node *node, int fd, short flags, event_callback_fn callback)
+static tf_err watch_store(tf_node *node, int fd, short flags)
 {
     if (fd < 0) { /* a simulated store */
         return TF_OK;
     }
-    node->storage->news = event_new(node->base, fd, (short)(EV_READ | EV_PERSIST | flags), callback, node);
+    node->storage->news = event_new(node->base, fd, (short)(EV_READ | EV_PERSIST | flags), on_store, node);
     return node->storage->news != NULL && tf_os->event_add(node->storage->news, TF_NEVER) == 0 ? TF_OK : TF_ERR_NOMEM;
 }
 
@@ -318,13 +318,7 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
     if (tf_disk_store_report(node->storage->disk)->damaged == 0) {
         node->storage->old_losses = count_damaged_messages(node);
     }
-    return watch_store(node, tf_disk_store_fd(node->storage->disk), EV_ET, on_store);
-}
-
-/* It only ends the loop's wait: the turn that follows polls the store. */
-static void on_shared_store(evutil_socket_t fd, short what, void *ctx)
-{
-    (void)fd, (void)what, (void)ctx;
+    return watch_store(node, tf_disk_store_fd(node->storage->disk), EV_ET);
 }
 
 static tf_err take_shared(tf_node *node, const tf_store *shared)
@@ -340,7 +334,7 @@ static tf_err take_shared(tf_node *node, const tf_store *shared)
     shared->table->get_stats(shared->ctx, &stats);
     TF_LOG(node->config.log, TF_LOG_INFO, "store_opened", NULL, tf_log_uint("channels", stats.channels),
            tf_log_uint("messages", stats.messages));
-    return watch_store(node, sharing->fd(shared->ctx), 0, on_shared_store);
+    return watch_store(node, sharing->fd(shared->ctx), 0);
 }
 
 tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX])
@@ -363,7 +357,13 @@ size_t tf_storage_damaged_ranges(const tf_node *node)
 
 bool tf_node_has_new_damage(const tf_node *node)
 {
-    return count_damaged_messages(node) > node->storage->old_losses;
+    const uint64_t late_losses = node->storage->disk != NULL ? tf_disk_store_late_losses(node->storage->disk) : 0;
+    return count_damaged_messages(node) > node->storage->old_losses + late_losses;
+}
+
+size_t tf_node_unchecked_channels(const tf_node *node)
+{
+    return node->storage->disk != NULL ? tf_disk_store_unchecked(node->storage->disk) : 0;
 }
 
 bool tf_storage_is_nearly_full(const tf_node *node)
@@ -394,6 +394,9 @@ void tf_storage_run(tf_node *node, tf_time now)
     node->storage->holds_back = tf_hub_is_holding_back(node->hub);
     if (node->store.table->sharing != NULL || (node->storage->disk != NULL && node->storage->holds_back != held_back)) {
         log_state(node);
+    }
+    if (node->storage->disk != NULL) {
+        log_damage(node);
     }
     save_clock(node, now, false);
 }

@@ -328,14 +328,15 @@ bool tf_catalog_damage_next(void *ctx, size_t *position, tf_store_damage *out)
     return true;
 }
 
-void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
+uint64_t tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
 {
     for (size_t i = 0; i < catalog->damage_count; i++) {
         tf_store_damage *known = &catalog->damage[i];
         if (known->channel == damage->channel && known->first <= damage->last + 1 && damage->first <= known->last + 1) {
+            const uint64_t before = known->last - known->first;
             known->first = damage->first < known->first ? damage->first : known->first;
             known->last = damage->last > known->last ? damage->last : known->last;
-            return;
+            return known->last - known->first - before;
         }
     }
     if (catalog->damage_count == catalog->damage_capacity && catalog->damage_count < TF_CATALOG_DAMAGE_MAX) {
@@ -343,9 +344,11 @@ void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
         catalog->damage =
             tf_store_grow(catalog->mem, catalog->damage, &catalog->damage_capacity, wanted, sizeof(*damage));
     }
-    if (catalog->damage_count < catalog->damage_capacity) {
-        catalog->damage[catalog->damage_count++] = *damage;
+    if (catalog->damage_count == catalog->damage_capacity) {
+        return 0;
     }
+    catalog->damage[catalog->damage_count++] = *damage;
+    return damage->last - damage->first + 1;
 }
 
 /* -- ops ----------------------------------------------------------------------------------------------------------- */

@@ -83,8 +83,8 @@ TF_MUST_CHECK tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_c
 /* Records a gap above the others and not above the head. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_catalog_add_gap(tf_catalog *catalog, tf_catalog_channel *channel, tf_store_gap gap);
 
-/* Remembers that a range is lost; what is known already is not doubled. */
-void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage);
+/* Remembers that a range is lost; what is known already is not doubled. Returns by how many messages the ranges grew. */
+uint64_t tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage);
 /* The known damaged range that holds the seq; NULL: none. */
 const tf_store_damage *tf_catalog_damage_at(const tf_catalog *catalog, uint64_t channel, uint64_t seq);
 

@@ -241,6 +241,9 @@ typedef struct tf_store_table {
     size_t (*cursor_limit)(void *ctx);
     /* Damaged ranges that are known, of all channels: as cursor_next. */
     bool (*damage_next)(void *ctx, size_t *position, tf_store_damage *out);
+    /* Optional, for a store that still searches for missing messages after it has opened. TF_OK: damage_next has those of
+     * this channel; TF_ERR_AGAIN: not yet; TF_ERR_IO. */
+    tf_err (*find_damage)(void *ctx, uint64_t channel);
     void (*get_stats)(void *ctx, tf_store_stats *out);
     /* Optional, for a store that a file system bounds. */
     tf_store_space (*get_space)(void *ctx);

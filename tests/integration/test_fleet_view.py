@@ -1,8 +1,11 @@
 """Every relay of a store shows the same fleet."""
 # sanitizers only in: all
 # takes long
+import contextlib
+import json
 import pathlib
 import shutil
+import sqlite3
 
 import fleet_life
 import lib
@@ -132,6 +135,22 @@ def test_repaired_store_is_no_longer_damaged(world):
     fleet.wait_row("car1", state="up", store="ok", backlog=0)
     fleet.wait_metrics(damaged_peers=0)
     assert " in the commit log, " in car.text()
+
+
+def test_old_hole_in_a_long_history_is_listed_but_is_not_new_damage(world):
+    fleet = Fleet(world)
+    car = fleet.vehicle("car1", rules="push = none\n").start()
+    car.pub("old", 1).succeeds()
+    with contextlib.closing(sqlite3.connect(pathlib.Path(car.stop().data, "store", "index.db"))) as index, index:
+        (number,), = index.execute("UPDATE channels SET head = 150000 WHERE name = ? RETURNING number", [b"old"])
+        index.executemany("INSERT INTO blocks VALUES (?, ?, 1, 0, 0, 0, 0, 0)", ((number, n) for n in range(2, 149999)))
+    car.configure(rules=fleet_life.RULES).start()
+    hole = json.loads(machine.channel(world, car, "gaps", "old", "--json").succeeds())
+    assert (hole["first"], hole["last"], hole["reason"]) == (149999, 150000, "damaged")
+    store = lib.until(lambda: car.status()["store"], lambda store: store["unchecked_channels"] == 0)
+    assert store["damaged_ranges"] == 1 and car.metrics()["store_unchecked_channels"] == 0
+    car.pub("up/gps", 1).succeeds()
+    fleet.wait_row("car1", state="up", store="ok", backlog=0)
 
 
 @postgres.with_servers

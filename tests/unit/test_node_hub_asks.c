@@ -116,6 +116,37 @@ START_TEST(asks_gaps_come_in_order_and_in_pages)
 }
 END_TEST
 
+static tf_err search_result;
+
+static tf_err find_damage(void *ctx, uint64_t channel)
+{
+    (void)ctx;
+    ck_assert_uint_eq(channel, 1);
+    return search_result;
+}
+
+START_TEST(asks_gaps_wait_for_the_search_of_their_channel)
+{
+    static setup s;
+    begin(&s);
+    s.table.find_damage = find_damage;
+    for (int fails = 0; fails <= 1; fails++) {
+        raw_args args;
+        tf_items items;
+        search_result = TF_ERR_AGAIN;
+        tf_args_gaps_write(raw_begin(&args), &(tf_args_gaps){3});
+        tf_local promise = raw_ask(s.raw, s.raw->channel, "gaps", &args);
+        ck_assert_ptr_null(raw_find(s.raw, promise));
+        search_result = fails ? TF_ERR_IO : TF_OK;
+        s.node->stub.ready = true;
+        raw_settle(s.raw);
+        ck_assert_str_eq(raw_outcome(s.raw, promise), fails ? "unavailable" : "acked");
+        ck_assert(fails || read_head(raw_find(s.raw, promise), &items) == 10 * (PAGE + 1) + 1);
+    }
+    end(&s);
+}
+END_TEST
+
 /* More holes than one answer of `read` tells: it ends there, and the next goes on. */
 START_TEST(asks_read_ends_where_it_has_no_room_for_holes)
 {
@@ -240,6 +271,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         asks_gaps_come_in_order_and_in_pages,
+        asks_gaps_wait_for_the_search_of_their_channel,
         asks_read_ends_where_it_has_no_room_for_holes,
         asks_for_sends_that_share_a_hash_are_told_apart,
         asks_that_are_none_are_bad_requests,

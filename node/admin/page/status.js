@@ -39,7 +39,7 @@
  * @property {Record<"up" | "degraded" | "down" | "offline", number>} peer_states
  * @property {Record<"accepted" | "delivered", number>} totals
  * @property {{kind: string, short_of_room?: string} & Record<"channels" | "messages" | "bytes" | "free_bytes"
- *   | "write_errors" | "damaged_ranges", number>} store
+ *   | "write_errors" | "damaged_ranges" | "unchecked_channels", number>} store
  * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
  * @property {Record<"connections" | "connections_max" | "user_count", number> & {problem?: string,
  *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
@@ -595,6 +595,7 @@ function draw(status) {
     Kind: store.kind, [store.kind === "disk" ? "Commit log" : "Size"]: bytes(store.bytes),
     Free: freeSpace, Channels: count(store.channels),
     Messages: count(store.messages), "Write errors": count(store.write_errors),
+    ...(store.unchecked_channels ? { "Channels left to check": count(store.unchecked_channels) } : {}),
   }]));
   fill("events", ...status.events.map(eventRow), status.events.length ? "" : "Nothing has been logged.");
   plots.forEach(({ at }, key) => at !== uptime && plots.delete(key));

@@ -99,6 +99,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .cursor_limit = tf_catalog_cursor_limit,
         .positions = tf_catalog_positions,
         .damage_next = tf_catalog_damage_next,
+        .find_damage = tf_disk_find_damage,
         .get_stats = disk_get_stats,
         .get_space = disk_get_space,
         .test_room = tf_disk_test_room,
@@ -438,6 +439,7 @@ void tf_disk_store_close(tf_disk_store *store)
     tf_tail_clear(&store->tail);
     tf_disk_filter_clear(store);
     tf_disk_lookups_clear(store);
+    tf_disk_holes_clear(store);
     tf_files_close(&store->files, store->durable);
     tf_files_close(&store->files, store->lock);
     tf_disk_files_free(store->own_files);

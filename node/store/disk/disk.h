@@ -3,8 +3,8 @@
  *
  * The caller's thread never waits for the disk. It commits small groups itself where the files can do that
  * asynchronously. Four threads do the rest: the writer commits groups, the applier moves them into SQLite and frees the
- * log, the reader fetches blocks and answers lookups, and the filler builds the filter of keys. With nothing to do all of
- * them sleep (P9).
+ * log, the reader fetches blocks and answers lookups, and the filler builds the filter of keys and searches a large
+ * index for holes. With nothing to do all of them sleep (P9).
  *
  * A directory belongs to one store at a time. Files in it: `lock`, `log/`, `index.db` with SQLite's own
  * beside it, `spare` (room that is kept for freeing room), `clock`. All calls by the thread that calls the table. */
@@ -67,6 +67,10 @@ void tf_disk_store_close(tf_disk_store *store);
 
 tf_store tf_disk_store_get(tf_disk_store *store);
 const tf_disk_report *tf_disk_store_report(const tf_disk_store *store);
+/* The channels that are still to be searched for missing messages since the start. Any thread. */
+size_t tf_disk_store_unchecked(const tf_disk_store *store);
+/* The messages that were already missing at the start, but were found later. */
+uint64_t tf_disk_store_late_losses(const tf_disk_store *store);
 /* The store's eventfd, which is signalled when `poll` may have news. Nothing reads it, so watch it edge-triggered. */
 int tf_disk_store_fd(const tf_disk_store *store);
 /* How often the state (tf_store_stats) has changed: cheap to ask. */

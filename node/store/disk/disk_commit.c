@@ -257,7 +257,8 @@ bool tf_disk_poll(void *ctx, tf_store_event_type *out)
         *out = TF_STORE_GROUP_DONE;
         return true;
     }
-    if (atomic_load(&store->reads_done) && tf_disk_take_fetches(store)) {
+    const bool has_fetched = atomic_load(&store->reads_done) && tf_disk_take_fetches(store);
+    if (has_fetched || tf_disk_holes_poll(store)) {
         *out = TF_STORE_READ_READY;
         return true;
     }

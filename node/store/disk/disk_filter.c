@@ -105,16 +105,23 @@ void tf_disk_filter_tick(tf_disk_store *store)
     }
 }
 
-/* If the index cannot be read completely, the filter answers "maybe" for every key. */
-static void build(tf_disk_store *store)
+/* NULL: the index cannot be opened. */
+static tf_db *open_index(const tf_disk_store *store)
 {
-    tf_disk_filter *filter = &store->filter;
     char path[TF_DISK_PATH_MAX];
-    tf_db_keys_position position = {0};
     tf_db *db = NULL;
     tf_db_config config = {
         .path = tf_disk_index_path(store, path), .vfs = store->config.vfs, .read_only = true, .mem = tf_edge_mem()};
-    tf_err err = tf_db_open(&db, &config, NULL);
+    return tf_db_open(&db, &config, NULL) == TF_OK ? db : NULL;
+}
+
+/* If the index cannot be read completely, the filter answers "maybe" for every key. Acks are slower until it is built,
+ * so the search for holes goes on only for a caller who waits. */
+static void build(tf_disk_store *store, tf_db *db)
+{
+    tf_disk_filter *filter = &store->filter;
+    tf_db_keys_position position = {0};
+    tf_err err = db != NULL ? TF_OK : TF_ERR_IO;
     filter->built_count = 0;
     while (err == TF_OK && !store->stop) {
         tf_db_keys *keys = NULL;
@@ -125,26 +132,44 @@ static void build(tf_disk_store *store)
             insert(&filter->next, place_of(store, &key).hash, &filter->built_count);
         }
         tf_db_keys_free(keys);
+        if (tf_disk_holes_is_awaited(store)) {
+            tf_disk_holes_step(store, db);
+        }
     }
-    tf_db_free(db);
     filter->next.saturated = filter->next.saturated || err != TF_ERR_CLOSED;
 }
 
+/* The connection and its cache are kept only while there is work. */
 void *tf_disk_filler_main(void *ctx)
 {
     tf_disk_store *store = ctx;
+    tf_db *db = NULL;
     (void)pthread_mutex_lock(&store->mutex);
     while (!store->stop) {
-        if (atomic_load(&store->filter.fill) != TF_FILL_RUNNING) {
+        const bool builds = atomic_load(&store->filter.fill) == TF_FILL_RUNNING;
+        const bool searches = tf_disk_holes_has_step(store);
+        const bool closes = db != NULL && tf_disk_store_unchecked(store) == 0;
+        if (!builds && !searches && !closes) {
             tf_disk_wait(store, &store->to_filler, INT64_MAX);
             continue;
         }
         (void)pthread_mutex_unlock(&store->mutex);
-        build(store);
-        atomic_store(&store->filter.fill, TF_FILL_DONE);
+        if (db == NULL) {
+            db = open_index(store);
+        }
+        if (builds) {
+            build(store, db);
+            atomic_store(&store->filter.fill, TF_FILL_DONE);
+        } else if (searches) {
+            tf_disk_holes_step(store, db);
+        } else {
+            tf_db_free(db);
+            db = NULL;
+        }
         (void)pthread_mutex_lock(&store->mutex);
     }
     (void)pthread_mutex_unlock(&store->mutex);
+    tf_db_free(db);
     return NULL;
 }
 

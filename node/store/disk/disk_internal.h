@@ -9,6 +9,7 @@
  * disk_read.c     reading: the tail, the cache of blocks, the reader thread
  * disk_find.c     lookups of keys and positions
  * disk_filter.c   which keys are certainly new; the filler thread
+ * disk_holes.c    the search for missing messages
  *
  * Members above the mutex belong to the caller's thread. */
 #ifndef TF_NODE_STORE_DISK_INTERNAL_H
@@ -119,6 +120,8 @@ struct tf_disk_store {
     tf_tail tail;
     bool is_evicting; /* more blocks were due to leave the tail than one turn frees */
     tf_disk_filter filter;
+    struct tf_disk_holes *holes; /* NULL: the start has searched everything */
+    uint64_t late_losses;
     tf_disk_lookups lookups;
     tf_disk_fetch fetches[TF_DISK_READS]; /* a ring */
     tf_disk_queue fetch_queue;
@@ -284,5 +287,19 @@ void tf_disk_filter_add(tf_disk_store *store, const tf_db_key *key);
 /* Starts a rebuild when one is due. */
 void tf_disk_filter_tick(tf_disk_store *store);
 void *tf_disk_filler_main(void *ctx);
+
+/* -- disk_holes.c -- */
+/* Call it when the catalog has the channels of the index. */
+TF_MUST_CHECK tf_err tf_disk_holes_init(tf_disk_store *store);
+void tf_disk_holes_clear(tf_disk_store *store);
+/* Records a range for which the index has no block. */
+void tf_disk_holes_add(tf_disk_store *store, const tf_store_damage *hole);
+/* Takes the result of a step, and asks for the next. True: tf_disk_find_damage has an answer. */
+bool tf_disk_holes_poll(tf_disk_store *store);
+tf_err tf_disk_find_damage(void *ctx, uint64_t channel);
+/* These three are the filler's. A step runs without the mutex, and fails if db is NULL. */
+bool tf_disk_holes_has_step(const tf_disk_store *store);
+bool tf_disk_holes_is_awaited(const tf_disk_store *store);
+void tf_disk_holes_step(tf_disk_store *store, tf_db *db);
 
 #endif

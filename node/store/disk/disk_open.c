@@ -110,17 +110,6 @@ static tf_err load_gaps(tf_disk_store *store, tf_catalog_channel *channel)
     return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
-static tf_err load_holes(tf_disk_store *store, uint64_t channel)
-{
-    uint64_t position = 0;
-    tf_store_damage hole;
-    tf_err err = TF_OK;
-    while ((err = tf_db_hole_next(store->apply_db, channel, &position, &hole)) == TF_OK) {
-        tf_catalog_add_damage(&store->catalog, &hole);
-    }
-    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
-}
-
 static tf_err load_positions(tf_disk_store *store)
 {
     tf_position position;
@@ -145,11 +134,23 @@ static tf_err load_channels(tf_disk_store *store)
         if (err == TF_OK && state.keys_since_ms == TF_STORE_NO_KEYS) {
             err = load_gaps(store, channel);
         }
-        if (err == TF_OK) {
-            err = load_holes(store, state.number);
-        }
     }
     return err == TF_ERR_CLOSED ? load_positions(store) : err;
+}
+
+/* One transaction, because each would take and release a file lock. */
+static tf_err load_index(tf_disk_store *store)
+{
+    tf_err err = tf_db_pin(store->apply_db);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = load_channels(store);
+    if (err == TF_OK) {
+        err = tf_disk_holes_init(store);
+    }
+    tf_db_unpin(store->apply_db);
+    return err;
 }
 
 /* -- what the log has beyond it --------------------------------------------------------------------------- */
@@ -355,7 +356,7 @@ tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
                  "%s cannot be read; run `twofold store check` to list the damage and `twofold store repair` to "
                  "recover the rest",
                  store->config.directory);
-    err = load_channels(store);
+    err = load_index(store);
     if (err == TF_OK) {
         err = open_log(store, why);
     }

@@ -143,8 +143,11 @@ static void take_fetch(tf_disk_store *store, const tf_disk_fetch *fetch)
     uint64_t tail = tf_tail_first(channel);
     uint64_t first = fetch->gap.first > channel->state.first ? fetch->gap.first : channel->state.first;
     uint64_t last = fetch->gap.last < tail - 1 ? fetch->gap.last : tail - 1;
-    if (first <= last) {
-        tf_catalog_add_damage(&store->catalog, &(tf_store_damage){fetch->channel, first, last});
+    const tf_store_damage lost = {fetch->channel, first, last};
+    if (first <= last && fetch->err == TF_ERR_CLOSED) {
+        tf_disk_holes_add(store, &lost);
+    } else if (first <= last) {
+        tf_catalog_add_damage(&store->catalog, &lost);
     }
 }
 
@@ -191,7 +194,7 @@ static void answer_fetch(tf_disk_store *store, uint64_t serial)
 {
     tf_disk_fetch *fetch = &store->fetches[serial % TF_DISK_READS];
     fetch->gap = (tf_db_gap){fetch->seq, fetch->seq};
-    fetch->err = tf_db_load(store->read_db, fetch->channel, fetch->seq, &fetch->blocks[0], &fetch->gap);
+    fetch->err = tf_db_load_joined(store->read_db, fetch->channel, fetch->seq, &fetch->blocks[0], &fetch->gap);
     if (fetch->err == TF_OK) {
         const tf_db_ahead limits = {fetch->ahead_end, small_size(store), TF_DISK_AHEAD};
         fetch->count = tf_db_load_ahead(store->read_db, fetch->blocks, &limits);
@@ -277,6 +280,14 @@ static void read_ahead(tf_disk_store *store, tf_catalog_channel *channel, const 
     }
 }
 
+/* Short blocks belong to a store with many channels, whose readers would evict what was fetched for each other. So they
+ * are read ahead only for a reader that has not been interrupted for as long as a full block lasts. */
+static bool is_worth_reading_ahead(const tf_disk_scan *scan, const tf_disk_cached *cached)
+{
+    const bool is_sustained = scan->channel == cached->channel && scan->last - scan->first >= TF_DB_BLOCK_MESSAGES;
+    return is_sustained || tf_db_block_size(cached->block) >= TF_DB_BLOCK_BYTES;
+}
+
 tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stored *out)
 {
     tf_disk_store *store = ctx;
@@ -294,7 +305,7 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
     if (cached != NULL) {
         bool found = tf_db_block_message(cached->block, seq, out);
         TF_ASSERT(found);
-        if (seq == cached->first) {
+        if (seq == cached->first && is_worth_reading_ahead(&store->scan, cached)) {
             read_ahead(store, channel, cached);
         }
         cached->used = ++store->reads;
