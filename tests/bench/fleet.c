@@ -21,7 +21,7 @@
 #define NUMBER_MAX 1000000ul
 
 static const char usage[] =
-    "usage: tf-fleet connect|drive|load|rounds|bursts TICKET KEY_FOLDER FIRST COUNT [SECONDS]\n"
+    "usage: tf-fleet connect|drive|load|rounds|sweeps|bursts TICKET KEY_FOLDER FIRST COUNT [SECONDS]\n"
     "The vehicles are named carFIRST, carFIRST+1 and so on. Missing keys are created and enrolled.\n"
     "  connect  each vehicle connects once and leaves, one after the other\n"
     "  drive    each vehicle publishes one message a second, which a bridge pushes to cars/NAME/log.\n"
@@ -31,6 +31,7 @@ static const char usage[] =
     "           pull the channel `all`. Prints `commanded` whenever each has received a further message.\n"
     "  rounds   for each line of input, each vehicle publishes 3,000 messages to 1,000 channels in turn.\n"
     "           Prints `caught_up` when they are acked.\n"
+    "  sweeps   the same with one message to each of 1,000 channels.\n"
     "  bursts   the same with one message to each of four channels.\n";
 
 typedef struct vehicle {
@@ -257,6 +258,8 @@ int main(int argc, char **argv)
     struct rlimit limit;
     if (argc == 6 && strcmp(argv[1], "rounds") == 0) {
         f = (fleet){.channels = ROUND_CHANNELS, .round = ROUND_MESSAGES};
+    } else if (argc == 6 && strcmp(argv[1], "sweeps") == 0) {
+        f = (fleet){.channels = ROUND_CHANNELS, .round = ROUND_CHANNELS};
     } else if (argc == 6 && strcmp(argv[1], "bursts") == 0) {
         f = (fleet){.channels = CHANNELS, .round = CHANNELS};
     }

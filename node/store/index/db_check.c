@@ -243,7 +243,8 @@ static tf_err advance(check *c, sums *s)
         const tf_db_args last = TF_DB_ARGS(s->number, tf_db_block_last(block));
         err = add_block(c, s, block, s->next);
         s->next = tf_db_block_last(block) + 1;
-        err = err == TF_OK ? tf_db_get(c->db, TF_DB_BLOCK_AFTER, last, TF_DB_INTO(NULL, NULL, NULL, NULL, &s->row)) : err;
+        err =
+            err == TF_OK ? tf_db_get(c->db, TF_DB_BLOCK_AFTER, last, TF_DB_INTO(NULL, NULL, NULL, NULL, &s->row)) : err;
     }
     tf_db_block_free(block);
     return err;
