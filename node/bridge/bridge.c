@@ -14,7 +14,7 @@
 #include "node/hub/hub_room.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/metered_limit.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -205,7 +205,8 @@ static void start_finder(tf_bridge *bridge, size_t at)
         add_source(bridge, at, tf_slice_str(rule->source), false);
     }
     tf_client *client = bridge->lanes.client;
-    const tf_slice durable = tf_slice_str(bridge->config.start == TF_BRIDGE_START_NEW ? TF_PULL_CURSOR_PREFIX : "");
+    const bool starts_new = bridge->config.start == TF_BRIDGE_START_NEW;
+    const tf_slice durable = starts_new ? tf_cursor_name_first_contact() : tf_slice_str("");
     tf_err err =
         client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source), durable);
     if (err != TF_OK) {

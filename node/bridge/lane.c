@@ -1,8 +1,6 @@
 #include "node/bridge/lane.h"
 
-#include <inttypes.h>
 #include <stdio.h>
-#include <xxhash.h>
 
 #include "node/base/copy_id.h"
 #include "node/base/follower.h"
@@ -15,6 +13,7 @@
 #include "node/hub/hub_ready.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/metered_limit.h"
+#include "node/hub/readers.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
@@ -197,12 +196,6 @@ static uint64_t choose_window(const tf_lanes *lanes)
     return large < PULL_WINDOWS_LARGE ? PULL_WINDOW_LARGE : PULL_WINDOW_SMALL;
 }
 
-static void name_cursor(const tf_lanes *lanes, const char *target, char out[TF_CURSOR_NAME_MAX + 1])
-{
-    (void)snprintf(out, TF_CURSOR_NAME_MAX + 1, "bridge:%s:%08" PRIx32, lanes->config->name,
-                   (uint32_t)XXH3_64bits(target, strlen(target)));
-}
-
 tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key)
 {
     tf_lane *lane = tf_alloc(lanes->view.mem, sizeof(*lane));
@@ -220,7 +213,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
                       .is_resuming = true};
     memcpy(lane->source, source.data, source.len);
     lane->is_unnamed = !tf_bridge_rule_map(rule, source, lane->target);
-    name_cursor(lanes, lane->target, lane->cursor);
+    tf_cursor_name_bridge(tf_slice_str(lanes->config->name), tf_slice_str(lane->target), lane->cursor);
     if (!is_pull && (lane->push = tf_push_new(lanes, lane, lane->source, lane->target, lane->cursor)) == NULL) {
         tf_free(lanes->view.mem, lane, sizeof(*lane));
         return NULL;
@@ -868,7 +861,7 @@ uint64_t tf_lanes_stored_backlog(const tf_lanes *lanes, const tf_bridge_rule *ru
     char target[TF_CHANNEL_NAME_MAX + 1];
     char name[TF_CURSOR_NAME_MAX + 1];
     (void)tf_bridge_rule_map(rule, source->name, target);
-    name_cursor(lanes, target, name);
+    tf_cursor_name_bridge(tf_slice_str(lanes->config->name), tf_slice_str(target), name);
     const tf_store *store = lanes->view.store;
     const tf_node_id *owner = &tf_hub_get_config(lanes->view.hub)->node_id;
     tf_follower progress = {0};

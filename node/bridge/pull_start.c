@@ -40,15 +40,14 @@ uint64_t tf_pull_start_find_skipped(const tf_pull_start *start, const tf_lanes *
     if (lanes->config->start != TF_BRIDGE_START_ALL || !skips_stored) {
         return 0;
     }
-    tf_store_cursor own;
-    if (!tf_hub_note_find(lanes->view.hub, start->position_key, &own)) {
+    tf_noted_position own;
+    if (!tf_hub_note_find_position(lanes->view.hub, start->position_key, &own)) {
         return subscribed->first;
     }
-    const uint64_t position = (uint64_t)own.moved_ms;
-    if (subscribed->seq <= position) { /* also in another epoch, because a restore keeps the seqs */
+    if (subscribed->seq <= own.seq) { /* also in another epoch, because a restore keeps the seqs */
         return 0;
     }
-    return own.epoch == subscribed->epoch ? position : subscribed->first;
+    return own.epoch == subscribed->epoch ? own.seq : subscribed->first;
 }
 
 /* Whether an operator has removed the peer's cursor to fetch the messages again. A restore of PostgreSQL or of a
@@ -78,10 +77,10 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
                              .position_key = start->position_key,
                              .expired_key = start->expired_key,
                              .epoch = subscribed->epoch};
-    tf_store_cursor expired;
-    if (tf_hub_note_find(hub, start->expired_key, &expired) && expired.epoch != subscribed->epoch) {
+    tf_noted_position expired;
+    if (tf_hub_note_find_position(hub, start->expired_key, &expired) && expired.epoch != subscribed->epoch) {
         start->passed_epoch = expired.epoch;
-        start->passed_end = (uint64_t)expired.moved_ms;
+        start->passed_end = expired.seq;
     }
     if (has_begun && !tf_hub_note_find(hub, start->refetch_key, &refetch)) {
         start->seq = began.next;
@@ -92,26 +91,18 @@ void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const
     }
 }
 
-/* The note has the seq in `moved_ms`, because its `next` may only rise. */
-static void record_position(const tf_lanes *lanes, uint64_t key, uint64_t epoch, uint64_t seq)
-{
-    tf_hub *hub = tf_local_hub_enter(lanes->node);
-    tf_store_cursor before;
-    const uint64_t version = tf_hub_note_find(hub, key, &before) ? before.next + 1 : 1;
-    tf_hub_note_raise(hub, key, (tf_store_cursor){.epoch = epoch, .next = version, .moved_ms = (int64_t)seq});
-}
-
 void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done)
 {
+    const tf_noted_position position = {start->epoch, done};
     if (done >= TF_STORE_SEQ_END) {
         return;
     }
     if (lanes->config->start == TF_BRIDGE_START_ALL) {
-        record_position(lanes, start->position_key, start->epoch, done);
+        tf_hub_note_set_position(tf_local_hub_enter(lanes->node), start->position_key, position);
     }
     /* A message that a wrong clock made expire is alive again in a backup, and must not follow newer ones. */
     if (start->expired_end != 0 && done >= start->expired_end) {
-        record_position(lanes, start->expired_key, start->epoch, done);
+        tf_hub_note_set_position(tf_local_hub_enter(lanes->node), start->expired_key, position);
         start->expired_end = 0;
     }
 }

@@ -5,7 +5,7 @@
 #include "node/base/list.h"
 #include "node/fleet/registry_record.h"
 #include "node/hub/hub_table.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 #include "node/runtime/acceptor.h"
 #include "node/runtime/enroller.h"
 #include "node/runtime/inspect.h"

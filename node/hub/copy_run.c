@@ -3,7 +3,7 @@
 #include "node/base/copy_id.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 
 #define SEARCH_MAX (10 * TF_SECOND) /* a failing disk must not stop retention */
 
@@ -11,10 +11,11 @@
 static bool next_within(const tf_hub *hub, const tf_store_channel *channel, uint64_t first, uint64_t end, size_t *at,
                         tf_store_cursor *out)
 {
-    while (hub->store.table->cursor_next(hub->store.ctx, channel->number, at, out)) {
-        const bool is_of_program = !tf_cursor_is_of_bridge(out->name) && !tf_hub_is_head_cursor(&out->owner);
+    tf_channel_reader reader;
+    while (tf_readers_next(hub, channel->number, at, &reader)) {
+        *out = reader.cursor;
         const bool is_within = out->epoch == channel->epoch && out->next >= first && out->next < end;
-        if (is_of_program && is_within) {
+        if (reader.kind == TF_READER_PROGRAM && is_within) {
             return true;
         }
     }

@@ -3,6 +3,7 @@
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/readers.h"
 
 #define HOLES_MAX 64u /* of one answer */
 #define LOOKS_MAX 1024u /* at channels that are not listed, for one answer */
@@ -105,14 +106,11 @@ tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *ev
 /* As many as fit; how many there are. */
 static uint64_t list_cursors(const tf_port_call *call, tf_hub_list *items)
 {
-    const tf_hub *hub = call->hub;
-    tf_store_cursor cursor;
+    tf_channel_reader reader;
     size_t position = 0;
     uint64_t all = 0;
-    while (hub->store.table->cursor_next(hub->store.ctx, call->channel->number, &position, &cursor)) {
-        if (tf_hub_is_head_cursor(&cursor.owner)) {
-            continue;
-        }
+    while (tf_readers_next(call->hub, call->channel->number, &position, &reader)) {
+        const tf_store_cursor cursor = reader.cursor;
         all++;
         if (tf_hub_list_has_room(items)) {
             tf_cursor_state_write(&items->w, &(tf_cursor_state){.name = cursor.name,

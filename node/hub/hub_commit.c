@@ -16,6 +16,7 @@
 #include "node/hub/lazy_cursor.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_gaps.h"
+#include "node/hub/readers.h"
 
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
 #define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */
@@ -135,7 +136,7 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
                                        .epoch = channel->epoch,
                                        .next = pending->seq,
                                        .moved_ms = hub->wall_ms};
-        if (tf_hub_is_head_cursor(&pending->origin) || pending->epoch != 0) { /* or one that is handed over */
+        if (tf_cursor_is_hidden(&pending->origin) || pending->epoch != 0) { /* or one that is handed over */
             op->epoch = pending->epoch == channel->epoch ? op->epoch : 0;
             op->cursor.epoch = pending->epoch;
             op->cursor.moved_ms = pending->timestamp_ms;

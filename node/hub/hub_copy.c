@@ -63,11 +63,6 @@ tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *
     return queue_message(hub, channel, activity, id_epoch, cost);
 }
 
-bool tf_hub_is_head_cursor(const tf_node_id *owner)
-{
-    return tf_node_id_eq(owner, &nobody);
-}
-
 static bool save_head(tf_hub *hub, tf_channel *channel, tf_seen head)
 {
     tf_pending *pending = tf_hub_pending_new(hub, NULL, TF_STORE_CURSOR, channel, HEAD_CURSOR.len);

@@ -6,8 +6,8 @@
 
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
-#include "node/hub/pull_cursor.h"
 #include "node/hub/pull_gaps.h"
+#include "node/hub/readers.h"
 
 #define EVICTIONS_MAX 1024u /* of one search: one group of the store */
 #define CURSORS_PER_PAUSE 16384u /* a second between searches for each so many keeps them below 1% of the time */
@@ -85,15 +85,14 @@ static tf_durable *make(const tf_port_call *call, tf_slice name, bool is_new)
 
 /* -- limits -------------------------------------------------------------------------------------------------------- */
 
-static bool has_at_least(const tf_hub *hub, uint64_t channel, size_t count)
+static size_t count_stored(const tf_hub *hub, uint64_t channel)
 {
-    tf_store_cursor cursor;
-    return hub->store.table->cursor_next(hub->store.ctx, channel, &(size_t){count - 1}, &cursor);
+    return tf_store_seek_cursors(&hub->store, channel, NULL);
 }
 
 bool tf_hub_cursors_fill_store(const tf_hub *hub, uint64_t channel)
 {
-    return has_at_least(hub, channel, tf_store_cursor_limit(&hub->store));
+    return count_stored(hub, channel) >= tf_store_cursor_limit(&hub->store);
 }
 
 static size_t limit_of(const tf_hub *hub)
@@ -104,8 +103,7 @@ static size_t limit_of(const tf_hub *hub)
 
 static bool is_full(const tf_hub *hub, const tf_channel *channel)
 {
-    const size_t limit = limit_of(hub);
-    return channel->new_cursors >= limit || has_at_least(hub, channel->number, limit - channel->new_cursors);
+    return count_stored(hub, channel->number) + channel->new_cursors >= limit_of(hub);
 }
 
 tf_err tf_hub_refuse_cursor(const tf_port_call *call)
@@ -132,11 +130,13 @@ tf_err tf_hub_cursor_make_room(const tf_port_call *call, tf_slice name)
     }
     size_t evicted = 0;
     size_t at = 0;
-    while (evicted < EVICTIONS_MAX && store->table->cursor_next(store->ctx, channel->number, &at, &cursor)) {
-        cursor.next = 0;
-        tf_pending *deletion = hub->succession->has_retired(hub->succession_ctx, &cursor.owner)
-                                   ? tf_hub_cursor_put(hub, NULL, &stored, &cursor)
-                                   : NULL;
+    tf_channel_reader reader;
+    while (evicted < EVICTIONS_MAX && tf_readers_next(hub, channel->number, &at, &reader)) {
+        if (!tf_readers_is_gone(hub, &reader.cursor.owner)) {
+            continue;
+        }
+        reader.cursor.next = 0;
+        tf_pending *deletion = tf_hub_cursor_put(hub, NULL, &stored, &reader.cursor);
         if (deletion != NULL) {
             deletion->is_awaited = true;
             evicted++;
@@ -174,13 +174,13 @@ static bool has_all_its_cursors(const tf_port_call *call)
 /* A local program that has lost its key file makes a new key, and so reads its old messages again. */
 static void check_for_changed_key(const tf_port_call *call, tf_slice name)
 {
-    const tf_store *store = &call->hub->store;
     const tf_port *port = call->port;
-    const bool is_local_program = port->conn != NULL && port->conn->config.is_local && !tf_cursor_is_of_pull(name) &&
+    const bool is_pull = tf_readers_kind_at(port, name) == TF_READER_PULL;
+    const bool is_local_program = port->conn != NULL && port->conn->config.is_local && !is_pull &&
                                   !tf_hub_rights_knows_as(call->hub->rights, &port->config.id, TF_KNOWN_ENROLLED);
-    tf_store_cursor other;
-    for (size_t at = 0; is_local_program && store->table->cursor_next(store->ctx, call->channel->number, &at, &other);) {
-        if (tf_slice_eq(other.name, name)) {
+    tf_channel_reader other;
+    for (size_t at = 0; is_local_program && tf_readers_next(call->hub, call->channel->number, &at, &other);) {
+        if (tf_slice_eq(other.cursor.name, name)) {
             const tf_slice parts[] = {tf_slice_str("another key has the durable name '"), name,
                                       tf_slice_str("', so this one starts again; keep the key file on lasting storage")};
             tf_hub_report(call->hub, tf_warning_name(TF_WARNING_DURABLE_KEY_CHANGED), &port->config.id,
@@ -274,18 +274,12 @@ static tf_pending *new_op(tf_hub *hub, tf_port *port, tf_channel *channel, const
     return pending;
 }
 
-/* A push also has a hidden cursor of its name, which is no position. */
-bool tf_hub_is_bridge_position(const tf_node_id *owner, tf_slice name)
-{
-    return tf_cursor_is_of_bridge(name) && !tf_hub_is_head_cursor(owner);
-}
-
 static void set_position(tf_pending *pending, uint64_t next)
 {
     tf_channel *channel = pending->channel;
     const bool is_furthest = channel->bridge_move == NULL || next >= channel->bridge_move->seq;
     pending->seq = next;
-    if (is_furthest && tf_hub_is_bridge_position(&pending->origin, tf_hub_pending_client_id(pending))) {
+    if (is_furthest && tf_readers_is_bridge(&pending->origin, tf_hub_pending_client_id(pending))) {
         channel->bridge_move = pending;
     }
 }

@@ -45,8 +45,6 @@ tf_pending *tf_hub_cursor_put(tf_hub *hub, const tf_port_call *call, const tf_st
 /* Raises the position of a stored cursor for its owner, unless a change on its way may make that wrong. */
 void tf_hub_cursor_advance(tf_hub *hub, const tf_store_channel *stored, const tf_store_cursor *cursor);
 TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event);
-/* The cursor tells how far a push or a pull has come. */
-bool tf_hub_is_bridge_position(const tf_node_id *owner, tf_slice name);
 /* A pending op of it goes to the store; leaves for good (committed if it is done). No-ops for others. */
 void tf_hub_cursor_goes(tf_pending *pending);
 void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending);

@@ -14,6 +14,7 @@
 #include "node/hub/metered_limit.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
 #define SKIPS_MAX 64u /* expired messages that one call of feed_next passes over */
@@ -70,7 +71,7 @@ static int64_t expiry_of(const tf_subscription *subscription, const tf_stored *s
 
 static bool is_pull(const tf_port *port, tf_slice cursor)
 {
-    return port->conn != NULL && port->conn->clock.is_known && tf_cursor_is_of_pull(cursor);
+    return port->conn != NULL && port->conn->clock.is_known && tf_readers_kind_at(port, cursor) == TF_READER_PULL;
 }
 
 static int64_t session_ahead(const tf_subscription *subscription)
@@ -220,7 +221,7 @@ bool tf_hub_has_follower(const tf_channel *channel)
 static void note_missed(const tf_subscription *subscription, uint64_t first, uint64_t next)
 {
     const tf_port *port = subscription->outlet.port;
-    if (port->conn != NULL && tf_cursor_is_of_pull(tf_subscription_durable(subscription))) {
+    if (tf_readers_kind_at(port, tf_subscription_durable(subscription)) == TF_READER_PULL) {
         tf_hub_durable_note_gap(port->hub, subscription->durable, first, next);
     }
 }
@@ -857,7 +858,7 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
                                       .is_pull = is_pull(port, args->durable),
                                       .may_restart = args->restart,
                                       .limit = args->limit};
-    subscription->outlet.takes_copies = tf_cursor_is_of_bridge(args->durable);
+    subscription->outlet.takes_copies = tf_readers_kind_at(call->port, args->durable) != TF_READER_PROGRAM;
     bool has_position = args->from.kind == TF_FROM_SEQ && !start->resumed;
     subscription->asked_next = has_position ? args->from.value : UINT64_MAX;
     subscription->asked_other_epoch = has_position && args->has_epoch && args->epoch != start->epoch;

@@ -69,7 +69,7 @@ struct tf_hub {
     int64_t wall_ms;
     tf_hub_rights *rights; /* NULL: everybody may do everything */
     uint64_t rights_changes;
-    const struct tf_hub_succession *succession; /* see pull_cursor.h; may be NULL */
+    const struct tf_hub_succession *succession; /* see readers.h; may be NULL */
     void *succession_ctx;
     void (*observe_misses)(void *ctx, const tf_node_id *peer, uint64_t messages); /* see pull_gaps.h; may be NULL */
     void *miss_observer;

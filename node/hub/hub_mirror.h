@@ -73,8 +73,6 @@ bool tf_hub_copy_seen(const tf_hub *hub, tf_channel *channel, tf_seen *out);
 bool tf_hub_stored_seen(const tf_hub *hub, tf_slice name, tf_seen *out);
 /* Call before the head of a copy is trimmed, and after tf_hub_copy_seen has succeeded. False: no memory. */
 bool tf_hub_copy_save_head(tf_hub *hub, tf_channel *channel);
-/* True for the cursor in which a copy saves the identity of its head. It belongs to no subscriber. */
-bool tf_hub_is_head_cursor(const tf_node_id *owner);
 /* Why a seq that the store reports as gone is missing. */
 tf_gap_reason tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq);
 

@@ -9,13 +9,11 @@
 #include "node/hub/bounds.h"
 #include "node/hub/copy_run.h"
 #include "node/hub/hub_commit.h"
-#include "node/hub/hub_cursor.h"
 #include "node/hub/hub_expiry.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_quota.h"
 #include "node/hub/hub_time.h"
-#include "node/hub/lazy_cursor.h"
 #include "proto/amounts.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
@@ -524,29 +522,6 @@ void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx)
 {
     hub->retention->keeper = keeper;
     hub->retention->keeper_ctx = ctx;
-}
-
-static uint64_t further_bridge(uint64_t passed, const tf_store_cursor *cursor)
-{
-    return tf_hub_is_bridge_position(&cursor->owner, cursor->name) && cursor->next > passed ? cursor->next : passed;
-}
-
-/* The stored cursor of a push may be an hour behind. */
-uint64_t tf_hub_passed_by_bridges(const tf_hub *hub, tf_slice name, uint64_t channel)
-{
-    const tf_channel *open = tf_channels_find(&hub->channels, name);
-    uint64_t passed = open != NULL && open->bridge_move != NULL ? open->bridge_move->seq : 0;
-    tf_store_cursor stored;
-    for (size_t at = 0; hub->store.table->cursor_next(hub->store.ctx, channel, &at, &stored);) {
-        passed = further_bridge(passed, &stored);
-    }
-    for (const tf_list_node *at = hub->lazy.cursors.head.next; at != &hub->lazy.cursors.head; at = at->next) {
-        const tf_store_cursor *unsaved = &TF_CONST_CONTAINER(at, tf_lazy_cursor, in_hub)->value;
-        if (unsaved->channel == channel) {
-            passed = further_bridge(passed, unsaved);
-        }
-    }
-    return passed;
 }
 
 void tf_hub_guard_trims(tf_hub *hub, tf_trim_guard guard)

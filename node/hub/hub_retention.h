@@ -43,8 +43,6 @@ void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
 /* A keeper delays only the trims of the policies, so it keeps nothing from a request or from a trim for space. It is
  * asked before the hold and the guard, and continues a trim with tf_hub_resume_trim. A hub has one. NULL removes it. */
 void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx);
-/* A query. The first seq that no bridge has passed, by the cursors of pushes and of peers' pulls. 0: there is none. */
-uint64_t tf_hub_passed_by_bridges(const tf_hub *hub, tf_slice name, uint64_t channel);
 
 /* A guard keeps what readers are still owed. Its functions do not call the hub, except for queries. */
 typedef struct tf_trim_guard {

@@ -6,7 +6,7 @@
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_table.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 
 #define PER_KEY_MAX 128u      /* twice the patterns of one connection */
 #define COMMITS_MAX 3u        /* of one save: making room, writing, and one retry */
@@ -425,6 +425,25 @@ void tf_hub_note_raise(tf_hub *hub, uint64_t key, tf_store_cursor note)
     }
 }
 
+/* The seq is in `moved_ms`, because `next` may only rise. It counts the changes instead. */
+void tf_hub_note_set_position(tf_hub *hub, uint64_t key, tf_noted_position position)
+{
+    tf_store_cursor before;
+    const uint64_t version = tf_hub_note_find(hub, key, &before) ? before.next + 1 : 1;
+    const tf_store_cursor note = {.epoch = position.epoch, .next = version, .moved_ms = (int64_t)position.seq};
+    tf_hub_note_raise(hub, key, note);
+}
+
+bool tf_hub_note_find_position(tf_hub *hub, uint64_t key, tf_noted_position *out)
+{
+    tf_store_cursor note;
+    if (!tf_hub_note_find(hub, key, &note)) {
+        return false;
+    }
+    *out = (tf_noted_position){.epoch = note.epoch, .seq = (uint64_t)note.moved_ms};
+    return true;
+}
+
 /* -- resuming ------------------------------------------------------------------------------------------------------ */
 
 /* UINT64_MAX: the requested start applies. */
@@ -453,8 +472,8 @@ tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscri
         store->table->cursor_find(store->ctx, call->channel->number, owner, args->durable, &cursor) == TF_OK) {
         return TF_OK;
     }
-    const bool is_pull = tf_cursor_is_of_pull(args->durable);
-    const tf_slice durable = is_pull ? tf_slice_str(TF_PULL_CURSOR_PREFIX) : args->durable;
+    const bool is_pull = tf_readers_kind_at(call->port, args->durable) == TF_READER_PULL;
+    const tf_slice durable = is_pull ? tf_cursor_name_first_contact() : args->durable;
     shard_init(&s, call->hub, owner);
     for (size_t position = 0; shard_next(&s, &position, &cursor);) {
         /* A subscriber that names the channel chooses its own start, unless it once waited for exactly this channel. */

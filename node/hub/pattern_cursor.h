@@ -45,4 +45,13 @@ void tf_hub_note_add(tf_hub *hub, uint64_t key, tf_store_cursor note);
 /* The same, but it replaces a note that has a lower `next`. */
 void tf_hub_note_raise(tf_hub *hub, uint64_t key, tf_store_cursor note);
 
+/* A note that holds a position in a peer's channel. It may move back. */
+typedef struct tf_noted_position {
+    uint64_t epoch;
+    uint64_t seq;
+} tf_noted_position;
+
+void tf_hub_note_set_position(tf_hub *hub, uint64_t key, tf_noted_position position);
+bool tf_hub_note_find_position(tf_hub *hub, uint64_t key, tf_noted_position *out);
+
 #endif

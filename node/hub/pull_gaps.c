@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_internal.h"
 #include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 
 #define GAPS_MAX 32u /* further ones join the last, which only delays their count */
 
@@ -99,16 +100,16 @@ void tf_unfetched_find(tf_hub *hub, const tf_channel *channel, tf_unfetched *out
 {
     const tf_store_channel stored = {.name = tf_channel_name(channel), .number = channel->number};
     const tf_node_id *addressee = tf_hub_rights_addressee(hub->rights, stored.name);
-    tf_store_cursor cursor;
+    tf_channel_reader reader;
     tf_map positions;
     tf_unfetched_clear(hub, out);
     tf_map_init(&positions, hub->config.mem, hub->hash_key);
     if (tf_pull_positions_find(hub, &stored, hub->hash_key, &positions) == TF_OK && addressee != NULL) {
         take_position(hub, &positions, addressee, out);
     }
-    for (size_t at = 0; hub->store.table->cursor_next(hub->store.ctx, stored.number, &at, &cursor);) {
-        if (tf_hub_rights_knows_as(hub->rights, &cursor.owner, TF_KNOWN_ENROLLED)) { /* this node's pushes are not */
-            take_position(hub, &positions, &cursor.owner, out);
+    for (size_t at = 0; tf_readers_next(hub, stored.number, &at, &reader);) {
+        if (tf_hub_rights_knows_as(hub->rights, &reader.cursor.owner, TF_KNOWN_ENROLLED)) {
+            take_position(hub, &positions, &reader.cursor.owner, out);
         }
     }
     tf_map_clear(&positions);

@@ -54,7 +54,6 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     f->host = host;
     f->room = tf_room_new(&(tf_room_config){.node = host->node,
                                             .ctx = host,
-                                            .broker_owner = &tf_mqtt_push_cursor_owner,
                                             .set_aside_least = TF_MQTT_REFUSED_LEAST_BYTES,
                                             .bridge_at = bridge_at,
                                             .broker_at = broker_at,

@@ -1,57 +1,24 @@
 #include "node/room/claims.h"
 
-#include <stdio.h>
-
-#include "node/hub/hub_mirror.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/pattern_cursor.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/storage.h"
-
-static bool starts_with(tf_slice name, const char *prefix)
-{
-    const size_t len = strlen(prefix);
-    return name.len >= len && memcmp(name.data, prefix, len) == 0;
-}
 
 static uint64_t digest_of(const tf_node_id *key)
 {
     return tf_store_digest(tf_slice_of(key->bytes, sizeof(key->bytes)));
 }
 
-static bool has_namesake(const tf_node_view *view, const tf_store_cursor *cursor, const tf_node_id *owner)
-{
-    tf_store_cursor found;
-    return view->store->table->cursor_find(view->store->ctx, cursor->channel, owner, cursor->name, &found) == TF_OK;
-}
-
-/* A peer's pull has a cursor of the same form as a push. But only a push has a namesake: its hidden cursor, once it has
- * sent something, or the cursor that has replaced it under this node's present key. */
-static bool is_of_own_push(const tf_room_config *config, const tf_node_view *view, const tf_store_cursor *cursor)
-{
-    const tf_node_id hidden = {{0}};
-    if (!starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
-        return false;
-    }
-    if (tf_node_id_eq(&cursor->owner, &view->id) || tf_node_id_eq(&cursor->owner, config->broker_owner)) {
-        return true;
-    }
-    const tf_roster *peers = tf_node_roster(config->node);
-    if (peers != NULL && tf_roster_find(peers, &cursor->owner) != NULL) {
-        return false;
-    }
-    return has_namesake(view, cursor, &hidden) || has_namesake(view, cursor, &view->id);
-}
-
-/* One such cursor identifies a former key in all channels. False: out of memory. */
+/* The cursor of one push identifies a former key in all channels. False: out of memory. */
 static bool add_own_keys(tf_claims *claims, uint64_t channel)
 {
-    const tf_store *store = claims->view.store;
-    tf_store_cursor cursor;
-    for (size_t position = 0; store->table->cursor_next(store->ctx, channel, &position, &cursor);) {
-        if (is_of_own_push(claims->config, &claims->view, &cursor) &&
-            tf_map_put(&claims->own_keys, digest_of(&cursor.owner), 1) != TF_OK) {
+    const tf_roster *peers = tf_node_roster(claims->config->node);
+    tf_channel_reader reader;
+    for (size_t at = 0; tf_readers_next(claims->view.hub, channel, &at, &reader);) {
+        if (tf_readers_is_own_push(claims->view.hub, peers, &reader) &&
+            tf_map_put(&claims->own_keys, digest_of(&reader.cursor.owner), 1) != TF_OK) {
             return false;
         }
     }
@@ -107,11 +74,9 @@ bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
 /* Of one of this node's push cursors. Its section has yet to open the channel, or is gone without a successor. */
 static bool awaits_push(const tf_claims *claims, tf_slice channel, uint64_t pushes, tf_slice cursor)
 {
-    char prefix[TF_CURSOR_NAME_MAX + 1];
     tf_bridge_view bridge;
     for (size_t i = 0; claims->config->bridge_at(claims->config->ctx, i, &bridge); i++) {
-        const size_t len = (size_t)snprintf(prefix, sizeof(prefix), TF_PULL_CURSOR_PREFIX "%s", bridge.name);
-        if (starts_with(cursor, prefix) && (cursor.len == len || cursor.data[len] == ':')) {
+        if (tf_cursor_is_of_section(cursor, tf_slice_str(bridge.name))) {
             return (pushes >> i & 1) == 0 && !bridge.has_left(bridge.bridge, channel);
         }
     }
@@ -120,17 +85,14 @@ static bool awaits_push(const tf_claims *claims, tf_slice channel, uint64_t push
 
 /* A running push knows its progress better than its cursor, which a full store may have refused to move. The cursors
  * of former pushes are ignored beside it, but not deleted, because their sections may return. */
-static bool is_claim(const tf_claims *claims, tf_slice channel, uint64_t pushes, const tf_store_cursor *cursor)
+static bool is_claim(const tf_claims *claims, tf_slice channel, uint64_t pushes, const tf_channel_reader *reader)
 {
-    if (tf_hub_is_head_cursor(&cursor->owner)) {
-        return false;
-    }
-    const bool is_own = tf_map_value(&claims->own_keys, digest_of(&cursor->owner)) != 0;
-    const bool may_be_ignored = (is_own && pushes != 0) || tf_node_id_eq(&cursor->owner, claims->config->broker_owner);
-    if (!may_be_ignored || !starts_with(cursor->name, TF_PULL_CURSOR_PREFIX)) {
+    if (reader->kind == TF_READER_PROGRAM) {
         return true;
     }
-    return awaits_push(claims, channel, pushes, cursor->name);
+    const bool is_own = tf_map_value(&claims->own_keys, digest_of(&reader->cursor.owner)) != 0;
+    const bool may_be_ignored = (is_own && pushes != 0) || reader->kind == TF_READER_BROKER_PUSH;
+    return !may_be_ignored || awaits_push(claims, channel, pushes, reader->cursor.name);
 }
 
 static void add_claim(tf_claim *oldest, const tf_store_channel *channel, uint64_t seq, const char *reader)
@@ -153,17 +115,16 @@ static bool waits_for_sessions(const tf_room_config *config, const tf_store_chan
 
 tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel)
 {
-    const tf_store *store = claims->view.store;
     const uint64_t pushes = tf_map_value(&claims->pushes, channel->number);
     const uint64_t backlog = tf_map_value(&claims->backlogs, channel->number);
-    tf_store_cursor cursor;
-    char reader[TF_WHY_MAX];
+    tf_channel_reader reader;
+    char who[TF_WHY_MAX];
     tf_claim oldest = {.seq = channel->head + 1};
     add_claim(&oldest, channel, backlog <= channel->head ? channel->head + 1 - backlog : 1, "its bridge");
-    for (size_t position = 0; store->table->cursor_next(store->ctx, channel->number, &position, &cursor);) {
-        if (is_claim(claims, channel->name, pushes, &cursor)) {
-            (void)tf_why(reader, "the cursor %s", tf_quote(cursor.name).text);
-            add_claim(&oldest, channel, cursor.epoch == channel->epoch ? cursor.next : 1, reader);
+    for (size_t at = 0; tf_readers_next(claims->view.hub, channel->number, &at, &reader);) {
+        if (is_claim(claims, channel->name, pushes, &reader)) {
+            (void)tf_why(who, "the cursor %s", tf_quote(reader.cursor.name).text);
+            add_claim(&oldest, channel, reader.cursor.epoch == channel->epoch ? reader.cursor.next : 1, who);
         }
     }
     if (oldest.seq > channel->first && tf_pattern_cursors_await(claims->view.hub, channel->number, channel->name)) {
@@ -178,9 +139,10 @@ tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *chann
 bool tf_claims_has_reader(const tf_room_config *config, const tf_store_channel *channel)
 {
     const tf_node_view view = tf_node_inspect(config->node);
-    tf_store_cursor cursor;
-    for (size_t position = 0; view.store->table->cursor_next(view.store->ctx, channel->number, &position, &cursor);) {
-        if (!tf_hub_is_head_cursor(&cursor.owner) && !is_of_own_push(config, &view, &cursor)) {
+    const tf_roster *peers = tf_node_roster(config->node);
+    tf_channel_reader reader;
+    for (size_t at = 0; tf_readers_next(view.hub, channel->number, &at, &reader);) {
+        if (!tf_readers_is_own_push(view.hub, peers, &reader)) {
             return true;
         }
     }

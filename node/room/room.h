@@ -20,8 +20,7 @@ typedef struct tf_room_defaults {
 typedef struct tf_room_config {
     tf_node *node;
     const void *ctx;
-    const tf_node_id *broker_owner; /* of the cursors of bridges to brokers */
-    uint64_t set_aside_least;       /* bytes that such a channel may always keep */
+    uint64_t set_aside_least; /* bytes that such a channel may always keep */
     /* Each bridge, or each bridge to a broker, by an index from 0. False: there are no more. */
     bool (*bridge_at)(const void *ctx, size_t at, tf_bridge_view *out);
     bool (*broker_at)(const void *ctx, size_t at, tf_bridge_view *out);

@@ -1,5 +1,5 @@
 """Includes point only towards proto/, from the root; libevent and OpenSSL stay at the edges; pure cores see no header
-that could tempt them (directly or through another header)."""
+that could tempt them (directly or through another header). Only node/hub/readers.c tells cursors apart."""
 import os
 import pathlib
 import re
@@ -77,6 +77,17 @@ PRIVATE = re.compile(r"[/_](internal|private)\.h$")
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"\n]+)[>"]', re.M)
+READERS = "node/hub/readers.c"
+# The stores, which treat all cursors alike, and the owner of the internal channels that hold patterns and notes.
+RAW_CURSORS = (READERS, "node/store/", "node/lab/sim/slow_store.c", "node/hub/pattern_cursor.c")
+# A pattern, the paths that may have it, and what the others should do.
+CURSOR_RULES = [
+    (r'"bridge:(?! )', (READERS,), "a bridge's cursor is named and recognized by node/hub/readers.h"),
+    (r"->cursor_next\(", RAW_CURSORS, "iterate over cursors with tf_readers_next"),
+    (r"(memcmp|strncmp|memchr|starts_with)\([^;]*\b(cursor(\.|->)name|durable)\b"
+     r"|\b(cursor(\.|->)name|durable)\.data(\[| \+)",
+     RAW_CURSORS, "a cursor's name is decoded by node/hub/readers.h"),
+]
 
 
 def includes(tree, path):
@@ -142,6 +153,14 @@ def check_private(tree, path, known):
             waiting += sorted(fresh)
 
 
+def check_cursors(tree, path):
+    text = re.sub(r"/\*.*?\*/", lint.blank, tree.text(path), flags=re.S)
+    for pattern, owners, advice in CURSOR_RULES:
+        if not path.startswith(owners):
+            for match in re.finditer(pattern, text):
+                tree.found(path, text.count("\n", 0, match.start()) + 1, advice)
+
+
 def main():
     tree = lint.Tree()
     known = {path: includes(tree, path) for path in tree.ending(".c", ".h", ".h.in")}
@@ -153,6 +172,7 @@ def main():
         check_folder(tree, path, known)
         if folder == "node":
             check_node_folder(tree, path, known)
+            check_cursors(tree, path)
         if folder != "tests":
             check_private(tree, path, known)
         if tree.is_pure(path):

@@ -1,5 +1,6 @@
 /* node/hub: durable subscriptions (S10), and sends that expire. */
 #include "node/hub/pattern_cursor.h"
+#include "node/hub/readers.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 
@@ -587,6 +588,22 @@ START_TEST(first_note_behind_another_commit_is_stored_before_a_clean_stop)
 }
 END_TEST
 
+START_TEST(bridge_cursors_keep_their_released_names)
+{
+    char pull[TF_CURSOR_NAME_MAX + 1];
+    char broker[TF_CURSOR_NAME_MAX + 1];
+    tf_cursor_name_bridge(tf_slice_str("b"), tf_slice_str("in/later"), pull);
+    tf_cursor_name_bridge(tf_slice_str("b2"), tf_slice_str(""), broker);
+    ck_assert_str_eq(pull, "bridge:b:e9d0b2d7");
+    ck_assert_str_eq(broker, "bridge:b2");
+    ck_assert(tf_cursor_is_of_section(tf_slice_str(pull), tf_slice_str("b")));
+    ck_assert(tf_cursor_is_of_section(tf_slice_str(broker), tf_slice_str("b2")));
+    ck_assert(!tf_cursor_is_of_section(tf_slice_str(broker), tf_slice_str("b")));
+    ck_assert(tf_cursor_has_same_target(tf_slice_str(pull), tf_slice_str("bridge:renamed:e9d0b2d7")));
+    ck_assert(!tf_cursor_has_same_target(tf_slice_str(pull), tf_slice_str("program:e9d0b2d7")));
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -613,6 +630,7 @@ int main(void)
         expired_before_what_was_trimmed_is_announced_in_order,
         meta_that_is_too_long_is_refused,
         first_note_behind_another_commit_is_stored_before_a_clean_stop,
+        bridge_cursors_keep_their_released_names,
         NULL,
     };
     return tf_test_run("node/hub cursor", tests);

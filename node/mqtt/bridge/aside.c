@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "node/base/backoff.h"
+#include "node/hub/readers.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/runtime/local_inbox.h"
@@ -110,7 +111,7 @@ static tf_err send_to_store(tf_mqtt_aside *aside, const tf_mqtt_outgoing *messag
     }
     if (aside->local == NULL) {
         tf_err err = tf_local_open_as(aside->context->host->node, tf_slice_str(channel_of(aside)),
-                                      &tf_mqtt_push_cursor_owner, false, &aside->local);
+                                      &tf_broker_push_owner, false, &aside->local);
         if (err != TF_OK) {
             return err;
         }

@@ -1,8 +1,5 @@
 #include "node/mqtt/bridge/context.h"
 
-/* Nobody's key, so that the cursors survive a new key and a copy of the store. */
-const tf_node_id tf_mqtt_push_cursor_owner = {"twofold MQTT broker bridges"};
-
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message)
 {
     uint64_t instance = 0;

@@ -18,9 +18,6 @@ typedef struct tf_mqtt_bridge_context {
     const tf_mqtt_bridge_settings *settings;
 } tf_mqtt_bridge_context;
 
-/* Owns the cursors of pushes, and sends the messages that are set aside. */
-extern const tf_node_id tf_mqtt_push_cursor_owner;
-
 #define TF_MQTT_BRIDGE_PARTS_MAX (TF_MQTT_BRIDGE_FILTER_MAX + TF_MQTT_SHOWN_TOPIC_MAX + TF_META_MAX + 64)
 
 #define TF_MQTT_BRIDGE_LOG(context, level, event, ...)                                                                 \

@@ -8,6 +8,7 @@
 #include "node/hub/hub_defer.h"
 #include "node/hub/hub_room.h"
 #include "node/hub/lazy_cursor.h"
+#include "node/hub/readers.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/resend.h"
 #include "node/mqtt/bridge/values.h"
@@ -204,11 +205,9 @@ static void forget_seqs(tf_mqtt_push *push, lane *l, uint64_t next)
 
 static bool has_section(const tf_config *config, tf_slice cursor)
 {
-    char name[TF_CURSOR_NAME_MAX + 1];
     bool found = false;
     for (size_t i = 0; !found && i < config->bridge_count; i++) {
-        (void)snprintf(name, sizeof(name), "bridge:%s", config->bridges[i].name);
-        found = tf_slice_eq(cursor, tf_slice_str(name));
+        found = tf_cursor_is_of_section(cursor, tf_slice_str(config->bridges[i].name));
     }
     return found;
 }
@@ -219,8 +218,8 @@ static uint64_t missed_by_predecessor(const tf_mqtt_push *push, const tf_store_c
     const tf_store *store = push->context->view.store;
     tf_store_cursor cursor;
     uint64_t next = 0;
-    for (size_t at = tf_store_seek_cursors(store, source->number, &tf_mqtt_push_cursor_owner);
-         tf_store_next_cursor_of(store, source->number, &tf_mqtt_push_cursor_owner, &at, &cursor);) {
+    for (size_t at = tf_store_seek_cursors(store, source->number, &tf_broker_push_owner);
+         tf_store_next_cursor_of(store, source->number, &tf_broker_push_owner, &at, &cursor);) {
         if (tf_slice_eq(cursor.name, tf_slice_str(push->cursor_name))) {
             return 0;
         }
@@ -256,8 +255,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
             l->queue.discarded += l->skips_history ? 0 : missed_by_predecessor(push, &stored);
         }
         l->number = stored.number;
-        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_mqtt_push_cursor_owner, !creates,
-                               &l->local);
+        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &tf_broker_push_owner, !creates, &l->local);
     }
     if (err == TF_OK) {
         l->inbox.outlasts_drain = true; /* for the last receipts */
@@ -353,7 +351,7 @@ tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_ou
     push->context = context;
     push->outflow = outflow;
     push->ledger = ledger;
-    (void)snprintf(push->cursor_name, sizeof(push->cursor_name), "bridge:%s", context->settings->name);
+    tf_cursor_name_bridge(tf_slice_str(context->settings->name), tf_slice_str(""), push->cursor_name);
     tf_list_init(&push->lanes);
     tf_list_init(&push->ready);
     tf_mqtt_push_reload(push);
@@ -680,7 +678,7 @@ static void move_cursor(const tf_mqtt_push *push, lane *l, tf_time now)
     }
     l->cursor.channel = tf_slice_str(l->name);
     l->cursor.value = (tf_store_cursor){.channel = l->number,
-                                        .owner = tf_mqtt_push_cursor_owner,
+                                        .owner = tf_broker_push_owner,
                                         .name = tf_slice_str(push->cursor_name),
                                         .epoch = l->epoch,
                                         .next = l->progress.done};

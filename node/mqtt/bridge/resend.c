@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "node/hub/readers.h"
 #include "node/mqtt/bridge/receipts.h"
 #include "node/mqtt/bridge/values.h"
 
@@ -171,7 +172,7 @@ static tf_err send_again(tf_mqtt_resend *r, const tf_node_event *event)
 /* Whoever may write to the channel must not reach the broker through it. */
 static bool is_set_aside(const tf_node_event *event)
 {
-    return tf_node_id_eq(&event->sender, &tf_mqtt_push_cursor_owner);
+    return tf_node_id_eq(&event->sender, &tf_broker_push_owner);
 }
 
 /* Takes each message once, before it is sent. */

@@ -5,7 +5,7 @@
 
 #include "node/fleet/registry_node.h"
 #include "node/hub/hub_retention.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 #include "node/mqtt/retained/trim_keeper.h"
 #include "node/mqtt/topics/eras_front.h"
 #include "node/mqtt/topics/peers.h"
@@ -74,12 +74,11 @@ static bool is_inherited(const successors *s, const candidate *c, const tf_store
 /* 0: no former key of the peer has pulled the channel. */
 static uint64_t fetched_by_former(const successors *s, const candidate *c, uint64_t channel)
 {
-    const tf_store *store = s->context.view.store;
-    tf_store_cursor cursor;
+    tf_channel_reader reader;
     uint64_t fetched = 0;
-    for (size_t at = 0; store->table->cursor_next(store->ctx, channel, &at, &cursor);) {
-        if (cursor.next > fetched && tf_cursor_is_of_pull(cursor.name) && is_inherited(s, c, &cursor)) {
-            fetched = cursor.next;
+    for (size_t at = 0; tf_readers_next(s->context.view.hub, channel, &at, &reader);) {
+        if (reader.kind == TF_READER_PULL && reader.cursor.next > fetched && is_inherited(s, c, &reader.cursor)) {
+            fetched = reader.cursor.next;
         }
     }
     return fetched;

@@ -4,6 +4,7 @@
 
 #include "node/base/pattern.h"
 #include "node/hub/hub_retention.h"
+#include "node/hub/readers.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/topics/peers.h"
 #include "node/runtime/local_hub.h"
@@ -67,7 +68,7 @@ static bool is_owed(const tf_mqtt_reappend *job, const tf_stored *value)
 
 static uint64_t passed_by_bridges(const tf_mqtt_reappend *job)
 {
-    return tf_hub_passed_by_bridges(job->cause->context->view.hub, tf_slice_str(job->channel), job->number);
+    return tf_readers_passed_by_bridges(job->cause->context->view.hub, tf_slice_str(job->channel), job->number);
 }
 
 /* Each copy makes retention delete another message. With more than half, the copies would chase each other for ever. */
@@ -115,7 +116,7 @@ static uint64_t limit_retention(void *ctx, tf_slice name, uint64_t before)
     if (!is_mqtt || tf_hub_find_stored(context->view.hub, name, &channel) != TF_OK || tf_store_is_mirror(&channel)) {
         return UINT64_MAX;
     }
-    const uint64_t passed = tf_hub_passed_by_bridges(context->view.hub, name, channel.number);
+    const uint64_t passed = tf_readers_passed_by_bridges(context->view.hub, name, channel.number);
     uint64_t found = 0;
     tf_mqtt_reappend *job =
         tf_map_get(&keeper->jobs, hash_of(name), &found) ? (tf_mqtt_reappend *)(uintptr_t)found : NULL;

@@ -2,7 +2,7 @@
 
 #include "node/base/pattern.h"
 #include "node/fleet/registry_node.h"
-#include "node/hub/pull_cursor.h"
+#include "node/hub/readers.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/topics/eras_front.h"
 #include "node/runtime/grants.h"
@@ -96,18 +96,18 @@ static bool is_pushed_by(const tf_config *config, const tf_config_bridge *bridge
     return found;
 }
 
-/* A peer's bridge is known by its cursor. */
-static bool is_pulled_by_peer(const tf_front_host *host, tf_slice channel)
+/* A peer's pull is known only by its cursor. So is a push that has sent something and whose section may return. */
+static bool has_bridge_cursor(const tf_front_host *host, tf_slice channel)
 {
-    const tf_store *store = tf_node_inspect(host->node).store;
+    const tf_node_view view = tf_node_inspect(host->node);
     tf_store_channel stored;
-    tf_store_cursor cursor;
+    tf_channel_reader reader;
     bool found = false;
-    if (store->table->channel_find(store->ctx, channel, &stored) != TF_OK) {
+    if (view.store->table->channel_find(view.store->ctx, channel, &stored) != TF_OK) {
         return false;
     }
-    for (size_t at = 0; !found && store->table->cursor_next(store->ctx, stored.number, &at, &cursor);) {
-        found = tf_cursor_is_of_pull(cursor.name) && !tf_node_id_eq(&cursor.owner, tf_node_first_id(host->node));
+    for (size_t at = 0; !found && tf_readers_next(view.hub, stored.number, &at, &reader);) {
+        found = reader.kind == TF_READER_PULL || tf_readers_has_pushed(view.hub, &reader);
     }
     return found;
 }
@@ -119,7 +119,7 @@ static bool is_bridged(const void *ctx, tf_slice channel, tf_slice topic)
     for (size_t i = 0; !found && i < host->config->bridge_count; i++) {
         found = is_pushed_by(host->config, &host->config->bridges[i], channel, topic);
     }
-    return found || is_pulled_by_peer(host, channel);
+    return found || has_bridge_cursor(host, channel);
 }
 
 tf_mqtt_peers tf_mqtt_peers_of(const tf_front_host *host)
