@@ -506,6 +506,15 @@ static bool has_reached(const tf_store *store, const tf_store_cursor *pattern, u
     return false;
 }
 
+static bool awaits(const tf_hub *hub, const tf_store_cursor *cursor, uint64_t number, tf_slice name)
+{
+    const bool is_earlier_pattern = cursor->name.len > PATTERN_AT && cursor->next <= number;
+    if (!is_earlier_pattern || !tf_pattern_matches(pattern_of(cursor), name)) {
+        return false;
+    }
+    return !has_reached(&hub->store, cursor, number) && !tf_readers_is_gone(hub, &cursor->owner);
+}
+
 bool tf_pattern_cursors_await(tf_hub *hub, uint64_t number, tf_slice name)
 {
     const tf_store *store = &hub->store;
@@ -515,8 +524,7 @@ bool tf_pattern_cursors_await(tf_hub *hub, uint64_t number, tf_slice name)
         shard s;
         shard_init(&s, hub, &owner);
         for (size_t at = 0; s.exists && store->table->cursor_next(store->ctx, s.stored.number, &at, &cursor);) {
-            if (cursor.name.len > PATTERN_AT && cursor.next <= number &&
-                tf_pattern_matches(pattern_of(&cursor), name) && !has_reached(store, &cursor, number)) {
+            if (awaits(hub, &cursor, number, name)) {
                 return true;
             }
         }

@@ -26,7 +26,8 @@ void tf_pattern_cursors_free(tf_hub *hub);
  * TF_ERR_AGAIN: ask again after TF_STORE_READ_READY. */
 TF_MUST_CHECK tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscribe *args,
                                                tf_result_subscribe *start);
-/* True if the channel was created after a matching pattern began, and that subscription has no cursor in it yet. */
+/* True if the channel was created after a matching pattern began, and that subscription has no cursor in it yet.
+ * The patterns of removed peers do not count. */
 bool tf_pattern_cursors_await(tf_hub *hub, uint64_t number, tf_slice name);
 /* Call it when the deletion of a channel's cursor is committed. If that was a pattern's last one, the pattern's cursor is
  * deleted too. True: that commit will answer the caller instead. */

@@ -87,6 +87,9 @@ static bool awaits_push(const tf_claims *claims, tf_slice channel, uint64_t push
  * of former pushes are ignored beside it, but not deleted, because their sections may return. */
 static bool is_claim(const tf_claims *claims, tf_slice channel, uint64_t pushes, const tf_channel_reader *reader)
 {
+    if (tf_readers_is_gone(claims->view.hub, &reader->cursor.owner)) {
+        return false;
+    }
     if (reader->kind == TF_READER_PROGRAM) {
         return true;
     }
@@ -142,7 +145,7 @@ bool tf_claims_has_reader(const tf_room_config *config, const tf_store_channel *
     const tf_roster *peers = tf_node_roster(config->node);
     tf_channel_reader reader;
     for (size_t at = 0; tf_readers_next(view.hub, channel->number, &at, &reader);) {
-        if (!tf_readers_is_own_push(view.hub, peers, &reader)) {
+        if (!tf_readers_is_own_push(view.hub, peers, &reader) && !tf_readers_is_gone(view.hub, &reader.cursor.owner)) {
             return true;
         }
     }

@@ -386,6 +386,52 @@ def check_offline_session_keeps_more_than_its_queue(world, store):
         session.receive("data", payload)
 
 
+# -- removed peers -----------------------------------------------------------------------------------------------------
+
+
+def depot_with_common_channel(world):
+    os.mkdir(world.path("disk"))
+    return gateway(world, f"kind = memory\n[limits]\nstore_bytes = {4 * MIB}",
+                   '[topic "all/#"]\nchannel = all\n[topic "cmd/{peer}/#"]\nchannel = cmd/{peer}\n'
+                   '[channel "*"]\nread = any\nwrite = any\n')
+
+
+def invite_car(depot):
+    return depot.admin.command("invite", "car7").ends(lib.OK)[0].decode().strip()
+
+
+def remove_car_that_holds(depot, channel, reader):
+    """More is published than the store holds. That succeeds only once the vehicle is removed."""
+    pub = depot.send(channel, 6 * MIB // FRAME, FRAME)
+    until(depot.admin.status, lambda status: reader in status["store"].get("short_of_room", "") and not status["ready"])
+    depot.admin.command("peer", "rm", "car7").ends(lib.OK)
+    pub.ends(lib.OK)
+
+
+def test_removed_vehicle_holds_no_messages_and_its_successor_is_told(world):
+    def start_car(data):
+        config = f'[peer "depot"]\nticket = {invite_car(depot)}\n[bridge "b"]\npeer = depot\npull = all cmd\n'
+        return world.relay("-c", world.write(data + ".conf", config), data=data)
+
+    depot = depot_with_common_channel(world)
+    depot.send("all").ends(lib.OK)
+    car = start_car("car")
+    until(lambda: [cursor["next"] for cursor in depot.info("all")["cursors"]] == [2])
+    machine.stop(car)
+    remove_car_that_holds(depot, "all", 'all waits for the cursor "bridge:b:')
+    start_car("successor")
+    until(lambda: admin.Admin(world, "successor").status()["bridges"][0]["pull"],
+          lambda pull: pull["lost"] > 0 and pull["lost"] + pull["sent"] == 6 * MIB // FRAME)
+
+
+def test_durable_pattern_of_a_removed_peer_holds_no_messages(world):
+    depot = depot_with_common_channel(world)
+    depot.send("cmd/first").ends(lib.OK)
+    world.twofold("enroll", invite_car(depot), "--as", "depot").ends(lib.OK)
+    world.twofold("sub", "depot", "cmd/*", "--durable", "logger", "--from", "first", "-n", "1").ends(lib.OK)
+    remove_car_that_holds(depot, "cmd/later", "cmd/later waits for a durable pattern")
+
+
 # -- a push to a broker that is down -----------------------------------------------------------------------------------
 
 
