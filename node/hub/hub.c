@@ -81,6 +81,7 @@ static void init_tables(tf_hub *hub)
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
     tf_list_init(&hub->deletion_listeners);
+    tf_list_init(&hub->trim_holds);
     tf_list_init(&hub->lazy.cursors);
     tf_map_init(&hub->durables, mem, hub->hash_key);
     tf_hub_watchers_init(hub);

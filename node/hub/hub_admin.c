@@ -1,4 +1,4 @@
-/* What there is, and what is kept of it: channels, info, gaps; trim. Answers are bounded, and lists go on in the next. */
+/* What there is, and what is kept of it: channels, info, gaps, keys. Answers are bounded, and lists go on in the next. */
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
@@ -259,99 +259,7 @@ tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event)
     return request.is_waiting ? tf_hub_request_run(call, &request) : err;
 }
 
-/* -- trim ---------------------------------------------------------------------------------------------------------- */
-
-tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const tf_channel *channel)
-{
-    uint8_t bytes[TF_RESULT_SMALL_MAX];
-    tf_writer w;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_result_trim_write(&w, &(tf_result_trim){channel->first});
-    TF_ASSERT(tf_wr_ok(&w));
-    return port->binding->answered(port, promise, tf_slice_of(bytes, tf_wr_len(&w)));
-}
-
-bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
-{
-    if (channel->is_mirror && before > channel->head) {
-        before = channel->head + 1; /* a later head would go without being saved */
-        if (channel->first < before && channel->trim_to < before && !tf_hub_copy_save_head(hub, channel)) {
-            return false;
-        }
-    }
-    if (channel->trim == NULL) {
-        tf_pending *pending = tf_hub_pending_new(hub, NULL, TF_STORE_TRIM, channel, 0);
-        if (pending == NULL) {
-            return false;
-        }
-        channel->trim = pending;
-        tf_hub_gather(hub, pending);
-    }
-    if (channel->trim->seq < before) {
-        channel->trim->seq = before;
-    }
-    if (channel->trim_to < before) {
-        channel->trim_to = before;
-    }
-    return true;
-}
-
-static void log_trim(const tf_port_call *call, uint64_t before)
-{
-    uint8_t digits[20];
-    const tf_slice parts[] = {tf_slice_str("on request, before seq "), tf_slice_of(digits, tf_decimal(before, digits))};
-    tf_hub_report(call->hub, "channel_trimmed", &call->port->config.id, tf_channel_name(call->channel), parts, 2);
-}
-
-static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
-{
-    tf_channel *channel = call->channel;
-    uint64_t before = request->range.from;
-    uint64_t existing = before <= channel->head ? before : channel->head + 1;
-    tf_seen head;
-    if (!tf_hub_guard_allows(call->hub, channel, existing)) {
-        request->range.from = existing;
-        request->is_waiting = true;
-        return TF_OK;
-    }
-    if (before <= channel->first) {
-        return tf_hub_answer_trim(call->port, call->promise, channel);
-    }
-    if (channel->is_mirror && before > channel->head && !tf_hub_copy_seen(call->hub, channel, &head)) {
-        request->is_waiting = true;
-        return TF_OK;
-    }
-    uint64_t limit = tf_hub_trim_limit(call->hub, channel, existing);
-    if (limit < existing) {
-        request->range.from = existing; /* or it could wait for ever, as long as messages arrive */
-        request->is_waiting = true;
-        tf_hub_trim_as_allowed(call->hub, channel, existing); /* on a full disk, the hold may need that room */
-        return TF_OK;
-    }
-    before = before < limit ? before : limit;
-    if (!tf_port_may_wait(call->port) || !tf_hub_trim(call->hub, channel, before)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
-    }
-    return tf_hub_wait_call(call, channel->trim);
-}
-
-tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event)
-{
-    tf_args_trim args;
-    if (tf_args_trim_read(event->args, &args) != TF_OK || event->ref_count != 0) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
-    const uint64_t existing = args.before <= call->channel->head ? args.before : call->channel->head + 1;
-    if (existing > call->channel->first) { /* here, because an attempt can be repeated */
-        log_trim(call, existing);
-    }
-    tf_hub_request request = {.attempt = attempt_trim, .range.from = args.before};
-    if (call->channel->is_mirror) {
-        return tf_hub_request_run(call, &request);
-    }
-    tf_err err = attempt_trim(call, &request);
-    return request.is_waiting ? tf_hub_request_run(call, &request) : err;
-}
+/* -- keys ---------------------------------------------------------------------------------------------------------- */
 
 tf_err tf_hub_serve_forget_keys(const tf_port_call *call, const tf_router_event *event)
 {

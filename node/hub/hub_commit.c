@@ -17,6 +17,7 @@
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/pull_gaps.h"
 #include "node/hub/readers.h"
+#include "node/hub/trims.h"
 
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
 #define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */

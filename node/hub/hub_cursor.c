@@ -422,14 +422,10 @@ static tf_pending *put(tf_hub *hub, const tf_port_call *call, tf_channel *channe
 tf_pending *tf_hub_cursor_put(tf_hub *hub, const tf_port_call *call, const tf_store_channel *stored,
                               const tf_store_cursor *cursor)
 {
-    tf_channel *channel = tf_channels_find(&hub->channels, stored->name);
+    tf_channel *channel = tf_hub_channel_use(hub, stored);
     if (channel == NULL) {
-        if (tf_hub_channel_bring(hub, stored->name, &channel) != TF_OK) {
-            return NULL;
-        }
-        tf_channel_load(channel, stored);
+        return NULL;
     }
-    channel->uses++;
     tf_pending *pending = channel->stored ? put(hub, call, channel, cursor) : NULL;
     tf_hub_channel_release(hub, channel);
     return pending;

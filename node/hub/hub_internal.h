@@ -99,6 +99,7 @@ struct tf_hub {
         bool is_awaited;
     } senders;
     tf_list deletion_listeners; /* hub_access.c */
+    tf_list trim_holds;         /* trims.c */
     struct { /* lazy_cursor.c */
         tf_list cursors;
         bool is_urgent;
@@ -213,9 +214,5 @@ TF_MUST_CHECK tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_ro
 TF_MUST_CHECK tf_err tf_hub_info(const tf_port_call *call, tf_hub_request *request);
 TF_MUST_CHECK tf_err tf_hub_serve_forget_keys(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event);
-TF_MUST_CHECK tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event);
-/* What is below `before` is to go; joins a trim that has gathered. False: no memory. */
-bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before);
-TF_MUST_CHECK tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const tf_channel *channel);
 
 #endif

@@ -55,6 +55,8 @@ tf_port_home *tf_port_get_home(tf_port *port);
 tf_channel *tf_hub_channel_find(const tf_hub *hub, tf_slice name);
 /* Brings one into memory that is not there, stored or new; nobody uses it yet. */
 TF_MUST_CHECK tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out);
+/* The stored channel, which is brought into memory if need be. Release it. NULL: no memory. */
+tf_channel *tf_hub_channel_use(tf_hub *hub, const tf_store_channel *stored);
 /* Nothing uses it here any more? Then it leaves the memory. */
 void tf_hub_channel_release(tf_hub *hub, tf_channel *channel);
 

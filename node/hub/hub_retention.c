@@ -54,11 +54,6 @@ typedef struct tf_hub_retention {
     uint64_t shortages;     /* tf_hub_room.shortages at the last tick */
     tf_numbered bounds; /* tf_bounds, by the channel's number */
     tf_hub_quota quota;
-    tf_trim_hold *hold;
-    void *hold_ctx;
-    tf_trim_guard guard;
-    tf_trim_hold *keeper;
-    void *keeper_ctx;
 } tf_hub_retention;
 
 static void free_policies(const tf_hub *hub)
@@ -221,12 +216,7 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
                                          .generation = hub->retention->generation + 1,
                                          .shortages = hub->retention->shortages,
                                          .bounds = hub->retention->bounds,
-                                         .quota = hub->retention->quota,
-                                         .hold = hub->retention->hold,
-                                         .hold_ctx = hub->retention->hold_ctx,
-                                         .guard = hub->retention->guard,
-                                         .keeper = hub->retention->keeper,
-                                         .keeper_ctx = hub->retention->keeper_ctx};
+                                         .quota = hub->retention->quota};
     return TF_OK;
 }
 
@@ -380,54 +370,15 @@ bool tf_hub_forget_keys(tf_hub *hub, tf_channel *channel, int64_t since)
     return true;
 }
 
-uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before)
-{
-    const tf_hub_retention *retention = hub->retention;
-    return retention->hold != NULL ? retention->hold(retention->hold_ctx, tf_channel_name(channel), before) : UINT64_MAX;
-}
-
-void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before)
-{
-    const tf_trim_guard *guard = &hub->retention->guard;
-    uint64_t limit = tf_hub_trim_limit(hub, channel, before);
-    uint64_t guarded = guard->limit != NULL ? guard->limit(guard->ctx, tf_channel_name(channel), before) : UINT64_MAX;
-    if (guarded < limit) {
-        limit = guarded;
-    }
-    if (limit >= before || (limit > channel->first && limit > channel->trim_to)) {
-        (void)tf_hub_trim(hub, channel, limit < before ? limit : before);
-    }
-}
-
-/* How much of a trim by a policy the keeper allows now. */
-static uint64_t ask_keeper(const tf_hub *hub, tf_slice name, uint64_t before)
-{
-    const tf_hub_retention *retention = hub->retention;
-    const uint64_t limit = retention->keeper != NULL ? retention->keeper(retention->keeper_ctx, name, before) : before;
-    return limit < before ? limit : before;
-}
-
-static void trim_by_policy(tf_hub *hub, tf_channel *channel, uint64_t before)
-{
-    before = ask_keeper(hub, tf_channel_name(channel), before);
-    if (before > channel->first && before > channel->trim_to) {
-        tf_hub_trim_as_allowed(hub, channel, before);
-    }
-}
-
 /* Brings the channel into memory if it is not there: it stays until its changes are done. */
 static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first, int64_t since)
 {
-    tf_channel *channel = tf_channels_find(&hub->channels, stored->name);
+    tf_channel *channel = tf_hub_channel_use(hub, stored);
     if (channel == NULL) {
-        if (tf_hub_channel_bring(hub, stored->name, &channel) != TF_OK) {
-            return;
-        }
-        tf_channel_load(channel, stored);
+        return;
     }
-    channel->uses++;
     if (first > stored->first) {
-        tf_hub_trim_as_allowed(hub, channel, first);
+        tf_hub_trim_as_allowed(hub, channel, first, TF_TRIM_POLICY);
     }
     if (since != 0) {
         (void)tf_hub_forget_keys(hub, channel, since);
@@ -498,7 +449,7 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
         since = 0;
     }
     if (first > stored.first || since != 0) {
-        apply_to(hub, &stored, first > stored.first ? ask_keeper(hub, stored.name, first) : first, since);
+        apply_to(hub, &stored, first, since);
         due(hub->retention, hub->rpc.now + patience(keeps)); /* to see that it was done */
     }
     if (keeps->max_age_ms != 0 && first <= stored.head) {
@@ -510,30 +461,7 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     return true;
 }
 
-/* -- holds --------------------------------------------------------------------------------------------------------- */
-
-void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx)
-{
-    hub->retention->hold = hold;
-    hub->retention->hold_ctx = ctx;
-}
-
-void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx)
-{
-    hub->retention->keeper = keeper;
-    hub->retention->keeper_ctx = ctx;
-}
-
-void tf_hub_guard_trims(tf_hub *hub, tf_trim_guard guard)
-{
-    hub->retention->guard = guard;
-}
-
-bool tf_hub_guard_allows(const tf_hub *hub, const tf_channel *channel, uint64_t before)
-{
-    const tf_trim_guard *guard = &hub->retention->guard;
-    return guard->allows == NULL || guard->allows(guard->ctx, tf_channel_name(channel), before);
-}
+/* -- stored messages and keys -------------------------------------------------------------------------------------- */
 
 tf_store_presence tf_hub_read_stored(tf_port *port, const tf_channel *channel, uint64_t epoch, uint64_t seq,
                                      tf_stored *out)
@@ -556,23 +484,6 @@ void tf_hub_stored_activity(const tf_hub *hub, const tf_channel *channel, const 
 tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out)
 {
     return hub->has_store ? hub->store.table->channel_find(hub->store.ctx, name, out) : TF_ERR_CLOSED;
-}
-
-void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before)
-{
-    tf_store_channel stored;
-    if (tf_hub_find_stored(hub, name, &stored) == TF_OK && !(tf_store_is_mirror(&stored) && before > stored.head)) {
-        apply_to(hub, &stored, before, 0); /* the head of a mirror needs a lookup, so it is left to the walk */
-    }
-    tf_hub_retry_trims(hub);
-}
-
-void tf_hub_retry_trims(tf_hub *hub)
-{
-    for (tf_list_node *node; (node = tf_list_first(&hub->later)) != NULL;) {
-        tf_list_remove(node);
-        tf_port_wake(TF_CONTAINER(node, tf_port, in_later));
-    }
 }
 
 bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms)
@@ -707,7 +618,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
     if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {
-        trim_by_policy(hub, channel, channel->head + 1 - keeps->max_count);
+        tf_hub_trim_as_allowed(hub, channel, channel->head + 1 - keeps->max_count, TF_TRIM_POLICY);
     }
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
         uint64_t grown = channel->grown;
@@ -719,7 +630,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
         if (first == TF_STORE_SEQ_LATER) {
             channel->grown = grown; /* the next append asks again */
         } else if (first > planned) {
-            trim_by_policy(hub, channel, first);
+            tf_hub_trim_as_allowed(hub, channel, first, TF_TRIM_POLICY);
         }
     }
 }

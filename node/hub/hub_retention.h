@@ -2,7 +2,7 @@
 #ifndef TF_NODE_HUB_RETENTION_H
 #define TF_NODE_HUB_RETENTION_H
 
-#include "node/hub/port.h"
+#include "node/hub/trims.h"
 
 /* TF_ERR_NOMEM; TF_ERR_USAGE: a policy of the config is invalid. */
 TF_MUST_CHECK tf_err tf_hub_retention_init(tf_hub *hub);
@@ -31,32 +31,6 @@ void tf_hub_retention_hurry(tf_hub *hub);
 /* So many bytes were appended. */
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);
 
-/* A hold delays trims, by a policy or on request, until its owner has saved what it derives from the messages. It
- * returns how far the channel may be trimmed now; UINT64_MAX: it is not held. It does not call the hub, except for queries. */
-typedef uint64_t tf_trim_hold(void *ctx, tf_slice channel, uint64_t before);
-
-/* A hub has one hold. NULL removes it. */
-void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx);
-/* The hold now allows a trim that it had delayed. Run the hub afterwards. */
-void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
-
-/* A keeper delays only the trims of the policies, so it keeps nothing from a request or from a trim for space. It is
- * asked before the hold and the guard, and continues a trim with tf_hub_resume_trim. A hub has one. NULL removes it. */
-void tf_hub_keep_from_retention(tf_hub *hub, tf_trim_hold *keeper, void *ctx);
-
-/* A guard keeps what readers are still owed. Its functions do not call the hub, except for queries. */
-typedef struct tf_trim_guard {
-    tf_trim_hold *limit; /* as a hold, for every trim that is not a request */
-    /* For each request, also if its messages are gone. False: it waits for tf_hub_retry_trims. */
-    bool (*allows)(void *ctx, tf_slice channel, uint64_t before);
-    void *ctx;
-} tf_trim_guard;
-
-/* A hub has one guard. A zeroed one removes it. */
-void tf_hub_guard_trims(tf_hub *hub, tf_trim_guard guard);
-bool tf_hub_guard_allows(const tf_hub *hub, const tf_channel *channel, uint64_t before);
-/* Waiting requests try again. tf_hub_resume_trim includes this. */
-void tf_hub_retry_trims(tf_hub *hub);
 /* Reads a message of this epoch without a subscription. After TF_STORE_LATER the port is woken, if need be by the end of
  * its own subscription to the channel. *out is valid until the next call of the hub. */
 tf_store_presence tf_hub_read_stored(tf_port *port, const tf_channel *channel, uint64_t epoch, uint64_t seq,
@@ -70,10 +44,6 @@ bool tf_hub_forget_older(tf_hub *hub, tf_slice name, uint64_t age_ms);
 void tf_hub_forget_before(tf_hub *hub, tf_slice name, int64_t timestamp_ms);
 /* A query. TF_ERR_CLOSED: there is no such channel. TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out);
-/* Asks the hold. */
-uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before);
-/* Trims as far as the hold and the guard allow. Without memory it does nothing. */
-void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before);
 /* Queues the forgetting of the keys before this timestamp, unless one is under way. False: no memory. */
 bool tf_hub_forget_keys(tf_hub *hub, tf_channel *channel, int64_t since);
 

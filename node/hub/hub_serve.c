@@ -148,6 +148,19 @@ tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out)
     return TF_OK;
 }
 
+tf_channel *tf_hub_channel_use(tf_hub *hub, const tf_store_channel *stored)
+{
+    tf_channel *channel = tf_channels_find(&hub->channels, stored->name);
+    if (channel == NULL) {
+        if (tf_hub_channel_bring(hub, stored->name, &channel) != TF_OK) {
+            return NULL;
+        }
+        tf_channel_load(channel, stored);
+    }
+    channel->uses++;
+    return channel;
+}
+
 tf_err tf_hub_wait_call(const tf_port_call *call, tf_pending *pending)
 {
     if (call->promise == TF_LOCAL_NONE) {

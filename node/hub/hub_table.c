@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/trims.h"
 
 bool tf_hub_has_table(const tf_hub *hub, tf_slice name)
 {

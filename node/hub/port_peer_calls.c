@@ -8,6 +8,7 @@
 #include "node/hub/hub_watch.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/port_peer.h"
+#include "node/hub/trims.h"
 #include "node/rpc/bridge_report.h"
 
 #define METHOD(text)                                                                                                   \

@@ -6,6 +6,7 @@
 #ifndef TF_NODE_MQTT_BACKLOG_H
 #define TF_NODE_MQTT_BACKLOG_H
 
+#include "node/hub/trims.h"
 #include "node/mqtt/feed.h"
 
 #define TF_MQTT_LOSS_ID 2u /* in records, in place of the id of a feed, which is odd */
@@ -77,8 +78,8 @@ struct tf_mqtt_backlog {
 /* Calls tf_mqtt_backlog_list for each backlog that a stored message matches, and adds their number to *work. */
 typedef void tf_mqtt_lister(void *ctx, const tf_mqtt_message *message, size_t *work);
 
-/* Makes the hub's trims wait for the backlogs, also before they exist. Turn it on before the hub first runs. */
-void tf_mqtt_backlogs_guard(tf_mqtt_broker *broker, bool is_on);
+/* Makes the hub's trims wait for the backlogs, also before they exist. Add it before the hub first runs. */
+tf_trim_hold tf_mqtt_backlogs_hold(tf_mqtt_broker *broker);
 /* NULL: out of memory. */
 tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds, tf_mqtt_lister *list, void *ctx);
 /* Clear every backlog first. NULL is fine. */

@@ -462,13 +462,8 @@ static tf_mqtt_channel *channel_of(const tf_mqtt_broker *broker, tf_slice name)
     return NULL;
 }
 
-static uint64_t limit_retention(void *ctx, tf_slice name, uint64_t before)
+static uint64_t limit_retention(tf_mqtt_broker *broker, tf_mqtt_channel *channel, uint64_t before)
 {
-    tf_mqtt_broker *broker = ctx;
-    if (!is_routed(broker, name)) {
-        return UINT64_MAX;
-    }
-    tf_mqtt_channel *channel = channel_of(broker, name);
     if (channel == NULL) {
         return 1; /* retention comes again by itself */
     }
@@ -486,13 +481,8 @@ static uint64_t limit_retention(void *ctx, tf_slice name, uint64_t before)
     return limit;
 }
 
-static bool allows_request(void *ctx, tf_slice name, uint64_t before)
+static bool allows_request(tf_mqtt_broker *broker, tf_mqtt_channel *channel, uint64_t before)
 {
-    tf_mqtt_broker *broker = ctx;
-    if (!is_routed(broker, name)) {
-        return true;
-    }
-    tf_mqtt_channel *channel = channel_of(broker, name);
     if (channel != NULL && before > channel->round.asked) {
         channel->round.asked = before;
         tf_mqtt_wake(broker);
@@ -500,8 +490,20 @@ static bool allows_request(void *ctx, tf_slice name, uint64_t before)
     return channel != NULL && before <= channel->round.floor;
 }
 
-void tf_mqtt_backlogs_guard(tf_mqtt_broker *broker, bool is_on)
+static uint64_t limit_trim(void *ctx, tf_slice name, uint64_t before, tf_trim_cause cause)
 {
-    tf_hub_guard_trims(broker->hub, is_on ? (tf_trim_guard){limit_retention, allows_request, broker}
-                                          : (tf_trim_guard){NULL, NULL, NULL});
+    tf_mqtt_broker *broker = ctx;
+    if (!is_routed(broker, name)) {
+        return UINT64_MAX;
+    }
+    tf_mqtt_channel *channel = channel_of(broker, name);
+    if (cause == TF_TRIM_REQUEST) {
+        return allows_request(broker, channel, before) ? UINT64_MAX : 0;
+    }
+    return limit_retention(broker, channel, before);
+}
+
+tf_trim_hold tf_mqtt_backlogs_hold(tf_mqtt_broker *broker)
+{
+    return (tf_trim_hold){.limit = limit_trim, .ctx = broker, .leads[TF_TRIM_REQUEST] = true};
 }

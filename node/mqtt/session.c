@@ -42,6 +42,7 @@ struct tf_mqtt_sessions {
     size_t online; /* sessions that have a connection */
     bool is_loaded;
     bool is_ready;
+    tf_trim_hold hold;
 };
 
 struct tf_mqtt_session {
@@ -721,7 +722,8 @@ tf_err tf_mqtt_sessions_new(tf_mqtt_sessions **out, tf_mqtt_broker *broker, tf_m
     tf_map_init(&sessions->by_number, broker->mem, broker->hash_key);
     tf_list_init(&sessions->all);
     tf_list_init(&sessions->waiting);
-    tf_mqtt_backlogs_guard(broker, true);
+    sessions->hold = tf_mqtt_backlogs_hold(broker);
+    tf_trim_hold_add(broker->hub, &sessions->hold);
     *out = sessions;
     return TF_OK;
 }
@@ -729,7 +731,7 @@ tf_err tf_mqtt_sessions_new(tf_mqtt_sessions **out, tf_mqtt_broker *broker, tf_m
 void tf_mqtt_sessions_free(tf_mqtt_sessions *sessions)
 {
     if (sessions != NULL) {
-        tf_mqtt_backlogs_guard(sessions->broker, false);
+        tf_trim_hold_remove(&sessions->hold);
         unload(sessions);
         tf_map_clear(&sessions->by_key);
         tf_free(sessions->broker->mem, sessions, sizeof(*sessions));

@@ -66,6 +66,7 @@ struct tf_mqtt_retained {
     bool has_checked_senders;
     bool is_rewriting; /* the checkpoint has all topics */
     size_t backlog;    /* of the records, after the last run */
+    tf_trim_hold hold;
 };
 
 /* Reads records: all of this relay, or those of another relay for one channel. */
@@ -641,8 +642,9 @@ static uint64_t trim_limit(const source *s)
     return limit > s->forced ? limit : s->forced;
 }
 
-static uint64_t hold_trim(void *ctx, tf_slice channel, uint64_t before)
+static uint64_t hold_trim(void *ctx, tf_slice channel, uint64_t before, tf_trim_cause cause)
 {
+    (void)cause;
     tf_mqtt_retained *r = ctx;
     source *s = is_read(r, channel) ? source_of(r, channel) : find_source(r, channel);
     if (s == NULL) {
@@ -915,7 +917,8 @@ tf_err tf_mqtt_retained_new(tf_mqtt_retained **out, tf_mqtt_broker *broker, tf_m
     tf_list_init(&r->sources);
     tf_list_init(&r->changed);
     tf_list_init(&r->writing);
-    tf_hub_hold_trims(broker->hub, hold_trim, r);
+    r->hold = (tf_trim_hold){.limit = hold_trim, .ctx = r};
+    tf_trim_hold_add(broker->hub, &r->hold);
     *out = r;
     return TF_OK;
 }
@@ -925,7 +928,7 @@ void tf_mqtt_retained_free(tf_mqtt_retained *r)
     if (r == NULL) {
         return;
     }
-    tf_hub_hold_trims(r->broker->hub, NULL, NULL);
+    tf_trim_hold_remove(&r->hold);
     tf_mqtt_waiter_cancel(&r->commit);
     tf_mqtt_retained_set_free(r->set);
     for (source *s; (s = next_source(r, NULL)) != NULL;) {

@@ -105,8 +105,11 @@ static tf_mqtt_reappend *add_job(tf_mqtt_trim_keeper *keeper, tf_slice name, con
 }
 
 /* A peer that has never pulled its own channel has no cursor there, and is owed all of it. */
-static uint64_t limit_retention(void *ctx, tf_slice name, uint64_t before)
+static uint64_t limit_retention(void *ctx, tf_slice name, uint64_t before, tf_trim_cause cause)
 {
+    if (cause != TF_TRIM_POLICY) {
+        return UINT64_MAX;
+    }
     tf_mqtt_trim_keeper *keeper = ctx;
     const tf_mqtt_reappend_context *context = keeper->cause.context;
     size_t route = 0;
@@ -146,7 +149,8 @@ void tf_mqtt_trim_keeper_start(tf_mqtt_trim_keeper *keeper, tf_mqtt_reappend_con
                                              .discard = discard};
     tf_list_init(&keeper->cause.jobs);
     tf_map_init(&keeper->jobs, context->view.mem, context->view.instance);
-    tf_hub_keep_from_retention(context->view.hub, limit_retention, keeper);
+    keeper->hold = (tf_trim_hold){.limit = limit_retention, .ctx = keeper, .leads[TF_TRIM_POLICY] = true};
+    tf_trim_hold_add(context->view.hub, &keeper->hold);
 }
 
 void tf_mqtt_trim_keeper_stop(tf_mqtt_trim_keeper *keeper)
@@ -154,7 +158,7 @@ void tf_mqtt_trim_keeper_stop(tf_mqtt_trim_keeper *keeper)
     if (keeper->cause.context == NULL) {
         return;
     }
-    tf_hub_keep_from_retention(keeper->cause.context->view.hub, NULL, NULL);
+    tf_trim_hold_remove(&keeper->hold);
     size_t position = 0;
     for (uint64_t name = 0, found = 0; tf_map_next(&keeper->jobs, &position, &name, &found);) {
         tf_mqtt_reappend_free((tf_mqtt_reappend *)(uintptr_t)found);

@@ -3,11 +3,13 @@
 #ifndef TF_NODE_MQTT_RETAINED_TRIM_KEEPER_H
 #define TF_NODE_MQTT_RETAINED_TRIM_KEEPER_H
 
+#include "node/hub/trims.h"
 #include "node/mqtt/retained/reappend.h"
 
 /* A value to embed. Its owner runs the cause. */
 typedef struct tf_mqtt_trim_keeper {
     tf_mqtt_reappend_cause cause;
+    tf_trim_hold hold;
     tf_map jobs; /* by the hash of the channel's name. A job stays between its rounds, so it reads each message once */
 } tf_mqtt_trim_keeper;
 
