@@ -1,9 +1,6 @@
 # twofold: multi-transport relay node with redundant paths.
 #
-# Options: TF_WERROR (off) warnings are errors; TF_SANITIZE (off) AddressSanitizer and UndefinedBehaviorSanitizer;
-# TF_TESTS (on) unit tests, simulator, harness; TF_PROGRAMS (on) everything besides the library; TF_STATIC (off) for
-# deploy/build-release; TF_LTO (on) link-time optimization. Each folder has its own CMakeLists.txt with an explicit
-# source list.
+# .cmake/README.md describes the options. Each folder has its own CMakeLists.txt with an explicit source list.
 cmake_minimum_required(VERSION 3.18)
 project(twofold VERSION 0.6.0 LANGUAGES C)
 
@@ -11,6 +8,7 @@ option(TF_WERROR "Treat warnings as errors" OFF)
 option(TF_SANITIZE "Build with AddressSanitizer and UndefinedBehaviorSanitizer" OFF)
 option(TF_TESTS "Build the tests and their tools" ON)
 option(TF_PROGRAMS "Build the programs, the manual and the tests; OFF builds only the library" ON)
+option(TF_MQTT "Build the MQTT listener and the bridge to a broker" ON)
 option(TF_LTO "Optimize the program and the shared library as a whole, in a release build with gcc" ON)
 option(TF_STATIC "Link the dependencies statically, from the sysroot of deploy/build-release" OFF)
 

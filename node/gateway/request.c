@@ -115,13 +115,24 @@ static const char *select_protocol(const tf_gw_conn *conn, const tf_http_request
     return first_offered(request, adopter != NULL ? adopter->kind->subprotocols : conn->is_phoenix ? phoenix : native);
 }
 
+/* A relay can be built without MQTT, the only front end that adopts clients. */
+static const char *list_endpoints(const tf_front_host *host)
+{
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->kind->adopt != NULL) {
+            return "the endpoints are /mqtt, " NATIVE_PATH " and " PHOENIX_PATH;
+        }
+    }
+    return "the endpoints are " NATIVE_PATH " and " PHOENIX_PATH;
+}
+
 static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
 {
     const tf_gateway *gateway = conn->gateway;
     uint8_t room[TF_HTTP_HEAD_MAX];
     conn->is_phoenix = tf_slice_eq(request->path, tf_slice_str(PHOENIX_PATH));
     if (!is_own_endpoint(request) && find_adopter(conn, request) == NULL) {
-        return refuse(conn, 404, "the endpoints are /mqtt, " NATIVE_PATH " and " PHOENIX_PATH);
+        return refuse(conn, 404, list_endpoints(gateway->host));
     }
     if (!request->is_websocket) {
         return refuse(conn, 426, "this endpoint requires an upgrade to WebSocket version 13");

@@ -427,6 +427,8 @@ bool tf_mqtt_front_deliver(const tf_front_host *host, tf_slice channel, const tf
     return is_delivered;
 }
 
+const bool tf_mqtt_is_built = true;
+
 static const char *const subprotocols[] = {"mqtt", "mqttv3.1", NULL};
 
 const tf_front_kind tf_mqtt_front = {.name = "mqtt",

@@ -1,3 +1,10 @@
+# Every build compiles this, so that it follows the headers.
+tf_library(tf_mqtt_absent SOURCES mqtt/absent/absent.c LINK tf_app)
+if(NOT TF_MQTT)
+    list(APPEND tf_fronts tf_mqtt_absent)
+    return()
+endif()
+
 tf_library(tf_mqtt
     SOURCES
         mqtt/access/access_files.c

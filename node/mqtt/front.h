@@ -6,6 +6,8 @@
 #include "node/runtime/local_hub.h"
 
 extern const tf_front_kind tf_mqtt_front;
+/* False with -DTF_MQTT=OFF. It is decided at link time, so that both builds have the same objects. */
+extern const bool tf_mqtt_is_built;
 
 /* The first seq of the channel that a session may still need, or UINT64_MAX. */
 uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel);

@@ -6,6 +6,7 @@
 #include "node/admin/view.h"
 #include "node/config/config_relays.h"
 #include "node/relay/store.h"
+#include "node/relay/without_mqtt.h"
 
 void tf_relay_collect_line(void *array, const char *text)
 {
@@ -143,6 +144,9 @@ tf_err tf_relay_load_config(tf_config **out, tf_relay_load *load)
     tf_err err = read_config(out, load);
     if (err == TF_OK) {
         err = apply_flags(*out, load, why);
+    }
+    if (err == TF_OK) {
+        err = tf_without_mqtt_check_config(*out, why);
     }
     if (err == TF_OK) {
         return TF_OK;

@@ -3,6 +3,10 @@ target_link_libraries(tf_sim_machines PUBLIC tf_flags tf_daemon tf_sim_nodes Pkg
 target_compile_definitions(tf_sim_machines INTERFACE TF_EXAMPLES="${PROJECT_SOURCE_DIR}/deploy/examples")
 target_link_options(tf_sim_machines INTERFACE LINKER:--wrap=tf_disk_store_open,--wrap=tf_disk_store_close) # card.c
 
+if(NOT TF_MQTT) # the fleet's devices use it
+    return()
+endif()
+
 tf_program(sim_fleet
     SOURCES
         audit.c
