@@ -140,14 +140,17 @@ def measure_commands(build: str, minutes: int, cache: str | None) -> Figures:
 
 def measure_blocks(build: str, cache: str | None) -> Figures:
     """700 channels have the same messages, from 200 updates of the index or from one."""
-    costs = []
-    for updates in 200, 1:
-        with contextlib.ExitStack() as stack:
-            relay, fleet = start_depot(stack, build, (175, 4, updates, 600 // updates), cache, retention="")
-            count = 700 * 600
-            costs.append(bench.median([server_cpu(relay, lambda: replay(fleet, count)) for _ in range(RUNS)]) / count)
-    return {"Replay of small blocks (µs)": costs[0] * 1e6, "Replay of large blocks (µs)": costs[1] * 1e6,
-            "Small against large blocks": costs[0] / costs[1]}
+    def cost(relay: Relay, fleet: Fleet) -> float:
+        return server_cpu(relay, lambda: replay(fleet, count)) / count * 1e6
+
+    count = 700 * 600
+    with contextlib.ExitStack() as stack:
+        depots = [start_depot(stack, build, (175, 4, updates, 600 // updates), cache, retention="")
+                  for updates in (200, 1)]
+        runs = [[cost(*depot) for depot in depots] for _ in range(RUNS)]
+    small, large = (bench.median(costs) for costs in zip(*runs))
+    return {"Replay of small blocks (µs)": small, "Replay of large blocks (µs)": large,
+            "Small against large blocks": small / large}
 
 
 def measure_limit(build: str, cache: str | None) -> Figures:

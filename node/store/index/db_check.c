@@ -5,7 +5,7 @@
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
-#define ROUND_BLOCKS 32u /* of each channel, on average: as many as one load joins */
+#define ROUND_BLOCKS 32u /* of each channel, on average; the pages of a round should stay in the cache */
 
 /* -- the report ---------------------------------------------------------------------------------------------------- */
 

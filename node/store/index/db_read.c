@@ -5,8 +5,8 @@
 
 #define VERSION_1_NUMBER_MAX ((uint64_t)TF_CHANNELS_MAX * 16 - 1)
 #define SHORT_BYTES 8192u   /* a longer block is worth a fetch of its own */
-#define JOINED_BYTES 32768u /* in memory; the caller's cache holds hundreds of these */
-#define JOINED_MAX 32u      /* each may take a read from the disk, for which the lookup of a key has to wait */
+#define JOINED_BYTES 57344u /* in memory; with its last part, about the size of a full block */
+#define JOINED_MAX 64u      /* each may take a read from the disk, for which the lookup of a key has to wait */
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
