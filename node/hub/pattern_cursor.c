@@ -473,7 +473,7 @@ tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscri
         return TF_OK;
     }
     const bool is_pull = tf_readers_kind_at(call->port, args->durable) == TF_READER_PULL;
-    const tf_slice durable = is_pull ? tf_cursor_name_first_contact() : args->durable;
+    const tf_slice durable = tf_cursor_name_in_patterns(args->durable);
     shard_init(&s, call->hub, owner);
     for (size_t position = 0; shard_next(&s, &position, &cursor);) {
         /* A subscriber that names the channel chooses its own start, unless it once waited for exactly this channel. */
@@ -498,7 +498,7 @@ static bool has_reached(const tf_store *store, const tf_store_cursor *pattern, u
     memcpy(wanted, pattern->name.data, HASH_LEN);
     for (size_t at = tf_store_seek_cursors(store, number, &pattern->owner);
          tf_store_next_cursor_of(store, number, &pattern->owner, &at, &cursor);) {
-        write_hash(cursor.name, hash);
+        write_hash(tf_cursor_name_in_patterns(cursor.name), hash);
         if (memcmp(hash, wanted, HASH_LEN) == 0) {
             return true;
         }

@@ -63,6 +63,11 @@ static bool has_target(tf_slice name)
     return target[0] == ':';
 }
 
+tf_slice tf_cursor_name_in_patterns(tf_slice name)
+{
+    return has_target(name) ? tf_cursor_name_first_contact() : name;
+}
+
 bool tf_cursor_is_of_section(tf_slice name, tf_slice section)
 {
     if (!has_prefix(name)) {

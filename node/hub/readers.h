@@ -28,6 +28,8 @@ extern const tf_node_id tf_broker_push_owner;
 void tf_cursor_name_bridge(tf_slice section, tf_slice target, char out[TF_CURSOR_NAME_MAX + 1]);
 /* The durable name of the watch by which a pull records its first contact (pattern_cursor.h). */
 tf_slice tf_cursor_name_first_contact(void);
+/* The durable name of the patterns that a channel's cursor belongs to: that one for a pull, and otherwise its own. */
+tf_slice tf_cursor_name_in_patterns(tf_slice name);
 bool tf_cursor_is_of_section(tf_slice name, tf_slice section);
 /* False unless both names have a TARGET. */
 bool tf_cursor_has_same_target(tf_slice name, tf_slice other);

@@ -386,7 +386,7 @@ def check_offline_session_keeps_more_than_its_queue(world, store):
         session.receive("data", payload)
 
 
-# -- removed peers -----------------------------------------------------------------------------------------------------
+# -- pulls and removed peers -------------------------------------------------------------------------------------------
 
 
 def depot_with_common_channel(world):
@@ -406,6 +406,16 @@ def remove_car_that_holds(depot, channel, reader):
     until(depot.admin.status, lambda status: reader in status["store"].get("short_of_room", "") and not status["ready"])
     depot.admin.command("peer", "rm", "car7").ends(lib.OK)
     pub.ends(lib.OK)
+
+
+def test_pull_with_start_new_holds_no_messages_that_it_has_fetched(world):
+    depot = depot_with_common_channel(world)
+    depot.send("cmd/first").ends(lib.OK)
+    config = f'[peer "depot"]\nticket = {invite_car(depot)}\n[bridge "b"]\npeer = depot\npull = cmd/* in/*\n'
+    world.relay("-c", world.write("car.conf", config + "start = new\n"), data="car")
+    until(lambda: depot.info("cmd/first")["cursors"])
+    depot.send("cmd/later", 6 * MIB // FRAME, FRAME).ends(lib.OK)
+    until(lambda: admin.Admin(world, "car").status()["bridges"][0]["pull"]["sent"] == 6 * MIB // FRAME)
 
 
 def test_removed_vehicle_holds_no_messages_and_its_successor_is_told(world):
