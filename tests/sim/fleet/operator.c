@@ -92,7 +92,7 @@ static void submit(fleet *f, order what)
     if (what == ORDER_REMOVE) {
         FORMAT(request, "POST /api/v1/enrolled/remove?name=car%u", name);
     } else { /* the vehicle may be parked for weeks before it can use the ticket */
-        FORMAT(request, INVITE "name=car%u&groups=batch%u&expires=never%s", name, f->audits,
+        FORMAT(request, INVITE "name=car%u&groups=cars,batch%u&expires=never%s", name, f->audits,
                what != ORDER_INVITE ? "&replace=yes" : "");
     }
     if (machine_request(m, request)) {
