@@ -240,6 +240,8 @@ void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s,
             out->group = before(r.value, "@");
         } else if (is_key(&r, "mesh", "list")) {
             out->lists_groups = true;
+        } else if (is_key(&r, "store", "segment_size") || is_key(&r, "store", "log_size")) {
+            out->sizes_log = true;
         } else if (selects_database(&r)) {
             out->database_line = r.number;
         } else if (dials_peer(&r) ||
@@ -377,6 +379,12 @@ void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint3
     }
     if (c.blocks_direct) {
         (void)fputs("[mesh]\ndirect = no\n", out);
+    }
+    if (changes->public_port != 0) {
+        (void)fprintf(out, "[node]\npublic_address = 127.0.0.1:%u\n", (unsigned)changes->public_port);
+    }
+    if (changes->shrinks_log && !config->sizes_log) { /* a new store fills three segments with zeros */
+        (void)fputs("[store]\nsegment_size = 1MiB\n", out);
     }
     for (uint32_t i = 0; node == s->relay && i < s->node_count; i++) {
         if (changes->keys[i] != NULL && (config->named_clients & 1u << i) == 0) {

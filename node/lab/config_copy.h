@@ -22,6 +22,7 @@ typedef struct tf_lab_config {
     tf_slice text;          /* borrowed */
     unsigned outside_line;  /* dials a host that is not in the scenario */
     unsigned database_line; /* selects PostgreSQL */
+    bool sizes_log;         /* sets the size of the commit log or of its segments */
     tf_lab_listener gateways[TF_LAB_GATEWAYS];
     /* of the relay */
     bool lists_groups;
@@ -37,6 +38,8 @@ typedef struct tf_lab_config_changes {
     const char *keys[TF_SCENARIO_NODES_MAX]; /* of the relay: the id of each client that needs a section, or NULL */
     const char *relay_keys;                  /* of a vehicle: the lines that identify the relay in its section */
     uint16_t gateways[TF_LAB_GATEWAYS];      /* the port of each one's first listener; 0: as in the file */
+    uint16_t public_port;                    /* on loopback, for tickets; 0: the relay's own */
+    bool shrinks_log;                        /* unless the file sizes it */
     bool frees_ports;                        /* all other listeners take any port */
     bool is_isolated;                        /* the node has a network namespace */
     bool adds_groups;                        /* this moves the lines after a client's section */

@@ -267,6 +267,19 @@ static void print_problems(const char *name, const char *kind, const tf_scenario
     }
 }
 
+/* False if no mode can run the scenario. --check calls that an invalid file, but a run exits with EXIT_CANNOT. */
+static bool fits_a_mode(const tf_scenario *s, char why[TF_LAB_TEXT_MAX])
+{
+    const char *real = tf_scenario_needs_processes(s);
+    const char *simulated = tf_scenario_needs_sim(s);
+    if (real == NULL || simulated == NULL) {
+        return true;
+    }
+    (void)snprintf(why, TF_LAB_TEXT_MAX, "'%s' cannot be combined with '%s', which only the simulator supports", real,
+                   simulated);
+    return false;
+}
+
 static bool load(options *o, tf_scenario *s, FILE *err)
 {
     const char *name = o->file;
@@ -280,6 +293,11 @@ static bool load(options *o, tf_scenario *s, FILE *err)
     free(bytes);
     print_problems(name, "", &errors, err);
     print_problems(name, "warning: ", &s->warnings, err);
+    char why[TF_LAB_TEXT_MAX];
+    if (good && o->check && !fits_a_mode(s, why)) {
+        (void)fprintf(err, "%s: %s\n", name, why);
+        return false;
+    }
     return good && tf_lab_traces_load(s, name, o->lab.directory, err) && tf_lab_load_configs(&o->lab, s, name, err);
 }
 
@@ -411,7 +429,8 @@ static int run_all(const options *o, const tf_scenario *s)
     char why[TF_LAB_TEXT_MAX];
     tf_lab_options second = o->lab;
     second.routes = o->compare;
-    if (!tf_lab_can_limit_routes(s, &o->lab, why) || (o->compare != 0 && !tf_lab_can_limit_routes(s, &second, why))) {
+    bool can_run = fits_a_mode(s, why) && tf_lab_can_limit_routes(s, &o->lab, why);
+    if (!can_run || (o->compare != 0 && !tf_lab_can_limit_routes(s, &second, why))) {
         return give_up(o, &(tf_lab_report){.s = s}, why);
     }
     int status = EXIT_HELD;

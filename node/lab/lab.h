@@ -10,6 +10,7 @@
 
 #include <stdatomic.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <sys/types.h>
 
 #include "handshake/identity.h"
@@ -244,6 +245,7 @@ typedef struct tf_lab {
     tf_ticket tickets[TF_SCENARIO_NODES_MAX]; /* with which the vehicles have enrolled */
     tf_identity *on_board;                    /* of the players and programs on vehicles */
     tf_lab_process processes[TF_SCENARIO_NODES_MAX][TF_LAB_JOBS];
+    struct rlimit file_limit;      /* the user's, which the children get back */
     bool is_over;                  /* nothing starts any more */
     char failure[TF_LAB_TEXT_MAX]; /* what went wrong with the laboratory itself; "": nothing */
 } tf_lab;

@@ -88,6 +88,7 @@ void tf_lab_child_enter(const tf_lab *lab, uint32_t node, const char *log_path, 
             (void)close(fd);
         }
     }
+    (void)setrlimit(RLIMIT_NOFILE, &lab->file_limit);
     require(lab->options->directory[0] == '\0' || chdir(lab->options->directory) == 0, lab->options->directory);
     leave_user_files(lab, node);
 }
@@ -158,6 +159,17 @@ static void identify_relay(const tf_lab *lab, uint32_t node, char out[RELAY_KEYS
                    query != NULL ? "\noptions = " : "", query != NULL ? query + 1 : "");
 }
 
+/* The tickets of a fixture's relay lead through the faults of its only client. 0: this is no such relay. */
+static uint16_t ticket_port(const tf_lab *lab, uint32_t node)
+{
+    bool is_fixture = lab->options->holder != 0 && lab->s->node_count == 2;
+    if (!is_fixture || node != lab->s->relay) {
+        return 0;
+    }
+    uint32_t client = node == 0 ? 1 : 0;
+    return (uint16_t)tf_lab_forwarders_port(lab->net, client, 0);
+}
+
 static void copy_config(const tf_lab *lab, uint32_t node, FILE *file)
 {
     char ids[TF_SCENARIO_NODES_MAX][ID_MAX];
@@ -166,6 +178,8 @@ static void copy_config(const tf_lab *lab, uint32_t node, FILE *file)
     int fd = creat(tf_lab_path(lab, node, ".passwords", empty), 0600);
     require(fd >= 0 && close(fd) == 0, empty);
     tf_lab_config_changes changes = {.relay_keys = relay_keys,
+                                     .public_port = ticket_port(lab, node),
+                                     .shrinks_log = lab->options->holder != 0,
                                      .frees_ports = lab->options->holder != 0,
                                      .is_isolated = lab->options->mode == TF_LAB_NAMESPACES,
                                      .adds_groups = true,

@@ -100,6 +100,13 @@ static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, c
                       scenario, s->nodes[node].line, path);
         return false;
     }
+    if (options->holder != 0 && options->configs[node].outside_line != 0) {
+        (void)fprintf(errors,
+                      "%s:%u: this would connect to a host outside the lab; remove the section, or run a vehicle or "
+                      "member in a scenario, with 'client NAME config FILE'\n",
+                      path, options->configs[node].outside_line);
+        return false;
+    }
     return validate(options, s, node, path, errors) &&
            (node == s->relay || validate_options(options, s, node, path, errors));
 }

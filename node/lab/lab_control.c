@@ -92,6 +92,16 @@ static bool is_held(const tf_lab *lab, uint32_t node)
     return lab->options->holder != 0 && has_exited && !tf_scenario_is_vehicle(&lab->s->nodes[node]);
 }
 
+/* A script may ignore the status of `--now`, and then passes without its fault. */
+static void add_warning(tf_scenario_errors *warnings, const char *problem)
+{
+    unsigned index = warnings->count++;
+    if (index < TF_SCENARIO_ERRORS_MAX) {
+        warnings->list[index].line = TF_SCENARIO_NOW;
+        (void)snprintf(warnings->list[index].text, sizeof(warnings->list[index].text), "%s", problem);
+    }
+}
+
 /* Returns NULL, or why the event is invalid. */
 static const char *apply(caller *c, tf_slice text, tf_time now)
 {
@@ -130,6 +140,7 @@ static void on_readable(evutil_socket_t fd, short what, void *ctx)
     tf_time start = atomic_load(&c->control->lab->shared->start);
     const char *problem = len < 0 ? strerror(errno) : apply(c, tf_slice_of(text, (size_t)len), now - start);
     if (problem != NULL) {
+        add_warning(&c->control->s->warnings, problem);
         reply(c, TF_LAB_USAGE, problem);
         return;
     }

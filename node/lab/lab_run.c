@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "node/lab/lab.h"
@@ -15,6 +16,8 @@
 #include "node/sys/edge_mem.h"
 
 #define PROGRAM_GRACE (2 * TF_SECOND) /* from SIGTERM to SIGKILL; short, since a user may be waiting after Ctrl-C */
+#define MEMORY_DIRECTORY "/dev/shm"
+#define MEMORY_FREE_MIN (UINT64_C(1) << 30) /* a container's 64 MB would make the relay refuse messages */
 
 typedef struct run {
     tf_lab lab;
@@ -298,13 +301,24 @@ static void close_run(run *r)
     if (r->lab.folder[0] != '\0' && !r->lab.options->keep) {
         (void)nftw(r->lab.folder, remove_one, 16, FTW_DEPTH | FTW_PHYS);
     }
+    (void)setrlimit(RLIMIT_NOFILE, &r->lab.file_limit);
+}
+
+/* A start syncs about 40 times, which takes a second on a busy disk, and a fixture starts once for each test. */
+static const char *default_root(const tf_lab_options *options)
+{
+    struct statvfs memory;
+    if (options->holder == 0 || access(MEMORY_DIRECTORY, W_OK) != 0 || statvfs(MEMORY_DIRECTORY, &memory) != 0) {
+        return "/tmp";
+    }
+    return (uint64_t)memory.f_bavail * memory.f_frsize >= MEMORY_FREE_MIN ? MEMORY_DIRECTORY : "/tmp";
 }
 
 static bool make_folder(tf_lab *lab)
 {
     const char *root = getenv("TMPDIR");
     if (root == NULL || *root == '\0') {
-        root = "/tmp";
+        root = default_root(lab->options);
     }
     char *absolute = realpath(root, NULL); /* the children have another working directory */
     (void)snprintf(lab->folder, sizeof(lab->folder), "%s/twofold-lab-XXXXXX", absolute != NULL ? absolute : root);
@@ -342,12 +356,20 @@ static bool make_loop(run *r)
     return whole;
 }
 
+/* A forwarder needs two descriptors for each connection. */
+static void raise_file_limit(tf_lab *lab)
+{
+    (void)getrlimit(RLIMIT_NOFILE, &lab->file_limit);
+    (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){lab->file_limit.rlim_max, lab->file_limit.rlim_max});
+}
+
 /* Everything up to the first turn of the loop. */
 static bool open_run(run *r)
 {
     char why[TF_WHY_MAX] = "";
     tf_lab *lab = &r->lab;
     size_t samples = 0;
+    raise_file_limit(lab);
     lab->shared = tf_lab_shared_new(lab->s);
     if (lab->shared != NULL) {
         samples = lab->shared->clients[0].capacity;
@@ -374,7 +396,7 @@ static bool open_run(run *r)
         return false;
     }
     lab->net = lab->kind->create(lab->s, lab->base, why);
-    if (lab->net == NULL) {
+    if (lab->net == NULL || !lab->kind->open(lab->net, lab->ports, lab->gateways[lab->s->relay], why)) {
         tf_lab_fail(lab, "%s", why);
         return false;
     }
@@ -387,10 +409,6 @@ static bool open_run(run *r)
         if (!lab->s->nodes[i].is_relay && !tf_lab_needs_section(lab->options, lab->s, i) && !tf_lab_enroll(lab, i)) {
             return false;
         }
-    }
-    if (!lab->kind->open(lab->net, lab->ports, lab->gateways[lab->s->relay], why)) {
-        tf_lab_fail(lab, "%s", why);
-        return false;
     }
     return true;
 }

@@ -50,6 +50,17 @@ void tf_scenario_end_replaced(tf_scenario *s, const tf_scenario_step *later)
     }
 }
 
+void tf_scenario_cancel_acts(tf_scenario *s, uint32_t node, tf_scenario_act_kind kind, tf_time now, tf_time until)
+{
+    for (uint32_t i = s->act_count; i > 0; i--) {
+        const tf_scenario_act *act = &s->acts[i - 1];
+        bool matches = act->line == TF_SCENARIO_NOW && act->node == node && act->kind == kind;
+        if (matches && act->at > now && act->at < until) {
+            remove_act(s, i - 1);
+        }
+    }
+}
+
 static bool holds_data_back(const tf_scenario_step *step)
 {
     const unsigned faults =

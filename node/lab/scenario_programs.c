@@ -138,9 +138,6 @@ static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
     p->line = node->line;
     if (has_config && tf_scenario_is_mesh(p->s)) {
         tf_scenario_error(p, "'config' is not supported in a mesh");
-    } else if ((has_config || tf_scenario_has_program(node)) && tf_scenario_needs_sim(p->s) != NULL) {
-        tf_scenario_error(p, "'%s' cannot be combined with '%s', which only the simulator supports",
-                          has_config ? "config" : "exec", tf_scenario_needs_sim(p->s));
     } else if (node->is_background && !tf_scenario_has_program(node)) {
         tf_scenario_error(p, "'background' needs 'exec COMMAND' after it");
     } else if (has_config && node->is_relay && (node->max_in_flight | node->session_timeout | node->keepalive) != 0) {

@@ -204,12 +204,24 @@ static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time spa
     if (p->event != NULL) {
         p->event->has_act = true;
         p->event->act = act;
+        /* The end of an earlier event must not cut this one short. */
+        tf_scenario_cancel_acts(p->s, act.node, act_rows[row].end, at, tf_time_add(at, span));
     }
     if (span != TF_NEVER) {
         act.at = act.until;
         act.kind = act_rows[row].end;
         add_act(p, &act);
     }
+}
+
+static bool has_faulty_routes(const tf_scenario *s)
+{
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        if (!s->nodes[i].is_relay && !s->nodes[i].is_direct) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ROUTE [CLIENT] FAULT ..., or uplink NAME [CLIENT] FAULT ... */
@@ -238,6 +250,9 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
         }
         (void)tf_scenario_next(p);
         step.client = node;
+    } else if (p->event != NULL && !has_faulty_routes(p->s)) {
+        tf_scenario_error(p, "this fault would have no effect, because every client is 'direct'");
+        return;
     }
     if ((!is_uplink || tf_scenario_check_uplink(p, name, step.client, step.uplink)) && parse_fault(p, &step)) {
         add_step(p, &step);
@@ -250,6 +265,10 @@ void tf_scenario_parse_event(tf_scenario_parser *p, tf_time at)
 {
     tf_time span = TF_NEVER;
     if (tf_scenario_take(p, "for") && !tf_scenario_take_number(p, "for", TF_UNIT_TIME, up_to_day, &span)) {
+        return;
+    }
+    if (p->event != NULL && span == 0) {
+        tf_scenario_error(p, "for: the duration must be greater than 0");
         return;
     }
     for (size_t i = 0; i < ACT_ROWS; i++) {

@@ -114,8 +114,10 @@ def test_events_are_phases_and_heal_keeps_the_faults_of_the_file(world):
 
 
 def test_now_refuses_an_invalid_event_and_needs_a_lab(world):
-    program, = report(world, NODES + "client a exec twofold-lab --now 'both cot'; [ $? = 2 ]\n")["programs"]
-    assert "'cot': unknown fault" in program["output"]
+    for option, event, cause in ("", "both cot", "'cot': unknown fault"), ("direct", "both cut", "no effect"):
+        run = report(world, f"{NODES}client a {option} exec twofold-lab --now '{event}'; [ $? = 2 ]\n")
+        assert cause in run["programs"][0]["output"], run
+        assert run["notes"][0].startswith("warning: --now refused") and cause in run["notes"][0], run
     for arguments, env, status in ((["heal"], {}, lib.UNREACHABLE), (["both", "cut"], {}, lib.USAGE),
                                    (["heal"], {"TWOFOLD_LAB": world.folder}, lib.UNREACHABLE)):
         done = subprocess.run([lab.LAB, "--now", *arguments], env={**world.env, **env}, capture_output=True)
@@ -144,6 +146,12 @@ def test_impossible_scenarios_are_refused_with_a_remedy(world):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         world.write("depot.conf", f"[mqtt]\naddress = 10.0.0.1:{taken.getsockname()[1]}\n")
         assert "--mode namespaces" in start(world, CONFIGURED).ends(lib.UNREACHABLE)[1]
+
+
+def test_scenario_that_fits_no_mode_cannot_run(world):
+    for mode in "forwarders", "sim":
+        run = start(world, NODES + "relay b shares depot\nclient a exec true\n", mode=mode)
+        assert "'exec' cannot be combined with 'shares'" in run.ends(lib.UNREACHABLE)[1]
 
 
 def group_scenario(world):

@@ -1,10 +1,13 @@
 """twofold.lab, and the manual's tests that use it."""
 import asyncio
 import concurrent.futures
+import contextlib
 import gc
 import glob
 import os
 import re
+import resource
+import shutil
 import signal
 import socket
 import subprocess
@@ -124,13 +127,61 @@ def test_heal_ends_long_events_and_their_backlog(world):
             assert depot.publish("c", bytes(60000), id=str(seq)).seq == seq
 
 
+def test_end_of_an_earlier_event_does_not_end_a_later_one(world):
+    with new_lab(world) as lab:
+        for earlier, later in ("pause depot", "for 1h pause depot"), ("kill depot", "kill depot"):
+            lab.now("for 200ms " + earlier)
+            lab.now(later)
+            with raises(twofold.Timeout, "timeout"):
+                lab.connect(timeout=1.5)
+            lab.heal()
+
+
+def test_enrolled_program_meets_the_faults(world):
+    with new_lab(world) as lab, mock.patch.dict(os.environ, lab.env):
+        ticket = subprocess.check_output(["twofold", "invite"], text=True, stderr=subprocess.DEVNULL).strip()
+        key = world.path("device.key")
+        with twofold.connect(twofold.enroll(ticket, name="device", identity=key), identity=key) as depot:
+            lab.now("both blackhole")
+            with raises(twofold.Timeout, "timeout"):
+                depot.publish("c", "x", id="1", timeout=0.5)
+            lab.now("kill depot")
+            lab.heal()
+            assert depot.publish("c", "x", id="1").seq == 1
+
+
+def test_connections_may_exceed_the_soft_limit_on_files(world):
+    with contextlib.ExitStack() as stack:
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (128, hard))
+        lab = stack.enter_context(new_lab(world))
+        for _ in range(70):
+            client = stack.enter_context(socket.create_connection((lab.mqtt.host, lab.mqtt.port)))
+            client.sendall(b"\x10\x0c\0\4MQTT\4\2\0\0\0\0")
+            assert client.recv(4, socket.MSG_WAITALL) == b"\x20\2\0\0"
+
+
+def test_store_is_small_and_in_memory_by_default(world):
+    has_room = os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free >= 1 << 30
+    for setting, sizes in ("", [1 << 20]), ("segment_size = 2MiB", [2 << 20]), ("kind = memory", []):
+        with environment(world, TMPDIR=""), Lab(world.write("depot.conf", "[store]\n" + setting)) as lab:
+            with lab.connect() as depot:
+                depot.publish("c", "x")
+            folder = Path(lab.env["TWOFOLD_LAB"])
+            assert folder.parent.samefile("/dev/shm" if has_room else "/tmp")
+            assert [path.stat().st_size for path in folder.glob("relay/store/log/*01.log")] == sizes
+        assert not folder.exists()
+
+
 def test_invalid_event_names_its_cause_and_changes_nothing(world):
     rows = [("both blakhole", "'blakhole': unknown fault"), ("kill relay", "'relay': not a node .* depot"),
             ("both cut now", "'now': expected in"), ("reload depot", "--mode sim"), ("", "expected stream"),
             ("at 1s both cut", "'at': expected"), ("[nodes]", "expected stream"), ("heal all", "unexpected word"),
             ("for 0.5 both cut", "needs a unit"), ("both loss 0.5", "needs a unit"), ("pause depot", "a duration"),
             ("both cut" + " " * 10 ** 6, "at most 511 bytes"), ("both cut\0", "must be text"),
-            ("uplink wlan0 dead", "not an uplink"), ("kill test", "outside the lab")]
+            ("uplink wlan0 dead", "not an uplink"), ("kill test", "outside the lab"),
+            ("for 0s both cut", "greater than 0")]
     with new_lab(world) as lab:
         for event, cause in rows:
             with raises(twofold.Invalid, cause):
@@ -228,6 +279,9 @@ def test_failures_name_their_cause(world):
         new_lab(world, world.path("none.conf"))
     with raises(twofold.Invalid, "bad.conf:2: peers"):
         new_lab(world, world.write("bad.conf", "[limits]\npeers = many\n"))
+    for name in "vehicle", "mqtt-vehicle", "member":
+        with raises(twofold.Invalid, r"own.conf:\d+: .* in a scenario"):
+            new_lab(world, world.write("own.conf", manual.example(name)))
     with raises(twofold.Invalid, "'a b': expected a name"):
         new_lab(world, name="a b")
     with new_lab(world, world.write("depot.conf", manual.example("depot"))) as lab:

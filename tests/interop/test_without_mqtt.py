@@ -14,6 +14,7 @@ from mqtt.retained import retained
 
 import lib
 import machine
+import python_package
 import test_manual
 from postgres import with_servers
 
@@ -64,6 +65,17 @@ def check_session_and_value(relay):
 def test_readme_example_runs(world):
     with without_mqtt():
         test_manual.follow("README.md", test_manual.Machine(world, "server"))
+
+
+def test_lab_runs_and_says_why_it_has_no_mqtt(world):
+    script = """from twofold.lab import Lab
+with Lab() as lab, lab.connect() as depot:
+    print(depot.publish("c", "x").seq, lab.websocket.host)
+    lab.mqtt
+"""
+    path = os.path.dirname(installed_program()) + os.pathsep + os.environ["PATH"]
+    out, err = python_package.start(world, "-c", script, env={"PATH": path}).ends(lib.NEGATIVE)
+    assert out == b"1 127.0.0.1\n" and "use a full build" in err, (out, err)
 
 
 def test_sections_and_flag_are_refused_by_name(world):

@@ -25,13 +25,14 @@ __all__ = ["Address", "Lab"]
 _DEFAULT_CONFIG = b"""\
 [node]
 accept = any
-[store]
-segment_size = 1MiB
-[mqtt]
-address = 127.0.0.1:0
 [websocket]
 address = 127.0.0.1:0
 """
+_MQTT_CONFIG = b"""\
+[mqtt]
+address = 127.0.0.1:0
+"""
+_WITHOUT_MQTT = "built without MQTT"  # in the error of a relay that was built with -DTF_MQTT=OFF
 _SCENARIO = """\
 [nodes]
 relay depot config {config}
@@ -86,16 +87,15 @@ def _fill(file: IO[bytes], contents: bytes) -> str:
 class _Run:
     """One process of twofold-lab. It ends by itself if this process dies."""
 
-    def __init__(self, config: str | os.PathLike[str] | None, client: str) -> None:
+    def __init__(self, settings: bytes, file_name: str, client: str) -> None:
         program = _find_program()
-        settings = _DEFAULT_CONFIG if config is None else Path(config).read_bytes()
         self._owner = os.getpid()
         self._log = tempfile.TemporaryFile()
         self._cause = ""
         with tempfile.TemporaryFile() as config_file, tempfile.TemporaryFile() as scenario_file:
             config_path = _fill(config_file, settings)
             scenario_path = _fill(scenario_file, _SCENARIO.format(config=config_path, client=client).encode())
-            self._file_names = {config_path: str(config), scenario_path: "Lab"}
+            self._file_names = {config_path: file_name, scenario_path: "Lab"}
             # In a session of its own, the lab outlasts a Ctrl-C in the debugger, and serves the fixtures' teardown.
             self._process = subprocess.Popen(
                 [program, "--hold", scenario_path], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=self._log,
@@ -169,13 +169,12 @@ class Lab:
 
     def __init__(self, config: str | os.PathLike[str] | None = None, *, name: str = "test",
                  groups: Iterable[str] = ()) -> None:
-        self._run = _Run(config, _client_words(name, groups))
-        self._stop = weakref.finalize(self, self._run.stop)
-        try:
-            self.env = self._run.wait_for_environment()
-        except BaseException:
-            self._stop()
-            raise
+        client = _client_words(name, groups)
+        self._lacks_mqtt = False
+        if config is None:
+            self._start_default(client)
+        else:
+            self._start(Path(config).read_bytes(), str(config), client)
         self.uri = self.env["TWOFOLD_URI"]
         self.identity = os.path.join(self.env["XDG_CONFIG_HOME"], "twofold", "key")
         self._folder = self.env["TWOFOLD_LAB"]
@@ -183,6 +182,8 @@ class Lab:
     @property
     def mqtt(self) -> Address:
         """The relay's first MQTT listener, behind the stream's faults."""
+        if self._lacks_mqtt:
+            raise Invalid("usage", f"the program twofold was {_WITHOUT_MQTT} (-DTF_MQTT=OFF); use a full build")
         return self._gateway("mqtt")
 
     @property
@@ -233,6 +234,24 @@ class Lab:
 
     def __exit__(self, *exception: object) -> None:
         self.close()
+
+    def _start(self, settings: bytes, file_name: str, client: str) -> None:
+        self._run = _Run(settings, file_name, client)
+        self._stop = weakref.finalize(self, self._run.stop)
+        try:
+            self.env = self._run.wait_for_environment()
+        except BaseException:
+            self._stop()
+            raise
+
+    def _start_default(self, client: str) -> None:
+        try:
+            self._start(_DEFAULT_CONFIG + _MQTT_CONFIG, "Lab", client)
+        except Error as error:
+            if _WITHOUT_MQTT not in str(error):
+                raise
+            self._lacks_mqtt = True
+            self._start(_DEFAULT_CONFIG, "Lab", client)
 
     def _check_open(self) -> None:
         if not self._stop.alive:
