@@ -26,14 +26,21 @@ typedef struct tf_hub tf_hub;
 
 /* What is kept of the channels whose names match (S12). 0: no bound of that kind. A channel may have an eighth more than
  * its count and bytes, and 64 messages or 64 KiB; what is too old is gone within a sixteenth of that age, at least 10 s, at
- * most 60 s (of keys 1 h). */
+ * most 60 s (of keys 1 h). Many channels may take longer: see rest.h. */
 typedef struct tf_retention {
     tf_slice pattern; /* node/base/pattern.h */
     uint64_t max_age_ms;
     uint64_t max_bytes;    /* of client ids, metas and bodies */
     uint64_t max_count;    /* of messages */
     uint64_t dedup_age_ms; /* of keys (S2); 0: as long as the channel */
+    uint32_t max_channels; /* for each name that {peer} matches */
 } tf_retention;
+
+static inline bool tf_retention_eq(const tf_retention *a, const tf_retention *b)
+{
+    return tf_slice_eq(a->pattern, b->pattern) && a->max_age_ms == b->max_age_ms && a->max_bytes == b->max_bytes &&
+           a->max_count == b->max_count && a->dedup_age_ms == b->dedup_age_ms && a->max_channels == b->max_channels;
+}
 
 #define TF_RETENTIONS_MAX 1024u
 #define TF_PUBLISHED_MAX 65536u     /* published at a time */

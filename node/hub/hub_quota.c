@@ -53,12 +53,12 @@ static uint32_t limit_of(const tf_hub *hub, tf_slice channel, uint64_t *owner_ha
 {
     const tf_retention *rule = tf_hub_retention_of(hub, channel);
     tf_slice peer;
-    if (rule == NULL || tf_hub_max_channels(rule) == 0 || tf_name_is_archive(channel) ||
+    if (rule == NULL || rule->max_channels == 0 || tf_name_is_archive(channel) ||
         !tf_rule_pattern_matches(rule->pattern, channel, &peer)) {
         return 0;
     }
     *owner_hash = hash_of(peer, hash_of(rule->pattern, hub->hash_key));
-    return tf_hub_max_channels(rule);
+    return rule->max_channels;
 }
 
 /* Made if there is none. NULL: no memory. */

@@ -26,8 +26,7 @@
 #define REACH_MAX_MS ((uint64_t)24 * 3600 * 1000) /* a lookup that fails on a bad disk delays a trim by at most this */
 
 typedef struct tf_policy {
-    tf_retention keeps; /* first */
-    uint32_t max_channels;
+    tf_retention keeps;
     uint8_t pattern[TF_CHANNEL_NAME_MAX];
 } tf_policy;
 
@@ -104,21 +103,6 @@ const tf_retention *tf_hub_keeps(const tf_hub *hub, tf_channel *channel)
     return channel->keeps;
 }
 
-void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits)
-{
-    for (size_t i = 0; i < hub->retention->count; i++) {
-        if (hub->retention->policies[i].max_channels != limits[i]) {
-            hub->retention->policies[i].max_channels = limits[i];
-            tf_hub_quota_clear(&hub->retention->quota, hub);
-        }
-    }
-}
-
-uint32_t tf_hub_max_channels(const tf_retention *keeps)
-{
-    return ((const tf_policy *)keeps)->max_channels;
-}
-
 /* A name that is admitted but not created leaves the count again when the limit is reached. */
 bool tf_hub_exceeds_max_channels(tf_hub *hub, tf_slice name)
 {
@@ -130,7 +114,7 @@ bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *er
     tf_err verdict = tf_hub_quota_admit(&call->hub->retention->quota, call->hub, name);
     const tf_retention *keeps = verdict == TF_ERR_LIMIT_ITEMS ? tf_hub_retention_of(call->hub, name) : NULL;
     if (keeps != NULL) {
-        *err = tf_hub_refuse_limit(call, name, TF_REFUSAL_FORBIDDEN, tf_hub_max_channels(keeps),
+        *err = tf_hub_refuse_limit(call, name, TF_REFUSAL_FORBIDDEN, keeps->max_channels,
                                    tf_slice_str("channels for this peer's name; delete one, or raise max_channels"));
     } else if (verdict != TF_OK) {
         *err = tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
@@ -138,14 +122,18 @@ bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *er
     return verdict == TF_OK;
 }
 
-/* The rules up to the last one with max_channels keep their patterns, so every channel counts for the same name. */
+/* The rules up to the last one with max_channels keep their patterns and that limit, so every channel counts for the
+ * same name. */
 static bool keeps_counts(const tf_hub_retention *retention, const tf_retention *list, size_t count)
 {
+    const tf_retention absent = {0};
     bool is_same = true;
-    for (size_t i = 0; i < retention->count; i++) {
-        const tf_policy *old = &retention->policies[i];
-        is_same = is_same && i < count && tf_slice_eq(old->keeps.pattern, list[i].pattern);
-        if (!is_same && old->max_channels != 0) {
+    for (size_t i = 0; i < retention->count || i < count; i++) {
+        const tf_retention *old = i < retention->count ? &retention->policies[i].keeps : &absent;
+        const tf_retention *next = i < count ? &list[i] : &absent;
+        const bool is_limited = old->max_channels != 0 || next->max_channels != 0;
+        is_same = is_same && tf_slice_eq(old->pattern, next->pattern) && old->max_channels == next->max_channels;
+        if (is_limited && !is_same) {
             return false;
         }
     }
@@ -165,10 +153,7 @@ static bool is_unchanged(const tf_hub_retention *retention, const tf_retention *
 {
     bool is_same = count > 0 && count == retention->count;
     for (size_t i = 0; is_same && i < count; i++) {
-        const tf_retention *old = &retention->policies[i].keeps;
-        is_same = tf_slice_eq(old->pattern, list[i].pattern) && old->max_age_ms == list[i].max_age_ms &&
-                  old->max_bytes == list[i].max_bytes && old->max_count == list[i].max_count &&
-                  old->dedup_age_ms == list[i].dedup_age_ms;
+        is_same = tf_retention_eq(&retention->policies[i].keeps, &list[i]);
     }
     return is_same;
 }
@@ -197,14 +182,11 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
             return TF_ERR_NOMEM;
         }
     }
-    const bool is_counted = keeps_counts(hub->retention, list, count);
-    if (!is_counted) {
+    if (!keeps_counts(hub->retention, list, count)) {
         tf_hub_quota_clear(&hub->retention->quota, hub);
     }
     for (size_t i = 0; i < count; i++) {
         policies[i].keeps = list[i];
-        policies[i].max_channels =
-            is_counted && i < hub->retention->count ? hub->retention->policies[i].max_channels : 0;
         memcpy(policies[i].pattern, list[i].pattern.data, list[i].pattern.len);
         policies[i].keeps.pattern.data = policies[i].pattern;
     }

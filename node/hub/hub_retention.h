@@ -11,12 +11,8 @@ void tf_hub_retention_free(tf_hub *hub);
 void tf_hub_retention_resume(tf_hub *hub);
 /* What applies to a channel of that name; NULL: nothing. */
 const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name);
-/* After tf_hub_set_retention, with one item for each policy: the channels of each name that {peer} matches; 0: any. */
-void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits);
 /* tf_hub_retention_of for a channel in memory, which remembers it until the rules change. */
 const tf_retention *tf_hub_keeps(const tf_hub *hub, tf_channel *channel);
-/* `keeps` is from tf_hub_retention_of. */
-uint32_t tf_hub_max_channels(const tf_retention *keeps);
 /* Counts a channel that is about to be created against max_channels. False: the call was refused, with result *err. */
 bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err);
 /* Whether max_channels prevents the creation of this channel now. */

@@ -1,7 +1,6 @@
 /* What applies to channels by the patterns of their names: from the library's words to the hub's. */
 #include "node/runtime/node_policy.h"
 
-#include "node/hub/hub_retention.h"
 #include "node/mesh/mirror.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/connection.h"
@@ -30,9 +29,6 @@ tf_err tf_node_set_rules(tf_node *node, const tf_node_rules *rules)
     tf_err err = set_rights(node, rules);
     if (err == TF_OK) {
         err = tf_hub_set_retention(node->hub, tf_edge_now(), rules->retention, rules->retention_count);
-    }
-    if (err == TF_OK && rules->max_channels != NULL) {
-        tf_hub_set_max_channels(node->hub, rules->max_channels);
     }
     if (err == TF_OK) {
         tf_hub_set_rates(node->hub, tf_edge_now(), rules->rate, rules->rate_bytes);

@@ -15,7 +15,6 @@ typedef struct tf_node_rules {
     const tf_hub_rule_extra *access_extras; /* one for each rule, or NULL */
     size_t access_count;
     const tf_retention *retention;
-    const uint32_t *max_channels; /* one for each rule, or NULL */
     size_t retention_count;
     uint32_t rate; /* both as in tf_node_policies */
     uint32_t rate_bytes;

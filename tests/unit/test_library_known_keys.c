@@ -26,7 +26,7 @@ static void start_both(void)
 {
     const tf_hub_rule access[] = {
         {.pattern = S("cars/{peer}/*")}, {.pattern = S("news")}, {S("open"), .write.any = true}};
-    const tf_retention retention = {.pattern = access[0].pattern};
+    const tf_retention retention = {.pattern = access[0].pattern, .max_channels = 3};
     const tf_hub_members members = {.groups = S("ops,ops@depot")};
     const tf_hub_rule_extra extras[] = {
         {.write.owner = true}, {.read = members, .write = members}, {.has_managers = 0}};
@@ -38,7 +38,6 @@ static void start_both(void)
                                  .access_extras = extras,
                                  .access_count = 3,
                                  .retention = &retention,
-                                 .max_channels = (uint32_t[]){3},
                                  .retention_count = 1};
     OK(tf_node_set_rules(nodes[HOST], &rules));
 }
