@@ -59,7 +59,7 @@ static const family families[] = {
      ONE(now.queue_delay), IF_CONNECTED, true},
     {"twofold_peer_waiting_bytes", "Data that waits for its turn on the link.", EACH(now.waiting, by_priority),
      IF_CONNECTED, false},
-    {"twofold_peer_held_bytes", "Data with metered = no that waits for an unmetered uplink.", ONE(now.held),
+    {"twofold_peer_held_bytes", "Data that waits for an unmetered uplink.", ONE(now.held),
      IF_CONNECTED, false},
     {"twofold_peer_poor_uplinks", "Present if uplinks work but need a substitute.", ONE(now.poor_uplinks), IF_MEASURED,
      false},

@@ -6,6 +6,8 @@
 /* A channel that keeps messages this long is taken to be meant for settings. */
 #define LASTING_AGE (TF_SECOND * 3600 * 24 * 365)
 #define DELETES_UNREAD "max_bytes also deletes unread messages"
+/* A day of keepalives exceeds this, so a lower monthly limit was probably meant in MB or GB. */
+#define LEAST_LIKELY_LIMIT 100000u
 
 static bool has_size(const tf_config_channel *section)
 {
@@ -166,7 +168,7 @@ static void check_sender_topic(config_parser *p, const tf_config *config, const 
     }
 }
 
-/* -- metered = no -------------------------------------------------------------------------------------------------- */
+/* -- metered uplinks ----------------------------------------------------------------------------------------------- */
 
 /* One file serves many nodes, so a source may continue in any way from {self} or {peer} on. */
 static bool matches_a_source(const char *pattern, const tf_config_bridge_rules *rules)
@@ -233,9 +235,35 @@ static void check_unmetered(config_parser *p, const tf_config *config, const tf_
     }
 }
 
+static void check_passes_limit(config_parser *p, const tf_config *config, const tf_config_channel *section)
+{
+    const bool is_high = section->has_priority && section->priority == TF_PRIORITY_HIGH;
+    if (is_high && has_bridge_to_peer(config) && !may_be_sent(config, section->pattern)) {
+        tf_config_warn(p, 0,
+                       "priority = high in [channel \"%s\"] exempts no bridged channel from metered_bytes; name the "
+                       "source of a push, or for a pull set it on the relay that sends the channel",
+                       section->pattern);
+    }
+}
+
+static void check_monthly_limit(config_parser *p, const tf_config *config)
+{
+    if (config->metered_bytes == 0) {
+        return;
+    }
+    if (config->metered_bytes < LEAST_LIKELY_LIMIT) {
+        tf_config_warn(p, 0, "metered_bytes allows only %u bytes a month; check its unit, as in 450MB",
+                       (unsigned)config->metered_bytes);
+    }
+    for (size_t i = 0; i < config->channel_count; i++) {
+        check_passes_limit(p, config, &config->channels[i]);
+    }
+}
+
 void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_config_errors *errors)
 {
     config_parser p = {.path = path, .errors = errors};
+    check_monthly_limit(&p, config);
     for (size_t i = 0; i < config->channel_count; i++) {
         check_unmetered(&p, config, &config->channels[i]);
     }

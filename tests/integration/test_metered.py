@@ -126,6 +126,7 @@ def test_limit_holds_both_directions_and_the_vehicle_stays_reachable(world):
             exchange_urgent(site, "after a kill of " + node.name)
             wait_held(site.car, site.depot)
         assert site.lte_bytes() - before < OVERHEAD
+        assert re.search(r"held: .* monthly limit", site.depot.command("status"))
 
         set_limit(site.car, "1GB")
         expect_backlogs(site)
@@ -196,6 +197,17 @@ def test_total_matches_the_interface_through_kills_and_a_replugged_modem(world):
         site.plug("wwan0")
         spend(site.car, LIMIT // 2)
         expect_total(earlier)
+
+
+def test_limit_that_matches_no_interface_warns(world):
+    with metered_site.open_site(world) as site:
+        site.car.config = site.car.config.replace("wlan0,wwan0&metered=wwan0", "auto&metered=lte0")
+        start_on_lte(site)
+        assert "no interface matches metered=" in site.car.command("status")
+        site.car.program.err.wait_for("event=metered_not_counted")
+        site.car.reload(site.car.config.replace("lte0", "wwan0"))
+        wait_meter(site.car, problem=None)
+        assert site.car.program.err.text().count("event=metered_not_counted") == 1
 
 
 def test_damaged_or_unwritable_file_warns_and_stops_nothing(world):
@@ -326,6 +338,9 @@ def test_check_finds_settings_that_hold_nothing(world):
     def rule(pattern):
         return f'[channel "{pattern}"]\nmetered = no\n'
 
+    def high(pattern):
+        return f'[channel "{pattern}"]\npriority = high\n'
+
     depot = world.relay()
     invite = world.twofold("invite", "--data", world.path("relay"), "--address", "127.0.0.1:7420")
     ticket = invite.ends(lib.OK)[0].decode().strip()
@@ -343,6 +358,11 @@ def test_check_finds_settings_that_hold_nothing(world):
             (rule("map?") + vehicle, lib.OK, "matches no channel that a bridge sends"),
             (rule("from/*") + member, lib.OK, "matches no channel that a bridge sends"),
             (rule("up/video") + free, lib.OK, "no peer has metered="),
+            (high("cars/*/alarm") + vehicle, lib.OK, None),
+            (high("all/alarm") + member + limits(LIMIT), lib.OK, None),
+            (high("cars/*/alarm") + vehicle + limits(LIMIT), lib.OK, "exempts no bridged channel"),
+            (high("cmd*") + vehicle + limits(LIMIT), lib.OK, "exempts no bridged channel"),
+            (vehicle + limits(500), lib.OK, "only 500 bytes a month"),
             (free + limits(LIMIT), lib.BAD_CONFIG, "metered_bytes needs a peer with metered="),
             (vehicle + limits(LIMIT, 29), lib.BAD_CONFIG, "metered_day")):
         out, err = world.twofold("check", "-c", world.write("checked.conf", text)).ends(status)

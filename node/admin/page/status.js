@@ -573,7 +573,7 @@ function draw(status) {
   })), filter.value ? "No channel matches." : "There are no channels yet."), more(channels.length, store.channels));
   fill("mirrors", card(status.mirrors.map((home) => ({
     Home: annotated(home.name, home.subject, home.reason,
-      home.held > 0 && `sends are held in ${count(home.held)} of the channels (metered = no)`),
+      home.held > 0 && `sends are held in ${count(home.held)} of the channels (metered = no, or a monthly limit)`),
     State: badge(home.state), Channels: count(home.channels),
     Lag: `${home.state === "stalled" ? "≥ " : ""}${count(home.lag)}`,
     "Sends waiting": count(home.forwards),

@@ -18,6 +18,7 @@
 #define ANSWER_WAIT (30 * TF_SECOND)        /* for a peer's clock; long enough for a modem to connect */
 #define ASK_EVERY (3600 * TF_SECOND)        /* in case that clock was corrected; it costs 0.2 MB a month */
 #define NO_COUNTERS "nothing is counted: cannot read the interfaces' counters in /proc"
+#define NO_INTERFACE "nothing is counted: no interface matches metered=; check the name and the modem"
 
 typedef struct meter {
     const tf_front_host *host;
@@ -26,7 +27,7 @@ typedef struct meter {
     tf_meter_level level;
     tf_timer timer;
     tf_time awaits_answer_until;
-    bool lacks_counters;
+    const char *count_problem; /* why the last reading counted nothing, or NULL */
 } meter;
 
 static bool is_on(const meter *m)
@@ -78,16 +79,24 @@ static void follow_date(meter *m, tf_time now)
 
 /* -- the total ----------------------------------------------------------------------------------------------------- */
 
+static void set_count_problem(meter *m, const char *problem)
+{
+    if (problem != NULL && m->count_problem == NULL) {
+        TF_LOG(m->host->log, TF_LOG_WARN, "metered_not_counted", NULL, tf_log_str("reason", problem));
+    }
+    m->count_problem = problem;
+}
+
 /* Returns the bytes since the last reading. */
 static uint64_t count(meter *m)
 {
     tf_meter_reading reading;
-    const bool has_counters = tf_meter_read_counters(&reading, m->host->config);
-    if (!has_counters && !m->lacks_counters) {
-        TF_LOG(m->host->log, TF_LOG_WARN, "metered_not_counted", NULL, tf_log_str("reason", NO_COUNTERS));
+    if (!tf_meter_read_counters(&reading, m->host->config)) {
+        set_count_problem(m, NO_COUNTERS);
+        return 0;
     }
-    m->lacks_counters = !has_counters;
-    return has_counters ? tf_meter_usage_count(&m->usage, &reading, m->host->config->metered_day) : 0;
+    set_count_problem(m, reading.count == 0 ? NO_INTERFACE : NULL);
+    return tf_meter_usage_count(&m->usage, &reading, m->host->config->metered_day);
 }
 
 static void apply_level(meter *m)
@@ -189,7 +198,7 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
         return json_null();
     }
     const tf_config *config = m->host->config;
-    const char *problem = m->lacks_counters ? NO_COUNTERS : tf_meter_file_problem(m->file);
+    const char *problem = m->count_problem != NULL ? m->count_problem : tf_meter_file_problem(m->file);
     return json_pack("{sI sI sb si so so?}", "used_bytes", (json_int_t)m->usage.current.total, "limit_bytes",
                      (json_int_t)config->metered_bytes, "at_limit", m->level == TF_METER_AT_LIMIT, "day",
                      (int)config->metered_day, "resets", next_reset(m), "problem",
