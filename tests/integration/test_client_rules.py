@@ -1,5 +1,6 @@
 """One table of cases for the shell, the blocking C client, Python and asyncio, behind the faults of twofold-lab."""
 # takes long
+# sanitizers only in: all
 import os
 import shlex
 import subprocess

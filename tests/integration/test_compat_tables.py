@@ -1,5 +1,6 @@
 """Earlier releases refuse a store with a table as newer, and leave it unchanged. They still use a store without one."""
 # takes long
+# sanitizers only in: all
 import lib
 import machine
 import releases

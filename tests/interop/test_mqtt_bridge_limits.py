@@ -1,5 +1,6 @@
 """Bridges to brokers that limit the rate, refuse some messages, or withhold features."""
 # takes long
+# sanitizers only in: all
 import contextlib
 import re
 import select

@@ -1,5 +1,6 @@
 """Sessions and wills on several relays of one PostgreSQL store."""
 # takes long
+# sanitizers only in: all
 import concurrent.futures
 import contextlib
 import os
