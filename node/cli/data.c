@@ -4,6 +4,7 @@
 
 #include "node/cli/cli.h"
 #include "node/store/postgres/postgres.h"
+#include "node/sys/data_dir.h"
 
 static void print_line(void *file, const char *line)
 {
@@ -83,7 +84,7 @@ int tf_cli_find_store(tf_cli_store *s)
         return TF_EXIT_NEGATIVE;
     }
     (void)snprintf(s->directory, sizeof(s->directory), "%s", data);
-    (void)snprintf(s->path, sizeof(s->path), "%s/store", data);
+    (void)snprintf(s->path, sizeof(s->path), "%s/" TF_STORE_FOLDER, data);
     return TF_EXIT_OK;
 }
 
