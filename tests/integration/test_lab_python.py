@@ -38,7 +38,10 @@ def new_lab(world, *arguments, **options):
 
 
 def python(world, *arguments, **options):
-    return python_package.start(world, *arguments, env={"PATH": PATH, "TMPDIR": world.folder}, **options)
+    """twofold-lab has its own copy of the sanitizers' runtime, so it must not inherit Python's."""
+    world.write("sitecustomize.py", "import os\nos.environ.pop('LD_PRELOAD', None)\n")
+    env = {"PATH": PATH, "TMPDIR": world.folder, "PYTHONPATH": f"{python_package.SOURCE}:{world.folder}"}
+    return python_package.start(world, *arguments, env=env, **options)
 
 
 def pytest(world, *arguments):
