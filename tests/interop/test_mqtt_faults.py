@@ -73,7 +73,7 @@ def test_withdrawn_right_applies_to_queued_publishes_and_wills(world):
 
 @with_servers
 def test_publishes_outlast_a_database_outage(world, start):
-    server = start()
+    server = start("fsync = off")  # or its recovery syncs every file, which can outlast the relays' leases
     relay, other = (Relay(world, ANONYMOUS, "--store", server.url, data=name) for name in ("a", "b"))
     watcher = other.raw("watcher").subscribe("#", qos=1)
     client = relay.raw("car", clean=False, session_expiry=600, will=will("gone", "will")).publish("a", "0", qos=2)
