@@ -111,7 +111,10 @@ export class Conversation {
   async #sendHello(socket) {
     let token = (this.#triedToken = this.hello.token);
     try {
-      if (this.hello.getToken) token = await this.hello.getToken();
+      if (this.hello.getToken) {
+        token = await this.hello.getToken();
+        if (token === "") throw new Error("the token is empty"); // as while its file is being rewritten
+      }
     } catch (error) {
       console.error("Cannot get a token:", error);
       if (socket === this.#socket) this.#reconnect();

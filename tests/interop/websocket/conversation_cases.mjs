@@ -73,6 +73,13 @@ const cases = {
     assert.match(await next("logged"), /refused the connection/);
   },
 
+  async emptyTokenIsRequestedAgain(open) {
+    const tokens = ["", token];
+    open({ getToken: async () => tokens.shift() }, { status });
+    assert.equal(await next("status"), "Reconnecting…");
+    assert.equal(await next("status"), "Connected");
+  },
+
   async sendFromTheListenerFollowsTheOutbox(open) {
     const chat = open({}, { stored, status: () => chat.send("joined", "joined") });
     await store(chat, "waiting");
