@@ -1,6 +1,6 @@
 // Handles one message. `twofold sub` runs it for each, and confirms the message only if it exits with 0:
 //
-//   twofold sub URI CHANNEL --durable orders-node --from first --exec 'node consume.mjs "$4"'
+//   twofold sub URI CHANNEL --durable orders-node --from first --connect-timeout never --exec 'node consume.mjs "$4"'
 //
 // Do not read the output of `twofold sub` from a pipe instead: that confirms messages that you have not yet read.
 import { text } from "node:stream/consumers";

@@ -16,10 +16,13 @@ const TF_ERR_GAP: c_int = 4;
 const TF_FOREVER: c_int = -1;
 /// Outlasts a restart of the relay.
 const TIMEOUT_MS: c_int = 60_000;
+/// For the last confirmation, without holding up a shutdown.
+const CLOSE_MS: c_int = 5_000;
 
 type Text = *const c_char;
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
+// In the 2024 edition, write `unsafe extern`.
 #[link(name = "twofold")]
 extern "C" {
     fn tf_relay_connect(out: *mut *mut c_void, uri: Text, options: *const Text, ms: c_int)
@@ -71,12 +74,12 @@ pub struct Relay(*mut c_void);
 unsafe impl Send for Relay {}
 
 impl Relay {
-    /// Takes a URI, a remote's name or "local".
+    /// Takes a URI, a remote's name or "local". Does not wait for the relay.
     pub fn connect(uri: &str) -> Result<Self> {
         let uri = CString::new(uri)?;
         let mut client = ptr::null_mut();
         // SAFETY: the arguments outlive the call, and the library keeps no pointer to them.
-        check(unsafe { tf_relay_connect(&mut client, uri.as_ptr(), ptr::null(), TIMEOUT_MS) })?;
+        check(unsafe { tf_relay_connect(&mut client, uri.as_ptr(), ptr::null(), 0) })?;
         Ok(Self(client))
     }
 
@@ -127,18 +130,19 @@ impl Relay {
         }
     }
 
-    /// Marks every received message as done, and waits until the relay has stored that.
+    /// Marks every received message as done. Does not wait, which would cost a round trip for
+    /// each message, so a program that is killed can get the last ones again.
     pub fn confirm(&mut self) -> Result<()> {
         // SAFETY: the client is open.
-        check(unsafe { tf_relay_confirm(self.0, TF_FOREVER) })
+        check(unsafe { tf_relay_confirm(self.0, 0) })
     }
 }
 
 impl Drop for Relay {
-    /// Does not wait, since each method has waited for its own result.
+    /// Waits until the relay has stored the confirmations.
     fn drop(&mut self) {
         // SAFETY: the client is open, and is not used again.
-        unsafe { tf_relay_close(self.0, 0) };
+        unsafe { tf_relay_close(self.0, CLOSE_MS) };
     }
 }
 
@@ -166,14 +170,17 @@ fn with_options(options: &[(&str, &str)], call: impl FnOnce(*const Text) -> c_in
 }
 
 /// Copies a field of an event, which must be valid.
+#[deny(unsafe_op_in_unsafe_fn)]
 unsafe fn field(event: *const c_void, name: &str) -> Result<Vec<u8>> {
     let name = CString::new(name)?;
     let mut len = 0;
-    let data = tf_event_bytes(event, name.as_ptr(), &mut len);
+    // SAFETY: the event is valid, and the arguments outlive the call.
+    let data = unsafe { tf_event_bytes(event, name.as_ptr(), &mut len) };
     if data.is_null() {
         return Err(format!("an event has no field {name:?}").into());
     }
-    Ok(slice::from_raw_parts(data, len).to_vec())
+    // SAFETY: the event holds `len` bytes at `data`.
+    Ok(unsafe { slice::from_raw_parts(data, len) }.to_vec())
 }
 
 fn publish(uri: &str, channel: &str) -> Result<()> {

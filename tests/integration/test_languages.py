@@ -101,6 +101,8 @@ def check_faults(world, network, language):
     publisher.process.stdin.close()
     acks = "".join(f"stored {order.split()[0]}\n" for order in orders).encode()
     assert publisher.ends(0)[0] == acks
+    if language == "node":
+        acks = acks.replace(b"stored", b"already stored")
     assert publish(world, language, "\n".join(orders).encode()).ends(0)[0] == acks
     assert [line.split('"')[1] for line in stored(world)] == orders
     wait_until_confirmed(world, len(orders))
@@ -174,6 +176,35 @@ def test_node_rejects_a_refused_message_and_reports_a_missing_command(world):
         assert out == b"stored short\n" and "message_too_large" in err and "exited with" not in err, err
     without_twofold = ["env", f"PATH={world.folder}", shutil.which("node"), EXAMPLES / "publish.mjs"]
     assert "spawn twofold ENOENT" in start(world, *without_twofold, "local", "orders", stdin=b"a\n").ends(1)[1]
+
+
+def test_copied_node_publisher_waits_for_its_relay_and_stores_equal_texts(world):
+    require("node")
+    source = (EXAMPLES / "publish.mjs").read_text("utf-8").partition("if (process.argv")[0]
+    script = world.write("door.mjs", source + """
+        const door = new Publisher(process.env.TWOFOLD_URI, "door");
+        const texts = ["open", "shut", "x".repeat(8000), "open"];
+        const results = Promise.allSettled(texts.map((text) => door.publish(text)));
+        await door.close();
+        console.log((await results).map(({ value, reason }) => value?.seq ?? reason.code).join(" "));
+    """)
+    with Lab(config=world.write("depot.conf", "[limits]\nmax_message = 4KiB\n")) as network:
+        world.env.update(network.env)
+        network.now("both cut")
+        publisher = start(world, "node", script)
+        publisher.err.wait_for("waiting")
+        network.heal()
+        assert publisher.ends(0)[0] == b"1 2 message_too_large 3\n"
+        assert world.twofold("cat", "door").succeeds() == b"open\nshut\nopen\n"
+
+
+def test_rust_consumes_without_waiting_for_each_confirmation(world):
+    with Lab() as network:
+        world.env.update(network.env)
+        world.twofold("pub", "orders", "--count", "1000").succeeds()
+        network.now("both delay 100ms")  # a round trip for each message would take 200 s
+        consume(world, "rust").out.wait_lines(1000)
+        wait_until_confirmed(world, 1000)
 
 
 @lib.long
