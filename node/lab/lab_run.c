@@ -18,6 +18,7 @@
 #define PROGRAM_GRACE (2 * TF_SECOND) /* from SIGTERM to SIGKILL; short, since a user may be waiting after Ctrl-C */
 #define MEMORY_DIRECTORY "/dev/shm"
 #define MEMORY_FREE_MIN (UINT64_C(1) << 30) /* a container's 64 MB would make the relay refuse messages */
+#define DISK_FREE_MIN (UINT64_C(1) << 20)   /* the smallest segment that the lab gives a store */
 
 typedef struct run {
     tf_lab lab;
@@ -141,15 +142,28 @@ static bool has_lost_holder(const run *r)
     return getppid() != r->lab.options->holder || poll(&output, 1, 0) > 0;
 }
 
+/* A command that has failed may not have saved the environment that its fixture needs. */
+static void begin_hold(run *r)
+{
+    for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
+        const tf_lab_program *program = &r->lab.shared->clients[i].program;
+        if (program->outcome == TF_LAB_EXITED && program->status != 0) {
+            tf_lab_fail(&r->lab, "the setup of %s failed with status %d", r->lab.s->nodes[i].name, program->status);
+            return;
+        }
+    }
+    r->is_held = true;
+    (void)puts(r->lab.folder);
+    (void)fflush(stdout);
+}
+
 static bool is_over(run *r)
 {
     if (r->lab.options->holder == 0) {
         return tf_lab_reader_is_over(&r->reader, tf_edge_now());
     }
     if (!r->is_held && tf_lab_reader_is_over(&r->reader, tf_edge_now())) {
-        r->is_held = true;
-        (void)puts(r->lab.folder);
-        (void)fflush(stdout);
+        begin_hold(r);
     }
     return has_lost_holder(r);
 }
@@ -269,8 +283,31 @@ static int remove_one(const char *path, const struct stat *status, int kind, str
     return remove(path);
 }
 
+/* A fixture sends SIGTERM even if the lab is ending already. That must not cut the cleanup or the report short. */
+static void block_sigterm(void)
+{
+    sigset_t term;
+    (void)sigemptyset(&term);
+    (void)sigaddset(&term, SIGTERM);
+    (void)sigprocmask(SIG_BLOCK, &term, NULL);
+}
+
+/* On a full disk, a process cannot log why it has failed. */
+static void add_full_disk(const char *folder, char why[TF_LAB_TEXT_MAX])
+{
+    struct statvfs disk;
+    bool has_size = statvfs(folder, &disk) == 0 && disk.f_blocks > 0;
+    if (has_size && (uint64_t)disk.f_bavail * disk.f_frsize < DISK_FREE_MIN) {
+        size_t len = strlen(why);
+        (void)snprintf(why + len, TF_LAB_TEXT_MAX - len, "; the lab's disk is full; free some space, or set TMPDIR");
+    }
+}
+
 static void close_run(run *r)
 {
+    if (r->lab.options->holder != 0) {
+        block_sigterm();
+    }
     for (tf_lab_job job = 0; job < TF_LAB_JOBS; job++) {
         kill_all(r, job);
     }
@@ -501,6 +538,9 @@ bool tf_lab_run(tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **
     }
     (void)snprintf(why, TF_LAB_TEXT_MAX, "%s", r->lab.failure);
     bool good = r->lab.failure[0] == '\0';
+    if (!good) {
+        add_full_disk(r->lab.folder, why);
+    }
     *out = r->reader.verdict;
     if (options->keep && r->lab.folder[0] != '\0') {
         (void)fprintf(stderr, "twofold-lab: logs and the store are in %s\n", r->lab.folder);

@@ -8,6 +8,7 @@
 #include "node/lab/verdict.h"
 
 #define TF_LAB_SENTENCE_MAX 192u
+#define TF_LAB_NOTE_TEXT_MAX (TF_SCENARIO_ERROR_TEXT_MAX + 64u) /* a warning and its prefix */
 /* The warnings and their remainder, three notes on timing, and one for each program. */
 #define TF_LAB_NOTES_MAX (TF_SCENARIO_ERRORS_MAX + 1u + 3u + TF_SCENARIO_NODES_MAX)
 
@@ -32,7 +33,7 @@ void tf_lab_report_programs(const tf_lab_report *report, FILE *out);
 void tf_lab_report_programs_json(const tf_lab_report *report, FILE *out);
 
 typedef struct tf_lab_notes {
-    char lines[TF_LAB_NOTES_MAX][TF_LAB_SENTENCE_MAX]; /* each begins with "warning: " or "note: " */
+    char lines[TF_LAB_NOTES_MAX][TF_LAB_NOTE_TEXT_MAX]; /* each begins with "warning: " or "note: " */
     size_t count;
 } tf_lab_notes;
 

@@ -80,6 +80,10 @@ static bool parse_fault(tf_scenario_parser *p, tf_scenario_step *step)
         tf_scenario_error(p, "cut affects both directions; use blackhole or stall for one direction");
         return false;
     }
+    if (p->section == TF_SECTION_TIMELINE && tf_scenario_take(p, "for")) {
+        tf_scenario_error(p, "'for': the duration comes before the event, as in 'for 2s both blackhole'");
+        return false;
+    }
     if (p->at < p->count) {
         tf_scenario_error(p, "'%.60s': expected in (to the client) or out (from the client)", tf_scenario_peek(p));
         return false;

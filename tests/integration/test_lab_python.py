@@ -16,6 +16,7 @@ from pathlib import Path
 from unittest import mock
 
 import lib
+import machine
 import manual
 import python_package
 from lab import LAB
@@ -184,7 +185,7 @@ def test_invalid_event_names_its_cause_and_changes_nothing(world):
             ("for 0.5 both cut", "needs a unit"), ("both loss 0.5", "needs a unit"), ("pause depot", "a duration"),
             ("both cut" + " " * 10 ** 6, "at most 511 bytes"), ("both cut\0", "must be text"),
             ("uplink wlan0 dead", "not an uplink"), ("kill test", "outside the lab"),
-            ("for 0s both cut", "greater than 0")]
+            ("for 0s both cut", "greater than 0"), ("both cut for 2s", "the duration comes before")]
     with new_lab(world) as lab:
         for event, cause in rows:
             with raises(twofold.Invalid, cause):
@@ -294,6 +295,46 @@ def test_failures_name_their_cause(world):
         lib.until(lambda: not leftovers(world))
         with raises(twofold.Error, "depot was killed by signal 9"):
             lab.heal()
+
+
+def test_full_disk_is_named(world):
+    with machine.small_disk(world, "64k"), environment(world, TMPDIR=world.path("disk")):
+        with mock.patch("tempfile.tempdir", world.path("disk")), raises(twofold.Error, "is full; .* TMPDIR"):
+            Lab()
+
+
+def hold(world, command):
+    scenario = world.write("held.scenario", f"[nodes]\nrelay depot\nclient test exec {command}\n")
+    with environment(world):
+        return subprocess.Popen([LAB, "--hold", scenario], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def test_lab_is_not_held_after_a_failed_setup(world):
+    with hold(world, "false") as lab:
+        assert not os.path.isdir(lab.stdout.readline().strip())
+        lab.stdout.read()
+    assert lab.returncode == 3 and not leftovers(world)
+
+
+def test_late_sigterm_spares_the_cleanup_and_the_report(world):
+    with hold(world, "twofold-lab --now 'both blakhole' 2>/dev/null; true") as lab:
+        assert os.path.isdir(lab.stdout.readline().strip())
+        while lab.poll() is None:
+            lab.terminate()
+        assert lab.returncode == lib.OK and not leftovers(world), lab.returncode
+        assert re.search("warning: .*'blakhole'.* or profile\n", lab.stdout.read())
+
+
+def test_build_without_mqtt_is_recognized_by_its_exit_status(world):
+    def refuse_mqtt(status):
+        script = f'#!/bin/sh\ngrep -qsF "[mqtt]" -- "$3" "$4" && exit {status}\nexec "{lib.TWOFOLD}" "$@"\n'
+        os.chmod(world.write("twofold", script), 0o755)
+        return environment(world, PATH=world.folder + os.pathsep + PATH)
+
+    with refuse_mqtt(lib.BAD_CONFIG), Lab() as lab, raises(twofold.Invalid, "use a full build"):
+        accepts(lab.mqtt)
+    with refuse_mqtt(lib.NEGATIVE), raises(twofold.Error, "depot failed to start"):
+        Lab()
 
 
 lib.main(globals())

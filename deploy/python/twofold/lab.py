@@ -32,14 +32,13 @@ _MQTT_CONFIG = b"""\
 [mqtt]
 address = 127.0.0.1:0
 """
-_WITHOUT_MQTT = "built without MQTT"  # in the error of a relay that was built with -DTF_MQTT=OFF
 _SCENARIO = """\
 [nodes]
 relay depot config {config}
 client {client} local exec cat /proc/self/environ > "$TWOFOLD_LAB/environment"
 """
 _ADVICE = f"Install the release wheel or the Debian package twofold ({VERSION} or later), or add it to PATH."
-_OK, _USAGE, _BAD_FILE = 0, 2, 8  # exit statuses of twofold-lab, which its replies use too
+_OK, _USAGE, _BAD_FILE = 0, 2, 8  # exit statuses of both programs, which the lab's replies use too
 _PACKET_MAX = 1024  # more than any valid event or reply
 _EXIT_SECONDS = 30  # twofold-lab gives up on its own children after 20
 
@@ -82,6 +81,17 @@ def _fill(file: IO[bytes], contents: bytes) -> str:
     file.write(contents)
     file.flush()
     return f"/proc/self/fd/{file.fileno()}"
+
+
+def _is_built_without_mqtt() -> bool:
+    """Asks the relay that twofold-lab chooses. Only a build with -DTF_MQTT=OFF calls the default file invalid."""
+    folders = [os.path.dirname(os.path.realpath(_find_program())), *os.get_exec_path()]
+    program = shutil.which("twofold", path=os.pathsep.join(folders))
+    if program is None:
+        return False
+    with tempfile.TemporaryFile() as file:
+        command = [program, "check", "-c", _fill(file, _DEFAULT_CONFIG + _MQTT_CONFIG)]
+        return subprocess.run(command, capture_output=True, pass_fds=(file.fileno(),)).returncode == _BAD_FILE
 
 
 class _Run:
@@ -183,7 +193,7 @@ class Lab:
     def mqtt(self) -> Address:
         """The relay's first MQTT listener, behind the stream's faults."""
         if self._lacks_mqtt:
-            raise Invalid("usage", f"the program twofold was {_WITHOUT_MQTT} (-DTF_MQTT=OFF); use a full build")
+            raise Invalid("usage", "the program twofold was built without MQTT (-DTF_MQTT=OFF); use a full build")
         return self._gateway("mqtt")
 
     @property
@@ -247,8 +257,8 @@ class Lab:
     def _start_default(self, client: str) -> None:
         try:
             self._start(_DEFAULT_CONFIG + _MQTT_CONFIG, "Lab", client)
-        except Error as error:
-            if _WITHOUT_MQTT not in str(error):
+        except Error:
+            if not _is_built_without_mqtt():
                 raise
             self._lacks_mqtt = True
             self._start(_DEFAULT_CONFIG, "Lab", client)
