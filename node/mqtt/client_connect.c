@@ -79,21 +79,38 @@ bool tf_mqtt_connect_reads_ahead(const tf_mqtt_client *client)
            client->input.len < READ_AHEAD_MAX;
 }
 
-/* True if the input has a PUBLISH of QoS 1 or 2, and no DISCONNECT. */
-static bool awaits_acks(tf_slice input)
+/* Of a PUBLISH of QoS 1 or 2, whose payload may be incomplete. 0: the id has not arrived. */
+static uint16_t peek_packet_id(tf_slice packet)
+{
+    const uint8_t length_continues = 0x80;
+    tf_reader r;
+    tf_rd_init(&r, packet);
+    (void)tf_rd_u8(&r); /* the type */
+    while ((tf_rd_u8(&r) & length_continues) != 0) {
+    }
+    (void)tf_rd_bytes(&r, tf_rd_u16(&r)); /* the topic */
+    return tf_rd_u16(&r);
+}
+
+/* True if the input has no DISCONNECT, and a PUBLISH of QoS 1 or 2 that may be ahead of older ones. A client numbers its
+ * packets from 1, so one that skips no id has no older messages. It may be a script that connects only once. */
+static bool has_overtaking_publish(tf_slice input)
 {
     const uint8_t qos_bits = 0x06;
     tf_mqtt_header header = {0};
     bool has_publish = false;
-    for (size_t at = 0; at < input.len; at += header.size) {
-        const tf_mqtt_fault fault = tf_mqtt_header_read(tf_slice_of(input.data + at, input.len - at), &header);
+    size_t number = 0; /* of the packet; CONNECT has 0 */
+    for (size_t at = 0; at < input.len; at += header.size, number++) {
+        const tf_slice rest = tf_slice_of(input.data + at, input.len - at);
+        const tf_mqtt_fault fault = tf_mqtt_header_read(rest, &header);
         if (fault.why != NULL || header.type == TF_MQTT_DISCONNECT) {
             return false;
         }
         if (header.size == 0) {
             break;
         }
-        has_publish |= header.type == TF_MQTT_PUBLISH && (input.data[at] & qos_bits) != 0;
+        const bool awaits_ack = header.type == TF_MQTT_PUBLISH && (rest.data[0] & qos_bits) != 0;
+        has_publish |= awaits_ack && peek_packet_id(rest) > number;
     }
     return has_publish;
 }
@@ -104,7 +121,7 @@ static bool may_have_reordered(const tf_mqtt_client *client)
 {
     const bool has_waited = tf_mqtt_broker_of(client)->now > client->since + LONG_WAIT;
     const bool is_connected = tf_mqtt_connect_reads_ahead(client) && !client->has_input_ended;
-    return has_waited && is_connected && awaits_acks(tf_mqtt_buffer_bytes(&client->input));
+    return has_waited && is_connected && has_overtaking_publish(tf_mqtt_buffer_bytes(&client->input));
 }
 
 /* False: the client was told to connect again, or its unread input has yet to show whether it has left. A wait for

@@ -134,9 +134,9 @@ def slow_database(server, relay):
 
 
 def early(relay, name, qos=1, version=5):
-    """Publishes its name without waiting for CONNACK. Its will makes it wait for the database."""
+    """Publishes its name before CONNACK, as its second message. Its will makes it wait for the database."""
     client = relay.socket(version).send(wire.connect(name, version, will=wire.will("state", "offline")))
-    return client.send(wire.publish(version, "early", name, qos))
+    return client.send(wire.publish(version, "early", name, qos, id=2))
 
 
 @with_servers
@@ -176,6 +176,22 @@ def test_early_publisher_that_would_not_repeat_its_message_is_served(world, star
         client.expect(wire.CONNACK, reason=0)
     a.raw().publish("early", "creates the channel")
     lib.until(lambda: {"closes", "half-closes", "qos 0", "disconnects", "sends much"} <= set(a.stored()))
+    a.stop()
+
+
+@with_servers
+def test_early_publisher_without_older_messages_is_served(world, start):
+    server = start("fsync = off")
+    a, = relays(world, server.url, "a")
+    lib.until(lambda: has_loaded(a))
+    with slow_database(server, a):
+        scripts = [a.socket(version).send(wire.connect(f"script{version}", version, will=wire.will("state", "offline")))
+                   for version in (4, 5)]
+        scripts[0].send(wire.publish(4, "early", "x" * 300, 1, id=1), wire.publish(4, "early", "x", 1, id=2))
+        scripts[1].send(wire.publish(5, "early", "QoS 0 takes an id in Paho"), wire.publish(5, "early", "x", 1, id=2))
+    for script in scripts:
+        script.expect(wire.CONNACK, reason=0)
+        script.expect(wire.PUBACK)
     a.stop()
 
 
