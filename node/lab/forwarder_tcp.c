@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "node/lab/forwarder.h"
+#include "proto/amounts.h"
 
 #define READ_BYTES 16384u
 #define CUT_WITHIN_BYTES 4096u /* a connection whose time is over is closed within that many bytes */
@@ -83,10 +84,23 @@ static void side_close(side *s, bool reset)
     }
 }
 
+/* Bytes that are discarded before they leave must not delay the link's next connection. */
+static void return_link_time(const pipe_state *p, tf_fault_way *link)
+{
+    const uint64_t rate = link->value[TF_FAULT_RATE];
+    const tf_time due_if_sent_now = tf_fwd_now() + link->value[TF_FAULT_DELAY];
+    for (const chunk *each = p->first; each != NULL && rate != 0; each = each->next) {
+        if (each->due > due_if_sent_now) {
+            link->free_at = tf_excess(link->free_at, (uint64_t)each->len * 8 * TF_SECOND * TF_FAULT_NS_PER_US / rate);
+        }
+    }
+}
+
 static void connection_free(connection *c, bool reset)
 {
     for (int i = 0; i < 2; i++) {
         side_close(&c->sides[i], reset);
+        return_link_time(&c->pipes[i], &c->tcp->link[i]);
         while (c->pipes[i].first != NULL) {
             chunk *next = c->pipes[i].first->next;
             free(c->pipes[i].first);
@@ -452,6 +466,7 @@ void tf_fwd_tcp_free(tf_fwd_tcp *tcp)
     if (tcp == NULL) {
         return;
     }
+    tcp->link = tcp->ways; /* a borrowed link may be freed already */
     while (tcp->connections != NULL) {
         connection_free(tcp->connections, true);
     }
@@ -486,11 +501,23 @@ void tf_fwd_tcp_cut(tf_fwd_tcp *tcp, bool cut)
     update_all(tcp);
 }
 
+/* Bytes that were queued at a lower rate delay other connections only for as long as they take at the new one. */
+static void shorten_queue(tf_fault_way *link, uint64_t old_rate)
+{
+    const uint64_t rate = link->value[TF_FAULT_RATE];
+    const uint64_t now = tf_fwd_now() * TF_FAULT_NS_PER_US;
+    if (rate > old_rate && link->free_at > now) {
+        link->free_at = now + (uint64_t)((double)(link->free_at - now) * (double)old_rate / (double)rate);
+    }
+}
+
 void tf_fwd_tcp_fault(tf_fwd_tcp *tcp, tf_fwd_directions directions, tf_scenario_fault fault, uint64_t value)
 {
     for (unsigned d = 0; d < TF_FWD_DIRECTIONS; d++) {
         if ((directions & (1u << d)) != 0) {
+            const uint64_t old_rate = tcp->ways[d].value[TF_FAULT_RATE];
             tf_fault_set(&tcp->ways[d], fault, value);
+            shorten_queue(&tcp->ways[d], old_rate);
         }
     }
     update_all(tcp);

@@ -212,6 +212,22 @@ def test_tcp_rate_jitter_and_drop_are_felt_and_keep_order_and_bytes():
             assert read_exactly(client, 4) == b"back"
 
 
+def test_tcp_backlog_does_not_delay_a_new_connection_after_a_cut_or_a_higher_rate():
+    for commands in ["stream cut", "stream heal"], ["tcp-rate 10000 up"]:
+        listener, address = tcp_listener()
+        with Forwarder(address) as forwarder:
+            forwarder.command("tcp-rate 1 up")
+            client, server = connect(forwarder, listener)
+            client.sendall(bytes(30000))  # four minutes at that rate
+            for _ in range(30):  # each turn of the forwarder's loop reads a segment
+                forwarder.stats()
+            for command in commands:
+                forwarder.command(command)
+            next_client, next_server = connect(forwarder, listener)
+            next_client.sendall(b"x")
+            assert read_exactly(next_server, 1) == b"x"
+
+
 def test_tcp_close_every_ends_connections_at_odd_places():
     listener, address = tcp_listener()
     places = set()
