@@ -128,6 +128,17 @@ bool tf_spool_dir_is_accessible(const tf_spool_dir *dir, const char *folder)
     return true;
 }
 
+bool tf_spool_dir_may_lose_access(const tf_spool_dir *dir, const char *folder)
+{
+    struct stat outer;
+    struct stat inner;
+    if (geteuid() != 0 || fstat(dir->fd, &outer) != 0 || fstatat(dir->fd, folder, &inner, 0) != 0) {
+        return false;
+    }
+    const bool is_shared = (outer.st_mode & (S_IWGRP | S_IWOTH)) != 0;
+    return is_shared || inner.st_uid != outer.st_uid;
+}
+
 /* A hole needs no free space. Without the mark, the lock of each open channel still applies. */
 void tf_spool_dir_mark_as_parent(const tf_spool_dir *dir)
 {

@@ -37,6 +37,8 @@ pid_t tf_spool_dir_holder(const tf_spool_dir *dir);
 void tf_spool_dir_follow(const tf_spool_dir *dir);
 /* False if setuid or a sandbox has left the process only its open files there. */
 bool tf_spool_dir_is_accessible(const tf_spool_dir *dir, const char *folder);
+/* True if the process is root, and after setuid might be allowed to create this folder but not to open it. */
+bool tf_spool_dir_may_lose_access(const tf_spool_dir *dir, const char *folder);
 bool tf_spool_dir_has(const tf_spool_dir *dir, const char *folder, const char *name);
 /* TF_ERR_USAGE: the channel's directory is that of another channel, as on exFAT. */
 TF_MUST_CHECK tf_err tf_spool_dir_check_spelling(const tf_spool_dir *dir, tf_slice channel, char why[TF_WHY_MAX]);

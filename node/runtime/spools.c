@@ -359,6 +359,10 @@ static lane *longest_idle(const tf_spools *spools, const lane *spared)
  * that a message in flight is safe to send again. */
 static void retire_if_empty(tf_spools *spools, lane *l)
 {
+    if (tf_spool_dir_may_lose_access(&spools->dir, l->spooler.parts[0].folder)) { /* it would block its channel */
+        (void)remove_if_empty(spools, l);
+        return;
+    }
     if (!check_unused(spools, l)) {
         return;
     }

@@ -663,6 +663,18 @@ def test_idle_channel_stays_open_without_privileges(world):
     assert stored(world, relay, "c") == ["1", "2"]
 
 
+def test_idle_channel_of_root_does_not_block_a_run_that_drops_privileges(world):
+    relay = start_relay(world)
+    for owner, mode in (65534, 0o700), (0, 0o777):
+        privileged(world, "1").ends(lib.OK)
+        world.twofold("pub", "c", "--spool", "out").ends(lib.OK)
+        os.chown(world.path("out"), owner, -1)
+        os.chmod(world.path("out"), mode)
+        privileged(world, "setuid 1 flush").ends(lib.OK)
+        shutil.rmtree(world.path("out"))
+    assert stored(world, relay, "c") == ["1"] * 4
+
+
 def test_worker_without_privileges_holds_no_lock(world):
     stopped_relay(world)
     for steps in "setuid", "chroot daemon 1", "daemon 1 setuid":
