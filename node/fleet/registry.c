@@ -567,6 +567,19 @@ static tf_registry_outcome note_sightings(tf_rows *rows, tf_reader *r, bool has_
     return TF_REGISTRY_OK;
 }
 
+/* A relay that was reinstalled has a new key at the old address. */
+static void drop_address(tf_rows *rows, const tf_registry_relay *successor)
+{
+    tf_registry_relay relay;
+    for (const tf_row *row = NULL; (row = tf_rows_next(rows, TF_KIND_RELAY, row)) != NULL;) {
+        if (tf_registry_relay_read(row, &relay) && !tf_node_id_eq(&relay.key, &successor->key) &&
+            tf_slice_eq(TF_TEXT_IN(relay.address), TF_TEXT_IN(successor->address))) {
+            tf_rows_remove(rows, tf_row_key(row));
+            return;
+        }
+    }
+}
+
 /* A relay that gives up its previous key registers under the new one. Other keys at its address may be in use, and are
  * left to address_watch.h. */
 static void drop_previous_key(tf_rows *rows, const tf_node_id *key)
@@ -593,9 +606,27 @@ static tf_registry_outcome register_relay(tf_rows *rows, tf_reader *r, int64_t n
         drop(rows, tf_registry_key_of_node(TF_KIND_RELAY, &relay.key));
         return TF_REGISTRY_OK;
     }
-    drop_previous_key(rows, &relay.key);
+    const tf_registry_key sharing = tf_registry_key_of_node(TF_KIND_SHARING, &relay.key);
+    if (find(rows, sharing) != NULL) {
+        drop(rows, sharing);
+        drop_previous_key(rows, &relay.key);
+    } else {
+        drop_address(rows, &relay);
+    }
     tf_registry_relay_put(rows, &relay);
     drop_oldest(rows, TF_KIND_RELAY, RELAY_ROWS_MAX);
+    return TF_REGISTRY_OK;
+}
+
+static tf_registry_outcome allow_sharing(tf_rows *rows, tf_reader *r)
+{
+    tf_node_id relay;
+    if (!tf_registry_sharing_read(r, &relay)) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    const tf_registry_key key = tf_registry_key_of_node(TF_KIND_SHARING, &relay);
+    tf_rows_put(rows, tf_registry_key_slice(&key), tf_slice_of(NULL, 0));
+    drop_oldest(rows, TF_KIND_SHARING, RELAY_ROWS_MAX);
     return TF_REGISTRY_OK;
 }
 
@@ -686,6 +717,8 @@ static uint32_t apply(tf_rows *rows, tf_slice request, int64_t time_ms)
         return note_sightings(rows, &r, verb == TF_VERB_SEEN_WITH_KEYS, now_ms);
     case TF_VERB_RELAY:
         return register_relay(rows, &r, now_ms);
+    case TF_VERB_SHARING:
+        return allow_sharing(rows, &r);
     case TF_VERB_HANDED_OVER:
         return end_handover(rows, &r);
     case TF_VERB_SUCCESSOR:

@@ -77,6 +77,7 @@ struct tf_registry_node {
     tf_time tickets_at;
 
     chore address_chore;
+    chore sharing_chore;
     char address[TF_REGISTRY_ADDRESS_MAX + 1];
 
     chore withdrawal_chore;
@@ -295,6 +296,18 @@ void tf_registry_node_set_address(tf_registry_node *registry, tf_slice address)
     wake(registry);
 }
 
+/* Without this request before it, a registration removes another key at its address. */
+static void request_sharing(tf_registry_node *registry)
+{
+    uint8_t bytes[TF_TABLE_REQUEST_MAX];
+    tf_writer w;
+    if (registry->address[0] != '\0' && !registry->sharing_chore.is_pending) {
+        tf_wr_init(&w, bytes, sizeof(bytes));
+        tf_registry_sharing_write(&w, tf_node_previous_id(registry->node));
+        start_chore(registry, &registry->sharing_chore, bytes, &w);
+    }
+}
+
 static tf_time register_address(tf_registry_node *registry, tf_time now)
 {
     uint8_t bytes[TF_TABLE_REQUEST_MAX];
@@ -315,6 +328,7 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
         return now + RETRY;
     }
     if (now >= c->not_before) {
+        request_sharing(registry);
         tf_wr_init(&w, bytes, sizeof(bytes));
         tf_registry_registration_write(&w, tf_node_previous_id(registry->node), address);
         start_chore(registry, c, bytes, &w);
@@ -687,6 +701,8 @@ static void on_answer(void *ctx, void *cookie, tf_table_result result, uint32_t 
         c->is_pending = false;
         c->not_before = is_applied && c->not_before != 0 ? tf_edge_now() + ADDRESS_INTERVAL : c->not_before;
         registry->has_registered |= is_applied;
+    } else if (cookie == &registry->sharing_chore) {
+        registry->sharing_chore.is_pending = false;
     } else if (cookie == &registry->withdrawal_chore) {
         registry->withdrawal_chore.is_pending = false;
     } else if (cookie == &registry->successor_chore) {

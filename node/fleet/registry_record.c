@@ -436,6 +436,18 @@ bool tf_registry_registration_read(tf_reader *r, tf_registry_relay *out)
     return tf_rd_end(r) == TF_OK;
 }
 
+void tf_registry_sharing_write(tf_writer *w, const tf_node_id *key)
+{
+    tf_wr_u8(w, TF_VERB_SHARING);
+    write_node(w, key);
+}
+
+bool tf_registry_sharing_read(tf_reader *r, tf_node_id *key)
+{
+    read_into(r, key->bytes, TF_NODE_ID_LEN);
+    return tf_rd_end(r) == TF_OK;
+}
+
 void tf_registry_handed_over_write(tf_writer *w, const tf_node_id *from, const tf_node_id *to)
 {
     tf_wr_u8(w, TF_VERB_HANDED_OVER);

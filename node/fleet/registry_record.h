@@ -18,12 +18,13 @@ typedef enum tf_registry_kind {
     TF_KIND_USED,       /* a key, then the id of an invitation that it has used besides the one in its row; no value */
     TF_KIND_SAVED_KEYS, /* the key of a peer; the value is a tf_key_tags */
     TF_KIND_SUCCESSOR,  /* the previous key of a relay; the value is its new key */
-    TF_KIND_NOTE        /* nothing; the value is the last note */
+    TF_KIND_NOTE,       /* nothing; the value is the last note */
+    TF_KIND_SHARING     /* the key of a relay whose next registration keeps the other keys at its address; no value */
 } tf_registry_kind;
 
 /* They share the numbers of tf_registry_verb. */
 enum { TF_VERB_SEEN = TF_REGISTRY_REMOVE + 1, TF_VERB_RELAY, TF_VERB_HANDED_OVER };
-enum { TF_VERB_SEEN_WITH_KEYS = TF_REGISTRY_SET_GROUPS + 1, TF_VERB_SUCCESSOR, TF_VERB_NOTE };
+enum { TF_VERB_SEEN_WITH_KEYS = TF_REGISTRY_SET_GROUPS + 1, TF_VERB_SUCCESSOR, TF_VERB_NOTE, TF_VERB_SHARING };
 
 /* Configurations differ, so the relay that makes a request records which names it reserves. */
 typedef struct tf_registry_reserved {
@@ -88,6 +89,8 @@ void tf_registry_sighting_read(tf_reader *r, tf_registry_sighting *out);
 bool tf_registry_address_is_valid(tf_slice address);
 void tf_registry_registration_write(tf_writer *w, const tf_node_id *key, tf_slice address);
 bool tf_registry_registration_read(tf_reader *r, tf_registry_relay *out);
+void tf_registry_sharing_write(tf_writer *w, const tf_node_id *key);
+bool tf_registry_sharing_read(tf_reader *r, tf_node_id *key);
 void tf_registry_handed_over_write(tf_writer *w, const tf_node_id *from, const tf_node_id *to);
 bool tf_registry_handed_over_read(tf_reader *r, tf_node_id *from, tf_node_id *to);
 /* Equal keys withdraw a successor. */

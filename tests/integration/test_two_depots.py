@@ -237,6 +237,18 @@ def test_vehicle_keeps_the_key_of_a_released_relay_behind_the_same_address(world
     check_shared_address(world, start().url, releases.binary(world, releases.LAST))
 
 
+@lib.long
+@with_servers
+def test_key_that_release_0_5_has_replaced_stays_unlisted(world, start):
+    config = shared(start().url) + "[node]\npublic_address = 127.0.0.1:1\n"
+    released = releases.binary(world, releases.RELEASE_0_5)
+    for name, program in ("lost", released), ("reinstalled", released), ("reinstalled", lib.TWOFOLD):
+        depot = Depot(world, name, config, program=program)
+        depot.invite()  # waits for the registration
+        assert relay_count(depot) == 1
+        depot.relay.kill()
+
+
 @with_servers
 def test_reinstalled_relay_replaces_only_its_old_key(world, start):
     pair = Pair(world, start)

@@ -204,13 +204,27 @@ static size_t announce(uint32_t key, const char *address, tf_registry_relay *rel
     return tf_registry_relays(rows, now_ms, relays);
 }
 
+START_TEST(sharing_keeps_other_keys_for_one_registration)
+{
+    tf_registry_relay relays[TF_REGISTRY_RELAYS_MAX];
+    const tf_node_id second = key_of(2);
+    begin();
+    tf_registry_sharing_write(writer(), &second);
+    ck_assert(apply() == TF_REGISTRY_OK);
+    ck_assert_uint_eq(announce(3, "a:1", relays), 1);
+    ck_assert_uint_eq(announce(1, "a:1", relays), 1);
+    ck_assert_uint_eq(announce(2, "a:1", relays), 2);
+    ck_assert_uint_eq(announce(2, "a:1", relays), 1);
+}
+END_TEST
+
 START_TEST(relay_list_follows_registrations)
 {
     tf_registry_relay relays[TF_REGISTRY_RELAYS_MAX];
     char address[16];
     begin();
     ck_assert(announce(1, "b:1", relays) == 1 && announce(2, "a:1", relays) == 2 && relays[0].address[0] == 'a');
-    ck_assert(announce(1, "c:1", relays) == 2 && announce(3, "c:1", relays) == 3 && announce(2, "", relays) == 2);
+    ck_assert(announce(1, "c:1", relays) == 2 && announce(3, "c:1", relays) == 2 && announce(2, "", relays) == 1);
     now_ms += 8 * (int64_t)DAY_MS;
     ck_assert(announce(4, "d:1", relays) == 1);
     for (uint32_t i = 10; i < 110; i++) {
@@ -235,10 +249,16 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {ticket_admits_as_many_keys_as_it_has_uses,   closed_ticket_names_the_cause,
-                                  chosen_name_must_be_valid_and_unused,        invited_name_has_precedence,
-                                  removed_key_needs_a_new_invitation_by_name,  replacement_takes_the_name_and_groups,
-                                  expired_invitations_do_not_pile_up,          relay_list_follows_registrations,
-                                  software_with_control_characters_is_dropped, NULL};
+    const TTest *const tests[] = {ticket_admits_as_many_keys_as_it_has_uses,
+                                  closed_ticket_names_the_cause,
+                                  chosen_name_must_be_valid_and_unused,
+                                  invited_name_has_precedence,
+                                  removed_key_needs_a_new_invitation_by_name,
+                                  replacement_takes_the_name_and_groups,
+                                  expired_invitations_do_not_pile_up,
+                                  sharing_keeps_other_keys_for_one_registration,
+                                  relay_list_follows_registrations,
+                                  software_with_control_characters_is_dropped,
+                                  NULL};
     return tf_test_run("fleet/registry", tests);
 }
