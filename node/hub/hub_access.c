@@ -293,7 +293,8 @@ void tf_hub_review_all(tf_hub *hub, tf_time now)
     }
 }
 
-/* Watches start again only when the rights of all change, so a session that has one must restart. */
+/* A session that has a watch must restart, except that of a group's member. Its entry as a caller comes and goes with
+ * the relay, and its forwarded connections must outlast that. */
 bool tf_hub_review_conn(tf_hub *hub, tf_time now, tf_conn *conn)
 {
     tf_port *port = tf_conn_port(conn);
@@ -303,6 +304,10 @@ bool tf_hub_review_conn(tf_hub *hub, tf_time now, tf_conn *conn)
     tf_hub_clock(&hub->rpc, now);
     review_reading(port);
     port->access->has_lost_name = has_lost_name(port);
+    if (tf_roster_is_member(tf_hub_rights_roster(hub->rights), &port->config.id)) {
+        tf_hub_watchers_restart(port);
+        return true;
+    }
     return !port->has_watched;
 }
 

@@ -30,6 +30,7 @@ struct tf_port {
     struct tf_port_access *access;
     struct tf_port_origins *origins;
     struct tf_hub_watcher *watchers; /* hub_watch.c */
+    uint64_t rights_changes;         /* hub_watch.c: of this key alone */
     bool has_watched;
     bool is_large; /* it has made a large watch (C22) */
     int64_t first_pattern_ms; /* pattern_cursor.c: when it first created a pattern cursor; 0: never */

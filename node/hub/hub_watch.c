@@ -46,7 +46,7 @@ static bool has_cursor(const watcher *w, uint64_t channel)
 static tf_slice compose(watcher *w)
 {
     const tf_hub *hub = w->call.hub;
-    tf_result_watch result = {.place.rights = hub->rights_changes};
+    tf_result_watch result = {.place.rights = hub->rights_changes + w->call.port->rights_changes};
     tf_watch_place *place = &result.place;
     tf_hub_list items = tf_hub_list_begin(&w->call);
     place->after = w->args.place.rights == place->rights ? w->args.place.after : 0;
@@ -223,6 +223,15 @@ void tf_hub_watchers_wake(tf_hub *hub, tf_slice created)
         if (len == 0 || len == created.len || created.data[len - 1] == '/') {
             wake_list(list_of(hub, created, len), created);
         }
+    }
+}
+
+void tf_hub_watchers_restart(tf_port *port)
+{
+    port->rights_changes++;
+    for (watcher *w = port->watchers; w != NULL; w = w->next) {
+        tf_source_cancel(&w->source);
+        tf_source_wake(&w->source, port->conn);
     }
 }
 

@@ -8,6 +8,8 @@ void tf_hub_watchers_init(tf_hub *hub);
 TF_MUST_CHECK tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event);
 /* created: the name of a new channel. Empty: any channel may be new to a watcher. */
 void tf_hub_watchers_wake(tf_hub *hub, tf_slice created);
+/* After a change to the rights of one key: its watches list their channels again. */
+void tf_hub_watchers_restart(tf_port *port);
 /* After a large watch, lets the session hold the objects that the open channels of the port need. */
 void tf_hub_watch_allow_objects(const tf_port *port);
 void tf_hub_watchers_clear(tf_port *port);
