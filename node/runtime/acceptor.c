@@ -448,7 +448,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     if (c == NULL && tf_peer_keeps_own_dial(node, id, before, &theirs->offer, p->via != NULL)) {
-        refuse(p, TF_CLOSE_KEY_IN_USE, "this node has dialled you already");
+        refuse(p, TF_CLOSE_KEY_IN_USE, TF_REASON_DIALS_CROSSED);
         return;
     }
     if (before == NULL && !tf_connections_make_room(node, id)) {
@@ -703,6 +703,13 @@ static bool has_sent_nothing(tf_stream *stream)
     return tls != NULL && BIO_number_read(SSL_get_rbio(tls)) == 0;
 }
 
+/* A caller closes its circuit when another dial wins, as one does whenever two members dial each other. */
+static bool is_abandoned_circuit(const tf_pending *p, const tf_stream_end *end)
+{
+    return p->via != NULL &&
+           (end->reason == TF_STREAM_CLOSED || end->reason == TF_STREAM_TRUNCATED || end->reason == TF_STREAM_RESET);
+}
+
 static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     tf_pending *p = ctx;
@@ -720,7 +727,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     const tf_log_field fields[] = {tf_log_address("address", tf_stream_remote(p->stream)),
                                    tf_log_str("reason", tf_stream_reason_name(end->reason)),
                                    tf_log_str("text", end->text), tf_log_node("key", end->key)};
-    const tf_log_level level = has_sent_nothing(stream) ? TF_LOG_DEBUG : TF_LOG_WARN;
+    const tf_log_level level = has_sent_nothing(stream) || is_abandoned_circuit(p, end) ? TF_LOG_DEBUG : TF_LOG_WARN;
     tf_log_write(node->config.log, level, refused ? "handshake_refused" : "handshake_failed", NULL, fields,
                  end->key != NULL ? 4 : 3);
     if (end->key != NULL) {

@@ -9,6 +9,9 @@
 #include "paths/datagram.h"
 #include "paths/stream.h"
 
+/* The refusal when both ends dial at once. The dialler recognizes the text, and logs no warning. */
+#define TF_REASON_DIALS_CROSSED "this node has dialled you already"
+
 TF_MUST_CHECK tf_err tf_acceptor_init(tf_node *node);
 void tf_acceptor_free(tf_node *node);
 /* Lets sessions start on the UDP sockets of its listeners. Call it at most once. TF_ERR_NOMEM. */

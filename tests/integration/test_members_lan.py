@@ -49,6 +49,43 @@ def check_ssh(site, client, server):
     assert ssh.ends(OK)[0].split()[0].decode() == hashlib.sha256(data).hexdigest()
 
 
+@on_site()
+def test_login_outlasts_the_relays_return_and_the_rights_that_it_gives_and_takes(site):
+    site.member_file = '[channel "all/ops"]\nread = group:ops@east\nwrite = any\n' + site.member_file
+    a, b = site.add("a", "b")
+    site.east.command("peer", "set", "a", "--groups", "team,ops")
+    site.east.kill()
+    for member in a, b:
+        member.start()
+    b.publish("all/ops", "allowed")
+    site.check_all_directions(a, b)
+    b.serve_greeting(22)
+    login = a.client("forward", "b/ssh", stdin=subprocess.PIPE)
+    login.out.wait_for("hello")
+
+    site.east.start()
+    assert a.read("from/b/ops", 1) == ["allowed"]
+    site.east.command("peer", "set", "a", "--groups", "team")
+    b.program.err.wait_for("caller_withdrawn")
+    b.publish("all/ops", "withdrawn")
+    site.check_all_directions(a, b)
+    assert a.client("cat", "from/b/ops").ends(OK)[0] == b"allowed\n"
+    login.process.stdin.close()
+    login.ends(OK)
+
+
+@on_site()
+def test_unreachable_relay_is_logged_once_for_each_cause(site):
+    a = Member(site, "a")
+    site.east.kill()
+    dials = a.count_packets("tcp flags == syn")
+    log = a.start().program.err
+    until(dials, lambda count: count >= 3)
+    site.ip("a", "route del default")
+    log.wait_match("event=dial_failed .*Network is unreachable")
+    assert log.text().count("Connection refused") == 1
+
+
 @lib.long
 @on_site()
 def test_members_restart_without_a_relay_with_new_addresses_or_before_their_switch(site):
