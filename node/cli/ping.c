@@ -89,7 +89,8 @@ static bool has_own_path(const pinger *p, size_t route)
 {
     size_t stream = route - tf_route_kind(route);
     const tf_peer_route *routes = p->stats.all_routes;
-    return !lives(p, stream) || strcmp(routes[route].interface, routes[stream].interface) != 0;
+    bool has_own_uplink = !routes[route].direct && strcmp(routes[route].interface, routes[stream].interface) != 0;
+    return !lives(p, stream) || has_own_uplink;
 }
 
 /* The end of the wait for the routes that were asked for and agreed; 0: all are there. */

@@ -129,6 +129,9 @@ static void describe_route(const tf_connection *c, size_t id, tf_peer_stats *out
     if (route->direct && route->stats.rtt_samples == 0) {
         return; /* a direct route is listed once it has worked */
     }
+    if (route->direct && joined != NULL) {
+        memcpy(route->interface, joined->direct.interface, sizeof(route->interface));
+    }
     if (via != NULL && route->circuit) {
         char where[TF_ENDPOINT_TEXT_MAX];
         (void)snprintf(route->remote, sizeof(route->remote), "%.79s", tf_endpoint_format(&via->uri.stream, where));

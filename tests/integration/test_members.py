@@ -1,9 +1,11 @@
 """A group of members with one file, while its relays and members come, go and are replaced."""
 import os
+import re
 import shutil
 import time
 
 import depots
+import field
 import lib
 import machine
 import manual
@@ -11,6 +13,7 @@ import postgres
 import releases
 from group_site import RELAYS, Member, on_site, open_site, wait_connected
 from lib import OK, until
+from mesh_site import PROBE
 
 RELEASE_0_5 = "741921ef"
 YEAR = 365 * 86400
@@ -49,6 +52,9 @@ def test_late_member_gets_the_history_and_a_removal_survives_restarts(site):
     wait_connected([a, b, c, d], "relay")
     assert {row["name"] for row in a.admin.status()["bridges"]} == {"team/b", "team/c", "team/d"}
     assert not site.east.admin.status()["channels"]
+    for member in a, b, c, d:
+        crossed_dials = re.findall("level=warn .*(?:handshake_failed|key_in_use).*", member.program.err.text())
+        assert not crossed_dials, crossed_dials
 
     site.east.command("peer", "rm", "c")
     wait_connected([a, b, d], "relay")
@@ -121,6 +127,25 @@ def test_group_continues_when_the_relay_changes_its_key_or_loses_its_store(site)
     east.start()
     a.start().program.err.wait_match("event=dial_failed .*refused=true")
     site.check_all_directions(a, b, c)
+
+
+@lib.long
+@on_site(lan=False)
+def test_nat_that_keeps_changing_the_port_causes_no_more_probes(site):
+    a, b = site.add("a", "b")
+    wait_connected([a, b], "relay")
+    probes = a.count_packets(PROBE)
+    site.lab.nft("a", "add table ip nat; add chain ip nat post { type nat hook postrouting priority 100; }\n"
+                      "add rule ip nat post oifname wwan0 meta l4proto udp masquerade fully-random\n"
+                      "add chain ip nat in { type filter hook input priority 0; }\n"
+                      "add rule ip nat in iifname wwan0 meta l4proto udp ct state new drop")
+    for _ in range(9):
+        field.run(*site.lab.command("a", ["conntrack", "-F"]))
+        site.check_all_directions(a, b)
+        time.sleep(4)  # the shortest time between two attempts at a direct route
+    assert "address_moved" in site.east.program.err.text()
+    scheduled_attempts, probes_each = 4, 8
+    assert 0 < probes() <= scheduled_attempts * probes_each, probes()
 
 
 @lib.long

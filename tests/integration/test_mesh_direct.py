@@ -86,6 +86,7 @@ def test_lan_without_a_gateway_outlives_the_uplinks(net):
     net.add_lan()
     pub = net.call(net.join())
     expect_route(pub, LAN)
+    assert [route["interface"] for route in pub.stats()["routes"] if route["direct"]] == ["lan"]
     for end in "ab":
         net.lab.ip(end, "link", "del", "out")
     pub.send(1000)
