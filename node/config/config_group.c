@@ -103,6 +103,14 @@ static void check_services(config_parser *p)
     }
     check_repeats(p, "list", &config->listed_groups);
     check_repeats(p, "forward", &config->forwarded);
+    for (size_t i = 0; i < config->forwarded.count; i++) {
+        const tf_config_service *service = tf_config_find_service(config, tf_slice_str(config->forwarded.items[i]));
+        if (service != NULL && service->udp) {
+            tf_config_complain(p, line_of(p, "forward"),
+                               "forward: \"%s\" is a UDP service; reach it with `twofold forward MEMBER@RELAY`",
+                               service->name);
+        }
+    }
 }
 
 void tf_config_check_group(config_parser *p)

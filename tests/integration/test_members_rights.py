@@ -213,6 +213,7 @@ def test_check_accepts_the_examples_and_explains_mistakes(world):
         ("group = team@east", "", "lan needs group"),
         ("join = yes", "", "needs a ticket and join = yes"),
         ("forward = ssh", "forward = ssh, ssh", "given twice"),
+        ("tcp:127.0.0.1:22", "udp:127.0.0.1:22", '"ssh" is a UDP service'),
         ("forward = ssh", "forward = s*", "the name of a service"),
         ("forward = ssh", "list = ops, ops", "given twice"),
         ("forward = ssh", "forward = " + " ".join(f"s{n}" for n in range(18)), "more than 256 services"),
