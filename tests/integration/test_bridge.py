@@ -284,4 +284,13 @@ def test_check_names_the_mistake(world):
                            for number, (text, words) in enumerate(cases)])
 
 
+def test_mistake_in_a_peer_is_not_blamed_on_its_bridge(world):
+    world.relay(data="depot")
+    ticket = world.twofold("invite", "--data", "depot").ends(lib.OK)[0].decode()
+    for keys, words in (f"ticket = {ticket}options = meterd=wwan0", "unknown option"), ("uri = car@nowhere", "uri: "):
+        path = world.write("car.conf", f'[peer "far"]\n{keys}\n[bridge "b"]\npeer = far\npush = a\n')
+        errors = world.twofold("check", "-c", path).ends(BAD_CONFIG)[1]
+        assert words in errors and 'bridge "b"' not in errors, errors
+
+
 lib.main(globals())
