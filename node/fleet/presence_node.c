@@ -63,6 +63,8 @@ struct tf_presence_node {
     tf_rate refusal_rate;
     void (*changed)(void *ctx, const tf_node_id *key);
     void *listener;
+    void (*watch)(void *ctx, const tf_node_id *key);
+    void *watcher;
 };
 
 static int64_t now_ms(const tf_presence_node *p)
@@ -426,6 +428,9 @@ static void on_change(void *ctx, const tf_row_change *change)
     if (p->changed != NULL) {
         p->changed(p->listener, &key);
     }
+    if (p->watch != NULL) {
+        p->watch(p->watcher, &key);
+    }
 }
 
 static void on_settled(void *ctx)
@@ -519,6 +524,12 @@ void tf_presence_node_listen(tf_presence_node *p, void (*changed)(void *ctx, con
     p->listener = ctx;
 }
 
+void tf_presence_node_watch(tf_presence_node *p, void (*changed)(void *ctx, const tf_node_id *key), void *ctx)
+{
+    p->watch = changed;
+    p->watcher = ctx;
+}
+
 /* -- queries ------------------------------------------------------------------------------------------------------- */
 
 bool tf_presence_node_is_loaded(const tf_presence_node *p)
@@ -574,7 +585,7 @@ bool tf_presence_node_holder(const tf_presence_node *p, const tf_node_id *key, t
         if (s->run != p->self.run && s->state > TF_PRESENCE_DOWN && (!found || s->is_exclusive) &&
             tf_presence_find_relay(tf_presence_node_rows(p), s->run, &relay) && judge_relay(p, &relay) &&
             relay.is_live) {
-            *out = (tf_presence_holder){relay.key, s->instance, s->is_exclusive};
+            *out = (tf_presence_holder){relay.key, s->instance, s->is_exclusive, s->state == TF_PRESENCE_DEGRADED};
             found = true;
         }
     }

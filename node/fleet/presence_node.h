@@ -44,11 +44,14 @@ typedef struct tf_presence_holder {
     tf_node_id relay;
     uint64_t instance; /* of the peer */
     bool is_exclusive;
+    bool is_degraded;
 } tf_presence_holder;
 
 /* True if another live relay has a working session of the key. An exclusive session is preferred. */
 bool tf_presence_node_holder(const tf_presence_node *presence, const tf_node_id *key, tf_presence_holder *out);
 /* `changed` is called from the event loop when any relay has changed the row of a key. NULL removes it. */
 void tf_presence_node_listen(tf_presence_node *presence, void (*changed)(void *ctx, const tf_node_id *key), void *ctx);
+/* The same for a second listener, which only reports the change. */
+void tf_presence_node_watch(tf_presence_node *presence, void (*changed)(void *ctx, const tf_node_id *key), void *ctx);
 
 #endif

@@ -1,9 +1,11 @@
-/* The node and the monitor name the peers that may have changed, and each turn looks at those only. */
+/* The node, the monitor and other relays name the peers that may have changed, and each turn looks at those only. */
 #include "node/mqtt/sys_topics.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/fleet/presence_node.h"
+#include "node/hub/hub_table.h"
 #include "node/monitor/peers.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/retained/retained.h"
@@ -26,6 +28,7 @@ struct tf_mqtt_sys_topics {
     struct evbuffer *now;   /* suspects */
     struct evbuffer *later; /* suspects whose sessions are too new to judge */
     uint64_t reloads;       /* plus one, at the last look at all peers; 0: look again */
+    uint64_t live_relays;   /* their digest at that look */
 };
 
 static void add_suspect(tf_mqtt_sys_topics *t, struct evbuffer *queue, tf_slice name, tf_time due)
@@ -42,6 +45,26 @@ static void name_changed(void *ctx, const char *name)
     tf_mqtt_sys_topics *t = ctx;
     add_suspect(t, t->now, tf_slice_str(name), 0);
     tf_mqtt_wake(t->broker);
+}
+
+static void presence_changed(void *ctx, const tf_node_id *key)
+{
+    tf_mqtt_sys_topics *t = ctx;
+    name_changed(t, tf_monitor_name(t->host->monitor, key));
+}
+
+/* A relay that dies changes no peer's row. On a shared store there is a turn each second, which notices it by this. */
+static uint64_t digest_live_relays(const tf_presence_node *presence)
+{
+    const uint64_t own_run = tf_presence_node_self(presence)->run;
+    uint64_t digest = 0;
+    tf_presence_relay relay;
+    for (const tf_row *at = NULL; tf_presence_node_next_relay(presence, &at, &relay);) {
+        if (relay.is_live && relay.run != own_run) {
+            digest ^= relay.run; /* a random number */
+        }
+    }
+    return digest;
 }
 
 static void suspect_all(tf_mqtt_sys_topics *t)
@@ -76,6 +99,11 @@ static const char *state_of(tf_mqtt_sys_topics *t, const char *name)
         if (strcmp(grants[i].name, name) == 0) {
             tf_monitor_add_key_state(t->host->monitor, &grants[i].id, &state);
         }
+    }
+    tf_presence_holder elsewhere;
+    if (!state.works && tf_presence_node_holder(t->host->presence, &key->id, &elsewhere)) {
+        state.works = true;
+        state.is_degraded = elsewhere.is_degraded;
     }
     if (state.unsure_until != 0) {
         add_suspect(t, t->later, tf_slice_str(name), state.unsure_until);
@@ -141,8 +169,10 @@ static tf_time look_at_due(tf_mqtt_sys_topics *t, struct evbuffer *queue)
 tf_time tf_mqtt_sys_topics_run(tf_mqtt_sys_topics *t)
 {
     uint64_t reloads = t->host->reloads.succeeded + t->host->reloads.failed + 1;
-    if (t->reloads != reloads) {
+    uint64_t live_relays = tf_hub_is_shared(t->broker->hub) ? digest_live_relays(t->host->presence) : 0;
+    if (t->reloads != reloads || t->live_relays != live_relays) {
         t->reloads = reloads;
+        t->live_relays = live_relays;
         tf_monitor_listen(t->host->monitor, name_changed, t);
         suspect_all(t);
     }
@@ -162,6 +192,9 @@ tf_mqtt_sys_topics *tf_mqtt_sys_topics_new(tf_mqtt_broker *broker, const tf_fron
         return NULL;
     }
     tf_node_watch_enrolled(host->node, name_changed, t);
+    if (tf_hub_is_shared(broker->hub)) {
+        tf_presence_node_watch(host->presence, presence_changed, t);
+    }
     return t;
 }
 
@@ -172,6 +205,7 @@ void tf_mqtt_sys_topics_free(tf_mqtt_sys_topics *t)
     }
     tf_node_watch_enrolled(t->host->node, NULL, NULL);
     tf_monitor_listen(t->host->monitor, NULL, NULL);
+    tf_presence_node_watch(t->host->presence, NULL, NULL);
     if (t->now != NULL) {
         evbuffer_free(t->now);
     }

@@ -130,6 +130,27 @@ def test_peer_with_one_route_is_degraded(world):
     sub.out.wait_for("> degraded")
 
 
+@with_servers
+def test_state_of_a_peer_shows_at_the_other_relays(world, start):
+    url = start().url
+    here, there = (clients.Relay(world, clients.ANONYMOUS, "--store", url, data=name) for name in "ab")
+    ticket = world.twofold("invite", "van", "--data", "b").ends(lib.OK)[0].decode().strip()
+    world.twofold("enroll", ticket, "-i", world.key("van")).ends(lib.OK)
+    watcher = here.raw().subscribe("$SYS/twofold/peers/van")
+
+    def wait_state(state):
+        while watcher.receive().payload.decode() != state:
+            pass
+    van = world.sub(there.relay.uri, "c", key="van")
+    wait_state("up")
+    van.signal(signal.SIGINT)
+    wait_state("down")
+    world.sub(there.relay.uri_via(world.forwarder(there.relay, "--udp-drop", "100")), "c", key="van")
+    wait_state("degraded")
+    there.kill()
+    wait_state("down")
+
+
 def check_offline_sessions_keep_out_no_clean_client(world: lib.World, *options: str) -> None:
     relay = clients.Relay(world, clients.ANONYMOUS + "sessions = 2\n", *options)
     for name in "one", "two":
