@@ -151,6 +151,9 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
                   INT(s.store.messages), "bytes", INT(s.store.bytes), "free_bytes", INT(s.free_bytes), "write_errors",
                   INT(s.store.commits_failed), "damaged_ranges", INT(s.damaged_ranges));
     (void)json_object_set_new(store, "unchecked_channels", json_integer(INT(s.unchecked_channels)));
+    if (s.damage_is_old) {
+        (void)json_object_set_new(store, "damage_is_old", json_true());
+    }
     if (s.is_shared) {
         (void)json_object_del(store, "free_bytes");
     }

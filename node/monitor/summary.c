@@ -21,6 +21,7 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
                         .circuits = tf_circuits_get_stats(view.circuits),
                         .filter = view.filter,
                         .damaged_ranges = view.damaged_ranges,
+                        .damage_is_old = view.damaged_ranges > 0 && !tf_node_has_new_damage(node),
                         .unchecked_channels = tf_node_unchecked_channels(node),
                         .store_kind = view.directory != NULL ? "disk" : "memory",
                         .lacks_store = tf_node_store_damage(node) != NULL,

@@ -21,6 +21,7 @@ typedef struct tf_summary {
     const char *store_problem; /* meaningful while the store is not writable */
     const char *shortage;      /* what holds the store's space; empty unless room is short */
     bool is_shared;            /* the store's free space is unknown */
+    bool damage_is_old;        /* all gaps were in the index at the start, as after a repair */
     bool lacks_store;          /* it runs on without its damaged store */
     bool accept_paused;
     bool draining;

@@ -130,11 +130,14 @@ def test_repaired_store_is_no_longer_damaged(world):
     sorted(pathlib.Path(car.stop().data, "store", "log").glob("*.seg"))[1].unlink()
     car.configure(rules=fleet_life.RULES).start()
     fleet.wait_row("car1", store="damaged")
+    assert "the store is damaged" in car.text()
+    assert "Stopping it ends logins" in car.command("store", "repair").ends(lib.NEGATIVE)[1]
     car.stop().command("store", "repair").wait()
     assert car.start().status()["store"]["damaged_ranges"] > 0
     fleet.wait_row("car1", state="up", store="ok", backlog=0)
     fleet.wait_metrics(damaged_peers=0)
     assert " in the commit log, " in car.text()
+    assert "state: ready; earlier damage has left gaps" in car.text()
 
 
 def test_old_hole_in_a_long_history_is_listed_but_is_not_new_damage(world):

@@ -38,8 +38,8 @@
  * @property {{using: ?string, reason: ?string}} [fallback]
  * @property {Record<"up" | "degraded" | "down" | "offline", number>} peer_states
  * @property {Record<"accepted" | "delivered", number>} totals
- * @property {{kind: string, short_of_room?: string} & Record<"channels" | "messages" | "bytes" | "free_bytes"
- *   | "write_errors" | "damaged_ranges" | "unchecked_channels", number>} store
+ * @property {{kind: string, short_of_room?: string, damage_is_old?: boolean} & Record<"channels" | "messages"
+ *   | "bytes" | "free_bytes" | "write_errors" | "damaged_ranges" | "unchecked_channels", number>} store
  * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
  * @property {Record<"connections" | "connections_max" | "user_count", number> & {problem?: string,
  *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
@@ -484,7 +484,7 @@ function drawNotices(status) {
   const [away, stalled] = [only(mirrors, "down"), only(mirrors, "stalled")];
   const errors = [
     ...checks.map((check) => !check.ok && `Not ready: ${check.reason}.`),
-    store.damaged_ranges && "The store is damaged.",
+    store.damaged_ranges && (store.damage_is_old ? "Earlier damage has left gaps." : "The store is damaged."),
     websocket?.problem && `WebSocket clients cannot connect: ${websocket.problem}.`,
     mqtt?.problem && `New MQTT clients cannot connect: ${mqtt.problem}.`,
     down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down${names(only(configured, "down"), down)}`,
