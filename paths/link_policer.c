@@ -16,6 +16,7 @@
 #define GROWTH_MIN 500u         /* bytes a second; the intervals of a slow path take seconds (scenario policer-bbr) */
 #define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
 #define MEMORY (30 * TF_SECOND) /* an interval at LIMIT_MIN takes half of this */
+#define OUTAGE (250 * TF_MS)    /* even a policer at LIMIT_MIN passes a packet in this time */
 
 bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now)
 {
@@ -82,9 +83,18 @@ static void speed_up(tf_link_policer *policer, uint64_t delivered, uint16_t loss
     policer->limit = policer->limit == 0 || raised > 2 * delivered ? 0 : raised;
 }
 
+/* Repeated outages would otherwise halve the limit faster than it grows (scenario policer-gaps). */
+void tf_link_policer_heard(tf_link_policer *policer, tf_time now, tf_time silence)
+{
+    if (silence > OUTAGE) {
+        policer->outage_ended = now;
+    }
+}
+
 void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost)
 {
-    if (sent_at <= policer->since || bytes <= SMALL) {
+    bool lost_in_outage = lost && sent_at < policer->outage_ended;
+    if (sent_at <= policer->since || bytes <= SMALL || lost_in_outage) {
         return;
     }
     if (policer->bytes == 0) {

@@ -11,6 +11,7 @@ typedef struct tf_link_policer {
     tf_time pace_at;
     tf_time began; /* the route has had a backlog since then */
     tf_time since; /* the interval covers the packets sent after this */
+    tf_time outage_ended;
     uint64_t bytes;
     uint64_t lost;
     uint64_t run;        /* bytes delivered since the last loss */
@@ -31,5 +32,7 @@ tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes
 tf_time tf_link_policer_sent_flow(tf_link_policer *policer, tf_time now, size_t bytes);
 /* Such a packet was acked or lost. */
 void tf_link_policer_count(tf_link_policer *policer, tf_time now, tf_time sent_at, size_t bytes, bool lost);
+/* An ack has ended a silence that was this much longer than a round trip. */
+void tf_link_policer_heard(tf_link_policer *policer, tf_time now, tf_time silence);
 
 #endif
