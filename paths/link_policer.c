@@ -10,12 +10,14 @@
 #define HEAVY_LOSS 60u             /* of 1000; a random loss of 2% rarely reaches it in an interval */
 #define LOSS_COUNTED 180u          /* at most, so that one outage leaves the smoothed loss under 2% */
 #define FLOW_NOISE 70u             /* so a flow is limited only above 20% loss (scenario flow-gap) */
+#define NOISE_MAX 450u             /* with more, no loss could count as heavy again */
 #define TRIALS 4u                  /* lossy intervals, of which at least two had a limit */
 #define LIMIT_MIN (4u * (uint64_t)TF_PACKET_BASE)
 #define GROWTH_PARTS 64u
 #define GROWTH_MIN 500u         /* bytes a second; the intervals of a slow path take seconds (scenario policer-bbr) */
 #define BURST_TIME (4 * TF_MS)  /* makes up for late timers */
 #define MEMORY (30 * TF_SECOND) /* an interval at LIMIT_MIN takes half of this */
+#define OVERDRAFT (500 * TF_MS) /* two packets at LIMIT_MIN */
 #define OUTAGE (250 * TF_MS)    /* even a policer at LIMIT_MIN passes a packet in this time */
 
 bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now)
@@ -26,6 +28,11 @@ bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now)
 uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now)
 {
     return policer->confirmed && tf_link_policer_is_suspected(policer, now) ? policer->limit : 0;
+}
+
+bool tf_link_policer_is_overdrawn(const tf_link_policer *policer, tf_time now)
+{
+    return policer->limit != 0 && policer->pace_at > now + OVERDRAFT;
 }
 
 tf_time tf_link_policer_sent(tf_link_policer *policer, tf_time now, size_t bytes)
@@ -65,6 +72,9 @@ static void slow_down(tf_link_policer *policer, uint64_t delivered, uint16_t los
     }
     policer->clean = 0;
     policer->confirmed = policer->limit != 0;
+    if (policer->least_loss >= NOISE_MAX && policer->lossy >= TRIALS) {
+        policer->lossy = TRIALS - 1; /* the trials go on (scenario policer-spent) */
+    }
     if (policer->lossy >= TRIALS) {
         *policer = (tf_link_policer){.began = policer->began, .noise = policer->least_loss};
     } else if (policer->lossy > 1 || policer->confirmed) { /* by half at most (scenario policer-dips) */

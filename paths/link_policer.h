@@ -24,6 +24,8 @@ typedef struct tf_link_policer {
 } tf_link_policer;
 
 bool tf_link_policer_is_suspected(const tf_link_policer *policer, tf_time now);
+/* The route is so far ahead of its limit that urgent packets must wait too. */
+bool tf_link_policer_is_overdrawn(const tf_link_policer *policer, tf_time now);
 /* The rate of the policer. 0: none has been confirmed. */
 uint64_t tf_link_policer_rate(const tf_link_policer *policer, tf_time now);
 /* A packet of a backlog was sent. Returns when the next one may go. */
