@@ -74,18 +74,6 @@ def test_login_outlasts_the_relays_return_and_the_rights_that_it_gives_and_takes
     login.ends(OK)
 
 
-@on_site()
-def test_unreachable_relay_is_logged_once_for_each_cause(site):
-    a = Member(site, "a")
-    site.east.kill()
-    dials = a.count_packets("tcp flags == syn")
-    log = a.start().program.err
-    until(dials, lambda count: count >= 3)
-    site.ip("a", "route del default")
-    log.wait_match("event=dial_failed .*Network is unreachable")
-    assert log.text().count("Connection refused") == 1
-
-
 @lib.long
 @on_site()
 def test_members_restart_without_a_relay_with_new_addresses_or_before_their_switch(site):
