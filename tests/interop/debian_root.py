@@ -14,7 +14,8 @@ sys.path.insert(0, str(ROOT / "tests" / "integration"))
 import lib  # noqa: E402
 from machine import until  # noqa: E402
 
-PRELUDE = ('export HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive; unset TMPDIR; cd\n'
+PRELUDE = ('export HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive\n'
+           'unset TMPDIR CMAKE_C_COMPILER_LAUNCHER; cd\n'
            'sudo() { "$@"; }\n')
 Shell = Callable[..., str]
 
