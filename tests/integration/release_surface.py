@@ -73,7 +73,8 @@ def send_as_user(relay, token, channel):
 
 
 def symbols(world):
-    out = run(world, "nm", "-D", "--defined-only", "-j", os.environ["TF_BUILD"] + "/libtwofold.so").succeeds()
+    library = os.environ["TF_BUILD"] + "/libtwofold.so"
+    out = run(world, "nm", "-D", "--defined-only", "--extern-only", "-j", library).succeeds()
     return sorted(name for name in out.decode().split() if not name.startswith("_"))
 
 

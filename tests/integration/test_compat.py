@@ -308,7 +308,8 @@ def metrics_and_status_fields_are_kept(world, release):
 @since("0_2")
 def symbols_are_exported(world, release):
     frozen = unpack(world, release)["symbols"]
-    missing = set(frozen) - set(release_surface.symbols(world))
+    never_exported = {"tf_os"}  # 0.5's list has this hidden local symbol, which the gold linker leaves in the table
+    missing = set(frozen) - never_exported - set(release_surface.symbols(world))
     assert "tf_node_new" in frozen and not missing, missing
 
 
