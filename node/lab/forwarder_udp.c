@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/lab/forwarder.h"
+#include "paths/datagram.h"
 
 #define PACKETS_AT_ONCE 64
 #define PACKET_MAX 65535u
@@ -203,6 +204,12 @@ static void on_relay_readable(evutil_socket_t fd, short what, void *ctx)
     }
 }
 
+/* With a smaller buffer than a node's, the forwarder would lose the end of a burst although no fault is in force. */
+static void enlarge_buffer(int fd)
+{
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){TF_DATAGRAM_SOCKET_BUFFER}, sizeof(int));
+}
+
 /* A fresh socket towards the relay. False: there is none, and the client is as before. */
 static bool client_dial(client *c)
 {
@@ -211,6 +218,7 @@ static bool client_dial(client *c)
     if (fd < 0) {
         return false;
     }
+    enlarge_buffer(fd);
     struct event *readable = event_new(c->udp->common->base, fd, EV_READ | EV_PERSIST, on_relay_readable, c);
     if (readable == NULL || connect(fd, (const struct sockaddr *)&to->storage, to->len) != 0) {
         if (readable != NULL) {
@@ -318,6 +326,7 @@ tf_fwd_udp *tf_fwd_udp_new(tf_fwd_common *common, int fd, FILE *record_to)
         (void)close(fd);
         return NULL;
     }
+    enlarge_buffer(fd);
     udp->common = common;
     udp->fd = fd;
     udp->record = record_to;
