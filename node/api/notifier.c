@@ -4,13 +4,13 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
 #include "node/api/error.h"
+#include "node/api/thread_start.h"
 
 struct tf_notifier {
     int watched;
@@ -53,13 +53,8 @@ tf_err tf_notifier_new(tf_notifier **out, int watched)
     const bool has_pipe = notifier->requests >= 0 && pipe2(notifier->pipe, O_NONBLOCK | O_CLOEXEC) == 0;
     int error = has_pipe ? EBADF : errno;
     if (watched >= 0 && has_pipe) {
-        sigset_t all;
-        sigset_t before;
-        (void)sigfillset(&all);
-        (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-        error = pthread_create(&notifier->thread, NULL, watch, notifier);
+        error = tf_thread_start(&notifier->thread, watch, notifier);
         notifier->has_thread = error == 0;
-        (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     }
     if (!notifier->has_thread) {
         tf_notifier_free(notifier);

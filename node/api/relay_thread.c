@@ -4,7 +4,6 @@
 #include <openssl/crypto.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -12,6 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "node/api/thread_start.h"
 #include "node/base/list.h"
 #include "node/runtime/forked.h"
 #include "node/runtime/guard.h"
@@ -149,13 +149,8 @@ static void *serve(void *context)
 /* Returns 0 or an errno. */
 static int start(tf_relay_thread *thread)
 {
-    sigset_t every;
-    sigset_t before;
     thread->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    (void)sigfillset(&every);
-    (void)pthread_sigmask(SIG_SETMASK, &every, &before);
-    const int error = thread->wake_fd >= 0 ? pthread_create(&thread->id, NULL, serve, thread) : errno;
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    const int error = thread->wake_fd >= 0 ? tf_thread_start(&thread->id, serve, thread) : errno;
     if (error != 0) {
         close_fd(&thread->wake_fd);
     }

@@ -557,6 +557,17 @@ def test_c_client_keeps_sending_beside_a_helper_and_as_a_daemon(world):
     assert stored(world, relay, "c") == ["1"] * 4
 
 
+def test_daemons_that_fork_right_after_connecting_all_send(world):
+    """With so many at once, some fork before the scheduler has run their new thread."""
+    relay = start_relay(world)
+    source = Path(__file__).with_name("programs") / "forking.c"
+    for count in range(12, 97, 12):
+        daemons = [start_c(world, source, "daemon") for _ in range(12)]
+        await_stored(world, relay, count)
+        for daemon in daemons:
+            daemon.process.stdin.close()
+
+
 def test_child_takes_over_after_its_parent_has_resumed(world):
     for spool in SPOOLS:
         relay = world.relay("--accept", "any", allow=(), data=f"relay{len(spool)}")
