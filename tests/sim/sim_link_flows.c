@@ -144,6 +144,29 @@ START_TEST(l15_recovered_route_skips_what_the_other_has_delivered)
 }
 END_TEST
 
+START_TEST(l15_recovered_route_repeats_only_what_is_in_flight)
+{
+    const tf_time spacing = TF_MS / 2;
+    start(_i, TF_ROUTES_BOTH, 0);
+    send_for(TF_SECOND, spacing, 1000, 1000);
+    set_hole(TF_ROUTE_DATAGRAM, true);
+    send_for((500 + below(500)) * TF_MS, spacing, 1000, 1000);
+    set_hole(TF_ROUTE_DATAGRAM, false);
+    uint64_t before = 0;
+    while (sender_stats(TF_ROUTE_DATAGRAM).verdict != TF_VERDICT_UP) {
+        before = sender_stats(TF_ROUTE_DATAGRAM).sent_segments;
+        send_for(spacing, spacing, 1000, 1000);
+    }
+    set_hole(TF_ROUTE_STREAM, true);
+    ends_run_for(&w.e, TF_SECOND);
+    const uint64_t in_flight = (2 * DELAY + TF_LINK_ACK_DELAY) / spacing;
+    ck_assert_uint_le(sender_stats(TF_ROUTE_DATAGRAM).sent_segments - before, in_flight);
+    ck_assert_uint_eq(w.received, w.sent);
+    set_hole(TF_ROUTE_STREAM, false);
+    finish();
+}
+END_TEST
+
 START_TEST(l15_new_stream_repeats_what_was_in_flight)
 {
     start(_i, TF_ROUTES_STREAM, 0);
@@ -294,6 +317,7 @@ int main(void)
     tcase_set_timeout(cases, 0);
     tcase_add_loop_test(cases, l15_dead_routes_are_detected_and_nothing_is_lost, 0, SEEDS);
     tcase_add_loop_test(cases, l15_recovered_route_skips_what_the_other_has_delivered, 0, 4);
+    tcase_add_loop_test(cases, l15_recovered_route_repeats_only_what_is_in_flight, 0, 4);
     tcase_add_loop_test(cases, l15_new_stream_repeats_what_was_in_flight, 0, SEEDS);
     tcase_add_loop_test(cases, l16_fragments_of_lossy_routes_combine, 0, SEEDS);
     tcase_add_loop_test(cases, l15_loss_is_not_repaired_and_delays_nothing, 0, 4);
