@@ -294,5 +294,5 @@ def test_pip_names_the_missing_packages_and_then_builds_the_library(world: lib.W
     check_readme_in_python(Machine(world, "server"), [*enter, "/twofold"], [*enter, "/root/venv/bin/python"])
 
 
-lib.HANG = 3600  # the first test that runs builds for three architectures
+lib.HANG = 6600  # the first test that runs builds for three architectures
 lib.main(globals())
