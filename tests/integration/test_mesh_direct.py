@@ -1,4 +1,5 @@
 """Which networks allow a direct route, which options forbid one, and direct routes under WireGuard. Needs root."""
+import json
 import signal
 
 import field
@@ -17,6 +18,16 @@ DIRECT = f"meta l4proto udp ip daddr != {RELAYS}"
 def expect_route(pub, address):
     lib.until(lambda: pub.send() or pub.up("direct"))
     assert [route["remote"][:len(address)] for route in pub.stats()["routes"] if route["direct"]] == [address]
+
+
+def await_member_route(net, state):
+    """Waits until the member has a direct route in this state. The log's rate limit can omit that event."""
+    def states():
+        status = json.loads(net.world.twofold("status", "--json", "--data", net.world.path("desk.data")).succeeds())
+        routes = [route for peer in status["peers"] if peer["id"] == net.world.id("pub") for route in peer["routes"]]
+        return [route["state"] for route in routes if route["via"] == "direct"]
+
+    lib.until(states, lambda seen: state in seen)
 
 
 def join_with_port(net, **more):
@@ -157,7 +168,7 @@ def test_route_of_a_listener_ends_when_it_would_take_a_metered_uplink(net):
     pub = net.call(join_with_port(net, options="uplinks=out,lan&metered=lan"))
     expect_route(pub, NAT + "17420")
     net.lab.ip("b", "route", "add", "10.70.0.2", "via", "172.30.0.1")
-    net.desk.program.err.wait_match(f"event=route peer={net.world.id('pub')[:8]}.* route=datagram verdict=down")
+    await_member_route(net, "down")
     metered = net.count("b", "metered", "oifname lan " + DIRECT)
     lib.until(lambda: pub.send() or not pub.up("direct"))
     assert metered() == 0
@@ -210,7 +221,7 @@ def test_reload_closes_and_reopens_a_direct_route(net):
     expect_route(pub, NAT)
     net.desk.configure("[mesh]\ndirect = no\n")
     net.desk.program.signal(signal.SIGHUP)
-    net.desk.program.err.wait_match(f"event=route peer={net.world.id('pub')[:8]}.* route=datagram verdict=down")
+    await_member_route(net, "down")
     packets = net.count("b", "direct", DIRECT)
     lib.until(lambda: pub.send() or not pub.up("direct"))
     assert packets() == 0
@@ -284,7 +295,7 @@ def check_loop(net, is_vpn_first):
         wireguard.start(net)
     log = wireguard.forward(net, uri, None).err
     if not is_vpn_first:
-        net.desk.program.err.wait_match(f"event=route peer={net.world.id('pub')[:8]}.* route=datagram verdict=up")
+        await_member_route(net, "up")
         wireguard.start(net)
     await_replies = ping(net)
     log.wait_match("event=direct_route_loops .*interface=wg0")
