@@ -1,11 +1,11 @@
 """Which networks allow a direct route, which options forbid one, and direct routes under WireGuard. Needs root."""
-import json
 import signal
 
 import field
 import lib
 import releases
 import wireguard
+from admin import Admin
 from mesh import Publisher, relay
 from mesh_site import PROBE, RELAYS, SYMMETRIC, behind_nats
 from uplink_site import send
@@ -23,7 +23,7 @@ def expect_route(pub, address):
 def await_member_route(net, state):
     """Waits until the member has a direct route in this state. The log's rate limit can omit that event."""
     def states():
-        status = json.loads(net.world.twofold("status", "--json", "--data", net.world.path("desk.data")).succeeds())
+        status = Admin(net.world, "desk.data").status()
         routes = [route for peer in status["peers"] if peer["id"] == net.world.id("pub") for route in peer["routes"]]
         return [route["state"] for route in routes if route["via"] == "direct"]
 
