@@ -172,11 +172,16 @@ def refusing_channel(world):
         relay = Relay(world, '[topic "up/#"]\nchannel = up\n[channel "*"]\nread = any\nwrite = any\nmax_bytes = 1GiB')
         relay.raw().publish("up/changed", "old", retain=True).publish("up/cleared", "old", retain=True)
         flood(relay, ["up/camera"], 160, 50_000)
-        relay.stop()
-        space = os.statvfs(world.path("disk"))
-        world.write("disk/other", bytes(space.f_bavail * space.f_frsize - MIB // 2))
-        start_short_of_room(relay)
+        restart_on_crowded_disk(relay)  # it may use all that is left, to replace the segments that the flood has taken
+        restart_on_crowded_disk(relay)
         yield relay
+
+
+def restart_on_crowded_disk(relay):
+    relay.stop()
+    relay.world.write("disk/other", b"")
+    relay.world.write("disk/other", bytes(shutil.disk_usage(relay.world.path("disk")).free - MIB // 2))
+    start_short_of_room(relay)
 
 
 def start_short_of_room(relay):
