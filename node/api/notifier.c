@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "node/api/error.h"
-#include "node/api/thread_start.h"
+#include "node/sys/thread_start.h"
 
 struct tf_notifier {
     int watched;

@@ -11,11 +11,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "node/api/thread_start.h"
 #include "node/base/list.h"
 #include "node/runtime/forked.h"
 #include "node/runtime/guard.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/thread_start.h"
 
 #define TAKE_OVER_MS 20      /* without a call; well below the time after which a peer resends or probes */
 #define LOAN (2 * TF_SECOND) /* a child that continues the program has usually made its first call by then */

@@ -19,6 +19,11 @@ typedef struct tf_list {
 #define TF_CONTAINER(node, type, member) ((type *)(void *)((char *)(node)-offsetof(type, member)))
 #define TF_CONST_CONTAINER(node, type, member) ((const type *)(const void *)((const char *)(node)-offsetof(type, member)))
 
+/* Declares `at`, and points it to each node in turn. The body may remove or free that node, but no other. */
+#define TF_LIST_FOR_EACH(at, list)                                                                                     \
+    for (tf_list_node *(at) = (list)->head.next, *at##_next = (at)->next; (at) != &(list)->head;                       \
+         (at) = at##_next, at##_next = (at)->next)
+
 static inline void tf_list_init(tf_list *list)
 {
     list->head.prev = &list->head;

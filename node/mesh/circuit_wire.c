@@ -1,5 +1,6 @@
 #include "node/mesh/circuit_wire.h"
 
+#include "node/base/slice.h"
 #include "node/base/text_in.h"
 #include "node/mesh/circuits.h"
 #include "proto/wire.h"
@@ -17,14 +18,9 @@ static const tf_slice stems[] = {
     [TF_SERVICE_INTRODUCE] = WORD(PREFIX "introduce"), [TF_SERVICE_WATCH] = WORD(PREFIX "watch"),
     [TF_SERVICE_RESOLVE] = WORD(PREFIX "resolve/")};
 
-static bool starts_with(tf_slice text, tf_slice stem)
-{
-    return text.len >= stem.len && memcmp(text.data, stem.data, stem.len) == 0;
-}
-
 bool tf_circuits_is_service(tf_slice service)
 {
-    return starts_with(service, (tf_slice)WORD(PREFIX));
+    return tf_slice_has_prefix(service, (tf_slice)WORD(PREFIX));
 }
 
 static void write_key(tf_writer *w, const tf_recent_key *key)
@@ -104,7 +100,7 @@ static bool read_peer_name(tf_slice text, char out[TF_PEER_NAME_MAX + 1])
 bool tf_circuit_name_read(tf_slice text, tf_circuit_name *out)
 {
     for (size_t i = 0; i < sizeof(stems) / sizeof(stems[0]); i++) {
-        if (starts_with(text, stems[i])) {
+        if (tf_slice_has_prefix(text, stems[i])) {
             *out = (tf_circuit_name){.service = (tf_circuit_service)i};
             tf_slice rest = tf_slice_of(text.data + stems[i].len, text.len - stems[i].len);
             return out->service == TF_SERVICE_RESOLVE ? read_peer_name(rest, out->peer) : read_argument(rest, out);

@@ -1,25 +1,12 @@
 #include "node/mesh/group_list.h"
 
 #include "handshake/node_id.h"
+#include "node/base/slice.h"
 #include "node/base/text_in.h"
-
-static tf_slice before(tf_slice text, uint8_t separator)
-{
-    size_t len = 0;
-    while (len < text.len && text.data[len] != separator) {
-        len++;
-    }
-    return tf_slice_of(text.data, len);
-}
-
-static tf_slice skip(tf_slice text, size_t count)
-{
-    return tf_slice_of(text.data + count, text.len - count);
-}
 
 tf_err tf_group_line_read(tf_group_member *out, tf_slice *text)
 {
-    const tf_slice line = before(*text, '\n');
+    const tf_slice line = tf_slice_before(*text, '\n');
     if (line.len >= TF_GROUP_LINE_MAX) {
         return TF_ERR_PEER_SYNTAX;
     }
@@ -27,17 +14,17 @@ tf_err tf_group_line_read(tf_group_member *out, tf_slice *text)
         return TF_ERR_AGAIN;
     }
     tf_group_member member = {.name = ""};
-    const tf_slice key = before(line, ' ');
+    const tf_slice key = tf_slice_before(line, ' ');
     if (key.len == line.len || tf_node_id_parse(&member.key, key) != TF_OK) {
         return TF_ERR_PEER_SYNTAX;
     }
-    const tf_slice name = before(skip(line, key.len + 1), ' ');
+    const tf_slice name = tf_slice_before(tf_slice_skip(line, key.len + 1), ' ');
     if (!tf_peer_name_is_valid(name)) {
         return TF_ERR_PEER_SYNTAX;
     }
     memcpy(member.name, name.data, name.len);
     *out = member;
-    *text = skip(*text, line.len + 1);
+    *text = tf_slice_skip(*text, line.len + 1);
     return TF_OK;
 }
 
@@ -73,7 +60,7 @@ tf_err tf_group_list_read(tf_group_list *out, tf_slice *text)
         return TF_ERR_AGAIN;
     }
     *out = list;
-    *text = skip(rest, 1);
+    *text = tf_slice_skip(rest, 1);
     return TF_OK;
 }
 

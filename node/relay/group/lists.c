@@ -177,9 +177,8 @@ static bool service_at(void *front, size_t index, tf_front_service *out)
 static void on_update(void *ctx)
 {
     lists *all = ctx;
-    for (tf_list_node *at = all->readers.head.next; at != &all->readers.head;) {
+    TF_LIST_FOR_EACH (at, &all->readers) {
         reader *r = TF_CONTAINER(at, reader, in_readers);
-        at = at->next;
         on_ready(r, r->pipe);
     }
     tf_node_wake(all->host->node);
@@ -230,9 +229,8 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
 static void drain(void *front)
 {
     lists *all = front;
-    for (tf_list_node *at = all->readers.head.next; at != &all->readers.head;) {
+    TF_LIST_FOR_EACH (at, &all->readers) {
         reader *r = TF_CONTAINER(at, reader, in_readers);
-        at = at->next;
         free_reader(r);
     }
 }

@@ -1,4 +1,4 @@
-#include "node/api/thread_start.h"
+#include "node/sys/thread_start.h"
 
 #include <errno.h>
 #include <semaphore.h>

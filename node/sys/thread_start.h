@@ -1,6 +1,6 @@
-/* Starts the library's threads inside a user's program. */
-#ifndef TF_NODE_API_THREAD_START_H
-#define TF_NODE_API_THREAD_START_H
+/* Starts a background thread, also inside a user's program. */
+#ifndef TF_NODE_SYS_THREAD_START_H
+#define TF_NODE_SYS_THREAD_START_H
 
 #include <pthread.h>
 
