@@ -1,6 +1,7 @@
 /* The list iterator and the slice functions at their edges. */
 #include "node/base/list.h"
 #include "node/base/slice.h"
+#include "proto/types.h"
 #include "tests/support/check_main.h"
 
 static bool is(tf_slice text, const char *expected)
