@@ -6,6 +6,7 @@ import mmap
 import os
 import shutil
 import signal
+import sqlite3
 import subprocess
 
 import lib
@@ -56,6 +57,11 @@ def fill_disk(world):
     with open(world.path("disk/filler"), "ab", buffering=0) as file, contextlib.suppress(OSError):
         while True:
             file.write(bytes(4096))
+
+
+def read_index(world, data="relay"):
+    """Opens the database of a store that may be running, and waits for its locks."""
+    return contextlib.closing(sqlite3.connect(f"file:{world.path(data)}/store/index.db?mode=ro", lib.HANG, uri=True))
 
 
 def stop(relay):

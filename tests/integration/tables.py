@@ -1,8 +1,7 @@
 """A store with enrolled peers, for the tests of tables."""
-import contextlib
-import sqlite3
 
 import lib
+import machine
 
 
 def enroll(world, ticket, name):
@@ -27,5 +26,5 @@ def check(world, relay, data):
 
 
 def index_version(world, data):
-    with contextlib.closing(sqlite3.connect(f"file:{world.path(data)}/store/index.db?mode=ro", uri=True)) as index:
+    with machine.read_index(world, data) as index:
         return index.execute("PRAGMA user_version").fetchone()[0]

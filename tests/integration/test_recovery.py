@@ -156,7 +156,7 @@ def harm(path: str, how: str, rng: random.Random) -> None:
 
 def epochs(world: lib.World) -> dict[str, int]:
     """The epoch of each channel in the index."""
-    with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
+    with machine.read_index(world) as db:
         return dict(db.execute("SELECT CAST(name AS TEXT), epoch FROM channels"))
 
 
@@ -213,7 +213,7 @@ def damage_each_file(world: lib.World, retention: bool, killed: bool, sample: tu
         send(world, relay, "tele", 50 * part + 211, 50 * part + 260)
     if retention:
         machine.channel(world, relay, "trim", "tele", "--before", str(first["tele"])).ends(OK)
-    with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
+    with machine.read_index(world) as db:
         until(lambda: db.execute("SELECT max(collected) FROM channels").fetchall() == [(first["tele"],)])
     until(lambda: len(kept(world)) >= 2)
     if retention:
@@ -401,7 +401,7 @@ def test_index_without_its_first_page_gives_up_its_messages(world: lib.World) ->
 def test_torn_group_in_a_kept_segment_does_not_come_back(world: lib.World) -> None:
     relay = start(world)
     send(world, relay, "audit", 1, 30)
-    with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
+    with machine.read_index(world) as db:
         until(lambda: db.execute("SELECT head FROM channels").fetchall() == [(30,)])
     world.pub(relay.uri, "audit", stdin=(b"<torn:0>".ljust(70, b".") + b"\n") * 12).ends(OK)  # one batch, one group
     relay.kill()

@@ -7,7 +7,7 @@ import os
 import sqlite3
 
 import lib
-from machine import channel, fill_disk, small_disk, stop, until
+from machine import channel, fill_disk, read_index, small_disk, stop, until
 
 CONFIG = "[store]\nsegment_size = 256KiB\n[limits]\nmax_in_flight = 16\n"
 ROUND = 30  # messages: nearly half a segment
@@ -75,8 +75,7 @@ def test_l31_wrong_counts_delete_nothing(world: lib.World) -> None:
 
 def test_l31_a_reader_of_the_index_delays_deletion(world: lib.World) -> None:
     relay = filled(world)
-    path = world.path("relay/store/index.db")
-    with contextlib.closing(sqlite3.connect(path)) as reader, contextlib.closing(sqlite3.connect(path)) as watcher:
+    with read_index(world) as reader, read_index(world) as watcher:
         reader.execute("BEGIN")
         needed = [row[0] for row in reader.execute("SELECT DISTINCT segment FROM refs")]
         channel(world, relay, "delete", "c").ends(lib.OK)

@@ -23,6 +23,8 @@ typedef struct made {
     uint8_t *body;
 } made;
 
+#define WORLD_BUSY_MS 300000 /* the thread of an open store may hold a lock; this only ends what hangs */
+
 static char world_dir[64];
 static char world_path[128];
 static char world_why[TF_WHY_MAX];
@@ -261,6 +263,7 @@ static inline uint64_t world_query(const char *sql)
     sqlite3 *sqlite = NULL;
     sqlite3_stmt *stmt = NULL;
     ck_assert_int_eq(sqlite3_open_v2(world_path, &sqlite, SQLITE_OPEN_READONLY, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_busy_timeout(sqlite, WORLD_BUSY_MS), SQLITE_OK);
     ck_assert_int_eq(sqlite3_prepare_v2(sqlite, sql, -1, &stmt, NULL), SQLITE_OK);
     ck_assert_int_eq(sqlite3_step(stmt), SQLITE_ROW);
     uint64_t value = (uint64_t)sqlite3_column_int64(stmt, 0);
