@@ -1,3 +1,5 @@
+include(CheckFunctionExists)
+
 # The builds of `tests/run` and `tests/run ci` run few seeds and sample their fault loops. The other builds run many.
 set(quick OFF)
 if(CMAKE_BUILD_TYPE STREQUAL "Quick" OR (TF_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL "GNU"))

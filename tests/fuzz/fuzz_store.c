@@ -22,6 +22,7 @@
 #include "node/sys/edge_mem.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/support/remove_tree.h"
+#include "tests/support/temp_folder.h"
 
 #define PATH_ROOM 160u
 #define MESSAGES 40u
@@ -121,9 +122,7 @@ static void begin(void)
 {
     char path[PATH_ROOM];
     if (root[0] == '\0') {
-        const char *memory = "/dev/shm"; /* where syncs cost nothing, if there is such a place */
-        (void)snprintf(root, sizeof(root), "%s/tf-fuzz-store-XXXXXX", access(memory, W_OK) == 0 ? memory : "/tmp");
-        TF_ASSERT(mkdtemp(root) != NULL && atexit(remove_root) == 0);
+        TF_ASSERT(tf_test_make_folder(root, sizeof(root)) && atexit(remove_root) == 0);
         (void)umask(S_IRWXG | S_IRWXO);
         make_base();
     }

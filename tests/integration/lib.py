@@ -310,6 +310,13 @@ class World:
             file.write(data if isinstance(data, bytes) else data.encode())
         return self.path(name)
 
+    def build(self):
+        """The build folder by a path without the checkout's spaces, at which LD_PRELOAD and pkg-config would split."""
+        link = self.path(".build")
+        with contextlib.suppress(FileExistsError):
+            os.symlink(os.environ["TF_BUILD"], link)
+        return link
+
     def clone(self):
         """A fresh clone of the last commit."""
         root = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))

@@ -27,7 +27,7 @@ def control(world, name="machine"):
     """Applies to every program that the world starts from now on."""
     with open(world.write(name, bytes(ctypes.sizeof(Controls))), "r+b") as file:
         controls = Controls.from_buffer(mmap.mmap(file.fileno(), 0))
-    world.env.update(LD_PRELOAD=os.path.join(os.environ["TF_BUILD"], "tests", "support", "libmachine.so"),
+    world.env.update(LD_PRELOAD=os.path.join(world.build(), "tests", "support", "libmachine.so"),
                      TF_MACHINE=world.path(name),
                      ASAN_OPTIONS=world.env.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0")
     return controls

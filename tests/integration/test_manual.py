@@ -98,7 +98,7 @@ class Machine:
 
     def add_libraries(self):
         """Lets python3 and pkg-config find the library of the build."""
-        build = os.environ["TF_BUILD"]
+        build = self.world.build()
         python = shlex.join(["env", *map("=".join, python_package.environment().items()), sys.executable])
         self.save("bin/python3", f'#!/bin/sh\nexec {python} "$@"\n')
         os.chmod(os.path.join(self.home, "bin/python3"), 0o755)

@@ -1,4 +1,11 @@
 # Simulations of pure cores: everything from one seed, each seed run twice (README.md).
+# They run threads as coroutines, which musl does not provide.
+check_function_exists(makecontext TF_HAS_MAKECONTEXT)
+if(NOT TF_HAS_MAKECONTEXT)
+    tf_skipped_test(simulations sim "the C library has no makecontext")
+    return()
+endif()
+
 # tf_sim_case(<name> <program> <argument>...): runs a program with other arguments. Only `tests/run all` repeats
 # such a variant under the sanitizers.
 function(tf_sim_case name program)

@@ -12,6 +12,12 @@ function(tf_test name label seconds)
     set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77 LABELS ${label} TIMEOUT ${seconds} ENVIRONMENT "${environment}")
 endfunction()
 
+# tf_skipped_test(<name> <label> <reason>): reports a test that cannot be built on this system.
+function(tf_skipped_test name label reason)
+    add_test(NAME ${name} COMMAND sh -c "echo '${reason}' && exit 77")
+    set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77 LABELS ${label})
+endfunction()
+
 tf_library(tf_support
     SOURCES
         no_marks.c

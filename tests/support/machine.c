@@ -102,14 +102,14 @@ static int moved_clock(clockid_t clock, struct timespec *out)
     return result;
 }
 
-static ssize_t held_read(int fd, void *out, size_t len, off64_t offset)
+static ssize_t held_read(int fd, void *out, size_t len, int64_t offset)
 {
     control->reads_held += control->holds_reads;
     while (control->holds_reads != 0) {
         (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
     }
     struct stat file;
-    if (control->bad_inode != 0 && offset <= control->bad_offset && control->bad_offset < offset + (off64_t)len &&
+    if (control->bad_inode != 0 && offset <= control->bad_offset && control->bad_offset < offset + (int64_t)len &&
         fstat(fd, &file) == 0 && (int64_t)file.st_ino == control->bad_inode) {
         errno = EIO;
         return -1;
@@ -156,4 +156,8 @@ __attribute__((alias("refused_thread"), visibility("default"))) __typeof__(pthre
 __attribute__((alias("counted_sync"), visibility("default"))) __typeof__(fsync) fsync;
 __attribute__((alias("held_sync"), visibility("default"))) __typeof__(fdatasync) fdatasync;
 __attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
+#ifdef __GLIBC__
 __attribute__((alias("held_read"), visibility("default"))) __typeof__(pread64) pread64;
+#else
+__attribute__((alias("held_read"), visibility("default"))) __typeof__(pread) pread;
+#endif

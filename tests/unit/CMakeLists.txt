@@ -165,10 +165,15 @@ tf_unit_test(test_node_store_key_filter tf_node)
 tf_unit_test(test_node_store_commit_log tf_lossy_files)
 tf_unit_test(test_node_store_commit_room tf_lossy_files)
 tf_unit_test(test_node_store_files tf_lossy_files)
-tf_unit_test(test_node_store_files_faults tf_node)
-target_link_options(test_node_store_files_faults PRIVATE
-    -Wl,--wrap=pread64,--wrap=pwritev64,--wrap=fdatasync,--wrap=fsync
-    -Wl,--wrap=openat64,--wrap=renameat,--wrap=posix_fallocate64)
+check_function_exists(pread64 TF_HAS_PREAD64)
+if(TF_HAS_PREAD64)
+    tf_unit_test(test_node_store_files_faults tf_node)
+    target_link_options(test_node_store_files_faults PRIVATE
+        -Wl,--wrap=pread64,--wrap=pwritev64,--wrap=fdatasync,--wrap=fsync
+        -Wl,--wrap=openat64,--wrap=renameat,--wrap=posix_fallocate64)
+else()
+    tf_skipped_test(test_node_store_files_faults unit "it replaces functions of glibc")
+endif()
 tf_unit_test(test_node_store_log_segment tf_node)
 tf_unit_test(test_node_store_record tf_node)
 tf_unit_test(test_node_store_log_reader tf_lossy_files)

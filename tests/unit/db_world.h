@@ -12,6 +12,7 @@
 #include "node/store/index/db_care.h"
 #include "tests/support/check_main.h"
 #include "tests/support/remove_tree.h"
+#include "tests/support/temp_folder.h"
 
 #define WORLD_EPOCH 0xfeedfacecafebeefu
 #define WORLD_TIME 1700000000000
@@ -44,11 +45,7 @@ static inline tf_db *world_open(bool read_only)
 
 static inline void world_set_up(void)
 {
-    (void)snprintf(world_dir, sizeof(world_dir), "/dev/shm/twofold-db-XXXXXX"); /* syncing costs nothing there */
-    if (mkdtemp(world_dir) == NULL) {
-        (void)snprintf(world_dir, sizeof(world_dir), "/tmp/twofold-db-XXXXXX");
-        ck_assert_ptr_nonnull(mkdtemp(world_dir));
-    }
+    ck_assert(tf_test_make_folder(world_dir, sizeof(world_dir)));
     (void)snprintf(world_path, sizeof(world_path), "%s/index.db", world_dir);
     world_db = world_open(false);
     world_lsn = 0;

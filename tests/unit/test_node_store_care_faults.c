@@ -13,6 +13,7 @@
 #include "node/store/tools/repair.h"
 #include "tests/support/check_main.h"
 #include "tests/support/remove_tree.h"
+#include "tests/support/temp_folder.h"
 
 #define MESSAGES 30u
 #define PATH_ROOM 100u
@@ -61,9 +62,7 @@ static void fill(world *w)
 static void begin(world *w)
 {
     tf_test_heap_init(&w->heap);
-    const char *memory = "/dev/shm"; /* where syncs cost nothing, if there is such a place */
-    (void)snprintf(w->root, sizeof(w->root), "%s/tf-test-care-XXXXXX", access(memory, W_OK) == 0 ? memory : "/tmp");
-    ck_assert_ptr_nonnull(mkdtemp(w->root));
+    ck_assert(tf_test_make_folder(w->root, sizeof(w->root)));
     (void)snprintf(w->store, sizeof(w->store), "%s/store", w->root);
     (void)snprintf(w->backup, sizeof(w->backup), "%s/backup", w->root);
     (void)snprintf(w->restored, sizeof(w->restored), "%s/restored", w->root);
