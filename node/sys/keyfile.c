@@ -12,6 +12,8 @@
 #include "handshake/key_formats.h"
 #include "node/sys/secret_file.h"
 
+#define KEY_REMEDY "name the key file with -i, or with the option identity in a program"
+
 #ifndef RENAME_NOREPLACE /* musl has neither this flag nor a wrapper for renameat2 */
 #define RENAME_NOREPLACE 1
 #endif
@@ -52,8 +54,7 @@ tf_err tf_keyfile_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
     if (out == NULL) {
         return tf_why(why, "a required argument is NULL");
     }
-    return below_home(out, "XDG_CONFIG_HOME", "/.config", "/twofold/key",
-                      "name the key file with -i, or with the option identity in a program", why);
+    return below_home(out, "XDG_CONFIG_HOME", "/.config", "/twofold/key", KEY_REMEDY, why);
 }
 
 tf_err tf_data_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
@@ -309,6 +310,18 @@ tf_err tf_secret_file_replace(const char *path, tf_slice text, char why[TF_WHY_M
     return write_secret(path, text, true, why);
 }
 
+/* The user has not asked for the default key, so an error that names only a directory would be a surprise. */
+static void explain_default_key(const char *path, char why[TF_WHY_MAX])
+{
+    char default_path[TF_PATH_MAX];
+    if (why == NULL || tf_keyfile_default_path(default_path, NULL) != TF_OK || strcmp(path, default_path) != 0) {
+        return;
+    }
+    char cause[TF_WHY_MAX];
+    (void)tf_why(cause, "%s", why);
+    (void)tf_why(why, "cannot save a new key: %s; set $XDG_CONFIG_HOME, or " KEY_REMEDY, cause);
+}
+
 tf_err tf_keyfile_load_or_create(tf_identity **out, const char *path, const tf_rand *rand, bool *made,
                                  char why[TF_WHY_MAX])
 {
@@ -333,6 +346,9 @@ tf_err tf_keyfile_load_or_create(tf_identity **out, const char *path, const tf_r
         return TF_OK;
     }
     tf_identity_free(identity);
-    /* Another process may have been faster: then its key is the one. */
-    return err == TF_ERR_USAGE ? tf_keyfile_load(out, path, why) : err;
+    if (err == TF_ERR_USAGE) { /* Another process may have been faster: then its key is the one. */
+        return tf_keyfile_load(out, path, why);
+    }
+    explain_default_key(path, why);
+    return err;
 }

@@ -81,6 +81,12 @@ def test_error_without_a_home_names_the_option(world):
         assert f"with {option}" in world.twofold(*command, env=homeless).err.wait_end().decode()
 
 
+def test_error_in_an_unwritable_home_names_the_key_and_the_remedies(world):
+    err = world.twofold("pub", world.relay().uri, "c", "x", env={"HOME": "/proc"}).ends(USAGE)[1]
+    for words in "cannot save a new key", '"/proc/.config"', "with -i", "XDG_CONFIG_HOME":
+        assert words in err, err
+
+
 def test_o15_ordinary_spellings(world):
     relay = start(world, f'\ufeff[ Log ]\r\nLEVEL = INFO\r\n[peer "p"]\nkey = "{world.id("pub")}" # mine\n'
                   'relay = Off\n[channel "*"]\nmax_age = 1h30m # why not\nmax_bytes = 1.5GB\nmax_count = 10k\n'
