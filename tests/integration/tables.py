@@ -1,5 +1,4 @@
 """A store with enrolled peers, for the tests of tables."""
-
 import lib
 import machine
 

@@ -1,6 +1,7 @@
 """The target of a push keeps its position: restores, rollbacks, clones and upgrades lose and repeat nothing."""
 # sanitizers only in: all
 # takes long
+import contextlib
 import glob
 import os
 import signal
@@ -8,6 +9,7 @@ import sqlite3
 import subprocess
 
 import lib
+import machine
 import postgres
 import releases
 from lib import OK, until
@@ -318,6 +320,16 @@ def test_chosen_ids_flow_beyond_max_bytes(make_site):
 
 def test_chosen_ids_flow_beyond_max_bytes_in_memory(world):
     choose_ids(Site(world, rules="max_bytes = 64KiB\n", store="[store]\nkind = memory\n"), 9000).ends(OK)
+
+
+def test_chosen_ids_count_in_full_before_they_are_indexed(world):
+    relay = world.relay()
+    with contextlib.closing(sqlite3.connect(world.path("relay/store/index.db"), lib.HANG)) as index:
+        index.execute("BEGIN IMMEDIATE")  # keeps the relay from indexing
+        world.pub(relay.uri, "c", "--id-from", "sha256", stdin=lines(1, 100)).succeeds()
+        before = machine.info(world, relay)["key_bytes"]
+    machine.stop(relay)
+    assert machine.info(world, world.relay())["key_bytes"] == before
 
 
 def check_only_the_vehicle_that_exceeds_its_share_is_refused(world: lib.World, store: str) -> None:

@@ -213,8 +213,10 @@ tf_err tf_disk_key_usage(void *ctx, uint64_t number, tf_store_key_usage *out)
         return TF_OK;
     }
     uint64_t forgotten = tail_time(channel, channel->state.keys_since_ms) - 1;
-    uint64_t unapplied = tf_tail_count_keys(channel, lookup->seq > forgotten ? lookup->seq : forgotten);
-    *out = (tf_store_key_usage){lookup->usage.count + unapplied, lookup->usage.bytes + unapplied * UNAPPLIED_KEY_BYTES};
+    const tf_tail_keys unapplied = tf_tail_count_keys(channel, lookup->seq > forgotten ? lookup->seq : forgotten);
+    *out = lookup->usage;
+    out->count += unapplied.generated + unapplied.chosen;
+    out->bytes += unapplied.generated * UNAPPLIED_KEY_BYTES + unapplied.chosen * TF_DB_RUN_KEY_BYTES;
     return lookup->err == TF_OK ? TF_OK : TF_ERR_IO;
 }
 

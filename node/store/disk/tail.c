@@ -154,15 +154,22 @@ tf_err tf_tail_find(const tf_tail *tail, const tf_catalog_channel *channel, cons
     return TF_ERR_CLOSED;
 }
 
-uint64_t tf_tail_count_keys(const tf_catalog_channel *channel, uint64_t seq)
+tf_tail_keys tf_tail_count_keys(const tf_catalog_channel *channel, uint64_t seq)
 {
     const tf_tail_channel *part = tf_tail_of(channel);
-    uint64_t count = 0;
+    tf_tail_keys keys = {0};
     for (size_t back = 1; back <= part->count && seq + back <= channel->state.head; back++) {
         const tf_tail_entry *entry = *slot(part, part->count - back);
-        count += entry != NULL && entry->has_key;
+        if (entry == NULL || !entry->has_key) {
+            continue;
+        }
+        if (entry->has_chosen_id) {
+            keys.chosen++;
+        } else {
+            keys.generated++;
+        }
     }
-    return count;
+    return keys;
 }
 
 static void index_key(tf_tail *tail, tf_tail_entry *entry, const tf_stored *m, run *last)
@@ -177,6 +184,7 @@ static void index_key(tf_tail *tail, tf_tail_entry *entry, const tf_stored *m, r
     }
     tf_key_group group = tf_key_group_of(tail->catalog, entry->channel->state.number, &m->origin, m->client_id);
     entry->hash = group.hash;
+    entry->has_chosen_id = group.counter == 0;
     tf_err err = tf_chain_add(&tail->keys, entry->hash, &entry->same_hash);
     TF_ASSERT(err == TF_OK); /* reserved */
     *last = (run){group.counter != 0 ? entry : NULL, m->origin, m->client_id};

@@ -16,6 +16,7 @@ typedef struct tf_tail_entry {
     uint32_t size;
     bool is_message;
     bool has_key;
+    bool has_chosen_id; /* its key does not have a generated client id */
     bool is_void;   /* it changes nothing: what it names was lost, or is newer */
     bool is_delete; /* it owns its channel, to which older entries still point */
     bool is_followed;
@@ -110,7 +111,12 @@ void tf_tail_record(const tf_tail_entry *entry, tf_log_record *out);
 /* The decoded message of an entry. */
 void tf_tail_read(const tf_tail_entry *entry, tf_stored *out);
 
+typedef struct tf_tail_keys {
+    uint64_t generated;
+    uint64_t chosen;
+} tf_tail_keys;
+
 /* How many of the channel's messages after `seq` have a key. Those that have left the tail are not counted. */
-uint64_t tf_tail_count_keys(const tf_catalog_channel *channel, uint64_t seq);
+tf_tail_keys tf_tail_count_keys(const tf_catalog_channel *channel, uint64_t seq);
 
 #endif

@@ -107,6 +107,7 @@ TF_MUST_CHECK tf_err tf_db_channel_next(tf_db *db, uint64_t *position, tf_store_
 TF_MUST_CHECK tf_err tf_db_channel_get(tf_db *db, uint64_t number, tf_store_channel *out);
 /* No deleted channel has a higher number. */
 TF_MUST_CHECK tf_err tf_db_last_number(tf_db *db, uint64_t *number);
+#define TF_DB_RUN_KEY_BYTES 92u /* measured: a key in a run, with a client id of about 24 characters */
 /* Estimates the channel's keys from since_ms on. *head is the last seq that the estimate covers. */
 TF_MUST_CHECK tf_err tf_db_key_usage(tf_db *db, uint64_t channel, int64_t since_ms, tf_store_key_usage *out,
                                      uint64_t *head);

@@ -3,7 +3,6 @@
 
 #define CHUNK_PARTS_BITS 6u /* a chunk is about so many parts of a run that held all keys, as 1 << bits */
 #define SPAN_ROW_BYTES 80u  /* measured: the row and index entries of a span, without its data */
-#define RUN_KEY_BYTES 92u   /* measured: a key in a run, with a client id of about 24 characters */
 
 void tf_db_keys_free(tf_db_keys *keys)
 {
@@ -123,7 +122,7 @@ static tf_err key_usage(tf_db *db, tf_db_args args, tf_store_key_usage *out, uin
     err = err == TF_OK ? tf_db_query(db, TF_DB_SPAN_USAGE, args, &stmt) : err;
     if (err == TF_OK) {
         out->count = in_runs + tf_db_u64(stmt, 0);
-        out->bytes = in_runs * RUN_KEY_BYTES + tf_db_u64(stmt, 1) + tf_db_u64(stmt, 2) * SPAN_ROW_BYTES;
+        out->bytes = in_runs * TF_DB_RUN_KEY_BYTES + tf_db_u64(stmt, 1) + tf_db_u64(stmt, 2) * SPAN_ROW_BYTES;
         *head = channel.head;
         tf_db_end(stmt);
     }
