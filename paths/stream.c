@@ -94,6 +94,7 @@ static void report_end(tf_stream *stream)
                                .text = text,
                                .key = has_key ? &stream->rejected : NULL,
                                .other_node = stream->other_node,
+                               .is_key_by_udp = has_key && stream->wrong_key_by_udp && !stream->wrong_host_by_tcp,
                                .stage = stream->failure.stage,
                                .alert = stream->failure.alert};
     stream->ops->ended(stream->ctx, stream, &end);

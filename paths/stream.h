@@ -65,6 +65,7 @@ typedef struct tf_stream_end {
     const char *text; /* for people; valid in the callback */
     const tf_node_id *key; /* AUTH: the key that the peer presented, without proof; may be NULL */
     bool other_node;       /* a dial met a twofold node with another key by every binding */
+    bool is_key_by_udp;    /* only UDP has led to `key`, and TCP to no wrong host */
     tf_stream_stage stage;
     int alert; /* the fatal TLS alert that the peer sent, or 0 */
 } tf_stream_end;

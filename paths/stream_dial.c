@@ -154,6 +154,7 @@ static void udp_failed(dial_attempt *attempt, const tf_tls_result *result)
     if (result->reason == TF_STREAM_AUTH) {
         note_failure(attempt->stream, &attempt->remote, TF_STAGE_TLS, result);
         attempt->stream->rejected = attempt->rejected;
+        attempt->stream->wrong_key_by_udp = true;
     }
     stop_attempt(attempt);
     tf_stream_again(attempt->stream);
@@ -174,8 +175,10 @@ static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
         dial->other_nodes[attempt->number] = true;
         stream->other_node = has_met_other_nodes(dial);
     }
+    const bool is_wrong_host = result->reason == TF_STREAM_AUTH || result->reason == TF_STREAM_REFUSED;
+    stream->wrong_host_by_tcp = stream->wrong_host_by_tcp || is_wrong_host;
     dial->retry[attempt->number] = /* a captive portal may open while another uplink is still silent */
-        dial->total > dial->count || (result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED);
+        dial->total > dial->count || !is_wrong_host;
     stop_attempt(attempt);
     tf_stream_again(stream);
 }

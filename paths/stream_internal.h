@@ -92,6 +92,8 @@ struct tf_stream {
     bool is_udp;
     tf_udp_dial *udp; /* of such a stream, if it was dialled */
     bool other_node;
+    bool wrong_host_by_tcp;
+    bool wrong_key_by_udp;
     int timeout_ms;
     stream_dial *dial; /* NULL: accepted, or open */
 

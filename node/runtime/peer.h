@@ -11,6 +11,7 @@ typedef struct tf_dial_fault {
     tf_stream_stage stage;
     int system_error; /* errno, or 0 */
     bool names_proxy; /* the text has the proxy's address */
+    bool is_by_udp;   /* only UDP has met a wrong host */
 } tf_dial_fault;
 
 /* Why the last dial failed, or the stream or session ended. */

@@ -184,6 +184,14 @@ def relay_with_another_key_is_named(world):
     assert "another key" in pub.ends(lib.UNREACHABLE)[1]
 
 
+def test_another_key_over_udp_gives_one_exit_status_whichever_dial_is_last(world):
+    with own_network(RULES["rejected"]):
+        start_relay(world)
+        for timeout in "10ms", "20ms", "40ms", "80ms", "160ms", "320ms":
+            pub = world.pub(f"twofold://{world.id('other')}@{ADDRESS}", "c", "x", "--connect-timeout", timeout)
+            pub.ends(lib.UNREACHABLE)
+
+
 @without_tcp
 def earlier_releases_stay_silent(world):
     for commit in releases.RELEASE_0_3, releases.RELEASE_0_4:
