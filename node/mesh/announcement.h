@@ -1,4 +1,4 @@
-/* The packet with which a member of a group announces itself on a LAN (PROTOCOL.md, "Groups"). Pure. */
+/* The packet with which a member of a group announces itself on a LAN (EXTENSIONS.md, "Groups"). Pure. */
 #ifndef TF_NODE_MESH_ANNOUNCEMENT_H
 #define TF_NODE_MESH_ANNOUNCEMENT_H
 

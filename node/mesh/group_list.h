@@ -1,4 +1,4 @@
-/* The list of a group's members, as a relay sends it and a member saves it (PROTOCOL.md, "Groups"). Pure. */
+/* The list of a group's members, as a relay sends it and a member saves it (EXTENSIONS.md, "Groups"). Pure. */
 #ifndef TF_NODE_MESH_GROUP_LIST_H
 #define TF_NODE_MESH_GROUP_LIST_H
 
