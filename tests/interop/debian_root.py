@@ -1,4 +1,4 @@
-"""Clean Debian 12 roots, and shells in them. Needs root."""
+"""Clean Debian roots, and shells in them. Needs root."""
 import contextlib
 import os
 import re
@@ -41,7 +41,7 @@ def shell_in_root(world: lib.World) -> Shell:
     return shell(world, "unshare", "--pid", "--kill-child", "--root=root", "--mount-proc")
 
 
-def bootstrap(world: lib.World, *options: str, target: str = "root") -> lib.Program:
+def bootstrap(world: lib.World, *options: str, target: str = "root", suite: str = "bookworm") -> lib.Program:
     """Uses the Debian 12 mirror from this machine's apt sources. The options are those of mmdebstrap."""
     mirrors = finish(start(world, "apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian",
                            "Codename: bookworm")).split()
@@ -51,7 +51,7 @@ def bootstrap(world: lib.World, *options: str, target: str = "root") -> lib.Prog
                                                          finish(start(world, "apt-config", "dump")))))
     # The mount namespace keeps an interrupted run from leaving mounts in the directory that is then deleted.
     return start(world, "unshare", "--mount", "mmdebstrap", "--variant=apt", "--dpkgopt=force-unsafe-io",
-                 "--aptopt", proxies, "--skip=cleanup/apt/lists", *options, "bookworm", target, mirrors[0])
+                 "--aptopt", proxies, "--skip=cleanup/apt/lists", *options, suite, target, mirrors[0])
 
 
 @contextlib.contextmanager
