@@ -148,6 +148,62 @@ def test_explore_shares_its_minutes(world):
         assert "see tests/run --help" in start(world, *arguments).ends(lib.USAGE)[1]
 
 
+def test_last_line_counts_as_skipped_only_what_could_not_run(world):
+    make_project(world)
+    assert run_suite(world, ["short:quick"])[2] == 0
+    world.write("project/tests/integration/test_slow.py", "print('it needs a modem')\nraise SystemExit(77)")
+    out, _, skipped = run_suite(world, [])
+    assert skipped == 1 and "it needs a modem" in out, out
+
+
+def make_project_with_areas(world):
+    make_project(world)
+    os.makedirs(world.path("project/node/hub"))
+    for name in "a.c", "hub/a.c", "hub/odd.c":
+        world.write("project/node/" + name, "")
+    world.write("project/tests/areas.txt",
+                "node/ test_plain.py\nnode/hub/ test_si*.py\n    lengthy\nnode/hub/odd test_rare.py  # test_old.py\n")
+
+
+def test_path_chooses_its_tests_including_the_long_ones(world):
+    make_project_with_areas(world)
+    hub = ["large:quick", "small:quick", "lengthy"]
+    run_suite(world, hub, "node/hub/a.c")
+    run_suite(world, ["rare:quick"], "project/node/hub/odd.c")
+    run_suite(world, [*hub, "rare:quick", "plain:quick"], "node", "node/hub/")
+    run_suite(world, ["old:quick"], "tests/integration/test_old.py")
+    assert "no suite, file or folder" in start(world, "node/hub/missing.c").ends(lib.USAGE)[1]
+    assert "has no row for CMakeLists.txt" in start(world, "CMakeLists.txt").ends(1)[1]
+
+
+def test_lint_finds_what_the_table_of_areas_lacks(world):
+    make_project_with_areas(world)
+    os.rename(world.path("project/node/hub"), world.path("project/node/core"))
+    os.remove(world.path("project/tests/interop/test_plain.py"))
+    run(world, "cmake", "-S", "project", "-B", "build").ends(0)
+    world.env["TF_LINT_BUILD"] = "build"
+    out = run(world, sys.executable, ROOT + "/tests/lint/lint_areas.py", "project").ends(1)[0].decode()
+    for finding in ("node/core/ has no row", "no file begins with node/hub/odd", "seeded is in no row",
+                    "test_old.py is in no row", "test_plain.py in the row node/ matches no test"):
+        assert finding in out, out
+    assert "lengthy" not in out and "test_sized.py" not in out, out
+
+
+def test_build_shows_its_progress_on_a_terminal_and_elsewhere(world):
+    make_project(world)
+    os.mkfifo(world.path("gate"))
+    world.write("project/CMakeLists.txt", PROJECT + """add_custom_target(first COMMAND true)
+add_custom_target(held ALL COMMAND cat $ENV{HOME}/gate DEPENDS first)""")
+    world.env["TERM"] = "xterm"
+    command = "bash project/tests/run sim"
+    for shell, line in ((["script", "-qec", command, "/dev/null"], r"\r\x1b\[K   built \S+ \(\d+ s\)\r\x1b"),
+                        (["sh", "-c", command], r"\n   built \S+ \(\d+ s\)\n")):
+        program = run(world, *shell)
+        program.out.wait_match(line)
+        world.write("gate", "")
+        program.ends(0)
+
+
 def test_short_case_that_does_not_exist_fails(world):
     make_project(world)
     world.write("project/tests/integration/short_cases.txt", "slow renamed\n")

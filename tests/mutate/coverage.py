@@ -3,7 +3,7 @@
 
     tests/mutate/coverage.py [--lines] [--branches] [--again]
 
-Makes a build of its own with gcc --coverage, runs all unit tests and the simulations of areas.py, with as few seeds, in
+Makes a build of its own with gcc --coverage, runs all unit tests and the simulations of selection.py, with as few seeds, in
 it, and prints a table. It exits with 1 only if a test fails.
 Lines that only assert count neither as lines nor as branches: what they ask is never false; nor
 is the way past the last case of a switch a branch, for each has all of its enum."""
@@ -18,7 +18,7 @@ import sys
 import tempfile
 
 import build
-from areas import AREAS
+from selection import SIMULATIONS
 
 sys.path.insert(0, os.path.join(build.ROOT, "tests", "lint"))
 import lint  # pylint: disable=wrong-import-position
@@ -73,8 +73,7 @@ def asserting(text):
 def run_tests(folder, jobs, tests):
     build.output("cmake", "-S", build.ROOT, "-B", folder, "-G", "Ninja", "-DCMAKE_BUILD_TYPE=Debug",
                  "-DCMAKE_C_COMPILER=gcc", "-DCMAKE_C_FLAGS=-O0 --coverage -fprofile-update=atomic", "-DTF_WERROR=OFF")
-    sims = sorted({name for area in AREAS.values() for name in area["tests"] if name.startswith("sim_")})
-    build.output("ninja", "-C", folder, "-j", str(jobs), "tests/unit/all", *(name.split(" ")[0] for name in sims))
+    build.output("ninja", "-C", folder, "-j", str(jobs), "tests/unit/all", *(name.split(" ")[0] for name in SIMULATIONS))
     for path, _, names in os.walk(folder):
         for name in names:
             if name.endswith(".gcda"):
@@ -83,7 +82,7 @@ def run_tests(folder, jobs, tests):
                           "--timeout", "3000"],
                          env={**os.environ, "CK_FORK": "no"}, stdout=sys.stderr, check=False)
     passed = run.returncode == 0
-    for name in sims:
+    for name in SIMULATIONS:
         if re.search(tests, name):
             print(name, file=sys.stderr, flush=True)
             command = [os.path.join(folder, "tests", "sim", name.split(" ")[0]), *name.split(" ")[1:]]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Breaks one line of the cores at a time and lists the changes that no test notices.
 
-    tests/mutate/mutate.py [--seed 1] [--count 400] AREA...        areas: proto dedup link hub
+    tests/mutate/mutate.py [--seed 1] [--count 400] PATH...        source files or folders
 
 Each mutant is compiled from a copy; the tree is never changed. Prints each surviving mutant as
 `file:line: original -> mutant`, and exits with 1 if there is one."""
@@ -26,7 +26,7 @@ import time
 
 import build
 import operators
-from areas import AREAS
+import selection
 
 SLOWER = 5 # a test may take so many times what it takes by rights,
 EXTRA = 2  # and so many seconds, of the processor; what takes longer hangs
@@ -219,7 +219,7 @@ def measure(tests, made):
 
 
 def run_area(area, options, made, kinds):
-    texts = {path: read(path) for pattern in AREAS[area]["files"] for path in found(pattern)}
+    texts = {path: read(path) for path in selection.sources(area)}
     texts = {path: text for path, text in texts.items() if fnmatch.fnmatch(path, options.file)}
     if options.again:
         mutants = list(again(options.again, texts))
@@ -228,7 +228,7 @@ def run_area(area, options, made, kinds):
     if options.list:
         print("\n".join(map(str, reversed(mutants[-options.count:]))))
         return True
-    tests = [test for test in tests_of(made, AREAS[area]["tests"]) if re.search(options.tests, test.name)]
+    tests = [test for test in tests_of(made, selection.tests(area)) if re.search(options.tests, test.name)]
     measure(tests, made)
     run = Run(made, tests, options)
     run.many(mutants, texts, options.count, options.jobs)
@@ -241,7 +241,7 @@ def run_area(area, options, made, kinds):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("areas", nargs="*", metavar="AREA", help="of " + ", ".join(AREAS) + " (all)")
+    parser.add_argument("areas", nargs="+", metavar="PATH", help="a source file or folder, from the top of the tree")
     parser.add_argument("--seed", default="1")
     parser.add_argument("--count", type=int, default=400, help="mutants that tests judge, in each area (400)")
     parser.add_argument("--file", default="*", help="only files of this pattern")
@@ -254,14 +254,14 @@ def main():
     parser.add_argument("--log", type=argparse.FileType("a"), help="a line of JSON for each mutant is added to it")
     parser.add_argument("--again", help="only those that survived according to this log")
     options = parser.parse_args()
-    unknown = set(options.areas) - set(AREAS)
+    unknown = [area for area in options.areas if not selection.sources(area)]
     if unknown:
-        parser.error(f"no such area: {' '.join(unknown)}")
-    names = {pattern.split(" ")[0] for area in options.areas or AREAS for pattern in AREAS[area]["tests"]}
+        parser.error(f"no C source in: {' '.join(unknown)}")
+    names = {pattern.split(" ")[0] for area in options.areas for pattern in selection.tests(area)}
     made = None if options.list else build.Build(options.build, options.jobs, names)
     kinds = operators.families(read(path) for folder in ("proto", "dedup", "paths", "node", "node/*")
                                for path in found(f"{folder}/*.[ch]"))
-    passed = [run_area(area, options, made, kinds) for area in options.areas or AREAS]
+    passed = [run_area(area, options, made, kinds) for area in options.areas]
     return 0 if all(passed) else 1
 
 

@@ -3,6 +3,7 @@ import collections
 import threading
 from pathlib import Path
 
+import progress
 from jobs import Result
 
 LOG_LINES = 60  # of a job that has failed
@@ -14,7 +15,7 @@ def took(seconds: float, processor_seconds: float) -> str:
 
 class Report:
     def __init__(self, later_suites: list[str]) -> None:
-        """later_suites: those that this run does not reach. Tests that are left to them count as skipped."""
+        """later_suites: those that this run does not reach. Their tests are listed, but do not count as skipped."""
         self.later_suites = later_suites
         self.lock = threading.Lock()
         self.passed = 0
@@ -28,7 +29,7 @@ class Report:
 
     def say(self, text: str) -> None:
         with self.lock:
-            print(text, flush=True)
+            progress.write(text + "\n")
 
     def leave(self, suite: str, kind: str, tests: int) -> None:
         if suite in self.later_suites and tests > 0:
@@ -57,7 +58,9 @@ class Report:
             word = "failed"
             tail = log.read_text("utf-8", "replace").splitlines()[-LOG_LINES:]
             lines = [f"---- last lines of {log}", *("    " + line for line in tail), "----"]
-        numbers = f"{result.passed} passed, {result.failed} failed, {result.skipped + result.left} skipped"
+        numbers = f"{result.passed} passed, {result.failed} failed, {result.skipped} skipped"
+        if result.left > 0:
+            numbers += f", {result.left} left out"
         lines.append(f"{word:8} {name}: {numbers} ({took(result.seconds, result.processor_seconds)})")
         self.say("\n".join(lines))
 
@@ -70,6 +73,6 @@ class Report:
                   for (suite, kind), tests in sorted(self.left.items(), key=lambda item: item[0][0] == "all")]
         lines += [f"skipped  {line}" for line in sorted(self.skips)]
         lines += [f"failed   {line}" for line in self.failures]
-        lines.append(f"{self.passed} passed, {self.failed} failed, {self.skipped + sum(self.left.values())} skipped")
+        lines.append(f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped")
         self.say("\n".join(lines))
         return 1 if self.failed > 0 else 0
