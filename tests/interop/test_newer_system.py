@@ -25,7 +25,7 @@ env -i setpriv --reuid user --regid user --init-groups --reset-env bash -ec "$1"
 def make_system(world):
     if os.geteuid() != 0 or not shutil.which("mmdebstrap"):
         raise lib.Skip("it needs root and mmdebstrap")
-    finish(bootstrap(world, "--include=sudo,mount,ca-certificates", suite="trixie"))
+    finish(bootstrap(world, "--include=sudo,mount,passwd,ca-certificates", suite="trixie"))
     shutil.copy("/etc/hosts", world.path("root/etc"))
     os.renames(world.clone(), world.path("root" + CHECKOUT))
     shell_in_root(world)("useradd user; chown -R user /home/user; echo 'user ALL=NOPASSWD: ALL' >/etc/sudoers.d/user")
