@@ -19,7 +19,7 @@ bool tf_compat_is_0_2(void)
 tf_err tf_compat_check(char why[TF_WHY_MAX])
 {
     /* The later releases behave as the default. */
-    static const char *const known[] = {"0.2", DEFAULT_RELEASE, "0.4", "0.5", "0.6"};
+    static const char *const known[] = {"0.2", DEFAULT_RELEASE, "0.4", "0.5", "0.6", "0.7"};
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
         if (strcmp(release(), known[i]) == 0) {
             return TF_OK;

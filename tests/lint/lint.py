@@ -7,7 +7,7 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASE = "0736398"
-LAST_RELEASE = "741921ef"
+LAST_RELEASE = "14cbbbf8"
 SKIPPED_FOLDERS = re.compile(r"^(build.*|out|__pycache__|\..*)$")
 
 
