@@ -22,8 +22,11 @@ import lib  # noqa: E402
 import machine  # noqa: E402
 import mirrors  # noqa: E402
 import postgres  # noqa: E402
+import release_cluster  # noqa: E402
 import release_copies  # noqa: E402
 import release_fleet  # noqa: E402
+import release_group  # noqa: E402
+import release_metered  # noqa: E402
 import release_outage  # noqa: E402
 import release_shared_spools  # noqa: E402
 import release_side_files  # noqa: E402
@@ -73,6 +76,7 @@ public_address = relay.example.com:7420
 [peer "depot"]
 ticket = {ticket}
 options = uplinks=wlan0,wwan0&metered=wwan0
+join = yes
 [peer "second"]
 ticket_file = fleet-postgres/vehicle.ticket
 [bridge "fleet"]
@@ -99,6 +103,15 @@ refused = stall
 [store]
 when_full = delete_sent
 on_damage = continue
+[listen]
+address = 0.0.0.0:7420
+[mesh]
+group = team@depot
+lan = eth*,wl*
+forward = ssh
+[limits]
+metered_bytes = 450MB
+metered_day = 14
 """
 # Every other key except [store] url, which cannot be combined with a mirror and is in POSTGRES.
 EVERY_KEY = """[node]
@@ -147,6 +160,7 @@ address = udp:127.0.0.1:51820
 circuits = 32
 circuit_rate = 1MiB
 direct = no
+list = team
 [store]
 kind = disk
 segment_size = 256KiB
@@ -251,6 +265,7 @@ def write_configurations(world):
     run(world, *"mosquitto_passwd -c -b passwords alice secret".split()).ends(0)
     world.write("acl", "user alice\ntopic readwrite alarm/#\n")
     os.chmod(world.write("broker.password", "secret\n"), 0o600)
+    world.twofold("check", "-c", "dialling.conf").ends(lib.OK)  # no relay runs with it
 
 
 def start(world, data):
@@ -368,9 +383,13 @@ def record(world, start_server):
     for name, kind, files in (("fleet", release_fleet.Fleet, release_fleet.FILES),
                               ("outage", release_outage.Outage, release_outage.FILES),
                               ("copies", release_copies.Copies, release_copies.FILES),
-                              ("side-files", release_side_files.SideFiles, release_side_files.FILES)):
+                              ("side-files", release_side_files.SideFiles, release_side_files.FILES),
+                              ("group", release_group.Group, release_group.FILES),
+                              ("metered", release_metered.Metered, release_metered.FILES)):
         for store, server in ("-embedded", None), ("-postgres", start_server()):
             fleets[name + store] = record_fleet(world, name + store, kind, files, server)
+    fleets["cluster-postgres"] = record_fleet(world, "cluster-postgres", release_cluster.Cluster, release_cluster.FILES,
+                                              start_server())
     write_configurations(world)
     copy_programs(world)
     for spools in release_spools.Spools, release_shared_spools.SharedSpools:

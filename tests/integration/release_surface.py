@@ -113,6 +113,14 @@ def observe_node(admin: Admin) -> dict[str, dict]:
     return {"metrics": metric_families(admin.get("/metrics")), "status": status_fields(status)}
 
 
+def observe_feature(admin: Admin, word: str) -> dict[str, dict]:
+    """Likewise, but only the metrics that begin with the word, and the parts of the status that are named after it."""
+    found = observe_node(admin)
+    metrics = {name: family for name, family in found["metrics"].items() if name.startswith("twofold_" + word)}
+    status = {path: types for path, types in found["status"].items() if re.match(rf"status\.\w*{word}", path)}
+    return {"metrics": metrics, "status": status}
+
+
 def wait_status(admin, condition):
     return lib.until(lambda: json.loads(admin.command("status", "--json").out.wait_end()), condition)
 

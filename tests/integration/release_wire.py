@@ -7,13 +7,17 @@ import socket
 from collections.abc import Callable
 from pathlib import Path
 
+import group_site
 import lib
 import mesh
 import mirrors
 import postgres
 import push_site
+import release_cluster
 import release_copies
 import release_fleet
+import release_group
+import release_metered
 import release_outage
 import release_shared_spools
 import release_side_files
@@ -23,7 +27,7 @@ import reloading
 from releases import check_wire, lines, run
 
 COMMITS = {"0.2": releases.RELEASE_0_2, "0.3": releases.RELEASE_0_3, "0.4": releases.RELEASE_0_4,
-           "0.5": releases.RELEASE_0_5}  # oldest first
+           "0.5": releases.RELEASE_0_5, "0.6": releases.RELEASE_0_6}  # oldest first
 NEW = lib.TWOFOLD
 DATA = random.Random(1).randbytes(200000)
 PATIENT = ("--connect-timeout", "1h")
@@ -455,6 +459,60 @@ def test_released_vehicle_refills_this_depot(world: lib.World) -> None:
 @since("0.5")
 def test_this_vehicle_refills_released_depot(world: lib.World) -> None:
     check_refill(world, old(world), NEW)
+
+
+@since("0.6")
+def test_members_of_both_releases_continue_with_a_downgraded_relay(world: lib.World) -> None:
+    check_exchange(world, release_group.Group, NEW, old(world))
+
+
+@since("0.6")
+def test_members_of_both_releases_continue_with_an_upgraded_relay(world: lib.World) -> None:
+    check_exchange(world, release_group.Group, old(world), NEW)
+
+
+@since("0.6")
+def test_members_of_both_releases_find_each_other_on_a_lan(world: lib.World) -> None:
+    """Each member in turn hears no announcements, so the other must understand its own."""
+    with group_site.open_site(world, lan=False) as site:
+        example = run(world, old(world), "example", "member").succeeds().decode()
+        members = [group_site.Member(site, name) for name in ("old", "new")]
+        members[0].binary = old(world)
+        members[0].config = example.replace("TICKET", site.ticket) + release_fleet.EMBEDDED
+        site.check_all_directions(*(member.start() for member in members))
+        site.east.kill()
+        for deaf in members:
+            deaf.drop_from_lan("meta pkttype broadcast")
+            for member in members:
+                member.renumber()
+            site.check_all_directions(*(member.start() for member in members))
+            group_site.wait_connected(members, "lan")
+            for member in members:
+                member.kill()
+            site.lab.nft(deaf.name, "flush ruleset")
+
+
+@since("0.6")
+def test_monthly_limit_holds_between_a_downgraded_depot_and_an_upgraded_vehicle(world: lib.World) -> None:
+    check_exchange(world, release_metered.Metered, NEW, old(world))
+
+
+@since("0.6")
+def test_monthly_limit_holds_between_an_upgraded_depot_and_a_downgraded_vehicle(world: lib.World) -> None:
+    check_exchange(world, release_metered.Metered, old(world), NEW)
+
+
+@since("0.6")
+@postgres.with_servers
+def test_relays_of_both_releases_share_an_address_and_an_mqtt_session(world, start_server):
+    cluster = release_cluster.Cluster(world, start_server("fsync = off"))
+    relays = cluster.start("old", old(world)), cluster.start("new", NEW)
+    for relay in relays:
+        lib.until(lambda: len(release_cluster.keys_at_shared_address(relay)) == 2)
+    relays[0].raw("backend", **release_fleet.FOREVER).subscribe("jobs", qos=1).disconnect()
+    for holder, taker in itertools.permutations(relays):
+        holder.send("jobs", taker.name)
+        release_fleet.receive(release_fleet.session(taker, "backend"), "jobs", taker.name).disconnect()
 
 
 def mixtures(world: lib.World) -> list[tuple[str, ...]]:

@@ -12,9 +12,10 @@ RELEASE_0_2 = "953e50c"
 RELEASE_0_3 = "d07ca2f2"
 RELEASE_0_4 = "16c28564"
 RELEASE_0_5 = "741921ef"
-ALL = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5)
+RELEASE_0_6 = "14cbbbf8"
+ALL = (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6)
 LAST = ALL[-1]
-WITH_LIBRARY = (RELEASE_0_4, RELEASE_0_5)  # tests run their Python packages on their own shared libraries
+WITH_LIBRARY = (RELEASE_0_4, RELEASE_0_5, RELEASE_0_6)  # tests run their Python packages on their own libraries
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 BUILD_SECONDS = 600
 

@@ -14,19 +14,25 @@ import lib
 import machine
 import postgres
 import python_package
+import release_cluster
 import release_copies
+import release_examples
 import release_fleet
+import release_group
+import release_metered
 import release_outage
 import release_shared_spools
 import release_side_files
 import release_spools
 import release_surface
-from releases import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, ROOT, lines, objects, run
+from lab import LAB
+from releases import (RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, ROOT, lines,
+                      objects, run)
 
 from mqtt import clients, retained  # release_surface has added tests/interop to the path
 
 # By record.py, oldest first
-RECORDED = {"0_2": RELEASE_0_2, "0_3": RELEASE_0_3, "0_4": RELEASE_0_4, "0_5": RELEASE_0_5}
+RECORDED = {"0_2": RELEASE_0_2, "0_3": RELEASE_0_3, "0_4": RELEASE_0_4, "0_5": RELEASE_0_5, "0_6": RELEASE_0_6}
 RTT = "twofold_route_rtt_seconds"
 YEARS = 3 * 365 * machine.DAY
 
@@ -211,7 +217,7 @@ def check_mirroring_store(world, release, name):
     world.twofold("store", "check", "--data", name).ends(lib.OK)
 
 
-@since("0_2", long=["0_2", "0_3"])
+@since("0_2", long=["0_2", "0_3", "0_4"])
 def store_stopped_cleanly(world, release):
     check_mirroring_store(world, release, "clean")
 
@@ -228,7 +234,7 @@ def backup(world, release):
     check_all(world, start(world, "restored"), expected, ignored=("epoch",))
 
 
-@since("0_2", long=["0_2", "0_3"])
+@since("0_2", long=["0_2", "0_3", "0_4"])
 def killed_store_is_backed_up_without_a_relay(world, release):
     expected = unpack(world, release)["killed"]
     world.twofold("backup", "--data", "killed", "again").ends(lib.OK)
@@ -285,7 +291,7 @@ def tokens_keep_their_user_and_rights(world, release):
 
 def check_metrics(found, expected):
     if os.stat("/proc/self/fd").st_size == 0:  # before Linux 6.2
-        del expected["metrics"]["process_open_fds"]
+        expected["metrics"].pop("process_open_fds", None)
     for name, want in expected["metrics"].items():
         have = found["metrics"].get(name)
         assert have and have["type"] == want["type"], (name, have)
@@ -358,7 +364,7 @@ def check_examples_with_worker(world, release, include):
     worker.succeeds()
 
 
-@since("0_3", long=["0_3"])
+@since("0_3", long=["0_3", "0_4"])
 def examples_compile_and_run(world, release):
     check_examples_with_worker(world, release, os.environ["TF_BUILD"] + "/include")
 
@@ -390,7 +396,7 @@ def check_python_examples(world, release, package):
         assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
 
 
-@since("0_3", long=["0_3"])
+@since("0_3", long=["0_3", "0_4"])
 def python_examples_run_on_this_package(world, release):
     check_python_examples(world, release, python_package.SOURCE)
 
@@ -420,7 +426,7 @@ def door_example_lends_a_reference_with_either_package(world, release):
         assert b"no longer holds" in lender.ends(lib.OK)[0]
 
 
-@since("0_4", long=["0_4"])
+@since("0_4", long=["0_4", "0_5"])
 def example_copies_retained_messages_from_mosquitto(world, release):
     unpack(world, release)
     source, target = clients.Mosquitto(world, "allow_anonymous true\nsys_interval 1"), clients.Relay(world)
@@ -462,13 +468,38 @@ def shared_spools_continue_in_python_years_later(world, release):
     release_shared_spools.SharedSpools(world).resume("python")
 
 
-@since("0_5")
-def configurations_of_the_fleet_example_are_valid(world, release):
-    unpack(world, release)
+def test_0_5_configurations_of_the_fleet_example_are_valid(world):
+    unpack(world, RELEASE_0_5)
     ticket = Path(world.path("fleet-embedded/vehicle.ticket")).read_text("ascii")
     for name in "depot.conf", "vehicle.conf":
         text = Path(world.path("deploy/examples/fleet/" + name)).read_text("ascii")
         world.twofold("check", "-c", world.write(name, text.replace("TICKET", ticket))).ends(lib.OK)
+
+
+@since("0_6")
+def example_files_run(world, release):
+    unpack(world, release)
+    ticket = Path(world.path("fleet-embedded/vehicle.ticket")).read_text("ascii")
+    for name in release_examples.NAMES:
+        text = Path(shutil.copy(world.path(f"deploy/examples/{name}.conf"), world.folder)).read_text("ascii")
+        filled = text.replace("TICKET", ticket).replace("/etc/twofold/", "")
+        world.twofold("check", "-c", world.write("checked.conf", filled)).ends(lib.OK)
+    release_examples.run_fleet(world)
+    release_examples.run_mqtt_fleet(world)
+    release_examples.run_group(world)
+
+
+@since("0_6")
+def lab_program_runs_with_either_package(world, release):
+    """twofold-lab has its own copy of the sanitizers' runtime, so it must not inherit Python's."""
+    unpack(world, release)
+    world.write("sitecustomize.py", "import os\nos.environ.pop('LD_PRELOAD', None)\n")
+    path = os.pathsep.join([os.path.dirname(LAB), os.path.dirname(lib.TWOFOLD), os.environ["PATH"]])
+    for package in python_package.SOURCE, world.path("deploy/python"):
+        env = {"PATH": path, "TMPDIR": world.folder, "PYTHONPATH": f"{package}:{world.folder}"}
+        program = python_package.start(world, ROOT + "/tests/compat/frozen_lab.py", "deploy/examples/mqtt-depot.conf",
+                                       env=env)
+        assert program.ends(lib.OK)[0] == b"done\n"
 
 
 def unpack_fleet(world, release, name):
@@ -476,7 +507,7 @@ def unpack_fleet(world, release, name):
     expected = unpack(world, release)[name]
     for path in Path(world.path(name)).iterdir():
         path.rename(world.path(path.name))
-    for remote in Path(world.path(".config/twofold/remotes")).iterdir():
+    for remote in Path(world.path(".config/twofold/remotes")).glob("*"):
         remote.write_text(remote.read_text("utf-8").replace(expected["home"], world.folder), "utf-8")
     return expected["relays"]
 
@@ -485,7 +516,8 @@ def check_observed(fleet, expected):
     def has_measured_routes(observed):
         """A route has no round trip until its first sample."""
         return all(labels in observed[name]["metrics"][RTT]["series"]
-                   for name in expected for labels in expected[name]["metrics"][RTT]["series"])
+                   for name in expected if RTT in expected[name]["metrics"]
+                   for labels in expected[name]["metrics"][RTT]["series"])
 
     for name, found in lib.until(fleet.observe, has_measured_routes).items():
         check_metrics(found, expected[name])
@@ -522,7 +554,7 @@ def fleet_resumes_on_postgres(world, release, server):
     check_fleet(release_fleet.Fleet(world, load_dump(world, server)), expected)
 
 
-@since("0_3", long=["0_3"])
+@since("0_3", long=["0_3", "0_4"])
 def fleet_resumes_from_the_backup_of_its_depot_years_later(world, release):
     unpack_fleet(world, release, "fleet-embedded")
     restore_depot_years_later(world)
@@ -549,7 +581,7 @@ def outage_ends_on_postgres(world, release, server):
     check_observed(outage, expected)
 
 
-@since("0_4", long=["0_4"])
+@since("0_4", long=["0_4", "0_5"])
 def outage_ends_from_the_backup_of_its_depot_years_later(world, release):
     unpack_fleet(world, release, "outage-embedded")
     restore_depot_years_later(world)
@@ -599,6 +631,35 @@ def files_beside_postgres_keep_their_effect(world, release, server):
 def files_beside_postgres_reveal_a_restore(world, release, server):
     unpack_fleet(world, release, "side-files-postgres")
     release_side_files.SideFiles(world, load_dump(world, server, "saved/earlier.sql")).resume_on_the_earlier_dump()
+
+
+@since("0_6")
+def group_resumes_from_its_saved_lists_years_later(world, release):
+    machine.control(world).passed_s = YEARS
+    check_scenario(world, release, "group", release_group.Group)
+
+
+@since("0_6")
+@on_postgres
+def group_resumes_with_its_relay_on_postgres(world, release, server):
+    check_scenario(world, release, "group", release_group.Group, server)
+
+
+@since("0_6")
+def metered_vehicle_keeps_its_totals_warning_and_position(world, release):
+    check_scenario(world, release, "metered", release_metered.Metered)
+
+
+@since("0_6")
+@on_postgres
+def metered_vehicle_resumes_with_its_depot_on_postgres(world, release, server):
+    check_scenario(world, release, "metered", release_metered.Metered, server)
+
+
+@since("0_6")
+@on_postgres
+def shared_address_and_refused_mqtt_client_are_remembered(world, release, server):
+    check_scenario(world, release, "cluster", release_cluster.Cluster, server)
 
 
 lib.main(globals())

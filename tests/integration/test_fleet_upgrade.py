@@ -117,12 +117,13 @@ def check_on_postgres(world: lib.World, release: str, is_depot_first: bool) -> N
 
 
 TESTS = {}
-for name, commit in ("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4), ("0_5", releases.RELEASE_0_5):
+for name, commit in (("0_3", releases.RELEASE_0_3), ("0_4", releases.RELEASE_0_4), ("0_5", releases.RELEASE_0_5),
+                     ("0_6", releases.RELEASE_0_6)):
     for order, is_first in ("depots_first", True), ("vehicles_first", False):
         case = {"release": commit, "is_depot_first": is_first}
         TESTS[f"test_{name}_{order}"] = functools.partial(check_upgrade, store=SMALL, depots=1, **case)
         TESTS[f"test_{name}_{order}_on_postgres"] = functools.partial(check_on_postgres, **case)
 
 releases.allow_build_time(TESTS)
-TESTS |= {name: lib.long(test) for name, test in TESTS.items() if name.startswith("test_0_3")}
+TESTS |= {name: lib.long(test) for name, test in TESTS.items() if name.startswith(("test_0_3", "test_0_4"))}
 lib.main(TESTS)

@@ -1,0 +1,82 @@
+"""Runs the files of `twofold example` on loopback, after a test has saved or edited them as NAME.conf."""
+import re
+from pathlib import Path
+
+import lib
+import release_fleet
+from admin import Admin
+
+from mqtt import wire  # release_surface has added tests/interop to the path
+
+NAMES = "depot vehicle mqtt-depot mqtt-vehicle group-relay member".split()
+# The password is "secret".
+PASSWORDS = ("backend:$7$101$++haRl0/nL9O/7vC$z5SPFrbIqAPPOdkaKkf9sP0iK7uCz16b"
+             "FGiS8hLA3ZDW5XmvN3iSjw9Jvn0kuELsYxQGk8RTESwkiPw6hrr+Wg==\n")
+
+
+def on_loopback(text: str) -> str:
+    """Changes only addresses, interfaces, paths and the size of segments."""
+    text = re.sub(r"(?m)^public_address = .*\n|^lan = .*\n", "", text)
+    text = re.sub(r"(?m)^address = [\d.]+:\d+$", "address = 127.0.0.1:0", text)
+    text = text.replace("wlan0", "lo").replace("/etc/twofold/", "")
+    text, stores = re.subn(r"(?m)^\[store\]\n", release_fleet.EMBEDDED, text)
+    return text if stores else text + release_fleet.EMBEDDED
+
+
+class Node(Admin):
+    def __init__(self, world: lib.World, name: str, example: str, ticket: str = "") -> None:
+        super().__init__(world, name)
+        text = on_loopback(Path(world.path(example + ".conf")).read_text("utf-8")).replace("TICKET", ticket)
+        self.relay = self.command("relay", "-c", world.write(name + ".running.conf", text), "--name", name,
+                                  "--listen", "127.0.0.1:0", "--print-uri")
+        self.uri = self.relay.out.wait_match(r"(twofold://[^?\n]+)[?\n]")[1].decode()
+
+    def invite(self, group: str) -> str:
+        return self.command("invite", "--group", group).ends(lib.OK)[0].decode().strip()
+
+    def mqtt(self, **login: str) -> wire.Connection:
+        port = int(self.relay.err.wait_match(r"event=listening gateway=mqtt address=\S+:(\d+)\s")[1])
+        return wire.Connection(port, 5).connect("", **login)
+
+
+def check_passes(world: lib.World, source: Node, written: str, target: Node, shown: str) -> None:
+    world.twofold("pub", source.uri, written, written).ends(lib.OK)
+    sub = world.twofold("sub", target.uri, shown, "--from", "first", "--wait-for-channel")
+    sub.out.wait_for(written + "\n")
+    sub.kill()
+
+
+def run_fleet(world: lib.World) -> Node:
+    """Uses every rule of the bridges. Returns the vehicle, and leaves an operator with the remote "depot"."""
+    depot = Node(world, "depot", "depot")
+    world.twofold("enroll", depot.invite("ops"), "--as", "depot", "--name", "alice").ends(lib.OK)
+    vehicle = Node(world, "car1", "vehicle", depot.invite("cars"))
+    for name in "gps", "alarm":
+        check_passes(world, vehicle, "up/" + name, depot, "cars/car1/" + name)
+    for written, shown in ("cmd/car1", "cmd"), ("all", "cmd"), ("settings", "settings"), ("maps", "maps"):
+        check_passes(world, depot, written, vehicle, shown)
+    return vehicle
+
+
+def run_mqtt_fleet(world: lib.World, *more_topics: str) -> Node:
+    """Returns the depot."""
+    Path(world.write("passwords", PASSWORDS)).chmod(0o600)
+    depot = Node(world, "mqtt-depot", "mqtt-depot")
+    vehicle = Node(world, "car2", "mqtt-vehicle", depot.invite("cars"))
+    backend, device = depot.mqtt(username="backend", password="secret"), vehicle.mqtt()
+    for topic in "gps", "alarm/fire", *more_topics:
+        backend.subscribe("cars/car2/" + topic, qos=1)
+        device.publish(topic, "up")
+        backend.receive("cars/car2/" + topic, "up")
+    for written, shown in ("cars/car2/cmd/go", "cmd/go"), ("set/limit", "set/limit"):
+        device.subscribe(shown, qos=1)
+        backend.publish(written, "down")
+        device.receive(shown, "down")
+    return depot
+
+
+def run_group(world: lib.World) -> None:
+    east = Node(world, "east", "group-relay")
+    ann, bob = (Node(world, name, "member", east.invite("team")) for name in ("ann", "bob"))
+    check_passes(world, ann, "all/chat", bob, "from/ann/chat")
+    check_passes(world, bob, "to/ann", ann, "inbox/bob")

@@ -1,0 +1,6 @@
+"""The client, relay, mesh member, vehicle and depot of release 0.6 work with this build's (tests/compat/README.md)."""
+# takes long
+import lib
+import release_wire
+
+lib.main(release_wire.tests("0.6"))
