@@ -132,8 +132,7 @@ typedef struct tf_lab_timeline {
     tf_scenario_state states[TF_SCENARIO_NODES_MAX][TF_SCENARIO_ROUTES_MAX][TF_WAY_COUNT]; /* as they were applied */
     bool applied;
     uint32_t next_act;
-    uint32_t stopped; /* bit 1 << node: by `--now`, as is the next */
-    uint32_t paused;
+    tf_scenario_halted halted;
 } tf_lab_timeline;
 
 /* The routes become as they are before the traffic starts. */

@@ -76,7 +76,7 @@ static void heal(tf_lab_control *control, tf_time now)
 {
     const tf_lab *lab = control->lab;
     uint32_t delayed = tf_scenario_heal_routes(control->s, now);
-    tf_scenario_heal_acts(control->s, control->timeline->stopped, now);
+    tf_scenario_heal_acts(control->s, control->timeline->halted.stopped, now);
     tf_lab_timeline_heal(control->timeline, now);
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
         if ((delayed & 1u << i) != 0) {
@@ -109,7 +109,7 @@ static const char *apply(caller *c, tf_slice text, tf_time now)
     tf_scenario_event event;
     (void)tf_lab_timeline_play(control->timeline, now);
     control->draft = *control->s;
-    if (!tf_scenario_add_event(&control->draft, text, now, &event, &control->errors)) {
+    if (!tf_scenario_add_event(&control->draft, text, now, control->timeline->halted, &event, &control->errors)) {
         return control->errors.list[0].text;
     }
     if (event.is_heal) {

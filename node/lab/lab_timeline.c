@@ -32,15 +32,26 @@ static void perform(tf_lab_timeline *t, const tf_scenario_act *act)
     bool stops = act->kind == TF_ACT_KILL || act->kind == TF_ACT_TERM;
     bool is_added = act->line == TF_SCENARIO_NOW;
     if (stops && is_added) {
-        t->stopped |= 1u << act->node;
+        t->halted.stopped |= 1u << act->node;
     } else if (stops || act->kind == TF_ACT_START) {
-        t->stopped &= ~(1u << act->node);
+        t->halted.stopped &= ~(1u << act->node);
     } else if (act->kind == TF_ACT_PAUSE && is_added) {
-        t->paused |= 1u << act->node;
+        t->halted.paused |= 1u << act->node;
     } else if (act->kind == TF_ACT_PAUSE || act->kind == TF_ACT_GO) {
-        t->paused &= ~(1u << act->node);
+        t->halted.paused &= ~(1u << act->node);
     }
     t->act(t->ctx, act);
+}
+
+/* A paused process cannot obey `term`, for which `--now` waits. An added pause does not pass to the next process. */
+static bool ends_pause(const tf_lab_timeline *t, const tf_scenario_act *act)
+{
+    if (act->kind == TF_ACT_TERM) {
+        return act->line == TF_SCENARIO_NOW;
+    }
+    bool is_restart = act->kind == TF_ACT_START && (t->halted.stopped & 1u << act->node) != 0;
+    bool changes_process = is_restart || act->kind == TF_ACT_KILL;
+    return changes_process && (t->halted.paused & 1u << act->node) != 0;
 }
 
 void tf_lab_timeline_begin(tf_lab_timeline *t)
@@ -61,7 +72,12 @@ tf_time tf_lab_timeline_play(tf_lab_timeline *t, tf_time now)
         }
     }
     while (t->next_act < s->act_count && s->acts[t->next_act].at <= now) {
-        perform(t, &s->acts[t->next_act++]);
+        const tf_scenario_act *act = &s->acts[t->next_act++];
+        bool resumes = ends_pause(t, act);
+        perform(t, act);
+        if (resumes) {
+            perform(t, &(tf_scenario_act){.kind = TF_ACT_GO, .node = act->node});
+        }
     }
     tf_time next = tf_scenario_next_change(s, now);
     return t->next_act < s->act_count ? tf_time_min(next, s->acts[t->next_act].at) : next;
@@ -78,10 +94,10 @@ void tf_lab_timeline_heal(tf_lab_timeline *t, tf_time now)
 {
     apply_all(t, now);
     for (uint32_t i = 0; i < t->s->node_count; i++) {
-        if ((t->paused & 1u << i) != 0) {
+        if ((t->halted.paused & 1u << i) != 0) {
             perform(t, &(tf_scenario_act){.kind = TF_ACT_GO, .node = i});
         }
-        if ((t->stopped & 1u << i) != 0) {
+        if ((t->halted.stopped & 1u << i) != 0) {
             perform(t, &(tf_scenario_act){.kind = TF_ACT_START, .node = i});
         }
     }

@@ -240,9 +240,15 @@ typedef struct tf_scenario_event {
     uint32_t forgotten_acts; /* past ones, to make room */
 } tf_scenario_event;
 
+/* The nodes that added events keep from running, as bit 1 << node. */
+typedef struct tf_scenario_halted {
+    uint32_t stopped;
+    uint32_t paused;
+} tf_scenario_halted;
+
 /* Adds "[for DURATION] EVENT" to the timeline at `now`, or recognizes "heal". False: *s is of no use, so pass a copy. */
-bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_event *out,
-                           tf_scenario_errors *errors);
+bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_halted halted,
+                           tf_scenario_event *out, tf_scenario_errors *errors);
 /* Ends the added faults. Returns bit 1 << node for each client whose data they may still be delaying. */
 uint32_t tf_scenario_heal_routes(tf_scenario *s, tf_time now);
 /* Ends the added acts, and removes those that are yet to come. stopped: bit 1 << node if the caller restarts it. */

@@ -50,8 +50,9 @@ void tf_scenario_end_replaced(tf_scenario *s, const tf_scenario_step *later)
     }
 }
 
-void tf_scenario_cancel_acts(tf_scenario *s, uint32_t node, tf_scenario_act_kind kind, tf_time now, tf_time until)
+bool tf_scenario_cancel_acts(tf_scenario *s, uint32_t node, tf_scenario_act_kind kind, tf_time now, tf_time until)
 {
+    const uint32_t count = s->act_count;
     for (uint32_t i = s->act_count; i > 0; i--) {
         const tf_scenario_act *act = &s->acts[i - 1];
         bool matches = act->line == TF_SCENARIO_NOW && act->node == node && act->kind == kind;
@@ -59,6 +60,7 @@ void tf_scenario_cancel_acts(tf_scenario *s, uint32_t node, tf_scenario_act_kind
             remove_act(s, i - 1);
         }
     }
+    return s->act_count < count;
 }
 
 static bool holds_data_back(const tf_scenario_step *step)

@@ -30,8 +30,9 @@ typedef struct tf_scenario_parser {
     char text[TF_SCENARIO_LINE_MAX];          /* of the line, cut up */
     char *words[TF_SCENARIO_WORDS_MAX];
     size_t count;
-    size_t at;                /* the next word */
-    tf_scenario_event *event; /* NULL: it reads a file */
+    size_t at;                 /* the next word */
+    tf_scenario_event *event;  /* NULL: it reads a file */
+    tf_scenario_halted halted; /* before that event */
 } tf_scenario_parser;
 
 /* What a number counts. */
@@ -100,7 +101,8 @@ void tf_scenario_parse_event(tf_scenario_parser *p, tf_time at);
 void tf_scenario_make_room(tf_scenario *s, tf_time now);
 /* Ends the steps of `--now` that a later one overrides for the rest of their time. */
 void tf_scenario_end_replaced(tf_scenario *s, const tf_scenario_step *later);
-/* Removes the acts of this kind that `--now` has scheduled for a node after `now` and before `until`. */
-void tf_scenario_cancel_acts(tf_scenario *s, uint32_t node, tf_scenario_act_kind kind, tf_time now, tf_time until);
+/* Removes the acts of this kind that `--now` has scheduled for a node after `now` and before `until`.
+ * False: there was none. */
+bool tf_scenario_cancel_acts(tf_scenario *s, uint32_t node, tf_scenario_act_kind kind, tf_time now, tf_time until);
 
 #endif

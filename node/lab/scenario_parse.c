@@ -645,11 +645,15 @@ static void check_whole(tf_scenario_parser *p)
     }
 }
 
-bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_event *out,
-                           tf_scenario_errors *errors)
+bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_halted halted,
+                           tf_scenario_event *out, tf_scenario_errors *errors)
 {
-    tf_scenario_parser p = {
-        .s = s, .errors = errors, .line = TF_SCENARIO_NOW, .section = TF_SECTION_TIMELINE, .event = out};
+    tf_scenario_parser p = {.s = s,
+                            .errors = errors,
+                            .line = TF_SCENARIO_NOW,
+                            .section = TF_SECTION_TIMELINE,
+                            .event = out,
+                            .halted = halted};
     errors->count = 0;
     if (!take_line(&p, text)) {
         return false;

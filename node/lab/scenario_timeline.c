@@ -30,9 +30,9 @@ static const struct {
     tf_scenario_act_kind kind;
     tf_scenario_act_kind end; /* at the end of its `for`; the same as kind: it has none */
 } act_rows[] = {
-    {"kill", TF_ACT_KILL, TF_ACT_START},      {"term", TF_ACT_TERM, TF_ACT_START},
-    {"start", TF_ACT_START, TF_ACT_START},    {"pause", TF_ACT_PAUSE, TF_ACT_GO},
-    {"rebind", TF_ACT_REBIND, TF_ACT_REBIND}, {"reload", TF_ACT_RELOAD, TF_ACT_RELOAD},
+    {"kill", TF_ACT_KILL, TF_ACT_START},       {"term", TF_ACT_TERM, TF_ACT_START},
+    {"start", TF_ACT_START, TF_ACT_START},     {"pause", TF_ACT_PAUSE, TF_ACT_GO},
+    {"rebind", TF_ACT_REBIND, TF_ACT_REBIND},  {"reload", TF_ACT_RELOAD, TF_ACT_RELOAD},
     {"revoke", TF_ACT_REVOKE, TF_ACT_RESTORE},
 };
 #define ACT_ROWS (sizeof(act_rows) / sizeof(act_rows[0]))
@@ -182,6 +182,19 @@ static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
     return true;
 }
 
+/* Of two overlapping events, only the later end counts. False: the event in force lasts at least as long as `until`. */
+static bool cancel_earlier_end(tf_scenario_parser *p, const tf_scenario_act *act, tf_scenario_act_kind end,
+                               tf_time until)
+{
+    uint32_t halted = end == TF_ACT_GO ? p->halted.paused : p->halted.stopped;
+    bool overlaps = act->kind != end && (halted & 1u << act->node) != 0;
+    if (overlaps) {
+        return tf_scenario_cancel_acts(p->s, act->node, end, act->at, until);
+    }
+    (void)tf_scenario_cancel_acts(p->s, act->node, end, act->at, TF_NEVER); /* of an event that was cut short */
+    return true;
+}
+
 /* From the act's own word on. */
 static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time span)
 {
@@ -205,13 +218,13 @@ static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time spa
     }
     act.until = span == TF_NEVER ? at : at + span;
     add_act(p, &act);
+    bool ends_last = true;
     if (p->event != NULL) {
         p->event->has_act = true;
         p->event->act = act;
-        /* The end of an earlier event must not cut this one short. */
-        tf_scenario_cancel_acts(p->s, act.node, act_rows[row].end, at, tf_time_add(at, span));
+        ends_last = cancel_earlier_end(p, &act, act_rows[row].end, tf_time_add(at, span));
     }
-    if (span != TF_NEVER) {
+    if (span != TF_NEVER && ends_last) {
         act.at = act.until;
         act.kind = act_rows[row].end;
         add_act(p, &act);
