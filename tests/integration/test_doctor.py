@@ -13,6 +13,7 @@ VERDICTS = {OK: "ok", DEGRADED: "degraded", REFUSED: "refused", UNREACHABLE: "un
 BOTH = "uplinks=pa0,pa1"
 SHARED = "shared_interface lo"
 OUTLASTS_A_FREEZE = "12s"  # for runs in which one connection must time out and another must not
+DIAL_GRACE = 0.25  # seconds that doctor gives its last dial to report how far it got
 
 
 def local(world, uri, *arguments, key="pub", timeout="1h"):
@@ -37,12 +38,10 @@ def expect(doctor, status, *problems):
     return {name: finding["text"] for name, finding in zip(names, findings)}
 
 
-def undisturbed(world, doctor, finding):
+def undisturbed(doctor, finding):
     """A process that freezes as the timeout expires, or a client evicted while frozen, changes the diagnosis."""
-    while finding.encode() not in doctor.out.wait_end():
-        print(f"    expected {finding}: {doctor.out.text()}")
-        doctor = lib.Program(doctor.command, env=world.env)
-        world.programs.append(doctor)
+    report = doctor.out.wait_end().decode()
+    lib.check_unless_paused(finding in report, DIAL_GRACE, f"expected {finding}: {report}")
     return doctor
 
 
@@ -68,6 +67,7 @@ def test_wrong_key_at_either_end(world):
     assert world.id("other") in found["not_authorized"]
 
 
+@lib.timed
 def test_closed_port_full_relay_and_absent_member(world):
     full = mesh.relay(world, "full", config="[limits]\npeers = 1\n")
     world.sub(full.uri, "c", "-v").err.wait_for("verdict=up")
@@ -81,15 +81,16 @@ def test_closed_port_full_relay_and_absent_member(world):
     endless.err.wait_for("waiting")
     endless.signal(signal.SIGINT)
     assert endless.ends(INTERRUPTED)[0] == b""
-    expect(undisturbed(world, closed, "port_closed"), UNREACHABLE, "port_closed")
-    expect(undisturbed(world, busy, "relay_busy"), UNREACHABLE, "relay_busy")
+    expect(undisturbed(closed, "port_closed"), UNREACHABLE, "port_closed")
+    expect(undisturbed(busy, "relay_busy"), UNREACHABLE, "relay_busy")
     assert "circuit_ok" in expect(absent, DEGRADED, "circuit_failed")
 
 
+@lib.timed
 def test_member_is_checked_through_each_relay(world):
     relays = [mesh.relay(world, name) for name in ("one", "two")]
     member = mesh.member(world, "member", relays)
-    doctor = undisturbed(world, local(world, member.uri), '"warnings":1')
+    doctor = undisturbed(local(world, member.uri), '"warnings":1')
     assert "direct_ok" in expect(doctor, OK, SHARED)
     assert all(f"circuit through {relay.listen} works" in doctor.out.text() for relay in relays)
     found = expect(local(world, mesh.via(member.id, relays[0]), key="other"), REFUSED, "not_authorized")
@@ -121,6 +122,7 @@ def test_uplinks_names_and_a_shared_interface(site):
     expect(remote(site, "stream-bind=ppp0"), UNREACHABLE, "uplink_unavailable ppp0")
 
 
+@lib.timed
 @on_site
 def test_dead_uplink_blocked_udp_and_a_captive_portal(site):
     site.paths[0].set("hole 1")
@@ -131,7 +133,7 @@ def test_dead_uplink_blocked_udp_and_a_captive_portal(site):
     portal = remote(site, "uplinks=pa1", host=DNS, timeout=OUTLASTS_A_FREEZE)
     expect(remote(site, f"stream-bind=pa0&datagram-bind=pa1&datagram={DNS}:7420"), DEGRADED,
            "uplink_fallback pa0", "udp_blocked pa1")
-    expect(undisturbed(site.world, portal, "wrong_key"), REFUSED, "wrong_key pa1")
+    expect(undisturbed(portal, "wrong_key"), REFUSED, "wrong_key pa1")
     assert "stream_ok pa1" in expect(dead, DEGRADED, "tcp_unreachable pa0", "udp_blocked pa1")
 
 
