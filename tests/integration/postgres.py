@@ -127,7 +127,10 @@ def url(*servers, user="postgres", database="postgres"):
 
 
 def require_support():
-    if not os.path.exists(os.path.join(os.environ["TF_BUILD"], "tests", "unit", "test_node_store_postgres")):
+    """Reads the build's configuration, because the default suite runs scripts before the C tests are built."""
+    with open(os.path.join(os.environ["TF_BUILD"], "CMakeCache.txt"), encoding="utf-8") as file:
+        settings = file.read().splitlines()
+    if "TF_POSTGRES:BOOL=ON" not in settings or "LIBPQ_FOUND:INTERNAL=1" not in settings:
         raise lib.Skip("this build has no PostgreSQL support")
 
 

@@ -1,7 +1,9 @@
 """The programs of deploy/docs/programs.md and deploy/examples, through restarts of their relay."""
+import json
 import os
 import re
 import signal
+import time
 
 import lib
 import manual
@@ -32,6 +34,18 @@ def test_programs_of_the_manual(world):
         app = compile_program(world, world.write("app.c", text))
         assert run(world, app, relay.uri).succeeds() == b"hello\n"
         assert run(world, app, closed.uri).ends(1)[1]
+
+
+def test_options_of_a_send_reach_the_stored_message(world):
+    options = 'TF_OPTIONS("id", "greeting", "meta", "en", "ttl", "1h")'
+    source = manual.block("programs.md", "/* app.c */").replace("5, NULL,", f"5, {options},")
+    app = compile_program(world, world.write("app.c", re.sub(r"\b\d+000\)", "TF_FOREVER)", source)))
+    relay = world.relay(allow=("alice", "sub"))
+    start = int(time.time())
+    run(world, app, relay.uri).succeeds()
+    message = json.loads(world.sub(relay.uri, "news", "--from", "first", "-n", "1", "--json").succeeds())
+    assert (message["body"], message["client_id"], message["meta"]) == ("hello", "greeting", "en"), message
+    assert start <= message["expires"] / 1000 - 3600 <= time.time(), message
 
 
 def test_worker_copies_each_message_once(world):

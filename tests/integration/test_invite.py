@@ -125,6 +125,13 @@ def test_invited_peer_is_listed_admitted_after_a_crash_and_removed(world):
         assert not any(needle in haystack for needle in (secret, secret.hex().encode(), ticket.encode()))
 
 
+def test_shared_ticket_admits_as_many_peers_as_it_has_uses(world):
+    ticket = Depot(world).invite("--uses", "2")
+    for name in "car1", "car2":
+        enroll(world, ticket, name, "--name", name).ends(lib.OK)
+    assert "used" in refusal(world, ticket, "car3", "--name", "car3")
+
+
 def test_shared_ticket_admits_only_unused_names_until_it_is_revoked(world):
     depot = Depot(world)
     ticket = depot.invite("--uses", "3", "--expires", "never")
@@ -215,7 +222,6 @@ def test_wildcard_needs_an_address_and_a_bare_relay_warns(world):
     assert b"depot.example" in decoded(control.command("invite").ends(lib.OK)[0].decode().strip())
 
 
-@lib.long
 def test_expired_and_used_tickets_are_refused_with_the_cause(world):
     depot = Depot(world)
     used, expired = depot.invite("car1"), depot.invite("car2", "--expires", "1s")

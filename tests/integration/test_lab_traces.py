@@ -44,6 +44,14 @@ def test_direction_and_offset_select_the_gap(world):
         assert [round(flow["delay_max_us"] / 1e6, 1) for flow in got] == seconds, (options, got)
 
 
+def test_each_direction_replays_its_own_file(world):
+    write(world, "tunnel", TUNNEL)
+    write(world, "steady", STEADY)
+    traces = "trace steady out offset 10s\ntrace tunnel in offset 10s\n"
+    got = flows(world, BOTH_WAYS.replace("for 1s", "count 1") + traces)
+    assert [round(flow["delay_max_us"] / 1e6) for flow in got] == [0, 2], got
+
+
 def test_trace_applies_only_to_its_uplink_and_client(world):
     write(world, "tunnel", TUNNEL)
     line = "trace tunnel offset 10s\n"

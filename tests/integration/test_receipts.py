@@ -52,6 +52,12 @@ def test_cut_route_is_never_reported_as_delivered(world):
     assert admin.Admin(world).status()["filter"]["new"] >= sender.count
 
 
+def test_receipt_waits_for_the_slower_route(world):
+    sender = Sender(world)
+    sender.forwarder.command("udp-delay 100")
+    sender.until(stream="delivered", datagram="delivered")
+
+
 def test_lossy_route_reports_no_more_deliveries_than_packets_passed(world):
     sender = Sender(world)
     sender.forwarder.command("udp-drop 30 up")

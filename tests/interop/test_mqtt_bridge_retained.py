@@ -44,6 +44,17 @@ def check_pulled_values(world, version):
     relay.stop()
 
 
+def test_values_cross_in_both_directions_with_a_relay_as_the_broker(world):
+    broker = clients.Relay(world, data="broker")
+    cloud = broker.raw("cloud").subscribe("state/#", qos=1).publish("cfg/limit", "80", retain=True)
+    rules = section(broker, "pull = cfg/#\npush = state/#")
+    relay = bridged.Relay(world, clients.ANONYMOUS + rules, listeners=("mqtt",))
+    relay.counts("pull", sent=1)
+    relay.raw("sensor").publish("state/door", "open", retain=True)
+    cloud.receive("state/door", "open")
+    assert retained(relay, live=True) == retained(broker, live=True) == {"cfg/limit": "80", "state/door": "open"}
+
+
 def test_pulled_values_are_current_in_version_3(world):
     check_pulled_values(world, 4)
 

@@ -6,6 +6,7 @@ import time
 
 from mqtt import wire
 from mqtt.clients import ANONYMOUS, Relay
+from mqtt.retained import retained
 from mqtt.wire import CONNACK, CONNECT, DISCONNECT, PINGREQ, PUBLISH, SUBSCRIBE, VERSIONS, packet, string, varint, will
 
 import admin
@@ -181,6 +182,7 @@ def test_will_is_sent_once_after_a_crash_or_shutdown(world):
     stopped.is_closed(0x8B)
     relay.start()
     assert lib.until(relay.stored, lambda bodies: "shutdown" in bodies) == ["crash", "shutdown"]
+    assert retained(relay, live=True) == {"gone": "crash"}
     relay.stop()
 
 

@@ -11,6 +11,7 @@ from websocket.clients import Gateway, jwt, text
 
 import admin
 import lib
+import machine
 
 KEYS = {"RS256": "RSA -pkeyopt rsa_keygen_bits:2048", "ES256": "EC -pkeyopt ec_paramgen_curve:P-256",
         "EdDSA": "ED25519"}
@@ -70,6 +71,19 @@ def test_provider_cannot_name_a_password_user_unless_the_file_says_so(world):
     assert answer(gateway, gateway.token("backend")) == "backend"
     assert gateway.relay.err.text().count("set shared_users = yes") == 1
     gateway.stop()
+
+
+def test_user_exchanges_messages_with_a_peer_until_the_token_expires(world):
+    clock = machine.control(world)
+    gateway = Gateway(world)
+    alice = gateway.raw().hello(token=gateway.token("alice", "--expires", "1h"))
+    assert alice.send(text("question")).json()["type"] == "ack"
+    world.pub(gateway.relay.uri, "c", "answer").succeeds()
+    assert alice.json()["data"]["text"] == "answer"
+    clock.stepped_s = 2 * machine.HOUR
+    assert "token_expired" in str(alice.send(text("late")).json())
+    assert alice.close_code() == 4401
+    assert gateway.stored() == ["question", "answer"]
 
 
 def test_key_decides_the_algorithm(world):
