@@ -495,6 +495,28 @@ static void free_task(tf_local_task *task)
     tf_bridge_free(TF_CONTAINER(task, tf_bridge, task));
 }
 
+static unsigned count_pulled_sources(const tf_bridge_config *config, const char *target)
+{
+    unsigned sources = 0;
+    for (size_t i = 0; i < config->rule_count; i++) {
+        if (config->rules[i].direction == TF_BRIDGE_PULL) {
+            sources += tf_bridge_rule_count_sources(&config->rules[i], target);
+        }
+    }
+    return sources;
+}
+
+static bool is_merged(tf_node *node, const char *target)
+{
+    unsigned sources = 0;
+    for (tf_local_task *task = NULL; (task = tf_local_task_next(node, task)) != NULL;) {
+        if (task->run == run) {
+            sources += count_pulled_sources(&TF_CONTAINER(task, tf_bridge, task)->config, target);
+        }
+    }
+    return sources > 1;
+}
+
 tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *config)
 {
     tf_node_view view = tf_node_inspect(node);
@@ -508,7 +530,7 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
                           .deletions.deleted = on_deletion,
                           .refused_since = TF_NEVER,
                           .config = *config,
-                          .lanes = {.node = node, .view = view, .config = &bridge->config}};
+                          .lanes = {.node = node, .view = view, .config = &bridge->config, .is_merged = is_merged}};
     (void)snprintf(bridge->name, sizeof(bridge->name), "%s", config->name);
     bridge->config.name = bridge->name;
     bridge->config.rules =

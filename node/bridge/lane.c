@@ -26,6 +26,7 @@
 #define PULL_WINDOWS_LARGE 4u            /* the bridge's first pulls get the large one */
 #define EARLY_BYTES ((uint64_t)24 << 10) /* that a push queues before the target is open: a link's first window */
 #define SEND_BYTES 48u                   /* beside its body and meta, mostly for its client id */
+#define SEARCH_POLL (10 * TF_MS)         /* about one read from an SD card; the store sends a lane no event */
 
 #define LANE_LOG(lane, level, event, ...)                                                                              \
     TF_LOG_ABOUT((lane)->lanes->node, &(lane)->lanes->config->peer, level, event,                                      \
@@ -51,6 +52,7 @@ struct tf_lane {
     tf_push *push;  /* NULL: a pull */
     uint64_t start; /* unless 0, the source was opened at this seq instead of at the cursor */
     tf_timer restart;
+    tf_timer search;      /* a pull goes on reading its target to find its start */
     tf_timer judge;       /* temporary refusals become a stall */
     tf_retry retry;       /* after a final refusal, the lane uses the peer again only when this allows it */
     tf_args_ready at_own; /* of a pull: the refusal by this node's channel, if the hub can tell when it ends */
@@ -174,7 +176,7 @@ static void on_peer_ready(tf_retry *retry)
     }
 }
 
-static void on_judge(void *ctx)
+static void on_alert(void *ctx)
 {
     tf_lane *lane = ctx;
     (void)tf_local_hub_enter(lane->lanes->node);
@@ -224,7 +226,8 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
     tf_inbox_init(&lane->from.lease.inbox, &lanes->ready, lane);
     tf_inbox_init(&lane->to.lease.inbox, &lanes->ready, lane);
     tf_timer_init(&lane->restart, lanes->node, on_restart, lane);
-    tf_timer_init(&lane->judge, lanes->node, on_judge, lane);
+    tf_timer_init(&lane->search, lanes->node, on_alert, lane);
+    tf_timer_init(&lane->judge, lanes->node, on_alert, lane);
     tf_list_append(&lanes->all, &lane->in_all);
     tf_lane_restart(lane);
     return lane;
@@ -232,6 +235,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
 
 void tf_lane_free(tf_lane *lane)
 {
+    tf_timer_stop(&lane->search);
     close_ends(lane, LANE_IDLE);
     tf_retry_end(&lane->retry);
     tf_push_free(lane->push);
@@ -496,17 +500,17 @@ static void confirm_prefix(tf_lane *lane)
 
 /* -- the source's events ------------------------------------------------------------------------------------------- */
 
-/* A cursor never moves back, so a pull deletes one that is too far ahead. False: it can use the subscription. */
-static bool begin_rewind(tf_lane *lane, const tf_node_event *subscribed)
+/* A cursor never moves back, so a pull deletes one that is too far ahead. False: it cannot decide that yet. */
+static bool rewind_if_needed(tf_lane *lane, const tf_node_event *subscribed)
 {
     if (lane->direction != TF_BRIDGE_PULL || lane->progress.is_subscribed) {
+        return true;
+    }
+    if (!tf_pull_start_find_skipped(&lane->began, lane->lanes, lane->target, subscribed, &lane->rewind_to)) {
+        tf_timer_set(&lane->search, tf_edge_now() + SEARCH_POLL);
         return false;
     }
-    lane->rewind_to = tf_pull_start_find_skipped(&lane->began, lane->lanes, subscribed);
-    if (lane->rewind_to == 0) {
-        return false;
-    }
-    if (tf_end_forget(&lane->from, lane->cursor) != TF_OK) {
+    if (lane->rewind_to != 0 && tf_end_forget(&lane->from, lane->cursor) != TF_OK) {
         restart_later(lane);
     }
     return true;
@@ -524,10 +528,14 @@ static void continue_rewind(tf_lane *lane, const tf_node_event *event)
     restart_later(lane);
 }
 
-static void take_subscribed(tf_lane *lane, const tf_node_event *event)
+/* False: the event has to wait. */
+static bool take_subscribed(tf_lane *lane, const tf_node_event *event)
 {
-    if (begin_rewind(lane, event)) {
-        return;
+    if (!rewind_if_needed(lane, event)) {
+        return false;
+    }
+    if (lane->rewind_to != 0) {
+        return true;
     }
     if (!lane->progress.is_subscribed && event->seq > event->head) {
         lane->is_resuming = false;
@@ -543,6 +551,7 @@ static void take_subscribed(tf_lane *lane, const tf_node_event *event)
         tf_pull_start_subscribed(&lane->began, lane->lanes, event);
     }
     tf_follower_subscribed(&lane->progress, lane->start != 0 ? lane->start : event->seq, event->head);
+    return true;
 }
 
 static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
@@ -699,7 +708,7 @@ static void read_source(tf_lane *lane)
         } else if (lane->rewind_to != 0) {
             continue_rewind(lane, &event);
         } else if (event.type == TF_EVENT_SUBSCRIBED) {
-            take_subscribed(lane, &event);
+            is_taken = take_subscribed(lane, &event);
         } else if (event.type == TF_EVENT_ACTIVITY) {
             is_taken = take_message(lane, &event);
         } else if (event.type == TF_EVENT_GAP) {

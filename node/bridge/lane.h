@@ -16,8 +16,9 @@ typedef struct tf_lanes {
     tf_node *node;
     tf_node_view view; /* only its constant fields are used */
     const tf_bridge_config *config;
-    tf_client *client; /* NULL: the peer is not dialled */
-    bool is_online;    /* at the bridge's last run */
+    bool (*is_merged)(tf_node *node, const char *target); /* several sources are pulled into it, by any bridge */
+    tf_client *client;                                    /* NULL: the peer is not dialled */
+    bool is_online;                                       /* at the bridge's last run */
     bool is_draining;
     tf_list all;
     tf_list ready; /* tf_inbox, whose owner is a lane that must run */

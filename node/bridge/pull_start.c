@@ -32,22 +32,63 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
                              .expired_key = tf_peer_note_key(lanes, EXPIRED, source, target),
                              .is_target_empty = is_empty,
                              .is_wanted = is_empty || lanes->config->start == TF_BRIDGE_START_NEW};
+    /* Local messages may come and be trimmed before the first contact. The target would then look like a fetched one. */
+    tf_noted_position own;
+    if (is_empty && lanes->config->start == TF_BRIDGE_START_ALL &&
+        !tf_hub_note_find_position(lanes->view.hub, start->position_key, &own)) {
+        tf_hub_note_set_position(tf_local_hub_enter(lanes->node), start->position_key, (tf_noted_position){.seq = 1});
+    }
 }
 
-uint64_t tf_pull_start_find_skipped(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed)
+/* The first seq that a pull without a position can use, since tf_pull_start_excludes would drop the earlier ones. */
+static uint64_t first_usable(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed)
 {
-    const bool skips_stored = subscribed->resumed && subscribed->seq > subscribed->first;
-    if (lanes->config->start != TF_BRIDGE_START_ALL || !skips_stored) {
-        return 0;
-    }
-    tf_noted_position own;
-    if (!tf_hub_note_find_position(lanes->view.hub, start->position_key, &own)) {
+    tf_store_cursor began;
+    tf_store_cursor refetch;
+    if (!tf_hub_note_find(lanes->view.hub, start->key, &began) ||
+        tf_hub_note_find(lanes->view.hub, start->refetch_key, &refetch)) {
         return subscribed->first;
     }
-    if (subscribed->seq <= own.seq) { /* also in another epoch, because a restore keeps the seqs */
-        return 0;
+    const bool is_ahead = began.epoch == subscribed->epoch && began.next > subscribed->first;
+    return is_ahead ? began.next : subscribed->first;
+}
+
+/* The first seq that this store has not fetched. The note is outdated if the pull has run without start = all. */
+static uint64_t first_unfetched(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed,
+                                tf_noted_position own)
+{
+    const uint64_t newest = start->search.source_seq;
+    if (newest != 0 && newest >= own.seq) {
+        return newest + 1;
     }
-    return own.epoch == subscribed->epoch ? own.seq : subscribed->first;
+    const bool has_note = own.seq != 0;
+    if (!has_note && start->search.is_incomplete) {
+        return subscribed->seq; /* only the peer's cursor is left to tell */
+    }
+    return has_note && own.epoch == subscribed->epoch ? own.seq : first_usable(start, lanes, subscribed);
+}
+
+bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, const char *target,
+                                const tf_node_event *subscribed, uint64_t *seq)
+{
+    *seq = 0;
+    const bool skips_stored = subscribed->resumed && subscribed->seq > subscribed->first;
+    if (lanes->config->start != TF_BRIDGE_START_ALL || !skips_stored) {
+        return true;
+    }
+    tf_noted_position own = {0};
+    (void)tf_hub_note_find_position(lanes->view.hub, start->position_key, &own);
+    if (subscribed->seq <= own.seq) { /* also in another epoch, because a restore keeps the seqs */
+        return true;
+    }
+    /* A message in a merged target does not tell its source. */
+    if (!lanes->is_merged(lanes->node, target) && !tf_pull_search_run(&start->search, lanes, target)) {
+        return false;
+    }
+    const uint64_t first = first_unfetched(start, lanes, subscribed, own);
+    *seq = first < subscribed->seq ? first : 0;
+    start->search = (tf_pull_search){0};
+    return true;
 }
 
 /* Whether an operator has removed the peer's cursor to fetch the messages again. A restore of PostgreSQL or of a

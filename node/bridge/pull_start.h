@@ -5,7 +5,7 @@
 #ifndef TF_NODE_BRIDGE_PULL_START_H
 #define TF_NODE_BRIDGE_PULL_START_H
 
-#include "node/bridge/lane.h"
+#include "node/bridge/pull_search.h"
 
 /* When a rule with start = new first reached the peer. 0: not yet. */
 int64_t tf_first_contact_find(const tf_lanes *lanes, const tf_bridge_rule *rule);
@@ -26,12 +26,14 @@ typedef struct tf_pull_start {
     uint64_t expired_end;  /* of a gap that is not confirmed yet; the lane sets it */
     uint64_t passed_epoch; /* in this earlier epoch, the pull has passed the seqs below the next field */
     uint64_t passed_end;
+    tf_pull_search search;
 } tf_pull_start;
 
 void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char *source, const char *target);
-/* With start = all, the peer's cursor may be past messages that this store never had. Returns the seq at which the pull
- * must then begin again, or else 0. */
-uint64_t tf_pull_start_find_skipped(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed);
+/* With start = all, the peer's cursor may be past messages that this store never had. *seq is where the pull must then
+ * begin again, or else 0. False: it is not known yet, so call again shortly. */
+bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, const char *target,
+                                const tf_node_event *subscribed, uint64_t *seq);
 void tf_pull_start_subscribed(tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed);
 /* Every message before `done` is stored or skipped. */
 void tf_pull_start_confirmed(tf_pull_start *start, const tf_lanes *lanes, uint64_t done);

@@ -38,6 +38,18 @@ static bool holds_topics(const tf_config *config, const char *pattern)
     return config->mqtt.has_section && strcmp(pattern, TF_MQTT_DEFAULT_CHANNEL) == 0;
 }
 
+static bool is_merged(const tf_config *config, const char *target)
+{
+    unsigned sources = 0;
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        const tf_config_bridge *bridge = &config->bridges[i];
+        for (size_t at = 0; at < bridge->pull.count; at++) {
+            sources += tf_bridge_rule_count_sources(&bridge->pull.list[at].names, target);
+        }
+    }
+    return sources > 1;
+}
+
 static void check_pull(config_parser *p, const tf_config *config, const tf_config_bridge *bridge, size_t at)
 {
     const unsigned line = bridge->pull.list[at].line;
@@ -61,10 +73,13 @@ static void check_pull(config_parser *p, const tf_config *config, const tf_confi
     const bool is_own_source = self[0] != '\0' && strstr(rule.source, self) != NULL;
     const bool skips_fetched = bridge->start == TF_BRIDGE_START_FIRST && !bridge->is_group;
     if (!is_own_source && skips_fetched && holds_topics(config, rule.target)) {
+        /* In a merged target, adding start = all would bring old values back. */
+        const char *remedy = is_merged(config, bridge->pull.list[at].names.target) ? "into a new channel of their own"
+                                                                                   : "in a bridge with start = all";
         tf_config_warn(p, line,
                        "a vehicle that replaces another misses the retained topics of \"%s\"; pull settings from a "
-                       "channel without commands, in a bridge with start = all (see `twofold example mqtt-vehicle`)",
-                       rule.source);
+                       "channel without commands, %s (see `twofold example mqtt-vehicle`)",
+                       rule.source, remedy);
     }
 }
 

@@ -54,5 +54,7 @@ void tf_hub_rates_changed(tf_port *port);
 
 /* The keys under which this node may have stored its own sends before. They are borrowed. */
 void tf_hub_set_former_keys(tf_hub *hub, const tf_node_id *ids, size_t count);
+/* True for those, and for the present key. */
+bool tf_hub_is_own_key(const tf_hub *hub, const tf_node_id *key);
 
 #endif

@@ -162,6 +162,16 @@ void tf_hub_set_former_keys(tf_hub *hub, const tf_node_id *ids, size_t count)
     hub->former_keys.count = count;
 }
 
+bool tf_hub_is_own_key(const tf_hub *hub, const tf_node_id *key)
+{
+    for (size_t i = 0; i < hub->former_keys.count; i++) {
+        if (tf_node_id_eq(key, &hub->former_keys.ids[i])) {
+            return true;
+        }
+    }
+    return tf_node_id_eq(key, &hub->config.node_id);
+}
+
 /* A pull repeats what it has not confirmed. If this node has got a new key since, that is stored under a former one. */
 static tf_err find_key(const judged *send, tf_store_key *out)
 {

@@ -50,6 +50,7 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
             ("mqtt-depot", "max_age = 3650d", "", '"settings"', "start = all"),
             ("mqtt-vehicle", "\nstart = all", "", '"settings"', "start = all"),
             ("mqtt-vehicle", "\npush =", "\npull = all cmd\npush =", '"all"', "without commands"),
+            ("mqtt-vehicle", "\npush =", "\npull = all* cmd\npush =", '"all*"', "into a new channel of their own"),
             ("mqtt-depot", '"fleet/data"]', '"fleet/*"]', '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", '[channel "mqtt"]', wider, '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", "max_bytes = 100MiB", "", '"fleet/data"', "max_bytes also deletes unread"),

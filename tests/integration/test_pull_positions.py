@@ -71,6 +71,57 @@ def check_start_all_gives_each_store_every_message_once(fleet):
     assert expect_after("restored") == 1
 
 
+def test_adding_start_all_fetches_nothing_again(world):
+    def add_local_messages():
+        car.pub("cmd", 3000).succeeds()
+        world.pub(car.uri, "cmd", "--id", "b~1~1~0123456789abcdef", "imitation").succeeds()
+
+    def trim():
+        head = machine.info(world, car, "cmd")["head"]
+        machine.channel(world, car, "trim", "cmd", "--before", str(head + 1)).ends(lib.OK)
+
+    def fetch_one(rules):
+        car.stop().configure(rules=f"pull = {source} cmd\n{rules}").start()
+        fleet.send(source, "last")
+        fleet.wait_confirmed(source)
+        return car.status()["bridges"][0]["pull"]["sent"]
+
+    def outdate_the_record():
+        for rules in "start = all\n", "":
+            fetch_one(rules)
+
+    fleet = fleet_life.Fleet(world)
+    for number, event in enumerate([lambda: None, add_local_messages, trim, outdate_the_record]):
+        source = f"all/{number}"
+        car = fleet.vehicle(f"car{number}", rules=f"pull = {source} cmd\n").start()
+        fleet.send(source, "30", "50")
+        fleet.wait_confirmed(source)
+        event()
+        assert fetch_one("start = all\n") == 1, event.__name__
+
+
+def test_replacement_gets_everything_despite_local_messages_and_other_sources(world):
+    def replace():
+        return car.wipe().configure(ticket=fleet.first.ticket("car1", "--replace"))
+
+    fleet = fleet_life.Fleet(world)
+    car = fetch_two(fleet, "all", rules="pull = all cmd\nstart = all\n")
+    replace()
+    fleet.first.stop()
+    car.start().pub("cmd", 5).succeeds()
+    machine.channel(world, car, "trim", "cmd", "--before", "6").ends(lib.OK)
+    car.stop()
+    fleet.first.start()
+    car.start().expect("unlock", "reboot")
+    fleet.wait_confirmed("all")
+    car.stop()
+
+    fleet.send("cmd/car1", "a", "b", "c")
+    replace().configure(rules=fleet_life.RULES).start().expect("a", "b", "c")
+    other_bridge = '[bridge "state"]\npeer = depot\npull = all cmd\nstart = all\n'
+    car.stop().configure(rules=fleet_life.RULES + other_bridge).start().expect("a", "b", "c", "unlock", "reboot")
+
+
 def test_position_stays_with_the_name_when_its_key_gets_another(world):
     fleet = fleet_life.Fleet(world)
     car = fetch_two(fleet)
