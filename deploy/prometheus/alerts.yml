@@ -269,7 +269,8 @@ groups:
         annotations: {summary: "Two nodes use the key of an enrolled peer"}
 
       # `twofold status` names the vehicle, and its own log has the details. For reload_failed and fallback, correct
-      # its file and reload. For durable_key_changed, keep its programs' key files on lasting storage.
+      # its file and reload. For durable_key_changed, keep its programs' key files on lasting storage. For mqtt_dropped,
+      # correct the program whose messages are too large or forbidden.
       - alert: TwofoldFleetMisconfigured
         expr: max without (instance) (twofold_fleet_warning_peers{warning!~"renamed|metered_.*"}) > 0
         for: 5m

@@ -229,8 +229,11 @@ static void cut(void *owner, uint8_t reason, const char *why)
 static void answer(void *owner, tf_mqtt_type type, uint16_t id, uint8_t reason)
 {
     tf_mqtt_client *client = owner;
-    if (reason != TF_MQTT_SUCCESS && id != 0 && client->version == TF_MQTT_V311 &&
-        !tf_mqtt_broker_of(client)->limits.drops_refused) {
+    tf_mqtt_broker *broker = tf_mqtt_broker_of(client);
+    const bool cannot_tell_refusal = reason != TF_MQTT_SUCCESS && (id == 0 || client->version == TF_MQTT_V311);
+    if (cannot_tell_refusal && broker->limits.drops_refused) {
+        broker->silent_drops++;
+    } else if (cannot_tell_refusal && id != 0) {
         client->is_mute = true;
         tf_mqtt_client_note_refusal(client);
         tf_mqtt_client_cut(client, TF_MQTT_NOT_AUTHORIZED, "a publish was refused; see [mqtt] refused");

@@ -143,6 +143,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
     deadline = tf_time_min(deadline, tf_mqtt_sys_broker_run(&server->sys_broker, broker));
     deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
+    deadline = tf_time_min(deadline, tf_mqtt_drop_warning_run(&server->drop_warning, broker, server->host));
     if (tf_hub_is_shared(broker->hub)) {
         deadline = tf_time_min(deadline, broker->now + KEY_POLL);
     }

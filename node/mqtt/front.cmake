@@ -89,6 +89,7 @@ tf_library(tf_mqtt
         mqtt/shared.c
         mqtt/shared_loans.c
         mqtt/shared_relays.c
+        mqtt/drop_warning.c
         mqtt/sys_broker.c
         mqtt/sys_topics.c
         mqtt/tap.c

@@ -3,6 +3,7 @@
 #define TF_NODE_MQTT_SERVER_H
 
 #include "node/mqtt/client.h"
+#include "node/mqtt/drop_warning.h"
 #include "node/mqtt/endpoints.h"
 #include "node/mqtt/records/records_node.h"
 #include "node/mqtt/sys_broker.h"
@@ -15,6 +16,7 @@ typedef struct tf_mqtt_server {
     tf_mqtt_records_node *retained_records;
     struct tf_mqtt_sys_topics *sys_topics;
     tf_mqtt_sys_broker sys_broker;
+    tf_mqtt_drop_warning drop_warning;
     tf_mqtt_routes *prepared_routes;
     struct event *turn;
     tf_list admitted;  /* connections that are authenticated and not closed */

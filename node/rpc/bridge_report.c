@@ -5,8 +5,8 @@
 
 const char *tf_warning_name(tf_warning warning)
 {
-    static const char *const names[TF_WARNINGS] = {"reload_failed",       "fallback",     "renamed",
-                                                   "durable_key_changed", "metered_high", "metered_limit"};
+    static const char *const names[TF_WARNINGS] = {
+        "reload_failed", "fallback", "renamed", "durable_key_changed", "metered_high", "metered_limit", "mqtt_dropped"};
     return names[warning];
 }
 

@@ -90,14 +90,15 @@ struct tf_mqtt_broker {
     const tf_mem *mem;
     const tf_rand *rand;
     tf_hub *hub;
-    tf_node_id node_id; /* the relay's key */
-    uint64_t hash_key;  /* secret; for hash tables */
-    tf_time now;        /* of the current or last turn */
-    int64_t wall_ms;    /* the same, since 1970 */
-    uint64_t reloads;   /* accepted so far */
-    size_t publishes;   /* in all queues */
-    size_t misrouted;   /* those of them that were given their channel before the last reload */
-    size_t storing;     /* those of QoS 0, which a shutdown waits for */
+    tf_node_id node_id;    /* the relay's key */
+    uint64_t hash_key;     /* secret; for hash tables */
+    tf_time now;           /* of the current or last turn */
+    int64_t wall_ms;       /* the same, since 1970 */
+    uint64_t reloads;      /* accepted so far */
+    size_t publishes;      /* in all queues */
+    size_t misrouted;      /* those of them that were given their channel before the last reload */
+    size_t storing;        /* those of QoS 0, which a shutdown waits for */
+    uint64_t silent_drops; /* publishes that refused = drop has discarded without telling the client */
     bool is_draining;
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;
