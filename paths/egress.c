@@ -287,6 +287,19 @@ bool tf_egress_matches(const char *list, const char *name)
     return rank_by_list(name, list) != NO_MATCH;
 }
 
+bool tf_egress_is_unmatched(const tf_egress_set *set, const char *list, char names[TF_EGRESS_NAMES_MAX])
+{
+    size_t len = 0;
+    for (size_t i = 0; i < set->count; i++) {
+        const char *name = set->items[i].name;
+        if (tf_egress_matches(list, name)) {
+            return false;
+        }
+        len += (size_t)snprintf(names + len, TF_EGRESS_NAMES_MAX - len, "%s%s", i == 0 ? "" : ",", name);
+    }
+    return set->count > 0 && list[0] != '\0';
+}
+
 bool tf_egress_covers(const char *list, const char *part)
 {
     char item[IFNAMSIZ];

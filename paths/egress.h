@@ -51,6 +51,11 @@ typedef struct tf_egress_set {
 /* Finds the interfaces that match the list, are running and have an address. "auto" matches those with a route to one
  * of `to` (a default route if count is 0), in the routing table's order. False: the system gave no answer. */
 bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, size_t count);
+#define TF_EGRESS_NAMES_MAX ((size_t)TF_EGRESS_MAX * IFNAMSIZ)
+#define TF_EGRESS_UNMATCHED "metered=%s matches no uplink that is up, so these count as free: %s"
+
+/* True if the set has interfaces, and the list is not empty but matches none of them. `names` then lists them. */
+bool tf_egress_is_unmatched(const tf_egress_set *set, const char *list, char names[TF_EGRESS_NAMES_MAX]);
 /* True if a running interface has an IPv6 address and no IPv4 address, apart from link-local ones. */
 bool tf_egress_has_ipv6_only(void);
 

@@ -227,6 +227,18 @@ static const char *name_of(const listed *peer)
     return peer->account->named ? peer->account->label : peer->name;
 }
 
+static json_t *interfaces_json(const tf_uplink_costs *costs)
+{
+    json_t *metered = json_array();
+    json_t *unmetered = json_array();
+    for (size_t i = 0; i < costs->uplinks->count; i++) {
+        const char *name = costs->uplinks->items[i].name;
+        json_t *list = tf_egress_matches(costs->metered, name) ? metered : unmetered;
+        (void)json_array_append_new(list, tf_admin_string(name));
+    }
+    return json_pack("{so so so}", "metered", metered, "free", unmetered, "warning", tf_admin_string(costs->warning));
+}
+
 static json_t *peer_json(const tf_monitor *monitor, const listed *peer)
 {
     const tf_peer_row *row = peer->row;
@@ -251,6 +263,10 @@ static json_t *peer_json(const tf_monitor *monitor, const listed *peer)
     const char *problem = tf_monitor_uplink_problem(monitor, row);
     if (problem[0] != '\0') {
         (void)json_object_set_new(object, "uplink_problem", tf_admin_string(problem));
+    }
+    tf_uplink_costs costs;
+    if (tf_monitor_uplink_costs(monitor, row, &costs)) {
+        (void)json_object_set_new(object, "interfaces", interfaces_json(&costs));
     }
     tf_status_add_report(object, row->report, tf_monitor_stall(monitor, row));
     return object;

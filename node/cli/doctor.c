@@ -139,6 +139,10 @@ static bool check_uplink_list(tf_doctor *d, const tf_target *uri)
     } else if (found.count == 0) {
         tf_doctor_report(d, TF_FINDING_UPLINK_UNAVAILABLE, "", "no interface has a route to %s", d->target);
     }
+    char names[TF_EGRESS_NAMES_MAX];
+    if (tf_egress_is_unmatched(&found, uri->metered, names)) {
+        tf_doctor_report(d, TF_FINDING_METERED_UNMATCHED, "", TF_EGRESS_UNMATCHED, uri->metered, names);
+    }
     for (size_t i = 0; i < found.count; i++) {
         reached |= probe_uplink(d, uri, found.items[i].name);
     }

@@ -33,6 +33,9 @@ static const struct kind {
                                      "Or use source routing: give the uplink a routing table and a source rule."},
     [TF_FINDING_UPLINK_SLOW] = {WARNING, "uplink", "uplink_slow",
                                 "A faster uplink will replace it, even a metered one. Raise max-delay= to avoid that."},
+    [TF_FINDING_METERED_UNMATCHED] =
+        {WARNING, "uplink", "metered_unmatched",
+         "If the modem is connected, name the interface that has its address in `ip address`."},
     [TF_FINDING_SHARED_INTERFACE] =
         {WARNING, "uplink", "shared_interface",
          "If the relay is remote and you have two uplinks, name their interfaces in the URI: ?uplinks=wlan0,wwan0"},

@@ -675,6 +675,11 @@ const char *tf_monitor_uplink_problem(const tf_monitor *m, const tf_peer_row *ro
     return tf_network_uplink_problem(tf_peer_find(m->node, &row->id));
 }
 
+bool tf_monitor_uplink_costs(const tf_monitor *m, const tf_peer_row *row, tf_uplink_costs *out)
+{
+    return tf_network_uplink_costs(tf_peer_find(m->node, &row->id), out);
+}
+
 const char *tf_monitor_stall(const tf_monitor *m, const tf_peer_row *row)
 {
     const tf_connection *c = row->has_session ? tf_connection_by_session(m->node, row->session) : NULL;

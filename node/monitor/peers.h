@@ -4,6 +4,7 @@
 
 #include "node/monitor/health.h"
 #include "node/monitor/sightings.h"
+#include "node/runtime/network.h"
 #include "node/runtime/roles.h"
 
 #define TF_MONITOR_OTHER "(other keys)" /* the account of all keys that are not configured */
@@ -142,5 +143,7 @@ tf_slice tf_monitor_reason(const tf_monitor *monitor, const tf_peer_row *row);
 const char *tf_monitor_stall(const tf_monitor *monitor, const tf_peer_row *row);
 /* An uplink to a dialled peer that this process is not permitted to use, and the remedy; else "". */
 const char *tf_monitor_uplink_problem(const tf_monitor *monitor, const tf_peer_row *row);
+/* See tf_network_uplink_costs. */
+bool tf_monitor_uplink_costs(const tf_monitor *monitor, const tf_peer_row *row, tf_uplink_costs *out);
 
 #endif

@@ -14,6 +14,15 @@ tf_egress_set tf_network_faulty_uplinks(const tf_target *uri, tf_uplink_fault *f
 /* Names an uplink of the peer that needs CAP_NET_RAW, with the remedy. "": there is none, or the peer is NULL. */
 const char *tf_network_uplink_problem(const tf_peer *peer);
 
+typedef struct tf_uplink_costs {
+    const tf_egress_set *uplinks; /* that are up */
+    const char *metered;          /* the list of metered= */
+    char warning[TF_WHY_MAX];     /* empty unless that matches none of them */
+} tf_uplink_costs;
+
+/* False: the peer is NULL, has no uplinks=, or is reached only through relays. */
+bool tf_network_uplink_costs(const tf_peer *peer, tf_uplink_costs *out);
+
 /* Gives a peer that has not dialled yet the results of earlier lookups of its hosts. It still looks them up itself. */
 void tf_network_suggest_addresses(tf_peer *peer, const tf_resolved *stream, const tf_resolved *datagram);
 

@@ -175,6 +175,35 @@ def test_period_follows_the_clock_of_the_depot(world):
             assert wait_meter(site.car, resets=resets)["at_limit"]
 
 
+def test_modem_with_another_name_is_reported_as_free_until_a_pattern_matches_it(world):
+    def wait_interfaces(**fields):
+        until(lambda: [peer.get("interfaces") for peer in site.car.admin.status()["peers"]],
+              lambda found: fields in found)
+
+    with metered_site.open_site(world) as site:
+        mistaken = "uplinks=auto&metered=usb0"
+        site.car.config = site.car.config.replace("uplinks=wlan0,wwan0&metered=wwan0", mistaken)
+        site.start()
+        warning = "metered=usb0 matches no uplink that is up, so these count as free: wlan0,wwan0"
+        wait_interfaces(free=["wlan0", "wwan0"], metered=[], warning=warning)
+        site.car.program.err.wait_for(warning)
+        assert warning in site.car.command("status")
+        site.car.twofold("doctor", "-i", world.key("ops"), "depot?" + mistaken).out.wait_for(warning)
+        site.car.reload(site.car.config.replace("usb0", "ww*"))
+        wait_interfaces(free=["wlan0"], metered=["wwan0"], warning="")
+        assert "free interfaces: wlan0; metered: wwan0\n" in site.car.command("status")
+
+
+def test_multiplexing_modem_counts_only_on_the_interface_with_the_address(world):
+    with metered_site.open_site(world) as site:
+        site.lab.ip("a", "link", "add", "wwan1", "up", "type", "veth", "peer", "name", "wwan1_1")
+        site.lab.ip("a", "link", "set", "wwan1_1", "up")
+        site.lab.ip("a", "address", "add", "10.70.9.2/24", "dev", "wwan1_1")
+        site.car.config = site.car.config.replace("metered=wwan0", "metered=ww*")
+        start_on_lte(site)
+        until(lambda: sorted(meter(site.car)["interfaces"]), lambda names: names == ["wwan0", "wwan1_1"])
+
+
 def test_total_matches_the_interface_through_kills_and_a_replugged_modem(world):
     def expect_total(earlier=0):
         least = earlier + site.lte_bytes()
@@ -364,7 +393,8 @@ def test_check_finds_settings_that_hold_nothing(world):
             (high("cmd*") + vehicle + limits(LIMIT), lib.OK, "exempts no bridged channel"),
             (vehicle + limits(500), lib.OK, "only 500 bytes a month"),
             (free + limits(LIMIT), lib.BAD_CONFIG, "metered_bytes needs a peer with metered="),
-            (vehicle + limits(LIMIT, 29), lib.BAD_CONFIG, "metered_day")):
+            (vehicle + limits(LIMIT, 31), lib.OK, None),
+            (vehicle + limits(LIMIT, 32), lib.BAD_CONFIG, "metered_day")):
         out, err = world.twofold("check", "-c", world.write("checked.conf", text)).ends(status)
         said = out.decode() + err
         assert complaint in said if complaint else "warning" not in said, said

@@ -148,6 +148,33 @@ START_TEST(first_date_and_new_reset_day_keep_the_total)
     ck_assert_uint_eq(see_day(&v, 24), 0);
 }
 
+START_TEST(short_month_resets_on_its_last_day)
+{
+    for (unsigned reset_day = 28; reset_day <= 31; reset_day++) {
+        tf_date due = {2027, 1, (uint8_t)reset_day};
+        for (unsigned month = 0; month < 24; month++) {
+            const tf_date next = tf_period_next_reset(due, reset_day);
+            const tf_date eve = {next.year, next.month, (uint8_t)(next.day - 1)};
+            const bool is_last_day = !tf_date_is_known((tf_date){next.year, next.month, (uint8_t)(next.day + 1)});
+            ck_assert(next.day == reset_day || is_last_day);
+            ck_assert_uint_eq(tf_period_of(eve, reset_day), tf_period_of(due, reset_day));
+            ck_assert_uint_eq(tf_period_of(next, reset_day), tf_period_of(due, reset_day) + 1);
+            due = next;
+        }
+    }
+}
+
+START_TEST(interface_that_repeated_another_counts_only_its_later_bytes)
+{
+    vehicle v = make_vehicle(1);
+    v.kernel.is_repeat[MODEMS] = true;
+    v.kernel.interfaces[v.kernel.count++] = (tf_meter_interface){9, 1000, 1000};
+    ck_assert_uint_eq(use(&v, 10), 10);
+    v.kernel.is_repeat[MODEMS] = false;
+    v.kernel.interfaces[MODEMS].sent += 5;
+    ck_assert_uint_eq(use(&v, 0), 15);
+}
+
 START_TEST(newly_metered_interface_counts_from_now)
 {
     vehicle v = make_vehicle(1);
@@ -222,6 +249,8 @@ int main(void)
                                   clocks_that_disagree_reset_the_total_once_each,
                                   clock_that_showed_the_next_month_does_not_block_it,
                                   first_date_and_new_reset_day_keep_the_total,
+                                  short_month_resets_on_its_last_day,
+                                  interface_that_repeated_another_counts_only_its_later_bytes,
                                   newly_metered_interface_counts_from_now,
                                   levels_and_saves_follow_the_total,
                                   changed_or_shortened_file_is_refused,

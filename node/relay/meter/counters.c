@@ -1,5 +1,6 @@
 #include "node/relay/meter/counters.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <xxhash.h>
@@ -37,7 +38,7 @@ static uint64_t hash_selection(const tf_config *config)
 }
 
 /* A line has a name, a colon and the counters. The headings have no colon. */
-static void add_line(tf_meter_reading *reading, const tf_config *config, char *line)
+static void add_line(tf_meter_counters *counters, const tf_config *config, char *line)
 {
     char *rest = strchr(line, ':');
     if (rest == NULL) {
@@ -53,24 +54,50 @@ static void add_line(tf_meter_reading *reading, const tf_config *config, char *l
     for (size_t i = 0; i <= SENT_COLUMN; i++) {
         columns[i] = strtoull(rest, &rest, 10);
     }
+    tf_meter_reading *reading = &counters->reading;
+    (void)snprintf(counters->names[reading->count], IFNAMSIZ, "%.*s", IFNAMSIZ - 1, name);
     reading->interfaces[reading->count++] = (tf_meter_interface){index, columns[RECEIVED_COLUMN], columns[SENT_COLUMN]};
 }
 
-bool tf_meter_read_counters(tf_meter_reading *out, const tf_config *config)
+static bool has_address(const char *name)
+{
+    tf_egress_set found;
+    return tf_egress_scan(&found, name, NULL, 0) && found.count > 0;
+}
+
+/* A multiplexing modem has its address on an interface such as wwan0.1 or wwan0_1, whose bytes also cross wwan0. */
+static bool lies_below_another(const tf_meter_counters *counters, const char *name)
+{
+    const size_t len = strlen(name);
+    for (size_t i = 0; i < counters->reading.count; i++) {
+        const char *other = counters->names[i];
+        const bool extends_name = strncmp(other, name, len) == 0 && other[len] != '\0';
+        if (extends_name && !isdigit((unsigned char)other[len]) && has_address(other)) {
+            return !has_address(name);
+        }
+    }
+    return false;
+}
+
+bool tf_meter_read_counters(tf_meter_counters *out, const tf_config *config)
 {
     char line[TEXT_MAX];
     if (!tf_os->read_line(BOOT_ID_PATH, line, sizeof(line))) {
         return false;
     }
-    *out = (tf_meter_reading){.boot = XXH3_64bits(line, strlen(line)), .selection = hash_selection(config)};
+    tf_meter_reading *reading = &out->reading;
+    *reading = (tf_meter_reading){.boot = XXH3_64bits(line, strlen(line)), .selection = hash_selection(config)};
     FILE *file = fopen(COUNTERS_PATH, "re");
     if (file == NULL) {
         return false;
     }
-    while (out->count < TF_METER_INTERFACES_MAX && fgets(line, sizeof(line), file) != NULL) {
+    while (reading->count < TF_METER_INTERFACES_MAX && fgets(line, sizeof(line), file) != NULL) {
         add_line(out, config, line);
     }
     const bool is_whole = ferror(file) == 0;
     (void)fclose(file);
+    for (size_t i = 0; i < reading->count; i++) {
+        reading->is_repeat[i] = lies_below_another(out, out->names[i]);
+    }
     return is_whole;
 }

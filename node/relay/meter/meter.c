@@ -24,6 +24,7 @@ typedef struct meter {
     const tf_front_host *host;
     tf_meter_file *file; /* NULL: no limit has been set in this run */
     tf_meter_usage usage;
+    tf_meter_counters counters; /* as last read */
     tf_meter_level level;
     tf_timer timer;
     tf_time awaits_answer_until;
@@ -90,13 +91,13 @@ static void set_count_problem(meter *m, const char *problem)
 /* Returns the bytes since the last reading. */
 static uint64_t count(meter *m)
 {
-    tf_meter_reading reading;
-    if (!tf_meter_read_counters(&reading, m->host->config)) {
+    const tf_meter_reading *reading = &m->counters.reading;
+    if (!tf_meter_read_counters(&m->counters, m->host->config)) {
         set_count_problem(m, NO_COUNTERS);
         return 0;
     }
-    set_count_problem(m, reading.count == 0 ? NO_INTERFACE : NULL);
-    return tf_meter_usage_count(&m->usage, &reading, m->host->config->metered_day);
+    set_count_problem(m, reading->count == 0 ? NO_INTERFACE : NULL);
+    return tf_meter_usage_count(&m->usage, reading, m->host->config->metered_day);
 }
 
 static void apply_level(meter *m)
@@ -190,6 +191,17 @@ static json_t *next_reset(const meter *m)
     return json_sprintf("%04d-%02d-%02d", reset.year, reset.month, reset.day);
 }
 
+static json_t *counted_interfaces(const tf_meter_counters *counters)
+{
+    json_t *names = json_array();
+    for (size_t i = 0; i < counters->reading.count; i++) {
+        if (!counters->reading.is_repeat[i]) {
+            (void)json_array_append_new(names, json_string(counters->names[i]));
+        }
+    }
+    return names;
+}
+
 static json_t *status(const void *front, tf_slice match, uint64_t limit)
 {
     (void)match, (void)limit;
@@ -199,10 +211,10 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
     }
     const tf_config *config = m->host->config;
     const char *problem = m->count_problem != NULL ? m->count_problem : tf_meter_file_problem(m->file);
-    return json_pack("{sI sI sb si so so?}", "used_bytes", (json_int_t)m->usage.current.total, "limit_bytes",
+    return json_pack("{sI sI sb si so so so?}", "used_bytes", (json_int_t)m->usage.current.total, "limit_bytes",
                      (json_int_t)config->metered_bytes, "at_limit", m->level == TF_METER_AT_LIMIT, "day",
-                     (int)config->metered_day, "resets", next_reset(m), "problem",
-                     problem[0] != '\0' ? json_string(problem) : NULL);
+                     (int)config->metered_day, "resets", next_reset(m), "interfaces", counted_interfaces(&m->counters),
+                     "problem", problem[0] != '\0' ? json_string(problem) : NULL);
 }
 
 static bool metrics(const void *front, struct evbuffer *out)

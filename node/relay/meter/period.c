@@ -48,6 +48,13 @@ bool tf_date_is_known(tf_date date)
     return has_year && has_month && date.day >= 1 && date.day <= days_in_month(date);
 }
 
+/* A shorter month resets on its last day. */
+static uint8_t reset_day_in(tf_date month, unsigned reset_day)
+{
+    const unsigned last = days_in_month(month);
+    return (uint8_t)(reset_day < last ? reset_day : last);
+}
+
 /* A period has the number of the month in which it begins. */
 unsigned tf_period_of(tf_date date, unsigned reset_day)
 {
@@ -55,11 +62,13 @@ unsigned tf_period_of(tf_date date, unsigned reset_day)
         return 0;
     }
     const unsigned month = date.year * MONTHS + date.month - 1;
-    return date.day >= reset_day ? month : month - 1;
+    return date.day >= reset_day_in(date, reset_day) ? month : month - 1;
 }
 
 tf_date tf_period_next_reset(tf_date date, unsigned reset_day)
 {
     const unsigned next = tf_period_of(date, reset_day) + 1;
-    return (tf_date){(uint16_t)(next / MONTHS), (uint8_t)(next % MONTHS + 1), (uint8_t)reset_day};
+    tf_date reset = {.year = (uint16_t)(next / MONTHS), .month = (uint8_t)(next % MONTHS + 1)};
+    reset.day = reset_day_in(reset, reset_day);
+    return reset;
 }

@@ -39,6 +39,9 @@ static uint64_t growth_between(const tf_meter_reading *last, const tf_meter_read
     const tf_meter_interface unused = {0};
     uint64_t growth = 0;
     for (size_t i = 0; i < reading->count; i++) {
+        if (reading->is_repeat[i]) {
+            continue;
+        }
         const tf_meter_interface *now = &reading->interfaces[i];
         const tf_meter_interface *before = last->boot == reading->boot ? find_interface(last, now->index) : NULL;
         if (before == NULL) {

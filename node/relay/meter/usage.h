@@ -21,6 +21,7 @@ typedef struct tf_meter_reading {
     uint64_t selection; /* a hash of the metered= lists; never 0 */
     size_t count;
     tf_meter_interface interfaces[TF_METER_INTERFACES_MAX];
+    bool is_repeat[TF_METER_INTERFACES_MAX]; /* another of them counts the same bytes; not saved */
 } tf_meter_reading;
 
 typedef struct tf_meter_period {
