@@ -3,6 +3,7 @@
 #include "node/cli/ping_report.h"
 #include "node/cli/stats.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/named_uri.h"
 #include "paths/egress.h"
 
 #define PING_COUNT 5u
@@ -72,6 +73,25 @@ static bool is_on_other_machine(const pinger *p, size_t route)
     return route < TF_ROUTE_COUNT && p->cli.uri.via_count > 0 && is_loopback && !has_connected;
 }
 
+/* A name leads through the relays of one store, and its member joins only one of them. */
+static bool is_spare_circuit(const pinger *p, size_t route)
+{
+    if (tf_target_member_name(&p->cli.uri) == NULL || !p->stats.all_routes[route].circuit || lives(p, route)) {
+        return false;
+    }
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        if (p->stats.all_routes[i].circuit && lives(p, i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool may_be_missing(const pinger *p, size_t route)
+{
+    return is_on_other_machine(p, route) || is_spare_circuit(p, route);
+}
+
 /* As long as it takes until one may say that nothing comes. */
 static tf_time patience(const pinger *p)
 {
@@ -103,7 +123,7 @@ static tf_time join_deadline(pinger *p, tf_time now)
         living += lives(p, i) ? 1 : 0;
         if (is_asked(p, i) && p->stats.all_routes[i].agreed && !lives(p, i)) {
             missing = true;
-            unmeasured = unmeasured || (has_own_path(p, i) && !is_on_other_machine(p, i));
+            unmeasured = unmeasured || (has_own_path(p, i) && !may_be_missing(p, i));
         }
     }
     if (living > p->living) {
@@ -169,7 +189,7 @@ static void report(pinger *p)
 {
     tf_ping_result result = {.number = p->tally.pings + 1};
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        if (is_asked(p, i) && !is_on_other_machine(p, i)) {
+        if (is_asked(p, i) && !may_be_missing(p, i)) {
             result.asked |= (tf_routes)(1u << i);
             result.routes[i] = answer_of(p, i);
         }

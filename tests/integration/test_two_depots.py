@@ -285,4 +285,13 @@ def test_relay_reports_a_restored_database(world, start):
 
 
 releases.allow_build_time(globals())
+@lib.timed
+@with_servers
+def test_ping_by_name_needs_only_the_relay_that_the_vehicle_has_joined(world, start):
+    pair = Pair(world, start)
+    Car(world, "car1", pair.ticket, '[service "ssh"]\naddress = tcp:127.0.0.1:9\nallow = group:ops@depot\n').connected()
+    ping = world.twofold("ping", "car1@alice?direct=no", "-n", "3", "--connect-timeout", "1m")
+    lib.check_unless_paused(ping.wait() == lib.OK, 1, ping.err.text())
+
+
 lib.main(globals())
