@@ -19,6 +19,7 @@
 #include "proto/limits.h"
 
 #define PUB_COMPLAINTS_MAX 10u
+#define PUB_CLOCK_WAIT (2 * TF_SECOND) /* for the relay's clock; longer than the round trip of a satellite link */
 #define PUB_EXPIRED_REPORT (10 * TF_SECOND) /* from a dropped message to the report that counts it */
 
 typedef enum pub_ids { PUB_IDS_MADE, PUB_IDS_GIVEN, PUB_IDS_LINE, PUB_IDS_SHA256 } pub_ids;
@@ -41,7 +42,8 @@ typedef struct pub {
     double rate;    /* messages per second, 0: as fast as they are taken */
     bool full;      /* the window and the queue behind it */
     bool online;
-    bool clock_warned;
+    int64_t behind_ms;   /* by the first ack that made this clock look wrong; 0: there was none */
+    tf_time clock_until; /* the end of the wait for the relay's clock; 0: no wait */
     bool is_short;  /* the last message of the input fits one packet */
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
     uint64_t answered;
@@ -499,13 +501,53 @@ static void refused(pub *p, const tf_node_event *event)
 }
 
 /* The relay judges expiry by its own clock. */
-static void check_clock(pub *p, const tf_node_event *ack)
+static bool shortens_expiry(const pub *p, int64_t behind_ms)
 {
-    int64_t behind_ms = p->expires == 0 || p->clock_warned ? 0 : ack->timestamp_ms - tf_edge_wall_ms();
-    if (behind_ms > 1000 && behind_ms > (int64_t)(p->expires / TF_MS / 10)) {
-        p->clock_warned = true;
+    return behind_ms > 1000 && behind_ms > (int64_t)(p->expires / TF_MS / 10);
+}
+
+/* Without a time in the answer, the ack has to do. */
+static void judge_clock(pub *p, tf_slice answer)
+{
+    tf_result_refs result;
+    const bool is_valid = tf_result_refs_read(answer, &result) == TF_OK;
+    const bool has_time = is_valid && result.time_ms != 0 && result.time_ms <= INT64_MAX;
+    const int64_t behind_ms = has_time ? (int64_t)result.time_ms - tf_edge_wall_ms() : p->behind_ms;
+    p->clock_until = 0;
+    if (shortens_expiry(p, behind_ms)) {
         tf_complain("pub", "warning: this machine's clock is %lld s behind the relay's, so messages expire early",
                     (long long)(behind_ms / 1000));
+    }
+}
+
+/* Timestamps never go back, so they stay ahead after the relay's clock was corrected. `refs` reports the clock itself. */
+static void check_clock(pub *p, const tf_node_event *ack)
+{
+    if (p->expires == 0 || p->behind_ms != 0) {
+        return;
+    }
+    const int64_t behind_ms = ack->timestamp_ms - tf_edge_wall_ms();
+    if (shortens_expiry(p, behind_ms) && tf_peer_ask_refs(p->cli.peer, 0, 0) == TF_OK) {
+        p->behind_ms = behind_ms;
+        p->clock_until = tf_time_min(tf_edge_now() + PUB_CLOCK_WAIT, tf_cli_deadline(&p->cli));
+    }
+}
+
+/* The exit status is settled, whatever happens meanwhile. */
+static void await_clock(pub *p)
+{
+    tf_node_event event;
+    while (p->clock_until != 0) {
+        const tf_time now = tf_edge_now();
+        if (tf_node_next_event(p->cli.node, &event)) {
+            if (event.type == TF_EVENT_ANSWER) {
+                judge_clock(p, event.data);
+            }
+        } else if (p->code != TF_EXIT_OK || p->cli.interrupted || now >= p->clock_until) {
+            judge_clock(p, tf_slice_str(""));
+        } else {
+            tf_node_run(p->cli.node, p->clock_until - now);
+        }
     }
 }
 
@@ -534,6 +576,8 @@ static void handle(pub *p, const tf_node_event *event)
         answered(p, event);
     } else if (event->type == TF_EVENT_REFUSED) {
         refused(p, event);
+    } else if (event->type == TF_EVENT_ANSWER && p->clock_until != 0) {
+        judge_clock(p, event->data);
     } else if (event->type == TF_EVENT_ROOM) {
         p->full = false;
     } else if (event->type == TF_EVENT_CONNECTED) {
@@ -644,6 +688,7 @@ static int run(pub *p)
     if (p->refused > PUB_COMPLAINTS_MAX) {
         tf_complain("pub", "%llu sends were refused in total", (unsigned long long)p->refused);
     }
+    await_clock(p);
     return p->code;
 }
 

@@ -135,4 +135,15 @@ def test_r15_expiry_by_a_clock_that_is_behind_is_warned_of_once(world):
         assert err.count("behind the relay's") == warnings, err
 
 
+@lib.timed
+def test_corrected_clock_of_the_relay_causes_no_warning_about_expiry(world):
+    clock = machine.control(world)
+    clock.stepped_s = DAY
+    relay = start(world)
+    world.pub(relay.uri, "c", "ahead").succeeds()
+    clock.stepped_s = 0
+    err = world.pub(relay.uri, "c", "--expires", "1h", "corrected").ends(lib.OK)[1]
+    lib.check_unless_paused(err == "", 2, err)
+
+
 lib.main(globals())
