@@ -59,11 +59,17 @@ static uint64_t count_damaged_messages(const tf_node *node)
     return count;
 }
 
+/* The gaps that a repair has left are found again at each start. */
 static void log_damage(tf_node *node)
 {
     tf_store_damage damage;
+    size_t next = node->storage->damage;
+    if (!node->store.table->damage_next(node->store.ctx, &next, &damage)) {
+        return;
+    }
+    const tf_log_level level = tf_node_has_new_damage(node) ? TF_LOG_ERROR : TF_LOG_DEBUG;
     while (node->store.table->damage_next(node->store.ctx, &node->storage->damage, &damage)) {
-        TF_LOG(node->config.log, TF_LOG_ERROR, "store_damaged", NULL, tf_log_uint("channel", damage.channel),
+        TF_LOG(node->config.log, level, "store_damaged", NULL, tf_log_uint("channel", damage.channel),
                tf_log_uint("first", damage.first), tf_log_uint("last", damage.last));
     }
 }
@@ -314,10 +320,10 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
         return is_damage && node->env.continues_on_damage ? continue_without_disk(node, err, why) : err;
     }
     node->store = tf_disk_store_get(node->storage->disk);
-    log_opened(node);
     if (tf_disk_store_report(node->storage->disk)->damaged == 0) {
         node->storage->old_losses = count_damaged_messages(node);
     }
+    log_opened(node);
     return watch_store(node, tf_disk_store_fd(node->storage->disk), EV_ET);
 }
 

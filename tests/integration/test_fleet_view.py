@@ -138,6 +138,7 @@ def test_repaired_store_is_no_longer_damaged(world):
     fleet.wait_metrics(damaged_peers=0)
     assert " in the commit log, " in car.text()
     assert "state: ready; earlier damage has left gaps" in car.text()
+    assert "event=store_damaged" not in car.stop().relay.err.text()
 
 
 def test_old_hole_in_a_long_history_is_listed_but_is_not_new_damage(world):
