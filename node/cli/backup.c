@@ -1,18 +1,22 @@
 /* backup and restore: the store of a relay as a directory with a manifest. */
-#include "node/store/tools/backup.h"
+#include <unistd.h>
+
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
 #include "node/cli/report.h"
 #include "node/cli/restored_fleet.h"
 #include "node/cli/store_copy.h"
 #include "node/relay/key_history.h"
+#include "node/store/tools/backup.h"
+#include "node/sys/data_dir.h"
 #include "node/sys/edge_mem.h"
 
 typedef struct backup {
     tf_cli_store store;
     const char *directory; /* of the backup */
     bool damaged_too;
-    json_t *fleet; /* of a restored store; NULL: it has none */
+    json_t *secrets; /* the names of those that a backup has left out */
+    json_t *fleet;   /* of a restored store; NULL: it has none */
 } backup;
 
 const tf_option tf_backup_flags[] = {
@@ -48,8 +52,12 @@ static int print(const backup *b, const tf_manifest *m, const char *what)
                                tf_field_uint("messages", m->messages), tf_field_uint("bytes", m->size),
                                tf_field_str("sha256", m->sum));
     (void)json_object_set(report, "fleet", b->fleet);
+    (void)json_object_set(report, "secrets_left_out", b->secrets);
     tf_report_print(stdout, report, b->store.json,
                     "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
+    for (size_t i = 0; !b->store.json && i < json_array_size(b->secrets); i++) {
+        (void)printf("not in the backup: the secret file %s\n", json_string_value(json_array_get(b->secrets, i)));
+    }
     if (b->fleet != NULL && !b->store.json) {
         tf_restored_fleet_print(b->fleet);
     }
@@ -74,6 +82,19 @@ static int copy_key_history(const backup *b, const char *from, const char *to)
         return TF_EXIT_NEGATIVE;
     }
     return TF_EXIT_OK;
+}
+
+/* A restored relay that lacks one of these makes a new one, and its clients then fail. */
+static json_t *find_secrets(const char *directory)
+{
+    static const char *const names[] = {TF_IDENTITY_FILE, TF_TOKEN_SECRET_FILE, TF_ADMIN_TOKEN_FILE};
+    json_t *found = json_array();
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (access(tf_data_path_of(directory, names[i]).text, F_OK) == 0) {
+            tf_report_append(found, json_string(names[i]));
+        }
+    }
+    return found;
 }
 
 int tf_cmd_backup(int argc, char **argv)
@@ -101,7 +122,12 @@ int tf_cmd_backup(int argc, char **argv)
         return tf_cli_store_exit(err);
     }
     code = copy_key_history(&b, b.store.directory, b.directory);
-    return code == TF_EXIT_OK ? print(&b, &manifest, "copied") : code;
+    if (code == TF_EXIT_OK) {
+        b.secrets = find_secrets(b.store.directory);
+        code = print(&b, &manifest, "copied");
+        json_decref(b.secrets);
+    }
+    return code;
 }
 
 int tf_cmd_restore(int argc, char **argv)

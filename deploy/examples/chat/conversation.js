@@ -23,6 +23,7 @@
  */
 
 const PING_MS = 20000;
+const REFUSED_RETRY_MS = 30000; // an operator must correct the cause, so asking more often only loads the backend
 const MAX_FRAME_BYTES = 200000; // at 100 kbit/s, a larger message would not arrive between two pings
 
 export class Conversation {
@@ -198,6 +199,10 @@ export class Conversation {
       return;
     }
     this.#disconnect("refused");
+    if (code === "unauthorized" && this.hello.getToken) {
+      this.#retryTimer = setTimeout(() => this.#reconnect(), REFUSED_RETRY_MS);
+      Object(this.#retryTimer).unref?.(); // a refused script in Node may still exit
+    }
     if (this.listener.status) this.listener.status(message);
     else console.error(`The relay refused the connection: ${message}`);
   }

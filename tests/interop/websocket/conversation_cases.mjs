@@ -73,6 +73,21 @@ const cases = {
     assert.match(await next("logged"), /refused the connection/);
   },
 
+  async readerRetriesARefusedTokenLater(open) {
+    const realTimeout = globalThis.setTimeout;
+    const tokens = ["invalid", token];
+    let retry;
+    globalThis.setTimeout = (run, ms) => {
+      if (ms === 30000) retry = run;
+      return realTimeout(run, ms);
+    };
+    open({ getToken: async () => tokens.shift() }, { status });
+    await next("status");
+    globalThis.setTimeout = realTimeout;
+    retry();
+    assert.equal(await next("status"), "Connected");
+  },
+
   async emptyTokenIsRequestedAgain(open) {
     const tokens = ["", token];
     open({ getToken: async () => tokens.shift() }, { status });
