@@ -6,6 +6,7 @@ from mqtt.clients import ANONYMOUS, Relay
 from mqtt.wire import DISCONNECT, PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, VERSIONS, ack, packet, publish
 
 import admin
+import fleet_life
 import lib
 import machine
 
@@ -145,6 +146,26 @@ def test_qos_2_is_stored_once(world):
     ids = [json.loads(line)["client_id"] for line in relay.stored("mqtt", "--json")]
     assert all(len(text.split("-")[0]) == 16 and text.split("-")[1].isdigit() for text in ids), ids
     relay.stop()
+
+
+def test_depot_is_told_of_a_dropped_message_also_after_an_outage_and_a_restart(world):
+    fleet = fleet_life.Fleet(world)
+    ticket = fleet.first.ticket("car1")
+    clock = machine.control(world)
+    car = Relay(world, ANONYMOUS + f'refused = drop\n[peer "depot"]\nticket = {ticket}\n', "--name", "car1", data="car")
+    fleet.wait_row("car1", state="up", warnings=[])
+    fleet.first.stop()
+    car.raw(version=4).publish("picture", bytes(1500000)).publish("small")
+    car.stop()
+    clock.passed_s += 3 * machine.DAY
+    car.start()
+    fleet.first.start()
+    fleet.wait_row("car1", warnings=["mqtt_dropped"])
+    fleet.wait_metrics(**{"warning_peers{warning=mqtt_dropped}": 1})
+    car.raw().settle()  # each new client makes the relay look at its clock
+    clock.passed_s += machine.HOUR
+    car.raw().settle()
+    fleet.wait_row("car1", state="up", warnings=[])
 
 
 lib.main(globals())
