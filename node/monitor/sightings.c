@@ -121,8 +121,10 @@ void tf_sightings_refused(const tf_sightings *s, const tf_refused_peer *peer)
     }
     const char *reason = peer->reason;
     if (reason == NULL) {
-        reason = was_removed ? tf_registry_outcome_text(TF_REGISTRY_KEY_REMOVED)
-                             : "it is not enrolled, and no invitation is open";
+        reason =
+            was_removed
+                ? tf_registry_outcome_text(TF_REGISTRY_KEY_REMOVED)
+                : "it is not enrolled, and no invitation is open: its ticket has expired, is used up or was revoked";
     }
     tf_presence_refusal refusal = {.key = *peer->key, .time_ms = tf_registry_node_now_ms(s->registry)};
     (void)snprintf(refusal.name, sizeof(refusal.name), "%s", was_removed ? former.name : peer->name);
