@@ -9,11 +9,10 @@ import sqlite3
 import subprocess
 
 import lib
-import machine
 import postgres
 import releases
 from lib import OK, until
-from machine import small_disk
+from machine import info, small_disk, stop
 from push_site import EMBEDDED, GPS, PUSH, RULES, Relay, Site, on_both_stores, shared
 from releases import lines, objects, run
 
@@ -327,9 +326,9 @@ def test_chosen_ids_count_in_full_before_they_are_indexed(world):
     with contextlib.closing(sqlite3.connect(world.path("relay/store/index.db"), lib.HANG)) as index:
         index.execute("BEGIN IMMEDIATE")  # keeps the relay from indexing
         world.pub(relay.uri, "c", "--id-from", "sha256", stdin=lines(1, 100)).succeeds()
-        before = machine.info(world, relay)["key_bytes"]
-    machine.stop(relay)
-    assert machine.info(world, world.relay())["key_bytes"] == before
+        before = info(world, relay)["key_bytes"]
+    stop(relay)
+    assert info(world, world.relay())["key_bytes"] == before
 
 
 def check_only_the_vehicle_that_exceeds_its_share_is_refused(world: lib.World, store: str) -> None:

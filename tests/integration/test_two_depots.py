@@ -284,7 +284,6 @@ def test_relay_reports_a_restored_database(world, start):
     depot.relay.err.wait_match(f"event=registry_restored .*undone.*open_tickets=1 invitations={opened['id']}")
 
 
-releases.allow_build_time(globals())
 @lib.timed
 @with_servers
 def test_ping_by_name_needs_only_the_relay_that_the_vehicle_has_joined(world, start):
@@ -294,4 +293,5 @@ def test_ping_by_name_needs_only_the_relay_that_the_vehicle_has_joined(world, st
     lib.check_unless_paused(ping.wait() == lib.OK, 1, ping.err.text())
 
 
+releases.allow_build_time(globals())
 lib.main(globals())
