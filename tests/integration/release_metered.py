@@ -30,6 +30,7 @@ address = 127.0.0.1:{DEPOT_PORT}
 """
 VEHICLE = f"""{EMBEDDED}{MQTT}{CHANNELS}[node]
 accept = local
+name = car1
 [listen]
 address = 127.0.0.1:0
 [peer "depot"]
@@ -38,6 +39,8 @@ options = uplinks=lo,absent0&metered=INTERFACE
 [bridge "state"]
 peer = depot
 pull = settings
+# With a second source, only the stored position tells what the first has delivered.
+pull = unused settings
 start = all
 [bridge "fleet"]
 peer = depot
