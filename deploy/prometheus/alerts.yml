@@ -1,32 +1,36 @@
 # Alert rules for twofold relays. The comment above each rule says what to do about it.
+# Vehicles and other keys without a [peer] section share the label "(other keys)". Some of them are always parked or
+# outside Wi-Fi, so the rules for peers leave them out.
 groups:
   - name: twofold
     rules:
       # Find the failed route in `twofold status`. If it is the datagram route, open UDP on the relay's port. Otherwise
       # repair the uplink or relay.
       - alert: TwofoldPeerDegraded
-        expr: twofold_peer_degraded == 1
+        expr: twofold_peer_degraded{peer!="(other keys)"} == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.peer }} has lost its redundancy"}
 
       # Look for weak reception, a saturated link, or a NAT timeout below the keepalive interval.
       - alert: TwofoldPeerUnstable
-        expr: rate(twofold_peer_single_leg_seconds_total[15m]) > 0.2 and changes(twofold_peer_degraded[15m]) > 3
+        expr: >-
+          rate(twofold_peer_single_leg_seconds_total{peer!="(other keys)"}[15m]) > 0.2
+          and changes(twofold_peer_degraded[15m]) > 3
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.peer }} keeps losing its redundancy"}
 
       # Repair it when convenient.
       - alert: TwofoldPathDown
-        expr: twofold_peer_paths_down > 0 unless twofold_peer_degraded == 1
+        expr: twofold_peer_paths_down{peer!="(other keys)"} > 0 unless twofold_peer_degraded == 1
         for: 15m
         labels: {severity: info}
         annotations: {summary: "{{ $labels.peer }} has lost a path but is still redundant"}
 
       # Check its power, process and network. `twofold status` shows why a dial fails.
       - alert: TwofoldPeerDown
-        expr: twofold_peer_down == 1
+        expr: twofold_peer_down{peer!="(other keys)"} == 1
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.peer }} is unreachable"}
@@ -34,7 +38,7 @@ groups:
       # The route with *fewer* rescues is losing packets, is too slow for the load, or leaves a backlog to the other.
       - alert: TwofoldRouteLossy
         expr: >-
-          sum without (route) (rate(twofold_route_rescues_total[5m]))
+          sum without (route) (rate(twofold_route_rescues_total{peer!="(other keys)"}[5m]))
           > 0.2 * sum without (route) (rate(twofold_route_first_arrivals_total[5m]))
           unless twofold_peer_degraded == 1
         for: 15m
@@ -87,9 +91,36 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A subscriber is over 10,000 messages behind"}
 
+      # `twofold status` names the reader. Start it, or release it with the command shown there, before the disk fills.
+      # To include channels without keep_unread, remove the part from `unless` on.
+      - alert: TwofoldReaderBehind
+        expr: twofold_unread_seconds > 900 unless twofold_unread_kept_seconds <= 900
+        labels: {severity: warning}
+        annotations: {summary: "Messages have waited for a reader for over 15 minutes"}
+
+      # Give the backend a durable name, or a persistent MQTT session with QoS 1.
+      - alert: TwofoldNoReader
+        expr: twofold_channels_without_reader > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A channel with keep_unread has no reader to keep its messages for"}
+
+      # `twofold status` names the reader. Start it, or raise max_age, max_bytes, max_count or session_expiry.
+      - alert: TwofoldUnreadNearLimit
+        expr: twofold_unread_limit_ratio >= 0.5
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Unread messages are over halfway to a limit that deletes them"}
+
+      # Start the subscriber that `twofold status` names. Set keep_unread, or raise the channel's limits.
+      - alert: TwofoldUnreadDeleted
+        expr: increase(twofold_unread_deleted_total[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Messages were deleted before a durable subscriber confirmed them"}
+
       # Restore an unmetered uplink, set `metered = yes` or raise `metered_bytes`, before retention deletes the data.
       - alert: TwofoldDataHeld
-        expr: twofold_peer_held_bytes > 0
+        expr: twofold_peer_held_bytes{peer!="(other keys)"} > 0
         for: 6h
         labels: {severity: info}
         annotations: {summary: "Data for {{ $labels.peer }} waits for an unmetered uplink"}
@@ -165,11 +196,17 @@ groups:
         labels: {severity: info}
         annotations: {summary: "MQTT clients keep being refused, closed or taken over"}
 
-      # Raise the channel's retention limits.
+      # Set keep_unread, or raise the channel's retention limits.
       - alert: TwofoldMqttMessagesMissed
         expr: increase(twofold_mqtt_missed_total[15m]) > 0
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before an MQTT session read them"}
+
+      # The log's `mqtt_session_expired` names the client. If it needed its messages, raise `session_expiry`.
+      - alert: TwofoldMqttSessionExpired
+        expr: increase(twofold_mqtt_sessions_expired_total[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "A persistent MQTT session has expired, with any messages that waited for it"}
 
       # Free space, or restore the store.
       - alert: TwofoldMqttNotStored
@@ -233,6 +270,13 @@ groups:
           max without (instance) (twofold_fleet_lost_messages - min_over_time(twofold_fleet_lost_messages[1h])) > 0
         labels: {severity: critical}
         annotations: {summary: "Enrolled peers lost {{ $value }} messages before they could send them"}
+
+      # `twofold status` names the vehicle. Send the commands or files again if they still matter.
+      - alert: TwofoldFleetMissedMessages
+        expr: >-
+          max without (instance) (twofold_fleet_missed_messages - min_over_time(twofold_fleet_missed_messages[1h])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} messages expired or were deleted before enrolled peers fetched them"}
 
       # Log in to the vehicle, and make room or repair the store.
       - alert: TwofoldFleetStoreFull

@@ -418,3 +418,70 @@ tests:
       - expr: count_over_time(ALERTS{alertstate="firing"}[1d])
         eval_time: 30m
         exp_samples: []
+  - name: a backend is away, and another channel has none
+    interval: 1m
+    input_series:
+      - {series: twofold_unread_seconds, values: 0+60x20 0x9}
+      - {series: twofold_unread_kept_seconds, values: 0+60x20 0x9}
+      - {series: twofold_channels_without_reader, values: 1x20 0x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="TwofoldReaderBehind"}', value: 1}
+          - {labels: '{alertname="TwofoldNoReader"}', value: 1}
+      - expr: *firing
+        eval_time: 23m
+        exp_samples: []
+  - name: without keep_unread, a reader may sleep until half of a limit
+    interval: 1m
+    input_series:
+      - {series: twofold_unread_seconds, values: 0+60x60}
+      - {series: twofold_unread_kept_seconds, values: 0x60}
+      - {series: twofold_unread_limit_ratio, values: 0+0.02x50 1x9}
+      - {series: twofold_unread_deleted_total, values: 0x50 5+5x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 24m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="TwofoldUnreadNearLimit"}', value: 1}
+      - expr: *firing
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="TwofoldUnreadNearLimit"}', value: 1}
+          - {labels: '{alertname="TwofoldUnreadDeleted"}', value: 1}
+  - name: a session and a command expire
+    interval: 1m
+    input_series:
+      - {series: twofold_mqtt_sessions_expired_total, values: 0x5 1x70}
+      - {series: twofold_fleet_missed_messages, values: 3x5 4x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="TwofoldMqttSessionExpired"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetMissedMessages"}', value: 1}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples: []
+  - name: vehicles leave Wi-Fi, lose power and wait for files
+    interval: 1m
+    input_series:
+      - {series: 'twofold_peer_degraded{peer="(other keys)"}', values: 0 1 0 1 0 1 0 1 0 1 0 1 1x20}
+      - {series: 'twofold_peer_single_leg_seconds_total{peer="(other keys)"}', values: 0+60x20}
+      - {series: 'twofold_peer_paths_down{peer="(other keys)"}', values: 1x20}
+      - {series: 'twofold_peer_down{peer="(other keys)"}', values: 1x20}
+      - {series: 'twofold_peer_held_bytes{peer="(other keys)"}', values: 1x20}
+    promql_expr_test:
+      - expr: ALERTS  # not even pending
+        eval_time: 14m
+        exp_samples: []

@@ -640,14 +640,19 @@ bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_b
     return lane != NULL;
 }
 
-bool tf_bridge_has_left(const tf_bridge *bridge, tf_slice channel)
+bool tf_bridge_pushes(const tf_bridge *bridge, tf_slice channel)
 {
     for (size_t i = 0; i < bridge->config.rule_count; i++) {
         if (pushes(&bridge->config.rules[i], channel)) {
-            return false;
+            return true;
         }
     }
-    return is_online(bridge);
+    return false;
+}
+
+bool tf_bridge_has_left(const tf_bridge *bridge, tf_slice channel)
+{
+    return !tf_bridge_pushes(bridge, channel) && is_online(bridge);
 }
 
 static void count_stall(tf_bridge_status *status, const char *source, const char *code, const char *reason)

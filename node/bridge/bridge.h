@@ -72,6 +72,8 @@ typedef struct tf_bridge_channel {
 void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out);
 /* Start with *position = NULL. The node must not run in between. */
 bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_bridge_channel *out);
+/* A rule pushes the channel. */
+bool tf_bridge_pushes(const tf_bridge *bridge, tf_slice channel);
 /* It is connected, and no rule pushes the channel. */
 bool tf_bridge_has_left(const tf_bridge *bridge, tf_slice channel);
 

@@ -13,6 +13,8 @@ typedef struct tf_bridge_view {
     bool (*next_channel)(const void *bridge, const void **position, tf_bridge_channel *out);
     /* Of a channel that next_channel does not list as pushed. False: a push may still open it. */
     bool (*has_left)(const void *bridge, tf_slice channel);
+    /* Of such a channel. True: its rules may push it, but it has yet to find the channel. */
+    bool (*may_push)(const void *bridge, tf_slice channel);
 } tf_bridge_view;
 
 #endif

@@ -4,6 +4,7 @@
 #include "handshake/node_id.h"
 #include "node/base/name.h"
 #include "node/base/pattern.h"
+#include "node/cli/channel_release.h"
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
 #include "node/runtime/remote.h"
@@ -34,6 +35,7 @@ typedef struct channel {
     const char *pattern; /* ls, forget-cursor */
     tf_slice cursor;
     tf_node_id owner;
+    const char *data; /* of a relay on this machine, which is asked without a URI */
     bool has_owner;
     bool has_header; /* of a table */
 } channel;
@@ -52,6 +54,8 @@ const tf_option tf_channel_flags[] = {
     {0, "older-than", "DURATION", "forget-keys: keep newer deduplication keys (default: forget all)",
      TF_DURATION(channel, older_than)},
     {0, "owner", "NODEID", "forget-cursor: the cursor's owner (default: your own key)", .type = owner_value},
+    {0, "data", "DIR", "forget-cursor, forget-session: the data directory of a running relay, in place of the URI",
+     TF_TEXT(channel, data)},
     TF_CLI_TIMEOUT_OPTIONS,
     TF_CLI_COMMON_OPTIONS,
     {0},
@@ -328,7 +332,7 @@ static bool take_operands(channel *c, tf_options *o)
         return true;
     }
     if (c->has_owner) {
-        (void)tf_usage("channel", "--owner needs one channel, not a pattern");
+        (void)tf_usage("channel", "--owner needs one channel, not a pattern, unless --data replaces the URI");
         return false;
     }
     c->pattern = o->operands[2];
@@ -344,8 +348,8 @@ static int check(channel *c, tf_options *o)
     }
     if (o->operand_count == 0 || found == count) {
         return tf_usage("channel",
-                        "unknown subcommand '%s': expected ls, info, create, close, trim, gaps, delete, forget-keys or "
-                        "forget-cursor",
+                        "unknown subcommand '%s': expected ls, info, create, close, trim, gaps, delete, forget-keys, "
+                        "forget-cursor or forget-session",
                         o->operand_count == 0 ? "" : o->operands[0]);
     }
     c->verb = (verb)found;
@@ -369,12 +373,37 @@ static int check(channel *c, tf_options *o)
     return TF_EXIT_OK;
 }
 
+static bool has_verb(const tf_options *o, const char *name)
+{
+    return o->operand_count > 0 && strcmp(o->operands[0], name) == 0;
+}
+
+static int release_reader(const channel *c, const tf_options *o)
+{
+    tf_admin_client client = {.command = "channel", .where.data = c->data, .json = c->cli.json};
+    const bool is_cursor = has_verb(o, "forget-cursor");
+    if (!is_cursor && !has_verb(o, "forget-session")) {
+        return tf_usage("channel", "--data applies only to forget-cursor and forget-session");
+    }
+    if (c->before != 0 || c->older_than != 0 || c->refills) {
+        return tf_usage("channel", "--before, --older-than and --refill do not apply to %s", o->operands[0]);
+    }
+    if (is_cursor) {
+        return tf_channel_forget_cursor(&client, o, c->has_owner ? &c->owner : NULL);
+    }
+    return c->has_owner ? tf_usage("channel", "--owner applies only to forget-cursor")
+                        : tf_channel_forget_session(&client, o);
+}
+
 int tf_cmd_channel(int argc, char **argv)
 {
     tf_options o;
     channel c = {.cli = {.command = "channel"}};
     if (!tf_options_parse(&o, tf_channel_flags, argc, argv, &c)) {
         return TF_EXIT_USAGE;
+    }
+    if (c.data != NULL || has_verb(&o, "forget-session")) {
+        return release_reader(&c, &o);
     }
     int code = check(&c, &o);
     if (code == TF_EXIT_OK) {

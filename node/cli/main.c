@@ -23,7 +23,7 @@ const tf_command tf_commands[] = {
     {"doctor", tf_cmd_doctor, tf_doctor_flags, "URI", "diagnose the connection to a relay and suggest remedies"},
     {"cat", tf_cmd_cat, tf_cat_flags, "URI CHANNEL", "print the stored messages of a channel or pattern, and exit"},
     {"channel", tf_cmd_channel, tf_channel_flags,
-     "ls|info|create|close|delete|trim|gaps|forget-keys|forget-cursor URI [CHANNEL] [NAME]",
+     "ls|info|create|close|delete|trim|gaps|forget-keys|forget-cursor|forget-session URI [CHANNEL] [NAME]",
      "inspect and manage the channels of a relay"},
     {"remote", tf_cmd_remote, tf_remote_flags, "add|ls|rm [NAME] [URI]",
      "save a URI and a key under a name, which then works in place of the URI"},

@@ -149,6 +149,8 @@ static inline bool tf_config_is_list_of(const config_key *key, tf_config_list_ki
 
 /* False only if no name matches both [channel] patterns. */
 bool tf_config_may_overlap(const char *a, const char *b);
+/* The same for a pattern and the sources of a bridge. */
+bool tf_config_matches_a_source(const char *pattern, const tf_config_bridge_rules *rules);
 /* True if the URI of some peer has metered=. */
 bool tf_config_has_metered_uplink(const tf_config *config);
 

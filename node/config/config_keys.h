@@ -4,7 +4,7 @@
 
 #include "node/config/config.h"
 
-#define CONFIG_KEYS_MAX 128u
+#define CONFIG_KEYS_MAX 136u
 
 typedef enum config_section {
     CONFIG_NODE,

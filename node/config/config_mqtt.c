@@ -133,6 +133,10 @@ static void check_topic(config_parser *p, size_t at)
     unsigned line = tf_config_line_of(CONFIG_TOPIC, "channel", &p->topic_lines[at]);
     tf_config_check_star(p, head, topic->filter);
     check_store_qos0(p, at);
+    if (topic->min_qos != 0 && topic->kind != TF_TOPIC_SENDER) {
+        tf_config_complain(p, tf_config_line_of(CONFIG_TOPIC, "min_qos", &p->topic_lines[at]),
+                           "min_qos applies only to topics with {sender}; publish at QoS 1 instead");
+    }
     if (topic->channels.count == 0) {
         tf_config_complain(p, head, "this [topic] section has no channel: expected channel = NAME");
     } else if (topic->channels.count > 1 && topic->kind != TF_TOPIC_SENDER) {

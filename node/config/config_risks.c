@@ -8,6 +8,7 @@
 #define DELETES_UNREAD "max_bytes also deletes unread messages"
 /* A day of keepalives exceeds this, so a lower monthly limit was probably meant in MB or GB. */
 #define LEAST_LIKELY_LIMIT 100000u
+#define LONGEST_MONTH (TF_SECOND * 3600 * 24 * 31)
 
 static bool has_size(const tf_config_channel *section)
 {
@@ -164,10 +165,10 @@ static void check_sender_topic(config_parser *p, const tf_config *config, const 
         if (tf_config_is_pulled_into(config, channel)) {
             continue;
         }
-        if (!has_size(section) && has_several_writers(config, section)) {
+        if (!has_size(section) && !section->keep_unread && has_several_writers(config, section)) {
             tf_config_warn(p, 0,
-                           "one vehicle can fill the disk through \"%s\" and stop the others; set a max_bytes that "
-                           "fits the disk in that channel's section; " DELETES_UNREAD,
+                           "one vehicle can fill the disk through \"%s\" and stop the others; set keep_unread = yes "
+                           "in that channel's section, or a max_bytes that fits the disk; " DELETES_UNREAD,
                            channel);
         }
         if (wider == NULL) {
@@ -185,30 +186,13 @@ static void check_sender_topic(config_parser *p, const tf_config *config, const 
 
 /* -- metered uplinks ----------------------------------------------------------------------------------------------- */
 
-/* One file serves many nodes, so a source may continue in any way from {self} or {peer} on. */
-static bool matches_a_source(const char *pattern, const tf_config_bridge_rules *rules)
-{
-    for (size_t i = 0; i < rules->count; i++) {
-        char source[TF_CHANNEL_NAME_MAX + 1];
-        memcpy(source, rules->list[i].names.source, sizeof(source));
-        char *placeholder = strchr(source, '{');
-        if (placeholder != NULL) {
-            memcpy(placeholder, "*", sizeof("*"));
-        }
-        if (tf_config_may_overlap(pattern, source)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* By a push, to the members of a group that have the same pulls, or from a mirror to its home. */
 static bool may_be_sent(const tf_config *config, const char *pattern)
 {
     for (size_t i = 0; i < config->bridge_count; i++) {
         const tf_config_bridge *bridge = &config->bridges[i];
-        const bool is_pulled_by_members = bridge->is_group && matches_a_source(pattern, &bridge->pull);
-        if (is_pulled_by_members || matches_a_source(pattern, &bridge->push)) {
+        const bool is_pulled_by_members = bridge->is_group && tf_config_matches_a_source(pattern, &bridge->pull);
+        if (is_pulled_by_members || tf_config_matches_a_source(pattern, &bridge->push)) {
             return true;
         }
     }
@@ -261,6 +245,73 @@ static void check_passes_limit(config_parser *p, const tf_config *config, const 
     }
 }
 
+static bool is_pushed(const tf_config *config, const char *pattern)
+{
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        if (tf_config_matches_a_source(pattern, &config->bridges[i].push)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_high_priority(const tf_config *config, const char *pattern)
+{
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (section->has_priority && tf_config_covers(section->pattern, pattern)) {
+            return section->priority == TF_PRIORITY_HIGH;
+        }
+    }
+    return false;
+}
+
+static void check_outlasts_limit(config_parser *p, const tf_config *config, const char *pattern, tf_time max_age)
+{
+    if (max_age < LONGEST_MONTH && is_pushed(config, pattern) && !has_high_priority(config, pattern)) {
+        tf_config_warn(p, 0,
+                       "metered_bytes can hold the messages of \"%s\" for 31 days, but they are deleted sooner; set "
+                       "max_age = 365d in that channel's section",
+                       pattern);
+    }
+}
+
+static void check_default_age(config_parser *p, const tf_config *config, const char *channel)
+{
+    const tf_config_channel *section = tf_config_section_of(config, channel);
+    if (section->max_age == 0 && !section->keep_unread) {
+        check_outlasts_limit(p, config, channel, tf_config_mqtt_max_age(config, channel));
+    }
+}
+
+static bool repeats_channel(const tf_config_mqtt *mqtt, size_t at)
+{
+    for (size_t i = 0; i < at; i++) {
+        if (has_item(&mqtt->topics[i].channels, mqtt->topics[at].channels.items[0])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_pushed_ages(config_parser *p, const tf_config *config)
+{
+    for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *section = &config->channels[i];
+        if (section->max_age != 0 && !section->keep_unread) {
+            check_outlasts_limit(p, config, section->pattern, section->max_age);
+        }
+    }
+    for (size_t i = 0; i < config->mqtt.topic_count; i++) {
+        if (config->mqtt.topics[i].kind == TF_TOPIC_PLAIN && !repeats_channel(&config->mqtt, i)) {
+            check_default_age(p, config, config->mqtt.topics[i].channels.items[0]);
+        }
+    }
+    if (config->mqtt.has_section) {
+        check_default_age(p, config, TF_MQTT_DEFAULT_CHANNEL);
+    }
+}
+
 static void check_monthly_limit(config_parser *p, const tf_config *config)
 {
     if (config->metered_bytes == 0) {
@@ -273,11 +324,17 @@ static void check_monthly_limit(config_parser *p, const tf_config *config)
     for (size_t i = 0; i < config->channel_count; i++) {
         check_passes_limit(p, config, &config->channels[i]);
     }
+    check_pushed_ages(p, config);
 }
 
 void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_config_errors *errors)
 {
     config_parser p = {.path = path, .errors = errors};
+    if (config->store.kind == TF_CONFIG_STORE_POSTGRES && tf_config_has_keep_unread(config)) {
+        tf_config_warn(&p, 0,
+                       "with kind = postgres, keep_unread only reports unread messages, and the limits still delete "
+                       "them; give the database room for all of max_age");
+    }
     check_monthly_limit(&p, config);
     for (size_t i = 0; i < config->channel_count; i++) {
         check_unmetered(&p, config, &config->channels[i]);

@@ -4,9 +4,10 @@
 
 #include "node/config/config_list.h"
 
-#define TF_CONFIG_TOPICS_MAX 256u        /* sections */
-#define TF_CONFIG_TOPIC_CHANNELS_MAX 16u /* of one section */
-#define TF_CONFIG_FILTER_MAX 255u        /* of a filter or a prefix in the file */
+#define TF_CONFIG_TOPICS_MAX 256u                   /* sections */
+#define TF_CONFIG_TOPIC_CHANNELS_MAX 16u            /* of one section */
+#define TF_CONFIG_FILTER_MAX 255u                   /* of a filter or a prefix in the file */
+#define TF_MQTT_MAX_AGE (TF_SECOND * 3600 * 24 * 7) /* the default of MQTT's channels */
 #define TF_MQTT_DEFAULT_CHANNEL "mqtt"
 
 typedef enum tf_config_topic_kind {
@@ -21,6 +22,7 @@ typedef struct tf_config_topic {
     size_t name_at; /* the offset of that +. No wildcard precedes it, and a level follows it. */
     tf_config_list channels;
     bool store_qos0;
+    uint32_t min_qos;
 } tf_config_topic;
 
 #endif

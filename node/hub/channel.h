@@ -58,6 +58,7 @@ typedef struct tf_channel {
     uint64_t sampled_count;
     uint64_t last_bytes; /* of the newest message; 0: unknown */
     uint64_t trim_to; /* a trim up to it is on its way; 0: none */
+    uint64_t excess_appends; /* with keep_unread: while it was above max_count */
     bool forgetting;  /* so is a forgetting of keys */
     bool mentioned;   /* somebody refers to it: a peer that has it open, or one that it was passed on to */
     uint32_t keeps_version;           /* of the rules in which `keeps` was found */

@@ -34,12 +34,14 @@ typedef struct tf_retention {
     uint64_t max_count;    /* of messages */
     uint64_t dedup_age_ms; /* of keys (S2); 0: as long as the channel */
     uint32_t max_channels; /* for each name that {peer} matches */
+    bool keep_unread;      /* see tf_hub_keeps_unread */
 } tf_retention;
 
 static inline bool tf_retention_eq(const tf_retention *a, const tf_retention *b)
 {
     return tf_slice_eq(a->pattern, b->pattern) && a->max_age_ms == b->max_age_ms && a->max_bytes == b->max_bytes &&
-           a->max_count == b->max_count && a->dedup_age_ms == b->dedup_age_ms && a->max_channels == b->max_channels;
+           a->max_count == b->max_count && a->dedup_age_ms == b->dedup_age_ms && a->max_channels == b->max_channels &&
+           a->keep_unread == b->keep_unread;
 }
 
 #define TF_RETENTIONS_MAX 1024u

@@ -25,6 +25,8 @@ struct tf_durable {
     tf_pending *committing; /* with the store */
     struct tf_subscription *subscription;
     tf_pull_gaps *gaps;
+    uint64_t skipped_from; /* this and the next: its latest gaps that have no message between them */
+    uint64_t skipped_to;
     size_t name_len;
     uint8_t name[TF_CURSOR_NAME_MAX];
 };
@@ -256,9 +258,26 @@ void tf_hub_durable_note_gap(tf_hub *hub, tf_durable *durable, uint64_t first, u
     tf_pull_gaps_add(hub, &durable->gaps, first, next);
 }
 
+void tf_hub_durable_note_skip(tf_durable *durable, uint64_t first, uint64_t next)
+{
+    if (first != durable->skipped_to) {
+        durable->skipped_from = first;
+    }
+    durable->skipped_to = next;
+}
+
+uint64_t tf_hub_cursor_after_skip(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor, uint64_t seq)
+{
+    const tf_channel *channel = tf_channels_find(&hub->channels, name);
+    const tf_durable *durable = channel != NULL ? find(hub, channel, &cursor->owner, cursor->name) : NULL;
+    const bool is_skipped = durable != NULL && seq >= durable->skipped_from && seq < durable->skipped_to;
+    return is_skipped ? durable->skipped_to : seq;
+}
+
 void tf_hub_durable_rewind(tf_durable *durable)
 {
     durable->next = durable->committed = 0;
+    durable->skipped_from = durable->skipped_to = 0;
 }
 
 /* -- ops ----------------------------------------------------------------------------------------------------------- */

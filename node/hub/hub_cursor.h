@@ -30,6 +30,10 @@ tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *sub
 TF_MUST_CHECK tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next);
 /* Its pull was told that the seqs from `first` to before `next` are gone (pull_gaps.h). */
 void tf_hub_durable_note_gap(tf_hub *hub, tf_durable *durable, uint64_t first, uint64_t next);
+/* Its subscriber was told that these seqs have expired. It cannot confirm them until a message follows. */
+void tf_hub_durable_note_skip(tf_durable *durable, uint64_t first, uint64_t next);
+/* The end of that range if the cursor's subscriber has skipped `seq` and is still there; otherwise `seq`. */
+uint64_t tf_hub_cursor_after_skip(const tf_hub *hub, tf_slice name, const tf_store_cursor *cursor, uint64_t seq);
 /* Its channel is numbered afresh. */
 void tf_hub_durable_rewind(tf_durable *durable);
 /* Frees it if nothing needs it. */

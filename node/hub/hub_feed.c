@@ -242,6 +242,9 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_gap_r
     if (err == TF_OK && reason != TF_GAP_TOO_LARGE) { /* a pull stalls at such a message */
         note_missed(subscription, gap.first, next);
     }
+    if (err == TF_OK && reason == TF_GAP_EXPIRED && subscription->durable != NULL) {
+        tf_hub_durable_note_skip(subscription->durable, gap.first, next);
+    }
     if (err == TF_OK) {
         subscription->next = next;
         subscription->sent += cost;

@@ -101,6 +101,7 @@ struct tf_hub {
     } senders;
     tf_list deletion_listeners; /* hub_access.c */
     tf_list trim_holds;         /* trims.c */
+    const struct tf_trim_readers *trim_readers; /* trims.c */
     struct { /* lazy_cursor.c */
         tf_list cursors;
         bool is_urgent;

@@ -220,11 +220,16 @@ static tf_time patience(const tf_retention *keeps)
     return keeps->max_count != 0 || keeps->max_bytes != 0 ? SOON : age_patience(keeps);
 }
 
+static bool exceeds_size(const tf_store_channel *state, const tf_retention *keeps)
+{
+    return (keeps->max_count != 0 && state->head + 1 - state->first > keeps->max_count) ||
+           (keeps->max_bytes != 0 && state->bytes > keeps->max_bytes);
+}
+
 /* The channel has changed. While it has one message, that tells how old its oldest is. */
 static void note_change(tf_hub *hub, const tf_store_channel *state, const tf_retention *keeps)
 {
-    if ((keeps->max_count != 0 && state->head + 1 - state->first > keeps->max_count) ||
-        (keeps->max_bytes != 0 && state->bytes > keeps->max_bytes)) {
+    if (exceeds_size(state, keeps)) {
         due(hub->retention, hub->rpc.now + SOON);
     }
     if (keeps->max_age_ms == 0 && keeps->dedup_age_ms == 0) {
@@ -390,6 +395,10 @@ static uint64_t prepare_trim(tf_hub *hub, const tf_store_channel *stored, const 
 {
     tf_hub_retention *walk = hub->retention;
     if (walk->waits_for != stored->number && let_rest(hub, stored, keeps, &bounds->rest)) {
+        return stored->first;
+    }
+    if (tf_hub_first_unread(hub, stored->name, keeps) <= stored->first) { /* no lookup could lead to a trim */
+        due(walk, exceeds_size(stored, keeps) ? hub->rpc.now + SOON : TF_NEVER);
         return stored->first;
     }
     const uint64_t first = first_wanted(hub, stored, keeps, bounds);
@@ -583,6 +592,12 @@ void tf_hub_retention_hurry(tf_hub *hub)
     due(hub->retention, hub->rpc.now);
 }
 
+/* Unread messages can keep a channel above max_count for long, so its readers are not asked at every append. */
+static bool is_count_check_due(tf_channel *channel, const tf_retention *keeps)
+{
+    return !keeps->keep_unread || channel->excess_appends++ % SLACK_COUNT == 0;
+}
+
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
 {
     const tf_retention *keeps = tf_hub_keeps(hub, channel);
@@ -599,13 +614,15 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     note_change(hub, &state, keeps);
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
-    if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {
+    const bool has_too_many = keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT;
+    if (has_too_many && is_count_check_due(channel, keeps)) {
         tf_hub_trim_as_allowed(hub, channel, channel->head + 1 - keeps->max_count, TF_TRIM_POLICY);
     }
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
         uint64_t grown = channel->grown;
         tf_hub_channel_look(hub, channel);
-        if (channel->bytes <= keeps->max_bytes) {
+        if (channel->bytes <= keeps->max_bytes ||
+            tf_hub_first_unread(hub, tf_channel_name(channel), keeps) <= planned) {
             return;
         }
         uint64_t first = hub->store.table->find_bytes(hub->store.ctx, channel->number, keeps->max_bytes);

@@ -53,12 +53,31 @@ static bool is_note(const tf_store_cursor *cursor)
     return cursor->name.len == NOTE_NAME_LEN;
 }
 
-static bool covers(const tf_store_cursor *cursor, tf_slice durable, const tf_channel *channel)
+static bool has_name(const tf_store_cursor *cursor, tf_slice durable)
 {
     uint8_t hash[HASH_LEN];
     write_hash(durable, hash);
-    return memcmp(cursor->name.data, hash, HASH_LEN) == 0 &&
-           tf_pattern_matches(pattern_of(cursor), tf_channel_name(channel));
+    return memcmp(cursor->name.data, hash, HASH_LEN) == 0;
+}
+
+static bool covers(const tf_store_cursor *cursor, tf_slice durable, tf_slice channel)
+{
+    return has_name(cursor, durable) && tf_pattern_matches(pattern_of(cursor), channel);
+}
+
+tf_slice tf_pattern_cursor_pattern(const tf_store_cursor *cursor)
+{
+    return pattern_of(cursor);
+}
+
+tf_slice tf_pattern_cursor_hash(const tf_store_cursor *cursor)
+{
+    return tf_slice_of(cursor->name.data, HASH_LEN);
+}
+
+bool tf_pattern_cursor_is_of_pull(const tf_store_cursor *cursor)
+{
+    return has_name(cursor, tf_cursor_name_first_contact());
 }
 
 /* -- shards -------------------------------------------------------------------------------------------------------- */
@@ -478,7 +497,8 @@ tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscri
     for (size_t position = 0; shard_next(&s, &position, &cursor);) {
         /* A subscriber that names the channel chooses its own start, unless it once waited for exactly this channel. */
         bool applies = is_pull || call->port->has_watched || tf_channel_name_is_valid(pattern_of(&cursor));
-        uint64_t seq = applies && covers(&cursor, durable, call->channel) ? first_owed(call, &cursor) : UINT64_MAX;
+        const bool is_covered = applies && covers(&cursor, durable, tf_channel_name(call->channel));
+        uint64_t seq = is_covered ? first_owed(call, &cursor) : UINT64_MAX;
         if (seq == TF_STORE_SEQ_LATER) {
             return TF_ERR_AGAIN;
         }
@@ -490,43 +510,97 @@ tf_err tf_pattern_cursors_resume(const tf_port_call *call, const tf_args_subscri
     return TF_OK;
 }
 
+/* -- who waits for a channel --------------------------------------------------------------------------------------- */
+
 static bool has_reached(const tf_store *store, const tf_store_cursor *pattern, uint64_t number)
 {
-    uint8_t wanted[HASH_LEN];
-    uint8_t hash[HASH_LEN];
     tf_store_cursor cursor;
-    memcpy(wanted, pattern->name.data, HASH_LEN);
     for (size_t at = tf_store_seek_cursors(store, number, &pattern->owner);
          tf_store_next_cursor_of(store, number, &pattern->owner, &at, &cursor);) {
-        write_hash(tf_cursor_name_in_patterns(cursor.name), hash);
-        if (memcmp(hash, wanted, HASH_LEN) == 0) {
+        if (has_name(pattern, tf_cursor_name_in_patterns(cursor.name))) {
             return true;
         }
     }
     return false;
 }
 
-static bool awaits(const tf_hub *hub, const tf_store_cursor *cursor, uint64_t number, tf_slice name)
+/* Workers that divide a pattern have the same name and pattern, and never open each other's channels. */
+static bool is_read_by_coworker(tf_hub *hub, const tf_store_cursor *pattern, uint64_t number)
 {
-    const bool is_earlier_pattern = cursor->name.len > PATTERN_AT && cursor->next <= number;
-    if (!is_earlier_pattern || !tf_pattern_matches(pattern_of(cursor), name)) {
+    tf_channel_reader reader;
+    tf_store_cursor same;
+    shard s;
+    if (tf_pattern_cursor_is_of_pull(pattern)) {
         return false;
     }
-    return !has_reached(&hub->store, cursor, number) && !tf_readers_is_gone(hub, &cursor->owner);
+    for (size_t at = 0; tf_readers_next(hub, number, &at, &reader);) {
+        if (!has_name(pattern, reader.cursor.name) || tf_readers_is_gone(hub, &reader.cursor.owner)) {
+            continue;
+        }
+        shard_init(&s, hub, &reader.cursor.owner);
+        if (shard_find(&s, pattern->name, &same)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A pattern needs no right, so it may match channels that it will never open. The rights of other keys than these are
+ * known only while they are connected. */
+static bool is_barred(const tf_hub *hub, const tf_node_id *owner, tf_slice name)
+{
+    const bool is_known = tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_ENROLLED) ||
+                          tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_CONFIGURED);
+    return is_known && !tf_hub_key_may(hub, owner, false, name, TF_RIGHT_READ);
+}
+
+bool tf_pattern_cursor_awaits(tf_hub *hub, const tf_store_cursor *cursor, uint64_t number, tf_slice name)
+{
+    if (cursor->next > number || !tf_pattern_matches(pattern_of(cursor), name)) {
+        return false;
+    }
+    return !has_reached(&hub->store, cursor, number) && !tf_readers_is_gone(hub, &cursor->owner) &&
+           !is_barred(hub, &cursor->owner, name) && !is_read_by_coworker(hub, cursor, number);
+}
+
+bool tf_pattern_cursors_next(tf_hub *hub, tf_pattern_walk *at, tf_store_cursor *out)
+{
+    const tf_store *store = &hub->store;
+    for (;;) {
+        while (at->channel != 0 && store->table->cursor_next(store->ctx, at->channel, &at->position, out)) {
+            if (out->name.len > PATTERN_AT) {
+                return true;
+            }
+        }
+        if (at->next_shard > UINT8_MAX) {
+            return false;
+        }
+        const tf_node_id owner = {{(uint8_t)at->next_shard++}};
+        shard s;
+        shard_init(&s, hub, &owner);
+        at->channel = s.exists ? s.stored.number : 0;
+        at->position = 0;
+    }
 }
 
 bool tf_pattern_cursors_await(tf_hub *hub, uint64_t number, tf_slice name)
 {
-    const tf_store *store = &hub->store;
-    for (unsigned first_byte = 0; first_byte <= UINT8_MAX; first_byte++) {
-        const tf_node_id owner = {{(uint8_t)first_byte}};
-        tf_store_cursor cursor;
-        shard s;
-        shard_init(&s, hub, &owner);
-        for (size_t at = 0; s.exists && store->table->cursor_next(store->ctx, s.stored.number, &at, &cursor);) {
-            if (awaits(hub, &cursor, number, name)) {
-                return true;
-            }
+    tf_store_cursor cursor;
+    for (tf_pattern_walk at = {0}; tf_pattern_cursors_next(hub, &at, &cursor);) {
+        if (tf_pattern_cursor_awaits(hub, &cursor, number, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_pattern_cursor_find(tf_hub *hub, tf_slice channel, const tf_store_cursor *cursor, tf_store_cursor *out)
+{
+    shard s;
+    shard_init(&s, hub, &cursor->owner);
+    for (size_t position = 0; shard_next(&s, &position, out);) {
+        if (covers(out, tf_cursor_name_in_patterns(cursor->name), channel)) {
+            return true;
         }
     }
     return false;
@@ -546,7 +620,7 @@ bool tf_pattern_cursors_follow_deletion(tf_hub *hub, const tf_pending *deletion)
     }
     shard_init(&s, hub, &deletion->origin);
     for (size_t position = 0; shard_next(&s, &position, &cursor);) {
-        if (covers(&cursor, durable, deletion->channel) &&
+        if (covers(&cursor, durable, tf_channel_name(deletion->channel)) &&
             !walk_next(&s, &(walk){.pattern = pattern_of(&cursor), .durable = durable})) {
             is_queued |= shard_delete(&s, is_queued ? NULL : &call, cursor.name);
         }
@@ -587,6 +661,70 @@ tf_err tf_pattern_cursor_serve_forget(const tf_port_call *call, const tf_router_
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     return call->hub->has_store ? tf_hub_request_synced(call, &request) : tf_hub_answer_done(call->port, call->promise);
+}
+
+/* Returns the number of the pattern cursors that an operator may mean. *out is one of them. */
+static size_t find_meant(const shard *s, const tf_args_watch *reader, tf_store_cursor *out)
+{
+    uint8_t bytes[TF_CURSOR_NAME_MAX];
+    const tf_slice pattern = pattern_of(&(tf_store_cursor){.name = name_of(reader, bytes)});
+    const tf_slice name = tf_cursor_name_in_patterns(reader->durable);
+    tf_store_cursor cursor;
+    size_t count = 0;
+    for (size_t position = 0; shard_next(s, &position, &cursor);) {
+        const bool is_named =
+            name.len == 0 || has_name(&cursor, name) || tf_slice_eq(tf_pattern_cursor_hash(&cursor), name);
+        if (is_named && tf_slice_eq(pattern_of(&cursor), pattern)) {
+            *out = cursor;
+            count++;
+        }
+    }
+    return count;
+}
+
+/* `pattern` may be NULL. False: the channel has no cursor of this reader. */
+static bool release_channel(const shard *s, const tf_store_channel *stored, tf_slice durable,
+                            const tf_store_cursor *pattern)
+{
+    const tf_store *store = &s->hub->store;
+    const tf_channel *open = tf_channels_find(&s->hub->channels, stored->name);
+    const bool is_busy = (open != NULL && open->cursor_deletions > 0) || tf_hub_committing(s->hub) >= QUEUED_MAX;
+    tf_store_cursor cursor;
+    for (size_t at = tf_store_seek_cursors(store, stored->number, s->owner);
+         tf_store_next_cursor_of(store, stored->number, s->owner, &at, &cursor);) {
+        const bool is_of_pattern = pattern != NULL && has_name(pattern, tf_cursor_name_in_patterns(cursor.name));
+        if (!is_of_pattern && !tf_slice_eq(cursor.name, durable)) {
+            continue;
+        }
+        if (!is_busy) {
+            (void)tf_hub_cursor_put(s->hub, NULL, stored, &(tf_store_cursor){.owner = *s->owner, .name = cursor.name});
+        }
+        return true;
+    }
+    return false;
+}
+
+/* The pattern cursor goes last, because it identifies the others. */
+tf_err tf_pattern_cursors_release(tf_hub *hub, const tf_node_id *owner, const tf_args_watch *reader)
+{
+    tf_store_cursor pattern;
+    tf_store_channel stored;
+    shard s;
+    shard_init(&s, hub, owner);
+    const size_t patterns = find_meant(&s, reader, &pattern);
+    if (patterns > 1 && reader->durable.len == 0) {
+        return TF_ERR_USAGE;
+    }
+    bool has_cursors = false;
+    for (uint64_t at = 0; tf_store_next_candidate(&hub->store, reader->pattern, &at, &stored);) {
+        if (tf_pattern_matches(reader->pattern, stored.name)) {
+            has_cursors |= release_channel(&s, &stored, reader->durable, patterns > 0 ? &pattern : NULL);
+        }
+    }
+    if (patterns > 0 && !has_cursors && !shard_is_changing(&s)) {
+        (void)shard_delete(&s, NULL, pattern.name);
+    }
+    return patterns > 0 || has_cursors ? TF_ERR_AGAIN : TF_OK;
 }
 
 bool tf_pattern_cursors_move(const tf_port_call *call, const tf_node_id *from, const tf_node_id *to,

@@ -1,5 +1,6 @@
 #include "node/hub/trims.h"
 
+#include "node/hub/archive.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
 #include "proto/amounts.h"
@@ -32,6 +33,36 @@ static uint64_t ask(const tf_hub *hub, turn whom, const tf_channel *channel, uin
     return limit;
 }
 
+/* -- readers ------------------------------------------------------------------------------------------------------- */
+
+void tf_hub_set_trim_readers(tf_hub *hub, const tf_trim_readers *readers)
+{
+    hub->trim_readers = readers;
+}
+
+/* A shared store has readers that this hub cannot see. The readers of an archive have moved to its successor. */
+bool tf_hub_keeps_unread(const tf_hub *hub, tf_slice name, const tf_retention *keeps)
+{
+    return keeps != NULL && keeps->keep_unread && hub->sharing == NULL && !tf_name_is_archive(name);
+}
+
+uint64_t tf_hub_first_unread(const tf_hub *hub, tf_slice name, const tf_retention *keeps)
+{
+    if (!tf_hub_keeps_unread(hub, name, keeps)) {
+        return UINT64_MAX;
+    }
+    return hub->trim_readers != NULL ? hub->trim_readers->first_unread(hub->trim_readers->ctx, name) : 1;
+}
+
+static void tell_readers(const tf_hub *hub, const tf_channel *channel, uint64_t before)
+{
+    const uint64_t first = tf_max(channel->first, channel->trim_to);
+    const uint64_t end = tf_min(before, channel->head + 1);
+    if (hub->trim_readers != NULL && !channel->is_table && first < end) {
+        hub->trim_readers->note_trim(hub->trim_readers->ctx, tf_channel_name(channel), first, end);
+    }
+}
+
 /* -- trims --------------------------------------------------------------------------------------------------------- */
 
 bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
@@ -50,6 +81,7 @@ bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
         channel->trim = pending;
         tf_hub_gather(hub, pending);
     }
+    tell_readers(hub, channel, before);
     if (channel->trim->seq < before) {
         channel->trim->seq = before;
     }
@@ -67,6 +99,9 @@ static bool goes_further(const tf_channel *channel, uint64_t before)
 
 void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before, tf_trim_cause cause)
 {
+    if (cause == TF_TRIM_POLICY) {
+        before = tf_min(before, tf_hub_first_unread(hub, tf_channel_name(channel), tf_hub_keeps(hub, channel)));
+    }
     before = tf_min(before, ask(hub, LEADERS, channel, before, cause));
     if (!goes_further(channel, before)) {
         return;

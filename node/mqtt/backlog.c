@@ -2,6 +2,7 @@
  * it. So a backlog that has read up to `last` has rejoined the feed, without a miss or a repeat. Its queue
  * lists the matches from `next` on, as far as they are known and fit. */
 #include "node/mqtt/backlog_internal.h"
+#include "proto/amounts.h"
 
 #define CURSOR_RECORD_MAX 32u
 #define FLIGHT_RECORD_MAX 11u
@@ -113,6 +114,7 @@ void tf_mqtt_cursor_lose(tf_mqtt_cursor *at, uint64_t count)
     tf_mqtt_owed *queue = at->queue;
     const uint64_t before = queue->lost;
     queue->lost += count;
+    at->backlog->backlogs->broker->counters.missed += count;
     if ((queue->lost ^ before) > before) {
         tf_mqtt_backlog_touch(at->backlog);
     }
@@ -222,6 +224,40 @@ uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_
         }
     }
     return first;
+}
+
+static size_t flight_count(const tf_mqtt_cursor *at)
+{
+    size_t count = 0;
+    for (const tf_mqtt_flight *flight = NULL; at != NULL && (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
+        count++;
+    }
+    return count;
+}
+
+static uint64_t owed_count(const tf_mqtt_cursor *at)
+{
+    const uint64_t unlisted = at->queue == NULL ? at->next : at->queue->unlisted;
+    return flight_count(at) + listed_count(at) + (unlisted != 0 ? tf_excess(at->last + 1, unlisted) : 0);
+}
+
+const tf_mqtt_backlog *tf_mqtt_backlogs_next_debt(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed,
+                                                  const void **position, tf_session_debt *out)
+{
+    const tf_mqtt_cursor *at = *position;
+    do {
+        at = tf_mqtt_cursors_next(backlogs, at);
+    } while (at != NULL && at->feed != feed);
+    if (at == NULL) {
+        return NULL;
+    }
+    *position = at;
+    *out = (tf_session_debt){.name = at->backlog->name,
+                             .first = first_uncopied(at),
+                             .messages = owed_count(at),
+                             .is_online = at->backlog->is_online};
+    out->fits_queue = out->messages <= backlogs->broker->limits.max_queued;
+    return at->backlog;
 }
 
 /* -- flights ------------------------------------------------------------------------------------------------------- */
@@ -345,11 +381,13 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
 
 /* -- stored messages ----------------------------------------------------------------------------------------------- */
 
-static void report_gap(const tf_mqtt_cursor *at, uint64_t count, tf_slice reason)
+/* tf_mqtt_cursor_lose has already counted the `earlier` ones. */
+static void report_gap(const tf_mqtt_cursor *at, uint64_t found, uint64_t earlier, tf_slice reason)
 {
     tf_mqtt_broker *broker = at->backlog->backlogs->broker;
+    const uint64_t count = found + earlier;
     if (count > 0) {
-        broker->counters.missed += count;
+        broker->counters.missed += found;
         TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_gap", tf_mqtt_log_bytes("client", at->backlog->name),
                     tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(at->feed)), tf_mqtt_log_uint("messages", count),
                     tf_mqtt_log_bytes("reason", reason));
@@ -391,14 +429,15 @@ void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_gap_reason reason
         abandon(flight);
     }
     count += at->due == 0 ? skip_unread(at, next) : 0;
+    uint64_t earlier = 0;
     if (lost_count(at) > 0 && reason == at->queue->lost_reason) {
-        count += at->queue->lost;
+        earlier = at->queue->lost;
         at->queue->lost = 0;
         at->queue->lost_reason = TF_GAP_TRIMMED;
         tf_mqtt_backlog_touch(at->backlog);
     }
     if (reason != TF_GAP_EXPIRED) {
-        report_gap(at, count, tf_gap_reason_name(reason));
+        report_gap(at, count, earlier, tf_gap_reason_name(reason));
     }
 }
 
@@ -420,7 +459,7 @@ void tf_mqtt_cursor_pass_over(tf_mqtt_cursor *at)
     } else {
         move_past(at, at->next);
     }
-    report_gap(at, 1, tf_gap_reason_name(TF_GAP_TRIMMED));
+    report_gap(at, 1, 0, tf_gap_reason_name(TF_GAP_TRIMMED));
 }
 
 bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
@@ -464,7 +503,7 @@ static uint64_t drop_from(tf_mqtt_cursor *at, uint64_t end)
         while (kept > 0 && tf_mqtt_owed_seq(at->queue, kept - 1) >= end) {
             kept--;
         }
-        count += at->queue->count - kept + (end == 0 ? at->queue->lost : 0);
+        count += at->queue->count - kept;
         drop_entries(at, kept, at->queue->count);
         if (at->queue->examined > end) {
             at->queue->examined = end;
@@ -485,7 +524,7 @@ static void restart_cursor(tf_mqtt_cursor *at, uint64_t end)
             abandon(flight);
         }
     }
-    report_gap(at, count, tf_slice_str("the channel was deleted or has lost its end"));
+    report_gap(at, count, end == 0 ? lost_count(at) : 0, tf_slice_str("the channel was deleted or has lost its end"));
     tf_mqtt_backlog_touch(backlog); /* the feed's id may change */
     if (end == 0) {
         free_cursor(at);
@@ -523,15 +562,6 @@ void tf_mqtt_backlogs_reload(tf_mqtt_backlogs *backlogs)
  * A backlog is a list of channels that ends with the id 0. Each has the feed's id, the seq to go on from, whether that
  * is unread, and its flights. Where nothing is unread, a feed's stored position counts if it is higher. A loss
  * that is not reported yet precedes its channel, in the form of one with TF_MQTT_LOSS_ID, which release 0.3 skips. */
-
-static size_t flight_count(const tf_mqtt_cursor *at)
-{
-    size_t count = 0;
-    for (const tf_mqtt_flight *flight = NULL; at != NULL && (flight = tf_mqtt_flight_next(at, flight)) != NULL;) {
-        count++;
-    }
-    return count;
-}
 
 size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog)
 {

@@ -6,6 +6,7 @@
 #ifndef TF_NODE_MQTT_BACKLOG_H
 #define TF_NODE_MQTT_BACKLOG_H
 
+#include "node/base/session_debt.h"
 #include "node/hub/trims.h"
 #include "node/mqtt/feed.h"
 
@@ -89,6 +90,9 @@ tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs);
 bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
 /* The first seq that a backlog needs from the channel, or else the position of the feed. */
 uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed);
+/* Iterates over the backlogs that have a position in the feed, from *position = NULL. Their owners complete *out. */
+const tf_mqtt_backlog *tf_mqtt_backlogs_next_debt(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed,
+                                                  const void **position, tf_session_debt *out);
 /* See `restart` in tf_mqtt_feeds_handlers. */
 void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, uint64_t end);
 /* Call it after tf_mqtt_feeds_reload. Offers every backlog again, because rights may have changed. */

@@ -83,7 +83,7 @@ int64_t tf_mqtt_channel_oldest(const tf_mqtt_channel *channel)
     const tf_retention *keeps = tf_hub_retention_of(broker->hub, name);
     tf_store_channel stored;
     if (keeps == NULL || keeps->max_age_ms == 0 || !broker->has_max_age(broker, name) ||
-        tf_hub_find_stored(broker->hub, name, &stored) != TF_OK) {
+        tf_hub_keeps_unread(broker->hub, name, keeps) || tf_hub_find_stored(broker->hub, name, &stored) != TF_OK) {
         return 0;
     }
     return tf_hub_messages_floor(broker->hub, &stored, tf_hub_ago(broker->hub, keeps->max_age_ms));

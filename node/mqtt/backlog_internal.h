@@ -162,7 +162,7 @@ bool tf_mqtt_cursor_make_queue(tf_mqtt_cursor *at);
 void tf_mqtt_cursor_align(tf_mqtt_cursor *at);
 /* Aligns and tidies it. */
 void tf_mqtt_cursor_refresh(tf_mqtt_cursor *at);
-/* Messages have left its queue unread. That is reported when it is online. */
+/* Messages have left its queue unread. They are counted now, and logged when it is online. */
 void tf_mqtt_cursor_lose(tf_mqtt_cursor *at, uint64_t count);
 /* The seq that a cursor which is behind needs next. */
 uint64_t tf_mqtt_cursor_wanted(const tf_mqtt_cursor *at);

@@ -122,7 +122,8 @@ static verdict secure(survey *s, tf_mqtt_cursor *at, uint64_t seq)
         return LOST;
     }
     if (at->queue->copies >= s->channel->backlogs->broker->limits.max_queued) {
-        warn(at, "retention deletes its later messages; raise [mqtt] max_queued");
+        warn(at, "retention deletes its later messages; raise [mqtt] max_queued, or the channel's limits, or set "
+                 "keep_unread = yes");
         return LOST;
     }
     if (++s->work > WORK_PER_RUN) {

@@ -106,6 +106,30 @@ static filter *find(const tf_mqtt_filters *filters, tf_slice text)
     return NULL;
 }
 
+bool tf_mqtt_filters_cover_route(const tf_mqtt_filters *filters, size_t route)
+{
+    for (const filter *self = NULL; (self = next_filter(filters, self)) != NULL;) {
+        tf_slice group;
+        tf_slice text;
+        const bool queues = self->tag == 0 && self->options.qos > 0;
+        if (queues && tf_mqtt_filter_split(text_of(self), &group, &text) &&
+            tf_mqtt_routes_can_match(filters->index->broker->routes, route, text)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_mqtt_filters_have_group(const tf_mqtt_filters *filters, uint64_t digest)
+{
+    for (const filter *self = NULL; (self = next_filter(filters, self)) != NULL;) {
+        if (self->is_shared && tf_store_digest(text_of(self)) == digest) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* -- matching ------------------------------------------------------------------------------------------------------ */
 
 /* 0: they have none for this feed. */

@@ -401,11 +401,40 @@ static void server_free(void *front)
     free(server);
 }
 
+/* NULL: MQTT is off. */
+static tf_mqtt_server *running_server(const tf_front_host *host)
+{
+    tf_mqtt_server *server = tf_fronts_find(host, &tf_mqtt_front);
+    return server != NULL && tf_mqtt_server_is_running(server) ? server : NULL;
+}
+
 uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel)
 {
-    const tf_mqtt_server *server = tf_fronts_find(host, &tf_mqtt_front);
-    bool is_running = server != NULL && tf_mqtt_server_is_running(server);
-    return is_running ? tf_mqtt_sessions_first_owed(server->broker.sessions, channel) : UINT64_MAX;
+    const tf_mqtt_server *server = running_server(host);
+    return server != NULL ? tf_mqtt_sessions_first_owed(server->broker.sessions, channel) : UINT64_MAX;
+}
+
+bool tf_mqtt_front_next_debt(const tf_front_host *host, tf_slice channel, const void **position, tf_session_debt *out)
+{
+    const tf_mqtt_server *server = running_server(host);
+    return server != NULL && tf_mqtt_sessions_next_debt(server->broker.sessions, channel, position, out);
+}
+
+bool tf_mqtt_front_has_reader(const tf_front_host *host, tf_slice channel)
+{
+    const tf_mqtt_server *server = running_server(host);
+    return server != NULL && tf_mqtt_sessions_have_reader(server->broker.sessions, channel);
+}
+
+bool tf_mqtt_front_release(const tf_front_host *host, uint64_t id)
+{
+    tf_mqtt_server *server = running_server(host);
+    if (server == NULL) {
+        return false;
+    }
+    tf_mqtt_server_enter(server);
+    wake(&server->broker);
+    return tf_mqtt_sessions_release(server->broker.sessions, id);
 }
 
 static bool has_password_user(const void *front, tf_slice name)

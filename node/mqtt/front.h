@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MQTT_FRONT_H
 #define TF_NODE_MQTT_FRONT_H
 
+#include "node/base/session_debt.h"
 #include "node/front/front.h"
 #include "node/runtime/local_hub.h"
 
@@ -11,6 +12,10 @@ extern const bool tf_mqtt_is_built;
 
 /* The first seq of the channel that a session may still need, or UINT64_MAX. */
 uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel);
+/* These three are as in session.h, and false if MQTT is off. */
+bool tf_mqtt_front_next_debt(const tf_front_host *host, tf_slice channel, const void **position, tf_session_debt *out);
+bool tf_mqtt_front_has_reader(const tf_front_host *host, tf_slice channel);
+bool tf_mqtt_front_release(const tf_front_host *host, uint64_t id);
 /* Gives unretained QoS 0 of a topic with store_qos0 = no to the subscribers, if there is a listener. False: it would
  * overtake stored messages, so it must follow them through the store. */
 bool tf_mqtt_front_deliver(const tf_front_host *host, tf_slice channel, const tf_activity *activity);

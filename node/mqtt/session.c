@@ -798,6 +798,64 @@ uint64_t tf_mqtt_sessions_first_owed(const tf_mqtt_sessions *sessions, tf_slice 
     return UINT64_MAX;
 }
 
+bool tf_mqtt_sessions_next_debt(const tf_mqtt_sessions *sessions, tf_slice channel, const void **position,
+                                tf_session_debt *out)
+{
+    const tf_mqtt_feed *feed = tf_mqtt_feeds_find_named(sessions->parts.feeds, channel);
+    const tf_mqtt_backlog *backlog =
+        feed != NULL ? tf_mqtt_backlogs_next_debt(sessions->parts.backlogs, feed, position, out) : NULL;
+    if (backlog == NULL) {
+        return false;
+    }
+    if (backlog->kind != &kind) {
+        out->is_shared = true;
+        out->id = tf_store_digest(backlog->name);
+        return true;
+    }
+    const tf_mqtt_session *session = TF_CONST_CONTAINER(backlog, tf_mqtt_session, backlog);
+    out->id = session->filters.number;
+    out->user = tf_mqtt_user_name(session->user);
+    if (!backlog->is_online) {
+        out->expiry = tf_mqtt_session_expiry(session) * TF_SECOND;
+        out->expires_at = expires_at(session);
+    }
+    return true;
+}
+
+bool tf_mqtt_sessions_have_reader(const tf_mqtt_sessions *sessions, tf_slice channel)
+{
+    size_t route = 0;
+    if (!tf_mqtt_routes_find_channel(sessions->broker->routes, channel, &route)) {
+        return false;
+    }
+    for (const tf_mqtt_session *session = NULL; (session = next_session(sessions, session)) != NULL;) {
+        if (session->backlog.is_durable && tf_mqtt_filters_cover_route(&session->filters, route)) {
+            return true;
+        }
+    }
+    return !sessions->is_loaded;
+}
+
+bool tf_mqtt_sessions_release(tf_mqtt_sessions *sessions, uint64_t id)
+{
+    bool is_found = false;
+    TF_LIST_FOR_EACH (node, &sessions->all) {
+        tf_mqtt_session *session = TF_CONTAINER(node, tf_mqtt_session, in_all);
+        if (session->filters.number != id && !tf_mqtt_filters_have_group(&session->filters, id)) {
+            continue;
+        }
+        is_found = true;
+        if (session->backlog.is_online) {
+            const tf_mqtt_attachment *client = &session->outbox.client;
+            session->expiry_s = 0;
+            client->outlet->close(client->owner, TF_MQTT_ADMINISTRATIVE_ACTION, "an operator has ended its session");
+        } else if (sessions->is_ready) { /* until then, its will is not loaded */
+            end(session);
+        }
+    }
+    return is_found;
+}
+
 bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions)
 {
     return !sessions->is_loaded || tf_mqtt_backlogs_are_saved(sessions->parts.backlogs);

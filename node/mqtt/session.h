@@ -5,6 +5,7 @@
 #ifndef TF_NODE_MQTT_SESSION_H
 #define TF_NODE_MQTT_SESSION_H
 
+#include "node/base/session_debt.h"
 #include "node/mqtt/access/access.h"
 #include "node/mqtt/codec/packet.h"
 #include "node/mqtt/common/broker.h"
@@ -34,6 +35,14 @@ bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions);
 bool tf_mqtt_sessions_have_groups(const tf_mqtt_sessions *sessions);
 /* The first seq of the channel that a session may still need, or UINT64_MAX. */
 uint64_t tf_mqtt_sessions_first_owed(const tf_mqtt_sessions *sessions, tf_slice channel);
+/* Iterates over the sessions and shared subscriptions that have a position in the channel, from *position = NULL. */
+bool tf_mqtt_sessions_next_debt(const tf_mqtt_sessions *sessions, tf_slice channel, const void **position,
+                                tf_session_debt *out);
+/* A persistent session would be owed the channel's messages while it is away. */
+bool tf_mqtt_sessions_have_reader(const tf_mqtt_sessions *sessions, tf_slice channel);
+/* Ends the session with the id of a debt, or the members of such a shared subscription. A connected one ends once its
+ * connection has closed. False: there is none. */
+bool tf_mqtt_sessions_release(tf_mqtt_sessions *sessions, uint64_t id);
 /* Sends a change of one of the relay's own topics, at QoS 0, to the connected subscribers. Retain it first. */
 void tf_mqtt_sessions_announce(tf_mqtt_sessions *sessions, const tf_mqtt_retained_message *kept);
 

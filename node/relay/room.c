@@ -9,8 +9,6 @@
 #include "node/relay/policy.h"
 #include "node/runtime/inspect.h"
 
-_Static_assert(TF_CONFIG_BRIDGES_MAX <= TF_ROOM_BRIDGES_MAX, "a survey must see every bridge");
-
 typedef struct room_front {
     const tf_front_host *host;
     tf_room *room;
@@ -31,6 +29,16 @@ static uint64_t first_owed(const void *host, tf_slice channel)
     return tf_mqtt_front_first_owed(host, channel);
 }
 
+static bool next_debt(const void *host, tf_slice channel, const void **position, tf_session_debt *out)
+{
+    return tf_mqtt_front_next_debt(host, channel, position, out);
+}
+
+static bool has_session(const void *host, tf_slice channel)
+{
+    return tf_mqtt_front_has_reader(host, channel);
+}
+
 static tf_room_defaults defaults_of(const void *host, const char *channel)
 {
     return tf_relay_mqtt_defaults(((const tf_front_host *)host)->config, channel);
@@ -39,6 +47,20 @@ static tf_room_defaults defaults_of(const void *host, const char *channel)
 static bool deletes_sent(const void *host)
 {
     return ((const tf_front_host *)host)->config->store.deletes_sent;
+}
+
+tf_room_config tf_relay_room_config(const tf_front_host *host)
+{
+    return (tf_room_config){.node = host->node,
+                            .ctx = host,
+                            .set_aside_least = TF_MQTT_REFUSED_LEAST_BYTES,
+                            .bridge_at = bridge_at,
+                            .broker_at = broker_at,
+                            .first_owed = first_owed,
+                            .next_debt = next_debt,
+                            .has_session = has_session,
+                            .defaults_of = defaults_of,
+                            .deletes_sent = deletes_sent};
 }
 
 static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX])
@@ -52,14 +74,8 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
         return tf_why_failed(TF_ERR_NOMEM, "store", why);
     }
     f->host = host;
-    f->room = tf_room_new(&(tf_room_config){.node = host->node,
-                                            .ctx = host,
-                                            .set_aside_least = TF_MQTT_REFUSED_LEAST_BYTES,
-                                            .bridge_at = bridge_at,
-                                            .broker_at = broker_at,
-                                            .first_owed = first_owed,
-                                            .defaults_of = defaults_of,
-                                            .deletes_sent = deletes_sent});
+    const tf_room_config config = tf_relay_room_config(host);
+    f->room = tf_room_new(&config);
     return f->room != NULL ? TF_OK : tf_why_failed(TF_ERR_NOMEM, "store", why);
 }
 

@@ -3,7 +3,10 @@
 #define TF_NODE_RELAY_ROOM_H
 
 #include "node/front/front.h"
+#include "node/room/room.h"
 
 extern const tf_front_kind tf_room_front;
+
+tf_room_config tf_relay_room_config(const tf_front_host *host);
 
 #endif

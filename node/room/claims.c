@@ -1,10 +1,14 @@
 #include "node/room/claims.h"
 
+#include "handshake/node_id.h"
+#include "node/hub/hub_cursor.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/pattern_cursor.h"
 #include "node/hub/readers.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/storage.h"
+#include "proto/amounts.h"
+#include "proto/mp.h"
 
 static uint64_t digest_of(const tf_node_id *key)
 {
@@ -25,20 +29,32 @@ static bool add_own_keys(tf_claims *claims, uint64_t channel)
     return true;
 }
 
+static uint64_t push_key(const tf_bridge_view *bridge, uint64_t channel)
+{
+    return tf_store_digest(tf_slice_str(bridge->name)) + channel;
+}
+
+/* 0: the bridge has no push of this channel. */
+static uint64_t first_unsent(const tf_claims *claims, const tf_bridge_view *bridge, uint64_t channel)
+{
+    return tf_map_value(&claims->unsent, push_key(bridge, channel));
+}
+
 /* False: out of memory. */
-static bool add_lane(tf_claims *claims, const tf_bridge_channel *lane, uint64_t bit)
+static bool add_lane(tf_claims *claims, const tf_bridge_view *bridge, const tf_bridge_channel *lane)
 {
     const bool is_push = lane->direction == TF_BRIDGE_PUSH;
     tf_store_channel stored;
     if (!is_push || tf_hub_find_stored(claims->view.hub, tf_slice_str(lane->source), &stored) != TF_OK) {
         return true;
     }
-    if (!add_own_keys(claims, stored.number) ||
-        tf_map_put(&claims->pushes, stored.number, tf_map_value(&claims->pushes, stored.number) | bit) != TF_OK) {
-        return false;
+    const uint64_t seq = tf_excess(stored.head, lane->backlog) + 1;
+    const uint64_t of_other_lane = first_unsent(claims, bridge, stored.number);
+    if (of_other_lane != 0 && of_other_lane <= seq) {
+        return true;
     }
-    return lane->backlog <= tf_map_value(&claims->backlogs, stored.number) ||
-           tf_map_put(&claims->backlogs, stored.number, lane->backlog) == TF_OK;
+    return add_own_keys(claims, stored.number) && tf_map_put(&claims->pushed, stored.number, 1) == TF_OK &&
+           tf_map_put(&claims->unsent, push_key(bridge, stored.number), seq) == TF_OK;
 }
 
 bool tf_claims_init(tf_claims *claims, const tf_room_config *config)
@@ -46,12 +62,15 @@ bool tf_claims_init(tf_claims *claims, const tf_room_config *config)
     tf_bridge_view bridge;
     tf_bridge_channel lane;
     *claims = (tf_claims){.config = config, .view = tf_node_inspect(config->node)};
-    tf_map_init(&claims->pushes, claims->view.mem, claims->view.instance);
-    tf_map_init(&claims->backlogs, claims->view.mem, claims->view.instance);
+    tf_map_init(&claims->pushed, claims->view.mem, claims->view.instance);
+    tf_map_init(&claims->unsent, claims->view.mem, claims->view.instance);
     tf_map_init(&claims->own_keys, claims->view.mem, claims->view.instance);
+    if (!tf_patterns_init(&claims->patterns, &claims->view)) {
+        return false;
+    }
     for (size_t i = 0; config->bridge_at(config->ctx, i, &bridge); i++) {
         for (const void *position = NULL; bridge.next_channel(bridge.bridge, &position, &lane);) {
-            if (!add_lane(claims, &lane, (uint64_t)1 << i)) {
+            if (!add_lane(claims, &bridge, &lane)) {
                 return false;
             }
         }
@@ -61,31 +80,47 @@ bool tf_claims_init(tf_claims *claims, const tf_room_config *config)
 
 void tf_claims_clear(tf_claims *claims)
 {
-    tf_map_clear(&claims->pushes);
-    tf_map_clear(&claims->backlogs);
+    tf_map_clear(&claims->pushed);
+    tf_map_clear(&claims->unsent);
     tf_map_clear(&claims->own_keys);
+    tf_patterns_clear(&claims->patterns);
 }
 
 bool tf_claims_is_pushed(const tf_claims *claims, uint64_t channel)
 {
-    return tf_map_value(&claims->pushes, channel) != 0;
+    return tf_map_value(&claims->pushed, channel) != 0;
+}
+
+/* -- the claims on one channel ------------------------------------------------------------------------------------- */
+
+typedef struct visitor {
+    const tf_claims *claims;
+    const tf_store_channel *channel;
+    tf_claim_visit *visit;
+    void *ctx;
+} visitor;
+
+static bool keeps_unread(const tf_claims *claims, tf_slice channel)
+{
+    return tf_hub_keeps_unread(claims->view.hub, channel, tf_hub_retention_of(claims->view.hub, channel));
 }
 
 /* Of one of this node's push cursors. Its section has yet to open the channel, or is gone without a successor. */
-static bool awaits_push(const tf_claims *claims, tf_slice channel, uint64_t pushes, tf_slice cursor)
+static bool awaits_push(const tf_claims *claims, const tf_store_channel *channel, tf_slice cursor)
 {
     tf_bridge_view bridge;
     for (size_t i = 0; claims->config->bridge_at(claims->config->ctx, i, &bridge); i++) {
         if (tf_cursor_is_of_section(cursor, tf_slice_str(bridge.name))) {
-            return (pushes >> i & 1) == 0 && !bridge.has_left(bridge.bridge, channel);
+            return first_unsent(claims, &bridge, channel->number) == 0 &&
+                   !bridge.has_left(bridge.bridge, channel->name);
         }
     }
-    return pushes == 0;
+    return !tf_claims_is_pushed(claims, channel->number);
 }
 
 /* A running push knows its progress better than its cursor, which a full store may have refused to move. The cursors
  * of former pushes are ignored beside it, but not deleted, because their sections may return. */
-static bool is_claim(const tf_claims *claims, tf_slice channel, uint64_t pushes, const tf_channel_reader *reader)
+static bool is_claim(const tf_claims *claims, const tf_store_channel *channel, const tf_channel_reader *reader)
 {
     if (tf_readers_is_gone(claims->view.hub, &reader->cursor.owner)) {
         return false;
@@ -94,17 +129,99 @@ static bool is_claim(const tf_claims *claims, tf_slice channel, uint64_t pushes,
         return true;
     }
     const bool is_own = tf_map_value(&claims->own_keys, digest_of(&reader->cursor.owner)) != 0;
-    const bool may_be_ignored = (is_own && pushes != 0) || reader->kind == TF_READER_BROKER_PUSH;
-    return !may_be_ignored || awaits_push(claims, channel, pushes, reader->cursor.name);
+    const bool may_be_ignored =
+        (is_own && tf_claims_is_pushed(claims, channel->number)) || reader->kind == TF_READER_BROKER_PUSH;
+    return !may_be_ignored || awaits_push(claims, channel, reader->cursor.name);
 }
 
-static void add_claim(tf_claim *oldest, const tf_store_channel *channel, uint64_t seq, const char *reader)
+static void offer(const visitor *v, tf_claim *claim)
 {
-    const uint64_t first_stored = seq > channel->first ? seq : channel->first;
-    if (first_stored < oldest->seq) {
-        oldest->seq = first_stored;
-        (void)tf_why(oldest->reader, "%s", reader);
+    claim->seq = tf_min(tf_max(claim->seq, v->channel->first), v->channel->head + 1);
+    v->visit(v->ctx, claim);
+}
+
+/* After a start or a reload, retention can come before a bridge has found its channels. */
+static void visit_pushes(const visitor *v)
+{
+    const tf_room_config *config = v->claims->config;
+    const tf_slice name = v->channel->name;
+    tf_bridge_view bridge;
+    for (size_t i = 0; config->bridge_at(config->ctx, i, &bridge); i++) {
+        const uint64_t seq = first_unsent(v->claims, &bridge, v->channel->number);
+        if (seq != 0 || (bridge.may_push(bridge.bridge, name) && keeps_unread(v->claims, name))) {
+            offer(v, &(tf_claim){.kind = TF_CLAIM_PUSH, .seq = seq, .bridge = bridge.name});
+        }
     }
+}
+
+static uint64_t first_needed(const visitor *v, const tf_store_cursor *cursor)
+{
+    const tf_store_channel *channel = v->channel;
+    const uint64_t seq = tf_max(cursor->epoch == channel->epoch ? cursor->next : 1, channel->first);
+    return seq <= channel->head ? tf_hub_cursor_after_skip(v->claims->view.hub, channel->name, cursor, seq) : seq;
+}
+
+static void visit_cursors(const visitor *v, bool with_bridges)
+{
+    tf_channel_reader reader;
+    for (size_t at = 0; tf_readers_next(v->claims->view.hub, v->channel->number, &at, &reader);) {
+        const bool is_wanted = with_bridges || reader.kind == TF_READER_PROGRAM;
+        if (is_wanted && is_claim(v->claims, v->channel, &reader)) {
+            const uint64_t seq = first_needed(v, &reader.cursor);
+            offer(v, &(tf_claim){.kind = TF_CLAIM_CURSOR, .seq = seq, .cursor = reader.cursor});
+        }
+    }
+}
+
+static void visit_patterns(const visitor *v, bool with_bridges)
+{
+    const tf_slice name = v->channel->name;
+    tf_patterns_search search = {0};
+    for (const tf_store_cursor *cursor; (cursor = tf_patterns_next(&v->claims->patterns, name, &search)) != NULL;) {
+        const bool is_wanted = with_bridges || !tf_pattern_cursor_is_of_pull(cursor);
+        if (is_wanted && tf_pattern_cursor_awaits(v->claims->view.hub, cursor, v->channel->number, name)) {
+            offer(v, &(tf_claim){.kind = TF_CLAIM_PATTERN, .seq = 1, .cursor = *cursor});
+        }
+    }
+}
+
+static void visit_sessions(const visitor *v)
+{
+    const tf_room_config *config = v->claims->config;
+    tf_session_debt debt;
+    for (const void *position = NULL; config->next_debt(config->ctx, v->channel->name, &position, &debt);) {
+        offer(v, &(tf_claim){.kind = TF_CLAIM_SESSION, .seq = debt.first, .session = debt});
+    }
+}
+
+void tf_claims_each(const tf_claims *claims, const tf_store_channel *channel, unsigned whose, tf_claim_visit *visit,
+                    void *ctx)
+{
+    const visitor v = {claims, channel, visit, ctx};
+    const bool with_bridges = (whose & TF_CLAIMS_OF_BRIDGES) != 0;
+    if (with_bridges) {
+        visit_pushes(&v);
+    }
+    visit_cursors(&v, with_bridges);
+    visit_patterns(&v, with_bridges);
+    if ((whose & TF_CLAIMS_OF_SESSIONS) != 0) {
+        visit_sessions(&v);
+    }
+}
+
+static void keep_oldest(void *ctx, const tf_claim *claim)
+{
+    tf_claim *oldest = ctx;
+    if (oldest->kind == TF_CLAIM_NONE || claim->seq < oldest->seq) {
+        *oldest = *claim;
+    }
+}
+
+tf_claim tf_claims_oldest_of(const tf_claims *claims, const tf_store_channel *channel, unsigned whose)
+{
+    tf_claim oldest = {.seq = channel->head + 1};
+    tf_claims_each(claims, channel, whose, keep_oldest, &oldest);
+    return oldest;
 }
 
 /* Otherwise a trim acts as MQTT's retention on a small disk, which only `max_queued` messages of a session outlive. */
@@ -118,23 +235,16 @@ static bool waits_for_sessions(const tf_room_config *config, const tf_store_chan
 
 tf_claim tf_claims_oldest(const tf_claims *claims, const tf_store_channel *channel)
 {
-    const uint64_t pushes = tf_map_value(&claims->pushes, channel->number);
-    const uint64_t backlog = tf_map_value(&claims->backlogs, channel->number);
-    tf_channel_reader reader;
-    char who[TF_WHY_MAX];
-    tf_claim oldest = {.seq = channel->head + 1};
-    add_claim(&oldest, channel, backlog <= channel->head ? channel->head + 1 - backlog : 1, "its bridge");
-    for (size_t at = 0; tf_readers_next(claims->view.hub, channel->number, &at, &reader);) {
-        if (is_claim(claims, channel->name, pushes, &reader)) {
-            (void)tf_why(who, "the cursor %s", tf_quote(reader.cursor.name).text);
-            add_claim(&oldest, channel, reader.cursor.epoch == channel->epoch ? reader.cursor.next : 1, who);
-        }
+    const tf_room_config *config = claims->config;
+    const bool is_kept = keeps_unread(claims, channel->name);
+    tf_claim oldest =
+        tf_claims_oldest_of(claims, channel, TF_CLAIMS_OF_BRIDGES | (is_kept ? TF_CLAIMS_OF_SESSIONS : 0));
+    const uint64_t owed = config->first_owed(config->ctx, channel->name);
+    if (owed == UINT64_MAX) {
+        return oldest;
     }
-    if (oldest.seq > channel->first && tf_pattern_cursors_await(claims->view.hub, channel->number, channel->name)) {
-        add_claim(&oldest, channel, 1, "a durable pattern subscription");
-    }
-    if (waits_for_sessions(claims->config, channel, pushes != 0)) {
-        add_claim(&oldest, channel, claims->config->first_owed(claims->config->ctx, channel->name), "an MQTT session");
+    if (is_kept || waits_for_sessions(config, channel, tf_claims_is_pushed(claims, channel->number))) {
+        offer(&(visitor){claims, channel, keep_oldest, &oldest}, &(tf_claim){.kind = TF_CLAIM_MQTT, .seq = owed});
     }
     return oldest;
 }
@@ -150,4 +260,72 @@ bool tf_claims_has_reader(const tf_room_config *config, const tf_store_channel *
         }
     }
     return tf_pattern_cursors_await(view.hub, channel->number, channel->name);
+}
+
+/* -- names --------------------------------------------------------------------------------------------------------- */
+
+/* tf_quote may cut a character in two, which JSON would refuse. */
+static tf_quoted quote_utf8(tf_slice text)
+{
+    tf_quoted quoted = tf_quote(text);
+    const bool is_valid = tf_utf8_is_valid(tf_slice_str(quoted.text));
+    for (char *at = quoted.text; !is_valid && *at != '\0'; at++) {
+        if ((uint8_t)*at > INT8_MAX) {
+            *at = '?';
+        }
+    }
+    return quoted;
+}
+
+static const char *owner_name(const tf_claims *claims, const tf_node_id *owner, char id[TF_NODE_ID_TEXT_LEN + 1])
+{
+    if (tf_node_id_eq(owner, &claims->view.id) || tf_node_id_eq(owner, &tf_broker_push_owner)) {
+        return "this relay";
+    }
+    const tf_roster *peers = tf_node_roster(claims->config->node);
+    const tf_known_key *peer = peers != NULL ? tf_roster_find(peers, owner) : NULL;
+    tf_node_id_format(owner, id);
+    return peer != NULL && tf_peer_name_is_valid(tf_slice_str(peer->name)) ? peer->name : id;
+}
+
+static void describe_session(const tf_session_debt *session, char out[TF_WHY_MAX])
+{
+    const char *state = session->is_online ? "" : "offline ";
+    const tf_quoted name = quote_utf8(session->name);
+    if (session->is_shared) {
+        (void)tf_why(out, "the %sshared subscription %s", state, name.text);
+    } else if (session->user.len == 0) {
+        (void)tf_why(out, "the %sMQTT session %s", state, name.text);
+    } else {
+        (void)tf_why(out, "the %sMQTT session %s of user %s", state, name.text, quote_utf8(session->user).text);
+    }
+}
+
+void tf_claim_describe(const tf_claims *claims, const tf_claim *claim, char out[TF_WHY_MAX])
+{
+    char id[TF_NODE_ID_TEXT_LEN + 1];
+    switch (claim->kind) {
+    case TF_CLAIM_NONE:
+        (void)tf_why(out, "nobody");
+        return;
+    case TF_CLAIM_PUSH:
+        (void)tf_why(out, "its bridge \"%s\"", claim->bridge);
+        return;
+    case TF_CLAIM_CURSOR:
+        (void)tf_why(out, "the cursor %s of %s", quote_utf8(claim->cursor.name).text,
+                     owner_name(claims, &claim->cursor.owner, id));
+        return;
+    case TF_CLAIM_PATTERN:
+        (void)tf_why(out, "a durable pattern subscription to %s of %s",
+                     quote_utf8(tf_pattern_cursor_pattern(&claim->cursor)).text,
+                     owner_name(claims, &claim->cursor.owner, id));
+        return;
+    case TF_CLAIM_SESSION:
+        describe_session(&claim->session, out);
+        return;
+    case TF_CLAIM_MQTT:
+        (void)tf_why(out, "an MQTT session");
+        return;
+    }
+    TF_UNREACHABLE();
 }

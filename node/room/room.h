@@ -3,9 +3,8 @@
 #ifndef TF_NODE_ROOM_ROOM_H
 #define TF_NODE_ROOM_ROOM_H
 
+#include "node/base/session_debt.h"
 #include "node/bridge/view.h"
-
-#define TF_ROOM_BRIDGES_MAX 64u /* the bits of a word */
 
 typedef struct tf_room tf_room;
 
@@ -26,6 +25,10 @@ typedef struct tf_room_config {
     bool (*broker_at)(const void *ctx, size_t at, tf_bridge_view *out);
     /* The first seq of a channel that an MQTT session may still need, or UINT64_MAX. */
     uint64_t (*first_owed)(const void *ctx, tf_slice channel);
+    /* Iterates over the sessions that have a position in a channel, from *position = NULL. */
+    bool (*next_debt)(const void *ctx, tf_slice channel, const void **position, tf_session_debt *out);
+    /* A persistent session subscribes to topics of the channel at QoS 1 or 2. */
+    bool (*has_session)(const void *ctx, tf_slice channel);
     tf_room_defaults (*defaults_of)(const void *ctx, const char *channel);
     bool (*deletes_sent)(const void *ctx);
 } tf_room_config;

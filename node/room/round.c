@@ -70,6 +70,13 @@ static uint64_t growth_of(const tf_retention *keeps, const surveyed *channel)
     return messages < growth / each ? messages * each : growth;
 }
 
+/* Without a reader, nothing has been read. MQTT always counts as one, since a later session gets no older messages. */
+static bool is_kept_for_readers(const tf_claims *claims, const tf_store_channel *stored, const tf_retention *keeps)
+{
+    return tf_hub_keeps_unread(claims->view.hub, stored->name, keeps) &&
+           tf_claims_oldest(claims, stored).kind != TF_CLAIM_NONE;
+}
+
 static void survey_channel(tf_round *round, const tf_claims *claims, const tf_room_facts *facts,
                            tf_store_channel *stored)
 {
@@ -89,9 +96,10 @@ static void survey_channel(tf_round *round, const tf_claims *claims, const tf_ro
                                   (keeps->max_bytes != 0 || defaults.is_set_aside);
     share->is_sent = facts->deletes_sent && tf_claims_is_pushed(claims, stored->number) && !defaults.is_set_aside;
     share->arriving = tf_hub_committing_bytes_of(round->view.hub, stored->name);
-    share->growth = growth_of(keeps, channel);
+    const bool is_kept = is_kept_for_readers(claims, stored, keeps);
+    share->growth = is_kept ? UINT64_MAX : growth_of(keeps, channel);
     (void)tf_map_get(&round->keys->bytes, channel->number, &share->keys);
-    channel->gives_way = share->is_sent || has_default_size;
+    channel->gives_way = share->is_sent || has_default_size || is_kept;
     channel->has_short_keys = has_default_size && defaults.dedup_age;
     channel->is_favored = defaults.is_set_aside;
     if (channel->count == 0) {
@@ -122,11 +130,13 @@ static void name_obstacle(tf_round *round, const tf_claims *claims)
         return;
     }
     const tf_claim claim = tf_claims_oldest(claims, &stored);
-    const bool is_held_by_claim = claim.reader[0] != '\0' && (largest->gives_way || claim.seq == stored.first);
+    const bool is_held_by_claim = claim.seq <= stored.head && (largest->gives_way || claim.seq == stored.first);
     if (round->shares[at].keys > held / 2) {
         (void)tf_why(round->obstacle, "%s has too many deduplication keys; lower its dedup_age", largest->name);
     } else if (is_held_by_claim) {
-        (void)tf_why(round->obstacle, "%s waits for %s", largest->name, claim.reader);
+        char reader[TF_WHY_MAX];
+        tf_claim_describe(claims, &claim, reader);
+        (void)tf_why(round->obstacle, "%s waits for %s", largest->name, reader);
     } else {
         (void)tf_why(round->obstacle, "%s is the largest channel, and only its retention deletes from it",
                      largest->name);

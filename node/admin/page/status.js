@@ -28,6 +28,10 @@
  *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>} Bridge
  * @typedef {Record<"name" | "state" | "reason", string>
  *   & {members: (Record<"name" | "id" | "state", string> & {via: "lan" | "direct" | "relay" | null})[]}} Group
+ * @typedef {Record<"reader" | "channel" | "release", string>
+ *   & Record<"channels" | "messages" | "seconds" | "limit_ratio", number> & {keep_unread: boolean}} Reader
+ * @typedef {Record<"kept_seconds" | "limit_ratio" | "deleted" | "channels_without_reader" | "reader_count", number>
+ *   & {without_reader: string, readers: Reader[]}} Unread
  * @typedef {object} Status
  * @property {string} version
  * @property {string} id
@@ -55,6 +59,7 @@
  * @property {{problem?: string}} [enrollment]
  * @property {Group} [group]
  * @property {{name: string, members: string[], left_out: string[], reason: string}[]} [listed_groups]
+ * @property {Unread} [unread]
  * @property {Fleet} [fleet]
  * @property {number} key_conflicts
  * @property {number} held_bytes
@@ -67,6 +72,8 @@ const PERIOD_MS = 1000;
 const SAMPLES = 60;
 const PAGE = 20;
 const FLEET_PAGE = 25;
+const BEHIND_SECONDS = 900; // these two as in alerts.yml
+const NEAR_LIMIT = 0.5;
 const STANDING_BY = "another relay of this store runs it"; // a bridge's reason, from node/mqtt/bridge/front.c
 /** @type {Record<string, {fault: string, advice: string}>} by the name of a peer's warning */
 const WARNINGS = {
@@ -472,6 +479,26 @@ function peerStates({ peer_states: here, fleet }) {
   return { up: total("up"), degraded: total("degraded"), down: total("down"), stalled: fleet?.states.stalled ?? 0 };
 }
 
+/** @param {Unread} unread */
+function unreadWarnings(unread) {
+  return [
+    unread.kept_seconds > BEHIND_SECONDS && `Messages have waited for a reader for ${duration(unread.kept_seconds)}.`,
+    unread.limit_ratio >= NEAR_LIMIT && "Unread messages are over halfway to a limit that deletes them.",
+    unread.channels_without_reader && "No durable subscriber or persistent session reads these channels"
+      + names([{ name: unread.without_reader }], unread.channels_without_reader),
+  ];
+}
+
+/** @param {Unread} unread */
+function drawUnread({ readers, reader_count: total, deleted }) {
+  fill("unread", element("h2", "Unread messages"), card(readers.map((row) => ({
+    Reader: annotated(row.reader, `if it is gone for good: ${row.release}`),
+    Channel: annotated(row.channel, row.channels > 1 && `and ${count(row.channels - 1)} more`),
+    Messages: count(row.messages), Waiting: duration(row.seconds), "Limit used": `${count(100 * row.limit_ratio)}%`,
+  })), total ? "No reader matches." : "No reader is behind."), more(readers.length, total),
+  deleted ? element("p.muted", `Deleted before a durable subscriber confirmed them: ${count(deleted)}`) : "");
+}
+
 /** @param {Status} status */
 function drawNotices(status) {
   const { checks, config, store, mirrors, websocket, mqtt, fleet, key_conflicts: conflicts } = status;
@@ -506,6 +533,7 @@ function drawNotices(status) {
     ...only(status.enrollments ?? [], "waiting").map(notEnrolled),
     ...(status.bridges ?? []).filter(lacksBroker).map(brokerWarning),
     ...ofFleet.warnings,
+    ...(status.unread ? unreadWarnings(status.unread) : []),
     mqtt?.stalled_clients && `MQTT publishes are held up for ${count(mqtt.stalled_clients)} of the clients.`,
     mqtt?.records_stalled && "Changes to MQTT sessions wait for the store.",
     mqtt?.channels_unavailable && "A channel cannot be read for MQTT subscribers.",
@@ -562,6 +590,7 @@ function draw(status) {
   drawRefused(fleet);
   drawGroups(status);
   drawBridges(status.bridges ?? []);
+  if (status.unread) drawUnread(status.unread);
   const inFleet = filter.value.trim() ? 0 : fleet?.sessions ?? 0;
   const nobody = inFleet ? "Select a name in the fleet to see its routes." : "No peer is connected to this relay.";
   fill("peers", ...peers.map(peerCard), more(peers.length, expected + states.offline - inFleet),

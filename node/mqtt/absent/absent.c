@@ -25,6 +25,24 @@ uint64_t tf_mqtt_front_first_owed(const tf_front_host *host, tf_slice channel)
     return tf_slice_eq(channel, tf_slice_str(TF_MQTT_DEFAULT_CHANNEL)) ? 1 : UINT64_MAX;
 }
 
+bool tf_mqtt_front_next_debt(const tf_front_host *host, tf_slice channel, const void **position, tf_session_debt *out)
+{
+    (void)host, (void)channel, (void)position, (void)out;
+    return false;
+}
+
+bool tf_mqtt_front_has_reader(const tf_front_host *host, tf_slice channel)
+{
+    (void)host, (void)channel;
+    return false;
+}
+
+bool tf_mqtt_front_release(const tf_front_host *host, uint64_t id)
+{
+    (void)host, (void)id;
+    return false;
+}
+
 bool tf_mqtt_bridges_view(const tf_front_host *host, size_t at, tf_bridge_view *out)
 {
     (void)host, (void)at, (void)out;

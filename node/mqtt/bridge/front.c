@@ -188,6 +188,11 @@ static bool has_left(const void *bridge, tf_slice channel)
     return e->bridge != NULL && tf_mqtt_bridge_has_left(e->bridge, channel);
 }
 
+static bool may_push(const void *bridge, tf_slice channel)
+{
+    return !has_left(bridge, channel);
+}
+
 typedef struct counter {
     const char *member;
     const char *metric;
@@ -326,7 +331,7 @@ static void adopt(bridges *b)
     size_t count = 0;
     for (entry *e; (e = next_entry(&b->prepared, NULL)) != NULL;) {
         b->views[count++] =
-            (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel, has_left};
+            (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel, has_left, may_push};
         move_entry(e, &b->current);
     }
     b->view_count = count;

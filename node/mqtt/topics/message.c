@@ -36,6 +36,9 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
                              .sender = activity->sender,
                              .client = meta.client,
                              .expires_ms = (int64_t)activity->expires_ms};
+    if (out->prefix_len > 0 && out->qos == 0) {
+        out->qos = tf_mqtt_routes_min_qos(routes, topic);
+    }
     if (out->prefix_len > 0) { /* a bridge between relays keeps the time of the original publish in the client id */
         tf_bridge_source source = tf_bridge_id_read(activity->client_id);
         out->time_ms =

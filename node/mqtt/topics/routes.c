@@ -19,6 +19,7 @@ typedef struct channel_name {
 typedef struct section {
     tf_config_topic_kind kind;
     bool stores_qos0;
+    uint8_t min_qos;
     size_t name_at;
     size_t filter_len;
     uint8_t filter[TF_CONFIG_FILTER_MAX];
@@ -73,6 +74,7 @@ static void add_section(tf_mqtt_routes *routes, section *s, const tf_config_topi
     tf_slice filter = tf_text_in(topic->filter, TF_CONFIG_FILTER_MAX);
     *s = (section){
         .kind = topic->kind, .stores_qos0 = topic->store_qos0, .name_at = topic->name_at, .filter_len = filter.len};
+    s->min_qos = (uint8_t)topic->min_qos;
     memcpy(s->filter, filter.data, filter.len);
     for (size_t i = 0; i < topic->channels.count; i++) {
         add_channel(routes, s, topic->channels.items[i]);
@@ -336,6 +338,11 @@ tf_slice tf_mqtt_routes_show(const tf_mqtt_routes *routes, size_t index, const t
         }
     }
     return none;
+}
+
+uint8_t tf_mqtt_routes_min_qos(const tf_mqtt_routes *routes, tf_slice shown)
+{
+    return section_for(routes, shown)->min_qos;
 }
 
 bool tf_mqtt_routes_is_removed(const tf_mqtt_routes *routes, tf_slice prefix)

@@ -105,6 +105,8 @@ tf_slice tf_mqtt_routes_show_earlier(const tf_mqtt_routes *routes, size_t index,
                                      tf_slice topic, uint8_t room[TF_MQTT_SHOWN_TOPIC_MAX]);
 /* Whether the topic has belonged to another channel at any time since this message was stored. */
 bool tf_mqtt_routes_has_moved(const tf_mqtt_routes *routes, tf_slice topic, tf_slice channel, uint64_t seq);
+/* A stored message that appears under this topic counts as published with at least this QoS. */
+uint8_t tf_mqtt_routes_min_qos(const tf_mqtt_routes *routes, tf_slice shown);
 /* Whether the levels that a {sender} section has added to a topic name a removed peer. */
 bool tf_mqtt_routes_is_removed(const tf_mqtt_routes *routes, tf_slice prefix);
 

@@ -1,0 +1,21 @@
+/* What an MQTT session or a shared subscription has yet to get from one channel. MQTT tells node/room in this form. */
+#ifndef TF_BASE_SESSION_DEBT_H
+#define TF_BASE_SESSION_DEBT_H
+
+#include "proto/types.h"
+
+/* The slices are valid until the node runs. */
+typedef struct tf_session_debt {
+    uint64_t id;   /* by which an operator ends it */
+    tf_slice name; /* the client identifier, or "$share/GROUP/FILTER" */
+    tf_slice user;
+    uint64_t first;    /* the first seq that it needs from the channel; UINT64_MAX: it has copies of all */
+    uint64_t messages; /* beyond some 65,000, it includes those of other topics */
+    tf_time expiry;    /* 0 unless it is an offline session */
+    tf_time expires_at;
+    bool is_shared;
+    bool is_online;
+    bool fits_queue; /* copies of all its messages would outlive a trim */
+} tf_session_debt;
+
+#endif

@@ -1,0 +1,11 @@
+/* channel forget-cursor and forget-session through the admin socket of a relay on this machine. */
+#ifndef TF_CLI_CHANNEL_RELEASE_H
+#define TF_CLI_CHANNEL_RELEASE_H
+
+#include "node/cli/admin_get.h"
+
+/* Both take the operands that follow the subcommand, report their errors, and return an exit code. */
+int tf_channel_forget_cursor(tf_admin_client *client, const tf_options *o, const tf_node_id *owner);
+int tf_channel_forget_session(tf_admin_client *client, const tf_options *o);
+
+#endif

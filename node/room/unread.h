@@ -1,0 +1,45 @@
+/* Lists the readers that messages wait for: programs and MQTT sessions, and in channels with keep_unread also bridges. It
+ * uses only what the store has in memory, and works with a shared store too. */
+#ifndef TF_ROOM_UNREAD_H
+#define TF_ROOM_UNREAD_H
+
+#include "node/room/claims.h"
+
+/* One reader's messages in the channels of one retention policy. */
+typedef struct tf_unread_reader {
+    uint64_t key; /* the same in every survey */
+    tf_claim_kind kind;
+    char description[TF_WHY_MAX];
+    /* What an operator needs to release it: */
+    char name[TF_CURSOR_NAME_MAX + 1];     /* of the cursor or bridge, the hash of a pattern's, or a session's id */
+    char pattern[TF_CHANNEL_NAME_MAX + 1]; /* of a subscription, or its only channel */
+    tf_node_id owner;
+    /* The channel in which it is furthest behind: */
+    char channel[TF_CHANNEL_NAME_MAX + 1];
+    uint64_t seq;
+    uint64_t distance; /* from there to the end */
+
+    uint64_t channels;
+    uint64_t messages;
+    int64_t stored_by_ms; /* its oldest message has at most this timestamp */
+    uint64_t max_age_ms;  /* at which retention deletes its messages; 0: never */
+    double limit_ratio;   /* the largest part that it has used of another limit that deletes them */
+    bool has_keep_unread;
+} tf_unread_reader;
+
+/* It starts zeroed. */
+typedef struct tf_unread {
+    tf_unread_reader *readers; /* those with keep_unread first, and then by their distance */
+    size_t count;
+    size_t capacity;
+    uint64_t messages;       /* of each channel's slowest reader */
+    uint64_t without_reader; /* channels with keep_unread that have messages, but no durable reader */
+    char first_without_reader[TF_CHANNEL_NAME_MAX + 1];
+    uint64_t work; /* the channels, patterns and claims that the survey has looked at */
+} tf_unread;
+
+/* Replaces the content. False: out of memory, and it is incomplete. */
+bool tf_unread_survey(tf_unread *unread, const tf_room_config *config);
+void tf_unread_clear(tf_unread *unread);
+
+#endif

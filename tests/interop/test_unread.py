@@ -1,0 +1,355 @@
+"""keep_unread with each kind of reader, and how the relay reports and releases the readers that are behind."""
+import os
+import shlex
+
+from mqtt import bridged, clients, wire
+
+import admin
+import lib
+import machine
+import mirrors
+import postgres
+import python_package
+
+COUNT = 100
+BODIES = [str(number) for number in range(COUNT)]
+KEEP = "keep_unread = yes\n"
+LIMITS = "max_age = 1h\nmax_count = 5\nmax_bytes = 1KiB\n"
+MQTT = clients.ANONYMOUS + "max_queued = 1\nsession_expiry = 60d\n"
+
+
+class Relay(bridged.Relay):
+    def __init__(self, world, rules=LIMITS + KEEP, *options, more=""):
+        self.text = f'{MQTT}{more}\n[channel "probe*"]\nmax_count = 1\n[channel "*"]\n{rules}'
+        self.probes = 0
+        super().__init__(world, self.text, *options, listeners=("mqtt",), allow=("pub", "sub", "other"))
+
+    @property
+    def uri(self):
+        return self.relay.uri
+
+    def fill(self, channel="mqtt"):
+        self.put("t", *BODIES, channel=channel, qos=1)
+
+    def session(self, name="ledger"):
+        return self.raw(name, version=4, clean=False)
+
+    def first(self, channel="mqtt"):
+        return machine.info(self.world, self, channel)["first"]
+
+    def apply_retention(self):
+        """Retention reaches the newest channel last."""
+        self.probes += 1
+        probe = f"probe{self.probes}"
+        self.put("t", "a", "b", channel=probe)
+        self.wait_first(2, probe)
+
+    def wait_first(self, least, channel="mqtt"):
+        def look():
+            self.admin.command("reload").ends(lib.OK)  # this starts retention
+            return self.first(channel)
+        return lib.until(look, lambda first: first >= least)
+
+    def wait_readers(self, *messages):
+        return lib.until(lambda: self.admin.status()["unread"]["readers"],
+                         lambda rows: tuple(row["messages"] for row in rows) == messages)
+
+    def subscribe_once(self, pattern, name, *options, key="sub"):
+        """A durable subscriber that has confirmed one message of a channel in its pattern."""
+        self.world.pub(self.uri, pattern.replace("*", "first"), "--id", "once", "hello").ends(lib.OK)
+        self.read(pattern, name, 1, "--from", "last", *options, key=key)
+
+    def read(self, pattern, name, count, *options, key="sub"):
+        sub = self.world.sub(self.uri, pattern, "--durable", name, "-n", str(count), *options, key=key)
+        return [line.split()[-1] for line in sub.ends(lib.OK)[0].decode().splitlines()]
+
+    def release(self, row):
+        return self.world.twofold(*shlex.split(row["release"])[1:])
+
+
+def check_kept_until_read(relay, clock, description, read):
+    relay.fill()
+    relay.wait_readers(COUNT)
+    clock.passed_s += 2 * machine.HOUR
+    relay.put("t", "last", qos=1)
+    relay.apply_retention()
+    relay.kill()
+    relay.start()
+    relay.apply_retention()
+    row, = relay.wait_readers(COUNT + 1)
+    assert description in row["reader"] and row["channel"] == "mqtt", row
+    lib.until(lambda: relay.admin.metrics()["unread_kept_seconds"] >= 2 * machine.HOUR)
+    assert read() == BODIES + ["last"]
+    relay.wait_readers()
+    relay.wait_first(COUNT + 1)
+    relay.stop()
+
+
+def receive_all(client):
+    return [client.receive().payload.decode() for _ in range(COUNT + 1)]
+
+
+def test_limits_wait_for_a_session(world):
+    clock, relay = machine.control(world), Relay(world)
+    relay.session().subscribe("t", qos=1).disconnect()
+    check_kept_until_read(relay, clock, 'offline MQTT session "ledger"', lambda: receive_all(relay.session()))
+
+
+def test_limits_wait_for_a_shared_subscription(world):
+    clock, relay = machine.control(world), Relay(world)
+    relay.session().subscribe("$share/g/t", qos=1).disconnect()
+    check_kept_until_read(relay, clock, '"$share/g/t"', lambda: receive_all(relay.session()))
+
+
+def test_limits_wait_for_a_durable_subscriber(world):
+    clock, relay = machine.control(world), Relay(world)
+    relay.subscribe_once("mqtt", "ledger")
+    check_kept_until_read(relay, clock, 'the cursor "ledger" of ', lambda: relay.read("mqtt", "ledger", COUNT + 1))
+
+
+def test_limits_wait_for_a_broker_that_was_never_reached(world):
+    def read():
+        relay.stop()
+        broker.start()
+        client = broker.raw().subscribe("t", qos=1)
+        relay.start()
+        return receive_all(client)
+
+    broker = clients.Mosquitto(world)
+    broker.stop()
+    clock, relay = machine.control(world), Relay(world, more=bridged.section(broker, "push = t"))
+    check_kept_until_read(relay, clock, 'its bridge "cloud"', read)
+
+
+def test_limits_wait_for_a_push_that_has_never_connected(world):
+    def read():
+        world.relay("--accept", "any", data="depot", listen=depot.address)
+        sub = world.sub(depot.uri, "up", "--from", "first", "--wait-for-channel", "-n", str(COUNT + 1))
+        return sub.ends(lib.OK)[0].decode().split()
+
+    clock, depot = machine.control(world), world.relay(data="depot")
+    machine.stop(depot)
+    bridge = f'[peer "depot"]\nkey = {depot.node}\nuri = {depot.uri}\n[bridge "fleet"]\npeer = depot\npush = mqtt up'
+    check_kept_until_read(Relay(world, more=bridge), clock, 'its bridge "fleet"', read)
+
+
+def test_retained_values_arrive_in_order_and_outlive_the_trim(world):
+    relay = Relay(world)
+    relay.session().subscribe("#", qos=1).disconnect()
+    values = [("door", "open"), ("lamp", "on"), ("door", "shut"), ("lamp", "")]
+    for topic, body in values:
+        relay.raw().publish(topic, body, retain=True).disconnect()
+    relay.fill()
+    relay.apply_retention()
+    ledger = relay.session()
+    for topic, body in values + [("t", body) for body in BODIES]:
+        ledger.receive(topic, body)
+    relay.wait_first(COUNT)
+    relay.raw().subscribe("lamp", "door").receive("door", "shut", retain=True)
+
+
+def test_mirror_keeps_messages_for_its_own_reader(world):
+    home = mirrors.home(world)
+    mirrors.send(world, home, "hello")
+    more = f'[node]\nkey = {world.key("depot")}\n' + mirrors.mirroring(world, "car", home.uri) + LIMITS + KEEP
+    mirror = Relay(world, more=more)
+    assert mirror.read(mirrors.GPS, "ledger", 1, "--from", "first", "--wait-for-channel") == ["hello"]
+    mirrors.send(world, home, " ".join(BODIES))
+    mirror.wait_readers(COUNT)
+    mirror.apply_retention()
+    assert mirror.read(mirrors.GPS, "ledger", COUNT) == BODIES
+    mirror.wait_first(COUNT - 3, mirrors.GPS)
+
+
+POOL = """
+import itertools, sys, twofold
+from concurrent.futures import ThreadPoolExecutor
+with twofold.connect(sys.argv[1], identity=sys.argv[2]) as relay, ThreadPoolExecutor(4) as pool:
+    jobs = relay.subscribe("jobs", durable="pool")
+    for m in reversed(list(itertools.islice(jobs, 100))):
+        if m.text != "40":
+            pool.submit(m.done)
+"""
+
+
+def test_pool_of_consumers_keeps_its_oldest_unfinished_job(world):
+    relay = Relay(world)
+    relay.subscribe_once("jobs", "pool")
+    relay.fill("jobs")
+    python_package.start(world, "-c", POOL, relay.uri, world.key("sub")).ends(lib.OK)
+    assert relay.wait_first(42, "jobs") == 42
+    assert relay.read("jobs", "pool", 60) == BODIES[40:]
+
+
+def test_workers_with_one_name_hold_only_their_own_channels(world):
+    def worker(key, share):
+        return world.sub(relay.uri, "cars/*", "--durable", "w", "--share", share, key=key)
+
+    relay, channels = Relay(world), [f"cars/{number}" for number in range(6)]
+    for key in "sub", "other":
+        relay.subscribe_once("cars/*", "w", key=key)
+    relay.channel("delete", "cars/first")
+    for channel in channels:
+        relay.fill(channel)
+    relay.wait_readers(6 * COUNT, 6 * COUNT)
+    first = worker("sub", "1/2")
+    first.out.wait_lines(COUNT)
+    relay.apply_retention()
+    second = worker("other", "2/2")
+    lib.until(lambda: first.out.lines + second.out.lines == 6 * COUNT)
+    assert second.out.lines > 0
+    relay.wait_readers()
+    for channel in channels:
+        relay.wait_first(COUNT - 4, channel)
+
+
+def test_pattern_holds_no_channel_that_its_key_may_not_read(world):
+    secret = mirrors.peer(world, "pub") + f'[channel "cars/secret"]\nread = pub\nwrite = pub\n{LIMITS}{KEEP}'
+    relay = Relay(world, f"read = any\nwrite = any\n{KEEP}", more=secret)
+    relay.subscribe_once("cars/*", "ledger")
+    relay.fill("cars/secret")
+    relay.fill("cars/open")
+    assert relay.wait_readers(COUNT)[0]["channel"] == "cars/open"
+    relay.wait_first(COUNT - 4, "cars/secret")
+
+
+def test_forgotten_readers_are_named_and_released_without_their_logins(world):
+    relay = Relay(world)
+    relay.subscribe_once("mqtt", "plain")
+    for name in "kept", "test":
+        relay.subscribe_once("cars/*", name)
+    relay.session("it's \x1b[2J" + "é" * 60).subscribe("t", qos=1).disconnect()
+    relay.session("member").subscribe("$share/g/t", qos=1).disconnect()
+    stuck = relay.session("stuck").subscribe("t", qos=1)
+    relay.fill()
+    relay.fill("cars/new")
+    text = relay.admin.command("status").succeeds().decode()
+    assert 'unread: 100 messages; cars/new waits for a durable pattern subscription to "cars/*" of ' in text, text
+    assert "\x1b" not in text
+    by_pattern = "channel", "forget-cursor", "--data", "relay", "--owner", world.id("sub"), "cars/*"
+    assert "several subscriptions" in world.twofold(*by_pattern).ends(lib.USAGE)[1]
+    assert relay.read("cars/*", "kept", COUNT) == BODIES
+
+    for row in relay.wait_readers(*[COUNT] * 5):
+        assert row["release"] in relay.admin.command("status").succeeds().decode()
+        relay.release(row).succeeds()
+        assert "no such reader" in relay.release(row).ends(lib.REFUSED)[1]
+    while packet := stuck.read():
+        assert packet.type == wire.PUBLISH
+    for channel in "mqtt", "cars/new":
+        relay.wait_first(COUNT - 4, channel)
+    relay.stop()
+    relay.start()
+    relay.fill()
+    relay.fill("cars/new")
+    assert '"kept"' in relay.wait_readers(COUNT)[0]["reader"]
+    world.twofold(*by_pattern).succeeds()
+    relay.wait_readers()
+
+
+def test_forgotten_reader_is_logged_daily(world):
+    clock = machine.control(world)
+    clock.moves_timers = 1
+    relay = Relay(world)
+    relay.subscribe_once("c", "test")
+    relay.fill("c")
+    for hours, lines in (1, 1), (2, 1), (23, 2):
+        clock.passed_s += hours * machine.HOUR
+        row, = relay.wait_readers(COUNT)
+        relay.relay.err.wait_for(row["release"], lines)
+    relay.stop()
+    assert len(relay.relay.events("reader_behind")) == 2
+
+
+def test_limits_apply_without_a_reader_and_a_trim_always_does(world):
+    relay = Relay(world)
+    relay.session().subscribe("t", qos=0).disconnect()
+    relay.fill()
+    relay.wait_first(COUNT - 4)
+    assert b"no durable subscriber or persistent session reads mqtt\n" in relay.admin.command("status").succeeds()
+    assert relay.admin.metrics()["channels_without_reader"] == 1
+    relay.session().subscribe("t", qos=1).disconnect()
+    assert relay.admin.metrics()["channels_without_reader"] == 0
+    relay.fill()
+    relay.channel("trim", "mqtt", "--before", str(2 * COUNT))
+    assert relay.first() == 2 * COUNT
+
+
+def test_subscriber_that_has_skipped_expired_messages_is_not_behind(world):
+    clock, relay = machine.control(world), Relay(world)
+    relay.subscribe_once("c", "ledger")
+    relay.put("t", *BODIES, channel="c", options=("--expires", "10m"))
+    clock.passed_s += machine.HOUR
+    relay.wait_readers(COUNT)
+    world.sub(relay.uri, "c", "--durable", "ledger")
+    relay.wait_readers()
+
+
+def check_losses_are_announced_and_counted_at_the_trim(relay):
+    relay.subscribe_once("mqtt", "billing")
+    relay.session().subscribe("t", qos=1).disconnect()
+    relay.fill()
+    rows = relay.wait_readers(COUNT, COUNT)
+    assert '"billing"' in rows[0]["reader"] and '"ledger"' in rows[1]["reader"], rows
+    metrics = relay.admin.metrics()
+    assert (metrics["unread_messages"], metrics["unread_limit_ratio"]) == (COUNT, 0.625)
+    relay.fill()
+    assert relay.wait_first(42) == 42
+    relay.admin.wait_metric("unread_deleted_total", 40)
+    relay.admin.wait_metric("mqtt_missed_total", 39)  # max_queued saves one
+    ledger = relay.session()
+    for body in BODIES[:1] + BODIES[40:]:
+        ledger.receive("t", body)
+    assert relay.admin.metrics()["mqtt_missed_total"] == 39
+    ledger.disconnect()
+    for row in rows:
+        relay.release(row).succeeds()
+    relay.wait_readers()
+
+
+def test_losses_without_keep_unread_are_announced_and_counted_at_the_trim(world):
+    check_losses_are_announced_and_counted_at_the_trim(Relay(world, "max_count = 160\n"))
+
+
+@postgres.with_servers
+def test_postgres_reports_readers_but_keeps_nothing_for_them(world, start):
+    url = start().url
+    relay = Relay(world, "max_count = 160\n" + KEEP, "--store", url)
+    check_losses_are_announced_and_counted_at_the_trim(relay)
+    relay.subscribe_once("c", "billing")
+    lib.until(lambda: relay.put("t", "newer", channel="c") or relay.admin.metrics()["unread_seconds"] >= 2)
+    os.chmod(world.write("pg.conf", f'[store]\nkind = postgres\nurl = {url}\n[channel "c"]\n{KEEP}'), 0o600)
+    assert "keep_unread only reports" in world.twofold("check", "-c", "pg.conf").ends(lib.OK)[1]
+
+
+def test_age_size_and_session_expiry_count_as_limits(world):
+    clock = machine.control(world)
+    relay = Relay(world, KEEP, more='[channel "age"]\nmax_age = 50d\n[channel "size"]\nmax_bytes = 1MB')
+    relay.session().subscribe("t", qos=1).disconnect()
+    for channel in "age", "size":
+        relay.subscribe_once(channel, "billing")
+    for channel in "mqtt", "age", "size":
+        relay.put("t", *["x" * 7000] * COUNT, channel=channel, qos=1)
+    clock.passed_s += 30 * machine.DAY
+    ratios = {row["channel"]: round(row["limit_ratio"], 1) for row in relay.wait_readers(COUNT, COUNT, COUNT)}
+    assert ratios == {"mqtt": 0.5, "age": 0.6, "size": 0.7}, ratios
+
+
+def test_bad_input(world):
+    relay = Relay(world, KEEP, *admin.LISTEN)
+    world.write("qos.conf", '[topic "a/#"]\nchannel = a\nmin_qos = 1\n')
+    world.write("age.conf", bridged.section("mqtt://127.0.0.1", "push = a\nmax_age = 1d"))
+    cursor, session = (["channel", verb, "--data", "relay"] for verb in ("forget-cursor", "forget-session"))
+    lib.check_rows(world, [(["check", "-c", "qos.conf"], lib.BAD_CONFIG, "{sender}"),
+                           (["check", "-c", "age.conf"], lib.BAD_CONFIG, "push to a relay"),
+                           ([*cursor, "c", "d"], lib.USAGE, "--owner"),
+                           ([*cursor, "--owner", world.id("sub"), "a&b", "d"], lib.USAGE, "invalid pattern"),
+                           (session, lib.USAGE, "the id of a session"),
+                           ([*session, "ledger"], lib.USAGE, "16 hexadecimal digits"),
+                           (["channel", "ls", "--data", "relay"], lib.USAGE, "--data applies only")])
+    for route in "/api/v1/unread/forget-cursor", "/api/v1/unread/forget-session":
+        assert admin.request(relay.admin.socket, route, "POST")[0] == 400
+        assert admin.request(admin.port_of(relay.relay), route, "POST")[0] in (403, 404, 405)
+
+
+lib.main(globals())
