@@ -14,6 +14,7 @@ import releases
 
 MANUAL = (pathlib.Path(releases.ROOT) / "deploy/examples/depot.conf").read_text("ascii")
 RIGHTS = MANUAL[MANUAL.index("[channel"):MANUAL.index('[channel "all"]')]
+RIGHTS = RIGHTS.replace("keep_unread = yes\n", "")  # these fleets have no backend, and some run earlier releases
 RIGHTS += '[channel "all*"]\nread = group:cars, group:ops\nwrite = group:ops\n'
 RULES = "push = up/* cars/{self}/*\npull = cmd/{self} cmd\n"
 SMALL = "[store]\nsegment_size = 256KiB\n"

@@ -33,6 +33,8 @@ class Site:
         self.car.config = self.car.config.replace("start = all\n", "")  # so that release 0.5 can be compared
 
     def start(self):
+        if self.depot.binary != lib.TWOFOLD:  # an earlier release
+            self.depot.config = self.depot.config.replace("keep_unread = yes\n", "")
         self.depot.start()
         ticket = self.depot.command("invite", "--group", "ops")
         self.operator("enroll", ticket, "--as", "depot", "--name", "ops").ends(lib.OK)

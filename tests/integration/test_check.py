@@ -1,6 +1,7 @@
 """`twofold check` agrees with the relay about a configuration, and changes nothing."""
 import json
 import os
+import re
 
 import lib
 import manual
@@ -45,6 +46,11 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     ticket = world.twofold("invite", "--data", "depot").ends(OK)[0].decode().strip()
     for name in "depot", "vehicle", "mqtt-depot", "mqtt-vehicle":
         assert check(world, example(name), OK) == [], name
+    limit = "[limits]\nmetered_bytes = 450MB\n"
+    for name in "depot", "vehicle", "mqtt-depot", "mqtt-vehicle":
+        assert check(world, re.sub(r"(?m)^# (?=\[|\w+ = )", "", example(name)), OK) == [], name
+    finding, = check(world, example("mqtt-vehicle").replace("max_age = 365d", "") + limit, OK)
+    assert '"up/data" for 31 days' in finding["text"], finding
     wider = '[channel "fleet/*"]\nwrite = group:cars\n[channel "mqtt"]'
     rows = [("mqtt-depot", "max_age = 3650d", "max_age = 7d", '"settings"', "max_age = 3650d"),
             ("mqtt-depot", "max_age = 3650d", "", '"settings"', "start = all"),
@@ -53,7 +59,8 @@ def test_risks_of_a_fleet_are_named_with_their_remedy(world):
             ("mqtt-vehicle", "\npush =", "\npull = all* cmd\npush =", '"all*"', "into a new channel of their own"),
             ("mqtt-depot", '"fleet/data"]', '"fleet/*"]', '"fleet/*"', "for each listed channel"),
             ("mqtt-depot", '[channel "mqtt"]', wider, '"fleet/*"', "for each listed channel"),
-            ("mqtt-depot", "max_bytes = 100MiB", "", '"fleet/data"', "max_bytes also deletes unread"),
+            ("mqtt-depot", "keep_unread = yes\n\n#", "#", '"fleet/data"', "max_bytes also deletes unread"),
+            ("vehicle", "# [limits]", limit + '[channel "up/gps"]\nmax_age = 30d', '"up/gps"', "31 days"),
             ("vehicle", "max_bytes = 410MiB", "max_age = 7d", '"maps"', "max_bytes also deletes unread"),
             ("vehicle", "pull = maps", "pull = maps/* files/*", '"files/*"', "max_bytes"),
             ("mqtt-vehicle", '"cmd"]\nmax_bytes = 16MiB', '"cmd"]', '"cmd"', "max_bytes")]

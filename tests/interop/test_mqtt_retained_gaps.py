@@ -455,7 +455,7 @@ def test_full_store_is_trimmed_without_the_copy(world: lib.World) -> None:
 def test_broker_gets_the_value_of_each_vehicle(world: lib.World) -> None:
     fleet, broker = Fleet(world, "up"), Limited()
     fleet.source, fleet.channel = fleet.depot, "fleet/data"
-    config = DEPOT.replace("/etc/twofold", world.folder)
+    config = DEPOT.replace("/etc/twofold", world.folder).replace("keep_unread = yes", "")
     fleet.depot.reload(config + bridged.section(NO_BROKER, PUSH))
     for name, car in ("car7", fleet.car), ("car8", fleet.enroll("car8")[0]):
         car.raw().publish("door", "open", retain=True).publish("door", name, retain=True)

@@ -17,7 +17,9 @@ import fleet_life
 import fleet_status
 import group_site
 import lib
+import machine
 import mesh
+import metered_site
 import mirrors
 import postgres
 from machine import until
@@ -223,6 +225,38 @@ def test_only_vehicles_that_need_a_person_are_red_and_alert(world):
     fleet_life.Vehicle(world, "twin", name="car4", ticket=fleet.first.ticket()).start()
     expected = {"TwofoldFleetMisconfigured", "TwofoldFleetRenamed", "TwofoldEnrollmentRefused"}
     lib.until(lambda: {found["metric"]["alertname"] for found in query("ALERTS")}, expected.issubset)
+
+
+def test_absent_backend_alerts_and_a_healthy_fleet_on_lte_does_not(world):
+    def alerts():
+        return {found["metric"]["alertname"] for found in query("ALERTS")}
+
+    def at_depot(command):
+        return site.lab.command("b", command)
+
+    with metered_site.open_site(world) as site:
+        site.depot.config = re.sub(r"(?m)^# (?=\[admin|address)", "", site.depot.config)
+        clock = site.control_clock(site.depot)
+        site.start()
+        site.unplug("wlan0")
+        site.on_car("pub", "up/gps", "read").ends(lib.OK)
+        site.operator("sub", "depot", "cars/*", "--durable", "billing", "--from", "first", "-n", "1").ends(lib.OK)
+        site.wait_row(state="degraded")
+        world.write("token", "not required")
+        query = start_prometheus(world, 7421, at_depot)
+        until(lambda: query("sum_over_time(twofold_peer_degraded[1h]) >= 3"))
+        assert alerts() <= {"TwofoldStoreFilling"}  # without its delay, that one sees the files of other tests
+
+        site.on_car("pub", "up/gps", "unread").ends(lib.OK)
+        site.depot.admin.wait_metric("unread_messages", 1)
+        clock.passed_s += machine.HOUR
+        until(lambda: "TwofoldReaderBehind" in alerts())
+        page = open_page(world, 7421, at_depot)
+        page("wait", "#notices", "Messages have waited for a reader")
+        page("wait", "#unread", 'the cursor "billing" of ops')
+        page("wait", "#unread", "twofold channel forget-cursor")
+        page("screenshots", "unread")
+        page("close")
 
 
 def test_page_shows_mqtt_clients_as_text(world):

@@ -22,6 +22,7 @@ tf_program(sim_fleet
         mqtt.c
         operator.c
         plan.c
+        readers.c
         retained.c
         room.c
         sim_fleet.c
@@ -37,6 +38,8 @@ if(quick) # one relay and two, with most kinds of incident between them
 endif()
 tf_test(sim_fleet sim 1800 ${seeds})
 tf_sim_case(sim_fleet_replays sim_fleet --seeds 2746 --shift 2 --twice)
+tf_sim_case(sim_fleet_absent_and_forgotten_readers_miss_nothing sim_fleet --seeds 1 --shift 1 --readers)
+tf_long_sim_case(sim_fleet_readers sim_fleet --seeds 1..16 --readers)
 tf_sim_case(sim_fleet_restore_revives_no_skipped_command sim_fleet --seeds 31 --shift 3)
 tf_sim_case(sim_fleet_backend_survives_a_restore_of_a_shared_store sim_fleet --seeds 26 --shift 2)
 tf_long_sim_case(sim_fleet_refused_clone_waits_cheaply sim_fleet --seeds 33 --shift 3)

@@ -216,14 +216,16 @@ static void account_for_push(fleet *f, message *m, newer after)
     const circumstances setup = f->plan->setup;
     /* The sources of a merged channel have no common order, so earlier messages can push this one out too. */
     const bool exceeds_share = after.bytes >= (uint64_t)DEPOT_SHARE || streams[m->stream].channel == MERGED;
-    if (m->stored_in != f->audits) {
+    if (m->stored_in != f->audits && !readers_have_had(f->readers, m)) {
         m->is_written_off = true;
-        if (world_now() > m->sent_at + DEPOT_AGE || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
+        const bool is_too_old = f->readers == NULL && world_now() > m->sent_at + DEPOT_AGE;
+        if (is_too_old || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
             (m->stored_in == 0 && f->vehicles[m->vehicle].role != MEMBER)) {
             check_loss_to_broker(f, m);
             return;
         }
         if (m->stored_in == 0 && m->held_in != f->audits && may_be_trimmed(f, m, after)) {
+            world_log("lost on its vehicle: %s", ledger_describe(&f->ledger, (uint32_t)(m - f->ledger.messages)));
             f->losses[m->name]++;
         } else {
             report(f, NOT_STORED, BIT(AT_DEPOT), m);
@@ -290,6 +292,7 @@ void audit(fleet *f)
     newer after[NAMES_MAX][CHANNEL_COUNT] = {0};
     world_log("== the operator audits");
     f->audits++;
+    readers_catch_up(f->readers);
     billing_catch_up(f->billing);
     read_store(f, &f->depots[f->audits % f->depot_count].shell, NULL);
     for (EACH_VEHICLE(v, f)) {

@@ -91,7 +91,7 @@ void billing_free(billing *b)
     }
 }
 
-void billing_start(billing *b)
+void billing_start_as(billing *b, const char *pattern, const char *durable)
 {
     char key[PATH_LEN];
     char uri[128];
@@ -101,8 +101,18 @@ void billing_start(billing *b)
     sim_host_enter(b->process.host);
     REQUIRE(tf_node_open(&b->node, TF_OPTIONS("identity", key)) == TF_OK);
     REQUIRE(tf_node_add_peer(b->node, uri, TF_OPTIONS("routes", "stream"), &peer) == TF_OK);
-    REQUIRE(tf_peer_follow(peer, "cars/*", TF_OPTIONS("start", "first", "durable", "billing"), 0, &b->sub) == TF_OK);
+    REQUIRE(tf_peer_follow(peer, pattern, TF_OPTIONS("start", "first", "durable", durable), 0, &b->sub) == TF_OK);
     sim_host_wake_at(b->process.host, world_now());
+}
+
+void billing_start(billing *b)
+{
+    billing_start_as(b, "cars/*", "billing");
+}
+
+bool billing_has_row(const billing *b, uint32_t number)
+{
+    return b->has_row[number];
 }
 
 void billing_stop(billing *b)

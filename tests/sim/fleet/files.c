@@ -187,6 +187,12 @@ void files_write_depot(const depot *d)
     }
     if (HAS(f->plan->setup, SMALL_DEPOT)) {
         set(&out, "channel \"cars/{peer}/*\"", "max_bytes = %u", DEPOT_SHARE);
+        unset(&out, "channel \"cars/{peer}/*\"", "keep_unread");
+    }
+    if (f->plan->has_readers) {
+        set(&out, "channel \"cars/{peer}/*\"", "max_count = %u", READ_KEPT);
+        set(&out, "mqtt", "max_queued = 1"); /* or copies would hide a deletion from the sessions */
+        set(&out, "mqtt", "session_expiry = 3650d");
     }
     if (HAS(f->shift.active, MAY_NOT_WRITE)) {
         close_channels(&out, f->shift.focus->name, "*");

@@ -27,6 +27,9 @@ static const char *const texts[] = {
     [CONNECTED_REFUSES] = "a connected vehicle refuses a message instead of deleting sent ones",
     [CARD_TAKEN] = "a connected vehicle's store leaves no room for another program",
     [WRONG_VALUE] = "a retained value is wrong after the faults have ended",
+    [UNREAD_DELETED] = "a message that a reader waits for is deleted despite keep_unread",
+    [READER_NOT_NAMED] = "the status does not name a reader that holds space",
+    [READ_NOT_DELETED] = "a channel exceeds its limit although nobody waits for it",
     [NOT_CONVERGED] = "the fleet does not recover by itself",
 };
 

@@ -29,6 +29,9 @@ typedef enum symptom {
     CONNECTED_REFUSES,
     CARD_TAKEN,
     WRONG_VALUE,
+    UNREAD_DELETED,
+    READER_NOT_NAMED,
+    READ_NOT_DELETED,
     NOT_CONVERGED
 } symptom;
 

@@ -253,7 +253,7 @@ fleet *fleet_new(const plan *p)
     if (HAS(p->setup, TWO_RELAYS)) {
         add_depot(f, broker);
     }
-    if (is_planned(p, RESTORE)) {
+    if (is_planned(p, RESTORE) || p->has_readers) {
         f->billing = billing_new(f);
     }
     if (is_planned(p, RESTORE) && HAS(p->setup, TWO_RELAYS)) {
@@ -276,6 +276,7 @@ uint64_t fleet_free(fleet *f)
     for (unsigned i = f->depot_count; i-- > 0;) {
         disk_free(f->depots[i].machine.config.database);
     }
+    readers_free(f->readers);
     device_clear(&f->broker);
     const uint64_t trace = world_end();
     database_end_journal();

@@ -12,12 +12,14 @@
 #define VEHICLES_MAX (NAMES_MAX + SHIFTS_MAX) /* a shift adds at most one */
 #define SHORT_QUEUE 50u                       /* max_count with SHORT_QUEUES */
 #define DEPOT_SHARE (32u * KIB)               /* max_bytes with SMALL_DEPOT */
+#define READ_KEPT 10u                         /* the depot's max_count with --readers */
 #define LOCAL_SHARE (256u * KIB)              /* max_bytes with SMALL_MQTT */
 #define MQTT_AGE (7 * DAY)                    /* the default max_age of channels that MQTT publishes to */
 #define PROMPT (3 * TF_SECOND)                /* a message's delay on fast links, including a failover between routes */
 
 typedef struct billing billing;
 typedef struct fleet fleet;
+typedef struct readers readers;
 typedef struct vehicle vehicle;
 
 /* An MQTT client or the broker, with what it has received. */
@@ -90,7 +92,8 @@ struct fleet {
     unsigned depot_count;
     process cloud;
     device broker;
-    billing *billing;  /* NULL in a life without a restore */
+    billing *billing;  /* NULL in a life without a restore or --readers */
+    readers *readers;  /* NULL without --readers */
     vehicle *vehicles; /* VEHICLES_MAX */
     unsigned vehicle_count;
     unsigned stores;
@@ -196,6 +199,9 @@ void retained_check(fleet *f);
 /* billing.c: a backend with a table by fingerprint. The last four accept NULL. */
 billing *billing_new(fleet *f);
 void billing_start(billing *b);
+/* Runs it as another subscription of its key. */
+void billing_start_as(billing *b, const char *pattern, const char *durable);
+bool billing_has_row(const billing *b, uint32_t number);
 void billing_stop(billing *b);
 /* Runs it, and the world, until nothing more arrives. */
 void billing_catch_up(billing *b);
@@ -203,6 +209,17 @@ void billing_catch_up(billing *b);
 void billing_check_row(const billing *b, const tf_event *event, uint32_t number);
 /* After the world has ended. */
 void billing_free(billing *b);
+
+/* readers.c: absent and forgotten readers at the depot. All but the first accept NULL. */
+/* They subscribe and leave. Call it before the first vehicle exists. */
+readers *readers_new(fleet *f);
+/* The absent ones return one after the other, and leave again. */
+void readers_catch_up(readers *r);
+/* For a message that the depot lacks. True: its limit has deleted the message after all readers had it. */
+bool readers_have_had(const readers *r, const message *m);
+/* Releases the forgotten ones as the status says, and checks that the limit applies again. */
+void readers_release(readers *r);
+void readers_free(readers *r);
 
 /* room.c: the other program on SHARED_CARDS, and the checks of what the relay beside it accepts */
 void room_tick(fleet *f);

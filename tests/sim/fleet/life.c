@@ -290,5 +290,6 @@ uint64_t life_run(const plan *p)
         mistakes_run(f);
         settle(f);
     }
+    readers_release(f->readers);
     return fleet_free(f);
 }

@@ -77,6 +77,9 @@ void operator_found_fleet(fleet *f)
     world_run(2 * TF_SECOND);
     const shell_command enroll = {.user = "alice", .ticket = invite(f, INVITE "name=alice&groups=ops")};
     REQUIRE(shell_run(&f->depots[0].shell, &enroll));
+    if (f->plan->has_readers) {
+        f->readers = readers_new(f);
+    }
     FORMAT(request, INVITE "groups=cars&uses=%u&expires=30d", f->plan->vehicles);
     const char *ticket = invite(f, request);
     for (unsigned name = 0; name < f->plan->vehicles + f->plan->surplus; name++) {

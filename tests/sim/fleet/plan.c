@@ -110,13 +110,16 @@ static void extend_shift(shift *s, tf_test_random *random, circumstances setup, 
     }
 }
 
-void plan_make(plan *p, uint64_t seed, bool is_month)
+void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers)
 {
     bool is_spared[SHIFTS_MAX] = {false};
     tf_test_random random;
     tf_test_random_init(&random, seed);
-    *p = (plan){.seed = seed, .shift_count = is_month ? SHIFTS_MAX : SHIFTS};
+    *p = (plan){.seed = seed, .shift_count = is_month ? SHIFTS_MAX : SHIFTS, .has_readers = has_readers};
     p->setup = choose(&random, ~ANY_INCIDENT & ~DRAWN_LAST & ~(is_month ? BIT(TWO_RELAYS) : 0), 0);
+    if (has_readers) {
+        p->setup &= ~(BIT(TWO_RELAYS) | BIT(SMALL_DEPOT));
+    }
     p->vehicles = is_month ? 10 : 2 + (unsigned)tf_test_random_below(&random, 2);
     p->surplus = (unsigned)tf_test_random_below(&random, 3);
     make_shift(p->shifts, &random, BIT(ENROLLMENT) | (tf_test_random_chance(&random, 1, 2) ? BIT(STORM) : 0));

@@ -129,10 +129,12 @@ typedef struct plan {
     unsigned surplus;  /* further vehicles that compete for them */
     shift shifts[SHIFTS_MAX];
     unsigned shift_count;
+    bool has_readers; /* see readers.c */
 } plan;
 
-/* `is_month`: one relay and ten vehicles, which have a shift on every second of 30 days. */
-void plan_make(plan *p, uint64_t seed, bool is_month);
+/* `is_month`: one relay and ten vehicles, which have a shift on every second of 30 days. `has_readers`: one relay
+ * with a large disk. */
+void plan_make(plan *p, uint64_t seed, bool is_month, bool has_readers);
 /* Leaves only this shift, after an enrollment without faults. */
 void plan_keep_shift(plan *p, unsigned number);
 /* Takes names that are separated by commas. 0: one is unknown. */

@@ -8,7 +8,7 @@
 
 #define USAGE                                                                                                          \
     "usage: sim_fleet [--seeds A[..[B]]] [--seconds N] [--shift N | --with NAME,...] [--month] [--twice] "             \
-    "[--verbose]\n"
+    "[--readers] [--verbose]\n"
 #define ALL_SHIFTS SHIFTS_MAX
 
 typedef struct options {
@@ -18,6 +18,7 @@ typedef struct options {
     unsigned shift;
     circumstances with;
     bool is_month;
+    bool has_readers;
     bool runs_twice;
     bool verbose;
 } options;
@@ -27,7 +28,7 @@ static void run(const options *o, uint64_t seed, unsigned only)
     static plan p;
     char replay[96];
     char part[32] = "";
-    plan_make(&p, seed, o->is_month);
+    plan_make(&p, seed, o->is_month, o->has_readers);
     if (only != ALL_SHIFTS && only >= p.shift_count) {
         (void)fprintf(stderr, "sim_fleet: the last shift is %u\n", p.shift_count - 1);
         exit(2);
@@ -36,7 +37,8 @@ static void run(const options *o, uint64_t seed, unsigned only)
         plan_keep_shift(&p, only);
         FORMAT(part, " --shift %u", only);
     }
-    FORMAT(replay, "sim_fleet --seeds %" PRIu64 "%s%s", seed, part, o->is_month ? " --month" : "");
+    FORMAT(replay, "sim_fleet --seeds %" PRIu64 "%s%s%s", seed, part, o->is_month ? " --month" : "",
+           o->has_readers ? " --readers" : "");
     (void)printf("%s: %s\n", replay, plan_describe(p.setup)); /* first, in case the relay crashes */
     (void)fflush(stdout);
     world_begin(seed, replay, o->verbose);
@@ -57,7 +59,7 @@ static void run_seed(const options *o, uint64_t seed)
         run(o, seed, o->shift);
         return;
     }
-    plan_make(&p, seed, o->is_month);
+    plan_make(&p, seed, o->is_month, o->has_readers);
     for (unsigned i = 0; i < p.shift_count; i++) {
         if (((p.setup | p.shifts[i].incidents) & o->with) == o->with) {
             run(o, seed, i);
@@ -90,6 +92,7 @@ static bool take_option(options *o, int letter, const char *value)
         return o->with != 0;
     default:
         o->is_month |= letter == 'm';
+        o->has_readers |= letter == 'r';
         o->runs_twice |= letter == '2';
         o->verbose |= letter == 'v';
         return letter != '?';
@@ -98,11 +101,15 @@ static bool take_option(options *o, int letter, const char *value)
 
 int main(int argc, char **argv)
 {
-    static const struct option known[] = {
-        {"seeds", required_argument, NULL, 's'}, {"seconds", required_argument, NULL, 't'},
-        {"shift", required_argument, NULL, 'n'}, {"with", required_argument, NULL, 'w'},
-        {"month", no_argument, NULL, 'm'},       {"twice", no_argument, NULL, '2'},
-        {"verbose", no_argument, NULL, 'v'},     {0}};
+    static const struct option known[] = {{"seeds", required_argument, NULL, 's'},
+                                          {"seconds", required_argument, NULL, 't'},
+                                          {"shift", required_argument, NULL, 'n'},
+                                          {"with", required_argument, NULL, 'w'},
+                                          {"month", no_argument, NULL, 'm'},
+                                          {"twice", no_argument, NULL, '2'},
+                                          {"verbose", no_argument, NULL, 'v'},
+                                          {"readers", no_argument, NULL, 'r'},
+                                          {0}};
     options o = {.first = 1, .last = 1, .shift = ALL_SHIFTS};
     bool is_valid = true;
     for (int letter; is_valid && (letter = getopt_long(argc, argv, "", known, NULL)) != -1;) {

@@ -30,6 +30,7 @@ bool traffic_may_come_from_copy(const fleet *f, const message *m)
         }
     }
     return (HAS(f->plan->setup, SHORT_QUEUES) && count + RETAINED_TOPICS > SHORT_QUEUE) ||
+           (f->readers != NULL && count > READ_KEPT) ||
            (HAS(f->plan->setup, SMALL_DEPOT) && bytes >= (uint64_t)DEPOT_SHARE);
 }
 
