@@ -40,22 +40,8 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
     }
 }
 
-/* The first seq that a pull without a position can use, since tf_pull_start_excludes would drop the earlier ones. */
-static uint64_t first_usable(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed)
-{
-    tf_store_cursor began;
-    tf_store_cursor refetch;
-    if (!tf_hub_note_find(lanes->view.hub, start->key, &began) ||
-        tf_hub_note_find(lanes->view.hub, start->refetch_key, &refetch)) {
-        return subscribed->first;
-    }
-    const bool is_ahead = began.epoch == subscribed->epoch && began.next > subscribed->first;
-    return is_ahead ? began.next : subscribed->first;
-}
-
 /* The first seq that this store has not fetched. The note is outdated if the pull has run without start = all. */
-static uint64_t first_unfetched(const tf_pull_start *start, const tf_lanes *lanes, const tf_node_event *subscribed,
-                                tf_noted_position own)
+static uint64_t first_unfetched(const tf_pull_start *start, const tf_node_event *subscribed, tf_noted_position own)
 {
     const uint64_t newest = start->search.source_seq;
     if (newest != 0 && newest >= own.seq) {
@@ -65,7 +51,7 @@ static uint64_t first_unfetched(const tf_pull_start *start, const tf_lanes *lane
     if (!has_note && start->search.is_incomplete) {
         return subscribed->seq; /* only the peer's cursor is left to tell */
     }
-    return has_note && own.epoch == subscribed->epoch ? own.seq : first_usable(start, lanes, subscribed);
+    return has_note && own.epoch == subscribed->epoch ? own.seq : subscribed->first;
 }
 
 bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, const char *target,
@@ -85,7 +71,7 @@ bool tf_pull_start_find_skipped(tf_pull_start *start, const tf_lanes *lanes, con
     if (!lanes->is_merged(lanes->node, target) && !tf_pull_search_run(&start->search, lanes, target)) {
         return false;
     }
-    const uint64_t first = first_unfetched(start, lanes, subscribed, own);
+    const uint64_t first = first_unfetched(start, subscribed, own);
     *seq = first < subscribed->seq ? first : 0;
     start->search = (tf_pull_search){0};
     return true;

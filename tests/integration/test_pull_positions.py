@@ -100,6 +100,14 @@ def test_adding_start_all_fetches_nothing_again(world):
         assert fetch_one("start = all\n") == 1, event.__name__
 
 
+def test_adding_start_all_fills_the_empty_target_of_a_replacement(world):
+    fleet = fleet_life.Fleet(world)
+    car = fetch_two(fleet, "all", rules="pull = all cmd\n")
+    car.wipe().configure(ticket=fleet.first.ticket("car1", "--replace")).start()
+    lib.until(lambda: json.loads(fleet.operate("channel", "info", fleet.first.uri, "all", "--json"))["subscriptions"])
+    car.stop().configure(rules="pull = all cmd\nstart = all\n").start().expect("unlock", "reboot")
+
+
 def test_replacement_gets_everything_despite_local_messages_and_other_sources(world):
     def replace():
         return car.wipe().configure(ticket=fleet.first.ticket("car1", "--replace"))
