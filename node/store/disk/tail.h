@@ -17,8 +17,8 @@ typedef struct tf_tail_entry {
     bool is_message;
     bool has_key;
     bool has_chosen_id; /* its key does not have a generated client id */
-    bool is_void;   /* it changes nothing: what it names was lost, or is newer */
-    bool is_delete; /* it owns its channel, to which older entries still point */
+    bool is_void;       /* it changes nothing: what it names was lost, or is newer */
+    bool is_delete;     /* it owns its channel, to which older entries still point */
     bool is_followed;
     uint8_t id_end; /* the last byte of its client id */
     bool follows;   /* its key follows that of the previous entry (tf_key_follows), which is in the map for both */
