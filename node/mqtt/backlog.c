@@ -114,6 +114,7 @@ void tf_mqtt_cursor_lose(tf_mqtt_cursor *at, uint64_t count)
     tf_mqtt_owed *queue = at->queue;
     const uint64_t before = queue->lost;
     queue->lost += count;
+    queue->counted += count;
     at->backlog->backlogs->broker->counters.missed += count;
     if ((queue->lost ^ before) > before) {
         tf_mqtt_backlog_touch(at->backlog);
@@ -381,7 +382,20 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
 
 /* -- stored messages ----------------------------------------------------------------------------------------------- */
 
-/* tf_mqtt_cursor_lose has already counted the `earlier` ones. */
+/* Returns the number of the losses that wait for a report. Those that came from a record are counted now. */
+static uint64_t take_losses(tf_mqtt_cursor *at)
+{
+    const uint64_t lost = lost_count(at);
+    if (lost > 0) {
+        at->backlog->backlogs->broker->counters.missed += lost - at->queue->counted;
+        at->queue->lost = at->queue->counted = 0;
+        at->queue->lost_reason = TF_GAP_TRIMMED;
+        tf_mqtt_backlog_touch(at->backlog);
+    }
+    return lost;
+}
+
+/* The `earlier` ones are from take_losses. */
 static void report_gap(const tf_mqtt_cursor *at, uint64_t found, uint64_t earlier, tf_slice reason)
 {
     tf_mqtt_broker *broker = at->backlog->backlogs->broker;
@@ -429,13 +443,8 @@ void tf_mqtt_cursor_skip(tf_mqtt_cursor *at, uint64_t next, tf_gap_reason reason
         abandon(flight);
     }
     count += at->due == 0 ? skip_unread(at, next) : 0;
-    uint64_t earlier = 0;
-    if (lost_count(at) > 0 && reason == at->queue->lost_reason) {
-        earlier = at->queue->lost;
-        at->queue->lost = 0;
-        at->queue->lost_reason = TF_GAP_TRIMMED;
-        tf_mqtt_backlog_touch(at->backlog);
-    }
+    const bool has_earlier = lost_count(at) > 0 && reason == at->queue->lost_reason;
+    const uint64_t earlier = has_earlier ? take_losses(at) : 0;
     if (reason != TF_GAP_EXPIRED) {
         report_gap(at, count, earlier, tf_gap_reason_name(reason));
     }
@@ -524,7 +533,7 @@ static void restart_cursor(tf_mqtt_cursor *at, uint64_t end)
             abandon(flight);
         }
     }
-    report_gap(at, count, end == 0 ? lost_count(at) : 0, tf_slice_str("the channel was deleted or has lost its end"));
+    report_gap(at, count, end == 0 ? take_losses(at) : 0, tf_slice_str("the channel was deleted or has lost its end"));
     tf_mqtt_backlog_touch(backlog); /* the feed's id may change */
     if (end == 0) {
         free_cursor(at);

@@ -24,6 +24,7 @@ typedef struct tf_mqtt_owed {
     uint64_t bytes;    /* of those */
     uint64_t examined; /* flights before it need no further look */
     uint64_t lost;     /* messages that were deleted unread, and not reported yet */
+    uint64_t counted;  /* those of them that this process has counted as missed */
     tf_gap_reason lost_reason;
 
     /* See backlog_pass.c. */
