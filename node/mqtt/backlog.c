@@ -1,6 +1,7 @@
 /* A cursor's unread messages lie from `next` to `last`. The feed raises `last` at each match, and a reader never passes
  * it. So a backlog that has read up to `last` has rejoined the feed, without a miss or a repeat. Its queue
  * lists the matches from `next` on, as far as they are known and fit. */
+#include "node/hub/hub_retention.h"
 #include "node/mqtt/backlog_internal.h"
 #include "proto/amounts.h"
 
@@ -137,10 +138,15 @@ static void free_cursor(tf_mqtt_cursor *at)
     tf_free(at->backlog->backlogs->broker->mem, at, sizeof(*at));
 }
 
+static bool needs_record(const tf_mqtt_cursor *at)
+{
+    return tf_mqtt_cursor_has_unread(at) || !tf_list_is_empty(&at->flights) || lost_count(at) > 0 || at->is_kept;
+}
+
 void tf_mqtt_cursor_tidy(tf_mqtt_cursor *at)
 {
-    if (!tf_mqtt_cursor_has_unread(at) && tf_list_is_empty(&at->flights) && at->reader == NULL &&
-        at->next <= at->feed->next && lost_count(at) == 0 && at != at->backlog->backlogs->readers.serving) {
+    const bool is_in_use = at->reader != NULL || at == at->backlog->backlogs->readers.serving;
+    if (!needs_record(at) && !is_in_use && at->next <= at->feed->next) {
         free_cursor(at);
     }
 }
@@ -261,6 +267,31 @@ const tf_mqtt_backlog *tf_mqtt_backlogs_next_debt(const tf_mqtt_backlogs *backlo
     return at->backlog;
 }
 
+static bool keeps_unread(const tf_mqtt_cursor *at)
+{
+    const tf_hub *hub = at->backlog->backlogs->broker->hub;
+    const tf_slice name = tf_mqtt_feed_name(at->feed);
+    return at->backlog->is_durable && tf_hub_keeps_unread(hub, name, tf_hub_retention_of(hub, name));
+}
+
+bool tf_mqtt_backlog_is_kept(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+    return at != NULL && at->is_kept && keeps_unread(at);
+}
+
+void tf_mqtt_backlog_await_right(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+    if (at != NULL && !at->awaits_right) {
+        at->awaits_right = true;
+        TF_MQTT_LOG(backlog->backlogs->broker, TF_MQTT_LOG_WARN, "mqtt_right_withdrawn",
+                    tf_mqtt_log_bytes("client", backlog->name), tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_mqtt_log_bytes("why", tf_slice_str("its messages wait until it may read them again, or is "
+                                                          "released as `twofold status` shows")));
+    }
+}
+
 /* -- flights ------------------------------------------------------------------------------------------------------- */
 
 tf_mqtt_flight *tf_mqtt_flight_new(const tf_mem *mem, tf_slice topic)
@@ -299,6 +330,8 @@ bool tf_mqtt_flight_owe(tf_mqtt_flight *flight, tf_mqtt_backlog *backlog, const 
         return false;
     }
     at->next = message->seq + 1;
+    at->is_kept = at->is_kept || keeps_unread(at);
+    at->awaits_right = false;
     link_flight(flight, at, message->seq);
     flight->has_copy = at->queue != NULL && at->queue->copied > 0 && tf_mqtt_cursor_hold(at, message->seq);
     tf_mqtt_backlog_touch(backlog);
@@ -570,7 +603,16 @@ void tf_mqtt_backlogs_reload(tf_mqtt_backlogs *backlogs)
 /* -- records ---------------------------------------------------------------------------------------------------------
  * A backlog is a list of channels that ends with the id 0. Each has the feed's id, the seq to go on from, whether that
  * is unread, and its flights. Where nothing is unread, a feed's stored position counts if it is higher. A loss
- * that is not reported yet precedes its channel, in the form of one with TF_MQTT_LOSS_ID, which release 0.3 skips. */
+ * that is not reported yet precedes its channel, in the form of one with TF_MQTT_LOSS_ID, which release 0.3 skips.
+ * Before that, one with TF_MQTT_KEPT_ID stands for `is_kept`. Release 0.6 skips it. */
+
+static void write_remark(tf_writer *w, uint64_t id, uint64_t value)
+{
+    tf_wr_u64(w, id);
+    tf_wr_var(w, value);
+    tf_wr_u8(w, 0);
+    tf_wr_var(w, 0);
+}
 
 size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog)
 {
@@ -578,6 +620,7 @@ size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog)
     for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(backlog->backlogs->feeds, feed)) != NULL;) {
         const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
         size += CURSOR_RECORD_MAX + FLIGHT_RECORD_MAX * flight_count(at) + (lost_count(at) > 0 ? CURSOR_RECORD_MAX : 0);
+        size += at != NULL && at->is_kept ? CURSOR_RECORD_MAX : 0;
     }
     return size;
 }
@@ -591,11 +634,11 @@ void tf_mqtt_backlog_write(const tf_mqtt_backlog *backlog, tf_writer *w)
         }
         bool is_unread = at != NULL && tf_mqtt_cursor_has_unread(at);
         uint64_t next = at != NULL && (is_unread || at->next > feed->next) ? at->next : feed->next;
+        if (at != NULL && at->is_kept) {
+            write_remark(w, TF_MQTT_KEPT_ID, 1);
+        }
         if (lost_count(at) > 0) {
-            tf_wr_u64(w, TF_MQTT_LOSS_ID);
-            tf_wr_var(w, lost_count(at));
-            tf_wr_u8(w, 0);
-            tf_wr_var(w, 0);
+            write_remark(w, TF_MQTT_LOSS_ID, lost_count(at));
         }
         tf_wr_u64(w, feed->id);
         tf_wr_var(w, next);
@@ -613,7 +656,7 @@ void tf_mqtt_backlog_write(const tf_mqtt_backlog *backlog, tf_writer *w)
 bool tf_mqtt_backlog_has_debt(const tf_mqtt_backlog *backlog)
 {
     const tf_mqtt_cursor *at = tf_mqtt_cursor_next(backlog, NULL);
-    while (at != NULL && !tf_mqtt_cursor_has_unread(at) && tf_list_is_empty(&at->flights) && lost_count(at) == 0) {
+    while (at != NULL && !needs_record(at)) {
         at = tf_mqtt_cursor_next(backlog, at);
     }
     return at != NULL;
@@ -667,6 +710,7 @@ tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *fli
 {
     tf_err err = TF_OK;
     uint64_t lost = 0;
+    bool is_kept = false;
     for (uint64_t id; err == TF_OK && (id = tf_rd_u64(r)) != 0;) {
         tf_mqtt_feed *feed = tf_mqtt_feeds_find(backlog->backlogs->feeds, id);
         uint64_t next = tf_rd_var(r);
@@ -684,8 +728,10 @@ tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *fli
         if (at != NULL) {
             at->next = next < end ? next : end;
             at->last = is_unread ? feed->next - 1 : 0;
+            at->is_kept = is_kept;
             resume_cursor(at, lost);
         }
+        is_kept = id == TF_MQTT_KEPT_ID || (is_kept && id == TF_MQTT_LOSS_ID);
         lost = id == TF_MQTT_LOSS_ID ? next : 0;
         backlog->has_debt_saved |= is_unread;
     }

@@ -10,7 +10,9 @@
 #include "node/hub/trims.h"
 #include "node/mqtt/feed.h"
 
-#define TF_MQTT_LOSS_ID 2u /* in records, in place of the id of a feed, which is odd */
+/* In records, these stand in place of the id of a feed, which is odd. */
+#define TF_MQTT_LOSS_ID 2u
+#define TF_MQTT_KEPT_ID 4u
 
 typedef struct tf_mqtt_backlogs tf_mqtt_backlogs;
 typedef struct tf_mqtt_backlog tf_mqtt_backlog;
@@ -88,6 +90,11 @@ void tf_mqtt_backlogs_free(tf_mqtt_backlogs *backlogs);
 /* Feeds lagging backlogs, writes records, and returns the next deadline. */
 tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs);
 bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
+/* True if it has had messages from this channel, which has keep_unread. It then keeps its place if its reader loses the
+ * right to the channel, since that may be a mistake. */
+bool tf_mqtt_backlog_is_kept(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+/* Logs that once. */
+void tf_mqtt_backlog_await_right(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
 /* The first seq that a backlog needs from the channel, or else the position of the feed. */
 uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed);
 /* Iterates over the backlogs that have a position in the feed, from *position = NULL. Their owners complete *out. */

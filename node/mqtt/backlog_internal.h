@@ -21,6 +21,8 @@ typedef struct tf_mqtt_cursor {
     size_t due;                    /* flights to send again */
     struct tf_mqtt_reader *reader; /* NULL: none; for backlog_read.c */
     tf_mqtt_owed *queue;           /* NULL: none of its messages are listed */
+    bool is_kept;                  /* it has had messages under keep_unread, and stays even if it is owed none */
+    bool awaits_right;             /* this was logged */
 } tf_mqtt_cursor;
 
 typedef struct tf_mqtt_readers {

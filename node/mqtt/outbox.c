@@ -4,7 +4,7 @@
 
 #define HELD_MAX ((size_t)64 << 10)
 #define HELD_MIN ((size_t)256)
-#define TRAILER_MAX 64u /* twofold-time, Message Expiry and Topic Alias */
+#define TRAILER_MAX 96u /* twofold-time, twofold-seq, Message Expiry and Topic Alias */
 #define ALIASES_MAX 32u
 #define ALIAS_SIZE 3u /* of the property */
 #define ALIASED_TOPIC_MAX 256u
@@ -311,6 +311,7 @@ bool tf_mqtt_outbox_may_read(const tf_mqtt_outbox *outbox, const tf_mqtt_message
 static tf_slice write_trailer(const tf_mqtt_message *message, tf_writer *w)
 {
     tf_mqtt_message_write_time(message, w);
+    tf_mqtt_message_write_seq(message, w);
     tf_mqtt_expiry_write(w, message->expires_ms, message->wall_ms);
     return tf_slice_of(w->start, tf_wr_len(w));
 }
@@ -376,7 +377,12 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
     uint8_t qos = message->qos < grant->qos ? message->qos : grant->qos;
     qos = is_repeat ? again->qos : qos;
     if (outbox->is_started && !tf_mqtt_outbox_may_read(outbox, message)) {
-        return TF_MQTT_SKIPPED;
+        const bool waits = tf_mqtt_backlog_is_kept(debtor, message->feed) &&
+                           !broker->access->may_read_channel(outbox->client.login, message->channel);
+        if (waits) {
+            tf_mqtt_backlog_await_right(debtor, message->feed);
+        }
+        return waits ? TF_MQTT_NOT_NOW : TF_MQTT_SKIPPED;
     }
     if (!fits(outbox, qos, is_repeat)) {
         return TF_MQTT_NOT_NOW;

@@ -166,6 +166,34 @@ def test_backend_that_returns_after_45_days_and_crashes_gets_every_reading(world
     lib.until(lambda: apply_retention(fleet.depot) or fleet.operate("cat", fleet.depot.uri, "fleet/data") == b"")
 
 
+def test_backend_keeps_equal_readings_at_qos_0_from_its_absence(world):
+    fleet = Fleet(world, None)
+    backend, car = Backend(fleet).kill(), fleet.vehicle("car1")
+    car.raw(version=4).send(*[wire.publish(4, "pulse", "1", 0, 0)] * 50).publish("pulse", "last")
+    wait_sent(car)
+    backend.start()
+    lib.until(lambda: backend.query("SELECT 1 FROM readings WHERE length(body) = 4"))
+    assert backend.query("SELECT count(*) FROM readings") == [(51,)]
+
+
+def test_readings_wait_while_a_typo_withdraws_the_backends_right(world):
+    right = '[channel "fleet/data"]\nwrite = group:cars\nread = user:backend'
+    fleet = Fleet(world, None)
+    backend, car = Backend(fleet), fleet.vehicle("car1")
+    send(car, "gps", 10)
+    backend.wait_rows(10)
+    fleet.edit(right, right + "s")
+    send(car, "gps", 10, first=10)
+    wait_sent(car)
+    fleet.depot.stop()
+    fleet.depot.start()
+    backend.kill().start()
+    send(car, "alarm/door", 2)
+    backend.check({("car1", "gps"): 10, ("car1", "alarm/door"): 2})
+    fleet.edit(right + "s", right)
+    backend.check({("car1", "gps"): 20, ("car1", "alarm/door"): 2})
+
+
 def test_min_qos_raises_only_the_publishers_side(world):
     fleet = Fleet(world, None)
     readers = [fleet.depot.raw(username="backend", password="pw").subscribe("cars/#", qos=qos) for qos in range(3)]

@@ -85,6 +85,7 @@ typedef struct tf_mqtt_access {
      * that the client sees. $SYS topics are read from the default channel. */
     bool (*may_publish)(tf_mqtt_login *login, tf_slice channel, tf_slice topic);
     bool (*may_read)(tf_mqtt_login *login, tf_slice channel, tf_slice topic);
+    bool (*may_read_channel)(tf_mqtt_login *login, tf_slice channel); /* of a connected client, whatever its ACL */
     /* Takes a valid filter without $share/GROUP/. False: a deny line of the ACL file covers it, or the login may read
      * none of its channels. */
     bool (*may_subscribe)(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter);

@@ -622,6 +622,11 @@ static bool may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
     return may(login, channel, topic, TF_RIGHT_READ);
 }
 
+static bool may_read_channel(tf_mqtt_login *login, tf_slice channel)
+{
+    return channel_allows(login, channel, TF_RIGHT_READ);
+}
+
 static bool may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
 {
     bool has_channel = false;
@@ -648,4 +653,5 @@ const tf_mqtt_access tf_mqtt_logins_access = {.start = login_start,
                                               .recheck = login_recheck,
                                               .may_publish = may_publish,
                                               .may_read = may_read,
+                                              .may_read_channel = may_read_channel,
                                               .may_subscribe = may_subscribe};

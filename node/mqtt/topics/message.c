@@ -36,23 +36,34 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
                              .sender = activity->sender,
                              .client = meta.client,
                              .expires_ms = (int64_t)activity->expires_ms};
-    if (out->prefix_len > 0 && out->qos == 0) {
-        out->qos = tf_mqtt_routes_min_qos(routes, topic);
-    }
     if (out->prefix_len > 0) { /* a bridge between relays keeps the time of the original publish in the client id */
         tf_bridge_source source = tf_bridge_id_read(activity->client_id);
         out->time_ms =
             source.time_ms != 0 ? source.time_ms : tf_copy_id_time(activity->client_id, activity->timestamp_ms);
+        if (tf_mqtt_routes_min_qos(routes, topic) > 0) {
+            out->qos = out->qos == 0 ? 1 : out->qos;
+            out->source_seq = source.seq != 0 ? source.seq : activity->seq;
+        }
     }
     return NULL;
 }
 
-void tf_mqtt_message_write_time(const tf_mqtt_message *message, tf_writer *w)
+static void write_number(tf_writer *w, const char *name, uint64_t number)
 {
     uint8_t digits[20];
-    if (message->time_ms != 0) {
+    if (number != 0) {
         tf_mqtt_property_write(w, &(tf_mqtt_property){.id = TF_MQTT_PROP_USER,
-                                                      .name = tf_slice_str("twofold-time"),
-                                                      .value = {digits, tf_decimal(message->time_ms, digits)}});
+                                                      .name = tf_slice_str(name),
+                                                      .value = {digits, tf_decimal(number, digits)}});
     }
+}
+
+void tf_mqtt_message_write_time(const tf_mqtt_message *message, tf_writer *w)
+{
+    write_number(w, "twofold-time", message->time_ms);
+}
+
+void tf_mqtt_message_write_seq(const tf_mqtt_message *message, tf_writer *w)
+{
+    write_number(w, "twofold-seq", message->source_seq);
 }

@@ -23,10 +23,11 @@ typedef struct tf_mqtt_message {
     uint64_t number;                 /* of a copy, in its feed's log; 0: none */
     struct tf_mqtt_early_log *early; /* not NULL: it is not stored yet, and `seq` is its feed's position */
     tf_node_id sender;
-    tf_slice client;    /* for No Local; usually empty */
-    uint64_t time_ms;   /* for twofold-time; 0: none */
-    int64_t expires_ms; /* 0: never */
-    int64_t wall_ms;    /* the present */
+    tf_slice client;     /* for No Local; usually empty */
+    uint64_t time_ms;    /* for twofold-time; 0: none */
+    uint64_t source_seq; /* for twofold-seq; 0: none */
+    int64_t expires_ms;  /* 0: never */
+    int64_t wall_ms;     /* the present */
 } tf_mqtt_message;
 
 typedef struct tf_mqtt_message_room {
@@ -40,5 +41,7 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
                                  tf_mqtt_message_room *room, tf_mqtt_message *out);
 /* Appends the user property twofold-time, if the message has one. */
 void tf_mqtt_message_write_time(const tf_mqtt_message *message, tf_writer *w);
+/* The same for twofold-seq. With min_qos a reading can arrive twice, and this tells a repeat from an equal reading. */
+void tf_mqtt_message_write_seq(const tf_mqtt_message *message, tf_writer *w);
 
 #endif
