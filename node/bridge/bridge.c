@@ -5,8 +5,10 @@
 #include <xxhash.h>
 
 #include "node/base/backoff.h"
+#include "node/base/marks.h"
 #include "node/base/name.h"
 #include "node/base/pattern.h"
+#include "node/bridge/inlet.h"
 #include "node/bridge/lane.h"
 #include "node/bridge/pull_start.h"
 #include "node/hub/archive.h"
@@ -55,6 +57,7 @@ struct tf_bridge {
     int64_t stepped_ms;    /* of the own clock, at the last run */
     bool knows_peer_clock; /* in this session */
     bool reports_shortage; /* of room */
+    bool has_found_copies; /* at a keeper */
     tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
     tf_deletion_listener deletions;
@@ -134,10 +137,47 @@ static bool pushes(const tf_bridge_rule *rule, tf_slice name)
            tf_channel_name_is_valid(name) && !tf_name_is_archive(name);
 }
 
+static bool is_third_or_empty(const tf_bridge *bridge, tf_slice name)
+{
+    const tf_group_list *thirds = &bridge->config.thirds;
+    for (size_t i = 0; i < thirds->count; i++) {
+        if (tf_slice_eq(tf_slice_str(thirds->members[i].name), name)) {
+            return true;
+        }
+    }
+    return name.len == 0;
+}
+
+/* Replaces the marks that are left in a rule. False: the channel's writer or addressee is no third member. */
+static bool bind_marks(const tf_bridge *bridge, const tf_bridge_rule *rule, tf_slice source, tf_bridge_rule *out)
+{
+    tf_marks marks;
+    *out = *rule;
+    if (strchr(rule->source, '{') == NULL) {
+        return true;
+    }
+    if (!tf_marks_match(rule->source, source, &marks) || !is_third_or_empty(bridge, marks.peer) ||
+        !is_third_or_empty(bridge, marks.self)) {
+        return false;
+    }
+    if (marks.peer.len > 0) {
+        memcpy(out->keeping.writer, marks.peer.data, marks.peer.len);
+    }
+    marks.rest = tf_slice_str("*");
+    (void)tf_marks_fill(rule->source, &marks, out->source);
+    (void)tf_marks_fill(rule->target, &marks, out->target);
+    return true;
+}
+
 /* is_new: the source was created while the bridge watched. */
 static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_new)
 {
-    const tf_bridge_rule *rule = &bridge->config.rules[at];
+    tf_bridge_rule bound;
+    const tf_bridge_rule *rule = &bound;
+    bridge->has_found_copies |= bridge->config.rules[at].keeping.is_copy;
+    if (!bind_marks(bridge, &bridge->config.rules[at], source, &bound)) {
+        return;
+    }
     uint64_t key = lane_key(bridge, rule, source);
     uint64_t known = 0;
     if (tf_map_get(&bridge->by_key, key, &known)) {
@@ -207,13 +247,24 @@ static void start_finder(tf_bridge *bridge, size_t at)
     tf_client *client = bridge->lanes.client;
     const bool starts_new = bridge->config.start == TF_BRIDGE_START_NEW;
     const tf_slice durable = starts_new ? tf_cursor_name_first_contact() : tf_slice_str("");
-    tf_err err =
-        client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source), durable);
+    char room[TF_CHANNEL_NAME_MAX + 1];
+    const tf_slice pattern = tf_marks_widen(rule->source, room);
+    tf_err err = client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), pattern, durable);
     if (err != TF_OK) {
         set_problem(bridge, at,
                     err == TF_ERR_NOMEM ? "overloaded: out of memory"
                                         : "overloaded: a connection has at most 64 pulls and patterns");
     }
+}
+
+static bool is_listing(const tf_bridge *bridge)
+{
+    for (size_t i = 0; i < bridge->config.rule_count; i++) {
+        if (bridge->finders[i].problem == NULL && !tf_lease_has_listed(&bridge->finders[i].watch)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* -- the peer ------------------------------------------------------------------------------------------------------ */
@@ -242,6 +293,23 @@ static bool follow_peer(tf_bridge *bridge)
     }
     bridge->lanes.client = bridge->held == NULL ? bridge->reporter.client : NULL;
     return had_peer || bridge->peer != NULL;
+}
+
+/* True if the change concerns the other bridges of a group with keepers. */
+static bool follow_connection(tf_bridge *bridge)
+{
+    tf_lanes *lanes = &bridge->lanes;
+    const bool was_online = lanes->is_online;
+    const bool was_listing = lanes->is_listing;
+    lanes->is_online = is_online(bridge);
+    if (bridge->config.inlets == NULL) {
+        return false;
+    }
+    lanes->is_listing = is_listing(bridge);
+    if (lanes->is_online && !was_online) {
+        lanes->online_at = tf_edge_now();
+    }
+    return lanes->is_online != was_online || lanes->is_listing != was_listing;
 }
 
 static void follow_clocks(tf_bridge *bridge)
@@ -456,7 +524,7 @@ static bool run(tf_local_task *task)
     if (has_worked) {
         start_over(bridge);
     }
-    bridge->lanes.is_online = is_online(bridge);
+    has_worked = follow_connection(bridge) || has_worked;
     follow_clocks(bridge);
     has_worked = scan_store(bridge) || has_worked;
     tf_list_remove(&bridge->reporter.inbox.in_ready);
@@ -549,6 +617,9 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     tf_unsent_init(&bridge->lanes.unsent, &bridge->lanes);
     tf_hub_listen_for_deletions(view.hub, &bridge->deletions);
     bridge->report.store = store_state(bridge);
+    if (config->inlets != NULL) {
+        tf_inlets_add_bridge(config->inlets, &bridge->lanes);
+    }
     tf_local_task_start(node, &bridge->task);
     (void)follow_peer(bridge);
     start_over(bridge);
@@ -574,6 +645,7 @@ void tf_bridge_free(tf_bridge *bridge)
     tf_timer_stop(&bridge->search);
     tf_timer_stop(&bridge->sample);
     tf_map_clear(&bridge->by_key);
+    tf_list_remove(&bridge->lanes.in_group);
     tf_list_remove(&bridge->task.in_node);
     tf_free(bridge->lanes.view.mem, bridge, bridge->size);
 }
@@ -638,6 +710,11 @@ bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_b
         *position = lane;
     }
     return lane != NULL;
+}
+
+bool tf_bridge_finds_no_copies(const tf_bridge *bridge)
+{
+    return is_online(bridge) && !bridge->lanes.is_listing && !bridge->has_found_copies;
 }
 
 bool tf_bridge_pushes(const tf_bridge *bridge, tf_slice channel)

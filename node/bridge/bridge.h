@@ -4,9 +4,11 @@
 #define TF_NODE_BRIDGE_BRIDGE_H
 
 #include "node/bridge/rule.h"
+#include "node/mesh/group_list.h"
 #include "node/twofold.h"
 
 typedef struct tf_bridge tf_bridge;
+typedef struct tf_inlets tf_inlets;
 
 typedef struct tf_bridge_config {
     const char *name;            /* a valid peer name; part of the names of its cursors */
@@ -15,6 +17,11 @@ typedef struct tf_bridge_config {
     tf_start_mode start;         /* of its pulls */
     const tf_bridge_rule *rules; /* expanded and checked */
     size_t rule_count;
+    /* Only in a group with keepers: */
+    tf_inlets *inlets;
+    char member[TF_PEER_NAME_MAX + 1]; /* the peer's name */
+    bool is_keeper;                    /* the peer */
+    tf_group_list thirds;              /* the members for whom a {peer} or {self} that is left in a rule stands */
 } tf_bridge_config;
 
 /* Copies the configuration. The node frees the bridges that are left. TF_ERR_NOMEM. */
@@ -72,6 +79,8 @@ typedef struct tf_bridge_channel {
 void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out);
 /* Start with *position = NULL. The node must not run in between. */
 bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_bridge_channel *out);
+/* Its peer is connected, and has listed no copy of any member's channel. */
+bool tf_bridge_finds_no_copies(const tf_bridge *bridge);
 /* A rule pushes the channel. */
 bool tf_bridge_pushes(const tf_bridge *bridge, tf_slice channel);
 /* It is connected, and no rule pushes the channel. */

@@ -89,14 +89,17 @@ tf_err tf_end_forget(const tf_end *end, const char *cursor)
     return tf_client_ask(end->lease.client, tf_edge_now(), tf_lease_channel(&end->lease), &ask);
 }
 
-tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source, tf_time drop_at)
+tf_slice tf_end_make_id(const tf_node_event *message, tf_bridge_source source, uint8_t room[TF_CLIENT_ID_MAX])
 {
-    uint8_t room[TF_CLIENT_ID_MAX];
     uint8_t wrapped[TF_META_MAX]; /* a push compares the id's hash with the message as it is stored */
     const tf_slice stored_meta = tf_copy_wrap(message->client_id, message->meta, message->body.len, wrapped);
     const tf_slice parts[] = {message->id, tf_slice_of(message->sender.bytes, TF_NODE_ID_LEN), message->client_id,
                               stored_meta, message->body};
-    tf_slice id = tf_bridge_id_make(source, parts, sizeof(parts) / sizeof(parts[0]), room);
+    return tf_bridge_id_make(source, parts, sizeof(parts) / sizeof(parts[0]), room);
+}
+
+tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_slice id, tf_time drop_at)
+{
     if (end->local != NULL) {
         return tf_local_send(end->local, &(tf_remote_send_args){.client_id = id,
                                                                 .body = message->body,

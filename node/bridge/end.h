@@ -34,8 +34,9 @@ TF_MUST_CHECK tf_err tf_end_forget(const tf_end *end, const char *cursor);
 
 /* Of a target: sends a message of the source, with its seq as the cookie. drop_at: see tf_send. TF_ERR_AGAIN: an answer
  * must be popped first. */
-TF_MUST_CHECK tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_bridge_source source,
-                                 tf_time drop_at);
+TF_MUST_CHECK tf_err tf_end_send(const tf_end *end, const tf_node_event *message, tf_slice id, tf_time drop_at);
+/* The client id for that. */
+tf_slice tf_end_make_id(const tf_node_event *message, tf_bridge_source source, uint8_t room[TF_CLIENT_ID_MAX]);
 /* No further send leaves. No-op if it is closed. */
 void tf_end_halt(const tf_end *end);
 /* The seq of the oldest unanswered send. False: there is none. */

@@ -6,6 +6,7 @@
 #include "node/base/follower.h"
 #include "node/base/send_queue.h"
 #include "node/bridge/end.h"
+#include "node/bridge/inlet.h"
 #include "node/bridge/pull_start.h"
 #include "node/bridge/push.h"
 #include "node/hub/hub_defer.h"
@@ -26,7 +27,6 @@
 #define PULL_WINDOWS_LARGE 4u            /* the bridge's first pulls get the large one */
 #define EARLY_BYTES ((uint64_t)24 << 10) /* that a push queues before the target is open: a link's first window */
 #define SEND_BYTES 48u                   /* beside its body and meta, mostly for its client id */
-#define SEARCH_POLL (10 * TF_MS)         /* about one read from an SD card; the store sends a lane no event */
 
 #define LANE_LOG(lane, level, event, ...)                                                                              \
     TF_LOG_ABOUT((lane)->lanes->node, &(lane)->lanes->config->peer, level, event,                                      \
@@ -59,6 +59,9 @@ struct tf_lane {
     uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
     tf_pull_start began;
+    tf_bridge_keeping keeping;
+    tf_inlet *inlet; /* NULL: no keeper is involved */
+    bool is_source_refused; /* since it was last subscribed or listed */
     uint64_t rewind_to;                 /* unless 0, the pull deletes its cursor, and opens again at this seq */
     int64_t history_end_ms;             /* see tf_lane_skip_history */
     bool is_awaited;                    /* a pull of one name, which stays while that channel is missing */
@@ -125,10 +128,16 @@ static void close_ends(tf_lane *lane, lane_state state)
     tf_timer_stop(&lane->restart);
     tf_timer_stop(&lane->judge);
     lane->state = state;
+    tf_inlet_reset(lane->inlet);
     tf_follower_closed(&lane->progress);
     if (lane->push != NULL) {
         tf_push_closed(lane->push);
     }
+}
+
+void tf_lane_alert(tf_lane *lane)
+{
+    tf_inbox_alert(&lane->from.lease.inbox);
 }
 
 void tf_lane_restart(tf_lane *lane)
@@ -140,6 +149,7 @@ void tf_lane_restart(tf_lane *lane)
 static void restart_later(tf_lane *lane)
 {
     lane->state = LANE_FAILED;
+    tf_inlet_reset(lane->inlet);
     tf_timer_set(&lane->restart,
                  tf_edge_now() + tf_follower_pause(&lane->progress, tf_lanes_seed(lane->lanes) ^ lane->key));
 }
@@ -189,11 +199,12 @@ tf_lane *tf_lane_next(const tf_lanes *lanes, const tf_lane *lane)
     return at == &lanes->all.head ? NULL : TF_CONTAINER(at, tf_lane, in_all);
 }
 
-static uint64_t choose_window(const tf_lanes *lanes)
+/* A keeper's bridge has as many large windows for each writer as that writer's own. */
+static uint64_t choose_window(const tf_lanes *lanes, const char *writer)
 {
     size_t large = 0;
     for (const tf_lane *at = NULL; large < PULL_WINDOWS_LARGE && (at = tf_lane_next(lanes, at)) != NULL;) {
-        large += at->window == PULL_WINDOW_LARGE;
+        large += at->window == PULL_WINDOW_LARGE && strcmp(at->keeping.writer, writer) == 0;
     }
     return large < PULL_WINDOWS_LARGE ? PULL_WINDOW_LARGE : PULL_WINDOW_SMALL;
 }
@@ -210,13 +221,19 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
                       .carrier.can_send = can_send,
                       .retry.resume = on_peer_ready,
                       .direction = rule->direction,
-                      .window = is_pull ? choose_window(lanes) : 0,
+                      .window = is_pull ? choose_window(lanes, rule->keeping.writer) : 0,
+.keeping = rule->keeping,
                       .is_awaited = is_pull && !tf_bridge_rule_is_pattern(rule),
                       .is_resuming = true};
     memcpy(lane->source, source.data, source.len);
     lane->is_unnamed = !tf_bridge_rule_map(rule, source, lane->target);
     tf_cursor_name_bridge(tf_slice_str(lanes->config->name), tf_slice_str(lane->target), lane->cursor);
     if (!is_pull && (lane->push = tf_push_new(lanes, lane, lane->source, lane->target, lane->cursor)) == NULL) {
+        tf_free(lanes->view.mem, lane, sizeof(*lane));
+        return NULL;
+    }
+    const bool needs_inlet = (rule->keeping.has_rivals || rule->keeping.is_kept) && !lane->is_unnamed;
+    if (needs_inlet && (lane->inlet = tf_inlet_new(lanes, lane, &lane->keeping, lane->target)) == NULL) {
         tf_free(lanes->view.mem, lane, sizeof(*lane));
         return NULL;
     }
@@ -238,6 +255,7 @@ void tf_lane_free(tf_lane *lane)
     tf_timer_stop(&lane->search);
     close_ends(lane, LANE_IDLE);
     tf_retry_end(&lane->retry);
+    tf_inlet_free(lane->inlet);
     tf_push_free(lane->push);
     tf_list_remove(&lane->in_all);
     tf_free(lane->lanes->view.mem, lane, sizeof(*lane));
@@ -266,6 +284,7 @@ void tf_lane_follow_clock(tf_lane *lane, bool has_changed)
 void tf_lane_listed(tf_lane *lane)
 {
     lane->is_listed = true;
+    lane->is_source_refused = false;
     if (lane->state == LANE_MISSING) {
         tf_lane_restart(lane);
     }
@@ -461,6 +480,7 @@ static void take_answers(tf_lane *lane)
     for (tf_node_event event; tf_end_peek(&lane->to, &event); tf_end_pop(&lane->to)) {
         if (event.type == TF_EVENT_ACK) {
             counts->sent++;
+            tf_inlet_answered(lane->inlet, &event);
             if (lane->push != NULL) {
                 tf_push_acked(lane->push, event.client_id);
             }
@@ -470,6 +490,7 @@ static void take_answers(tf_lane *lane)
             lane->to.lease.inbox.retried = TF_REFUSAL_NONE;
         } else if (event.type == TF_EVENT_REFUSED && is_code(event.code, TF_CLIENT_EXPIRED)) {
             counts->expired++;
+            tf_inlet_answered(lane->inlet, &event);
             (void)tf_follower_skip(&lane->progress, event.cookie, event.cookie + 1);
         } else if (event.type == TF_EVENT_REFUSED) {
             target_refused(lane, TF_READY_SEND, event.cookie, event.code, event.text);
@@ -492,7 +513,7 @@ static void confirm_prefix(tf_lane *lane)
     }
     if (lane->push != NULL) {
         tf_push_advanced(lane->push, lane->progress.done);
-    } else {
+    } else if (!tf_inlet_holds_cursor(lane->inlet)) {
         tf_pull_start_confirmed(&lane->began, lane->lanes, lane->progress.done);
         tf_end_confirm(&lane->from, lane->progress.done - 1);
     }
@@ -506,8 +527,10 @@ static bool rewind_if_needed(tf_lane *lane, const tf_node_event *subscribed)
     if (lane->direction != TF_BRIDGE_PULL || lane->progress.is_subscribed) {
         return true;
     }
-    if (!tf_pull_start_find_skipped(&lane->began, lane->lanes, lane->target, subscribed, &lane->rewind_to)) {
-        tf_timer_set(&lane->search, tf_edge_now() + SEARCH_POLL);
+    if (lane->inlet != NULL) {
+        lane->rewind_to = tf_inlet_find_skipped(lane->inlet, subscribed);
+    } else if (!tf_pull_start_find_skipped(&lane->began, lane->lanes, lane->target, subscribed, &lane->rewind_to)) {
+        tf_timer_set(&lane->search, tf_edge_now() + TF_PULL_SEARCH_PAUSE);
         return false;
     }
     if (lane->rewind_to != 0 && tf_end_forget(&lane->from, lane->cursor) != TF_OK) {
@@ -523,6 +546,7 @@ static void continue_rewind(tf_lane *lane, const tf_node_event *event)
         return;
     }
     if (event->code.len > 0) {
+        lane->is_source_refused = true;
         stall(lane, lane->rewind_to, event->code, event->text);
     }
     restart_later(lane);
@@ -531,7 +555,7 @@ static void continue_rewind(tf_lane *lane, const tf_node_event *event)
 /* False: the event has to wait. */
 static bool take_subscribed(tf_lane *lane, const tf_node_event *event)
 {
-    if (!rewind_if_needed(lane, event)) {
+    if (!tf_inlet_is_ready(lane->inlet) || !rewind_if_needed(lane, event)) {
         return false;
     }
     if (lane->rewind_to != 0) {
@@ -550,8 +574,17 @@ static bool take_subscribed(tf_lane *lane, const tf_node_event *event)
     if (lane->direction == TF_BRIDGE_PULL) {
         tf_pull_start_subscribed(&lane->began, lane->lanes, event);
     }
+    lane->is_source_refused = false;
+    tf_inlet_subscribed(lane->inlet, event, lane->progress.is_subscribed);
     tf_follower_subscribed(&lane->progress, lane->start != 0 ? lane->start : event->seq, event->head);
     return true;
+}
+
+void tf_lane_count_lost(const tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
+{
+    lane->lanes->counts[lane->direction].lost += end - first;
+    LANE_LOG(lane, TF_LOG_WARN, "bridge_lost", tf_log_uint("messages", end - first), tf_log_uint("first", first),
+             tf_log_uint("last", end - 1), tf_log_bytes("reason", cause));
 }
 
 static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
@@ -564,11 +597,9 @@ static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice 
     if (is_code(cause, "expired")) {
         counts->expired += end - first;
         lane->began.expired_end = end;
-        return;
+    } else if (!lane->keeping.has_rivals) { /* otherwise another member may have them */
+        tf_lane_count_lost(lane, first, end, cause);
     }
-    counts->lost += end - first;
-    LANE_LOG(lane, TF_LOG_WARN, "bridge_lost", tf_log_uint("messages", end - first), tf_log_uint("first", first),
-             tf_log_uint("last", end - 1), tf_log_bytes("reason", cause));
 }
 
 /* The target learns of a loss or of another history from the claim of a new `open`. */
@@ -597,7 +628,7 @@ static bool may_send_early(const tf_lane *lane, uint64_t seq)
            tf_end_is_held(&lane->to) && !is_stalled(lane) && lane->state == LANE_OPEN && seq < early_end(lane);
 }
 
-/* This and the next two return false if the event has to wait. */
+/* This and the next three return false if the event has to wait. */
 static bool take_gap(tf_lane *lane, const tf_node_event *gap)
 {
     bool is_epoch = is_code(gap->code, "epoch");
@@ -619,11 +650,31 @@ static bool take_gap(tf_lane *lane, const tf_node_event *gap)
         push_gap(lane, gap, is_epoch);
     }
     if (is_epoch) {
+        tf_inlet_reset(lane->inlet);
         tf_follower_rewind(&lane->progress, gap->seq);
     } else {
+        tf_inlet_omitted(lane->inlet, gap->seq - gap->first, !is_code(gap->code, "expired"));
         count_skipped(lane, gap->first, gap->seq, gap->code);
     }
     return true;
+}
+
+static bool send_message(tf_lane *lane, const tf_node_event *message, tf_bridge_source source, tf_time drop_at)
+{
+    uint8_t room[TF_CLIENT_ID_MAX];
+    const tf_slice id = lane->keeping.is_copy ? message->client_id : tf_end_make_id(message, source, room);
+    const tf_merge_verdict verdict = lane->inlet != NULL ? tf_inlet_offer(lane->inlet, message, id) : TF_MERGE_TAKE;
+    if (verdict != TF_MERGE_TAKE) {
+        return verdict != TF_MERGE_WAIT;
+    }
+    const tf_err err = tf_end_send(&lane->to, message, id, drop_at);
+    if (err == TF_OK && lane->inlet != NULL) {
+        tf_inlet_took(lane->inlet);
+    }
+    if (err != TF_OK && err != TF_ERR_AGAIN && !has_sends(lane)) {
+        fail_here(lane, err);
+    }
+    return err == TF_OK;
 }
 
 /* The peer judges the expiry of what is pulled, by its own clock. */
@@ -635,10 +686,12 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
         return false;
     }
     if (tf_pull_start_excludes(&lane->began, message)) {
+        tf_inlet_omitted(lane->inlet, 1, false);
         (void)tf_follower_skip(&lane->progress, message->seq, message->seq + 1);
         return true;
     }
     if (tf_follower_has_taken(&lane->progress, tf_copy_id_original(message->client_id))) {
+        tf_inlet_omitted(lane->inlet, 1, false);
         tf_follower_took(&lane->progress, message->seq);
         return true;
     }
@@ -665,14 +718,11 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     }
     uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - unstepped_ms) : TF_NEVER;
     const tf_time drop_at = left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0;
-    tf_err err = tf_end_send(&lane->to, message, source, drop_at);
-    if (err != TF_OK) {
-        if (err != TF_ERR_AGAIN && !has_sends(lane)) {
-            fail_here(lane, err);
-        }
+    if (!send_message(lane, message, source, drop_at)) {
         return false;
     }
-    if (lane->is_resuming && target->dedup_age_ms != 0 && wall_ms > message->timestamp_ms &&
+    const bool relies_on_keys = lane->is_resuming && !lane->keeping.has_rivals;
+    if (relies_on_keys && target->dedup_age_ms != 0 && wall_ms > message->timestamp_ms &&
         (uint64_t)(wall_ms - message->timestamp_ms) > target->dedup_age_ms) {
         log_possible_repeats(lane, message->seq);
     }
@@ -686,6 +736,7 @@ static bool take_end(tf_lane *lane, const tf_node_event *event)
     if (has_sends(lane)) {
         return false;
     }
+    lane->is_source_refused = true;
     if (is_code(event->code, "deleted") || is_code(event->code, "channel_not_found")) {
         lane->state = LANE_MISSING;
     } else if (fail(lane, lane->progress.read, event->code, event->text) && lane->direction == TF_BRIDGE_PULL) {
@@ -846,6 +897,7 @@ void tf_lane_drain(const tf_lane *lane)
     if (lane->push != NULL) {
         tf_push_drain(lane->push);
     }
+    tf_inlet_drain(lane->inlet);
     tf_end_halt(&lane->to);
 }
 
@@ -854,6 +906,16 @@ bool tf_lane_is_drained(const tf_lane *lane, bool is_online)
     const tf_end *local = lane->direction == TF_BRIDGE_PUSH ? &lane->from : &lane->to;
     const tf_end *remote = lane->direction == TF_BRIDGE_PUSH ? &lane->to : &lane->from;
     return !tf_end_is_busy(local) && !(is_online && tf_end_is_busy(remote));
+}
+
+bool tf_lane_lacks_source(const tf_lane *lane)
+{
+    return lane->is_source_refused || (is_stalled(lane) && lane->from.lease.inbox.retried != TF_REFUSAL_NONE);
+}
+
+bool tf_lane_is_idle(const tf_lane *lane)
+{
+    return lane->state == LANE_OPEN && tf_follower_is_idle(&lane->progress);
 }
 
 static uint64_t backlog_of(const tf_lane *lane)

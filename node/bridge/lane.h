@@ -19,6 +19,9 @@ typedef struct tf_lanes {
     bool (*is_merged)(tf_node *node, const char *target); /* several sources are pulled into it, by any bridge */
     tf_client *client;                                    /* NULL: the peer is not dialled */
     bool is_online;                                       /* at the bridge's last run */
+    bool is_listing; /* likewise: the peer has not yet named all channels to pull; only with keepers */
+    tf_time online_at;
+    tf_list_node in_group; /* see tf_inlets_add_bridge */
     bool is_draining;
     tf_list all;
     tf_list ready; /* tf_inbox, whose owner is a lane that must run */
@@ -58,5 +61,13 @@ void tf_lane_update_traffic(const tf_lane *lane);
 void tf_lane_drain(const tf_lane *lane);
 bool tf_lane_is_drained(const tf_lane *lane, bool is_online);
 tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online);
+
+/* For its inlet, and those of the other lanes into its target: */
+void tf_lane_alert(tf_lane *lane);
+/* The peer has refused the source, or does not have it. */
+bool tf_lane_lacks_source(const tf_lane *lane);
+/* It has passed all messages that the source is known to have. */
+bool tf_lane_is_idle(const tf_lane *lane);
+void tf_lane_count_lost(const tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause);
 
 #endif

@@ -1,14 +1,16 @@
 #include "node/bridge/pull_search.h"
 
-#include "node/base/bridge_id.h"
 #include "node/hub/hub_origin.h"
+#include "proto/amounts.h"
 
 #define READS_PER_RUN 1024u /* under a millisecond, so that many local messages do not stall the event loop */
 
 /* A push from another node has the same kind of client id, and a local program can choose one. */
-static uint64_t pulled_seq(const tf_lanes *lanes, const tf_stored *message)
+static tf_bridge_source pulled_source(const tf_lanes *lanes, const tf_stored *message)
 {
-    return tf_hub_is_own_key(lanes->view.hub, &message->origin) ? tf_bridge_id_mark(message->client_id).seq : 0;
+    const tf_bridge_source source = tf_bridge_id_read(message->client_id);
+    const bool is_pulled = tf_hub_is_own_key(lanes->view.hub, &message->origin) && source.seq < TF_BRIDGE_SEQ_END;
+    return is_pulled ? source : (tf_bridge_source){0};
 }
 
 bool tf_pull_search_run(tf_pull_search *search, const tf_lanes *lanes, const char *target)
@@ -23,7 +25,8 @@ bool tf_pull_search_run(tf_pull_search *search, const tf_lanes *lanes, const cha
         search->searched_from = channel.head + 1;
     }
     search->is_incomplete = search->is_incomplete || channel.first > 1;
-    for (unsigned reads = 0; search->source_seq == 0 && search->searched_from > channel.first; reads++) {
+    const uint64_t oldest = tf_max(channel.first, search->known_to + 1);
+    for (unsigned reads = 0; search->newest.seq == 0 && search->searched_from > oldest; reads++) {
         tf_stored message;
         const uint64_t seq = search->searched_from - 1;
         const tf_store_presence presence = store->table->read(store->ctx, channel.number, seq, &message);
@@ -31,7 +34,7 @@ bool tf_pull_search_run(tf_pull_search *search, const tf_lanes *lanes, const cha
             return false;
         }
         if (presence == TF_STORE_HERE) {
-            search->source_seq = pulled_seq(lanes, &message);
+            search->newest = pulled_source(lanes, &message);
         } else {
             search->is_incomplete = true;
         }

@@ -43,7 +43,7 @@ void tf_pull_start_init(tf_pull_start *start, const tf_lanes *lanes, const char 
 /* The first seq that this store has not fetched. The note is outdated if the pull has run without start = all. */
 static uint64_t first_unfetched(const tf_pull_start *start, const tf_node_event *subscribed, tf_noted_position own)
 {
-    const uint64_t newest = start->search.source_seq;
+    const uint64_t newest = start->search.newest.seq;
     if (newest != 0 && newest >= own.seq) {
         return newest + 1;
     }

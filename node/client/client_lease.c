@@ -175,6 +175,11 @@ void tf_lease_widen(const tf_lease *lease, size_t channels)
     lease->client->bridged_max = channels;
 }
 
+bool tf_lease_has_listed(const tf_lease *lease)
+{
+    return lease->client != NULL && lease->watch->args.place.wait;
+}
+
 int64_t tf_lease_watch_began(const tf_lease *lease)
 {
     return (int64_t)lease->watch->began_ms;

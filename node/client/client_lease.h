@@ -45,6 +45,8 @@ TF_MUST_CHECK tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time 
 /* Lets the connection of a new watch open so many channels. The peer applies its limit for patterns. */
 void tf_lease_widen(const tf_lease *lease, size_t channels);
 #define TF_LEASE_CREATED "created" /* the event's code if the channel is known to be newer than the watch */
+/* The peer has named all matching channels in this session. */
+bool tf_lease_has_listed(const tf_lease *lease);
 /* Of a durable watch, after TF_CLIENT_SUBSCRIBED: when it began, by the peer's clock. 0: unknown. */
 int64_t tf_lease_watch_began(const tf_lease *lease);
 

@@ -8,6 +8,7 @@
  *     tf_broker_push_owner  bridge:SECTION         the position of a push to a broker
  *     all zeros             bridge:SECTION:TARGET  hidden: the generation of a push (node/bridge/push_record.h)
  *     all zeros             head                   hidden: the last message of a mirror (hub_copy.c)
+ *     all zeros             merged                 hidden: the last message of a merge (node/bridge/merge_record.h)
  *     all zeros             keys                   hidden: where keys are forgotten next (hub_share.c)
  *
  * TARGET is a hash of the target channel's name. A hidden cursor is no reader, and its writer defines its fields. The

@@ -40,7 +40,7 @@ NODE = {
     "": ["rpc", "router", "store", "hub", "mesh"],
     "spool": ["store/log"],
     "runtime": ["", "spool", *CORE],
-    "bridge": ["", "runtime", "client", "hub", "rpc", "store"],
+    "bridge": ["", "runtime", "mesh", "client", "hub", "rpc", "store"],
     "room": ["", "bridge", "runtime", "hub", "store"],
     "fleet": ["", "runtime", "hub", "rpc", "store"],
     "api": ["", "bridge", "fleet", "runtime", "spool", "hub", "rpc", "store"],

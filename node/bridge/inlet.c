@@ -1,0 +1,393 @@
+#include "node/bridge/inlet.h"
+
+#include "node/bridge/merge_record.h"
+#include "node/hub/hub_retention.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/local_inbox.h"
+#include "node/runtime/loop.h"
+#include "node/sys/edge_mem.h"
+#include "proto/amounts.h"
+
+/* Data that lasts no longer than this goes stale, so a gap waits only for members that are already connected. */
+#define SHORT_LIFE_MS 60000
+#define SHORT_PATIENCE (500 * TF_MS)
+
+#define INLET_LOG(inlet, event, ...)                                                                                   \
+    TF_LOG_ABOUT((inlet)->lanes->node, &(inlet)->lanes->config->peer, TF_LOG_WARN, event,                              \
+                 tf_log_str("bridge", (inlet)->lanes->config->name),                                                   \
+                 tf_log_str("target", (inlet)->target->record.target), __VA_ARGS__)
+
+struct tf_inlets {
+    tf_local_task task;
+    tf_node *node;
+    tf_list bridges; /* tf_lanes */
+    tf_list targets;
+    tf_list waiting; /* inlets */
+    tf_timer wake;
+};
+
+typedef struct merged_target {
+    tf_list_node in_targets;
+    tf_merge merge;
+    tf_merge_record record;
+} merged_target;
+
+struct tf_inlet {
+    tf_merge_source source;
+    tf_list_node in_waiting;
+    merged_target *target;
+    tf_lanes *lanes;
+    tf_lane *lane;
+    const tf_bridge_keeping *keeping;
+    uint64_t backlog_end; /* the source's head when it subscribed */
+    bool has_warned;      /* of late messages, since it last took one */
+    /* Of its offer: */
+    int64_t expires_ms;
+    size_t id_len;
+    uint8_t id[TF_CLIENT_ID_MAX];
+};
+
+static tf_inlets *inlets_of(const tf_inlet *inlet)
+{
+    return inlet->lanes->config->inlets;
+}
+
+/* -- the other sources --------------------------------------------------------------------------------------------- */
+
+static const tf_inlet *find_inlet(const merged_target *target, const tf_lanes *lanes)
+{
+    TF_LIST_FOR_EACH(at, &target->merge.sources) {
+        const tf_inlet *inlet = TF_CONTAINER(at, tf_inlet, source.in_merge);
+        if (inlet->lanes == lanes) {
+            return inlet;
+        }
+    }
+    return NULL;
+}
+
+/* NULL: it is not connected. */
+static const tf_lanes *find_writer(const tf_inlet *inlet)
+{
+    TF_LIST_FOR_EACH(at, &inlets_of(inlet)->bridges) {
+        const tf_lanes *lanes = TF_CONTAINER(at, tf_lanes, in_group);
+        if (strcmp(lanes->config->member, inlet->keeping->writer) == 0) {
+            return lanes->is_online ? lanes : NULL;
+        }
+    }
+    return NULL;
+}
+
+static tf_merge_writer state_of_writer(const tf_inlet *inlet)
+{
+    const tf_lanes *writer = find_writer(inlet);
+    if (writer == NULL) {
+        return TF_MERGE_WRITER_AWAY;
+    }
+    const tf_inlet *direct = find_inlet(inlet->target, writer);
+    if (direct == NULL || tf_lane_lacks_source(direct->lane)) {
+        return writer->is_listing ? TF_MERGE_WRITER_BUSY : TF_MERGE_WRITER_AWAY;
+    }
+    return tf_lane_is_idle(direct->lane) ? TF_MERGE_WRITER_IDLE : TF_MERGE_WRITER_BUSY;
+}
+
+static bool has_absent_member(const tf_inlet *inlet)
+{
+    TF_LIST_FOR_EACH(at, &inlets_of(inlet)->bridges) {
+        const tf_lanes *lanes = TF_CONTAINER(at, tf_lanes, in_group);
+        const bool may_supply = lanes->config->is_keeper || strcmp(lanes->config->member, inlet->keeping->writer) == 0;
+        const bool has_listed = lanes->is_online && !lanes->is_listing;
+        if (may_supply && !has_listed && find_inlet(inlet->target, lanes) == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool goes_stale(const tf_inlet *inlet)
+{
+    const tf_retention *keeps = tf_hub_retention_of(inlet->lanes->view.hub, inlet->target->record.cursor.channel);
+    const bool is_kept_briefly = keeps != NULL && keeps->max_age_ms != 0 && keeps->max_age_ms <= SHORT_LIFE_MS;
+    return is_kept_briefly || (inlet->expires_ms != 0 && inlet->expires_ms <= tf_edge_wall_ms() + SHORT_LIFE_MS);
+}
+
+/* -- verdicts ------------------------------------------------------------------------------------------------------ */
+
+static tf_merge_verdict judge_gap(tf_inlet *inlet, tf_time *until)
+{
+    const tf_merge_outlook outlook = {.writer = state_of_writer(inlet),
+                                      .has_absent_member = has_absent_member(inlet),
+                                      .connected_at = inlet->lanes->online_at,
+                                      .patience = goes_stale(inlet) ? SHORT_PATIENCE : TF_MERGE_PATIENCE};
+    const tf_merge_verdict verdict =
+        tf_merge_judge_gap(&inlet->target->merge, &inlet->source, &outlook, tf_edge_now(), until);
+    if (verdict != TF_MERGE_ASK_WRITER) {
+        return verdict;
+    }
+    const tf_inlet *direct = find_inlet(inlet->target, find_writer(inlet));
+    TF_ASSERT(direct != NULL);
+    tf_lane_restart(direct->lane);
+    return TF_MERGE_WAIT;
+}
+
+/* Without an offer, TF_MERGE_TAKE means that the target's position is known. */
+static tf_merge_verdict judge(tf_inlet *inlet, tf_time *until)
+{
+    merged_target *target = inlet->target;
+    if (!tf_merge_record_load(&target->record, inlet->lanes, &target->merge)) {
+        *until = tf_time_min(*until, tf_edge_now() + TF_PULL_SEARCH_PAUSE);
+        return TF_MERGE_WAIT;
+    }
+    if (inlet->source.offer.place.seq == 0 || !inlet->keeping->has_rivals) {
+        return TF_MERGE_TAKE;
+    }
+    tf_merge_verdict verdict = tf_merge_judge(&target->merge, &inlet->source);
+    if (verdict == TF_MERGE_LOOK_UP) {
+        inlet->source.offer.key =
+            tf_merge_record_find(&target->record, inlet->lanes, tf_slice_of(inlet->id, inlet->id_len));
+        verdict = tf_merge_judge(&target->merge, &inlet->source);
+    }
+    if (verdict == TF_MERGE_GAP) {
+        return judge_gap(inlet, until);
+    }
+    return verdict == TF_MERGE_LOOK_UP ? TF_MERGE_WAIT : verdict;
+}
+
+static tf_merge_verdict judge_for_lane(tf_inlet *inlet)
+{
+    tf_time until = TF_NEVER; /* the task runs next, and sets the timer */
+    const tf_merge_verdict verdict = judge(inlet, &until);
+    tf_list_remove(&inlet->in_waiting);
+    if (verdict == TF_MERGE_WAIT) {
+        tf_list_append(&inlets_of(inlet)->waiting, &inlet->in_waiting);
+    }
+    return verdict;
+}
+
+/* It runs after every event of the node, which includes the store's answers and the other lanes' progress. */
+static bool review_waiting(tf_local_task *task)
+{
+    tf_inlets *inlets = TF_CONTAINER(task, tf_inlets, task);
+    tf_time until = TF_NEVER;
+    bool has_news = false;
+    for (tf_list_node *at = inlets->waiting.head.next; at != &inlets->waiting.head;) {
+        tf_inlet *inlet = TF_CONTAINER(at, tf_inlet, in_waiting);
+        const bool was_at_gap = inlet->source.offer.is_at_gap;
+        const bool can_go_on = judge(inlet, &until) != TF_MERGE_WAIT;
+        at = at->next; /* only now, because judging can remove the writer's inlet from the list */
+        if (can_go_on) {
+            tf_list_remove(&inlet->in_waiting);
+            tf_lane_alert(inlet->lane);
+        }
+        has_news = has_news || can_go_on || was_at_gap != inlet->source.offer.is_at_gap;
+    }
+    if (until != TF_NEVER) {
+        tf_timer_set(&inlets->wake, until);
+    }
+    return has_news;
+}
+
+/* -- a lane's events ----------------------------------------------------------------------------------------------- */
+
+bool tf_inlet_is_ready(tf_inlet *inlet)
+{
+    return inlet == NULL || judge_for_lane(inlet) != TF_MERGE_WAIT;
+}
+
+uint64_t tf_inlet_find_skipped(const tf_inlet *inlet, const tf_node_event *subscribed)
+{
+    const merged_target *target = inlet->target;
+    const bool is_new_copy = inlet->keeping->is_kept && target->record.head == 0;
+    const bool knows_position = target->merge.tail.seq != 0 || is_new_copy;
+    const uint64_t wanted = tf_max(target->merge.tail.seq + 1, subscribed->first);
+    return inlet->keeping->refills && knows_position && wanted < subscribed->seq ? wanted : 0;
+}
+
+void tf_inlet_subscribed(tf_inlet *inlet, const tf_node_event *subscribed, bool is_repeat)
+{
+    if (inlet == NULL) {
+        return;
+    }
+    inlet->backlog_end = subscribed->head;
+    if (!inlet->source.is_writer) {
+        return;
+    }
+    const tf_place head = {subscribed->head, (uint64_t)subscribed->timestamp_ms};
+    tf_merge_writer_subscribed(&inlet->target->merge, &inlet->source, head);
+    if (!is_repeat && subscribed->resumed) { /* this member has settled everything before its cursor */
+        tf_merge_omitted(&inlet->source, tf_excess(subscribed->seq, 1), false);
+    }
+}
+
+void tf_inlet_omitted(tf_inlet *inlet, uint64_t count, bool are_lost)
+{
+    if (inlet != NULL) {
+        tf_merge_omitted(&inlet->source, count, are_lost);
+    }
+}
+
+bool tf_inlet_holds_cursor(const tf_inlet *inlet)
+{
+    return inlet != NULL && inlet->keeping->has_rivals && inlet->source.is_writer && inlet->source.trimmed > 0;
+}
+
+static void skip(tf_inlet *inlet, const tf_node_event *message, bool is_late)
+{
+    const uint64_t seq = inlet->source.offer.place.seq;
+    const bool is_backlog = message->seq <= inlet->backlog_end;
+    const uint64_t lost = tf_merge_skipped(&inlet->target->merge, &inlet->source, tf_edge_now(), is_backlog);
+    inlet->lanes->counts[TF_BRIDGE_PULL].lost += lost;
+    if ((is_late || lost > 0) && !inlet->has_warned) {
+        inlet->has_warned = true;
+        INLET_LOG(inlet, "bridge_late", tf_log_uint("first", seq),
+                  tf_log_str("why", "the target has later messages of this writer, so earlier ones are skipped"));
+    }
+}
+
+tf_merge_verdict tf_inlet_offer(tf_inlet *inlet, const tf_node_event *message, tf_slice client_id)
+{
+    const tf_place place = tf_place_of(client_id);
+    if (place.seq == 0 || client_id.len > sizeof(inlet->id)) { /* a program on the keeper has written it */
+        return TF_MERGE_KNOWN;
+    }
+    memcpy(inlet->id, client_id.data, client_id.len);
+    inlet->id_len = client_id.len;
+    inlet->expires_ms = message->expires_ms;
+    tf_merge_offered(&inlet->source, place);
+    const tf_merge_verdict verdict = judge_for_lane(inlet);
+    if (verdict == TF_MERGE_TAKE || verdict == TF_MERGE_WAIT) {
+        return verdict;
+    }
+    skip(inlet, message, verdict == TF_MERGE_LATE);
+    return TF_MERGE_KNOWN;
+}
+
+void tf_inlet_took(tf_inlet *inlet)
+{
+    const uint64_t seq = inlet->source.offer.place.seq;
+    const bool is_writer_connected = inlet->source.is_writer || find_writer(inlet) != NULL;
+    const uint64_t lost = tf_merge_took(&inlet->target->merge, &inlet->source, tf_edge_now(), is_writer_connected);
+    inlet->has_warned = false;
+    if (lost > 0) {
+        tf_lane_count_lost(inlet->lane, seq - lost, seq, tf_slice_str("no connected member has them"));
+    }
+}
+
+void tf_inlet_answered(tf_inlet *inlet, const tf_node_event *answer)
+{
+    if (inlet == NULL || inlet->target->merge.sender != &inlet->source) {
+        return;
+    }
+    merged_target *target = inlet->target;
+    const tf_place place = tf_place_of(answer->client_id);
+    tf_merge_answered(&target->merge, &inlet->source, place);
+    if (answer->type == TF_EVENT_ACK) {
+        tf_merge_record_move(&target->record, inlet->lanes, place, answer->seq);
+    }
+}
+
+void tf_inlet_reset(tf_inlet *inlet)
+{
+    if (inlet != NULL) {
+        tf_list_remove(&inlet->in_waiting);
+        tf_merge_reset(&inlet->target->merge, &inlet->source);
+    }
+}
+
+void tf_inlet_drain(tf_inlet *inlet)
+{
+    if (inlet != NULL) {
+        tf_merge_record_flush(&inlet->target->record, inlet->lanes);
+    }
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static merged_target *get_target(const tf_lanes *lanes, const char *name)
+{
+    tf_list *targets = &lanes->config->inlets->targets;
+    TF_LIST_FOR_EACH(at, targets) {
+        merged_target *known = TF_CONTAINER(at, merged_target, in_targets);
+        if (strcmp(known->record.target, name) == 0) {
+            return known;
+        }
+    }
+    merged_target *target = tf_alloc(lanes->view.mem, sizeof(*target));
+    if (target != NULL) {
+        tf_merge_init(&target->merge);
+        tf_merge_record_init(&target->record, name);
+        tf_list_append(targets, &target->in_targets);
+    }
+    return target;
+}
+
+tf_inlet *tf_inlet_new(tf_lanes *lanes, tf_lane *lane, const tf_bridge_keeping *keeping, const char *target)
+{
+    tf_inlet *inlet = tf_alloc(lanes->view.mem, sizeof(*inlet));
+    if (inlet == NULL) {
+        return NULL;
+    }
+    *inlet = (tf_inlet){.target = get_target(lanes, target), .lanes = lanes, .lane = lane, .keeping = keeping};
+    if (inlet->target == NULL) {
+        tf_free(lanes->view.mem, inlet, sizeof(*inlet));
+        return NULL;
+    }
+    tf_merge_join(&inlet->target->merge, &inlet->source, !keeping->is_copy);
+    return inlet;
+}
+
+void tf_inlet_free(tf_inlet *inlet)
+{
+    if (inlet == NULL) {
+        return;
+    }
+    merged_target *target = inlet->target;
+    const tf_mem *mem = inlet->lanes->view.mem;
+    tf_inlet_reset(inlet);
+    tf_list_remove(&inlet->source.in_merge);
+    if (tf_list_is_empty(&target->merge.sources)) {
+        tf_merge_record_flush(&target->record, inlet->lanes);
+        tf_list_remove(&target->in_targets);
+        tf_free(mem, target, sizeof(*target));
+    }
+    tf_free(mem, inlet, sizeof(*inlet));
+}
+
+static void on_wake(void *ctx)
+{
+    const tf_inlets *inlets = ctx;
+    (void)tf_local_hub_enter(inlets->node);
+}
+
+static void stop_task(tf_local_task *task)
+{
+    tf_list_remove(&task->in_node);
+}
+
+tf_inlets *tf_inlets_new(tf_node *node)
+{
+    tf_inlets *inlets = tf_alloc(tf_node_inspect(node).mem, sizeof(*inlets));
+    if (inlets != NULL) {
+        *inlets = (tf_inlets){.task = {.run = review_waiting, .free = stop_task}, .node = node};
+        tf_list_init(&inlets->bridges);
+        tf_list_init(&inlets->targets);
+        tf_list_init(&inlets->waiting);
+        tf_timer_init(&inlets->wake, node, on_wake, inlets);
+        tf_local_task_start(node, &inlets->task);
+    }
+    return inlets;
+}
+
+void tf_inlets_free(tf_inlets *inlets)
+{
+    if (inlets != NULL) {
+        stop_task(&inlets->task);
+        tf_timer_stop(&inlets->wake);
+        tf_free(tf_node_inspect(inlets->node).mem, inlets, sizeof(*inlets));
+    }
+}
+
+void tf_inlets_add_bridge(tf_inlets *inlets, tf_lanes *lanes)
+{
+    tf_list_append(&inlets->bridges, &lanes->in_group);
+}
