@@ -143,9 +143,10 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
     }
     json_t *config = json_pack("{sb sb}", "reload_failed", view->host->reloads.last_failed, "needs_restart",
                                view->host->reloads.needs_restart);
-    json_t *totals = json_pack("{sI sI sI sI sI}", "accepted", INT(s.hub.accepted), "duplicate", INT(s.hub.duplicates),
-                               "refused", INT(s.refused), "delivered", INT(s.hub.delivered), "datagrams_dropped",
-                               INT(survey->datagrams_dropped));
+    json_t *totals = json_pack("{sI sI sI sI sI sI}", "accepted", INT(s.hub.accepted), "duplicate",
+                               INT(s.hub.duplicates), "refused", INT(s.refused), "delivered", INT(s.hub.delivered),
+                               "datagrams_dropped", INT(survey->datagrams_dropped), "channel_not_found",
+                               INT(s.hub.refused[TF_REFUSAL_CHANNEL_NOT_FOUND]));
     json_t *store =
         json_pack("{ss sI sI sI sI sI sI}", "kind", s.store_kind, "channels", INT(s.store.channels), "messages",
                   INT(s.store.messages), "bytes", INT(s.store.bytes), "free_bytes", INT(s.free_bytes), "write_errors",

@@ -35,4 +35,8 @@ size_t tf_client_id_make(uint64_t instance, uint64_t counter, uint8_t out[TF_CLI
 /* The inverse. False: tf_client_id_make does not produce exactly this id, or the counter has more than 18 digits. */
 bool tf_client_id_split(tf_slice id, uint64_t *instance, uint64_t *counter);
 
+/* The object with which a member lists its group for the programs on its machine, and its method. */
+#define TF_MEMBERS_OBJECT "~members"
+#define TF_MEMBERS_METHOD "list"
+
 #endif

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "node/cli/cli.h"
+#include "node/cli/members.h"
 #include "node/cli/report.h"
 #include "node/runtime/node_objects.h"
 #include "node/sys/edge_mem.h"
@@ -24,6 +25,7 @@ typedef struct call {
     uint8_t *read; /* what stdin or the file had; NULL: not read */
     tf_time notice_at; /* when to report that the reply is late */
     tf_local promise;
+    bool is_missing; /* it was rejected with not_found */
     int code; /* -1: goes on */
 } call;
 
@@ -71,7 +73,7 @@ static void complain_rejected(tf_slice data, const tf_rejection *rejection)
     tf_err_end();
 }
 
-static int rejected(const call *c, tf_slice data)
+static int rejected(call *c, tf_slice data)
 {
     tf_rejection rejection;
     bool known = tf_rejection_read(data, &rejection) == TF_OK;
@@ -79,6 +81,7 @@ static int rejected(const call *c, tf_slice data)
         tf_complain("call", "timed out waiting for the reply: the call did not start, and never will");
         return TF_EXIT_TIMEOUT;
     }
+    c->is_missing = known && tf_refusal_find(rejection.code) == TF_REFUSAL_NOT_FOUND;
     complain_rejected(data, known ? &rejection : NULL);
     if (known) {
         return print_failure(c, &rejection);
@@ -99,7 +102,7 @@ static int answered(const call *c, tf_slice data)
     return TF_EXIT_OK;
 }
 
-static int settled(const call *c, const tf_node_event *event)
+static int settled(call *c, const tf_node_event *event)
 {
     switch (event->resolution) {
     case TF_RESOLUTION_DATA:
@@ -269,6 +272,17 @@ static int start(call *c, const char *uri)
     return err == TF_ERR_USAGE ? tf_cli_bad_object_name("call", c->name) : tf_cli_error(&c->cli, err);
 }
 
+static void explain_failure(call *c, const char *uri)
+{
+    if (c->is_missing) {
+        tf_cli_explain_missing_name(&c->cli, uri, c->name,
+                                    "MEMBER/NAME needs a program that serves NAME on that member, and a match for "
+                                    "NAME in [mesh] call here");
+    } else if (c->code == TF_EXIT_TIMEOUT) {
+        tf_cli_explain_absence(&c->cli, uri, c->name);
+    }
+}
+
 int tf_cmd_call(int argc, char **argv)
 {
     tf_options o;
@@ -283,6 +297,7 @@ int tf_cmd_call(int argc, char **argv)
     if (code == TF_EXIT_OK) {
         tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
         code = run(&c);
+        explain_failure(&c, o.operands[0]);
         if (c.file == NULL && o.operand_count == 3) {
             warn_of_unread_input();
         }

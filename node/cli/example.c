@@ -15,6 +15,7 @@ static const example examples[] = {
     {"mqtt-vehicle", "a vehicle whose devices use MQTT", example_mqtt_vehicle},
     {"group-relay", "the relay of a group whose members talk to each other", example_group_relay},
     {"member", "every member of that group", example_member},
+    {"robot", "a member with calls, video and live data", example_robot},
     {0},
 };
 

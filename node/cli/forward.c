@@ -9,6 +9,7 @@
 
 #include "node/base/name.h"
 #include "node/cli/cli.h"
+#include "node/cli/members.h"
 #include "node/cli/report.h"
 #include "node/runtime/node_pipes.h"
 #include "node/sys/compat.h"
@@ -30,6 +31,7 @@ typedef struct forward {
     int out;
     int code; /* -1: keep running */
     bool started;
+    bool is_missing; /* the last failure was not_found */
 } forward;
 
 static bool listen_value(const tf_options *o, void *field)
@@ -72,10 +74,11 @@ static tf_slice explain(const forward *f, tf_slice text)
 }
 
 /* Returns the matching exit code. */
-static int report_failure(const forward *f, const tf_pipe_info *pipe)
+static int report_failure(forward *f, const tf_pipe_info *pipe)
 {
     tf_refusal refusal = tf_refusal_find(pipe->code);
     tf_slice text = explain(f, pipe->text);
+    f->is_missing = refusal == TF_REFUSAL_NOT_FOUND;
     tf_complain("forward", "service %s: %.*s: %.*s", f->service, (int)pipe->code.len, (const char *)pipe->code.data,
                 (int)text.len, (const char *)text.data);
     if (tf_refusal_is_retryable(refusal) || tf_slice_eq(pipe->code, tf_slice_str("disconnected"))) {
@@ -317,7 +320,13 @@ int tf_cmd_forward(int argc, char **argv)
     }
     if (code == TF_EXIT_OK) {
         tf_streams_open(f.cli.node, NULL, TF_NEVER);
-        code = tf_streams_close(run(&f));
+        code = run(&f);
+        if (code == TF_EXIT_REFUSED && f.is_missing) {
+            tf_cli_explain_missing_name(&f.cli, o.operands[0], f.service,
+                                        "MEMBER/SERVICE needs another member that has this [service], and the "
+                                        "service's name in [mesh] forward here");
+        }
+        code = tf_streams_close(code);
     }
     if (f.hangup != NULL) {
         event_free(f.hangup);

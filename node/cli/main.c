@@ -16,6 +16,8 @@ const tf_command tf_commands[] = {
      "print a ticket with which a node can enroll at a running relay"},
     {"peer", tf_cmd_peer, tf_peer_flags, "ls|set|rm|invites|revoke [NAME | INVITE] [-c FILE | --data DIR]",
      "list, change and remove the enrolled peers and open invitations of a running relay"},
+    {"members", tf_cmd_members, tf_members_flags, "[URI] [--json]",
+     "list the members of this machine's group, and how each is connected"},
     {"pub", tf_cmd_pub, tf_pub_flags, "URI CHANNEL [MESSAGE]", "send messages and wait until each is acknowledged"},
     {"sub", tf_cmd_sub, tf_sub_flags, "URI CHANNEL...",
      "print the messages of channels, or of patterns such as 'car/*'"},

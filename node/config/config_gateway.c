@@ -128,6 +128,17 @@ static tf_err check_forwarded(tf_slice item, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
+static tf_err check_called(const tf_config_list *list, tf_slice item, char why[TF_WHY_MAX])
+{
+    if (list->count == TF_CONFIG_CALLED_MAX) {
+        return tf_why(why, "more than %u names", TF_CONFIG_CALLED_MAX);
+    }
+    if (!tf_pattern_is_valid(item)) {
+        return tf_why(why, "%s: expected the name of an object, or a pattern such as api/*", tf_quote(item).text);
+    }
+    return TF_OK;
+}
+
 static tf_err check_group(const tf_config_list *list, bool is_entry, tf_slice item, char why[TF_WHY_MAX])
 {
     const uint8_t *at = is_entry ? memchr(item.data, '@', item.len) : NULL;
@@ -166,6 +177,8 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
         return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
     case TF_LIST_FORWARDED:
         return check_forwarded(item, why);
+    case TF_LIST_CALLED:
+        return check_called(list, item, why);
     case TF_LIST_GROUPS:
     case TF_LIST_GROUP_ENTRIES:
         return check_group(list, kind == TF_LIST_GROUP_ENTRIES, item, why);
@@ -178,6 +191,7 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
                    : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE "; deny_name takes any name",
                             tf_quote(item).text);
     case TF_LIST_DENIED_NAMES:
+    case TF_LIST_INTERFACES:
         return TF_OK;
     case TF_LIST_ORIGINS:
         return is_origin(item)

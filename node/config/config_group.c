@@ -7,6 +7,7 @@
 #include "paths/egress.h"
 
 #define OTHERS_MAX (TF_GROUP_MEMBERS_MAX - 1)
+#define MARK_LEN (sizeof("{self}") - 1) /* also of {peer} */
 
 tf_slice tf_config_group_name(const tf_config *config)
 {
@@ -17,6 +18,29 @@ const tf_config_peer *tf_config_group_relay(const tf_config *config)
 {
     const char *at = strchr(config->group, '@');
     return at != NULL ? tf_config_peer_named(config, tf_slice_str(at + 1)) : NULL;
+}
+
+const tf_config_bridge *tf_config_group_bridge(const tf_config *config)
+{
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        if (config->bridges[i].is_group) {
+            return &config->bridges[i];
+        }
+    }
+    return NULL;
+}
+
+const char *tf_config_group_source(const char *source, const char *reader, char out[TF_CHANNEL_NAME_MAX + 1])
+{
+    tf_writer w;
+    tf_wr_init(&w, (uint8_t *)out, TF_CHANNEL_NAME_MAX);
+    for (const char *mark; (mark = strchr(source, '{')) != NULL; source = mark + MARK_LEN) {
+        tf_wr_bytes(&w, tf_slice_of(source, (size_t)(mark - source)));
+        tf_wr_bytes(&w, tf_slice_str(strncmp(mark, "{self}", MARK_LEN) == 0 ? reader : "*"));
+    }
+    tf_wr_bytes(&w, tf_slice_str(source));
+    out[tf_wr_len(&w)] = '\0';
+    return out;
 }
 
 /* -- [mesh] -------------------------------------------------------------------------------------------------------- */
@@ -56,13 +80,22 @@ static bool matches_item(const char *list, const char *items)
     return false;
 }
 
+/* A text that had to be cut is too long to be a valid list. */
+static void join_lan(tf_config *config)
+{
+    for (size_t i = 0; i < config->lan_items.count; i++) {
+        const size_t len = strlen(config->lan);
+        (void)snprintf(config->lan + len, sizeof(config->lan) - len, "%s%s", i > 0 ? "," : "",
+                       config->lan_items.items[i]);
+    }
+}
+
 static void check_lan(config_parser *p)
 {
     const tf_config *config = p->config;
     const unsigned line = line_of(p, "lan");
     if (!tf_egress_is_list(config->lan) || strcmp(config->lan, "auto") == 0) {
-        tf_config_complain(p, line, "lan: expected up to %u interfaces without spaces, such as eth0,wl*",
-                           TF_EGRESS_MAX);
+        tf_config_complain(p, line, "lan: expected up to %u interfaces, such as eth0, wl*", TF_EGRESS_MAX);
         return;
     }
     if (strcmp(config->listen[0].host, "0.0.0.0") != 0 || config->listen[0].port == 0) {
@@ -103,13 +136,12 @@ static void check_services(config_parser *p)
     }
     check_repeats(p, "list", &config->listed_groups);
     check_repeats(p, "forward", &config->forwarded);
-    for (size_t i = 0; i < config->forwarded.count; i++) {
-        const tf_config_service *service = tf_config_find_service(config, tf_slice_str(config->forwarded.items[i]));
-        if (service != NULL && service->udp) {
-            tf_config_complain(p, line_of(p, "forward"),
-                               "forward: \"%s\" is a UDP service; reach it with `twofold forward MEMBER@RELAY`",
-                               service->name);
-        }
+}
+
+static void require_group(config_parser *p, const char *key, const tf_config_list *list)
+{
+    if (list->count > 0) {
+        tf_config_complain(p, line_of(p, key), "%s needs group = GROUP@PEER in [mesh]", key);
     }
 }
 
@@ -118,10 +150,12 @@ void tf_config_check_group(config_parser *p)
     const tf_config *config = p->config;
     if (config->group[0] != '\0') {
         check_relay(p);
-    } else if (config->lan[0] != '\0' || config->forwarded.count > 0) {
-        const char *key = config->lan[0] != '\0' ? "lan" : "forward";
-        tf_config_complain(p, line_of(p, key), "%s needs group = GROUP@PEER in [mesh]", key);
+    } else {
+        require_group(p, "lan", &config->lan_items);
+        require_group(p, "forward", &config->forwarded);
+        require_group(p, "call", &config->called);
     }
+    join_lan(p->config);
     if (config->lan[0] != '\0') {
         check_lan(p);
     }

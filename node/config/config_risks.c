@@ -1,6 +1,7 @@
 /* Valid settings with which a fleet works at first, and loses or blocks messages later. The files of `twofold example`
  * have none of them. */
 #include "node/base/pattern.h"
+#include "node/config/config_group.h"
 #include "node/config/config_internal.h"
 
 /* A channel that keeps messages this long is taken to be meant for settings. */
@@ -327,6 +328,11 @@ static void check_monthly_limit(config_parser *p, const tf_config *config)
     check_pushed_ages(p, config);
 }
 
+static void warn_of_missing_right(void *parser, const char *text)
+{
+    tf_config_warn(parser, 0, "%s", text);
+}
+
 void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_config_errors *errors)
 {
     config_parser p = {.path = path, .errors = errors};
@@ -336,6 +342,7 @@ void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_confi
                        "them; give the database room for all of max_age");
     }
     check_monthly_limit(&p, config);
+    tf_config_find_missing_rights(config, warn_of_missing_right, &p);
     for (size_t i = 0; i < config->channel_count; i++) {
         check_unmetered(&p, config, &config->channels[i]);
     }

@@ -105,6 +105,11 @@ void tf_config_add_enrolling_peer(config_parser *p)
     }
 }
 
+bool tf_config_is_isolated(const tf_config *config)
+{
+    return config->stops_on_rename && config->renamed[0] != '\0';
+}
+
 bool tf_config_own_name(const tf_config *config, const tf_config_peer *peer, char out[TF_PEER_NAME_MAX + 1])
 {
     const char *name = config->name;

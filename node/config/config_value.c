@@ -42,10 +42,10 @@ static const struct {
                                  [TF_CONFIG_STORE_POSTGRES] = {"postgres", "postgresql"}}},
     [CONFIG_TYPE_WHEN_FULL] = {"refuse or delete_sent", {{"refuse"}, {"delete_sent"}}},
     [CONFIG_TYPE_ON_DAMAGE] = {"exit or continue", {{"exit"}, {"continue"}}},
-    [CONFIG_TYPE_START] = {"first or new, or all for a pull from a relay",
-                           {[TF_BRIDGE_START_FIRST] = {"first"},
-                            [TF_BRIDGE_START_NEW] = {"new"},
-                            [TF_BRIDGE_START_ALL] = {"all"}}},
+    [CONFIG_TYPE_ON_RENAME] = {"warn or stop", {{"warn"}, {"stop"}}},
+    [CONFIG_TYPE_START] =
+        {"first or new, or all for a pull from a relay",
+         {[TF_BRIDGE_START_FIRST] = {"first"}, [TF_BRIDGE_START_NEW] = {"new"}, [TF_BRIDGE_START_ALL] = {"all"}}},
     [CONFIG_TYPE_STALL] = {"set_aside or stall", {{"set_aside"}, {"stall"}}},
     [CONFIG_TYPE_LEVEL] = {"error, warn, info or debug",
                            {[TF_LOG_ERROR] = {"error"},
@@ -312,6 +312,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_STORE_KIND:
     case CONFIG_TYPE_WHEN_FULL:
     case CONFIG_TYPE_ON_DAMAGE:
+    case CONFIG_TYPE_ON_RENAME:
     case CONFIG_TYPE_START:
     case CONFIG_TYPE_STALL:
     case CONFIG_TYPE_LEVEL:

@@ -42,6 +42,7 @@ typedef struct tf_front_service {
     char name[TF_CHANNEL_NAME_MAX + 1];
     tf_pipe_handler handler;
     const char *group; /* that may use it; NULL: it is for the programs on this machine */
+    bool datagrams;
 } tf_front_service;
 
 /* All but start and free may be NULL. `front` is what start has made. */

@@ -2,6 +2,7 @@
 
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_defer.h"
+#include "node/hub/hub_members.h"
 #include "node/hub/hub_names.h"
 #include "node/hub/hub_push.h"
 #include "node/hub/hub_ready.h"
@@ -120,8 +121,9 @@ static tf_err make_buffers(tf_hub *hub)
     if (err != TF_OK) {
         return err;
     }
-    if (!tf_hub_time_init(hub) || !tf_hub_notices_init(hub) || !tf_hub_names_init(hub) || !tf_hub_pending_init(hub) ||
-        !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub) || !tf_hub_pushes_init(hub) || !tf_hub_defer_init(hub)) {
+    if (!tf_hub_time_init(hub) || !tf_hub_notices_init(hub) || !tf_hub_names_init(hub) || !tf_hub_members_init(hub) ||
+        !tf_hub_pending_init(hub) || !tf_hub_commit_init(hub) || !tf_hub_ready_init(hub) || !tf_hub_pushes_init(hub) ||
+        !tf_hub_defer_init(hub)) {
         return TF_ERR_NOMEM;
     }
     hub->root = (tf_object){&tf_hub_root_kind, tf_router_new_object(hub->rpc.router)};
@@ -185,6 +187,7 @@ void tf_hub_free(tf_hub *hub)
     const tf_mem *mem = hub->config.mem;
     TF_ASSERT(tf_list_is_empty(&hub->ports));
     tf_hub_names_free(hub);
+    tf_hub_members_free(hub);
     release_channels(hub);
     tf_hub_rights_free(hub->rights);
     tf_hub_commit_free(hub);

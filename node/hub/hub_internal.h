@@ -114,6 +114,7 @@ struct tf_hub {
     } patterns;
     tf_hub_room room;
     struct tf_names *names;
+    struct tf_member_names *member_names;
     struct tf_mirrors *mirrors; /* NULL: no channel has another home */
     const tf_mirror_handlers *mirror_handlers;
     tf_list watchers[TF_HUB_WATCH_LISTS]; /* hub_watch.c */

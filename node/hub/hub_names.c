@@ -5,6 +5,7 @@
 
 #include "node/base/name.h"
 #include "node/hub/hub_access.h"
+#include "node/hub/hub_members.h"
 #include "node/hub/port_peer.h"
 
 /* A name and the object that it stands for. */
@@ -378,29 +379,56 @@ tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *eve
     return tf_hub_answer_done(call->port, event->result);
 }
 
-tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *event)
+static tf_err answer_lookup(const tf_port_call *call, tf_local local)
 {
     static const uint8_t empty_map[] = {0x80};
-    tf_args_name args;
-    if (tf_args_name_read(event->args, &args) != TF_OK || !tf_channel_name_is_valid(args.name) ||
-        event->ref_count != 0) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
-    if (!tf_hub_may_by_name(call->port, args.name, TF_RIGHT_READ)) {
-        return tf_hub_forbid_name(call, args.name, TF_RIGHT_READ, (tf_slice){NULL, 0});
-    }
-    const tf_name *name = find(call->hub, args.name);
-    if (name == NULL) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_NOT_FOUND);
-    }
-    tf_hub_track_name(call->port, args.name, TF_RIGHT_READ);
-    tf_mention object = {name->object.local, TF_REF_OBJECT};
+    tf_mention object = {local, TF_REF_OBJECT};
     tf_conn *conn = tf_port_owner(call->port);
     tf_err err = tf_hub_answer(conn, call->promise, tf_slice_of(empty_map, sizeof(empty_map)), &object, 1);
     if (err == TF_ERR_LIMIT_ITEMS || err == TF_ERR_LIMIT_BYTES) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     return err;
+}
+
+static tf_err look_up_here(const tf_port_call *call, tf_slice text)
+{
+    if (!tf_hub_may_by_name(call->port, text, TF_RIGHT_READ)) {
+        return tf_hub_forbid_name(call, text, TF_RIGHT_READ, (tf_slice){NULL, 0});
+    }
+    const tf_name *name = find(call->hub, text);
+    if (name == NULL) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_NOT_FOUND);
+    }
+    tf_hub_track_name(call->port, text, TF_RIGHT_READ);
+    return answer_lookup(call, name->object.local);
+}
+
+static tf_err look_up_at_member(const tf_port_call *call, tf_slice whole, const tf_member_object *object)
+{
+    if (!tf_hub_may_by_name(call->port, whole, TF_RIGHT_READ)) {
+        return tf_hub_forbid_name(call, whole, TF_RIGHT_READ, (tf_slice){NULL, 0});
+    }
+    tf_hub_track_name(call->port, whole, TF_RIGHT_READ);
+    return object->is_own ? look_up_here(call, object->name) : tf_hub_members_pass_lookup(call, object);
+}
+
+tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *event)
+{
+    tf_args_name args;
+    if (tf_args_name_read(event->args, &args) != TF_OK || !tf_channel_name_is_valid(args.name) ||
+        event->ref_count != 0) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    const tf_local list = tf_hub_members_find_list(call, args.name);
+    if (list != TF_LOCAL_NONE) {
+        return answer_lookup(call, list);
+    }
+    tf_member_object object;
+    if (tf_hub_members_find_object(call, args.name, &object)) {
+        return look_up_at_member(call, args.name, &object);
+    }
+    return look_up_here(call, args.name);
 }
 
 /* -- refs ---------------------------------------------------------------------------------------------------------- */

@@ -10,10 +10,10 @@
 #include "node/admin/view.h"
 #include "node/config/config_relays.h"
 #include "node/relay/internal.h"
+#include "node/relay/renamed.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
-#include "node/runtime/warnings.h"
 #include "node/sys/data_dir.h"
 #include "proto/wire.h"
 
@@ -241,44 +241,6 @@ static void on_answered(void *ctx, tf_enrollment *enrollment)
     }
 }
 
-/* -- a changed name ------------------------------------------------------------------------------------------------ */
-
-/* Compares the node's own name with the one that it had when this key got its enrolled name. The first call saves it. */
-static bool was_renamed(const tf_front_host *host, const char *enrolled, const char *own)
-{
-    char path[TF_PATH_MAX];
-    char why[TF_WHY_MAX];
-    uint8_t bytes[MEMO_MAX];
-    const uint64_t key = XXH3_64bits(tf_node_get_id(host->node), sizeof(tf_node_id));
-    const uint64_t hash = XXH3_64bits_withSeed(enrolled, strlen(enrolled), key);
-    (void)snprintf(path, sizeof(path), "%.4000s/" TF_OWN_NAME_FILES "%016" PRIx64, host->data, hash);
-    const tf_slice saved = tf_data_read(path, bytes, MEMO_MAX);
-    if (saved.len == 0 && tf_secret_file_replace(path, tf_slice_str(own), why) != TF_OK) {
-        TF_LOG(host->log, TF_LOG_WARN, "name_not_saved", NULL, tf_log_str("reason", why));
-    }
-    return saved.len > 0 && !tf_slice_eq(saved, tf_slice_str(own)) && strcmp(own, enrolled) != 0;
-}
-
-/* A new name suggests a copied data directory. The node keeps running, because host names also change innocently. */
-static void review_name(const tf_front_host *host)
-{
-    char own[TF_PEER_NAME_MAX + 1];
-    bool is_renamed = false;
-    const bool has_name = tf_config_own_name(host->config, NULL, own);
-    for (size_t i = 0; has_name && i < host->config->peer_count; i++) {
-        const char *enrolled = host->config->peers[i].enrolled_name;
-        if (enrolled[0] != '\0' && was_renamed(host, enrolled, own)) {
-            is_renamed = true;
-            TF_LOG(host->log, TF_LOG_WARN, "renamed", NULL, tf_log_str("name", own),
-                   tf_log_str("enrolled_as", enrolled),
-                   tf_log_str(
-                       "reason",
-                       "if the data directory is a copy, delete it; otherwise set [node] name to the enrolled name"));
-        }
-    }
-    tf_node_set_warning(host->node, TF_WARNING_RENAMED, is_renamed);
-}
-
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 /* Of all that an enrollment is made from. */
@@ -339,7 +301,7 @@ static tf_err reload(void *front, bool is_accepted)
     close_sections(all);
     all->sections = sections;
     all->count = sections != NULL ? config->peer_count : 0;
-    review_name(all->host);
+    tf_renamed_review(all->host);
     return err;
 }
 
@@ -393,30 +355,36 @@ static void free_front(void *front)
 
 /* -- reports ------------------------------------------------------------------------------------------------------- */
 
-static state state_of(const tf_enrollment_view *view)
+static state state_of(const tf_config *config, const tf_enrollment_view *view)
 {
-    if (view->state == TF_ENROLLMENT_REFUSED) {
+    if (view->state == TF_ENROLLMENT_REFUSED || tf_config_is_isolated(config)) {
         return STALLED;
     }
     return view->state == TF_ENROLLMENT_ADMITTED || view->name[0] != '\0' ? ENROLLED : WAITING;
 }
 
-static json_t *section_status(const tf_node *node, const tf_config_peer *peer, const tf_enrollment_view *view)
+static json_t *section_status(const tf_front_host *host, const tf_config_peer *peer, const tf_enrollment_view *view)
 {
     char reason[TF_WHY_MAX] = "";
     tf_wait wait;
-    const bool is_unanswered = view->state == TF_ENROLLMENT_WAITING && state_of(view) == WAITING;
-    if (tf_peer_get_wait(tf_peer_find(node, &peer->key), &wait) && wait.text.len > 0 &&
-        (is_unanswered || wait.cause == TF_WAIT_WRONG_HOST)) {
+    const bool is_isolated = tf_config_is_isolated(host->config);
+    const char *renamed = host->config->renamed;
+    const state current = state_of(host->config, view);
+    const bool is_unanswered = view->state == TF_ENROLLMENT_WAITING && current == WAITING;
+    if (is_isolated) {
+        (void)tf_why(reason, "%s", renamed);
+    } else if (tf_peer_get_wait(tf_peer_find(host->node, &peer->key), &wait) && wait.text.len > 0 &&
+               (is_unanswered || wait.cause == TF_WAIT_WRONG_HOST)) {
         (void)tf_why(reason, "%.*s", (int)wait.text.len, (const char *)wait.text.data);
-    } else if (state_of(view) != ENROLLED) {
+    } else if (current != ENROLLED) {
         (void)tf_why(reason, "%s", view->reason);
     }
     const char *unused = view->use != TF_TICKET_PENDING ? tf_ticket_use_text(view->use) : NULL;
-    return json_pack("{so ss so ss? sI ss*}", "name", tf_admin_string(peer->name), "state", state_names[state_of(view)],
+    const char *warning = renamed[0] != '\0' && !is_isolated ? renamed : NULL;
+    return json_pack("{so ss so ss? sI ss* ss*}", "name", tf_admin_string(peer->name), "state", state_names[current],
                      "reason", reason[0] != '\0' ? tf_admin_string(reason) : json_null(), "enrolled_as",
                      view->name[0] != '\0' ? view->name : NULL, "relays", (json_int_t)peer->uri.alternative_count + 1,
-                     "ticket_not_used", unused);
+                     "ticket_not_used", unused, "warning", warning);
 }
 
 static json_t *status(const void *front, tf_slice match, uint64_t limit)
@@ -427,7 +395,7 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
     json_t *list = json_array();
     for (size_t i = 0; i < all->count; i++) {
         if (all->sections[i].enrollment != NULL) {
-            (void)json_array_append_new(list, section_status(all->host->node, &all->host->config->peers[i],
+            (void)json_array_append_new(list, section_status(all->host, &all->host->config->peers[i],
                                                              tf_enrollment_inspect(all->sections[i].enrollment)));
         }
     }
@@ -440,7 +408,7 @@ static bool metrics(const void *front, struct evbuffer *out)
     size_t counts[STATES] = {0};
     for (size_t i = 0; all != NULL && i < all->count; i++) {
         if (all->sections[i].enrollment != NULL) {
-            counts[state_of(tf_enrollment_inspect(all->sections[i].enrollment))]++;
+            counts[state_of(all->host->config, tf_enrollment_inspect(all->sections[i].enrollment))]++;
         }
     }
     bool ok = tf_metrics_head(out, "twofold_enrollments", "Peer sections with a ticket, by state.");

@@ -38,6 +38,11 @@ static bool is_at_eof(const tf_pipe *pipe)
 /* False: out of memory. */
 static bool pass(tf_pipe *from, tf_pipe *to)
 {
+    for (tf_slice datagram; tf_flow_receive(from, &datagram);) {
+        if (tf_flow_send(to, datagram) == TF_ERR_NOMEM) {
+            return false;
+        }
+    }
     while (tf_pipe_peek(from).len > 0) {
         size_t written = 0;
         const tf_err err = tf_pipe_write(to, tf_pipe_peek(from), &written);
@@ -106,14 +111,21 @@ static void on_check(void *ctx)
     }
 }
 
+/* A flow needs no idle timeout here, because the program has its own. */
+static tf_err open_onward(pipe_pair *pair, tf_peer *peer, tf_slice service, bool datagrams)
+{
+    const tf_pipe_handler handler = {on_ready, pair};
+    return datagrams ? tf_peer_open_flow(peer, service, 0, &handler, &pair->pipes[1])
+                     : tf_peer_open_pipe(peer, service, &handler, &pair->pipes[1]);
+}
+
 void tf_splice_start(tf_list *splices, tf_pipe *pipe, tf_peer *peer, tf_slice service)
 {
     if (refuse_if_away(pipe, peer)) {
         return;
     }
     pipe_pair *pair = calloc(1, sizeof(*pair));
-    const tf_pipe_handler handler = {on_ready, pair};
-    if (pair == NULL || tf_peer_open_pipe(peer, service, &handler, &pair->pipes[1]) != TF_OK) {
+    if (pair == NULL || open_onward(pair, peer, service, tf_pipe_get_info(pipe).datagrams) != TF_OK) {
         free(pair);
         tf_pipe_abort(pipe, tf_slice_str("overloaded"), tf_slice_str("there is no room for another connection"));
         return;
@@ -123,7 +135,7 @@ void tf_splice_start(tf_list *splices, tf_pipe *pipe, tf_peer *peer, tf_slice se
     tf_timer_init(&pair->check, pair->node, on_check, pair);
     tf_timer_set(&pair->check, tf_edge_now() + CHECK_EVERY);
     tf_list_append(splices, &pair->in_splices);
-    tf_pipe_set_handler(pipe, &handler);
+    tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_ready, pair});
     on_ready(pair, pipe);
 }
 

@@ -1,4 +1,4 @@
-/* Connects an accepted pipe to a service of a member. A splice has no buffer of its own. */
+/* Connects an accepted pipe or flow to a service of a member. A splice has no buffer of its own. */
 #ifndef TF_NODE_TUNNEL_SPLICE_H
 #define TF_NODE_TUNNEL_SPLICE_H
 

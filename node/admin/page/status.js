@@ -26,7 +26,7 @@
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
  * @typedef {Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number, broker?: object}
  *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>} Bridge
- * @typedef {Record<"name" | "state" | "reason", string>
+ * @typedef {Record<"name" | "state" | "reason", string> & {self?: string, warnings?: string[]}
  *   & {members: (Record<"name" | "id" | "state", string> & {via: "lan" | "direct" | "relay" | null})[]}} Group
  * @typedef {Record<"reader" | "channel" | "release", string>
  *   & Record<"channels" | "messages" | "seconds" | "limit_ratio", number> & {keep_unread: boolean}} Reader
@@ -383,7 +383,7 @@ function drawBridges(bridges) {
 }
 
 /** @param {Group} group */
-function groupCard({ name, state, members }) {
+function groupCard({ name, state, members, self, warnings = [] }) {
   const online = members.filter((member) => member.state === "online").length;
   const rows = members.map((member) => ({
     Member: annotated(member.name, member.id.slice(0, 8)),
@@ -392,7 +392,9 @@ function groupCard({ name, state, members }) {
   }));
   return [element("h2", `Group ${name}`),
     element("p.relays", element("span.muted", "List"), badge(state),
-      element("span.muted", `${online} of ${members.length} other members online`)),
+      element("span.muted", `${online} of ${members.length} other members online`),
+      element("span.muted", self ? `This node is ${self}` : "")),
+    ...(warnings.length ? [colored("warn", "p.notice", warnings.join("\n"))] : []),
     card(rows, "No other member is known.")];
 }
 

@@ -169,7 +169,7 @@ void tf_group_follower_restart(tf_group_follower *f)
     tf_group_follower_stop(f);
     f->refusal = NULL;
     f->pause = PAUSE_MIN;
-    if (tf_config_group_relay(f->host->config) != NULL) {
+    if (tf_config_group_relay(f->host->config) != NULL && !tf_config_is_isolated(f->host->config)) {
         tf_timer_set(&f->ask, tf_edge_now());
     }
 }

@@ -2,18 +2,24 @@
 
 #include <stdlib.h>
 
+#include "node/base/pattern.h"
+#include "node/config/config_group.h"
 #include "node/fleet/registry_node.h"
+#include "node/hub/hub_members.h"
 #include "node/relay/group/follower.h"
 #include "node/relay/group/peers.h"
 #include "node/relay/group/report.h"
+#include "node/relay/group/warnings.h"
 #include "node/runtime/callers.h"
+#include "node/runtime/inspect.h"
 #include "node/runtime/lan.h"
 #include "node/runtime/loop.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 #include "node/tunnel/splice.h"
 
-#define RETRY TF_SECOND /* after memory has run out; a removal may be waiting */
+#define RETRY TF_SECOND            /* after memory has run out; a removal may be waiting */
+#define WARN_EVERY (3 * TF_SECOND) /* soon enough for someone who watches the log after a mistake */
 
 typedef struct membership {
     const tf_front_host *host;
@@ -23,6 +29,9 @@ typedef struct membership {
     tf_timer apply;
     tf_lan *lan;
     tf_list splices;
+    tf_timer warn;
+    json_t *logged; /* the warnings of the last check */
+    char *answer;   /* the last one of ~members */
     bool is_draining;
 } membership;
 
@@ -32,7 +41,7 @@ tf_group_list tf_group_peers(const tf_front_host *host, const tf_config *config)
 {
     const membership *m = tf_fronts_find(host, &tf_group_front);
     tf_group_list peers = {.count = 0};
-    if (m == NULL) {
+    if (m == NULL || tf_config_is_isolated(config)) {
         return peers;
     }
     const tf_group_list others = tf_group_follower_others(m->follower, config);
@@ -112,6 +121,7 @@ static void on_pipe(void *user, tf_pipe *pipe)
     tf_splice_start(&m->splices, pipe, find_peer(m, name), tf_slice_of(slash + 1, whole.len - name.len - 1));
 }
 
+/* All members have one file, so this node's own section tells whether the others' service is UDP. */
 static bool service_at(void *front, size_t index, tf_front_service *out)
 {
     membership *m = front;
@@ -119,19 +129,106 @@ static bool service_at(void *front, size_t index, tf_front_service *out)
     if (services->count == 0 || index / services->count >= m->peers.count) {
         return false;
     }
-    *out = (tf_front_service){.handler = {on_pipe, m}};
-    (void)snprintf(out->name, sizeof(out->name), "%s/%s", m->peers.members[index / services->count].name,
-                   services->items[index % services->count]);
+    const char *service = services->items[index % services->count];
+    const tf_config_service *own = tf_config_find_service(m->host->config, tf_slice_str(service));
+    *out = (tf_front_service){.handler = {on_pipe, m}, .datagrams = own != NULL && own->udp};
+    (void)snprintf(out->name, sizeof(out->name), "%s/%s", m->peers.members[index / services->count].name, service);
     return true;
 }
 
+/* -- MEMBER/NAME --------------------------------------------------------------------------------------------------- */
+
+static bool may_call(const tf_config *config, tf_slice name)
+{
+    for (size_t i = 0; name.len > 0 && i < config->called.count; i++) {
+        if (tf_pattern_matches(tf_slice_str(config->called.items[i]), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_own_name(const tf_config *config, tf_slice name)
+{
+    char self[TF_PEER_NAME_MAX + 1];
+    return tf_config_own_name(config, tf_config_group_relay(config), self) && tf_slice_eq(name, tf_slice_str(self));
+}
+
+/* Just after the start, a member is on the list but is no peer yet. */
+static bool is_listed(const membership *m, tf_slice name)
+{
+    const tf_group_list others = tf_group_follower_others(m->follower, m->host->config);
+    for (size_t i = 0; i < others.count; i++) {
+        if (tf_slice_eq(name, tf_slice_str(others.members[i].name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool find_object(void *ctx, tf_slice whole, tf_member_object *out)
+{
+    const membership *m = ctx;
+    const tf_config *config = m->host->config;
+    const uint8_t *slash = memchr(whole.data, '/', whole.len);
+    if (slash == NULL) {
+        return false;
+    }
+    const tf_slice member = tf_slice_of(whole.data, (size_t)(slash - whole.data));
+    *out = (tf_member_object){.name = tf_slice_of(slash + 1, whole.len - member.len - 1)};
+    if (!may_call(config, out->name)) {
+        return false;
+    }
+    const tf_peer *peer = find_peer(m, member);
+    if (peer != NULL && tf_peer_is_online(peer)) {
+        out->conn = tf_peer_conn(peer);
+        return true;
+    }
+    out->is_own = !tf_config_is_isolated(config) && is_own_name(config, member); /* a clone is not that member */
+    return out->is_own || is_listed(m, member);
+}
+
+/* -- reports ------------------------------------------------------------------------------------------------------- */
+
+static json_t *find_warnings(const membership *m)
+{
+    return tf_group_warnings(m->host, m->follower);
+}
+
+static void log_warnings(void *ctx)
+{
+    membership *m = ctx;
+    json_t *warnings = find_warnings(m);
+    tf_group_log_new_warnings(m->host->log, warnings, m->logged);
+    json_decref(m->logged);
+    m->logged = warnings;
+    tf_timer_set(&m->warn, tf_edge_now() + WARN_EVERY);
+}
+
+static tf_slice list_members(void *ctx)
+{
+    membership *m = ctx;
+    free(m->answer);
+    m->answer = tf_group_members_text(m->host, tf_group_status(m->host, m->follower, find_warnings(m)));
+    return tf_slice_str(m->answer);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void follow_config(membership *m)
+{
+    static const tf_hub_group names = {find_object, list_members};
+    const bool has_group = m->host->config->group[0] != '\0';
+    tf_group_follower_restart(m->follower);
+    tf_hub_set_group(tf_node_inspect(m->host->node).hub, has_group ? &names : NULL, m);
+    tf_timer_set(&m->warn, has_group ? tf_edge_now() + WARN_EVERY : TF_NEVER);
+}
 
 static tf_err reload(void *front, bool is_accepted)
 {
     membership *m = front;
     if (is_accepted && !m->is_draining) {
-        tf_group_follower_restart(m->follower);
+        follow_config(m);
         update_peers(m);
     }
     return TF_OK;
@@ -148,12 +245,13 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     tf_registry_node_listen(host->registry, &m->listener);
     tf_list_init(&m->splices);
     tf_timer_init(&m->apply, host->node, apply, m);
+    tf_timer_init(&m->warn, host->node, log_warnings, m);
     m->follower = tf_group_follower_new(host, review, m);
     m->lan = tf_lan_new(host->node);
     if (m->follower == NULL || m->lan == NULL) {
         return TF_ERR_NOMEM;
     }
-    tf_group_follower_restart(m->follower);
+    follow_config(m);
     review(m);
     return TF_OK;
 }
@@ -162,6 +260,7 @@ static void drain(void *front)
 {
     membership *m = front;
     m->is_draining = true;
+    tf_timer_stop(&m->warn);
     tf_group_follower_stop(m->follower);
     tf_lan_set(m->lan, "", &m->peers);
 }
@@ -169,10 +268,14 @@ static void drain(void *front)
 static void free_front(void *front)
 {
     membership *m = front;
+    tf_hub_set_group(tf_node_inspect(m->host->node).hub, NULL, NULL);
     tf_splices_clear(&m->splices);
     tf_lan_free(m->lan);
     tf_group_follower_free(m->follower);
     tf_timer_stop(&m->apply);
+    tf_timer_stop(&m->warn);
+    json_decref(m->logged);
+    free(m->answer);
     tf_list_remove(&m->listener.in_list);
     free(m);
 }
@@ -181,7 +284,7 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
 {
     (void)match, (void)limit;
     const membership *m = front;
-    return m->host->config->group[0] != '\0' ? tf_group_status(m->host, m->follower) : json_null();
+    return m->host->config->group[0] != '\0' ? tf_group_status(m->host, m->follower, find_warnings(m)) : json_null();
 }
 
 static bool metrics(const void *front, struct evbuffer *out)

@@ -1,4 +1,4 @@
-/* The front end for [mesh] group, lan and forward. It has the relay apply each change of the group's members. */
+/* The front end for [mesh] group, lan, call and forward. It has the relay apply each change of the group's members. */
 #ifndef TF_NODE_RELAY_GROUP_MEMBER_H
 #define TF_NODE_RELAY_GROUP_MEMBER_H
 

@@ -1,9 +1,11 @@
 #include "node/relay/group/report.h"
 
 #include "node/admin/view.h"
+#include "node/config/config_group.h"
 #include "node/fleet/registry_node.h"
 #include "node/relay/group/peers.h"
 #include "node/runtime/lan.h"
+#include "node/runtime/node_api.h"
 #include "node/runtime/peer.h"
 
 typedef enum member_state { ONLINE, AWAY, CONFLICT, MEMBER_STATES } member_state;
@@ -16,6 +18,10 @@ static const char *const ways[] = {"lan", "direct", "relay"};
 static tf_group_state state_of_group(const tf_front_host *host, const tf_group_follower *follower,
                                      char reason[TF_WHY_MAX])
 {
+    if (tf_config_is_isolated(host->config)) {
+        (void)tf_why(reason, "%s", host->config->renamed);
+        return TF_GROUP_STALLED;
+    }
     if (!tf_registry_node_is_loaded(host->registry)) {
         (void)tf_why(reason, "this node has not read its own store yet");
         return TF_GROUP_WAITING;
@@ -65,17 +71,38 @@ static json_t *member_json(const tf_front_host *host, const tf_group_member *mem
     return json_pack("{ss ss ss ss?}", "name", member->name, "id", id, "state", member_states[state], "via", via);
 }
 
-json_t *tf_group_status(const tf_front_host *host, const tf_group_follower *follower)
+json_t *tf_group_status(const tf_front_host *host, const tf_group_follower *follower, json_t *warnings)
 {
     char reason[TF_WHY_MAX];
+    char self[TF_PEER_NAME_MAX + 1];
+    const bool has_name = tf_config_own_name(host->config, tf_config_group_relay(host->config), self);
     const tf_group_state state = state_of_group(host, follower, reason);
     const tf_group_list others = tf_group_follower_others(follower, host->config);
     json_t *members = json_array();
     for (size_t i = 0; i < others.count; i++) {
         (void)json_array_append_new(members, member_json(host, &others.members[i]));
     }
-    return json_pack("{so ss so so}", "name", tf_admin_string(host->config->group), "state", group_states[state],
-                     "reason", tf_admin_string(reason), "members", members);
+    return json_pack("{so ss so ss so so}", "name", tf_admin_string(host->config->group), "state", group_states[state],
+                     "reason", tf_admin_string(reason), "self", has_name ? self : "", "members", members, "warnings",
+                     warnings);
+}
+
+char *tf_group_members_text(const tf_front_host *host, json_t *status)
+{
+    char id[TF_NODE_ID_TEXT_LEN + 1];
+    tf_node_id_format(tf_node_get_id(host->node), id);
+    json_t *rows = json_object_get(status, "members");
+    json_t *own_row = json_pack("{sO ss ss sn}", "name", json_object_get(status, "self"), "id", id, "state",
+                                member_states[ONLINE], "via");
+    bool is_whole = json_array_insert_new(rows, 0, own_row) == 0;
+    for (size_t i = 0; is_whole && i < json_array_size(rows); i++) {
+        is_whole = json_object_set_new(json_array_get(rows, i), "self", json_boolean(i == 0)) == 0;
+    }
+    json_t *answer = json_pack("{si}", "v", 1);
+    char *text = is_whole && json_object_update(answer, status) == 0 ? json_dumps(answer, JSON_COMPACT) : NULL;
+    json_decref(answer);
+    json_decref(status);
+    return text;
 }
 
 bool tf_group_metrics(const tf_front_host *host, const tf_group_follower *follower, struct evbuffer *out)

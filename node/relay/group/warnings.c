@@ -1,0 +1,103 @@
+#include "node/relay/group/warnings.h"
+
+#include "node/admin/view.h"
+#include "node/base/pattern.h"
+#include "node/config/config_group.h"
+#include "node/hub/readers.h"
+#include "node/runtime/inspect.h"
+
+#define WARNINGS_MAX 32u /* room for two about each member */
+
+static void add(void *warnings, const char *text)
+{
+    if (json_array_size(warnings) < WARNINGS_MAX) {
+        (void)json_array_append_new(warnings, tf_admin_string(text));
+    }
+}
+
+/* -- messages for nobody ------------------------------------------------------------------------------------------- */
+
+/* All members have the same pulls, so this node's tell what the others fetch. With the reader "*", only the pulls
+ * that name their reader count. */
+static bool is_pulled_by(const tf_config_bridge *bridge, const char *reader, tf_slice channel)
+{
+    char pattern[TF_CHANNEL_NAME_MAX + 1];
+    for (size_t i = 0; i < bridge->pull.count; i++) {
+        const char *source = bridge->pull.list[i].names.source;
+        const bool counts = strcmp(reader, "*") != 0 || strstr(source, "{self}") != NULL;
+        if (counts && tf_pattern_matches(tf_slice_str(tf_config_group_source(source, reader, pattern)), channel)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_for_nobody(const tf_config_bridge *bridge, const tf_group_list *others, tf_slice channel)
+{
+    if (!is_pulled_by(bridge, "*", channel)) {
+        return false;
+    }
+    for (size_t i = 0; i < others->count; i++) {
+        if (is_pulled_by(bridge, others->members[i].name, channel)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A removed member may have fetched all of its messages. */
+static bool has_unfetched(const tf_hub *hub, const tf_store_channel *channel)
+{
+    return channel->head >= channel->first &&
+           channel->head >= tf_readers_passed_by_bridges(hub, channel->name, channel->number);
+}
+
+static void add_misaddressed(json_t *warnings, const tf_front_host *host, const tf_group_follower *follower)
+{
+    char text[TF_WHY_MAX];
+    const tf_config_bridge *bridge = tf_config_group_bridge(host->config);
+    const tf_group_list others = tf_group_follower_others(follower, host->config);
+    const bool has_list = others.count > 0 || tf_group_follower_state(follower, text) == TF_GROUP_CURRENT;
+    if (bridge == NULL || !has_list) {
+        return;
+    }
+    const tf_node_view node = tf_node_inspect(host->node);
+    tf_store_channel channel;
+    for (uint64_t at = 0; node.store->table->channel_next(node.store->ctx, &at, &channel);) {
+        if (is_for_nobody(bridge, &others, channel.name) && has_unfetched(node.hub, &channel)) {
+            (void)tf_why(text, "nobody fetches the messages of %.*s, because no other member has that name",
+                         (int)channel.name.len, (const char *)channel.name.data);
+            add(warnings, text);
+        }
+    }
+}
+
+/* -- all warnings -------------------------------------------------------------------------------------------------- */
+
+json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *follower)
+{
+    json_t *warnings = json_array();
+    tf_config_find_missing_rights(host->config, add, warnings);
+    add_misaddressed(warnings, host, follower);
+    return warnings;
+}
+
+static bool contains(const json_t *array, const json_t *item)
+{
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        if (json_equal(json_array_get(array, i), item)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void tf_group_log_new_warnings(tf_log *log, const json_t *warnings, const json_t *earlier)
+{
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        const json_t *warning = json_array_get(warnings, i);
+        if (!contains(earlier, warning)) {
+            TF_LOG(log, TF_LOG_WARN, "group_warning", NULL, tf_log_str("reason", json_string_value(warning)));
+        }
+    }
+}
