@@ -92,5 +92,6 @@ bool tf_copy_form_inherits(const tf_copy_form *form, tf_slice original_rule, tf_
         marks = (tf_marks){.self = star, .rest = star};
     }
     marks.peer = star;
-    return tf_pattern_matches(tf_rule_pattern_widen(copy_rule, wide_copy), tf_marks_fill(form->copy, &marks, all_copies));
+    return tf_pattern_matches(tf_rule_pattern_widen(copy_rule, wide_copy),
+                              tf_marks_fill(form->copy, &marks, all_copies));
 }

@@ -139,13 +139,7 @@ static bool pushes(const tf_bridge_rule *rule, tf_slice name)
 
 static bool is_third_or_empty(const tf_bridge *bridge, tf_slice name)
 {
-    const tf_group_list *thirds = &bridge->config.thirds;
-    for (size_t i = 0; i < thirds->count; i++) {
-        if (tf_slice_eq(tf_slice_str(thirds->members[i].name), name)) {
-            return true;
-        }
-    }
-    return name.len == 0;
+    return name.len == 0 || tf_group_list_find(&bridge->config.thirds, name) != NULL;
 }
 
 /* Replaces the marks that are left in a rule. False: the channel's writer or addressee is no third member. */

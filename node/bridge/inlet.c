@@ -57,7 +57,7 @@ static tf_inlets *inlets_of(const tf_inlet *inlet)
 
 static const tf_inlet *find_inlet(const merged_target *target, const tf_lanes *lanes)
 {
-    TF_LIST_FOR_EACH(at, &target->merge.sources) {
+    TF_LIST_FOR_EACH (at, &target->merge.sources) {
         const tf_inlet *inlet = TF_CONTAINER(at, tf_inlet, source.in_merge);
         if (inlet->lanes == lanes) {
             return inlet;
@@ -69,7 +69,7 @@ static const tf_inlet *find_inlet(const merged_target *target, const tf_lanes *l
 /* NULL: it is not connected. */
 static const tf_lanes *find_writer(const tf_inlet *inlet)
 {
-    TF_LIST_FOR_EACH(at, &inlets_of(inlet)->bridges) {
+    TF_LIST_FOR_EACH (at, &inlets_of(inlet)->bridges) {
         const tf_lanes *lanes = TF_CONTAINER(at, tf_lanes, in_group);
         if (strcmp(lanes->config->member, inlet->keeping->writer) == 0) {
             return lanes->is_online ? lanes : NULL;
@@ -93,7 +93,7 @@ static tf_merge_writer state_of_writer(const tf_inlet *inlet)
 
 static bool has_absent_member(const tf_inlet *inlet)
 {
-    TF_LIST_FOR_EACH(at, &inlets_of(inlet)->bridges) {
+    TF_LIST_FOR_EACH (at, &inlets_of(inlet)->bridges) {
         const tf_lanes *lanes = TF_CONTAINER(at, tf_lanes, in_group);
         const bool may_supply = lanes->config->is_keeper || strcmp(lanes->config->member, inlet->keeping->writer) == 0;
         const bool has_listed = lanes->is_online && !lanes->is_listing;
@@ -306,7 +306,7 @@ void tf_inlet_drain(tf_inlet *inlet)
 static merged_target *get_target(const tf_lanes *lanes, const char *name)
 {
     tf_list *targets = &lanes->config->inlets->targets;
-    TF_LIST_FOR_EACH(at, targets) {
+    TF_LIST_FOR_EACH (at, targets) {
         merged_target *known = TF_CONTAINER(at, merged_target, in_targets);
         if (strcmp(known->record.target, name) == 0) {
             return known;

@@ -60,8 +60,8 @@ struct tf_lane {
     uint64_t window;
     tf_pull_start began;
     tf_bridge_keeping keeping;
-    tf_inlet *inlet; /* NULL: no keeper is involved */
-    bool is_source_refused; /* since it was last subscribed or listed */
+    tf_inlet *inlet;                    /* NULL: no keeper is involved */
+    bool is_source_refused;             /* since it was last subscribed or listed */
     uint64_t rewind_to;                 /* unless 0, the pull deletes its cursor, and opens again at this seq */
     int64_t history_end_ms;             /* see tf_lane_skip_history */
     bool is_awaited;                    /* a pull of one name, which stays while that channel is missing */
@@ -222,7 +222,7 @@ tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice sourc
                       .retry.resume = on_peer_ready,
                       .direction = rule->direction,
                       .window = is_pull ? choose_window(lanes, rule->keeping.writer) : 0,
-.keeping = rule->keeping,
+                      .keeping = rule->keeping,
                       .is_awaited = is_pull && !tf_bridge_rule_is_pattern(rule),
                       .is_resuming = true};
     memcpy(lane->source, source.data, source.len);

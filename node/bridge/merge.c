@@ -38,7 +38,7 @@ void tf_merge_init(tf_merge *merge)
 static void move_tail(tf_merge *merge, tf_place tail)
 {
     merge->tail = tail;
-    TF_LIST_FOR_EACH(at, &merge->sources) {
+    TF_LIST_FOR_EACH (at, &merge->sources) {
         tf_merge_offer *offer = &TF_CONTAINER(at, tf_merge_source, in_merge)->offer;
         offer->key = TF_MERGE_KEY_UNASKED;
         offer->is_at_gap = false;
@@ -180,7 +180,7 @@ typedef struct rivals {
 static rivals survey(const tf_merge *merge, const tf_merge_source *source)
 {
     rivals found = {0};
-    TF_LIST_FOR_EACH(at, &merge->sources) {
+    TF_LIST_FOR_EACH (at, &merge->sources) {
         const tf_merge_source *other = TF_CONTAINER(at, tf_merge_source, in_merge);
         if (other->offer.place.seq == 0) {
             found.is_silent = true;

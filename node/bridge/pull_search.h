@@ -10,10 +10,10 @@
 
 /* Zero it to begin, except for the first field. */
 typedef struct tf_pull_search {
-    uint64_t known_to; /* the target's messages up to this seq are left out */
-    uint64_t searched_from; /* the oldest seq of the target that was examined; 0: none */
+    uint64_t known_to;       /* the target's messages up to this seq are left out */
+    uint64_t searched_from;  /* the oldest seq of the target that was examined; 0: none */
     tf_bridge_source newest; /* the result; seq 0: the target has no pulled message */
-    bool is_incomplete;     /* some of the target's messages are trimmed or damaged, and may have been pulled */
+    bool is_incomplete;      /* some of the target's messages are trimmed or damaged, and may have been pulled */
 } tf_pull_search;
 
 /* False: call it again shortly. */

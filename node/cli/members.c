@@ -13,6 +13,10 @@
 #define HINT_WAIT (2 * TF_SECOND) /* the node is on this machine, and the command has already failed */
 #define NAMES_TEXT_MAX 1024u      /* holds the names of a full group */
 
+#define KEEPER_LAYOUT                                                                                                  \
+    "[keeper?  keeper][has_all?, has all of this node's messages][pending?, lacks {pending} of this node's messages]"  \
+    "[withheld?, may not hold {withheld} that wait for their addressee]"
+
 typedef struct members {
     tf_cli cli;
     const char *uri;
@@ -135,8 +139,11 @@ static void print_text(const json_t *list, FILE *out)
     }
     tf_report_render(out, list, "group {name}: {state}[reason?: {reason}]\n");
     (void)fprintf(out, "%-*s  STATE     WAY\n", width, "NAME");
-    (void)snprintf(layout, sizeof(layout), "{name:-%d}  {state:-8}  [self?(this node)|via?{via}|-]\n", width);
-    tf_report_render(out, rows, layout);
+    (void)snprintf(layout, sizeof(layout), "{name:-%d}  {state:-8}  [self?(this node)|via?{via}|-]", width);
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        tf_report_render(out, json_array_get(rows, i), layout);
+        tf_report_render(out, json_array_get(rows, i), KEEPER_LAYOUT "\n");
+    }
     for (size_t i = 0; i < json_array_size(warnings); i++) {
         (void)fputs("warning: ", out);
         tf_put_escaped(out, tf_slice_str(json_string_value(json_array_get(warnings, i))), false);

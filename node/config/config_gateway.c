@@ -6,6 +6,7 @@
 #include "node/base/name.h"
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
+#include "node/mesh/group_list.h"
 #include "node/sys/text.h"
 
 tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice value, char why[TF_WHY_MAX])
@@ -139,6 +140,17 @@ static tf_err check_called(const tf_config_list *list, tf_slice item, char why[T
     return TF_OK;
 }
 
+static tf_err check_keeper(const tf_config_list *list, tf_slice item, char why[TF_WHY_MAX])
+{
+    if (list->count == TF_GROUP_MEMBERS_MAX) {
+        return tf_why(why, "more than %u members", TF_GROUP_MEMBERS_MAX);
+    }
+    if (!tf_peer_name_is_valid(item)) {
+        return tf_why(why, "%s: expected a member's name, of " TF_PEER_NAME_RULE, tf_quote(item).text);
+    }
+    return TF_OK;
+}
+
 static tf_err check_group(const tf_config_list *list, bool is_entry, tf_slice item, char why[TF_WHY_MAX])
 {
     const uint8_t *at = is_entry ? memchr(item.data, '@', item.len) : NULL;
@@ -179,6 +191,8 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
         return check_forwarded(item, why);
     case TF_LIST_CALLED:
         return check_called(list, item, why);
+    case TF_LIST_KEEPERS:
+        return check_keeper(list, item, why);
     case TF_LIST_GROUPS:
     case TF_LIST_GROUP_ENTRIES:
         return check_group(list, kind == TF_LIST_GROUP_ENTRIES, item, why);
@@ -218,6 +232,16 @@ static tf_err add_item(tf_config_list *list, tf_config_list_kind kind, tf_slice 
     }
     list->count++;
     return TF_OK;
+}
+
+bool tf_config_list_has(const tf_config_list *list, const char *item)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (strcmp(list->items[i], item) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_slice value, char why[TF_WHY_MAX])

@@ -22,6 +22,7 @@ typedef enum tf_config_list_kind {
     TF_LIST_USERS,
     TF_LIST_FORWARDED,
     TF_LIST_CALLED,
+    TF_LIST_KEEPERS,
     TF_LIST_INTERFACES, /* checked as a whole, once the file has been read */
     TF_LIST_GROUPS,
     TF_LIST_GROUP_ENTRIES, /* GROUP or GROUP@PEER */
@@ -54,6 +55,7 @@ TF_MUST_CHECK tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice 
 /* Validates and appends one path or denied name, or items separated by commas or spaces. TF_ERR_USAGE, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_slice value,
                                         char why[TF_WHY_MAX]);
+bool tf_config_list_has(const tf_config_list *list, const char *item);
 void tf_config_list_clear(tf_config_list *list);
 bool tf_config_list_eq(const tf_config_list *a, const tf_config_list *b);
 

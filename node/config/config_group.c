@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/config/config_internal.h"
+#include "node/config/config_keepers.h"
 #include "node/mesh/group_list.h"
 #include "paths/egress.h"
 
@@ -150,10 +151,14 @@ void tf_config_check_group(config_parser *p)
     const tf_config *config = p->config;
     if (config->group[0] != '\0') {
         check_relay(p);
+        check_repeats(p, "keepers", &config->keepers);
+        (void)snprintf(p->config->keeper_groups, sizeof(config->keeper_groups), "%s," TF_KEEPERS_GROUP,
+                       p->config->group);
     } else {
         require_group(p, "lan", &config->lan_items);
         require_group(p, "forward", &config->forwarded);
         require_group(p, "call", &config->called);
+        require_group(p, "keepers", &config->keepers);
     }
     join_lan(p->config);
     if (config->lan[0] != '\0') {
@@ -169,8 +174,7 @@ static bool varies(char c)
     return c == '*' || c == '{';
 }
 
-/* True unless the names differ before the first part that varies. */
-static bool may_overlap(const char *a, const char *b)
+bool tf_config_pulls_may_overlap(const char *a, const char *b)
 {
     for (; !varies(*a) && !varies(*b); a++, b++) {
         if (*a != *b || *a == '\0') {
@@ -192,7 +196,7 @@ static void check_pull(config_parser *p, const tf_config_bridge_rules *pulls, co
                            TF_CHANNEL_NAME_MAX, TF_PEER_NAME_MAX);
     }
     for (size_t i = 0; i < pulls->count; i++) {
-        if (may_overlap(pull->names.target, pulls->list[i].names.source)) {
+        if (tf_config_pulls_may_overlap(pull->names.target, pulls->list[i].names.source)) {
             tf_config_complain(p, pull->line,
                                "pull: a cycle: the other members could pull the target \"%s\" again as \"%s\"",
                                pull->names.target, pulls->list[i].names.source);
@@ -230,5 +234,8 @@ void tf_config_check_group_bridge(config_parser *p, size_t at)
     }
     for (size_t i = 0; i < bridge->pull.count; i++) {
         check_pull(p, &bridge->pull, &bridge->pull.list[i]);
+    }
+    if (config->keepers.count > 0) {
+        tf_config_check_kept_pulls(p, &bridge->pull);
     }
 }

@@ -3,6 +3,7 @@
 #include "node/base/pattern.h"
 #include "node/config/config_group.h"
 #include "node/config/config_internal.h"
+#include "node/config/config_keepers.h"
 
 /* A channel that keeps messages this long is taken to be meant for settings. */
 #define LASTING_AGE (TF_SECOND * 3600 * 24 * 365)
@@ -14,16 +15,6 @@
 static bool has_size(const tf_config_channel *section)
 {
     return section->max_bytes != 0 || section->max_count != 0;
-}
-
-static bool has_item(const tf_config_list *list, const char *item)
-{
-    for (size_t i = 0; i < list->count; i++) {
-        if (strcmp(list->items[i], item) == 0) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* -- a vehicle's pulls --------------------------------------------------------------------------------------------- */
@@ -93,8 +84,9 @@ static bool is_of_operators(const tf_config *config, const char *group)
     for (size_t i = 0; i < config->channel_count; i++) {
         const tf_config_channel *section = &config->channels[i];
         const bool belongs_to_peers = section->read.owner || section->write.owner;
-        const bool is_used = has_item(&section->read.groups, group) || has_item(&section->write.groups, group);
-        if (has_item(&section->manage.groups, group) || (belongs_to_peers && is_used)) {
+        const bool is_used =
+            tf_config_list_has(&section->read.groups, group) || tf_config_list_has(&section->write.groups, group);
+        if (tf_config_list_has(&section->manage.groups, group) || (belongs_to_peers && is_used)) {
             return true;
         }
     }
@@ -106,7 +98,8 @@ static bool is_read_by_vehicles(const tf_config *config, const tf_config_channel
     for (size_t i = 0; i < section->read.groups.count; i++) {
         const char *group = section->read.groups.items[i];
         const bool is_of_joined_relay = strchr(group, '@') != NULL;
-        if (!is_of_joined_relay && !has_item(&section->write.groups, group) && !is_of_operators(config, group)) {
+        if (!is_of_joined_relay && !tf_config_list_has(&section->write.groups, group) &&
+            !is_of_operators(config, group)) {
             return true;
         }
     }
@@ -130,7 +123,7 @@ static void check_common_channel(config_parser *p, const tf_config *config, cons
 static bool overlap(const tf_config_access *a, const tf_config_access *b)
 {
     for (size_t i = 0; i < a->groups.count; i++) {
-        if (has_item(&b->groups, a->groups.items[i])) {
+        if (tf_config_list_has(&b->groups, a->groups.items[i])) {
             return true;
         }
     }
@@ -288,7 +281,7 @@ static void check_default_age(config_parser *p, const tf_config *config, const c
 static bool repeats_channel(const tf_config_mqtt *mqtt, size_t at)
 {
     for (size_t i = 0; i < at; i++) {
-        if (has_item(&mqtt->topics[i].channels, mqtt->topics[at].channels.items[0])) {
+        if (tf_config_list_has(&mqtt->topics[i].channels, mqtt->topics[at].channels.items[0])) {
             return true;
         }
     }
@@ -328,7 +321,7 @@ static void check_monthly_limit(config_parser *p, const tf_config *config)
     check_pushed_ages(p, config);
 }
 
-static void warn_of_missing_right(void *parser, const char *text)
+static void warn_of_group(void *parser, const char *text)
 {
     tf_config_warn(parser, 0, "%s", text);
 }
@@ -342,7 +335,8 @@ void tf_config_warn_of_risks(const tf_config *config, const char *path, tf_confi
                        "them; give the database room for all of max_age");
     }
     check_monthly_limit(&p, config);
-    tf_config_find_missing_rights(config, warn_of_missing_right, &p);
+    tf_config_find_missing_rights(config, warn_of_group, &p);
+    tf_config_find_unequal_copies(config, warn_of_group, &p);
     for (size_t i = 0; i < config->channel_count; i++) {
         check_unmetered(&p, config, &config->channels[i]);
     }

@@ -25,6 +25,9 @@ typedef struct rule {
 struct tf_hub_rights {
     const tf_mem *mem;
     const tf_roster *roster; /* NULL: the rules name no members */
+    tf_copy_form *forms;     /* this and the next two: see tf_hub_copies */
+    size_t form_count;
+    bool is_keeper;
     size_t count;
     rule rules[];
 };
@@ -162,6 +165,23 @@ tf_err tf_hub_rights_extend(tf_hub_rights *rights, const tf_hub_rule_extra *extr
     return ok ? TF_OK : TF_ERR_NOMEM;
 }
 
+tf_err tf_hub_rights_set_copies(tf_hub_rights *rights, const tf_hub_copies *copies)
+{
+    rights->forms = tf_alloc(rights->mem, copies->count * sizeof(tf_copy_form));
+    if (rights->forms == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    memcpy(rights->forms, copies->forms, copies->count * sizeof(tf_copy_form));
+    rights->form_count = copies->count;
+    rights->is_keeper = copies->is_keeper;
+    return TF_OK;
+}
+
+static tf_slice form_bytes(const tf_hub_rights *rights)
+{
+    return tf_slice_of(rights->forms, rights->form_count * sizeof(tf_copy_form));
+}
+
 void tf_hub_rights_free(tf_hub_rights *rights)
 {
     if (rights == NULL) {
@@ -173,6 +193,7 @@ void tf_hub_rights_free(tf_hub_rights *rights)
         tf_free(mem, set->keys, set->count * sizeof(*set->keys));
         tf_free(mem, set->groups, set->groups_len);
     }
+    tf_free(mem, rights->forms, form_bytes(rights).len);
     tf_free(mem, rights, size_of(rights->count));
 }
 
@@ -195,7 +216,8 @@ bool tf_hub_rights_eq(const tf_hub_rights *a, const tf_hub_rights *b)
     if (a == NULL || b == NULL) {
         return a == b;
     }
-    bool is_same = a->count == b->count && a->roster == b->roster;
+    bool is_same = a->count == b->count && a->roster == b->roster && a->is_keeper == b->is_keeper &&
+                   tf_slice_eq(form_bytes(a), form_bytes(b));
     for (size_t i = 0; is_same && i < a->count; i++) {
         is_same = is_same_rule(&a->rules[i], &b->rules[i]);
     }
@@ -239,6 +261,45 @@ static bool names(const tf_hub_rights *rights, const key_set *set, const tf_node
            (set->groups_len > 0 && tf_roster_lists(rights->roster, key, tf_slice_of(set->groups, set->groups_len)));
 }
 
+/* What a copy takes over from its original. */
+typedef struct original {
+    char name[TF_CHANNEL_NAME_MAX + 1];
+    const rule *rule; /* NULL: nothing */
+    tf_slice peer;
+} original;
+
+/* `own` is the channel's rule, or NULL. False: the channel is no copy. */
+static bool find_original(const tf_hub_rights *rights, tf_slice channel, const rule *own, original *out)
+{
+    tf_marks marks;
+    for (size_t i = 0; rights != NULL && i < rights->form_count; i++) {
+        const tf_copy_form *form = &rights->forms[i];
+        if (!tf_marks_match(form->copy, tf_archive_original(channel), &marks)) {
+            continue;
+        }
+        const tf_slice name = tf_marks_fill(form->original, &marks, out->name);
+        const rule *r = name.len > 0 ? rule_for(rights, name, &out->peer) : NULL;
+        const tf_slice own_pattern = own != NULL ? tf_slice_of(own->pattern, own->pattern_len) : tf_slice_str("*");
+        const bool inherits =
+            r != NULL && tf_copy_form_inherits(form, tf_slice_of(r->pattern, r->pattern_len), own_pattern);
+        out->rule = inherits ? r : NULL;
+        return true;
+    }
+    return false;
+}
+
+static unsigned adjust_for_copy(const tf_hub_rights *rights, const tf_node_id *key, const original *of, unsigned found)
+{
+    if (!tf_roster_is_member(rights->roster, key)) {
+        return found;
+    }
+    if (!rights->is_keeper) {
+        return found & ~(unsigned)TF_RIGHT_READ;
+    }
+    const bool reads_original = of->rule != NULL && names(rights, &of->rule->sets[READERS], key, of->peer);
+    return reads_original ? found | TF_RIGHT_READ : found;
+}
+
 static unsigned look_up(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel, bool with_any)
 {
     static const unsigned bits[SETS] = {TF_RIGHT_READ, TF_RIGHT_WRITE, TF_RIGHT_MANAGE};
@@ -248,7 +309,8 @@ static unsigned look_up(const tf_hub_rights *rights, const tf_node_id *key, tf_s
     for (size_t i = 0; r != NULL && i < SETS; i++) {
         found |= (with_any && r->sets[i].any) || names(rights, &r->sets[i], key, peer) ? bits[i] : 0u;
     }
-    return found;
+    original of;
+    return find_original(rights, channel, r, &of) ? adjust_for_copy(rights, key, &of, found) : found;
 }
 
 unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
@@ -271,6 +333,12 @@ const tf_node_id *tf_hub_rights_addressee(const tf_hub_rights *rights, tf_slice 
 {
     tf_slice peer;
     const rule *r = rule_for(rights, channel, &peer);
+    original of;
+    const bool has_owner = r != NULL && r->sets[READERS].owner;
+    if (!has_owner && find_original(rights, channel, r, &of) && of.rule != NULL) {
+        r = of.rule;
+        peer = of.peer;
+    }
     if (r == NULL || !r->sets[READERS].owner || r->sets[WRITERS].owner) {
         return NULL;
     }

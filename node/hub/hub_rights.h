@@ -4,6 +4,7 @@
 #ifndef TF_NODE_HUB_RIGHTS_H
 #define TF_NODE_HUB_RIGHTS_H
 
+#include "node/base/marks.h"
 #include "node/base/roster.h"
 #include "node/hub/public.h"
 #include "proto/limits.h"
@@ -30,11 +31,21 @@ typedef struct tf_hub_rule_extra {
     bool has_managers;
 } tf_hub_rule_extra;
 
+/* The channels that hold other members' messages, in a group with keepers. Only a keeper lets the group's members read
+ * them: as its rules say, and as tf_copy_form_inherits says. */
+typedef struct tf_hub_copies {
+    const tf_copy_form *forms; /* zero-padded */
+    size_t count;
+    bool is_keeper;
+} tf_hub_copies;
+
 /* Everything is copied. TF_ERR_NOMEM. *out is the caller's. */
 TF_MUST_CHECK tf_err tf_hub_rights_new(tf_hub_rights **out, const tf_mem *mem, const tf_hub_rule *rules, size_t count);
 /* Once, before use: adds an extra to each rule. The roster is borrowed, and may change. TF_ERR_NOMEM: free the rights. */
 TF_MUST_CHECK tf_err tf_hub_rights_extend(tf_hub_rights *rights, const tf_hub_rule_extra *extras,
                                           const tf_roster *roster);
+/* Once, before use. TF_ERR_NOMEM: free the rights. */
+TF_MUST_CHECK tf_err tf_hub_rights_set_copies(tf_hub_rights *rights, const tf_hub_copies *copies);
 /* NULL is fine. */
 void tf_hub_rights_free(tf_hub_rights *rights);
 

@@ -92,6 +92,16 @@ bool tf_group_list_has(const tf_group_list *list, const tf_node_id *key)
     return false;
 }
 
+const tf_group_member *tf_group_list_find(const tf_group_list *list, tf_slice name)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (tf_slice_eq(tf_slice_str(list->members[i].name), name)) {
+            return &list->members[i];
+        }
+    }
+    return NULL;
+}
+
 bool tf_group_list_eq(const tf_group_list *a, const tf_group_list *b)
 {
     return a->count == b->count && memcmp(a->members, b->members, a->count * sizeof(a->members[0])) == 0;

@@ -28,6 +28,8 @@ void tf_group_line_write(tf_writer *w, const tf_group_member *member);
 void tf_group_list_write(tf_writer *w, const tf_group_list *list);
 
 bool tf_group_list_has(const tf_group_list *list, const tf_node_id *key);
+/* NULL: no member has the name. */
+const tf_group_member *tf_group_list_find(const tf_group_list *list, tf_slice name);
 bool tf_group_list_eq(const tf_group_list *a, const tf_group_list *b);
 
 #endif

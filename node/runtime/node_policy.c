@@ -16,6 +16,9 @@ static tf_err set_rights(tf_node *node, const tf_node_rules *rules)
     if (err == TF_OK && rules->access_extras != NULL) {
         err = tf_hub_rights_extend(rights, rules->access_extras, tf_node_roster(node));
     }
+    if (err == TF_OK && rules->copies.count > 0) {
+        err = tf_hub_rights_set_copies(rights, &rules->copies);
+    }
     if (err == TF_OK) {
         tf_hub_use_rights(node->hub, tf_edge_now(), rights);
     } else {

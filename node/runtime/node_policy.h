@@ -18,6 +18,7 @@ typedef struct tf_node_rules {
     size_t retention_count;
     uint32_t rate; /* both as in tf_node_policies */
     uint32_t rate_bytes;
+    tf_hub_copies copies;
 } tf_node_rules;
 
 /* Copies the rules, which the caller has validated. TF_ERR_NOMEM. */

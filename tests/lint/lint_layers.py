@@ -62,7 +62,7 @@ NODE = {
                     "mqtt/topics", "mqtt/retained"],
     "mqtt/absent": ["mqtt", "mqtt/topics", "mqtt/retained", "mqtt/bridge"],
     "relay/enrollment": ["", "front", "config", "http", "monitor", "fleet", "runtime", "hub"],
-    "relay/group": ["", "front", "tunnel", "admin", "config", "fleet", "runtime", "mesh", "hub"],
+    "relay/group": ["", "front", "tunnel", "admin", "config", "bridge", "fleet", "runtime", "mesh", "hub"],
     "relay/meter": ["", "front", "config", "runtime", "client"],
     "relay": ["", "front", *FRONTS, "mqtt/bridge", "relay/enrollment", "relay/group", "tunnel", "admin", "config",
               "monitor", "bridge", "room", "fleet", "runtime", "store/log", "store/postgres", "mqtt/topics",

@@ -5,6 +5,7 @@
 
 #include "handshake/node_id.h"
 #include "node/config/config_group.h"
+#include "node/config/config_keepers.h"
 #include "node/fleet/registry_node.h"
 #include "node/runtime/lan.h"
 #include "node/sys/relays.h"
@@ -56,6 +57,9 @@ bool tf_group_decide_rights(const tf_front_host *host, const tf_config *config, 
         .grant.limited = true,      /* never `any` or a service's default, and this node carries no circuits for it */
         .groups = config->group,    /* group:GROUP@PEER, but not a local group:GROUP */
     };
+    if (tf_config_is_keeper(config, member->name)) {
+        out->groups = config->keeper_groups;
+    }
     return true;
 }
 

@@ -2,7 +2,9 @@
 
 #include "node/admin/view.h"
 #include "node/config/config_group.h"
+#include "node/config/config_keepers.h"
 #include "node/fleet/registry_node.h"
+#include "node/relay/group/keeping.h"
 #include "node/relay/group/peers.h"
 #include "node/runtime/lan.h"
 #include "node/runtime/node_api.h"
@@ -62,13 +64,27 @@ static way best_way(const tf_peer *peer)
     return best;
 }
 
+/* Only a keeper's row has these fields. */
+static void add_keeping(json_t *row, const tf_front_host *host, const tf_group_member *keeper)
+{
+    const tf_unkept unkept = tf_keeping_count(host, keeper);
+    const bool has_all = unkept.pending + unkept.withheld == 0 && !unkept.passes_nothing;
+    (void)json_object_update_new(row, json_pack("{sb sb sI sI}", "keeper", true, "has_all", has_all, "pending",
+                                                (json_int_t)unkept.pending, "withheld", (json_int_t)unkept.withheld));
+}
+
 static json_t *member_json(const tf_front_host *host, const tf_group_member *member)
 {
     char id[TF_NODE_ID_TEXT_LEN + 1];
     tf_node_id_format(&member->key, id);
     const member_state state = state_of_member(host, member);
     const char *via = state == ONLINE ? ways[best_way(tf_peer_find(host->node, &member->key))] : NULL;
-    return json_pack("{ss ss ss ss?}", "name", member->name, "id", id, "state", member_states[state], "via", via);
+    json_t *row =
+        json_pack("{ss ss ss ss?}", "name", member->name, "id", id, "state", member_states[state], "via", via);
+    if (tf_config_is_keeper(host->config, member->name)) {
+        add_keeping(row, host, member);
+    }
+    return row;
 }
 
 json_t *tf_group_status(const tf_front_host *host, const tf_group_follower *follower, json_t *warnings)
@@ -94,6 +110,9 @@ char *tf_group_members_text(const tf_front_host *host, json_t *status)
     json_t *rows = json_object_get(status, "members");
     json_t *own_row = json_pack("{sO ss ss sn}", "name", json_object_get(status, "self"), "id", id, "state",
                                 member_states[ONLINE], "via");
+    if (tf_config_keeps(host->config)) {
+        (void)json_object_set_new(own_row, "keeper", json_true());
+    }
     bool is_whole = json_array_insert_new(rows, 0, own_row) == 0;
     for (size_t i = 0; is_whole && i < json_array_size(rows); i++) {
         is_whole = json_object_set_new(json_array_get(rows, i), "self", json_boolean(i == 0)) == 0;

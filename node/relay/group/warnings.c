@@ -3,7 +3,9 @@
 #include "node/admin/view.h"
 #include "node/base/pattern.h"
 #include "node/config/config_group.h"
+#include "node/config/config_keepers.h"
 #include "node/hub/readers.h"
+#include "node/relay/group/keeping.h"
 #include "node/runtime/inspect.h"
 
 #define WARNINGS_MAX 32u /* room for two about each member */
@@ -72,6 +74,28 @@ static void add_misaddressed(json_t *warnings, const tf_front_host *host, const 
     }
 }
 
+/* -- keepers ------------------------------------------------------------------------------------------------------- */
+
+static void add_idle_keepers(json_t *warnings, const tf_front_host *host, const tf_group_follower *follower)
+{
+    char text[TF_WHY_MAX];
+    char self[TF_PEER_NAME_MAX + 1] = "";
+    const tf_config *config = host->config;
+    const tf_group_list others = tf_group_follower_others(follower, config);
+    (void)tf_config_own_name(config, tf_config_group_relay(config), self);
+    for (size_t i = 0; others.count > 0 && i < config->keepers.count; i++) {
+        const char *name = config->keepers.items[i];
+        const tf_group_member *keeper = tf_group_list_find(&others, tf_slice_str(name));
+        if (keeper == NULL && strcmp(name, self) != 0) {
+            (void)tf_why(text, "the keeper %s is no member; whoever enrolls under that name is trusted as one", name);
+            add(warnings, text);
+        } else if (keeper != NULL && tf_keeping_count(host, keeper).passes_nothing) {
+            (void)tf_why(text, "the keeper %s passes nothing on; its own file needs keepers = %s too", name, name);
+            add(warnings, text);
+        }
+    }
+}
+
 /* -- all warnings -------------------------------------------------------------------------------------------------- */
 
 json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *follower)
@@ -79,6 +103,7 @@ json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *fo
     json_t *warnings = json_array();
     tf_config_find_missing_rights(host->config, add, warnings);
     add_misaddressed(warnings, host, follower);
+    add_idle_keepers(warnings, host, follower);
     return warnings;
 }
 
