@@ -11,13 +11,17 @@ import hashlib
 import json
 import os
 import sys
+import unicodedata
 import uuid
+from collections.abc import Iterator
 from pathlib import Path
 
 import twofold
 
 PART_BYTES = 1_000_000  # fits a message of 1 MiB, with its metadata
 NAME_BYTES = 255  # the limit of Linux file systems
+JOINERS = "\u200c\u200d"  # Persian and many emoji need these
+QUIET_SECONDS = 10  # the next part arrives within this time on a link of 1 Mbit/s
 
 
 @dataclasses.dataclass(frozen=True)
@@ -39,9 +43,13 @@ class Part:
         return self.end == self.size
 
 
+def is_text(letter: str) -> bool:
+    return letter.isprintable() or unicodedata.category(letter) == "Zs" or letter in JOINERS
+
+
 def check_name(name: str) -> None:
     """Accepts only a name that stays in the receiver's folder, and out of its .partial."""
-    is_plain = name.isprintable() and "/" not in name and not name.startswith(".")
+    is_plain = all(map(is_text, name)) and "/" not in name and not name.startswith(".")
     if not is_plain or not 0 < len(name.encode()) <= NAME_BYTES:
         raise ValueError(f"invalid file name {name!r}: it must be printable, without a slash or a leading dot")
 
@@ -102,6 +110,13 @@ def interrupted_part(relay: twofold.Connection, channel: str) -> Part | None:
     return part if has_start and not part.is_last else None
 
 
+def warn_if_cut(relay: twofold.Connection, channel: str, last: Part) -> None:
+    for stored in relay.channels():
+        if stored.name == channel and stored.head - stored.first < last.offset // PART_BYTES:
+            report(f"{last.name}: {channel} has already deleted the file's start, so a later receiver cannot get it; "
+                   "check the channel's max_bytes")
+
+
 def send(relay: twofold.Connection, channel: str, path: Path) -> None:
     check_name(path.name)
     original = path.stat()
@@ -122,6 +137,7 @@ def send(relay: twofold.Connection, channel: str, path: Path) -> None:
             relay.publish(channel, body, id=f"{part.transfer}-{part.offset}", meta=json.dumps(dataclasses.asdict(part)))
             show_progress(part)
             if part.is_last:
+                warn_if_cut(relay, channel, part)
                 return
             part = dataclasses.replace(part, offset=part.end)
 
@@ -133,18 +149,18 @@ class Folder:
         self.path = path
         self.partial = path / ".partial"
         self.partial.mkdir(parents=True, exist_ok=True)
-        self.reported_transfer: str | None = None
+        self.missing: dict[str, str] = {}  # by file name; a newer version makes the report needless
 
     def add(self, part: Part, body: bytes) -> bool:
         """Returns whether the part completes its file. A part that comes again after a crash does no harm."""
         draft = self.partial / part.name
+        self.missing.pop(part.name, None)
         received = draft.stat().st_size if draft.exists() else 0
         if part.offset > received:
             if part.is_last and self.has_file(part):  # as after a crash between the rename and the confirmation
                 return True
-            if part.transfer != self.reported_transfer:
-                report(f"{part.name}: bytes {received:,} to {part.offset - 1:,} are missing; send the file again")
-                self.reported_transfer = part.transfer
+            if part.is_last:
+                self.missing[part.name] = f"bytes {received:,} to {part.offset - 1:,} are missing"
             return False
         with draft.open("ab") as file:
             file.truncate(part.offset)
@@ -154,6 +170,11 @@ class Folder:
         sync_folder(self.partial)
         show_progress(part)
         return part.is_last and self.finish(part)
+
+    def report_missing(self) -> None:
+        for name, problem in self.missing.items():
+            report(f"{name}: {problem}; send the file again, unless a newer version is on its way")
+        self.missing.clear()
 
     def has_file(self, part: Part) -> bool:
         target = self.path / part.name
@@ -172,10 +193,22 @@ class Folder:
         return True
 
 
+def follow(messages: twofold.Subscription, folder: Folder) -> Iterator[twofold.Message]:
+    """Reports incomplete files only after the backlog, which often begins with the end of an outdated version."""
+    for message in messages:
+        yield message
+        while folder.missing:
+            try:
+                yield messages.next(QUIET_SECONDS)
+            except twofold.Timeout:
+                folder.report_missing()
+
+
 def receive(relay: twofold.Connection, channel: str, path: Path, once: bool) -> None:
     folder = Folder(path)
     durable = "files-" + hashlib.sha256(bytes(path.resolve())).hexdigest()[:16]  # each folder has its own position
-    for message in relay.subscribe(channel, durable=durable, start="first", wait_for_channel=True, on_gap=report):
+    messages = relay.subscribe(channel, durable=durable, start="first", wait_for_channel=True, on_gap=report)
+    for message in follow(messages, folder):
         try:
             part = parse_part(message)
         except ValueError as error:
@@ -187,6 +220,7 @@ def receive(relay: twofold.Connection, channel: str, path: Path, once: bool) -> 
             print(path / part.name, flush=True)  # your work goes here
         message.confirm(wait=True)  # with the wait, a crash repeats at most this part
         if is_complete and once:
+            folder.report_missing()
             return
 
 

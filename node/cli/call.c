@@ -272,17 +272,6 @@ static int start(call *c, const char *uri)
     return err == TF_ERR_USAGE ? tf_cli_bad_object_name("call", c->name) : tf_cli_error(&c->cli, err);
 }
 
-static void explain_failure(call *c, const char *uri)
-{
-    if (c->is_missing) {
-        tf_cli_explain_missing_name(&c->cli, uri, c->name,
-                                    "MEMBER/NAME needs a program that serves NAME on that member, and a match for "
-                                    "NAME in [mesh] call here");
-    } else if (c->code == TF_EXIT_TIMEOUT) {
-        tf_cli_explain_absence(&c->cli, uri, c->name);
-    }
-}
-
 int tf_cmd_call(int argc, char **argv)
 {
     tf_options o;
@@ -297,7 +286,11 @@ int tf_cmd_call(int argc, char **argv)
     if (code == TF_EXIT_OK) {
         tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
         code = run(&c);
-        explain_failure(&c, o.operands[0]);
+        if (c.is_missing) {
+            tf_cli_explain_missing_name(&c.cli, o.operands[0], c.name,
+                                        "MEMBER/NAME needs a program that serves NAME on that member, and a match for "
+                                        "NAME in [mesh] call here");
+        }
         if (c.file == NULL && o.operand_count == 3) {
             warn_of_unread_input();
         }

@@ -73,17 +73,16 @@ static json_t *fetch_for_hint(tf_cli *cli, const char *uri, const char *name)
     return NULL;
 }
 
-/* The row for the first level of the name, or NULL. */
-static const json_t *find_member(const json_t *list, const char *name)
+static bool begins_with_member(const json_t *list, const char *name)
 {
     const json_t *rows = json_object_get(list, "members");
     for (size_t i = 0; i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
         if (tf_slice_eq(tf_slice_str(text_of(row, "name")), tf_slice_of(name, strcspn(name, "/")))) {
-            return row;
+            return true;
         }
     }
-    return NULL;
+    return false;
 }
 
 static void join_names(const json_t *rows, char out[NAMES_TEXT_MAX])
@@ -101,22 +100,12 @@ void tf_cli_explain_missing_name(tf_cli *cli, const char *uri, const char *name,
 {
     char names[NAMES_TEXT_MAX];
     json_t *list = fetch_for_hint(cli, uri, name);
-    if (find_member(list, name) != NULL) {
+    if (begins_with_member(list, name)) {
         tf_complain(cli->command, "%s", advice);
     } else if (list != NULL) {
         join_names(json_object_get(list, "members"), names);
         tf_complain(cli->command, "no member is named '%.*s'; the members are %s", (int)strcspn(name, "/"), name,
                     names);
-    }
-    json_decref(list);
-}
-
-void tf_cli_explain_absence(tf_cli *cli, const char *uri, const char *name)
-{
-    json_t *list = fetch_for_hint(cli, uri, name);
-    const json_t *member = find_member(list, name);
-    if (strcmp(text_of(member, "state"), "away") == 0) {
-        tf_complain(cli->command, "unavailable: the member %s is away", text_of(member, "name"));
     }
     json_decref(list);
 }

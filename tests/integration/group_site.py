@@ -21,6 +21,7 @@ import field
 import lib
 import machine
 import manual
+import python_package
 from depots import DISK
 from lib import until
 
@@ -33,6 +34,19 @@ while True:
     with contextlib.suppress(OSError), server.accept()[0] as client:
         client.sendall(b"hello\\n")
         client.recv(1)
+"""
+UDP_ECHO = """import socket, sys
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("127.0.0.1", int(sys.argv[1])))
+print(flush=True)
+while True:
+    server.sendto(*server.recvfrom(65536))
+"""
+AWAIT_ECHO = """import select, socket, sys
+client = socket.socket(type=socket.SOCK_DGRAM)
+while not select.select([client], [], [], 0.05)[0]:
+    client.sendto(b"frame" * 260, ("127.0.0.1", int(sys.argv[1])))
+assert client.recv(65536) == b"frame" * 260
 """
 
 
@@ -152,6 +166,27 @@ class Member(Node):
         """Starts a TCP server that says hello."""
         self.run(sys.executable, "-c", GREETER, str(port)).out.wait_lines(1)
 
+    def serve_echo(self, port):
+        self.run(sys.executable, "-c", UDP_ECHO, str(port)).out.wait_lines(1)
+
+    def await_echo(self, port):
+        """Starts a program that sends datagrams until one comes back."""
+        return self.run(sys.executable, "-c", AWAIT_ECHO, str(port))
+
+    def serve_object(self, name):
+        """Its answer is this member's name and the method."""
+        self.client("serve", name, "--ready", "--", "echo", self.name).out.wait_lines(1)
+
+    def python(self, *arguments, **more):
+        """Python with this build's package."""
+        settings = [f"{name}={value}" for name, value in python_package.environment().items()]
+        return self.run("env", *settings, sys.executable, *arguments, **more)
+
+    def shell(self, script):
+        """Runs a block of the manual."""
+        path = os.path.dirname(lib.TWOFOLD) + os.pathsep + os.environ["PATH"]
+        return self.run("env", "PATH=" + path, "bash", "-c", script, cwd=self.world.folder)
+
     def control_clock(self):
         """Returns the controls of machine.py for the programs that it starts from now on."""
         plain = dict(self.world.env)
@@ -191,9 +226,9 @@ class Member(Node):
 
 class Site:
     """lan: whether new members have an address on the switch. store: the [store] section of the relay east.
-    delay: of each uplink, in milliseconds one way; None: a plain cable."""
+    delay: of each uplink, in milliseconds one way; None: a plain cable. example: the members' file."""
 
-    def __init__(self, world, lab, lan=True, store=DISK, delay=None):
+    def __init__(self, world, lab, lan=True, store=DISK, delay=None, example="member"):
         self.world, self.lab, self.has_lan, self.delay = world, lab, lan, delay
         self.numbers, self.hosts, self.rounds = itertools.count(1), itertools.count(1), itertools.count(1)
         self.ports = itertools.count(PORT)
@@ -204,7 +239,7 @@ class Site:
         self.ip("switch", "link add name lan up type bridge")
         self.east = self.add_relay("east", store).start()
         self.ticket = self.east.invite("--uses", "32")
-        self.member_file = manual.example("member").replace("TICKET", self.ticket) + DISK
+        self.member_file = manual.example(example).replace("TICKET", self.ticket) + DISK
 
     def ip(self, namespace, *commands):
         field.run("ip", "-n", self.lab.names[namespace], "-batch", "-", text="\n".join(commands) + "\n")

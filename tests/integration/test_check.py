@@ -36,6 +36,26 @@ def test_warnings_do_not_fail(world):
     assert {finding["level"] for finding in findings} == {"warning"}
 
 
+def test_rights_that_leave_out_the_group_are_named(world):
+    world.relay()
+    ticket = world.twofold("invite", "--data", "relay").ends(OK)[0].decode().strip()
+    robot = world.twofold("example", "robot").succeeds().decode().replace("TICKET", ticket) + "[node]\nname = a\n"
+    for text in (robot, robot.replace("eth*,en*,wl*", "eth0, wlan0\nlan = br0"),
+                 '[channel "all/secret"]\nread = any\nwrite = any\n' + robot):
+        assert check(world, text, OK) == []
+    granted = '"]\nread = any, group:team@east'
+    for right, wrong, words in (
+            ("all/*" + granted, 'all/*"]\nread = any, group:team', "cannot pull all/*"),
+            ("all/files" + granted, 'all/files"]\nread = any, group:Team@east', "cannot pull all/files"),
+            ('to/{peer}"]\nread = any, {peer}', 'to/{peer}"]\nread = any', "cannot pull to/{self}:"),
+            ('"to/{peer}/*"', '"too/{peer}/*"', "cannot pull to/{self}/*: it needs a [channel] section"),
+            ('"live/*"', '"life/*"', "cannot pull live/*: it needs a [channel] section"),
+            ("api/*" + granted, 'api/*"]\nread = any', "cannot call api/*"),
+            ("22\nallow = group:team@east", "22\nallow = any", "cannot use ssh")):
+        findings = check(world, robot.replace(right, wrong), OK)
+        assert [words in each["text"] for each in findings if "other members" in each["text"]] == [True], findings
+
+
 def test_risks_of_a_fleet_are_named_with_their_remedy(world):
     def example(name):
         text = manual.example(name).replace("password_file = /etc/twofold/passwords", "anonymous = yes")

@@ -27,7 +27,8 @@ def test_manual_has_every_option_and_no_other(world):
     manual = text_of("deploy", "man", "twofold.1").replace("\\-", "-")
     known = {"--help", "--name", "-x"}
     for command in ("relay", "pub", "sub", "cat", "channel", "ping", "serve", "call", "ref", "backup", "restore",
-                    "store", "keygen", "forward", "token", "status", "reload", "invite", "enroll", "peer"):
+                    "store", "keygen", "forward", "token", "status", "reload", "invite", "enroll", "peer",
+                    "members"):
         options = options_in_help(world, command)
         assert options, command
         for option in options:

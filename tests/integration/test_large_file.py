@@ -166,6 +166,26 @@ def test_missing_and_damaged_parts_are_reported_and_the_old_file_stays(world):
     assert old.read_bytes() == content
 
 
+def test_outdated_version_is_skipped_quietly(world):
+    relay, name = world.relay(), "東京\u3000map\u00a01"
+    with twofold.connect(relay.uri, identity=world.key("pub")) as connection:
+        publish_part(connection, name, bytes(PART + 1), PART)
+    run(world, relay, "send", world.write(name, "new")).ends(0)
+    assert "missing" not in run(world, relay, "receive", "maps", "--once").ends(0)[1]
+    assert Path(world.path("maps/" + name)).read_text() == "new"
+
+
+def test_both_ends_report_a_file_whose_start_was_deleted(world):
+    relay = world.relay()
+    sender = run(world, relay, "send", world.write("city.map", bytes(PART + 1)), program=("-c", PACED))
+    wait_for_parts(sender, 1)
+    with twofold.connect(relay.uri, identity=world.key("pub")) as connection:
+        connection.trim("maps", 2)
+    allow(sender, 2)
+    assert "already deleted the file's start" in sender.ends(0)[1]
+    run(world, relay, "receive", "maps").err.wait_for("bytes 0 to 999,999 are missing; send the file again")
+
+
 def test_file_is_announced_again_after_a_failure_that_follows_the_rename(world):
     relay = world.relay()
     run(world, relay, "send", world.write("city.map", bytes(PART + 1))).ends(0)

@@ -88,6 +88,9 @@ static void clear_entries(tf_list *list)
 /* NULL, or why this relay must not run the bridge now. */
 static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *deadline)
 {
+    if (tf_config_is_isolated(b->host->config)) { /* a clone would take over the original's session */
+        return "this node was renamed, and has on_rename = stop";
+    }
     if (tf_hub_key_tenure(b->context.view.hub) == TF_KEY_ELSEWHERE) { /* the lease is in the name of the key */
         *deadline = tf_time_min(*deadline, now + START_AGAIN_AFTER);
         return TF_KEY_ELSEWHERE_TEXT;
