@@ -160,6 +160,9 @@ static int print_uri(const process *p, const tf_config *config)
         (void)fprintf(tf_out(), "%s\n", uri);
         return tf_out_finish("relay", TF_EXIT_OK);
     }
+    if (tf_config_is_isolated(config)) { /* it joins no relay, but must stay up to give the remedy */
+        return TF_EXIT_OK;
+    }
     return tf_usage("relay", "--print-uri: without a listener or --join there is no URI");
 }
 

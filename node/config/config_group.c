@@ -30,15 +30,16 @@ const tf_config_bridge *tf_config_group_bridge(const tf_config *config)
     return NULL;
 }
 
-const char *tf_config_group_source(const char *source, const char *reader, char out[TF_CHANNEL_NAME_MAX + 1])
+const char *tf_config_fill_marks(const char *pattern, const char *self, const char *peer,
+                                 char out[TF_CHANNEL_NAME_MAX + 1])
 {
     tf_writer w;
     tf_wr_init(&w, (uint8_t *)out, TF_CHANNEL_NAME_MAX);
-    for (const char *mark; (mark = strchr(source, '{')) != NULL; source = mark + MARK_LEN) {
-        tf_wr_bytes(&w, tf_slice_of(source, (size_t)(mark - source)));
-        tf_wr_bytes(&w, tf_slice_str(strncmp(mark, "{self}", MARK_LEN) == 0 ? reader : "*"));
+    for (const char *mark; (mark = strchr(pattern, '{')) != NULL; pattern = mark + MARK_LEN) {
+        tf_wr_bytes(&w, tf_slice_of(pattern, (size_t)(mark - pattern)));
+        tf_wr_bytes(&w, tf_slice_str(strncmp(mark, "{self}", MARK_LEN) == 0 ? self : peer));
     }
-    tf_wr_bytes(&w, tf_slice_str(source));
+    tf_wr_bytes(&w, tf_slice_str(pattern));
     out[tf_wr_len(&w)] = '\0';
     return out;
 }

@@ -8,8 +8,9 @@
 tf_slice tf_config_group_name(const tf_config *config);
 const tf_config_peer *tf_config_group_relay(const tf_config *config);
 const tf_config_bridge *tf_config_group_bridge(const tf_config *config); /* NULL: there is none */
-/* The source of one of its pulls as a pattern, with `reader` for {self} and * for {peer}. Returns `out`. */
-const char *tf_config_group_source(const char *source, const char *reader, char out[TF_CHANNEL_NAME_MAX + 1]);
+/* Replaces {self} and {peer} in a valid source or section pattern with names or wildcards. Returns `out`. */
+const char *tf_config_fill_marks(const char *pattern, const char *self, const char *peer,
+                                 char out[TF_CHANNEL_NAME_MAX + 1]);
 
 /* Reports each pull, `call` and `forward` that a member with the same file would refuse. */
 void tf_config_find_missing_rights(const tf_config *config, void (*report)(void *ctx, const char *text), void *ctx);

@@ -2,6 +2,8 @@
 #include "node/config/config_group.h"
 #include "node/config/config_internal.h"
 
+#define READER "member" /* stands for any name */
+
 typedef struct search {
     const tf_config *config;
     void (*report)(void *ctx, const char *text);
@@ -18,6 +20,12 @@ static bool includes_members(const tf_config *config, const tf_config_access *ac
     return access->owner;
 }
 
+static bool overlap(const char *a, const char *b)
+{
+    const bool are_both_open = strchr(a, '*') != NULL && strchr(b, '*') != NULL;
+    return are_both_open ? tf_config_may_overlap(a, b) : tf_config_covers(a, b) || tf_config_covers(b, a);
+}
+
 /* `verb` is the key that asks for the names of `pattern`, and `written` is its value. A section for only some of those
  * names may withhold them on purpose, so it is suspect only if it names another group. */
 static void check_readable(const search *s, const char *verb, const char *written, const char *pattern)
@@ -31,10 +39,12 @@ static void check_readable(const search *s, const char *verb, const char *writte
     bool is_covered = false;
     for (size_t i = 0; i < config->channel_count && !is_covered; i++) {
         const tf_config_channel *section = &config->channels[i];
-        if (section->is_traffic_only || !tf_config_may_overlap(section->pattern, pattern)) {
+        char names[TF_CHANNEL_NAME_MAX + 1];
+        (void)tf_config_fill_marks(section->pattern, READER, READER, names);
+        if (section->is_traffic_only || !overlap(names, pattern)) {
             continue;
         }
-        is_covered = tf_config_covers(section->pattern, pattern);
+        is_covered = tf_config_covers(names, pattern);
         const bool is_meant_for_it = is_covered && strcmp(section->pattern, "*") != 0;
         if (includes_members(config, &section->read)) {
             has_section = true;
@@ -70,7 +80,7 @@ void tf_config_find_missing_rights(const tf_config *config, void (*report)(void 
     for (size_t i = 0; bridge != NULL && i < bridge->pull.count; i++) {
         char pattern[TF_CHANNEL_NAME_MAX + 1];
         const char *source = bridge->pull.list[i].names.source;
-        check_readable(&s, "pull", source, tf_config_group_source(source, "member", pattern));
+        check_readable(&s, "pull", source, tf_config_fill_marks(source, READER, "*", pattern));
     }
     for (size_t i = 0; i < config->called.count; i++) {
         check_readable(&s, "call", config->called.items[i], config->called.items[i]);

@@ -173,7 +173,9 @@ def test_clone_connects_to_nobody_and_gives_the_remedy(site):
 
     clone.kill()
     clone.serve_greeting(7420)
-    status = clone.start().admin.status()
+    clone.twofold("relay", "-c", site.world.path("d.conf"), "--data", clone.data, "--name", "d",
+                  "--print-uri").err.wait_for("event=fallback")
+    status = clone.admin.status()
     assert status["fallback"]["using"] == "lifeline.conf" and remedy in status["enrollments"][0]["reason"]
     assert sent() == 0
 

@@ -25,7 +25,7 @@ static bool is_pulled_by(const tf_config_bridge *bridge, const char *reader, tf_
     for (size_t i = 0; i < bridge->pull.count; i++) {
         const char *source = bridge->pull.list[i].names.source;
         const bool counts = strcmp(reader, "*") != 0 || strstr(source, "{self}") != NULL;
-        if (counts && tf_pattern_matches(tf_slice_str(tf_config_group_source(source, reader, pattern)), channel)) {
+        if (counts && tf_pattern_matches(tf_slice_str(tf_config_fill_marks(source, reader, "*", pattern)), channel)) {
             return true;
         }
     }
