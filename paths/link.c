@@ -392,6 +392,11 @@ bool tf_link_is_quiet(const tf_link *link)
            tf_link_bulk_acked(link) == tf_link_bulk_next(link);
 }
 
+tf_time tf_link_data_at(const tf_link *link)
+{
+    return link->bond->data_at;
+}
+
 bool tf_link_is_busy(const tf_link *link)
 {
     return !tf_link_is_quiet(link) && tf_link_is_live(link);

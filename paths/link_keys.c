@@ -238,6 +238,15 @@ void tf_link_datagram_down(tf_link *link, tf_time now)
     tf_link_settle(link, now);
 }
 
+void tf_link_datagram_retry(tf_link *link, tf_time now)
+{
+    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+    if (route->verdict == TF_VERDICT_DOWN) {
+        tf_link_route_restart_backoff(route, now);
+        tf_link_probe_route(link, now, TF_ROUTE_DATAGRAM);
+    }
+}
+
 void tf_link_datagram_refused(tf_link *link, tf_time now, size_t size)
 {
     tf_link_enter(link, now);

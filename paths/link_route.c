@@ -58,6 +58,12 @@ static tf_time wary_span(const tf_link_route *route)
     return doublings < WARY_DOUBLINGS ? TF_WARY_MIN << doublings : TF_WARY_MAX;
 }
 
+void tf_link_route_restart_backoff(tf_link_route *route, tf_time now)
+{
+    route->since = now;
+    route->down_delay = tf_time_min(tf_link_rtt_probe(&route->rtt), TF_PROBE_DOWN_SOON);
+}
+
 void tf_link_route_set(tf_link_route *route, tf_time now, tf_verdict verdict)
 {
     if (route->verdict == verdict) {
@@ -74,7 +80,7 @@ void tf_link_route_set(tf_link_route *route, tf_time now, tf_verdict verdict)
     if (verdict == TF_VERDICT_DOWN) {
         route->downs++;
         tf_route_flight_init(&route->flight);
-        route->down_delay = tf_time_min(tf_link_rtt_probe(&route->rtt), TF_PROBE_DOWN_SOON);
+        tf_link_route_restart_backoff(route, now);
         route->probe_at = now;
         route->probe_wanted = false;
     }

@@ -2,6 +2,8 @@
  * without a slot is on standby, which the peer need not know (link_watch.c). */
 #include "paths/link_private.h"
 
+#define MAPPING_KEEPALIVE (18 * TF_SECOND) /* forgetful NATs keep a UDP flow for 20 or 30 s */
+
 bool tf_link_standby_is_idle(const tf_link *link, tf_route route)
 {
     bool metered = tf_time_max(link->bond->config.keepalive, link->bond->config.peer_keepalive) > TF_KEEPALIVE;
@@ -56,6 +58,20 @@ static void follow_stream(tf_link *link)
     }
 }
 
+static void choose_keepalive(tf_link *link)
+{
+    const bool is_short = link->keeps_mapping && !tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM);
+    const tf_time agreed = link->bond->config.keepalive;
+    link->routes[TF_ROUTE_DATAGRAM].keepalive = is_short ? tf_time_min(agreed, MAPPING_KEEPALIVE) : agreed;
+}
+
+void tf_link_keep_mapping(tf_link *link, tf_time now, bool keeps)
+{
+    tf_link_enter(link, now);
+    link->keeps_mapping = keeps;
+    choose_keepalive(link);
+}
+
 void tf_link_replan(tf_link *link, tf_time now)
 {
     tf_link_bond *bond = link->bond;
@@ -77,6 +93,7 @@ void tf_link_replan(tf_link *link, tf_time now)
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         tf_link_datagram_set_carrying(leg, now, !changes.has_stream);
         tf_link_move_resume(leg, now);
+        choose_keepalive(leg);
     }
 }
 

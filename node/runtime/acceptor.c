@@ -458,7 +458,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
     tf_connection_hello(node, id, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
     ours.offer.features |=
         TF_FEATURE_DIRECT | TF_FEATURE_ZSTD | TF_FEATURE_FAILOVER | tf_negotiate_standby_features(TF_ROUTES_BOTH);
-    ours.offer.features |= TF_FEATURE_BULK_COPIES;
+    ours.offer.features |= TF_FEATURE_BULK_COPIES | TF_FEATURE_REST;
     ours.offer.leg.present = true;
     const tf_connection *accepted = before != NULL && !before->agreed.dialler ? before : NULL;
     tf_negotiate_session state = session_state(node, accepted, theirs->offer.leg.id);

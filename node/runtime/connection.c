@@ -133,6 +133,7 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     offer->join = tf_peers_join(node, to);
     offer->features |= peer != NULL && peer->failover != NULL ? TF_FEATURE_FAILOVER : 0u;
     offer->features |= peer != NULL && tf_peer_is_meshed(peer) && !peer->uri.no_direct ? TF_FEATURE_DIRECT : 0u;
+    offer->features |= tf_node_has_member(node, to) ? TF_FEATURE_REST : 0u;
 }
 
 tf_negotiate_session tf_connection_state(const tf_connection *c, unsigned leg_id)

@@ -6,6 +6,7 @@
 #include "node/base/refusal.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/cookie_search.h"
+#include "node/runtime/dial_warning.h"
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/store_watch.h"
@@ -23,6 +24,7 @@ typedef struct alternative {
     tf_host host;
     tf_dial policy;
     tf_cookie_search cookies;
+    tf_dial_warning warning;
     tf_time paused_until;     /* after a handshake in vain; it outlasts a search for a store */
     tf_stream *dial;          /* until its TLS handshake ends */
     tf_store_watch watch;     /* while it runs, the relay is not dialled */
@@ -150,10 +152,12 @@ static void end_dial(alternative *relay)
     tf_dial_failed(&relay->policy, &view);
 }
 
-static void dial_failed(alternative *relay, const char *text, bool refused)
+static void dial_failed(alternative *relay, tf_dial_fault fault, const char *text, bool refused)
 {
     tf_node *node = relay->peer->node;
-    TF_LOG_ABOUT(node, &relay->candidate.where.node, TF_LOG_WARN, "dial_failed", tf_log_bool("refused", refused),
+    const bool warns = tf_dial_warning_is_due(&relay->warning, relay->peer, fault, text);
+    const tf_log_level level = warns ? TF_LOG_WARN : TF_LOG_DEBUG;
+    TF_LOG_ABOUT(node, &relay->candidate.where.node, level, "dial_failed", tf_log_bool("refused", refused),
                  tf_log_str("reason", text));
     tf_failover_dial_failed(relay->peer->failover, &relay->candidate, text, refused);
     end_dial(relay);
@@ -235,6 +239,7 @@ static void on_opened(void *ctx, tf_stream *stream)
     }
     relay->dial = NULL;
     end_dial(relay);
+    relay->warning = (tf_dial_warning){0};
     tf_peer_claim_relay(peer, &relay->candidate.where.node);
     tf_diallers_adopt(peer->diallers, &relay->candidate, stream);
 }
@@ -246,13 +251,14 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     const bool has_new_key = tf_enrollment_reread_remote(relay->peer->node, &relay->candidate.where.node, end);
     bool is_other_node = end->other_node && !has_new_key;
     bool is_closed = end->system_error == ECONNREFUSED;
+    const tf_dial_fault fault = {.stage = end->stage, .system_error = end->system_error};
     tf_cookie_search_dial_ended(&relay->cookies, end);
     if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {
-        dial_failed(relay, "it does not have the node id in the URI", is_other_node && !relay->peer->welcomed);
+        dial_failed(relay, fault, "it does not have the node id in the URI", is_other_node && !relay->peer->welcomed);
     } else {
         char text[TF_STREAM_TEXT_MAX];
         (void)snprintf(text, sizeof(text), "%s%s", end->text, tf_cookie_search_note(&relay->cookies));
-        dial_failed(relay, text, false);
+        dial_failed(relay, fault, text, false);
     }
     if (is_other_node) {
         tf_failover_back_off(relay->peer->failover, &relay->candidate, TF_COSTLY_PAUSE_MAX);
@@ -268,7 +274,7 @@ static void dial_addresses(alternative *relay)
     const tf_dialler_view first = tf_peer_dialler(relay->peer, 0);
     size_t binds = tf_binding_plan_other(first.binding, &relay->host, relay->candidate.binds);
     if (binds == 0) {
-        dial_failed(relay, "no interface in uplinks= is usable", false);
+        dial_failed(relay, (tf_dial_fault){.stage = TF_STAGE_NONE}, "no interface in uplinks= is usable", false);
         return;
     }
     const tf_stream_target target = {.pin = &relay->candidate.where.node,
@@ -282,7 +288,7 @@ static void dial_addresses(alternative *relay)
                            relay->candidate.has_datagram ? &relay->candidate.datagram : NULL);
     tf_err err = tf_host_dial(&relay->host, target, &relay->dial, &ops, relay);
     if (err != TF_OK) {
-        dial_failed(relay, tf_err_text(err), false);
+        dial_failed(relay, (tf_dial_fault){.stage = TF_STAGE_NONE}, tf_err_text(err), false);
     }
 }
 
@@ -331,7 +337,7 @@ static tf_time run_relay(alternative *relay, tf_time now, tf_time not_before)
     if (relay->policy.dialling && relay->host.count > relay->address_count) {
         dial_addresses(relay);
     } else if (relay->policy.dialling && relay->dial == NULL && !tf_host_is_resolving(&relay->host)) {
-        dial_failed(relay, "the host name could not be looked up", false);
+        dial_failed(relay, (tf_dial_fault){.stage = TF_STAGE_NONE}, "the host name could not be looked up", false);
     }
     return tf_time_max(relay->policy.at, not_before);
 }

@@ -173,6 +173,7 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
     if (leg->via != NULL && tf_direct_ignores(leg, socket, from)) {
         return;
     }
+    tf_direct_note_packet(leg);
     if (generation > leg->heard_generation) {
         leg->heard_generation = generation;
     }
@@ -225,7 +226,7 @@ static void flush_datagrams(tf_leg *leg)
 {
     uint8_t buf[TF_PACKET_MAX];
     tf_link_packet packet;
-    if (leg->keyring == NULL || !leg->has_to || leg->socket == NULL) {
+    if (leg->keyring == NULL || !leg->has_to || leg->socket == NULL || tf_direct_is_resting(leg)) {
         return;
     }
     for (unsigned i = 0; i < PACKETS_TURN; i++) {

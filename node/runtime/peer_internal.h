@@ -34,6 +34,8 @@ struct tf_peer {
     uint64_t attempt;
     uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
     tf_timer give_up;
+    unsigned recalls; /* see resumes_instead; since a route last came up */
+    tf_time recalled_at;
     tf_time lingers_until; /* closed, but its overtaken calls and answers may still finish */
     bool carries;   /* circuits to other peers go through it */
     bool hidden;    /* it was dialled only for those, and the program does not know it */
@@ -117,6 +119,8 @@ typedef struct tf_dial_failure {
 
 void tf_peer_count_dial(tf_peer *peer);
 void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure);
+/* True if this node reaches a member of its group through that relay. */
+bool tf_peer_carries_group(const tf_peer *relay);
 /* Every relay refuses this node. Stops the peer if its options say so. */
 void tf_peer_refused(tf_peer *peer);
 /* Before a HELLO to another relay of its or=: closes the hidden peer there, whose session the HELLO would replace. */

@@ -3,6 +3,7 @@
 
 #define RECOVERY_MAX (7 * MINUTE) /* the longest pause between dials, and two keepalives */
 #define POLL (20 * TF_SECOND)
+#define WAKE_MAX (5 * TF_SECOND)
 
 /* One pass over a member's store. */
 typedef struct reading {
@@ -12,7 +13,8 @@ typedef struct reading {
 
 /* -- logs ---------------------------------------------------------------------------------------------------------- */
 
-static const member *subject_of(group *g, const char *line)
+/* NULL: the line is about no member. */
+static const member *find_subject(group *g, const char *line)
 {
     char key[LABEL_LEN];
     for (EACH_MEMBER(m, g)) {
@@ -21,7 +23,24 @@ static const member *subject_of(group *g, const char *line)
             return m;
         }
     }
-    world_fail("an unknown key is listed: %s", line);
+    return NULL;
+}
+
+static const member *subject_of(group *g, const char *line)
+{
+    const member *subject = find_subject(g, line);
+    if (subject == NULL) {
+        world_fail("an unknown key is listed: %s", line);
+    }
+    return subject;
+}
+
+static void check_new_session(const member *m, const char *line)
+{
+    const member *other = find_subject(m->group, line);
+    if (m->group->keeps_sessions && other != NULL && !other->is_removed && !m->is_removed) {
+        world_fail("%s has lost its session with %s", m->machine.label, other->machine.label);
+    }
 }
 
 void audit_log(void *ctx, const char *line)
@@ -32,6 +51,9 @@ void audit_log(void *ctx, const char *line)
         if (strstr(line, errors[i]) != NULL) {
             world_fail("a node has logged: %s", line);
         }
+    }
+    if (m != NULL && strstr(line, "=session_started ") != NULL) {
+        check_new_session(m, line);
     }
     if (strstr(line, "=member_removed ") != NULL) {
         const member *other = subject_of(m->group, line);
@@ -180,6 +202,15 @@ static const char *find_unfinished(group *g)
         }
     }
     return NULL;
+}
+
+void audit_wake(group *g)
+{
+    world_run(WAKE_MAX);
+    const char *unfinished = find_unfinished(g);
+    if (unfinished != NULL) {
+        world_fail("the group is slow to recover from a sleep: %s", unfinished);
+    }
 }
 
 void audit_round(group *g)

@@ -38,9 +38,9 @@ static void add_member(group *g, unsigned name, const json_t *invitation)
     copy_with_change(TF_EXAMPLES "/member.conf", m->machine.file, "[node]", text);
     copy_with_change(m->machine.file, m->machine.file, "TICKET", ticket);
 
-    sim_interface *modem = sim_interface_new(m->machine.process.host, "wwan0");
-    sim_interface_set_nat(modem, SIM_NAT_SYMMETRIC);
-    m->uplink = sim_wire_new(modem, g->internet);
+    m->modem = sim_interface_new(m->machine.process.host, "wwan0");
+    sim_interface_set_nat(m->modem, SIM_NAT_SYMMETRIC);
+    m->uplink = sim_wire_new(m->modem, g->internet);
     net *n = sim_wire_net(m->uplink);
     for (unsigned end = 0; end < NET_ENDS; end++) {
         net_path_of(n, end)->delay = net_pipe_of(n, end)->delay = (5 + world_draw(75)) * TF_MS;
@@ -93,6 +93,17 @@ void group_set_partition(const member *m, bool is_cut_off)
         } else if (net_pipe_of(n, end)->hole) {
             net_heal_stream(n, end);
         }
+    }
+}
+
+void group_set_asleep(const member *m, bool is_asleep)
+{
+    world_log("%s %s", m->machine.label, is_asleep ? "sleeps" : "wakes");
+    sim_host_set_state(m->machine.process.host, is_asleep ? SIM_HOST_PAUSED : SIM_HOST_RUNNING);
+    sim_host_set_state(m->writer.host, is_asleep ? SIM_HOST_PAUSED : SIM_HOST_RUNNING);
+    sim_interface_set_absent(m->modem, is_asleep);
+    if (!is_asleep) {
+        sim_wire_rebind(m->uplink);
     }
 }
 

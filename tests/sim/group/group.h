@@ -28,6 +28,7 @@ typedef struct member {
     tf_time added_at;
     machine machine;
     shell shell;
+    sim_interface *modem;
     sim_wire *uplink;
     process writer;
     tf_node *client; /* the writer's; NULL before its first message */
@@ -54,6 +55,7 @@ struct group {
     unsigned member_count;
     message messages[MESSAGES_MAX];
     uint32_t message_count;
+    bool keeps_sessions; /* no session between current members may end */
 };
 
 /* group.c */
@@ -63,6 +65,8 @@ void group_clear(group *g);
 void group_remove(member *m);
 void group_invite_successor(member *m, bool replaces);
 void group_set_partition(const member *m, bool is_cut_off);
+/* It stops without notice, and has lost its connections and NAT mappings when it wakes. */
+void group_set_asleep(const member *m, bool is_asleep);
 
 /* writer.c */
 void writer_init(member *m);
@@ -73,5 +77,7 @@ void writer_publish(member *m, unsigned to);
 void audit_log(void *ctx, const char *line);
 /* Runs the world until the group has converged, and checks every store. */
 void audit_round(group *g);
+/* The same after a sleep without other faults, which leaves only seconds. */
+void audit_wake(group *g);
 
 #endif

@@ -7,8 +7,9 @@
 #define ROUNDS 2u
 #define INCIDENTS 8u /* in a round */
 #define BURST 6u     /* messages before each incident, so that it meets some in flight */
+#define NAPS 3u      /* after the rounds */
 
-enum { PARTITION, HEAL, RESTART_MEMBER, RESTART_RELAY, RETIRE, INCIDENT_KINDS };
+enum { PARTITION, HEAL, RESTART_MEMBER, RESTART_RELAY, RETIRE, SLEEP, INCIDENT_KINDS };
 enum { REMOVE, REMOVE_AND_INVITE, REPLACE, LOSE_AND_REPLACE, RETIREMENT_KINDS };
 
 static member *draw_member(group *g)
@@ -49,6 +50,19 @@ static void retire(member *m)
     }
 }
 
+/* Some of the others write to it meanwhile, and so notice its absence at once. */
+static void sleep_for(member *m, tf_time span)
+{
+    group_set_asleep(m, true);
+    for (EACH_MEMBER(other, m->group)) {
+        if (other != m && world_draw(2) == 0) {
+            writer_publish(other, m->name);
+        }
+    }
+    world_run(span);
+    group_set_asleep(m, false);
+}
+
 static void cause_incident(group *g)
 {
     member *m = draw_member(g);
@@ -57,6 +71,8 @@ static void cause_incident(group *g)
         group_set_partition(m, kind == PARTITION);
     } else if (kind == RETIRE && can_retire(m)) {
         retire(m);
+    } else if (kind == SLEEP && m->machine.relay != NULL) {
+        sleep_for(m, (1 + world_draw(200)) * TF_SECOND);
     } else {
         restart(kind == RESTART_RELAY ? &g->relay : &m->machine);
     }
@@ -82,6 +98,22 @@ static void run_round(group *g)
     audit_round(g);
 }
 
+static void run_nap(group *g)
+{
+    /* From unnoticed to beyond a session's timeout. */
+    static const unsigned spans_s[] = {2, 20, 60, 180, 500, 1500};
+    const unsigned longest_ms = 1000 * spans_s[world_draw(COUNT(spans_s))];
+    const tf_time span = (longest_ms - world_draw(longest_ms / 2)) * TF_MS;
+    member *m = draw_member(g);
+    g->keeps_sessions = span < TF_SESSION_TIMEOUT;
+    sleep_for(m, span);
+    if (world_draw(2) == 0) {
+        writer_publish(m, EVERYONE);
+    }
+    audit_wake(g);
+    world_run(world_draw(60) * TF_SECOND);
+}
+
 int main(int argc, char **argv)
 {
     seeds range = {.first = 1, .last = 1};
@@ -98,6 +130,9 @@ int main(int argc, char **argv)
         group_init(g);
         for (unsigned i = 0; i < ROUNDS; i++) {
             run_round(g);
+        }
+        for (unsigned i = 0; i < NAPS; i++) {
+            run_nap(g);
         }
         group_clear(g);
         (void)printf("%u machines, %u messages, trace %016" PRIx64 "\n", g->member_count, g->message_count,

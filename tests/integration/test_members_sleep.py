@@ -1,0 +1,142 @@
+"""Members of a group behind NATs that sleep, change their network, or stay idle."""
+import itertools
+import re
+
+import field
+import lib
+import releases
+from group_site import RELAYS, on_site, wait_connected
+from laptops import Laptop, Login, serve_ssh
+from lib import until
+
+KEEPALIVE, UDP_TIMEOUT = 25, 20  # seconds; about the shortest with which a route rests
+RESTS = "event=direct_route_rests"
+
+
+def has_dialled(member, other):
+    return re.findall(rf"event=session_started .*{other.id[:8]}.* role=(\w+)", member.program.err.text())[-1] == "dialler"
+
+
+def make_dialler(dialler, acceptor, way):
+    """A member that starts is usually the first to dial."""
+    wait_connected([dialler, acceptor], way)
+    while not has_dialled(dialler, acceptor):
+        dialler.start()
+        wait_connected([dialler, acceptor], way)
+
+
+def check_sleep(site, sleeper, other, logins):
+    sleeper.sleep()
+    for login in logins:
+        login.type()
+    other.wait_sees(**{sleeper.name: "away"})
+    sleeper.wake()
+    for login in logins:
+        login.check()
+    site.check_all_directions(sleeper, other)
+
+
+def log_in_both_ways(a, b):
+    logins = [Login(a, b), Login(b, a)]
+    for login in logins:
+        login.check()
+    return logins
+
+
+def check_every_role(site, way):
+    members = [Laptop(site, name, symmetric=way == "relay").start() for name in "ab"]
+    for member in members:
+        serve_ssh(member)
+    for dialler, acceptor in itertools.permutations(members):
+        make_dialler(dialler, acceptor, way)
+        logins = log_in_both_ways(*members)
+        check_sleep(site, acceptor, dialler, logins)
+        check_sleep(site, dialler, acceptor, logins)
+
+
+@on_site(lan=False)
+def test_ssh_survives_sleep_and_a_new_network_with_either_id_and_role(site):
+    check_every_role(site, "direct")
+
+
+@lib.long
+@on_site(lan=False)
+def test_ssh_survives_sleep_without_a_direct_route(site):
+    check_every_role(site, "relay")
+
+
+@lib.long
+@on_site(lan=False)
+def test_ssh_survives_the_sleep_of_a_member_of_0_6(site):
+    members = [Laptop(site, name) for name in "ab"]
+    for member in members:
+        serve_ssh(member)
+    for old, new in itertools.permutations(members):
+        old.binary, new.binary = releases.binary(site.world, releases.RELEASE_0_6), lib.TWOFOLD
+        old.start()
+        make_dialler(new.start(), old, "direct")
+        logins = log_in_both_ways(old, new)
+        check_sleep(site, old, new, logins)
+        check_sleep(site, new, old, logins)
+        make_dialler(old, new, "direct")
+        check_sleep(site, old, new, log_in_both_ways(old, new))
+        check_sleep(site, new, old, logins=[])  # a dialler of 0.6 may discard the session
+
+
+def add_forgotten_pair(site):
+    site.member_file = site.member_file.replace("keepalive=60s", f"keepalive={KEEPALIVE}s")
+    return [Laptop(site, name, udp_timeout=UDP_TIMEOUT) for name in "ab"]
+
+
+def wait_for_rest(members):
+    wait_connected(members, "direct")
+    for member, earlier in [(member, member.program.err.text().count(RESTS)) for member in members]:
+        until(lambda: member.program.err.text().count(RESTS) > earlier)
+    for member in members:
+        field.run(*member.site.lab.command(member.router, ["conntrack", "-D", "-p", "udp"]))
+
+
+@lib.long
+@on_site(lan=False)
+def test_resting_route_returns_for_a_message_a_new_network_and_the_relays_end(site):
+    a, b = members = [member.start() for member in add_forgotten_pair(site)]
+    wait_for_rest(members)
+    a.publish("all/chat", "hello")
+    wait_for_rest(members)
+    b.sleep()
+    b.wake()
+    wait_for_rest(members)
+    site.east.kill()
+    wait_connected(members, "direct")
+    site.check_all_directions(a, b)
+
+
+@lib.long
+@on_site(lan=False)
+def test_resting_route_outlives_a_relay_that_vanishes_silently(site):
+    members = [member.start() for member in add_forgotten_pair(site)]
+    wait_for_rest(members)
+    site.ip("internet", f"route add blackhole {RELAYS}", f"address del {RELAYS}/32 dev lo")
+    members[0].publish("all/chat", "hello")
+    assert members[1].read("from/a/chat", 1) == ["hello"]
+
+
+@lib.long
+@on_site(lan=False)
+def test_route_to_a_member_of_0_6_does_not_rest_and_outlives_the_relay(site):
+    old, new = members = add_forgotten_pair(site)
+    old.binary = releases.binary(site.world, releases.RELEASE_0_6)
+    for dialler, acceptor in itertools.permutations(members):
+        acceptor.start()
+        make_dialler(dialler.start(), acceptor, "direct")
+        loss = f"{acceptor.id[:8]} route=datagram verdict=down"
+        until(lambda: dialler.program.err.text().count(loss) >= 2)
+        wait_connected(members, "direct")
+        site.east.kill()
+        site.check_all_directions(old, new)
+        assert RESTS not in new.program.err.text()
+        site.east.start()
+
+
+releases.allow_build_time({name: test for name, test in globals().items() if "0_6" in name or "resting" in name})
+lib.main(globals())
