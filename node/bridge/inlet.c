@@ -12,6 +12,7 @@
 /* Data that lasts no longer than this goes stale, so a gap waits only for members that are already connected. */
 #define SHORT_LIFE_MS 60000
 #define SHORT_PATIENCE (500 * TF_MS)
+#define CONNECT_SPREAD TF_SECOND /* a node that wakes dials all members at once, and reaches them within this time */
 
 #define INLET_LOG(inlet, event, ...)                                                                                   \
     TF_LOG_ABOUT((inlet)->lanes->node, &(inlet)->lanes->config->peer, TF_LOG_WARN, event,                              \
@@ -43,6 +44,7 @@ struct tf_inlet {
     uint64_t backlog_end; /* the source's head when it subscribed */
     bool has_warned;      /* of late messages, since it last took one */
     /* Of its offer: */
+    bool is_backlog;
     int64_t expires_ms;
     size_t id_len;
     uint8_t id[TF_CLIENT_ID_MAX];
@@ -111,6 +113,35 @@ static bool goes_stale(const tf_inlet *inlet)
     return is_kept_briefly || (inlet->expires_ms != 0 && inlet->expires_ms <= tf_edge_wall_ms() + SHORT_LIFE_MS);
 }
 
+static bool has_more_copies(const merged_target *target, const tf_lanes *keeper)
+{
+    const tf_inlet *copy = find_inlet(target, keeper);
+    if (copy == NULL || tf_lane_lacks_source(copy->lane)) {
+        return keeper->is_listing;
+    }
+    const bool waits_at_gap = copy->source.offer.waits_since != 0;
+    return !waits_at_gap && !tf_lane_is_idle(copy->lane);
+}
+
+/* A writer that was rolled back uses its seqs again without a sign, and only a keeper has the messages that it has lost.
+ * So keepers get a head start on a backlog. Returns its end. */
+static tf_time head_start_end(const tf_inlet *writer)
+{
+    tf_time span = 0;
+    TF_LIST_FOR_EACH (at, &inlets_of(writer)->bridges) {
+        const tf_lanes *lanes = TF_CONTAINER(at, tf_lanes, in_group);
+        if (!lanes->config->is_keeper || lanes == writer->lanes) {
+            continue;
+        }
+        if (!lanes->is_online) {
+            span = tf_time_max(span, CONNECT_SPREAD);
+        } else if (has_more_copies(writer->target, lanes)) {
+            span = TF_MERGE_PATIENCE;
+        }
+    }
+    return span == 0 || goes_stale(writer) ? 0 : writer->lanes->online_at + span;
+}
+
 /* -- verdicts ------------------------------------------------------------------------------------------------------ */
 
 static tf_merge_verdict judge_gap(tf_inlet *inlet, tf_time *until)
@@ -149,6 +180,12 @@ static tf_merge_verdict judge(tf_inlet *inlet, tf_time *until)
     }
     if (verdict == TF_MERGE_GAP) {
         return judge_gap(inlet, until);
+    }
+    const bool may_give_way = verdict == TF_MERGE_TAKE && inlet->source.is_writer && inlet->is_backlog;
+    const tf_time start = may_give_way ? head_start_end(inlet) : 0;
+    if (start != 0 && tf_edge_now() < start) {
+        *until = tf_time_min(*until, start);
+        return TF_MERGE_WAIT;
     }
     return verdict == TF_MERGE_LOOK_UP ? TF_MERGE_WAIT : verdict;
 }
@@ -231,11 +268,10 @@ bool tf_inlet_holds_cursor(const tf_inlet *inlet)
     return inlet != NULL && inlet->keeping->has_rivals && inlet->source.is_writer && inlet->source.trimmed > 0;
 }
 
-static void skip(tf_inlet *inlet, const tf_node_event *message, bool is_late)
+static void skip(tf_inlet *inlet, bool is_late)
 {
     const uint64_t seq = inlet->source.offer.place.seq;
-    const bool is_backlog = message->seq <= inlet->backlog_end;
-    const uint64_t lost = tf_merge_skipped(&inlet->target->merge, &inlet->source, tf_edge_now(), is_backlog);
+    const uint64_t lost = tf_merge_skipped(&inlet->target->merge, &inlet->source, tf_edge_now(), inlet->is_backlog);
     inlet->lanes->counts[TF_BRIDGE_PULL].lost += lost;
     if ((is_late || lost > 0) && !inlet->has_warned) {
         inlet->has_warned = true;
@@ -252,13 +288,14 @@ tf_merge_verdict tf_inlet_offer(tf_inlet *inlet, const tf_node_event *message, t
     }
     memcpy(inlet->id, client_id.data, client_id.len);
     inlet->id_len = client_id.len;
+    inlet->is_backlog = message->seq <= inlet->backlog_end;
     inlet->expires_ms = message->expires_ms;
     tf_merge_offered(&inlet->source, place);
     const tf_merge_verdict verdict = judge_for_lane(inlet);
     if (verdict == TF_MERGE_TAKE || verdict == TF_MERGE_WAIT) {
         return verdict;
     }
-    skip(inlet, message, verdict == TF_MERGE_LATE);
+    skip(inlet, verdict == TF_MERGE_LATE);
     return TF_MERGE_KNOWN;
 }
 

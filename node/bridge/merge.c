@@ -22,9 +22,9 @@ static bool is_covered(tf_place a, tf_place b)
     return a.seq <= b.seq && a.time_ms <= b.time_ms;
 }
 
-static bool is_in_hole(const tf_merge_hole *hole, tf_place place)
+static bool is_in_uncounted_hole(const tf_merge_hole *hole, tf_place place)
 {
-    return is_older(hole->after, place) && is_older(place, hole->before);
+    return !hole->is_counted && is_older(hole->after, place) && is_older(place, hole->before);
 }
 
 /* -- sources ------------------------------------------------------------------------------------------------------- */
@@ -126,8 +126,8 @@ static bool is_catching_up(const tf_merge *merge, const tf_merge_source *source)
 {
     const tf_place place = source->offer.place;
     const bool continues = source->previous.seq != 0 && place.seq > source->previous.seq;
-    return continues && merge->sender != source && is_covered(place, merge->stored) &&
-           !may_be_new_history(merge, source);
+    const bool may_be_unknown = may_be_new_history(merge, source) || is_in_uncounted_hole(&merge->hole, place);
+    return continues && merge->sender != source && is_covered(place, merge->stored) && !may_be_unknown;
 }
 
 /* For an offer whose key the target does not have. */
@@ -270,8 +270,7 @@ uint64_t tf_merge_took(tf_merge *merge, tf_merge_source *source, tf_time now, bo
 uint64_t tf_merge_skipped(tf_merge *merge, tf_merge_source *source, tf_time now, bool is_backlog)
 {
     const tf_place place = source->offer.place;
-    const bool is_lost =
-        !merge->hole.is_counted && is_in_hole(&merge->hole, place) && source->offer.key != TF_MERGE_KEY_FOUND;
+    const bool is_lost = is_in_uncounted_hole(&merge->hole, place) && source->offer.key == TF_MERGE_KEY_ABSENT;
     if (is_lost) {
         merge->hole.after = place;
     }

@@ -158,12 +158,7 @@ static bool is_own_name(const tf_config *config, tf_slice name)
 static bool is_listed(const membership *m, tf_slice name)
 {
     const tf_group_list others = tf_group_follower_others(m->follower, m->host->config);
-    for (size_t i = 0; i < others.count; i++) {
-        if (tf_slice_eq(name, tf_slice_str(others.members[i].name))) {
-            return true;
-        }
-    }
-    return false;
+    return tf_group_list_find(&others, name) != NULL;
 }
 
 static bool find_object(void *ctx, tf_slice whole, tf_member_object *out)

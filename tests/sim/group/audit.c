@@ -74,11 +74,22 @@ static bool is_for(const message *sent, const member *reader)
     return sent->writer->name != reader->name && (sent->to == EVERYONE || sent->to == reader->name);
 }
 
-static bool follows_removal(const message *sent, const member *reader, const tf_event *event)
+static bool knew_of_removal(const removal *known, const message *sent, const tf_event *event)
 {
-    const removal *known = &sent->writer->removals[reader->index];
     const tf_time stored_at = (tf_event_number(event, "timestamp_ms") - SIM_EPOCH_MS) * TF_MS;
     return known->heard_at != 0 && (known->was_off ? stored_at : sent->sent_at) > known->heard_at;
+}
+
+/* Every member that could have given the message had heard of the reader's removal. */
+static bool follows_removal(const message *sent, const member *reader, const tf_event *event)
+{
+    for (EACH_MEMBER(m, reader->group)) {
+        const bool is_source = m == sent->writer || (m != reader && m->name < m->group->keepers);
+        if (is_source && !knew_of_removal(&m->removals[reader->index], sent, event)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static const char *find_violation(const reading *r, uint32_t number, const tf_event *event)
@@ -94,6 +105,9 @@ static const char *find_violation(const reading *r, uint32_t number, const tf_ev
     }
     if (follows_removal(sent, r->reader, event)) {
         return "was given to a removed key";
+    }
+    if (r->reader->group->keepers > 0) { /* its predecessor may have fetched the message from only one source */
+        return NULL;
     }
     const bool predates_reader = sent->settled_at != 0 && sent->settled_at <= r->reader->added_at;
     return sent->to != EVERYONE && predates_reader ? "was already fetched by a predecessor" : NULL;
@@ -112,7 +126,10 @@ static void on_stored(void *ctx, const tf_event *event)
     message *sent = &g->messages[number];
     const char *channel = tf_event_text(event, "channel");
     const bool is_source = strcmp(channel, "all/chat") == 0 || strncmp(channel, "to/", strlen("to/")) == 0;
-    if (is_source && sent->writer == r->reader) {
+    char kept[LABEL_LEN];
+    FORMAT(kept, "kept/m%u/inbox/m%u", sent->to, sent->writer->name);
+    const bool is_kept = r->reader->name < g->keepers && strcmp(channel, kept) == 0;
+    if ((is_source && sent->writer == r->reader) || is_kept) {
         return;
     }
     const char *violation = find_violation(r, number, event);
@@ -202,6 +219,39 @@ static const char *find_unfinished(group *g)
         }
     }
     return NULL;
+}
+
+static bool has_handed_over(member *writer)
+{
+    json_t *status = machine_ask(&writer->machine, "GET /api/v1/status");
+    const json_t *rows = json_object_get(json_object_get(status, "group"), "members");
+    bool is_safe = false;
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        is_safe |= json_is_true(json_object_get(json_array_get(rows, i), "has_all"));
+    }
+    json_decref(status);
+    return is_safe;
+}
+
+void audit_handover(member *writer)
+{
+    const tf_time limit = world_now() + POLL;
+    do {
+        REQUIRE(world_now() < limit);
+        world_run(TF_SECOND);
+    } while (!has_handed_over(writer));
+}
+
+void audit_delivery(const member *writer, member *reader)
+{
+    const group *g = reader->group;
+    world_run(POLL);
+    read_store(reader);
+    for (uint32_t i = 0; i < g->message_count; i++) {
+        if (is_owed(&g->messages[i], reader)) {
+            world_fail("%s lacks message %u while %s sleeps", reader->machine.label, i, writer->machine.label);
+        }
+    }
 }
 
 void audit_wake(group *g)

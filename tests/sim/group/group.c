@@ -37,6 +37,11 @@ static void add_member(group *g, unsigned name, const json_t *invitation)
     FORMAT(text, "[node]\nname = m%u", name);
     copy_with_change(TF_EXAMPLES "/member.conf", m->machine.file, "[node]", text);
     copy_with_change(m->machine.file, m->machine.file, "TICKET", ticket);
+    if (g->keepers > 0) {
+        const char *file = m->machine.file;
+        copy_with_change(file, file, "[mesh]", g->keepers == 1 ? "[mesh]\nkeepers = m0" : "[mesh]\nkeepers = m0, m1");
+        copy_with_change(file, file, "\"to/{peer}\"]\nread = ", "\"to/{peer}\"]\nread = keepers, ");
+    }
 
     m->modem = sim_interface_new(m->machine.process.host, "wwan0");
     sim_interface_set_nat(m->modem, SIM_NAT_SYMMETRIC);

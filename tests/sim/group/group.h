@@ -55,6 +55,7 @@ struct group {
     unsigned member_count;
     message messages[MESSAGES_MAX];
     uint32_t message_count;
+    unsigned keepers;    /* the first so many names */
     bool keeps_sessions; /* no session between current members may end */
 };
 
@@ -79,5 +80,9 @@ void audit_log(void *ctx, const char *line);
 void audit_round(group *g);
 /* The same after a sleep without other faults, which leaves only seconds. */
 void audit_wake(group *g);
+/* The reader must soon have all its messages, although the writer sleeps. */
+void audit_delivery(const member *writer, member *reader);
+/* Runs the world until the writer's status says that a keeper has its messages. */
+void audit_handover(member *writer);
 
 #endif

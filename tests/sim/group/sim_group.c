@@ -114,25 +114,62 @@ static void run_nap(group *g)
     world_run(world_draw(60) * TF_SECOND);
 }
 
+/* NULL: it was removed. */
+static member *find_current(group *g, unsigned name)
+{
+    for (EACH_MEMBER(m, g)) {
+        if (m->name == name && !m->is_removed) {
+            return m;
+        }
+    }
+    return NULL;
+}
+
+/* The writer and the reader are never awake together. */
+static void run_handover(group *g)
+{
+    member *writer = find_current(g, NAMES - 1);
+    member *reader = find_current(g, NAMES - 2);
+    if (writer == NULL || reader == NULL || find_current(g, 0) == NULL) {
+        return;
+    }
+    g->keeps_sessions = false;
+    group_set_asleep(reader, true);
+    writer_publish(writer, EVERYONE);
+    writer_publish(writer, reader->name);
+    audit_handover(writer);
+    group_set_asleep(writer, true);
+    world_run(world_draw(1000) * TF_SECOND);
+    group_set_asleep(reader, false);
+    audit_delivery(writer, reader);
+    group_set_asleep(writer, false);
+    audit_round(g);
+}
+
 int main(int argc, char **argv)
 {
     seeds range = {.first = 1, .last = 1};
-    if (!seeds_parse(&range, "sim_group", argc, argv)) {
+    const int has_keepers = argc > 1 && strcmp(argv[argc - 1], "--keepers") == 0;
+    if (!seeds_parse(&range, "sim_group", argc - has_keepers, argv)) {
         return 2;
     }
     for (uint64_t seed = range.first; seed <= range.last; seed++) {
         char replay[64];
-        FORMAT(replay, "sim_group --seeds %" PRIu64, seed);
+        FORMAT(replay, "sim_group --seeds %" PRIu64 "%s", seed, has_keepers ? " --keepers" : "");
         (void)printf("%s: ", replay); /* first, in case a node crashes */
         (void)fflush(stdout);
         world_begin(seed, replay, range.verbose);
         group *g = world_alloc(sizeof(*g));
+        g->keepers = has_keepers ? 1 + (unsigned)(seed % 2) : 0;
         group_init(g);
         for (unsigned i = 0; i < ROUNDS; i++) {
             run_round(g);
         }
         for (unsigned i = 0; i < NAPS; i++) {
             run_nap(g);
+        }
+        if (has_keepers) {
+            run_handover(g);
         }
         group_clear(g);
         (void)printf("%u machines, %u messages, trace %016" PRIx64 "\n", g->member_count, g->message_count,

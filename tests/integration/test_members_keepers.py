@@ -1,0 +1,504 @@
+"""Keepers pass on the messages of absent members. Unless a test says otherwise, `a` writes, `b` reads and `k` keeps."""
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+
+import admin
+import lib
+import machine
+import manual
+import releases
+from group_site import PORT, Member, on_site
+from lib import BAD_CONFIG, OK, REFUSED, until
+
+RELEASE_0_6 = "14cbbbf8"
+CHAT, COPY = "all/chat", "from/a/chat"
+YEAR = 365 * machine.DAY
+
+
+def with_keepers(config, keepers="k", private=False):
+    """Makes the manual's changes."""
+    config = config.replace("[mesh]\n", f"[mesh]\nkeepers = {keepers}\n")
+    section = '[channel "to/{peer}"]\nread = any, {peer}'
+    return config.replace(section, section + ", keepers") if private else config
+
+
+def start(site, names="abk", sections="", **options):
+    site.member_file = sections + with_keepers(site.member_file, **options)
+    return site.add(*names)
+
+
+def numbers(first, last):
+    return [str(number) for number in range(first, last + 1)]
+
+
+def members(member):
+    return json.loads(member.client("members", "--json").ends(OK)[0])
+
+
+def keeper_row(member, name="k"):
+    return next(row for row in members(member)["members"] if row["name"] == name)
+
+
+def hand_over(writer, *lines, channel=CHAT, keeper="k"):
+    writer.publish(channel, *lines)
+    until(lambda: keeper_row(writer, keeper)["has_all"])
+
+
+def stop(member):
+    member.program.signal(signal.SIGTERM)
+    member.program.wait()
+
+
+def manage(member, verb, *arguments):
+    member.twofold("channel", verb, "-i", member.world.key("program"), "local", *arguments).ends(OK)
+
+
+def trim(member, channel, before):
+    manage(member, "trim", channel, "--before", str(before))
+
+
+def lost(member):
+    return sum(bridge["pull"]["lost"] for bridge in member.admin.status()["bridges"])
+
+
+def check_has(reader, lines, channel=COPY, lost_count=0):
+    assert reader.read(channel, len(lines)) == lines
+    assert lost(reader) == lost_count
+
+
+def check_writer_adds_nothing(writer, reader, lines, lost_count=0):
+    """With the keeper off, its next message comes after all that it could repeat."""
+    writer.start().publish(CHAT, "last")
+    check_has(reader, lines + ["last"], lost_count=lost_count)
+
+
+def wake(reader, first, second):
+    """A reader waits only seconds for a source to connect. So only the long variant lets the two race."""
+    if not lib.LONG:
+        second.kill()
+    reader.start()
+    if not lib.LONG:
+        until(lambda: reader.sees().get(first.name, "away") != "away")
+        second.start()
+    return reader
+
+
+def save(member):
+    stop(member)
+    member.twofold("backup", "--data", member.data, member.data + ".backup").ends(OK)
+    shutil.copytree(member.data + "/store", member.data + ".snapshot")
+    member.start()
+
+
+# Each of these leaves the member running.
+
+def wipe(member):
+    member.kill()
+    shutil.rmtree(member.data + "/store")
+    member.start()
+
+
+def replace(member):
+    member.replace(member.site.east.invite(member.name, "--replace"))
+
+
+def roll_back(member):
+    member.kill()
+    shutil.rmtree(member.data + "/store")
+    shutil.copytree(member.data + ".snapshot", member.data + "/store")
+    member.start()
+
+
+def restore(member):
+    member.kill()
+    shutil.rmtree(member.data + "/store")
+    member.twofold("restore", "--data", member.data, member.data + ".backup").ends(OK)
+    member.start()
+
+
+@on_site()
+def test_chat_shows_public_and_private_lines_of_a_sleeping_writer_once(site):
+    a, b, k = start(site, private=True)
+    b.kill()
+    k.kill()
+    a.publish(CHAT, "hello")
+    assert "keeper, lacks 1 of this node's messages" in a.client("members").ends(OK)[0].decode()
+    k.start()
+    hand_over(a, "psst", channel="to/b")
+    assert "keeper, has all of this node's messages" in a.client("members").ends(OK)[0].decode()
+    a.kill()
+    b.env["TWOFOLD"] = lib.TWOFOLD
+    chat = b.start().run(sys.executable, str(manual.ROOT / "deploy/examples/group/chat"), stdin=subprocess.PIPE)
+    chat.out.wait_for("a: hello")
+    chat.out.wait_for("a (private): psst")
+    chat.process.stdin.close()
+    chat.wait()
+    k.kill()
+    check_writer_adds_nothing(a, b, ["hello"])
+    a.publish("to/b", "last")
+    check_has(b, ["psst", "last"], "inbox/a")
+
+
+@on_site(lan=False)
+def test_manual_adds_a_keeper_beside_the_relay_to_a_running_group(site):
+    a, b = site.add("a", "b")
+    a.publish(CHAT, "1")
+    check_has(b, ["1"])
+    copy_file = f"cp {site.world.write('member.conf', site.member_file)} .\n"
+    site.east.shell(copy_file + manual.block("mesh.md", "keeper-data"))
+    for member in a, b:
+        member.reload(member.config.replace("[mesh]\n", "[mesh]\nkeepers = keeper\n"))
+        until(member.sees, lambda seen: "keeper" in seen)
+    b.kill()
+    hand_over(a, "2", keeper="keeper")
+    a.kill()
+    check_has(b.start(), ["1", "2"])
+
+
+@on_site()
+def test_only_a_keeper_gives_out_copies_and_only_to_readers_of_the_original(site):
+    sections = ('[channel "all/secret"]\nread = any, keepers\nwrite = any\n'
+                '[channel "from/*/local"]\nread = any\n')
+    a, b, k = start(site, sections=sections, keepers="k, trusted", private=True)
+    keys = "trusted", "addressee", "other"
+    for key in keys:
+        site.enroll(key, site.ticket)
+    for member in a, b, k:
+        until(member.sees, lambda seen: set(keys) <= set(seen))
+    for channel in CHAT, "all/files", "all/secret", "all/local", "to/addressee", "to/k":
+        hand_over(a, "x", channel=channel)
+    check_has(b, ["x"])
+    readers = {(k, COPY): keys, (k, "from/a/files"): keys, (k, "from/a/secret"): ["trusted"], (k, "from/a/local"): [],
+               (k, "inbox/a"): [], (k, "kept/addressee/inbox/a"): ["trusted", "addressee"], (b, COPY): [],
+               (a, "to/addressee"): ["trusted", "addressee"]}
+
+    def use(key, command, member, *arguments):
+        uri = f"twofold://{member.id}@{member.address}:{PORT}"
+        return b.twofold(command, "-i", site.world.key(key), uri, *arguments).wait()
+
+    for (member, channel), allowed in readers.items():
+        results = {key: use(key, "cat", member, channel) for key in keys}
+        assert results == {key: OK if key in allowed else REFUSED for key in keys}, (member.name, channel, results)
+    assert use("other", "pub", k, COPY, "forged") == REFUSED
+    k.reload(k.config.replace("keepers = k, trusted\n", ""))
+    assert use("other", "cat", k, COPY) == REFUSED
+
+
+@on_site()
+def test_member_that_names_itself_a_keeper_supplies_and_reads_nothing(site):
+    a, b, c = start(site, "abc", private=True)
+    assert "the keeper k is no member" in members(a)["warnings"][0]
+    c.reload(c.config.replace("keepers = k", "keepers = c"))
+    c.client("pub", COPY, "--id", "b~1800000000000~1~0123456789abcdef", "forged").ends(OK)
+    a.publish("to/b", "psst")
+    site.check_all_directions(a, b, c)
+    a.publish(CHAT, "real")
+    check_has(b, ["real"])
+    assert c.client("cat", "kept/b/inbox/a").wait() != OK
+
+
+@on_site()
+def test_members_says_when_it_is_not_safe_to_leave(site):
+    a, b, k = start(site)
+    b.kill()
+    a.publish("to/b", "psst")
+    assert keeper_row(a).items() >= {"has_all": False, "pending": 0, "withheld": 1}.items()
+    assert keeper_row(k)["keeper"] and "keeper" not in keeper_row(a, "b")
+    b.start()
+    until(lambda: keeper_row(a)["has_all"])
+    k.reload(k.config.replace("keepers = k\n", ""))
+    a.publish(CHAT, "hello")
+    until(lambda: "k passes nothing on" in str(members(a)["warnings"]))
+    assert not keeper_row(a)["has_all"]
+
+
+@on_site()
+def test_chain_without_a_relay_delivers_in_order_while_the_clock_jumps(site):
+    chain = a, b, c, d = start(site, "abcd", keepers="b, c", private=True)
+    site.east.kill()
+    for one, other in (a, c), (a, d), (b, d):
+        one.drop_from_lan(f"ip saddr {other.address}")
+        other.drop_from_lan(f"ip saddr {one.address}")
+    clock = a.control_clock()
+    for member in chain:
+        member.start()
+    for part, years in enumerate((0, 5, -3, 0)):
+        clock.stepped_s = years * YEAR
+        hand_over(a, *numbers(10 * part + 1, 10 * part + 10), keeper="b")
+    a.publish("to/d", "psst")
+    check_has(d, numbers(1, 40))
+    check_has(d, ["psst"], "inbox/a")
+
+
+@on_site()
+def test_backlog_survives_three_deaths_of_its_source(site):
+    a, b, k = start(site)
+    b.kill()
+    lines = numbers(1, 20000)
+    hand_over(a, *lines)
+    source, spare = a, k
+    spare.kill()
+    reader = b.start().client("sub", COPY, "--from", "first")
+    for count in 1, 7000, 14000:
+        reader.out.wait_lines(count)
+        source.kill()
+        source, spare = spare.start(), source
+    check_has(b, lines)
+    k.kill()
+    check_writer_adds_nothing(a, b, lines)
+
+
+@lib.long
+@on_site()
+def test_two_keepers_deliver_once_and_in_order_through_25_kills(site):
+    everyone = a, b, *_ = start(site, "abkl", keepers="k, l")
+    dice = random.Random(1)
+    for turn in range(25):
+        a.publish(CHAT, *numbers(800 * turn + 1, 800 * turn + 800))
+        dice.choice(everyone).start()
+    check_has(b, numbers(1, 20000))
+
+
+def miss_messages(site, size=0):
+    """The reader is off, and has the first 10 of 100 messages."""
+    a, b, k = start(site)
+    lines = [line.ljust(size) for line in numbers(1, 100)]
+    a.publish(CHAT, *lines[:10])
+    check_has(b, lines[:10])
+    stop(b)
+    hand_over(a, *lines[10:])
+    return a, b, k, lines
+
+
+@on_site()
+def test_keeper_fills_what_the_writer_has_trimmed(site):
+    a, b, k, lines = miss_messages(site)
+    trim(a, CHAT, 91)
+    check_has(wake(b, k, a), lines)
+
+
+@on_site()
+def test_what_neither_has_counts_as_lost(site):
+    a, b, k, lines = miss_messages(site)
+    trim(a, CHAT, 96)
+    trim(k, COPY, 91)
+    check_has(wake(b, k, a), lines[:10] + lines[90:], lost_count=80)
+
+
+@on_site()
+def test_gap_is_passed_once_the_writer_refuses_and_stays_passed(site):
+    a, b, k, lines = miss_messages(site)
+    trim(k, COPY, 91)
+    a.reload('[channel "all/chat"]\nread = any, keepers\n' + a.config)
+    check_has(b.start(), lines[:10] + lines[90:], lost_count=80)
+    k.kill()
+    a.config = site.member_file
+    check_writer_adds_nothing(a, b, lines[:10] + lines[90:], lost_count=80)
+    b.program.err.wait_for("bridge_late")
+
+
+@on_site(lan=False, delay=1)
+def test_gap_at_the_keeper_waits_for_a_writer_that_needs_long_for_one_message(site):
+    a, b, k = start(site)
+    lines = ["first", os.urandom(100_000).hex(), "third"]
+    a.publish(CHAT, lines[0])
+    check_has(b, lines[:1])
+    stop(b)
+    hand_over(a, *lines[1:])
+    trim(k, COPY, 3)
+    a.uplink.set("rate 150")
+    check_has(wake(b, a, k), lines)
+
+
+@on_site()
+def test_expired_commands_are_no_loss(site):
+    a, b, k = start(site)
+    a.publish("to/b", "first")
+    check_has(b, ["first"], "inbox/a")
+    stop(b)
+    clock = a.control_clock()
+    a.start().client("pub", "to/b", "--expires", "1m", "outdated").ends(OK)
+    clock.passed_s += 120
+    b.start()
+    until(lambda: keeper_row(a)["has_all"])
+    b.start()
+    a.publish("to/b", "last")
+    check_has(b, ["first", "last"], "inbox/a")
+
+
+@on_site()
+def test_reader_that_has_deleted_messages_and_ids_gets_no_repeat(site):
+    a, b, k, lines = miss_messages(site)
+    a.kill()
+    check_has(b.start(), lines)
+    k.kill()
+    trim(b, COPY, 101)
+    manage(b, "forget-keys", COPY)
+    check_writer_adds_nothing(a, b.start(), [])
+
+
+@on_site()
+def test_old_messages_precede_those_of_a_rolled_back_restored_wiped_or_replaced_writer(site):
+    a, b, k = start(site)
+    lines = ["saved"]
+    hand_over(a, *lines)
+    check_has(b, lines)
+    save(a)
+    for change in roll_back, restore, wipe, replace:
+        stop(b)
+        old, new = ([f"{when} {change.__name__} {number}" for number in range(3)] for when in ("before", "after"))
+        hand_over(a, *old)
+        change(a)
+        a.wait_state("current")
+        hand_over(a, *new)
+        lines += old + new
+        check_has(wake(b, k, a), lines)
+
+
+@on_site()
+def test_rolled_back_restored_wiped_or_replaced_keeper_refills(site):
+    a, b, k = start(site, private=True)
+    lines = []
+    for change in save, roll_back, restore, wipe, replace:
+        stop(b)
+        lines.append(change.__name__)
+        hand_over(a, lines[-1])
+        hand_over(a, lines[-1], channel="to/b")
+        change(k)
+        check_has(k, lines)
+        check_has(k, lines, "kept/b/inbox/a")
+        a.kill()
+        check_has(b.start(), lines)
+        check_has(b, lines, "inbox/a")
+        a.start()
+
+
+@on_site()
+def test_restored_reader_gets_again_what_was_for_all(site):
+    a, b, k = start(site)
+    a.publish(CHAT, "1")
+    check_has(b, ["1"])
+    save(b)
+    a.publish(CHAT, "2")
+    check_has(b, ["1", "2"])
+    stop(b)
+    a.publish(CHAT, "3")
+    restore(b)
+    check_has(b, ["1", "2", "3"])
+
+
+@on_site()
+def test_reader_takes_nothing_for_a_removed_writer_from_a_keeper_that_has_not_heard(site):
+    a, b, k = start(site)
+    hand_over(a, "before")
+    check_has(b, ["before"])
+    for member in a, k:
+        site.ip(member.name, "link set wwan0 down")
+    site.east.command("peer", "rm", "a")
+    b.wait_sees(k="lan")
+    hand_over(a, "after")
+    site.check_all_directions(b, k)
+    assert b.client("cat", COPY).ends(OK)[0] == b"before\n"
+
+
+@on_site()
+def test_keeper_with_a_full_disk_stalls_nobody_and_catches_up(site):
+    a, b = start(site, "ab")
+    with machine.small_disk(site.world, 32 << 20):
+        k = Member(site, "k")
+        k.admin = admin.Admin(site.world, "disk/k")
+        k.data = k.admin.data
+        k.start()
+        until(a.sees, lambda seen: "k" in seen)
+        lines = [line.ljust(50_000) for line in numbers(1, 100)]
+        hand_over(a, lines[0])
+        machine.fill_disk(site.world)
+        a.publish(CHAT, *lines[1:])
+        check_has(b, lines)
+        k.program.err.wait_for("store_full")
+        assert keeper_row(a)["pending"] > 0
+        os.remove(site.world.path("disk/filler"))
+        check_has(k, lines)
+        k.kill()
+
+
+@on_site(lan=False, delay=20)
+def test_lossy_links_deliver_once_and_in_order(site):
+    everyone = a, b, k = start(site)
+    for member in everyone:
+        member.uplink.set("loss 5")
+    for turn in range(10):
+        a.publish(CHAT, *numbers(100 * turn + 1, 100 * turn + 100))
+    check_has(b, numbers(1, 1000))
+
+
+@on_site(lan=False)
+def test_metered_reader_gets_chat_from_a_keeper_and_files_only_on_the_lan(site):
+    a, b, k = start(site, sections='[channel "all/maps"]\nmetered = no\n[channel "from/*/maps"]\nmetered = no\n')
+    b.kill()
+    b.config = b.config.replace("keepalive=60s", "keepalive=60s&uplinks=wwan0&metered=wwan0")
+    hand_over(a, "map", channel="all/maps")
+    hand_over(a, "hello")
+    a.kill()
+    check_has(b.start(), ["hello"])
+    site.check_all_directions(b, k)
+    assert b.client("cat", "from/a/maps").wait() != OK
+    b.renumber()
+    k.renumber()
+    check_has(b, ["map"], "from/a/maps")
+
+
+@lib.long
+@on_site()
+def test_members_and_a_relay_of_release_0_6_and_a_downgrade(site):
+    def downgrade(member):
+        member.binary, member.config = site.east.binary, member.config.replace("keepers = k\n", "")
+        return member.start()
+
+    site.east.binary = releases.binary(site.world, RELEASE_0_6)
+    site.east.start()
+    a, b, k = start(site)
+    b.kill()
+    downgrade(a).publish(CHAT, "1", "2")
+    check_has(k, ["1", "2"])
+    a.kill()
+    check_has(b.start(), ["1", "2"])
+    stop(b)
+    check_writer_adds_nothing(a, downgrade(b), ["1", "2"])
+    site.check_all_directions(a, b, k)
+
+
+def test_check_explains_mistakes_with_keepers(world):
+    world.relay()
+    ticket = world.twofold("invite", "--data", "relay").ends(OK)[0].decode().strip()
+    for name in "robot", "member":
+        good = with_keepers(manual.example(name), private=True).replace("TICKET", ticket) + "[node]\nname = a\n"
+        world.twofold("check", "-c", world.write("good.conf", good)).succeeds()
+    pull, first = "pull = to/{self} inbox/{peer}", "[listen]"
+    mistakes = [
+        ("keepers = k", "keepers = k, k", BAD_CONFIG, "given twice"),
+        ("keepers = k", "keepers = k*", BAD_CONFIG, "a member's name"),
+        ("group = team@east", "", BAD_CONFIG, "keepers needs group"),
+        (pull, "pull = to/{self} inbox", BAD_CONFIG, "needs {peer}"),
+        (pull, "pull = news/* in/{peer}", BAD_CONFIG, "needs * too"),
+        (pull, "pull = news in-{peer}", BAD_CONFIG, "whole levels"),
+        (pull, "pull = kept/* in/{peer}/*", BAD_CONFIG, "under kept/"),
+        (pull, "pull = news from/{peer}/news", BAD_CONFIG, "must not overlap"),
+        (pull, pull + "/" + "x" * 50, BAD_CONFIG, "too long"),
+        (pull, "".join(f"pull = n{n} in/{{peer}}/{n}\n" for n in range(31)), BAD_CONFIG, "more than 64 pulls"),
+        (first, '[channel "from/*/x"]\nread = any\n' + first, OK, "lets no other member read"),
+        (first, '[channel "kept/*"]\nread = group:team@east\n' + first, OK, "lets more members read"),
+        (first, '[channel "kept/*"]\nread = any\nmax_age = 1d\n' + first, OK, "a lower max_age"),
+        (first, '[channel "all/maps"]\nmetered = no\n' + first, OK, "set that for both"),
+    ]
+    for right, wrong, status, words in mistakes:
+        _, errors = world.twofold("check", "-c", world.write("bad.conf", good.replace(right, wrong))).ends(status)
+        assert words in errors, (wrong, errors)
+
+
+lib.main(globals())
