@@ -63,6 +63,8 @@ tf_program(twofold-lab
         lab_control.c
         lab_cubic.c
         lab_forwarders.c
+        lab_hosts.c
+        lab_local.c
         lab_mesh.c
         lab_namespaces.c
         lab_player.c

@@ -135,6 +135,11 @@ static tf_lab_gateway gateway_of(const reader *r)
     return is_key(r, "websocket", "address") ? TF_LAB_WEBSOCKET : TF_LAB_GATEWAYS;
 }
 
+static bool is_listener(const reader *r)
+{
+    return gateway_of(r) != TF_LAB_GATEWAYS || is_key(r, "admin", "address");
+}
+
 /* False: the list is empty now, or begins with an invalid address. */
 static bool take_address(tf_slice *list, tf_endpoint *out)
 {
@@ -221,6 +226,33 @@ static void scan_gateway(tf_lab_listener *first, const reader *r)
     }
 }
 
+/* The index of the address in fixed_ports, or else their count. */
+static unsigned find_fixed_port(const tf_lab_config *config, const tf_endpoint *address)
+{
+    for (unsigned i = 0; i < config->fixed_port_count; i++) {
+        const tf_lab_fixed_port *port = &config->fixed_ports[i];
+        if (port->number == address->port && port->is_ipv6 == is_ipv6_loopback(address)) {
+            return i;
+        }
+    }
+    return config->fixed_port_count;
+}
+
+static void scan_listener(tf_lab_config *config, const reader *r)
+{
+    if (gateway_of(r) != TF_LAB_GATEWAYS) {
+        scan_gateway(&config->gateways[gateway_of(r)], r);
+    }
+    tf_slice list = r->value;
+    tf_endpoint address;
+    while (config->fixed_port_count < TF_LAB_FIXED_PORTS_MAX && take_address(&list, &address)) {
+        if (address.port != 0 && find_fixed_port(config, &address) == config->fixed_port_count) {
+            config->fixed_ports[config->fixed_port_count++] =
+                (tf_lab_fixed_port){address.port, is_ipv6_loopback(&address)};
+        }
+    }
+}
+
 void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s, uint32_t node)
 {
     const size_t mark = strlen(BYTE_ORDER_MARK);
@@ -234,8 +266,8 @@ void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s,
             scan_relay_section(out, &r);
         } else if (peer != UINT32_MAX) {
             out->named_clients |= 1u << peer;
-        } else if (gateway_of(&r) != TF_LAB_GATEWAYS) {
-            scan_gateway(&out->gateways[gateway_of(&r)], &r);
+        } else if (is_listener(&r)) {
+            scan_listener(out, &r);
         } else if (is_key(&r, "mesh", "group")) {
             out->group = before(r.value, "@");
         } else if (is_key(&r, "mesh", "list")) {
@@ -301,18 +333,24 @@ static bool mark_port(copier *c, uint16_t port)
     return is_new;
 }
 
+static bool keeps_port(const copier *c, const tf_endpoint *address)
+{
+    unsigned index = find_fixed_port(c->config, address);
+    bool is_taken = index < c->config->fixed_port_count && (c->changes->taken_ports & 1u << index) != 0;
+    return !c->changes->frees_ports && !is_taken;
+}
+
 /* By default a front end keeps its port, which the user's programs know. False: the line needs no change. */
 static bool move_listener(copier *c, const reader *r)
 {
-    bool is_listener = gateway_of(r) != TF_LAB_GATEWAYS || is_key(r, "admin", "address");
-    if (!is_listener || !is_address_list(r->value)) {
+    if (!is_listener(r) || !is_address_list(r->value)) {
         return false;
     }
     const char *prefix = "address = ";
     tf_slice list = r->value;
     tf_endpoint address;
     for (uint16_t chosen = chosen_port(c, r); take_address(&list, &address); chosen = 0) {
-        uint16_t own = c->changes->frees_ports ? 0 : address.port;
+        uint16_t own = keeps_port(c, &address) ? address.port : 0;
         uint16_t port = chosen != 0 ? chosen : own;
         bool stays = is_ipv6_loopback(&address);
         if (stays) {
@@ -380,8 +418,9 @@ void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint3
     if (c.blocks_direct) {
         (void)fputs("[mesh]\ndirect = no\n", out);
     }
-    if (changes->public_port != 0) {
-        (void)fprintf(out, "[node]\npublic_address = 127.0.0.1:%u\n", (unsigned)changes->public_port);
+    if (changes->public_address.port != 0) {
+        (void)fprintf(out, "[node]\npublic_address = %s:%u\n", changes->public_address.host,
+                      (unsigned)changes->public_address.port);
     }
     if (changes->shrinks_log && !config->sizes_log) { /* a new store fills three segments with zeros */
         (void)fputs("[store]\nsegment_size = 1MiB\n", out);

@@ -9,6 +9,8 @@
 #include "node/lab/scenario.h"
 #include "node/sys/uri.h"
 
+#define TF_LAB_FIXED_PORTS_MAX 32u /* the bits of a set; further ports of a file are never replaced */
+
 typedef enum tf_lab_gateway { TF_LAB_MQTT, TF_LAB_WEBSOCKET, TF_LAB_GATEWAYS } tf_lab_gateway;
 
 /* The first address of a gateway. */
@@ -17,6 +19,12 @@ typedef struct tf_lab_listener {
     uint16_t port; /* 0: the lab must choose one */
 } tf_lab_listener;
 
+/* A port other than 0 on which the file has an MQTT, WebSocket or admin listener. */
+typedef struct tf_lab_fixed_port {
+    uint16_t number;
+    bool is_ipv6; /* on ::1, and otherwise on 127.0.0.1 */
+} tf_lab_fixed_port;
+
 /* A file, and what the lab must know before it copies it. A line number of 0 means none. */
 typedef struct tf_lab_config {
     tf_slice text;          /* borrowed */
@@ -24,6 +32,8 @@ typedef struct tf_lab_config {
     unsigned database_line; /* selects PostgreSQL */
     bool sizes_log;         /* sets the size of the commit log or of its segments */
     tf_lab_listener gateways[TF_LAB_GATEWAYS];
+    tf_lab_fixed_port fixed_ports[TF_LAB_FIXED_PORTS_MAX];
+    unsigned fixed_port_count;
     /* of the relay */
     bool lists_groups;
     uint32_t named_clients; /* bit 1 << node: a [peer] section has this client's name */
@@ -38,7 +48,8 @@ typedef struct tf_lab_config_changes {
     const char *keys[TF_SCENARIO_NODES_MAX]; /* of the relay: the id of each client that needs a section, or NULL */
     const char *relay_keys;                  /* of a vehicle: the lines that identify the relay in its section */
     uint16_t gateways[TF_LAB_GATEWAYS];      /* the port of each one's first listener; 0: as in the file */
-    uint16_t public_port;                    /* on loopback, for tickets; 0: the relay's own */
+    tf_endpoint public_address;              /* for tickets; port 0: the relay's own */
+    uint32_t taken_ports;                    /* bit 1 << index in fixed_ports: any free port replaces it */
     bool shrinks_log;                        /* unless the file sizes it */
     bool frees_ports;                        /* all other listeners take any port */
     bool is_isolated;                        /* the node has a network namespace */

@@ -23,7 +23,7 @@
 
 static const char usage_text[] =
     "usage: twofold-lab [OPTION]... FILE\n"
-    "       twofold-lab --now '[for DURATION] EVENT' | --now heal\n"
+    "       twofold-lab --now '[for DURATION] EVENT' | --now 'heal [NODE]'\n"
     "Runs a relay and clients under the network faults in the scenario FILE, and reports lost,\n"
     "repeated and delayed messages. A scenario can also run your own programs and configuration\n"
     "files. See twofold-lab(1) for the file format.\n"
@@ -41,7 +41,8 @@ static const char usage_text[] =
     "  --keep                          keep the directory with the logs and the store\n"
     "  --twofold PROGRAM               relay program (default: twofold next to this one, or in PATH)\n"
     "  --now EVENT                     in a command of a running scenario: cause an event, such as\n"
-    "                                  'both blackhole in' or 'kill depot'; heal ends all of them\n"
+    "                                  'both blackhole in' or 'kill depot'; heal ends all of them,\n"
+    "                                  and 'heal NODE' those of one node\n"
     "  --hold                          for test fixtures: use free ports, and when the scenario is\n"
     "                                  over, print its directory and run until the parent exits\n"
     "  --help, --version\n"

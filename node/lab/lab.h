@@ -141,7 +141,7 @@ void tf_lab_timeline_begin(tf_lab_timeline *t);
 tf_time tf_lab_timeline_play(tf_lab_timeline *t, tf_time now);
 /* These put a change of the scenario into force. The timeline must have been played up to `now` before that change. */
 void tf_lab_timeline_add(tf_lab_timeline *t, const tf_scenario_event *event, tf_time now);
-void tf_lab_timeline_heal(tf_lab_timeline *t, tf_time now);
+void tf_lab_timeline_heal(tf_lab_timeline *t, uint32_t nodes, tf_time now);
 
 /* -- what came of it ----------------------------------------------------------------------------------------------- */
 
@@ -180,13 +180,14 @@ int tf_lab_client_run(const tf_lab_role *role);
 
 /* -- what stands between ------------------------------------------------------------------------------------------- */
 
+typedef struct tf_lab tf_lab;
 typedef struct tf_lab_net tf_lab_net;
 
 /* One way to build routes. Every function that fails leaves words in why. */
 typedef struct tf_lab_net_kind {
     const char *name;
     /* Before anything is started. NULL on failure. */
-    tf_lab_net *(*create)(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX]);
+    tf_lab_net *(*create)(const tf_lab *lab, char why[TF_WHY_MAX]);
     void (*destroy)(tf_lab_net *net);
     const char *listen_host; /* of the relay */
     /* Once the relays' ports are known. They are indexed by node, and those of the gateways by tf_lab_gateway. Both
@@ -198,7 +199,8 @@ typedef struct tf_lab_net_kind {
     bool (*enter)(const tf_lab_net *net, uint32_t node);
     /* Where a client finds the relay: HOST:PORT of the stream and of the datagrams. */
     void (*addresses)(const tf_lab_net *net, uint32_t node, char stream[64], char datagram[64]);
-    /* The port at which a client finds a gateway of the relay, on the host of its stream. NULL: the relay's own. */
+    /* The port at which a client finds a gateway of the relay, on 127.0.0.1.
+     * NULL: at the relay's own port, on the host of the client's stream. */
     unsigned (*gateway_port)(const tf_lab_net *net, uint32_t node, tf_lab_gateway gateway);
     /* False: an interface could not be created; see errno. */
     bool (*apply)(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state);
@@ -211,6 +213,8 @@ typedef struct tf_lab_net_kind {
 
 extern const tf_lab_net_kind tf_lab_forwarders;
 extern const tf_lab_net_kind tf_lab_namespaces;
+/* False, with the reason, if the scenario has links that forwarders cannot imitate. */
+bool tf_lab_forwarders_support(const tf_scenario *s, char why[TF_WHY_MAX]);
 /* The port that a client dials for one leg, on a net of tf_lab_forwarders. */
 unsigned tf_lab_forwarders_port(const tf_lab_net *net, uint32_t node, uint32_t leg);
 
@@ -229,7 +233,7 @@ typedef struct tf_lab_process {
     bool is_due; /* it starts as soon as it has ended and, on a vehicle, the relay is up */
 } tf_lab_process;
 
-typedef struct tf_lab {
+struct tf_lab {
     const tf_scenario *s;
     const tf_lab_options *options;
     const tf_lab_net_kind *kind;
@@ -237,17 +241,18 @@ typedef struct tf_lab {
     struct event_base *base;
     tf_lab_shared *shared;
     char folder[TF_LAB_FOLDER_MAX];
-    char relay_id[64]; /* node id, as text */
-    uint16_t ports[TF_SCENARIO_NODES_MAX];
+    char relay_id[64];                                         /* node id, as text */
+    uint16_t ports[TF_SCENARIO_NODES_MAX];                     /* of each relay, and for lab_local.h */
+    uint32_t taken_ports[TF_SCENARIO_NODES_MAX];               /* as in tf_lab_config_changes */
     uint16_t gateways[TF_SCENARIO_NODES_MAX][TF_LAB_GATEWAYS]; /* their ports; 0: none */
     tf_identity *identities[TF_SCENARIO_NODES_MAX];
-    tf_ticket tickets[TF_SCENARIO_NODES_MAX]; /* with which the vehicles have enrolled */
-    tf_identity *on_board;                    /* of the players and programs on vehicles */
+    tf_ticket tickets[TF_SCENARIO_NODES_MAX];     /* with which the vehicles have enrolled */
+    tf_identity *on_board[TF_SCENARIO_NODES_MAX]; /* of the players and programs on vehicles */
     tf_lab_process processes[TF_SCENARIO_NODES_MAX][TF_LAB_JOBS];
     struct rlimit file_limit;      /* the user's, which the children get back */
     bool is_over;                  /* nothing starts any more */
     char failure[TF_LAB_TEXT_MAX]; /* what went wrong with the laboratory itself; "": nothing */
-} tf_lab;
+};
 
 /* Keeps the first one. */
 __attribute__((format(printf, 2, 3))) void tf_lab_fail(tf_lab *lab, const char *format, ...);

@@ -9,7 +9,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "node/lab/lab.h"
+#include "node/lab/lab_hosts.h"
 #include "node/sys/data_dir.h"
 #include "node/sys/uri_remotes.h"
 
@@ -91,6 +91,7 @@ void tf_lab_child_enter(const tf_lab *lab, uint32_t node, const char *log_path, 
     (void)setrlimit(RLIMIT_NOFILE, &lab->file_limit);
     require(lab->options->directory[0] == '\0' || chdir(lab->options->directory) == 0, lab->options->directory);
     leave_user_files(lab, node);
+    require(tf_lab_hosts_use(lab, node), "setenv");
 }
 
 /* -- URIs ---------------------------------------------------------------------------------------------------------- */
@@ -128,7 +129,7 @@ static void client_uri(const tf_lab *lab, uint32_t node, char uri[TF_URI_TEXT_MA
 
 static const tf_identity *client_identity(const tf_lab *lab, uint32_t node)
 {
-    return tf_scenario_is_vehicle(&lab->s->nodes[node]) ? lab->on_board : lab->identities[node];
+    return tf_scenario_is_vehicle(&lab->s->nodes[node]) ? lab->on_board[node] : lab->identities[node];
 }
 
 /* -- relays -------------------------------------------------------------------------------------------------------- */
@@ -138,8 +139,8 @@ static bool is_readable(const char *path)
     return access(path, R_OK) == 0;
 }
 
-/* A vehicle dials a URI. With a ticket it would learn the relay's own address, and bypass its forwarder. The member of a
- * group needs its ticket, and so runs only in a namespace, where every address is behind its faults. */
+/* A vehicle dials a URI. The member of a group needs its ticket, and so also dials the address that the relay reports.
+ * In a namespace, every address is behind its faults. On loopback, lab_hosts.h sees to that. */
 static void identify_relay(const tf_lab *lab, uint32_t node, char out[RELAY_KEYS_MAX])
 {
     char uri[TF_URI_TEXT_MAX];
@@ -154,20 +155,26 @@ static void identify_relay(const tf_lab *lab, uint32_t node, char out[RELAY_KEYS
     const char *query = strchr(uri, '?');
     errno = EINVAL;
     require(tf_target_parse_literal(&target, uri, NULL) == TF_OK, uri);
+    if (tf_lab_names_relay(lab)) {
+        (void)snprintf(target.stream.host, sizeof(target.stream.host), TF_LAB_RELAY_NAME);
+    }
     tf_relay_list_of_uri(&ticket.relays, &target);
     (void)snprintf(out, RELAY_KEYS_MAX, "ticket = %s%s%s", tf_ticket_format(&ticket, text),
                    query != NULL ? "\noptions = " : "", query != NULL ? query + 1 : "");
 }
 
-/* The tickets of a fixture's relay lead through the faults of its only client. 0: this is no such relay. */
-static uint16_t ticket_port(const tf_lab *lab, uint32_t node)
+/* The address with which a node's tickets lead through the faults of their holder. Port 0: there is none. */
+static tf_endpoint ticket_address(const tf_lab *lab, uint32_t node)
 {
-    bool is_fixture = lab->options->holder != 0 && lab->s->node_count == 2;
-    if (!is_fixture || node != lab->s->relay) {
-        return 0;
+    if (node == lab->s->relay && tf_lab_names_relay(lab)) {
+        return (tf_endpoint){.host = TF_LAB_RELAY_NAME, .port = lab->ports[node]};
     }
-    uint32_t client = node == 0 ? 1 : 0;
-    return (uint16_t)tf_lab_forwarders_port(lab->net, client, 0);
+    bool is_fixture_of_one = lab->options->holder != 0 && lab->s->node_count == 2;
+    if (node == lab->s->relay && is_fixture_of_one) {
+        uint32_t client = node == 0 ? 1 : 0;
+        return (tf_endpoint){.host = "127.0.0.1", .port = (uint16_t)tf_lab_forwarders_port(lab->net, client, 0)};
+    }
+    return (tf_endpoint){.port = 0};
 }
 
 static void copy_config(const tf_lab *lab, uint32_t node, FILE *file)
@@ -178,7 +185,8 @@ static void copy_config(const tf_lab *lab, uint32_t node, FILE *file)
     int fd = creat(tf_lab_path(lab, node, ".passwords", empty), 0600);
     require(fd >= 0 && close(fd) == 0, empty);
     tf_lab_config_changes changes = {.relay_keys = relay_keys,
-                                     .public_port = ticket_port(lab, node),
+                                     .public_address = ticket_address(lab, node),
+                                     .taken_ports = lab->taken_ports[node],
                                      .shrinks_log = lab->options->holder != 0,
                                      .frees_ports = lab->options->holder != 0,
                                      .is_isolated = lab->options->mode == TF_LAB_NAMESPACES,
@@ -255,7 +263,7 @@ int tf_lab_child_relay(const tf_lab *lab, uint32_t node)
     if (tf_scenario_is_vehicle(own)) {
         save_key(data_path(lab, node, "/key", key), lab->identities[node]);
         count = add_option(arguments, count, "--name", own->name);
-        (void)add_option(arguments, count, "--allow", id_of(lab->on_board, id));
+        (void)add_option(arguments, count, "--allow", id_of(lab->on_board[node], id));
     }
     return run_twofold(lab, arguments);
 }
@@ -325,6 +333,14 @@ static void save_remote(const char *name, const char *uri)
     (void)ignored;
 }
 
+static void save_strict_local(const char *uri, uint16_t port)
+{
+    char why[TF_WHY_MAX] = "";
+    tf_saved_remote remote = {.local_port = port};
+    (void)snprintf(remote.uri, sizeof(remote.uri), "%s", uri);
+    require(tf_remotes_save("local", &remote, why) == TF_OK, why);
+}
+
 /* A command beside its relay has that relay's data directory as its default. Any other may start a relay of its own
  * there, and gets only the files that `twofold token` needs. */
 static void link_data(const tf_lab *lab, uint32_t node)
@@ -373,9 +389,10 @@ static void name_gateway(const tf_lab *lab, uint32_t node, tf_lab_gateway gatewa
         (void)unsetenv(variable);
         return;
     }
-    if (!is_vehicle) {
+    if (!is_vehicle && lab->kind->gateway_port != NULL) {
+        port = lab->kind->gateway_port(lab->net, node, gateway);
+    } else if (!is_vehicle) {
         lab->kind->addresses(lab->net, node, stream, datagram);
-        port = lab->kind->gateway_port != NULL ? lab->kind->gateway_port(lab->net, node, gateway) : port;
     }
     (void)snprintf(address, sizeof(address), "%.*s:%u", (int)strcspn(stream, ":"), stream, port);
     require(setenv(variable, address, 1) == 0, "setenv");
@@ -392,7 +409,9 @@ int tf_lab_child_program(const tf_lab *lab, uint32_t node)
     if (!is_vehicle) {
         save_remote(lab->s->nodes[lab->s->relay].name, uri);
     }
-    if (is_vehicle || own->has_local) {
+    if (own->has_strict_local) {
+        save_strict_local(uri, lab->ports[node]);
+    } else if (is_vehicle || own->has_local) {
         save_remote("local", uri);
     }
     link_data(lab, node);

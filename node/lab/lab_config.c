@@ -101,10 +101,10 @@ static bool load(tf_lab_options *options, const tf_scenario *s, uint32_t node, c
         return false;
     }
     if (options->holder != 0 && options->configs[node].outside_line != 0) {
-        (void)fprintf(errors,
-                      "%s:%u: this would connect to a host outside the lab; remove the section, or run a vehicle or "
-                      "member in a scenario, with 'client NAME config FILE'\n",
-                      path, options->configs[node].outside_line);
+        const char *advice =
+            ", or run a vehicle or member as a Machine, or in a scenario with 'client NAME config FILE'";
+        (void)fprintf(errors, "%s:%u: this would connect to a host outside the lab; remove the section%s\n", path,
+                      options->configs[node].outside_line, node == s->relay ? advice : "");
         return false;
     }
     return validate(options, s, node, path, errors) &&

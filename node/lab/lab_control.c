@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <event2/event.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -13,7 +14,6 @@
 #define CALLERS_MAX TF_SCENARIO_NODES_MAX /* one for each command; further ones wait in the socket's backlog */
 #define SILENCE_MAX (10 * TF_SECOND)      /* a caller sends at once, even on a busy machine */
 #define REPLY_MAX (1 + TF_LAB_TEXT_MAX)
-#define ALL_NODES UINT32_MAX
 
 typedef struct caller {
     tf_lab_control *control;
@@ -28,6 +28,7 @@ struct tf_lab_control {
     tf_lab_timeline *timeline;
     tf_scenario *s;
     struct event *changed;
+    int events; /* the file */
     int listener;
     struct event *acceptable;
     caller callers[CALLERS_MAX];
@@ -72,12 +73,12 @@ static void reply(caller *c, int status, const char *cause)
 
 /* -- events -------------------------------------------------------------------------------------------------------- */
 
-static void heal(tf_lab_control *control, tf_time now)
+static void heal(tf_lab_control *control, uint32_t nodes, tf_time now)
 {
     const tf_lab *lab = control->lab;
-    uint32_t delayed = tf_scenario_heal_routes(control->s, now);
-    tf_scenario_heal_acts(control->s, control->timeline->halted.stopped, now);
-    tf_lab_timeline_heal(control->timeline, now);
+    uint32_t delayed = tf_scenario_heal_routes(control->s, nodes, now);
+    tf_scenario_heal_acts(control->s, nodes, control->timeline->halted.stopped, now);
+    tf_lab_timeline_heal(control->timeline, nodes, now);
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
         if ((delayed & 1u << i) != 0) {
             lab->kind->release(lab->net, i);
@@ -102,6 +103,23 @@ static void add_warning(tf_scenario_errors *warnings, const char *problem)
     }
 }
 
+static bool has_traffic(const tf_lab *lab, const tf_scenario_step *step)
+{
+    uint32_t clients = tf_scenario_step_clients(lab->s, step);
+    for (uint32_t i = 0; i < lab->s->node_count; i++) {
+        if ((clients & 1u << i) != 0 && lab->kind->is_used(lab->net, i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void record(const tf_lab_control *control, tf_slice event, const char *note)
+{
+    (void)dprintf(control->events, "%" PRId64 " %.*s%s\n", tf_edge_wall_ms(), (int)event.len, (const char *)event.data,
+                  note);
+}
+
 /* Returns NULL, or why the event is invalid. */
 static const char *apply(caller *c, tf_slice text, tf_time now)
 {
@@ -112,9 +130,10 @@ static const char *apply(caller *c, tf_slice text, tf_time now)
     if (!tf_scenario_add_event(&control->draft, text, now, control->timeline->halted, &event, &control->errors)) {
         return control->errors.list[0].text;
     }
-    if (event.is_heal) {
-        heal(control, now);
-        c->awaited = ALL_NODES;
+    if (event.healed != 0) {
+        record(control, text, "");
+        heal(control, event.healed, now);
+        c->awaited = event.healed;
         return NULL;
     }
     if (event.has_act && event.act.kind != TF_ACT_REBIND) {
@@ -124,6 +143,8 @@ static const char *apply(caller *c, tf_slice text, tf_time now)
         c->awaited = event.act.kind == TF_ACT_PAUSE ? 0 : 1u << event.act.node;
     }
     *control->s = control->draft;
+    bool is_idle = !event.has_act && !has_traffic(control->lab, &control->s->steps[control->s->step_count - 1]);
+    record(control, text, is_idle ? " (nothing has used this link yet)" : "");
     tf_lab_timeline_add(control->timeline, &event, now);
     return NULL;
 }
@@ -214,7 +235,10 @@ tf_lab_control *tf_lab_control_new(tf_lab *lab, tf_lab_timeline *timeline, tf_sc
     control->timeline = timeline;
     control->s = s;
     control->changed = changed;
-    control->listener = open_socket(lab->folder, true);
+    char path[TF_LAB_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/events", lab->folder);
+    control->events = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    control->listener = control->events >= 0 ? open_socket(lab->folder, true) : -1;
     if (control->listener >= 0) {
         control->acceptable = event_new(lab->base, control->listener, EV_READ | EV_PERSIST, on_acceptable, control);
     }
@@ -241,6 +265,9 @@ void tf_lab_control_free(tf_lab_control *control)
     }
     if (control->listener >= 0) {
         (void)close(control->listener);
+    }
+    if (control->events >= 0) {
+        (void)close(control->events);
     }
     free(control);
 }

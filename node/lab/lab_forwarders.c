@@ -3,13 +3,13 @@
  *
  * Loopback has no interfaces to bind to. So a program or vehicle with uplinks has one forwarder too, whose TCP and UDP
  * each take the faults of the first uplink that passes them. */
-#include <netinet/in.h>
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "node/lab/forwarder.h"
-#include "node/lab/lab.h"
+#include "node/lab/lab_hosts.h"
 
 #define TOTAL_LOSS 1000000u /* in millionths */
 #define STREAMS_MAX (1 + TF_LAB_GATEWAYS)
@@ -28,6 +28,7 @@ typedef struct client_route {
 } client_route;
 
 struct tf_lab_net {
+    const tf_lab *lab;
     const tf_scenario *s;
     const uint16_t *ports;
     const uint16_t *gateways;
@@ -61,30 +62,40 @@ static void each_stream(const tf_lab_net *net, uint32_t node, void (*visit)(tf_f
     }
 }
 
-static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
+bool tf_lab_forwarders_support(const tf_scenario *s, char why[TF_WHY_MAX])
 {
     const char *modes =
         tf_scenario_needs_processes(s) == NULL ? "--mode sim or --mode namespaces" : "--mode namespaces";
     if (s->trace_count > 0) {
         (void)snprintf(why, TF_WHY_MAX, "line %u: '%s' needs %s", s->traces[0].line,
                        s->traces[0].profile != NULL ? "profile" : "trace", modes);
-        return NULL;
+        return false;
     }
     for (uint32_t i = 0; i < s->node_count; i++) {
         if (s->nodes[i].uplink_count > 0 && tf_scenario_counts_routes(s, i)) {
             (void)snprintf(why, TF_WHY_MAX, "a scenario with uplinks needs %s", modes);
-            return NULL;
+            return false;
         }
+    }
+    return true;
+}
+
+static tf_lab_net *create(const tf_lab *lab, char why[TF_WHY_MAX])
+{
+    const tf_scenario *s = lab->s;
+    if (!tf_lab_forwarders_support(s, why)) {
+        return NULL;
     }
     tf_lab_net *net = calloc(1, sizeof(*net));
     if (net == NULL) {
         (void)snprintf(why, TF_WHY_MAX, "out of memory");
         return NULL;
     }
+    net->lab = lab;
     net->s = s;
     for (uint32_t i = 0; i < s->node_count; i++) {
         for (uint32_t k = 0; k == 0 || k < s->nodes[i].via_count; k++) {
-            net->clients[i][k].common.base = base;
+            net->clients[i][k].common.base = lab->base;
             net->clients[i][k].exists = !s->nodes[i].is_relay && !s->nodes[i].is_direct;
         }
     }
@@ -105,13 +116,17 @@ static void destroy(tf_lab_net *net)
     free(net);
 }
 
-static void loopback(tf_fwd_address *out, uint16_t port)
+static void set_address(tf_fwd_address *out, struct in_addr host, uint16_t port)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port), .sin_addr = host};
     memset(out, 0, sizeof(*out));
     memcpy(&out->storage, &address, sizeof(address));
     out->len = sizeof(address);
+}
+
+static void loopback(tf_fwd_address *out, uint16_t port)
+{
+    set_address(out, (struct in_addr){.s_addr = htonl(INADDR_LOOPBACK)}, port);
 }
 
 static bool open_client(client_route *client, uint64_t seed, uint16_t port)
@@ -119,7 +134,6 @@ static bool open_client(client_route *client, uint64_t seed, uint16_t port)
     int tcp_fd = -1;
     int udp_fd = -1;
     tf_test_random_init(&client->common.random, seed);
-    loopback(&client->common.listen, 0);
     loopback(&client->common.to, port);
     if (tf_fwd_bind(&client->common, &tcp_fd, &udp_fd) != 0) {
         return false;
@@ -186,9 +200,10 @@ static bool open_all(tf_lab_net *net, const uint16_t *ports, const uint16_t *gat
         if (!client->exists) {
             continue;
         }
-        if (!open_client(client, net->s->seed + n, relay_port(net, i, k)) ||
-            !open_gateways(net, &net->s->nodes[i], client)) {
-            (void)snprintf(why, TF_WHY_MAX, "cannot open sockets on 127.0.0.1 for the forwarder of %s",
+        uint16_t port = relay_port(net, i, k);
+        set_address(&client->common.listen, tf_lab_relay_host(net->lab, i), tf_lab_names_relay(net->lab) ? port : 0);
+        if (!open_client(client, net->s->seed + n, port) || !open_gateways(net, &net->s->nodes[i], client)) {
+            (void)snprintf(why, TF_WHY_MAX, "cannot open sockets on loopback for the forwarder of %s",
                            net->s->nodes[i].name);
             return false;
         }
@@ -206,8 +221,11 @@ static bool enter(const tf_lab_net *net, uint32_t node)
 static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], char datagram[64])
 {
     unsigned port = tf_lab_forwarders_port(net, node, 0);
-    (void)snprintf(stream, 64, "127.0.0.1:%u", port);
-    (void)snprintf(datagram, 64, "127.0.0.1:%u", port);
+    const struct in_addr address = tf_lab_relay_host(net->lab, node);
+    char host[INET_ADDRSTRLEN];
+    (void)inet_ntop(AF_INET, &address, host, sizeof(host));
+    (void)snprintf(stream, 64, "%s:%u", host, port);
+    (void)snprintf(datagram, 64, "%s:%u", host, port);
 }
 
 static void set_faults(client_route *client, unsigned route, tf_scenario_way way, const tf_scenario_state *state)

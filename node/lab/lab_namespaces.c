@@ -27,6 +27,7 @@
 #define NS_PER_US 1000u
 #define LINK_MTU 1500
 #define QUEUE_LENGTH 1000
+#define RIGHTS "on Ubuntu use sudo; give a container --cap-add SYS_ADMIN --cap-add NET_ADMIN --device /dev/net/tun"
 #define RELAY_HOST "10.99.0.1"
 #define RELAY_END 1 /* of a link; the client's is 0 */
 _Static_assert(TF_PATH_NAT_END != RELAY_END, "it is the client that is behind the NAT");
@@ -57,7 +58,7 @@ struct tf_lab_net {
     struct event_base *base;
     int home;
     uint16_t port;
-    space spaces[TF_SCENARIO_NODES_MAX]; /* by node */
+    space spaces[TF_SCENARIO_NODES_MAX];                             /* by node */
     link_path links[TF_SCENARIO_NODES_MAX][TF_SCENARIO_UPLINKS_MAX]; /* by uplink, or by route */
     tf_lab_portal *portal;
 };
@@ -367,8 +368,7 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
     for (uint32_t i = 0; i < net->s->node_count; i++) {
         if (has_space(net->s, i) && (net->home < 0 || !space_new(net, &net->spaces[i]))) {
             (void)snprintf(why, TF_WHY_MAX,
-                           "cannot create a network namespace: %s (needs root or user namespaces; --mode forwarders "
-                           "needs neither)",
+                           "cannot create a network namespace: %s (needs root or user namespaces; " RIGHTS ")",
                            strerror(errno));
             return false;
         }
@@ -376,7 +376,7 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
     for (uint32_t i = 0; i < net->s->node_count; i++) {
         bool linked = has_space(net->s, i) && i != net->s->relay;
         if (linked && !link_client(net, i)) {
-            (void)snprintf(why, TF_WHY_MAX, "cannot create a TUN device for %s: %s (needs /dev/net/tun)",
+            (void)snprintf(why, TF_WHY_MAX, "cannot create a TUN device for %s: %s (needs /dev/net/tun; " RIGHTS ")",
                            net->s->nodes[i].name, strerror(errno));
             return false;
         }
@@ -384,8 +384,20 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
     return true;
 }
 
-static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
+static bool runs_with_forwarders(const tf_lab *lab)
 {
+    char why[TF_WHY_MAX];
+    for (uint32_t i = 0; i < lab->s->node_count; i++) {
+        if (lab->options->configs[i].outside_line != 0) {
+            return false;
+        }
+    }
+    return tf_lab_forwarders_support(lab->s, why);
+}
+
+static tf_lab_net *create(const tf_lab *lab, char why[TF_WHY_MAX])
+{
+    const tf_scenario *s = lab->s;
     if (tf_scenario_is_mesh(s)) {
         (void)snprintf(why, TF_WHY_MAX, "a scenario with a member needs --mode sim or --mode forwarders");
         return NULL;
@@ -396,12 +408,16 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
         return NULL;
     }
     net->s = s;
-    net->base = base;
+    net->base = lab->base;
     net->home = -1;
     for (uint32_t i = 0; i < TF_SCENARIO_NODES_MAX; i++) {
         net->spaces[i] = (space){.fd = -1, .control = -1};
     }
     if (!build(net, why)) {
+        if (runs_with_forwarders(lab)) {
+            size_t len = strlen(why);
+            (void)snprintf(why + len, TF_WHY_MAX - len, "; --mode forwarders needs no privileges");
+        }
         destroy(net);
         return NULL;
     }

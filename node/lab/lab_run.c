@@ -12,6 +12,8 @@
 
 #include "node/lab/lab.h"
 #include "node/lab/lab_control.h"
+#include "node/lab/lab_hosts.h"
+#include "node/lab/lab_local.h"
 #include "node/lab/lab_ports.h"
 #include "node/sys/edge_mem.h"
 
@@ -25,6 +27,7 @@ typedef struct run {
     tf_scenario *s;          /* the lab's, for the control to change */
     tf_lab_control *control; /* while the timeline plays */
     tf_lab_claims claims;
+    tf_lab_local local;
     tf_lab_reader reader;
     struct event *timer;
     struct event *signals[4];
@@ -241,6 +244,7 @@ static void on_timer(int fd, short what, void *ctx)
     (void)fd;
     (void)what;
     tf_lab_reap(&r->lab);
+    tf_lab_local_follow_relay(&r->local, &r->lab);
     tf_lab_reader_read(&r->reader);
     if (r->ends_at != 0) {
         if (go_on_ending(r, now)) {
@@ -323,6 +327,7 @@ static void close_run(run *r)
     if (r->timer != NULL) {
         event_free(r->timer);
     }
+    tf_lab_local_close(&r->local);
     if (r->lab.net != NULL) {
         r->lab.kind->destroy(r->lab.net);
     }
@@ -331,8 +336,8 @@ static void close_run(run *r)
     }
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
         tf_identity_free(r->lab.identities[i]);
+        tf_identity_free(r->lab.on_board[i]);
     }
-    tf_identity_free(r->lab.on_board);
     tf_lab_ports_release(&r->claims);
     tf_lab_shared_free(r->lab.shared);
     if (r->lab.folder[0] != '\0' && !r->lab.options->keep) {
@@ -417,9 +422,10 @@ static bool open_run(run *r)
         tf_lab_fail(lab, "out of memory");
         return false;
     }
-    bool has_keys = tf_identity_generate(&lab->on_board, tf_edge_rand()) == TF_OK;
+    bool has_keys = true;
     for (uint32_t i = 0; has_keys && i < lab->s->node_count; i++) {
-        has_keys = tf_identity_generate(&lab->identities[i], tf_edge_rand()) == TF_OK;
+        has_keys = tf_identity_generate(&lab->identities[i], tf_edge_rand()) == TF_OK &&
+                   tf_identity_generate(&lab->on_board[i], tf_edge_rand()) == TF_OK;
     }
     if (!has_keys) {
         tf_lab_fail(lab, "cannot generate keys");
@@ -428,11 +434,15 @@ static bool open_run(run *r)
     if (!make_folder(lab)) {
         return false;
     }
+    if (!tf_lab_hosts_write(lab)) {
+        tf_lab_fail(lab, "cannot write to %s: %s", lab->folder, strerror(errno));
+        return false;
+    }
     if (!tf_lab_ports_claim(&r->claims, lab)) {
         tf_lab_fail(lab, "cannot find a free port: %s", strerror(errno));
         return false;
     }
-    lab->net = lab->kind->create(lab->s, lab->base, why);
+    lab->net = lab->kind->create(lab, why);
     if (lab->net == NULL || !lab->kind->open(lab->net, lab->ports, lab->gateways[lab->s->relay], why)) {
         tf_lab_fail(lab, "%s", why);
         return false;
@@ -475,9 +485,8 @@ static bool check_node(const tf_scenario *s, uint32_t index, const tf_lab_option
                        node->config, config->outside_line);
         return false;
     }
-    if (config->group.len > 0 && !is_isolated) {
-        (void)snprintf(why, TF_LAB_TEXT_MAX,
-                       "%s: a member of a group needs --mode namespaces; on loopback it could bypass its faults",
+    if (node->has_strict_local && !tf_scenario_is_vehicle(node) && is_isolated) {
+        (void)snprintf(why, TF_LAB_TEXT_MAX, "%s: in --mode namespaces, 'strict-local' needs 'config'; use 'local'",
                        node->name);
         return false;
     }

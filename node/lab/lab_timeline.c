@@ -90,14 +90,14 @@ void tf_lab_timeline_add(tf_lab_timeline *t, const tf_scenario_event *event, tf_
     (void)tf_lab_timeline_play(t, now);
 }
 
-void tf_lab_timeline_heal(tf_lab_timeline *t, tf_time now)
+void tf_lab_timeline_heal(tf_lab_timeline *t, uint32_t nodes, tf_time now)
 {
     apply_all(t, now);
     for (uint32_t i = 0; i < t->s->node_count; i++) {
-        if ((t->halted.paused & 1u << i) != 0) {
+        if ((t->halted.paused & nodes & 1u << i) != 0) {
             perform(t, &(tf_scenario_act){.kind = TF_ACT_GO, .node = i});
         }
-        if ((t->halted.stopped & 1u << i) != 0) {
+        if ((t->halted.stopped & nodes & 1u << i) != 0) {
             perform(t, &(tf_scenario_act){.kind = TF_ACT_START, .node = i});
         }
     }

@@ -123,7 +123,7 @@ static bool step_meets(const tf_scenario *s, const tf_scenario_step *step, uint3
                        tf_scenario_way way)
 {
     const char *uplink = s->nodes[client].uplinks[route / TF_ROUTE_COUNT];
-    return (step->client == UINT32_MAX || step->client == client) &&
+    return (step->client == UINT32_MAX || step->client == client) && (step->healed & 1u << client) == 0 &&
            (step->routes & (1u << route % TF_ROUTE_COUNT)) != 0 && (step->ways & (1u << way)) != 0 &&
            (step->uplink[0] == '\0' || strcmp(step->uplink, uplink) == 0);
 }

@@ -10,14 +10,14 @@
 #include "node/lab/sim/fault.h"
 #include "proto/types.h"
 
-#define TF_SCENARIO_NODES_MAX 17u /* the relay and 16 clients */
+#define TF_SCENARIO_NODES_MAX 18u /* the relay, a whole group of 16, and a fixture's own client */
 #define TF_SCENARIO_UPLINKS_MAX TF_LEGS_MAX
 #define TF_SCENARIO_ROUTES_MAX TF_ROUTES_MAX /* a route's number is uplink * TF_ROUTE_COUNT + its tf_route */
 #define TF_SCENARIO_FLOWS_MAX 16u
 #define TF_SCENARIO_SUBS_MAX 16u
 #define TF_SCENARIO_CALLS_MAX 16u
 #define TF_SCENARIO_STEPS_MAX 256u
-#define TF_SCENARIO_TRACES_MAX 128u /* both ways of all uplinks of all clients */
+#define TF_SCENARIO_TRACES_MAX 128u /* both ways of all uplinks of 16 clients */
 #define TF_SCENARIO_ACTS_MAX 256u
 #define TF_SCENARIO_EXPECTS_MAX 32u
 #define TF_SCENARIO_PHASES_MAX (2u * (TF_SCENARIO_STEPS_MAX + TF_SCENARIO_ACTS_MAX) + 1u)
@@ -75,6 +75,7 @@ typedef struct tf_scenario_node {
     bool compresses;
     bool is_background;                 /* its command must run until the lab stops it */
     bool has_local;                     /* for its command, `local` names the scenario's relay */
+    bool has_strict_local;              /* and fails while its relay is stopped, as it does outside the lab */
     char command[TF_SCENARIO_LINE_MAX]; /* of a client, for the shell; "": none */
     char config[TF_SCENARIO_LINE_MAX];  /* the path as written; "": none. It makes a client a vehicle */
     char groups[TF_SCENARIO_LINE_MAX];  /* of a client at the relay, separated by commas */
@@ -114,6 +115,7 @@ typedef struct tf_scenario_step {
     tf_routes routes;
     unsigned ways;   /* bit 1 << way */
     uint32_t client; /* node; UINT32_MAX: all that are not direct */
+    uint32_t healed; /* bit 1 << node: `heal` has ended the step for this client */
     tf_scenario_fault fault;
     uint64_t value;
     char text[TF_SCENARIO_STEP_TEXT_MAX]; /* as written, without its times */
@@ -226,7 +228,6 @@ typedef struct tf_scenario {
     tf_scenario_expect expects[TF_SCENARIO_EXPECTS_MAX]; /* with those that always hold */
     uint32_t expect_count;
     tf_scenario_errors warnings;
-    tf_time healed_at;       /* the last `heal` */
     tf_time forgotten_until; /* events of `--now` that ended by then may have made room for later ones */
 } tf_scenario;
 
@@ -234,7 +235,7 @@ typedef struct tf_scenario {
 bool tf_scenario_parse(tf_scenario *out, tf_slice text, tf_scenario_errors *errors);
 
 typedef struct tf_scenario_event {
-    bool is_heal; /* nothing was added; the caller heals */
+    uint32_t healed; /* bit 1 << node. Unless 0, nothing was added, and the caller heals these nodes */
     bool has_act;
     tf_scenario_act act;     /* which is due at once */
     uint32_t forgotten_acts; /* past ones, to make room */
@@ -246,13 +247,16 @@ typedef struct tf_scenario_halted {
     uint32_t paused;
 } tf_scenario_halted;
 
-/* Adds "[for DURATION] EVENT" to the timeline at `now`, or recognizes "heal". False: *s is of no use, so pass a copy. */
+/* Adds "[for DURATION] EVENT" to the timeline at `now`, or recognizes "heal [NODE]".
+ * False: *s is of no use, so pass a copy. */
 bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenario_halted halted,
                            tf_scenario_event *out, tf_scenario_errors *errors);
-/* Ends the added faults. Returns bit 1 << node for each client whose data they may still be delaying. */
-uint32_t tf_scenario_heal_routes(tf_scenario *s, tf_time now);
-/* Ends the added acts, and removes those that are yet to come. stopped: bit 1 << node if the caller restarts it. */
-void tf_scenario_heal_acts(tf_scenario *s, uint32_t stopped, tf_time now);
+/* Ends the added faults of `nodes`, which has bit 1 << node. Returns the clients whose data they may still be delaying. */
+uint32_t tf_scenario_heal_routes(tf_scenario *s, uint32_t nodes, tf_time now);
+/* Ends their added acts, and removes those that are yet to come. stopped: the nodes that the caller restarts. */
+void tf_scenario_heal_acts(tf_scenario *s, uint32_t nodes, uint32_t stopped, tf_time now);
+/* Bit 1 << node for each client that the step still applies to. */
+uint32_t tf_scenario_step_clients(const tf_scenario *s, const tf_scenario_step *step);
 
 /* What is wrong with one direction of a client's route at `now`; TF_NEVER: before the traffic starts. flap is never
  * set: it is a blackhole now, or not. */

@@ -70,28 +70,43 @@ static bool holds_data_back(const tf_scenario_step *step)
     return !step->is_condition && (faults & 1u << step->fault) != 0;
 }
 
-uint32_t tf_scenario_heal_routes(tf_scenario *s, tf_time now)
+uint32_t tf_scenario_step_clients(const tf_scenario *s, const tf_scenario_step *step)
+{
+    uint32_t clients = 0;
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        bool has_faults = !s->nodes[i].is_relay && !s->nodes[i].is_direct;
+        if (has_faults && (step->client == TF_SCENARIO_ALL || step->client == i)) {
+            clients |= 1u << i;
+        }
+    }
+    return clients & ~step->healed;
+}
+
+uint32_t tf_scenario_heal_routes(tf_scenario *s, uint32_t nodes, tf_time now)
 {
     uint32_t delayed = 0;
     for (tf_scenario_step *step = s->steps; step < s->steps + s->step_count; step++) {
-        if (step->line != TF_SCENARIO_NOW || step->to <= s->healed_at) {
+        if (step->line != TF_SCENARIO_NOW) {
             continue;
         }
-        step->to = tf_time_min(step->to, now);
         if (holds_data_back(step)) {
-            delayed |= step->client == TF_SCENARIO_ALL ? UINT32_MAX : 1u << step->client;
+            delayed |= tf_scenario_step_clients(s, step) & nodes;
+        }
+        step->healed |= nodes;
+        if (tf_scenario_step_clients(s, step) == 0) {
+            step->to = tf_time_min(step->to, now);
         }
     }
-    s->healed_at = now;
     return delayed;
 }
 
-void tf_scenario_heal_acts(tf_scenario *s, uint32_t stopped, tf_time now)
+void tf_scenario_heal_acts(tf_scenario *s, uint32_t nodes, uint32_t stopped, tf_time now)
 {
     for (uint32_t i = s->act_count; i > 0; i--) {
         tf_scenario_act *act = &s->acts[i - 1];
         bool stops = act->kind == TF_ACT_KILL || act->kind == TF_ACT_TERM;
-        if (act->line != TF_SCENARIO_NOW) {
+        bool is_healed = act->node != TF_SCENARIO_ALL && (nodes & 1u << act->node) != 0;
+        if (act->line != TF_SCENARIO_NOW || !is_healed) {
             continue;
         }
         if (act->at > now) {

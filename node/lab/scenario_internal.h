@@ -96,6 +96,8 @@ void tf_scenario_parse_timeline(tf_scenario_parser *p);
 void tf_scenario_parse_expect(tf_scenario_parser *p);
 /* "[for DURATION] EVENT", the rest of a line of the timeline. */
 void tf_scenario_parse_event(tf_scenario_parser *p, tf_time at);
+/* The rest of an event after `heal`. */
+void tf_scenario_parse_heal(tf_scenario_parser *p);
 
 /* If a table has no room for another event, forgets the oldest one of `--now` that has ended. */
 void tf_scenario_make_room(tf_scenario *s, tf_time now);

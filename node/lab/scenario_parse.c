@@ -101,7 +101,7 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
                               "'%.32s': unknown client option; expected direct, cold, routes stream|datagram|both, "
                               "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N, "
                               "bond, max-delay DURATION, address-per-uplink, or RELAYS, via RELAYS, direct-route, "
-                              "compress, groups NAMES, local, background, config FILE or exec COMMAND",
+                              "compress, groups NAMES, local, strict-local, background, config FILE or exec COMMAND",
                               tf_scenario_next(p));
             return;
         }
@@ -658,9 +658,9 @@ bool tf_scenario_add_event(tf_scenario *s, tf_slice text, tf_time now, tf_scenar
     if (!take_line(&p, text)) {
         return false;
     }
-    *out = (tf_scenario_event){.is_heal = tf_scenario_take(&p, "heal")};
-    if (out->is_heal) {
-        tf_scenario_line_end(&p);
+    *out = (tf_scenario_event){0};
+    if (tf_scenario_take(&p, "heal")) {
+        tf_scenario_parse_heal(&p);
     } else {
         uint32_t acts = s->act_count;
         tf_scenario_make_room(s, now);

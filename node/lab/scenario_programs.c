@@ -121,6 +121,9 @@ bool tf_scenario_take_program_option(tf_scenario_parser *p, tf_scenario_node *cl
         client->is_background = true;
     } else if (tf_scenario_take(p, "local")) {
         client->has_local = true;
+    } else if (tf_scenario_take(p, "strict-local")) {
+        client->has_local = true;
+        client->has_strict_local = true;
     } else if (tf_scenario_take(p, "config")) {
         tf_scenario_parse_config(p, client);
     } else if (tf_scenario_take(p, "groups")) {
@@ -138,6 +141,8 @@ static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
     p->line = node->line;
     if (has_config && tf_scenario_is_mesh(p->s)) {
         tf_scenario_error(p, "'config' is not supported in a mesh");
+    } else if (node->has_strict_local && tf_scenario_is_mesh(p->s)) {
+        tf_scenario_error(p, "'strict-local' is not supported in a mesh; use 'local'");
     } else if (node->is_background && !tf_scenario_has_program(node)) {
         tf_scenario_error(p, "'background' needs 'exec COMMAND' after it");
     } else if (has_config && node->is_relay && (node->max_in_flight | node->session_timeout | node->keepalive) != 0) {

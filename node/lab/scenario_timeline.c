@@ -37,6 +37,16 @@ static const struct {
 };
 #define ACT_ROWS (sizeof(act_rows) / sizeof(act_rows[0]))
 
+/* TF_FAULT_COUNT: the word names no fault. */
+static tf_scenario_fault fault_of(const char *word)
+{
+    tf_scenario_fault fault = 0;
+    while (fault < TF_FAULT_COUNT && !tf_scenario_is_word(word, rows[fault].name)) {
+        fault++;
+    }
+    return fault;
+}
+
 static void unknown_fault(tf_scenario_parser *p, const char *word)
 {
     tf_scenario_error(p,
@@ -56,15 +66,12 @@ static bool parse_fault(tf_scenario_parser *p, tf_scenario_step *step)
         return true;
     }
     const char *word = tf_scenario_next(p);
-    int fault = 0;
-    while (fault < TF_FAULT_COUNT && !tf_scenario_is_word(word, rows[fault].name)) {
-        fault++;
-    }
+    tf_scenario_fault fault = fault_of(word);
     if (fault == TF_FAULT_COUNT) {
         unknown_fault(p, word);
         return false;
     }
-    step->fault = (tf_scenario_fault)fault;
+    step->fault = fault;
     step->value = 1;
     if (rows[fault].unit != TF_UNIT_NONE &&
         !tf_scenario_take_number(p, rows[fault].name, rows[fault].unit, rows[fault].range, &step->value)) {
@@ -142,12 +149,23 @@ static void add_act(tf_scenario_parser *p, const tf_scenario_act *act)
     s->act_count++;
 }
 
+static const char *list_nodes(const tf_scenario *s, char out[TF_SCENARIO_ERROR_TEXT_MAX])
+{
+    out[0] = '\0';
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        size_t len = strlen(out);
+        (void)snprintf(out + len, TF_SCENARIO_ERROR_TEXT_MAX - len, "%s%s", i == 0 ? "" : ", ", s->nodes[i].name);
+    }
+    return out;
+}
+
 static void unknown_node(tf_scenario_parser *p, const char *name)
 {
+    char nodes[TF_SCENARIO_ERROR_TEXT_MAX];
     if (p->event == NULL) {
         tf_scenario_error(p, "'%.40s': not a node defined earlier in [nodes]", name);
     } else {
-        tf_scenario_error(p, "'%.40s': not a node of this lab, such as %s", name, p->s->nodes[p->s->relay].name);
+        tf_scenario_error(p, "'%.40s': not a node of this lab, which has %s", name, list_nodes(p->s, nodes));
     }
 }
 
@@ -158,7 +176,9 @@ static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
     act->node = tf_scenario_node_of(p->s, name);
     if (act->kind == TF_ACT_REBIND) {
         bool fits = *name == '\0' || (act->node != UINT32_MAX && !p->s->nodes[act->node].is_relay);
-        if (!fits) {
+        if (!fits && p->event != NULL && act->node == UINT32_MAX) {
+            unknown_node(p, name);
+        } else if (!fits) {
             tf_scenario_error(p, "rebind %.40s: not a client defined earlier in [nodes]", name);
         }
         return fits;
@@ -241,6 +261,13 @@ static bool has_faulty_routes(const tf_scenario *s)
     return false;
 }
 
+/* True if a fault comes only after the next word, which must then be a client. */
+static bool expects_client(const tf_scenario_parser *p)
+{
+    return p->at + 1 < p->count && fault_of(p->words[p->at]) == TF_FAULT_COUNT &&
+           fault_of(p->words[p->at + 1]) != TF_FAULT_COUNT;
+}
+
 /* ROUTE [CLIENT] FAULT ..., or uplink NAME [CLIENT] FAULT ... */
 static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
 {
@@ -267,6 +294,9 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
         }
         (void)tf_scenario_next(p);
         step.client = node;
+    } else if (p->event != NULL && expects_client(p)) {
+        unknown_node(p, tf_scenario_peek(p));
+        return;
     } else if (p->event != NULL && !has_faulty_routes(p->s)) {
         tf_scenario_error(p, "this fault would have no effect, because every client is 'direct'");
         return;
@@ -295,6 +325,24 @@ void tf_scenario_parse_event(tf_scenario_parser *p, tf_time at)
         }
     }
     parse_step(p, at, span);
+}
+
+void tf_scenario_parse_heal(tf_scenario_parser *p)
+{
+    if (p->at == p->count) {
+        p->event->healed = UINT32_MAX;
+        return;
+    }
+    const char *name = tf_scenario_next(p);
+    uint32_t node = tf_scenario_node_of(p->s, name);
+    if (node == UINT32_MAX) {
+        char nodes[TF_SCENARIO_ERROR_TEXT_MAX];
+        tf_scenario_error(p, "'%.40s': unexpected word; use heal alone, or with one of %s", name,
+                          list_nodes(p->s, nodes));
+        return;
+    }
+    p->event->healed = 1u << node;
+    tf_scenario_line_end(p);
 }
 
 void tf_scenario_parse_timeline(tf_scenario_parser *p)

@@ -3,6 +3,8 @@
 
 #include "node/lab/scenario_internal.h"
 
+#define CLIENTS_PER_SEED 17u /* another value would change the link that each seed generates */
+
 #define BOTH_WAYS ((1u << TF_WAY_OUT) | (1u << TF_WAY_IN))
 
 static bool parse_source(tf_scenario_parser *p, bool is_profile, tf_scenario_trace *trace)
@@ -114,7 +116,7 @@ void tf_scenario_trace_at(const tf_scenario *s, uint32_t client, unsigned uplink
     if (now != TF_NEVER) {
         out->trace = (tf_trace){.recording = trace->recording,
                                 .profile = trace->profile,
-                                .seed = (s->seed * TF_SCENARIO_NODES_MAX + client) * TF_SCENARIO_UPLINKS_MAX + uplink,
+                                .seed = (s->seed * CLIENTS_PER_SEED + client) * TF_SCENARIO_UPLINKS_MAX + uplink,
                                 .way = way,
                                 .offset_ms = (uint32_t)(trace->offset / TF_MS)};
     }

@@ -12,11 +12,13 @@
 #include "node/sys/config_text.h"
 #include "node/sys/local_relay.h"
 #include "node/sys/named_uri.h"
+#include "node/sys/quantity.h"
 #include "node/sys/secret_file.h"
 #include "node/sys/target.h"
 
 #define FILE_MAX 16384u
-#define FORMER "# former relay: " /* a comment, because release 0.3 rejects unknown settings */
+#define FORMER "# former relay: "   /* a comment, because release 0.3 rejects unknown settings */
+#define LOCAL_PORT "# local port: " /* likewise; earlier releases use the URI instead */
 #define SUFFIX ".conf"
 #define ALPHANUMERIC "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
@@ -58,6 +60,18 @@ static bool names_a_file(tf_slice value)
     return access(path, F_OK) == 0;
 }
 
+static void parse_local_port(tf_saved_remote *out, tf_slice line)
+{
+    const size_t len = strlen(LOCAL_PORT);
+    uint64_t port = 0;
+    if (line.len <= len || memcmp(line.data, LOCAL_PORT, len) != 0) {
+        return;
+    }
+    if (tf_count_parse(&port, tf_slice_of(line.data + len, line.len - len)) == TF_OK && port <= UINT16_MAX) {
+        out->local_port = (uint16_t)port;
+    }
+}
+
 /* Returns what is wrong with the line, or NULL. It never quotes the line, which may contain a password. */
 static const char *parse_line(tf_saved_remote *out, tf_slice line)
 {
@@ -66,6 +80,7 @@ static const char *parse_line(tf_saved_remote *out, tf_slice line)
         const tf_slice id = tf_slice_of(line.data + strlen(FORMER), line.len - strlen(FORMER));
         out->has_former = tf_node_id_parse(&out->former, tf_config_trim(id)) == TF_OK;
     }
+    parse_local_port(out, line);
     if (line.len == 0 || line.data[0] == '#' || line.data[0] == ';') {
         return NULL;
     }
@@ -252,8 +267,9 @@ static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char 
         (void)snprintf(remote->uri, sizeof(remote->uri), "%s", text);
         return tf_target_parse_literal(out, text, why);
     }
-    uint16_t port = 0;
-    tf_err err = is_local ? tf_local_relay_port(&port, text, why) : load(remote, text, len, why);
+    tf_err err = is_local ? tf_local_relay_port(&remote->local_port, text, why) : load(remote, text, len, why);
+    const uint16_t port = err == TF_OK ? remote->local_port : 0;
+    remote->local_port = 0; /* a copy of the remote keeps only the relay's answer */
     const tf_err answer = port != 0 ? tf_local_relay_find(port, remote->uri, why) : TF_OK;
     err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
     err = err != TF_OK ? err : tf_target_parse_literal(out, remote->uri, why);
@@ -362,6 +378,9 @@ static tf_slice format_remote(const tf_saved_remote *remote, char out[FILE_MAX])
     int len = snprintf(out, FILE_MAX, "uri = %s\n", remote->uri);
     if (remote->identity[0] != '\0') {
         len += snprintf(out + len, FILE_MAX - (size_t)len, "identity = %s\n", remote->identity);
+    }
+    if (remote->local_port != 0) {
+        len += snprintf(out + len, FILE_MAX - (size_t)len, LOCAL_PORT "%u\n", (unsigned)remote->local_port);
     }
     if (remote->has_former) {
         char id[TF_NODE_ID_TEXT_LEN + 1];

@@ -15,7 +15,8 @@ typedef struct tf_saved_remote {
     char identity[TF_PATH_MAX];          /* an absolute path; "": none */
     char enrolled[TF_PEER_NAME_MAX + 1]; /* this key's name at the relay; "": it was not saved by enrollment */
     bool has_former;
-    tf_node_id former; /* the last key that a relay has replaced; a spool may know no other */
+    tf_node_id former;   /* the last key that a relay has replaced; a spool may know no other */
+    uint16_t local_port; /* unless 0, the remote stands for local:PORT; the lab gives each machine its `local` so */
 } tf_saved_remote;
 
 /* Like tf_target_parse, and also gives the key file of a remote: "" if it has none or the text is a URI.

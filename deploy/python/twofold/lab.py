@@ -4,23 +4,23 @@
         lab.now("both blackhole in")
         lab.heal()
 
-This starts the program twofold-lab, and takes the place of one of its clients."""
+This starts the program twofold-lab, and takes the place of its clients."""
+import abc
 import os
 import re
-import shutil
-import socket
 import subprocess
-import tempfile
 import weakref
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
+from urllib.parse import urlsplit
 
 from ._blocking import Connection, connect
-from ._library import VERSION
+from ._lab_pytest import show_on_failure
+from ._lab_run import RELAY, Client, File, Run, is_invalid
 from ._values import Closed, Error, Invalid, Self
 
-__all__ = ["Address", "Lab"]
+__all__ = ["Address", "Lab", "Machine", "RunningMachine"]
 
 _DEFAULT_CONFIG = b"""\
 [node]
@@ -32,15 +32,9 @@ _MQTT_CONFIG = b"""\
 [mqtt]
 address = 127.0.0.1:0
 """
-_SCENARIO = """\
-[nodes]
-relay depot config {config}
-client {client} local exec cat /proc/self/environ > "$TWOFOLD_LAB/environment"
-"""
-_ADVICE = f"Install the release wheel or the Debian package twofold ({VERSION} or later), or add it to PATH."
-_OK, _USAGE, _BAD_FILE = 0, 2, 8  # exit statuses of both programs, which the lab's replies use too
-_PACKET_MAX = 1024  # more than any valid event or reply
-_EXIT_SECONDS = 30  # twofold-lab gives up on its own children after 20
+_MACHINES_MAX = 16  # TF_SCENARIO_NODES_MAX, without the relay and the lab's own client
+_ROUTES = "stream", "datagram", "both"
+_NODE_EVENTS = "kill", "term", "start", "pause", "rebind", "heal"
 
 
 class Address(str):
@@ -55,187 +49,187 @@ class Address(str):
         return int(self.rpartition(":")[2])
 
 
-def _find_program() -> str:
-    """Prefers the wheel's own program, which is not in PATH unless its virtual environment is active."""
-    package = Path(__file__).parent
-    folders = os.get_exec_path()
-    if (package / "libtwofold.so.0").exists():
-        prefix = package.parent.parent.parent.parent  # of lib/pythonX.Y/site-packages/twofold
-        folders = [str(package.parent / "bin"), str(prefix / "bin"), *folders]  # the first is for `pip --target`
-    program = shutil.which("twofold-lab", path=os.pathsep.join(folders))
-    if program is None:
-        raise Error("not_found", f"the program twofold-lab is missing. {_ADVICE}")
-    return program
+class _UnknownMachine(Invalid, KeyError):
+    """The lab has no machine of this name."""
 
 
-def _client_words(name: str, groups: Iterable[str]) -> str:
-    names = groups.split(",") if isinstance(groups, str) else list(groups)
-    for word in name, *names:
+class Machine:
+    """Describes a machine with its own key and link, which the relay knows as a peer in these `groups`.
+
+    With the file `config` of a vehicle or member, it runs a node of its own. Any number of labs may share it."""
+
+    def __init__(self, config: str | os.PathLike[str] | None = None, *, groups: Iterable[str] = ()) -> None:
+        self.config = config
+        self.groups = tuple(groups.split(",") if isinstance(groups, str) else groups)
+
+
+def _read(path: str | os.PathLike[str]) -> File:
+    return File(str(path), Path(path).read_bytes())
+
+
+def _client(name: str, machine: Machine, options: str) -> Client:
+    for word in name, *machine.groups:
         if not re.fullmatch(r"[A-Za-z0-9_.-]+", word):
             raise Invalid("usage", f"{word!r}: expected a name of letters, digits and -_.")
-    return f"{name} groups {','.join(names)}" if names else name
+    if machine.groups:
+        options += f" groups {','.join(machine.groups)}"
+    return Client(name, options, None if machine.config is None else _read(machine.config))
 
 
-def _fill(file: IO[bytes], contents: bytes) -> str:
-    """Returns a path for a child that inherits the file. Unlike the user's path, it is one word of a scenario."""
-    file.write(contents)
-    file.flush()
-    return f"/proc/self/fd/{file.fileno()}"
+def _check_machines(machines: Mapping[str, Machine], own_name: str) -> None:
+    if not isinstance(machines, Mapping) or not all(isinstance(each, Machine) for each in machines.values()):
+        raise TypeError('machines: expected a dict such as {"car7": Machine(config="vehicle.conf")}')
+    if len(machines) > _MACHINES_MAX:
+        raise Invalid("usage", f"too many machines: the maximum is {_MACHINES_MAX}")
+    for name, owner in (RELAY, "relay"), (own_name, "own client"):
+        if name in machines:
+            raise Invalid("usage", f"{name!r} is the name of the lab's {owner}; give the machine another name")
 
 
-def _is_built_without_mqtt() -> bool:
-    """Asks the relay that twofold-lab chooses. Only a build with -DTF_MQTT=OFF calls the default file invalid."""
-    folders = [os.path.dirname(os.path.realpath(_find_program())), *os.get_exec_path()]
-    program = shutil.which("twofold", path=os.pathsep.join(folders))
-    if program is None:
-        return False
-    with tempfile.TemporaryFile() as file:
-        command = [program, "check", "-c", _fill(file, _DEFAULT_CONFIG + _MQTT_CONFIG)]
-        return subprocess.run(command, capture_output=True, pass_fds=(file.fileno(),)).returncode == _BAD_FILE
+def _limit_event(event: str, name: str) -> str:
+    """Inserts the name of a machine where the event has room for one. twofold-lab reports all errors."""
+    words = event.split()
+    at = 2 if words and words[0].lower() == "for" else 0
+    if at >= len(words):
+        return event
+    kind, operands = words[at].lower(), words[at + 1:]
+    is_fault_of_all = kind in _ROUTES and operands[:1] != [name]
+    lacks_node = kind in _NODE_EVENTS and not operands
+    if is_fault_of_all or lacks_node:
+        words.insert(at + 1, name)
+    return " ".join(words)
 
 
-class _Run:
-    """One process of twofold-lab. It ends by itself if this process dies."""
-
-    def __init__(self, settings: bytes, file_name: str, client: str) -> None:
-        program = _find_program()
-        self._owner = os.getpid()
-        self._log = tempfile.TemporaryFile()
-        self._cause = ""
-        with tempfile.TemporaryFile() as config_file, tempfile.TemporaryFile() as scenario_file:
-            config_path = _fill(config_file, settings)
-            scenario_path = _fill(scenario_file, _SCENARIO.format(config=config_path, client=client).encode())
-            self._file_names = {config_path: file_name, scenario_path: "Lab"}
-            # In a session of its own, the lab outlasts a Ctrl-C in the debugger, and serves the fixtures' teardown.
-            self._process = subprocess.Popen(
-                [program, "--hold", scenario_path], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=self._log,
-                pass_fds=(config_file.fileno(), scenario_file.fileno()), start_new_session=True)
-
-    def wait_for_environment(self) -> dict[str, str]:
-        assert self._process.stdout is not None
-        folder = os.fsdecode(self._process.stdout.readline()).removesuffix("\n")
-        if not folder:
-            raise self.stop() or Error("failed", "twofold-lab has exited")
-        entries = os.fsdecode(Path(folder, "environment").read_bytes()).split("\0")
-        return dict(entry.split("=", 1) for entry in entries if "=" in entry)
-
-    def stop(self) -> Error | None:
-        """Returns the lab's failure, if any. The child of a fork leaves the lab to its parent."""
-        if os.getpid() != self._owner:
-            return None
-        if not self._log.closed:
-            self._end_process()
-        status = self._process.returncode
-        if status == _OK:
-            return None
-        if status == _BAD_FILE:
-            return Invalid("usage", self._cause)
-        if status == _USAGE:
-            return Error("failed", f"the program twofold-lab is too old. {_ADVICE}")
-        return Error("failed", self._cause or f"twofold-lab ended with status {status}")
-
-    def _end_process(self) -> None:
-        with self._process, self._log:
-            self._process.terminate()
-            try:
-                self._process.wait(_EXIT_SECONDS)
-            except subprocess.TimeoutExpired:
-                self._process.kill()
-            self._log.seek(0)
-            lines = self._log.read().decode(errors="replace").splitlines()
-        own_lines = [line for line in lines if line.startswith(("twofold-lab:", "/proc/self/fd/"))]
-        problems = "; ".join(own_lines or lines)  # other lines report on the placeholder command, or on a crash
-        self._cause = re.sub(r"/proc/self/fd/\d+", lambda path: self._file_names.get(path[0], path[0]), problems)
-
-
-def _send(folder: str, event: bytes) -> bytes:
-    """Speaks the protocol of node/lab/lab_control.h. Returns no bytes if the lab has ended."""
-    try:
-        directory = os.open(folder, os.O_PATH)  # its path may be too long for a socket
-        try:
-            with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as control:
-                control.settimeout(None)  # the lab limits the wait, not the application's default
-                control.connect(f"/proc/self/fd/{directory}/control")
-                control.send(event[:_PACKET_MAX])
-                return control.recv(_PACKET_MAX)
-        finally:
-            os.close(directory)
-    except (FileNotFoundError, ConnectionError):
-        return b""
-
-
-class Lab:
-    """A relay named `depot`, with a temporary store and free ports. Any number of threads may use it.
-
-    The relay runs on a copy of the file `config`, and knows the test as the peer `name` in these `groups`. Without a
-    file it admits everybody, and serves MQTT and WebSocket clients too."""
+class _Host(abc.ABC):
+    """The addresses and the key of one client. Its relay is its own node, or else the lab's, behind its faults."""
 
     env: dict[str, str]
-    """The environment for a child process. In it, `local`, `depot` and TWOFOLD_URI name the relay behind the faults."""
+    """The environment for a child process. In it, `local` and TWOFOLD_URI name that relay."""
     uri: str
-    """The relay's URI, behind the faults."""
+    """The relay's URI."""
     identity: str
-    """The test's key file."""
+    """The key file."""
 
-    def __init__(self, config: str | os.PathLike[str] | None = None, *, name: str = "test",
-                 groups: Iterable[str] = ()) -> None:
-        client = _client_words(name, groups)
-        self._lacks_mqtt = False
-        if config is None:
-            self._start_default(client)
-        else:
-            self._start(Path(config).read_bytes(), str(config), client)
-        self.uri = self.env["TWOFOLD_URI"]
-        self.identity = os.path.join(self.env["XDG_CONFIG_HOME"], "twofold", "key")
-        self._folder = self.env["TWOFOLD_LAB"]
+    def __init__(self, env: dict[str, str], lacks_mqtt: bool) -> None:
+        self.env = env
+        self.uri = env["TWOFOLD_URI"]
+        self.identity = os.path.join(env["XDG_CONFIG_HOME"], "twofold", "key")
+        self._data = os.path.join(env["XDG_STATE_HOME"], "twofold")
+        self._lacks_mqtt = lacks_mqtt
 
     @property
     def mqtt(self) -> Address:
-        """The relay's first MQTT listener, behind the stream's faults."""
+        """The relay's first MQTT listener."""
         if self._lacks_mqtt:
             raise Invalid("usage", "the program twofold was built without MQTT (-DTF_MQTT=OFF); use a full build")
         return self._gateway("mqtt")
 
     @property
     def websocket(self) -> Address:
-        """The relay's first WebSocket listener, behind the stream's faults."""
+        """The relay's first WebSocket listener."""
         return self._gateway("websocket")
 
     def connect(self, **options: Any) -> Connection:
-        """Connects through the faults. It takes the options of `twofold.connect`."""
+        """Connects to the relay. It takes the options of `twofold.connect`."""
         self._check_open()
         options.setdefault("identity", self.identity)
-        connection = connect(self.uri, **options)
-        weakref.finalize(connection, lambda lab: None, self)  # keeps the lab from garbage collection until then
+        connection = connect(self._target(), **options)
+        weakref.finalize(connection, lambda host: None, self)  # keeps the lab from garbage collection until then
         return connection
 
     def token(self, user: str) -> str:
         """Returns a token for a WebSocket client, which is also a password for an MQTT client."""
         self._check_open()
-        command = ["twofold", "token", "--data", os.path.join(self._folder, "relay"), "--expires", "never", "--", user]
+        command = ["twofold", "token", "--data", self._data, "--expires", "never", "--", user]
         done = subprocess.run(command, env=self.env, capture_output=True, text=True)
-        if done.returncode != _OK:
+        if done.returncode != 0:
             raise Invalid("usage", done.stderr.strip())
         return done.stdout.strip()
+
+    def _target(self) -> str:
+        return self.uri
+
+    @abc.abstractmethod
+    def _check_open(self) -> None:
+        """Raises Closed once the lab is."""
+
+    def _gateway(self, section: str) -> Address:
+        address = self.env.get("TWOFOLD_" + section.upper())
+        if address is None:
+            raise Invalid("usage", f"the lab's configuration has no address in [{section}]")
+        return Address(address)
+
+
+class RunningMachine(_Host):
+    """A machine of a lab, as `lab[name]` returns it."""
+
+    def __init__(self, lab: "Lab", client: Client, env: dict[str, str]) -> None:
+        super().__init__(env, lab._lacks_mqtt)
+        self.name = client.name
+        self._lab = lab
+        self._has_node = client.config is not None
+
+    def now(self, event: str) -> None:
+        """Like `Lab.now`, for this machine alone: "both blackhole" affects its link, and "kill" its node."""
+        self._lab.now(_limit_event(event, self.name))
+
+    def heal(self) -> None:
+        """Ends all events for this machine alone, and returns once its node listens."""
+        self.now("heal")
+
+    def _target(self) -> str:
+        return f"local:{urlsplit(self.uri).port}" if self._has_node else self.uri
+
+    def _check_open(self) -> None:
+        self._lab._check_open()
+
+
+class Lab(_Host):
+    """A relay named `depot`, with a temporary store and free ports. Any number of threads may use it.
+
+    The relay runs on a copy of the file `config`, and knows the test as the peer `name` in these `groups`. Without a
+    file it admits everybody, and serves MQTT and WebSocket clients too. Each of the `machines` is a further peer."""
+
+    def __init__(self, config: str | os.PathLike[str] | None = None, *, name: str = "test",
+                 groups: Iterable[str] = (), machines: Mapping[str, Machine] | None = None) -> None:
+        machines = machines or {}
+        _check_machines(machines, name)
+        self._machines = {each: _client(each, machine, "strict-local") for each, machine in machines.items()}
+        clients = [_client(name, Machine(groups=groups), "local"), *self._machines.values()]
+        self._lacks_mqtt = False
+        if config is None:
+            self._start_default(clients)
+        else:
+            self._start(_read(config), clients)
+        super().__init__(self._environments[name], self._lacks_mqtt)
+        show_on_failure(self._run.log)
+
+    def __getitem__(self, name: str) -> RunningMachine:
+        if name not in self._machines:
+            known = ", ".join(self._machines) or "none"
+            raise _UnknownMachine("usage", f"{name!r}: not a machine of this lab, which has {known}")
+        return RunningMachine(self, self._machines[name], self._environments[name])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._machines)
+
+    @property
+    def log(self) -> str:
+        """The latest events, and the warnings and errors of the nodes, in order of time. It outlasts `close`."""
+        return self._run.log.text()
 
     def now(self, event: str) -> None:
         """Causes "[for DURATION] EVENT", such as "stream cut" or "kill depot", and returns once it is in force."""
         self._check_open()
-        reply = _send(self._folder, str.encode(event))
-        if not reply:
+        if not self._run.cause(event):
             raise self._stop() or Closed("closed", "the lab has ended")
-        status, cause = int(reply[:1]), reply[1:].decode(errors="replace")
-        if status == _USAGE:
-            raise Invalid("usage", cause)
-        if status != _OK:
-            raise Error("failed", cause)
 
     def heal(self) -> None:
-        """Ends all events, and returns once the relay listens."""
+        """Ends all events, and returns once all nodes listen."""
         self.now("heal")
 
     def close(self) -> None:
-        """Stops the relay and deletes its files. Raises an error if the relay or the lab had crashed."""
+        """Stops the nodes and deletes their files. Raises an error if one of them or the lab had crashed."""
         if failure := self._stop():
             raise failure
 
@@ -245,30 +239,25 @@ class Lab:
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def _start(self, settings: bytes, file_name: str, client: str) -> None:
-        self._run = _Run(settings, file_name, client)
+    def _start(self, config: File, clients: list[Client]) -> None:
+        self._run = Run(config, clients)
         self._stop = weakref.finalize(self, self._run.stop)
         try:
-            self.env = self._run.wait_for_environment()
+            self._run.wait_until_ready()
+            self._environments = {client.name: self._run.environment(client.name) for client in clients}
         except BaseException:
             self._stop()
             raise
 
-    def _start_default(self, client: str) -> None:
+    def _start_default(self, clients: list[Client]) -> None:
         try:
-            self._start(_DEFAULT_CONFIG + _MQTT_CONFIG, "Lab", client)
+            self._start(File("Lab", _DEFAULT_CONFIG + _MQTT_CONFIG), clients)
         except Error:
-            if not _is_built_without_mqtt():
+            self._lacks_mqtt = is_invalid(_DEFAULT_CONFIG + _MQTT_CONFIG)  # only with -DTF_MQTT=OFF
+            if not self._lacks_mqtt:
                 raise
-            self._lacks_mqtt = True
-            self._start(_DEFAULT_CONFIG, "Lab", client)
+            self._start(File("Lab", _DEFAULT_CONFIG), clients)
 
     def _check_open(self) -> None:
         if not self._stop.alive:
             raise Closed("closed", "the lab is closed")
-
-    def _gateway(self, section: str) -> Address:
-        address = self.env.get("TWOFOLD_" + section.upper())
-        if address is None:
-            raise Invalid("usage", f"the lab's configuration has no address in [{section}]")
-        return Address(address)
