@@ -1,12 +1,38 @@
-/* A scenario is either refused with a cause, or has phases that follow each other without a gap. Input: the file. */
+/* A scenario is either refused with a cause, or has phases that follow each other without a gap. Input: the file.
+ * The input is also tried as an event of `--now`. */
 #include "node/lab/scenario.h"
 #include "tests/fuzz/fuzz.h"
+
+/* `heal` of one client ends any fault for it, and changes nothing for another. */
+static void check_event(tf_slice text)
+{
+    static tf_scenario s;
+    static tf_scenario_errors errors;
+    const tf_scenario_halted none = {0};
+    const uint64_t no_faults[TF_FAULT_COUNT] = {0};
+    tf_scenario_event event;
+    tf_scenario_state before;
+    tf_scenario_state after;
+    TF_ASSERT(tf_scenario_parse(&s, tf_slice_str("[nodes]\nrelay R\nclient A exec a\nclient B exec b\n"), &errors));
+    if (!tf_scenario_add_event(&s, text, 0, none, &event, &errors)) {
+        TF_ASSERT(errors.count > 0 && errors.list[0].text[0] != '\0');
+        return;
+    }
+    tf_scenario_state_at(&s, 2, TF_ROUTE_STREAM, TF_WAY_OUT, 1, &before);
+    TF_ASSERT(tf_scenario_add_event(&s, tf_slice_str("heal A"), 1, none, &event, &errors));
+    (void)tf_scenario_heal_routes(&s, event.healed, 1);
+    tf_scenario_state_at(&s, 2, TF_ROUTE_STREAM, TF_WAY_OUT, 1, &after);
+    TF_ASSERT(memcmp(before.value, after.value, sizeof(after.value)) == 0);
+    tf_scenario_state_at(&s, 1, TF_ROUTE_STREAM, TF_WAY_OUT, 1, &after);
+    TF_ASSERT(memcmp(no_faults, after.value, sizeof(after.value)) == 0);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static tf_scenario scenario;
     static tf_scenario_errors errors;
     static tf_scenario_phase phases[TF_SCENARIO_PHASES_MAX];
+    check_event(tf_slice_of(data, size));
     if (!tf_scenario_parse(&scenario, tf_slice_of(data, size), &errors)) {
         TF_ASSERT(errors.count > 0 && errors.list[0].text[0] != '\0');
         return 0;

@@ -1,5 +1,7 @@
 """Commands of a scenario cause faults and meet them, and the reports say when they have met none."""
 import json
+import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -88,9 +90,9 @@ assert time.monotonic() - began >= 4 * 3000 * 8 / 96000
 
 
 def test_script_of_the_manual_runs_beside_a_background_command(world):
-    world.write("outage.sh", manual.block("lab.md", "# outage.sh"))
+    world.write("outage.sh", manual.block("scenarios.md", "# outage.sh"))
     more = "client plain direct exec ! twofold remote ls | grep -w ^local\n"
-    backend, *_ = report(world, manual.block("lab.md", "# outage.scenario") + more)["programs"]
+    backend, *_ = report(world, manual.block("scenarios.md", "# outage.scenario") + more)["programs"]
     assert (backend["outcome"], backend["passed"]) == ("stopped", True), backend
 
 
@@ -157,16 +159,16 @@ def test_scenario_that_fits_no_mode_cannot_run(world):
 def group_scenario(world):
     for name in "member", "group-relay":
         world.write(name + ".conf", manual.example(name))
-    return manual.block("lab.md", "# group.scenario")
+    return manual.block("scenarios.md", "# group.scenario")
 
 
-def test_group_of_the_manual_runs_only_in_namespaces(world):
-    assert "needs --mode namespaces" in start(world, group_scenario(world)).ends(lib.UNREACHABLE)[1]
-    _, b, c = report(world, group_scenario(world), "namespaces")["programs"]
-    assert "hello" in b["output"] and "hello" in c["output"], (b, c)
+def test_group_of_the_manual_runs_in_both_modes(world):
+    for mode in "forwarders", "namespaces":
+        _, b, c = report(world, group_scenario(world), mode)["programs"]
+        assert "hello" in b["output"] and "hello" in c["output"], (b, c)
 
 
-def test_members_meet_their_faults(world):
+def check_members(world, mode):
     group_scenario(world)
     world.write("a.sh", """twofold pub local all/chat first
 until grep -q first heard; do sleep 0.05; done
@@ -181,8 +183,57 @@ done
 """)
     report(world, "[nodes]\nrelay east config group-relay.conf\nclient a config member.conf exec sh -e a.sh\n"
                   "client b config member.conf uplinks wlan0 background "
-                  "exec twofold sub local 'from/*/chat' --from first > heard\n", "namespaces")
+                  "exec twofold sub local 'from/*/chat' --from first > heard\n", mode)
     assert len(Path(world.path("heard")).read_text().splitlines()) == 4
+
+
+def test_members_meet_their_faults(world):
+    check_members(world, "namespaces")
+
+
+def test_members_meet_the_faults_of_their_forwarders(world):
+    check_members(world, "forwarders")
+
+
+def test_listeners_with_one_port_move_and_the_first_vehicle_keeps_it(world):
+    with socket.socket() as reserved, socket.create_server(("127.0.0.1", 0)) as taken:
+        reserved.bind(("127.0.0.1", 0))
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        port = str(reserved.getsockname()[1])
+        for name in "depot", "vehicle":
+            text = manual.example("mqtt-" + name).replace("1883", port)
+            world.write(name + ".conf", text + f"[admin]\naddress = 127.0.0.1:{taken.getsockname()[1]}\n")
+        world.write("client.py", CLIENT + "assert mqtt()\nprint(os.environ['TWOFOLD_MQTT'])\n")
+        clients = "car7 config vehicle.conf", "car8 config vehicle.conf", "office direct"
+        text = "".join(f"client {client} exec {sys.executable} client.py\n" for client in clients)
+        out, err = start(world, CONFIGURED + text, "--json").ends(lib.OK)
+    addresses = [program["output"].split()[-1] for program in json.loads(out)["programs"]]
+    assert addresses[0] == "127.0.0.1:" + port and len(set(addresses)) == 3, addresses
+    assert f"port {port} is not available, so depot" in err and err.count("is not available") == 5, err
+
+
+def test_lack_of_namespaces_gets_only_advice_that_works(world):
+    if os.geteuid() != 0:
+        raise lib.Skip("needs root")
+    key = "ae" + "a" * 50
+    world.write("depot.conf", f'[peer "outside"]\nkey = {key}\nuri = twofold://{key}@127.0.0.1:1\n')
+    for text, runs_by_default in ((group_scenario(world), True), (CONFIGURED, False),
+                                  (NODES + "client a uplinks w exec true\n[uplink w]\nprofile lte\n", False)):
+        command = ["setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin", lab.LAB, "--twofold", lib.TWOFOLD,
+                   "--mode", "namespaces", world.write("a.scenario", text)]
+        done = subprocess.run(command, env=world.env, capture_output=True, text=True)
+        assert done.returncode == lib.UNREACHABLE and "sudo" in done.stderr and "SYS_ADMIN" in done.stderr, done
+        assert ("--mode forwarders needs no privileges" in done.stderr) == runs_by_default, done
+
+
+def test_npm_test_of_the_manual_runs_in_a_scenario(world):
+    if not shutil.which("npm"):
+        raise lib.Skip("npm is not installed")
+    world.env["npm_config_update_notifier"] = "false"
+    world.write("package.json", '{"scripts": {"test": "node --test"}}')
+    world.write("outage.test.mjs", manual.block("lab.md", "// outage.test.mjs"))
+    run = lab.report(lab.start(world, manual.block("lab.md", "# tests.scenario"), "--json", mode="forwarders"))
+    assert "pass 1" in run["programs"][0]["output"] and "notes" not in run, run
 
 
 lib.main(globals())

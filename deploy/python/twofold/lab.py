@@ -6,9 +6,11 @@
 
 This starts the program twofold-lab, and takes the place of its clients."""
 import abc
+import json
 import os
 import re
 import subprocess
+import time
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -33,6 +35,8 @@ _MQTT_CONFIG = b"""\
 address = 127.0.0.1:0
 """
 _MACHINES_MAX = 16  # TF_SCENARIO_NODES_MAX, without the relay and the lab's own client
+_POLL_SECONDS = 0.02
+_POLLS_MAX = 250  # for all nodes to connect; a count, because a test may have frozen the clock
 _ROUTES = "stream", "datagram", "both"
 _NODE_EVENTS = "kill", "term", "start", "pause", "rebind", "heal"
 
@@ -98,6 +102,27 @@ def _limit_event(event: str, name: str) -> str:
     if is_fault_of_all or lacks_node:
         words.insert(at + 1, name)
     return " ".join(words)
+
+
+def _is_connecting(env: dict[str, str]) -> bool:
+    """True while a node has yet to reach the relay, or the other members of its group."""
+    done = subprocess.run(["twofold", "status", "--json"], env=env, capture_output=True)
+    if not done.stdout:
+        return False  # the node has failed, which the lab reports
+    status = json.loads(done.stdout)
+    group = status.get("group")
+    if not group:
+        return not any(peer["state"] in ("up", "degraded") for peer in status["peers"])
+    return group["state"] == "waiting" or any(member["state"] == "away" for member in group["members"])
+
+
+def _await_connections(environments: list[dict[str, str]]) -> None:
+    """Keeps a test's first event from racing with the nodes. It raises no error, since a file may refuse a peer."""
+    polls = 0
+    for env in environments:
+        while polls < _POLLS_MAX and _is_connecting(env):
+            polls += 1
+            time.sleep(_POLL_SECONDS)
 
 
 class _Host(abc.ABC):
@@ -245,6 +270,7 @@ class Lab(_Host):
         try:
             self._run.wait_until_ready()
             self._environments = {client.name: self._run.environment(client.name) for client in clients}
+            _await_connections([self._environments[client.name] for client in clients if client.config is not None])
         except BaseException:
             self._stop()
             raise
