@@ -355,8 +355,8 @@ def test_lab_page(world):
     docs = os.path.join(machine.home, "deploy", "docs")
     os.makedirs(docs)
     shutil.copy(os.path.join(ROOT, "deploy", "docs", "failover.scenario"), docs)
-    follow("lab.md", machine, stop="Test your own program")
-    follow("lab.md", machine, start="Replay a recorded network")
+    follow("scenarios.md", machine, stop="Test your own program")
+    follow("scenarios.md", machine, start="Replay a recorded network")
     assert "</svg>" in read(os.path.join(docs, "failover.svg"))
 
 
