@@ -79,6 +79,11 @@ class Node:
         if self.program:
             self.program.kill()
 
+    def shell(self, script):
+        """Runs a block of the manual."""
+        path = os.path.dirname(lib.TWOFOLD) + os.pathsep + os.environ["PATH"]
+        return self.run("env", "PATH=" + path, "bash", "-c", script, cwd=self.world.folder)
+
     def reload(self, config):
         self.config = config
         self.world.write(self.name + ".conf", config)
@@ -181,11 +186,6 @@ class Member(Node):
         """Python with this build's package."""
         settings = [f"{name}={value}" for name, value in python_package.environment().items()]
         return self.run("env", *settings, sys.executable, *arguments, **more)
-
-    def shell(self, script):
-        """Runs a block of the manual."""
-        path = os.path.dirname(lib.TWOFOLD) + os.pathsep + os.environ["PATH"]
-        return self.run("env", "PATH=" + path, "bash", "-c", script, cwd=self.world.folder)
 
     def control_clock(self):
         """Returns the controls of machine.py for the programs that it starts from now on."""

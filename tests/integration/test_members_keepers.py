@@ -149,8 +149,8 @@ def test_manual_adds_a_keeper_beside_the_relay_to_a_running_group(site):
     a, b = site.add("a", "b")
     a.publish(CHAT, "1")
     check_has(b, ["1"])
-    copy_file = f"cp {site.world.write('member.conf', site.member_file)} .\n"
-    site.east.shell(copy_file + manual.block("mesh.md", "keeper-data"))
+    site.world.write("member.conf", site.member_file)
+    site.east.shell(manual.block("mesh.md", "keeper-data").replace("twofold relay", "exec twofold relay"))
     for member in a, b:
         member.reload(member.config.replace("[mesh]\n", "[mesh]\nkeepers = keeper\n"))
         until(member.sees, lambda seen: "keeper" in seen)
