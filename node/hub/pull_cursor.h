@@ -16,7 +16,7 @@ uint64_t tf_pull_hash(uint64_t seed, const tf_node_id *peer);
  * Moves the furthest earlier cursor of the pull to the requested one. TF_ERR_AGAIN: repeat the call after the next
  * commit, with the same *commits, which starts at 0. TF_ERR_IO: the store has not taken it. */
 TF_MUST_CHECK tf_err tf_pull_cursor_adopt(const tf_port_call *call, const tf_args_subscribe *args, unsigned *commits);
-/* Moves a start at the first stored message back over those that a pull, or a push to a broker, has missed. */
+/* Moves a start at the first stored message back over those that a bridge has missed. */
 void tf_pull_cursor_include_losses(const tf_port_call *call, tf_slice name, tf_result_subscribe *start);
 
 #endif
