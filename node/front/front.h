@@ -40,9 +40,9 @@ typedef struct tf_front_client {
 /* A service that a front end provides itself. A [service] section of the same name takes precedence. */
 typedef struct tf_front_service {
     char name[TF_CHANNEL_NAME_MAX + 1];
+    bool datagrams;
     tf_pipe_handler handler;
     const char *group; /* that may use it; NULL: it is for the programs on this machine */
-    bool datagrams;
 } tf_front_service;
 
 /* All but start and free may be NULL. `front` is what start has made. */

@@ -24,10 +24,10 @@ static bool is_program_of_member(const tf_port *port)
     return port->hub->member_names->group != NULL && port->conn->config.is_local && !port->config.limited;
 }
 
-static tf_err refuse(tf_rpc *rpc, tf_local promise, tf_refusal code, const char *message)
+static tf_err refuse(tf_rpc *rpc, tf_local promise, tf_refusal code, tf_slice message)
 {
     tf_result_refusal refusal = tf_rpc_refusal(rpc, (tf_slice){NULL, 0}, code, 0);
-    refusal.message = tf_slice_str(message);
+    refusal.message = message;
     return tf_rpc_send_refusal(rpc, promise, &refusal);
 }
 
@@ -39,14 +39,16 @@ static tf_err serve_list(const tf_call *call, tf_object *object)
     const tf_port *port = tf_conn_port(call->conn);
     const tf_local promise = call->event->result;
     if (port == NULL || !is_program_of_member(port)) {
-        return refuse(call->rpc, promise, TF_REFUSAL_FORBIDDEN, "only the programs of a member may list its group");
+        return refuse(call->rpc, promise, TF_REFUSAL_FORBIDDEN,
+                      tf_slice_str("only the programs of a member may list its group"));
     }
     if (!tf_slice_eq(call->event->method, tf_slice_str(TF_MEMBERS_METHOD))) {
-        return refuse(call->rpc, promise, TF_REFUSAL_BAD_REQUEST, "the only method is " TF_MEMBERS_METHOD);
+        return refuse(call->rpc, promise, TF_REFUSAL_BAD_REQUEST,
+                      tf_slice_str("the only method is " TF_MEMBERS_METHOD));
     }
     const tf_slice list = names->group->list_members(names->ctx);
     if (list.len == 0 || tf_hub_answer(call->conn, promise, list, NULL, 0) != TF_OK) {
-        return refuse(call->rpc, promise, TF_REFUSAL_OVERLOADED, "there is no room for the list");
+        return refuse(call->rpc, promise, TF_REFUSAL_OVERLOADED, tf_slice_str("there is no room for the list"));
     }
     return TF_OK;
 }
@@ -82,7 +84,7 @@ static void free_lookup(passed_lookup *lookup)
 
 static tf_err refuse_as_away(tf_rpc *rpc, tf_local promise)
 {
-    return refuse(rpc, promise, TF_REFUSAL_UNAVAILABLE, "the member is away");
+    return refuse(rpc, promise, TF_REFUSAL_UNAVAILABLE, tf_slice_str("the member is away"));
 }
 
 /* A program would end its session over a malformed answer, and would not repeat a lookup after `disconnected`. */
