@@ -2,8 +2,6 @@
  * without a slot is on standby, which the peer need not know (link_watch.c). */
 #include "paths/link_private.h"
 
-#define MAPPING_KEEPALIVE (18 * TF_SECOND) /* forgetful NATs keep a UDP flow for 20 or 30 s */
-
 bool tf_link_standby_is_idle(const tf_link *link, tf_route route)
 {
     bool metered = tf_time_max(link->bond->config.keepalive, link->bond->config.peer_keepalive) > TF_KEEPALIVE;
@@ -62,7 +60,7 @@ static void choose_keepalive(tf_link *link)
 {
     const bool is_short = link->keeps_mapping && !tf_plan_holds(&link->plan, TF_ROUTE_DATAGRAM);
     const tf_time agreed = link->bond->config.keepalive;
-    link->routes[TF_ROUTE_DATAGRAM].keepalive = is_short ? tf_time_min(agreed, MAPPING_KEEPALIVE) : agreed;
+    link->routes[TF_ROUTE_DATAGRAM].keepalive = is_short ? tf_time_min(agreed, TF_MAPPING_KEEPALIVE) : agreed;
 }
 
 void tf_link_keep_mapping(tf_link *link, tf_time now, bool keeps)

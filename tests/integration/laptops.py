@@ -8,17 +8,17 @@ import field
 import lib
 from group_site import Member
 
-FIREWALL = """add table ip nat; add chain ip nat post { type nat hook postrouting priority 100; }
-add chain ip nat in { type filter hook input priority 0; }
-add rule ip nat in iifname wan drop
-"""
+NAT = """add table ip nat; add chain ip nat post { type nat hook postrouting priority 100; }
+add rule ip nat post oifname wan masquerade"""
+FIREWALL = "add chain ip nat in { type filter hook input priority 0; }; add rule ip nat in iifname wan drop"
 
 
 class Laptop(Member):
-    """symmetric: its NAT allows no direct route. udp_timeout: the NAT's, in seconds; None: Linux's defaults."""
+    """symmetric: its NAT allows no direct route. udp_timeout: the NAT's, in seconds; None: Linux's defaults.
+    Without a firewall, the NAT gives its ports to unsolicited packets."""
 
-    def __init__(self, site, name, symmetric=False, udp_timeout=None):
-        self.symmetric, self.udp_timeout, self.router = symmetric, udp_timeout, None
+    def __init__(self, site, name, symmetric=False, udp_timeout=None, firewall=True):
+        self.symmetric, self.udp_timeout, self.firewall, self.router = symmetric, udp_timeout, firewall, None
         super().__init__(site, name)
 
     def add_uplink(self):
@@ -28,7 +28,9 @@ class Laptop(Member):
         lab.add_namespace(router)
         lab.sysctl("internet", "net.ipv4.ip_forward=1")
         lab.sysctl(router, "net.ipv4.ip_forward=1")
-        lab.nft(router, FIREWALL + "add rule ip nat post oifname wan masquerade" + " fully-random" * self.symmetric)
+        lab.nft(router, NAT + " fully-random" if self.symmetric else NAT)
+        if self.firewall:
+            lab.nft(router, FIREWALL)
         if self.udp_timeout:
             timeout = "net.netfilter.nf_conntrack_udp_timeout"
             lab.sysctl(router, f"{timeout}={self.udp_timeout}", f"{timeout}_stream={self.udp_timeout}")
@@ -48,6 +50,10 @@ class Laptop(Member):
     def wake(self):
         self.program.signal(signal.SIGCONT)
         self.add_uplink()
+
+    def set_internet(self, works):
+        """The fault lies beyond its router, so the machine is not notified."""
+        self.site.lab.sysctl(self.router, f"net.ipv4.ip_forward={int(works)}")
 
 
 def serve_ssh(server):

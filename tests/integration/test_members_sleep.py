@@ -1,6 +1,8 @@
 """Members of a group behind NATs that sleep, change their network, or stay idle."""
+import base64
 import itertools
 import re
+import time
 
 import field
 import lib
@@ -10,6 +12,7 @@ from laptops import Laptop, Login, serve_ssh
 from lib import until
 
 KEEPALIVE, UDP_TIMEOUT = 25, 20  # seconds; about the shortest with which a route rests
+PROBE = "udp length 17"
 RESTS = "event=direct_route_rests"
 
 
@@ -18,11 +21,14 @@ def has_dialled(member, other):
 
 
 def make_dialler(dialler, acceptor, way):
-    """A member that starts is usually the first to dial."""
-    wait_connected([dialler, acceptor], way)
-    while not has_dialled(dialler, acceptor):
-        dialler.start()
-        wait_connected([dialler, acceptor], way)
+    """Starts both. The longer the acceptor has dialled in vain, the more likely it is that the other dials first."""
+    for head_start in itertools.count(1):
+        dialler.kill()
+        acceptor.start().wait_state("current")
+        time.sleep(head_start)
+        wait_connected([dialler.start(), acceptor], way)
+        if has_dialled(dialler, acceptor):
+            return
 
 
 def check_sleep(site, sleeper, other, logins):
@@ -44,7 +50,7 @@ def log_in_both_ways(a, b):
 
 
 def check_every_role(site, way):
-    members = [Laptop(site, name, symmetric=way == "relay").start() for name in "ab"]
+    members = [Laptop(site, name, symmetric=way == "relay") for name in "ab"]
     for member in members:
         serve_ssh(member)
     for dialler, acceptor in itertools.permutations(members):
@@ -52,6 +58,9 @@ def check_every_role(site, way):
         logins = log_in_both_ways(*members)
         check_sleep(site, acceptor, dialler, logins)
         check_sleep(site, dialler, acceptor, logins)
+        site.east.start()
+        for login in logins:
+            login.check()
 
 
 @on_site(lan=False)
@@ -73,8 +82,7 @@ def test_ssh_survives_the_sleep_of_a_member_of_0_6(site):
         serve_ssh(member)
     for old, new in itertools.permutations(members):
         old.binary, new.binary = releases.binary(site.world, releases.RELEASE_0_6), lib.TWOFOLD
-        old.start()
-        make_dialler(new.start(), old, "direct")
+        make_dialler(new, old, "direct")
         logins = log_in_both_ways(old, new)
         check_sleep(site, old, new, logins)
         check_sleep(site, new, old, logins)
@@ -83,17 +91,43 @@ def test_ssh_survives_the_sleep_of_a_member_of_0_6(site):
         check_sleep(site, new, old, logins=[])  # a dialler of 0.6 may discard the session
 
 
-def add_forgotten_pair(site):
+@lib.long
+@on_site(lan=False)
+def test_member_that_has_forgotten_the_session_gets_a_new_one(site):
+    members = [Laptop(site, name) for name in "ab"]
+    for dialler, acceptor in itertools.permutations(members):
+        dialler.config, acceptor.config = site.member_file, site.member_file + "[limits]\nsession_timeout = 2s\n"
+        make_dialler(dialler, acceptor, "direct")
+        acceptor.set_internet(False)
+        acceptor.publish("all/chat", "hello")
+        acceptor.program.err.wait_match(f"event=session_timeout .*{dialler.id[:8]}")
+        acceptor.set_internet(True)
+        site.check_all_directions(*members)
+
+
+@lib.long
+@on_site(lan=False)
+def test_member_whose_firewall_prevents_resuming_gets_a_new_session(site):
+    members = [Laptop(site, name, symmetric=True).start() for name in "ab"]
+    acceptor, dialler = sorted(members, key=lambda member: base64.b32decode(member.id.upper() + "===="))
+    make_dialler(dialler, acceptor, "relay")
+    site.east.kill()
+    acceptor.drop_from_lan("tcp flags == syn")
+    for member in members:
+        member.renumber()
+    site.check_all_directions(*members)
+    assert has_dialled(acceptor, dialler)
+
+
+def add_forgotten_pair(site, **nat):
     site.member_file = site.member_file.replace("keepalive=60s", f"keepalive={KEEPALIVE}s")
-    return [Laptop(site, name, udp_timeout=UDP_TIMEOUT) for name in "ab"]
+    return [Laptop(site, name, udp_timeout=UDP_TIMEOUT, **nat) for name in "ab"]
 
 
 def wait_for_rest(members):
     wait_connected(members, "direct")
     for member, earlier in [(member, member.program.err.text().count(RESTS)) for member in members]:
         until(lambda: member.program.err.text().count(RESTS) > earlier)
-    for member in members:
-        field.run(*member.site.lab.command(member.router, ["conntrack", "-D", "-p", "udp"]))
 
 
 @lib.long
@@ -106,6 +140,8 @@ def test_resting_route_returns_for_a_message_a_new_network_and_the_relays_end(si
     b.sleep()
     b.wake()
     wait_for_rest(members)
+    for member in members:
+        field.run(*site.lab.command(member.router, ["conntrack", "-D", "-p", "udp"]))
     site.east.kill()
     wait_connected(members, "direct")
     site.check_all_directions(a, b)
@@ -114,11 +150,23 @@ def test_resting_route_returns_for_a_message_a_new_network_and_the_relays_end(si
 @lib.long
 @on_site(lan=False)
 def test_resting_route_outlives_a_relay_that_vanishes_silently(site):
-    members = [member.start() for member in add_forgotten_pair(site)]
+    members = [member.start() for member in add_forgotten_pair(site, firewall=False)]
     wait_for_rest(members)
+    until(members[0].count_packets(PROBE), lambda count: count > 5)  # outlasts a rest whose probes do not arrive
+    assert members[0].program.err.text().count(RESTS) == 1
     site.ip("internet", f"route add blackhole {RELAYS}", f"address del {RELAYS}/32 dev lo")
     members[0].publish("all/chat", "hello")
     assert members[1].read("from/a/chat", 1) == ["hello"]
+
+
+@lib.long
+@on_site(lan=False)
+def test_resting_ends_if_its_probes_do_not_arrive(site):
+    members = [member.start() for member in add_forgotten_pair(site)]
+    wait_for_rest(members)
+    site.lab.nft("a", "add table ip f; add chain ip f in { type filter hook input priority 0; }\n"
+                      f"add rule ip f in {PROBE} drop")
+    wait_connected(members, "direct")
 
 
 @lib.long
@@ -127,8 +175,7 @@ def test_route_to_a_member_of_0_6_does_not_rest_and_outlives_the_relay(site):
     old, new = members = add_forgotten_pair(site)
     old.binary = releases.binary(site.world, releases.RELEASE_0_6)
     for dialler, acceptor in itertools.permutations(members):
-        acceptor.start()
-        make_dialler(dialler.start(), acceptor, "direct")
+        make_dialler(dialler, acceptor, "direct")
         loss = f"{acceptor.id[:8]} route=datagram verdict=down"
         until(lambda: dialler.program.err.text().count(loss) >= 2)
         wait_connected(members, "direct")

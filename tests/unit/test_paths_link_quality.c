@@ -768,6 +768,30 @@ START_TEST(backlog_to_a_dialled_address_spares_the_circuits)
 }
 END_TEST
 
+START_TEST(lan_of_a_group_needs_the_circuit_only_when_it_dies)
+{
+    start(_i, (setup){.count = 2, .copies = 1, .circuits = true, .dialled = true});
+    net *lan = w.uplinks[0].net;
+    tf_link_set_lan(w.uplinks[0].legs[w.from], true);
+    set_path(0, 20 * MBIT, 10 * TF_MS);
+    set_path(1, 20 * MBIT, 50 * TF_MS);
+    send_messages(110);
+    run(5);
+    w.uplinks[1].openings = 0;
+    for (unsigned stall = 0; stall < 5; stall++) {
+        net_pipe_of(lan, w.from)->hole = true;
+        run(1);
+        net_heal_stream(lan, w.from);
+        run(12);
+    }
+    ck_assert_uint_eq(w.uplinks[1].openings, 0);
+    net_pipe_of(lan, w.from)->hole = net_path_of(lan, w.from)->hole = true;
+    run(2);
+    ck_assert(carries(1));
+    ck_assert_uint_lt(w.messages.worst, 500 * TF_MS);
+}
+END_TEST
+
 START_TEST(backlog_returns_to_the_stream_if_only_datagrams_are_policed)
 {
     start(_i, (setup){.count = 1, .bulk = true});
@@ -834,6 +858,7 @@ int main(void)
                                   inflated_round_trip_does_not_delay_a_failover,
                                   slow_relay_does_not_limit_a_backlog_over_two_circuits,
                                   backlog_to_a_dialled_address_spares_the_circuits,
+                                  lan_of_a_group_needs_the_circuit_only_when_it_dies,
                                   resting_circuit_repeats_the_flow_that_a_lost_relay_held,
                                   backlog_returns_to_the_stream_if_only_datagrams_are_policed,
                                   paced_messages_far_below_the_rate_are_no_backlog};
