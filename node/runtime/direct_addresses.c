@@ -267,6 +267,19 @@ static bool has_remote_relay(const tf_connection *c)
     return found;
 }
 
+/* The networks of containers must not crowd out the address by which each family reaches the internet. */
+static void move_default_sources_first(const tf_connection *c, tf_local_address *locals, size_t count)
+{
+    for (size_t i = 0, moved = 0; i < count; i++) {
+        const tf_local_address local = locals[i];
+        const tf_bind bind = bind_for(c, &local);
+        if (tf_egress_is_default_source(&bind, &local.address)) {
+            memmove(&locals[moved + 1], &locals[moved], (i - moved) * sizeof(local));
+            locals[moved++] = local;
+        }
+    }
+}
+
 void tf_own_addresses_gather(tf_own_addresses *out, const tf_leg *leg)
 {
     const tf_connection *c = leg->connection;
@@ -275,6 +288,9 @@ void tf_own_addresses_gather(tf_own_addresses *out, const tf_leg *leg)
     add_base(out, base_of(leg, AF_INET));
     add_base(out, base_of(leg, AF_INET6));
     size_t count = has_remote_relay(c) ? tf_egress_list_addresses(locals) : 0;
+    if (out->count + count > TF_OWN_ADDRESSES_MAX - PUBLIC_MAX) {
+        move_default_sources_first(c, locals, count);
+    }
     for (size_t i = 0; i < count && out->count < TF_OWN_ADDRESSES_MAX - PUBLIC_MAX; i++) {
         add_local(out, leg, &locals[i]);
     }

@@ -11,6 +11,8 @@
 #include "paths/egress.h"
 
 #define SILENCE (5 * TF_ANNOUNCEMENT_PERIOD / 2) /* two announcements in a row are missing */
+#define GONE_AFTER (2 * SILENCE)                 /* a few lost broadcasts must not make a warning come and go */
+#define BLOCKED_AFTER 4u /* announcements; by then, a slow handshake or one after lost broadcasts has succeeded */
 
 typedef struct subnet {
     in_addr_t address;
@@ -22,6 +24,11 @@ typedef struct neighbor {
     uint64_t tag;
     tf_time heard_at; /* from the address that its leg uses */
     bool is_probed;   /* since then */
+    struct {
+        tf_address from; /* the first one's, since a member may have several addresses */
+        tf_time last_at;
+        unsigned count;
+    } in_vain; /* its announcements since it last had a route on the LAN, or was silent */
 } neighbor;
 
 struct tf_lan {
@@ -73,6 +80,14 @@ static void find_subnets(tf_lan *lan)
         }
     }
     tf_os->freeifaddrs(entries);
+}
+
+bool tf_lan_has_interface(const char *interfaces)
+{
+    tf_lan lan = {.subnet_count = 0};
+    (void)snprintf(lan.interfaces, sizeof(lan.interfaces), "%s", interfaces);
+    find_subnets(&lan);
+    return lan.subnet_count > 0;
 }
 
 /* A failure counts as a lost packet. */
@@ -151,6 +166,42 @@ static void on_timer(void *ctx)
     tf_timer_set(&lan->timer, tf_edge_now() + TF_ANNOUNCEMENT_PERIOD);
 }
 
+/* -- members that are heard but not reached ------------------------------------------------------------------------ */
+
+static bool has_route(const tf_lan *lan, const neighbor *n)
+{
+    const tf_leg *leg = find_leg(tf_peer_at(lan->node, &n->key));
+    return leg != NULL && tf_leg_live_routes(leg) != 0;
+}
+
+static bool is_heard_in_vain(const tf_lan *lan, const neighbor *n)
+{
+    return n->in_vain.count > 0 && tf_edge_now() - n->in_vain.last_at < GONE_AFTER && !has_route(lan, n);
+}
+
+static void count_announcement(const tf_lan *lan, neighbor *n, const tf_address *from)
+{
+    if (!is_heard_in_vain(lan, n)) {
+        n->in_vain.from = *from;
+        n->in_vain.count = 0;
+    }
+    if (tf_address_same_host(from, &n->in_vain.from)) {
+        n->in_vain.last_at = tf_edge_now();
+        n->in_vain.count++;
+    }
+}
+
+bool tf_lan_is_blocked(const tf_lan *lan, const tf_node_id *member, tf_address *heard_at)
+{
+    for (const neighbor *n = lan->neighbors; n < lan->neighbors + lan->neighbor_count; n++) {
+        if (tf_node_id_eq(&n->key, member)) {
+            *heard_at = n->in_vain.from;
+            return n->in_vain.count >= BLOCKED_AFTER && is_heard_in_vain(lan, n);
+        }
+    }
+    return false;
+}
+
 /* -- hearing ------------------------------------------------------------------------------------------------------- */
 
 static bool is_near(const tf_lan *lan, const tf_address *from)
@@ -186,6 +237,7 @@ bool tf_lan_take_packet(tf_lan *lan, const tf_address *from, tf_slice packet)
     }
     for (size_t i = 0; i < lan->neighbor_count; i++) {
         if (lan->neighbors[i].tag == tag && is_near(lan, from)) {
+            count_announcement(lan, &lan->neighbors[i], from);
             hear(lan, &lan->neighbors[i], *from);
         }
     }

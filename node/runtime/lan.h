@@ -21,4 +21,9 @@ void tf_lan_set(tf_lan *lan, const char *interfaces, const tf_group_list *others
 /* False: the packet is no announcement, or lan is NULL. */
 bool tf_lan_take_packet(tf_lan *lan, const tf_address *from, tf_slice packet);
 
+/* True if one of these interfaces is up, and has an IPv4 address and broadcast. */
+bool tf_lan_has_interface(const char *interfaces);
+/* True if the member keeps announcing itself, but has no route on the LAN. *heard_at is then its address. */
+bool tf_lan_is_blocked(const tf_lan *lan, const tf_node_id *member, tf_address *heard_at);
+
 #endif

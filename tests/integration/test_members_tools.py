@@ -19,7 +19,7 @@ def list_group(member):
 def wait_warning(member, words):
     member.program.err.wait_for(words)
     assert words in member.client("members").ends(OK)[0].decode() and words in member.command("status")
-    assert member.group()["state"] == "current"
+    member.wait_state("current")
 
 
 @on_site()
@@ -60,6 +60,21 @@ def test_wrong_names_and_rights_are_reported(site):
     a.reload(a.config.replace("any, group:team@east", "any, group:team"))
     wait_warning(a, "other members cannot pull all/*")
     assert a.program.err.text().count("messages of to/B") == 1
+
+
+@on_site()
+def test_members_says_why_the_lan_does_not_work(site):
+    a, = site.add("a")
+    walled, misnamed = Member(site, "b"), Member(site, "c")
+    walled.drop_from_lan("ct state new")
+    misnamed.config = misnamed.config.replace("eth*,en*,wl*", "yes")
+    walled.start()
+    wait_warning(misnamed.start(), "lan matches no interface")
+    wait_warning(a, f"b is heard at {walled.address}, but no connection to port 7420")
+    site.lab.nft("b", "delete table ip f")
+    misnamed.reload(site.member_file)
+    wait_connected([a, walled, misnamed], "lan")
+    assert list_group(a)["warnings"] == list_group(misnamed)["warnings"] == []
 
 
 @on_site()

@@ -93,6 +93,13 @@ def test_ipv6_behind_firewalls(net):
 
 
 @behind_nats(SYMMETRIC)
+def test_ipv6_is_found_beside_many_container_networks(net):
+    add_other_networks(net, 30)
+    net.add_ipv6()
+    expect_route(net.call(net.join()), IPV6)
+
+
+@behind_nats(SYMMETRIC)
 def test_lan_without_a_gateway_outlives_the_uplinks(net):
     net.add_lan()
     pub = net.call(net.join())

@@ -187,7 +187,7 @@ static bool find_object(void *ctx, tf_slice whole, tf_member_object *out)
 
 static json_t *find_warnings(const membership *m)
 {
-    return tf_group_warnings(m->host, m->follower);
+    return tf_group_warnings(m->host, m->follower, m->lan);
 }
 
 static void log_warnings(void *ctx)

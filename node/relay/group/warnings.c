@@ -1,5 +1,7 @@
 #include "node/relay/group/warnings.h"
 
+#include <arpa/inet.h>
+
 #include "node/admin/view.h"
 #include "node/base/pattern.h"
 #include "node/config/config_group.h"
@@ -14,6 +16,33 @@ static void add(void *warnings, const char *text)
 {
     if (json_array_size(warnings) < WARNINGS_MAX) {
         (void)json_array_append_new(warnings, tf_admin_string(text));
+    }
+}
+
+/* -- the LAN ------------------------------------------------------------------------------------------------------- */
+
+static void add_lan_problems(json_t *warnings, const tf_front_host *host, const tf_group_follower *follower,
+                             const tf_lan *lan)
+{
+    char text[TF_WHY_MAX];
+    const char *interfaces = host->config->lan;
+    if (interfaces[0] != '\0' && !tf_lan_has_interface(interfaces)) {
+        (void)tf_why(text, "lan matches no interface that is up and has an IPv4 address (lan = %s)", interfaces);
+        add(warnings, text);
+        return;
+    }
+    const tf_group_list others = tf_group_follower_others(follower, host->config);
+    for (size_t i = 0; i < others.count; i++) {
+        tf_address from;
+        char address[INET_ADDRSTRLEN] = "";
+        if (tf_lan_is_blocked(lan, &others.members[i].key, &from)) {
+            (void)inet_ntop(AF_INET, &from.u.v4.sin_addr, address, sizeof(address));
+            (void)tf_why(text,
+                         "%s is heard at %s, but no connection to port %u succeeds on the LAN; open that port for "
+                         "TCP and UDP on both machines",
+                         others.members[i].name, address, tf_lan_port(host->node));
+            add(warnings, text);
+        }
     }
 }
 
@@ -98,9 +127,10 @@ static void add_idle_keepers(json_t *warnings, const tf_front_host *host, const 
 
 /* -- all warnings -------------------------------------------------------------------------------------------------- */
 
-json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *follower)
+json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *follower, const tf_lan *lan)
 {
     json_t *warnings = json_array();
+    add_lan_problems(warnings, host, follower, lan);
     tf_config_find_missing_rights(host->config, add, warnings);
     add_misaddressed(warnings, host, follower);
     add_idle_keepers(warnings, host, follower);
