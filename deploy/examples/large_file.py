@@ -10,6 +10,7 @@ import dataclasses
 import hashlib
 import json
 import os
+import subprocess
 import sys
 import unicodedata
 import uuid
@@ -204,10 +205,26 @@ def follow(messages: twofold.Subscription, folder: Folder) -> Iterator[twofold.M
                 folder.report_missing()
 
 
+def cursor_of(path: Path) -> str:
+    """Each folder has its own position."""
+    return "files-" + hashlib.sha256(bytes(path.resolve())).hexdigest()[:16]
+
+
+def forget_deleted_folder(uri: str, identity: str | None, channel: str, path: Path) -> None:
+    """A new folder gets the stored files, even if an earlier one of its name has had them."""
+    if (path / ".partial").exists():
+        return
+    command = ["twofold", "channel", "forget-cursor", "--connect-timeout", "never"]
+    command += ["-i", identity] if identity else []
+    try:
+        subprocess.run([*command, uri, channel, cursor_of(path)], capture_output=True)  # fails if there was none
+    except FileNotFoundError:
+        report(f"twofold is not in PATH, so files that an earlier {path} has had do not come again")
+
+
 def receive(relay: twofold.Connection, channel: str, path: Path, once: bool) -> None:
     folder = Folder(path)
-    durable = "files-" + hashlib.sha256(bytes(path.resolve())).hexdigest()[:16]  # each folder has its own position
-    messages = relay.subscribe(channel, durable=durable, start="first", wait_for_channel=True, on_gap=report)
+    messages = relay.subscribe(channel, durable=cursor_of(path), start="first", wait_for_channel=True, on_gap=report)
     for message in follow(messages, folder):
         try:
             part = parse_part(message)
@@ -241,6 +258,7 @@ def main() -> None:
         if args.command == "send":
             send(relay, args.channel, args.file)
         else:
+            forget_deleted_folder(args.uri, args.identity, args.channel, args.folder)
             receive(relay, args.channel, args.folder, args.once)
 
 

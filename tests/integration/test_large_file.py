@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import random
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -193,6 +194,15 @@ def test_file_is_announced_again_after_a_failure_that_follows_the_rename(world):
     run(world, relay, "receive", "maps", program=("-c", without_stdout)).ends(1)
     assert os.path.exists(world.path("maps/city.map"))
     assert run(world, relay, "receive", "maps", "--once").ends(0)[0] == b"maps/city.map\n"
+
+
+def test_folder_that_was_deleted_gets_its_file_again(world):
+    relay = world.relay()
+    world.env["PATH"] = os.path.dirname(lib.TWOFOLD) + os.pathsep + world.env["PATH"]
+    run(world, relay, "send", world.write("city.map", "streets")).ends(0)
+    for _ in range(2):
+        assert run(world, relay, "receive", "maps", "--once").ends(0)[0] == b"maps/city.map\n"
+        shutil.rmtree(world.path("maps"))
 
 
 def test_sender_refuses_a_changing_or_unsuitable_file(world):
