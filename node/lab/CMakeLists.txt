@@ -36,6 +36,7 @@ tf_library(tf_scenario
         report_notes.c
         report_programs.c
         report_svg.c
+        report_warnings.c
         scenario.c
         scenario_events.c
         scenario_mesh.c
@@ -81,6 +82,7 @@ tf_program(twofold-lab
         lab_timeline.c
         lab_traces.c
         lab_uri.c
+        lab_warnings.c
     LINK
         tf_scenario
         tf_impair

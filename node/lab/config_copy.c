@@ -433,3 +433,19 @@ void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint3
         }
     }
 }
+
+void tf_lab_config_fill_in(const tf_lab_config *config, const char *ticket_line, FILE *out)
+{
+    const char *replacement = ticket_line;
+    for (reader r = {.text = tf_config_text_of(config->text)}; next_line(&r);) {
+        bool is_key_or_uri = is_key(&r, "peer", "key") || is_key(&r, "peer", "uri");
+        bool identifies_peer = config->has_ticket ? is_ticket(&r) : is_key_or_uri;
+        if (r.head == config->relay_line && identifies_peer) {
+            (void)fputs(replacement, out);
+            replacement = "";
+        } else {
+            (void)fwrite(r.line.data, 1, r.line.len, out);
+        }
+        (void)fputc('\n', out);
+    }
+}

@@ -61,5 +61,8 @@ typedef struct tf_lab_config_changes {
 void tf_lab_config_scan(tf_lab_config *out, tf_slice text, const tf_scenario *s, uint32_t node);
 void tf_lab_config_copy(const tf_lab_config *config, const tf_scenario *s, uint32_t node,
                         const tf_lab_config_changes *changes, FILE *out);
+/* Copies a vehicle's file for validation only. `ticket_line` replaces the relay's ticket, or its key and URI, which may
+ * be placeholders. All other lines stay. */
+void tf_lab_config_fill_in(const tf_lab_config *config, const char *ticket_line, FILE *out);
 
 #endif

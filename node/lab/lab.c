@@ -375,6 +375,7 @@ static int give_up(const options *o, const tf_lab_report *report, const char *wh
     (void)write_junit(o, report, why);
     if (report->results != NULL) {
         tf_lab_report_programs(report, stderr);
+        tf_lab_report_warnings(report, TF_LAB_PLAIN, stderr);
     }
     (void)fprintf(stderr, "twofold-lab: %s\n", why);
     return EXIT_CANNOT;

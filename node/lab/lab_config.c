@@ -33,7 +33,7 @@ static void print_line(void *out, const char *line)
     (void)fprintf(out, "%s\n", line);
 }
 
-/* Gives the relay's parser a copy with made-up keys. */
+/* Gives the relay's parser a copy with made-up keys. With strict-local, it includes the lines that a run replaces. */
 static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32_t node, const char *path, FILE *errors)
 {
     static tf_config_errors found;
@@ -52,7 +52,11 @@ static bool validate(const tf_lab_options *options, const tf_scenario *s, uint32
     tf_err err = TF_ERR_NOMEM;
     FILE *copy = open_memstream(&text, &len);
     if (copy != NULL) {
-        tf_lab_config_copy(config, s, node, &changes, copy);
+        if (s->nodes[node].has_strict_local) {
+            tf_lab_config_fill_in(config, line, copy);
+        } else {
+            tf_lab_config_copy(config, s, node, &changes, copy);
+        }
         err = fclose(copy) == 0 ? tf_config_parse(&parsed, path, text, &found) : TF_ERR_NOMEM;
     }
     if (err == TF_ERR_NOMEM) {
@@ -72,9 +76,12 @@ static bool validate_options(const tf_lab_options *options, const tf_scenario *s
     char why[TF_WHY_MAX] = "they are too long";
     tf_uri parsed;
     bool good = tf_relay_list_uri(&made_up.relays, "", uri, why) == TF_OK &&
-                tf_lab_uri_take_options(uri, &options->configs[node]) &&
-                tf_lab_uri_set_options(uri, &s->nodes[node], options->routes, options->mode) &&
-                tf_uri_parse(&parsed, uri, why) == TF_OK;
+                tf_lab_uri_take_options(uri, &options->configs[node]);
+    if (good && s->nodes[node].has_strict_local) { /* before the scenario's uplinks replace those of the file */
+        good = tf_uri_parse(&parsed, uri, why) == TF_OK;
+    }
+    good = good && tf_lab_uri_set_options(uri, &s->nodes[node], options->routes, options->mode) &&
+           tf_uri_parse(&parsed, uri, why) == TF_OK;
     if (!good) {
         (void)fprintf(errors, "%s:%u: the options of this peer, with those of client %s: %s\n", path,
                       options->configs[node].relay_line, s->nodes[node].name, why);

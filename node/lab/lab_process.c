@@ -5,10 +5,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "node/lab/lab.h"
+#include "node/sys/data_dir.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/ticket.h"
 
@@ -194,10 +196,24 @@ static bool await_success(const tf_lab_process *process)
     return status == 0;
 }
 
+/* `twofold invite` needs the relay's admin socket, whose path has a limit. */
+static void fail_enrollment(tf_lab *lab, uint32_t vehicle)
+{
+    char words[WORDS_MAX];
+    const char *name = lab->s->nodes[vehicle].name;
+    const size_t limit = sizeof((struct sockaddr_un){0}.sun_path);
+    const size_t needed = strlen(lab->folder) + sizeof("/relay/" TF_ADMIN_NAME);
+    if (needed > limit) {
+        tf_lab_fail(lab, "cannot enroll %s: TMPDIR is too long for the relay's socket; shorten it by %zu bytes", name,
+                    needed - limit);
+        return;
+    }
+    tf_lab_fail(lab, "cannot enroll %s: %s", name, last_words(lab, lab->s->relay, ENROLL_LOG, words));
+}
+
 bool tf_lab_enroll(tf_lab *lab, uint32_t vehicle)
 {
     char ticket[TF_TICKET_TEXT_MAX];
-    char words[WORDS_MAX];
     tf_lab_process step;
     if (fork_as(lab, lab->s->relay, ENROLL_LOG, &step) == 0) {
         _exit(tf_lab_child_invite(lab, vehicle));
@@ -209,8 +225,7 @@ bool tf_lab_enroll(tf_lab *lab, uint32_t vehicle)
         _exit(tf_lab_child_enroll(lab, vehicle, ticket));
     }
     if (!good || !await_success(&step)) {
-        tf_lab_fail(lab, "cannot enroll %s: %s", lab->s->nodes[vehicle].name,
-                    last_words(lab, lab->s->relay, ENROLL_LOG, words));
+        fail_enrollment(lab, vehicle);
         return false;
     }
     return true;

@@ -15,6 +15,7 @@
 #include "node/lab/lab_hosts.h"
 #include "node/lab/lab_local.h"
 #include "node/lab/lab_ports.h"
+#include "node/lab/lab_warnings.h"
 #include "node/sys/edge_mem.h"
 
 #define PROGRAM_GRACE (2 * TF_SECOND) /* from SIGTERM to SIGKILL; short, since a user may be waiting after Ctrl-C */
@@ -544,6 +545,10 @@ bool tf_lab_run(tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **
         (void)event_base_dispatch(r->lab.base);
         note_unused_faults(&r->lab);
         *results = tf_lab_reader_end(&r->reader, r->ends_at);
+        bool has_failed = r->lab.failure[0] != '\0' || !tf_lab_has_passed(*results);
+        if (has_failed) {
+            tf_lab_warnings_collect(&r->lab, r->reader.verdict);
+        }
     }
     (void)snprintf(why, TF_LAB_TEXT_MAX, "%s", r->lab.failure);
     bool good = r->lab.failure[0] == '\0';

@@ -284,6 +284,10 @@ void tf_lab_report_table(const tf_lab_report *report, const tf_lab_report *other
         table_routes(report, out);
         table_compression(report, out);
     }
+    if (tf_lab_report_has_warnings(report)) {
+        (void)fputs("\nwarnings of the nodes:\n", out);
+        tf_lab_report_warnings(report, TF_LAB_PLAIN, out);
+    }
     table_verdict(report, out);
 }
 
@@ -531,5 +535,10 @@ void tf_lab_report_json(const tf_lab_report *report, FILE *out)
     }
     json_broken(report, out);
     json_notes(report, out);
+    if (tf_lab_report_has_warnings(report)) {
+        (void)fputs(",\"log\":\"", out);
+        tf_lab_report_warnings(report, TF_LAB_JSON, out);
+        (void)fputc('"', out);
+    }
     (void)fputs("}\n", out);
 }

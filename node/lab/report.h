@@ -42,6 +42,10 @@ void tf_lab_report_notes(const tf_scenario *s, const tf_lab_results *results, tf
 
 typedef enum tf_lab_format { TF_LAB_PLAIN, TF_LAB_JSON, TF_LAB_XML } tf_lab_format;
 
+bool tf_lab_report_has_warnings(const tf_lab_report *report);
+/* The nodes' warnings, as lines of the form "NODE: TEXT". The report must have results. */
+void tf_lab_report_warnings(const tf_lab_report *report, tf_lab_format format, FILE *out);
+
 /* Invalid UTF-8, and control characters other than newline and tab, become \xNN. */
 void tf_lab_escape(tf_slice text, tf_lab_format format, FILE *out);
 /* "lost = 0". */

@@ -107,5 +107,10 @@ void tf_lab_report_junit(const tf_lab_report *report, const char *suite, const c
     for (uint32_t i = 0; is_judged && i < report->s->expect_count; i++) {
         put_expectation(report, suite, &report->s->expects[i], out);
     }
+    if (tf_lab_report_has_warnings(report)) {
+        (void)fputs("<system-err>", out);
+        tf_lab_report_warnings(report, TF_LAB_XML, out);
+        (void)fputs("</system-err>\n", out);
+    }
     (void)fputs("</testsuite>\n</testsuites>\n", out);
 }

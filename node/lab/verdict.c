@@ -198,6 +198,15 @@ void tf_lab_verdict_program(tf_lab_verdict *v, uint32_t client, const tf_lab_pro
     v->results.failed_programs += tf_lab_program_has_passed(program) ? 0 : 1;
 }
 
+void tf_lab_verdict_warning(tf_lab_verdict *v, uint32_t node, tf_slice line)
+{
+    tf_lab_warnings *warnings = &v->results.warnings[node];
+    char *slot = warnings->lines[warnings->count++ % TF_LAB_WARNINGS_MAX];
+    size_t len = line.len < TF_LAB_WARNING_TEXT_MAX ? line.len : TF_LAB_WARNING_TEXT_MAX - 1;
+    memcpy(slot, line.data, len);
+    slot[len] = '\0';
+}
+
 bool tf_lab_program_has_passed(const tf_lab_program *program)
 {
     if (program->is_background) {

@@ -8,7 +8,9 @@
 #include "paths/link.h"
 
 #define TF_LAB_PAIRS_MAX (TF_SCENARIO_FLOWS_MAX * TF_SCENARIO_SUBS_MAX)
-#define TF_LAB_OUTPUT_MAX 16384u /* of a program in a report: a few screens */
+#define TF_LAB_OUTPUT_MAX 16384u     /* of a program in a report: a few screens */
+#define TF_LAB_WARNINGS_MAX 10u      /* of each node, so that a fleet's report stays readable */
+#define TF_LAB_WARNING_TEXT_MAX 640u /* a log line with a peer, a channel and a reason */
 
 typedef struct tf_lab_verdict tf_lab_verdict;
 
@@ -97,6 +99,12 @@ typedef struct tf_lab_program {
     uint8_t output[TF_LAB_OUTPUT_MAX]; /* the end of stdout and stderr */
 } tf_lab_program;
 
+/* The last warnings and errors in a node's log. */
+typedef struct tf_lab_warnings {
+    char lines[TF_LAB_WARNINGS_MAX][TF_LAB_WARNING_TEXT_MAX]; /* a ring */
+    size_t count;                                             /* includes the overwritten lines */
+} tf_lab_warnings;
+
 typedef struct tf_lab_results {
     tf_time end;
     tf_lab_pair pairs[TF_LAB_PAIRS_MAX];
@@ -109,6 +117,7 @@ typedef struct tf_lab_results {
     tf_lab_call_sums calls[TF_SCENARIO_CALLS_MAX];
     tf_lab_program programs[TF_SCENARIO_NODES_MAX]; /* by node */
     size_t failed_programs;
+    tf_lab_warnings warnings[TF_SCENARIO_NODES_MAX]; /* by node; none unless the run has failed */
 } tf_lab_results;
 
 /* The scenario is borrowed until _free. samples_max: of each client; more than one. NOMEM. */
@@ -137,6 +146,8 @@ bool tf_lab_verdict_is_complete(const tf_lab_verdict *v, uint32_t sub);
 
 /* Ends the run and judges it. */
 const tf_lab_results *tf_lab_verdict_end(tf_lab_verdict *v, tf_time end);
+/* Adds a line of a node's log to the results of a run that has ended. */
+void tf_lab_verdict_warning(tf_lab_verdict *v, uint32_t node, tf_slice line);
 bool tf_lab_has_passed(const tf_lab_results *results);
 bool tf_lab_program_has_passed(const tf_lab_program *program);
 
