@@ -7,13 +7,14 @@ import signal
 import subprocess
 from pathlib import Path
 from unittest import mock
+from xml.etree import ElementTree
 
 import lib
 import manual
 import python_package
-from lab import LAB
-from lab_python import PATH, accepts, leftovers, new_lab, python, raises, relays, require_pytest, twofold
-from twofold.lab import Machine
+from lab import LAB, start
+from lab_python import PATH, accepts, environment, leftovers, new_lab, python, raises, relays, require_pytest, twofold
+from twofold.lab import Lab, Machine
 
 FLEET = manual.block("lab.md", "# fleet.py")
 EVERY_EXAMPLE = r'''import json, re, subprocess
@@ -74,8 +75,40 @@ def test_with_statement():
         assert False
 
 def test_fixture(lab):
+    lab.log = []
     subprocess.run(["twofold-lab", "--now", "both delay %dms" % 2])
     pytest.fail("no")
+'''
+OWN_HOOKS = '''import pytest
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item):
+    report = (yield).get_result()
+    if report.failed and item.name == "test_excused":
+        report.outcome, report.wasxfail = "skipped", "excused"
+    elif report.failed:
+        report.longrepr = "own text"
+'''
+UNDISTURBED = '''import gc, os
+from twofold.lab import Lab
+
+def test_unused_lab_ends_at_once():
+    gc.disable()
+    folder = Lab().env["TWOFOLD_LAB"]
+    gc.enable()
+    assert not os.path.exists(folder)
+
+def test_excused():
+    with Lab():
+        assert False
+
+def test_fails():
+    with Lab():
+        assert False
+
+def test_fails_without_a_lab():
+    gc.collect()
+    assert False
 '''
 
 
@@ -216,6 +249,9 @@ def test_mistakes_in_names_and_files_are_explained(world):
         for event, cause in ("kill", "outside the lab"), ("", "expected stream"), ("heal a b", "unexpected word"):
             with raises(twofold.Invalid, cause):
                 lab["a"].now(event)
+        for event in "kill depot", "for 1s pause depot", "both b cut", "heal b", "rebind test":
+            with raises(twofold.Invalid, re.escape(f"use lab.now('{event}')")):
+                lab["a"].now(event)
     with raises(twofold.Closed, "the lab is closed"):
         lab["a"].connect()
     bad = world.write("bad car.conf", "[limits]\npeers = many\n" + manual.example("vehicle"))
@@ -229,6 +265,98 @@ def test_mistakes_in_names_and_files_are_explained(world):
         new_lab(world, machines={"a": "vehicle.conf"})
     with new_lab(world, machines={f"m{n}": Machine() for n in range(16)}) as lab:
         assert accepts(lab["m15"].mqtt)
+
+
+def test_subclass_keeps_its_own_attributes(world):
+    names = "log", "machines", "name", "_data", "_target", "_machines", "_environments"
+
+    class Own(Lab, metaclass=type("OwnMeta", (type,), {})):
+        def __init__(self):
+            for name in names:
+                setattr(self, name, [name])
+            super().__init__()
+
+    with environment(world), Own() as lab, lab.connect() as depot:
+        assert depot.publish("c", "x").seq == 1 and lab.token("alice")
+        assert [getattr(lab, name) for name in names] == [[name] for name in names]
+
+
+def test_machine_fails_with_a_file_that_fails_on_a_real_node(world):
+    vehicle = manual.example("vehicle").replace("accept = local", "")
+    mistyped = vehicle.replace("metered=wwan0", "metered=wwan1")
+    with_uri = mistyped.replace("ticket = TICKET\noptions = ", "key = ID\nuri = twofold://ID@depot.example?")
+    for text, cause in ((mistyped, "wwan1"), (with_uri, "wwan1"), (vehicle + "[mesh]\ndirect = maybe\n", "direct"),
+                        (vehicle + "[listen]\naddress = 0.0.0.0:99999\n", "address")):
+        with raises(twofold.Invalid, r"car.conf:\d+: .*" + cause):
+            new_lab(world, machines={"car": Machine(world.write("car.conf", text))})
+    for text in vehicle, with_uri.replace("wwan1", "wwan0"):
+        with new_lab(world, machines={"car": Machine(world.write("car.conf", text))}) as lab:
+            with raises(twofold.Error, "does not accept"):
+                lab["car"].connect()
+    world.write("car.conf", mistyped)
+    lenient = "[nodes]\nrelay depot\nclient car config car.conf exec twofold pub local up/x y\n"
+    start(world, lenient, mode="forwarders").succeeds()
+
+
+def test_long_tmpdir_is_named_in_the_error(world):
+    folder = world.path("x" * 100)
+    os.mkdir(folder)
+    with environment(world, TMPDIR=folder), raises(twofold.Error, "TMPDIR is too long"):
+        Lab(machines={"car": Machine(example(world, "vehicle"))})
+
+
+def test_log_says_why_a_group_does_not_form(world):
+    machines = {"a": Machine(example(world, "member"), groups=["ops"]),
+                "b": Machine(world.write("crew.conf", manual.example("member").replace("team", "crew")))}
+    with new_lab(world, example(world, "group-relay"), machines=machines) as lab:
+        lib.until(lambda: re.search(" a: .*does not have this node in the group", lab.log))
+        lib.until(lambda: re.search(" b: .*crew@east.*does not list the group", lab.log))
+    assert lab.log.count("group_stalled") == 2, lab.log
+
+
+def test_only_a_failed_scenario_shows_the_last_warnings(world):
+    example(world, "mqtt-depot")
+    world.write("car.conf", manual.example("vehicle") + "[log]\nformat = json\n")
+    world.write("warn.sh", """cd $TWOFOLD_LAB
+twofold-lab --now 'both cut'
+until grep -q '"level":"warn"' car.log; do sleep 0.05; done
+twofold-lab --now 'kill depot'
+for n in $(seq $2); do printf 'time=0 level=error <%d\\033\\n' $n; done >> depot.log
+exit $1
+""")
+
+    def run(status, extra_lines, *options):
+        text = ("[nodes]\nrelay depot config mqtt-depot.conf\n"
+                f"client car config car.conf exec sh warn.sh {status} {extra_lines}\n")
+        return start(world, text, *options, mode="forwarders").ends(status)[0].decode()
+
+    assert "level" not in run(lib.OK, 1)
+    out = run(lib.NEGATIVE, 30, "--junit", world.path("junit.xml"))
+    for text in out, ElementTree.parse(world.path("junit.xml")).findtext(".//system-err"):
+        assert text.count("depot: time=") == 10 and "<30\\x1b" in text and "earlier warnings" in text, text
+    log = json.loads(run(lib.NEGATIVE, 0, "--json"))["log"]
+    assert re.search('car: .*"level":"warn"', log) and not re.search("level=info|nobody can log in", log), log
+
+
+def test_plugin_leaves_strict_warnings_and_other_hooks_undisturbed(world):
+    world.write("conftest.py", OWN_HOOKS)
+    world.write("test_own.py", UNDISTURBED)
+    out = pytest(world, "-W", "error")
+    assert "2 failed, 1 passed, 1 xfailed in" in out and out.count("\nown text\n") == 2, out
+    assert out.count("twofold lab: events and warnings") == 1, out
+
+
+def test_keeper_passes_on_the_message_of_a_member_that_is_gone(world):
+    member = Machine(world.write("member.conf", manual.example("member").replace("[mesh]", "[mesh]\nkeepers = k")))
+    with new_lab(world, example(world, "group-relay"), machines=dict.fromkeys("abk", member)) as lab:
+        lab["b"].now("kill")
+        with lab["a"].connect() as a, lab["k"].connect() as keeper:
+            a.publish("all/chat", "hello")
+            reader(keeper, "from/a/chat").next()
+        lab["a"].now("kill")
+        lab["b"].heal()
+        with lab["b"].connect() as b:
+            assert reader(b, "from/a/chat").next().text == "hello"
 
 
 def test_no_node_outlives_a_killed_test(world):
@@ -267,7 +395,7 @@ def test_only_a_failed_test_shows_events_and_warnings(world):
     world.write("conftest.py", manual.block("lab.md", "# conftest.py"))
     world.write("test_failures.py", FAILURES)
     out = pytest(world, "-s", "-rP", "--junitxml=junit.xml")
-    assert "2 failed, 1 passed" in out and "car/passes" not in out, out
+    assert "2 failed, 1 passed" in out and "car/passes" not in out and "nobody can log in" not in out, out
     _, first, second = out.split("twofold lab: events and warnings")
     assert re.search("depot: .*mqtt_publish_refused.*car/stop", first) and "lab: both delay 1ms\n" in first, out
     assert "lab: both delay 2ms (nothing has used" in second and "car/stop" not in second, out

@@ -10,6 +10,8 @@ from pathlib import Path
 _EVENTS = "events"  # see node/lab/lab_control.h
 _LINES_MAX = 50  # of each file, so that a noisy node hides neither the events nor the other nodes
 _BYTES_MAX = 4 << 20  # read from the end of each file, which may be a debug log
+# The lab's empty password file causes this warning. A refused login has its own.
+_NO_PASSWORDS = "nobody can log in except with a token"
 _EVENT = re.compile(r"^(\d+) (.*)", re.M)
 _WARNINGS = (re.compile(r"^time=(\S+) (level=(?:warn|error) .*)", re.M),
              re.compile(r'^\{"time":"([^"]+)",("level":"(?:warn|error)".*)\}', re.M))
@@ -34,7 +36,7 @@ def _entries(file_name: str, text: str) -> list[tuple[str, str]]:
         found = [(_timestamp(int(when)), event) for when, event in _EVENT.findall(text)]
     else:
         source = file_name.removesuffix(".log")
-        found = [entry for pattern in _WARNINGS for entry in pattern.findall(text)]
+        found = [entry for pattern in _WARNINGS for entry in pattern.findall(text) if _NO_PASSWORDS not in entry[1]]
     kept = found[-_LINES_MAX:]
     if len(kept) < len(found):
         kept.insert(0, (kept[0][0], f"({len(found) - len(kept)} earlier lines are left out)"))

@@ -6,6 +6,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Generator
+from types import FrameType
 from typing import Any
 
 from ._lab_log import Log
@@ -15,15 +16,20 @@ _TITLE = "twofold lab: events and warnings"
 _registration = threading.Lock()
 
 
-def _find_session(pytest: Any) -> Any:
+def _session_in_stack(pytest: Any, innermost: FrameType) -> Any:
     """pytest has no global state, but it passes the session to the hooks in which all tests and imports run."""
-    for innermost in sys._current_frames().values():
-        for frame, _ in traceback.walk_stack(innermost):
-            if frame.f_code.co_name in ("pytest_runtestloop", "pytest_collection"):
-                session = frame.f_locals.get("session")
-                if isinstance(session, pytest.Session):
-                    return session
+    for frame, _ in traceback.walk_stack(innermost):
+        if frame.f_code.co_name in ("pytest_runtestloop", "pytest_collection"):
+            session = frame.f_locals.get("session")
+            if isinstance(session, pytest.Session):
+                return session
     return None
+
+
+def _find_session(pytest: Any) -> Any:
+    """No variable may keep this function's frame. That cycle would keep the test's variables, and its lab, alive."""
+    sessions = [_session_in_stack(pytest, frame) for frame in sys._current_frames().values()]
+    return next((session for session in sessions if session is not None), None)
 
 
 def _add_section(report: Any, text: str) -> None:
@@ -40,7 +46,10 @@ class _Plugin:
         pytest.hookimpl(hookwrapper=True, tryfirst=True)(_Plugin.pytest_runtest_makereport)
 
     def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
-        report = (yield).get_result()
+        outcome = yield
+        if outcome.excinfo is not None:  # from another hook; pluggy warns if a wrapper raises it again
+            return
+        report = outcome.get_result()
         for log in list(self.logs):
             if report.failed:
                 _add_section(report, log.text() or "none")

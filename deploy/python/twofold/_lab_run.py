@@ -71,7 +71,7 @@ class Run:
         program = _find_program()
         self.folder = ""
         self.log = Log()
-        self._nodes = [RELAY, *(client.name for client in clients)]
+        self.nodes = [RELAY, *(client.name for client in clients)]
         self._owner = os.getpid()
         self._errors = tempfile.TemporaryFile()
         self._cause = ""
@@ -100,7 +100,7 @@ class Run:
         self.folder = os.fsdecode(self._process.stdout.readline()).removesuffix("\n")
         if not self.folder:
             raise self.stop() or Error("failed", "twofold-lab has exited")
-        self.log.open(self.folder, self._nodes)
+        self.log.open(self.folder, self.nodes)
 
     def environment(self, client: str) -> dict[str, str]:
         entries = os.fsdecode(Path(self.folder, client + ".environment").read_bytes()).split("\0")

@@ -90,13 +90,17 @@ def _check_machines(machines: Mapping[str, Machine], own_name: str) -> None:
             raise Invalid("usage", f"{name!r} is the name of the lab's {owner}; give the machine another name")
 
 
-def _limit_event(event: str, name: str) -> str:
-    """Inserts the name of a machine where the event has room for one. twofold-lab reports all errors."""
+def _limit_event(event: str, name: str, nodes: list[str]) -> str:
+    """Inserts the name of a machine where the event has room for one. twofold-lab reports errors of syntax."""
     words = event.split()
     at = 2 if words and words[0].lower() == "for" else 0
     if at >= len(words):
         return event
     kind, operands = words[at].lower(), words[at + 1:]
+    has_room_for_node = kind in _NODE_EVENTS or (kind in _ROUTES and len(operands) > 1)
+    names_another = bool(operands) and operands[0] != name and operands[0] in nodes
+    if has_room_for_node and names_another:
+        raise Invalid("usage", f"lab[{name!r}].now affects only {name}; use lab.now({event!r})")
     is_fault_of_all = kind in _ROUTES and operands[:1] != [name]
     lacks_node = kind in _NODE_EVENTS and not operands
     if is_fault_of_all or lacks_node:
@@ -125,8 +129,10 @@ def _await_connections(environments: list[dict[str, str]]) -> None:
             time.sleep(_POLL_SECONDS)
 
 
-class _Host(abc.ABC):
-    """The addresses and the key of one client. Its relay is its own node, or else the lab's, behind its faults."""
+class _Host:
+    """The addresses and the key of one client. Its relay is its own node, or else the lab's, behind its faults.
+
+    Users derive classes from `Lab`. Private names that 0.6 lacks have two underscores, so as not to clash there."""
 
     env: dict[str, str]
     """The environment for a child process. In it, `local` and TWOFOLD_URI name that relay."""
@@ -135,11 +141,12 @@ class _Host(abc.ABC):
     identity: str
     """The key file."""
 
-    def __init__(self, env: dict[str, str], lacks_mqtt: bool) -> None:
+    def __init__(self, env: dict[str, str], lacks_mqtt: bool, has_node: bool = False) -> None:
         self.env = env
         self.uri = env["TWOFOLD_URI"]
         self.identity = os.path.join(env["XDG_CONFIG_HOME"], "twofold", "key")
-        self._data = os.path.join(env["XDG_STATE_HOME"], "twofold")
+        self.__data = os.path.join(env["XDG_STATE_HOME"], "twofold")
+        self.__has_node = has_node
         self._lacks_mqtt = lacks_mqtt
 
     @property
@@ -158,21 +165,19 @@ class _Host(abc.ABC):
         """Connects to the relay. It takes the options of `twofold.connect`."""
         self._check_open()
         options.setdefault("identity", self.identity)
-        connection = connect(self._target(), **options)
+        target = f"local:{urlsplit(self.uri).port}" if self.__has_node else self.uri
+        connection = connect(target, **options)
         weakref.finalize(connection, lambda host: None, self)  # keeps the lab from garbage collection until then
         return connection
 
     def token(self, user: str) -> str:
         """Returns a token for a WebSocket client, which is also a password for an MQTT client."""
         self._check_open()
-        command = ["twofold", "token", "--data", self._data, "--expires", "never", "--", user]
+        command = ["twofold", "token", "--data", self.__data, "--expires", "never", "--", user]
         done = subprocess.run(command, env=self.env, capture_output=True, text=True)
         if done.returncode != 0:
             raise Invalid("usage", done.stderr.strip())
         return done.stdout.strip()
-
-    def _target(self) -> str:
-        return self.uri
 
     @abc.abstractmethod
     def _check_open(self) -> None:
@@ -189,24 +194,27 @@ class RunningMachine(_Host):
     """A machine of a lab, as `lab[name]` returns it."""
 
     def __init__(self, lab: "Lab", client: Client, env: dict[str, str]) -> None:
-        super().__init__(env, lab._lacks_mqtt)
+        super().__init__(env, lab._lacks_mqtt, has_node=client.config is not None)
         self.name = client.name
         self._lab = lab
-        self._has_node = client.config is not None
 
     def now(self, event: str) -> None:
         """Like `Lab.now`, for this machine alone: "both blackhole" affects its link, and "kill" its node."""
-        self._lab.now(_limit_event(event, self.name))
+        self._lab.now(_limit_event(event, self.name, self._lab._run.nodes))
 
     def heal(self) -> None:
         """Ends all events for this machine alone, and returns once its node listens."""
         self.now("heal")
 
-    def _target(self) -> str:
-        return f"local:{urlsplit(self.uri).port}" if self._has_node else self.uri
-
     def _check_open(self) -> None:
         self._lab._check_open()
+
+
+class _LogText:
+    """Unlike a property, it lets a fixture or subclass assign its own `log`."""
+
+    def __get__(self, lab: "Lab | None", owner: type | None = None) -> str:
+        return "" if lab is None else lab._run.log.text()
 
 
 class Lab(_Host):
@@ -215,33 +223,31 @@ class Lab(_Host):
     The relay runs on a copy of the file `config`, and knows the test as the peer `name` in these `groups`. Without a
     file it admits everybody, and serves MQTT and WebSocket clients too. Each of the `machines` is a further peer."""
 
+    log = _LogText()
+    """The latest events, and the warnings and errors of the nodes, in order of time. It outlasts `close`."""
+
     def __init__(self, config: str | os.PathLike[str] | None = None, *, name: str = "test",
                  groups: Iterable[str] = (), machines: Mapping[str, Machine] | None = None) -> None:
         machines = machines or {}
         _check_machines(machines, name)
-        self._machines = {each: _client(each, machine, "strict-local") for each, machine in machines.items()}
-        clients = [_client(name, Machine(groups=groups), "local"), *self._machines.values()]
+        self.__machines = {each: _client(each, machine, "strict-local") for each, machine in machines.items()}
+        clients = [_client(name, Machine(groups=groups), "local"), *self.__machines.values()]
         self._lacks_mqtt = False
         if config is None:
             self._start_default(clients)
         else:
             self._start(_read(config), clients)
-        super().__init__(self._environments[name], self._lacks_mqtt)
+        super().__init__(self.__environments[name], self._lacks_mqtt)
         show_on_failure(self._run.log)
 
     def __getitem__(self, name: str) -> RunningMachine:
-        if name not in self._machines:
-            known = ", ".join(self._machines) or "none"
+        if name not in self.__machines:
+            known = ", ".join(self.__machines) or "none"
             raise _UnknownMachine("usage", f"{name!r}: not a machine of this lab, which has {known}")
-        return RunningMachine(self, self._machines[name], self._environments[name])
+        return RunningMachine(self, self.__machines[name], self.__environments[name])
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._machines)
-
-    @property
-    def log(self) -> str:
-        """The latest events, and the warnings and errors of the nodes, in order of time. It outlasts `close`."""
-        return self._run.log.text()
+        return iter(self.__machines)
 
     def now(self, event: str) -> None:
         """Causes "[for DURATION] EVENT", such as "stream cut" or "kill depot", and returns once it is in force."""
@@ -269,8 +275,8 @@ class Lab(_Host):
         self._stop = weakref.finalize(self, self._run.stop)
         try:
             self._run.wait_until_ready()
-            self._environments = {client.name: self._run.environment(client.name) for client in clients}
-            _await_connections([self._environments[client.name] for client in clients if client.config is not None])
+            self.__environments = {client.name: self._run.environment(client.name) for client in clients}
+            _await_connections([self.__environments[client.name] for client in clients if client.config is not None])
         except BaseException:
             self._stop()
             raise
