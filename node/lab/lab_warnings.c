@@ -2,15 +2,20 @@
 
 #include <stdlib.h>
 
-/* The lab's empty password file causes this warning. A refused login has its own. */
+/* The lab's empty password file causes this warning. The report has each refused login instead. */
 #define NO_PASSWORDS "nobody can log in except with a token"
 
 static bool is_warning(const char *line)
 {
-    static const char *const levels[] = {"level=warn ", "level=error ", "\"level\":\"warn\"", "\"level\":\"error\""};
+    static const char *const starts[] = {"level=warn ",
+                                         "level=error ",
+                                         "\"level\":\"warn\"",
+                                         "\"level\":\"error\"",
+                                         "level=info event=mqtt_refused ",
+                                         "\"level\":\"info\",\"event\":\"mqtt_refused\""};
     const char *end_of_time = strpbrk(line, " ,"); /* the level is the second field, in text and in JSON */
-    for (size_t i = 0; end_of_time != NULL && i < sizeof(levels) / sizeof(levels[0]); i++) {
-        if (strncmp(end_of_time + 1, levels[i], strlen(levels[i])) == 0) {
+    for (size_t i = 0; end_of_time != NULL && i < sizeof(starts) / sizeof(starts[0]); i++) {
+        if (strncmp(end_of_time + 1, starts[i], strlen(starts[i])) == 0) {
             return true;
         }
     }

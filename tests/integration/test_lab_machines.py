@@ -70,6 +70,8 @@ def test_passes(caplog):
 
 def test_with_statement():
     with Lab("json.conf") as lab:
+        with pytest.raises(Exception, match="Refused"):
+            single("a", hostname=lab.mqtt.host, port=lab.mqtt.port, auth={"username": "backend", "password": "x"})
         mistype(lab, "car/" + "stop")
         lab.now("both delay %dms" % 1)
         assert False
@@ -398,6 +400,7 @@ def test_only_a_failed_test_shows_events_and_warnings(world):
     assert "2 failed, 1 passed" in out and "car/passes" not in out and "nobody can log in" not in out, out
     _, first, second = out.split("twofold lab: events and warnings")
     assert re.search("depot: .*mqtt_publish_refused.*car/stop", first) and "lab: both delay 1ms\n" in first, out
+    assert re.search("depot: .*mqtt_refused.*no token", first), out
     assert "lab: both delay 2ms (nothing has used" in second and "car/stop" not in second, out
     assert "car/stop" in Path(world.path("junit.xml")).read_text()
 

@@ -10,11 +10,11 @@ from pathlib import Path
 _EVENTS = "events"  # see node/lab/lab_control.h
 _LINES_MAX = 50  # of each file, so that a noisy node hides neither the events nor the other nodes
 _BYTES_MAX = 4 << 20  # read from the end of each file, which may be a debug log
-# The lab's empty password file causes this warning. A refused login has its own.
+# The lab's empty password file causes this warning. The report has each refused login instead.
 _NO_PASSWORDS = "nobody can log in except with a token"
 _EVENT = re.compile(r"^(\d+) (.*)", re.M)
-_WARNINGS = (re.compile(r"^time=(\S+) (level=(?:warn|error) .*)", re.M),
-             re.compile(r'^\{"time":"([^"]+)",("level":"(?:warn|error)".*)\}', re.M))
+_WARNINGS = (re.compile(r"^time=(\S+) (level=(?:warn|error|info event=mqtt_refused) .*)", re.M),
+             re.compile(r'^\{"time":"([^"]+)",("level":"(?:warn|error|info","event":"mqtt_refused)".*)\}', re.M))
 
 
 def _read_end(descriptor: int) -> str:
