@@ -134,9 +134,20 @@ static void ask_later(tf_group_follower *f)
     f->pause = tf_time_min(2 * f->pause, PAUSE_MAX);
 }
 
+static void log_new_stall(const tf_group_follower *f, const char *old_reason)
+{
+    char reason[TF_WHY_MAX];
+    if (tf_group_follower_state(f, reason) == TF_GROUP_STALLED && strcmp(reason, old_reason) != 0) {
+        TF_LOG(f->host->log, TF_LOG_WARN, "group_stalled", NULL, tf_log_str("group", f->host->config->group),
+               tf_log_str("reason", reason));
+    }
+}
+
 static void on_ready(void *user, tf_pipe *pipe)
 {
     tf_group_follower *f = user;
+    char old_reason[TF_WHY_MAX];
+    (void)tf_group_follower_state(f, old_reason);
     const bool is_valid = read_input(f);
     const tf_pipe_info info = tf_pipe_get_info(pipe);
     if (tf_slice_eq(info.code, tf_slice_str("forbidden"))) {
@@ -147,6 +158,7 @@ static void on_ready(void *user, tf_pipe *pipe)
     } else if (!is_valid) {
         f->refusal = "the relay has sent an invalid list";
     }
+    log_new_stall(f, old_reason);
     if (!is_valid || info.state == TF_PIPE_FAILED || info.input_ended) {
         ask_later(f);
     }
