@@ -59,6 +59,11 @@ file(CONFIGURE OUTPUT ${include}/twofold.h @ONLY CONTENT "@header@
 #include \"twofold_compat.h\"
 #endif
 ")
+# twofold_async.h is installed as written, but for the path of its include.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS proto/twofold_async.h)
+file(READ ${PROJECT_SOURCE_DIR}/proto/twofold_async.h header)
+string(REPLACE "proto/twofold.h" "twofold.h" header "${header}")
+file(CONFIGURE OUTPUT ${include}/twofold_async.h @ONLY CONTENT "@header@")
 # twofold_compat.h also has the types and constants that earlier releases took from internal headers.
 tf_join_header(node/twofold_compat.h joined)
 string(REGEX MATCH "/\\* The struct-based API[^#]*" introduction "${joined}")

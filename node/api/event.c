@@ -6,6 +6,7 @@
 #include "node/rpc/calls.h"
 #include "node/sys/fingerprint.h"
 #include "paths/link_receipt.h"
+#include "proto/twofold_async.h"
 
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
@@ -33,6 +34,7 @@ struct tf_event {
     tf_node_event of;
     tf_slice bytes[FIELD_COUNT];
     tf_receipt receipt;
+    tf_async_fields async;
     bool is_rejection;
     uint64_t status;
     uint64_t next;          /* of a page of channels */
@@ -65,7 +67,10 @@ static const char *type_name(int type)
                                         [TF_EVENT_WITHDRAWN] = "withdrawn",
                                         [TF_EVENT_FOUND] = "found",
                                         [TF_EVENT_CALLED] = "called",
-                                        [TF_EVENT_DROPPED] = "dropped"};
+                                        [TF_EVENT_DROPPED] = "dropped",
+                                        [TF_EVENT_DONE] = "done",
+                                        [TF_EVENT_FAILED] = "failed",
+                                        [TF_EVENT_STOPPED] = "stopped"};
     return (size_t)type < sizeof(names) / sizeof(names[0]) ? names[type] : NULL;
 }
 
@@ -145,6 +150,7 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
     free_copies(event);
     memset(bytes, 0, sizeof(event->bytes));
     event->of = *from;
+    event->async = (tf_async_fields){.type = type};
     event->is_rejection = false;
     event->status = 0;
     event->next = 0;
@@ -179,6 +185,19 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
     }
 }
 
+void tf_fields_set_async(tf_event *event, const tf_node_event *from, const tf_async_fields *fields)
+{
+    tf_fields_set(event, from);
+    event->async = *fields;
+    event->bytes[FIELD_type] = tf_slice_str(type_name(fields->type));
+}
+
+/* Bindings read a dozen fields of each message, and the first letter rules out most names without a call. */
+static bool is_same_name(const char *a, const char *b)
+{
+    return a[0] == b[0] && strcmp(a, b) == 0;
+}
+
 static size_t field_of(const char *name)
 {
     static const char *const names[] = {
@@ -187,7 +206,7 @@ static size_t field_of(const char *name)
 #undef TF_X
     };
     size_t field = 0;
-    while (field < FIELD_COUNT && strcmp(names[field], name) != 0) {
+    while (field < FIELD_COUNT && !is_same_name(names[field], name)) {
         field++;
     }
     return field;
@@ -268,6 +287,9 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
                    {"timestamp_ms", (uint64_t)of->timestamp_ms},
                    {"duplicate", of->duplicate},
                    {"expires_ms", (uint64_t)of->expires_ms},
+                   {"history", event->async.history},
+                   {"sent", event->async.sent},
+                   {"timeout_ms", event->async.timeout_ms},
                    {"first", of->first},
                    {"head", of->head},
                    {"epoch", of->epoch},
@@ -285,7 +307,7 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
                    {"closed", event->state.closed},
                    {"references", of->ref_count}};
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
-        if (strcmp(numbers[i].name, field) == 0) {
+        if (is_same_name(numbers[i].name, field)) {
             return numbers[i].value;
         }
     }
@@ -343,7 +365,7 @@ const tf_event *tf_event_next_channel(const tf_event *answer)
 
 int tf_event_type(const tf_event *event)
 {
-    return event != NULL ? (int)event->of.type : -1;
+    return event != NULL ? event->async.type : -1;
 }
 
 tf_peer *tf_event_peer(const tf_event *event)

@@ -10,6 +10,16 @@ void tf_fields_free(tf_event *event);
 
 /* Shows a node's event, borrowing its bytes. */
 void tf_fields_set(tf_event *event, const tf_node_event *from);
+
+/* What the asynchronous client adds to a node's event. */
+typedef struct tf_async_fields {
+    int type; /* replaces that of the event */
+    bool sent;
+    uint64_t history;
+    uint64_t timeout_ms;
+} tf_async_fields;
+
+void tf_fields_set_async(tf_event *event, const tf_node_event *from, const tf_async_fields *fields);
 /* Copies the borrowed bytes, so that the event stays readable while the node runs. */
 TF_MUST_CHECK tf_err tf_fields_keep(tf_event *event);
 

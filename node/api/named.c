@@ -140,3 +140,14 @@ tf_err tf_named_parse(tf_options_list options, const tf_named *table, tf_named_v
     tf_err err = tf_named_check(options, (const tf_named *const[]){table, NULL});
     return err != TF_OK ? err : tf_named_read(options, table, values);
 }
+
+const char *tf_named_text(tf_options_list options, const char *name)
+{
+    const char *text = NULL;
+    for (; options != NULL && options[0] != NULL; options += 2) {
+        if (is_named(name, options[0])) {
+            text = options[1];
+        }
+    }
+    return text;
+}

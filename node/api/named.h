@@ -36,5 +36,7 @@ TF_MUST_CHECK tf_err tf_named_check(tf_options_list options, const tf_named *con
 TF_MUST_CHECK tf_err tf_named_read(tf_options_list options, const tf_named *table, tf_named_value *values);
 /* Both, for a call that has one table. */
 TF_MUST_CHECK tf_err tf_named_parse(tf_options_list options, const tf_named *table, tf_named_value *values);
+/* The last value of a checked option, or NULL. */
+const char *tf_named_text(tf_options_list options, const char *name);
 
 #endif

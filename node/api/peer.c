@@ -168,19 +168,14 @@ static bool asks_to_wait(tf_options_list options)
            (values[PEER_TIMEOUT].text != NULL || values[PEER_SPOOL].text != NULL);
 }
 
-tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out)
+tf_err tf_node_add_peer_checked(tf_node *node, const char *uri, tf_options_list options, bool waits, tf_peer **out)
 {
     char key[TF_PATH_MAX];
     tf_target parsed;
     tf_connect_options connect;
     const char *name = NULL;
-    uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
-    if (node == NULL || out == NULL) {
-        return tf_fail_if(TF_ERR_USAGE);
-    }
-    tf_err err = tf_named_check(options, (const tf_named *const[]){tf_peer_option_table, NULL});
-    err = err != TF_OK ? err : tf_peer_options_read(options, &connect, &name);
-    err = err != TF_OK ? err : tf_target_read(&parsed, uri, asks_to_wait(options), key);
+    tf_err err = tf_peer_options_read(options, &connect, &name);
+    err = err != TF_OK ? err : tf_target_read(&parsed, uri, waits || asks_to_wait(options), key);
     err = err != TF_OK ? err : tf_target_follow(node, uri, name);
     const bool is_new = err == TF_OK && tf_peer_find(node, &parsed.node) == NULL;
     err = err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);
@@ -189,6 +184,26 @@ tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options,
         *out = NULL;
     }
     return err;
+}
+
+tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out)
+{
+    uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
+    if (node == NULL || out == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
+    tf_err err = tf_named_check(options, (const tf_named *const[]){tf_peer_option_table, NULL});
+    return err != TF_OK ? err : tf_node_add_peer_checked(node, uri, options, false, out);
+}
+
+tf_err tf_fail_connection(const tf_node *node, tf_err err, const char *code, const char *text)
+{
+    if (strcmp(code, "unauthorized") == 0) {
+        return tf_fail_code(err, code, "refused by the relay: %s. Check that it allows the key %s", text,
+                            tf_node_text(node, "id"));
+    }
+    const char *lead = strcmp(code, "wrong_host") == 0 ? "this client refused the relay" : "cannot reach the relay";
+    return tf_fail_code(err, code, "%s: %s", lead, text);
 }
 
 /* -- sends --------------------------------------------------------------------------------------------------------- */
@@ -261,6 +276,31 @@ tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list opt
     return TF_OK;
 }
 
+static tf_err fail_too_large(void)
+{
+    return tf_fail(TF_ERR_LIMIT_BYTES, "the message is too large: the limits are %u bytes in all and %u bytes of meta",
+                   TF_BODY_MAX, TF_META_MAX);
+}
+
+tf_err tf_named_send_check(tf_named_send *out, const char *channel, tf_slice body, tf_options_list options)
+{
+    static const tf_named *const tables[] = {tf_send_option_table, tf_channel_option_table, NULL};
+    tf_named_value values[CHANNEL_OPTIONS];
+    if (!tf_channel_name_is_valid(tf_slice_str(channel))) {
+        return tf_fail_name("channel name", channel);
+    }
+    if (tf_named_check(options, tables) != TF_OK || tf_named_read(options, tf_channel_option_table, values) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    if (tf_slice_str(tf_named_text(options, "meta_hex")).len / 2 > TF_META_MAX) {
+        return fail_too_large();
+    }
+    if (tf_named_send_read(out, body, options) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    return TF_SEND_FITS(body.len, out->args.meta.len, TF_BODY_MAX) ? TF_OK : fail_too_large();
+}
+
 tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send)
 {
     char why[TF_WHY_MAX] = "";
@@ -274,8 +314,7 @@ tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send)
         return tf_fail(err, "spool: %s", why);
     }
     if (err == TF_ERR_LIMIT_BYTES) {
-        return tf_fail(err, "the message is too large: the limits are %u bytes in all and %u bytes of meta",
-                       TF_BODY_MAX, TF_META_MAX);
+        return fail_too_large();
     }
     return err == TF_ERR_CLOSED ? tf_fail(err, "the channel was refused, or the peer has stopped") : tf_fail_if(err);
 }
@@ -344,7 +383,7 @@ static bool parse_start(const char *text, tf_sub_options *out)
     return tf_moment_parse(&out->value, text, tf_edge_wall_ms()) == TF_OK;
 }
 
-tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, uint64_t cookie, tf_sub **out)
+tf_err tf_follow_options_read(const char *name, tf_options_list options, tf_sub_options *out)
 {
     tf_named_value values[FOLLOW_OPTIONS];
     if (!tf_pattern_is_valid(tf_slice_str(name))) {
@@ -356,8 +395,7 @@ tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, 
     tf_sub_options sub = {.durable = tf_slice_str(values[FOLLOW_DURABLE].text),
                           .no_echo = values[FOLLOW_ECHO].number == 0,
                           .existing_only = values[FOLLOW_CREATE].number == 0,
-                          .awaits = values[FOLLOW_WAIT].number != 0,
-                          .cookie = cookie};
+                          .awaits = values[FOLLOW_WAIT].number != 0};
     const char *start = values[FOLLOW_START].text;
     if (start != NULL && !parse_start(start, &sub)) {
         return tf_fail(TF_ERR_USAGE,
@@ -376,7 +414,16 @@ tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, 
     if (share != NULL && tf_channel_name_is_valid(tf_slice_str(name))) {
         return tf_fail(TF_ERR_USAGE, "share: only a pattern can be divided, not the channel %s", name);
     }
-    return tf_fail_if(tf_sub_new(peer, tf_slice_str(name), &sub, out));
+    *out = sub;
+    return TF_OK;
+}
+
+tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, uint64_t cookie, tf_sub **out)
+{
+    tf_sub_options sub;
+    const tf_err err = tf_follow_options_read(name, options, &sub);
+    sub.cookie = cookie;
+    return err != TF_OK ? err : tf_fail_if(tf_sub_new(peer, tf_slice_str(name), &sub, out));
 }
 
 tf_err tf_fail_confirmation(tf_err err, const char *channel)

@@ -73,12 +73,7 @@ static tf_err fail_connection(const tf_relay *relay)
     const tf_err err = (tf_err)tf_event_number(relay->failure, "err");
     const char *code = tf_event_text(relay->failure, "code");
     const char *text = tf_event_text(relay->failure, "text");
-    if (strcmp(code, "unauthorized") == 0) {
-        return tf_fail_code(err, code, "refused by the relay: %s. Check that it allows the key %s", text,
-                            tf_node_text(relay->node, "id"));
-    }
-    const char *lead = strcmp(code, "wrong_host") == 0 ? "this client refused the relay" : "cannot reach the relay";
-    return tf_fail_code(err, code, "%s: %s", lead, text);
+    return tf_fail_connection(relay->node, err, code, text);
 }
 
 static bool has_spool(const tf_relay *relay)

@@ -1,5 +1,18 @@
 # The sources of the public functions, relative to node/.
 set(TF_API_SOURCES
+    api/async/async.c
+    api/async/caller.c
+    api/async/command.c
+    api/async/engine.c
+    api/async/histories.c
+    api/async/mailbox.c
+    api/async/publisher.c
+    api/async/queues.c
+    api/async/references.c
+    api/async/result.c
+    api/async/server.c
+    api/async/subscriber.c
+    api/async/tasks.c
     api/bridge.c
     api/enroll.c
     api/error.c

@@ -1,4 +1,4 @@
-/* The steps of the calls that take text, for the blocking client, which gives one list of options to several. */
+/* The steps of the calls that take text, for the two clients, which give one list of options to several. */
 #ifndef TF_NODE_API_TEXT_CALLS_H
 #define TF_NODE_API_TEXT_CALLS_H
 
@@ -6,6 +6,7 @@
 
 #include "node/api/named.h"
 #include "node/runtime/node_objects.h"
+#include "node/runtime/remote.h"
 #include "node/sys/ticket.h"
 
 extern const tf_named tf_node_option_table[];
@@ -16,6 +17,9 @@ extern const tf_named tf_send_option_table[];
 
 /* Like the public calls, but the options have passed tf_named_check. `uri` selects the default key and may be NULL. */
 TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options);
+/* With `waits`, a local relay need not run yet, whatever the options say. */
+TF_MUST_CHECK tf_err tf_node_add_peer_checked(tf_node *node, const char *uri, tf_options_list options, bool waits,
+                                              tf_peer **out);
 /* The level of the option `log`, or TF_LOG_WARN without it. */
 tf_log_level tf_node_log_level(tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
@@ -45,12 +49,19 @@ typedef struct tf_named_send {
 } tf_named_send;
 
 TF_MUST_CHECK tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list options);
+/* Also makes every check of tf_peer_send that needs no peer. Any thread. */
+TF_MUST_CHECK tf_err tf_named_send_check(tf_named_send *out, const char *channel, tf_slice body,
+                                         tf_options_list options);
 TF_MUST_CHECK tf_err tf_peer_send_checked(tf_peer *peer, const char *name, tf_options_list options,
                                           const tf_named_send *send);
 /* tf_client_lasting_refusal for a send with these options. */
 tf_refusal tf_peer_lasting_refusal(const tf_peer *peer, const char *name, tf_options_list options);
 /* tf_remote_send, with the failure recorded. */
 TF_MUST_CHECK tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send);
+/* Checks the arguments of tf_peer_follow. *out borrows from them. Any thread. */
+TF_MUST_CHECK tf_err tf_follow_options_read(const char *name, tf_options_list options, tf_sub_options *out);
+/* Records a TF_EVENT_CONNECT_FAILED. */
+tf_err tf_fail_connection(const tf_node *node, tf_err err, const char *code, const char *text);
 /* Records the result of confirming or finishing a message. */
 tf_err tf_fail_confirmation(tf_err err, const char *channel);
 

@@ -44,6 +44,7 @@ NODE = {
     "room": ["", "bridge", "runtime", "hub", "store"],
     "fleet": ["", "runtime", "hub", "rpc", "store"],
     "api": ["", "bridge", "fleet", "runtime", "spool", "hub", "rpc", "store"],
+    "api/async": ["", "api", "runtime"],
     "mqtt/codec": [],
     "config": ["", "bridge", "mesh", "store/log", "mqtt/codec"],
     "http": [],
