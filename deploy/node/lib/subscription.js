@@ -1,0 +1,176 @@
+"use strict";
+const check = require("./arguments.js");
+const { TwofoldError, abortError } = require("./error.js");
+const { event, Field, Type, Verb } = require("./native.js");
+
+/**
+ * @typedef {import("./client.js").Client} Client
+ * @typedef {import("..").Gap} Gap
+ */
+
+class Message {
+  #client;
+  #history = event.number(Field.history);
+
+  /** @param {Client} client whose current event is the message */
+  constructor(client) {
+    const sourceTime = event.number(Field.source_time);
+    this.#client = client;
+    this.channel = event.text(Field.channel);
+    this.seq = event.number(Field.seq);
+    this.body = event.bytes(Field.body);
+    this.meta = event.bytes(Field.meta);
+    this.fingerprint = event.text(Field.fingerprint);
+    this.uid = event.text(Field.id);
+    this.clientId = event.text(Field.client_id);
+    this.sender = event.text(Field.sender);
+    this.time = new Date(event.number(Field.timestamp_ms));
+    this.sourceSeq = event.number(Field.source_seq) || undefined;
+    this.sourceTime = sourceTime ? new Date(sourceTime) : undefined;
+  }
+
+  get text() {
+    return this.body.toString();
+  }
+
+  done() {
+    return this.#client.notify(Verb.done, this.#history, this.seq);
+  }
+
+  confirm() {
+    return this.#client.notify(Verb.confirm, this.#history, this.seq);
+  }
+}
+
+/** @returns {Gap} */
+function readGap() {
+  const first = event.number(Field.first);
+  const count = event.number(Field.seq) - first;
+  return { channel: event.text(Field.channel), first, count, code: event.text(Field.code), text: event.text(Field.text) };
+}
+
+/** @param {Gap} gap */
+function warnOfGap({ channel, code }) {
+  process.emitWarning(`messages of ${JSON.stringify(channel)} were skipped: ${JSON.stringify(code)}`, "TwofoldWarning");
+}
+
+class Subscription {
+  #client;
+  #cookie;
+  #onGap;
+  /** @type {(Message | Gap)[]} */
+  #items = [];
+  /** @type {Set<() => void>} */
+  #sleepers = new Set();
+  #isClosed = false;
+  /** @type {TwofoldError | undefined} */
+  #failure;
+  /** @type {(nothing?: undefined) => void} */
+  #onEnd = () => {};
+  #ended = new Promise((resolve) => (this.#onEnd = resolve));
+
+  /**
+   * @param {Client} client
+   * @param {string} name
+   * @param {import("..").SubscribeOptions} options
+   * @param {(subscription: Subscription) => void} resolve
+   * @param {(error: Error) => void} reject
+   */
+  constructor(client, name, options, resolve, reject) {
+    const words = check.word("the channel", name) + "\0" + check.options(options, ["onGap"]);
+    this.#client = client;
+    this.#onGap = options.onGap ?? warnOfGap;
+    this.#cookie = client.submit({ verb: Verb.subscribe, words }, options, {
+      take: (type) => (type === Type.SUBSCRIBED ? resolve(this) : this.#take(type)),
+      abort: () => this.close(),
+      fail: (error) => {
+        reject(error);
+        this.#end(error);
+      },
+    }).cookie;
+  }
+
+  [Symbol.asyncIterator]() {
+    return this;
+  }
+
+  /**
+   * @param {import("..").Wait} [wait]
+   * @returns {Promise<IteratorResult<Message, undefined>>}
+   */
+  async next(wait) {
+    const signal = check.signal(wait?.signal);
+    const timeout = check.timeout(wait?.timeout);
+    const deadline = timeout === check.FOREVER ? Infinity : performance.now() + timeout;
+    while (!this.#isClosed && !this.#client.isClosing) {
+      if (signal?.aborted) throw abortError(signal);
+      const item = this.#items.shift();
+      if (item) {
+        this.#client.notify(Verb.taken, this.#cookie, 1);
+        if (item instanceof Message) return { value: item, done: false };
+        await this.#onGap(item);
+      } else if (this.#failure) {
+        throw this.#failure;
+      } else {
+        await this.#sleep(deadline - performance.now(), signal);
+      }
+    }
+    return { value: undefined, done: true };
+  }
+
+  /** @returns {Promise<IteratorReturnResult<undefined>>} */
+  async return() {
+    await this.close();
+    return { value: undefined, done: true };
+  }
+
+  async close() {
+    this.#isClosed = true;
+    this.#items = [];
+    this.#client.notify(Verb.cancel, this.#cookie);
+    this.#wake();
+    await this.#ended;
+  }
+
+  /**
+   * @param {number} ms
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<void>}
+   */
+  #sleep(ms, signal) {
+    if (ms <= 0) throw new TwofoldError("timeout", "no message arrived in time");
+    return new Promise((resolve) => {
+      const wake = () => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", wake);
+        this.#sleepers.delete(wake);
+        resolve();
+      };
+      const timer = ms === Infinity ? undefined : setTimeout(wake, ms);
+      signal?.addEventListener("abort", wake);
+      this.#sleepers.add(wake);
+    });
+  }
+
+  #wake() {
+    for (const wake of this.#sleepers) wake();
+  }
+
+  /** @param {number} type */
+  #take(type) {
+    if (type === Type.DONE) this.#end();
+    if (this.#isClosed) return;
+    if (type === Type.ACTIVITY) this.#items.push(new Message(this.#client));
+    if (type === Type.GAP) this.#items.push(readGap());
+    this.#wake();
+  }
+
+  /** @param {TwofoldError} [failure] */
+  #end(failure) {
+    this.#failure = failure;
+    this.#wake();
+    this.#onEnd();
+  }
+}
+
+module.exports = { Subscription };

@@ -1,0 +1,182 @@
+//! Routes the library's events to the requests that wait for them.
+use crate::library::{self, Event, Events, Handle, Settings, Verb};
+use crate::options::Callbacks;
+use crate::pending::{pending, Latch, Resolver};
+use crate::workers::Workers;
+use crate::{lock, Error, Pending, State};
+use std::collections::HashMap;
+use std::mem;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The cookie of the first listener.
+pub const FIRST_COOKIE: u64 = 1;
+/// Handlers of all objects together. Each object's own limit is the library's.
+const HANDLER_THREADS: usize = 1024;
+
+/// Gets the events of one request, up to either `DONE` or a failure.
+pub trait Listener: Send + Sync {
+    fn take(&self, client: &Arc<Client>, event: &Event);
+    fn fail(&self, error: Error);
+}
+
+type Read<T> = fn(&Arc<Client>, &Event) -> T;
+
+/// The listener of a request that has only an outcome.
+pub(crate) struct Outcome<T>(pub Resolver<T>, pub Read<T>);
+
+impl<T: Send> Listener for Outcome<T> {
+    fn take(&self, client: &Arc<Client>, event: &Event) {
+        if event.kind() == library::DONE {
+            self.0.resolve(Ok(self.1(client, event)));
+        }
+    }
+
+    fn fail(&self, error: Error) {
+        self.0.resolve(Err(error));
+    }
+}
+
+pub struct Client {
+    pub handle: Arc<Handle>,
+    pub handlers: Arc<Workers>,
+    reporter: Arc<Workers>,
+    cookies: AtomicU64,
+    listeners: Mutex<HashMap<u64, Arc<dyn Listener>>>,
+    is_connected: AtomicBool,
+    is_closing: AtomicBool,
+    stopped: Latch,
+}
+
+impl Client {
+    pub fn new(handle: Arc<Handle>) -> Arc<Self> {
+        Arc::new(Self {
+            handle,
+            handlers: Workers::new(HANDLER_THREADS),
+            reporter: Workers::new(1),
+            cookies: AtomicU64::new(FIRST_COOKIE),
+            listeners: Mutex::default(),
+            is_connected: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
+            stopped: Latch::default(),
+        })
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.is_connected.load(Relaxed)
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.is_closing.load(Relaxed)
+    }
+
+    pub fn close(&self, timeout: Duration) -> Pending<()> {
+        self.is_closing.store(true, Relaxed);
+        self.handle.close(timeout);
+        self.stopped.future()
+    }
+
+    pub fn listen(&self, listener: Arc<dyn Listener>) -> u64 {
+        let cookie = self.cookies.fetch_add(1, Relaxed);
+        lock(&self.listeners).insert(cookie, listener);
+        cookie
+    }
+
+    pub fn fail(&self, cookie: u64, error: Error) {
+        let listener = lock(&self.listeners).remove(&cookie);
+        if let Some(listener) = listener {
+            listener.fail(error);
+        }
+    }
+
+    /// Returns the cookie. Any failure goes to the listener.
+    pub fn submit(&self, verb: Verb, settings: &Settings, listener: Arc<dyn Listener>) -> u64 {
+        let cookie = self.listen(listener);
+        if let Err(error) = self.handle.submit(verb, cookie, settings) {
+            self.fail(cookie, error);
+        }
+        cookie
+    }
+
+    pub fn request<T: Send + 'static>(
+        &self,
+        verb: Verb,
+        settings: &Settings,
+        read: Read<T>,
+    ) -> Pending<T> {
+        let (resolver, outcome) = pending();
+        self.submit(verb, settings, Arc::new(Outcome(resolver, read)));
+        outcome
+    }
+
+    /// Runs the program's callbacks one at a time.
+    pub fn report(&self, callback: impl FnOnce() + Send + 'static) {
+        if let Err(error) = self.reporter.run(callback) {
+            eprintln!("twofold: cannot start a thread for a callback: {error}");
+        }
+    }
+
+    /// Dispatches events until the client stops.
+    pub fn pull(self: Arc<Self>, mut events: Events, callbacks: Callbacks) {
+        loop {
+            match events.pull() {
+                Some(event) if event.kind() == library::STOPPED => {
+                    return self.stop(event.error(), &callbacks)
+                }
+                Some(event) => self.dispatch(&event, &callbacks),
+                None => {}
+            }
+        }
+    }
+
+    fn dispatch(self: &Arc<Self>, event: &Event, callbacks: &Callbacks) {
+        let cookie = event.number("cookie\0");
+        let listener = match event.kind() {
+            library::CONNECTED => return self.set_state(true, String::new(), callbacks),
+            library::DISCONNECTED => return self.set_state(false, event.text("text\0"), callbacks),
+            library::REFUSED => return self.report_refusal(event, callbacks),
+            library::FAILED => return self.fail(cookie, event.error()),
+            library::DONE => lock(&self.listeners).remove(&cookie),
+            _ => lock(&self.listeners).get(&cookie).cloned(),
+        };
+        if let Some(listener) = listener {
+            listener.take(self, event);
+        }
+    }
+
+    fn set_state(&self, connected: bool, reason: String, callbacks: &Callbacks) {
+        self.is_connected.store(connected, Relaxed);
+        if let Some(on_state) = callbacks.on_state.clone() {
+            self.report(move || on_state(State { connected, reason }));
+        }
+    }
+
+    fn report_refusal(&self, event: &Event, callbacks: &Callbacks) {
+        let (channel, error) = (event.text("channel\0"), event.error());
+        let on_refusal = callbacks.on_refusal.clone();
+        self.report(move || match on_refusal {
+            Some(on_refusal) => on_refusal(&channel, error),
+            None => eprintln!("twofold: {error}"),
+        });
+    }
+
+    fn stop(&self, cause: Error, callbacks: &Callbacks) {
+        self.is_connected.store(false, Relaxed);
+        let failure = if self.is_closing() {
+            Error::closed()
+        } else {
+            self.set_state(false, cause.message.clone(), callbacks);
+            cause.clone()
+        };
+        let listeners = mem::take(&mut *lock(&self.listeners));
+        for listener in listeners.into_values() {
+            listener.fail(failure.clone());
+        }
+        self.stopped.set(if cause.code.is_empty() {
+            Ok(())
+        } else {
+            Err(cause)
+        });
+    }
+}
