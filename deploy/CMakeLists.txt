@@ -6,6 +6,11 @@ set(manual DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT manual)
 install(FILES ../README.md ../proto/PROTOCOL.md ../proto/CALLS.md ../proto/REFERENCES.md ../proto/EXTENSIONS.md
               ../proto/EXAMPLES.md ../proto/WEBSOCKET.md relay.conf.example ${manual})
 install(FILES python/API.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/python COMPONENT manual)
+foreach(language go node rust)
+    set(package DESTINATION ${CMAKE_INSTALL_DOCDIR}/${language} COMPONENT manual)
+    install(FILES ${language}/README.md ${package})
+    install(DIRECTORY ${language}/examples ${package})
+endforeach()
 install(DIRECTORY prometheus ${manual} FILES_MATCHING PATTERN alerts.yml)
 install(DIRECTORY docs examples ${manual} USE_SOURCE_PERMISSIONS)
 install(SCRIPT install_manual.cmake CODE "tf_relink_manual(\"${PROJECT_SOURCE_DIR}\" \"${CMAKE_INSTALL_DOCDIR}\")"

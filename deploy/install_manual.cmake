@@ -45,7 +45,8 @@ function(tf_relink_manual root docdir)
     get_filename_component(docdir "$ENV{DESTDIR}${docdir}" ABSOLUTE BASE_DIR "${CMAKE_CURRENT_BINARY_DIR}")
     file(GLOB_RECURSE pages RELATIVE "${root}" "${root}/deploy/docs/*.md" "${root}/deploy/examples/*.md")
     foreach(page README.md proto/PROTOCOL.md proto/CALLS.md proto/REFERENCES.md proto/EXTENSIONS.md proto/EXAMPLES.md
-                 proto/WEBSOCKET.md deploy/python/API.md ${pages})
+                 proto/WEBSOCKET.md deploy/python/API.md deploy/go/README.md deploy/node/README.md
+                 deploy/rust/README.md ${pages})
         tf_relink_page("${root}" "${docdir}" "${page}")
     endforeach()
 endfunction()

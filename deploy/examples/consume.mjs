@@ -3,6 +3,7 @@
 //   twofold sub URI CHANNEL --durable orders-node --from first --connect-timeout never --exec 'node consume.mjs "$4"'
 //
 // Do not read the output of `twofold sub` from a pipe instead: that confirms messages that you have not yet read.
+// For a new program, use the package in deploy/node, which consumes inside one process.
 import { text } from "node:stream/consumers";
 
 if (process.argv.length !== 3) {

@@ -1,4 +1,5 @@
-//! Publishes and consumes through the C library, without a crate. Copy `Relay` into your program.
+//! Publishes and consumes through the C library, without a crate.
+//! For a new program, use the crate in deploy/rust, which has many publishes in flight, options and calls.
 //!
 //! ```sh
 //! rustc --edition 2021 -o orders publish.rs

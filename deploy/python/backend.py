@@ -87,6 +87,7 @@ def _write_release_wheel(directory: str, platform: str, library: str, release: s
     stem = f"twofold-{_version()}"
     files = {**_read(), BUNDLED: Path(library).read_bytes(),
              f"{stem}.data/data/share/man/man5/twofold.conf.5": Path(release, "twofold.conf.5").read_bytes()}
+    files[f"{stem}.data/data/share/doc/twofold/examples/large_file.py"] = Path(release, "large_file.py").read_bytes()
     for program in "twofold", "twofold-lab":
         files[f"{stem}.data/scripts/{program}"] = Path(release, program).read_bytes()
         files[f"{stem}.data/data/share/man/man1/{program}.1"] = Path(release, program + ".1").read_bytes()

@@ -19,7 +19,7 @@ def test_header_is_for_users(world):
     comments = " ".join(re.findall(r"/\*.*?\*/", text, re.S))
     assert not re.findall(r"\b[A-Z]\d{1,2}\b(?<!C11)|PROTOCOL|\w+/\w+\.[ch]\b", comments)
     for compiler, language, *flags in (("cc", "c", "-DTF_NO_COMPAT"), ("c++", "c++", "-std=c++11")):
-        for header in ("twofold.h", "twofold_compat.h"):
+        for header in ("twofold.h", "twofold_async.h", "twofold_compat.h"):
             source = world.write("user", f"#include <{header}>\n")
             subprocess.run([compiler, "-fsyntax-only", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags,
                             f"-I{BUILD}/include", "-x", language, source], check=True)

@@ -198,6 +198,37 @@ def test_copied_node_publisher_waits_for_its_relay_and_stores_equal_texts(world)
         assert world.twofold("cat", "door").succeeds() == b"open\nshut\nopen\n"
 
 
+def copied_publisher(world, script):
+    require("node")
+    source = (EXAMPLES / "publish.mjs").read_text("utf-8").partition("if (process.argv")[0]
+    return start(world, "setsid", "node", world.write("door.mjs", source + """
+        const door = new Publisher(process.env.TWOFOLD_URI, "door");
+        const report = (body) => door.publish(body).then(({ seq }) => seq, (e) => e.code ?? e.name).then(console.log);
+    """ + script))
+
+
+def test_copied_node_publisher_outlasts_ctrl_c_and_bad_messages(world):
+    with Lab() as network:
+        world.env.update(network.env)
+        publisher = copied_publisher(world, """
+            await report("open");
+            process.on("SIGINT", () => door.close());
+            ["x".repeat(1100000), Buffer.of(8, 0x96, 0xff), Uint8Array.of(8, 0), Uint8Array.of(150)].forEach(report);
+            process.kill(0, "SIGINT");
+        """)
+        assert publisher.ends(0)[0].split() == b"1 message_too_large 2 TypeError 3".split()
+        assert world.twofold("cat", "door").succeeds() == b"open\n\x08\x96\xff\n\x96\n"
+
+
+def test_copied_node_publisher_leaves_no_child_in_an_outage(world):
+    """The child shares stderr, so `ends` waits for it too."""
+    with Lab() as network:
+        world.env.update(network.env)
+        network.now("both blackhole")
+        assert copied_publisher(world, 'report("open"); door.close({ timeout: 1 });').ends(0)[0] == b"timeout\n"
+        copied_publisher(world, 'report("open"); setImmediate(() => process.kill(process.pid, 9));').ends(-9)
+
+
 def test_rust_consumes_without_waiting_for_each_confirmation(world):
     with Lab() as network:
         world.env.update(network.env)
@@ -209,7 +240,7 @@ def test_rust_consumes_without_waiting_for_each_confirmation(world):
 
 @lib.long
 def test_commands_of_the_manual(world):
-    require("go", "rustc", "node")
+    """test_language_packages.py follows the commands of the packages."""
     if python_package.environment()["LD_PRELOAD"]:
         raise lib.Skip("the manual's commands do not link the sanitizers")
     machine = Machine(world, "server")
@@ -217,9 +248,7 @@ def test_commands_of_the_manual(world):
     machine.env["LD_LIBRARY_PATH"] = BUILD
     os.symlink(manual.ROOT / "deploy", Path(machine.home, "deploy"))
     machine.keep_running("twofold relay --data relay-data --accept local --print-uri")
-    for consumer in follow("programs.md", machine, start="Go", stop="Run a client as a service"):
-        consumer.out.wait_for('"order-20 1 filter"')
-        assert consumer.out.lines == 3
+    follow("programs.md", machine, start="ROS 2", stop="Run a client as a service")
 
 
 lib.main(globals())

@@ -80,7 +80,20 @@ def test_archives_have_checksums_and_licenses(world: lib.World) -> None:
         folder = unpack(world, architecture)
         assert {"twofold", "libssl-dev", "libc6-dev", "LGPL-2.1"} <= set(os.listdir(folder / "licenses"))
         assert "twofold: OK" in finish(start(world, "env", "-C", folder, "sha256sum", "-c", "SHA256SUMS"))
-    assert finish(start(world, "env", "-C", DIST, "sha256sum", "-c", "SHA256SUMS")).count(": OK") == 2 * len(EMULATORS)
+    assert finish(start(world, "env", "-C", DIST, "sha256sum", "-c", "SHA256SUMS")).count(": OK") == 3 * len(EMULATORS)
+
+
+def test_archive_and_wheel_have_the_program_for_large_files(world: lib.World) -> None:
+    assert (unpack(world, "amd64") / "large_file.py").exists()
+    assert any(name.endswith("/large_file.py") for name in zipfile.ZipFile(released("*_x86_64.whl")).namelist())
+
+
+def test_tarball_for_node_needs_no_installed_library(world: lib.World) -> None:
+    require("npm")
+    tarball, host = released("*-node-amd64.tgz"), Machine(world, "server")
+    host.keep_running("twofold relay --data relay-data --accept local --print-uri")
+    host.run(f"npm install --offline --prefix . {shlex.quote(str(tarball))}")
+    assert host.run("node node_modules/twofold/examples/publish.mjs local o1 tea") == "stored o1 as message 1\n"
 
 
 def test_programs_and_libraries_for_arm_allow_large_pages(world: lib.World) -> None:

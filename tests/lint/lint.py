@@ -8,7 +8,7 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASE = "0736398"
 LAST_RELEASE = "14cbbbf8"
-SKIPPED_FOLDERS = re.compile(r"^(build.*|out|__pycache__|\..*)$")
+SKIPPED_FOLDERS = re.compile(r"^(build.*|out|node_modules|target|__pycache__|\..*)$")
 
 
 class Tree:

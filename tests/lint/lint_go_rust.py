@@ -1,4 +1,4 @@
-"""The Go and Rust examples pass their formatters and linters. These are Debian's, since other versions differ."""
+"""The Go and Rust code passes its formatters and linters. These are Debian's, since other versions differ."""
 import os
 import shutil
 import subprocess
@@ -9,6 +9,7 @@ import lint
 PATH = "/usr/bin:/bin"
 GO = "deploy/examples/go/twofold.go"
 RUST = "deploy/examples/publish.rs"
+CRATE = "deploy/rust/src/lib.rs"
 
 
 def main():
@@ -18,9 +19,14 @@ def main():
     env.pop("GOROOT", None)
     with tempfile.TemporaryDirectory() as folder:
         checks = [["gofmt", "-d", path] for path in tree.ending(".go")]
+        clippy = ["clippy-driver", "--edition=2021", "-Dwarnings", "--emit=metadata", "--out-dir", folder]
+        examples = [path for path in tree.ending(".rs") if path.startswith("deploy/rust/examples/")]
         checks += [["go", "vet", GO],
-                   ["rustfmt", "--edition=2021", "--check", RUST],
-                   ["clippy-driver", "--edition=2021", "-Dwarnings", "--emit=metadata", "--out-dir", folder, RUST]]
+                   ["env", "-C", "deploy/go", "go", "vet", "./..."],
+                   ["rustfmt", "--edition=2021", "--check", *tree.ending(".rs")],
+                   [*clippy, RUST],
+                   [*clippy, "--crate-type=lib", "--crate-name=twofold", CRATE]]
+        checks += [[*clippy, f"--extern=twofold={folder}/libtwofold.rmeta", path] for path in examples]
         for tool, *_ in checks:
             if not shutil.which(tool, path=PATH):
                 lint.skip(f"Debian's {tool} is not installed")

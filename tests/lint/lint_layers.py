@@ -107,6 +107,8 @@ def check_folder(tree, path, known):
                 tree.found(path, line, f"<{name}>: libevent is for edges, never in {folder}/")
             if name.startswith("openssl/") and folder in ("proto", "dedup"):
                 tree.found(path, line, f"<{name}>: OpenSSL is for edges, never in {folder}/")
+        elif path.startswith("deploy/go/"):  # users compile the module without the rest of the tree
+            continue
         elif target not in ALLOWED:
             tree.found(path, line, f'"{name}": include it from the root of the tree, as "folder/file.h"')
         elif target != folder and target not in ALLOWED[folder]:

@@ -1,4 +1,5 @@
-// This program publishes and consumes through the C library. Copy Relay into your own program.
+// This program publishes and consumes through the C library.
+// For a new program, use the module in deploy/go, which has many publishes in flight, options and calls.
 //
 //	go build -o orders twofold.go
 //	./orders publish URI CHANNEL   # sends each line of stdin; its first word is its id

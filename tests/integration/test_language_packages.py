@@ -1,0 +1,452 @@
+"""The packages for Go, Rust and Node: one table of situations for all three, through the lab. Go runs with -race."""
+# sanitizers only in: all
+# takes long
+import contextlib
+import itertools
+import json
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import python_package
+
+twofold = python_package.load()
+import depots  # noqa: E402
+import lab  # noqa: E402
+import language_packages as packages  # noqa: E402
+import lib  # noqa: E402
+import manual  # noqa: E402
+from language_packages import LANGUAGES, ROOT, word  # noqa: E402
+from twofold.lab import Lab  # noqa: E402
+
+os.environ["PATH"] = os.pathsep.join([os.path.dirname(lib.TWOFOLD), os.path.dirname(lab.LAB), os.environ["PATH"]])
+IS_SANITIZED = bool(python_package.environment()["LD_PRELOAD"])
+PATIENT = lib.HANG * 1000  # ms, for a close that must not depend on the machine's speed
+RIGHTS = "".join(f'[channel "{name}"]\nread = any\nwrite = any\nmanage = any\n' for name in ("news*", "desk*"))
+
+
+def environment(world):
+    return {**world.env, **python_package.environment(), **packages.environment(), "GORACE": "halt_on_error=1"}
+
+
+def launch(world, command, **env):
+    world.programs.append(packages.Driver(command, {**environment(world), **env}, world.folder))
+    return world.programs[-1]
+
+
+def start(world, language, finds_races=True, **env):
+    flags = ["-race"] if language == "go" and finds_races and not IS_SANITIZED else []
+    return launch(world, packages.driver(language, *flags), **env)
+
+
+def connect(world, language, finds_races=True, **options):
+    client = start(world, language, finds_races)
+    client.do("connect", "local", **options)
+    return client
+
+
+@contextlib.contextmanager
+def depot(world, settings=depots.MEMORY):
+    with Lab(config=world.write("depot.conf", settings + RIGHTS)) as network:
+        world.env.update(network.env)
+        yield network
+    assert not [each.err.text() for each in world.programs if "DATA RACE" in each.err.text()]
+
+
+def in_each_language(settings=depots.MEMORY):
+    """Makes a test of check(world, network, language) for each."""
+    def define(check):
+        for language in LANGUAGES:
+            def test(world, language=language):
+                with depot(world, settings) as network:
+                    check(world, network, language)
+            test.__dict__.update(check.__dict__)
+            globals()[f"test_{check.__name__}_in_{language}"] = test
+    return define
+
+
+def stored(world, channel="news"):
+    return world.twofold("cat", channel).succeeds().split()
+
+
+def position(world, channel="news"):
+    (cursor,) = json.loads(world.twofold("channel", "info", channel, "--json").succeeds())["cursors"]
+    return cursor["next"]
+
+
+def take(client, count=1):
+    return [int(client.do("next")[1]) for _ in range(count)]
+
+
+def await_state(client, connected):
+    client.out.wait(lambda: client.out.text().rpartition("connected ")[2].startswith(connected), connected)
+
+
+# Publishing
+
+@in_each_language()
+@lib.timed
+def publishes_overlap_and_keep_their_order(world, network, language):
+    client = connect(world, language)
+    network.now("both delay 120ms")
+    began = time.monotonic()
+    tags = [client.start("publish", "news", b"%d" % number) for number in range(300)]
+    client.do("flush")
+    lib.check_time(time.monotonic() - began < 12 * 0.24, "over 12 round trips")
+    assert [int(client.result(tag)[0]) for tag in tags] == list(range(1, 301))
+
+
+@in_each_language()
+def bad_request_fails_alone(world, _network, language):
+    client = connect(world, language)
+    client.do("publish", "news", b"tea", id="o1")
+    rows = [("message_too_large", "publish news 1100000"), ("message_too_large", "publish news x meta=17000"),
+            ("forbidden", "publish secret x"), ("client_id_conflict", "publish news x id=o1"),
+            ("usage", "publish n+ws x"), ("usage", "publish news\0 x"), ("usage", "publish news x colour=red"),
+            ("usage", "publish news x id=a+b"), ("channel_not_found", "publish news2 x create=no"),
+            ("forbidden", "subscribe secret"), ("usage", "subscribe news start=soon"), ("forbidden", "serve secret"),
+            ("usage", "serve desk concurrency=0"), ("not_found", "call desk echo x"), ("usage", "call desk  x")]
+    tags = [(client.start(command), client.start("publish", "news", b"")) for _, command in rows]
+    assert [client.failure(bad) for bad, _ in tags] == [code for code, _ in rows]
+    assert [int(client.result(good)[0]) for _, good in tags] == list(range(2, len(rows) + 2))
+    assert client.do("publish", "news", b"tea", id="o1", receipt="yes") == ["1", "true", "2"]
+    client.do("close")
+
+
+@in_each_language()
+def message_arrives_unchanged_with_its_fields(world, network, language):
+    client = connect(world, language)
+    client.do("subscribe", "news")
+    assert client.fails("next", timeout=1) == "timeout"
+    with network.connect() as python, python.subscribe("news", start="first") as news:
+        for body in b"", bytes(range(256)):
+            client.do("publish", "news", body, meta=body[::-1])
+            m = news.next()
+            fields = "news", m.seq, body, body[::-1], m.fingerprint, m.uid, m.client_id, m.sender
+            assert client.do("next") == [*map(word, fields), str(round(m.time.timestamp() * 1000))]
+
+
+@in_each_language()
+def deadlines_hold_in_an_outage_and_an_unsent_message_is_never_stored(world, network, language):
+    client = connect(world, language)
+    client.do("subscribe", "news")
+    network.now("both blackhole")
+    assert client.fails("publish", "news2", b"undecided", timeout=200).startswith("timeout")
+    await_state(client, "false")
+    patient = client.start("publish", "news", b"patient", timeout=PATIENT)
+    client.start("publish", "news", b"stale", ttl=50)
+    assert client.fails("publish", "news", b"hasty", timeout=100) == "timeout"
+    assert client.fails("publish", "news", 1100000) == "message_too_large"
+    if language != "rust":  # it has no cancellation
+        client.do("check_offline")
+    network.heal()
+    assert client.result(patient)[0] == "1"
+    client.do("flush")
+    await_state(client, "true")
+    client.do("publish", "news", b"last")
+    assert take(client, 2) == [1, 3] and "gap news expired 2 1" in client.out.text()
+
+
+@in_each_language()
+@lib.timed
+def close_reports_unfinished_work_and_later_use_fails(world, network, language):
+    client = connect(world, language)
+    for command in "subscribe news durable=d", "publish news x", "next", "serve desk", "call desk lend x":
+        client.do(command)
+    network.now("both blackhole")
+    pending, began = client.start("publish", "news", b""), time.monotonic()
+    assert client.fails("close") == "timeout sent"
+    assert time.monotonic() - began >= 5
+    lib.check_time(time.monotonic() - began < 6, "the close took too long")
+    assert client.failure(pending).startswith("closed")
+    assert client.do("done", 0) == ["false"]
+    for command in "unsubscribe", "withdraw":
+        client.do(command)
+    for command in "next", "publish news x", "subscribe news", "flush", "call @ echo x", "serve desk", "revoke":
+        assert client.fails(command) == "closed", command
+    client.do("drop")
+    client.process.stdin.close()
+    client.succeeds()
+
+
+@in_each_language(depots.MEMORY + "[limits]\nstore_bytes = 16MiB\n")
+def small_channel_continues_beside_a_full_store(world, _network, language):
+    client = connect(world, language, routes="stream")
+    for _ in range(30):
+        client.start("publish", "news/video", 1000000)
+    lib.until(lambda: "(store_full)" in client.reply(client.start("publish", "news/video", 1, timeout=200)))
+    assert client.do("publish", "news/alarm", b"fire")[0] == "1"
+
+
+@in_each_language(depots.DISK)
+def next_process_sends_the_spool_and_reports_a_late_refusal(world, network, language):
+    network.now("kill depot")
+    client = connect(world, language, spool="outbox")
+    for body, name in (b"tea", "o1"), (b"milk", "o2"):
+        assert client.do("publish", "news", body, id=name)[0] == "0"
+    client.kill()
+    network.heal()
+    client = connect(world, language, spool="outbox")
+    client.do("flush")
+    assert stored(world) == [b"tea", b"milk"]
+    client.do("publish", "news", b"coffee", id="o1")
+    assert client.fails("flush") == "client_id_conflict"
+    client.out.wait_for("refused news client_id_conflict")
+    client.do("flush")
+    client.do("publish", "secret", b"")
+    assert client.fails("close", timeout=PATIENT) == "forbidden"
+
+
+def test_ticket_enrolls_and_an_unknown_key_is_refused(world):
+    relay = depots.Depot(world)
+    for language in LANGUAGES:
+        client, key = start(world, language), world.key(language)
+        assert client.fails("connect", relay.relay.uri, identity=key) == "unauthorized"
+        assert client.fails("connect", "local:9") == "unreachable"
+        assert client.fails("connect", "local:9", timeout=50) == "timeout"
+        assert client.fails("connect", "local:9", keepalive="often") == "usage"
+        client.do("connect", relay.invite(language), identity=key)
+        assert client.do("publish", f"cars/{language}/gps", b"")[0] == "1"
+
+
+# Consuming
+
+@in_each_language(depots.DISK)
+def durable_consumer_continues_and_restarts_after_finished_messages(world, network, language):
+    world.twofold("pub", "news", "--count", "2").succeeds()
+    client = connect(world, language)
+    client.do("subscribe", "news", durable="d", start="first")
+    assert take(client, 2) == [1, 2]
+    network.now("kill depot")
+    client.do("confirm", 1)
+    network.heal()
+    world.twofold("pub", "news", "--count", "4").succeeds()
+    assert take(client, 3) == [3, 4, 5]
+    client.do("unsubscribe")
+    assert position(world) == 3
+    for index in 4, 2:  # taken messages can still be finished
+        client.do("done", index)
+    client.do("close", timeout=PATIENT)
+    client = connect(world, language)
+    client.do("subscribe", "news", durable="d", start="first")
+    assert take(client) == [4]
+
+
+@in_each_language()
+def gap_and_takeover_are_reported(world, network, language):
+    world.twofold("pub", "news", "old", "--expires", "1ms").succeeds()
+    world.twofold("pub", "news", "--count", "2").succeeds()
+    client = connect(world, language)
+    client.do("subscribe", "news", durable="d", start="first")
+    assert take(client) == [2] and "gap news expired 1 1\n" in client.out.text()
+    client.do("done", 0)
+    client.do("subscribe", "news", durable="d", start="first")
+    assert take(client) == [3]
+    with network.connect() as python, python.subscribe("news", durable="d"):
+        assert client.fails("next") == "taken_over"
+    client.do("done", 1)
+    client.do("close", timeout=PATIENT)
+
+
+@in_each_language()
+def message_of_a_deleted_channel_confirms_nothing_in_its_successor(world, _network, language):
+    client = connect(world, language)
+    client.do("subscribe", "news*", durable="d", start="first")
+    world.twofold("pub", "news", "old").succeeds()
+    assert take(client) == [1]
+    world.twofold("channel", "delete", "news").ends(0)
+    world.twofold("pub", "news", "new").succeeds()
+    assert take(client) == [1] and "gap news deleted 0 0\n" in client.out.text()
+    client.do("confirm", 0)
+    client.do("close", timeout=PATIENT)
+    assert position(world) == 1
+
+
+def test_unread_messages_stay_at_the_relay(world):
+    with depot(world):
+        clients = [connect(world, language, finds_races=False, routes="stream") for language in LANGUAGES]
+        before = [client.resident_bytes() for client in clients]
+        for client in clients:
+            client.do("subscribe", "news")
+        connect(world, "rust", routes="stream").do("flood", "news", 5000, 20000)
+        for client, size in zip(clients, before):
+            client.do("publish", "news2", b"the connection still works")
+            assert IS_SANITIZED or client.resident_bytes() - size < 16e6, client.shown()
+            client.do("drain", 500)
+            assert take(client) == [501]
+
+
+# Objects
+
+@in_each_language(depots.DISK)
+def object_is_served_again_after_a_restart_and_no_call_repeats(world, network, language):
+    server, client = connect(world, language), connect(world, language)
+    server.do("serve", "desk")
+    for method, code in ("refuse", "sold_out"), ("crash", "failed"), ("swell", "message_too_large"):
+        assert client.fails("call", "desk", method, b"") == code
+    server.err.wait_for("a bug")
+    running = client.start("call", "desk", "hang", b"")
+    server.out.wait_for("hanging")
+    network.now("kill depot")
+    network.heal()
+    assert client.failure(running) == "disconnected sent"
+    server.do("publish", "news", b"it has reconnected")
+    assert client.do("call", "desk", "echo", b"\0\xff") == ["x00ff", "0"]
+    assert server.out.text().count("hanging") == 1
+    server.do("withdraw")
+    assert world.twofold("call", "desk", "echo", "").wait() != 0
+
+
+def test_lent_object_is_called_and_dropped_by_each_language(world):
+    with depot(world):
+        clients = {f"desk/{language}": connect(world, language) for language in LANGUAGES}
+        for name, client in clients.items():
+            client.do("serve", name)
+        for (desk, owner), holder, end in itertools.product(clients.items(), clients.values(), ("drop", "forget")):
+            drops = owner.out.text().count("dropped")
+            holder.do("call", desk, "lend", b"")
+            for third in clients:
+                assert holder.do("call", third, "forward", b"tea", passes=1)[0] == word(b"tea")
+            assert holder.do("call", "@", "recognize", b"", passes=1)[0] == word(b"true")
+            owner.do("revoke")
+            assert holder.fails("call", "@", "echo", b"") == "taken_back"
+            assert owner.out.text().count("dropped") == drops
+            lib.until(lambda: holder.do(end) or owner.out.text().count("dropped") == drops + 1)
+        for desk, holder in zip(clients, reversed(clients.values())):
+            holder.do("lookup", desk)
+            assert holder.do("call", "@", "echo", b"", passes=1) == ["x", "1"]
+
+
+def test_promise_from_python_works_as_a_reference(world):
+    with depot(world) as network, network.connect() as python:
+        connect(world, "rust").do("serve", "desk")
+        promise = python.start_call("desk", "lend")
+        assert python.call("desk", "forward", "tea", references=[promise]) == b"tea"
+
+
+def test_memory_is_flat_after_100000_loans(world):
+    """That is more than a connection can hold, and Go and Node leave their objects to the garbage collector."""
+    relay = world.relay("--accept", "any")
+    clients = [start(world, language, finds_races=False) for language in LANGUAGES]
+    for number, client in enumerate(clients):
+        client.do("connect", relay.uri, routes="stream")
+        client.do("serve", f"desk{number}")
+
+    def lend(count):
+        for number in range(len(clients)):
+            clients[number - 1].do("borrow", f"desk{number}", count)
+        return [client.resident_bytes() for client in clients]
+
+    warm, after = lend(30000), lend(70000)
+    print("        resident bytes:", warm, after)
+    assert IS_SANITIZED or all(late < 1.5 * early for early, late in zip(warm, after))
+
+
+# Each language's own ways
+
+@in_each_language()
+def concurrent_use_follows_the_language(world, _network, language):
+    connect(world, language).do("check_online")
+
+
+@lib.timed
+def test_node_stores_pending_messages_however_it_ends(world):
+    endings = [("", 0), ("process.exit(3)", 3), ("throw new Error()", 1),
+               ("process.once('SIGINT', () => relay.close()); process.kill(process.pid, 'SIGINT')", 0),
+               ("""const { Worker } = await import("node:worker_threads");
+                   const code = `require(process.env.PACKAGE).connect().then((relay) => relay.subscribe("news"))
+                                 .then(() => require("node:worker_threads").parentPort.postMessage(0))`;
+                   const worker = new Worker(code, { eval: true }).on("message", () => worker.terminate())""", 0)]
+    with depot(world):
+        for number, (ending, status) in enumerate(endings):
+            script = world.write(f"{number}.mjs", f"""import {{ connect }} from "twofold";
+                const relay = await connect();
+                for (let n = 0; n < 40; n++) relay.publish("news{number}", "tea");
+                {ending}""")
+            package = str(packages.FOLDER / "node_modules/twofold")
+            launch(world, packages.program("node", script), PACKAGE=package).ends(status)
+            listing = world.twofold("cat", f"news{number}")
+            listing.wait()
+            lib.check_unless_paused(listing.out.lines == 40, 1, ending)
+
+
+def test_missing_or_older_library_says_what_to_install(world):
+    for folder in "older", "unusable":  # an empty folder would let the loader find an installed library
+        os.mkdir(world.path(folder))
+    world.write("unusable/libtwofold.so.0", "")
+    packages.run("cc", "-shared", "-o", world.path("older/libtwofold.so.0"), world.write("older.c", "int tf_version;"))
+    for language, folder in itertools.product(LANGUAGES, ("older", "unusable")):
+        client = start(world, language, LD_LIBRARY_PATH=world.path(folder))
+        if language == "node":
+            text = client.ends(1)[1]
+        else:
+            text = " ".join(client.reply(client.start("connect", "local")))
+        assert "no_library" in text and "install libtwofold 0.7 or later" in text, text
+
+
+# Installing, and the examples
+
+def example(language, name):
+    file = {"go": f"{name}/main.go", "rust": f"{name}.rs", "node": f"{name}.mjs"}[language]
+    return packages.program(language, ROOT / "deploy" / language / "examples" / file)
+
+
+@in_each_language("[node]\naccept = any\n" + depots.MEMORY + '[channel "orders"]\nread = any\nwrite = any\n')
+def manual_installs_the_package_and_examples_run(world, _network, language):
+    title = language.capitalize()
+    packages.run({"go": "go", "rust": "cargo", "node": "npm"}[language], "version")
+    if IS_SANITIZED:
+        raise lib.Skip("the manual's commands do not load the sanitizers")
+    repository, home = Path(world.path("repository")), Path(world.path("home"))
+    home.mkdir()
+    shutil.copytree(ROOT / "deploy" / language, repository / "deploy" / language, ignore=lambda *_: ["target"])
+    packages.run("sh", "-c", "git init -q && git add . && git -c user.name=test -c user.email= commit -qm test",
+                 cwd=repository)
+
+    def follow(block, folder):
+        script = block.text.replace("REPOSITORY", shlex.quote(repository.as_uri()))
+        return launch(world, ["env", "-C", folder, "bash", "-ec", script]).ends(0)[0].decode()
+
+    install, first_run, *_ = [block for block in manual.blocks("programs.md", title, "ROS 2") if block.kind == "sh"]
+    follow(install, home)
+    shutil.rmtree(repository)
+    assert os.listdir(home) == ["shop"]
+    for _ in range(2):
+        assert follow(first_run, home / "shop") == "stored order-18 as message 1\n"
+
+    consumer = launch(world, [*example(language, "consume"), "local"])
+    consumer.out.wait_for('"2 valves"')
+    lib.until(lambda: position(world, "orders") == 2)
+    consumer.signal(signal.SIGTERM)
+    consumer.ends(-signal.SIGTERM if language == "rust" else 0)
+    output = launch(world, [*example(language, "lend"), "local"]).succeeds()
+    assert output.replace(b"twofold: ", b"") == b"done: unlock\ntaken_back: the loan has ended\n"
+
+
+def test_packages_have_the_version_of_the_library(world):
+    version = world.twofold("--version").succeeds().split()[1].decode()
+    assert json.loads((ROOT / "deploy/node/package.json").read_text())["version"] == version
+    assert f'\nversion = "{version}"\n' in (ROOT / "deploy/rust/Cargo.toml").read_text()
+
+
+def test_asynchronous_client_has_no_data_race(world):
+    """The program's threads and the client's meet only in node/api, so the rest comes from the ordinary build."""
+    archive = Path(os.environ["TF_BUILD"], "libtwofold.a")
+    if IS_SANITIZED or not archive.exists():
+        raise lib.Skip("it needs the static library of a build without AddressSanitizer")
+    modules = ["pkg-config", "--print-requires-private", archive.with_name("twofold.pc")]
+    needed = [line.split()[0] for line in subprocess.check_output(modules, text=True).splitlines()]
+    flags = subprocess.check_output(["pkg-config", "--cflags", "--libs", "check", *needed], text=True).split()
+    sources = [*ROOT.glob("node/api/async/*.c"), *(ROOT / f"node/api/{name}.c" for name in ("error", "event", "peer"))]
+    packages.run("gcc", "-fsanitize=thread", "-g1", "-D_GNU_SOURCE", f"-I{ROOT}", "-o", world.path("races"), *sources,
+                 ROOT / "tests/unit/test_library_async.c", archive, *flags)
+    # gcc 12's runtime cannot start with the address randomization of newer kernels.
+    is_allowed = subprocess.run(["setarch", "-R", "true"], capture_output=True).returncode == 0
+    launch(world, [*(["setarch", "-R"] if is_allowed else []), world.path("races")], CK_FORK="no").succeeds()
+
+
+lib.main(globals())
