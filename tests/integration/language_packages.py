@@ -70,7 +70,8 @@ def program(language, source, *flags):
 
 
 def driver(language, *flags):
-    return program(language, PROGRAMS / {"go": "driver.go", "rust": "driver.rs", "node": "driver.mjs"}[language], *flags)
+    file = {"go": "driver.go", "rust": "driver.rs", "node": "driver.mjs"}[language]
+    return program(language, PROGRAMS / file, *flags)
 
 
 def word(value):

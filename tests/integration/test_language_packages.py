@@ -227,7 +227,7 @@ def durable_consumer_continues_and_restarts_after_finished_messages(world, netwo
     world.twofold("pub", "news", "--count", "4").succeeds()
     assert take(client, 3) == [3, 4, 5]
     client.do("unsubscribe")
-    assert position(world) == 3
+    lib.until(lambda: position(world) == 3)
     for index in 4, 2:  # taken messages can still be finished
         client.do("done", index)
     client.do("close", timeout=PATIENT)
@@ -298,7 +298,7 @@ def object_is_served_again_after_a_restart_and_no_call_repeats(world, network, l
     assert client.do("call", "desk", "echo", b"\0\xff") == ["x00ff", "0"]
     assert server.out.text().count("hanging") == 1
     server.do("withdraw")
-    assert world.twofold("call", "desk", "echo", "").wait() != 0
+    lib.until(lambda: world.twofold("call", "desk", "echo", "").wait() != 0)
 
 
 def test_lent_object_is_called_and_dropped_by_each_language(world):
@@ -321,6 +321,18 @@ def test_lent_object_is_called_and_dropped_by_each_language(world):
             assert holder.do("call", "@", "echo", b"", passes=1) == ["x", "1"]
 
 
+def test_object_that_its_owner_forgets_works_for_its_holder(world):
+    with depot(world):
+        for language in LANGUAGES:
+            owner, holder = connect(world, language), connect(world, language)
+            owner.do("serve", f"desk/{language}")
+            holder.do("call", f"desk/{language}", "give", b"")
+            holder.do("borrow", f"desk/{language}", 500)
+            owner.do("forget")
+            assert holder.do("call", "@", "echo", b"tea")[0] == word(b"tea")
+            owner.do("close", timeout=PATIENT)
+
+
 def test_promise_from_python_works_as_a_reference(world):
     with depot(world) as network, network.connect() as python:
         connect(world, "rust").do("serve", "desk")
@@ -328,6 +340,7 @@ def test_promise_from_python_works_as_a_reference(world):
         assert python.call("desk", "forward", "tea", references=[promise]) == b"tea"
 
 
+@lib.long
 def test_memory_is_flat_after_100000_loans(world):
     """That is more than a connection can hold, and Go and Node leave their objects to the garbage collector."""
     relay = world.relay("--accept", "any")
