@@ -48,12 +48,19 @@ function(tf_join_header header result)
 endfunction()
 
 set(include ${PROJECT_BINARY_DIR}/include)
-# twofold.h is installed as written, followed by the version and the include of twofold_compat.h.
+# twofold.h is installed as written, followed by the version and the includes of the other two headers.
 set_property(GLOBAL PROPERTY TF_JOINED_proto/twofold.h TRUE)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS proto/twofold.h)
 file(READ ${PROJECT_SOURCE_DIR}/proto/twofold.h header)
 file(CONFIGURE OUTPUT ${include}/twofold.h @ONLY CONTENT "@header@
 #define TF_VERSION \"@PROJECT_VERSION@\"
+
+/* A client that many threads can share. A project that copies headers by name may lack this one. */
+#ifdef __has_include
+#if __has_include(\"twofold_async.h\")
+#include \"twofold_async.h\"
+#endif
+#endif
 
 #if !defined(TF_NO_COMPAT) && !defined(TF_FFI)
 #include \"twofold_compat.h\"

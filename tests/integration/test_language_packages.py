@@ -403,6 +403,11 @@ def test_missing_or_older_library_says_what_to_install(world):
 
 # Installing, and the examples
 
+MANUAL = {"go": (manual.block("programs.md", "go mod init"), manual.block("programs.md", "go run .")),
+          "rust": (manual.block("programs.md", "cargo new"), manual.block("programs.md", "cargo run")),
+          "node": (manual.block("programs.md", "npm pack"), manual.block("programs.md", "node publish.mjs"))}
+
+
 def example(language, name):
     file = {"go": f"{name}/main.go", "rust": f"{name}.rs", "node": f"{name}.mjs"}[language]
     return packages.program(language, ROOT / "deploy" / language / "examples" / file)
@@ -410,7 +415,6 @@ def example(language, name):
 
 @in_each_language("[node]\naccept = any\n" + depots.MEMORY + '[channel "orders"]\nread = any\nwrite = any\n')
 def manual_installs_the_package_and_examples_run(world, _network, language):
-    title = language.capitalize()
     packages.run({"go": "go", "rust": "cargo", "node": "npm"}[language], "version")
     if IS_SANITIZED:
         raise lib.Skip("the manual's commands do not load the sanitizers")
@@ -420,16 +424,16 @@ def manual_installs_the_package_and_examples_run(world, _network, language):
     packages.run("sh", "-c", "git init -q && git add . && git -c user.name=test -c user.email= commit -qm test",
                  cwd=repository)
 
-    def follow(block, folder):
-        script = block.text.replace("REPOSITORY", shlex.quote(repository.as_uri()))
+    def run(commands, folder):
+        script = commands.replace("REPOSITORY", shlex.quote(repository.as_uri()))
         return launch(world, ["env", "-C", folder, "bash", "-ec", script]).ends(0)[0].decode()
 
-    install, first_run, *_ = [block for block in manual.blocks("programs.md", title, "ROS 2") if block.kind == "sh"]
-    follow(install, home)
+    install, first_run = MANUAL[language]
+    run(install, home)
     shutil.rmtree(repository)
     assert os.listdir(home) == ["shop"]
     for _ in range(2):
-        assert follow(first_run, home / "shop") == "stored order-18 as message 1\n"
+        assert run(first_run, home / "shop") == "stored order-18 as message 1\n"
 
     consumer = launch(world, [*example(language, "consume"), "local"])
     consumer.out.wait_for('"2 valves"')
@@ -462,4 +466,5 @@ def test_asynchronous_client_has_no_data_race(world):
     launch(world, [*(["setarch", "-R"] if is_allowed else []), world.path("races")], CK_FORK="no").succeeds()
 
 
+lib.HANG = 900  # whichever test comes first also compiles, and Go rebuilds its standard library for -race
 lib.main(globals())

@@ -90,9 +90,13 @@ def test_archive_and_wheel_have_the_program_for_large_files(world: lib.World) ->
 
 def test_tarball_for_node_needs_no_installed_library(world: lib.World) -> None:
     require("npm")
-    tarball, host = released("*-node-amd64.tgz"), Machine(world, "server")
+    build()
+    host = Machine(world, "server")
+    host.save("package.json", "{}")
+    host.env["npm_config_offline"] = "true"
+    Path(host.home, "build").symlink_to(DIST.parent)
     host.keep_running("twofold relay --data relay-data --accept local --print-uri")
-    host.run(f"npm install --offline --prefix . {shlex.quote(str(tarball))}")
+    host.run(manual.block("install.md", "npm install"))
     assert host.run("node node_modules/twofold/examples/publish.mjs local o1 tea") == "stored o1 as message 1\n"
 
 
