@@ -38,7 +38,9 @@
 /* The search for the channels of one rule. A push needs no lease, because the bridge walks the local store. */
 typedef struct finder {
     tf_lease watch;
-    const char *problem; /* static; NULL: it misses no channel */
+    const char *problem;     /* static; NULL: it misses no channel */
+    tf_map unpulled;         /* the digests of listed copies that are of no third member, such as this node's own */
+    uint64_t rights_version; /* of that list */
 } finder;
 
 struct tf_bridge {
@@ -57,7 +59,6 @@ struct tf_bridge {
     int64_t stepped_ms;    /* of the own clock, at the last run */
     bool knows_peer_clock; /* in this session */
     bool reports_shortage; /* of room */
-    bool has_found_copies; /* at a keeper */
     tf_timer search;       /* starts the finders again after a problem */
     unsigned search_failures;
     tf_deletion_listener deletions;
@@ -168,8 +169,11 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source, bool is_ne
 {
     tf_bridge_rule bound;
     const tf_bridge_rule *rule = &bound;
-    bridge->has_found_copies |= bridge->config.rules[at].keeping.is_copy;
     if (!bind_marks(bridge, &bridge->config.rules[at], source, &bound)) {
+        tf_map *unpulled = &bridge->finders[at].unpulled;
+        if (unpulled->count < TF_LIMIT_CHANNELS_MAX && tf_map_put(unpulled, tf_store_digest(source), 1) != TF_OK) {
+            set_problem(bridge, at, "overloaded: out of memory");
+        }
         return;
     }
     uint64_t key = lane_key(bridge, rule, source);
@@ -251,6 +255,16 @@ static void start_finder(tf_bridge *bridge, size_t at)
     }
 }
 
+static void drop_outdated_lists(tf_bridge *bridge)
+{
+    for (finder *f = bridge->finders; f < bridge->finders + bridge->config.rule_count; f++) {
+        if (f->rights_version != tf_lease_rights_version(&f->watch)) {
+            f->rights_version = tf_lease_rights_version(&f->watch);
+            tf_map_clear(&f->unpulled);
+        }
+    }
+}
+
 static bool is_listing(const tf_bridge *bridge)
 {
     for (size_t i = 0; i < bridge->config.rule_count; i++) {
@@ -299,6 +313,7 @@ static bool follow_connection(tf_bridge *bridge)
     if (bridge->config.inlets == NULL) {
         return false;
     }
+    drop_outdated_lists(bridge);
     lanes->is_listing = is_listing(bridge);
     if (lanes->is_online && !was_online) {
         lanes->online_at = tf_edge_now();
@@ -607,6 +622,7 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
     tf_inbox_init(&bridge->widener.inbox, &bridge->ready, NULL);
     for (size_t i = 0; i < config->rule_count; i++) {
         tf_inbox_init(&bridge->finders[i].watch.inbox, &bridge->ready, &bridge->finders[i]);
+        tf_map_init(&bridge->finders[i].unpulled, view.mem, view.instance);
     }
     tf_unsent_init(&bridge->lanes.unsent, &bridge->lanes);
     tf_hub_listen_for_deletions(view.hub, &bridge->deletions);
@@ -631,6 +647,7 @@ void tf_bridge_free(tf_bridge *bridge)
     }
     for (size_t i = 0; i < bridge->config.rule_count; i++) {
         tf_lease_end(&bridge->finders[i].watch, tf_edge_now());
+        tf_map_clear(&bridge->finders[i].unpulled);
     }
     tf_lease_end(&bridge->widener, tf_edge_now());
     tf_unsent_end(&bridge->lanes.unsent);
@@ -706,9 +723,14 @@ bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_b
     return lane != NULL;
 }
 
-bool tf_bridge_finds_no_copies(const tf_bridge *bridge)
+bool tf_bridge_misses_own_copy(const tf_bridge *bridge, tf_slice copy)
 {
-    return is_online(bridge) && !bridge->lanes.is_listing && !bridge->has_found_copies;
+    for (size_t i = 0; i < bridge->config.rule_count; i++) {
+        if (tf_map_value(&bridge->finders[i].unpulled, tf_store_digest(copy)) != 0) {
+            return false;
+        }
+    }
+    return is_online(bridge) && !bridge->lanes.is_listing;
 }
 
 bool tf_bridge_pushes(const tf_bridge *bridge, tf_slice channel)

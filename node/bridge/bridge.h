@@ -79,8 +79,8 @@ typedef struct tf_bridge_channel {
 void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out);
 /* Start with *position = NULL. The node must not run in between. */
 bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_bridge_channel *out);
-/* Its peer is connected, and has listed no copy of any member's channel. */
-bool tf_bridge_finds_no_copies(const tf_bridge *bridge);
+/* Its peer, a keeper, is connected, and does not list this copy of one of this node's channels. */
+bool tf_bridge_misses_own_copy(const tf_bridge *bridge, tf_slice copy);
 /* A rule pushes the channel. */
 bool tf_bridge_pushes(const tf_bridge *bridge, tf_slice channel);
 /* It is connected, and no rule pushes the channel. */

@@ -1,6 +1,7 @@
 #include "node/bridge/inlet.h"
 
 #include "node/bridge/merge_record.h"
+#include "node/hub/hub_access.h"
 #include "node/hub/hub_retention.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
@@ -22,8 +23,11 @@
 struct tf_inlets {
     tf_local_task task;
     tf_node *node;
-    tf_list bridges; /* tf_lanes */
-    tf_list targets;
+    tf_list bridges;   /* tf_lanes */
+    tf_node_view view; /* only its constant fields are used */
+    tf_list targets;   /* with an inlet or a stored position */
+    tf_deletion_listener deletions;
+    bool has_deletions;
     tf_list waiting; /* inlets */
     tf_timer wake;
 };
@@ -32,6 +36,7 @@ typedef struct merged_target {
     tf_list_node in_targets;
     tf_merge merge;
     tf_merge_record record;
+    bool is_deleted; /* and that is not noted yet */
 } merged_target;
 
 struct tf_inlet {
@@ -42,7 +47,9 @@ struct tf_inlet {
     tf_lane *lane;
     const tf_bridge_keeping *keeping;
     uint64_t backlog_end; /* the source's head when it subscribed */
-    bool has_warned;      /* of late messages, since it last took one */
+    uint64_t first;       /* the same of its first message */
+    bool has_rewound;
+    bool has_warned; /* of late messages, since it last took one */
     /* Of its offer: */
     bool is_backlog;
     int64_t expires_ms;
@@ -53,6 +60,84 @@ struct tf_inlet {
 static tf_inlets *inlets_of(const tf_inlet *inlet)
 {
     return inlet->lanes->config->inlets;
+}
+
+/* -- targets ------------------------------------------------------------------------------------------------------- */
+
+static merged_target *find_target(const tf_inlets *inlets, tf_slice name)
+{
+    TF_LIST_FOR_EACH (at, &inlets->targets) {
+        merged_target *known = TF_CONTAINER(at, merged_target, in_targets);
+        if (tf_slice_eq(known->record.cursor.channel, name)) {
+            return known;
+        }
+    }
+    return NULL;
+}
+
+/* NULL: no memory. */
+static merged_target *get_target(tf_inlets *inlets, tf_slice name)
+{
+    merged_target *target = find_target(inlets, name);
+    if (target == NULL && (target = tf_alloc(inlets->view.mem, sizeof(*target))) != NULL) {
+        *target = (merged_target){0};
+        tf_merge_init(&target->merge);
+        tf_merge_record_init(&target->record, &inlets->view, name, &target->merge);
+        tf_list_append(&inlets->targets, &target->in_targets);
+    }
+    return target;
+}
+
+static void free_target(const tf_inlets *inlets, merged_target *target)
+{
+    tf_merge_record_flush(&target->record);
+    tf_list_remove(&target->in_targets);
+    tf_free(inlets->view.mem, target, sizeof(*target));
+}
+
+static void free_if_unused(const tf_inlets *inlets, merged_target *target)
+{
+    tf_store_channel stored;
+    const bool exists = tf_hub_find_stored(inlets->view.hub, target->record.cursor.channel, &stored) == TF_OK;
+    if (tf_list_is_empty(&target->merge.sources) && !exists && !target->is_deleted) {
+        free_target(inlets, target);
+    }
+}
+
+static void on_deletion(tf_deletion_listener *listener, const tf_channel *channel)
+{
+    tf_inlets *inlets = TF_CONTAINER(listener, tf_inlets, deletions);
+    merged_target *target = find_target(inlets, tf_channel_name(channel));
+    if (target != NULL) {
+        target->is_deleted = inlets->has_deletions = true;
+    }
+}
+
+/* Otherwise another source would bring the deleted messages back after a restart. */
+static void note_deletions(tf_inlets *inlets)
+{
+    inlets->has_deletions = false;
+    TF_LIST_FOR_EACH (at, &inlets->targets) {
+        merged_target *target = TF_CONTAINER(at, merged_target, in_targets);
+        if (target->is_deleted) {
+            target->is_deleted = false;
+            tf_merge_record_note_deletion(&target->record, target->merge.stored);
+            free_if_unused(inlets, target);
+        }
+    }
+}
+
+/* A deletion takes the cursor along, and may come before any member is connected. */
+static void watch_stored_targets(tf_inlets *inlets)
+{
+    const tf_store *store = inlets->view.store;
+    tf_store_channel channel;
+    for (uint64_t at = 0; store->table->channel_next(store->ctx, &at, &channel);) {
+        if (tf_merge_record_exists(&inlets->view, channel.number)) {
+            (void)get_target(inlets, channel.name);
+        }
+    }
+    tf_hub_listen_for_deletions(inlets->view.hub, &inlets->deletions);
 }
 
 /* -- the other sources --------------------------------------------------------------------------------------------- */
@@ -174,8 +259,7 @@ static tf_merge_verdict judge(tf_inlet *inlet, tf_time *until)
     }
     tf_merge_verdict verdict = tf_merge_judge(&target->merge, &inlet->source);
     if (verdict == TF_MERGE_LOOK_UP) {
-        inlet->source.offer.key =
-            tf_merge_record_find(&target->record, inlet->lanes, tf_slice_of(inlet->id, inlet->id_len));
+        inlet->source.offer.key = tf_merge_record_find(&target->record, tf_slice_of(inlet->id, inlet->id_len));
         verdict = tf_merge_judge(&target->merge, &inlet->source);
     }
     if (verdict == TF_MERGE_GAP) {
@@ -206,7 +290,10 @@ static bool review_waiting(tf_local_task *task)
 {
     tf_inlets *inlets = TF_CONTAINER(task, tf_inlets, task);
     tf_time until = TF_NEVER;
-    bool has_news = false;
+    bool has_news = inlets->has_deletions;
+    if (inlets->has_deletions) {
+        note_deletions(inlets);
+    }
     for (tf_list_node *at = inlets->waiting.head.next; at != &inlets->waiting.head;) {
         tf_inlet *inlet = TF_CONTAINER(at, tf_inlet, in_waiting);
         const bool was_at_gap = inlet->source.offer.is_at_gap;
@@ -237,7 +324,22 @@ uint64_t tf_inlet_find_skipped(const tf_inlet *inlet, const tf_node_event *subsc
     const bool is_new_copy = inlet->keeping->is_kept && target->record.head == 0;
     const bool knows_position = target->merge.tail.seq != 0 || is_new_copy;
     const uint64_t wanted = tf_max(target->merge.tail.seq + 1, subscribed->first);
-    return inlet->keeping->refills && knows_position && wanted < subscribed->seq ? wanted : 0;
+    const bool has_writers_seqs = inlet->source.is_writer;
+    return inlet->keeping->refills && has_writers_seqs && knows_position && wanted < subscribed->seq ? wanted : 0;
+}
+
+uint64_t tf_inlet_find_skipped_copies(tf_inlet *inlet, const tf_node_event *message)
+{
+    const tf_merge_source *source = &inlet->source;
+    const bool is_at_cursor =
+        source->previous.seq == 0 && source->offer.place.seq == 0 && source->excused + source->trimmed == 0;
+    if (!is_at_cursor || inlet->has_rewound) {
+        return 0;
+    }
+    const uint64_t missing = tf_excess(tf_place_of(message->client_id).seq, inlet->target->merge.tail.seq + 1);
+    const uint64_t wanted = tf_max(tf_excess(message->seq, missing), inlet->first);
+    inlet->has_rewound = wanted < message->seq; /* once, since the keeper may lack them too */
+    return inlet->has_rewound ? wanted : 0;
 }
 
 void tf_inlet_subscribed(tf_inlet *inlet, const tf_node_event *subscribed, bool is_repeat)
@@ -246,6 +348,7 @@ void tf_inlet_subscribed(tf_inlet *inlet, const tf_node_event *subscribed, bool 
         return;
     }
     inlet->backlog_end = subscribed->head;
+    inlet->first = subscribed->first;
     if (!inlet->source.is_writer) {
         return;
     }
@@ -334,29 +437,11 @@ void tf_inlet_reset(tf_inlet *inlet)
 void tf_inlet_drain(tf_inlet *inlet)
 {
     if (inlet != NULL) {
-        tf_merge_record_flush(&inlet->target->record, inlet->lanes);
+        tf_merge_record_flush(&inlet->target->record);
     }
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
-
-static merged_target *get_target(const tf_lanes *lanes, const char *name)
-{
-    tf_list *targets = &lanes->config->inlets->targets;
-    TF_LIST_FOR_EACH (at, targets) {
-        merged_target *known = TF_CONTAINER(at, merged_target, in_targets);
-        if (strcmp(known->record.target, name) == 0) {
-            return known;
-        }
-    }
-    merged_target *target = tf_alloc(lanes->view.mem, sizeof(*target));
-    if (target != NULL) {
-        tf_merge_init(&target->merge);
-        tf_merge_record_init(&target->record, name);
-        tf_list_append(targets, &target->in_targets);
-    }
-    return target;
-}
 
 tf_inlet *tf_inlet_new(tf_lanes *lanes, tf_lane *lane, const tf_bridge_keeping *keeping, const char *target)
 {
@@ -364,7 +449,10 @@ tf_inlet *tf_inlet_new(tf_lanes *lanes, tf_lane *lane, const tf_bridge_keeping *
     if (inlet == NULL) {
         return NULL;
     }
-    *inlet = (tf_inlet){.target = get_target(lanes, target), .lanes = lanes, .lane = lane, .keeping = keeping};
+    *inlet = (tf_inlet){.target = get_target(lanes->config->inlets, tf_slice_str(target)),
+                        .lanes = lanes,
+                        .lane = lane,
+                        .keeping = keeping};
     if (inlet->target == NULL) {
         tf_free(lanes->view.mem, inlet, sizeof(*inlet));
         return NULL;
@@ -378,16 +466,10 @@ void tf_inlet_free(tf_inlet *inlet)
     if (inlet == NULL) {
         return;
     }
-    merged_target *target = inlet->target;
-    const tf_mem *mem = inlet->lanes->view.mem;
     tf_inlet_reset(inlet);
     tf_list_remove(&inlet->source.in_merge);
-    if (tf_list_is_empty(&target->merge.sources)) {
-        tf_merge_record_flush(&target->record, inlet->lanes);
-        tf_list_remove(&target->in_targets);
-        tf_free(mem, target, sizeof(*target));
-    }
-    tf_free(mem, inlet, sizeof(*inlet));
+    free_if_unused(inlets_of(inlet), inlet->target);
+    tf_free(inlet->lanes->view.mem, inlet, sizeof(*inlet));
 }
 
 static void on_wake(void *ctx)
@@ -405,7 +487,10 @@ tf_inlets *tf_inlets_new(tf_node *node)
 {
     tf_inlets *inlets = tf_alloc(tf_node_inspect(node).mem, sizeof(*inlets));
     if (inlets != NULL) {
-        *inlets = (tf_inlets){.task = {.run = review_waiting, .free = stop_task}, .node = node};
+        *inlets = (tf_inlets){.task = {.run = review_waiting, .free = stop_task},
+                              .node = node,
+                              .view = tf_node_inspect(node),
+                              .deletions = {.deleted = on_deletion, .hears_of_all = true}};
         tf_list_init(&inlets->bridges);
         tf_list_init(&inlets->targets);
         tf_list_init(&inlets->waiting);
@@ -418,13 +503,20 @@ tf_inlets *tf_inlets_new(tf_node *node)
 void tf_inlets_free(tf_inlets *inlets)
 {
     if (inlets != NULL) {
+        TF_LIST_FOR_EACH (at, &inlets->targets) {
+            free_target(inlets, TF_CONTAINER(at, merged_target, in_targets));
+        }
+        tf_list_remove(&inlets->deletions.in_hub);
         stop_task(&inlets->task);
         tf_timer_stop(&inlets->wake);
-        tf_free(tf_node_inspect(inlets->node).mem, inlets, sizeof(*inlets));
+        tf_free(inlets->view.mem, inlets, sizeof(*inlets));
     }
 }
 
 void tf_inlets_add_bridge(tf_inlets *inlets, tf_lanes *lanes)
 {
+    if (!tf_list_has(&inlets->deletions.in_hub)) {
+        watch_stored_targets(inlets);
+    }
     tf_list_append(&inlets->bridges, &lanes->in_group);
 }

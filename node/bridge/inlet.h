@@ -35,6 +35,8 @@ bool tf_inlet_is_ready(tf_inlet *inlet);
 
 /* Once it is ready: where the lane must begin again, because the writer's cursor is past the target. Otherwise 0. */
 uint64_t tf_inlet_find_skipped(const tf_inlet *inlet, const tf_node_event *subscribed);
+/* The same for a keeper's cursor, which only its first message reveals. */
+uint64_t tf_inlet_find_skipped_copies(tf_inlet *inlet, const tf_node_event *message);
 /* TF_MERGE_TAKE, TF_MERGE_WAIT, or TF_MERGE_KNOWN for any message that it has skipped. */
 tf_merge_verdict tf_inlet_offer(tf_inlet *inlet, const tf_node_event *message, tf_slice client_id);
 /* That message was sent to the target. */

@@ -521,7 +521,15 @@ static void confirm_prefix(tf_lane *lane)
 
 /* -- the source's events ------------------------------------------------------------------------------------------- */
 
-/* A cursor never moves back, so a pull deletes one that is too far ahead. False: it cannot decide that yet. */
+/* A cursor never moves back, so a pull deletes one that is too far ahead. */
+static void begin_rewind(tf_lane *lane)
+{
+    if (lane->rewind_to != 0 && tf_end_forget(&lane->from, lane->cursor) != TF_OK) {
+        restart_later(lane);
+    }
+}
+
+/* False: it cannot decide that yet. */
 static bool rewind_if_needed(tf_lane *lane, const tf_node_event *subscribed)
 {
     if (lane->direction != TF_BRIDGE_PULL || lane->progress.is_subscribed) {
@@ -533,9 +541,7 @@ static bool rewind_if_needed(tf_lane *lane, const tf_node_event *subscribed)
         tf_timer_set(&lane->search, tf_edge_now() + TF_PULL_SEARCH_PAUSE);
         return false;
     }
-    if (lane->rewind_to != 0 && tf_end_forget(&lane->from, lane->cursor) != TF_OK) {
-        restart_later(lane);
-    }
+    begin_rewind(lane);
     return true;
 }
 
@@ -685,7 +691,12 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
     if (is_stalled(lane) && has_sends(lane)) { /* a retry risks only one message */
         return false;
     }
-    if (tf_pull_start_excludes(&lane->began, message)) {
+    const bool refills_from_copies = lane->inlet != NULL && lane->keeping.is_copy && lane->keeping.refills;
+    if (refills_from_copies && (lane->rewind_to = tf_inlet_find_skipped_copies(lane->inlet, message)) != 0) {
+        begin_rewind(lane);
+        return true;
+    }
+    if (!refills_from_copies && tf_pull_start_excludes(&lane->began, message)) {
         tf_inlet_omitted(lane->inlet, 1, false);
         (void)tf_follower_skip(&lane->progress, message->seq, message->seq + 1);
         return true;

@@ -1,8 +1,12 @@
 #include "node/bridge/merge_record.h"
 
-#include "node/hub/hub_retention.h"
+#include <xxhash.h>
 
-#define CURSOR_NAME "merged" /* see node/hub/readers.h */
+#include "node/hub/hub_retention.h"
+#include "node/hub/pattern_cursor.h"
+
+#define CURSOR_NAME "merged"    /* see node/hub/readers.h */
+#define NOTE_SEED 0x6d65726765u /* any number that sets these keys apart from those of other notes */
 
 tf_place tf_place_of(tf_slice client_id)
 {
@@ -10,38 +14,60 @@ tf_place tf_place_of(tf_slice client_id)
     return source.seq < TF_BRIDGE_SEQ_END ? (tf_place){source.seq, source.time_ms} : (tf_place){0};
 }
 
-void tf_merge_record_init(tf_merge_record *record, const char *target)
+static bool find_target(const tf_merge_record *record, tf_store_channel *out)
 {
-    *record = (tf_merge_record){.cursor.value.name = tf_slice_str(CURSOR_NAME)};
-    memcpy(record->target, target, strlen(target) + 1);
+    return tf_hub_find_stored(record->node->hub, record->cursor.channel, out) == TF_OK;
+}
+
+static bool find_cursor(const tf_store *store, uint64_t channel, tf_store_cursor *out)
+{
+    static const tf_node_id nobody;
+    return store->table->cursor_find(store->ctx, channel, &nobody, tf_slice_str(CURSOR_NAME), out) == TF_OK;
+}
+
+static uint64_t note_key(const tf_merge_record *record)
+{
+    return XXH3_64bits_withSeed(record->target, strlen(record->target), NOTE_SEED);
+}
+
+bool tf_merge_record_exists(const tf_node_view *node, uint64_t channel)
+{
+    tf_store_cursor cursor;
+    return find_cursor(node->store, channel, &cursor);
+}
+
+void tf_merge_record_init(tf_merge_record *record, const tf_node_view *node, tf_slice target, tf_merge *merge)
+{
+    tf_store_channel channel;
+    tf_store_cursor cursor;
+    tf_noted_position note;
+    *record = (tf_merge_record){.node = node, .cursor.value.name = tf_slice_str(CURSOR_NAME)};
+    memcpy(record->target, target.data, target.len);
     record->cursor.channel = tf_slice_str(record->target);
+    if (find_target(record, &channel) && find_cursor(node->store, channel.number, &cursor)) {
+        tf_merge_set_tail(merge, (tf_place){cursor.next, cursor.epoch});
+    } else if (tf_hub_note_find_position(node->hub, note_key(record), &note)) {
+        tf_merge_set_tail(merge, (tf_place){note.seq, note.epoch});
+    }
 }
 
-static bool find_target(const tf_merge_record *record, const tf_lanes *lanes, tf_store_channel *out)
+void tf_merge_record_note_deletion(const tf_merge_record *record, tf_place tail)
 {
-    return tf_hub_find_stored(lanes->view.hub, record->cursor.channel, out) == TF_OK;
-}
-
-/* A target that was deleted has no cursor. The merge then keeps its tail, so that the messages do not come back. */
-static void load_cursor(tf_merge_record *record, const tf_store *store, uint64_t channel, tf_merge *merge)
-{
-    tf_store_cursor *value = &record->cursor.value;
-    tf_store_cursor stored;
-    value->channel = channel;
-    record->head = record->search_head = 0;
-    if (store->table->cursor_find(store->ctx, channel, &value->owner, value->name, &stored) == TF_OK) {
-        tf_merge_set_tail(merge, (tf_place){stored.next, stored.epoch});
+    if (tail.seq != 0) {
+        const tf_noted_position note = {.epoch = tail.time_ms, .seq = tail.seq};
+        tf_hub_note_set_position(record->node->hub, note_key(record), note);
     }
 }
 
 bool tf_merge_record_load(tf_merge_record *record, const tf_lanes *lanes, tf_merge *merge)
 {
     tf_store_channel channel;
-    if (merge->sender != NULL || !find_target(record, lanes, &channel)) {
+    if (merge->sender != NULL || !find_target(record, &channel)) {
         return true;
     }
     if (channel.number != record->cursor.value.channel) {
-        load_cursor(record, lanes->view.store, channel.number, merge);
+        record->cursor.value.channel = channel.number;
+        record->head = record->search_head = 0;
     }
     while (record->head < channel.head) {
         if (record->search_head == 0) {
@@ -67,26 +93,26 @@ void tf_merge_record_move(tf_merge_record *record, const tf_lanes *lanes, tf_pla
     record->head = seq;
     record->cursor.value.next = place.seq;
     record->cursor.value.epoch = place.time_ms;
-    tf_lazy_cursor_moved(lanes->view.hub, &record->cursor, lanes->is_draining);
+    tf_lazy_cursor_moved(record->node->hub, &record->cursor, lanes->is_draining);
 }
 
 /* A shared store tells a repeat only when it commits. */
-tf_merge_key tf_merge_record_find(const tf_merge_record *record, const tf_lanes *lanes, tf_slice client_id)
+tf_merge_key tf_merge_record_find(const tf_merge_record *record, tf_slice client_id)
 {
-    const tf_store *store = lanes->view.store;
+    const tf_store *store = record->node->store;
     tf_store_channel channel;
     tf_store_key key;
-    if (store->table->sharing != NULL || !find_target(record, lanes, &channel)) {
+    if (store->table->sharing != NULL || !find_target(record, &channel)) {
         return TF_MERGE_KEY_ABSENT;
     }
-    const tf_err err = store->table->find(store->ctx, channel.number, &lanes->view.id, client_id, &key);
+    const tf_err err = store->table->find(store->ctx, channel.number, &record->node->id, client_id, &key);
     if (err == TF_ERR_AGAIN) {
         return TF_MERGE_KEY_UNASKED;
     }
     return err == TF_OK ? TF_MERGE_KEY_FOUND : TF_MERGE_KEY_ABSENT;
 }
 
-void tf_merge_record_flush(tf_merge_record *record, const tf_lanes *lanes)
+void tf_merge_record_flush(tf_merge_record *record)
 {
-    tf_lazy_cursor_flush(lanes->view.hub, &record->cursor);
+    tf_lazy_cursor_flush(record->node->hub, &record->cursor);
 }

@@ -15,7 +15,8 @@
 
 #define KEEPER_LAYOUT                                                                                                  \
     "[keeper?  keeper][has_all?, has all of this node's messages][pending?, lacks {pending} of this node's messages]"  \
-    "[withheld?, may not hold {withheld} that wait for their addressee]"
+    "[withheld?, may not hold {withheld} that wait for another member]"                                                \
+    "[outdated?, may have deleted {outdated} old ones that another member lacks]"
 
 typedef struct members {
     tf_cli cli;

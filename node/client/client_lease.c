@@ -180,6 +180,11 @@ bool tf_lease_has_listed(const tf_lease *lease)
     return lease->client != NULL && lease->watch->args.place.wait;
 }
 
+uint64_t tf_lease_rights_version(const tf_lease *lease)
+{
+    return lease->client != NULL ? lease->watch->args.place.rights : 0;
+}
+
 int64_t tf_lease_watch_began(const tf_lease *lease)
 {
     return (int64_t)lease->watch->began_ms;

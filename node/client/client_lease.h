@@ -47,6 +47,8 @@ void tf_lease_widen(const tf_lease *lease, size_t channels);
 #define TF_LEASE_CREATED "created" /* the event's code if the channel is known to be newer than the watch */
 /* The peer has named all matching channels in this session. */
 bool tf_lease_has_listed(const tf_lease *lease);
+/* It changes when the peer names the channels again, because rights have changed. */
+uint64_t tf_lease_rights_version(const tf_lease *lease);
 /* Of a durable watch, after TF_CLIENT_SUBSCRIBED: when it began, by the peer's clock. 0: unknown. */
 int64_t tf_lease_watch_began(const tf_lease *lease);
 

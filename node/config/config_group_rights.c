@@ -1,6 +1,7 @@
 /* Compares what a member asks of the others with what it grants them. All members have the same file. */
 #include "node/config/config_group.h"
 #include "node/config/config_internal.h"
+#include "node/config/config_keepers.h"
 
 #define READER "member" /* stands for any name */
 
@@ -46,9 +47,10 @@ static void check_readable(const search *s, const char *verb, const char *writte
         }
         is_covered = tf_config_covers(names, pattern);
         const bool is_meant_for_it = is_covered && strcmp(section->pattern, "*") != 0;
+        const bool is_deliberate = tf_config_list_has(&section->read.groups, TF_KEEPERS_GROUP);
         if (includes_members(config, &section->read)) {
             has_section = true;
-        } else if (is_meant_for_it || (!is_covered && section->read.groups.count > 0)) {
+        } else if (is_meant_for_it || (!is_covered && !is_deliberate && section->read.groups.count > 0)) {
             has_section = true;
             (void)tf_why(text, "other members cannot %s %s: read in [channel \"%s\"] lacks %s%s", verb,
                          is_covered ? written : section->pattern, section->pattern, prefix, entry);

@@ -241,7 +241,9 @@ static void announce_deletion(const tf_hub *hub, const tf_channel *channel)
 {
     for (tf_list_node *at = hub->deletion_listeners.head.next; at != &hub->deletion_listeners.head; at = at->next) {
         tf_deletion_listener *listener = TF_CONTAINER(at, tf_deletion_listener, in_hub);
-        listener->deleted(listener, channel);
+        if (channel->subscriptions > 0 || listener->hears_of_all) {
+            listener->deleted(listener, channel);
+        }
     }
 }
 
@@ -267,9 +269,7 @@ static void review_reading(tf_port *port)
 
 void tf_hub_end_reading(tf_hub *hub, tf_channel *channel)
 {
-    if (channel->subscriptions > 0) {
-        announce_deletion(hub, channel);
-    }
+    announce_deletion(hub, channel);
     tf_hub_end_subscriptions(channel, tf_slice_str("deleted"));
     for (tf_list_node *node = hub->ports.head.next; hub->read_count > 0 && node != &hub->ports.head; node = node->next) {
         tf_port *port = TF_CONTAINER(node, tf_port, in_ports);

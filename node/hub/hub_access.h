@@ -25,6 +25,7 @@ void tf_hub_end_reading(tf_hub *hub, tf_channel *channel);
 typedef struct tf_deletion_listener {
     tf_list_node in_hub; /* remove it from this list to stop */
     void (*deleted)(struct tf_deletion_listener *listener, const tf_channel *channel);
+    bool hears_of_all; /* also of channels without a subscription */
 } tf_deletion_listener;
 
 void tf_hub_listen_for_deletions(tf_hub *hub, tf_deletion_listener *listener);

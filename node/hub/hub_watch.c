@@ -60,7 +60,10 @@ static tf_slice compose(watcher *w)
             result.resumed = result.resumed || has_cursor(w, stored.number);
         }
     }
-    if (items.count == 0 && place->wait && w->args.place.wait) {
+    /* A member of the group must learn that a keeper no longer offers its messages. */
+    const bool tells_of_rights = place->rights != w->args.place.rights &&
+                                 tf_roster_is_member(tf_hub_rights_roster(hub->rights), &w->call.port->config.id);
+    if (items.count == 0 && place->wait && w->args.place.wait && !tells_of_rights) {
         w->args.place = *place;
         return (tf_slice){NULL, 0};
     }

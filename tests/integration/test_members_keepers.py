@@ -211,10 +211,18 @@ def test_members_says_when_it_is_not_safe_to_leave(site):
     assert keeper_row(k)["keeper"] and "keeper" not in keeper_row(a, "b")
     b.start()
     until(lambda: keeper_row(a)["has_all"])
-    k.reload(k.config.replace("keepers = k\n", ""))
-    a.publish(CHAT, "hello")
-    until(lambda: "k passes nothing on" in str(members(a)["warnings"]))
-    assert not keeper_row(a)["has_all"]
+    b.kill()
+    hand_over(a, "hello")
+    for mistake in k.config.replace("keepers = k\n", ""), '[channel "from/*/chat"]\nread = any\n' + k.config:
+        k.reload(mistake)
+        until(lambda: "k does not pass on from/a/chat" in str(members(a)["warnings"]))
+        assert not keeper_row(a)["has_all"]
+        k.reload(site.member_file)
+        until(lambda: keeper_row(a)["has_all"])
+    stop(a)
+    a.control_clock().stepped_s = 9 * machine.DAY
+    a.start()
+    until(lambda: keeper_row(a), lambda row: row["outdated"] == 1 and not row["has_all"])
 
 
 @on_site()
@@ -343,6 +351,19 @@ def test_reader_that_has_deleted_messages_and_ids_gets_no_repeat(site):
 
 
 @on_site()
+def test_reader_that_has_deleted_a_channel_gets_no_repeat(site):
+    a, b, k, lines = miss_messages(site)
+    a.kill()
+    check_has(b.start(), lines)
+    k.kill()
+    stop(b)
+    b.start().wait_state("current")
+    manage(b, "delete", COPY)
+    stop(b)
+    check_writer_adds_nothing(a, b.start(), [])
+
+
+@on_site()
 def test_old_messages_precede_those_of_a_rolled_back_restored_wiped_or_replaced_writer(site):
     a, b, k = start(site)
     lines = ["saved"]
@@ -386,10 +407,15 @@ def test_restored_reader_gets_again_what_was_for_all(site):
     save(b)
     a.publish(CHAT, "2")
     check_has(b, ["1", "2"])
-    stop(b)
-    a.publish(CHAT, "3")
-    restore(b)
-    check_has(b, ["1", "2", "3"])
+    lines = ["1", "2"]
+    for absent in a, k:
+        stop(b)
+        lines.append("without " + absent.name)
+        hand_over(a, lines[-1])
+        stop(absent)
+        restore(b)
+        check_has(b, lines)
+        absent.start()
 
 
 @on_site()

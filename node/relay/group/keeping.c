@@ -4,11 +4,15 @@
 #include "node/config/config_group.h"
 #include "node/config/config_keepers.h"
 #include "node/hub/archive.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/hub_rights.h"
 #include "node/hub/readers.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/peer.h"
+#include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
+
+#define LASTING_MS 3600000u /* with a shorter max_age, nobody expects messages to wait for an absent member */
 
 /* -- pulls --------------------------------------------------------------------------------------------------------- */
 
@@ -43,7 +47,7 @@ void tf_keeping_plan(tf_bridge_config *bridge, tf_bridge_rule *rules, const tf_c
     const bool keeps = tf_config_keeps(config);
     const bool is_keeper = tf_config_is_keeper(config, member->name);
     const bool has_third_keeper = config->keepers.count > (size_t)keeps + (size_t)is_keeper;
-    const tf_bridge_keeping copy = {.has_rivals = true, .is_copy = true};
+    const tf_bridge_keeping copy = {.has_rivals = true, .is_copy = true, .refills = true};
     tf_bridge_keeping direct = {.has_rivals = has_third_keeper, .is_kept = keeps, .refills = true};
     memcpy(direct.writer, member->name, sizeof(direct.writer));
     memcpy(bridge->member, member->name, sizeof(bridge->member));
@@ -60,7 +64,8 @@ void tf_keeping_plan(tf_bridge_config *bridge, tf_bridge_rule *rules, const tf_c
             rules[i].keeping.is_kept = rules[i].keeping.refills = false;
         }
         if (is_keeper) {
-            rules[bridge->rule_count++] = make_pull(form.copy, pull->target, TF_MARK_PEER, self, copy);
+            rules[bridge->rule_count] = make_pull(form.copy, pull->target, TF_MARK_PEER, self, copy);
+            rules[bridge->rule_count++].keeping.refills = !is_addressed;
         }
         if (is_addressed && keeps) {
             rules[bridge->rule_count++] = make_pull(form.original, form.copy, member->name, TF_MARK_SELF, direct);
@@ -73,16 +78,34 @@ void tf_keeping_plan(tf_bridge_config *bridge, tf_bridge_rule *rules, const tf_c
 
 /* -- this node's messages ------------------------------------------------------------------------------------------ */
 
-/* All members have the same pulls, so this node's tell what the others fetch. */
-static bool is_pulled(const tf_config *config, tf_slice channel, tf_marks *marks)
+/* A channel that other members pull. */
+typedef struct own_source {
+    tf_store_channel stored;
+    tf_slice addressee; /* empty: it is for all */
+    char copy[TF_CHANNEL_NAME_MAX + 1];
+} own_source;
+
+/* All members have the same pulls, so this node's tell what the others fetch. False: nobody pulls source->stored. */
+static bool describe(const tf_config *config, const char *self, own_source *source)
 {
     const tf_config_bridge *bridge = tf_config_group_bridge(config);
+    tf_marks marks;
     for (size_t i = 0; bridge != NULL && i < bridge->pull.count; i++) {
-        if (tf_marks_match(bridge->pull.list[i].names.source, channel, marks)) {
-            return !tf_name_is_archive(channel);
+        const tf_bridge_rule *pull = &bridge->pull.list[i].names;
+        if (tf_marks_match(pull->source, source->stored.name, &marks)) {
+            const tf_copy_form form = tf_config_copy_form(pull);
+            source->addressee = marks.self;
+            marks.peer = tf_slice_str(self);
+            (void)tf_marks_fill(form.copy, &marks, source->copy);
+            return !tf_name_is_archive(source->stored.name);
         }
     }
     return false;
+}
+
+static bool may_read(const tf_hub *hub, const own_source *source, const tf_group_member *member)
+{
+    return (tf_hub_rights_named(tf_hub_get_rights(hub), &member->key, source->stored.name) & TF_RIGHT_READ) != 0;
 }
 
 /* The first seq that the key's pull has not stored. */
@@ -98,33 +121,69 @@ static uint64_t first_unfetched(const tf_hub *hub, const tf_store_channel *chann
     return next;
 }
 
-static bool offers_no_copies(const tf_front_host *host, const tf_group_member *keeper)
+/* The members that a channel is meant for. */
+typedef struct audience {
+    size_t count;
+    uint64_t first_owed; /* to any of them */
+} audience;
+
+static audience find_audience(const tf_hub *hub, const own_source *source, const tf_group_list *others)
+{
+    audience found = {.first_owed = source->stored.head + 1};
+    for (const tf_group_member *m = others->members; m < others->members + others->count; m++) {
+        const bool is_meant = source->addressee.len == 0 || tf_slice_eq(source->addressee, tf_slice_str(m->name));
+        if (is_meant && may_read(hub, source, m)) {
+            found.count++;
+            found.first_owed = tf_min(found.first_owed, first_unfetched(hub, &source->stored, &m->key));
+        }
+    }
+    return found;
+}
+
+/* The first seq that a keeper's max_age spares. This node can have older ones, because its time off does not count. */
+static uint64_t first_recent(const tf_node_view *node, const own_source *source)
+{
+    const tf_retention *keeps = tf_hub_retention_of(node->hub, tf_slice_str(source->copy));
+    if (keeps == NULL || keeps->max_age_ms < LASTING_MS) {
+        return 0;
+    }
+    const int64_t oldest_ms = (int64_t)tf_excess((uint64_t)tf_edge_wall_ms(), keeps->max_age_ms);
+    const uint64_t seq = node->store->table->find_time(node->store->ctx, source->stored.number, oldest_ms);
+    return seq != TF_STORE_SEQ_LATER ? seq : 0;
+}
+
+static bool is_unoffered(const tf_front_host *host, const own_source *source, const tf_group_member *keeper)
 {
     const tf_peer *peer = tf_peer_find(host->node, &keeper->key);
     const tf_bridge *bridge = peer != NULL ? tf_bridge_next(peer, NULL) : NULL;
-    return bridge != NULL && tf_bridge_finds_no_copies(bridge);
+    return bridge != NULL && tf_bridge_misses_own_copy(bridge, tf_slice_str(source->copy));
 }
 
-tf_unkept tf_keeping_count(const tf_front_host *host, const tf_group_member *keeper)
+tf_unkept tf_keeping_count(const tf_front_host *host, const tf_group_list *others, const tf_group_member *keeper)
 {
+    char self[TF_PEER_NAME_MAX + 1] = "";
+    (void)tf_config_own_name(host->config, tf_config_group_relay(host->config), self);
     const tf_node_view node = tf_node_inspect(host->node);
-    const tf_hub_rights *rights = tf_hub_get_rights(node.hub);
     tf_unkept unkept = {0};
-    tf_store_channel channel;
-    tf_marks marks;
-    for (uint64_t at = 0; rights != NULL && node.store->table->channel_next(node.store->ctx, &at, &channel);) {
-        if (!is_pulled(host->config, channel.name, &marks)) {
+    own_source source;
+    for (uint64_t at = 0; node.store->table->channel_next(node.store->ctx, &at, &source.stored);) {
+        if (!describe(host->config, self, &source)) {
             continue;
         }
-        const bool may_read = (tf_hub_rights_named(rights, &keeper->key, channel.name) & TF_RIGHT_READ) != 0;
-        const tf_known_key *addressee = tf_roster_find_name(tf_hub_rights_roster(rights), marks.self);
-        const uint64_t kept_end = first_unfetched(node.hub, &channel, &keeper->key);
-        if (marks.self.len == 0 && may_read) {
-            unkept.pending += tf_excess(channel.head + 1, kept_end);
-            unkept.passes_nothing |= kept_end > channel.first && offers_no_copies(host, keeper);
-        } else if (marks.self.len > 0 && addressee != NULL) {
-            const uint64_t safe_end = tf_max(kept_end, first_unfetched(node.hub, &channel, &addressee->id));
-            *(may_read ? &unkept.pending : &unkept.withheld) += tf_excess(channel.head + 1, safe_end);
+        const audience readers = find_audience(node.hub, &source, others);
+        const uint64_t kept_end = first_unfetched(node.hub, &source.stored, &keeper->key);
+        const uint64_t unfetched = tf_excess(source.stored.head + 1, tf_max(kept_end, readers.first_owed));
+        if (!may_read(node.hub, &source, keeper)) {
+            unkept.withheld += unfetched;
+            continue;
+        }
+        unkept.pending += unfetched;
+        const bool is_for_all = source.addressee.len == 0 && readers.count == others->count;
+        if (is_for_all && kept_end > source.stored.first && is_unoffered(host, &source, keeper)) {
+            memcpy(unkept.unoffered, source.copy, sizeof(source.copy));
+        }
+        if (readers.first_owed < kept_end) {
+            unkept.outdated += tf_excess(tf_min(first_recent(&node, &source), kept_end), readers.first_owed);
         }
     }
     return unkept;

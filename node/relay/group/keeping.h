@@ -11,13 +11,15 @@
 void tf_keeping_plan(tf_bridge_config *bridge, tf_bridge_rule *rules, const tf_config *config,
                      const tf_group_list *members, const tf_group_member *member);
 
-/* This node's messages that a keeper has not fetched. Those that their addressee has fetched do not count. */
+/* This node's messages that a keeper cannot pass on. */
 typedef struct tf_unkept {
-    uint64_t pending;
-    uint64_t withheld;   /* it may not read them */
-    bool passes_nothing; /* it has fetched some for all members, but offers no copies */
+    uint64_t pending;  /* it has yet to fetch them */
+    uint64_t withheld; /* it may not read them, and a member that may has not fetched them */
+    uint64_t outdated; /* they are older than its max_age, and a member has not fetched them here */
+    char unoffered[TF_CHANNEL_NAME_MAX + 1]; /* a channel that it has fetched, but does not offer; or "" */
 } tf_unkept;
 
-tf_unkept tf_keeping_count(const tf_front_host *host, const tf_group_member *keeper);
+/* `keeper` is one of the `others`. */
+tf_unkept tf_keeping_count(const tf_front_host *host, const tf_group_list *others, const tf_group_member *keeper);
 
 #endif

@@ -65,15 +65,15 @@ static way best_way(const tf_peer *peer)
 }
 
 /* Only a keeper's row has these fields. */
-static void add_keeping(json_t *row, const tf_front_host *host, const tf_group_member *keeper)
+static void add_keeping(json_t *row, tf_unkept unkept)
 {
-    const tf_unkept unkept = tf_keeping_count(host, keeper);
-    const bool has_all = unkept.pending + unkept.withheld == 0 && !unkept.passes_nothing;
-    (void)json_object_update_new(row, json_pack("{sb sb sI sI}", "keeper", true, "has_all", has_all, "pending",
-                                                (json_int_t)unkept.pending, "withheld", (json_int_t)unkept.withheld));
+    const bool has_all = unkept.pending + unkept.withheld + unkept.outdated == 0 && unkept.unoffered[0] == '\0';
+    (void)json_object_update_new(row, json_pack("{sb sb sI sI sI}", "keeper", true, "has_all", has_all, "pending",
+                                                (json_int_t)unkept.pending, "withheld", (json_int_t)unkept.withheld,
+                                                "outdated", (json_int_t)unkept.outdated));
 }
 
-static json_t *member_json(const tf_front_host *host, const tf_group_member *member)
+static json_t *member_json(const tf_front_host *host, const tf_group_list *others, const tf_group_member *member)
 {
     char id[TF_NODE_ID_TEXT_LEN + 1];
     tf_node_id_format(&member->key, id);
@@ -82,7 +82,7 @@ static json_t *member_json(const tf_front_host *host, const tf_group_member *mem
     json_t *row =
         json_pack("{ss ss ss ss?}", "name", member->name, "id", id, "state", member_states[state], "via", via);
     if (tf_config_is_keeper(host->config, member->name)) {
-        add_keeping(row, host, member);
+        add_keeping(row, tf_keeping_count(host, others, member));
     }
     return row;
 }
@@ -96,7 +96,7 @@ json_t *tf_group_status(const tf_front_host *host, const tf_group_follower *foll
     const tf_group_list others = tf_group_follower_others(follower, host->config);
     json_t *members = json_array();
     for (size_t i = 0; i < others.count; i++) {
-        (void)json_array_append_new(members, member_json(host, &others.members[i]));
+        (void)json_array_append_new(members, member_json(host, &others, &others.members[i]));
     }
     return json_pack("{so ss so ss so so}", "name", tf_admin_string(host->config->group), "state", group_states[state],
                      "reason", tf_admin_string(reason), "self", has_name ? self : "", "members", members, "warnings",

@@ -118,8 +118,13 @@ static void add_idle_keepers(json_t *warnings, const tf_front_host *host, const 
         if (keeper == NULL && strcmp(name, self) != 0) {
             (void)tf_why(text, "the keeper %s is no member; whoever enrolls under that name is trusted as one", name);
             add(warnings, text);
-        } else if (keeper != NULL && tf_keeping_count(host, keeper).passes_nothing) {
-            (void)tf_why(text, "the keeper %s passes nothing on; its own file needs keepers = %s too", name, name);
+        }
+        const tf_unkept unkept = keeper != NULL ? tf_keeping_count(host, &others, keeper) : (tf_unkept){0};
+        if (unkept.unoffered[0] != '\0') {
+            (void)tf_why(text,
+                         "the keeper %s does not pass on %s; it needs 0.7 or later, the same keepers line, and no "
+                         "warning from twofold check",
+                         name, unkept.unoffered);
             add(warnings, text);
         }
     }
