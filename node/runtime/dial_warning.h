@@ -1,4 +1,4 @@
-/* Keeps a member of a group from warning of each failed dial to its relay, since a LAN may lack the internet for good. */
+/* Keeps a member of a group from warning of each failed dial to its relay. A LAN may lack the internet for good. */
 #ifndef TF_NODE_RUNTIME_DIAL_WARNING_H
 #define TF_NODE_RUNTIME_DIAL_WARNING_H
 

@@ -1,4 +1,4 @@
-/* Lets the direct route between two idle members of a group rest (EXTENSIONS.md "Resting"). A NAT that forgets it between
+/* Lets the direct route between two idle members rest (EXTENSIONS.md "Resting"). A NAT that forgets it between
  * two keepalives would otherwise have it rebuilt all day. A resting route keeps its socket and addresses, and
  * carries only probes that hold the NATs open. */
 #ifndef TF_NODE_RUNTIME_DIRECT_REST_H

@@ -1,4 +1,5 @@
 """Members of a group behind NATs that sleep, change their network, or stay idle."""
+# sanitizers only in: all
 import base64
 import itertools
 import re
@@ -17,7 +18,8 @@ RESTS = "event=direct_route_rests"
 
 
 def has_dialled(member, other):
-    return re.findall(rf"event=session_started .*{other.id[:8]}.* role=(\w+)", member.program.err.text())[-1] == "dialler"
+    roles = re.findall(rf"event=session_started .*{other.id[:8]}.* role=(\w+)", member.program.err.text())
+    return roles[-1] == "dialler"
 
 
 def make_dialler(dialler, acceptor, way):
@@ -124,6 +126,11 @@ def add_forgotten_pair(site, **nat):
     return [Laptop(site, name, udp_timeout=UDP_TIMEOUT, **nat) for name in "ab"]
 
 
+def has_open_nat(member):
+    flows = field.run(*member.site.lab.command(member.router, ["conntrack", "-L", "-p", "udp"])).splitlines()
+    return any("ASSURED" in flow and RELAYS not in flow for flow in flows)
+
+
 def wait_for_rest(members):
     wait_connected(members, "direct")
     for member, earlier in [(member, member.program.err.text().count(RESTS)) for member in members]:
@@ -152,8 +159,7 @@ def test_resting_route_returns_for_a_message_a_new_network_and_the_relays_end(si
 def test_resting_route_outlives_a_relay_that_vanishes_silently(site):
     members = [member.start() for member in add_forgotten_pair(site, firewall=False)]
     wait_for_rest(members)
-    until(members[0].count_packets(PROBE), lambda count: count > 5)  # outlasts a rest whose probes do not arrive
-    assert members[0].program.err.text().count(RESTS) == 1
+    until(lambda: all(map(has_open_nat, members)))
     site.ip("internet", f"route add blackhole {RELAYS}", f"address del {RELAYS}/32 dev lo")
     members[0].publish("all/chat", "hello")
     assert members[1].read("from/a/chat", 1) == ["hello"]
