@@ -8,6 +8,7 @@
 /* A Linux NAT without a firewall gives the route's port to unsolicited packets, until 30 s after the last one. */
 #define SILENCE (35 * TF_SECOND)
 #define FIRST_SPACING (2 * TF_SECOND) /* the peer's rest has begun later, by the circuit's delay */
+#define SPACING (26 * TF_SECOND)      /* the ends alternate, so a NAT sees a probe in half of this */
 #define UNMATCHED_MAX 3u              /* so many probes are seldom lost by chance */
 
 static void enter(tf_direct_rest *rest, tf_rest_phase phase, tf_time span)
@@ -25,11 +26,11 @@ static void on_timer(void *ctx)
         rest->leg = NULL;
     } else if (rest->phase == TF_REST_SILENT) {
         tf_direct_probe_route(rest->leg, TF_DIRECT_FIRST_HOPS);
-        enter(rest, TF_REST_PROBING, FIRST_SPACING);
+        enter(rest, TF_REST_PROBING, FIRST_SPACING + (rest->leg->connection->agreed.dialler ? 0 : SPACING / 2));
     } else if (rest->unmatched < UNMATCHED_MAX) {
         rest->unmatched++;
         tf_direct_probe_route(rest->leg, -1);
-        enter(rest, TF_REST_PROBING, TF_MAPPING_KEEPALIVE);
+        enter(rest, TF_REST_PROBING, SPACING);
     } else { /* the route would not return without a relay */
         tf_direct_rest_end(rest);
     }
@@ -73,6 +74,17 @@ static bool may_rest(const tf_connection *c)
     return is_agreed && c->agreed.keepalive > IDLE_SPAN && tf_node_has_member(c->node, &c->peer_id);
 }
 
+/* The NAT may also forget the route to a relay. Its return would end the rests of all sessions. */
+static void keep_relay_mappings(const tf_leg *resting)
+{
+    for (const tf_leg *leg = NULL; (leg = tf_leg_next(resting->connection->node, leg)) != NULL;) {
+        if (leg->via == NULL && leg->socket == resting->socket && leg->connection->agreed.dialler) {
+            tf_link_keep_mapping(leg->link, tf_edge_now(), true);
+            tf_connection_touch(leg->connection);
+        }
+    }
+}
+
 bool tf_direct_rest_begin(tf_direct_rest *rest, tf_leg *leg)
 {
     const tf_connection *c = leg->connection;
@@ -84,6 +96,7 @@ bool tf_direct_rest_begin(tf_direct_rest *rest, tf_leg *leg)
     tf_link_datagram_down(leg->link, tf_edge_now());
     rest->unmatched = 0;
     enter(rest, TF_REST_SILENT, SILENCE);
+    keep_relay_mappings(leg);
     return true;
 }
 
