@@ -50,11 +50,14 @@ const event = {
   number: (field) => slots[field],
 
   /** @param {number} field */
+  size: (field) => slots[field + 1] - slots[field],
+
+  /** @param {number} field */
   text: (field) => bytes.toString("utf8", slots[field], slots[field + 1]),
 
   /** @param {number} field */
   bytes(field) {
-    const copy = Buffer.allocUnsafe(slots[field + 1] - slots[field]);
+    const copy = Buffer.allocUnsafe(event.size(field));
     bytes.copy(copy, 0, slots[field], slots[field + 1]);
     return copy;
   },

@@ -8,6 +8,8 @@ const { event, Field, Type, Verb } = require("./native.js");
  * @typedef {import("..").Gap} Gap
  */
 
+const NO_META = Buffer.alloc(0); // shared, since even an empty Buffer is slow to make
+
 class Message {
   #client;
   #history = event.number(Field.history);
@@ -19,7 +21,7 @@ class Message {
     this.channel = event.text(Field.channel);
     this.seq = event.number(Field.seq);
     this.body = event.bytes(Field.body);
-    this.meta = event.bytes(Field.meta);
+    this.meta = event.size(Field.meta) > 0 ? event.bytes(Field.meta) : NO_META;
     this.fingerprint = event.text(Field.fingerprint);
     this.uid = event.text(Field.id);
     this.clientId = event.text(Field.client_id);
@@ -153,6 +155,7 @@ class Subscription {
   }
 
   #wake() {
+    if (this.#sleepers.size === 0) return;
     for (const wake of this.#sleepers) wake();
   }
 
