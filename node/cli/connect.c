@@ -9,6 +9,7 @@
 #include "node/cli/stats.h"
 #include "node/runtime/enrollment.h"
 #include "node/runtime/network.h"
+#include "node/runtime/node_api.h"
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
@@ -110,6 +111,7 @@ static tf_err make_node(tf_cli *cli)
         err = tf_node_new(&cli->node, &config, NULL);
     }
     if (err == TF_OK) {
+        tf_node_leave_as_client(cli->node);
         static const int numbers[] = {SIGINT, SIGTERM, SIGUSR1};
         for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
             cli->signals[i] = evsignal_new(tf_node_loop(cli->node), numbers[i], on_signal, cli);

@@ -95,7 +95,7 @@ bool tf_group_list_has(const tf_group_list *list, const tf_node_id *key)
 const tf_group_member *tf_group_list_find(const tf_group_list *list, tf_slice name)
 {
     for (size_t i = 0; i < list->count; i++) {
-        if (tf_slice_eq(tf_slice_str(list->members[i].name), name)) {
+        if (tf_slice_eq(TF_TEXT_IN(list->members[i].name), name)) {
             return &list->members[i];
         }
     }

@@ -153,6 +153,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
         return TF_ERR_NOMEM;
     }
     *node = (tf_node){.config = *config, .env = *env, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
+    node->farewell = TF_SHUTDOWN_REASON;
     node->limits = env->limits != NULL ? *env->limits : tf_limits_resolve(&config->limits);
     while (node->instance == 0) {
         node->instance = tf_rand_u64(node->rand);
@@ -222,12 +223,17 @@ void tf_node_free(tf_node *node)
     tf_peers_shut_down(node);
     tf_mesh_close(node);
     for (tf_connection *c; (c = tf_connection_next(node, NULL)) != NULL;) {
-        tf_connection_close(c, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
+        tf_connection_close(c, TF_CLOSE_NORMAL, node->farewell);
     }
     destroy(node);
     if (attachment != NULL) {
         attachment->free(attachment);
     }
+}
+
+void tf_node_leave_as_client(tf_node *node)
+{
+    node->farewell = TF_DISCONNECT_REASON;
 }
 
 tf_node_attachment **tf_node_attachment_slot(tf_node *node)

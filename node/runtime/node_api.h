@@ -18,5 +18,7 @@ const tf_node_id *tf_node_get_id(const tf_node *node);
 /* Like tf_node_export, but tf_node_next_event returns the object's calls as TF_EVENT_CALLED and the loss of its last
  * reference as TF_EVENT_DROPPED. */
 TF_MUST_CHECK tf_err tf_node_export_events(tf_node *node, tf_local *object);
+/* When the node is freed, its peers will hear that a client has disconnected, and not of a shutdown. */
+void tf_node_leave_as_client(tf_node *node);
 
 #endif

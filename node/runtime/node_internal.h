@@ -21,6 +21,7 @@
 #include "paths/system.h"
 
 #define TF_SHUTDOWN_REASON "the node is shutting down"
+#define TF_DISCONNECT_REASON "the client has disconnected"
 
 typedef struct tf_leg tf_leg;
 
@@ -50,6 +51,7 @@ struct tf_node {
     tf_rpc *rpc; /* the hub's */
     uint64_t turns;
     bool draining;
+    const char *farewell; /* the reason that its peers get when it is freed */
 
     /* The modules. */
     struct tf_loop *loop;

@@ -145,6 +145,13 @@ def test_timeout_ends_each_command_and_keeps_the_spool(world):
     assert run(world, "cat", "c") == b"kept\n"
 
 
+def test_relay_logs_the_end_of_a_command_as_a_disconnect(world):
+    relay = start(world)
+    run(world, "pub", "c", "m")
+    relay.err.wait_for("the client has disconnected")
+    assert "shutting down" not in relay.err.text()
+
+
 def test_info_shows_durations_with_units(world):
     start(world, '[channel "*"]\nmax_age = 7d90m\n')
     run(world, "pub", "c", "m")
