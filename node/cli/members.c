@@ -16,7 +16,7 @@
 #define KEEPER_LAYOUT                                                                                                  \
     "[keeper?  keeper][has_all?, has all of this node's messages][pending?, lacks {pending} of this node's messages]"  \
     "[withheld?, may not hold {withheld} that wait for another member]"                                                \
-    "[outdated?, may have deleted {outdated} old ones that another member lacks]"
+    "[outdated?, may have deleted {outdated} old ones that a member has not fetched here]"
 
 typedef struct members {
     tf_cli cli;

@@ -46,7 +46,7 @@ def keeper_row(member, name="k"):
 
 def hand_over(writer, *lines, channel=CHAT, keeper="k"):
     writer.publish(channel, *lines)
-    until(lambda: keeper_row(writer, keeper)["has_all"])
+    until(lambda: keeper_row(writer, keeper)["pending"] == 0)
 
 
 def stop(member):
@@ -130,7 +130,7 @@ def test_chat_shows_public_and_private_lines_of_a_sleeping_writer_once(site):
     assert "keeper, lacks 1 of this node's messages" in a.client("members").ends(OK)[0].decode()
     k.start()
     hand_over(a, "psst", channel="to/b")
-    assert "keeper, has all of this node's messages" in a.client("members").ends(OK)[0].decode()
+    until(lambda: "keeper, has all of this node's messages" in a.client("members").ends(OK)[0].decode())
     a.kill()
     b.env["TWOFOLD"] = lib.TWOFOLD
     chat = b.start().run(sys.executable, str(manual.ROOT / "deploy/examples/group/chat"), stdin=subprocess.PIPE)
