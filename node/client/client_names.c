@@ -18,6 +18,7 @@ typedef struct named {
     bool was_said;  /* in any session */
     bool held;
     tf_local object;
+    tf_local hosted;  /* the object that the peer may have under the name, if this node hosts it */
     tf_time retry_at; /* not before */
     size_t len;
     uint8_t bytes[TF_CHANNEL_NAME_MAX];
@@ -52,6 +53,17 @@ static void let_go(named *name)
         tf_router_release(rpc->router, rpc->now, name->object);
         name->held = false;
     }
+}
+
+static bool is_hosted(const tf_client *client, tf_local object)
+{
+    void *user = NULL;
+    return tf_hub_object_user(client->rpc, object, &user);
+}
+
+static void note_host(named *name)
+{
+    name->hosted = is_hosted(name->client, name->object) ? name->object : TF_LOCAL_NONE;
 }
 
 static void forget(named *name)
@@ -116,11 +128,21 @@ tf_err tf_client_publish(tf_client *client, tf_time now, tf_slice name, tf_local
     known->object = object;
     known->held = held;
     known->withdrawn = false;
+    if (!known->was_said) {
+        note_host(known);
+    }
     want(known);
     return TF_OK;
 }
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
+
+/* Deleting an object ends its entry at the peer. A withdrawal would then remove the entries of this key's other
+ * instances (C18). A request without an effect takes its place, and the answer shows that the deletion has arrived. */
+static bool has_ended_with_object(const named *name)
+{
+    return name->withdrawn && name->hosted != TF_LOCAL_NONE && !is_hosted(name->client, name->hosted);
+}
 
 static tf_err say(named *name)
 {
@@ -128,11 +150,16 @@ static tf_err say(named *name)
     tf_writer w;
     tf_client *client = name->client;
     tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_args_name_write(&w, &(tf_args_name){name_of(name)});
+    const bool has_ended = has_ended_with_object(name);
+    if (has_ended) {
+        tf_args_refs_write(&w, &(tf_args_refs){.limit = 1});
+    } else {
+        tf_args_name_write(&w, &(tf_args_name){name_of(name)});
+    }
     TF_ASSERT(tf_wr_ok(&w));
     tf_mention object = {name->object, TF_REF_OBJECT};
     tf_router_send send = {.target = tf_session_peer_root(client->conn->session),
-                           .method = tf_slice_str("publish"),
+                           .method = tf_slice_str(has_ended ? "refs" : "publish"),
                            .args = tf_slice_of(bytes, tf_wr_len(&w)),
                            .refs = &object,
                            .ref_count = name->withdrawn ? 0 : 1,
@@ -143,6 +170,9 @@ static tf_err say(named *name)
         name->state = NAME_REQUESTED;
         name->again = false;
         name->was_said = true;
+        if (!name->withdrawn) {
+            note_host(name);
+        }
     }
     return err;
 }

@@ -17,6 +17,7 @@ enum { OPENING = 1000000, SERVICE, EXPORT, FEED, THREADS = 4, EACH = 500 };
 
 static char folder[32];
 static char key[64];
+static char uri[256];
 static tf_identity *relay_key;
 static tf_node *relay;
 static pthread_t relay_thread;
@@ -70,7 +71,8 @@ static void begin_offline(void)
     OK(tf_node_set_grants(relay, NULL, 0, true));
     OK(tf_node_bind(relay, "127.0.0.1:0"));
     tf_options_list options = TF_OPTIONS("identity", key, "create_key", "yes", "wait", "no");
-    OK(tf_async_open(&client, tf_node_text(relay, "uri"), REQUEST(OPENING, .options = options)));
+    (void)snprintf(uri, sizeof(uri), "%s", tf_node_text(relay, "uri"));
+    OK(tf_async_open(&client, uri, REQUEST(OPENING, .options = options)));
     ck_assert_uint_eq(tf_slice_str(tf_event_text(expect("done", OPENING, ""), "id")).len, TF_NODE_ID_TEXT_LEN);
 }
 
@@ -235,6 +237,31 @@ START_TEST(close_waits_for_a_running_call)
 }
 END_TEST
 
+START_TEST(closing_leaves_the_name_to_another_instance)
+{
+    begin();
+    tf_async *survivor = client;
+    OK(tf_async_serve(client, "desk", REQUEST(SERVICE)));
+    expect("published", SERVICE, "");
+
+    OK(tf_async_open(&client, uri, REQUEST(OPENING, .options = TF_OPTIONS("identity", key))));
+    expect("done", OPENING, "");
+    OK(tf_async_serve(client, "desk", REQUEST(SERVICE)));
+    expect("published", SERVICE, "");
+    tf_async_cancel(client, SERVICE);
+    expect("done", SERVICE, "");
+    tf_async_answer(client, serve_and_call(), NULL);
+    expect("done", 1, "");
+    tf_async_close(client, TF_FOREVER);
+    tf_async_free(client);
+
+    client = survivor;
+    OK(tf_async_call(client, "desk", "open", NULL, REQUEST(1)));
+    expect("called", SERVICE, "");
+    finish();
+}
+END_TEST
+
 START_TEST(released_object_lives_until_its_holder_drops_it)
 {
     tf_local object = TF_LOCAL_NONE;
@@ -298,6 +325,7 @@ int main(void)
                                   delivery_waits_for_credit_and_a_successor_for_confirmations,
                                   call_that_waits_beyond_its_timeout_never_starts,
                                   close_waits_for_a_running_call,
+                                  closing_leaves_the_name_to_another_instance,
                                   released_object_lives_until_its_holder_drops_it,
                                   invalid_arguments_are_refused_at_once,
                                   NULL};
