@@ -262,6 +262,33 @@ START_TEST(closing_leaves_the_name_to_another_instance)
 }
 END_TEST
 
+START_TEST(handler_works_during_a_close_and_waiting_calls_never_start)
+{
+    tf_local object = TF_LOCAL_NONE;
+    begin();
+    const uint64_t promise = serve_and_call();
+    OK(tf_async_call(client, "desk", "waiting", NULL, REQUEST(2)));
+    for (int i = 0; i < 2; i++) { /* the lookup and the call each take at most one round trip */
+        OK(tf_async_call(client, "desk", NULL, NULL, REQUEST(3)));
+        expect("done", 3, "");
+    }
+    tf_async_close(client, TF_FOREVER);
+    expect("failed", SERVICE, "closed");
+    ck_assert(tf_event_number(expect("failed", 2, "draining"), "sent") == 0);
+    ck_assert(tf_async_serve(client, "desk", REQUEST(SERVICE)) == TF_ERR_CLOSED);
+    OK(tf_async_publish(client, "news", NULL, 0, REQUEST(3)));
+    expect("done", 3, "");
+    OK(tf_async_export(client, REQUEST(EXPORT), &object));
+    OK(tf_async_call_object(client, object, "open", NULL, REQUEST(3)));
+    tf_async_answer(client, tf_event_number(expect("called", EXPORT, ""), "promise"), NULL);
+    expect("done", 3, "");
+    tf_async_answer(client, promise, NULL);
+    expect("done", 1, "");
+    ck_assert(tf_async_publish(client, "news", NULL, 0, REQUEST(3)) == TF_ERR_CLOSED);
+    finish();
+}
+END_TEST
+
 START_TEST(released_object_lives_until_its_holder_drops_it)
 {
     tf_local object = TF_LOCAL_NONE;
@@ -326,6 +353,7 @@ int main(void)
                                   call_that_waits_beyond_its_timeout_never_starts,
                                   close_waits_for_a_running_call,
                                   closing_leaves_the_name_to_another_instance,
+                                  handler_works_during_a_close_and_waiting_calls_never_start,
                                   released_object_lives_until_its_holder_drops_it,
                                   invalid_arguments_are_refused_at_once,
                                   NULL};

@@ -375,6 +375,7 @@ static bool turn(engine *e)
     has_more |= tf_async_caller_step(&e->caller);
     tf_async_subscriber_step(&e->subscriber);
     tf_async_server_step(&e->server);
+    tf_mailbox_set_handling(e->env.mailbox, tf_async_server_is_busy(&e->server));
     drain_when_idle(e);
 
     const int wait_ms = tf_node_timeout(e->env.node); /* this also sends */

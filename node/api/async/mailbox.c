@@ -27,6 +27,7 @@ struct tf_mailbox {
     activity thread;
     bool is_urgent;   /* something must not wait for the end of a nap */
     bool has_reports; /* of consumers, since the last wait */
+    bool is_handling;
     bool is_shut;
     tf_async_reason refusal; /* once it is closing or shut */
 
@@ -137,13 +138,22 @@ static bool is_confirmation(tf_async_verb verb)
     return verb == TF_ASYNC_CONFIRM || verb == TF_ASYNC_DONE;
 }
 
-static tf_err admit(const tf_mailbox *box, tf_async_verb verb)
+/* A handler's requests look like any others, so all are admitted while one runs. */
+static bool is_allowed_while_closing(const tf_mailbox *box, const tf_async_command *command)
 {
-    const bool is_new_work = tf_async_is_request(verb) || is_confirmation(verb);
-    if (box->is_shut || (box->state.is_closing && is_new_work)) {
+    const bool serves_name = command->verb == TF_ASYNC_SERVE && command->object == TF_LOCAL_NONE;
+    if (serves_name || command->verb == TF_ASYNC_SUBSCRIBE || is_confirmation(command->verb)) {
+        return false;
+    }
+    return box->is_handling || !tf_async_is_request(command->verb);
+}
+
+static tf_err admit(const tf_mailbox *box, const tf_async_command *command)
+{
+    if (box->is_shut || (box->state.is_closing && !is_allowed_while_closing(box, command))) {
         return tf_fail_code(TF_ERR_CLOSED, box->refusal.code, "%s", box->refusal.text);
     }
-    if (tf_async_is_request(verb) && box->queued_bytes > QUEUED_MAX) {
+    if (tf_async_is_request(command->verb) && box->queued_bytes > QUEUED_MAX) {
         return tf_fail_code(TF_ERR_AGAIN, "overloaded", "too many requests are waiting");
     }
     return TF_OK;
@@ -159,7 +169,7 @@ tf_err tf_mailbox_post(tf_mailbox *box, const tf_async_command *command)
         return tf_fail_if(TF_ERR_NOMEM);
     }
     (void)pthread_mutex_lock(&box->lock);
-    const tf_err err = admit(box, command->verb);
+    const tf_err err = admit(box, command);
     if (err != TF_OK) {
         (void)pthread_mutex_unlock(&box->lock);
         free(copy);
@@ -246,6 +256,13 @@ void tf_mailbox_emit(tf_mailbox *box, tf_async_result *result)
     } else {
         tf_list_append(&box->emitted, &result->in_mailbox);
     }
+}
+
+void tf_mailbox_set_handling(tf_mailbox *box, bool is_handling)
+{
+    (void)pthread_mutex_lock(&box->lock);
+    box->is_handling = is_handling;
+    (void)pthread_mutex_unlock(&box->lock);
 }
 
 static void deliver(tf_mailbox *box)

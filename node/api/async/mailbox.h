@@ -13,7 +13,7 @@ void tf_mailbox_free(tf_mailbox *box);
 
 /* -- any thread ---------------------------------------------------------------------------------------------------- */
 
-/* Queues a copy. Requests and confirmations are refused once the client is closing, and everything once it is shut. */
+/* Queues a copy. A closing client refuses new work, except that which its handlers may need. A shut one refuses all. */
 tf_err tf_mailbox_post(tf_mailbox *box, const tf_async_command *command);
 void tf_mailbox_close(tf_mailbox *box, tf_time deadline);
 bool tf_mailbox_is_closing(tf_mailbox *box);
@@ -32,10 +32,12 @@ typedef struct tf_mailbox_state {
     tf_time close_by;
 } tf_mailbox_state;
 
-/* Appends the queued commands to a list. They precede a close that the state shows. */
+/* Appends the queued commands to a list, including all that precede a close that the state shows. */
 tf_mailbox_state tf_mailbox_take(tf_mailbox *box, tf_list *commands);
 /* Takes a result, or NULL if it could not be made. The program gets it at the next wait. */
 void tf_mailbox_emit(tf_mailbox *box, tf_async_result *result);
+/* Tells whether the program has calls to answer. It must precede their delivery. */
+void tf_mailbox_set_handling(tf_mailbox *box, bool is_handling);
 /* Delivers the results, and waits for a command, for input on `fd`, or for the deadline. */
 void tf_mailbox_wait(tf_mailbox *box, int fd, tf_time deadline);
 /* Refuses all further commands for this reason. */

@@ -226,7 +226,7 @@ static void stop_serving(tf_async_server *server, service *s)
         return;
     }
     if (s->number == TF_LOCAL_NONE) {
-        refuse_waiting(server, s, tf_async_failure_of("closed", "the server is closed"));
+        refuse_waiting(server, s, tf_async_failure_of("draining", "the server is shutting down"));
         tf_object_withdraw(server->env->peer, s->name);
     } else {
         refuse_waiting(server, s, tf_async_failure_of("revoked", "the object was revoked"));
