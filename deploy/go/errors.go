@@ -2,7 +2,7 @@ package twofold
 
 import "context"
 
-// Error is the type of every error of this package. A Handler returns one to reject a call.
+// Error is the type of every error of this package. A Handler creates one to reject a call.
 type Error struct {
 	// Code is stable, such as "forbidden", "timeout" or "message_too_large".
 	Code string
@@ -10,6 +10,8 @@ type Error struct {
 	Message string
 	// Sent is true if the outcome is unknown: the message may yet be stored, or the call may have run.
 	Sent bool
+
+	fromLibrary bool // so it is no rejection that a Handler has chosen
 }
 
 // ErrClosed matches the error of using a closed connection, subscription, server or reference.
@@ -34,11 +36,11 @@ func (e *Error) Is(target error) bool {
 }
 
 func usageError(message string) error {
-	return &Error{Code: "usage", Message: message}
+	return &Error{Code: "usage", Message: message, fromLibrary: true}
 }
 
 func closedError(what string) *Error {
-	return &Error{Code: "closed", Message: "the " + what + " is closed"}
+	return &Error{Code: "closed", Message: "the " + what + " is closed", fromLibrary: true}
 }
 
 func contextError(ctx context.Context) error {
@@ -46,8 +48,8 @@ func contextError(ctx context.Context) error {
 	case nil:
 		return nil
 	case context.DeadlineExceeded:
-		return &Error{Code: "timeout", Message: "the context's deadline has passed"}
+		return &Error{Code: "timeout", Message: "the context's deadline has passed", fromLibrary: true}
 	default:
-		return &Error{Code: "cancelled", Message: "the context was cancelled"}
+		return &Error{Code: "cancelled", Message: "the context was cancelled", fromLibrary: true}
 	}
 }

@@ -31,7 +31,7 @@ func loadLibrary() error {
 func failureOf(result C.twofold_result) *Error {
 	defer C.free(unsafe.Pointer(result.code))
 	defer C.free(unsafe.Pointer(result.text))
-	return &Error{Code: C.GoString(result.code), Message: C.GoString(result.text)}
+	return &Error{Code: C.GoString(result.code), Message: C.GoString(result.text), fromLibrary: true}
 }
 
 // A command is one call of the library.
@@ -106,5 +106,5 @@ func bytesOf(field C.twofold_bytes) []byte {
 }
 
 func errorOf(e *event) *Error {
-	return &Error{Code: stringOf(e.code), Message: stringOf(e.text), Sent: bool(e.sent)}
+	return &Error{Code: stringOf(e.code), Message: stringOf(e.text), Sent: bool(e.sent), fromLibrary: true}
 }

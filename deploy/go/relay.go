@@ -68,7 +68,7 @@ func Connect(ctx context.Context, uri string, options ...Option) (*Relay, error)
 	fd, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(C.twofold_fd(r.client)), syscall.F_DUPFD_CLOEXEC, 0)
 	if errno != 0 {
 		C.twofold_free(r.client)
-		return nil, &Error{Code: "io", Message: errno.Error()}
+		return nil, &Error{Code: "io", Message: errno.Error(), fromLibrary: true}
 	}
 	go r.pull(os.NewFile(fd, "twofold"))
 	r.requests.watch(ctx, cookie, r)
@@ -189,7 +189,7 @@ func (r *Relay) stop(cause *Error) {
 	}
 	r.refusal = ErrClosed
 	if !r.closing.Load() {
-		r.refusal = &Error{Code: cause.Code, Message: cause.Message}
+		r.refusal = &Error{Code: cause.Code, Message: cause.Message, fromLibrary: true}
 		r.reportState(State{Reason: cause.Message})
 	}
 	r.life.Unlock()

@@ -21,8 +21,12 @@ type Call struct {
 }
 
 // A Handler answers one call, on a goroutine of its own. The context has the caller's deadline.
-// An *Error reaches the caller. Any other error, or a panic, is logged, and the caller gets the
-// code "failed".
+// An *Error that the program has created reaches the caller. Any other error, including that of a
+// nested call, is logged, and the caller gets the code "failed". The same goes for a panic
+// or runtime.Goexit.
+//
+// A call that leads back to the same object needs a further free handler. Give it a deadline, or
+// all handlers can wait for each other.
 type Handler func(ctx context.Context, call *Call) (Answer, error)
 
 // A Server serves an object under a name.
@@ -128,12 +132,17 @@ func (s *Server) handle(call *Call, promise C.uint64_t, timeout time.Duration) {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
+	err := errors.New("its goroutine exited") // stays if the handler never returns
+	defer func() { s.rejectIfFailed(call, promise, err) }()
 	answer, err := s.runHandler(ctx, call)
 	if err == nil {
 		err = s.answer(promise, answer)
 	}
+}
+
+func (s *Server) rejectIfFailed(call *Call, promise C.uint64_t, err error) {
 	var refusal *Error
-	if errors.As(err, &refusal) && refusal != nil {
+	if errors.As(err, &refusal) && refusal != nil && !refusal.fromLibrary {
 		err = s.reject(promise, refusal.Code, refusal.Message)
 	}
 	if err != nil && s.reject(promise, "failed", "the handler failed") == nil {

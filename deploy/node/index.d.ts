@@ -73,7 +73,10 @@ export interface ConnectOptions extends Wait, LibraryOptions {
   wait?: boolean;
   /** Is told whether a route works, and why not, after each change. The client reconnects without limit. */
   onState?: (state: { connected: boolean; reason: string }) => void;
-  /** Is told of a spooled or timed-out message that is refused later. The default emits a warning. */
+  /**
+   * Is told of a spooled or timed-out message that is refused later, and, with an empty channel, of a handler's answer
+   * that cannot be sent. The default emits a warning.
+   */
   onRefusal?: (channel: string, error: TwofoldError) => void;
 }
 
@@ -240,8 +243,11 @@ export abstract class Reference {
 export type Answer = void | Body | Reference | { body: Body; references?: Reference[] };
 
 /**
- * Answers one call; `timeout` is what remains of the caller's. A TwofoldError reaches the caller. Any other exception
- * emits a warning, and the caller gets "failed".
+ * Answers one call; `timeout` is what remains of the caller's. A TwofoldError that the program has created reaches the
+ * caller. Any other exception, including that of a nested call, emits a warning, and the caller gets "failed".
+ *
+ * A call that leads back to the same object needs a further free handler. Give it a timeout, or all handlers can wait
+ * for each other.
  */
 export type Handler = (method: string, body: Data, call: { timeout?: number }) => Answer | Promise<Answer>;
 

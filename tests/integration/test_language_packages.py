@@ -286,8 +286,11 @@ def test_unread_messages_stay_at_the_relay(world):
 def object_is_served_again_after_a_restart_and_no_call_repeats(world, network, language):
     server, client = connect(world, language), connect(world, language)
     server.do("serve", "desk")
-    for method, code in ("refuse", "sold_out"), ("crash", "failed"), ("swell", "message_too_large"):
-        assert client.fails("call", "desk", method, b"") == code
+    assert client.fails("call", "desk", "refuse", b"") == "sold_out"
+    for method in "crash", "swell", "delegate", *(["exit"] if language == "go" else []):
+        assert client.fails("call", "desk", method, b"") == "failed sent", method
+    server.out.wait_for("refused  failed")
+    server.err.wait_for("not_found")
     server.err.wait_for("a bug")
     running = client.start("call", "desk", "hang", b"")
     server.out.wait_for("hanging")

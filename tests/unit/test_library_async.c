@@ -289,6 +289,16 @@ START_TEST(handler_works_during_a_close_and_waiting_calls_never_start)
 }
 END_TEST
 
+START_TEST(invalid_answer_is_reported_at_both_ends)
+{
+    begin();
+    tf_async_answer_object(client, serve_and_call(), 8);
+    ck_assert(strstr(tf_event_text(expect("refused", 0, "failed"), "text"), "first") != NULL);
+    ck_assert(tf_event_number(expect("failed", 1, "failed"), "sent") == 1);
+    finish();
+}
+END_TEST
+
 START_TEST(released_object_lives_until_its_holder_drops_it)
 {
     tf_local object = TF_LOCAL_NONE;
@@ -354,6 +364,7 @@ int main(void)
                                   close_waits_for_a_running_call,
                                   closing_leaves_the_name_to_another_instance,
                                   handler_works_during_a_close_and_waiting_calls_never_start,
+                                  invalid_answer_is_reported_at_both_ends,
                                   released_object_lives_until_its_holder_drops_it,
                                   invalid_arguments_are_refused_at_once,
                                   NULL};

@@ -1,14 +1,14 @@
 // Checks the types of the program's arguments, and converts them. The library checks their values.
 "use strict";
 const { isAnyArrayBuffer, isDate, isUint8Array } = require("node:util").types;
-const { TwofoldError } = require("./error.js");
+const { libraryError } = require("./error.js");
 
 const FOREVER = -1;
 const TIMEOUT_MAX = 2 ** 31 - 1; // of a C int and of setTimeout; a longer timeout is none
 const DURATIONS = new Set(["ttl", "keepalive", "connect_timeout", "retry_limit", "session_timeout", "rehandshake"]);
 
 /** @param {string} text */
-const usage = (text) => new TwofoldError("usage", text);
+const usage = (text) => libraryError("usage", text);
 
 /**
  * @param {string} what

@@ -2,10 +2,11 @@
 "use strict";
 const { Socket } = require("node:net");
 const check = require("./arguments.js");
-const { TwofoldError, abortError } = require("./error.js");
+const { abortError, libraryError } = require("./error.js");
 const { addon, event, Field, Type, Verb } = require("./native.js");
 
 /**
+ * @typedef {import("./error.js").TwofoldError} TwofoldError
  * @typedef {{verb: number, number?: number, words: string, data?: Uint8Array, references?: BigUint64Array}} Command
  * @typedef {object} Listener gets the events of one request, up to either DONE or a failure
  * @property {(type: number) => void} take
@@ -80,12 +81,12 @@ class Client {
    * @param {number} [timeout]
    */
   run({ verb, number = 0, words, data, references }, subject, timeout = 0) {
-    if (this.#refusal) throw new TwofoldError(this.#refusal.code, this.#refusal.text);
+    if (this.#refusal) throw libraryError(this.#refusal.code, this.#refusal.text);
     try {
       return addon.run(this.handle, verb, subject, number, timeout, words, data, references);
     } catch (error) {
       const { code, message } = /** @type {TwofoldError} */ (error);
-      throw new TwofoldError(code, message);
+      throw libraryError(code, message);
     }
   }
 
@@ -234,7 +235,7 @@ class Client {
 
   /** @param {TwofoldError} cause */
   #stop(cause) {
-    this.#refusal = this.isClosing ? new TwofoldError("closed", "the connection is closed") : cause;
+    this.#refusal = this.isClosing ? libraryError("closed", "the connection is closed") : cause;
     this.isConnected = false;
     if (!this.isClosing) this.#setState(false, cause.text);
     for (const cookie of this.#requests.keys()) this.#fail(cookie, this.#refusal);

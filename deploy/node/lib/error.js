@@ -15,13 +15,36 @@ class TwofoldError extends Error {
   }
 }
 
+/** @type {WeakSet<TwofoldError>} */
+const fromLibrary = new WeakSet();
+
+/**
+ * @param {string} code
+ * @param {string} text
+ * @param {boolean} [sent]
+ */
+function libraryError(code, text, sent) {
+  const error = new TwofoldError(code, text, sent);
+  fromLibrary.add(error);
+  return error;
+}
+
+/**
+ * Whether the program has created it. The library's own code would tell a caller that its call never started.
+ * @param {unknown} error
+ * @returns {error is TwofoldError}
+ */
+function isRejection(error) {
+  return error instanceof TwofoldError && !fromLibrary.has(error);
+}
+
 /**
  * @param {AbortSignal} signal
  * @param {boolean} [sent]
  */
 function abortError(signal, sent = false) {
-  const error = new TwofoldError("cancelled", "the operation was aborted", sent);
+  const error = libraryError("cancelled", "the operation was aborted", sent);
   return Object.assign(error, { name: "AbortError", cause: signal.reason });
 }
 
-module.exports = { TwofoldError, abortError };
+module.exports = { TwofoldError, abortError, isRejection, libraryError };

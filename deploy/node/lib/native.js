@@ -1,8 +1,9 @@
 // Loads the addon, and reads the event that was pulled last.
 "use strict";
-const { TwofoldError } = require("./error.js");
+const { libraryError } = require("./error.js");
 
 /**
+ * @typedef {import("./error.js").TwofoldError} TwofoldError
  * @typedef {object} Addon
  * @property {() => object} create a handle, whose client starts with the verb `open`
  * @property {(handle: object) => void} free
@@ -29,7 +30,7 @@ function load() {
       ? "the addon is not compiled; install the tarball that `npm pack` or deploy/build-release makes"
       : "install libtwofold 0.7 or later (the Debian package libtwofold0), add its folder to LD_LIBRARY_PATH, " +
         `or install this machine's tarball from deploy/build-release: ${message}`;
-    throw new TwofoldError("no_library", advice);
+    throw libraryError("no_library", advice);
   }
 }
 
@@ -63,7 +64,7 @@ const event = {
   },
 
   /** @returns {TwofoldError} */
-  error: () => new TwofoldError(event.text(Field.code), event.text(Field.text), event.number(Field.sent) !== 0),
+  error: () => libraryError(event.text(Field.code), event.text(Field.text), event.number(Field.sent) !== 0),
 };
 
 module.exports = { addon, event, Field, Type, Verb };

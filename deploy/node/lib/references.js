@@ -1,7 +1,7 @@
 // References, and the calls that carry them.
 "use strict";
 const check = require("./arguments.js");
-const { TwofoldError } = require("./error.js");
+const { libraryError } = require("./error.js");
 const { addon, event, Field, Verb } = require("./native.js");
 
 /**
@@ -44,7 +44,7 @@ class Reference {
   static numberOf(client, reference) {
     if (!(reference instanceof Reference)) throw check.usage("each reference must be a Reference or an exported object");
     if (reference.#hold.client !== client) throw check.usage("the reference belongs to another connection");
-    if (reference.#hold.isDropped) throw new TwofoldError("closed", "the reference was dropped");
+    if (reference.#hold.isDropped) throw libraryError("closed", "the reference was dropped");
     return reference.#hold.number;
   }
 

@@ -2,11 +2,12 @@
 "use strict";
 const { inspect } = require("node:util");
 const check = require("./arguments.js");
-const { TwofoldError } = require("./error.js");
+const { isRejection } = require("./error.js");
 const { event, Field, Type, Verb } = require("./native.js");
 const { Reference, numbersOf, readData } = require("./references.js");
 
 /**
+ * @typedef {import("./error.js").TwofoldError} TwofoldError
  * @typedef {import("./client.js").Client} Client
  * @typedef {import("..").Handler} Handler
  */
@@ -29,7 +30,7 @@ function answerOf(client, result) {
  * @param {unknown} error
  */
 function rejectionOf(method, error) {
-  if (error instanceof TwofoldError) return [error.code, error.text];
+  if (isRejection(error)) return [error.code, error.text];
   const warning = `the handler of the method ${JSON.stringify(method)} failed`;
   process.emitWarning(warning, { type: "TwofoldWarning", detail: inspect(error) });
   return ["failed", "the handler failed"];

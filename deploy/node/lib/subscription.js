@@ -1,9 +1,10 @@
 "use strict";
 const check = require("./arguments.js");
-const { TwofoldError, abortError } = require("./error.js");
+const { abortError, libraryError } = require("./error.js");
 const { event, Field, Type, Verb } = require("./native.js");
 
 /**
+ * @typedef {import("./error.js").TwofoldError} TwofoldError
  * @typedef {import("./client.js").Client} Client
  * @typedef {import("..").Gap} Gap
  */
@@ -140,7 +141,7 @@ class Subscription {
    * @returns {Promise<void>}
    */
   #sleep(ms, signal) {
-    if (ms <= 0) throw new TwofoldError("timeout", "no message arrived in time");
+    if (ms <= 0) throw libraryError("timeout", "no message arrived in time");
     return new Promise((resolve) => {
       const wake = () => {
         clearTimeout(timer);

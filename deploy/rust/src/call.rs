@@ -98,7 +98,7 @@ impl Reference {
         if Arc::ptr_eq(&self.0.client, client) {
             Ok(self.0.number)
         } else {
-            Err(Error::new(
+            Err(Error::library(
                 "usage",
                 "the reference belongs to another connection",
             ))

@@ -118,7 +118,7 @@ fn literal(text: &'static str) -> Text {
 }
 
 fn c_string(text: impl Into<Vec<u8>>) -> Result<CString> {
-    CString::new(text).map_err(|_| Error::new("usage", "a name or an option contains NUL"))
+    CString::new(text).map_err(|_| Error::library("usage", "a name or an option contains NUL"))
 }
 
 unsafe fn string(text: Text) -> String {
@@ -135,7 +135,7 @@ unsafe fn found(address: Opaque) -> Result<Opaque> {
     let cause = string(dlerror());
     let advice = "install libtwofold 0.7 or later (the Debian package libtwofold0), \
                   or add its folder to LD_LIBRARY_PATH";
-    Err(Error::new("no_library", format!("{advice}: {cause}")))
+    Err(Error::library("no_library", format!("{advice}: {cause}")))
 }
 
 fn load() -> Result<&'static Library> {
@@ -180,7 +180,7 @@ impl Library {
             return Ok(());
         }
         let code = unsafe { string((self.tf_error_code)()) };
-        Err(Error::new(code, unsafe { string((self.tf_error_text)()) }))
+        Err(Error::library(code, unsafe { string((self.tf_error_text)()) }))
     }
 
     fn request(
@@ -390,9 +390,8 @@ impl Event<'_> {
 
     pub fn error(&self) -> Error {
         Error {
-            code: self.text("code\0"),
-            message: self.text("text\0"),
             sent: self.number("sent\0") != 0,
+            ..Error::library(self.text("code\0"), self.text("text\0"))
         }
     }
 }

@@ -62,7 +62,7 @@ impl Options {
         thread::Builder::new()
             .name("twofold".into())
             .spawn(move || client.pull(events, self.callbacks))
-            .map_err(|error| Error::new("io", format!("cannot start a thread: {error}")))?;
+            .map_err(|error| Error::library("io", format!("cannot start a thread: {error}")))?;
         Ok(relay.cancelled_by_drop(handle, FIRST_COOKIE))
     }
 }

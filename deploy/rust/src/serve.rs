@@ -45,8 +45,9 @@ impl Service {
         };
         let (handler, own_client) = (self.handler.clone(), client.clone());
         let job = move || {
+            let method = request.method.clone();
             if let Err(error) = answer(&own_client, promise, &handler, request) {
-                own_client.handle.reject(promise, error);
+                own_client.handle.reject(promise, rejection(&method, error));
             }
         };
         if let Err(cause) = client.handlers.run(job) {
@@ -54,6 +55,16 @@ impl Service {
             client.handle.reject(promise, error);
         }
     }
+}
+
+/// The library's own code would tell the caller that its call never started.
+fn rejection(method: &str, error: Error) -> Error {
+    if !error.is_from_library {
+        return error;
+    }
+    let cause = error.to_string();
+    eprintln!("twofold: the handler of the method {method:?} failed: {cause:?}");
+    Error::new("failed", "the handler failed")
 }
 
 fn answer(client: &Arc<Client>, promise: u64, handler: &Handler, request: Request) -> Result<()> {
@@ -69,7 +80,7 @@ fn answer(client: &Arc<Client>, promise: u64, handler: &Handler, request: Reques
         Some(object) if answer.body.is_empty() && passed.is_empty() => {
             handle.answer_object(promise, object.number_in(client)?)
         }
-        Some(_) => return Err(Error::new("failed", "the answer has an object and data")),
+        Some(_) => return Err(Error::library("usage", "the answer has an object and data")),
     }
     Ok(())
 }
@@ -107,8 +118,11 @@ impl Listener for Service {
 
 impl Relay {
     /// Serves an object under a name, also after each reconnection. The handler runs on the
-    /// connection's own threads, where it may block. Its error reaches the caller, and a panic
-    /// becomes the code `failed`.
+    /// connection's own threads, where it may block. An error from [`Error::new`] reaches the caller.
+    /// Any other, such as that of a nested call, is printed and becomes the code `failed`, like a panic.
+    ///
+    /// A call that leads back to the same object needs a further free handler. Give it a timeout, or
+    /// all handlers can wait for each other.
     pub fn serve<H>(&self, name: &str, handler: H) -> Pending<Server>
     where
         H: Fn(Request) -> Result<Answer> + Send + Sync + 'static,
@@ -122,7 +136,7 @@ impl Relay {
         H: Fn(Request) -> Result<Answer> + Send + Sync + 'static,
     {
         if options.on_drop.is_some() {
-            return Pending::failed(Error::new("usage", "on_drop is only for exported objects"));
+            return Pending::failed(Error::library("usage", "on_drop is only for exported objects"));
         }
         let client = self.client();
         let (resolver, server) = pending();

@@ -316,20 +316,19 @@ tf_err tf_async_revoke(tf_async *client, tf_local object, bool hard, const char 
 void tf_async_answer(tf_async *client, uint64_t promise, const tf_payload *answer)
 {
     tf_async_command command = {.verb = TF_ASYNC_ANSWER, .promise = promise};
-    if (read_payload(&command, answer) == TF_OK) {
-        (void)post(client, &command);
-    } else {
-        tf_async_reject(client, promise, tf_error_code(), tf_error_text());
+    if (read_payload(&command, answer) != TF_OK) {
+        command.text = tf_error_text();
     }
+    (void)post(client, &command);
 }
 
 void tf_async_answer_object(tf_async *client, uint64_t promise, tf_local object)
 {
+    tf_async_command command = {.verb = TF_ASYNC_ANSWER, .promise = promise, .object = object};
     if (object == TF_LOCAL_NONE) {
-        tf_async_reject(client, promise, "usage", "the answer has no object");
-    } else {
-        (void)post(client, &(tf_async_command){.verb = TF_ASYNC_ANSWER, .promise = promise, .object = object});
+        command.text = "it has no object";
     }
+    (void)post(client, &command);
 }
 
 void tf_async_reject(tf_async *client, uint64_t promise, const char *code, const char *text)

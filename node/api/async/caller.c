@@ -157,7 +157,7 @@ void tf_async_caller_add(tf_async_caller *caller, tf_async_command **command)
 static void note_rejection(tf_async_caller *caller, call_task *call, tf_async_failure failure)
 {
     /* The last three may be failures that a handler has met, and passes on. */
-    static const char *const undecided[] = {"disconnected", "unknown", "timeout", "cancelled", "closed"};
+    static const char *const undecided[] = {"disconnected", "unknown", "failed", "timeout", "cancelled", "closed"};
     for (size_t i = 0; i < sizeof(undecided) / sizeof(undecided[0]); i++) {
         call->task.sent |= tf_async_failure_is(failure, undecided[i]);
     }

@@ -42,7 +42,7 @@ typedef struct tf_async_command {
     const char *name; /* or the URI */
     const char *method;
     const char *code;
-    const char *text;
+    const char *text; /* of an answer: why it is invalid, or NULL */
     tf_options_list options;
     tf_payload payload;
 } tf_async_command;

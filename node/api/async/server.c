@@ -29,6 +29,7 @@ typedef struct job {
     tf_async_result *called; /* while it waits */
     tf_local object;
     tf_local promise; /* TF_LOCAL_NONE: no answer is wanted */
+    tf_quoted method;
 } job;
 
 static service *service_at(tf_list_node *node)
@@ -129,6 +130,7 @@ static tf_err add_job(tf_async_server *server, service *s, const tf_node_event *
     const tf_time now = tf_edge_now();
     const int left_ms = tf_call_time_left(server->env->node);
     j->called->deadline = left_ms < 0 ? TF_NEVER : now + (tf_time)left_ms * TF_MS;
+    j->method = tf_quote(event->name);
     j->object = s->local;
     j->promise = event->local;
     tf_list_append(&s->waiting, &j->in_service);
@@ -152,6 +154,9 @@ void tf_async_server_note_call(tf_async_server *server, const tf_node_event *eve
 
 static tf_err answer(tf_async_server *server, tf_local promise, const tf_async_command *command)
 {
+    if (command->text != NULL) {
+        return tf_fail(TF_ERR_USAGE, "%s", command->text);
+    }
     tf_local passed[TF_REFS_PER_MESSAGE];
     const bool is_object = command->object != TF_LOCAL_NONE;
     const tf_local *numbers = is_object ? &command->object : command->payload.references;
@@ -164,10 +169,21 @@ static tf_err answer(tf_async_server *server, tf_local promise, const tf_async_c
         err = tf_promise_answer_with(server->env->node, promise, &payload);
     }
     if (err != TF_OK) {
-        return tf_fail_code(err, tf_error_code(), "cannot send the answer: %s", tf_error_text());
+        return err;
     }
     tf_async_references_lend(server->references, passed, count);
     return TF_OK;
+}
+
+/* The handler has run. The last failure's own code would tell the caller that the call was refused. */
+static void fail_answer(const tf_async_server *server, const job *j)
+{
+    (void)tf_fail_code(TF_ERR_USAGE, "failed", "cannot send the answer of the method %s: %s", j->method.text,
+                       tf_error_text());
+    const tf_async_failure failure = tf_async_last_failure();
+    const tf_node_event event = {.code = failure.code, .text = failure.text};
+    tf_mailbox_emit(server->env->mailbox, tf_async_result_new(TF_EVENT_REFUSED, 0, &event));
+    reject(server, j->promise, failure);
 }
 
 void tf_async_server_reply(tf_async_server *server, const tf_async_command *command)
@@ -179,7 +195,7 @@ void tf_async_server_reply(tf_async_server *server, const tf_async_command *comm
     if (command->verb == TF_ASYNC_REJECT) {
         reject(server, j->promise, tf_async_failure_of(command->code, command->text));
     } else if (j->promise != TF_LOCAL_NONE && answer(server, j->promise, command) != TF_OK) {
-        reject(server, j->promise, tf_async_last_failure());
+        fail_answer(server, j);
     }
     service *s = tf_async_map_find(&server->by_local, j->object);
     (void)tf_map_remove(&server->running, command->promise);

@@ -73,6 +73,10 @@ func handle(ctx context.Context, call *twofold.Call) (twofold.Answer, error) {
 		return twofold.Answer{}, &twofold.Error{Code: "sold_out", Message: "no tea"}
 	case "swell":
 		return twofold.Answer{Body: make([]byte, 2<<20)}, nil
+	case "delegate":
+		return relay.Call(ctx, "desk/absent", "echo", nil)
+	case "exit":
+		runtime.Goexit()
 	case "crash":
 		panic("a bug")
 	case "hang":

@@ -27,6 +27,8 @@ async function handle(method, data) {
       throw new TwofoldError("sold_out", "no tea");
     case "swell":
       return Buffer.alloc(2 << 20);
+    case "delegate":
+      return relay.call("desk/absent", "echo");
     case "crash":
       throw new Error("a bug");
     case "hang":

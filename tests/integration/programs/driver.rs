@@ -92,6 +92,7 @@ fn handle(call: Request) -> Result<Answer> {
         )),
         "refuse" => Err(Error::new("sold_out", "no tea")),
         "swell" => Ok(Answer::data(vec![0; 2 << 20])),
+        "delegate" => get(&RELAY).call("desk/absent", "echo", "").wait(),
         "crash" => panic!("a bug"),
         "hang" => {
             println!("hanging");
