@@ -152,8 +152,10 @@ func (r *Relay) pull(bell *os.File) {
 			_, _ = bell.Read(rings) // only to wait
 		case e.cookie != 0:
 			r.requests.dispatch(&e)
-		case e.kind == C.EVENT_CONNECTED || e.kind == C.EVENT_DISCONNECTED:
-			r.reportState(State{Connected: e.kind == C.EVENT_CONNECTED, Reason: stringOf(e.text)})
+		case e.kind == C.EVENT_CONNECTED:
+			r.reportState(State{Connected: true})
+		case e.kind == C.EVENT_DISCONNECTED:
+			r.reportOutage(errorOf(&e))
 		case e.kind == C.EVENT_REFUSED:
 			r.reportRefusal(stringOf(e.channel), errorOf(&e))
 		case e.kind == C.EVENT_STOPPED:
@@ -167,6 +169,13 @@ func (r *Relay) reportState(state State) {
 	r.connected.Store(state.Connected)
 	if r.onState != nil {
 		r.callbacks.add(func() { r.onState(state) })
+	}
+}
+
+func (r *Relay) reportOutage(cause *Error) {
+	r.reportState(State{Reason: cause.Message})
+	if r.onState == nil && cause.Code == "wrong_host" {
+		r.callbacks.add(func() { log.Print(cause) })
 	}
 }
 

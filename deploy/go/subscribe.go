@@ -196,5 +196,5 @@ func (r *Relay) readMessage(e *event) *Message {
 }
 
 func logGap(gap Gap) {
-	log.Printf("twofold: messages of %q were skipped: %q", gap.Channel, gap.Code)
+	log.Printf("twofold: channel %q: %s", gap.Channel, gap.Message)
 }

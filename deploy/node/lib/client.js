@@ -203,8 +203,9 @@ class Client {
       case Type.FAILED:
         return this.#fail(cookie, event.error());
       case Type.CONNECTED:
+        return this.#setState(true, "");
       case Type.DISCONNECTED:
-        return this.#setState(type === Type.CONNECTED, event.text(Field.text));
+        return this.#reportOutage(event.error());
       case Type.REFUSED:
         return this.#reportRefusal(event.text(Field.channel), event.error());
       case Type.STOPPED:
@@ -222,6 +223,12 @@ class Client {
     const { onState } = this.#options;
     this.isConnected = connected;
     if (onState) setImmediate(onState, { connected, reason }); // by then, `connect` has returned the connection
+  }
+
+  /** @param {TwofoldError} cause */
+  #reportOutage(cause) {
+    this.#setState(false, cause.text);
+    if (!this.#options.onState && cause.code === "wrong_host") process.emitWarning(cause);
   }
 
   /**

@@ -53,8 +53,8 @@ function readGap() {
 }
 
 /** @param {Gap} gap */
-function warnOfGap({ channel, code }) {
-  process.emitWarning(`messages of ${JSON.stringify(channel)} were skipped: ${JSON.stringify(code)}`, "TwofoldWarning");
+function warnOfGap({ channel, text }) {
+  process.emitWarning(`channel ${JSON.stringify(channel)}: ${text}`, "TwofoldWarning");
 }
 
 class Subscription {

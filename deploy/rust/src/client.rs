@@ -134,7 +134,7 @@ impl Client {
         let cookie = event.number("cookie\0");
         let listener = match event.kind() {
             library::CONNECTED => return self.set_state(true, String::new(), callbacks),
-            library::DISCONNECTED => return self.set_state(false, event.text("text\0"), callbacks),
+            library::DISCONNECTED => return self.report_outage(event.error(), callbacks),
             library::REFUSED => return self.report_refusal(event, callbacks),
             library::FAILED => return self.fail(cookie, event.error()),
             library::DONE => lock(&self.listeners).remove(&cookie),
@@ -149,6 +149,13 @@ impl Client {
         self.is_connected.store(connected, Relaxed);
         if let Some(on_state) = callbacks.on_state.clone() {
             self.report(move || on_state(State { connected, reason }));
+        }
+    }
+
+    fn report_outage(&self, cause: Error, callbacks: &Callbacks) {
+        self.set_state(false, cause.message.clone(), callbacks);
+        if callbacks.on_state.is_none() && cause.code == "wrong_host" {
+            self.report(move || eprintln!("twofold: {cause}"));
         }
     }
 

@@ -171,10 +171,7 @@ impl Feed {
     fn report(&self, gap: Gap) {
         match &self.on_gap {
             Some(on_gap) => on_gap(gap),
-            None => eprintln!(
-                "twofold: messages of {:?} were skipped: {:?}",
-                gap.channel, gap.code
-            ),
+            None => eprintln!("twofold: channel {:?}: {}", gap.channel, gap.message),
         }
     }
 }

@@ -108,7 +108,8 @@ static void watch_routes(engine *e)
         tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_CONNECTED, 0, NULL));
         finish_opening(e);
     } else {
-        const tf_node_event event = {.text =
+        const tf_node_event event = {.code = tf_slice_str(e->cause == TF_WAIT_WRONG_HOST ? "wrong_host" : ""),
+                                     .text =
                                          has_cause && wait.text.len > 0 ? wait.text : tf_slice_str("no route works")};
         tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_DISCONNECTED, 0, &event));
     }

@@ -1,5 +1,6 @@
 #include "node/api/async/subscriber.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "node/api/named.h"
@@ -249,13 +250,30 @@ static tf_async_history *history_of(tf_async_subscriber *subscriber, const feed 
     return tf_async_histories_find(&subscriber->histories, &f->histories, tf_fields_channel_of(event));
 }
 
+/* Gives the gap a text that a program can log as it is. */
+static void deliver_gap(tf_async_subscriber *subscriber, feed *f, tf_node_event gap)
+{
+    char text[TF_WHY_MAX];
+    if (tf_slice_eq(gap.code, tf_slice_str("epoch"))) {
+        (void)tf_why(text, "its history has changed, as after a restore, so messages may be missing or repeated");
+    } else if (gap.seq == gap.first + 1) {
+        (void)tf_why(text, "message %" PRIu64 " was skipped: %s", gap.first, tf_quote(gap.code).text);
+    } else if (gap.seq > gap.first) {
+        (void)tf_why(text, "messages %" PRIu64 " to %" PRIu64 " were skipped: %s", gap.first, gap.seq - 1,
+                     tf_quote(gap.code).text);
+    } else {
+        (void)tf_why(text, "messages may be missing: %s", tf_quote(gap.code).text);
+    }
+    gap.text = tf_slice_str(text);
+    deliver(subscriber, f, &gap, 0);
+}
+
 static void end_history(tf_async_subscriber *subscriber, feed *f, const tf_node_event *event)
 {
-    const tf_node_event gap = {
-        .type = TF_EVENT_GAP, .name = tf_fields_channel_of(event), .code = event->code, .text = event->text};
+    const tf_node_event gap = {.type = TF_EVENT_GAP, .name = tf_fields_channel_of(event), .code = event->code};
     tf_async_histories_end(&subscriber->histories, history_of(subscriber, f, event));
     if (f->state == OPEN) {
-        deliver(subscriber, f, &gap, 0);
+        deliver_gap(subscriber, f, gap);
     }
 }
 
@@ -272,7 +290,7 @@ static void note_delivery(tf_async_subscriber *subscriber, feed *f, const tf_nod
     } else if (is_gap && tf_async_failure_is(tf_async_failure_in(event), "epoch")) {
         end_history(subscriber, f, event);
     } else if (is_gap) {
-        deliver(subscriber, f, event, 0);
+        deliver_gap(subscriber, f, *event);
     } else if (event->type == TF_EVENT_SUBSCRIBED && is_about_whole_feed(f, event)) {
         announce(subscriber, f, event);
     }
