@@ -57,7 +57,7 @@ export interface LibraryOptions {
   spoolMove?: boolean;
   spoolSize?: Size;
   stopWhenRefused?: boolean;
-  store?: string;
+  store?: string | false;
   storeBytes?: Size;
   windowBytes?: Size;
   windowSegments?: number;
@@ -68,7 +68,7 @@ export interface ConnectOptions extends Wait, LibraryOptions {
   /** The key file, which is created if it is missing. Ids and durable names belong to the key, so keep the file. */
   identity?: string;
   /** A directory that keeps each message until the relay has it. A publish then waits only for the local disk. */
-  spool?: string;
+  spool?: string | false;
   /** With false, which is the default with a spool, `connect` resolves before the relay is reached. */
   wait?: boolean;
   /** Is told whether a route works, and why not, after each change. The client reconnects without limit. */
@@ -114,13 +114,13 @@ export interface Relay {
 /** The options of `publish`. */
 export interface PublishOptions extends Wait {
   /** Makes the publish safe to repeat: a channel stores each id of one key once. Characters: A-Z a-z 0-9 . _ : ~ - */
-  id?: string;
+  id?: string | false;
   /** Up to 16 KiB that accompany the body. */
-  meta?: Body;
+  meta?: Body | false;
   /** Subscribers skip the message this long after the call. */
-  ttl?: Duration;
+  ttl?: Duration | false;
   /** Subscribers skip the message after this time. */
-  expires?: Date;
+  expires?: Date | false;
   /** How the channel shares a slow link. */
   priority?: "high" | "normal" | "low";
   /** With false, the channel's messages wait while a metered route carries the connection. */
@@ -150,14 +150,14 @@ export interface Copy {
 
 /** The options of `subscribe`. The timeout applies until the relay has accepted. */
 export interface SubscribeOptions extends Wait {
-  /** "new" (the default), "first", "last", a time ago such as "1h", a seq or a date. */
+  /** "new" (the default), "first", "last", a time ago such as "1h", a seq or a Date. A number is never a time. */
   start?: string | number | Date;
   /** The relay keeps the position under this name and the connection's key. `start` applies only the first time. */
-  durable?: string;
+  durable?: string | false;
   /** With false, it skips the messages that were sent with this key. */
   echo?: boolean;
   /** One worker's part of a pattern's channels, such as "2/4". */
-  share?: string;
+  share?: string | false;
   /** With false, a missing channel is an error. */
   create?: boolean;
   /** Accepts a channel that is missing and is not created, and delivers it once it exists. */
@@ -182,8 +182,8 @@ export interface Message {
   readonly channel: string;
   readonly seq: number;
   readonly body: Bytes;
-  /** The body, decoded as UTF-8. */
-  readonly text: string;
+  /** The body, decoded as UTF-8. It is an inherited getter, so `{ ...message }` and JSON.stringify leave it out. */
+  get text(): string;
   readonly meta: Bytes;
   /** The same whenever this message is delivered again. */
   readonly fingerprint: string;

@@ -6,6 +6,14 @@ const { libraryError } = require("./error.js");
 const FOREVER = -1;
 const TIMEOUT_MAX = 2 ** 31 - 1; // of a C int and of setTimeout; a longer timeout is none
 const DURATIONS = new Set(["ttl", "keepalive", "connect_timeout", "retry_limit", "session_timeout", "rehandshake"]);
+const FLAGS = new Set([
+  "create", "create_key", "echo", "exclusive", "join", "metered", "receipt", "relay", "spool_move", "stop_when_refused",
+  "wait", "wait_for_channel",
+]);
+const TEXTS = new Set(["durable", "id", "identity", "name", "remote", "share", "spool", "store"]);
+const OFF_IF_FALSE = new Set(["durable", "expires", "id", "meta", "share", "spool", "store", "ttl"]);
+const MENTIONED_OPTION = /^\w+(?=: invalid value)|(?<=^| )(?:spool_move|spool_size|create_key)\b/g;
+const SEQ_MAX = 1e12; // no channel gets this far, and Date.now() has been beyond it since 2001
 
 /** @param {string} text */
 const usage = (text) => libraryError("usage", text);
@@ -53,11 +61,17 @@ function callback(what, value) {
 }
 
 /**
+ * @param {string} key
  * @param {string} name as the library spells it
  * @param {unknown} value
  */
-function optionText(name, value) {
-  if (typeof value === "boolean") return value ? "yes" : "no";
+function optionText(key, name, value) {
+  if (typeof value === "string" || TEXTS.has(name)) return value;
+  if (FLAGS.has(name) && typeof value !== "boolean") throw usage(`${key} must be true or false`);
+  if (typeof value === "boolean") return String(value);
+  if (name === "start" && typeof value === "number" && value > SEQ_MAX) {
+    throw usage("start takes a number as a seq; for a time, give a Date");
+  }
   if (typeof value === "number" && DURATIONS.has(name)) return value === Infinity ? "never" : `${Math.ceil(value)}ms`;
   if (typeof value === "number" || typeof value === "bigint") return String(value);
   return isDate(value) ? value.toJSON() : value;
@@ -68,13 +82,14 @@ function optionText(name, value) {
  * @param {unknown} value
  */
 function option(key, value) {
+  if (value === false && OFF_IF_FALSE.has(key)) return "";
   if (key === "meta") return `meta_hex\0${Buffer.from(bytes(key, value)).toString("hex")}\0`;
   if (key === "expires") {
     if (!isDate(value)) throw usage("expires must be a Date; ttl takes milliseconds from now");
     return `expires_ms\0${Math.max(1, value.getTime())}\0`; // 0 means never
   }
   const name = key.replace(/[A-Z]/g, (letter) => "_" + letter.toLowerCase());
-  return word("an option's name", name) + word(key, optionText(name, value));
+  return word("an option's name", name) + word(key, optionText(key, name, value));
 }
 
 /**
@@ -96,4 +111,20 @@ function options(given, own) {
   return words;
 }
 
-module.exports = { FOREVER, bytes, callback, options, signal, timeout, usage, word };
+/**
+ * Spells the options in one of the library's errors as the program does. Values and paths stay as they are.
+ * @param {string} text
+ */
+function respell(text) {
+  const names = text.startsWith("unknown option") ? /\w+/g : MENTIONED_OPTION;
+  return text
+    .replace(", meta_hex,", ",")
+    .replace(names, (name) => (name === "expires_ms" ? "expires" : camelCase(name)));
+}
+
+/** @param {string} name */
+function camelCase(name) {
+  return name.replace(/_([a-z])/g, (_, letter) => letter.toUpperCase());
+}
+
+module.exports = { FOREVER, bytes, callback, options, respell, signal, timeout, usage, word };

@@ -57,7 +57,9 @@ class Client {
    */
   async open(words) {
     try {
-      return await new Promise((resolve, fail) => {
+      return await new Promise((resolve, reject) => {
+        /** @param {TwofoldError} error */
+        const fail = (error) => reject(error.code === "usage" ? check.usage(check.respell(error.text)) : error);
         this.submit({ verb: Verb.open, words }, this.#options, { take: () => resolve(event.text(Field.id)), fail });
         this.#bell = new Socket({ fd: addon.fd(this.handle), writable: false }).on("data", () => this.#pull());
         running.add(this);
@@ -86,7 +88,7 @@ class Client {
       return addon.run(this.handle, verb, subject, number, timeout, words, data, references);
     } catch (error) {
       const { code, message } = /** @type {TwofoldError} */ (error);
-      throw libraryError(code, message);
+      throw libraryError(code, check.respell(message));
     }
   }
 

@@ -115,18 +115,27 @@ const commands = {
     await assert.rejects(relay.publish("news", { text: "tea" }), { code: "usage" });
     await assert.rejects(relay.call("desk", "echo", "", { references: [1] }), { code: "usage" });
     await assert.rejects(relay.serve("desk"), { code: "usage" });
+    await assert.rejects(relay.publish("news", "", { id: NaN }), { code: "usage" });
+    for (const options of [{ durable: true }, { start: Date.now() }, { start: true }, { echo: 0 }]) {
+      await assert.rejects(relay.subscribe("news", options), { code: "usage" });
+    }
+    await assert.rejects(relay.subscribe("news", { startAt: 1 }), { text: /startAt.*waitForChannel/ });
+    await assert.rejects(connect("local", { retryLimit: "long" }), { text: /^retryLimit: / });
   },
   async check_online() {
     const controller = new AbortController();
-    const options = { signal: controller.signal, start: new Date(1), waitForChannel: true };
+    const options = { signal: controller.signal, start: new Date(1), waitForChannel: true, durable: false };
     const bytes = new TextEncoder().encode("a\u2028b");
     for (const each of ["a\u2028b", bytes.buffer, new DataView(bytes.buffer, 4), ""]) relay.publish("news", each);
     bytes.fill(0);
     const texts = [];
     for await (const m of await relay.subscribe("news", options)) {
+      assert.equal(m.done(), false);
       if (texts.push(m.text) === 3) controller.abort();
     }
     assert.deepEqual(texts, ["a\u2028b", "a\u2028b", "b"]);
+    const direct = await connect("local", { spool: false });
+    assert.equal((await direct.publish("news2", "")).seq, 1);
   },
 };
 
