@@ -440,9 +440,9 @@ def manual_installs_the_package_and_examples_run(world, _network, language):
 
     consumer = launch(world, [*example(language, "consume"), "local"])
     consumer.out.wait_for('"2 valves"')
-    lib.until(lambda: position(world, "orders") == 2)
     consumer.signal(signal.SIGTERM)
-    consumer.ends(-signal.SIGTERM if language == "rust" else 0)
+    consumer.ends(0)
+    assert position(world, "orders") == 2
     output = launch(world, [*example(language, "lend"), "local"]).succeeds()
     assert output.replace(b"twofold: ", b"") == b"done: unlock\ntaken_back: the loan has ended\n"
 
