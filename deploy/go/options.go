@@ -31,7 +31,8 @@ func NoWait() Option { return With("wait", "no") }
 func OnState(report func(State)) Option { return Option{name: "OnState", local: report} }
 
 // OnRefusal gives Connect a function for messages that are refused after their publish has
-// returned, because they were spooled or had timed out. By default, these are logged.
+// returned, because they were spooled or had timed out. By default, these are logged. It is
+// also told, with an empty channel, of a Handler's answer that cannot be sent.
 func OnRefusal(report func(channel string, err *Error)) Option {
 	return Option{name: "OnRefusal", local: report}
 }

@@ -447,6 +447,23 @@ def manual_installs_the_package_and_examples_run(world, _network, language):
     assert output.replace(b"twofold: ", b"") == b"done: unlock\ntaken_back: the loan has ended\n"
 
 
+def test_gap_and_replaced_relay_are_logged_by_default(world):
+    relay = world.relay("--accept", "any")
+    world.twofold("pub", relay.uri, "orders", "first").ends(0)
+    world.twofold("pub", relay.uri, "orders", "old", "--expires", "1ms").ends(0)
+    world.twofold("pub", relay.uri, "orders", "last").ends(0)
+    consumers = []
+    for language in LANGUAGES:
+        os.mkdir(world.path(language))  # for a key of its own
+        consumers.append(launch(world, ["env", "-C", language, *example(language, "consume"), relay.uri]))
+        consumers[-1].err.wait_for('channel "orders": message 2 was skipped')
+    relay.signal(signal.SIGTERM)
+    relay.wait()
+    world.relay("--accept", "any", listen=relay.address, data="replacement")
+    for consumer in consumers:
+        consumer.err.wait_for("wrong_host")
+
+
 def test_packages_have_the_version_of_the_library(world):
     version = world.twofold("--version").succeeds().split()[1].decode()
     assert json.loads((ROOT / "deploy/node/package.json").read_text())["version"] == version

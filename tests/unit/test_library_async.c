@@ -54,7 +54,8 @@ static const tf_event *next(void)
 static const tf_event *expect(const char *type, uint64_t cookie, const char *code)
 {
     const tf_event *event = next();
-    ck_assert_str_eq(tf_event_text(event, "code"), code);
+    ck_assert_msg(strcmp(tf_event_text(event, "code"), code) == 0, "expected %s with \"%s\", got \"%s\": %s", type,
+                  code, tf_event_text(event, "code"), tf_event_text(event, "text"));
     ck_assert_str_eq(tf_event_text(event, "type"), type);
     ck_assert_uint_eq(tf_event_number(event, "cookie"), cookie);
     return event;
@@ -279,9 +280,8 @@ START_TEST(handler_works_during_a_close_and_waiting_calls_never_start)
     OK(tf_async_publish(client, "news", NULL, 0, REQUEST(3)));
     expect("done", 3, "");
     OK(tf_async_export(client, REQUEST(EXPORT), &object));
-    OK(tf_async_call_object(client, object, "open", NULL, REQUEST(3)));
-    tf_async_answer(client, tf_event_number(expect("called", EXPORT, ""), "promise"), NULL);
-    expect("done", 3, "");
+    OK(tf_async_call(client, "absent", "open", NULL, REQUEST(3)));
+    expect("failed", 3, "not_found");
     tf_async_answer(client, promise, NULL);
     expect("done", 1, "");
     ck_assert(tf_async_publish(client, "news", NULL, 0, REQUEST(3)) == TF_ERR_CLOSED);

@@ -180,7 +180,9 @@ impl Library {
             return Ok(());
         }
         let code = unsafe { string((self.tf_error_code)()) };
-        Err(Error::library(code, unsafe { string((self.tf_error_text)()) }))
+        Err(Error::library(code, unsafe {
+            string((self.tf_error_text)())
+        }))
     }
 
     fn request(

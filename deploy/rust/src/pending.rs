@@ -160,7 +160,9 @@ pub(crate) fn block_on<T>(
         }
         match deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
             None => thread::park(),
-            Some(Duration::ZERO) => return Err(Error::library("timeout", "nothing arrived in time")),
+            Some(Duration::ZERO) => {
+                return Err(Error::library("timeout", "nothing arrived in time"))
+            }
             Some(left) => thread::park_timeout(left),
         }
     }

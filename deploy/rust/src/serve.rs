@@ -136,7 +136,10 @@ impl Relay {
         H: Fn(Request) -> Result<Answer> + Send + Sync + 'static,
     {
         if options.on_drop.is_some() {
-            return Pending::failed(Error::library("usage", "on_drop is only for exported objects"));
+            return Pending::failed(Error::library(
+                "usage",
+                "on_drop is only for exported objects",
+            ));
         }
         let client = self.client();
         let (resolver, server) = pending();
