@@ -49,9 +49,11 @@ enum {
  *
  * These events have the cookie 0:
  *   TF_EVENT_CONNECTED     a route works
- *   TF_EVENT_DISCONNECTED  text. No route works, or the cause of that has changed. The client keeps dialling
+ *   TF_EVENT_DISCONNECTED  text. No route works, or the cause of that has changed. The client keeps dialling.
+ *                          code: "wrong_host" if another key answers, or else empty
  *   TF_EVENT_REFUSED       channel, client_id, code, text. A message was refused after its outcome: it was spooled, or
- *                          had timed out. sent: it stays in the spool, or may be stored */
+ *                          had timed out. sent: it stays in the spool, or may be stored. Without a channel and with the
+ *                          code "failed", an answer could not be sent; that fails no flush or close */
 TF_MUST_CHECK tf_err tf_async_open(tf_async **out, const char *uri, const tf_async_request *request);
 
 /* Takes the next event, which is valid until the next pull. NULL: the timeout has passed, a signal handler has run, or
@@ -68,7 +70,10 @@ void tf_async_cancel(tf_async *client, uint64_t cookie);
 TF_MUST_CHECK tf_err tf_async_flush(tf_async *client, const tf_async_request *request);
 /* Refuses new requests, ends subscriptions and servers with "closed", and lets publishes, confirmations, calls and
  * answers finish. TF_EVENT_STOPPED follows: with "timeout" if some did not, or with a refusal that no flush has
- * reported. Messages that stay in a spool are no failure. A further call can shorten the timeout. */
+ * reported. Messages that stay in a spool are no failure. A further call can shorten the timeout.
+ *
+ * While a TF_EVENT_CALLED is unanswered, new publishes, flushes, calls and exports are still accepted. Calls that wait
+ * for a named object's handler are rejected with "draining". */
 void tf_async_close(tf_async *client, int timeout_ms);
 /* Waits for a close that has begun, or else stops at once, and frees the client. No thread may use it any more. */
 void tf_async_free(tf_async *client);
@@ -105,7 +110,8 @@ tf_err tf_async_done(tf_async *client, uint64_t history, uint64_t seq);
 
 /* Calls the object that has this name, like tf_peer_call. The outcome has "data" and "references", or "object". With a
  * NULL method, that is the named object itself. Calls to one target keep their order, and have the limits of a channel.
- * A call is never repeated, and never starts after its timeout. */
+ * A call is never repeated, and never starts after its timeout. After a failure without "sent", it has not started, or
+ * its handler has rejected it. "failed" has "sent", since the handler may have done part of its work. */
 TF_MUST_CHECK tf_err tf_async_call(tf_async *client, const char *name, const char *method, const tf_payload *args,
                                    const tf_async_request *request);
 TF_MUST_CHECK tf_err tf_async_call_object(tf_async *client, tf_local object, const char *method, const tf_payload *args,
@@ -126,7 +132,8 @@ void tf_async_release(tf_async *client, tf_local object);
 /* Like tf_object_revoke. It also rejects the calls that wait in the client. */
 TF_MUST_CHECK tf_err tf_async_revoke(tf_async *client, tf_local object, bool hard, const char *code, const char *text);
 
-/* Each TF_EVENT_CALLED needs one of these. If an answer is invalid or cannot be sent, the caller gets a rejection. */
+/* Each TF_EVENT_CALLED needs one of these. If an answer is invalid or cannot be sent, the caller gets "failed". Use
+ * that code also for a nested request's failure, whose own code would say that this call never started. */
 void tf_async_answer(tf_async *client, uint64_t promise, const tf_payload *answer);
 void tf_async_answer_object(tf_async *client, uint64_t promise, tf_local object);
 void tf_async_reject(tf_async *client, uint64_t promise, const char *code, const char *text);
