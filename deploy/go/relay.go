@@ -68,7 +68,7 @@ func Connect(ctx context.Context, uri string, options ...Option) (*Relay, error)
 	fd, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(C.twofold_fd(r.client)), syscall.F_DUPFD_CLOEXEC, 0)
 	if errno != 0 {
 		C.twofold_free(r.client)
-		return nil, &Error{Code: "io", Message: errno.Error()}
+		return nil, &Error{Code: "io", Message: errno.Error(), fromLibrary: true}
 	}
 	go r.pull(os.NewFile(fd, "twofold"))
 	r.requests.watch(ctx, cookie, r)
@@ -152,8 +152,10 @@ func (r *Relay) pull(bell *os.File) {
 			_, _ = bell.Read(rings) // only to wait
 		case e.cookie != 0:
 			r.requests.dispatch(&e)
-		case e.kind == C.EVENT_CONNECTED || e.kind == C.EVENT_DISCONNECTED:
-			r.reportState(State{Connected: e.kind == C.EVENT_CONNECTED, Reason: stringOf(e.text)})
+		case e.kind == C.EVENT_CONNECTED:
+			r.reportState(State{Connected: true})
+		case e.kind == C.EVENT_DISCONNECTED:
+			r.reportOutage(errorOf(&e))
 		case e.kind == C.EVENT_REFUSED:
 			r.reportRefusal(stringOf(e.channel), errorOf(&e))
 		case e.kind == C.EVENT_STOPPED:
@@ -167,6 +169,13 @@ func (r *Relay) reportState(state State) {
 	r.connected.Store(state.Connected)
 	if r.onState != nil {
 		r.callbacks.add(func() { r.onState(state) })
+	}
+}
+
+func (r *Relay) reportOutage(cause *Error) {
+	r.reportState(State{Reason: cause.Message})
+	if r.onState == nil && cause.Code == "wrong_host" {
+		r.callbacks.add(func() { log.Print(cause) })
 	}
 }
 
@@ -189,7 +198,7 @@ func (r *Relay) stop(cause *Error) {
 	}
 	r.refusal = ErrClosed
 	if !r.closing.Load() {
-		r.refusal = &Error{Code: cause.Code, Message: cause.Message}
+		r.refusal = &Error{Code: cause.Code, Message: cause.Message, fromLibrary: true}
 		r.reportState(State{Reason: cause.Message})
 	}
 	r.life.Unlock()

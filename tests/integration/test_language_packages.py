@@ -286,8 +286,11 @@ def test_unread_messages_stay_at_the_relay(world):
 def object_is_served_again_after_a_restart_and_no_call_repeats(world, network, language):
     server, client = connect(world, language), connect(world, language)
     server.do("serve", "desk")
-    for method, code in ("refuse", "sold_out"), ("crash", "failed"), ("swell", "message_too_large"):
-        assert client.fails("call", "desk", method, b"") == code
+    assert client.fails("call", "desk", "refuse", b"") == "sold_out"
+    for method in "crash", "swell", "delegate", *(["exit"] if language == "go" else []):
+        assert client.fails("call", "desk", method, b"") == "failed sent", method
+    server.out.wait_for("refused  failed")
+    server.err.wait_for("not_found")
     server.err.wait_for("a bug")
     running = client.start("call", "desk", "hang", b"")
     server.out.wait_for("hanging")
@@ -437,11 +440,28 @@ def manual_installs_the_package_and_examples_run(world, _network, language):
 
     consumer = launch(world, [*example(language, "consume"), "local"])
     consumer.out.wait_for('"2 valves"')
-    lib.until(lambda: position(world, "orders") == 2)
     consumer.signal(signal.SIGTERM)
-    consumer.ends(-signal.SIGTERM if language == "rust" else 0)
+    consumer.ends(0)
+    assert position(world, "orders") == 2
     output = launch(world, [*example(language, "lend"), "local"]).succeeds()
     assert output.replace(b"twofold: ", b"") == b"done: unlock\ntaken_back: the loan has ended\n"
+
+
+def test_gap_and_replaced_relay_are_logged_by_default(world):
+    relay = world.relay("--accept", "any")
+    world.twofold("pub", relay.uri, "orders", "first").ends(0)
+    world.twofold("pub", relay.uri, "orders", "old", "--expires", "1ms").ends(0)
+    world.twofold("pub", relay.uri, "orders", "last").ends(0)
+    consumers = []
+    for language in LANGUAGES:
+        os.mkdir(world.path(language))  # for a key of its own
+        consumers.append(launch(world, ["env", "-C", language, *example(language, "consume"), relay.uri]))
+        consumers[-1].err.wait_for('channel "orders": message 2 was skipped')
+    relay.signal(signal.SIGTERM)
+    relay.wait()
+    world.relay("--accept", "any", listen=relay.address, data="replacement")
+    for consumer in consumers:
+        consumer.err.wait_for("wrong_host")
 
 
 def test_packages_have_the_version_of_the_library(world):

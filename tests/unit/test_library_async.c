@@ -17,6 +17,7 @@ enum { OPENING = 1000000, SERVICE, EXPORT, FEED, THREADS = 4, EACH = 500 };
 
 static char folder[32];
 static char key[64];
+static char uri[256];
 static tf_identity *relay_key;
 static tf_node *relay;
 static pthread_t relay_thread;
@@ -53,7 +54,8 @@ static const tf_event *next(void)
 static const tf_event *expect(const char *type, uint64_t cookie, const char *code)
 {
     const tf_event *event = next();
-    ck_assert_str_eq(tf_event_text(event, "code"), code);
+    ck_assert_msg(strcmp(tf_event_text(event, "code"), code) == 0, "expected %s with \"%s\", got \"%s\": %s", type,
+                  code, tf_event_text(event, "code"), tf_event_text(event, "text"));
     ck_assert_str_eq(tf_event_text(event, "type"), type);
     ck_assert_uint_eq(tf_event_number(event, "cookie"), cookie);
     return event;
@@ -70,7 +72,8 @@ static void begin_offline(void)
     OK(tf_node_set_grants(relay, NULL, 0, true));
     OK(tf_node_bind(relay, "127.0.0.1:0"));
     tf_options_list options = TF_OPTIONS("identity", key, "create_key", "yes", "wait", "no");
-    OK(tf_async_open(&client, tf_node_text(relay, "uri"), REQUEST(OPENING, .options = options)));
+    (void)snprintf(uri, sizeof(uri), "%s", tf_node_text(relay, "uri"));
+    OK(tf_async_open(&client, uri, REQUEST(OPENING, .options = options)));
     ck_assert_uint_eq(tf_slice_str(tf_event_text(expect("done", OPENING, ""), "id")).len, TF_NODE_ID_TEXT_LEN);
 }
 
@@ -235,6 +238,67 @@ START_TEST(close_waits_for_a_running_call)
 }
 END_TEST
 
+START_TEST(closing_leaves_the_name_to_another_instance)
+{
+    begin();
+    tf_async *survivor = client;
+    OK(tf_async_serve(client, "desk", REQUEST(SERVICE)));
+    expect("published", SERVICE, "");
+
+    OK(tf_async_open(&client, uri, REQUEST(OPENING, .options = TF_OPTIONS("identity", key))));
+    expect("done", OPENING, "");
+    OK(tf_async_serve(client, "desk", REQUEST(SERVICE)));
+    expect("published", SERVICE, "");
+    tf_async_cancel(client, SERVICE);
+    expect("done", SERVICE, "");
+    tf_async_answer(client, serve_and_call(), NULL);
+    expect("done", 1, "");
+    tf_async_close(client, TF_FOREVER);
+    tf_async_free(client);
+
+    client = survivor;
+    OK(tf_async_call(client, "desk", "open", NULL, REQUEST(1)));
+    expect("called", SERVICE, "");
+    finish();
+}
+END_TEST
+
+START_TEST(handler_works_during_a_close_and_waiting_calls_never_start)
+{
+    tf_local object = TF_LOCAL_NONE;
+    begin();
+    const uint64_t promise = serve_and_call();
+    OK(tf_async_call(client, "desk", "waiting", NULL, REQUEST(2)));
+    for (int i = 0; i < 2; i++) { /* the lookup and the call each take at most one round trip */
+        OK(tf_async_call(client, "desk", NULL, NULL, REQUEST(3)));
+        expect("done", 3, "");
+    }
+    tf_async_close(client, TF_FOREVER);
+    expect("failed", SERVICE, "closed");
+    ck_assert(tf_event_number(expect("failed", 2, "draining"), "sent") == 0);
+    ck_assert(tf_async_serve(client, "desk", REQUEST(SERVICE)) == TF_ERR_CLOSED);
+    OK(tf_async_publish(client, "news", NULL, 0, REQUEST(3)));
+    expect("done", 3, "");
+    OK(tf_async_export(client, REQUEST(EXPORT), &object));
+    OK(tf_async_call(client, "absent", "open", NULL, REQUEST(3)));
+    expect("failed", 3, "not_found");
+    tf_async_answer(client, promise, NULL);
+    expect("done", 1, "");
+    ck_assert(tf_async_publish(client, "news", NULL, 0, REQUEST(3)) == TF_ERR_CLOSED);
+    finish();
+}
+END_TEST
+
+START_TEST(invalid_answer_is_reported_at_both_ends)
+{
+    begin();
+    tf_async_answer_object(client, serve_and_call(), 8);
+    ck_assert(strstr(tf_event_text(expect("refused", 0, "failed"), "text"), "first") != NULL);
+    ck_assert(tf_event_number(expect("failed", 1, "failed"), "sent") == 1);
+    finish();
+}
+END_TEST
+
 START_TEST(released_object_lives_until_its_holder_drops_it)
 {
     tf_local object = TF_LOCAL_NONE;
@@ -298,6 +362,9 @@ int main(void)
                                   delivery_waits_for_credit_and_a_successor_for_confirmations,
                                   call_that_waits_beyond_its_timeout_never_starts,
                                   close_waits_for_a_running_call,
+                                  closing_leaves_the_name_to_another_instance,
+                                  handler_works_during_a_close_and_waiting_calls_never_start,
+                                  invalid_answer_is_reported_at_both_ends,
                                   released_object_lives_until_its_holder_drops_it,
                                   invalid_arguments_are_refused_at_once,
                                   NULL};

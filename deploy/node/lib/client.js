@@ -2,10 +2,11 @@
 "use strict";
 const { Socket } = require("node:net");
 const check = require("./arguments.js");
-const { TwofoldError, abortError } = require("./error.js");
+const { abortError, libraryError } = require("./error.js");
 const { addon, event, Field, Type, Verb } = require("./native.js");
 
 /**
+ * @typedef {import("./error.js").TwofoldError} TwofoldError
  * @typedef {{verb: number, number?: number, words: string, data?: Uint8Array, references?: BigUint64Array}} Command
  * @typedef {object} Listener gets the events of one request, up to either DONE or a failure
  * @property {(type: number) => void} take
@@ -56,7 +57,9 @@ class Client {
    */
   async open(words) {
     try {
-      return await new Promise((resolve, fail) => {
+      return await new Promise((resolve, reject) => {
+        /** @param {TwofoldError} error */
+        const fail = (error) => reject(error.code === "usage" ? check.usage(check.respell(error.text)) : error);
         this.submit({ verb: Verb.open, words }, this.#options, { take: () => resolve(event.text(Field.id)), fail });
         this.#bell = new Socket({ fd: addon.fd(this.handle), writable: false }).on("data", () => this.#pull());
         running.add(this);
@@ -80,12 +83,12 @@ class Client {
    * @param {number} [timeout]
    */
   run({ verb, number = 0, words, data, references }, subject, timeout = 0) {
-    if (this.#refusal) throw new TwofoldError(this.#refusal.code, this.#refusal.text);
+    if (this.#refusal) throw libraryError(this.#refusal.code, this.#refusal.text);
     try {
       return addon.run(this.handle, verb, subject, number, timeout, words, data, references);
     } catch (error) {
       const { code, message } = /** @type {TwofoldError} */ (error);
-      throw new TwofoldError(code, message);
+      throw libraryError(code, check.respell(message));
     }
   }
 
@@ -202,8 +205,9 @@ class Client {
       case Type.FAILED:
         return this.#fail(cookie, event.error());
       case Type.CONNECTED:
+        return this.#setState(true, "");
       case Type.DISCONNECTED:
-        return this.#setState(type === Type.CONNECTED, event.text(Field.text));
+        return this.#reportOutage(event.error());
       case Type.REFUSED:
         return this.#reportRefusal(event.text(Field.channel), event.error());
       case Type.STOPPED:
@@ -223,6 +227,12 @@ class Client {
     if (onState) setImmediate(onState, { connected, reason }); // by then, `connect` has returned the connection
   }
 
+  /** @param {TwofoldError} cause */
+  #reportOutage(cause) {
+    this.#setState(false, cause.text);
+    if (!this.#options.onState && cause.code === "wrong_host") process.emitWarning(cause);
+  }
+
   /**
    * @param {string} channel
    * @param {TwofoldError} error
@@ -234,7 +244,7 @@ class Client {
 
   /** @param {TwofoldError} cause */
   #stop(cause) {
-    this.#refusal = this.isClosing ? new TwofoldError("closed", "the connection is closed") : cause;
+    this.#refusal = this.isClosing ? libraryError("closed", "the connection is closed") : cause;
     this.isConnected = false;
     if (!this.isClosing) this.#setState(false, cause.text);
     for (const cookie of this.#requests.keys()) this.#fail(cookie, this.#refusal);

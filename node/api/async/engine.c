@@ -108,7 +108,8 @@ static void watch_routes(engine *e)
         tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_CONNECTED, 0, NULL));
         finish_opening(e);
     } else {
-        const tf_node_event event = {.text =
+        const tf_node_event event = {.code = tf_slice_str(e->cause == TF_WAIT_WRONG_HOST ? "wrong_host" : ""),
+                                     .text =
                                          has_cause && wait.text.len > 0 ? wait.text : tf_slice_str("no route works")};
         tf_mailbox_emit(e->env.mailbox, tf_async_result_new(TF_EVENT_DISCONNECTED, 0, &event));
     }
@@ -375,6 +376,7 @@ static bool turn(engine *e)
     has_more |= tf_async_caller_step(&e->caller);
     tf_async_subscriber_step(&e->subscriber);
     tf_async_server_step(&e->server);
+    tf_mailbox_set_handling(e->env.mailbox, tf_async_server_is_busy(&e->server));
     drain_when_idle(e);
 
     const int wait_ms = tf_node_timeout(e->env.node); /* this also sends */
