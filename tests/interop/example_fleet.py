@@ -11,6 +11,8 @@ import lib
 import machine
 
 LOGIN = "-u", "backend", "-P", "pw"
+PASSWORDS = ("backend:$7$101$tlRen6TnnVOw8jN+$Ris4YDLUrYVSCfpkQ7caoee1bIGjXACK"  # from mosquitto_passwd
+             "G9NYktnBvkjM1w/7hBD1FHTIOcufHpBmd/Jv03oGVztt1oV0JSHBxA==\n")
 MB = 1000_000
 
 
@@ -64,7 +66,7 @@ class Fleet:
 
     def __init__(self, world, server, kind="mqtt-", folder=""):
         self.world, self.kind = world, kind
-        clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
+        world.write("passwords", PASSWORDS)
         names, store = (["depot", "other"], ["--store", server.url]) if server else (["depot"], [])
         self.relays = [Node(world, folder + name, kind + "depot", *store).start() for name in names]
         self.depot = self.relays[0]
