@@ -28,6 +28,7 @@ class Publisher {
   #args;
   /** @type {import("node:child_process").ChildProcess | undefined} */
   #child;
+  /** @type {Promise<unknown> | undefined} */
   #ended;
   /** @type {Error | undefined} */
   #failure;
@@ -85,7 +86,7 @@ class Publisher {
     const timer = Number.isFinite(timeout) ? setTimeout(giveUp, timeout) : undefined;
     await this.#idle;
     this.#failure ??= new Error("the publisher is closed");
-    this.#child?.stdin.end();
+    this.#child?.stdin?.end();
     await this.#ended;
     clearTimeout(timer);
   }
@@ -104,7 +105,7 @@ class Publisher {
     if (body.includes(0)) throw new TypeError("a message cannot contain NUL");
     return new Promise((resolve, reject) => {
       this.#waiting = { resolve, reject };
-      (this.#child ?? this.#start()).stdin.write(Buffer.concat([body, Buffer.of(0)]));
+      (this.#child ?? this.#start()).stdin?.write(Buffer.concat([body, Buffer.of(0)]));
     });
   }
 
@@ -143,7 +144,7 @@ async function* linesOf(input) {
   let rest = "";
   for await (const part of input.setEncoding("utf8")) {
     const lines = (rest + part).split(/\r?\n/);
-    rest = lines.pop();
+    rest = lines.pop() ?? "";
     yield* lines;
   }
   if (rest) yield rest;
