@@ -1,5 +1,6 @@
 """Data, configurations and programs of the earlier releases work with this build (tests/compat/README.md)."""
 # takes long
+# sanitizers only in: all
 import functools
 import glob
 import json
