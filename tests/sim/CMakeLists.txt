@@ -140,7 +140,7 @@ tf_test(sim_bridge_cases sim 600)
 add_subdirectory(fleet)
 add_subdirectory(group)
 tf_library(tf_sim_narrow
-    SOURCES narrow/duplicator.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
+    SOURCES narrow/circuit.c narrow/duplicator.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_impair tf_sim_nodes
 )
 target_link_options(tf_sim_narrow PUBLIC LINKER:--wrap=tf_connection_hello)

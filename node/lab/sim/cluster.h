@@ -66,7 +66,7 @@ typedef struct sim_dial {
     tf_peer *peer;   /* read-only; NULL while it is not dialled */
 } sim_dial;
 
-typedef enum sim_right { SIM_GRANTED = 1, SIM_TRANSIT = 2, SIM_LIMITED = 4 } sim_right;
+typedef enum sim_right { SIM_GRANTED = 1, SIM_TRANSIT = 2, SIM_LIMITED = 4, SIM_MEMBER = 8 } sim_right;
 
 /* The user may change `config`, `dials`, `rights`, `is_exclusive` and `user`, and read the rest. */
 struct sim_node {
@@ -179,7 +179,8 @@ bearer *bearer_uplink(const bearer *b, unsigned index);
 net *bearer_net(const bearer *b);
 /* Breaks its streams: `keep` bytes in each direction still arrive, and each end learns of it after `learns`. */
 void bearer_cut(bearer *b, const size_t keep[NET_ENDS], const tf_time learns[NET_ENDS]);
-/* These four are as in host.h. It is the interface of end 0 that is absent. */
+/* These five are as in host.h. It is the interface of end 0 that is absent. */
+void bearer_make_site(bearer *b);
 void bearer_set_closed(bearer *b, bool closed);
 void bearer_set_absent(bearer *b, bool on);
 void bearer_set_portal(bearer *b, bool on);

@@ -155,6 +155,11 @@ void bearer_cut(bearer *b, const size_t keep[NET_ENDS], const tf_time learns[NET
     net_cut(bearer_net(b), keep, learns);
 }
 
+void bearer_make_site(bearer *b)
+{
+    sim_wire_make_site(b->wire);
+}
+
 void bearer_set_closed(bearer *b, bool closed)
 {
     sim_wire_set_closed(b->wire, closed);

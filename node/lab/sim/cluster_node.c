@@ -4,6 +4,7 @@
 
 #include "node/lab/sim/cluster_internal.h"
 #include "node/runtime/acceptor.h"
+#include "node/runtime/known_keys.h"
 #include "node/runtime/node_dials.h"
 #include "node/runtime/node_env.h"
 #include "node/runtime/peer.h"
@@ -79,10 +80,12 @@ static void apply_grants(sim_node *node)
 {
     const cluster *c = cluster_member_of(node)->cluster;
     tf_node_grant grants[CLUSTER_NODES_MAX];
+    const char *groups[CLUSTER_NODES_MAX];
     size_t count = 0;
     for (size_t i = 0; i < c->node_count; i++) {
         const sim_node *peer = cluster_node(c, i);
         if (node->rights[i] != 0) {
+            groups[count] = (node->rights[i] & SIM_MEMBER) != 0 ? "team@relay" : "";
             grants[count++] = (tf_node_grant){.id = peer->side.id,
                                               .name = peer->config.name,
                                               .relay = peer->is_relay,
@@ -90,7 +93,7 @@ static void apply_grants(sim_node *node)
                                               .limited = (node->rights[i] & SIM_LIMITED) != 0};
         }
     }
-    require_ok(node, tf_node_set_grants(node->node, grants, count, false));
+    require_ok(node, tf_node_set_group_grants(node->node, grants, groups, count, TF_ADMIT_KNOWN));
 }
 
 static void dial_as_relay(sim_node *node)

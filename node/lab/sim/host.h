@@ -97,6 +97,8 @@ sim_wire *sim_wire_new(sim_interface *first, sim_interface *second);
 /* Change and heal its paths, pipes and bottlenecks at any time; net_cut breaks all its streams. Its byte counts include
  * TLS and the headers and tags of packets. Its events are the world's: do not call net_next. */
 net *sim_wire_net(const sim_wire *wire);
+/* Its two ends are one site, without a NAT: the datagrams of each also use the other's wires, and so share their queues. */
+void sim_wire_make_site(sim_wire *wire);
 /* While closed, dials are refused. */
 void sim_wire_set_closed(sim_wire *wire, bool closed);
 /* A captive portal resets end 0's streams when they next send, and answers its dials with an HTTP redirect. */

@@ -83,6 +83,7 @@ struct sim_interface {
     sim_array mappings;
     uint16_t mappings_made;
     sim_array wires;
+    const sim_interface *neighbor; /* see sim_wire_make_site; or NULL */
 };
 
 struct sim_host {

@@ -11,6 +11,7 @@
 #define NAT_FIRST_PORT 1024u
 #define HOPS_TO_PEER 8 /* a packet with fewer passes its own NAT but does not arrive */
 #define REBIND_SHIFT 1009u
+#define OF_NEIGHBOR 0x10000u /* beside a port: it belongs to the neighbor of the wire's end */
 #define LOOKUP_TIME (20 * TF_MS)
 
 typedef struct nat_mapping {
@@ -274,12 +275,39 @@ static uint16_t nat_unmap(const sim_interface *by, uint16_t port, const tf_addre
     return 0;
 }
 
+static sim_wire *wire_to_site(const sim_interface *by, const tf_address *to, unsigned *end)
+{
+    for (size_t i = 0; i < by->wires.count; i++) {
+        sim_wire *wire = by->wires.items[i];
+        *end = wire->ends[0] == by ? 0 : 1;
+        const sim_interface *neighbor = wire->ends[1 - *end]->neighbor;
+        if (neighbor != NULL && tf_address_same_host(&neighbor->public_address, to)) {
+            return wire;
+        }
+    }
+    return NULL;
+}
+
+static const sim_interface *owner_of(const sim_interface *end, uint64_t port)
+{
+    return (port & OF_NEIGHBOR) != 0 ? end->neighbor : end;
+}
+
 /* The net carries the source port as the packet's generation, and the destination port as its number. */
 void sim_send_datagram(const sim_socket *socket, sim_interface *by, const tf_address *to, tf_slice packet)
 {
     unsigned end = 0;
     uint16_t port = tf_address_port(&socket->local);
+    unsigned source_flag = 0;
+    unsigned destination_flag = 0;
     sim_wire *wire = sim_wire_to(by, to, &end);
+    if (wire == NULL && by->neighbor != NULL) {
+        wire = sim_wire_to(by->neighbor, to, &end);
+        source_flag = OF_NEIGHBOR;
+    } else if (wire == NULL) {
+        wire = wire_to_site(by, to, &end);
+        destination_flag = OF_NEIGHBOR;
+    }
     port = by->nat != SIM_NAT_NONE ? nat_map(by, port, to) : port;
     if (wire == NULL || (socket->hops != 0 && socket->hops < HOPS_TO_PEER)) {
         return;
@@ -289,13 +317,14 @@ void sim_send_datagram(const sim_socket *socket, sim_interface *by, const tf_add
         wire->stats.sockets += port != wire->last_port ? 1 : 0;
         wire->last_port = port;
     }
-    net_send(wire->net, end, port, tf_address_port(to), packet);
+    net_send(wire->net, end, port | source_flag, tf_address_port(to) | destination_flag, packet);
 }
 
 void sim_deliver_datagram(const sim_wire *wire, const net_event *event)
 {
-    const sim_interface *by = wire->ends[event->end];
-    const tf_address from = sim_interface_address(wire->ends[1 - event->end], (uint16_t)event->generation);
+    const sim_interface *by = owner_of(wire->ends[event->end], event->number);
+    const sim_interface *sender = owner_of(wire->ends[1 - event->end], event->generation);
+    const tf_address from = sim_interface_address(sender, (uint16_t)event->generation);
     uint16_t port = (uint16_t)(event->number - (event->end == 0 ? wire->port_shift : 0));
     port = by->nat != SIM_NAT_NONE ? nat_unmap(by, port, &from) : port;
     if (by->index != 0 && port != 0 && !wire->portal) {
@@ -321,6 +350,12 @@ sim_wire *sim_wire_new(sim_interface *first, sim_interface *second)
 net *sim_wire_net(const sim_wire *wire)
 {
     return wire->net;
+}
+
+void sim_wire_make_site(sim_wire *wire)
+{
+    wire->ends[0]->neighbor = wire->ends[1];
+    wire->ends[1]->neighbor = wire->ends[0];
 }
 
 void sim_wire_set_closed(sim_wire *wire, bool closed)

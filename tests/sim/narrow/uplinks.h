@@ -15,3 +15,4 @@ uint64_t narrow_plain_tcp(const narrow_case *c, uint64_t seed);
 uint64_t narrow_capacity(const narrow_case *c, unsigned uplink);
 
 #endif
+void narrow_shape_lan(net *n);
