@@ -49,6 +49,7 @@ tf_library(tf_paths
         plan/copies.c
     plan/flows.c
         plan/lag.c
+        plan/leader.c
         plan/plan.c
         plan/quality.c
         plan/reason.c

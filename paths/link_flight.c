@@ -10,10 +10,10 @@
 #define EXTRA ((size_t)2048)                  /* keeps a path busy whose round trip holds less than a packet */
 #define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS) /* the target exceeds the base by at least this */
 #define JITTER_MAX (80 * TF_MS)
+#define OUTER_QUEUE (100 * TF_MS)    /* that the link under a circuit keeps on its uplinks, with its ack delay */
 #define BASE_PLAUSIBLE (700 * TF_MS) /* a longer round trip contains a queue */
 #define INITIAL_RATE 56000u          /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
-#define PAUSE (10 * TF_SECOND)
 #define BURST_TIME (10 * TF_MS)
 #define SLOW_PIECE ((size_t)4 * TF_SEGMENT_DATA_MAX) /* saves headers and acks on a slow path, */
 #define SLOW_PIECE_TIME (150 * TF_MS)                /* if it takes no longer than this (scenario small-down) */
@@ -57,12 +57,20 @@ bool tf_route_flight_is_contested(const tf_route_flight *flight)
     return foreign_queue(flight) >= tf_time_max(TF_FLIGHT_LONG_QUEUE, flight->base / 4);
 }
 
+/* The link under a nested route delivers a backlog a round trip later than lone messages, and keeps its own queue. A
+ * window without room for both would never give that link a backlog (scenario copy-bond). */
+static tf_time outer_delay(const tf_route_flight *flight)
+{
+    return flight->is_nested ? flight->base + OUTER_QUEUE : 0;
+}
+
 /* Our own queue. A short one fits a shallow buffer. But a path on which others keep a queue is shared in proportion to
  * the bytes in it. Scenario wide-jitter needs the jitter. */
 static tf_time allowance(const tf_route_flight *flight)
 {
     tf_time jitter = tf_time_min(flight->jitter, tf_time_min(flight->base, JITTER_MAX));
-    return tf_time_max(SLACK + jitter, flight->base / 4) + tf_time_min(flight->base, 2 * foreign_queue(flight));
+    tf_time share = tf_time_min(flight->base, 2 * foreign_queue(flight));
+    return tf_time_max(SLACK + jitter, flight->base / 4) + share + outer_delay(flight);
 }
 
 static tf_time target(const tf_route_flight *flight)
@@ -136,8 +144,8 @@ void tf_route_flight_join(tf_route_flight *flight, const tf_route_flight *other)
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
 {
     flight->round.span += flight->base;
-    flight->reported_at = now + flight->base; /* the first ack cannot come sooner */
-    if (now - flight->round.since >= PAUSE) { /* test: window_starts_again_after_a_pause */
+    flight->reported_at = now + flight->base;           /* the first ack cannot come sooner */
+    if (now - flight->round.since >= TF_FLIGHT_PAUSE) { /* test: window_starts_again_after_a_pause */
         flight->phase = TF_FLIGHT_STARTING;
         flight->window = initial_window(flight->base == 0 ? 0 : flight->best_base);
         flight->rate = tf_min(flight->rate, rate_of(flight->window, flight->base));
@@ -376,6 +384,7 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
         flight->repair_rounds = 2;
     }
     flight->last_delay = delay;
+    flight->is_nested = sample->is_nested;
     add_to_round(flight, at, sample);
     if (flight->phase == TF_FLIGHT_STARTING) {
         flight->window = within_narrow_start(flight->window, sample);

@@ -10,6 +10,7 @@
 
 #define TF_FLIGHT_INITIAL ((size_t)10240)
 #define TF_FLIGHT_LONG_QUEUE (200 * TF_MS) /* more than our own window keeps on a usual path */
+#define TF_FLIGHT_PAUSE (10 * TF_SECOND)   /* after so long without data, the path may be a different one */
 
 typedef enum tf_flight_phase {
     TF_FLIGHT_STARTING, /* no queue was seen yet: the window doubles in each round trip */
@@ -49,6 +50,7 @@ typedef struct tf_route_flight {
     tf_flight_phase phase;
     uint8_t high_rounds;   /* full ones in a row with a long queue */
     uint8_t repair_rounds; /* that are still affected by the repair of a loss */
+    bool is_nested;        /* as in the last sample */
     /* The last drain */
     uint8_t rounds;     /* full ones since then, or since the queue was empty */
     uint8_t backoff;    /* drains found the base unchanged, so a long queue triggers them less often */
@@ -68,6 +70,7 @@ typedef struct tf_flight_sample {
     uint32_t peer_time; /* with has_time: when the peer received it */
     bool has_time;
     bool peer_sends;    /* a backlog of the peer's is arriving, so acks wait in its queue */
+    bool is_nested;     /* the route is a circuit, and the link under it chooses or adds uplinks for a backlog */
     size_t most_window; /* that the route may assume without having measured it; 0: any */
 } tf_flight_sample;
 

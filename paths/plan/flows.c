@@ -104,6 +104,15 @@ bool tf_plan_admits_flow(const tf_plan_leg *leg, tf_route route, tf_time waited)
     return tf_plan_unconfirmed(leg, route) < limit + margin;
 }
 
+/* A bond gives up second copies before it drops first ones (scenario flow-bond). */
+bool tf_plan_divides_flow(const tf_plan_leg *leg, tf_route route, tf_time waited)
+{
+    if (!leg->plan->config->bond || waited < BEHIND) {
+        return false;
+    }
+    return (tf_plan_mates(leg, route) & ~tf_plan_route_bits(leg, TF_ROUTES_BOTH)) != 0;
+}
+
 bool tf_plan_flows_may_be_policed(const tf_plan_leg *leg)
 {
     const tf_link_datagram *d = leg->datagram;
