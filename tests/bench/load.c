@@ -33,6 +33,7 @@ static const char usage_text[] =
     "  -w, --max-in-flight N    pub: at most so many without an ack, on each connection\n"
     "  -T, --seconds S          pub: sends for so long, or until it has sent N\n"
     "  -S, --slice SECONDS      pub: prints the acks of each such part of the run, too\n"
+    "      --one-thread         pub: serves all connections in one event loop\n"
     "      --join               idle: joins the relay instead of subscribing\n"
     "common: --routes stream|datagram|both (both)   -i, --identity FILE (default: new keys)\n"
     "        -t, --limit SECONDS of the whole run (60)   --settle SECONDS to wait for all routes (2)\n"
@@ -157,7 +158,7 @@ bool tf_load_touch(const char *path)
 
 /* -- options ------------------------------------------------------------------------------------------------------- */
 
-enum { OPTION_ROUTES = 256, OPTION_SETTLE, OPTION_KEEPALIVE, OPTION_JOIN };
+enum { OPTION_ROUTES = 256, OPTION_SETTLE, OPTION_KEEPALIVE, OPTION_JOIN, OPTION_ONE_THREAD };
 
 static const struct option long_options[] = {
     {"count", required_argument, NULL, 'n'},
@@ -175,6 +176,7 @@ static const struct option long_options[] = {
     {"settle", required_argument, NULL, OPTION_SETTLE},
     {"keepalive", required_argument, NULL, OPTION_KEEPALIVE},
     {"join", no_argument, NULL, OPTION_JOIN},
+    {"one-thread", no_argument, NULL, OPTION_ONE_THREAD},
     {NULL, 0, NULL, 0},
 };
 
@@ -267,6 +269,9 @@ static bool one_option(tf_load_options *options, int option, const char *text)
         return true;
     case OPTION_JOIN:
         options->join = true;
+        return true;
+    case OPTION_ONE_THREAD:
+        options->one_thread = true;
         return true;
     case OPTION_ROUTES:
         return routes_value(options, text);

@@ -25,6 +25,7 @@ typedef struct tf_load_options {
     uint32_t max_in_flight; /* 0: what the relay announces and the library queues */
     tf_routes routes;
     bool join;         /* idle: members of the relay, which open no channel */
+    bool one_thread;   /* pub: for all connections */
     tf_time limit;     /* of the whole run */
     tf_time send_time; /* pub: sends for so long; 0: until the count is reached */
     tf_time slice;     /* pub: acks are counted by slices of time, too; 0: not */

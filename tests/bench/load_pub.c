@@ -1,11 +1,14 @@
 /* tf-load pub: sends on a schedule that does not wait for anybody, so that what comes late is seen as late. Each of its
- * connections has a node and a thread; of the messages 0, 1, 2 ... connection i of C sends i, i + C, i + 2 C ... */
+ * connections has a node; of the messages 0, 1, 2 ... connection i of C sends i, i + C, i + 2 C ... */
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
+#include <unistd.h>
 
 #include "node/sys/edge_mem.h"
+#include "proto/amounts.h"
 #include "proto/limits.h"
 #include "tests/bench/acks.h"
 #include "tests/bench/load.h"
@@ -13,6 +16,7 @@
 
 /* More sends can be neither in flight nor in the queue behind it. */
 #define SLOTS_MAX (TF_OUT_QUEUE_ITEMS + TF_MAX_IN_FLIGHT_MAX)
+#define READY_MAX 64 /* connections that one wait reports; the others come with the next */
 
 typedef struct load_slot {
     uint64_t sent;
@@ -29,6 +33,7 @@ typedef struct load_pub {
     uint32_t unused_count;
     uint64_t next; /* message */
     uint64_t end;  /* ns: nothing is sent from then on */
+    tf_time wake_at; /* with one thread */
     bool full;
     uint64_t taken;
     uint64_t refused;
@@ -126,18 +131,79 @@ static tf_time wait_time(const load_pub *p, uint64_t now)
     return next > now ? (next - now + 999) / 1000 : 0;
 }
 
+static bool is_done(const load_pub *p)
+{
+    bool is_answered = p->acks.count + p->refused == p->taken && is_sent(p, tf_measure_now());
+    return p->status >= 0 || is_answered || tf_load_is_over(&p->client);
+}
+
 static void *run(void *arg)
 {
     load_pub *p = arg;
-    uint64_t now = tf_measure_now();
-    while (p->status < 0 && !(is_sent(p, now) && p->acks.count + p->refused == p->taken) && !tf_load_is_over(&p->client)) {
+    while (!is_done(p)) {
         feed(p);
         if (p->status < 0) {
             turn(p, wait_time(p, tf_measure_now()));
         }
-        now = tf_measure_now();
     }
     return NULL;
+}
+
+static void run_in_threads(load_pub *pubs, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (pthread_create(&pubs[i].thread, NULL, run, &pubs[i]) != 0) {
+            (void)fprintf(stderr, "tf-load: no more threads\n");
+            exit(TF_LOAD_INTERNAL);
+        }
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        (void)pthread_join(pubs[i].thread, NULL);
+    }
+}
+
+static void serve(load_pub *p)
+{
+    turn(p, 0);
+    feed(p);
+    int timeout_ms = tf_node_timeout(p->client.node);
+    tf_time wait = tf_time_min(timeout_ms < 0 ? TF_NEVER : (tf_time)timeout_ms * TF_MS, wait_time(p, tf_measure_now()));
+    p->wake_at = is_done(p) ? TF_NEVER : tf_edge_now() + tf_load_wait(&p->client, wait);
+}
+
+/* Returns the next time at which a connection is due. TF_NEVER: all are done. */
+static tf_time serve_due(load_pub *pubs, uint32_t count)
+{
+    tf_time now = tf_edge_now();
+    tf_time next = TF_NEVER;
+    for (load_pub *p = pubs; p < pubs + count; p++) {
+        if (p->wake_at <= now) {
+            serve(p);
+        }
+        next = tf_time_min(next, p->wake_at);
+    }
+    return next;
+}
+
+static void run_in_one_thread(load_pub *pubs, uint32_t count)
+{
+    struct epoll_event ready[READY_MAX];
+    int poller = epoll_create1(EPOLL_CLOEXEC);
+    for (load_pub *p = pubs; p < pubs + count; p++) {
+        struct epoll_event entry = {.events = EPOLLIN, .data.ptr = p};
+        if (epoll_ctl(poller, EPOLL_CTL_ADD, tf_node_fd(p->client.node), &entry) != 0) {
+            perror("tf-load: epoll");
+            exit(TF_LOAD_INTERNAL);
+        }
+    }
+    for (tf_time next; (next = serve_due(pubs, count)) != TF_NEVER;) {
+        tf_time wait = tf_excess(next, tf_edge_now());
+        int found = epoll_wait(poller, ready, READY_MAX, (int)((wait + TF_MS - 1) / TF_MS));
+        for (int i = 0; i < found; i++) {
+            serve(ready[i].data.ptr);
+        }
+    }
+    (void)close(poller);
 }
 
 /* Connects, and waits for the routes. */
@@ -191,7 +257,7 @@ static void print(const load_pub *p)
     }
 }
 
-/* All connections were made in this thread, one after the other; now they begin, each in its own. */
+/* All connections were made in this thread, one after the other; now they begin together. */
 static int run_all(load_pub *pubs, const tf_load_options *options)
 {
     int status = TF_LOAD_OK;
@@ -200,13 +266,13 @@ static int run_all(load_pub *pubs, const tf_load_options *options)
         pubs[i].acks.begin = begin;
         pubs[i].acks.slice = options->slice * 1000;
         pubs[i].end = options->send_time > 0 ? begin + options->send_time * 1000 : UINT64_MAX;
-        if (pthread_create(&pubs[i].thread, NULL, run, &pubs[i]) != 0) {
-            (void)fprintf(stderr, "tf-load: no more threads\n");
-            exit(TF_LOAD_INTERNAL);
-        }
+    }
+    if (options->one_thread) {
+        run_in_one_thread(pubs, options->connections);
+    } else {
+        run_in_threads(pubs, options->connections);
     }
     for (uint32_t i = 0; i < options->connections; i++) {
-        (void)pthread_join(pubs[i].thread, NULL);
         status = pubs[i].status > status ? pubs[i].status : status;
     }
     for (uint32_t i = 1; i < options->connections; i++) {

@@ -1,12 +1,15 @@
 """The plot of tests/bench/traces: the delay of alarms over time, on a logarithmic scale."""
 import math
 
+from traces_report import BOND, percentile
 from traces_run import ALARM_INTERVAL, Result
 
-WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 760, 340, 64, 740, 72, 296
+WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 760, 380, 64, 740, 112, 336
 LEAST, MOST = 0.02, 30  # seconds
 STEP = 5  # alarms for each point, which shows the worst of them
-SERIES = {"mptcp": ("MPTCP", "#b36bb0"), "tcp": ("TCP", "#e08a1e"), "idle": ("Limit", "#8a8a8a"),
+LEGEND_ROWS = 3
+SERIES = {"idle": ("Limit, on idle links", "#8a8a8a"), "mptcp": ("MPTCP", "#b36bb0"), "tcp": ("TCP", "#e08a1e"),
+          "tcp-each": ("TCP on each uplink", "#c62828"), BOND: ("twofold, bond=yes", "#2e9e6b"),
           "twofold": ("twofold", "#1565c0")}
 
 
@@ -35,8 +38,10 @@ def draw(results: dict[str, Result], seconds: int, has_backlog: bool) -> str:
         (label, color), delays = SERIES[name], results[name].alarms
         points = " ".join(f"{LEFT + at * ALARM_INTERVAL * scale:.0f},{height_of(max(delays[at:at + STEP])):.0f}"
                           for at in range(0, len(delays), STEP))
-        x = LEFT + (len(shown) - place) * (RIGHT - LEFT) // len(SERIES)
+        column, row = divmod(len(shown) - place, LEGEND_ROWS)
+        x, y = LEFT + column * (RIGHT - LEFT + 80) // 2, 46 + 20 * row
+        rate = f", {results[name].rate / 1e6:.1f} Mbit/s" if results[name].rate else ""
         parts += [f'<polyline points="{points}" fill="none" stroke="{color}" stroke-width="1.5"/>',
-                  f'<path d="M{x} 46h16" stroke="{color}" stroke-width="3"/>',
-                  text(x + 21, 50, f"{label}, worst {max(delays):.1f} s")]
+                  f'<path d="M{x} {y}h16" stroke="{color}" stroke-width="3"/>',
+                  text(x + 21, y + 4, f"{label}: p99 {1000 * percentile(delays, 0.99):,.0f} ms{rate}")]
     return "\n".join([*parts, "</svg>\n"])

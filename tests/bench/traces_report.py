@@ -10,11 +10,17 @@ from traces_run import FAULT_AT, MESSAGE_SIZE, Result, Run
 
 RECOVERED_KBITS = 8000
 SINGLES = ("twofold on the first", "twofold on the second")
+BOND = "twofold with bond=yes"
 LEAST = 0.001  # keeps a geometric mean defined
 
 
 def percentile(delays: list[float], part: float) -> float:
     return sorted(delays)[math.ceil(part * len(delays)) - 1] if delays else math.inf
+
+
+def median_run(results: list[Result]) -> Result:
+    """By the alarms' p99."""
+    return sorted(results, key=lambda each: percentile(each.alarms, 0.99))[len(results) // 2]
 
 
 def spread(delays: list[float]) -> str:
@@ -55,6 +61,10 @@ def figures_of(word: str, run: Run, result: Result, beside: dict[str, list[Resul
     if word == "pair" and all(name in beside for name in SINGLES):
         better = max(median(each.rate for each in beside[name]) for name in SINGLES)
         yield "backlog against the better uplink alone", result.rate / max(better, LEAST)
+    if word == "pair" and "mptcp" in beside:
+        yield "backlog against MPTCP", result.rate / max(median(each.rate for each in beside["mptcp"]), LEAST)
+        theirs = median(percentile(each.alarms, 0.99) for each in beside["mptcp"])
+        yield "alarms' p99 against MPTCP", percentile(result.alarms, 0.99) / theirs
 
 
 def print_row(*cells: str) -> None:
@@ -63,6 +73,12 @@ def print_row(*cells: str) -> None:
 
 def describe(values: list[float]) -> str:
     return f"{median(values):.3f} ({min(values):.3f} to {max(values):.3f})" if values else "-"
+
+
+def mean_of(cases: dict[str, dict[str, list[float]]], system: str) -> str:
+    if any(system not in values for values in cases.values()):
+        return "-"
+    return f"{geometric_mean(max(median(values[system]), LEAST) for values in cases.values()):.3f}"
 
 
 class Report:
@@ -94,6 +110,5 @@ class Report:
         for measure, cases in self.figures.items():
             for links, values in cases.items():
                 print_row(measure, links, *(describe(values.get(name, [])) for name in systems))
-            if len(cases) > 1 and all(name in values for name in systems for values in cases.values()):
-                means = (geometric_mean(max(median(each[name]), LEAST) for each in cases.values()) for name in systems)
-                print_row(measure, "geometric mean", *(f"{mean:.3f}" for mean in means))
+            if len(cases) > 1:
+                print_row(measure, "geometric mean", *(mean_of(cases, name) for name in systems))

@@ -1,6 +1,6 @@
 """The small programs that tests/bench/video runs inside its namespaces.
 
-send HOST SECONDS     sends timed datagrams at 2.4 Mbit/s
+send HOST SECONDS N   sends N timed datagrams a second
 receive HOST          prints the number and the delay in ms of each
 copy HOST DEVICE...   the near end of an ideal duplicator, which sends a raw copy by each device
 merge HOST            its far end"""
@@ -15,7 +15,6 @@ PORT = 5004
 COPIES_PORT = 5010
 LOOPBACK = "127.0.0.1"
 SIZE = 1316  # seven packets of MPEG-TS
-EACH_SECOND = 228
 STAMP = struct.Struct("!Id")
 NUMBER = struct.Struct("!I")
 
@@ -29,10 +28,10 @@ def bound(host: str, port: int = 0, device: str = "") -> socket.socket:
     return sock
 
 
-def send(host: str, seconds: int) -> None:
+def send(host: str, seconds: int, each_second: int) -> None:
     sock, start = bound(""), time.monotonic()
-    for number in range(seconds * EACH_SECOND):
-        time.sleep(max(0, start + number / EACH_SECOND - time.monotonic()))
+    for number in range(seconds * each_second):
+        time.sleep(max(0, start + number / each_second - time.monotonic()))
         sock.sendto(STAMP.pack(number, time.monotonic()).ljust(SIZE), (host, PORT))
 
 
@@ -64,8 +63,8 @@ def duplicate(inner: socket.socket, outer: list[socket.socket], paths: set[tuple
 
 def main() -> None:
     match sys.argv[1:]:
-        case ["send", host, seconds]:
-            send(host, int(seconds))
+        case ["send", host, seconds, each_second]:
+            send(host, int(seconds), int(each_second))
         case ["receive", host]:
             receive(host)
         case ["copy", host, *devices]:
