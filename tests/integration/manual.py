@@ -40,7 +40,7 @@ def block(page, words):
 
 
 def example(name):
-    """The file that `twofold example NAME` prints. test_manual.py holds the manual's copies to it."""
+    """The file that `twofold example NAME` prints. test_manual.py checks the manual's excerpts against it."""
     return read(f"deploy/examples/{name}.conf")
 
 

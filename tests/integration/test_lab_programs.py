@@ -64,7 +64,7 @@ def test_the_manuals_pytest_example_passes_without_root(world):
         raise lib.Skip("python3-pytest is not installed")
     test = manual.block("scenarios.md", "# test_truck.py")
     world.write("test_truck.py", test)
-    world.write("depot.conf", manual.block("scenarios.md", "# depot.conf"))
+    world.write("rights.conf", manual.block("scenarios.md", "# rights.conf"))
     world.write("truck.scenario", manual.block("scenarios.md", "# truck.scenario"))
     assert len(test.splitlines()) == 10
     shutil.copytree(python_package.SOURCE, world.path("python"))  # the build may be in a private directory

@@ -8,7 +8,8 @@ A comment on the first line of a block instructs both the reader and this test:
     keep running        the last command stays in the foreground; it is ready when it prints a line
     via ROUTE           after this block, the running publisher receives acks by that route
 
-A block of another kind is saved if its first line names a file. Otherwise an `ini` block must pass `twofold check`.
+A block of another kind is saved if its first line names a file. One that begins with `# in NAME.conf` shows the lines
+to change in the output of `twofold example NAME`. Any other `ini` block must pass `twofold check`.
 """
 # sanitizers only in: all
 import ast
@@ -32,6 +33,7 @@ from machine import small_disk
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 FENCE = manual.FENCE
 FILE_NAME = re.compile(r"(?:#|/\*) ([\w-]+\.\w+)\b")
+EXCERPT = re.compile(r"# in ([\w-]+)\.conf\n")
 # Building and installing are covered by test_install.py.
 BUILD_COMMAND = re.compile(r"(sudo )?(apt-get|cmake|ldconfig|tests/run|deploy/quickstart)\b")
 FOLDERS = (".ci", ".cmake", ".github", "dedup", "deploy", "handshake", "node", "paths", "proto", "tests")
@@ -73,7 +75,7 @@ class Machine:
         require("unshare", "nsenter", "ip")
         self.world = world
         self.home = world.path(name)
-        self.variables = ""
+        self.cwd = self.home
         programs = os.path.join(self.home, "bin")
         os.makedirs(programs)
         os.symlink(lib.TWOFOLD, os.path.join(programs, "twofold"))
@@ -93,13 +95,15 @@ class Machine:
         self.enter = ["nsenter", "-t", str(self.pid), "-n", *([] if is_root else ["-U", "--preserve-credentials"])]
 
     def save(self, name, text):
-        with open(os.path.join(self.home, name), "w", encoding="utf-8") as file:
+        with open(os.path.join(self.cwd, name), "w", encoding="utf-8") as file:
             file.write(text)
 
-    def add_libraries(self):
+    def add_libraries(self, interpreter=sys.executable):
         """Lets python3 and pkg-config find the library of the build."""
         build = self.world.build()
-        python = shlex.join(["env", *map("=".join, python_package.environment().items()), sys.executable])
+        variables = dict(python_package.environment())
+        self.env["PYTHONPATH"] = variables.pop("PYTHONPATH")
+        python = shlex.join(["env", *map("=".join, variables.items()), interpreter])
         self.save("bin/python3", f'#!/bin/sh\nexec {python} "$@"\n')
         os.chmod(os.path.join(self.home, "bin/python3"), 0o755)
         self.save("twofold.pc", f"Name: twofold\nDescription:\nVersion: 0\nCflags: -I{build}/include\n"
@@ -107,10 +111,8 @@ class Machine:
         self.env["PKG_CONFIG_PATH"] = self.home
 
     def start(self, script):
-        program = lib.Program([*self.enter, "bash", "-euo", "pipefail", "-c", self.variables + script],
-                              env=self.env, cwd=self.home)
+        program = lib.Program([*self.enter, "bash", "-euo", "pipefail", "-c", script], env=self.env, cwd=self.cwd)
         self.world.programs.append(program)
-        self.variables += "".join(re.findall(r"^[A-Z]+=.*\n", script, re.M))
         return program
 
     def run(self, script):
@@ -137,16 +139,27 @@ def wait_for_acks(publisher, route):
     assert numbers == list(range(1, len(numbers) + 1)), numbers
 
 
+def edit_example(machine, name, shown, wanted):
+    """Changes only the lines that the manual shows."""
+    changes = dict(zip(shown.splitlines(), wanted.splitlines()))
+    lines = read(os.path.join(machine.cwd, name)).splitlines()
+    machine.save(name, "".join(changes.get(line, line) + "\n" for line in lines))
+
+
 def follow(page, server, client=None, *, start=None, stop=None, skip=(), values=None):
     """Runs the examples of a page in order, and returns the programs that keep running."""
     values, running = {"depot.example": "192.0.2.1", **(values or {})}, []
     blocks = examples(page, start, stop, skip)
     assert blocks, f"{page} has no examples"
-    for kind, script, expected in blocks:
+    for kind, shown, expected in blocks:
+        script = shown
         comment = script.splitlines()[0] if script.startswith("#") else ""
-        machine = client if comment.startswith(("# client", "# vehicle.conf")) else server
+        machine = client if comment.startswith(("# client", "# in vehicle.conf")) else server
         for name, value in values.items():
             script = script.replace(name, value)
+        if excerpt := EXCERPT.match(script):
+            edit_example(machine, excerpt[1] + ".conf", shown, script)
+            continue
         if kind != "sh":
             name = FILE_NAME.match(script)
             machine.save(name[1] if name else "part.conf", script)
@@ -173,11 +186,36 @@ def stop_all(programs):
         program.wait()
 
 
+def machine_in_checkout(world, interpreter=sys.executable):
+    """As after the README's installation, which has the library but not the Python package."""
+    machine = Machine(world, "server")
+    machine.add_libraries(interpreter)
+    del machine.env["PYTHONPATH"]
+    machine.cwd = world.path("checkout")
+    os.mkdir(machine.cwd)
+    os.symlink(os.path.join(ROOT, "deploy"), os.path.join(machine.cwd, "deploy"))
+    return machine
+
+
 @lib.timed
 def test_readme_and_everyday_commands(world):
-    machine = Machine(world, "server")
-    follow("README.md", machine)
+    machine = machine_in_checkout(world)
+    follow("README.md", machine, skip=("test_orders.py",))
+    left = set(os.listdir(machine.cwd))
+    assert left == {"deploy", "hello.py", "drop.py"}, left
     follow("programs.md", machine, stop="Pass a reference", skip=("billing.py", "level.py"))
+
+
+def test_readme_runs_only_its_own_test_with_pytest(world):
+    if subprocess.run(["/usr/bin/python3", "-c", "import _pytest"], capture_output=True).returncode != 0:
+        raise lib.Skip("python3-pytest is not installed")
+    machine = machine_in_checkout(world, "/usr/bin/python3")
+    machine.save("test_project.py", "raise AssertionError('pytest collects the tests of the checkout')\n")
+    machine.save("conftest.py", "import os\nos.environ.pop('LD_PRELOAD')\n")  # twofold-lab has its own sanitizers
+    before = set(os.listdir(machine.cwd))
+    follow("README.md", machine, start="Test your program", stop="How it works")
+    left = set(os.listdir(machine.cwd)) - before - {".pytest_cache", "__pycache__"}
+    assert left == {"test_orders.py"}, left
 
 
 @lib.long
@@ -185,7 +223,7 @@ def test_whole_programs_page(world):
     require("cc", "pkg-config")
     machine = Machine(world, "server")
     machine.add_libraries()
-    follow("README.md", machine, stop="How it works")
+    follow("README.md", machine, stop="When to choose it")
     follow("programs.md", machine, stop="Go")  # test_languages.py follows the rest
     assert machine.run("twofold pub local readings 4; python3 billing.py") == "5\n"
 
@@ -196,10 +234,10 @@ def test_unit_of_a_client_is_valid_and_its_command_waits_for_the_relay(world):
     machine = Machine(world, "server")
     machine.save("archive.service", unit.replace("=twofold ", f"={lib.TWOFOLD} "))
     assert machine.run("systemd-analyze verify --man=no ./archive.service 2>&1 | { grep archive || :; }") == ""
-    stop_all(follow("README.md", machine, stop="How it works"))
+    stop_all(follow("README.md", machine, stop="When to choose it"))
     client = machine.start("exec " + re.search(r"ExecStart=(.*)", unit)[1])
     client.err.wait_for("waiting")
-    machine.keep_running("twofold relay --data relay-data --accept local --print-uri")
+    machine.keep_running(manual.block("README.md", "--accept local"))
     machine.run("twofold pub local readings 21.5")
     client.out.wait_for("21.5")
     client.process.terminate()
@@ -256,13 +294,24 @@ def test_fleet_page(world):
     follow("fleet.md", server, vehicle, skip=("rsync --partial",))
 
 
-def test_manual_shows_the_files_that_the_program_prints(world):
+def settings(text):
+    """The lines of a configuration that set a key, each with its section's header."""
+    sections = re.findall(r"(?ms)^(\[[^\n]*)\n(.*?)(?=^\[|\Z)", text)
+    return {(header, line) for header, body in sections for line in re.findall(r"(?m)^\w.*", body)}
+
+
+def test_excerpts_match_the_files_that_the_program_prints(world):
     names = [line.split()[0] for line in world.twofold("example").succeeds().decode().splitlines()]
     assert {name + ".conf" for name in names} == set(glob.glob("*.conf", root_dir=ROOT + "/deploy/examples"))
-    shown = [block.text for page in manual_pages() for block in manual.blocks(page)]
+    text = "".join(map(manual.read, manual_pages()))
     for name in names:
         assert world.twofold("example", name).succeeds().decode() == manual.example(name)
-        assert manual.example(name) in shown, f"no page has the present {name}.conf"
+        assert f"twofold example {name}" in text, f"no page uses {name}.conf"
+    excerpts = [block for _, block in FENCE.findall(text) if EXCERPT.match(block)]
+    assert excerpts
+    for excerpt in excerpts:
+        shown, printed = settings(excerpt), settings(manual.example(EXCERPT.match(excerpt)[1]))
+        assert shown and shown <= printed, f"{excerpt}differs in {shown - printed}"
     lib.check_rows(world, [(["example", "car"], lib.USAGE, "unknown name 'car'"),
                            (["example", "depot", "vehicle"], lib.USAGE, "one name")])
 
@@ -284,13 +333,9 @@ def test_settings_of_the_uplinks_page(world):
 
 def test_first_programs_in_python_and_c(world):
     require("cc", "pkg-config")
-    machine = Machine(world, "server")
-    machine.add_libraries()
-    follow("README.md", machine, stop="How it works")
-    machine.save("first.py", manual.block("README.md", "import twofold"))
-    assert machine.run("python3 first.py") == "hello\n"
-    source, output = manual.program("README.md", "on_drop=")
-    assert machine.run("python3 -c " + shlex.quote(source)) == output
+    machine = machine_in_checkout(world)
+    follow("README.md", machine, stop="Connect a group")
+    follow("README.md", machine, start="How it works")
     follow("programs.md", machine, start="C", stop="Events")
 
 
@@ -355,7 +400,7 @@ def test_lab_page(world):
     docs = os.path.join(machine.home, "deploy", "docs")
     os.makedirs(docs)
     shutil.copy(os.path.join(ROOT, "deploy", "docs", "failover.scenario"), docs)
-    follow("scenarios.md", machine, stop="Test your own program")
+    follow("scenarios.md", machine, stop="Run a program in a scenario")
     follow("scenarios.md", machine, start="Replay a recorded network")
     assert "</svg>" in read(os.path.join(docs, "failover.svg"))
 
@@ -385,7 +430,7 @@ def test_every_block_is_used_by_a_test(_world):
                for path in glob.glob(f"tests/{folder}/*.py", root_dir=ROOT)]
     used = {entry for path in scripts for entry in blocks_used_by(path)}
     unused = [f"{page}: {block.text}" for page in manual_pages() for block in manual.blocks(page)
-              if (page, block) not in used and not only_builds(block)]
+              if (page, block) not in used and not only_builds(block) and not EXCERPT.match(block.text)]
     assert not unused, "no test uses:\n" + "\n".join(unused)
     for page in manual_pages():
         assert "\n\n    " not in FENCE.sub("", manual.read(page)), f"{page} has an indented block; use a fence"

@@ -65,7 +65,6 @@ def start_owner(member):
 def test_calls_and_udp_by_name_need_no_relay(site):
     a, b = site.add("a", "b")
     site.east.kill()
-    assert manual.block("mesh.md", "# robot.conf:") == manual.example("robot")
     b.start().shell(manual.block("mesh.md", "twofold serve")).out.wait_lines(1)
     command, answer = manual.program("mesh.md", "b/api/door")
     for caller in a.start(), b:

@@ -200,7 +200,7 @@ def test_replacing_vehicle_gets_the_retained_commands_and_no_others(world):
     def command(topic, body, **options):
         depot.raw(username="backend", password="pw").publish("cars/car7/cmd/" + topic, body, **options).disconnect()
 
-    vehicle, config = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
+    vehicle, config = manual.example("mqtt-vehicle"), manual.example("mqtt-depot")
     config = re.sub("public_address = .*", "", config)
     clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
     depot = bridged.Relay(world, config.replace("/etc/twofold", world.folder), data="depot", listeners=("mqtt",))

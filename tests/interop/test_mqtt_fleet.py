@@ -12,7 +12,7 @@ import fleet_site
 import lib
 import manual
 
-VEHICLE, DEPOT = manual.block("mqtt.md", "ticket = TICKET"), manual.block("mqtt.md", "{sender}")
+VEHICLE, DEPOT = manual.example("mqtt-vehicle"), manual.example("mqtt-depot")
 CLOUD = manual.block("mqtt.md", "broker.example")
 BROKER = "user root\nlistener 1883 127.0.0.1\npassword_file {}\nmax_queued_messages 0\n"
 AT_BROKER = "-u", "depot", "-P", "secret"

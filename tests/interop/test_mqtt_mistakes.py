@@ -50,7 +50,7 @@ def test_bridge_to_a_broker_may_be_on_every_relay_of_a_store(world):
 
 
 def test_operators_can_manage_the_depot_of_the_manual(world):
-    depot = manual.block("mqtt.md", "{sender}")
+    depot = manual.example("mqtt-depot")
     depot = depot.replace("/etc/twofold/passwords", world.write("passwords", ""))
     relay = clients.Relay(world, depot + f'[peer "op"]\nkey = {world.id("op")}\ngroups = ops')
     target = ["-i", world.key("op"), relay.relay.uri]
@@ -60,7 +60,7 @@ def test_operators_can_manage_the_depot_of_the_manual(world):
 
 def test_refused_messages_do_not_stop_the_backend_of_the_manual(world):
     clients.run(world, "mosquitto_passwd", "-c", "-b", "passwords", "backend", "pw").succeeds()
-    depot = manual.block("mqtt.md", "{sender}").replace("/etc/twofold", world.folder)
+    depot = manual.example("mqtt-depot").replace("/etc/twofold", world.folder)
     car7, car8 = (f'[peer "{name}"]\nkey = {world.id(name)}\ngroups = cars\n' for name in ("car7", "car8"))
     relay = clients.Relay(world, depot + car7 + car8)
     backend = relay.raw("backend", 4, username="backend", password="pw").publish("cars/car8/cmd/stop")

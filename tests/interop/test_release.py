@@ -68,7 +68,7 @@ def provide(host: Machine, name: str, command: list[str]) -> Machine:
 def check_readme_in_python(host: Machine, twofold: list[str], python: list[str]) -> None:
     provide(host, "twofold", twofold)
     provide(host, "python3", python)
-    running = follow("README.md", host, stop="How it works")
+    running = follow("README.md", host, stop="When to choose it")
     example = manual.block("README.md", "import twofold") + "import twofold.aio\n"
     for program in OWN_LIBRARIES + example, example + OWN_LIBRARIES:
         assert host.run("python3 -c " + shlex.quote(program)) == "hello\n"
@@ -114,7 +114,7 @@ def test_c_program_builds_with_the_archive_alone(world: lib.World) -> None:
         (folder / "app.c").write_text(manual.block("programs.md", "/* app.c */"))
         host = provide(Machine(world, architecture), "twofold", static_program(world, "amd64"))
         host.run(f"cd {folder}\n" + manual.block("install.md", "gcc app.c").replace(TRIPLETS["arm64"], triplet))
-        follow("README.md", host, stop="How it works")
+        follow("README.md", host, stop="When to choose it")
         command = ["env", f"QEMU_LD_PREFIX=/usr/{triplet}", *EMULATORS[architecture], str(folder / "app"), "local"]
         assert host.run(shlex.join(command)) == "hello\n"
 
@@ -128,10 +128,11 @@ def test_static_program_runs_the_readme_in_an_empty_root(world: lib.World) -> No
     os.mkdir(world.path("empty"))
     shutil.copy(unpack(world, "amd64") / "twofold", world.path("empty"))
     host = provide(Machine(world, "server"), "twofold", ["chroot", world.path("empty"), "/twofold"])
-    follow("README.md", host, stop="Connect a group")
+    follow("README.md", host, stop="When to choose it")
+    follow("README.md", host, start="How it works", skip=("drop.py",))
     os.mkdir(world.path("empty/etc"))
     world.write("empty/etc/hosts", "127.0.0.1 depot\n")  # a name lookup must not need the C library's modules
-    assert host.run('twofold cat -i alice.key "${URI/127.0.0.1/depot}" news') == "hello\n"
+    assert host.run('twofold cat "twofold://$(twofold pubkey ~/twofold-demo/relay/key)@depot" news') == "hello\n"
 
 
 def test_static_program_runs_as_a_service(world: lib.World) -> None:
@@ -227,18 +228,20 @@ def test_armhf_works_after_2038(world: lib.World) -> None:
     now = datetime.datetime.now(datetime.timezone.utc)
     machine.control(world).stepped_s = int((datetime.datetime(2045, 6, 1, tzinfo=now.tzinfo) - now).total_seconds())
     host = provide(Machine(world, "server"), "twofold", program)  # qemu reads the stepped clock for the program
-    (relay,) = follow("README.md", host, stop="Connect a group")
+    (relay,) = follow("README.md", host, stop="When to choose it")
+    follow("README.md", host, start="How it works", skip=("drop.py",))
     assert "time=2045-0" in relay.err.text()
     relay.kill()
     host.run("find . -exec touch -h -d 2045-06-01 {} +")
-    host.keep_running("twofold relay --data relay-data --accept local --print-uri")
+    host.keep_running(manual.block("README.md", "--accept local"))
     host.run("twofold pub local news --expires 1h later")
     assert host.run("twofold sub local news --from 2040-01-01 -n 2") == "hello\nlater\n"
     times = [json.loads(line)["timestamp"] for line in host.run("twofold cat local news --json").splitlines()]
     assert [datetime.datetime.utcfromtimestamp(time / 1000).year for time in times] == [2045, 2045]
-    ticket = host.run("twofold invite --data relay-data bob --expires 30d").strip()
+    ticket = host.run("twofold invite --data twofold-demo/relay bob --expires 30d").strip()
     host.run(f"twofold enroll {ticket} --as second")
-    host.run("twofold backup --data relay-data copy; grep -rq 2045-0 copy; twofold restore copy --data restored")
+    host.run("twofold backup --data twofold-demo/relay copy; grep -rq 2045-0 copy")
+    host.run("twofold restore copy --data restored")
 
 
 def test_wheel_runs_the_readme_in_a_root_that_has_only_python(world: lib.World) -> None:

@@ -64,7 +64,7 @@ def check_session_and_value(relay):
 
 def test_readme_example_runs(world):
     with without_mqtt():
-        test_manual.follow("README.md", test_manual.Machine(world, "server"))
+        test_manual.follow("README.md", test_manual.Machine(world, "server"), skip=(".py",))
 
 
 def test_lab_runs_and_says_why_it_has_no_mqtt(world):
