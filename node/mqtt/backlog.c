@@ -1,7 +1,6 @@
 /* A cursor's unread messages lie from `next` to `last`. The feed raises `last` at each match, and a reader never passes
  * it. So a backlog that has read up to `last` has rejoined the feed, without a miss or a repeat. Its queue
  * lists the matches from `next` on, as far as they are known and fit. */
-#include "node/hub/hub_retention.h"
 #include "node/mqtt/backlog_internal.h"
 #include "proto/amounts.h"
 
@@ -267,17 +266,64 @@ const tf_mqtt_backlog *tf_mqtt_backlogs_next_debt(const tf_mqtt_backlogs *backlo
     return at->backlog;
 }
 
+/* -- keep_unread --------------------------------------------------------------------------------------------------- */
+
 static bool keeps_unread(const tf_mqtt_cursor *at)
 {
-    const tf_hub *hub = at->backlog->backlogs->broker->hub;
-    const tf_slice name = tf_mqtt_feed_name(at->feed);
-    return at->backlog->is_durable && tf_hub_keeps_unread(hub, name, tf_hub_retention_of(hub, name));
+    return at->backlog->is_durable && at->feed->keeps_unread;
+}
+
+tf_mqtt_reach tf_mqtt_reach_of(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed, tf_slice filter)
+{
+    const tf_mqtt_routes *routes = backlog->backlogs->broker->routes;
+    if (tf_mqtt_routes_can_match_now(routes, feed->index, filter)) {
+        return TF_MQTT_REACH_NOW;
+    }
+    return tf_mqtt_routes_can_match(routes, feed->index, filter) ? TF_MQTT_REACH_FORMERLY : TF_MQTT_REACH_NEVER;
+}
+
+/* If memory is short, its first message makes it a reader. */
+void tf_mqtt_backlog_keep_places(tf_mqtt_backlog *backlog, tf_mqtt_login *login)
+{
+    const tf_mqtt_backlogs *backlogs = backlog->backlogs;
+    for (tf_mqtt_feed *feed = NULL;
+         backlog->is_durable && (feed = tf_mqtt_feeds_next(backlogs->feeds, feed)) != NULL;) {
+        if (!feed->keeps_unread || feed->id == 0 || tf_mqtt_backlog_is_kept(backlog, feed)) {
+            continue;
+        }
+        const bool is_reader = backlog->kind->reach(backlog, feed) == TF_MQTT_REACH_NOW &&
+                               backlogs->broker->access->may_read_channel(login, tf_mqtt_feed_name(feed));
+        tf_mqtt_cursor *at = is_reader ? get_cursor(backlog, feed, feed->next) : NULL;
+        if (at != NULL) {
+            at->is_kept = true;
+            tf_mqtt_backlog_save_soon(backlog);
+        }
+    }
 }
 
 bool tf_mqtt_backlog_is_kept(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
 {
     const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
     return at != NULL && at->is_kept && keeps_unread(at);
+}
+
+bool tf_mqtt_backlog_lacks_section(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = feed != NULL && feed->former_eras != 0 ? tf_mqtt_cursor_find(backlog, feed) : NULL;
+    const bool has_place = at != NULL && keeps_unread(at) && (at->is_kept || tf_mqtt_cursor_is_behind(at));
+    return has_place && backlog->kind->reach(backlog, feed) == TF_MQTT_REACH_FORMERLY;
+}
+
+void tf_mqtt_backlog_await_section(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
+    if (at != NULL && !at->awaits_section) {
+        at->awaits_section = true;
+        TF_MQTT_LOG(backlog->backlogs->broker, TF_MQTT_LOG_WARN, "mqtt_topics_changed",
+                    tf_mqtt_log_bytes("client", backlog->name), tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_mqtt_log_text("why", "its messages wait until a [topic] section matches its filters again, or "
+                                            "it is released as `twofold status` shows"));
+    }
 }
 
 void tf_mqtt_backlog_await_right(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
@@ -332,6 +378,7 @@ bool tf_mqtt_flight_owe(tf_mqtt_flight *flight, tf_mqtt_backlog *backlog, const 
     at->next = message->seq + 1;
     at->is_kept = at->is_kept || keeps_unread(at);
     at->awaits_right = false;
+    at->awaits_section = false;
     link_flight(flight, at, message->seq);
     flight->has_copy = at->queue != NULL && at->queue->copied > 0 && tf_mqtt_cursor_hold(at, message->seq);
     tf_mqtt_backlog_touch(backlog);
@@ -379,6 +426,9 @@ static void abandon(tf_mqtt_flight *flight)
 
 bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, uint8_t qos)
 {
+    if (message->is_former && (qos == 0 || !tf_mqtt_backlog_lacks_section(backlog, message->feed))) {
+        return true;
+    }
     tf_err early = tf_mqtt_early_take(backlog, message);
     if (early != TF_ERR_AGAIN) {
         return early == TF_OK;
@@ -510,6 +560,10 @@ bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
     if (activity->seq < tf_mqtt_cursor_wanted(at)) {
         return true;
     }
+    const bool lacks_section = tf_mqtt_backlog_lacks_section(backlog, at->feed);
+    if (lacks_section && at->awaits_section) {
+        return false;
+    }
     tf_mqtt_flight *again = first_due(at);
     tf_mqtt_offered offered = TF_MQTT_SKIPPED;
     tf_mqtt_message message;
@@ -522,6 +576,11 @@ bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
         if (early == TF_OK) {
             offered = backlog->kind->offer(backlog, &message, again);
         }
+    }
+    size_t era = 0;
+    while (lacks_section && offered == TF_MQTT_SKIPPED &&
+           tf_mqtt_feed_next_former(at->feed, activity, &era, &message)) {
+        offered = backlog->kind->offer(backlog, &message, again);
     }
     if (offered == TF_MQTT_NOT_NOW) {
         return false;

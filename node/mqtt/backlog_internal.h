@@ -21,8 +21,9 @@ typedef struct tf_mqtt_cursor {
     size_t due;                    /* flights to send again */
     struct tf_mqtt_reader *reader; /* NULL: none; for backlog_read.c */
     tf_mqtt_owed *queue;           /* NULL: none of its messages are listed */
-    bool is_kept;                  /* it has had messages under keep_unread, and stays even if it is owed none */
+    bool is_kept;                  /* it is a reader under keep_unread, and stays even if it is owed none */
     bool awaits_right;             /* this was logged */
+    bool awaits_section;           /* its next message has matched only under a former topic */
 } tf_mqtt_cursor;
 
 typedef struct tf_mqtt_readers {

@@ -69,6 +69,9 @@ void tf_mqtt_backlog_list(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
         (qos == 0 && (!backlog->is_online || message->seq < at->online_from))) {
         return;
     }
+    if (message->is_former && (qos == 0 || !tf_mqtt_backlog_lacks_section(backlog, message->feed))) {
+        return;
+    }
     queue->unlisted = message->seq;
     if (tf_mqtt_owed_push(&backlog->backlogs->queues, queue, message->seq, qos > 0)) {
         queue->unlisted++;
@@ -172,7 +175,13 @@ static void list(const tf_mqtt_channel *channel, const tf_stored *stored, size_t
 {
     const tf_mqtt_backlogs *backlogs = channel->backlogs;
     tf_mqtt_message message;
-    if (tf_mqtt_channel_decode(channel, stored, &message)) {
+    tf_mqtt_feed *feed = channel->shelf.feed;
+    tf_activity activity;
+    tf_hub_stored_activity(feed->tap.hub, feed->tap.channel, stored, &activity);
+    if (tf_mqtt_feed_decode(feed, &activity, &message)) {
+        backlogs->list(backlogs->ctx, &message, work);
+    }
+    for (size_t era = 0; tf_mqtt_feed_next_former(feed, &activity, &era, &message);) {
         backlogs->list(backlogs->ctx, &message, work);
     }
 }

@@ -102,7 +102,10 @@ static verdict copy_message(survey *s, tf_mqtt_cursor *at, const tf_stored *stor
     if (stored->timestamp_ms < s->oldest_ms) {
         return LOST;
     }
-    if (!tf_mqtt_channel_decode(s->channel, stored, &message) || !at->backlog->kind->wants(at->backlog, &message)) {
+    const bool is_wanted =
+        tf_mqtt_backlog_lacks_section(at->backlog, at->feed) ||
+        (tf_mqtt_channel_decode(s->channel, stored, &message) && at->backlog->kind->wants(at->backlog, &message));
+    if (!is_wanted) {
         return UNWANTED;
     }
     if (!has_copy && !make_room(at, tf_mqtt_shelved_size(stored), &s->work)) {

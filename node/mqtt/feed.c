@@ -7,6 +7,7 @@
 #include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/records/records.h"
+#include "node/mqtt/topics/eras.h"
 
 #define RETRY TF_SECOND
 #define READ_POLL (5 * TF_MS)
@@ -64,11 +65,22 @@ tf_mqtt_feed *tf_mqtt_feeds_find_named(const tf_mqtt_feeds *feeds, tf_slice chan
 
 /* -- messages ------------------------------------------------------------------------------------------------------ */
 
+/* The record of the eras lacks min_qos. Assuming it keeps the readings at QoS 0 that a session may be owed. */
+static void assume_min_qos(const tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *message)
+{
+    if (feed->keeps_unread && message->prefix_len > 0) {
+        tf_mqtt_message_raise_qos(message, activity);
+    }
+}
+
 /* Returns NULL, or why the message is not delivered. */
 static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
 {
     const tf_mqtt_broker *broker = feed->feeds->broker;
     const char *problem = tf_mqtt_message_read(broker->routes, feed->index, activity, &feed->feeds->room, out);
+    if (problem == NULL && out->has_moved) {
+        assume_min_qos(feed, activity, out);
+    }
     out->feed = feed;
     out->wall_ms = tf_hub_wall(broker->hub); /* fresher than the broker's clock between turns */
     return problem;
@@ -88,9 +100,14 @@ static bool is_for_bridges(const tf_activity *activity)
     return tf_copy_id_matches(activity->client_id);
 }
 
+static bool is_for_sessions(const tf_mqtt_feed *feed, const tf_activity *activity)
+{
+    return !is_for_bridges(activity) && !tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms);
+}
+
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
 {
-    if (is_for_bridges(activity) || tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms)) {
+    if (!is_for_sessions(feed, activity)) {
         return false;
     }
     const char *problem = decode(feed, activity, out);
@@ -98,6 +115,26 @@ bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqt
         report_undeliverable(feed, activity->seq, problem);
     }
     return problem == NULL;
+}
+
+bool tf_mqtt_feed_next_former(tf_mqtt_feed *feed, const tf_activity *activity, size_t *era, tf_mqtt_message *out)
+{
+    while (feed->former_eras >> *era != 0 && is_for_sessions(feed, activity)) {
+        const size_t number = (*era)++;
+        if ((feed->former_eras & (1u << number)) == 0) {
+            continue;
+        }
+        size_t index = 0;
+        const tf_mqtt_routes *former =
+            tf_mqtt_routes_of_era(feed->feeds->broker->routes, number, tf_mqtt_feed_name(feed), &index);
+        if (former != NULL && tf_mqtt_message_read(former, index, activity, &feed->feeds->room, out) == NULL) {
+            assume_min_qos(feed, activity, out);
+            out->feed = feed;
+            out->is_former = true;
+            return true;
+        }
+    }
+    return false;
 }
 
 bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out)
@@ -189,6 +226,18 @@ static bool take_message(tf_mqtt_feed *feed, const tf_activity *activity, const 
     return handlers->message(handlers->ctx, &message, &feed->work);
 }
 
+/* False: out of memory. */
+static bool take_former_topics(tf_mqtt_feed *feed, const tf_activity *activity)
+{
+    const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
+    tf_mqtt_message message;
+    bool is_taken = true;
+    for (size_t era = 0; is_taken && tf_mqtt_feed_next_former(feed, activity, &era, &message);) {
+        is_taken = handlers->message(handlers->ctx, &message, &feed->work);
+    }
+    return is_taken;
+}
+
 static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
 {
     tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
@@ -197,6 +246,9 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     bool is_needed = copy == NULL || copy->is_retained || copy->standing != TF_MQTT_CURRENT ||
                      copy->number >= feed->log.first || feed->feeds->broker->counters.lagging_sessions > 0;
     if (is_needed && !is_for_bridges(activity) && !take_message(feed, activity, copy)) {
+        return false;
+    }
+    if (copy == NULL && activity->seq >= feed->next && !take_former_topics(feed, activity)) {
         return false;
     }
     if (activity->seq >= feed->retained_from) {
@@ -579,6 +631,21 @@ static tf_time run_feed(tf_mqtt_feed *feed)
     return feed->checkpoint_at != 0 && feed->next != feed->cut ? feed->checkpoint_at : TF_NEVER;
 }
 
+static void find_former_eras(tf_mqtt_feed *feed)
+{
+    _Static_assert(TF_MQTT_ERAS_MAX < 32, "each era has a bit");
+    const tf_mqtt_broker *broker = feed->feeds->broker;
+    feed->keeps_unread = tf_mqtt_keeps_unread(broker->hub, tf_mqtt_feed_name(feed));
+    feed->former_eras = 0;
+    for (size_t era = 0; feed->keeps_unread && era < TF_MQTT_ERAS_MAX; era++) {
+        size_t index = 0;
+        const tf_mqtt_routes *former = tf_mqtt_routes_of_era(broker->routes, era, tf_mqtt_feed_name(feed), &index);
+        if (former != NULL && tf_mqtt_routes_fingerprint(former, index) != feed->fingerprint) {
+            feed->former_eras |= 1u << era;
+        }
+    }
+}
+
 static bool add_missing(tf_mqtt_feeds *feeds)
 {
     const tf_mqtt_broker *broker = feeds->broker;
@@ -600,6 +667,7 @@ static bool add_missing(tf_mqtt_feeds *feeds)
         tf_mqtt_early_log_init(&feed->unstored_log, feeds->broker);
         tf_mqtt_copies_init(&feed->copies, broker);
         feed->rank = rank_of(feed);
+        find_former_eras(feed);
         start_at_end(feed);
         tf_list_append(&feeds->all, &feed->in_feeds);
     }
@@ -620,10 +688,13 @@ void tf_mqtt_feeds_reload(tf_mqtt_feeds *feeds)
                 (void)err;
             }
             drop(feed);
-        } else if (feed->fingerprint != tf_mqtt_routes_fingerprint(routes, feed->index)) {
+            continue;
+        }
+        if (feed->fingerprint != tf_mqtt_routes_fingerprint(routes, feed->index)) {
             feed->fingerprint = tf_mqtt_routes_fingerprint(routes, feed->index);
             stop(feed); /* its retained messages are derived again */
         }
+        find_former_eras(feed);
     }
     feeds->is_complete = false;
     (void)add_missing(feeds); /* the next run tries again */

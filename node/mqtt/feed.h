@@ -29,6 +29,8 @@ typedef struct tf_mqtt_feed {
     tf_mqtt_retained_source *source; /* NULL: it is not reading */
     size_t index;                    /* in the routes */
     uint64_t fingerprint;
+    bool keeps_unread;
+    uint32_t former_eras;                  /* with keep_unread, a bit for each era that gave it other topics */
     uint64_t retained_from;                /* the retained store had all before it when the feed started */
     size_t rank;                           /* of the channel's priority; 0 is the highest */
     uint64_t id;                           /* names the channel and its epoch in records; 0: unknown */
@@ -123,5 +125,8 @@ TF_MUST_CHECK tf_err tf_mqtt_feeds_save(tf_mqtt_feeds *feeds, bool are_needed);
 /* These return false for a message that is invalid or has expired. *out is valid until the next call of either. */
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out);
 bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out);
+/* Iterates over the forms that earlier [topic] sections would give a message under keep_unread, from *era = 0. It also
+ * ends the validity of earlier results. */
+bool tf_mqtt_feed_next_former(tf_mqtt_feed *feed, const tf_activity *activity, size_t *era, tf_mqtt_message *out);
 
 #endif

@@ -120,6 +120,29 @@ bool tf_mqtt_filters_cover_route(const tf_mqtt_filters *filters, size_t route)
     return false;
 }
 
+tf_mqtt_reach tf_mqtt_filters_reach(const tf_mqtt_filters *filters, const tf_mqtt_feed *feed)
+{
+    tf_mqtt_reach all = TF_MQTT_REACH_NEVER;
+    for (const filter *self = NULL; all != TF_MQTT_REACH_NOW && (self = next_filter(filters, self)) != NULL;) {
+        if (self->tag == 0 && !self->is_shared) {
+            const tf_mqtt_reach one = tf_mqtt_reach_of(filters->outbox->backlog, feed, text_of(self));
+            all = one > all ? one : all;
+        }
+    }
+    return all;
+}
+
+void tf_mqtt_filters_keep_places(tf_mqtt_filters *filters)
+{
+    if (filters->outbox->client.login == NULL) {
+        return;
+    }
+    tf_mqtt_backlog_keep_places(filters->outbox->backlog, filters->outbox->client.login);
+    TF_LIST_FOR_EACH (node, &filters->members) {
+        tf_mqtt_member_keep_places(&TF_CONTAINER(node, filter, in_special)->member);
+    }
+}
+
 bool tf_mqtt_filters_have_group(const tf_mqtt_filters *filters, uint64_t digest)
 {
     for (const filter *self = NULL; (self = next_filter(filters, self)) != NULL;) {
@@ -266,6 +289,9 @@ tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_me
     bool is_wanted = combine(filters, matched, message, &grant);
     if (again == NULL && (!is_wanted || (message->was_offline && (grant.qos == 0 || message->qos == 0)))) {
         return TF_MQTT_SKIPPED;
+    }
+    if (!is_wanted && tf_mqtt_backlog_lacks_section(filters->outbox->backlog, message->feed)) {
+        return TF_MQTT_NOT_NOW; /* it would be repeated under a topic that the client does not expect */
     }
     grant.keeps_retain |= again != NULL && again->topic_len > 0;
     return tf_mqtt_outbox_send(filters->outbox, filters->outbox->backlog, message, &grant, again);
@@ -614,6 +640,12 @@ static uint64_t present(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed
     return feed->next;
 }
 
+/* After a rename, the filters for the new topics get the messages that have waited. */
+static uint64_t start_of_new_filter(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    return tf_mqtt_backlog_lacks_section(backlog, feed) ? tf_mqtt_backlog_first_owed(backlog, feed) : feed->next;
+}
+
 /* For each channel in which the session has unread messages. */
 static bool bound_unread(const tf_mqtt_filters *filters, position_of *position, bounds *out)
 {
@@ -635,10 +667,10 @@ static bool bound_unread(const tf_mqtt_filters *filters, position_of *position, 
     return is_made;
 }
 
-static filter *add_from_now(tf_mqtt_filters *filters, tf_slice text, bool is_shared)
+static filter *add_from(tf_mqtt_filters *filters, bounds starts, tf_slice text, bool is_shared)
 {
     filter *self = add(filters, text, is_shared, 0);
-    if (self != NULL && !is_shared && !bound_unread(filters, present, &self->starts)) {
+    if (self != NULL && !is_shared && !copy_bounds(filters, slice_of(starts), &self->starts)) {
         drop(self, true);
         return NULL;
     }
@@ -727,7 +759,7 @@ static uint8_t refuse(const tf_mqtt_filters *filters, tf_slice text, uint8_t cod
 }
 
 /* Returns the code for SUBACK. A denied filter gets 0x80 in version 5 too, as Paho's conformance tests require. */
-static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *asked, uint32_t id)
+static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *asked, uint32_t id, bounds starts)
 {
     const tf_mqtt_broker *broker = filters->index->broker;
     tf_slice group;
@@ -743,7 +775,7 @@ static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *a
     if (is_new && filters->count >= broker->limits.filters) {
         return refuse(filters, asked->filter, TF_MQTT_QUOTA_EXCEEDED, tf_slice_str("too many; raise [mqtt] filters"));
     }
-    if (is_new && (self = add_from_now(filters, asked->filter, group.len > 0)) == NULL) {
+    if (is_new && (self = add_from(filters, starts, asked->filter, group.len > 0)) == NULL) {
         return refuse(filters, asked->filter, TF_MQTT_UNSPECIFIED_ERROR, tf_slice_str("out of memory"));
     }
     options old = self->options;
@@ -791,12 +823,16 @@ tf_err tf_mqtt_filters_change(tf_mqtt_filters *filters, const tf_mqtt_packet *pa
     size_t size = packet->payload.len / 2 + 1;
     uint8_t *codes = tf_alloc(mem, size);
     tf_err err = codes == NULL ? TF_ERR_NOMEM : TF_OK;
+    bounds starts = {0};
+    if (is_subscribe && !bound_unread(filters, start_of_new_filter, &starts)) {
+        err = TF_ERR_NOMEM;
+    }
     size_t count = 0;
     tf_mqtt_subscription asked;
     for (tf_slice rest = packet->payload; err == TF_OK && tf_mqtt_subscription_next(&rest, packet->type, &asked);
          count++) {
         if (is_subscribe) {
-            codes[count] = subscribe(filters, &asked, id);
+            codes[count] = subscribe(filters, &asked, id, starts);
         } else {
             err = unsubscribe(filters, asked.filter, &codes[count]);
         }
@@ -808,7 +844,9 @@ tf_err tf_mqtt_filters_change(tf_mqtt_filters *filters, const tf_mqtt_packet *pa
                                                .payload = {codes, count}});
         (void)tf_mqtt_filters_send_retained(filters);
         tf_mqtt_filters_update(filters);
+        tf_mqtt_filters_keep_places(filters);
     }
+    tf_free(mem, starts.bytes, starts.len);
     tf_free(mem, codes, size);
     return err;
 }

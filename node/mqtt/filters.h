@@ -41,10 +41,13 @@ void tf_mqtt_filters_drop(tf_mqtt_filters *filters);
 
 /* Handles and answers a SUBSCRIBE or UNSUBSCRIBE. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_filters_change(tf_mqtt_filters *filters, const tf_mqtt_packet *packet);
-/* For `offer`, `wants` and `prepare` of the session's backlog. */
+/* For `offer`, `wants`, `prepare` and `reach` of the session's backlog. */
 tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_message *message, tf_mqtt_flight *again);
 bool tf_mqtt_filters_want(const tf_mqtt_filters *filters, const tf_mqtt_message *message);
 bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters);
+tf_mqtt_reach tf_mqtt_filters_reach(const tf_mqtt_filters *filters, const tf_mqtt_feed *feed);
+/* Calls tf_mqtt_backlog_keep_places for a connected session and its shared subscriptions. */
+void tf_mqtt_filters_keep_places(tf_mqtt_filters *filters);
 /* The session has come or gone, has become durable or ceased to be, or may have room again. */
 void tf_mqtt_filters_update(tf_mqtt_filters *filters);
 

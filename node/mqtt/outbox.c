@@ -377,12 +377,19 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
     uint8_t qos = message->qos < grant->qos ? message->qos : grant->qos;
     qos = is_repeat ? again->qos : qos;
     if (outbox->is_started && !tf_mqtt_outbox_may_read(outbox, message)) {
-        const bool waits = tf_mqtt_backlog_is_kept(debtor, message->feed) &&
+        const bool waits = grant->qos > 0 && tf_mqtt_backlog_is_kept(debtor, message->feed) &&
                            !broker->access->may_read_channel(outbox->client.login, message->channel);
         if (waits) {
             tf_mqtt_backlog_await_right(debtor, message->feed);
         }
         return waits ? TF_MQTT_NOT_NOW : TF_MQTT_SKIPPED;
+    }
+    if (message->is_former && outbox->is_started) {
+        if (qos == 0) {
+            return TF_MQTT_SKIPPED;
+        }
+        tf_mqtt_backlog_await_section(debtor, message->feed);
+        return TF_MQTT_NOT_NOW;
     }
     if (!fits(outbox, qos, is_repeat)) {
         return TF_MQTT_NOT_NOW;

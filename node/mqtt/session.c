@@ -217,6 +217,11 @@ static bool wants(tf_mqtt_backlog *backlog, const tf_mqtt_message *message)
     return tf_mqtt_filters_want(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->filters, message);
 }
 
+static tf_mqtt_reach reach(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    return tf_mqtt_filters_reach(&TF_CONST_CONTAINER(backlog, tf_mqtt_session, backlog)->filters, feed);
+}
+
 static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)
 {
     tf_mqtt_outbox_abandon(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->outbox, flight);
@@ -228,7 +233,7 @@ static bool prepare(tf_mqtt_backlog *backlog)
 }
 
 static const tf_mqtt_backlog_kind kind = {
-    .offer = offer, .wants = wants, .abandon = abandon, .prepare = prepare, .save = save};
+    .offer = offer, .wants = wants, .reach = reach, .abandon = abandon, .prepare = prepare, .save = save};
 
 static void committed(tf_mqtt_outbox *outbox)
 {
@@ -391,6 +396,7 @@ bool tf_mqtt_session_is_committed(const tf_mqtt_session *session)
 void tf_mqtt_session_start(tf_mqtt_session *session)
 {
     tf_mqtt_outbox_start(&session->outbox);
+    tf_mqtt_filters_keep_places(&session->filters);
     tf_mqtt_backlog_serve(&session->backlog); /* so that resends precede the answers to the next packets */
     tf_mqtt_filters_update(&session->filters);
 }
@@ -777,6 +783,9 @@ void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions)
         sessions->sweep_at = 0;
         tf_mqtt_feeds_reload(sessions->parts.feeds);
         tf_mqtt_backlogs_reload(sessions->parts.backlogs);
+        for (tf_mqtt_session *session = NULL; (session = next_session(sessions, session)) != NULL;) {
+            tf_mqtt_filters_keep_places(&session->filters);
+        }
     }
 }
 

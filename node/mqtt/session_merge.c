@@ -51,6 +51,7 @@ typedef struct debt {
     uint64_t unread; /* the first seq that it was not offered */
     uint64_t oldest; /* the same, or its first flight */
     uint64_t lost;   /* not reported yet */
+    bool is_kept;
 } debt;
 
 typedef struct source {
@@ -223,6 +224,7 @@ static tf_err find_debt(const merge *m, const source *from, const tf_mqtt_feed *
         if (out->end != 0) {
             out->stored = c;
         } else {
+            out->is_kept = c.id == TF_MQTT_KEPT_ID || (out->is_kept && c.id == TF_MQTT_LOSS_ID);
             out->lost = c.id == TF_MQTT_LOSS_ID ? c.next : 0;
         }
     }
@@ -261,6 +263,15 @@ static uint64_t merged_unread(const merge *m, size_t feed)
     return unread;
 }
 
+static bool is_kept(const merge *m, size_t feed)
+{
+    bool found = false;
+    for (size_t i = 0; !found && i < m->count; i++) {
+        found = m->sources[i].debts[feed].is_kept;
+    }
+    return found;
+}
+
 /* Writes a cursor at `next` with those flights of `from` that are before `limit`, or else with the others. */
 static void write_cursor(tf_writer *w, const cursor *head, const cursor *from, uint64_t limit)
 {
@@ -288,7 +299,7 @@ static void write_cursor(tf_writer *w, const cursor *head, const cursor *from, u
 
 static size_t backlog_size(const merge *m)
 {
-    return (2 * m->feed_count + 1) * CURSOR_SIZE + FLIGHT_SIZE * m->sources[0].backlog.len;
+    return (3 * m->feed_count + 1) * CURSOR_SIZE + FLIGHT_SIZE * m->sources[0].backlog.len;
 }
 
 /* A flight that cannot be sent again is listed without a feed, since its packet id may still need a PUBREL. */
@@ -300,6 +311,9 @@ static void write_backlog(const merge *m, tf_writer *w)
     for (const tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(m->feeds, feed)) != NULL; index++) {
         cursor head = {.id = feed->id, .next = merged_unread(m, index)};
         if (head.id != 0 && head.next != 0) {
+            if (is_kept(m, index)) {
+                write_cursor(w, &(cursor){.id = TF_MQTT_KEPT_ID, .next = 1}, &(cursor){0}, 0);
+            }
             if (debts[index].lost > 0 && debts[index].end != 0) {
                 write_cursor(w, &(cursor){.id = TF_MQTT_LOSS_ID, .next = debts[index].lost}, &(cursor){0}, 0);
             }

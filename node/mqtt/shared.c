@@ -95,6 +95,11 @@ static bool wants(tf_mqtt_backlog *backlog, const tf_mqtt_message *message)
     return at != NULL || self->count == 0;
 }
 
+static tf_mqtt_reach reach(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    return tf_mqtt_reach_of(backlog, feed, tf_mqtt_trie_key(&TF_CONST_CONTAINER(backlog, group, backlog)->entry));
+}
+
 static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)
 {
     if (!tf_list_has(&flight->in_outbox)) {
@@ -175,7 +180,8 @@ static group *find(const tf_mqtt_groups *groups, tf_slice text)
     return entry == NULL ? NULL : TF_CONTAINER(entry, group, entry);
 }
 
-static const tf_mqtt_backlog_kind kind = {.offer = offer, .wants = wants, .abandon = abandon, .save = save};
+static const tf_mqtt_backlog_kind kind = {
+    .offer = offer, .wants = wants, .reach = reach, .abandon = abandon, .save = save};
 
 static group *make(tf_mqtt_groups *groups, tf_slice text)
 {
@@ -275,6 +281,13 @@ static void count(tf_mqtt_member *member, bool is_online, bool is_durable)
 void tf_mqtt_member_update(tf_mqtt_member *member)
 {
     count(member, member->outbox->backlog->is_online, member->outbox->backlog->is_durable);
+}
+
+void tf_mqtt_member_keep_places(const tf_mqtt_member *member)
+{
+    if (member->is_online && !member->group->is_standing_by) {
+        tf_mqtt_backlog_keep_places(&member->group->backlog, member->outbox->client.login);
+    }
 }
 
 tf_err tf_mqtt_member_join(tf_mqtt_member *member, tf_mqtt_groups *groups, tf_slice text, tf_mqtt_outbox *outbox)

@@ -45,6 +45,8 @@ void tf_mqtt_member_set(tf_mqtt_member *member, uint8_t qos, bool keeps_retain, 
 void tf_mqtt_member_leave(tf_mqtt_member *member);
 /* Its session has come or gone, has become durable or ceased to be, or may have room again. */
 void tf_mqtt_member_update(tf_mqtt_member *member);
+/* Calls tf_mqtt_backlog_keep_places for its group, if it is online. */
+void tf_mqtt_member_keep_places(const tf_mqtt_member *member);
 /* Writes the group's record, which must precede that of a new member. An error is the records'. */
 TF_MUST_CHECK tf_err tf_mqtt_member_save_group(tf_mqtt_member *member);
 

@@ -18,6 +18,7 @@ from mqtt import clients, wire
 import lib
 import machine
 import manual
+import postgres
 import python_package
 
 WINDOW = 500  # publishes; below the relay's Receive Maximum
@@ -192,6 +193,37 @@ def test_readings_wait_while_a_typo_withdraws_the_backends_right(world):
     backend.check({("car1", "gps"): 10, ("car1", "alarm/door"): 2})
     fleet.edit(right + "s", right)
     backend.check({("car1", "gps"): 20, ("car1", "alarm/door"): 2})
+
+
+def test_readings_wait_while_a_topic_section_is_mistyped(world):
+    fleet = Fleet(world, None)
+    backend, car = Backend(fleet), fleet.vehicle("car1")
+    fleet.edit("cars/{sender}", "car/{sender}")
+    send(car, "gps", 1500)
+    wait_sent(car)
+    line = b'unread: 1500 messages; fleet/data waits for the MQTT session "backend"'
+    lib.until(lambda: line in fleet.depot.admin.command("status").succeeds())
+    fleet.depot.relay.err.wait_for("event=mqtt_topics_changed")
+    fleet.edit("car/{sender}", "cars/{sender}")
+    backend.check({("car1", "gps"): 1500})
+
+
+@postgres.with_servers
+def test_session_that_changes_relays_waits_for_its_topic_section_and_its_right(world, start):
+    fleet = Fleet(world, start())
+    login = {"version": 4, "username": "backend", "password": "pw", "clean": False}
+    fleet.depot.raw("backend", **login).subscribe("cars/#", qos=1).disconnect()
+    car = fleet.vehicle("car1")
+    fleet.edit("cars/{sender}", "car/{sender}")
+    backend = fleet.relays[1].raw("backend", **login)
+    car.upload("alarm/door", ["open"])
+    fleet.relays[1].relay.err.wait_for("event=mqtt_topics_changed")
+    fleet.edit("read = user:backend", "read = user:other")
+    fleet.edit("car/{sender}", "cars/{sender}")
+    car.upload("gps", ["here"])
+    backend.receive("cars/car1/gps", "here")
+    fleet.edit("read = user:other", "read = user:backend")
+    backend.receive("cars/car1/alarm/door", "open")
 
 
 def test_min_qos_raises_only_the_publishers_side(world):

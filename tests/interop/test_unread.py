@@ -322,6 +322,131 @@ def test_postgres_reports_readers_but_keeps_nothing_for_them(world, start):
     assert "keep_unread only reports" in world.twofold("check", "-c", "pg.conf").ends(lib.OK)[1]
 
 
+SECTION = '[topic "cars/{sender}/#"]\nmin_qos = 1\nchannel = data\n'
+RENAMED = SECTION.replace("cars", "car")
+MISTAKES = "", RENAMED, SECTION.replace("data", "date")
+
+
+class Depot(Relay):
+    def __init__(self, world, rules=KEEP, *options, section=SECTION):
+        super().__init__(world, rules, *options, more=section)
+        self.rest = self.text.replace(section, "")
+
+    def change(self, section, by_restart=False):
+        if by_restart:
+            self.stop()
+            self.configure(self.rest + section)
+            self.start()
+        else:
+            self.reload(self.rest + section)
+
+    def push(self, *bodies, topic="gps"):
+        self.put(topic, *bodies, channel="data", qos=0)
+
+    def expect(self, client, *bodies, prefix="cars"):
+        for body in bodies:
+            client.receive(f"{prefix}/{self.world.id('pub')}/gps", body, qos=1)
+        self.wait_readers()
+
+
+def check_messages_wait_for_their_topic_section(depot, prefix=""):
+    ledger = depot.session().subscribe(prefix + "cars/+/gps", qos=1)
+    for mistake in MISTAKES:
+        depot.change(mistake)
+        depot.push("unwanted", topic="door")
+        depot.push(*BODIES)
+        assert (prefix or "ledger") in depot.wait_readers(COUNT)[0]["reader"]
+        depot.change(SECTION)
+        depot.expect(ledger, *BODIES)
+
+        depot.push("unacknowledged")
+        ledger.expect(wire.PUBLISH)
+        ledger.disconnect()
+        depot.push("before")
+        depot.change(mistake, by_restart=True)
+        depot.push("during")
+        depot.change(mistake, by_restart=True)
+        depot.wait_readers(3)
+        if mistake == RENAMED:
+            depot.session().subscribe(prefix + "cars/+/gps", qos=1).disconnect()
+        depot.change(SECTION, by_restart=True)
+        depot.push("after")
+        ledger = depot.session()
+        depot.expect(ledger, "unacknowledged", "before", "during", "after")
+    depot.stop()
+
+
+def test_session_waits_while_its_topic_section_is_wrong(world):
+    check_messages_wait_for_their_topic_section(Depot(world, LIMITS + KEEP))
+
+
+def test_shared_subscription_waits_while_its_topic_section_is_wrong(world):
+    check_messages_wait_for_their_topic_section(Depot(world, LIMITS + KEEP), "$share/g/")
+
+
+@postgres.with_servers
+def test_session_on_postgres_waits_while_its_topic_section_is_wrong(world, start):
+    check_messages_wait_for_their_topic_section(Depot(world, KEEP, "--store", start().url))
+
+
+@lib.long
+@postgres.with_servers
+def test_shared_subscription_on_postgres_waits_while_its_topic_section_is_wrong(world, start):
+    check_messages_wait_for_their_topic_section(Depot(world, KEEP, "--store", start().url), "$share/g/")
+
+
+def test_empty_channel_keeps_its_reader_through_a_wrong_start_and_a_crash(world):
+    depot = Depot(world, LIMITS + KEEP)
+    depot.session().subscribe("cars/#", qos=1).disconnect()
+    depot.change("", by_restart=True)
+    depot.push(*BODIES)
+    depot.apply_retention()
+    depot.kill()
+    depot.start()
+    ledger = depot.session()
+    depot.wait_readers(COUNT)
+    depot.change(SECTION)
+    depot.expect(ledger, *BODIES)
+
+
+def test_renamed_topics_reach_sessions_that_subscribe_before_or_after(world):
+    depot = Depot(world)
+    early = depot.session("early").subscribe("cars/#", "car/#", qos=1)
+    late = depot.session("late").subscribe("cars/#", qos=1)
+    depot.change(RENAMED)
+    depot.session("never a reader").subscribe("cars/#", qos=1).disconnect()
+    depot.push("a")
+    assert early.receive().payload == b"a"
+    assert '"late"' in depot.wait_readers(1)[0]["reader"]
+    depot.expect(late.subscribe("car/+/door", "car/+/gps", qos=1), "a", prefix="car")
+
+
+def test_plain_section_holds_messages_when_mistyped_but_not_when_moved(world):
+    section = '[topic "t"]\nchannel = data\n'
+    depot = Depot(world, section=section)
+    ledger = depot.session().subscribe("t", qos=1)
+    depot.change(section.replace('"t"', '"u"'))
+    depot.raw().publish("u", "unwanted").publish("t", "moved")
+    ledger.receive("t", "moved")
+    depot.wait_readers()
+    depot.fill("data")
+    depot.wait_readers(COUNT)
+    depot.change(section)
+    for body in BODIES:
+        ledger.receive("t", body)
+
+
+def test_nothing_waits_for_a_topic_section_without_keep_unread(world):
+    depot = Depot(world, "max_age = 1h\n")
+    ledger, witness = depot.session().subscribe("cars/#", qos=1), depot.raw().subscribe("car/#")
+    depot.change(RENAMED)
+    depot.push("during")
+    witness.receive()
+    depot.change(SECTION)
+    depot.push("after")
+    depot.expect(ledger, "after")
+
+
 def test_age_size_and_session_expiry_count_as_limits(world):
     clock = machine.control(world)
     relay = Relay(world, KEEP, more='[channel "age"]\nmax_age = 50d\n[channel "size"]\nmax_bytes = 1MB')

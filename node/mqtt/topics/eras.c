@@ -70,6 +70,12 @@ static void succeed(tf_mqtt_eras *eras, tf_mqtt_era next)
     eras->current = next;
 }
 
+bool tf_mqtt_keeps_unread(const tf_hub *hub, tf_slice channel)
+{
+    const tf_retention *keeps = tf_hub_retention_of(hub, channel);
+    return keeps != NULL && keeps->keep_unread;
+}
+
 /* Forgets the channels that have none of the era's messages left. One that is still read stays, because the queues of
  * sessions outlive its retention. False: no channel is left. */
 static bool prune_era(const tf_mqtt_eras *eras, const tf_mqtt_era *era)
@@ -82,7 +88,8 @@ static bool prune_era(const tf_mqtt_eras *eras, const tf_mqtt_era *era)
         const tf_slice name = tf_mqtt_routes_channel(era->routes, i);
         const tf_err err = tf_hub_find_stored(eras->hub, name, &stored);
         const bool is_read = tf_mqtt_routes_find_channel(eras->current.routes, name, &index);
-        const bool is_drained = err == TF_OK && stored.first > end->seq && !is_read;
+        const bool is_drained =
+            err == TF_OK && stored.first > end->seq && !is_read && !tf_mqtt_keeps_unread(eras->hub, name);
         if (end->seq != OPEN && (err == TF_ERR_CLOSED || is_drained)) {
             end->seq = 0;
         }
@@ -139,16 +146,29 @@ tf_err tf_mqtt_eras_change(tf_mqtt_eras *eras, const tf_config_topic *topics, si
     return err;
 }
 
+static void close_channel(const tf_mqtt_eras *eras, tf_slice name, tf_mqtt_era_channel *end)
+{
+    tf_store_channel stored;
+    end->seq = 0;
+    end->timestamp_ms = 0;
+    if (tf_hub_find_stored(eras->hub, name, &stored) != TF_OK) {
+        return;
+    }
+    if (stored.head > 0) {
+        end->seq = stored.head;
+        end->timestamp_ms = (uint64_t)stored.timestamp_ms;
+    } else if (tf_mqtt_keeps_unread(eras->hub, name)) {
+        end->seq = 1; /* this keeps the era, and the timestamp excludes the message that gets this seq */
+    }
+}
+
 void tf_mqtt_eras_close(tf_mqtt_eras *eras)
 {
     for (const tf_mqtt_era *era = eras->past.eras; era < eras->past.eras + eras->past.count; era++) {
         for (size_t i = 0; i < channel_count(era); i++) {
             tf_mqtt_era_channel *end = &era->channels[i];
-            tf_store_channel stored;
             if (end->seq == OPEN) {
-                bool exists = tf_hub_find_stored(eras->hub, tf_mqtt_routes_channel(era->routes, i), &stored) == TF_OK;
-                end->seq = exists ? stored.head : 0;
-                end->timestamp_ms = exists ? (uint64_t)stored.timestamp_ms : 0;
+                close_channel(eras, tf_mqtt_routes_channel(era->routes, i), end);
                 eras->is_saved = false;
             }
         }

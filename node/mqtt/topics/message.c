@@ -41,11 +41,17 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
         out->time_ms =
             source.time_ms != 0 ? source.time_ms : tf_copy_id_time(activity->client_id, activity->timestamp_ms);
         if (tf_mqtt_routes_min_qos(routes, topic) > 0) {
-            out->qos = out->qos == 0 ? 1 : out->qos;
-            out->source_seq = source.seq != 0 ? source.seq : activity->seq;
+            tf_mqtt_message_raise_qos(out, activity);
         }
     }
     return NULL;
+}
+
+void tf_mqtt_message_raise_qos(tf_mqtt_message *message, const tf_activity *activity)
+{
+    const uint64_t source_seq = tf_bridge_id_read(activity->client_id).seq;
+    message->qos = message->qos == 0 ? 1 : message->qos;
+    message->source_seq = source_seq != 0 ? source_seq : activity->seq;
 }
 
 static void write_number(tf_writer *w, const char *name, uint64_t number)

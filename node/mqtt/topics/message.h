@@ -17,10 +17,11 @@ typedef struct tf_mqtt_message {
     tf_slice properties; /* in the wire format, without Message Expiry and twofold-time */
     uint8_t qos;
     bool retain;
-    bool has_moved;                  /* only earlier sections have its topic in this channel */
-    bool was_offline;                /* its reader was offline when it was stored */
-    bool is_copy;                    /* it was delivered early */
-    uint64_t number;                 /* of a copy, in its feed's log; 0: none */
+    bool has_moved;   /* only earlier sections have its topic in this channel */
+    bool is_former;   /* the topic is what earlier sections would show, so it may wait but is never sent */
+    bool was_offline; /* its reader was offline when it was stored */
+    bool is_copy;     /* it was delivered early */
+    uint64_t number;  /* of a copy, in its feed's log; 0: none */
     struct tf_mqtt_early_log *early; /* not NULL: it is not stored yet, and `seq` is its feed's position */
     tf_node_id sender;
     tf_slice client;     /* for No Local; usually empty */
@@ -39,6 +40,8 @@ typedef struct tf_mqtt_message_room {
  * the routes, the activity and the room. Returns NULL, or a static text that says why it is not delivered. */
 const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, const tf_activity *activity,
                                  tf_mqtt_message_room *room, tf_mqtt_message *out);
+/* Applies min_qos = 1. */
+void tf_mqtt_message_raise_qos(tf_mqtt_message *message, const tf_activity *activity);
 /* Appends the user property twofold-time, if the message has one. */
 void tf_mqtt_message_write_time(const tf_mqtt_message *message, tf_writer *w);
 /* The same for twofold-seq. With min_qos a reading can arrive twice, and this tells a repeat from an equal reading. */

@@ -254,7 +254,7 @@ static bool has_senders(const tf_mqtt_routes *routes, size_t index)
     return found;
 }
 
-static bool can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
+bool tf_mqtt_routes_can_match_now(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
 {
     for (const section *s = routes->sections; s != last_of(routes); s++) {
         if (reads(s, index) && tf_mqtt_filters_overlap(filter_of(s), filter)) {
@@ -269,11 +269,11 @@ static bool can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filte
 
 bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
 {
-    bool can = can_match(routes, index, filter);
+    bool can = tf_mqtt_routes_can_match_now(routes, index, filter);
     for (const tf_mqtt_era *era = routes->past->eras; !can && era < routes->past->eras + routes->past->count; era++) {
         size_t then = 0;
         can = tf_mqtt_routes_find_channel(era->routes, tf_mqtt_routes_channel(routes, index), &then) &&
-              era->channels[then].seq != 0 && can_match(era->routes, then, filter);
+              era->channels[then].seq != 0 && tf_mqtt_routes_can_match_now(era->routes, then, filter);
     }
     return can;
 }
@@ -369,6 +369,12 @@ bool tf_mqtt_routes_have_past(const tf_mqtt_routes *routes)
     return routes->past->count > 0;
 }
 
+const tf_mqtt_routes *tf_mqtt_routes_of_era(const tf_mqtt_routes *routes, size_t era, tf_slice channel, size_t *index)
+{
+    const tf_mqtt_routes *former = era < routes->past->count ? routes->past->eras[era].routes : NULL;
+    return former != NULL && tf_mqtt_routes_find_channel(former, channel, index) ? former : NULL;
+}
+
 tf_slice tf_mqtt_routes_show_earlier(const tf_mqtt_routes *routes, size_t index, const tf_activity *activity,
                                      tf_slice topic, uint8_t room[TF_MQTT_SHOWN_TOPIC_MAX])
 {
@@ -397,7 +403,8 @@ bool tf_mqtt_routes_has_moved(const tf_mqtt_routes *routes, tf_slice topic, tf_s
     bool was_stored = false; /* by the end of this era */
     for (const tf_mqtt_era *era = routes->past->eras; era < routes->past->eras + routes->past->count; era++) {
         size_t then = 0;
-        was_stored |= tf_mqtt_routes_find_channel(era->routes, channel, &then) && seq <= era->channels[then].seq;
+        was_stored |= tf_mqtt_routes_find_channel(era->routes, channel, &then) && seq <= era->channels[then].seq &&
+                      era->channels[then].timestamp_ms != 0;
         if (was_stored && stores_elsewhere(era->routes, topic, channel)) {
             return true;
         }

@@ -16,9 +16,9 @@ typedef struct tf_mqtt_routes tf_mqtt_routes;
 
 /* An era's last message in a channel. The timestamp excludes later messages that reuse a seq. */
 typedef struct tf_mqtt_era_channel {
-    uint64_t seq; /* 0: none */
-    uint64_t timestamp_ms;
-    bool is_retired; /* the current sections do not read the channel; set in one era only */
+    uint64_t seq;          /* 0: none */
+    uint64_t timestamp_ms; /* 0: the channel was empty */
+    bool is_retired;       /* the current sections do not read the channel; set in one era only */
 } tf_mqtt_era_channel;
 
 /* Sections that were in force earlier. */
@@ -59,6 +59,8 @@ void tf_mqtt_routes_free(tf_mqtt_routes *routes);
 /* Adds the retired channels of the past, which is borrowed, to those that are read. */
 void tf_mqtt_routes_set_past(tf_mqtt_routes *routes, const tf_mqtt_past *past);
 bool tf_mqtt_routes_have_past(const tf_mqtt_routes *routes);
+/* The routes of the era with this number, and the channel's index in them. NULL: no such era has read the channel. */
+const tf_mqtt_routes *tf_mqtt_routes_of_era(const tf_mqtt_routes *routes, size_t era, tf_slice channel, size_t *index);
 /* These two leave out the channels of {peer} sections, which are never read. */
 bool tf_mqtt_routes_are_equal(const tf_mqtt_routes *a, const tf_mqtt_routes *b);
 void tf_mqtt_routes_write(const tf_mqtt_routes *routes, tf_writer *w);
@@ -92,6 +94,8 @@ tf_slice tf_mqtt_routes_channel(const tf_mqtt_routes *routes, size_t index);
 bool tf_mqtt_routes_find_channel(const tf_mqtt_routes *routes, tf_slice channel, size_t *index);
 /* False only if no message of the channel can match this valid filter, which has no $share/GROUP/. */
 bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
+/* The same without the earlier sections. */
+bool tf_mqtt_routes_can_match_now(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
 /* Changes whenever the topics of this channel's messages may change, and is the same after a restart. */
 uint64_t tf_mqtt_routes_fingerprint(const tf_mqtt_routes *routes, size_t index);
 
