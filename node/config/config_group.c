@@ -170,15 +170,16 @@ void tf_config_check_group(config_parser *p)
 
 /* -- the bridge ---------------------------------------------------------------------------------------------------- */
 
-static bool varies(char c)
-{
-    return c == '*' || c == '{';
-}
-
 bool tf_config_pulls_may_overlap(const char *a, const char *b)
 {
-    for (; !varies(*a) && !varies(*b); a++, b++) {
-        if (*a != *b || *a == '\0') {
+    while (*a != '*' && *b != '*') {
+        if (*a == '{' || *b == '{') {
+            a += strcspn(a, "/*");
+            b += strcspn(b, "/*");
+        } else if (*a == *b && *a != '\0') {
+            a++;
+            b++;
+        } else {
             return *a == *b;
         }
     }

@@ -38,6 +38,11 @@ tf_copy_form tf_config_copy_form(const tf_bridge_rule *pull)
 
 /* -- errors -------------------------------------------------------------------------------------------------------- */
 
+static bool may_begin_with_kept(const char *name)
+{
+    return name[0] == '{' || tf_config_pulls_may_overlap(name, "kept/*");
+}
+
 /* The name of a copy must tell its writer and its original. NULL: the pull is fine. */
 static const char *find_problem(const tf_bridge_rule *pull)
 {
@@ -55,7 +60,7 @@ static const char *find_problem(const tf_bridge_rule *pull)
     if (!tf_marks_are_levels(pull->source) || !tf_marks_are_levels(pull->target)) {
         return "{peer} and {self} must be whole levels, between slashes";
     }
-    if (tf_config_pulls_may_overlap(pull->source, "kept/*") || tf_config_pulls_may_overlap(pull->target, "kept/*")) {
+    if (may_begin_with_kept(pull->source) || may_begin_with_kept(pull->target)) {
         return "no source or target may be under kept/, or begin with {peer}, {self} or *";
     }
     if (strlen(pull->target) + sizeof(KEPT_PREFIX) > sizeof(form.copy) ||
@@ -63,23 +68,6 @@ static const char *find_problem(const tf_bridge_rule *pull)
         return "the name of a keeper's copy could be too long";
     }
     return NULL;
-}
-
-/* {peer} is a whole level, so targets may also differ after it. */
-static bool targets_overlap(const char *a, const char *b)
-{
-    while (*a != '*' && *b != '*') {
-        if (*a == '{' || *b == '{') {
-            a += strcspn(a, "/*");
-            b += strcspn(b, "/*");
-        } else if (*a == *b && *a != '\0') {
-            a++;
-            b++;
-        } else {
-            return *a == *b;
-        }
-    }
-    return true;
 }
 
 static void check_pull(config_parser *p, const tf_config_bridge_rules *pulls, const tf_config_bridge_rule *pull)
@@ -90,7 +78,7 @@ static void check_pull(config_parser *p, const tf_config_bridge_rules *pulls, co
         return;
     }
     for (const tf_config_bridge_rule *earlier = pulls->list; earlier < pull; earlier++) {
-        if (targets_overlap(earlier->names.target, pull->names.target)) {
+        if (tf_config_pulls_may_overlap(earlier->names.target, pull->names.target)) {
             tf_config_complain(p, pull->line, "pull: with keepers, the targets \"%s\" and \"%s\" must not overlap",
                                earlier->names.target, pull->names.target);
             return;
