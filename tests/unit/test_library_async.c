@@ -9,6 +9,7 @@
 #include "node/twofold.h"
 #include "proto/twofold_async.h"
 #include "tests/support/check_main.h"
+#include "tests/support/temp_folder.h"
 
 #define OK(call) ck_assert_msg((call) == TF_OK, "%s", tf_error_text())
 #define REQUEST(...) (&(tf_async_request){.cookie = __VA_ARGS__})
@@ -64,8 +65,7 @@ static const tf_event *expect(const char *type, uint64_t cookie, const char *cod
 /* The relay listens, but answers only after start_relay. */
 static void begin_offline(void)
 {
-    (void)snprintf(folder, sizeof(folder), "/tmp/twofold-async-XXXXXX");
-    ck_assert(mkdtemp(folder) != NULL);
+    ck_assert(tf_test_make_folder(folder, sizeof(folder)));
     (void)snprintf(key, sizeof(key), "%s/key", folder);
     OK(tf_identity_generate(&relay_key, tf_edge_rand()));
     OK(tf_node_new(&relay, &(tf_node_config){.identity = relay_key}, NULL));
