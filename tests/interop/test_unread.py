@@ -395,6 +395,26 @@ def test_shared_subscription_on_postgres_waits_while_its_topic_section_is_wrong(
     check_messages_wait_for_their_topic_section(Depot(world, KEEP, "--store", start().url), "$share/g/")
 
 
+def test_bridge_to_a_broker_waits_while_its_topic_section_is_wrong(world):
+    broker = clients.Mosquitto(world)
+    client = broker.raw().subscribe("#", qos=1)
+    bridge = bridged.section(broker, "push = cars/+/gps")
+    depot = Depot(world, LIMITS + KEEP, section=SECTION + bridge)
+    for by_restart in False, True:
+        for mistake in MISTAKES:
+            depot.change(mistake + bridge, by_restart)
+            depot.push(*BODIES)
+            depot.bridge("topics_changed", state="stalled")
+            depot.apply_retention()
+            depot.change(SECTION + bridge, by_restart)
+            depot.expect(client, *BODIES)
+            depot.bridge(state="running")
+    depot.change(RENAMED + bridge)
+    depot.push("renamed")
+    depot.change(RENAMED + bridge.replace("cars", "car"))
+    depot.expect(client, "renamed", prefix="car")
+
+
 def test_empty_channel_keeps_its_reader_through_a_wrong_start_and_a_crash(world):
     depot = Depot(world, LIMITS + KEEP)
     depot.session().subscribe("cars/#", qos=1).disconnect()

@@ -7,7 +7,7 @@ bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_n
     return tf_client_id_split(message->client_id, &instance, &counter) && instance == tf_mqtt_bridge_mark(context);
 }
 
-const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t route, const tf_node_event *event,
+const char *tf_mqtt_bridge_read(const tf_mqtt_routes *routes, size_t route, const tf_node_event *event,
                                 tf_mqtt_message_room *room, tf_mqtt_message *out)
 {
     const tf_activity activity = {.seq = event->seq,
@@ -17,7 +17,7 @@ const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t ro
                                   .body = event->body,
                                   .meta = event->meta,
                                   .expires_ms = (uint64_t)event->expires_ms};
-    return tf_mqtt_message_read(context->routes, route, &activity, room, out);
+    return tf_mqtt_message_read(routes, route, &activity, room, out);
 }
 
 tf_mqtt_outgoing tf_mqtt_bridge_outgoing(const tf_mqtt_bridge_context *context, const tf_mqtt_bridge_rule *rule,

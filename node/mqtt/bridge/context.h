@@ -32,7 +32,7 @@ static inline uint64_t tf_mqtt_bridge_mark(const tf_mqtt_bridge_context *context
 /* True if this bridge has stored the message. */
 bool tf_mqtt_bridge_has_pulled(const tf_mqtt_bridge_context *context, const tf_node_event *message);
 /* Like tf_mqtt_message_read, for the event of a local channel. */
-const char *tf_mqtt_bridge_read(const tf_mqtt_bridge_context *context, size_t route, const tf_node_event *event,
+const char *tf_mqtt_bridge_read(const tf_mqtt_routes *routes, size_t route, const tf_node_event *event,
                                 tf_mqtt_message_room *room, tf_mqtt_message *out);
 /* A message as a push rule sends it. Its topic and properties are written to `parts`. */
 tf_mqtt_outgoing tf_mqtt_bridge_outgoing(const tf_mqtt_bridge_context *context, const tf_mqtt_bridge_rule *rule,

@@ -13,6 +13,7 @@
 #include "node/mqtt/bridge/resend.h"
 #include "node/mqtt/bridge/values.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/mqtt/topics/eras.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
@@ -23,6 +24,7 @@
 #define VALUES_POLL (100 * TF_MS)        /* nothing announces that the listener has caught up */
 #define QUOTA_IS_A_STALL (2 * TF_SECOND) /* a quota by the second has been renewed by then */
 #define VALUES_QUEUED ((size_t)16 << 10) /* half of a queue's room, so that new messages still get in */
+#define TOPICS_CHANGED "topics_changed"
 
 typedef enum lane_state {
     LANE_CLOSED, /* it is opened when the channel exists, from `retry_at` on */
@@ -38,6 +40,7 @@ typedef struct lane {
     bool is_wanted;     /* by the routes; then `route` is its index */
     bool has_rule;      /* a current one can match its topics, */
     bool had_rule;      /* or a removed one */
+    bool lacks_section; /* it has keep_unread, and the rules can match only under earlier [topic] sections */
     bool skips_history; /* until it has subscribed, or found the channel missing */
     bool is_aside;      /* it is the channel of refused messages: it has no route, and `resend` fills its queue */
     bool needs_values;  /* a search for its retained messages has to start */
@@ -279,6 +282,17 @@ static bool can_match(const tf_mqtt_bridge_context *context, size_t route)
     return can;
 }
 
+static bool can_match_now(const tf_mqtt_bridge_context *context, size_t route)
+{
+    const tf_mqtt_bridge_rule *rules = context->settings->rules[TF_BRIDGE_PUSH];
+    for (size_t i = 0; i < context->settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
+        if (tf_mqtt_routes_can_match_now(context->routes, route, tf_slice_str(rules[i].filter))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool could_match(const tf_mqtt_push *push, size_t route)
 {
     const tf_mqtt_bridge_rule *rule = NULL;
@@ -312,6 +326,9 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
     const tf_mqtt_bridge_context *context = push->context;
     for (lane *l = NULL; (l = next_lane(push, l)) != NULL;) {
         l->is_wanted = false;
+        if (strcmp(l->at_store.code, TOPICS_CHANGED) == 0) {
+            tf_mqtt_problem_clear(&l->at_store, context, l->name);
+        }
     }
     push->needs_lanes = false;
     for (size_t route = 0; route < tf_mqtt_routes_channel_count(context->routes); route++) {
@@ -327,6 +344,7 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
             l->is_wanted = true;
             l->has_rule = has_rule;
             l->had_rule = had_rule;
+            l->lacks_section = tf_mqtt_keeps_unread(context->view.hub, name) && !can_match_now(context, route);
             l->route = route;
             l->queue.priority = tf_hub_traffic_of(context->view.hub, name).priority;
         }
@@ -409,6 +427,30 @@ static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *messag
     return TF_OK;
 }
 
+static bool matches_under(tf_mqtt_push *push, const tf_mqtt_routes *routes, size_t route, const tf_node_event *event)
+{
+    tf_mqtt_message message;
+    return tf_mqtt_bridge_read(routes, route, event, &push->room, &message) == NULL &&
+           tf_mqtt_bridge_rule_for(push->context->settings, TF_BRIDGE_PUSH, message.topic) != NULL;
+}
+
+/* Only a change of the [topic] sections keeps the message from being pushed, and that may be a typo. */
+static bool awaits_section(tf_mqtt_push *push, const lane *l, const tf_node_event *event)
+{
+    const tf_mqtt_routes *routes = push->context->routes;
+    if (!l->lacks_section || matches_under(push, routes, l->route, event)) {
+        return false;
+    }
+    for (size_t era = 0; era < TF_MQTT_ERAS_MAX; era++) {
+        size_t route = 0;
+        const tf_mqtt_routes *former = tf_mqtt_routes_of_era(routes, era, tf_slice_str(l->name), &route);
+        if (former != NULL && matches_under(push, former, route, event)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
     const tf_mqtt_bridge_context *context = push->context;
@@ -416,7 +458,12 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
     if (tf_follower_has_taken(&l->progress, tf_copy_id_original(event->client_id))) {
         return TF_OK;
     }
-    const char *problem = tf_mqtt_bridge_read(context, l->route, event, &push->room, &message);
+    if (awaits_section(push, l, event)) {
+        tf_mqtt_problem_set(&l->at_store, context, l->name, tf_slice_str(TOPICS_CHANGED),
+                            "no push matches this channel's topics any more; correct the [topic] section or the push");
+        return TF_ERR_AGAIN;
+    }
+    const char *problem = tf_mqtt_bridge_read(context->routes, l->route, event, &push->room, &message);
     if (problem != NULL) {
         push->counts.lost += !tf_mqtt_bridge_has_pulled(context, event);
         TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", l->name),

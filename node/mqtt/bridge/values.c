@@ -201,7 +201,7 @@ static bool take_message(tf_mqtt_values *values, size_t route, const tf_node_eve
                          tf_mqtt_message *out)
 {
     const tf_mqtt_bridge_context *context = values->context;
-    if (tf_mqtt_bridge_read(context, route, event, room, out) != NULL || !out->retain ||
+    if (tf_mqtt_bridge_read(context->routes, route, event, room, out) != NULL || !out->retain ||
         tf_mqtt_bridge_rule_for(context->settings, TF_BRIDGE_PUSH, out->topic) == NULL) {
         return false;
     }
