@@ -13,6 +13,7 @@ import hashlib
 import json
 import math
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -47,16 +48,33 @@ def inputs(entry):
     return [os.path.normpath(os.path.join(entry["directory"], name)) for name in names]
 
 
-def only_changed(tree, read):
+@functools.cache
+def included_names(tree, path):
+    return {os.path.basename(name) for name in re.findall(r'# *include *["<](.*?)[">]', tree.text(path))}
+
+
+def possible_includers(tree, header, paths):
+    """Judges by file names alone, because preprocessing every source takes a minute."""
+    headers = tree.ending(".h")
+    names, found = set(), {os.path.basename(header)}
+    while found:
+        names |= found
+        found = {os.path.basename(path) for path in headers if included_names(tree, path) & found} - names
+    return [path for path in paths if included_names(tree, path) & names]
+
+
+def only_changed(tree, paths, read):
     changed = tree.changed_files()
     if changed is None:
         print(f"commit {lint.LAST_RELEASE} is not in this checkout's history, so every source is checked")
-        return list(read)
-    chosen = [path for path in read if path in changed or not read[path]]
-    for header in (os.path.join(tree.root, path) for path in changed if path.endswith(".h")):
-        if not any(header in read[path] for path in chosen):
-            own = os.path.relpath(header, tree.root)[:-1] + "c"
-            chosen += sorted((path for path in read if header in read[path]), key=lambda path: path != own)[:1]
+        return paths
+    chosen = [path for path in paths if path in changed]
+    for header in (path for path in changed if path.endswith(".h")):
+        own = header[:-1] + "c"
+        candidates = sorted(possible_includers(tree, header, paths), key=lambda path: (path not in chosen, path != own))
+        source = next((path for path in candidates if os.path.join(tree.root, header) in read(path)), None)
+        if source and source not in chosen:
+            chosen.append(source)
     return chosen
 
 
@@ -103,9 +121,10 @@ def main():
         raise SystemExit(1)
     entries = sources(tree, build)
     with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("TF_JOBS", "2"))) as pool:
-        read = dict(zip(entries, pool.map(inputs, entries.values())))
-        paths = only_changed(tree, read) if MODE == "changed" else list(entries)
-        names = {path: read[path] and cache_entry(tree, build, entries[path], read[path]) for path in paths}
+        read = functools.cache(lambda path: inputs(entries[path]))
+        paths = only_changed(tree, list(entries), read) if MODE == "changed" else list(entries)
+        names = {path: files and cache_entry(tree, build, entries[path], files)
+                 for path, files in zip(paths, pool.map(read, paths))}
         due = [path for path in paths if not (names[path] and os.path.exists(names[path]))]
         left = 0
         for path, said in zip(due, pool.map(lambda path: tidy(tree, build, path, names[path]), due)):
