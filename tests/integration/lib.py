@@ -477,7 +477,11 @@ def run_one(name, test):
 
 
 def select(tests, words):
-    """The tests that the words of a command line choose: by a whole name, or else by a part of their names."""
+    """The tests that the words of a command line choose: by a whole name, or else by a part of their names.
+    After a first word --except, they choose the tests to leave out."""
+    if words[:1] == ["--except"]:
+        left_out = select(tests, words[1:]) if words[1:] else {}
+        return {name: test for name, test in tests.items() if name not in left_out}
     chosen = set()
     for word in words:
         matches = {word} if word in tests else {name for name in tests if word in name}

@@ -108,6 +108,18 @@ def test_each_suite_says_what_it_leaves_out(world):
     assert "sanitize" in Path(world.path("varied")).read_text("ascii")
 
 
+def test_script_runs_only_once_without_sanitizers(world):
+    make_project(world)
+    for name in "slow", "sized":
+        with open(world.path(f"project/tests/integration/test_{name}.py"), "a", encoding="ascii") as script:
+            script.write("# sanitizers only in: all\n")
+    common = ["old:quick", "short:quick", "short_but_slower:quick", "timed:sanitize"]
+    run_suite(world, [*common, "small:quick"], "integration")
+    shutil.rmtree(world.path("project/build/passed"))
+    sanitized = ["plain:sanitize", "short:sanitize", "short_but_slower:sanitize", "small:sanitize"]
+    run_suite(world, common + sanitized + IN_ALL, "all")
+
+
 def test_interrupted_run_of_all_resumes_until_the_tree_changes(world):
     require_clang()
     make_project(world)

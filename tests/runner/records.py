@@ -22,7 +22,7 @@ def list_files(root: Path, out: Path) -> list[Path]:
         files = [root / os.fsdecode(name) for name in listing.stdout.split(b"\0")]
     else:
         folders = [each for each in root.iterdir() if each.name not in (".git", "build")]
-        files = folders + [file for folder in folders for file in folder.rglob("*")]
+        files = folders + [file for folder in folders for file in folder.rglob("*") if file.suffix != ".pyc"]
     return sorted(file for file in files if file.is_file() and out not in file.parents)
 
 
