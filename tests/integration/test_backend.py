@@ -1,4 +1,5 @@
 """A backend has each message once, through restores, refills and new keys."""
+# sanitizers only in: all
 import os
 import re
 import shutil

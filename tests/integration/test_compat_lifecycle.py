@@ -1,5 +1,6 @@
 """The library releases handles, retries and overlaps subscriptions with the relays of all releases.
 The cases are those of tests/unit/test_library_lifecycle.c."""
+# sanitizers only in: all
 # takes long
 import os
 

@@ -1,5 +1,6 @@
 """Scripts that edit the output of `twofold example` keep working. The recipes are those of release 0.6's manual, README
 and example scripts. Never change one to make a test pass (tests/compat/README.md)."""
+# sanitizers only in: all
 import configparser
 import fnmatch
 import itertools

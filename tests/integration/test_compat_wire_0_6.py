@@ -1,4 +1,5 @@
 """The client, relay, mesh member, vehicle and depot of release 0.6 work with this build's (tests/compat/README.md)."""
+# sanitizers only in: all
 # takes long
 import lib
 import release_wire

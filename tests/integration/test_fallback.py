@@ -1,4 +1,5 @@
 """TWOFOLD_FALLBACK: after a mistake in the manual's vehicle.conf, an operator still logs in through a real sshd."""
+# sanitizers only in: all
 import contextlib
 import getpass
 import http.client

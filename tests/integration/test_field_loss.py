@@ -1,5 +1,6 @@
 """In the field laboratory: paths that lose at random, one that is squeezed, and one that swallows long packets from some
 moment on (P2, P3). The seeds of the paths are fixed; TF_SEED changes them."""
+# sanitizers only in: all
 import os
 
 import field_job

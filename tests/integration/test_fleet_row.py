@@ -1,4 +1,5 @@
 """A vehicle's row says what it has sent and missed, and what is wrong with it."""
+# sanitizers only in: all
 # takes long
 import json
 import pathlib

@@ -1,4 +1,5 @@
 """A fleet of release 0.3 or later is upgraded under traffic, in either order, and loses and repeats nothing."""
+# sanitizers only in: all
 # takes long
 import functools
 import signal

@@ -1,5 +1,6 @@
 """twofold-lab: the bad days of node/lab/scenarios end well, and a day that does not end well is told as such. No
 verdict depends on speed: the scenarios that run here expect no times."""
+# sanitizers only in: all
 # takes long
 import concurrent.futures
 import glob

@@ -1,4 +1,5 @@
 """Backlogs in twofold-lab, and expectations on one channel. Real runs check only the order of arrival."""
+# sanitizers only in: all
 import json
 import os
 import xml.dom.minidom

@@ -1,4 +1,5 @@
 """Commands of a scenario cause faults and meet them, and the reports say when they have met none."""
+# sanitizers only in: all
 import json
 import os
 import shutil

@@ -1,4 +1,5 @@
 """A Lab with several machines, pytest's report of its failures, and the manual's tests of a fleet and a group."""
+# sanitizers only in: all
 import json
 import os
 import re

@@ -1,4 +1,5 @@
 """Meshes in twofold-lab. Every run also checks that each message arrives once and in order."""
+# sanitizers only in: all
 import json
 import os
 import re

@@ -1,6 +1,7 @@
 """Clients with several uplinks in twofold-lab: the whole matrix of conditions in virtual time, and a sample for real.
 
 Every run also checks that each message arrives once and in order."""
+# sanitizers only in: all
 import itertools
 import xml.dom.minidom
 

@@ -1,4 +1,5 @@
 """The limits that a large fleet meets, shares of a pattern, and work that must not grow with the store."""
+# sanitizers only in: all
 import json
 import os
 import subprocess

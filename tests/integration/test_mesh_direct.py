@@ -1,4 +1,5 @@
 """Which networks allow a direct route, which options forbid one, and direct routes under WireGuard. Needs root."""
+# sanitizers only in: all
 import signal
 
 import field

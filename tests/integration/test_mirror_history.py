@@ -1,4 +1,5 @@
 """A mirror whose home changes its history: rollbacks, new images and cloned nodes."""
+# sanitizers only in: all
 import json
 import shutil
 

@@ -1,4 +1,5 @@
 """A depot gets a new key, and nobody visits a vehicle."""
+# sanitizers only in: all
 import pathlib
 import shutil
 import signal

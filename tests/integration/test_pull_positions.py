@@ -1,4 +1,5 @@
 """A vehicle fetches each command once, whatever happens to the vehicle, and is told of those that it has missed."""
+# sanitizers only in: all
 import json
 import os
 import shutil

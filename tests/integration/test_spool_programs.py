@@ -1,4 +1,5 @@
 """The spool of Python and C: many channels, short jobs, forks, and the manual's sensors."""
+# sanitizers only in: all
 import fcntl
 import os
 import shutil

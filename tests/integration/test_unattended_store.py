@@ -1,4 +1,5 @@
 """A vehicle whose store is full, damaged or read-only, and which nobody can visit."""
+# sanitizers only in: all
 import getpass
 import os
 import pathlib

@@ -1,5 +1,6 @@
 """kill -9 at random under load, with Paho, Mosquitto's clients and npm's mqtt as publishers and subscribers. Each
 publisher counts on a retained topic of its own, load/QOS/NAME. TF_SEED chooses other moments."""
+# sanitizers only in: all
 # fetches packages
 import collections
 import os

@@ -1,4 +1,5 @@
 """Retained values and clearings cross an outage that outlasts retention. The relays run the manual's files."""
+# sanitizers only in: all
 import contextlib
 import json
 import re

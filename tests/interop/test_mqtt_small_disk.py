@@ -1,4 +1,5 @@
 """MQTT's default settings on small file systems."""
+# sanitizers only in: all
 import contextlib
 import glob
 import os

@@ -1,4 +1,5 @@
 """What gives way when a store is short of room, on a small disk and in a small memory store."""
+# sanitizers only in: all
 # takes long
 import contextlib
 import os
