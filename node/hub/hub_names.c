@@ -413,6 +413,13 @@ static tf_err look_up_at_member(const tf_port_call *call, tf_slice whole, const 
     return object->is_own ? look_up_here(call, object->name) : tf_hub_members_pass_lookup(call, object);
 }
 
+/* Commands ask that to explain a missing name, so it is neither counted nor logged as a refusal. */
+static bool is_unanswered_question_for_members(const tf_port_call *call, tf_slice name)
+{
+    const tf_conn *conn = tf_port_owner(call->port);
+    return conn->config.is_local && tf_slice_eq(name, tf_slice_str(TF_MEMBERS_OBJECT)) && find(call->hub, name) == NULL;
+}
+
 tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_name args;
@@ -423,6 +430,10 @@ tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *even
     const tf_local list = tf_hub_members_find_list(call, args.name);
     if (list != TF_LOCAL_NONE) {
         return answer_lookup(call, list);
+    }
+    if (is_unanswered_question_for_members(call, args.name)) {
+        const tf_result_refusal refusal = tf_rpc_describe_refusal((tf_slice){NULL, 0}, TF_REFUSAL_NOT_FOUND, 0);
+        return tf_rpc_send_refusal(&call->hub->rpc, call->promise, &refusal);
     }
     tf_member_object object;
     if (tf_hub_members_find_object(call, args.name, &object)) {

@@ -4,6 +4,7 @@ import os
 import subprocess
 from pathlib import Path
 
+import admin
 import lib
 import manual
 from group_site import Member, on_site, wait_connected
@@ -44,6 +45,12 @@ def test_members_lists_the_group_for_any_local_program(site):
 def test_members_fails_outside_a_group(world):
     out, err = world.twofold("members", "-i", world.key("pub"), world.relay().uri).ends(REFUSED)
     assert "not in a group" in err and not out
+
+
+def test_missing_name_is_one_refusal_outside_a_group(world):
+    local = "local:" + world.relay("--accept", "local").address.rpartition(":")[2]
+    world.twofold("call", local, "a/door", "open").ends(REFUSED)
+    assert admin.Admin(world, "relay").status()["totals"]["refused"] == 1
 
 
 @on_site()
