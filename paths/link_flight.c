@@ -10,7 +10,7 @@
 #define EXTRA ((size_t)2048)                  /* keeps a path busy whose round trip holds less than a packet */
 #define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS) /* the target exceeds the base by at least this */
 #define JITTER_MAX (80 * TF_MS)
-#define OUTER_QUEUE (100 * TF_MS)    /* that the link under a circuit keeps on its uplinks, with its ack delay */
+#define OUTER_QUEUE (60 * TF_MS)     /* that the link under a circuit keeps on its uplinks, with its ack delay */
 #define BASE_PLAUSIBLE (700 * TF_MS) /* a longer round trip contains a queue */
 #define INITIAL_RATE 56000u          /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
@@ -57,11 +57,11 @@ bool tf_route_flight_is_contested(const tf_route_flight *flight)
     return foreign_queue(flight) >= tf_time_max(TF_FLIGHT_LONG_QUEUE, flight->base / 4);
 }
 
-/* The link under a nested route delivers a backlog a round trip later than lone messages, and keeps its own queue. A
+/* The link under a circuit delivers a backlog a round trip later than lone messages, and keeps its own queue. A
  * window without room for both would never give that link a backlog (scenario copy-bond). */
 static tf_time outer_delay(const tf_route_flight *flight)
 {
-    return flight->is_nested ? flight->base + OUTER_QUEUE : 0;
+    return flight->outer_rtt != 0 ? tf_time_max(flight->base, flight->outer_rtt) + OUTER_QUEUE : 0;
 }
 
 /* Our own queue. A short one fits a shallow buffer. But a path on which others keep a queue is shared in proportion to
@@ -384,7 +384,7 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
         flight->repair_rounds = 2;
     }
     flight->last_delay = delay;
-    flight->is_nested = sample->is_nested;
+    flight->outer_rtt = sample->outer_rtt;
     add_to_round(flight, at, sample);
     if (flight->phase == TF_FLIGHT_STARTING) {
         flight->window = within_narrow_start(flight->window, sample);
@@ -430,7 +430,10 @@ tf_time tf_route_flight_deadline(const tf_route_flight *flight, size_t unconfirm
 /* The window is spread over this time. A burst of it would overflow a shallow buffer. */
 static tf_time pace_span(const tf_route_flight *flight)
 {
-    return flight->phase == TF_FLIGHT_STARTING ? flight->base - flight->base / 4 : flight->base + allowance(flight) / 2;
+    if (flight->phase == TF_FLIGHT_STARTING) {
+        return flight->base - flight->base / 4;
+    }
+    return flight->base + (allowance(flight) - outer_delay(flight)) / 2; /* scenario copy-bond-far */
 }
 
 /* The time for which unused pacing may be saved up. Scenario slow needs the longer one at the start. */

@@ -38,6 +38,7 @@ typedef struct tf_route_flight {
     tf_time queue;     /* that stood during the last round */
     tf_time jitter;
     tf_time last_delay;
+    tf_time outer_rtt;    /* as in the last sample */
     uint64_t rate;        /* a lower bound until a queue was seen */
     uint64_t max_rate[2]; /* of the current period, and of the one before */
     tf_time period;       /* its length so far */
@@ -50,7 +51,6 @@ typedef struct tf_route_flight {
     tf_flight_phase phase;
     uint8_t high_rounds;   /* full ones in a row with a long queue */
     uint8_t repair_rounds; /* that are still affected by the repair of a loss */
-    bool is_nested;        /* as in the last sample */
     /* The last drain */
     uint8_t rounds;     /* full ones since then, or since the queue was empty */
     uint8_t backoff;    /* drains found the base unchanged, so a long queue triggers them less often */
@@ -70,7 +70,7 @@ typedef struct tf_flight_sample {
     uint32_t peer_time; /* with has_time: when the peer received it */
     bool has_time;
     bool peer_sends;    /* a backlog of the peer's is arriving, so acks wait in its queue */
-    bool is_nested;     /* the route is a circuit, and the link under it chooses or adds uplinks for a backlog */
+    tf_time outer_rtt;  /* see tf_link_set_circuit_outer_rtt */
     size_t most_window; /* that the route may assume without having measured it; 0: any */
 } tf_flight_sample;
 

@@ -9,7 +9,7 @@ tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route)
     return (tf_flight_sample){.distance = r->rtt.measured ? r->rtt.least : r->rtt.smoothed,
                               .peer_time = link->ack_times.heard[route],
                               .has_time = link->ack_times.heard_at[route] == link->bond->now,
-                              .is_nested = tf_plan_is_nested(&link->plan, route),
+                              .outer_rtt = route == TF_ROUTE_STREAM ? link->plan.outer_rtt : 0,
                               .most_window = tf_plan_start_window(&link->plan, route),
                               .peer_sends = link->bulk_at != 0 && link->bond->now - link->bulk_at < PEER_SENDS_SPAN};
 }

@@ -155,7 +155,8 @@ const tf_relay_tags *tf_pipe_relays(const tf_pipe *pipe)
 bool tf_pipe_report_uplink(tf_pipe *pipe, tf_pipe_uplink uplink)
 {
     const tf_pipe_uplink *last = &pipe->uplink;
-    if (uplink.group == last->group && uplink.metered == last->metered && uplink.once == last->once) {
+    if (uplink.group == last->group && uplink.metered == last->metered && uplink.once == last->once &&
+        uplink.rtt_ms == last->rtt_ms) {
         return false;
     }
     pipe->uplink = uplink;

@@ -9,6 +9,7 @@ typedef struct arguments {
     tf_slice bytes;
     tf_slice service;
     uint64_t group;
+    uint64_t rtt_ms;
     bool check;
     bool metered;
     bool once;
@@ -23,7 +24,8 @@ static const tf_field stream_fields[] = {{NAME("offset"), UINT, false, offsetof(
 static const tf_field relays_fields[] = {{NAME("tags"), BIN, false, offsetof(arguments, bytes)}};
 static const tf_field uplink_fields[] = {{NAME("group"), UINT, false, offsetof(arguments, group)},
                                          {NAME("metered"), BOOL, false, offsetof(arguments, metered)},
-                                         {NAME("once"), BOOL, false, offsetof(arguments, once)}};
+                                         {NAME("once"), BOOL, false, offsetof(arguments, once)},
+                                         {NAME("rtt_ms"), UINT, true, offsetof(arguments, rtt_ms)}};
 
 static void broken(tf_pipe *pipe, tf_slice code, tf_slice text)
 {
@@ -211,7 +213,8 @@ static tf_err on_uplink(tf_pipe *pipe, tf_slice map)
         args.group > TF_PIPE_GROUP_MAX) {
         return TF_ERR_PEER_SYNTAX;
     }
-    pipe->peer_uplink = (tf_pipe_uplink){(unsigned)args.group, args.metered, args.once};
+    pipe->peer_uplink = (tf_pipe_uplink){(unsigned)args.group, args.metered, args.once,
+                                         (unsigned)tf_pipe_min(args.rtt_ms, TF_PIPE_RTT_MS_MAX)};
     tf_pipe_notify(pipe);
     tf_pipe_schedule(pipe);
     return TF_OK;

@@ -140,7 +140,8 @@ static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usabl
 static tf_time excessive_lead(const tf_plan_leg *holder, tf_route held_by, const tf_plan_leg *mate, tf_route route)
 {
     tf_time rtt = tf_time_max(mate->routes[route].rtt.smoothed, mate->routes[route].rtt.latest);
-    if (tf_plan_is_nested(holder, held_by)) { /* its queue is in the link below, and does not delay the mate */
+    if (held_by == TF_ROUTE_STREAM &&
+        holder->outer_rtt != 0) { /* its queue is in the link below, and does not delay the mate */
         rtt = tf_time_max(rtt, tf_route_flight_delay(&holder->routes[held_by].flight));
     }
     if (holder != mate) {

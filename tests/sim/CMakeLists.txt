@@ -152,7 +152,7 @@ set_tests_properties(sim_scenarios PROPERTIES LABELS scenarios TIMEOUT 1800)
 tf_sim_case(sim_scenarios_metered python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>
             flow-metered-gaps)
 tf_sim_case(sim_scenarios_uplinks python3 ${CMAKE_CURRENT_SOURCE_DIR}/narrow/scenarios.py $<TARGET_FILE:sim_scenario>
-            copy-direct group-backlog flow-bond-uneven)
+            copy-direct copy-last-down group-backlog flow-bond-uneven)
 tf_program(sim_narrow SOURCES narrow/cases.c narrow/sim_narrow.c LINK tf_sim_narrow)
 tf_test(sim_narrow sim 600)
 foreach(control cubic bbr)

@@ -7,6 +7,7 @@
 #define NARROW_START (60 * TF_SECOND) /* of the backlog */
 
 void narrow_shape(net *n, const narrow_case *c, unsigned uplink);
+void narrow_shape_lan(net *n);
 tf_time narrow_time(int second);
 void narrow_apply(net *n, const narrow_case *c, const narrow_change *change);
 /* The bytes that plain TCP in place of the backlog delivers from `settled` to the end, in all directions of the case. */
@@ -15,4 +16,3 @@ uint64_t narrow_plain_tcp(const narrow_case *c, uint64_t seed);
 uint64_t narrow_capacity(const narrow_case *c, unsigned uplink);
 
 #endif
-void narrow_shape_lan(net *n);
