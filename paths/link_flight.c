@@ -427,7 +427,8 @@ tf_time tf_route_flight_deadline(const tf_route_flight *flight, size_t unconfirm
     return tf_time_max(flight->wake_at, assumed_from(flight) + wait);
 }
 
-/* The window is spread over this time. A burst of it would overflow a shallow buffer. */
+/* The window is spread over this time. A burst of it would overflow a shallow buffer. The outer delay appears only with
+ * a backlog, which slower pacing would never build. */
 static tf_time pace_span(const tf_route_flight *flight)
 {
     if (flight->phase == TF_FLIGHT_STARTING) {

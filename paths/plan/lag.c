@@ -140,9 +140,9 @@ static void watch_leg(tf_plan_leg *leg, const tf_link_ring *ring, unsigned usabl
 static tf_time excessive_lead(const tf_plan_leg *holder, tf_route held_by, const tf_plan_leg *mate, tf_route route)
 {
     tf_time rtt = tf_time_max(mate->routes[route].rtt.smoothed, mate->routes[route].rtt.latest);
-    if (held_by == TF_ROUTE_STREAM &&
-        holder->outer_rtt != 0) { /* its queue is in the link below, and does not delay the mate */
-        rtt = tf_time_max(rtt, tf_route_flight_delay(&holder->routes[held_by].flight));
+    bool has_outer_queue = held_by == TF_ROUTE_STREAM && holder->outer_rtt != 0;
+    if (has_outer_queue) { /* which does not delay the mate (scenario copy-direct) */
+        rtt = tf_time_max(rtt, holder->routes[held_by].rtt.least + holder->outer_rtt + 2 * SLACK);
     }
     if (holder != mate) {
         return 2 * (tf_time_max(rtt, holder->routes[held_by].rtt.least) + SLACK);

@@ -165,6 +165,20 @@ START_TEST(keystroke_passes_a_backlog_without_waiting_for_the_budget)
 }
 END_TEST
 
+START_TEST(reported_round_trip_is_bounded_and_can_be_withdrawn)
+{
+    static const unsigned sent_and_read[][2] = {{72, 72}, {60000, TF_PIPE_RTT_MS_MAX}, {0, 0}};
+    pair_init(&p);
+    OK(pair_open(&p));
+    for (size_t i = 0; i < sizeof(sent_and_read) / sizeof(sent_and_read[0]); i++) {
+        ck_assert(tf_pipe_report_uplink(p.side[0].pipe, (tf_pipe_uplink){.group = 1, .rtt_ms = sent_and_read[i][0]}));
+        pair_run(&p);
+        ck_assert_uint_eq(tf_pipe_peer_uplink(p.side[1].pipe).rtt_ms, sent_and_read[i][1]);
+    }
+    pair_free(&p);
+}
+END_TEST
+
 START_TEST(uplink_report_arrives_and_a_malformed_one_ends_the_session)
 {
     uint8_t args[64];
@@ -253,6 +267,7 @@ int main(void)
                                   n5_only_the_acceptors_first_valid_report_counts,
                                   abort_waits_for_output_that_waits_for_the_budget,
                                   keystroke_passes_a_backlog_without_waiting_for_the_budget,
+                                  reported_round_trip_is_bounded_and_can_be_withdrawn,
                                   uplink_report_arrives_and_a_malformed_one_ends_the_session,
                                   withdrawn_output_counts_only_while_it_is_old_and_unconfirmed,
                                   n12_library_pipe_opens_before_the_connection,
