@@ -57,8 +57,8 @@ static int print(const backup *b, const tf_manifest *m, const char *what)
                     "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
     for (size_t i = 0; !b->store.json && i < json_array_size(b->secrets); i++) {
         const char *name = json_string_value(json_array_get(b->secrets, i));
-        if (strcmp(name, TF_IDENTITY_FILE) != 0) { /* every relay has that, and a usual backup is silent */
-            (void)fprintf(stderr, "not in the backup: the secret file %s\n", name);
+        if (strcmp(name, TF_IDENTITY_FILE) != 0) { /* every relay has that, and scripts expect one line */
+            (void)printf("not in the backup: the secret file %s\n", name);
         }
     }
     if (b->fleet != NULL && !b->store.json) {

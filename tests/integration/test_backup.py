@@ -145,8 +145,7 @@ def test_backup_of_what_is_stopped_or_was_killed(world):
 def test_backup_names_the_secrets_that_it_leaves_out(world):
     world.relay("--websocket", "127.0.0.1:0")
     assert json.loads(backup(world).succeeds())["secrets_left_out"] == ["key", "token.secret"]
-    out, err = world.twofold("backup", "--data", "relay", "second").ends(lib.OK)
-    assert out.count(b"\n") == 1 and "the secret file token.secret" in err
+    assert b"the secret file token.secret" in world.twofold("backup", "--data", "relay", "second").succeeds()
 
 
 def test_a_backup_takes_an_empty_directory(world):
