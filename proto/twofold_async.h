@@ -52,8 +52,8 @@ enum {
  *   TF_EVENT_DISCONNECTED  text. No route works, or the cause of that has changed. The client keeps dialling.
  *                          code: "wrong_host" if another key answers, or else empty
  *   TF_EVENT_REFUSED       channel, client_id, code, text. A message was refused after its outcome: it was spooled, or
- *                          had timed out. sent: it stays in the spool, or may be stored. Without a channel and with the
- *                          code "failed", an answer could not be sent; that fails no flush or close */
+ *                          had timed out. sent: it stays in the spool, or may be stored. Without a channel, an answer
+ *                          could not be sent (code "failed") or a served name was lost; that fails no flush or close */
 TF_MUST_CHECK tf_err tf_async_open(tf_async **out, const char *uri, const tf_async_request *request);
 
 /* Takes the next event, which is valid until the next pull. NULL: the timeout has passed, a signal handler has run, or
@@ -121,7 +121,8 @@ void tf_async_drop(tf_async *client, tf_local reference);
 
 /* Serves an object under a name, in this and every later session. The timeout applies until the one TF_EVENT_PUBLISHED,
  * and the outcome comes when serving ends. Each TF_EVENT_CALLED has cookie, promise, method, data, references and
- * timeout_ms (what remains of it; 0: none).
+ * timeout_ms (what remains of it; 0: none). If the write right is withdrawn later, the request stays open, and the name
+ * is served again once the right is back and the name is free.
  *   concurrency  unanswered calls, from 1 to 1024. Default: 16. Up to 1024 more, or 16 MiB, wait in the client */
 TF_MUST_CHECK tf_err tf_async_serve(tf_async *client, const char *name, const tf_async_request *request);
 /* Likewise serves an object without a name or a timeout. *object can be passed in a payload at once. TF_EVENT_DROPPED

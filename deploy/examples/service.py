@@ -22,10 +22,13 @@ async def main(key: str, uri: str, pattern: str) -> None:
             raise twofold.Refused("no_value", "the channel has no message")
         return latest[body]
 
-    async with twofold.aio.connect(uri, identity=key) as relay, relay.serve("latest", answer):
-        print("serving", flush=True)
+    async def collect() -> None:
         async for m in relay.subscribe(pattern, start="last"):
             latest[m.channel.encode()] = m.body
+
+    async with twofold.aio.connect(uri, identity=key) as relay, relay.serve("latest", answer) as server:
+        print("serving", flush=True)
+        await asyncio.gather(collect(), server.wait())  # wait() raises an error if the relay withdraws the name
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ func OnState(report func(State)) Option { return Option{name: "OnState", local: 
 
 // OnRefusal gives Connect a function for messages that are refused after their publish has
 // returned, because they were spooled or had timed out. By default, these are logged. It is
-// also told, with an empty channel, of a Handler's answer that cannot be sent.
+// also told, with an empty channel, of a Handler's answer that cannot be sent, and of a lost name.
 func OnRefusal(report func(channel string, err *Error)) Option {
 	return Option{name: "OnRefusal", local: report}
 }

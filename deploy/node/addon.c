@@ -9,7 +9,7 @@
 #include <twofold_async.h>
 
 #define OPTIONS_MAX 64     /* about twice as many as exist */
-#define HURRIED_CLOSE 1000 /* ms for unfinished work when the process or a worker ends */
+#define HURRIED_CLOSE 1000 /* ms for unfinished work when a worker is terminated */
 
 /* JavaScript gets these lists by name. */
 /* clang-format off */
@@ -108,7 +108,6 @@ static napi_value fail(napi_env env, const char *code, const char *text)
 
 static void stop(connection *c)
 {
-    tf_async_close(c->client, HURRIED_CLOSE);
     tf_async_free(c->client);
     *c = (connection){NULL, NULL};
 }
@@ -118,6 +117,7 @@ static void finalize(napi_env env, void *c, void *hint)
 {
     (void)env;
     (void)hint;
+    tf_async_close(((connection *)c)->client, HURRIED_CLOSE);
     stop(c);
     free(c);
 }

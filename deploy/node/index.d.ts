@@ -75,7 +75,7 @@ export interface ConnectOptions extends Wait, LibraryOptions {
   onState?: (state: { connected: boolean; reason: string }) => void;
   /**
    * Is told of a spooled or timed-out message that is refused later, and, with an empty channel, of a handler's answer
-   * that cannot be sent. The default emits a warning.
+   * that cannot be sent or a served name that is lost. The default emits a warning.
    */
   onRefusal?: (channel: string, error: TwofoldError) => void;
 }
@@ -259,7 +259,10 @@ export interface ServeOptions extends Wait {
 
 /** Serves an object under a name. */
 export interface Server {
-  /** Resolves once it or its connection is closed, and rejects if serving ends for another reason. */
+  /**
+   * Resolves once it or its connection is closed, and rejects if serving ends for another reason. If the program then
+   * calls neither this nor `close`, its default exit code is 1. A withdrawn right only suspends serving.
+   */
   wait(): Promise<void>;
   /** Withdraws the name, and waits for that while a route works. Running handlers can still answer. */
   close(): Promise<void>;

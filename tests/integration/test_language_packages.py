@@ -20,6 +20,7 @@ import lab  # noqa: E402
 import language_packages as packages  # noqa: E402
 import lib  # noqa: E402
 import manual  # noqa: E402
+import reloading  # noqa: E402
 from language_packages import LANGUAGES, ROOT, word  # noqa: E402
 from twofold.lab import Lab  # noqa: E402
 
@@ -362,6 +363,96 @@ def test_memory_is_flat_after_100000_loans(world):
     assert IS_SANITIZED or all(late < 1.5 * early for early, late in zip(warm, after))
 
 
+# Rights that change
+
+def rights(read="any", write="any"):
+    return reloading.OPEN + f'[channel "*"]\nread = {read}\nwrite = {write}\n'
+
+
+def connect_each(world, relay):
+    clients = {language: start(world, language) for language in LANGUAGES}
+    for client in clients.values():
+        client.do("connect", relay.uri, identity=world.key("app"))
+    return clients
+
+
+def await_echo(world, relay, name):
+    lib.until(lambda: world.twofold("call", "-i", world.key("caller"), relay.uri, name, "echo", "").wait() == 0)
+
+
+def test_name_is_served_again_when_its_right_returns(world):
+    callers = reloading.keys(world, "caller")
+    relay = reloading.Relay(world, "relay", rights() + callers)
+    servers = connect_each(world, relay)
+    for name, server in servers.items():
+        server.do("serve", name)
+
+    def withdraw_right(losses):
+        relay.reload(rights(write="group:typo") + callers)
+        lib.until(lambda: all(each.out.text().count("refused  forbidden") == losses for each in servers.values()))
+
+    for losses, readers in enumerate(("any", "caller"), 1):
+        withdraw_right(losses)
+        relay.reload(rights(read=readers) + callers)
+        for name in servers:
+            await_echo(world, relay, name)
+    withdraw_right(3)
+    for server in servers.values():
+        server.do("withdraw")
+        server.do("close", timeout=PATIENT)
+
+
+def test_lost_name_is_left_to_a_newer_server_until_that_closes(world):
+    relay, older = reloading.Relay(world, "relay", rights()), start(world, "node")
+    older.do("connect", relay.uri, identity=world.key("app"))
+    for name in "desk", "witness":
+        older.do("serve", name)
+    relay.reload(rights(write="group:typo"))
+    lib.until(lambda: older.out.text().count("refused  forbidden") == 2)
+    with twofold.connect(relay.uri, identity=world.key("app")) as newer:
+        relay.reload(rights())
+        with newer.serve("desk", lambda method, body: "newer"):
+            await_echo(world, relay, "witness")
+            assert older.do("call", "desk", "echo", b"")[0] == word(b"newer")
+    await_echo(world, relay, "desk")
+
+
+def test_consumer_fails_or_continues_after_a_withdrawn_right(world):
+    relay = reloading.Relay(world, "relay", rights())
+    singles, patterns = connect_each(world, relay), connect_each(world, relay)
+    world.twofold("pub", relay.uri, "news", "before").ends(0)
+    for name, clients in ("news", singles), ("news*", patterns):
+        for language, client in clients.items():
+            client.do("subscribe", name, durable=f"{language}{len(name)}", start="first")
+            assert take(client) == [1]
+    relay.reload(rights(read="group:typo"))
+    world.twofold("pub", relay.uri, "news", "meanwhile").ends(0)
+    for client in singles.values():
+        assert client.fails("next") == "forbidden"
+    relay.reload(rights())
+    for client in patterns.values():
+        assert take(client) == [2] and "gap news forbidden" in client.out.text()
+        for index in 0, 1:
+            client.do("done", index)
+        client.do("close", timeout=PATIENT)
+    info = world.twofold("channel", "info", "-i", world.key("app"), relay.uri, "news", "--json").succeeds()
+    assert sorted(cursor["next"] for cursor in json.loads(info)["cursors"]) == [1, 1, 1, 3, 3, 3], info
+
+
+def test_node_server_outlives_its_right_and_fails_with_its_key(world):
+    relay = reloading.Relay(world, "relay", reloading.keys(world, "app", "caller"))
+    script = world.write("server.mjs", """import { connect } from "twofold";
+        const relay = await connect(process.argv[2], { identity: process.argv[3] });
+        await relay.serve("desk", () => "");
+        console.log("serving");""")
+    server = launch(world, [*packages.program("node", script), relay.uri, world.key("app")])
+    server.out.wait_for("serving")
+    relay.reload(reloading.keys(world, "app", "caller") + '[channel "*"]\nwrite = caller\n')
+    server.err.wait_for("the name desk is not served until its right returns")
+    relay.reload(reloading.keys(world, "caller"))
+    assert "unauthorized: the name desk is no longer served" in server.ends(1)[1]
+
+
 # Each language's own ways
 
 @in_each_language()
@@ -388,6 +479,20 @@ def test_node_stores_pending_messages_however_it_ends(world):
             listing = world.twofold("cat", f"news{number}")
             listing.wait()
             lib.check_unless_paused(listing.out.lines == 40, 1, ending)
+
+
+@lib.timed
+def test_node_job_sends_its_spool_over_a_slow_link_without_a_close(world):
+    script = world.write("job.mjs", """import { connect } from "twofold";
+        const relay = await connect(undefined, { spool: "outbox" });
+        await relay.publish("news", "tea");""")
+    with depot(world) as network:
+        network.now("both delay 300ms")
+        launch(world, packages.program("node", script)).ends(0)
+        network.heal()
+        listing = world.twofold("cat", "news")
+        listing.wait()
+        lib.check_unless_paused(listing.out.lines == 1, 1, "the message stayed in the spool")
 
 
 def test_missing_or_older_library_says_what_to_install(world):

@@ -10,6 +10,7 @@ import zipfile
 import lib
 import manual
 import mesh
+import reloading
 from python_package import ROOT, SOURCE, start
 
 DEBIAN_PYTHON = "/usr/bin/python3"
@@ -130,6 +131,28 @@ def test_examples_run_through_a_cut_of_each_route_and_a_relay_restart(world):
         program.signal(signal.SIGINT)
         assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
     assert [json.loads(line)["body"] for line in archive.out.text().splitlines()] == sent
+
+
+def test_lost_name_is_logged_and_ends_the_example(world):
+    def rights(writers):
+        return reloading.keys(world, "app", "other") + f'[channel "l*"]\nwrite = {writers}\n' + others
+
+    others = '[channel "*"]\nread = any\nwrite = any\n'
+    relay = reloading.Relay(world, "relay", rights("app"))
+    example = start(world, ROOT / "deploy/examples/service.py", world.key("app"), relay.uri, "car/*")
+    careless = script(world, relay, """
+relay = twofold.connect(URI, identity=KEY)
+servers = relay.serve("lamp", print), relay.serve("door", print)
+print("serving", flush=True)
+signal.pause()
+""")
+    for program in example, careless:
+        program.out.wait_for("serving")
+    relay.reload(rights("other"))
+    assert "service: forbidden" in example.ends(1)[1]
+    careless.err.wait_for("the name lamp is no longer served: forbidden")
+    relay.reload(reloading.keys(world, "other"))
+    careless.err.wait_for("the name door is no longer served: unauthorized")
 
 
 def test_ctrl_c_interrupts_every_wait(world):

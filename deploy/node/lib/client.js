@@ -15,14 +15,19 @@ const { addon, event, Field, Type, Verb } = require("./native.js");
  * @typedef {{signal: AbortSignal, cookies: Set<number>, onAbort: () => void}} Watch one for all requests of a signal
  */
 
+const CLOSE_TIMEOUT = 5000;
 const HURRIED_CLOSE = 1000; // as in addon.c
 
 /** @type {Set<Client>} */
 const running = new Set();
+let exitTimeout = HURRIED_CLOSE;
+
+// Only a normal end has this event. The program's own listeners may still use a connection, so it stays open.
+process.on("beforeExit", () => (exitTimeout = CLOSE_TIMEOUT));
 
 // process.exit() runs no finalizer, and the threads must end before Node.js frees OpenSSL.
 process.on("exit", () => {
-  for (const client of running) client.close(HURRIED_CLOSE);
+  for (const client of running) client.close(exitTimeout);
   for (const client of running) addon.free(client.handle);
 });
 
@@ -260,4 +265,4 @@ class Client {
   }
 }
 
-module.exports = { Client };
+module.exports = { CLOSE_TIMEOUT, Client };

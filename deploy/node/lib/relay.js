@@ -1,14 +1,12 @@
 "use strict";
 const check = require("./arguments.js");
-const { Client } = require("./client.js");
+const { CLOSE_TIMEOUT, Client } = require("./client.js");
 const { addon, event, Field, Verb } = require("./native.js");
 const { call, readAnswer } = require("./references.js");
 const { Server, exportObject } = require("./serving.js");
 const { Subscription } = require("./subscription.js");
 
 /** @typedef {import("..").Relay} Api */
-
-const CLOSE_TIMEOUT = 5000;
 
 function readAck() {
   return { seq: event.number(Field.seq), duplicate: event.number(Field.duplicate) !== 0 };

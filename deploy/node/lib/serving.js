@@ -53,9 +53,18 @@ async function handleCall(client, handler) {
   }
 }
 
+let unheededFailures = 0;
+
+// A process that ends because its server has failed must not look successful to its supervisor.
+process.on("beforeExit", () => {
+  if (unheededFailures > 0) process.exitCode ??= 1;
+});
+
 class Server {
   #client;
   #cookie;
+  /** @type {"opening" | "serving" | "failed" | "heeded"} the last one once the program has asked for its end */
+  #state = "opening";
   /** @type {(failure?: TwofoldError) => void} */
   #onEnd = () => {};
   /** @type {Promise<TwofoldError | undefined>} */
@@ -75,11 +84,18 @@ class Server {
     this.#client = client;
     this.#cookie = client.submit({ verb: Verb.serve, words }, options, {
       take: (type) => {
-        if (type === Type.PUBLISHED) resolve(this);
+        if (type === Type.PUBLISHED) {
+          this.#state = "serving";
+          resolve(this);
+        }
         if (type === Type.CALLED) handleCall(client, handler);
         if (type === Type.DONE) this.#onEnd();
       },
       fail: (error) => {
+        if (this.#state === "serving" && error.code !== "closed") {
+          this.#state = "failed";
+          unheededFailures++;
+        }
         reject(error);
         this.#onEnd(error);
       },
@@ -87,13 +103,19 @@ class Server {
   }
 
   async wait() {
-    const failure = await this.#ended;
+    const failure = await this.#heedEnd();
     if (failure && failure.code !== "closed") throw failure;
   }
 
   async close() {
     this.#client.notify(Verb.cancel, this.#cookie);
-    await this.#ended;
+    await this.#heedEnd();
+  }
+
+  #heedEnd() {
+    if (this.#state === "failed") unheededFailures--;
+    this.#state = "heeded";
+    return this.#ended;
   }
 }
 

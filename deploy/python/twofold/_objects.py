@@ -8,7 +8,7 @@ from ctypes import c_uint64
 from typing import NamedTuple
 
 from . import _arguments as arguments, _library as tf
-from ._engine import Engine, Wait, Waits, fresh, log
+from ._engine import Engine, Wait, Waits, fresh, log, warn
 from ._handles import CALL_EXPIRED, Handle, Hold, Imports, Slot, references, take_all
 from ._values import Closed, Error, Invalid, Refused, Timeout
 
@@ -100,6 +100,7 @@ class Service(Slot):
         self._run = run
         self._on_drop = on_drop
         self._is_lent = False
+        self._is_awaited = False
         self._free = concurrency
         self._waiting: deque[Job] = deque()
         self._waiting_bytes = 0
@@ -110,6 +111,7 @@ class Service(Slot):
         return Wait(self.engine, self.waits, lambda: self._check() or self.published, deadline)
 
     def until_ended(self, deadline: float) -> Wait:
+        self._is_awaited = True
         return Wait(self.engine, self.waits, self._check, deadline)
 
     def until_withdrawn(self, deadline: float) -> Wait:
@@ -132,6 +134,10 @@ class Service(Slot):
             self._reject_waiting(self.revoked or Refused("closed", "the server is closed"))
             self._host.release(self)
             self.waits.notify()
+
+    def warn_of_loss(self, error: Error) -> None:
+        if self.published and not self._is_awaited:
+            warn("the name %s is no longer served: %s", self.name.decode(), str(error))
 
     def passed(self) -> None:
         self._is_lent = True
@@ -270,6 +276,9 @@ class Host:
         return self.running > 0
 
     def end(self) -> None:
+        if isinstance(self.engine.error, Refused):
+            for service in self.named.values():
+                service.warn_of_loss(self.engine.error)
         self.named.clear()
         self.objects.clear()
 
@@ -294,8 +303,10 @@ class Host:
 
     def _refused(self, event: int) -> None:
         if service := self.named.get(tf.event_bytes(event, b"name")):
+            refusal = Refused(*tf.event_reason(event))
+            service.warn_of_loss(refusal)
             service.published = False
-            service.end(Refused(*tf.event_reason(event)))
+            service.end(refusal)
 
     def _withdrawn(self, event: int) -> None:
         if service := self._withdrawing.pop(tf.event_bytes(event, b"name"), None):

@@ -113,7 +113,7 @@ impl Options {
 
     /// Is told the channel of a message that is refused after its publish has ended, because it was
     /// spooled or had timed out. By default, that is printed to stderr. It is also told, with an
-    /// empty channel, of a handler's answer that cannot be sent.
+    /// empty channel, of a handler's answer that cannot be sent, and of a lost name.
     pub fn on_refusal(mut self, report: impl Fn(&str, Error) + Send + Sync + 'static) -> Self {
         self.callbacks.on_refusal = Some(Arc::new(report));
         self

@@ -241,6 +241,9 @@ static void dispatch(engine *e, const tf_node_event *event)
     case TF_EVENT_WITHDRAWN:
         tf_async_server_note_name(&e->server, event);
         return;
+    case TF_EVENT_FOUND:
+        tf_async_server_note_lookup(&e->server, event);
+        return;
     default:
         return;
     }
@@ -385,7 +388,8 @@ static bool turn(engine *e)
         return false;
     }
     const tf_time node_due = wait_ms < 0 ? TF_NEVER : now + (tf_time)wait_ms * TF_MS;
-    const tf_time due = tf_time_min(node_due, tf_time_min(next_deadline(e), e->close_by));
+    const tf_time request_due = tf_time_min(next_deadline(e), e->server.retry_at);
+    const tf_time due = tf_time_min(node_due, tf_time_min(request_due, e->close_by));
     tf_mailbox_wait(e->env.mailbox, tf_node_fd(e->env.node), has_more ? now : due);
     return true;
 }
