@@ -155,6 +155,29 @@ signal.pause()
     careless.err.wait_for("the name door is no longer served: unauthorized")
 
 
+def test_position_of_a_pattern_moves_again_after_a_withdrawn_right(world):
+    def rights(readers):
+        return reloading.OPEN + f'[channel "*"]\nread = {readers}\nwrite = any\n'
+
+    relay = reloading.Relay(world, "relay", rights("any"))
+    world.twofold("pub", relay.uri, "news", "before").ends(0)
+    program = script(world, relay, """
+with twofold.connect(URI, identity=KEY) as relay, relay.subscribe("news*", durable="d", start="first") as news:
+    first = news.next()
+    print("taken", flush=True)
+    news.next().done()
+    first.done()
+""")
+    program.out.wait_for("taken")
+    relay.reload(rights("group:typo"))
+    world.twofold("pub", relay.uri, "news", "meanwhile").ends(0)
+    program.err.wait_for("news")
+    relay.reload(rights("any"))
+    program.ends(0)
+    info = world.twofold("channel", "info", "-i", world.key("app"), relay.uri, "news", "--json").succeeds()
+    assert [cursor["next"] for cursor in json.loads(info)["cursors"]] == [3]
+
+
 def test_ctrl_c_interrupts_every_wait(world):
     relay = mesh.relay(world, "relay")
     program = script(world, relay, """

@@ -164,7 +164,9 @@ class Feed:
 
     def ended(self, event: int) -> None:
         channel, (code, text) = tf.event_text(event, b"channel"), tf.event_reason(event)
-        self._histories.pop(channel, None)
+        may_continue = code == "forbidden" and channel.encode() != self.name  # behind its unfinished messages
+        if not may_continue:
+            self._histories.pop(channel, None)
         if channel.encode() == self.name or code == "taken_over":
             self.end((Ended if self._subscribed else Refused)(code, text))
         else:  # the pattern's other channels continue

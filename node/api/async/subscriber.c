@@ -191,9 +191,9 @@ void tf_async_subscriber_confirm(tf_async_subscriber *subscriber, const tf_async
     feed *f = TF_CONTAINER(history->owner, feed, histories);
     const tf_err err = command->verb == TF_ASYNC_DONE ? tf_sub_done(f->sub, history->channel, command->seq)
                                                       : tf_sub_confirm_name(f->sub, history->channel, command->seq);
-    if (err == TF_ERR_CLOSED) { /* the event that tells why may wait behind a pause */
+    if (err == TF_ERR_CLOSED && f->state != OPEN) { /* the event that tells why waits behind its pause */
         tf_async_histories_end(&subscriber->histories, history);
-    } else if (err != TF_OK) {
+    } else if (err != TF_OK && err != TF_ERR_CLOSED) {
         fail_feed(subscriber, f, tf_async_last_failure());
     }
 }
@@ -268,10 +268,14 @@ static void deliver_gap(tf_async_subscriber *subscriber, feed *f, tf_node_event 
     deliver(subscriber, f, &gap, 0);
 }
 
-static void end_history(tf_async_subscriber *subscriber, feed *f, const tf_node_event *event)
+/* When its right returns, a pattern's channel continues in the same history, behind its unfinished messages. */
+static void note_interruption(tf_async_subscriber *subscriber, feed *f, const tf_node_event *event)
 {
     const tf_node_event gap = {.type = TF_EVENT_GAP, .name = tf_fields_channel_of(event), .code = event->code};
-    tf_async_histories_end(&subscriber->histories, history_of(subscriber, f, event));
+    const bool may_continue = f->state == OPEN && tf_async_failure_is(tf_async_failure_in(event), "forbidden");
+    if (!may_continue) {
+        tf_async_histories_end(&subscriber->histories, history_of(subscriber, f, event));
+    }
     if (f->state == OPEN) {
         deliver_gap(subscriber, f, gap);
     }
@@ -288,7 +292,7 @@ static void note_delivery(tf_async_subscriber *subscriber, feed *f, const tf_nod
     if (event->type == TF_EVENT_ACTIVITY) {
         note_message(subscriber, f, event);
     } else if (is_gap && tf_async_failure_is(tf_async_failure_in(event), "epoch")) {
-        end_history(subscriber, f, event);
+        note_interruption(subscriber, f, event);
     } else if (is_gap) {
         deliver_gap(subscriber, f, *event);
     } else if (event->type == TF_EVENT_SUBSCRIBED && is_about_whole_feed(f, event)) {
@@ -312,7 +316,7 @@ void tf_async_subscriber_note(tf_async_subscriber *subscriber, const tf_node_eve
         if (is_about_whole_feed(f, event) || tf_async_failure_is(failure, "taken_over")) {
             fail_feed(subscriber, f, failure);
         }
-        end_history(subscriber, f, event);
+        note_interruption(subscriber, f, event);
     } else if (f->state == OPEN) {
         note_delivery(subscriber, f, event);
     }
