@@ -81,6 +81,8 @@ TF_MUST_CHECK tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf
 TF_MUST_CHECK tf_err tf_config_add_topic(tf_config *config, tf_slice filter, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_config_check_filter(tf_slice filter, char why[TF_WHY_MAX]);
 void tf_config_check_mqtt(config_parser *p);
+/* Needs a file without errors. */
+void tf_config_check_stranded_topics(config_parser *p);
 TF_MUST_CHECK tf_err tf_config_add_mqtt_listener(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
 /* Like tf_config_set, for a key of [mqtt] in a section with a name. */
 TF_MUST_CHECK tf_err tf_config_set_mqtt_listener_key(const config_key *key, config_parser *p,

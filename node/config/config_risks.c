@@ -321,6 +321,58 @@ static void check_monthly_limit(config_parser *p, const tf_config *config)
     check_pushed_ages(p, config);
 }
 
+/* -- topics that stay on a vehicle --------------------------------------------------------------------------------- */
+
+static bool pushes_to_depot(const tf_config *config)
+{
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        const tf_config_bridge *bridge = &config->bridges[i];
+        const bool has_peer = !bridge->is_group && !tf_config_bridge_has_broker(bridge);
+        if (has_peer && bridge->push.count > 0 && config->peers[bridge->peer_at].join) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A [channel] section of its own shows that the name is intended. */
+static bool is_stranded(const tf_config *config, const char *channel)
+{
+    const bool has_section = strcmp(tf_config_section_of(config, channel)->pattern, channel) == 0;
+    return !has_section && !may_be_sent(config, channel) && !tf_config_is_pulled_into(config, channel);
+}
+
+void tf_config_check_stranded_topics(config_parser *p)
+{
+    const tf_config *config = p->config;
+    if (!pushes_to_depot(config)) {
+        return;
+    }
+    bool covers_all = false;
+    unsigned last_pushed = 0;
+    for (size_t i = 0; i < config->mqtt.topic_count; i++) {
+        const tf_config_topic *topic = &config->mqtt.topics[i];
+        const char *channel = topic->channels.items[0];
+        covers_all = covers_all || strcmp(topic->filter, "#") == 0;
+        if (topic->kind != TF_TOPIC_PLAIN || strcmp(channel, TF_MQTT_DEFAULT_CHANNEL) == 0) {
+            continue;
+        }
+        if (is_pushed(config, channel)) {
+            last_pushed = p->topic_lines[i].head;
+        } else if (is_stranded(config, channel)) {
+            tf_config_warn(p, p->topic_lines[i].head,
+                           "these topics never reach the depot, because no bridge pushes \"%s\"; correct the name, "
+                           "or if they are local, set max_age in [channel \"%s\"]",
+                           channel, channel);
+        }
+    }
+    if (last_pushed != 0 && !covers_all && is_stranded(config, TF_MQTT_DEFAULT_CHANNEL)) {
+        tf_config_warn(p, last_pushed,
+                       "topics that match no [topic] section never reach the depot; correct the filter, or if they "
+                       "are local, add a last [topic \"#\"] with channel = " TF_MQTT_DEFAULT_CHANNEL);
+    }
+}
+
 static void warn_of_group(void *parser, const char *text)
 {
     tf_config_warn(parser, 0, "%s", text);

@@ -275,11 +275,7 @@ static bool keeps_unread(const tf_mqtt_cursor *at)
 
 tf_mqtt_reach tf_mqtt_reach_of(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed, tf_slice filter)
 {
-    const tf_mqtt_routes *routes = backlog->backlogs->broker->routes;
-    if (tf_mqtt_routes_can_match_now(routes, feed->index, filter)) {
-        return TF_MQTT_REACH_NOW;
-    }
-    return tf_mqtt_routes_can_match(routes, feed->index, filter) ? TF_MQTT_REACH_FORMERLY : TF_MQTT_REACH_NEVER;
+    return tf_mqtt_routes_reach(backlog->backlogs->broker->routes, feed->index, filter);
 }
 
 /* If memory is short, its first message makes it a reader. */
@@ -304,26 +300,42 @@ void tf_mqtt_backlog_keep_places(tf_mqtt_backlog *backlog, tf_mqtt_login *login)
 bool tf_mqtt_backlog_is_kept(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
 {
     const tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
-    return at != NULL && at->is_kept && keeps_unread(at);
+    return at != NULL && at->is_kept && backlog->is_durable;
+}
+
+/* TF_MQTT_REACH_NEVER unless the sections have changed and it keeps its place. */
+static tf_mqtt_reach reach_after_change(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+{
+    const tf_mqtt_cursor *at = feed != NULL && feed->former_eras != 0 ? tf_mqtt_cursor_find(backlog, feed) : NULL;
+    const bool has_place = at != NULL && keeps_unread(at) && (at->is_kept || tf_mqtt_cursor_is_behind(at));
+    return has_place ? backlog->kind->reach(backlog, feed) : TF_MQTT_REACH_NEVER;
 }
 
 bool tf_mqtt_backlog_lacks_section(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
 {
-    const tf_mqtt_cursor *at = feed != NULL && feed->former_eras != 0 ? tf_mqtt_cursor_find(backlog, feed) : NULL;
-    const bool has_place = at != NULL && keeps_unread(at) && (at->is_kept || tf_mqtt_cursor_is_behind(at));
-    return has_place && backlog->kind->reach(backlog, feed) == TF_MQTT_REACH_FORMERLY;
+    return reach_after_change(backlog, feed) == TF_MQTT_REACH_FORMERLY;
 }
 
-void tf_mqtt_backlog_await_section(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
+bool tf_mqtt_backlog_waits_for(const tf_mqtt_backlog *backlog, const tf_mqtt_message *former)
 {
-    tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, feed);
-    if (at != NULL && !at->awaits_section) {
-        at->awaits_section = true;
-        TF_MQTT_LOG(backlog->backlogs->broker, TF_MQTT_LOG_WARN, "mqtt_topics_changed",
-                    tf_mqtt_log_bytes("client", backlog->name), tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
-                    tf_mqtt_log_text("why", "its messages wait until a [topic] section matches its filters again, or "
-                                            "it is released as `twofold status` shows"));
+    const tf_mqtt_reach reach = reach_after_change(backlog, former->feed);
+    return reach == TF_MQTT_REACH_FORMERLY || (reach == TF_MQTT_REACH_NOW && former->lacks_topic);
+}
+
+void tf_mqtt_backlog_await_section(tf_mqtt_backlog *backlog, const tf_mqtt_message *former)
+{
+    tf_mqtt_cursor *at = tf_mqtt_cursor_find(backlog, former->feed);
+    if (at == NULL || at->awaits_section) {
+        return;
     }
+    at->awaits_section = true;
+    const char *why = tf_mqtt_backlog_lacks_section(backlog, former->feed)
+                          ? "its messages wait until a [topic] section matches its filters again, or it is released "
+                            "as `twofold status` shows"
+                          : TF_MQTT_LACKS_TOPIC;
+    TF_MQTT_LOG(backlog->backlogs->broker, TF_MQTT_LOG_WARN, "mqtt_topics_changed",
+                tf_mqtt_log_bytes("client", backlog->name), tf_mqtt_log_bytes("channel", former->channel),
+                tf_mqtt_log_bytes("topic", former->topic), tf_mqtt_log_text("why", why));
 }
 
 void tf_mqtt_backlog_await_right(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed)
@@ -376,7 +388,7 @@ bool tf_mqtt_flight_owe(tf_mqtt_flight *flight, tf_mqtt_backlog *backlog, const 
         return false;
     }
     at->next = message->seq + 1;
-    at->is_kept = at->is_kept || keeps_unread(at);
+    at->is_kept = keeps_unread(at);
     at->awaits_right = false;
     at->awaits_section = false;
     link_flight(flight, at, message->seq);
@@ -426,7 +438,7 @@ static void abandon(tf_mqtt_flight *flight)
 
 bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, uint8_t qos)
 {
-    if (message->is_former && (qos == 0 || !tf_mqtt_backlog_lacks_section(backlog, message->feed))) {
+    if (message->is_former && (qos == 0 || !tf_mqtt_backlog_waits_for(backlog, message))) {
         return true;
     }
     tf_err early = tf_mqtt_early_take(backlog, message);
@@ -560,14 +572,14 @@ bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
     if (activity->seq < tf_mqtt_cursor_wanted(at)) {
         return true;
     }
-    const bool lacks_section = tf_mqtt_backlog_lacks_section(backlog, at->feed);
-    if (lacks_section && at->awaits_section) {
-        return false;
-    }
     tf_mqtt_flight *again = first_due(at);
     tf_mqtt_offered offered = TF_MQTT_SKIPPED;
     tf_mqtt_message message;
     if (tf_mqtt_feed_decode(at->feed, activity, &message)) {
+        const bool was_queued_for_ack = again == NULL && listed_count(at) > 0 && tf_mqtt_owed_is_acked(at->queue, 0);
+        if (was_queued_for_ack && message.qos == 0) { /* min_qos has been removed since */
+            tf_mqtt_message_raise_qos(&message, activity);
+        }
         message.was_offline = again == NULL && activity->seq < at->online_from;
         tf_err early = again == NULL ? tf_mqtt_early_admit(backlog, &message) : TF_OK;
         if (early == TF_ERR_AGAIN) {
@@ -578,9 +590,10 @@ bool tf_mqtt_cursor_offer(tf_mqtt_cursor *at, const tf_activity *activity)
         }
     }
     size_t era = 0;
-    while (lacks_section && offered == TF_MQTT_SKIPPED &&
-           tf_mqtt_feed_next_former(at->feed, activity, &era, &message)) {
-        offered = backlog->kind->offer(backlog, &message, again);
+    while (offered == TF_MQTT_SKIPPED && tf_mqtt_feed_next_former(at->feed, activity, &era, &message)) {
+        if (tf_mqtt_backlog_waits_for(backlog, &message)) {
+            offered = backlog->kind->offer(backlog, &message, again);
+        }
     }
     if (offered == TF_MQTT_NOT_NOW) {
         return false;

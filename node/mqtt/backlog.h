@@ -49,9 +49,6 @@ typedef struct tf_mqtt_flight {
 
 typedef enum tf_mqtt_offered { TF_MQTT_SENT, TF_MQTT_SKIPPED, TF_MQTT_NOT_NOW } tf_mqtt_offered;
 
-/* Under which [topic] sections a filter can match in a channel. Of several filters, the last in this list counts. */
-typedef enum tf_mqtt_reach { TF_MQTT_REACH_NEVER, TF_MQTT_REACH_FORMERLY, TF_MQTT_REACH_NOW } tf_mqtt_reach;
-
 typedef struct tf_mqtt_backlog_kind {
     /* `again` is the flight of a message that is sent again, or NULL. It may run inside hub calls. */
     tf_mqtt_offered (*offer)(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, tf_mqtt_flight *again);
@@ -98,13 +95,16 @@ bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
 tf_mqtt_reach tf_mqtt_reach_of(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed, tf_slice filter);
 /* Makes it a reader of each channel with keep_unread that its filters reach and this login may read. */
 void tf_mqtt_backlog_keep_places(tf_mqtt_backlog *backlog, tf_mqtt_login *login);
-/* True if it is a reader of this channel, which has keep_unread. It then keeps its place if it loses the right to the
- * channel or its [topic] section, since that may be a mistake. */
+/* True if it is a reader of this channel under keep_unread. It then keeps its place if it loses the right to the channel
+ * or its [topic] section, since that may be a mistake. The same mistake can remove keep_unread, so this stays true until
+ * it gets a message without that key. */
 bool tf_mqtt_backlog_is_kept(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
 /* True if it keeps its place, and only earlier [topic] sections let its filters match in the channel. */
 bool tf_mqtt_backlog_lacks_section(const tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+/* Whether it waits for a message that its filters match under a former topic. */
+bool tf_mqtt_backlog_waits_for(const tf_mqtt_backlog *backlog, const tf_mqtt_message *former);
 /* These two log once why its next message waits. */
-void tf_mqtt_backlog_await_section(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
+void tf_mqtt_backlog_await_section(tf_mqtt_backlog *backlog, const tf_mqtt_message *former);
 void tf_mqtt_backlog_await_right(tf_mqtt_backlog *backlog, const tf_mqtt_feed *feed);
 /* The first seq that a backlog needs from the channel, or else the position of the feed. */
 uint64_t tf_mqtt_backlogs_first_owed(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed);

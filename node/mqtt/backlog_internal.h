@@ -23,7 +23,7 @@ typedef struct tf_mqtt_cursor {
     tf_mqtt_owed *queue;           /* NULL: none of its messages are listed */
     bool is_kept;                  /* it is a reader under keep_unread, and stays even if it is owed none */
     bool awaits_right;             /* this was logged */
-    bool awaits_section;           /* its next message has matched only under a former topic */
+    bool awaits_section;           /* this was logged */
 } tf_mqtt_cursor;
 
 typedef struct tf_mqtt_readers {

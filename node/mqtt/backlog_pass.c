@@ -69,7 +69,7 @@ void tf_mqtt_backlog_list(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
         (qos == 0 && (!backlog->is_online || message->seq < at->online_from))) {
         return;
     }
-    if (message->is_former && (qos == 0 || !tf_mqtt_backlog_lacks_section(backlog, message->feed))) {
+    if (message->is_former && (qos == 0 || !tf_mqtt_backlog_waits_for(backlog, message))) {
         return;
     }
     queue->unlisted = message->seq;

@@ -103,7 +103,7 @@ static verdict copy_message(survey *s, tf_mqtt_cursor *at, const tf_stored *stor
         return LOST;
     }
     const bool is_wanted =
-        tf_mqtt_backlog_lacks_section(at->backlog, at->feed) ||
+        tf_mqtt_backlog_is_kept(at->backlog, at->feed) || tf_mqtt_backlog_lacks_section(at->backlog, at->feed) ||
         (tf_mqtt_channel_decode(s->channel, stored, &message) && at->backlog->kind->wants(at->backlog, &message));
     if (!is_wanted) {
         return UNWANTED;

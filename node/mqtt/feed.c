@@ -111,7 +111,8 @@ bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqt
         return false;
     }
     const char *problem = decode(feed, activity, out);
-    if (problem != NULL && activity->seq < feed->counted_from) {
+    const bool may_wait = feed->former_eras != 0; /* and then be decoded many times */
+    if (problem != NULL && activity->seq < feed->counted_from && !may_wait) {
         report_undeliverable(feed, activity->seq, problem);
     }
     return problem == NULL;
@@ -131,6 +132,7 @@ bool tf_mqtt_feed_next_former(tf_mqtt_feed *feed, const tf_activity *activity, s
             assume_min_qos(feed, activity, out);
             out->feed = feed;
             out->is_former = true;
+            out->lacks_topic = tf_mqtt_message_lacks_topic(out, feed->feeds->broker->routes, feed->index);
             return true;
         }
     }

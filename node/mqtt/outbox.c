@@ -388,7 +388,7 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
         if (qos == 0) {
             return TF_MQTT_SKIPPED;
         }
-        tf_mqtt_backlog_await_section(debtor, message->feed);
+        tf_mqtt_backlog_await_section(debtor, message);
         return TF_MQTT_NOT_NOW;
     }
     if (!fits(outbox, qos, is_repeat)) {

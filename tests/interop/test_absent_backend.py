@@ -208,6 +208,36 @@ def test_readings_wait_while_a_topic_section_is_mistyped(world):
     backend.check({("car1", "gps"): 1500})
 
 
+def test_vehicle_warns_of_stranded_readings_and_sends_them_afterwards(world):
+    def reload(text):
+        car.text = text
+        car.save()
+        return car.admin.command("reload").ends(lib.OK)[1]
+
+    fleet = Fleet(world, None)
+    backend, car = Backend(fleet), fleet.vehicle("car1")
+    good, push = car.text, "push = up/* fleet/*\n"
+    for right, wrong, channel, if_local in (
+            ("= up/data", "= upp/data", "upp/data", '[channel "upp/data"]\nmax_age = 1d\n'),
+            ('"#"', '"+/x"', "mqtt", '[topic "#"]\nchannel = mqtt\n')):
+        assert "never reach" not in reload(good.replace(right, wrong) + if_local)
+        assert "never reach the depot" in reload(good.replace(right, wrong))
+        send(car, channel, 10)
+        assert "never reach" not in reload(good.replace(push, f"{push}push = {channel} fleet/data\n"))
+        lib.until(lambda: backend.query(f"SELECT count(*) FROM readings WHERE topic = '{channel}'") == [(10,)])
+    reload(good)
+    send(car, "gps", 10)
+    backend.check({("car1", topic): 10 for topic in ("upp/data", "mqtt", "gps")})
+
+
+def test_backend_works_without_min_qos(world):
+    fleet = Fleet(world, None)
+    fleet.edit("min_qos = 1", "")
+    backend = Backend(fleet)
+    send(fleet.vehicle("car1"), "gps", 50)
+    backend.check({("car1", "gps"): 50})
+
+
 @postgres.with_servers
 def test_session_that_changes_relays_waits_for_its_topic_section_and_its_right(world, start):
     fleet = Fleet(world, start())

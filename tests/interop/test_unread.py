@@ -324,7 +324,10 @@ def test_postgres_reports_readers_but_keeps_nothing_for_them(world, start):
 
 SECTION = '[topic "cars/{sender}/#"]\nmin_qos = 1\nchannel = data\n'
 RENAMED = SECTION.replace("cars", "car")
-MISTAKES = "", RENAMED, SECTION.replace("data", "date")
+NARROWED = SECTION.replace("#", "door")
+SHADOWED = '[topic "cars/{peer}/#"]\nchannel = cmd/{peer}\n' + SECTION
+UNPREFIXED = SECTION.replace("cars/", "")
+MISTAKES = "", RENAMED, SECTION.replace("data", "date"), UNPREFIXED
 
 
 class Depot(Relay):
@@ -413,6 +416,85 @@ def test_bridge_to_a_broker_waits_while_its_topic_section_is_wrong(world):
     depot.push("renamed")
     depot.change(RENAMED + bridge.replace("cars", "car"))
     depot.expect(client, "renamed", prefix="car")
+
+
+def test_readers_wait_for_a_topic_without_a_section_until_it_gets_one(world):
+    def expect(topic, *bodies):
+        for client in readers:
+            for body in bodies:
+                client.receive(f"cars/{world.id('pub')}/{topic}", body, qos=1)
+
+    broker = clients.Mosquitto(world)
+    bridge = bridged.section(broker, "push = cars/#")
+    depot = Depot(world, LIMITS + KEEP, section=SECTION + bridge)
+    readers = [broker.raw().subscribe("#", qos=1), depot.session().subscribe("cars/#", qos=1),
+               depot.session("member").subscribe("$share/g/cars/#", qos=1)]
+    for mistake in NARROWED, SHADOWED, UNPREFIXED:
+        depot.change(mistake + bridge)
+        depot.push(*BODIES)
+        depot.wait_readers(COUNT, COUNT, COUNT)
+        depot.change(SECTION + bridge)
+        expect("gps", *BODIES)
+    depot.change(NARROWED + bridge)
+    depot.push("excluded")
+    depot.push("open", topic="door")
+    depot.bridge("unused/{sender}/#", state="stalled")
+    depot.relay.err.wait_for("client=ledger channel=data topic=cars/")
+    depot.change(NARROWED + SECTION.replace("cars", "unused") + bridge)
+    expect("door", "open")
+    depot.wait_readers()
+
+
+def test_topic_without_a_section_waits_across_a_restart(world):
+    depot = Depot(world)
+    depot.session().subscribe("cars/#", qos=1).disconnect()
+    depot.change(NARROWED)
+    depot.push(*BODIES)
+    depot.change(NARROWED, by_restart=True)
+    ledger = depot.session()
+    depot.relay.err.wait_for("unused/{sender}/#")
+    depot.change(SECTION)
+    depot.expect(ledger, *BODIES)
+
+
+def test_topic_that_never_had_a_section_stalls_nobody(world):
+    depot = Depot(world, section=SECTION.replace("#", "+"))
+    ledger = depot.session().subscribe("#", qos=1)
+    depot.change(SECTION.replace("#", "gps"))
+    depot.push("stray", topic="a/b")
+    depot.push("here")
+    depot.expect(ledger, "here")
+
+
+def test_queued_readings_outlast_min_qos(world):
+    depot = Depot(world)
+    depot.session().subscribe("cars/#", qos=1).disconnect()
+    depot.push(*BODIES)
+    depot.wait_readers(COUNT)
+    depot.change(SECTION.replace("min_qos = 1", ""))
+    depot.expect(depot.session(), *BODIES)
+
+
+def test_readers_that_lose_their_right_with_keep_unread_get_or_count_each_message(world):
+    rules = "read = any\nwrite = any\n" + KEEP
+    relay = Relay(world, rules)
+    relay.subscribe_once("mqtt", "billing")
+    relay.session().subscribe("t", qos=1).disconnect()
+    relay.fill()
+    relay.wait_readers(COUNT, COUNT)
+    relay.reload(relay.text.replace(rules, "write = any\nmax_count = 60\n"))
+    relay.admin.wait_metric("unread_deleted_total", 40)
+    relay.admin.wait_metric("mqtt_missed_total", 39)  # max_queued saves one
+    relay.stop()
+    relay.start()
+    ledger = relay.session()
+    relay.relay.err.wait_for("event=mqtt_right_withdrawn")
+    relay.reload(relay.text)
+    for body in BODIES[:1] + BODIES[40:]:
+        ledger.receive("t", body)
+    sub = world.sub(relay.uri, "mqtt", "--durable", "billing", "-n", "60")
+    sub.out.wait_lines(60)
+    assert sub.out.text().split() == BODIES[40:]
 
 
 def test_empty_channel_keeps_its_reader_through_a_wrong_start_and_a_crash(world):

@@ -37,10 +37,11 @@ typedef struct lane {
     tf_mqtt_push *push;
     tf_list_node in_push;
     lane_state state;
-    bool is_wanted;     /* by the routes; then `route` is its index */
-    bool has_rule;      /* a current one can match its topics, */
-    bool had_rule;      /* or a removed one */
-    bool lacks_section; /* it has keep_unread, and the rules can match only under earlier [topic] sections */
+    bool is_wanted; /* by the routes; then `route` is its index */
+    bool has_rule;  /* a current one can match its topics, */
+    bool had_rule;  /* or a removed one */
+    bool keeps_unread;
+    bool lacks_section; /* the rules can match only under earlier [topic] sections */
     bool skips_history; /* until it has subscribed, or found the channel missing */
     bool is_aside;      /* it is the channel of refused messages: it has no route, and `resend` fills its queue */
     bool needs_values;  /* a search for its retained messages has to start */
@@ -286,7 +287,7 @@ static bool can_match_now(const tf_mqtt_bridge_context *context, size_t route)
 {
     const tf_mqtt_bridge_rule *rules = context->settings->rules[TF_BRIDGE_PUSH];
     for (size_t i = 0; i < context->settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
-        if (tf_mqtt_routes_can_match_now(context->routes, route, tf_slice_str(rules[i].filter))) {
+        if (tf_mqtt_routes_reach(context->routes, route, tf_slice_str(rules[i].filter)) == TF_MQTT_REACH_NOW) {
             return true;
         }
     }
@@ -344,7 +345,8 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
             l->is_wanted = true;
             l->has_rule = has_rule;
             l->had_rule = had_rule;
-            l->lacks_section = tf_mqtt_keeps_unread(context->view.hub, name) && !can_match_now(context, route);
+            l->keeps_unread = tf_mqtt_keeps_unread(context->view.hub, name);
+            l->lacks_section = !can_match_now(context, route);
             l->route = route;
             l->queue.priority = tf_hub_traffic_of(context->view.hub, name).priority;
         }
@@ -427,24 +429,27 @@ static tf_err give_up(tf_mqtt_push *push, lane *l, const tf_mqtt_message *messag
     return TF_OK;
 }
 
-static bool matches_under(tf_mqtt_push *push, const tf_mqtt_routes *routes, size_t route, const tf_node_event *event)
+static bool matches_under(tf_mqtt_push *push, const tf_mqtt_routes *routes, size_t route, const tf_node_event *event,
+                          tf_mqtt_message *out)
 {
-    tf_mqtt_message message;
-    return tf_mqtt_bridge_read(routes, route, event, &push->room, &message) == NULL &&
-           tf_mqtt_bridge_rule_for(push->context->settings, TF_BRIDGE_PUSH, message.topic) != NULL;
+    return tf_mqtt_bridge_read(routes, route, event, &push->room, out) == NULL &&
+           tf_mqtt_bridge_rule_for(push->context->settings, TF_BRIDGE_PUSH, out->topic) != NULL;
 }
 
 /* Only a change of the [topic] sections keeps the message from being pushed, and that may be a typo. */
 static bool awaits_section(tf_mqtt_push *push, const lane *l, const tf_node_event *event)
 {
     const tf_mqtt_routes *routes = push->context->routes;
-    if (!l->lacks_section || matches_under(push, routes, l->route, event)) {
+    tf_mqtt_message message;
+    if (!l->keeps_unread || !tf_mqtt_routes_have_past(routes) ||
+        matches_under(push, routes, l->route, event, &message)) {
         return false;
     }
     for (size_t era = 0; era < TF_MQTT_ERAS_MAX; era++) {
         size_t route = 0;
         const tf_mqtt_routes *former = tf_mqtt_routes_of_era(routes, era, tf_slice_str(l->name), &route);
-        if (former != NULL && matches_under(push, former, route, event)) {
+        const bool has_matched = former != NULL && matches_under(push, former, route, event, &message);
+        if (has_matched && (l->lacks_section || tf_mqtt_message_lacks_topic(&message, routes, l->route))) {
             return true;
         }
     }
@@ -459,8 +464,10 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
         return TF_OK;
     }
     if (awaits_section(push, l, event)) {
-        tf_mqtt_problem_set(&l->at_store, context, l->name, tf_slice_str(TOPICS_CHANGED),
-                            "no push matches this channel's topics any more; correct the [topic] section or the push");
+        const char *why =
+            l->lacks_section ? "no push matches this channel's topics any more; correct the [topic] section or the push"
+                             : TF_MQTT_LACKS_TOPIC;
+        tf_mqtt_problem_set(&l->at_store, context, l->name, tf_slice_str(TOPICS_CHANGED), why);
         return TF_ERR_AGAIN;
     }
     const char *problem = tf_mqtt_bridge_read(context->routes, l->route, event, &push->room, &message);

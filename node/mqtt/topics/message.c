@@ -47,6 +47,14 @@ const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, con
     return NULL;
 }
 
+bool tf_mqtt_message_lacks_topic(const tf_mqtt_message *former, const tf_mqtt_routes *routes, size_t index)
+{
+    uint8_t room[TF_MQTT_SHOWN_TOPIC_MAX];
+    const tf_slice stored =
+        tf_slice_of(former->topic.data + former->prefix_len, former->topic.len - former->prefix_len);
+    return former->prefix_len > 0 && tf_mqtt_routes_show(routes, index, &former->sender, stored, room).len == 0;
+}
+
 void tf_mqtt_message_raise_qos(tf_mqtt_message *message, const tf_activity *activity)
 {
     const uint64_t source_seq = tf_bridge_id_read(activity->client_id).seq;

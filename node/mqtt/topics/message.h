@@ -19,6 +19,7 @@ typedef struct tf_mqtt_message {
     bool retain;
     bool has_moved;   /* only earlier sections have its topic in this channel */
     bool is_former;   /* the topic is what earlier sections would show, so it may wait but is never sent */
+    bool lacks_topic; /* it is former, and has lost its {sender} section without getting another */
     bool was_offline; /* its reader was offline when it was stored */
     bool is_copy;     /* it was delivered early */
     uint64_t number;  /* of a copy, in its feed's log; 0: none */
@@ -31,6 +32,10 @@ typedef struct tf_mqtt_message {
     int64_t wall_ms;     /* the present */
 } tf_mqtt_message;
 
+#define TF_MQTT_LACKS_TOPIC                                                                                            \
+    "a topic has lost its [topic] section; correct that, or skip such topics with a last "                             \
+    "[topic \"unused/{sender}/#\"] for this channel"
+
 typedef struct tf_mqtt_message_room {
     tf_mqtt_meta_room meta;
     uint8_t topic[TF_MQTT_SHOWN_TOPIC_MAX];
@@ -40,6 +45,8 @@ typedef struct tf_mqtt_message_room {
  * the routes, the activity and the room. Returns NULL, or a static text that says why it is not delivered. */
 const char *tf_mqtt_message_read(const tf_mqtt_routes *routes, size_t index, const tf_activity *activity,
                                  tf_mqtt_message_room *room, tf_mqtt_message *out);
+/* For a message that was read under earlier sections: the current `routes` give a peer's message no topic. */
+bool tf_mqtt_message_lacks_topic(const tf_mqtt_message *former, const tf_mqtt_routes *routes, size_t index);
 /* Applies min_qos = 1. */
 void tf_mqtt_message_raise_qos(tf_mqtt_message *message, const tf_activity *activity);
 /* Appends the user property twofold-time, if the message has one. */

@@ -254,28 +254,59 @@ static bool has_senders(const tf_mqtt_routes *routes, size_t index)
     return found;
 }
 
-bool tf_mqtt_routes_can_match_now(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
+/* Whose messages a filter can match in a channel, in rising order. */
+typedef enum breadth { OF_NOBODY, OF_ONE_SENDER, OF_ANYBODY } breadth;
+
+/* The filter overlaps the section's. */
+static breadth breadth_in(const section *s, tf_slice filter)
 {
-    for (const section *s = routes->sections; s != last_of(routes); s++) {
-        if (reads(s, index) && tf_mqtt_filters_overlap(filter_of(s), filter)) {
-            return true;
-        }
-        if (tf_mqtt_filter_covers(filter_of(s), filter)) {
-            return false;
+    if (s->kind != TF_TOPIC_SENDER) {
+        return OF_ANYBODY;
+    }
+    tf_slice own = filter_of(s);
+    tf_slice own_level;
+    tf_slice level;
+    while (tf_mqtt_level_next(&own, &own_level) && tf_mqtt_level_next(&filter, &level)) {
+        const bool is_wildcard = tf_slice_eq(level, tf_slice_str("+")) || tf_slice_eq(level, tf_slice_str("#"));
+        if (own_level.data == s->filter + s->name_at && !is_wildcard) {
+            return OF_ONE_SENDER;
         }
     }
-    return reads(last_of(routes), index);
+    return OF_ANYBODY;
+}
+
+static breadth breadth_of(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
+{
+    breadth widest = OF_NOBODY;
+    for (const section *s = routes->sections; s != last_of(routes); s++) {
+        if (reads(s, index) && tf_mqtt_filters_overlap(filter_of(s), filter)) {
+            widest = breadth_in(s, filter);
+        }
+        if (widest == OF_ANYBODY || tf_mqtt_filter_covers(filter_of(s), filter)) {
+            return widest;
+        }
+    }
+    return reads(last_of(routes), index) ? OF_ANYBODY : widest;
+}
+
+/* If "cars/{sender}/#" becomes "{sender}/#", then "cars/#" matches only a sender named "cars". That counts as lost. */
+tf_mqtt_reach tf_mqtt_routes_reach(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
+{
+    const breadth now = breadth_of(routes, index, filter);
+    for (size_t i = 0; now != OF_ANYBODY && i < routes->past->count; i++) {
+        const tf_mqtt_era *era = &routes->past->eras[i];
+        size_t then = 0;
+        if (tf_mqtt_routes_find_channel(era->routes, tf_mqtt_routes_channel(routes, index), &then) &&
+            era->channels[then].seq != 0 && breadth_of(era->routes, then, filter) > now) {
+            return TF_MQTT_REACH_FORMERLY;
+        }
+    }
+    return now == OF_NOBODY ? TF_MQTT_REACH_NEVER : TF_MQTT_REACH_NOW;
 }
 
 bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
 {
-    bool can = tf_mqtt_routes_can_match_now(routes, index, filter);
-    for (const tf_mqtt_era *era = routes->past->eras; !can && era < routes->past->eras + routes->past->count; era++) {
-        size_t then = 0;
-        can = tf_mqtt_routes_find_channel(era->routes, tf_mqtt_routes_channel(routes, index), &then) &&
-              era->channels[then].seq != 0 && tf_mqtt_routes_can_match_now(era->routes, then, filter);
-    }
-    return can;
+    return tf_mqtt_routes_reach(routes, index, filter) != TF_MQTT_REACH_NEVER;
 }
 
 /* A channel's topics depend on its own sections, and on the earlier ones that take topics from them. */

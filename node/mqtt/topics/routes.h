@@ -34,6 +34,9 @@ typedef struct tf_mqtt_past {
     tf_mqtt_era eras[TF_MQTT_ERAS_MAX]; /* oldest first */
 } tf_mqtt_past;
 
+/* Under which [topic] sections a filter can match in a channel. Of several filters, the last in this list counts. */
+typedef enum tf_mqtt_reach { TF_MQTT_REACH_NEVER, TF_MQTT_REACH_FORMERLY, TF_MQTT_REACH_NOW } tf_mqtt_reach;
+
 /* The relay's configured and enrolled peers. */
 typedef struct tf_mqtt_peers {
     /* The peer that this key stands for in a channel. Empty: it has no name. */
@@ -94,8 +97,8 @@ tf_slice tf_mqtt_routes_channel(const tf_mqtt_routes *routes, size_t index);
 bool tf_mqtt_routes_find_channel(const tf_mqtt_routes *routes, tf_slice channel, size_t *index);
 /* False only if no message of the channel can match this valid filter, which has no $share/GROUP/. */
 bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
-/* The same without the earlier sections. */
-bool tf_mqtt_routes_can_match_now(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
+/* Also tells whether that needs earlier sections. */
+tf_mqtt_reach tf_mqtt_routes_reach(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
 /* Changes whenever the topics of this channel's messages may change, and is the same after a restart. */
 uint64_t tf_mqtt_routes_fingerprint(const tf_mqtt_routes *routes, size_t index);
 
