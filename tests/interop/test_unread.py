@@ -341,7 +341,8 @@ class Depot(Relay):
             self.configure(self.rest + section)
             self.start()
         else:
-            self.reload(self.rest + section)
+            self.configure(self.rest + section)
+            self.admin.command("reload").ends(lib.OK)  # the log delays frequent "reloaded" lines
 
     def push(self, *bodies, topic="gps"):
         self.put(topic, *bodies, channel="data", qos=0)
@@ -403,6 +404,8 @@ def test_bridge_to_a_broker_waits_while_its_topic_section_is_wrong(world):
     client = broker.raw().subscribe("#", qos=1)
     bridge = bridged.section(broker, "push = cars/+/gps")
     depot = Depot(world, LIMITS + KEEP, section=SECTION + bridge)
+    depot.push("first")
+    depot.expect(client, "first")
     for by_restart in False, True:
         for mistake in MISTAKES:
             depot.change(mistake + bridge, by_restart)
