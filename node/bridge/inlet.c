@@ -375,7 +375,7 @@ static void skip(tf_inlet *inlet, bool is_late)
 {
     const uint64_t seq = inlet->source.offer.place.seq;
     const uint64_t lost = tf_merge_skipped(&inlet->target->merge, &inlet->source, tf_edge_now(), inlet->is_backlog);
-    inlet->lanes->counts[TF_BRIDGE_PULL].lost += lost;
+    tf_lane_add_lost(inlet->lane, lost);
     if ((is_late || lost > 0) && !inlet->has_warned) {
         inlet->has_warned = true;
         INLET_LOG(inlet, "bridge_late", tf_log_uint("first", seq),

@@ -58,6 +58,7 @@ struct tf_lane {
     tf_args_ready at_own; /* of a pull: the refusal by this node's channel, if the hub can tell when it ends */
     uint64_t size;        /* of the last message that was offered to the target */
     uint64_t window;
+    uint64_t lost;
     tf_pull_start began;
     tf_bridge_keeping keeping;
     tf_inlet *inlet;                    /* NULL: no keeper is involved */
@@ -586,9 +587,15 @@ static bool take_subscribed(tf_lane *lane, const tf_node_event *event)
     return true;
 }
 
-void tf_lane_count_lost(const tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
+void tf_lane_add_lost(tf_lane *lane, uint64_t count)
 {
-    lane->lanes->counts[lane->direction].lost += end - first;
+    lane->lost += count;
+    lane->lanes->counts[lane->direction].lost += count;
+}
+
+void tf_lane_count_lost(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
+{
+    tf_lane_add_lost(lane, end - first);
     LANE_LOG(lane, TF_LOG_WARN, "bridge_lost", tf_log_uint("messages", end - first), tf_log_uint("first", first),
              tf_log_uint("last", end - 1), tf_log_bytes("reason", cause));
 }
@@ -965,5 +972,6 @@ tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online)
                                .target = lane->target,
                                .code = lane->code,
                                .reason = lane->reason,
-                               .backlog = backlog_of(lane)};
+                               .backlog = backlog_of(lane),
+                               .lost = lane->lost};
 }

@@ -68,6 +68,8 @@ void tf_lane_alert(tf_lane *lane);
 bool tf_lane_lacks_source(const tf_lane *lane);
 /* It has passed all messages that the source is known to have. */
 bool tf_lane_is_idle(const tf_lane *lane);
-void tf_lane_count_lost(const tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause);
+void tf_lane_add_lost(tf_lane *lane, uint64_t count);
+/* Also logs them. */
+void tf_lane_count_lost(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause);
 
 #endif

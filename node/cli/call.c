@@ -15,15 +15,19 @@
 #include "proto/mp.h"
 
 #define NOTICE_AFTER (1500 * TF_MS)
+#define ASK_AFTER (500 * TF_MS) /* most lookups have ended by then, and the list still arrives before the notice */
 
 typedef struct call {
     tf_cli cli;
+    const char *uri;
     const char *name;
     const char *method;
     const char *file; /* NULL: none */
     tf_slice body;
     uint8_t *read; /* what stdin or the file had; NULL: not read */
     tf_time notice_at; /* when to report that the reply is late */
+    tf_time ask_at; /* when to ask whether the name is a MEMBER/NAME */
+    tf_local members; /* the promise of that answer */
     tf_local promise;
     bool is_missing; /* it was rejected with not_found */
     int code; /* -1: goes on */
@@ -123,15 +127,34 @@ static void handle(call *c, const tf_node_event *event)
     c->code = tf_cli_event(&c->cli, event);
     if (c->code < 0 && event->type == TF_EVENT_CONNECTED && !event->resumed) {
         c->notice_at = tf_edge_now() + NOTICE_AFTER;
+        c->ask_at = tf_edge_now() + ASK_AFTER;
     } else if (c->code < 0 && event->type == TF_EVENT_SETTLED && event->local == c->promise) {
         c->code = settled(c, event);
+    } else if (event->type == TF_EVENT_SETTLED && event->local == c->members) {
+        c->cli.explains_silence = tf_cli_names_member(event, c->name);
+    }
+}
+
+/* A local node answers a lookup at once, unless it has to ask another member. */
+static void check_late_lookup(call *c)
+{
+    tf_wait wait;
+    c->ask_at = TF_NEVER;
+    if (tf_peer_get_wait(c->cli.peer, &wait) && wait.cause == TF_WAIT_NO_ANSWER) {
+        (void)tf_cli_ask_for_members(&c->cli, c->uri, c->name, &c->members);
     }
 }
 
 static void report_late_reply(call *c, tf_time now)
 {
     tf_wait wait;
-    if (tf_peer_get_wait(c->cli.peer, &wait)) { /* the connection has its own notice */
+    const bool has_wait = tf_peer_get_wait(c->cli.peer, &wait);
+    if (has_wait && wait.cause == TF_WAIT_NO_ANSWER && c->cli.explains_silence) {
+        c->notice_at = TF_NEVER;
+        tf_complain("call", "waiting: no answer from the member %.*s", (int)strcspn(c->name, "/"), c->name);
+        return;
+    }
+    if (has_wait) { /* the connection has its own notice */
         c->notice_at = now + NOTICE_AFTER;
         return;
     }
@@ -151,10 +174,12 @@ static int run(call *c)
         } else if (now >= end) {
             tf_complain("call", "timed out waiting for the reply");
             c->code = TF_EXIT_TIMEOUT;
+        } else if (now >= c->ask_at) {
+            check_late_lookup(c);
         } else if (now >= c->notice_at) {
             report_late_reply(c, now);
         } else {
-            tf_time due = tf_time_min(end, c->notice_at);
+            tf_time due = tf_time_min(end, tf_time_min(c->ask_at, c->notice_at));
             tf_node_run(c->cli.node, due == TF_NEVER ? TF_NEVER : due - now);
         }
         while (c->code < 0 && tf_node_next_event(c->cli.node, &event)) {
@@ -241,6 +266,7 @@ static int check(call *c, tf_options *o)
     if (!tf_cli_operands_and_body(o, 2, c->file != NULL, usage)) {
         return TF_EXIT_USAGE;
     }
+    c->uri = o->operands[0];
     c->name = o->operands[1];
     c->method = o->operands[2];
     tf_slice method = tf_slice_str(c->method);
@@ -258,9 +284,9 @@ static int check(call *c, tf_options *o)
     return c->body.len > TF_BODY_MAX ? too_long() : TF_EXIT_OK;
 }
 
-static int start(call *c, const char *uri)
+static int start(call *c)
 {
-    int code = tf_cli_start(&c->cli, uri, NULL);
+    int code = tf_cli_start(&c->cli, c->uri, NULL);
     if (code != TF_EXIT_OK) {
         return code;
     }
@@ -275,19 +301,19 @@ static int start(call *c, const char *uri)
 int tf_cmd_call(int argc, char **argv)
 {
     tf_options o;
-    call c = {.cli = {.command = "call"}, .notice_at = TF_NEVER, .code = -1};
+    call c = {.cli = {.command = "call"}, .notice_at = TF_NEVER, .ask_at = TF_NEVER, .code = -1};
     if (!tf_options_parse(&o, tf_call_flags, argc, argv, &c)) {
         return TF_EXIT_USAGE;
     }
     int code = check(&c, &o);
     if (code == TF_EXIT_OK) {
-        code = start(&c, o.operands[0]);
+        code = start(&c);
     }
     if (code == TF_EXIT_OK) {
         tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
         code = run(&c);
         if (c.is_missing) {
-            tf_cli_explain_missing_name(&c.cli, o.operands[0], c.name,
+            tf_cli_explain_missing_name(&c.cli, c.uri, c.name,
                                         "MEMBER/NAME needs a program that serves NAME on that member, and a match for "
                                         "NAME in [mesh] call here");
         }

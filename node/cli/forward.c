@@ -14,6 +14,7 @@
 #include "node/runtime/node_pipes.h"
 #include "node/sys/compat.h"
 #include "node/tunnel/bridge.h"
+#include "node/tunnel/splice.h"
 #include "node/tunnel/udp.h"
 #include "paths/listener.h"
 
@@ -32,6 +33,7 @@ typedef struct forward {
     int code; /* -1: keep running */
     bool started;
     bool is_missing; /* the last failure was not_found */
+    bool is_away;    /* the member was reported as away, and no flow has worked since */
 } forward;
 
 static bool listen_value(const tf_options *o, void *field)
@@ -188,9 +190,21 @@ static int check_address(const forward *f)
     return TF_EXIT_OK;
 }
 
+/* Reports each absence of a member once. */
 static void on_flow_failed(void *user, const tf_pipe_info *why)
 {
-    (void)report_failure(user, why);
+    forward *f = user;
+    const bool is_away = tf_slice_eq(why->text, tf_slice_str(TF_MEMBER_IS_AWAY));
+    if (!is_away || !f->is_away) {
+        (void)report_failure(f, why);
+    }
+    f->is_away |= is_away;
+}
+
+static void on_flow_worked(void *user)
+{
+    forward *f = user;
+    f->is_away = false;
 }
 
 static int open_port(forward *f)
@@ -201,6 +215,7 @@ static int open_port(forward *f)
                                  .service = tf_slice_str(f->service),
                                  .max_flows = (size_t)f->max_flows,
                                  .failed = on_flow_failed,
+                                 .worked = on_flow_worked,
                                  .user = f};
     f->port = tf_udp_port_new(&config, &f->address);
     return f->port != NULL ? TF_EXIT_OK : cannot_listen(f);

@@ -10,18 +10,21 @@
 #include "node/sys/edge_mem.h"
 #include "node/sys/uri_remotes.h"
 
-#define HINT_WAIT (2 * TF_SECOND) /* the node is on this machine, and the command has already failed */
-#define NAMES_TEXT_MAX 1024u      /* holds the names of a full group */
+#define HINT_WAIT (2 * TF_SECOND)  /* the node is on this machine, and the command has already failed */
+#define CHECK_WAIT (2 * TF_SECOND) /* for the node to read a few blocks from its disk */
+#define NAMES_TEXT_MAX 1024u       /* holds the names of a full group */
 
 #define KEEPER_LAYOUT                                                                                                  \
     "[keeper?  keeper][has_all?, has all of this node's messages][pending?, lacks {pending} of this node's messages]"  \
-    "[withheld?, may not hold {withheld} that wait for another member]"                                                \
-    "[outdated?, may have deleted {outdated} old ones that a member has not fetched here]"
+    "[withheld?, does not pass on private messages ({withheld} waiting here)]"                                         \
+    "[outdated?, may have deleted {outdated} old ones that a member has not fetched here][checking?, still being "     \
+    "checked]"
 
 typedef struct members {
     tf_cli cli;
     const char *uri;
     tf_local promise;
+    tf_time asks_until; /* while a keeper is being checked */
 } members;
 
 const tf_option tf_members_flags[] = {
@@ -59,11 +62,16 @@ static const char *text_of(const json_t *object, const char *key)
 
 /* -- hints --------------------------------------------------------------------------------------------------------- */
 
+bool tf_cli_ask_for_members(const tf_cli *cli, const char *uri, const char *name, tf_local *promise)
+{
+    const bool may_name_member = tf_remotes_means_local(uri) && strchr(name, '/') != NULL;
+    return may_name_member && tf_peer_is_online(cli->peer) && ask(cli, promise) == TF_OK;
+}
+
 static json_t *fetch_for_hint(tf_cli *cli, const char *uri, const char *name)
 {
     tf_local promise = TF_LOCAL_NONE;
-    const bool may_name_member = tf_remotes_means_local(uri) && strchr(name, '/') != NULL;
-    if (!may_name_member || !tf_peer_is_online(cli->peer) || ask(cli, &promise) != TF_OK) {
+    if (!tf_cli_ask_for_members(cli, uri, name, &promise)) {
         return NULL;
     }
     const tf_time end = tf_edge_now() + HINT_WAIT;
@@ -88,6 +96,14 @@ static bool begins_with_member(const json_t *list, const char *name)
         }
     }
     return false;
+}
+
+bool tf_cli_names_member(const tf_node_event *answer, const char *name)
+{
+    json_t *list = read_list(answer);
+    const bool is_member = begins_with_member(list, name);
+    json_decref(list);
+    return is_member;
 }
 
 static void join_names(const json_t *rows, char out[NAMES_TEXT_MAX])
@@ -159,15 +175,31 @@ static int report_failure(const members *m, const tf_node_event *answer)
     return TF_EXIT_REFUSED;
 }
 
+static bool is_checking(const json_t *list)
+{
+    const json_t *rows = json_object_get(list, "members");
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        if (json_is_true(json_object_get(json_array_get(rows, i), "checking"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int take(void *ctx, const tf_node_event *event)
 {
-    const members *m = ctx;
+    members *m = ctx;
     if (event->type != TF_EVENT_SETTLED || event->local != m->promise) {
         return -1;
     }
     json_t *list = read_list(event);
     if (list == NULL) {
         return report_failure(m, event);
+    }
+    m->asks_until = tf_time_min(m->asks_until, tf_edge_now() + CHECK_WAIT);
+    if (is_checking(list) && tf_edge_now() < m->asks_until && ask(&m->cli, &m->promise) == TF_OK) {
+        json_decref(list);
+        return -1;
     }
     if (m->cli.json) {
         tf_put_json_document(tf_out(), event->data);
@@ -189,7 +221,7 @@ static const char *default_uri(void)
 int tf_cmd_members(int argc, char **argv)
 {
     tf_options o;
-    members m = {.cli = {.command = "members"}};
+    members m = {.cli = {.command = "members"}, .asks_until = TF_NEVER};
     if (!tf_options_parse(&o, tf_members_flags, argc, argv, &m)) {
         return TF_EXIT_USAGE;
     }

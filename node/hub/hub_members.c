@@ -17,6 +17,7 @@ typedef struct passed_lookup {
     tf_rpc *rpc;
     tf_local onward;  /* the promise of the member's answer */
     tf_local promise; /* the program's */
+    bool is_starting; /* the member, when it was asked */
 } passed_lookup;
 
 static bool is_program_of_member(const tf_port *port)
@@ -87,9 +88,17 @@ static tf_err refuse_as_away(tf_rpc *rpc, tf_local promise)
     return refuse(rpc, promise, TF_REFUSAL_UNAVAILABLE, tf_slice_str("the member is away"));
 }
 
-/* A program would end its session over a malformed answer, and would not repeat a lookup after `disconnected`. */
-static tf_err pass_answer(tf_rpc *rpc, tf_local promise, const tf_router_event *event)
+tf_err tf_hub_members_refuse_as_starting(tf_rpc *rpc, tf_local promise)
 {
+    return refuse(rpc, promise, TF_REFUSAL_UNAVAILABLE,
+                  tf_slice_str("the member has just come online, and no program there serves this name yet"));
+}
+
+/* A program would end its session over a malformed answer, and would not repeat a lookup after `disconnected`. */
+static tf_err pass_answer(const passed_lookup *lookup, const tf_router_event *event)
+{
+    tf_rpc *rpc = lookup->rpc;
+    const tf_local promise = lookup->promise;
     tf_result_refusal refusal;
     const bool is_found =
         event->kind == TF_RESOLUTION_DATA && event->ref_count == 1 && event->refs[0].kind == TF_REF_OBJECT;
@@ -99,6 +108,9 @@ static tf_err pass_answer(tf_rpc *rpc, tf_local promise, const tf_router_event *
     if (!is_found && !is_refused) {
         return refuse_as_away(rpc, promise);
     }
+    if (is_refused && lookup->is_starting && tf_refusal_find(refusal.code) == TF_REFUSAL_NOT_FOUND) {
+        return tf_hub_members_refuse_as_starting(rpc, promise);
+    }
     const tf_answer answer = {
         .promise = promise, .kind = event->kind, .data = event->data, .refs = event->refs, .ref_count = is_found};
     return tf_router_resolve(rpc->router, rpc->now, &answer, 1);
@@ -107,7 +119,7 @@ static tf_err pass_answer(tf_rpc *rpc, tf_local promise, const tf_router_event *
 static void on_answer(tf_awaited *awaited, const tf_router_event *event)
 {
     passed_lookup *lookup = TF_CONTAINER(awaited, passed_lookup, awaited);
-    if (pass_answer(lookup->rpc, lookup->promise, event) != TF_OK) {
+    if (pass_answer(lookup, event) != TF_OK) {
         tf_hub_abandon(lookup->rpc, lookup->promise, TF_CODE_OVERLOADED);
     }
     free_lookup(lookup);
@@ -141,7 +153,8 @@ tf_err tf_hub_members_pass_lookup(const tf_port_call *call, const tf_member_obje
     if (lookup == NULL) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
-    *lookup = (passed_lookup){.awaited = {on_answer}, .rpc = rpc, .promise = call->promise};
+    *lookup = (passed_lookup){
+        .awaited = {on_answer}, .rpc = rpc, .promise = call->promise, .is_starting = object->is_starting};
     if (tf_map_reserve(&rpc->requests, 1) != TF_OK || ask_member(rpc, object, &lookup->onward) != TF_OK) {
         tf_free(rpc->mem, lookup, sizeof(*lookup));
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);

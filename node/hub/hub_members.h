@@ -6,9 +6,10 @@
 #include "node/hub/port.h"
 
 typedef struct tf_member_object {
-    tf_slice name; /* at that member */
-    bool is_own;   /* the member is this node */
-    tf_conn *conn; /* otherwise its session; NULL: it is away */
+    tf_slice name;    /* at that member */
+    bool is_own;      /* the member is this node */
+    tf_conn *conn;    /* otherwise its session; NULL: it is away */
+    bool is_starting; /* its programs may not have published their names again yet */
 } tf_member_object;
 
 /* Queries about the group. They must not change the hub. */
@@ -33,5 +34,7 @@ bool tf_hub_members_find_object(const tf_port_call *call, tf_slice name, tf_memb
 /* Answers a lookup with the other member's answer. The router then carries calls, drops and revocations, as it does
  * between two clients. */
 TF_MUST_CHECK tf_err tf_hub_members_pass_lookup(const tf_port_call *call, const tf_member_object *object);
+/* In place of not_found, for a member that is starting. */
+TF_MUST_CHECK tf_err tf_hub_members_refuse_as_starting(tf_rpc *rpc, tf_local promise);
 
 #endif

@@ -391,12 +391,15 @@ static tf_err answer_lookup(const tf_port_call *call, tf_local local)
     return err;
 }
 
-static tf_err look_up_here(const tf_port_call *call, tf_slice text)
+static tf_err look_up_here(const tf_port_call *call, tf_slice text, bool is_starting)
 {
     if (!tf_hub_may_by_name(call->port, text, TF_RIGHT_READ)) {
         return tf_hub_forbid_name(call, text, TF_RIGHT_READ, (tf_slice){NULL, 0});
     }
     const tf_name *name = find(call->hub, text);
+    if (name == NULL && is_starting) {
+        return tf_hub_members_refuse_as_starting(&call->hub->rpc, call->promise);
+    }
     if (name == NULL) {
         return tf_hub_refuse_call(call, TF_REFUSAL_NOT_FOUND);
     }
@@ -410,7 +413,8 @@ static tf_err look_up_at_member(const tf_port_call *call, tf_slice whole, const 
         return tf_hub_forbid_name(call, whole, TF_RIGHT_READ, (tf_slice){NULL, 0});
     }
     tf_hub_track_name(call->port, whole, TF_RIGHT_READ);
-    return object->is_own ? look_up_here(call, object->name) : tf_hub_members_pass_lookup(call, object);
+    return object->is_own ? look_up_here(call, object->name, object->is_starting)
+                          : tf_hub_members_pass_lookup(call, object);
 }
 
 /* Commands ask that to explain a missing name, so it is neither counted nor logged as a refusal. */
@@ -439,7 +443,7 @@ tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *even
     if (tf_hub_members_find_object(call, args.name, &object)) {
         return look_up_at_member(call, args.name, &object);
     }
-    return look_up_here(call, args.name);
+    return look_up_here(call, args.name, false);
 }
 
 /* -- refs ---------------------------------------------------------------------------------------------------------- */

@@ -208,6 +208,7 @@ def test_members_says_when_it_is_not_safe_to_leave(site):
     b.kill()
     a.publish("to/b", "psst")
     assert keeper_row(a).items() >= {"has_all": False, "pending": 0, "withheld": 1}.items()
+    assert b"does not pass on private messages (1 waiting here)" in a.client("members").ends(OK)[0]
     assert keeper_row(k)["keeper"] and "keeper" not in keeper_row(a, "b")
     b.start()
     until(lambda: keeper_row(a)["has_all"])
@@ -223,6 +224,34 @@ def test_members_says_when_it_is_not_safe_to_leave(site):
     a.control_clock().stepped_s = 9 * machine.DAY
     a.start()
     until(lambda: keeper_row(a), lambda row: row["outdated"] == 1 and not row["has_all"])
+    hand_over(a, "recent")
+    for _ in "while running", "after a restart":
+        assert not keeper_row(a)["has_all"]
+        until(lambda: keeper_row(a)["outdated"] == 1)
+        stop(a)
+        a.start()
+    b.start()
+    until(lambda: keeper_row(a)["has_all"])
+
+
+@on_site()
+def test_two_weeks_of_sleep_delete_unfetched_messages_unless_they_are_kept(site):
+    site.member_file = site.member_file.replace('[channel "to/{peer}"]\n', '[channel "to/{peer}"]\nkeep_unread = yes\n')
+    a, b = site.add("a", "b")
+    clock = a.control_clock()
+    a.start()
+    for channel, copy in ("to/b", "inbox/a"), (CHAT, COPY):
+        a.publish(channel, "1")
+        check_has(b, ["1"], copy)
+    stop(b)
+    for channel in "to/b", CHAT:
+        a.publish(channel, "2", "3")
+    clock.passed_s += 14 * machine.DAY
+    until(lambda: a.client("cat", CHAT).ends(OK)[0] == b"")
+    a.publish(CHAT, "4")
+    check_has(b.start(), ["1", "4"], lost_count=2)
+    assert b.read("inbox/a", 3) == ["1", "2", "3"]
+    assert "from/a/chat has missed 2 messages that this node did not fetch from a in time" in members(b)["warnings"]
 
 
 @on_site()
@@ -296,6 +325,7 @@ def test_what_neither_has_counts_as_lost(site):
     trim(a, CHAT, 96)
     trim(k, COPY, 91)
     check_has(wake(b, k, a), lines[:10] + lines[90:], lost_count=80)
+    assert b"warning: from/a/chat has missed 80 messages" in b.client("members").ends(OK)[0]
 
 
 @on_site()

@@ -1,6 +1,7 @@
 """A group with the file of `twofold example robot`: calls, lent objects, video, live data and clones."""
 import os
 import shutil
+import signal
 import subprocess
 
 import lib
@@ -96,6 +97,7 @@ def test_call_and_udp_wait_for_a_member_that_reboots(site):
     a.await_echo(6000).ends(OK)
     site.ip("b", "link set wwan0 down")
     early = a.client("call", "b/api/door", "early")  # a has not noticed yet
+    early.err.wait_match("no answer from the member b|the member is away")
     a.wait_sees(b="away")
     late, echo = a.client("call", "b/api/door", "late"), a.await_echo(6000)
     late.err.wait_for("the member is away")
@@ -103,6 +105,40 @@ def test_call_and_udp_wait_for_a_member_that_reboots(site):
     site.ip("b", "link set wwan0 up", f"route add default via 10.70.{b.number}.1")
     assert (early.ends(OK)[0], late.ends(OK)[0]) == (b"b early\n", b"b late\n")
     echo.ends(OK)
+
+
+@on_site(example="robot")
+def test_call_waits_for_the_server_of_a_member_that_has_just_started(site):
+    a, b = site.add("a", "b")
+    clocks = [member.control_clock() for member in (a, b)]
+    calls = [member.start().client("call", "b/api/door", "open") for member in (a, b)]
+    for call in calls:
+        call.err.wait_for("unavailable")
+    assert "not_found" in b.client("call", "api/door", "open").ends(REFUSED)[1]
+    b.serve_object("api/door")
+    assert [call.ends(OK)[0] for call in calls] == [b"b open\n"] * 2
+    for clock in clocks:
+        clock.passed_s += 25
+    for member in a, b:
+        assert "not_found" in member.client("call", "b/api/lamp", "on").ends(REFUSED)[1]
+
+
+@on_site(example="robot")
+def test_udp_forward_reports_each_absence_once(site):
+    a, b = site.add("a", "b")
+    b.serve_echo(5004)
+    forward = a.client("forward", "b/video", "--listen", "127.0.0.1:6000")
+    a.await_echo(6000).ends(OK)
+    for stop in signal.SIGTERM, signal.SIGKILL:
+        earlier = forward.err.text().count("is away")
+        b.program.signal(stop)
+        b.program.wait()
+        echo = a.await_echo(6000)
+        until(lambda: forward.err.text().count("is away") > earlier)
+        a.client("call", "b/api/door", "open", "-W", "2.5").wait()  # the flow is retried every second
+        assert forward.err.text().count("is away") == earlier + 1
+        b.start()
+        echo.ends(OK)
 
 
 @on_site(example="robot")
@@ -145,12 +181,15 @@ def test_removal_ends_the_references_and_flows_in_both_directions(site):
 @on_site(example="robot")
 def test_robot_that_returns_skips_old_poses(site):
     a, b = site.add("a", "b")
+    a.publish("live/pose", "first")
+    assert b.read("seen/a/pose", 1) == ["first"]
     b.kill()
     a.publish("live/pose", *map(str, range(2000)))
     until(lambda: a.admin.status("?match=live/pose")["channels"][0]["messages"] < 100)
     a.shell(manual.block("mesh.md", "live/pose").replace("2s", "1h")).ends(OK)
     b.start().client("sub", "seen/*/pose", "--from", "first").out.wait_for('"x": 1.5')
     assert b.admin.status()["totals"]["accepted"] < 100
+    assert "has missed" not in str(b.group()["warnings"])
 
 
 @on_site(example="robot")

@@ -12,8 +12,6 @@
 #include "node/sys/edge_mem.h"
 #include "proto/amounts.h"
 
-#define LASTING_MS 3600000u /* with a shorter max_age, nobody expects messages to wait for an absent member */
-
 /* -- pulls --------------------------------------------------------------------------------------------------------- */
 
 /* A mark that stands for itself remains, and the bridge applies it to each third member. */
@@ -140,16 +138,35 @@ static audience find_audience(const tf_hub *hub, const own_source *source, const
     return found;
 }
 
-/* The first seq that a keeper's max_age spares. This node can have older ones, because its time off does not count. */
-static uint64_t first_recent(const tf_node_view *node, const own_source *source)
+/* Counts the messages from `first` to before `end` that are beyond a keeper's max_age. This node can still have them,
+ * because its time off does not count. The store caches what this search reads, so a repeat gets further. It would not
+ * with find_time, whose question changes with the clock. */
+static void count_outdated(const tf_node_view *node, const own_source *source, uint64_t first, uint64_t end,
+                           tf_unkept *unkept)
 {
     const tf_retention *keeps = tf_hub_retention_of(node->hub, tf_slice_str(source->copy));
-    if (keeps == NULL || keeps->max_age_ms < LASTING_MS) {
-        return 0;
+    if (keeps == NULL || keeps->max_age_ms < TF_GROUP_LASTING_MS) {
+        return;
     }
     const int64_t oldest_ms = (int64_t)tf_excess((uint64_t)tf_edge_wall_ms(), keeps->max_age_ms);
-    const uint64_t seq = node->store->table->find_time(node->store->ctx, source->stored.number, oldest_ms);
-    return seq != TF_STORE_SEQ_LATER ? seq : 0;
+    uint64_t high = tf_min(end, source->stored.head + 1);
+    uint64_t low = source->stored.timestamp_ms < oldest_ms ? high : first;
+    while (low < high) {
+        const uint64_t seq = low == first ? low : low + (high - low) / 2; /* usually even the first is recent */
+        tf_stored message;
+        const tf_store_presence presence =
+            node->store->table->read(node->store->ctx, source->stored.number, seq, &message);
+        if (presence == TF_STORE_LATER) {
+            unkept->is_checking = true;
+            break;
+        }
+        if (presence == TF_STORE_HERE && message.timestamp_ms >= oldest_ms) {
+            high = seq;
+        } else {
+            low = seq + 1;
+        }
+    }
+    unkept->outdated += tf_excess(low, first);
 }
 
 static bool is_unoffered(const tf_front_host *host, const own_source *source, const tf_group_member *keeper)
@@ -182,9 +199,7 @@ tf_unkept tf_keeping_count(const tf_front_host *host, const tf_group_list *other
         if (is_for_all && kept_end > source.stored.first && is_unoffered(host, &source, keeper)) {
             memcpy(unkept.unoffered, source.copy, sizeof(source.copy));
         }
-        if (readers.first_owed < kept_end) {
-            unkept.outdated += tf_excess(tf_min(first_recent(&node, &source), kept_end), readers.first_owed);
-        }
+        count_outdated(&node, &source, readers.first_owed, kept_end, &unkept);
     }
     return unkept;
 }

@@ -6,6 +6,7 @@
 #include "node/front/front.h"
 
 #define TF_KEEPING_RULES_PER_PULL 4u
+#define TF_GROUP_LASTING_MS 3600000u /* with a shorter max_age, nobody expects messages to wait for an absent member */
 
 /* Completes the bridge to one of the `members`. `rules` are its expanded pulls, with room for that many times more. */
 void tf_keeping_plan(tf_bridge_config *bridge, tf_bridge_rule *rules, const tf_config *config,
@@ -16,6 +17,7 @@ typedef struct tf_unkept {
     uint64_t pending;  /* it has yet to fetch them */
     uint64_t withheld; /* it may not read them, and a member that may has not fetched them */
     uint64_t outdated; /* they are older than its max_age, and a member has not fetched them here */
+    bool is_checking;  /* the store is reading, so `outdated` may be too low */
     char unoffered[TF_CHANNEL_NAME_MAX + 1]; /* a channel that it has fetched, but does not offer; or "" */
 } tf_unkept;
 

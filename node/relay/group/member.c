@@ -20,6 +20,8 @@
 
 #define RETRY TF_SECOND            /* after memory has run out; a removal may be waiting */
 #define WARN_EVERY (3 * TF_SECOND) /* soon enough for someone who watches the log after a mistake */
+/* A program redials its node within 3 s, or within 20 s if the node was down for long. It then publishes its names. */
+#define STARTING_FOR (25 * TF_SECOND)
 
 typedef struct membership {
     const tf_front_host *host;
@@ -32,6 +34,7 @@ typedef struct membership {
     tf_timer warn;
     json_t *logged; /* the warnings of the last check */
     char *answer;   /* the last one of ~members */
+    tf_time started_at;
     bool is_draining;
 } membership;
 
@@ -177,8 +180,11 @@ static bool find_object(void *ctx, tf_slice whole, tf_member_object *out)
     const tf_peer *peer = find_peer(m, member);
     if (peer != NULL && tf_peer_is_online(peer)) {
         out->conn = tf_peer_conn(peer);
+        /* A restart or a long sleep ends the member's session with this node, as it ends those with its programs. */
+        out->is_starting = tf_edge_now() < tf_peer_session_start(peer) + STARTING_FOR;
         return true;
     }
+    out->is_starting = tf_edge_now() < m->started_at + STARTING_FOR;
     out->is_own = !tf_config_is_isolated(config) && is_own_name(config, member); /* a clone is not that member */
     return out->is_own || is_listed(m, member);
 }
@@ -236,7 +242,7 @@ static tf_err start(void **front, const tf_front_host *host, char why[TF_WHY_MAX
     if (m == NULL) {
         return TF_ERR_NOMEM;
     }
-    *m = (membership){.host = host, .listener = {.settled = review, .ctx = m}};
+    *m = (membership){.host = host, .started_at = tf_edge_now(), .listener = {.settled = review, .ctx = m}};
     tf_registry_node_listen(host->registry, &m->listener);
     tf_list_init(&m->splices);
     tf_timer_init(&m->apply, host->node, apply, m);

@@ -67,10 +67,12 @@ static way best_way(const tf_peer *peer)
 /* Only a keeper's row has these fields. */
 static void add_keeping(json_t *row, tf_unkept unkept)
 {
-    const bool has_all = unkept.pending + unkept.withheld + unkept.outdated == 0 && unkept.unoffered[0] == '\0';
-    (void)json_object_update_new(row, json_pack("{sb sb sI sI sI}", "keeper", true, "has_all", has_all, "pending",
-                                                (json_int_t)unkept.pending, "withheld", (json_int_t)unkept.withheld,
-                                                "outdated", (json_int_t)unkept.outdated));
+    const bool lacks_some = unkept.pending + unkept.withheld + unkept.outdated > 0 || unkept.unoffered[0] != '\0';
+    const bool has_all = !lacks_some && !unkept.is_checking;
+    (void)json_object_update_new(row,
+                                 json_pack("{sb sb sI sI sI sb}", "keeper", true, "has_all", has_all, "pending",
+                                           (json_int_t)unkept.pending, "withheld", (json_int_t)unkept.withheld,
+                                           "outdated", (json_int_t)unkept.outdated, "checking", unkept.is_checking));
 }
 
 static json_t *member_json(const tf_front_host *host, const tf_group_list *others, const tf_group_member *member)

@@ -1,14 +1,17 @@
 #include "node/relay/group/warnings.h"
 
 #include <arpa/inet.h>
+#include <inttypes.h>
 
 #include "node/admin/view.h"
 #include "node/base/pattern.h"
 #include "node/config/config_group.h"
 #include "node/config/config_keepers.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/readers.h"
 #include "node/relay/group/keeping.h"
 #include "node/runtime/inspect.h"
+#include "node/runtime/peer.h"
 
 #define WARNINGS_MAX 32u /* room for two about each member */
 
@@ -130,6 +133,40 @@ static void add_idle_keepers(json_t *warnings, const tf_front_host *host, const 
     }
 }
 
+/* -- lost messages ------------------------------------------------------------------------------------------------- */
+
+static bool is_live_data(const tf_hub *hub, const char *channel)
+{
+    const tf_retention *keeps = tf_hub_retention_of(hub, tf_slice_str(channel));
+    return keeps != NULL && keeps->max_age_ms != 0 && keeps->max_age_ms < TF_GROUP_LASTING_MS;
+}
+
+static void add_losses_of_bridge(json_t *warnings, const tf_hub *hub, const tf_bridge *bridge, const char *member)
+{
+    char text[TF_WHY_MAX];
+    tf_bridge_channel channel;
+    for (const void *position = NULL; tf_bridge_next_channel(bridge, &position, &channel);) {
+        if (channel.lost > 0 && !is_live_data(hub, channel.target)) {
+            (void)tf_why(text, "%s has missed %" PRIu64 " message%s that this node did not fetch from %s in time",
+                         channel.target, channel.lost, channel.lost == 1 ? "" : "s", member);
+            add(warnings, text);
+        }
+    }
+}
+
+/* A target has its own numbers, so its subscribers see no gap. */
+static void add_losses(json_t *warnings, const tf_front_host *host, const tf_group_follower *follower)
+{
+    const tf_group_list others = tf_group_follower_others(follower, host->config);
+    for (size_t i = 0; i < others.count; i++) {
+        const tf_peer *peer = tf_peer_find(host->node, &others.members[i].key);
+        const tf_bridge *bridge = peer != NULL ? tf_bridge_next(peer, NULL) : NULL;
+        if (bridge != NULL) {
+            add_losses_of_bridge(warnings, tf_node_inspect(host->node).hub, bridge, others.members[i].name);
+        }
+    }
+}
+
 /* -- all warnings -------------------------------------------------------------------------------------------------- */
 
 json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *follower, const tf_lan *lan)
@@ -139,6 +176,7 @@ json_t *tf_group_warnings(const tf_front_host *host, const tf_group_follower *fo
     tf_config_find_missing_rights(host->config, add, warnings);
     add_misaddressed(warnings, host, follower);
     add_idle_keepers(warnings, host, follower);
+    add_losses(warnings, host, follower);
     return warnings;
 }
 

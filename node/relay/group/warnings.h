@@ -1,4 +1,4 @@
-/* Mistakes that leave a member's group looking healthy. They change no state. */
+/* Mistakes and losses that leave a member's group looking healthy. They change no state. */
 #ifndef TF_NODE_RELAY_GROUP_WARNINGS_H
 #define TF_NODE_RELAY_GROUP_WARNINGS_H
 
