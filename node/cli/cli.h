@@ -215,6 +215,7 @@ typedef struct tf_cli {
     bool terminated;          /* the last time by TERM */
     unsigned stops;           /* how often */
     const char *waiting_hint; /* ends each waiting notice; may be NULL */
+    bool explains_silence;    /* the command has its own notice for an unanswered request */
     uint64_t joined_lines;    /* bodies without a newline that --raw has written */
     bool is_joining_judged;
 } tf_cli;

@@ -187,7 +187,10 @@ static void report_wait(const tf_cli *cli, const char *prefix, const tf_wait *wa
 
 static void on_waiting(void *user, const tf_wait *wait)
 {
-    report_wait(user, "waiting", wait);
+    const tf_cli *cli = user;
+    if (wait->cause != TF_WAIT_NO_ANSWER || !cli->explains_silence) {
+        report_wait(cli, "waiting", wait);
+    }
 }
 
 static bool lacks_local_relay(const tf_cli *cli)

@@ -171,10 +171,20 @@ static tf_err find_durable(const tf_sub *sub, tf_slice name, tf_client_channel *
     return *out == NULL || (*out)->sub == TF_SUB_NONE ? TF_ERR_CLOSED : TF_OK;
 }
 
+/* A pattern's channel continues where it was if its right returns. A message that is finished meanwhile must not hold
+ * back the position then. */
+static bool is_suspended(const tf_client_channel *channel)
+{
+    return channel != NULL && channel->sub == TF_SUB_NONE && !channel->deleted;
+}
+
 tf_err tf_client_follow_confirm(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq)
 {
     tf_client_channel *channel = NULL;
     tf_err err = find_durable(sub, name, &channel);
+    if (is_suspended(channel) && seq < channel->handed) {
+        tf_unfinished_finish_through(&channel->unfinished, seq);
+    }
     return err != TF_OK ? err : tf_client_confirm(sub->client, now, channel->index, seq);
 }
 
@@ -182,6 +192,10 @@ tf_err tf_client_follow_done(tf_sub *sub, tf_time now, tf_slice name, uint64_t s
 {
     tf_client_channel *channel = NULL;
     tf_err err = find_durable(sub, name, &channel);
+    if (is_suspended(channel)) {
+        err = tf_unfinished_finish(&channel->unfinished, sub->client->rpc->mem, seq);
+        return err != TF_OK ? err : TF_ERR_CLOSED;
+    }
     return err != TF_OK ? err : tf_client_cursor_done(channel, now, seq);
 }
 

@@ -42,6 +42,8 @@ bool tf_peer_is_in_handshake(const tf_peer *peer);
 const tf_target *tf_peer_target(const tf_peer *peer);
 /* NULL: it has no session. */
 tf_conn *tf_peer_conn(const tf_peer *peer);
+/* It must have a session. Resuming does not change the result. */
+tf_time tf_peer_session_start(const tf_peer *peer);
 tf_node *tf_peer_node(const tf_peer *peer);
 tf_client *tf_peer_client(const tf_peer *peer);
 /* True after TF_EVENT_CONNECT_FAILED, until tf_node_connect dials it again. */

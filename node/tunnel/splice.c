@@ -89,7 +89,7 @@ static bool refuse_if_away(tf_pipe *pipe, const tf_peer *peer)
 {
     const bool is_away = peer == NULL || !tf_peer_is_online(peer);
     if (is_away) {
-        tf_pipe_abort(pipe, tf_slice_str("unavailable"), tf_slice_str("the member is away"));
+        tf_pipe_abort(pipe, tf_slice_str("unavailable"), tf_slice_str(TF_MEMBER_IS_AWAY));
     }
     return is_away;
 }

@@ -33,6 +33,8 @@ typedef struct tf_udp_port_config {
     size_t max_flows;
     /* A flow has failed or could not be opened; `why` has a code and a text. Called at most once a second. */
     void (*failed)(void *user, const tf_pipe_info *why);
+    /* A flow works: it has brought a reply, or is still in use after the time that a refusal takes. */
+    void (*worked)(void *user);
     void *user;
 } tf_udp_port_config;
 

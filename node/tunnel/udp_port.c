@@ -20,6 +20,8 @@ typedef struct return_path {
 
 typedef struct source {
     tf_time used_at;
+    tf_time opened_at;
+    bool has_worked; /* its present flow */
     tf_list_node in_port;
     tf_udp_port *port;
     tf_pipe *flow; /* NULL: it failed at used_at */
@@ -68,6 +70,14 @@ static struct msghdr message_of(return_path *path, struct iovec *bytes)
                            .msg_controllen = path->control_len};
 }
 
+static void note_working(source *s)
+{
+    if (!s->has_worked) {
+        s->has_worked = true;
+        s->port->config.worked(s->port->config.user);
+    }
+}
+
 static void on_ready(void *user, tf_pipe *flow)
 {
     source *s = user;
@@ -75,6 +85,7 @@ static void on_ready(void *user, tf_pipe *flow)
         struct iovec piece = {(void *)(uintptr_t)bytes.data, bytes.len};
         struct mmsghdr message = {.msg_hdr = message_of(&s->path, &piece)};
         (void)tf_os->sendmmsg(s->port->fd, &message, 1);
+        note_working(s);
     }
     touch(s);
     tf_pipe_info info = tf_pipe_get_info(flow);
@@ -131,7 +142,11 @@ static tf_err forward(tf_udp_port *port, const return_path *from, tf_slice bytes
     touch(s);
     tf_err err = TF_OK;
     if (s->flow == NULL) {
+        s->opened_at = s->used_at;
+        s->has_worked = false;
         err = tf_peer_open_flow(config->peer, config->service, config->idle, &(tf_pipe_handler){on_ready, s}, &s->flow);
+    } else if (s->used_at - s->opened_at > RETRY_DELAY && tf_pipe_get_info(s->flow).state == TF_PIPE_OPEN) {
+        note_working(s);
     }
     return err == TF_OK ? tf_flow_send(s->flow, bytes) : err;
 }

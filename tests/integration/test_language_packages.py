@@ -420,23 +420,27 @@ def test_lost_name_is_left_to_a_newer_server_until_that_closes(world):
 def test_consumer_fails_or_continues_after_a_withdrawn_right(world):
     relay = reloading.Relay(world, "relay", rights())
     singles, patterns = connect_each(world, relay), connect_each(world, relay)
-    world.twofold("pub", relay.uri, "news", "before").ends(0)
+    world.twofold("pub", relay.uri, "news", "--count", "3").ends(0)
     for name, clients in ("news", singles), ("news*", patterns):
         for language, client in clients.items():
             client.do("subscribe", name, durable=f"{language}{len(name)}", start="first")
-            assert take(client) == [1]
+            assert take(client, 3) == [1, 2, 3]
     relay.reload(rights(read="group:typo"))
     world.twofold("pub", relay.uri, "news", "meanwhile").ends(0)
     for client in singles.values():
         assert client.fails("next") == "forbidden"
+    for client in patterns.values():
+        lib.until(lambda: client.fails("next", timeout=50) and "gap news forbidden" in client.out.text())
+        for command in "confirm 0", "done 1", "flush":
+            client.do(command)
     relay.reload(rights())
     for client in patterns.values():
-        assert take(client) == [2] and "gap news forbidden" in client.out.text()
-        for index in 0, 1:
+        assert take(client) == [4]
+        for index in 2, 3:
             client.do("done", index)
         client.do("close", timeout=PATIENT)
     info = world.twofold("channel", "info", "-i", world.key("app"), relay.uri, "news", "--json").succeeds()
-    assert sorted(cursor["next"] for cursor in json.loads(info)["cursors"]) == [1, 1, 1, 3, 3, 3], info
+    assert sorted(cursor["next"] for cursor in json.loads(info)["cursors"]) == [1, 1, 1, 5, 5, 5], info
 
 
 def test_node_server_outlives_its_right_and_fails_with_its_key(world):
