@@ -10,7 +10,7 @@
 #define EXTRA ((size_t)2048)                  /* keeps a path busy whose round trip holds less than a packet */
 #define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS) /* the target exceeds the base by at least this */
 #define JITTER_MAX (80 * TF_MS)
-#define OUTER_QUEUE (60 * TF_MS)     /* that the link under a circuit keeps on its uplinks, with its ack delay */
+#define OUTER_QUEUE (100 * TF_MS)    /* that the link under a circuit keeps on its uplinks, with its ack delay */
 #define BASE_PLAUSIBLE (700 * TF_MS) /* a longer round trip contains a queue */
 #define INITIAL_RATE 56000u          /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
