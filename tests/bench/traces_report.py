@@ -1,6 +1,7 @@
 """The tables of tests/bench/traces: each run of each system, and then a summary of twofold's measures."""
 import bisect
 import collections
+import dataclasses
 import itertools
 import math
 from collections.abc import Iterator
@@ -19,8 +20,9 @@ def percentile(delays: list[float], part: float) -> float:
 
 
 def median_run(results: list[Result]) -> Result:
-    """By the alarms' p99."""
-    return sorted(results, key=lambda each: percentile(each.alarms, 0.99))[len(results) // 2]
+    """The alarms of the run with the median p99, and the median rate."""
+    middle = sorted(results, key=lambda each: percentile(each.alarms, 0.99))[len(results) // 2]
+    return dataclasses.replace(middle, rate=median(each.rate for each in results))
 
 
 def spread(delays: list[float]) -> str:
