@@ -273,25 +273,15 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     }
 }
 
-static bool can_match(const tf_mqtt_bridge_context *context, size_t route)
-{
-    const tf_mqtt_bridge_settings *settings = context->settings;
-    bool can = false;
-    for (size_t i = 0; !can && i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
-        can = tf_mqtt_routes_can_match(context->routes, route, tf_slice_str(settings->rules[TF_BRIDGE_PUSH][i].filter));
-    }
-    return can;
-}
-
-static bool can_match_now(const tf_mqtt_bridge_context *context, size_t route)
+static tf_mqtt_reach reach_of_rules(const tf_mqtt_bridge_context *context, size_t route)
 {
     const tf_mqtt_bridge_rule *rules = context->settings->rules[TF_BRIDGE_PUSH];
+    tf_mqtt_reach best = TF_MQTT_REACH_NEVER;
     for (size_t i = 0; i < context->settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
-        if (tf_mqtt_routes_reach(context->routes, route, tf_slice_str(rules[i].filter)) == TF_MQTT_REACH_NOW) {
-            return true;
-        }
+        const tf_mqtt_reach reach = tf_mqtt_routes_reach(context->routes, route, tf_slice_str(rules[i].filter));
+        best = reach > best ? reach : best;
     }
-    return false;
+    return best;
 }
 
 static bool could_match(const tf_mqtt_push *push, size_t route)
@@ -333,7 +323,8 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
     }
     push->needs_lanes = false;
     for (size_t route = 0; route < tf_mqtt_routes_channel_count(context->routes); route++) {
-        const bool has_rule = can_match(context, route);
+        const tf_mqtt_reach reach = reach_of_rules(context, route);
+        const bool has_rule = reach != TF_MQTT_REACH_NEVER;
         const bool had_rule = could_match(push, route);
         if (!has_rule && !had_rule) {
             continue;
@@ -346,7 +337,7 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
             l->has_rule = has_rule;
             l->had_rule = had_rule;
             l->keeps_unread = tf_mqtt_keeps_unread(context->view.hub, name);
-            l->lacks_section = !can_match_now(context, route);
+            l->lacks_section = reach != TF_MQTT_REACH_NOW;
             l->route = route;
             l->queue.priority = tf_hub_traffic_of(context->view.hub, name).priority;
         }
