@@ -176,6 +176,23 @@ def check_renamed_vehicle_sends_only_unsent_messages_after_a_trim(world, server)
     assert fleet.operate("sub", fleet.depot.uri, "cars/bus9/*", "--from", "first", "-n", "1") == b"unsent\n"
 
 
+def check_renamed_mqtt_vehicle_repeats_nothing_and_reports_no_loss(world, server):
+    fleet = Fleet(world, server)
+    car, backend = fleet.vehicle("car7"), fleet.backend("cars/#")
+    car.upload("gps", numbers(50))
+    for body in numbers(50):
+        backend.receive("cars/car7/gps", body)
+    car.wait_pushed(50)
+    machine.channel(world, car, "delete", "up/data").ends(lib.OK)
+    fleet.depot.admin.command("peer", "rm", "car7").ends(lib.OK)
+    car.relay.err.wait_for("no longer accepts this key")
+    car.upload("gps", ["new"])
+    key = world.twofold("pubkey", "car7/key").succeeds().decode().strip()
+    fleet.invite("bus9", "--group", "cars", "--key", key)
+    backend.receive("cars/bus9/gps", "new")
+    fleet.wait_row("bus9", backlog=0, lost=0)
+
+
 def define(name, check):
     tests = {name: lambda world: check(world, None),
              name + "_on_postgres": postgres.with_servers(lambda world, start: check(world, start()))}
