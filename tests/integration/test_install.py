@@ -1,4 +1,5 @@
 """Installs to a prefix and uses only the installed files: programs, header, libraries and examples."""
+# needs all cores
 # takes long
 import glob
 import os
@@ -124,5 +125,5 @@ def test_readme_install_outlives_its_checkout(world):
     check_prefix(world, [])
 
 
-test_readme_install_outlives_its_checkout.hang = 3600  # it builds the product, beside other scripts that do
+test_readme_install_outlives_its_checkout.hang = 3600  # it builds the product
 lib.main(globals())

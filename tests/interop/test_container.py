@@ -2,7 +2,7 @@
 
 No container is started, so published ports and volumes are not tested. The base image is a Debian 12 root from this
 machine's mirror, so the test needs no registry."""
-# takes long
+# needs all cores
 # only in: all
 import json
 import os

@@ -1,5 +1,5 @@
 """Builds the Debian packages and follows install.md in a clean Debian 12 root, under its systemd. Needs root."""
-# takes long
+# needs all cores
 import glob
 import os
 import re
@@ -116,6 +116,6 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         check_upgrade_and_removal(run)
 
 
-test_packages_install_run_and_keep_the_data_when_removed.hang = 3600  # it builds beside other scripts
+test_packages_install_run_and_keep_the_data_when_removed.hang = 3600  # it builds the product
 
 lib.main(globals())

@@ -1,5 +1,5 @@
 """Uses the results of deploy/build-release as install.md does: in bare roots, and under qemu-user. Needs root."""
-# takes long
+# needs all cores
 # only in: all
 import datetime
 import functools
