@@ -78,6 +78,8 @@ static void side_close(side *s, bool reset)
     if (s->fd >= 0) {
         struct linger linger = {.l_onoff = 1, .l_linger = 0};
         if (reset) {
+            const int on = 1; /* sends what Nagle's algorithm holds back, which the reset would discard */
+            (void)setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
             (void)setsockopt(s->fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
         }
         (void)close(s->fd);

@@ -133,6 +133,24 @@ def test_tcp_reset_does_not_overtake_delayed_bytes():
         assert ends(server)
 
 
+def test_tcp_reset_does_not_overtake_bytes_that_wait_for_a_delayed_ack():
+    listener, address = tcp_listener()
+    with Forwarder(address) as forwarder:
+        client, server = connect(forwarder, listener)
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        for _ in range(20):  # after some quick replies, the server's kernel delays its acks
+            client.sendall(b"?")
+            server.sendall(server.recv(1))
+            assert client.recv(1) == b"?"
+        client.sendall(b"a")
+        assert server.recv(1) == b"a"
+        client.sendall(b"b")
+        client.close()
+        assert server.recv(1) == b"b"
+        assert ends(server)
+
+
 def test_tcp_stall_is_felt_and_loses_nothing():
     listener, address = tcp_listener()
     with Forwarder(address) as forwarder:
