@@ -233,7 +233,11 @@ tf_room_plan tf_room_make_plan(const tf_room_facts *facts, tf_room_share *shares
     tf_room_plan plan = {.room = facts->free + facts->freeing + deletable,
                          .headroom = room_to_keep(facts, &all),
                          .wants_space = wanted > 0};
-    take(&all, offered, is_worth_it ? least(wanted, deletable) : 0);
+    /* While the store is still deleting, a deeper cut would only delay the moment at which it returns the space. */
+    const uint64_t allowed = facts->was_refused ? deletable : above(deletable, facts->left_before);
+    const uint64_t amount = is_worth_it ? least(wanted, allowed) : 0;
+    take(&all, offered, amount);
+    plan.left = deletable - amount;
     /* The last resort comes after QoS 0 has given way, at the headroom, and before sends are refused, at half of it. */
     if (plan.room < plan.headroom / 4 * 3) {
         plan.room += take_excess(&all, plan.headroom + plan.headroom / 4 - plan.room);

@@ -29,6 +29,7 @@ typedef struct tf_room_facts {
     uint64_t size;         /* of the file system, or store_bytes */
     uint64_t free;         /* less the bytes that are being committed */
     uint64_t freeing;      /* deleted recently, and not free yet */
+    uint64_t left_before;  /* `left` of the last plan, while the store is still deleting; otherwise 0 */
     uint64_t segment_size; /* 0 in a memory store */
     bool deletes_sent;
     bool was_refused; /* by the store, whatever its free space; a quota has this effect */
@@ -40,6 +41,7 @@ typedef struct tf_room_plan {
     uint64_t headroom;    /* that the room is compared with; less than tf_room_headroom on a disk full of other files */
     uint64_t large_above; /* a channel with more bytes that cannot be deleted is large */
     uint64_t taken;       /* from all channels */
+    uint64_t left;        /* what could also have been taken, without the last resort */
     bool wants_space;
     bool is_exhausted; /* deleting messages is not enough, so keys should go too */
 } tf_room_plan;

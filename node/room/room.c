@@ -32,12 +32,14 @@ struct tf_room {
     uint64_t surveyed_free; /* when the last round began */
     uint64_t most_free;     /* since then */
     uint64_t refusals;      /* tf_hub_shortages at that time */
+    uint64_t left;          /* of the last plan */
     uint64_t freeing;       /* deleted, but not seen as free space yet; it counts until `freeing_end` */
     tf_time freeing_end;
     tf_time pause_end;
     tf_time measure_at;
     uint64_t sent_deleted;
     bool has_trimmed; /* in the last round */
+    bool was_freeing; /* the store, so that round may have left its work to the next */
 };
 
 static uint64_t less(uint64_t value, uint64_t part)
@@ -94,6 +96,8 @@ static void adopt_plan(tf_room *room, const tf_room_facts *facts, tf_time now)
     room->shortage.copies = facts->segment_size != 0 ? COPIES_ON_DISK : 1;
     room->shortage.room = plan->room + committing(room);
     room->has_trimmed = plan->taken > 0;
+    room->was_freeing = facts->left_before > 0;
+    room->left = plan->left;
     if (plan->taken > room->freeing) {
         room->freeing = plan->taken;
         room->freeing_end = now + ROUND_PAUSE;
@@ -136,7 +140,7 @@ static void on_timer(void *ctx)
         return;
     }
     end_round(room);
-    if (room->has_trimmed) {
+    if (room->has_trimmed || room->was_freeing) {
         tf_timer_set(&room->timer, room->pause_end);
     }
 }
@@ -171,6 +175,7 @@ static tf_room_facts follow_space(tf_room *room, bool measures)
     return (tf_room_facts){.size = space.size,
                            .free = free_bytes,
                            .freeing = room->freeing,
+                           .left_before = space.is_freeing ? room->left : 0,
                            .segment_size = space.segment_size,
                            .deletes_sent = room->config.deletes_sent(room->config.ctx),
                            .was_refused = was_refused(room, &space),
@@ -192,6 +197,7 @@ static void end_shortage(tf_room *room)
 {
     room->shortage.headroom = 0;
     room->reason[0] = '\0';
+    room->left = 0;
     room->surveyed_free = room->free;
     room->most_free = room->free;
 }

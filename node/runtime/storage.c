@@ -386,7 +386,7 @@ tf_disk_space tf_storage_space(const tf_node *node, bool measures)
         return tf_disk_store_space(node->storage->disk);
     }
     const tf_store_space space = tf_store_get_space(&node->store);
-    return (tf_disk_space){space.size, space.free, 0};
+    return (tf_disk_space){.size = space.size, .free = space.free};
 }
 
 const char *tf_node_store_damage(const tf_node *node)

@@ -93,6 +93,21 @@ START_TEST(plan_spares_the_newest_messages_outside_delete_sent)
     ck_assert(shares[0].taken == MIB && shares[1].taken == 2 * MIB);
 }
 
+START_TEST(plan_cuts_no_deeper_while_the_store_is_still_deleting)
+{
+    tf_room_share shares[] = {{.size = 30 * MIB, .unclaimed = 30 * MIB}};
+    tf_room_facts facts = {.size = 48 * MIB, .free = 4 * MIB, .segment_size = MIB / 2};
+    const tf_room_plan first = tf_room_make_plan(&facts, shares, 1);
+    ck_assert_uint_eq(first.taken, 8 * MIB);
+    shares[0] = (tf_room_share){.size = 23 * MIB, .unclaimed = 23 * MIB};
+    facts.left_before = first.left;
+    const tf_room_plan second = tf_room_make_plan(&facts, shares, 1);
+    ck_assert_uint_eq(second.taken, MIB);
+    ck_assert_uint_eq(second.left, first.left);
+    facts.was_refused = true;
+    ck_assert_uint_eq(tf_room_make_plan(&facts, shares, 1).taken, 8 * MIB);
+}
+
 START_TEST(plan_keeps_less_room_on_a_disk_full_of_other_files)
 {
     tf_room_share shares[] = {{.size = 550 * MIB}};
@@ -145,6 +160,7 @@ int main(void)
     const TTest *const tests[] = {plan_takes_only_unclaimed_bytes_and_from_the_largest_channels,
                                   plan_leaves_a_tenth_of_a_large_card_to_other_programs,
                                   plan_spares_the_newest_messages_outside_delete_sent,
+                                  plan_cuts_no_deeper_while_the_store_is_still_deleting,
                                   plan_keeps_less_room_on_a_disk_full_of_other_files,
                                   plan_lets_a_channel_use_most_of_a_segment_on_a_full_disk,
                                   plan_blames_many_equal_channels_but_no_quiet_one,

@@ -154,7 +154,7 @@ tf_disk_space tf_disk_store_space(tf_disk_store *store)
     const uint64_t measured = atomic_load(&store->disk_free);
     const uint64_t promised = measured < tf_disk_backlog_reserve(store) ? bytes_to_copy(store) : 0;
     return (tf_disk_space){atomic_load(&store->disk_size), measured > promised ? measured - promised : 0,
-                           store->config.segment_size};
+                           store->config.segment_size, atomic_load(&store->is_freeing)};
 }
 
 bool tf_disk_store_has_news(const tf_disk_store *store)

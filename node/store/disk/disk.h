@@ -55,6 +55,7 @@ typedef struct tf_disk_space {
     uint64_t size; /* 0: unknown */
     uint64_t free; /* equal to `size` until the start has removed the files that it no longer needs */
     uint64_t segment_size;
+    bool is_freeing; /* it is still deleting, and the file shrinks only at the end of that */
 } tf_disk_space;
 
 /* Opens or makes the store. TF_ERR_USAGE: another process has it, it was written by a later version, a limit is out of

@@ -30,6 +30,7 @@ typedef enum apply_mode {
 typedef struct applier {
     tf_disk_store *store;
     bool collecting;      /* there may be more to delete */
+    bool is_behind;       /* the last step of deletion left work for the next */
     bool full;            /* the last batch found no room */
     bool spare;           /* the file is there, at its full size */
     bool rescued;         /* trims made room: what waits is tried without a spare, until it fails */
@@ -476,6 +477,7 @@ static void collect(applier *a)
     tf_err freed = err == TF_OK ? tf_db_segments_collect(store->apply_db, step) : err;
     (void)pthread_mutex_lock(&store->mutex);
     a->collecting = err == TF_OK && (more || freed == TF_OK);
+    a->is_behind = a->collecting;
     a->cramped = freed == TF_ERR_FULL;
     a->collect_ms = freed == TF_ERR_AGAIN ? tf_disk_now_ms() + TF_DISK_RETRY_MS : INT64_MAX;
     a->owed -= a->owed > 0 ? 1u : 0u;
@@ -634,6 +636,7 @@ void *tf_disk_applier_main(void *ctx)
     (void)pthread_mutex_lock(&store->mutex);
     for (;;) {
         bool did = work(&a);
+        atomic_store(&store->is_freeing, a.is_behind && a.spare && !a.full);
         if (store->stop && (!did || a.retry_ms != INT64_MAX)) {
             break; /* what the index did not take, the log keeps */
         }
