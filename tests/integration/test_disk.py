@@ -1,11 +1,13 @@
 """What a disk can do to a relay: it fills up and empties again, it loses or alters what was written. The relay refuses
 what it cannot keep, goes on by itself, names what is lost and serves the rest; what was acked before is never missing."""
 # takes long
+import contextlib
 import glob
 import json
 import os
 import shutil
 import signal
+import sqlite3
 import subprocess
 
 import lib
@@ -217,9 +219,11 @@ def test_damaged_log_serves_the_rest_and_names_what_is_lost(world):
     count = 3000
     relay = world.relay("--max-in-flight", "32")  # so that the damage is not in the last group
     world.pub(relay.uri, "c", "--count", "10").succeeds()
-    world.pub(relay.uri, "c", "--count", str(count - 10), "--size", "300").succeeds()
-    relay.signal(signal.SIGKILL)
-    relay.wait()
+    with contextlib.closing(sqlite3.connect(world.path("relay/store/index.db"), lib.HANG)) as index:
+        index.execute("BEGIN IMMEDIATE")  # keeps the following messages out of the index
+        world.pub(relay.uri, "c", "--count", str(count - 10), "--size", "300").succeeds()
+        relay.signal(signal.SIGKILL)
+        relay.wait()
     found = []
     for path in sorted(glob.glob(world.path("relay/store/log/*"))):
         with open(path, "rb") as file:
@@ -227,12 +231,9 @@ def test_damaged_log_serves_the_rest_and_names_what_is_lost(world):
         where = data.find(b"2900" + b"." * 200)
         if where > 0:
             found.append((path, where))
-    if not found:
-        raise lib.Skip("the index had everything already")
     corrupt(*found[0])
     relay = world.relay(listen=relay.address)
-    if not relay.events("store_damaged"):
-        raise lib.Skip("the index had that part already")
+    relay.err.wait_for("event=store_damaged")
     check_gap(world, relay, count)
 
 

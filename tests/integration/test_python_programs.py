@@ -186,9 +186,12 @@ relay.publish("c", "x")
 subscription, server = relay.subscribe("c", start="first", durable="d"), relay.serve("o", print)
 m = subscription.next()
 os.kill(int(sys.argv[1]), signal.SIGSTOP)
-def interrupt(_lost=None):
+def interrupt():
     threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGINT)).start()
-sys.unraisablehook = interrupt  # Python drops a KeyboardInterrupt that arrives in a finalizer
+def repeat_if_dropped(error):  # Python drops a KeyboardInterrupt that arrives in a finalizer
+    if error.exc_type is KeyboardInterrupt:
+        interrupt()
+sys.unraisablehook = repeat_if_dropped
 for wait in [subscription.next, server.wait, lambda: relay.publish("c", "y"), lambda: relay.call("o", "m"),
              lambda: relay.subscribe("d"), lambda: relay.serve("p", print), lambda: m.confirm(wait=True),
              lambda: twofold.connect(URI, identity=KEY), lambda: asyncio.run(twofold.aio.connect(URI).__aenter__())]:
