@@ -211,6 +211,12 @@ static void check_loss_to_broker(const fleet *f, const message *m)
     }
 }
 
+/* With keep_unread, a full depot deletes what its readers have had. An earlier audit has checked that they did. */
+static bool has_given_way(const fleet *f, const message *m)
+{
+    return f->shift.has_made_room && m->stored_in != 0;
+}
+
 static void account_for_push(fleet *f, message *m, newer after)
 {
     const circumstances setup = f->plan->setup;
@@ -219,7 +225,7 @@ static void account_for_push(fleet *f, message *m, newer after)
     if (m->stored_in != f->audits && !readers_have_had(f->readers, m)) {
         m->is_written_off = true;
         const bool is_too_old = f->readers == NULL && world_now() > m->sent_at + DEPOT_AGE;
-        if (is_too_old || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
+        if (is_too_old || has_given_way(f, m) || (HAS(setup, SMALL_DEPOT) && exceeds_share) ||
             (m->stored_in == 0 && f->vehicles[m->vehicle].role != MEMBER)) {
             check_loss_to_broker(f, m);
             return;

@@ -84,6 +84,7 @@ static void on_depot_log(void *ctx, const char *line)
     fleet *f = d->fleet;
     check_line(line);
     f->shift.has_logged_loss |= has(line, "=bridge_lost ");
+    f->shift.has_made_room |= has(line, "=trimmed_for_space channel=cars/");
     if (d->machine.is_full) {
         f->shift.so_far |= BIT(DEPOT_WAS_FULL);
     }

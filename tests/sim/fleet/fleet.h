@@ -116,6 +116,7 @@ struct fleet {
         circumstances so_far;
         bool has_key_conflict;
         bool has_logged_loss;    /* a relay of the depot */
+        bool has_made_room;      /* it has trimmed a vehicle's channel for space */
         bool broker_knows_scans; /* it has taken one in this shift, before its resets began */
         tf_time write_at;        /* of the other program on the cards */
         vehicle *newcomer;       /* the depot has just enrolled it, and it has no answer yet */
