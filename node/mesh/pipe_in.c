@@ -2,6 +2,7 @@
 #include "node/base/name.h"
 #include "node/mesh/pipe_internal.h"
 #include "node/rpc/calls_map.h"
+#include "proto/amounts.h"
 
 typedef struct arguments {
     uint64_t offset;
@@ -214,7 +215,7 @@ static tf_err on_uplink(tf_pipe *pipe, tf_slice map)
         return TF_ERR_PEER_SYNTAX;
     }
     pipe->peer_uplink = (tf_pipe_uplink){(unsigned)args.group, args.metered, args.once,
-                                         (unsigned)tf_pipe_min(args.rtt_ms, TF_PIPE_RTT_MS_MAX)};
+                                         (unsigned)tf_min(args.rtt_ms, TF_PIPE_RTT_MS_MAX)};
     tf_pipe_notify(pipe);
     tf_pipe_schedule(pipe);
     return TF_OK;
