@@ -412,7 +412,8 @@ def test_native_reader_learns_the_vehicles_name(world):
     fleet.vehicle("car7").upload("gps", ["here"])
     os.symlink("depot", world.path("depot-data"))
     path = os.path.dirname(lib.TWOFOLD) + os.pathsep + os.environ["PATH"]
-    reader = python_package.start(world, "-c", manual.block("mqtt.md", "# names.py"), env={"PATH": path})
+    preamble = "import os\nos.environ.pop('LD_PRELOAD')\n"  # the twofold that it calls has its own sanitizers
+    reader = python_package.start(world, "-c", preamble + manual.block("mqtt.md", "# names.py"), env={"PATH": path})
     reader.out.wait_for("car7 b'here'")
 
 
