@@ -37,3 +37,11 @@ def start(world, *arguments, python=sys.executable, env=None, stdin=None):
                           cwd=world.folder, stdin=stdin)
     world.programs.append(program)
     return program
+
+
+def put_command_on_path(world):
+    """For programs that run `twofold`. It has its own sanitizers, and does not start with those that Python needs."""
+    os.mkdir(world.path("bin"))
+    script = f'#!/bin/sh\nunset LD_PRELOAD\nexec "{lib.TWOFOLD}" "$@"\n'
+    os.chmod(world.write("bin/twofold", script), 0o755)
+    world.env["PATH"] = world.path("bin") + os.pathsep + world.env["PATH"]

@@ -198,7 +198,7 @@ def test_file_is_announced_again_after_a_failure_that_follows_the_rename(world):
 
 def test_folder_that_was_deleted_gets_its_file_again(world):
     relay = world.relay()
-    world.env["PATH"] = os.path.dirname(lib.TWOFOLD) + os.pathsep + world.env["PATH"]
+    python_package.put_command_on_path(world)
     run(world, relay, "send", world.write("city.map", "streets")).ends(0)
     for _ in range(2):
         assert run(world, relay, "receive", "maps", "--once").ends(0)[0] == b"maps/city.map\n"

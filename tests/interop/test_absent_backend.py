@@ -411,9 +411,8 @@ def test_native_reader_learns_the_vehicles_name(world):
     fleet = Fleet(world, None)
     fleet.vehicle("car7").upload("gps", ["here"])
     os.symlink("depot", world.path("depot-data"))
-    path = os.path.dirname(lib.TWOFOLD) + os.pathsep + os.environ["PATH"]
-    preamble = "import os\nos.environ.pop('LD_PRELOAD')\n"  # the twofold that it calls has its own sanitizers
-    reader = python_package.start(world, "-c", preamble + manual.block("mqtt.md", "# names.py"), env={"PATH": path})
+    python_package.put_command_on_path(world)
+    reader = python_package.start(world, "-c", manual.block("mqtt.md", "# names.py"))
     reader.out.wait_for("car7 b'here'")
 
 
