@@ -164,6 +164,7 @@ struct tf_disk_store {
     tf_disk_fetch failed_fetch;    /* that block */
     int64_t failed_ms;
     _Atomic bool stop; /* may be read without the mutex */
+    _Atomic bool is_freeing; /* needs no mutex; see tf_disk_space */
     bool clock_changed;
     bool clock_needs_sync;
     bool is_urgent;     /* the queued blocks are applied after the shorter delay */
@@ -182,7 +183,6 @@ struct tf_disk_store {
     _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
     _Atomic uint64_t disk_size;   /* see tf_disk_space */
     _Atomic uint64_t disk_free;
-    _Atomic bool is_freeing;
     _Atomic int last_errno;
     _Atomic bool group_done;      /* poll may take the group */
     _Atomic bool is_unrecorded;   /* tf_disk_record_durable is due */
