@@ -109,7 +109,7 @@ def test_proxy_of_the_manual(world):
     pem = world.write("both.pem", "".join(parts))
     config = pathlib.Path(example(world, "haproxy", "haproxy.cfg", gateway.port))
     config.write_text("global\n  maxconn 16\n" + config.read_text().replace("/etc/haproxy/relay.pem", pem)
-                      .replace(":443", world.path("proxy.sock")))
+                      .replace("bind :443", "bind " + world.path("proxy.sock")))
     run(world, haproxy, "-f", str(config))
     client = socket.socket(socket.AF_UNIX)
     machine.until(lambda: client.connect_ex(world.path("proxy.sock")) == 0)
