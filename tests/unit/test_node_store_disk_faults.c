@@ -2,6 +2,7 @@
  * read and closed. It says so, nothing leaks, and what was acked before or in between is there when there is memory again
  * (P1). And what a full disk costs, and one that cannot be read. */
 #include <poll.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -15,6 +16,7 @@
 #define VFS "lossy-memory"
 #define EPOCH 9u
 #define WAIT_MS 10
+#define HANG_MS 120000 /* only a store that is stuck takes so long */
 #define READS_MAX 10000
 
 typedef struct world {
@@ -323,12 +325,63 @@ START_TEST(disk_store_group_larger_than_the_log_is_taken_in_part)
 }
 END_TEST
 
+/* The store asks for the free space before each step of a deletion, so a watcher there cannot miss one. */
+static struct {
+    const tf_files_table *files;
+    _Atomic(tf_disk_store *) store;
+    atomic_bool has_seen_freeing;
+} watcher;
+
+static tf_err watch_free_bytes(void *ctx, uint64_t *out)
+{
+    tf_disk_store *store = atomic_load(&watcher.store);
+    if (store != NULL && tf_disk_store_space(store).is_freeing) {
+        atomic_store(&watcher.has_seen_freeing, true);
+    }
+    return watcher.files->free_bytes(ctx, out);
+}
+
+START_TEST(disk_store_reports_a_long_deletion_until_it_ends)
+{
+    enum { MESSAGES = 600, BODY = 16 * 1024 }; /* enough for several steps */
+    static uint8_t body[BODY];
+    world w;
+    begin(&w);
+    watcher.files = w.files.table;
+    tf_files_table watched = *watcher.files;
+    watched.free_bytes = watch_free_bytes;
+    w.files.table = &watched;
+    ck_assert_int_eq(open_store(&w), TF_OK);
+    write_some(&w, 1);
+    while (w.acked < MESSAGES) {
+        tf_store_op op = message_of(w.channel, ++w.acked);
+        op.message.body = tf_slice_of(body, sizeof(body));
+        ck_assert(commit(&w, &op));
+    }
+    close_store(&w);
+
+    ck_assert_int_eq(open_store(&w), TF_OK);
+    atomic_store(&watcher.store, w.store);
+    tf_store_op trim = {.kind = TF_STORE_TRIM, .channel = w.channel, .seq = MESSAGES};
+    ck_assert(commit(&w, &trim));
+    for (int ms = 0; !atomic_load(&watcher.has_seen_freeing) || tf_disk_store_space(w.store).is_freeing; ms += WAIT_MS) {
+        ck_assert_int_lt(ms, HANG_MS);
+        (void)poll(NULL, 0, WAIT_MS);
+    }
+    atomic_store(&watcher.store, NULL);
+    close_store(&w);
+    end(&w);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {disk_store_without_memory_says_so_and_loses_nothing,
                                   disk_store_that_is_made_without_memory_is_none_or_whole,
                                   disk_store_channel_that_was_refused_takes_no_number,
                                   disk_store_bounds_that_cannot_be_read_keep_everything,
-                                  disk_store_group_larger_than_the_log_is_taken_in_part, NULL};
+                                  disk_store_group_larger_than_the_log_is_taken_in_part,
+                                  disk_store_reports_a_long_deletion_until_it_ends,
+                                  NULL};
     return tf_test_run_waiting("node/store/disk, faults", tests);
 }
