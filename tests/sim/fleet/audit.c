@@ -214,7 +214,7 @@ static void check_loss_to_broker(const fleet *f, const message *m)
 /* With keep_unread, a full depot deletes what its readers have had. An earlier audit has checked that they did. */
 static bool has_given_way(const fleet *f, const message *m)
 {
-    return f->shift.has_made_room && m->stored_in != 0;
+    return f->shift.was_trimmed[m->name][m->stream] && m->stored_in != 0;
 }
 
 static void account_for_push(fleet *f, message *m, newer after)

@@ -78,13 +78,27 @@ static void check_line(const char *line)
     }
 }
 
+static void note_trim(fleet *f, const char *line)
+{
+    for (unsigned name = 0; name < NAMES_MAX; name++) {
+        for (unsigned id = 0; id < STREAM_COUNT; id++) {
+            char field[64];
+            const char *topic = streams[id].topic;
+            FORMAT(field, " channel=cars/car%u/%.*s ", name, (int)strcspn(topic, "/"), topic);
+            f->shift.was_trimmed[name][id] |= has(line, field);
+        }
+    }
+}
+
 static void on_depot_log(void *ctx, const char *line)
 {
     const depot *d = ctx;
     fleet *f = d->fleet;
     check_line(line);
     f->shift.has_logged_loss |= has(line, "=bridge_lost ");
-    f->shift.has_made_room |= has(line, "=trimmed_for_space channel=cars/");
+    if (has(line, "=trimmed_for_space ")) {
+        note_trim(f, line);
+    }
     if (d->machine.is_full) {
         f->shift.so_far |= BIT(DEPOT_WAS_FULL);
     }

@@ -116,7 +116,6 @@ struct fleet {
         circumstances so_far;
         bool has_key_conflict;
         bool has_logged_loss;    /* a relay of the depot */
-        bool has_made_room;      /* it has trimmed a vehicle's channel for space */
         bool broker_knows_scans; /* it has taken one in this shift, before its resets began */
         tf_time write_at;        /* of the other program on the cards */
         vehicle *newcomer;       /* the depot has just enrolled it, and it has no answer yet */
@@ -125,6 +124,7 @@ struct fleet {
         machine *asked;  /* for the first of them; NULL: no answer is due */
         tf_time ask_at;
         tf_time next_at[VEHICLES_MAX][STREAM_COUNT];
+        bool was_trimmed[NAMES_MAX][STREAM_COUNT]; /* the stream's channel at the depot, for space */
     } shift;
 };
 
