@@ -115,6 +115,8 @@ def enter_namespace():
               "0 passed, 0 failed, 1 skipped")
         sys.exit(77)
     os.environ[INSIDE] = "1"
+    if lib.TIMING:  # one slow sync of a real disk would exceed the limit, whatever the routes do
+        os.environ["TMPDIR"] = "/dev/shm"
     script = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, os.path.abspath(__file__)]
     os.execvp(command[0], [*command, *script, *sys.argv[1:]])
 
