@@ -406,12 +406,20 @@ void tf_mqtt_flight_set_due(tf_mqtt_flight *flight, bool is_due)
     }
 }
 
+static void note_done(const tf_mqtt_cursor *at, uint64_t seq)
+{
+    if (at->backlog->is_durable) {
+        tf_mqtt_feed_note_done(at->feed, seq);
+    }
+    tf_mqtt_backlog_touch(at->backlog);
+}
+
 void tf_mqtt_flight_settle(tf_mqtt_flight *flight)
 {
     tf_mqtt_cursor *at = flight->cursor;
     if (at != NULL) {
         unlink_flight(flight);
-        tf_mqtt_backlog_touch(at->backlog);
+        note_done(at, flight->seq);
         tf_mqtt_cursor_tidy(at);
     }
 }
@@ -552,7 +560,7 @@ static void move_past(tf_mqtt_cursor *at, uint64_t seq)
     }
     at->next = seq + 1;
     tf_mqtt_cursor_align(at);
-    tf_mqtt_backlog_touch(at->backlog);
+    note_done(at, seq);
 }
 
 void tf_mqtt_cursor_pass_over(tf_mqtt_cursor *at)

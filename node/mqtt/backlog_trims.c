@@ -311,10 +311,11 @@ static void sweep(tf_mqtt_channel *channel)
 
 /* -- rounds -------------------------------------------------------------------------------------------------------- */
 
-/* After a crash the feed continues at its stored position, and would report a trim beyond that as a loss. */
+/* After a crash the feed and the sessions continue at their stored positions, and would report a trim beyond those as a
+ * loss. */
 static uint64_t replay_start(const tf_mqtt_backlogs *backlogs, const tf_mqtt_feed *feed)
 {
-    return backlogs->saves.durable_count > 0 && feed->saved < feed->next ? feed->saved : feed->next;
+    return backlogs->saves.durable_count > 0 ? tf_mqtt_feed_replay_start(feed) : feed->next;
 }
 
 static void end_round(tf_mqtt_channel *channel)

@@ -8,6 +8,7 @@
 #include "node/hub/hub_time.h"
 #include "node/mqtt/records/records.h"
 #include "node/mqtt/topics/eras.h"
+#include "proto/amounts.h"
 
 #define RETRY TF_SECOND
 #define READ_POLL (5 * TF_MS)
@@ -663,6 +664,8 @@ static bool add_missing(tf_mqtt_feeds *feeds)
         *feed = (tf_mqtt_feed){.feeds = feeds,
                                .index = i,
                                .fingerprint = tf_mqtt_routes_fingerprint(broker->routes, i),
+                               .first_done = UINT64_MAX,
+                               .first_done_in_cut = UINT64_MAX,
                                .name_len = name.len};
         memcpy(feed->name, name.data, name.len);
         tf_mqtt_early_log_init(&feed->log, feeds->broker);
@@ -816,6 +819,8 @@ void tf_mqtt_feeds_cut(tf_mqtt_feeds *feeds)
 {
     for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
         feed->cut = feed->next;
+        feed->first_done_in_cut = feed->first_done;
+        feed->first_done = UINT64_MAX;
     }
 }
 
@@ -823,7 +828,18 @@ void tf_mqtt_feeds_end_cut(tf_mqtt_feeds *feeds)
 {
     for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
         feed->safe = feed->cut;
+        feed->first_done_in_cut = UINT64_MAX;
     }
+}
+
+void tf_mqtt_feed_note_done(tf_mqtt_feed *feed, uint64_t seq)
+{
+    feed->first_done = tf_min(feed->first_done, seq);
+}
+
+uint64_t tf_mqtt_feed_replay_start(const tf_mqtt_feed *feed)
+{
+    return tf_min(tf_min(feed->saved, feed->next), tf_min(feed->first_done, feed->first_done_in_cut));
 }
 
 void tf_mqtt_feeds_rewrite(tf_mqtt_feeds *feeds)

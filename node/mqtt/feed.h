@@ -38,6 +38,8 @@ typedef struct tf_mqtt_feed {
     uint64_t cut;                          /* `next` when the current checkpoint began */
     uint64_t safe;                         /* every session with a backlog before it has a record of that */
     uint64_t saved;                        /* the position in its own record; 0: none */
+    uint64_t first_done;                   /* the lowest seq given to tf_mqtt_feed_note_done since the last cut */
+    uint64_t first_done_in_cut;            /* the same for the current checkpoint; for both, UINT64_MAX: none */
     uint64_t goal;                         /* see tf_mqtt_feeds_mark */
     size_t work;                           /* since the last run */
     size_t early_work;                     /* the same for early deliveries */
@@ -117,6 +119,10 @@ bool tf_mqtt_feeds_have_passed(const tf_mqtt_feeds *feeds, uint64_t mark);
 bool tf_mqtt_feeds_have_moved(const tf_mqtt_feeds *feeds);
 void tf_mqtt_feeds_cut(tf_mqtt_feeds *feeds);
 void tf_mqtt_feeds_end_cut(tf_mqtt_feeds *feeds);
+/* A durable session no longer waits for this message. Its record says so only after the next checkpoint. */
+void tf_mqtt_feed_note_done(tf_mqtt_feed *feed, uint64_t seq);
+/* The first seq that the feed, or a session that is done with it, would read again after a crash. */
+uint64_t tf_mqtt_feed_replay_start(const tf_mqtt_feed *feed);
 /* The next save writes all positions. */
 void tf_mqtt_feeds_rewrite(tf_mqtt_feeds *feeds);
 /* Writes the positions of the last checkpoint, or removes them if no session needs them. An error is the records'. */

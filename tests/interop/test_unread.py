@@ -101,6 +101,28 @@ def test_limits_wait_for_a_shared_subscription(world):
     check_kept_until_read(relay, clock, '"$share/g/t"', lambda: receive_all(relay.session()))
 
 
+def test_crash_after_a_trim_counts_no_read_message_as_missed(world):
+    relay = Relay(world)
+    for round_number, topic in enumerate(("t", "$share/g/t"), 1):
+        relay.session().subscribe(topic, qos=1).disconnect()
+        relay.fill()
+        relay.stop()  # this stores that all are unread
+        relay.start()
+        ledger = relay.session()
+        for body in BODIES:
+            ledger.receive("t", body)
+        relay.wait_first(round_number * COUNT - 5)
+        relay.kill()
+        relay.start()
+        ledger = relay.session()
+        relay.put("t", "last", qos=1)
+        while ledger.receive().payload != b"last":
+            pass
+        assert relay.admin.status()["mqtt"]["missed"] == 0, topic
+        ledger.disconnect()
+        relay.raw("ledger", version=4, clean=True).disconnect()
+
+
 def test_limits_wait_for_a_durable_subscriber(world):
     clock, relay = machine.control(world), Relay(world)
     relay.subscribe_once("mqtt", "ledger")
