@@ -31,7 +31,8 @@ TWOFOLD = os.environ.get("TWOFOLD")
 LONG = bool(os.environ.get("TF_LONG"))      # the full lengths of outages
 QUICK = bool(os.environ.get("TF_QUICK"))    # smaller workloads, for the default test run
 TIMING = bool(os.environ.get("TF_TIMING"))  # only the tests marked `timed` run, and their limits are asserted
-HANG = 900 if LONG else 180  # seconds a test may take; ends what hangs
+LONG_HANG = 900
+HANG = LONG_HANG if LONG else 180  # seconds a test may take; ends what hangs
 
 OK, NEGATIVE, USAGE, UNREACHABLE, REFUSED, TIMEOUT, DEGRADED, DAMAGED, BAD_CONFIG, INTERRUPTED = 0, 1, 2, 3, 4, 5, 6, 7, 8, 130
 
@@ -49,6 +50,7 @@ def skipping(reason):
 
 def long(test):
     """Marks a long variant of another test. Only `tests/run all` runs it, or a run without TF_QUICK."""
+    test.hang = max(LONG_HANG, getattr(test, "hang", 0))
     return skipping("long; tests/run all runs it") if QUICK else test
 
 
