@@ -333,4 +333,5 @@ def test_group_shows_how_each_member_is_connected(site):
     page("close")
 
 
+test_alert_rules_pass_their_tests_and_are_explained.hang = lib.LONG_HANG  # promtool computes for long
 lib.main(globals())
