@@ -3,6 +3,7 @@
 #include "node/bridge/push_record.h"
 #include "node/client/client_position.h"
 #include "node/hub/hub_time.h"
+#include "node/runtime/enrollment.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
@@ -28,6 +29,7 @@ struct tf_push {
     bool is_keyed; /* by the target's last answer */
     bool is_ours;  /* `theirs` is a position in the source's history */
     unsigned restarts;
+    unsigned renames;     /* of this node, when the push last took a position */
     uint64_t told;        /* the target accounts for the messages before it */
     tf_bridge_mark acked; /* the highest */
     uint64_t deleted_end; /* see tf_push_source_deleted; 0: it was not, or that is settled */
@@ -313,9 +315,21 @@ const tf_inbox *tf_push_inbox(const tf_push *push)
     return &push->query.inbox;
 }
 
+static unsigned count_renames(const tf_push *push)
+{
+    return tf_node_renames(push->lanes->node, &push->lanes->config->peer);
+}
+
+/* The target keeps positions by name, so it has none for a new one, although it has lost nothing. */
+static bool is_renamed(const tf_push *push)
+{
+    return count_renames(push) > push->renames;
+}
+
 static void adopt(tf_push *push, uint64_t generation)
 {
     tf_push_claim *claim = claim_of(push);
+    push->renames = count_renames(push);
     claim->generation = generation;
     claim->replaces = 0;
     tf_push_record_set_generation(&push->record, generation, claim->after.seq + 1);
@@ -361,7 +375,9 @@ static tf_push_step continue_after(tf_push *push, tf_bridge_mark mark)
     } else {
         claim->replaces = smaller(theirs->generation, NO_GENERATION);
     }
-    if (next < push->told) {
+    if (next < push->told && is_renamed(push)) {
+        log_move(push, "bridge_rewound", next, "this node has a new name, so its stored messages are sent again");
+    } else if (next < push->told) {
         log_move(push, "bridge_rewound", next, "the target has lost messages, as after a restore; they are sent again");
     } else if (!push->is_ours && theirs->generation != 0) {
         log_move(push, "bridge_forked", next, "the target's last message is not one of this store");
@@ -381,6 +397,9 @@ static tf_bridge_mark choose_without_match(const tf_push *push, const tf_store_c
     bool was_replaced = claim->generation != 0 && claim->generation < theirs->generation;
     if (push->is_ours && (theirs->next >= push->told || (start != 0 && !was_replaced))) {
         return theirs->last;
+    }
+    if (theirs->generation < claim->generation && is_renamed(push)) {
+        return (tf_bridge_mark){.seq = smaller(push->told, source->first) - 1};
     }
     if (theirs->generation < claim->generation) { /* what the source has trimmed since `start` is lost */
         return (tf_bridge_mark){.seq = (start != 0 ? smaller(start, source->first) : source->first) - 1};

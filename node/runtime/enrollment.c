@@ -30,6 +30,7 @@ struct tf_enrollment {
     tf_node_id former; /* this and the next: as in tf_saved_remote */
     bool has_former;
     unsigned save_failures;
+    unsigned renames;
     tf_timer timer;
     void (*answered)(void *ctx, tf_enrollment *enrollment);
     void *ctx;
@@ -95,6 +96,12 @@ bool tf_node_own_name(const tf_node *node, const tf_node_id *relay, char out[TF_
     }
     memcpy(out, e->view.name[0] != '\0' ? e->view.name : e->ticket.name, TF_PEER_NAME_MAX + 1);
     return out[0] != '\0';
+}
+
+unsigned tf_node_renames(const tf_node *node, const tf_node_id *relay)
+{
+    const tf_enrollment *e = find(node, relay);
+    return e != NULL ? e->renames : 0;
 }
 
 /* -- dials --------------------------------------------------------------------------------------------------------- */
@@ -164,6 +171,9 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
     }
     if (strcmp(answer.name, e->view.name) != 0 && answer.name[0] != '\0') {
         TF_LOG_ABOUT(node, relay, TF_LOG_INFO, "enrolled", tf_log_str("name", answer.name));
+        if (e->view.name[0] != '\0') {
+            e->renames++;
+        }
         if (tf_is_default_host_name(answer.name) && e->has_presented) {
             TF_LOG_ABOUT(node, relay, TF_LOG_WARN, "default_host_name",
                          tf_log_str("reason", TF_DEFAULT_HOST_NAME_WARNING));

@@ -65,5 +65,7 @@ tf_relay_keys tf_node_relay_keys(const tf_node *node, const tf_node_id *relay);
 /* The name that `{self}` stands for towards a relay: the one that it has enrolled this node under, else the ticket's,
  * else the one that was given with the ticket, else the host name. False: the host name is not a valid name. */
 bool tf_node_own_name(const tf_node *node, const tf_node_id *relay, char out[TF_PEER_NAME_MAX + 1]);
+/* How often that relay has answered with another name than the one that this node had there, since the node started. */
+unsigned tf_node_renames(const tf_node *node, const tf_node_id *relay);
 
 #endif

@@ -186,6 +186,38 @@ def test_depot_counts_lost_messages_once_and_durably(make_site):
 
 
 @on_both_stores
+def test_renamed_vehicle_counts_only_its_unsent_messages_as_lost(make_site):
+    """The target's name stays. The pull makes each new name restart the bridge."""
+    site = make_site(rules='[channel "data"]\nwrite = group:cars\nread = group:ops\n')
+    config = site.vehicle_config("car1", "--group", "cars", rules="push = up/gps data\npull = cmd/{self} cmd\n")
+    depot, car = site.depot, Relay(site.world, "car1", config)
+    key = run(site.world, lib.TWOFOLD, "pubkey", "car1/key").ends(OK)[0].decode().strip()
+
+    def remove(name):
+        until(lambda: car.bridge()["push"]["backlog"] == 0)
+        depot.tool("peer", "rm", name)
+        until(lambda: car.bridge()["state"] != "running")
+
+    car.put(1, 10)
+    depot.holds((1, 10), channel="data")
+    remove("car1")
+    car.put(11, 12)
+    car.run("channel trim", "up/gps", "--before", "11")
+    depot.tool("invite", "bus2", "--group", "cars", "--key", key)
+    depot.holds((1, 12), channel="data")
+    assert depot.row("bus2")["lost"] == 0
+
+    remove("bus2")
+    car.put(13, 20)
+    car.run("channel trim", "up/gps", "--before", "16")
+    car.stop()
+    depot.tool("invite", "van3", "--group", "cars", "--key", key)
+    car.start()
+    depot.holds((1, 12), (16, 20), channel="data")
+    assert depot.row("van3")["lost"] == 3
+
+
+@on_both_stores
 def test_depot_counts_unsent_messages_of_a_deleted_source(make_site):
     site = make_site()
     depot, car = site.depot, site.vehicle(rules=PUSH + "push = refused elsewhere\n")

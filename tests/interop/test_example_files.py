@@ -183,7 +183,7 @@ def check_renamed_mqtt_vehicle_repeats_nothing_and_reports_no_loss(world, server
     for body in numbers(50):
         backend.receive("cars/car7/gps", body)
     car.wait_pushed(50)
-    machine.channel(world, car, "delete", "up/data").ends(lib.OK)
+    machine.channel(world, car, "trim", "up/data", "--before", "51").ends(lib.OK)
     fleet.depot.admin.command("peer", "rm", "car7").ends(lib.OK)
     car.relay.err.wait_for("no longer accepts this key")
     car.upload("gps", ["new"])
