@@ -218,6 +218,16 @@ static const char *default_uri(void)
     return preset != NULL && tf_remotes_means_local(preset) ? preset : "local";
 }
 
+/* A keeper often shares its machine with the group's relay, which has the default port. */
+static void suggest_port(const members *m)
+{
+    const bool has_port = m->uri[strcspn(m->uri, ":?")] == ':';
+    if (tf_remotes_means_local(m->uri) && !has_port) {
+        tf_complain("members", "if `local` is the group's relay, add the port of the member beside it, as in "
+                               "`twofold members local:7421`");
+    }
+}
+
 int tf_cmd_members(int argc, char **argv)
 {
     tf_options o;
@@ -235,6 +245,9 @@ int tf_cmd_members(int argc, char **argv)
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_run(&m.cli, take, &m);
+    }
+    if (code == TF_EXIT_REFUSED) {
+        suggest_port(&m);
     }
     return tf_cli_end(&m.cli, code);
 }
