@@ -156,6 +156,11 @@ static bool is_lower(uint64_t limit, uint64_t other)
     return limit != 0 && (other == 0 || limit < other);
 }
 
+static bool has_limit(const tf_config_channel *section)
+{
+    return section->max_age != 0 || section->max_count != 0 || section->max_bytes != 0;
+}
+
 /* NULL: there is no difference that matters. Copies usually have a max_bytes only to protect the disk. */
 static const char *find_difference(const comparison *c, const tf_config_channel *original,
                                    const tf_config_channel *copy, bool inherits)
@@ -169,6 +174,12 @@ static const char *find_difference(const comparison *c, const tf_config_channel 
     const bool has_readers = inherits || lets_all_read(c, copy) || copy->read.owner;
     if (!has_readers && (c->is_addressed || lets_all_read(c, original))) {
         return "lets no other member read";
+    }
+    if (copy->keep_unread) {
+        return NULL;
+    }
+    if (original->keep_unread && has_limit(copy)) {
+        return "lacks keep_unread for";
     }
     if (is_lower(copy->max_age, original->max_age)) {
         return "has a lower max_age for";

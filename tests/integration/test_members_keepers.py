@@ -154,6 +154,8 @@ def test_manual_adds_a_keeper_beside_the_relay_to_a_running_group(site):
     for member in a, b:
         member.reload(member.config.replace("[mesh]\n", "[mesh]\nkeepers = keeper\n"))
         until(member.sees, lambda seen: "keeper" in seen)
+    assert "`twofold members local:7421`" in site.east.twofold("members").ends(REFUSED)[1]
+    assert b"(this node)  keeper" in site.east.twofold("members", "local:7421").ends(OK)[0]
     b.kill()
     hand_over(a, "2", keeper="keeper")
     a.kill()
@@ -221,7 +223,7 @@ def test_members_says_when_it_is_not_safe_to_leave(site):
         k.reload(site.member_file)
         until(lambda: keeper_row(a)["has_all"])
     stop(a)
-    a.control_clock().stepped_s = 9 * machine.DAY
+    a.control_clock().stepped_s = 32 * machine.DAY
     a.start()
     until(lambda: keeper_row(a), lambda row: row["outdated"] == 1 and not row["has_all"])
     hand_over(a, "recent")
@@ -235,7 +237,7 @@ def test_members_says_when_it_is_not_safe_to_leave(site):
 
 
 @on_site()
-def test_two_weeks_of_sleep_delete_unfetched_messages_unless_they_are_kept(site):
+def test_five_weeks_of_sleep_delete_unfetched_messages_unless_they_are_kept(site):
     site.member_file = site.member_file.replace('[channel "to/{peer}"]\n', '[channel "to/{peer}"]\nkeep_unread = yes\n')
     a, b = site.add("a", "b")
     clock = a.control_clock()
@@ -246,12 +248,55 @@ def test_two_weeks_of_sleep_delete_unfetched_messages_unless_they_are_kept(site)
     stop(b)
     for channel in "to/b", CHAT:
         a.publish(channel, "2", "3")
-    clock.passed_s += 14 * machine.DAY
+    clock.passed_s += 35 * machine.DAY
     until(lambda: a.client("cat", CHAT).ends(OK)[0] == b"")
     a.publish(CHAT, "4")
     check_has(b.start(), ["1", "4"], lost_count=2)
     assert b.read("inbox/a", 3) == ["1", "2", "3"]
     assert "from/a/chat has missed 2 messages that this node did not fetch from a in time" in members(b)["warnings"]
+
+
+def check_keeper_outlasts_absence(site, days):
+    """Writer and reader are both off for so long, and are never up together afterwards."""
+    site.member_file = '[channel "brief"]\nread = any\nwrite = any\nmax_age = 1d\n' + site.member_file
+    a, b, k = start(site, private=True)
+    clock = k.control_clock()
+    k.start()
+    channels = {CHAT: COPY, "to/b": "inbox/a"}
+
+    def write_and_leave(line):
+        for channel in channels:
+            hand_over(a, line, channel=channel)
+        stop(a)
+
+    def check_reader(lines):
+        b.start()
+        for target in channels.values():
+            check_has(b, lines, target)
+
+    stop(b)
+    write_and_leave("1")
+    check_reader(["1"])
+    stop(b)
+    a.start()
+    write_and_leave("2")
+    k.publish("brief", "shows that retention has run")
+    clock.passed_s += days * machine.DAY
+    until(lambda: k.client("cat", "brief").ends(OK)[0] == b"")
+    a.start()
+    write_and_leave("3")
+    check_reader(["1", "2", "3"])
+
+
+@on_site()
+def test_keeper_holds_messages_through_a_holiday_of_writer_and_reader(site):
+    check_keeper_outlasts_absence(site, 21)
+
+
+@on_site()
+def test_keeper_holds_unread_messages_beyond_max_age(site):
+    site.member_file = site.member_file.replace("max_age = 30d\n", "max_age = 30d\nkeep_unread = yes\n")
+    check_keeper_outlasts_absence(site, 90)
 
 
 @on_site()
@@ -550,6 +595,7 @@ def test_check_explains_mistakes_with_keepers(world):
         (first, '[channel "from/*/x"]\nread = any\n' + first, OK, "lets no other member read"),
         (first, '[channel "kept/*"]\nread = group:team@east\n' + first, OK, "lets more members read"),
         (first, '[channel "kept/*"]\nread = any\nmax_age = 1d\n' + first, OK, "a lower max_age"),
+        ('[channel "all/*"]', '[channel "all/*"]\nkeep_unread = yes', OK, "lacks keep_unread"),
         (first, '[channel "all/maps"]\nmetered = no\n' + first, OK, "set that for both"),
     ]
     for right, wrong, status, words in mistakes:
