@@ -170,6 +170,7 @@ static bool put_whole_fleet(struct evbuffer *out, const tf_fleet *fleet)
         {"twofold_fleet_warning_peers{warning=\"metered_high\"}", NULL, fleet->warnings[TF_WARNING_METERED_HIGH]},
         {"twofold_fleet_warning_peers{warning=\"metered_limit\"}", NULL, fleet->warnings[TF_WARNING_METERED_LIMIT]},
         {"twofold_fleet_warning_peers{warning=\"mqtt_dropped\"}", NULL, fleet->warnings[TF_WARNING_MQTT_DROPPED]},
+        {"twofold_fleet_warning_peers{warning=\"mqtt_stranded\"}", NULL, fleet->warnings[TF_WARNING_MQTT_STRANDED]},
     };
     const bool is_known =
         fleet->is_loaded && fleet->problem == NULL && fleet->enrolled + fleet->invitations + fleet->refusal_count > 0;

@@ -335,19 +335,28 @@ static bool pushes_to_depot(const tf_config *config)
     return false;
 }
 
-/* A [channel] section of its own shows that the name is intended. */
-static bool is_stranded(const tf_config *config, const char *channel)
+/* A [channel] section of its own shows that. So does a [topic "#"] that names the default channel. */
+static bool is_meant_to_be_local(const tf_config *config, const char *channel)
 {
-    const bool has_section = strcmp(tf_config_section_of(config, channel)->pattern, channel) == 0;
-    return !has_section && !may_be_sent(config, channel) && !tf_config_is_pulled_into(config, channel);
+    const bool is_default = strcmp(channel, TF_MQTT_DEFAULT_CHANNEL) == 0;
+    for (size_t i = 0; is_default && i < config->mqtt.topic_count; i++) {
+        const tf_config_topic *topic = &config->mqtt.topics[i];
+        if (strcmp(topic->filter, "#") == 0 && strcmp(topic->channels.items[0], channel) == 0) {
+            return true;
+        }
+    }
+    return strcmp(tf_config_section_of(config, channel)->pattern, channel) == 0;
+}
+
+bool tf_config_is_stranded(const tf_config *config, const char *channel)
+{
+    const bool is_bridged = may_be_sent(config, channel) || tf_config_is_pulled_into(config, channel);
+    return pushes_to_depot(config) && !is_bridged && !is_meant_to_be_local(config, channel);
 }
 
 void tf_config_check_stranded_topics(config_parser *p)
 {
     const tf_config *config = p->config;
-    if (!pushes_to_depot(config)) {
-        return;
-    }
     bool covers_all = false;
     unsigned last_pushed = 0;
     for (size_t i = 0; i < config->mqtt.topic_count; i++) {
@@ -359,14 +368,14 @@ void tf_config_check_stranded_topics(config_parser *p)
         }
         if (is_pushed(config, channel)) {
             last_pushed = p->topic_lines[i].head;
-        } else if (is_stranded(config, channel)) {
+        } else if (tf_config_is_stranded(config, channel)) {
             tf_config_warn(p, p->topic_lines[i].head,
                            "these topics never reach the depot, because no bridge pushes \"%s\"; correct the name, "
                            "or if they are local, set max_age in [channel \"%s\"]",
                            channel, channel);
         }
     }
-    if (last_pushed != 0 && !covers_all && is_stranded(config, TF_MQTT_DEFAULT_CHANNEL)) {
+    if (last_pushed != 0 && !covers_all && tf_config_is_stranded(config, TF_MQTT_DEFAULT_CHANNEL)) {
         tf_config_warn(p, last_pushed,
                        "topics that match no [topic] section never reach the depot; correct the filter, or if they "
                        "are local, add a last [topic \"#\"] with channel = " TF_MQTT_DEFAULT_CHANNEL);

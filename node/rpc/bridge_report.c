@@ -5,8 +5,9 @@
 
 const char *tf_warning_name(tf_warning warning)
 {
-    static const char *const names[TF_WARNINGS] = {
-        "reload_failed", "fallback", "renamed", "durable_key_changed", "metered_high", "metered_limit", "mqtt_dropped"};
+    static const char *const names[TF_WARNINGS] = {"reload_failed",       "fallback",     "renamed",
+                                                   "durable_key_changed", "metered_high", "metered_limit",
+                                                   "mqtt_dropped",        "mqtt_stranded"};
     return names[warning];
 }
 

@@ -208,26 +208,64 @@ def test_readings_wait_while_a_topic_section_is_mistyped(world):
     backend.check({("car1", "gps"): 1500})
 
 
-def test_vehicle_warns_of_stranded_readings_and_sends_them_afterwards(world):
-    def reload(text):
-        car.text = text
-        car.save()
-        return car.admin.command("reload").ends(lib.OK)[1]
+def reload(car, text):
+    """Returns the warnings."""
+    car.text = text
+    car.save()
+    return car.admin.command("reload").ends(lib.OK)[1]
 
+
+def test_depot_is_told_of_stranded_readings_until_they_are_sent(world):
     fleet = Fleet(world, None)
-    backend, car = Backend(fleet), fleet.vehicle("car1")
+    backend, car = fleet.backend("cars/#"), fleet.vehicle("car1")
     good, push = car.text, "push = up/* fleet/*\n"
-    for right, wrong, channel, if_local in (
-            ("= up/data", "= upp/data", "upp/data", '[channel "upp/data"]\nmax_age = 1d\n'),
-            ('"#"', '"+/x"', "mqtt", '[topic "#"]\nchannel = mqtt\n')):
-        assert "never reach" not in reload(good.replace(right, wrong) + if_local)
-        assert "never reach the depot" in reload(good.replace(right, wrong))
-        send(car, channel, 10)
-        assert "never reach" not in reload(good.replace(push, f"{push}push = {channel} fleet/data\n"))
-        lib.until(lambda: backend.query(f"SELECT count(*) FROM readings WHERE topic = '{channel}'") == [(10,)])
-    reload(good)
-    send(car, "gps", 10)
-    backend.check({("car1", topic): 10 for topic in ("upp/data", "mqtt", "gps")})
+    for right, wrong, channel in ("= up/data", "= upp/data", "upp/data"), ('"#"', '"+/x"', "mqtt"):
+        assert "never reach the depot" in reload(car, good.replace(right, wrong))
+        car.upload("gps", [channel])
+        fleet.wait_row("car1", warnings=["mqtt_stranded"])
+        assert "never reach" not in reload(car, good)
+        car.stop().start().relay.err.wait_for(f"event=mqtt_stranded channel={channel} messages=1")
+        car.upload("gps", ["after the correction"])
+        backend.receive("cars/car1/gps", "after the correction")
+        fleet.wait_row("car1", warnings=["mqtt_stranded"])
+        reload(car, good.replace(push, f"{push}push = {channel} fleet/data\n"))
+        backend.receive("cars/car1/gps", channel)
+        wait_sent(car)
+        reload(car, good)
+        car.stop().start().upload("gps", ["at the end"])
+        backend.receive("cars/car1/gps", "at the end")
+        fleet.wait_row("car1", warnings=[])
+
+
+def test_topics_that_are_meant_to_be_local_cause_no_warning(world):
+    fleet = Fleet(world, None)
+    car = fleet.vehicle("car1")
+    good = car.text
+    for wrong, channel, if_local in (
+            (good.replace('"#"', '"+/x"'), "mqtt", '[topic "#"]\nchannel = mqtt\n'),
+            (good.replace("= up/data", "= upp/data"), "upp/data", '[channel "upp/data"]\nmax_age = 1d\n')):
+        reload(car, wrong)
+        car.upload("gps", ["local"])
+        fleet.wait_row("car1", warnings=["mqtt_stranded"])
+        assert "never reach" not in reload(car, wrong + if_local)
+        fleet.wait_row("car1", warnings=[])
+        car.stop()
+        world.twofold("channel", "delete", car.start().uri, channel).ends(lib.OK)
+
+
+def test_older_file_with_local_topics_warns_only_once_its_sections_change(world):
+    fleet = Fleet(world, None)
+    car = Node(world, "car1", "mqtt-vehicle")
+    car.text = car.text.replace("TICKET", fleet.invite("car1", "--group", "cars"))
+    car.text = car.text.replace("peer = depot\nmax_age = 365d\n", "peer = depot\n").replace("= up/data", "= local")
+    backend = fleet.backend("cars/#")
+    car.start().upload("gps", ["local"])
+    car.stop().start().upload("alarm/door", ["open"])
+    backend.receive("cars/car1/alarm/door", "open")
+    fleet.wait_row("car1", warnings=[])
+    car.edit('"alarm/#"', '"alarms/#"')
+    fleet.wait_row("car1", warnings=["mqtt_stranded"])
+    car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=local")
 
 
 def test_backend_works_without_min_qos(world):

@@ -82,6 +82,7 @@ const WARNINGS = {
   renamed: { fault: "a changed name", advice: "name changed since enrollment: possibly a cloned card" },
   durable_key_changed: { fault: "a reader with a new key", advice: "a durable reader has a new key, and may repeat commands" },
   mqtt_dropped: { fault: "discarded MQTT messages", advice: "has discarded MQTT messages; its log says why" },
+  mqtt_stranded: { fault: "stranded MQTT messages", advice: "holds MQTT messages that no bridge pushes; see its log" },
   metered_high: { fault: "used 80% of the metered limit", advice: "has used 80% of its metered limit" },
   metered_limit: { fault: "reached the metered limit", advice: "at its metered limit: most channels wait for another uplink" },
 };

@@ -324,3 +324,8 @@ const tf_mqtt_past *tf_mqtt_eras_past(const tf_mqtt_eras *eras)
 {
     return &eras->past;
 }
+
+const tf_mqtt_routes *tf_mqtt_eras_current(const tf_mqtt_eras *eras)
+{
+    return eras->current.routes;
+}

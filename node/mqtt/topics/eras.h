@@ -14,6 +14,8 @@ tf_mqtt_eras *tf_mqtt_eras_new(const tf_mem *mem, const tf_hub *hub, const tf_mq
 void tf_mqtt_eras_free(tf_mqtt_eras *eras);
 /* The pointer stays valid. The list of retired channels changes only in tf_mqtt_eras_load and tf_mqtt_eras_change. */
 const tf_mqtt_past *tf_mqtt_eras_past(const tf_mqtt_eras *eras);
+/* The sections in force, without the past's channels. Only once that is loaded, and valid until the next change. */
+const tf_mqtt_routes *tf_mqtt_eras_current(const tf_mqtt_eras *eras);
 
 /* Reads the record, if there are `records`, and makes these sections the current ones. TF_ERR_NOMEM: call it again. */
 TF_MUST_CHECK tf_err tf_mqtt_eras_load(tf_mqtt_eras *eras, const tf_mqtt_records *records,

@@ -7,6 +7,7 @@
 #include "node/mqtt/records/records_node.h"
 #include "node/mqtt/topics/eras.h"
 #include "node/mqtt/topics/peers.h"
+#include "node/mqtt/topics/stranded.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
@@ -19,6 +20,7 @@ typedef struct keeper {
     tf_mqtt_eras *eras;
     tf_mqtt_records_node *records; /* NULL until there is something to read or write */
     const size_t *misrouted;       /* NULL without a listener */
+    tf_mqtt_stranded stranded;
     struct event *turn;
     tf_time close_at;
     bool is_draining;
@@ -67,7 +69,11 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
         tf_mqtt_eras_close(k->eras);
         k->close_at = TF_NEVER;
     }
-    tf_time deadline = load(k) == TF_OK && save(k) == TF_OK && k->close_at == TF_NEVER ? TF_NEVER : now + POLL;
+    const tf_err err = load(k);
+    tf_time deadline = tf_mqtt_stranded_run(&k->stranded, k->host, k->eras);
+    if (err != TF_OK || save(k) != TF_OK || k->close_at != TF_NEVER) {
+        deadline = now + POLL;
+    }
     if (k->records != NULL) {
         deadline = tf_time_min(deadline, tf_mqtt_records_run(tf_mqtt_records_of(k->records), now));
     }
@@ -110,6 +116,7 @@ static tf_err reload(void *front, bool is_accepted)
     if (!is_accepted || k->is_draining || !tf_mqtt_eras_past(k->eras)->is_loaded) {
         return TF_OK;
     }
+    k->stranded = (tf_mqtt_stranded){0};
     k->close_at = tf_edge_now() + (pulls(config) ? PULL_GRACE : 0);
     wake(k);
     return tf_mqtt_eras_change(k->eras, config->mqtt.topics, config->mqtt.topic_count);

@@ -245,6 +245,18 @@ static bool reads(const section *s, size_t index)
     return found;
 }
 
+bool tf_mqtt_routes_may_strand(const tf_mqtt_routes *routes, size_t index)
+{
+    bool is_named = false;
+    bool covers_all = false;
+    for (const section *s = routes->sections; s != last_of(routes); s++) {
+        is_named = is_named || (s->kind == TF_TOPIC_PLAIN && reads(s, index));
+        covers_all = covers_all || tf_slice_eq(filter_of(s), tf_slice_str("#"));
+    }
+    const bool is_default = reads(last_of(routes), index);
+    return is_default ? !covers_all : is_named;
+}
+
 static bool has_senders(const tf_mqtt_routes *routes, size_t index)
 {
     bool found = false;
