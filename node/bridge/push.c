@@ -398,11 +398,9 @@ static tf_bridge_mark choose_without_match(const tf_push *push, const tf_store_c
     if (push->is_ours && (theirs->next >= push->told || (start != 0 && !was_replaced))) {
         return theirs->last;
     }
-    if (theirs->generation < claim->generation && is_renamed(push)) {
-        return (tf_bridge_mark){.seq = smaller(push->told, source->first) - 1};
-    }
-    if (theirs->generation < claim->generation) { /* what the source has trimmed since `start` is lost */
-        return (tf_bridge_mark){.seq = (start != 0 ? smaller(start, source->first) : source->first) - 1};
+    if (theirs->generation < claim->generation) { /* what the source has trimmed since `owed` is lost */
+        const uint64_t owed = is_renamed(push) ? push->told : start;
+        return (tf_bridge_mark){.seq = (owed != 0 ? smaller(owed, source->first) : source->first) - 1};
     }
     return claim->after.seq + 1 == push->told ? claim->after : (tf_bridge_mark){.seq = push->told - 1};
 }
