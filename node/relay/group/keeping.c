@@ -145,7 +145,7 @@ static void count_outdated(const tf_node_view *node, const own_source *source, u
                            tf_unkept *unkept)
 {
     const tf_retention *keeps = tf_hub_retention_of(node->hub, tf_slice_str(source->copy));
-    if (keeps == NULL || keeps->keep_unread || keeps->max_age_ms < TF_GROUP_LASTING_MS) {
+    if (keeps == NULL || keeps->max_age_ms < TF_GROUP_LASTING_MS) {
         return;
     }
     const int64_t oldest_ms = (int64_t)tf_excess((uint64_t)tf_edge_wall_ms(), keeps->max_age_ms);
