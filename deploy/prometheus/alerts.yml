@@ -314,8 +314,8 @@ groups:
 
       # `twofold status` names the vehicle, and its own log has the details. For reload_failed and fallback, correct
       # its file and reload. For durable_key_changed, keep its programs' key files on lasting storage. For mqtt_dropped,
-      # correct the program whose messages are too large or forbidden. For mqtt_stranded, correct its [topic] sections,
-      # and push the channel that its log names.
+      # correct the program whose messages are too large or forbidden. For mqtt_stranded, first push the channel that
+      # its log names, and then correct its [topic] sections.
       - alert: TwofoldFleetMisconfigured
         expr: max without (instance) (twofold_fleet_warning_peers{warning!~"renamed|metered_.*"}) > 0
         for: 5m

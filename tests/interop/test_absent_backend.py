@@ -231,8 +231,11 @@ def test_depot_is_told_of_stranded_readings_until_they_are_sent(world):
         reload(car, good.replace(push, f"{push}push = {channel} fleet/data\n"))
         backend.receive("cars/car1/gps", channel)
         wait_sent(car)
+        logged = car.relay.err.text().count("event=mqtt_stranded")
         reload(car, good)
-        car.stop().start().upload("gps", ["at the end"])
+        fleet.wait_row("car1", warnings=[])
+        assert car.stop().relay.err.text().count("event=mqtt_stranded") == logged
+        car.start().upload("gps", ["at the end"])
         backend.receive("cars/car1/gps", "at the end")
         fleet.wait_row("car1", warnings=[])
 
@@ -253,19 +256,53 @@ def test_topics_that_are_meant_to_be_local_cause_no_warning(world):
         world.twofold("channel", "delete", car.start().uri, channel).ends(lib.OK)
 
 
-def test_older_file_with_local_topics_warns_only_once_its_sections_change(world):
+def test_older_file_warns_only_of_pushed_topics_that_a_change_has_diverted(world):
     fleet = Fleet(world, None)
     car = Node(world, "car1", "mqtt-vehicle")
     car.text = car.text.replace("TICKET", fleet.invite("car1", "--group", "cars"))
-    car.text = car.text.replace("peer = depot\nmax_age = 365d\n", "peer = depot\n").replace("= up/data", "= local")
+    car.text = car.text.replace("peer = depot\nmax_age = 365d\n", "peer = depot\n").replace('"#"', '"gps/#"')
     backend = fleet.backend("cars/#")
-    car.start().upload("gps", ["local"])
-    car.stop().start().upload("alarm/door", ["open"])
-    backend.receive("cars/car1/alarm/door", "open")
+    car.start().upload("cabin", ["local"])
+    car.edit('[topic "gps/#"]', '[topic "door/#"]\nchannel = up/data\n[topic "gps/#"]')
+    car.stop().start().upload("gps", ["sent"])
+    backend.receive("cars/car1/gps", "sent")
     fleet.wait_row("car1", warnings=[])
-    car.edit('"alarm/#"', '"alarms/#"')
+    car.edit('"gps/#"', '"gsp/#"')
+    car.upload("gps", ["stranded"])
     fleet.wait_row("car1", warnings=["mqtt_stranded"])
-    car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=local")
+    car.edit('"gsp/#"', '"gps/#"')
+    car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=mqtt")
+
+
+def test_stranded_retained_values_arrive_in_order_if_the_push_comes_first(world):
+    fleet = Fleet(world, None)
+    backend, car = fleet.backend("cars/#"), fleet.vehicle("car1")
+    push = "push = up/* fleet/*\n"
+    car.edit("= up/alarm", "= upp/alarm")
+    car.edit("= up/data", "= upp/data")
+    device = car.raw().publish("door", "old", retain=True).publish("alarm/fire", "out")
+    for channel in "upp/data", "upp/alarm":
+        car.relay.err.wait_for(f"event=mqtt_stranded channel={channel}")
+    car.edit(push, push + "push = upp/data fleet/data\n")
+    backend.receive("cars/car1/door", "old")
+    car.edit("channel = upp/data", "channel = up/data")
+    device.publish("door", "new", retain=True)
+    backend.receive("cars/car1/door", "new")
+    fleet.depot.raw(username="backend", password="pw").subscribe("cars/#", qos=1).receive("cars/car1/door", "new")
+    fleet.wait_row("car1", warnings=["mqtt_stranded"])
+
+
+def test_push_to_a_broker_hides_no_stranded_readings(world):
+    fleet = Fleet(world, None)
+    car = fleet.vehicle("car1")
+    broker = Node(world, "broker", "mqtt-vehicle")
+    broker.text = f"[mqtt]\naddress = 127.0.0.1:{broker.port}\nanonymous = yes\n"
+    display = broker.start().raw().subscribe("display/#", qos=1)
+    car.text += f'[bridge "local"]\nbroker = mqtt://127.0.0.1:{broker.port}\npush = display/#\n'
+    car.edit("= up/data", "= upp/data")
+    car.raw().publish("gps", "stranded").publish("display/text", "shown")
+    display.receive("display/text", "shown")
+    car.stop().start().relay.err.wait_for("event=mqtt_stranded channel=upp/data")
 
 
 def test_backend_works_without_min_qos(world):

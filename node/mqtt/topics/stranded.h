@@ -8,7 +8,7 @@
 
 /* Zero-initialize it, and again at each reload, so that the log repeats the warning. */
 typedef struct tf_mqtt_stranded {
-    char logged[TF_CHANNEL_NAME_MAX + 1]; /* the channel that the log has named */
+    size_t channels; /* with such messages, at the last run */
 } tf_mqtt_stranded;
 
 /* Call it before the eras are saved, or it misses their change. Returns when to run it again. */
