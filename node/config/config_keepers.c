@@ -175,10 +175,7 @@ static const char *find_difference(const comparison *c, const tf_config_channel 
     if (!has_readers && (c->is_addressed || lets_all_read(c, original))) {
         return "lets no other member read";
     }
-    if (copy->keep_unread) {
-        return NULL;
-    }
-    if (original->keep_unread && has_limit(copy)) {
+    if (original->keep_unread && !copy->keep_unread && has_limit(copy)) {
         return "lacks keep_unread for";
     }
     if (is_lower(copy->max_age, original->max_age)) {
