@@ -228,7 +228,7 @@ def test_depot_is_told_of_stranded_readings_until_they_are_sent(world):
         car.upload("gps", ["after the correction"])
         backend.receive("cars/car1/gps", "after the correction")
         fleet.wait_row("car1", warnings=["mqtt_stranded"])
-        reload(car, good.replace(push, f"{push}push = {channel} fleet/data\n"))
+        assert "never reach" not in reload(car, good.replace(push, f"{push}push = {channel} fleet/data\n"))
         backend.receive("cars/car1/gps", channel)
         wait_sent(car)
         logged = car.relay.err.text().count("event=mqtt_stranded")
